@@ -11,6 +11,9 @@ import (
 type StorageReport struct {
 	// Problem says why this host cannot use the storage, and what to do. It is empty if the storage works.
 	Problem string `json:"problem,omitempty"`
+	// ImageProblem replaces Problem on a host without shared storage, where only the image directory can hang. The
+	// cluster keeps placing VMs on such a host, because otherwise they would start elsewhere without their local disks.
+	ImageProblem string `json:"image_problem,omitempty"`
 	// Since is when the problem began.
 	Since time.Time `json:"since"`
 }

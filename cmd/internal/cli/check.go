@@ -164,8 +164,11 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 
 // judgeNode checks the node on which the command runs.
 func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
+	if s.VMDProblem != "" {
+		f.add(healthWarning, "%s", s.VMDProblem)
+	}
 	if s.StorageProblem != "" {
-		f.add(healthWarning, "%s takes no VMs with disks: %s", s.Node, s.StorageProblem)
+		f.add(healthWarning, "%s cannot start VMs with disks: %s", s.Node, s.StorageProblem)
 	}
 	if len(s.Amiss) > 0 {
 		f.add(healthWarning, "VMs are not running: %s", truncateList(strings.Join(s.Amiss, "; ")))

@@ -7,32 +7,56 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/vmhost"
 )
 
-// storageTimeout is how long doctor waits for the shared storage to answer.
+// storageTimeout is how long doctor waits for the shared storage or the image directory to answer.
 const storageTimeout = 10 * time.Second
 
-// checkSharedDisks checks that the directory for shared disks is accessible, and that its locks can be trusted.
-func checkSharedDisks(disks string) (none finding) {
-	if disks == "" {
-		return none
-	}
+// checkInTime returns the result of a check that accesses dir, or a finding that dir hangs.
+func checkInTime(dir string, check func() finding) finding {
 	result := make(chan finding, 1)
-	go func() {
-		resolved, err := filepath.EvalSymlinks(disks)
-		if err != nil {
-			result <- finding{"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(), "mount it, or correct disks in the [virtual] table"}
-			return
-		}
-		mounts, _ := os.ReadFile("/proc/self/mounts")
-		result <- judgeLocks(resolved, string(mounts))
-	}()
+	go func() { result <- check() }()
 	select {
 	case f := <-result:
 		return f
 	case <-time.After(storageTimeout):
-		return finding{"machines", verdictNote, fmt.Sprintf("%s did not answer within %v", disks, storageTimeout), "check the storage server and the network to it"}
+		return finding{"machines", verdictNote, fmt.Sprintf("%s did not answer within %v", dir, storageTimeout), "check the storage server and the network to it"}
 	}
+}
+
+// checkImages checks that the image directory does not hang. It need not exist yet.
+func checkImages(images string) finding {
+	return checkInTime(images, func() (none finding) {
+		_ = unix.Statfs(images, new(unix.Statfs_t)) // This call reaches the server even if everything else is cached.
+		return none
+	})
+}
+
+// checkSharedDisks checks that the directory for shared disks is accessible, and that its mount options allow locks.
+func checkSharedDisks(disks string) (none finding) {
+	if disks == "" {
+		return none
+	}
+	return checkInTime(disks, func() finding {
+		resolved, err := filepath.EvalSymlinks(disks)
+		if err != nil {
+			return finding{"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(), "mount it, or correct disks in the [virtual] table"}
+		}
+		mounts, _ := os.ReadFile("/proc/self/mounts")
+		return judgeLocks(resolved, string(mounts))
+	})
+}
+
+// checkLockTest reports the result of the test that rollcall-vmd runs between the hosts. dir is the directory for VMs.
+func checkLockTest(dir, disks string) (none finding) {
+	if err := vmhost.CheckLocks(dir, disks); err != nil && disks != "" {
+		return finding{"machines", verdictNote, err.Error(), vmhost.LocalLocksRemedy}
+	}
+	return none
 }
 
 // mount is one line of /proc/self/mounts.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/hypervisor"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/dataplane"
 )
 
@@ -22,7 +24,11 @@ func checkVMHost(c *config.Config) (found []finding) {
 		return nil
 	}
 	v := &c.Virtual
-	for _, f := range []finding{checkBridge(v.Bridge), checkPrograms(v.Driver), checkLabel(v.Dir, v.Driver), checkSharedDisks(v.Disks)} {
+	dir := cmp.Or(v.Dir, config.VirtualDir)
+	for _, f := range []finding{
+		checkBridge(v.Bridge), checkPrograms(v.Driver), checkVMDir(dir), checkLabel(dir, v.Driver), checkImages(v.Images),
+		checkSharedDisks(v.Disks), checkLockTest(dir, v.Disks),
+	} {
 		if f.Verdict != "" {
 			found = append(found, f)
 		}
@@ -31,6 +37,19 @@ func checkVMHost(c *config.Config) (found []finding) {
 		found = []finding{okFinding("machines", "bridge "+v.Bridge+" and driver "+v.Driver+" are ready")}
 	}
 	return append(found, checkMigrationPort(c)...)
+}
+
+// checkVMDir checks that rollcall-vmd accepts the directory for VMs, and that no user can get in its way there.
+func checkVMDir(dir string) (none finding) {
+	if err := cmp.Or(vmhost.CheckDir(dir), vmhost.CheckSearchable(dir)); err != nil {
+		problem, remedy, _ := strings.Cut(err.Error(), ": ")
+		return finding{"machines", verdictNote, problem, remedy}
+	}
+	if info, err := os.Stat(dir); err == nil && info.Mode()&0o044 != 0 {
+		return finding{"machines", verdictNote, "other users can open " + dir + ", and keep rollcall-vmd from starting by locking it",
+			"if only Rollcall uses the directory, run: chmod 711 " + dir}
+	}
+	return none
 }
 
 // checkBridge checks the bridge to which VMs are connected.

@@ -77,6 +77,9 @@ func (a *app) status(ctx context.Context) error {
 	for _, w := range s.Warnings {
 		lines = append(lines, [2]string{"warning", w})
 	}
+	if s.VMDProblem != "" {
+		lines = append(lines, [2]string{"vm service", s.VMDProblem})
+	}
 	if s.StorageProblem != "" {
 		lines = append(lines, [2]string{"vm storage", s.StorageProblem})
 	}

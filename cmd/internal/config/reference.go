@@ -224,7 +224,8 @@ var virtualDocs = map[string]KeyDoc{
 		must have the same contents on every host. Never change an image that is in use, because a VM's disk stores only its
 		differences from the image.`},
 	"dir": {Type: "absolute path", Limits: "at most 64 bytes", Text: `The directory in which a host keeps the sockets and
-		local disks of its VMs. Disks are sparse and can fill it, so a separate file system is best.`},
+		local disks of its VMs. Disks are sparse and can fill it, so a separate file system is best. Only its owner may be able to
+		write to it.`},
 	"disks": {Type: "absolute path", Default: "none, so disks are local", Text: `A directory for VM disks on storage that all
 		hosts share, such as NFS or CephFS. A VM then keeps its disk when it restarts on another host, and can be
 		live-migrated. In exchange, all VMs depend on that storage. It must support file locks across hosts and let root

@@ -28,7 +28,7 @@ func isConsoleUsed(vmDir string) bool {
 func (m *vm) publicOutput(ctx context.Context, limit int) string {
 	output := m.guest.ConsoleOutput(ctx)
 	if isConsoleUsed(m.dir) {
-		return cmp.Or(panicLine(output), "console output is hidden because a user has typed at the console; use rollcall vc console")
+		return cmp.Or(panicLine(console.Text(output)), "console output is hidden because a user has typed at the console; use rollcall vc console")
 	}
 	return lastOutput(output, limit)
 }

@@ -57,3 +57,11 @@ type fixedOutput string
 func (s fixedOutput) ConsoleOutput(context.Context) string { return string(s) }
 func (fixedOutput) Ended() <-chan struct{}                 { return nil }
 func (fixedOutput) Kill() error                            { return nil }
+
+func TestPanicLineOfUsedConsoleIsPlainText(t *testing.T) {
+	m := &vm{dir: t.TempDir(), guest: &fakeVM{}}
+	m.markConsoleUsed()
+	if got := m.publicOutput(t.Context(), exitOutputMax); got != "Kernel panic - not syncing" {
+		t.Errorf("the output is %q", got)
+	}
+}

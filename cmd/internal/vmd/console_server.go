@@ -96,8 +96,10 @@ func listenForRoot(ctx context.Context, path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket { // Any other file is not ours.
+		if err := removeIfExists(path); err != nil {
+			return nil, err
+		}
 	}
 	private := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) (err error) {
 		return errors.Join(socket.Control(func(fd uintptr) { err = syscall.Fchmod(int(fd), 0o600) }), err)

@@ -102,7 +102,7 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 	if !confirmed {
 		return fmt.Errorf("cannot create its disk: %w", d.unconfirmedError())
 	}
-	record, err := statCurrent(filepath.Join(d.dir, createdDir, filepath.Base(d.path(vmDir))))
+	record, err := statCurrent(d.recordPath(vmDir))
 	if err != nil {
 		return &storageError{err}
 	}

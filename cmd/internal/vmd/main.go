@@ -16,7 +16,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/version"
-	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/view/publish"
 )
 
@@ -89,12 +89,13 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 		log.Warn().Err(err).Msg("failed to apply the key cpus")
 	}
 	disks := sharedDisksOf(cfg, dir)
-	driver := &qemuDriver{Config: cfg, log: log, disks: disks, vmCPUs: inherited, accelerators: map[string]qemu.Accelerator{}}
+	driver := &qemuDriver{Config: cfg, log: log, disks: disks, vmCPUs: inherited}
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
 		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
 		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
 	}
+	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, vmhost.HeartbeatPath(cfg.Socket), rec.confirmAssignment
 	rec.retention.period = cfg.Virtual.RetainDisks
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
 		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)

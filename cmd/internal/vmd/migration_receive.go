@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http/httputil"
 	"os"
@@ -138,11 +137,11 @@ func (rec *reconciler) startIncoming(ctx context.Context, in *incomingMigration,
 		return nil, errors.New("the destination does not support live migration")
 	}
 	// If the VM has just left this host, the reconciler may still be removing it.
-	if !pollUntil(ctx, func() bool { _, err := os.Lstat(in.vmDir); return errors.Is(err, fs.ErrNotExist) }) {
+	if !pollUntil(ctx, func() bool { return !isVMDir(in.vmDir) }) {
 		return nil, fmt.Errorf("the destination still has an earlier copy of the VM in %s", in.vmDir)
 	}
 	in.ownsDir = true
-	if err := makeDir(in.vmDir); err != nil {
+	if err := makeVMDir(in.vmDir); err != nil {
 		return nil, err
 	}
 	ours, theirs, err := qemu.SocketPair()

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
+	"path/filepath"
 	"strconv"
-	"sync"
 
 	"github.com/rs/zerolog"
 
@@ -17,18 +16,20 @@ import (
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/vmd/libvirt"
 	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/dataplane"
 )
 
 // qemuDriver runs VMs with QEMU, either directly or through libvirt.
 type qemuDriver struct {
 	*config.Config
-	log     zerolog.Logger
-	disks   *sharedDisks
-	vmCPUs  cpuset.Set // vmCPUs is the affinity of VMs. If it is empty, they inherit that of this process.
-	trialMu sync.Mutex
-	// accelerators caches the fastest working accelerator for each kernel path. It is guarded by trialMu.
-	accelerators map[string]qemu.Accelerator
+	log    zerolog.Logger
+	disks  *sharedDisks
+	vmCPUs cpuset.Set // vmCPUs is the affinity of VMs. If it is empty, they inherit that of this process.
+	// confirm returns an error unless the VM with the given ID is still assigned to this host (see liveness.go).
+	confirm func(ctx context.Context, id uint64) error
+
+	accelerators accelerators
 	libvirt      libvirt.Host
 }
 
@@ -67,6 +68,9 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	if err != nil {
 		return nil, fmt.Errorf("address of %s: %w", m.Name, err)
 	}
+	if err := vmhost.CheckSearchable(filepath.Dir(vmDir)); err != nil {
+		return nil, err
+	}
 	p, err := callStorage(ctx, vmDir, func() (*bootFiles, error) {
 		if from != nil && c.Image != "" {
 			if err := e.disks.requireDisk(vmDir); err != nil {
@@ -78,7 +82,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	if err != nil {
 		return nil, err
 	}
-	accel, err := e.accelerator(ctx, c.Kernel)
+	accel, err := e.accelerators.choose(ctx, c.Kernel, e.log, func() error { return e.tryKVM(ctx, c.Kernel) })
 	if err == nil && from != nil {
 		err = from.checkCompatible(accel)
 	}
@@ -96,6 +100,8 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	}
 	if from != nil {
 		err = qemu.Unplug(deviceOf(m.ID))
+	} else {
+		err = e.confirm(ctx, m.ID)
 	}
 	if err := errors.Join(err, e.Fence(a)); err != nil {
 		return nil, err
@@ -171,33 +177,17 @@ func asRunningVM[M runningVM](m M, err error) (runningVM, error) {
 	return m, nil
 }
 
-// accelerator returns the fastest accelerator with which a kernel runs on this host. The first call for each kernel
-// boots a trial VM. kernel is empty for a VM that boots the kernel inside its image, which cannot be tried.
-func (e *qemuDriver) accelerator(ctx context.Context, kernel string) (qemu.Accelerator, error) {
-	e.trialMu.Lock()
-	defer e.trialMu.Unlock()
-	if accel, known := e.accelerators[kernel]; known {
-		return accel, nil
-	}
-	vmDir, accel := vmDirPath(e.Virtual.Dir, "try", trialID), qemu.KVM
-	defer os.RemoveAll(vmDir)
-	err := makeDir(vmDir)
-	try := qemu.Try
+// tryKVM returns an error unless a trial VM boots the kernel with KVM.
+func (e *qemuDriver) tryKVM(ctx context.Context, kernel string) error {
+	vmDir, try := vmDirPath(e.Virtual.Dir, trialName, trialID), qemu.Try
 	if e.Virtual.Driver == config.DriverLibvirt {
 		try = e.libvirt.Try
 	}
-	if err == nil {
-		err = try(ctx, vmDir, kernel, firstUser, accel)
+	if err := makeVMDir(vmDir); err != nil {
+		return err
 	}
-	if err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, libvirt.ErrUnavailable)) {
-		return "", err // This failure says nothing about the kernel, so it is not cached.
-	}
-	if err != nil {
-		accel = qemu.Emulated
-		e.log.Warn().Err(err).Str("kernel", kernel).Msg("KVM does not work with this kernel; its VMs will be emulated, which is slow")
-	}
-	e.accelerators[kernel] = accel
-	return accel, nil
+	defer func() { _ = removeVMDir(vmDir) }() // The next rollcall-vmd removes anything that is left.
+	return try(ctx, vmDir, kernel, firstUser, qemu.KVM)
 }
 
 // Fence implements driver.

@@ -60,9 +60,7 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 			s.cancel()
 			delete(rec.vms, id)
 		} else if r := p.latestReport(s); r != nil {
-			if s.needsStorage {
-				rec.explainStorageWait(&p, r)
-			}
+			rec.explainStorageWait(&p, s, r)
 			reports = append(reports, *r)
 		}
 		if s.task == nil && !s.result.next.IsZero() {
@@ -71,7 +69,9 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 	}
 	reports = append(reports, rec.readyReports(&p)...)
 	p.repeatWithin(rec.expireDisks(p.desired, time.Now()))
-	if err := rec.client.Report(ctx, reports); err != nil && ctx.Err() == nil {
+	reportCtx, cancel := context.WithTimeout(ctx, daemonTimeout)
+	defer cancel()
+	if err := rec.client.Report(reportCtx, reports); err != nil && ctx.Err() == nil {
 		rec.log.Warn().Err(err).Msg("failed to report the status of the VMs to rollcalld")
 		p.repeatWithin(reconnectInterval)
 	}
@@ -179,7 +179,7 @@ func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a 
 		rec.reconcileMigration(ctx, p, m, a)
 	}
 	if m.guest != nil && p.desired.Valid && !rec.daemonLost.Load() {
-		rec.clearClaim(ctx, p, m)
+		rec.recordOwnership(ctx, p, m)
 	}
 }
 
@@ -237,10 +237,15 @@ func (rec *reconciler) mayStart(ctx context.Context, p *pass, m *vm) bool {
 	return true
 }
 
-// start starts a VM and logs the outcome. If another host still has the lock on the VM's shared disk, start claims it.
+// start starts a VM and logs the outcome. If another host may still use the VM's shared disk, start claims it.
 func (rec *reconciler) start(ctx context.Context, m *vm, a *assignment) {
 	before := m.report
-	err := m.start(ctx, rec.driver, a)
+	err := rec.awaitExclusiveDisk(ctx, m, a)
+	if err == nil {
+		err = m.start(ctx, rec.driver, a)
+	} else {
+		m.recordWait(err.Error())
+	}
 	if err == nil {
 		rec.log.Info().Str("machine", a.spec.Name).Msg("started the VM")
 		rec.watch(ctx, m)

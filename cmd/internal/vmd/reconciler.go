@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/view/publish"
 )
 
@@ -29,6 +30,11 @@ type reconciler struct {
 	log    zerolog.Logger
 	// socket is the path at which consoles and retained disks are served to rollcalld.
 	socket string
+	// images is the directory of the files that VMs boot from.
+	images string
+	// heartbeatPath is the path of the file in which liveness shows rollcalld that the loop runs.
+	heartbeatPath string
+	liveness      liveness
 	// exitErr is set if the configuration no longer lists this node as a VM host. run then returns it as soon as no VM
 	// is left.
 	exitErr error
@@ -67,16 +73,21 @@ type reconciler struct {
 
 // run reconciles the host until ctx is canceled. The VMs keep running after it returns, and while rollcalld is down.
 func (rec *reconciler) run(ctx context.Context) error {
-	if err := rec.adopt(ctx); err != nil {
+	heartbeat, err := vmhost.OpenHeartbeat(rec.heartbeatPath)
+	if err != nil {
+		rec.log.Warn().Err(err).Msg("rollcalld will not notice if this service hangs")
+	} else {
+		defer heartbeat.Close()
+	}
+	rec.liveness.heartbeat = heartbeat
+	if err := feedWatchdogDuring(func() error { return rec.adopt(ctx) }); err != nil { // This waits for libvirt.
 		return err
 	}
 	rec.resumeControl(ctx)
 	defer rec.startSocketServer(ctx)()
 	updates := make(chan update)
 	go rec.followDaemon(ctx, updates)
-	if rec.disks != nil {
-		go rec.monitorStorage(ctx)
-	}
+	go rec.monitorStorage(ctx)
 	defer rec.awaitSteps(stepLimit)
 	return rec.loop(ctx, updates)
 }
@@ -86,17 +97,25 @@ func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 	var desired *publish.HostedDocument // It is nil until rollcalld has answered.
 	nextPass := time.NewTimer(0)
 	defer nextPass.Stop()
+	heartbeat := time.NewTicker(vmhost.HeartbeatInterval)
+	defer heartbeat.Stop()
 	for {
+		rec.liveness.beat()
 		reconnected, newPass := false, true
 		select {
 		case u := <-updates:
 			desired, reconnected = u.desired, u.first
+			if u.first && !rec.liveness.isOverdue() {
+				rec.liveness.stalled.Store(false)
+			}
 		case r := <-rec.retention.requests:
 			r.result <- rec.applyDiskRequest(r.DiskRequest, desired)
 		case <-rec.finished:
 			newPass = false
 		case <-rec.wakeup:
 		case <-nextPass.C:
+		case <-heartbeat.C:
+			continue
 		case <-ctx.Done():
 			return nil
 		}
@@ -144,7 +163,9 @@ func (rec *reconciler) followDaemon(ctx context.Context, updates chan<- update) 
 			case <-ctx.Done():
 			}
 		}
-		rec.daemonLost.Store(true)
+		if !rec.daemonLost.Swap(true) {
+			rec.wake() // The VMs' steps must begin to poll for claims.
+		}
 		select {
 		case <-time.After(reconnectInterval):
 		case <-ctx.Done():

@@ -29,11 +29,14 @@ func discardVMDir(vmDir string) error {
 	if err := retainDisk(vmDir); err != nil {
 		return err
 	}
-	return os.RemoveAll(vmDir)
+	return removeVMDir(vmDir)
 }
 
 // retainDisk moves the disk in the directory of a VM, if there is one, to the retained disks.
 func retainDisk(vmDir string) error {
+	if _, own := ownDirMode(vmDir); !own {
+		return nil
+	}
 	disk := filepath.Join(vmDir, diskFile)
 	if info, err := os.Lstat(disk); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
@@ -135,7 +138,7 @@ func (r retainedDisks) remove(d *publish.RetainedDisk) error {
 // restore makes a retained disk the disk of its VM, which must not run. A disk that the VM has here is retained.
 func (r retainedDisks) restore(d *publish.RetainedDisk) error {
 	vmDir := vmDirPath(r.dir, d.Machine, d.MachineID)
-	if err := errors.Join(retainDisk(vmDir), makeDir(vmDir)); err != nil {
+	if err := errors.Join(retainDisk(vmDir), makeVMDir(vmDir)); err != nil {
 		return err
 	}
 	if err := renameDurably(d.Path, filepath.Join(vmDir, diskFile)); err != nil {

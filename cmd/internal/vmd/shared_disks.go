@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,18 +24,19 @@ import (
 //
 //	NAME.ID.qcow2          the disk of a VM
 //	NAME.ID.qcow2.claimed  another host's request for the disk (see claims.go)
-//	created/NAME.ID.qcow2  an empty file that records that the VM has had a disk (see disk.go)
+//	created/NAME.ID.qcow2  the record that the VM has had a disk (see disk.go), with the host that ran it last
 //	hosts/HOST             the proof that a host sees this storage (see storage_identity.go)
+//	locks/HOST             a file that the host keeps locked (see storage_locks.go)
 //
-// Every method except path blocks if the storage hangs, so it must run in callStorage.
+// Every method except the paths blocks if the storage hangs, so it must run in callStorage.
 type sharedDisks struct {
 	dir    string   // dir is this cluster's directory on the storage, which several clusters may use.
-	images string   // images is the directory of the images that the disks are based on.
 	local  string   // local contains the directories of this host's VMs.
 	node   string   // node is the name of this host.
 	others []string // others lists the other configured VM hosts.
 
 	verifyMu sync.Mutex // verifyMu serializes the calls of verify.
+	locks    lockTest
 }
 
 // These names are in sharedDisks.dir.
@@ -42,6 +44,7 @@ const (
 	diskSuffix = ".qcow2"
 	createdDir = "created"
 	hostsDir   = "hosts"
+	locksDir   = "locks"
 )
 
 // sharedDisksOf returns the configured shared storage, or nil if there is none. local contains the VMs' directories.
@@ -50,7 +53,7 @@ func sharedDisksOf(c *config.Config, local string) *sharedDisks {
 		return nil
 	}
 	return &sharedDisks{
-		dir: filepath.Join(c.Virtual.Disks, c.Cluster), images: c.Virtual.Images, local: local, node: c.Node,
+		dir: filepath.Join(c.Virtual.Disks, c.Cluster), local: local, node: c.Node,
 		others: slices.DeleteFunc(slices.Clone(c.Virtual.Hosts), func(host string) bool { return host == c.Node }),
 	}
 }
@@ -58,6 +61,11 @@ func sharedDisksOf(c *config.Config, local string) *sharedDisks {
 // path returns the path of a VM's shared disk, which is named after the VM's directory.
 func (d *sharedDisks) path(vmDir string) string {
 	return filepath.Join(d.dir, filepath.Base(vmDir)+diskSuffix)
+}
+
+// recordPath returns the path of the record of a VM's shared disk.
+func (d *sharedDisks) recordPath(vmDir string) string {
+	return filepath.Join(d.dir, createdDir, filepath.Base(vmDir)+diskSuffix)
 }
 
 // revalidate makes the next lookups in dir reflect the changes of other hosts. An NFS client caches the result of each
@@ -96,26 +104,56 @@ func listCurrent(dir string) (names []string, _ error) {
 	return names, err
 }
 
+// sharedFile matches the names of a VM's files on the storage: the disk, a claim, and a disk that is being created.
+var sharedFile = regexp.MustCompile(`^` + vmNamePattern + `\.qcow2(?:\.claimed|\.new[0-9]+)?$`)
+
+// idInName returns the ID of the VM that a file on the storage is named after. found is false for any other name.
+func idInName(name string) (id uint64, found bool) {
+	parts := sharedFile.FindStringSubmatch(name)
+	if parts == nil {
+		return 0, false
+	}
+	id, _ = strconv.ParseUint(parts[1], 10, 64) // The pattern admits no number that overflows.
+	return id, true
+}
+
+// namesByID groups the names that idInName accepts by the VM's ID.
+func namesByID(names []string) map[uint64][]string {
+	byID := map[uint64][]string{}
+	for _, name := range names {
+		if id, found := idInName(name); found {
+			byID[id] = append(byID[id], name)
+		}
+	}
+	return byID
+}
+
 // sweep removes the files of deleted VMs. It keeps those of VMs that this host has not heard of yet. It also records
 // the creation of each disk that has no such record, because release 06af87a creates disks without one.
 func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
-	created := filepath.Join(d.dir, createdDir)
-	files, listErr := listCurrent(d.dir)
-	records, err := listCurrent(created)
+	names, listErr := listCurrent(d.dir)
+	recordNames, err := listCurrent(filepath.Join(d.dir, createdDir))
 	if err := errors.Join(listErr, err); err != nil {
 		return err
 	}
-	for _, name := range files {
-		id, named := idInName(name)
-		if _, recorded := slices.BinarySearch(records, name); named && all.Deleted(id) {
-			err = errors.Join(err, removeIfExists(filepath.Join(d.dir, name)))
-		} else if named && !recorded && strings.HasSuffix(name, diskSuffix) && diskExists(filepath.Join(d.dir, name)) {
-			err = errors.Join(err, d.recordCreation(name))
+	files, records := namesByID(names), namesByID(recordNames)
+	for id, names := range files {
+		for _, name := range names {
+			if all.Deleted(id) && !d.holdsData(name) {
+				err = errors.Join(err, removeIfExists(filepath.Join(d.dir, name)))
+			}
+		}
+		// Of several disks with one ID, all but one are an operator's copies, and only a start shows which one is not.
+		disks := slices.DeleteFunc(names, func(name string) bool { return records[id] != nil || !d.holdsData(name) })
+		if len(disks) == 1 && !all.Deleted(id) {
+			err = errors.Join(err, d.recordCreation(disks[0]))
 		}
 	}
-	for _, name := range records {
-		if id, named := idInName(name); named && all.Deleted(id) {
-			err = errors.Join(err, removeIfExists(filepath.Join(created, name)))
+	for id, names := range records {
+		for _, name := range names {
+			if all.Deleted(id) {
+				err = errors.Join(err, d.removeRecorded(name))
+			}
 		}
 	}
 	if err != nil {
@@ -124,12 +162,22 @@ func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
 	return nil
 }
 
-// idInName returns the ID in a file name of the form NAME.ID or NAME.ID.SUFFIX.
-func idInName(name string) (id uint64, found bool) {
-	_, rest, _ := strings.Cut(name, ".")
-	digits, _, _ := strings.Cut(rest, ".")
-	id, err := strconv.ParseUint(digits, 10, 64)
-	return id, err == nil
+// holdsData reports whether a name that idInName accepts may be that of a disk with data. Such a file is deleted only
+// if createdDir shows that a host has created it.
+func (d *sharedDisks) holdsData(name string) bool {
+	if !strings.HasSuffix(name, diskSuffix) {
+		return false
+	}
+	info, err := os.Stat(filepath.Join(d.dir, name))
+	return err != nil || info.Size() > 0
+}
+
+// removeRecorded deletes a disk and then its record, so that a later sweep finishes an interrupted removal.
+func (d *sharedDisks) removeRecorded(name string) error {
+	if err := removeIfExists(filepath.Join(d.dir, name)); err != nil {
+		return err
+	}
+	return removeIfExists(filepath.Join(d.dir, createdDir, name))
 }
 
 // removeIfExists removes a file that another host may have removed first.

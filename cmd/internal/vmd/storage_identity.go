@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/vmhost"
 )
 
 // A mount point without its file system looks like empty storage, so a host must prove that it sees the storage of the
@@ -50,6 +51,9 @@ func (d *sharedDisks) verify() (confirmed bool, _ error) {
 		confirmed, err = true, d.checkToken(token)
 	case errors.Is(err, fs.ErrNotExist):
 		confirmed, err = d.confirm()
+	}
+	if err == nil {
+		err = d.testLocks()
 	}
 	if err != nil {
 		return false, &storageError{err}
@@ -126,8 +130,8 @@ func (d *sharedDisks) isLockedElsewhere(name string) bool {
 		return false
 	}
 	defer f.Close()
-	lock := unix.Flock_t{Type: unix.F_WRLCK} // The range is the whole file.
-	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK
+	locked, _ := vmhost.IsLocked(f)
+	return locked
 }
 
 // storeToken writes a new token to the storage and then to this host.

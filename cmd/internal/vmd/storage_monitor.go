@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// storageProbeInterval is the time between probes of working storage. Storage with a problem is probed every
-	// retryMin.
+	// storageProbeInterval is the time between probes of working storage. Storage with a problem, or whose locks
+	// are being tested, is probed every retryMin.
 	storageProbeInterval = 5 * time.Second
 	// storageProbeTimeout is how long a probe may take before the storage counts as hung.
 	storageProbeTimeout = 10 * time.Second
@@ -31,18 +31,25 @@ type storageState struct {
 	changed chan struct{} // changed requests a sweep.
 }
 
-// monitorStorage probes the shared storage and reports the results to rollcalld, until ctx is canceled.
+// monitorStorage probes the image directory and any shared storage, and reports the results to rollcalld, until ctx is
+// canceled.
 func (rec *reconciler) monitorStorage(ctx context.Context) {
-	go rec.sweepStorage(ctx)
+	if rec.disks != nil {
+		go rec.sweepStorage(ctx)
+	}
 	for {
 		report := rec.probeStorage(ctx, storageProbeTimeout)
 		if d := rec.desired.Load(); d != nil && d.Storage {
+			report := report
+			if rec.disks == nil {
+				report.Problem, report.ImageProblem = "", report.Problem
+			}
 			reportCtx, cancel := context.WithTimeout(ctx, storageProbeTimeout)
 			_ = rec.client.ReportStorage(reportCtx, report) // The loop logs it if rollcalld is unreachable.
 			cancel()
 		}
 		interval := storageProbeInterval
-		if report.Problem != "" {
+		if report.Problem != "" || rec.disks != nil && rec.disks.isTestingLocks() {
 			interval = retryMin
 		}
 		select {
@@ -53,16 +60,16 @@ func (rec *reconciler) monitorStorage(ctx context.Context) {
 	}
 }
 
-// probeStorage checks the shared storage once. If the result has changed, it logs that and requests a pass.
+// probeStorage checks the storage once. If the result has changed, it logs that and requests a pass.
 func (rec *reconciler) probeStorage(ctx context.Context, timeout time.Duration) publish.StorageReport {
 	now, before := publish.StorageReport{Since: time.Now()}, rec.storage.problem.Load()
-	err := rec.disks.probe(ctx, timeout)
+	err := rec.probe(ctx, timeout)
 	switch {
 	case ctx.Err() != nil, err == nil && before == nil:
 		return now
 	case err == nil:
 		rec.storage.problem.Store(nil)
-		rec.log.Info().Msg("the shared storage is usable")
+		rec.log.Info().Msg("the storage is usable")
 		notify(rec.storage.changed)
 		rec.wake()
 		return now
@@ -72,27 +79,35 @@ func (rec *reconciler) probeStorage(ctx context.Context, timeout time.Duration) 
 	now.Problem = err.Error()
 	rec.storage.problem.Store(&now)
 	if before == nil || before.Problem != now.Problem {
-		rec.log.Warn().Err(err).Msg("the shared storage is not usable; this host starts no VM that needs it")
+		rec.log.Warn().Err(err).Msg("the storage is not usable; this host starts no VM that needs it")
 		rec.wake()
 	}
 	return now
 }
 
-// probe returns an error if the storage hangs or is not the right one. Unlike other methods, it may be called directly.
-func (d *sharedDisks) probe(ctx context.Context, timeout time.Duration) error {
+// probe returns an error if the image directory or the shared storage hangs, or if the latter is not fit for use.
+func (rec *reconciler) probe(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := callStorage(ctx, "probe "+d.local, func() (bool, error) {
+	d, images := rec.disks, rec.images
+	_, err := callStorage(ctx, "probe "+rec.dir, func() (bool, error) {
 		// These calls reach the server even if everything else is cached. Only their duration matters.
+		_, _ = freeSpace(images)
+		if d == nil {
+			return true, nil
+		}
 		_, _ = freeSpace(d.dir)
-		_, _ = freeSpace(d.images)
 		return d.verify()
 	})
 	// Storage can answer these queries while its data servers hang.
-	if errors.Is(err, errStorageHangs) || hasOverdueStorageCall() {
-		return fmt.Errorf("%s or the image directory does not answer: check the storage server and the network to it", filepath.Dir(d.dir))
+	if !errors.Is(err, errStorageHangs) && !hasOverdueStorageCall() {
+		return err
 	}
-	return err
+	hung := "the image directory " + images
+	if d != nil {
+		hung = filepath.Dir(d.dir) + " or " + hung
+	}
+	return fmt.Errorf("%s does not answer: check the storage server and the network to it", hung)
 }
 
 // reconcileStorage passes the list of VMs on to sweepStorage, and requests a sweep if the list has changed.
@@ -136,10 +151,15 @@ func (rec *reconciler) needsSharedStorage(m *vm, a *assignment) bool {
 	return rec.disks != nil && a != nil && a.cluster.Image != "" && !hasLocalDisk(m.dir)
 }
 
-// explainStorageWait puts the storage's problem, if there is one, into the report on a VM that needs the storage and
-// does not run. rollcalld then hands the VM over to another host.
-func (rec *reconciler) explainStorageWait(p *pass, r *publish.MachineReport) {
-	if problem := rec.storage.problem.Load(); problem != nil && !hasProcess(r) {
+// explainStorageWait puts the storage's problem, if there is one, into the report on a VM that cannot start because of
+// it. If the VM needs the shared storage, rollcalld then hands the VM over to another host.
+func (rec *reconciler) explainStorageWait(p *pass, s *stepper, r *publish.MachineReport) {
+	problem := rec.storage.problem.Load()
+	switch {
+	case problem == nil || hasProcess(r):
+	case s.needsStorage:
 		r.State, r.Since, r.Why, r.NeedsStorage = publish.MachineWaits, problem.Since, problem.Problem, p.desired.Storage
+	case s.mayStart && s.task != nil && r.Why == "": // The start has not finished, and may be reading an image.
+		r.Why = problem.Problem
 	}
 }

@@ -32,7 +32,10 @@ type vm struct {
 	arrival      *migrationRecord   // arrival is the live migration that brought the VM here, or nil.
 	removed      bool               // removed is set if the latest step removed the VM from this host.
 	spaceRetry   spaceRetry
-	claimCleared bool // claimCleared is set once any claim has been removed under the current fencing token.
+	ownsDisk     bool // ownsDisk is set once recordOwnership has succeeded under the current fencing token.
+	// claimed is when awaitExclusiveDisk claimed the disk, or zero. claimToken is the fencing token of that time.
+	claimed    time.Time
+	claimToken *publish.Right
 
 	steps stepper
 }
@@ -68,10 +71,7 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 		m.guest, err = d.Start(ctx, m.dir, a)
 	}
 	if why := m.reasonToWait(a, err); why != "" {
-		if m.report.State != publish.MachineWaits {
-			m.report.State, m.report.Since = publish.MachineWaits, time.Now()
-		}
-		m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
+		m.recordWait(why)
 		return err
 	}
 	m.report.Starts++
@@ -85,11 +85,19 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	return nil
 }
 
+// recordWait records why the VM cannot start yet, and schedules the next attempt.
+func (m *vm) recordWait(why string) {
+	if m.report.State != publish.MachineWaits {
+		m.report.State, m.report.Since = publish.MachineWaits, time.Now()
+	}
+	m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
+}
+
 // lockPatience is how long a lock may outlast a crashed host. It exceeds the 90 s for which NFS 4 keeps such locks.
 const lockPatience = 3 * time.Minute
 
-// reasonToWait returns why the VM must wait for its disk after a start returned err, or "" if it need not. Such a start
-// does not count towards startsMax, because the VM is not at fault.
+// reasonToWait returns why the VM must wait after a start returned err, or "" if it need not. Such a start does not
+// count towards startsMax, because the VM is not at fault.
 func (m *vm) reasonToWait(a *assignment, err error) string {
 	const locked = "its disk is still locked by its previous host"
 	var missing *missingDiskError
@@ -98,7 +106,7 @@ func (m *vm) reasonToWait(a *assignment, err error) string {
 		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
 	case qemu.Locked(err):
 		return locked
-	case errors.As(err, &missing), errors.Is(err, errDisksUnset), a.cluster.Image != "" && isStorageFault(err):
+	case errors.As(err, &missing), errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}
 	return ""
@@ -112,16 +120,17 @@ func (m *vm) useToken(a *assignment) error {
 		return err
 	}
 	path := filepath.Join(m.dir, tokenFile)
-	if before, _ := os.ReadFile(path); !bytes.Equal(before, encoded) {
+	_, own := ownDirMode(m.dir)
+	if before, _ := os.ReadFile(path); !own || !bytes.Equal(before, encoded) {
 		if a.spec.Disk != "" {
 			err = discardVMDir(m.dir)
 		}
-		if err = errors.Join(err, makeDir(m.dir)); err == nil {
+		if err = errors.Join(err, makeVMDir(m.dir)); err == nil {
 			err = os.WriteFile(path, encoded, 0o600)
 		}
 	}
 	if err == nil {
-		m.token, m.claimCleared = a.token, false
+		m.token, m.ownsDisk = a.token, false
 	}
 	return err
 }
@@ -133,6 +142,9 @@ const tokenFile = "right"
 // adopt takes over the VM in m.dir if an earlier process left it running.
 func (m *vm) adopt(ctx context.Context, d driver) (err error) {
 	if m.guest, err = d.Adopt(ctx, m.dir); err != nil {
+		return err
+	}
+	if err := makeVMDir(m.dir); err != nil { // The directory may have no marker yet.
 		return err
 	}
 	m.loadHistory()
@@ -218,8 +230,12 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
+	m.claimed = time.Time{}
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
-	if err := os.Remove(filepath.Join(m.dir, tokenFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, own := ownDirMode(m.dir); !own {
+		return nil
+	}
+	if err := removeIfExists(filepath.Join(m.dir, tokenFile)); err != nil {
 		return fmt.Errorf("remove the fencing token of a stopped VM: %w", err)
 	}
 	return nil
@@ -238,10 +254,7 @@ func (m *vm) remove() error {
 	if err := m.stop(); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(m.dir); err != nil {
-		return fmt.Errorf("remove the directory of a VM: %w", err)
-	}
-	return nil
+	return removeVMDir(m.dir)
 }
 
 // restartReasonFile, in a VM's directory, holds the reason for the latest restart, so that the next rollcall-vmd can

@@ -117,3 +117,27 @@ func (h *host) awaitStorageCheck(name, want string) {
 		return ""
 	})
 }
+
+// TestLocalLocksAreFound gives each host its own FUSE mount of one directory, so that the hosts share files but not
+// locks. Both hosts must refuse that storage, and accept it again once their locks cross hosts.
+func TestLocalLocksAreFound(t *testing.T) {
+	hosts := []string{"n02", "n03"}
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 3, VMHosts: hosts, Disks: true})
+	disks := filepath.Join(filepath.Dir(h.images), "disks")
+	h.startVMD(hosts...)
+	for _, name := range hosts {
+		h.awaitStorageCheck(name, "OK")
+	}
+	for _, name := range hosts {
+		h.mountFor(name, nil, "bindfs", "-o", "attr_timeout=0,entry_timeout=0,negative_timeout=0", disks, disks)
+	}
+	for _, name := range hosts {
+		h.awaitStorageCheck(name, "do not reach other hosts")
+	}
+	for _, name := range hosts {
+		h.mountFor(name, nil, "umount", "--lazy", disks)
+	}
+	for _, name := range hosts {
+		h.awaitStorageCheck(name, "OK")
+	}
+}

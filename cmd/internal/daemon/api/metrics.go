@@ -253,7 +253,7 @@ var (
 	vmFrames          = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
 	vmsGauge          = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
 	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
-	vmStorage         = gauge("machine_storage_usable", "1 if this host can use the shared storage for VM disks, and 0 if the storage hangs or is not the one that the other hosts use.")
+	vmStorage         = gauge("machine_storage_usable", "1 if this host can use its image directory and any shared storage for VM disks, and 0 if either hangs, or if the storage is not the one that the other hosts use or has no working locks.")
 	vmCPUs            = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
 	vmMemory          = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
 	rpcs              = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
@@ -291,6 +291,11 @@ func NewInstruments() *Instruments {
 		}, []string{"result"}),
 		detection: durations("detection", "Time from a member's first missed round to the decision to remove it, for changes that this node led."),
 		change:    durations("view_change", "Time from the decision to change the view until a quorum had voted, for changes that this node led."),
+	}
+	// Prometheus counts an event only if the series has a sample from before it.
+	for _, level := range []string{"0", "1"} {
+		m.detection.WithLabelValues(level)
+		m.change.WithLabelValues(level)
 	}
 	m.hooks.WithLabelValues("ok")
 	m.hooks.WithLabelValues("failed")

@@ -46,6 +46,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	}
 	d.Amiss = s.Problems()
 	d.StorageProblem, _ = s.StorageProblem()
+	d.VMDProblem = s.VMDProblem()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)

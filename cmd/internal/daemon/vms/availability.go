@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/control/virtual"
 )
 
@@ -19,7 +20,8 @@ import (
 // reports that to the cluster, which assigns its VMs to other hosts. If only rollcall-vmd is missing, the VMs that are
 // already running stay where they are.
 //
-// A host becomes unavailable after rollcall-vmd has been absent for vmdAbsentLimit.
+// A host becomes unavailable after rollcall-vmd has been absent or hung for vmdAbsentLimit. liveness.go in package vmd
+// explains why a rollcall-vmd that recovers from a hang starts none of the VMs that were given away.
 
 const (
 	hostCheckInterval = time.Second
@@ -52,6 +54,22 @@ func (vmdDir) VMRunning(id uint64) bool {
 	return err == nil
 }
 
+// vmdSilence returns the time since rollcall-vmd last showed that it works. It returns 0 if that is unknown.
+func (s *Hosting) vmdSilence() time.Duration {
+	if s.readSilence == nil {
+		return 0
+	}
+	return s.readSilence()
+}
+
+// VMDProblem describes a hang of this host's rollcall-vmd. It returns "" if there is none.
+func (s *Hosting) VMDProblem() string {
+	if len(s.Config.Virtual.Hosts) == 0 || s.vmdSilence() < vmhost.HungAfter {
+		return ""
+	}
+	return "rollcall-vmd on " + s.Config.Node + " does not respond: check the file system of its directory, and restart it"
+}
+
 // RunHostChecks periodically reports this host's availability to the cluster, and requests the live migrations that
 // draining and balancing need. It returns when ctx is canceled.
 func (s *Hosting) RunHostChecks(ctx context.Context) {
@@ -75,9 +93,13 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 		if len(t.Clusters) == 0 {
 			continue
 		}
-		vmdRunning := s.Local.VMDRunning()
-		if vmdRunning {
-			lastSeen = time.Now()
+		vmdRunning := false
+		if s.Local.VMDRunning() {
+			silence := s.vmdSilence()
+			vmdRunning, lastSeen = silence < vmhost.HungAfter, time.Now()
+			if !vmdRunning {
+				lastSeen = lastSeen.Add(-silence)
+			}
 		}
 		s.advanceDrain(ctx, t, vmdRunning)
 		reports := s.copyReports()
@@ -98,7 +120,7 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 
 // availabilityOrders returns the orders that report a change in this host's availability and give up the VMs that it
 // cannot run. listed is whether the configuration lists the host in hosts, and vmdRunning is whether rollcall-vmd is
-// running.
+// running and responsive.
 func availabilityOrders(t *virtual.Table, node string, listed, vmdRunning bool, local LocalState) (orders []virtual.Order) {
 	var giveUp, release []string
 	for c, m := range allVMs(t) {
@@ -115,7 +137,7 @@ func availabilityOrders(t *virtual.Table, node string, listed, vmdRunning bool, 
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRelease, Names: strings.Join(release, ","), Host: node, Version: t.Version})
 	}
 	_, away := slices.BinarySearch(t.Away, node)
-	why := "rollcall-vmd is not running there"
+	why := "rollcall-vmd is not running there, or hangs"
 	if !listed {
 		why = virtual.NotNamed
 	}

@@ -62,6 +62,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
 		return err
 	}
+	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.
+		return fmt.Errorf("the command was abandoned before it was submitted: %w", err)
+	}
 	if err := s.client.submit(ctx, &order); err != nil {
 		if valid, _ := s.Lease(s.Installed().Cluster); !valid {
 			return fmt.Errorf("this node has no valid view, so it cannot get commands confirmed: %w", err)

@@ -120,7 +120,7 @@ func relocationReason(t *virtual.Table, top *view.Group, m *virtual.Machine) str
 	case m.Failed.Last == m.Disk:
 		return m.Disk + " gave up: " + m.Failed.Reason()
 	case away:
-		return m.Disk + ", its previous host, could not run VMs because rollcall-vmd was not running there"
+		return m.Disk + ", its previous host, could not run VMs because rollcall-vmd was not running there, or hung"
 	case !isMember(top, m.Disk):
 		return m.Disk + ", its previous host, left the view: see rollcall why " + m.Disk
 	}

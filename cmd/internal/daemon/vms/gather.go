@@ -1,6 +1,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -15,9 +16,10 @@ import (
 )
 
 // localReports returns the status of this host's VMs by ID. It uses the last reports of rollcall-vmd if that is
-// running, and otherwise checks which VM processes exist.
+// running and responsive, and otherwise checks which VM processes exist.
 func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineReport {
-	reports, vmdRunning := s.copyReports(), s.Local.VMDRunning()
+	reports, hang := s.copyReports(), s.VMDProblem()
+	vmdRunning := hang == "" && s.Local.VMDRunning()
 	if reports == nil {
 		reports = map[uint64]publish.MachineReport{}
 	}
@@ -39,7 +41,7 @@ func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineRepor
 		default:
 			r = publish.MachineReport{ID: m.ID, State: publish.MachineWaits}
 			if !vmdRunning {
-				r.Why = "rollcall-vmd is not running on " + m.Host
+				r.Why = cmp.Or(hang, "rollcall-vmd is not running on "+m.Host)
 			}
 		}
 		reports[m.ID] = r

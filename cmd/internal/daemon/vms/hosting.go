@@ -29,6 +29,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
@@ -46,6 +47,9 @@ type Hosting struct {
 	AskMachines func(ctx context.Context, daemon string, of rpc.Scope) ([]publish.MachineReport, error)
 	AskBridge   func(ctx context.Context, daemon string) ([]netip.Addr, error)
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
+
+	// readSilence, if not nil, returns the time since the latest heartbeat of rollcall-vmd.
+	readSilence func() time.Duration
 
 	Local   LocalState
 	OnEvent func(*control.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
@@ -73,10 +77,12 @@ type Hosting struct {
 
 // New returns the Hosting of a node. offer must pass an input to the daemon's event loop.
 func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) error) *Hosting {
+	heartbeat := vmhost.HeartbeatPath(s.Config.Socket)
 	return &Hosting{
 		Survey: s, fenced: fenced, client: tableClient{offer: offer, waiting: map[uint64]chan<- string{}},
 		started: time.Now(), Local: vmdDir(cmp.Or(s.Config.Virtual.Dir, config.VirtualDir)),
-		LocalDisks: localDisks(s.Config.ConsoleSocket()),
+		LocalDisks:  localDisks(s.Config.ConsoleSocket()),
+		readSilence: func() time.Duration { return vmhost.Silence(heartbeat) },
 	}
 }
 

@@ -152,7 +152,7 @@ func (s *Hosting) explainStays(t *virtual.Table, m *virtual.Machine, r *publish.
 		r.Migration = nil // The progress is out of date.
 	}
 	r.Move = nil
-	if why := cmp.Or(whyBlocked(m.Host, vmdRunning, r), s.drainer.reason(m)); why != "" {
+	if why := cmp.Or(s.VMDProblem(), whyBlocked(m.Host, vmdRunning, r), s.drainer.reason(m)); why != "" {
 		r.Move = &publish.MachineMove{Ordered: m.Since, Over: time.Now(), Why: why}
 	}
 }

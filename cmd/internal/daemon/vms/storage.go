@@ -1,6 +1,7 @@
 package vms
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -35,15 +36,15 @@ func (s *Hosting) ReportStorage(r publish.StorageReport) {
 	s.submitAsync(s.storageOrders(s.Table()))
 }
 
-// StorageProblem returns why this host cannot use the shared storage, or "" if it can. known is false if rollcall-vmd
-// has not reported on the storage recently.
+// StorageProblem returns why this host cannot use the shared storage or the image directory, or "" if it can. known is
+// false if rollcall-vmd has not reported on the storage recently.
 func (s *Hosting) StorageProblem() (problem string, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.storage.received) > storageReportLife {
 		return "", false
 	}
-	return s.storage.Problem, true
+	return cmp.Or(s.storage.Problem, s.storage.ImageProblem), true
 }
 
 // storageOrders returns the orders that report a change in this host's access to the shared storage, and that give up

@@ -25,6 +25,7 @@ func TestStorageOrders(t *testing.T) {
 		want    string
 	}{
 		{"the storage works", healthy, storageStatus{received: now}, earlier, false, ""},
+		{"only the images hang", healthy, storageStatus{publish.StorageReport{ImageProblem: "it hangs", Since: earlier}, now}, earlier, false, ""},
 		{"the problem is new", healthy, storageStatus{publish.StorageReport{Problem: "alone", Since: now.Add(time.Minute)}, now}, earlier, true, ""},
 		{"a running VM stays", healthy, storageStatus{hung, now}, earlier, false, "away "},
 		{"the cluster knows", marked, storageStatus{hung, now}, earlier, false, ""},

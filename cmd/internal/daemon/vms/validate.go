@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/image"
@@ -31,11 +32,37 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 		return err
 	}
 	if o.Spec != nil {
-		if err := cmp.Or(checkBootFiles(v.Images, isHost, o.Spec), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
+		if err := cmp.Or(checkBootFilesInTime(v.Images, isHost, o.Spec), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(next.Stays(&withNetwork, hostsIn(v, top, t)), next.Crowds(t, hostsIn(v, top, t)))
+}
+
+// imagesTimeout limits how long a command waits for the image directory.
+const imagesTimeout = 5 * time.Second
+
+// imageChecks is a semaphore that limits the threads which a hung image directory can hold.
+var imageChecks = make(chan struct{}, 4)
+
+// checkBootFilesInTime is checkBootFiles, but gives up if the image directory hangs.
+func checkBootFilesInTime(images string, isHost bool, s *virtual.Spec) error {
+	timeout, result, spec := time.After(imagesTimeout), make(chan error, 1), *s
+	select {
+	case imageChecks <- struct{}{}:
+		go func() {
+			defer func() { <-imageChecks }()
+			result <- checkBootFiles(images, isHost, &spec)
+		}()
+		select {
+		case err := <-result:
+			return err
+		case <-timeout:
+		}
+	case <-timeout:
+	}
+	return fmt.Errorf("virtual cluster %s: the image directory %s did not answer within %v, so nothing was changed: check its storage server",
+		s.Name, images, imagesTimeout)
 }
 
 // checkBootFiles validates the files that a VM boots from. They must be in the images directory, because otherwise any

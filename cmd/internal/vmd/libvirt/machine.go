@@ -244,7 +244,7 @@ func (m *Machine) removeTap() error {
 	}
 	if err == nil && len(device) > 0 {
 		var link netlink.Link
-		if link, err = netlink.LinkByName(string(device)); err == nil {
+		if link, err = netlink.LinkByName(string(device)); err == nil && link.Type() == "tuntap" {
 			err = netlink.LinkDel(link)
 		} else if errors.As(err, new(netlink.LinkNotFoundError)) {
 			err = nil

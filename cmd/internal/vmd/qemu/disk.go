@@ -27,9 +27,9 @@ func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32
 	if err != nil {
 		return fmt.Errorf("create disk: %w", err)
 	}
-	f.Close()
 	temp := f.Name()
 	defer os.Remove(temp)
+	defer f.Close()
 	c := exec.CommandContext(ctx, "qemu-img", "create", "-q", "-f", string(image.QCOW2), "-b", from, "-F", string(base.Format),
 		temp, strconv.FormatUint(max(size, base.Size), 10))
 	if output, err := c.CombinedOutput(); err != nil {
@@ -39,7 +39,7 @@ func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32
 	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
 		_ = os.Remove(path)
 	}
-	err = errors.Join(os.Chmod(temp, 0o600), os.Chown(temp, int(user), int(user)), os.Link(temp, path))
+	err = errors.Join(f.Chmod(0o600), f.Chown(int(user), int(user)), os.Link(temp, path))
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create disk: %w", err)
 	}

@@ -179,11 +179,11 @@ func Adopt(ctx context.Context, dir string) (*Machine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("adopt the VM in %s: %w", dir, err)
 	}
-	fd, err := p.open()
-	if err != nil {
+	if running, err := p.isRunning(); err != nil {
+		return nil, fmt.Errorf("adopt the VM in %s: %w", dir, err)
+	} else if !running {
 		return nil, ErrNotRunning
 	}
-	syscall.Close(fd)
 	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
 	defer cancel()
 	m, err := attach(ctx, dir, p)

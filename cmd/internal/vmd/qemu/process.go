@@ -9,9 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/disk"
 )
@@ -25,21 +24,35 @@ type process struct {
 
 // identify returns the identity of the process that currently has the given PID.
 func identify(pid int) (process, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return process{}, err
-	}
+	p, _, err := inspect(pid)
+	return p, err
+}
+
+// errNoProcess means that no process has the requested PID.
+var errNoProcess = errors.New("no such process")
+
+// inspect returns the identity of the process with the given PID, and whether all of its threads have exited. Only then
+// has the process closed its files.
+func inspect(pid int) (_ process, exited bool, _ error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return process{}, err
+		return process{}, false, err
 	}
-	// startTime is the field number in proc_pid_stat(5). Field 2 is in parentheses and may contain spaces.
-	const startTime = 22
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
+		err = errNoProcess
+	}
+	if err != nil {
+		return process{}, false, err
+	}
+	// These are field numbers in proc_pid_stat(5). Field 2 is in parentheses and may contain spaces.
+	const state, threads, startTime = 3, 20, 22
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	if len(fields) <= startTime-3 {
-		return process{}, fmt.Errorf("/proc/%d/stat: %d fields", pid, len(fields))
+	if len(fields) <= startTime-state {
+		return process{}, false, fmt.Errorf("/proc/%d/stat: %d fields", pid, len(fields))
 	}
-	return process{pid, fields[startTime-3], string(bytes.TrimSpace(boot))}, nil
+	exited = fields[0] == "X" || fields[0] == "Z" && fields[threads-state] == "1"
+	return process{pid, fields[startTime-state], string(bytes.TrimSpace(boot))}, exited, nil
 }
 
 // processFile, in a VM's directory, holds the identity of the VM's QEMU process.
@@ -55,7 +68,7 @@ func (p process) save(dir string) error {
 }
 
 // loadProcess reads the identity of a VM's process. If the file is missing or was damaged by a power cut, it returns
-// the zero process, for which open fails.
+// the zero process, which is never running.
 func loadProcess(dir string) (p process, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, processFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && json.Unmarshal(text, &p) != nil {
@@ -64,16 +77,13 @@ func loadProcess(dir string) (p process, err error) {
 	return p, err
 }
 
-// open returns a pidfd for the process, or an error if the process no longer exists.
-func (p process) open() (fd int, err error) {
-	if fd, err = unix.PidfdOpen(p.PID, 0); err != nil {
-		return -1, err
+// isRunning reports whether the process exists and has not exited. An error means that this is unknown.
+func (p process) isRunning() (bool, error) {
+	now, exited, err := inspect(p.PID)
+	if err != nil && !errors.Is(err, errNoProcess) {
+		return false, fmt.Errorf("inspect process %d: %w", p.PID, err)
 	}
-	if now, err := identify(p.PID); err != nil || now != p {
-		unix.Close(fd)
-		return -1, errors.Join(unix.ESRCH, err)
-	}
-	return fd, nil
+	return err == nil && now == p && !exited, nil
 }
 
 // ErrExiting is wrapped by the error of Machine.Kill if QEMU has received SIGKILL but is still blocked in the kernel.
@@ -81,22 +91,27 @@ var ErrExiting = errors.New("was killed but has not exited yet; it may be blocke
 
 // kill kills the process and waits for it to exit. It is not an error if the process has already exited.
 func (p process) kill(timeout time.Duration) error {
-	fd, err := p.open()
+	// Since Linux 5.3, the handle is a pidfd, which keeps referring to the process that is verified next. Older kernels
+	// offer only the PID, which would have to be reused between the check and the signal to hit another process.
+	handle, err := os.FindProcess(p.PID)
 	if err != nil {
-		return nil
-	}
-	defer unix.Close(fd)
-	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill process %d: %w", p.PID, err)
 	}
-	for deadline := time.Now().Add(timeout); ; {
-		left := time.Until(deadline)
-		if left <= 0 {
-			return fmt.Errorf("process %d %w", p.PID, ErrExiting)
-		}
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(left.Milliseconds())+1)
-		if n > 0 || err != nil && !errors.Is(err, unix.EINTR) {
+	defer func() { _ = handle.Release() }()
+	if running, err := p.isRunning(); !running {
+		return err
+	}
+	if err := handle.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("kill process %d: %w", p.PID, err)
+	}
+	for began, delay := time.Now(), time.Millisecond; time.Since(began) < timeout; delay = min(2*delay, exitPollMax) {
+		time.Sleep(delay)
+		if running, err := p.isRunning(); !running {
 			return err
 		}
 	}
+	return fmt.Errorf("process %d %w", p.PID, ErrExiting)
 }
+
+// exitPollMax is the longest time between two checks for the exit of a killed process.
+const exitPollMax = 10 * time.Millisecond
