@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os/user"
 	"slices"
-	"strconv"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -49,16 +47,15 @@ func (s *Server) authorizeCommand(p Peer) error {
 	return authorizeGroup(p, cmp.Or(s.Group, defaultGroup))
 }
 
-// authorizeGroup returns an error with a remedy unless p is root or a member of the named Unix group.
+// authorizeGroup returns an error with a remedy unless p is root or a member of the Unix group with the given name
+// or number.
 func authorizeGroup(p Peer, name string) error {
 	if p.UID == 0 {
 		return nil
 	}
-	gid := uint32(invalidID)
-	if g, err := user.LookupGroup(name); err == nil {
-		if n, err := strconv.ParseUint(g.Gid, 10, 32); err == nil {
-			gid = uint32(n)
-		}
+	gid, err := accounts.groupID(name)
+	if err != nil {
+		return fmt.Errorf("not permitted for user %d: look up the group %s: %w; check the host's name service, or run it as root", p.UID, name, err)
 	}
 	return checkMembership(p, name, gid)
 }

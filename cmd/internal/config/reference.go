@@ -233,8 +233,8 @@ var virtualDocs = map[string]KeyDoc{
 	"driver": {Limits: "`qemu` or `libvirt`", Text: `Whether rollcall-vmd runs QEMU directly or through libvirt. With
 		libvirt, VMs appear in virsh and libvirt's settings apply to them, but they cannot be live-migrated. A change affects
 		only VMs that start afterward.`},
-	"consoles": {Default: "none, so only root", Text: `The Unix group whose members may use VM consoles. It must exist on
-		every node. A user with console access can boot a VM into a root shell.`},
+	"consoles": {Default: "none, so only root", Text: `The name or number of the Unix group whose members may use VM
+		consoles. Every node must know the name. A user with console access can boot a VM into a root shell.`},
 	"port": {Text: `The TCP port on which a host accepts live migrations, at the same addresses as RPCs. It must be open
 		between the hosts on all rails.`},
 	"balance": {Type: "duration", Default: "never", Text: `If this key is set, VMs are live-migrated until they are evenly

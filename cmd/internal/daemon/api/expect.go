@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os/user"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -88,7 +86,7 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 	until := now.Add(o.For).Truncate(time.Millisecond)
 	entry := rpc.Announcement{
 		Nodes:    hostlist.Fold(o.Nodes),
-		Expected: publish.Expected{Until: until, Why: o.Why, By: userName(o.By.UID) + "@" + s.Config.Node, At: at, Outage: o.Outage},
+		Expected: publish.Expected{Until: until, Why: o.Why, By: o.By.UserName() + "@" + s.Config.Node, At: at, Outage: o.Outage},
 		Forget:   until,
 	}
 	if o.Outage { // Grace periods are counted from its end.
@@ -137,15 +135,6 @@ func (s *Source) validateExpectation(o *publish.Expectation, announcements *main
 		return fmt.Errorf("%.200s is not expected to be down; to end an announced network outage, add --outage", hostlist.Fold(o.Nodes))
 	}
 	return nil
-}
-
-// userName returns the name of a user, or the numeric ID if the host has no name for it.
-func userName(uid uint32) string {
-	id := strconv.FormatUint(uint64(uid), 10)
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
-	}
-	return id
 }
 
 // checkQuorum returns warnings about the effects of taking down the requested nodes together with the nodes that are
