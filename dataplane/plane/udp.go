@@ -66,7 +66,7 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		unix.Close(fd)
 		switch {
 		case errors.Is(err, unix.EADDRINUSE):
-			err = fmt.Errorf("%w: another rollcalld is using it: stop that daemon or choose another port", err)
+			err = fmt.Errorf("%w: another rollcalld or another program is using it (see ss -lunp): stop that program or choose another port", err)
 		case errors.Is(err, unix.EADDRNOTAVAIL):
 			err = fmt.Errorf("%w: no interface of this host has this address", err)
 		}

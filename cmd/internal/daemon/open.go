@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -136,20 +135,6 @@ func (l *listeners) close() {
 	}
 }
 
-// lockInterface ensures that this process is the only rollcalld on an interface. The lock is an abstract Unix socket.
-// Like the interface it belongs to the network namespace, and the kernel releases it however the process exits.
-func lockInterface(iface string) (io.Closer, error) {
-	name := "@rollcalld/" + iface
-	l, err := net.Listen("unix", name)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("interface %s: another rollcalld (pid %s) is using it; stop that daemon first", iface, listenerPID(name))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("lock interface %s: %w", iface, err)
-	}
-	return l, nil
-}
-
 // lockStateDir ensures that no other founder uses the same directory. Two founders that shared a record, for example on
 // a network file system, would act as a single voter. If the file system does not support locks, the check is skipped.
 func lockStateDir(dir string) (io.Closer, error) {
@@ -165,26 +150,6 @@ func lockStateDir(dir string) (io.Closer, error) {
 		return nil, fmt.Errorf("state_dir %s is in use by another daemon, on this or another node; each founder needs its own directory on its own disk", dir)
 	}
 	return f, nil
-}
-
-// listenerPID returns the PID of the process that listens on a Unix socket, or "unknown".
-func listenerPID(name string) string {
-	c, err := net.Dial("unix", name)
-	if err != nil {
-		return "unknown"
-	}
-	defer c.Close()
-	raw, err := c.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return "unknown"
-	}
-	pid := "unknown"
-	_ = raw.Control(func(fd uintptr) {
-		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			pid = fmt.Sprint(cred.Pid)
-		}
-	})
-	return pid
 }
 
 // restoreRosters loads the saved rosters into a data plane that was adopted from a previous daemon. It skips a roster
