@@ -30,10 +30,21 @@ changed() {
 	[[ $2 = "$DESTDIR"/etc/* && -e $2 ]] && ! cmp -s "$1" "$2" && echo "$2 was edited; keeping it"
 }
 
+# A directory that is copied as a whole gets a list of its files, so that removing them spares any others. If a release
+# has installed it without that list, the pages in docs/ are removed.
+manifest=.installed
+
+# copied DIRECTORY prints the names in the directory's list.
+copied() { [[ ! -f $1$manifest ]] || cat "$1$manifest"; }
+
 put() {
 	local file
 	case $2:$3 in
-	*/:*/) find "$2" -type f -printf '%P\n' | while read -r file; do install -D -m "$1" "$2$file" "$3$file"; done ;;
+	*/:*/)
+		find "$2" -type f -printf '%P\n' | while read -r file; do install -D -m "$1" "$2$file" "$3$file"; done
+		{ copied "$3" && find "$2" -type f -printf '%P\n'; } | sort -u >"$3$manifest.new"
+		chmod "$1" "$3$manifest.new" && mv "$3$manifest.new" "$3$manifest"
+		;;
 	*/) install -D -m "$1" -t "$3" $2 ;;
 	*) changed "$2" "$3" || install -D -m "$1" "$2" "$3" ;;
 	esac
@@ -46,8 +57,8 @@ remove() {
 	case $2:$3 in
 	*/:*/)
 		[[ -d $3 ]] || return 0
-		mapfile -t files < <(find "$3" -type f)
-		set -- "${files[@]}"
+		mapfile -t files < <(copied "$3"; [[ -f $3$manifest || ! -d docs ]] || find docs -type f -printf '%P\n')
+		set -- "${files[@]/#/$3}" "$3$manifest"
 		;;
 	*/) set -- "$3"${2##*/} ;;
 	*)
@@ -66,30 +77,31 @@ remove() {
 	done
 }
 
-# run_hook SCRIPT runs a package maintainer script, but only when installing into the running system.
+# run_hook PREFIX SCRIPT runs a package maintainer script for the files below a prefix, but only when installing into
+# the running system.
 run_hook() {
-	case $DESTDIR$PREFIX in /usr | /usr/local) PREFIX=${prefix-$PREFIX} "cmd/internal/packaging/$@" ;; esac
+	case $DESTDIR$PREFIX in /usr | /usr/local) ROLLCALL_INSTALL_PREFIX=$1 "cmd/internal/packaging/$2" "${@:3}" ;; esac
 }
 
 case ${1-} in
 '')
 	each put
-	run_hook installed.sh
+	run_hook "$PREFIX" installed.sh
 	;;
 --remove)
 	# If a package is also installed below /usr, the node keeps running with the package's files.
 	package=
 	[[ $PREFIX = /usr ]] || ! packaged /usr/sbin/rollcalld || package=yes
-	[[ $package ]] || run_hook removing.sh remove
+	[[ $package ]] || run_hook "$PREFIX" removing.sh remove
 	each remove
 	[[ ! -d $DESTDIR$PREFIX/share/doc/rollcall ]] || find "$DESTDIR$PREFIX/share/doc/rollcall" -type d -empty -delete
 	if [[ $package ]]; then
 		for unit in /etc/systemd/system/*.wants/rollcall{d,-slurm,-vmd}.service; do
 			[[ ! -L $unit || -e $unit ]] || systemctl --quiet reenable "${unit##*/}"
 		done
-		prefix=/usr run_hook installed.sh
+		run_hook /usr installed.sh
 	else
-		run_hook removed.sh remove
+		run_hook "$PREFIX" removed.sh remove
 	fi
 	;;
 *)

@@ -1,8 +1,9 @@
 #!/bin/sh
-# Runs after files were installed or upgraded below PREFIX (/usr for packages). It restarts services that are running,
-# which does not remove the node from its cluster. It starts nothing else, because the operator decides when to join.
+# Runs after files were installed or upgraded below ROLLCALL_INSTALL_PREFIX, which only install.sh sets. It restarts
+# services that are running, which does not remove the node from its cluster. It starts nothing else, because the
+# operator decides when to join.
 set -e
-prefix=${PREFIX:-/usr}
+prefix=${ROLLCALL_INSTALL_PREFIX:-/usr}
 units='rollcalld.service rollcall-slurm.service rollcall-vmd.service'
 
 ! command -v systemd-sysusers >/dev/null || systemd-sysusers rollcall.conf ||

@@ -13,6 +13,9 @@ license: Apache-2.0
 changelog: bin/staging/changelog.yaml
 rpm:
   buildhost: localhost # A fixed name keeps the packages reproducible.
+overrides:
+  rpm:
+    depends: [/bin/sh, coreutils, grep, sed, systemd] # The scripts and the units need these.
 scripts:
   postinstall: cmd/internal/packaging/installed.sh
   preremove: cmd/internal/packaging/removing.sh
@@ -20,5 +23,7 @@ scripts:
 contents:
   - { src: bin/staging/root/usr, dst: /usr, type: tree }
   - { src: bin/staging/root/etc/clustershell/groups.conf.d/*, dst: /etc/clustershell/groups.conf.d/, type: config|noreplace }
+  - { dst: /etc/clustershell, type: dir, packager: rpm, file_info: { mode: 0755 } }
+  - { dst: /etc/clustershell/groups.conf.d, type: dir, packager: rpm, file_info: { mode: 0755 } }
   - { src: cmd/internal/packaging/lintian-overrides, dst: /usr/share/lintian/overrides/rollcall, packager: deb, file_info: { mode: 0644 } }
   - { src: bin/staging/doc, dst: /usr/share/doc/rollcall, type: tree, packager: deb }

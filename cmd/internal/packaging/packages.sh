@@ -19,9 +19,11 @@ export VERSION SOURCE_DATE_EPOCH ARCH MAINTAINER
 
 packages=${BINARIES:-bin}/packages
 out=bin/staging
-rm -rf "$packages" $out
+rm -rf $out
+rm -f "$packages"/rollcall_*.deb "$packages"/rollcall-*.rpm
 mkdir -p "$packages"
 DESTDIR=$out/root PREFIX=/usr cmd/internal/packaging/install.sh
+find $out/root -name .installed -delete # The package manager keeps its own list.
 find $out/root/usr/share/man -type f -exec gzip -9n {} +
 find $out/root -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 mv $out/root/usr/share/doc/rollcall $out/doc
@@ -33,9 +35,11 @@ rmdir $out/root/usr/share/doc
 	git log -30 -z --format='%w(74,0,4)%s' | sed -z 's/[\"]/\\&/g; s/\n/\\n/g; s/.*/    - note: "&"/' | tr '\0' '\n'
 } >$out/changelog.yaml
 
-# `rpm -qd` lists only files that are individually marked as documentation.
+# `rpm -qd` lists only files that are individually marked as documentation. `rpm -e` removes only directories that the
+# package lists.
 {
 	cat cmd/internal/packaging/nfpm.yaml
+	find $out/doc -type d -printf '  - { dst: /usr/share/doc/rollcall/%P, type: dir, packager: rpm, file_info: { mode: 0755 } }\n' | sort
 	find $out/doc -type f -printf '  - { src: %p, dst: /usr/share/doc/rollcall/%P, type: doc, packager: rpm }\n' | sort
 } >$out/nfpm.yaml
 

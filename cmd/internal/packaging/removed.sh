@@ -1,14 +1,47 @@
 #!/bin/sh
 # Runs after the package was removed or upgraded. Only dpkg has "purge"; rpm keeps the configuration, key and state.
 set -e
+
+# purge DIRECTORY PATTERN deletes the files directly in the directory whose names match the extended regular expression,
+# and then the directory if it is empty. Operators keep hooks, backups and mount points in these directories, so nothing
+# is deleted recursively.
+purge() {
+	[ -d "$1" ] || return 0
+	find "$1/" -mindepth 1 -maxdepth 1 ! -type d -regextype posix-extended -regex ".*/($2)" -delete
+	[ -L "$1" ] || rmdir "$1" 2>/dev/null || echo "rollcall: keeping $1, which is a mount point or contains other files" >&2
+}
+
+# purge_vms DIRECTORY deletes what rollcall-vmd has created. The rules are those of vm_dirs.go in package vmd.
+purge_vms() {
+	[ -d "$1" ] || return 0
+	find "$1/" -mindepth 1 -maxdepth 1 -type d -user "$(id -u)" -regextype posix-extended \
+		-regex '.*/([a-z][a-z0-9-]*[0-9]\.[1-9][0-9]*|try\.0)' | while read -r vm; do
+		if [ -s "$vm/rollcall-vm" ]; then
+			[ "$(cat "$vm/rollcall-vm")" = "${vm##*/}" ] || continue
+		else
+			[ "$(stat -c %A "$vm" | tr s x)" = drwx--x--x ] || continue
+		fi
+		purge "$vm" 'rollcall-vm|right|anew|used|migration|initrd|disk\.qcow2|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration)\.[0-9]+'
+	done
+	purge "$1/retained" '[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2'
+	purge "$1" '\.?(shared-storage|local-locks)(\.[0-9]+)?'
+}
+
 case $1 in
 remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload ;;
 purge)
-	if [ -e /usr/local/sbin/rollcalld ]; then
+	root=${DPKG_ROOT-}
+	if [ -e "$root/usr/local/sbin/rollcalld" ]; then
 		echo 'rollcall: keeping the configuration, key and state, because /usr/local/sbin/rollcalld needs them' >&2
 		exit 0
 	fi
-	rm -rf /etc/rollcall /var/lib/rollcall /var/lib/rollcall-vmd /var/lib/rollcall-slurm
-	! getent group rollcall >/dev/null || groupdel rollcall || true
+	rmdir "$root/etc/rollcall/hooks.d" 2>/dev/null || true
+	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
+	state='[^/]+\.jsonl?|instance|lock|returned-vm-[0-9]+'
+	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
+	purge "$root/var/lib/rollcall-slurm" "$state|\.($state)\.[0-9]+"
+	purge_vms "$root/var/lib/rollcall-vmd"
+	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.
+	[ -n "$root" ] || ! getent -s files group rollcall | grep -qE '^rollcall:[^:]*:[0-9]{1,3}:' || groupdel rollcall || true
 	;;
 esac

@@ -1,13 +1,17 @@
 #!/bin/sh
-# Runs before the files below PREFIX (/usr for packages) are removed. The node leaves its cluster gracefully, and its
-# BPF programs are detached. If this script fails, the package stays installed.
+# Runs before the files below ROLLCALL_INSTALL_PREFIX, which only install.sh sets, are removed. The node leaves its
+# cluster gracefully, and its BPF programs are detached. If this script fails, the package stays installed.
 # Packages also run it before an upgrade, with $1 set to "upgrade" (dpkg) or 1 (rpm). It then does nothing.
 set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
+unset ROLLCALL_SOCKET # The operator's environment may name the daemon of a lab.
+zones=$(grep -lsE 'service name="rollcall(-migration)?"' /etc/firewalld/zones/*.xml /etc/firewalld/policies/*.xml || true)
+[ -z "$zones" ] || echo "rollcall: firewalld will reject these files, because they use a service that is being removed:" $zones "
+Remove it from them with \`firewall-cmd --permanent --remove-service\` before firewalld reloads." >&2
 command -v systemctl >/dev/null || exit 0
-runs=$(systemctl show -P ExecStart rollcalld.service 2>/dev/null | sed -n 's/.*path=\([^ ;]*\).*/\1/p')
+runs=$(systemctl show -p ExecStart rollcalld.service 2>/dev/null | sed -n 's/.*path=\([^ ;]*\).*/\1/p')
 case $runs in
-'' | "${PREFIX:-/usr}/sbin/rollcalld") ;;
+'' | "${ROLLCALL_INSTALL_PREFIX:-/usr}/sbin/rollcalld") ;;
 *)
 	echo "rollcall: the service runs $runs from another installation; leaving it running" >&2
 	exit 0
@@ -25,5 +29,5 @@ if [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; then # 
 	timeout 60 rollcall-vmd end 2>/dev/null || true # VMs outlive the service. Most nodes have none.
 	systemctl kill --signal=KILL rollcall-vmd 'rollcall-vm-*.scope' 2>/dev/null || true
 	rollcall detach --all
-	rm -rf /run/rollcall
+	rm -rf --one-file-system /run/rollcall
 fi

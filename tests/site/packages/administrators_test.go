@@ -62,3 +62,12 @@ func (h *host) checkWaitsInsteadOfRestarting() {
 	h.run("mount --bind /var/lib /var/lib; mount -o remount,bind,ro /var/lib")
 	h.run("systemctl start rollcalld; rollcall wait " + h.name + " alive -t 60s; rollcall doctor; umount /var/lib")
 }
+
+// checkPrivilegedPorts checks that the unit lets the daemon use ports that ordinary users cannot occupy.
+func (h *host) checkPrivilegedPorts() {
+	h.Helper()
+	h.run(`sed -i '1i port = 746\nrpc = ":746"' /etc/rollcall/rollcall.toml; systemctl restart rollcalld`)
+	if sockets := h.run("ss -Hltun 'sport = 746'"); !strings.Contains(sockets, "tcp") {
+		h.Errorf("%s: the daemon does not listen on port 746: %s", h.name, h.run("systemctl show -P StatusText rollcalld"))
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,7 +64,7 @@ func expectManual(t *testing.T, dir string) {
 	}
 }
 
-// TestMakeInstall installs under a custom prefix and uninstalls again. The operator's key must remain.
+// TestMakeInstall installs under a custom prefix and uninstalls again. The operator's files must remain.
 func TestMakeInstall(t *testing.T) {
 	requireSite(t)
 	root := t.TempDir()
@@ -81,8 +82,10 @@ func TestMakeInstall(t *testing.T) {
 		t.Errorf("the unit starts the wrong command:\n%s", unit)
 	}
 	expectManual(t, filepath.Join(root, "/opt/rollcall/share/doc/rollcall/manual"))
+	const notes = "/opt/rollcall/share/doc/rollcall/manual/site.md"
+	must.Do(t, os.WriteFile(root+notes, nil, 0o644))
 	run(t, "make", append(where, "uninstall")...)
-	if left := filesBelow(t, root); len(left) != 1 || left[0] != "/etc/rollcall/cluster.key" {
-		t.Errorf("uninstall left %q, want only the key", left)
+	if left := filesBelow(t, root); !slices.Equal(left, []string{"/etc/rollcall/cluster.key", notes}) {
+		t.Errorf("uninstall left %q, want only the key and the operator's notes", left)
 	}
 }

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/dataplane"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -67,6 +69,9 @@ func TestPackages(t *testing.T) {
 			t.Errorf("%s: the unconfigured service is %q, want disabled and inactive", h.name, out)
 		}
 	}
+	if mode := first.run("stat -c '%a %U' /etc/rollcall"); mode != "755 root\n" {
+		t.Errorf("/etc/rollcall was created with %s", mode)
+	}
 	key := first.run("rollcall keygen /etc/rollcall/cluster.key 2>/dev/null; cat /etc/rollcall/cluster.key")
 	for _, h := range hosts {
 		h.writeFile("/etc/rollcall/cluster.key", "0400", key)
@@ -99,22 +104,32 @@ func TestPackages(t *testing.T) {
 	}
 	expectGroups(t, first)
 
-	last.run("rpm --force-debian -i /mnt/old/rollcall.rpm")
+	required := strings.Fields(last.run("rpm -qp --requires /mnt/old/rollcall.rpm"))
+	if !slices.Contains(required, "/bin/sh") || !slices.Contains(required, "systemd") {
+		t.Errorf("the .rpm requires only %q", required)
+	}
+	// The RPM database of a Debian host lists none of the required packages.
+	last.run("install -d -m 0700 /etc/rollcall; rpm --force-debian -i --nodeps /mnt/old/rollcall.rpm")
+	if mode := last.run("stat -c %a /etc/rollcall"); mode != "700\n" {
+		t.Errorf("the installation changed the mode of an existing /etc/rollcall to %s", mode)
+	}
+	last.run(fmt.Sprintf(`for protocol in udp tcp; do grep -q "protocol=\"$protocol\" port=\"%d\"" /usr/lib/firewalld/services/rollcall.xml; done`, dataplane.DefaultPort))
 	last.writeFile("/etc/rollcall/cluster.key", "0400", key)
 	last.writeFile("/etc/rollcall/rollcall.toml", "0644", configuration)
 	last.run("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")
-	last.upgrade("rpm --force-debian -U --force /mnt/new/rollcall.rpm")
-	if out := last.run("rpm --force-debian -V rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
+	last.upgrade("rpm --force-debian -U --nodeps --force /mnt/new/rollcall.rpm")
+	if out := last.run("rpm --force-debian -V --nodeps rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
 		t.Errorf("rpm does not list the manual: %s", out)
 	}
 	last.run("rpm --force-debian -e rollcall")
 	first.run("rollcall wait n3 left -t 60s")
-	left := strings.Fields(last.run("cd /; find etc/rollcall run/rollcall sys/fs/bpf/rollcall usr/*bin/rollcall* 2>/dev/null | sort"))
+	left := strings.Fields(last.run("cd /; find etc run sys/fs/bpf usr -xdev ! -path 'run/systemd/*' -path '*rollcall*' -o -path '*clustershell*' | sort"))
 	if diff := cmp.Diff([]string{"etc/rollcall", "etc/rollcall/cluster.key", "etc/rollcall/rollcall.toml"}, left); diff != "" {
 		t.Errorf("unexpected files after rpm -e (-want +got):\n%s", diff)
 	}
 	hosts[1].checkTwoInstallations()
 	hosts[1].checkWaitsInsteadOfRestarting()
+	hosts[1].checkPrivilegedPorts()
 }
 
 // upgrade installs the new package while the daemon runs, and checks that the view does not change.
