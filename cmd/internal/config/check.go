@@ -142,6 +142,7 @@ func (p *problems) checkInventory(c *Config) map[string]int {
 		p.atKey("group", "none; add a [[group]] with id and nodes")
 		return owner
 	}
+	listed := 0
 	for i := range c.Groups {
 		g := &c.Groups[i]
 		if !g.hasID {
@@ -163,7 +164,10 @@ func (p *problems) checkInventory(c *Config) map[string]int {
 		if g.Transport != "" && g.Transport != dataplane.TransportUDP && g.Transport != dataplane.TransportEther {
 			p.inGroup(i, "transport", "invalid value %.80q; use one of udp, ether", g.Transport)
 		}
-		p.checkGroupNodes(c, i, owner)
+		// Beyond this many names, a group is too large and has been reported. Expanding more could exhaust the memory.
+		if listed <= GroupsMax*GroupNodesMax {
+			listed += p.checkGroupNodes(c, i, owner)
+		}
 	}
 	c.Node = cmp.Or(p.hosts.Find(c.host), p.hosts.Find(c.Node), c.Node)
 	if _, ok := owner[c.Node]; !ok && p.purpose != forNode && len(c.Groups[0].Nodes) > 0 {
@@ -191,20 +195,23 @@ func (p *problems) checkNodeMatchesHost(c *Config) {
 	}
 }
 
-func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) {
+// checkGroupNodes expands the nodes of a group, and records their group in owner. It returns the number of names.
+func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) (listed int) {
 	g := &c.Groups[i]
 	if g.nodes == "" {
 		p.inGroup(i, "nodes", `missing; list the group's nodes, for example nodes = "cn[001-064]"`)
-		return
+		return 0
 	}
 	var err error
 	if g.Nodes, err = expand(g.nodes); err != nil {
 		p.inGroup(i, "nodes", "%v", err)
-		return
+		return 0
 	}
-	switch n := len(g.Nodes); {
+	listed = len(g.Nodes)
+	switch n := listed; {
 	case n > GroupNodesMax:
 		p.inGroup(i, "nodes", "%d nodes, but at most %d are allowed; split the group", n, GroupNodesMax)
+		g.Nodes = g.Nodes[:min(n, GroupsMax*GroupNodesMax)]
 	case n > shortIntervalNodesMax && c.Interval < shortInterval:
 		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use profile fast", n, c.Interval, shortIntervalNodesMax)
 	}
@@ -219,6 +226,7 @@ func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) {
 		}
 		owner[name] = i
 	}
+	return listed
 }
 
 // checkFounders expands and validates the founders. In a cluster of several groups they must be spread as evenly as

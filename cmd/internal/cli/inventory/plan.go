@@ -26,7 +26,7 @@ func plan(racks []Rack, size int, old []config.Group) ([]config.Group, error) {
 		drafts = draftGroups(racks, size, true)
 	}
 	if len(drafts) > room {
-		return nil, fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
+		return nil, tooManyGroupsError(size)
 	}
 	groups := make([]config.Group, len(drafts))
 	for i := range drafts {
@@ -157,7 +157,7 @@ func Extend(old []config.Group, racks []Rack, size int) (groups []config.Group, 
 	for _, g := range more {
 		id, ok := allocateID(taken)
 		if !ok {
-			return nil, nil, fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
+			return nil, nil, tooManyGroupsError(size)
 		}
 		g.ID = id
 		notes = append(notes, fmt.Sprintf("group %d: created with %s", g.ID, hostlist.Fold(g.Nodes)))
@@ -291,4 +291,12 @@ func ReadHostlist(list string) ([]Rack, error) {
 		return nil, fmt.Errorf("the hostlist contains %.200s more than once; list each node once", hostlist.Fold(twice))
 	}
 	return []Rack{{Nodes: hostlist.Sorted(names)}}, nil
+}
+
+// tooManyGroupsError returns the error for nodes that do not fit into groups of the given size.
+func tooManyGroupsError(size int) error {
+	if size < config.GroupNodesMax {
+		return fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
+	}
+	return fmt.Errorf("more than %d groups of %d nodes would be needed, which is the most that a cluster can have; divide the nodes among several clusters", config.GroupsMax, size)
 }
