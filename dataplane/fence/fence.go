@@ -32,6 +32,8 @@ type Fence struct {
 	// Keys are the keys of the VM's virtual cluster, which the host needs to answer for the paused VM. If Keys is nil,
 	// the host does not answer frames.
 	Keys *wire.Keys
+	// Basic selects a fence that any kernel since Linux 4.18 accepts. It ignores Keys, and Right must be nil.
+	Basic bool
 }
 
 // Right is the fencing token that allows a host to run a VM. It is valid only while the host has a lease under the same
@@ -82,6 +84,9 @@ func (f *Fence) Hang(device string) error {
 		return fmt.Errorf("fence %s: %w", device, err)
 	}
 	for program, side := range map[string]uint32{progFence: netlink.HANDLE_MIN_INGRESS, progStandIn: netlink.HANDLE_MIN_EGRESS} {
+		if coll.Programs[program] == nil { // The basic fence has no stand-in.
+			continue
+		}
 		if err := kernel.ReplaceFilter(link.Attrs().Index, side, fenceHandle, coll.Programs[program], fenceFilter); err != nil {
 			return fmt.Errorf("fence %s: %w", device, err)
 		}
@@ -103,12 +108,15 @@ func readObject() (*ebpf.CollectionSpec, error) {
 // load loads the programs, reusing the existing maps. If the fence has a Right, the programs also use the host's pinned
 // register.
 func (f *Fence) load(existing map[string]*ebpf.Map) (*ebpf.Collection, error) {
+	if len(f.MAC) != 6 || !f.Address.Is4() {
+		return nil, fmt.Errorf("invalid VM addresses %v and %v: need a MAC address and an IPv4 address", f.MAC, f.Address)
+	}
+	if f.Basic {
+		return f.loadBasic(existing)
+	}
 	spec, err := readObject()
 	if err != nil {
 		return nil, fmt.Errorf("read the embedded BPF program: %w", err)
-	}
-	if len(f.MAC) != 6 || !f.Address.Is4() {
-		return nil, fmt.Errorf("invalid VM addresses %v and %v: need a MAC address and an IPv4 address", f.MAC, f.Address)
 	}
 	replacements := map[string]*ebpf.Map{}
 	maps.Copy(replacements, existing)

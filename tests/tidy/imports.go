@@ -66,7 +66,7 @@ var Layers = []Layer{
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.
 	{Dir: "cmd/internal/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
-		"github.com/cavaliergopher/cpio", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
+		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
 		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
 		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
 	}},

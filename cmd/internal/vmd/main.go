@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cilium/ebpf/rlimit"
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
@@ -87,6 +88,10 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	inherited := cpuset.Affinity()
 	if err := cpuset.Apply(cfg.CPUs, inherited); err != nil {
 		log.Warn().Err(err).Msg("failed to apply the key cpus")
+	}
+	// Before Linux 5.11, the fences count towards the limit on locked memory, which root shares with rollcalld.
+	if err := rlimit.RemoveMemlock(); err != nil {
+		log.Warn().Err(err).Msg("failed to raise the limit on locked memory; the kernel may refuse the fences of VMs")
 	}
 	disks := sharedDisksOf(cfg, dir)
 	driver := &qemuDriver{Config: cfg, log: log, disks: disks, vmCPUs: inherited}

@@ -211,7 +211,12 @@ func (e *qemuDriver) Fence(a *assignment) error {
 		}
 		f.Right = &dataplane.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: a.token.Generation}
 	}
-	return f.Hang(deviceOf(a.spec.ID))
+	err = f.Hang(deviceOf(a.spec.ID))
+	if f.Basic = true; err != nil && f.Right == nil && f.Hang(deviceOf(a.spec.ID)) == nil {
+		e.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("the kernel accepts only the basic fence, so this host will not answer heartbeats while the VM is paused")
+		return nil
+	}
+	return err
 }
 
 // macOf derives a VM's MAC address from its IPv4 address, so that both are equally unique.
