@@ -271,7 +271,9 @@ type status struct {
 func (m *Machine) isAlive(ctx context.Context) (bool, error) {
 	var now status
 	err := m.monitor.do(ctx, "query-status", nil, &now)
-	m.internalError.Store(now.State == StatusInternalError)
+	if now.State == StatusInternalError { // The answer to an earlier query may be handled later, and must not undo this.
+		m.internalError.Store(true)
+	}
 	alive := now.State != "shutdown" && now.State != "guest-panicked" && now.State != StatusInternalError
 	m.setInitial(err == nil && alive && !now.Running)
 	return alive, err
