@@ -18,14 +18,14 @@ import (
 )
 
 func main() {
-	check := flag.String("check", "walks", "the check to run: walks, group-walks, stall-walks, sim, groups, blackouts, stored or search")
+	check := flag.String("check", "walks", "the check to run: "+checks)
 	from := flag.Uint64("from", 1, "first seed")
 	seeds := flag.Uint64("seeds", 1000, "number of seeds")
 	during := flag.Duration("during", time.Hour, "stop after this time")
-	only := flag.String("only", "", "with -check walks, group-walks, sim, groups or blackouts: check only this guarantee")
+	only := flag.String("only", "", "with walks, group-walks or random runs: check only this guarantee")
 	opening := flag.String("opening", "", "with -check walks, group-walks or search: start only from this opening")
 	file := flag.String("file", "", "with -check stored: the file of the stored run")
-	shrink := flag.Bool("shrink", false, "with -check sim, groups or blackouts: minimize the failing run and print it in the format of tests/sim/testdata")
+	shrink := flag.Bool("shrink", false, "with random runs: minimize the failing run and print it in the format of tests/sim/testdata")
 	depth := flag.Int("depth", 0, "with -check search: the maximum number of events; if 0, the depth that the tests use")
 	printTrace := flag.Bool("trace", false, "print one line per event")
 	flag.Parse()
@@ -51,8 +51,13 @@ func main() {
 		for ; tried < *seeds && violation == nil && time.Since(began) < *during; tried++ {
 			violation = explore.WalkStalls(openings, *from+tried, trace)
 		}
-	case "sim", "groups", "blackouts":
-		draw := map[string]func(uint64) sim.Options{"sim": sim.Draw, "groups": sim.DrawGroups, "blackouts": blackouts}[*check]
+	case "stored":
+		violation, tried = replay(*file, trace), 1
+	case "search":
+		runSearches(*opening, *depth)
+		return
+	default:
+		draw := drawOf(*check)
 		for ; tried < *seeds && violation == nil && time.Since(began) < *during; tried++ {
 			violation = simulate(draw(*from+tried), *only, trace)
 		}
@@ -61,14 +66,6 @@ func main() {
 			o.Only = *only
 			fmt.Println(sim.Minimize(o, 1000))
 		}
-	case "stored":
-		violation, tried = replay(*file, trace), 1
-	case "search":
-		runSearches(*opening, *depth)
-		return
-	default:
-		fmt.Fprintf(os.Stderr, "oracle: unknown check %q: walks, group-walks, stall-walks, sim, groups, blackouts, stored or search\n", *check)
-		os.Exit(2)
 	}
 	verdict := os.Stdout
 	if *shrink { // Standard output is reserved for the stored run.
@@ -79,6 +76,21 @@ func main() {
 		os.Exit(1)
 	}
 	fmt.Fprintf(verdict, "%s seeds %d to %d in %v: no violation\n", *check, *from, *from+tried-1, time.Since(began).Round(time.Millisecond))
+}
+
+// checks names the values of -check.
+const checks = "walks, group-walks, stall-walks, stored, search, blackouts, or a kind of random run in sim.Kinds"
+
+// drawOf returns the function that draws the random runs of a check. It exits with status 2 if there is none.
+func drawOf(check string) func(seed uint64) sim.Options {
+	for _, k := range append([]sim.Kind{{Name: "blackouts", Draw: blackouts}}, sim.Kinds...) {
+		if k.Name == check {
+			return k.Draw
+		}
+	}
+	fmt.Fprintf(os.Stderr, "oracle: unknown check %q; use %s\n", check, checks)
+	os.Exit(2)
+	return nil
 }
 
 // selectOpenings returns the opening with the given name, or all openings if the name is empty.
