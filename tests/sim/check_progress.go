@@ -82,7 +82,7 @@ func (w *World) runLivenessPhase() Outcome {
 	if len(core) == 0 { // All hosts have left.
 		return Excused
 	}
-	if w.Until(w.timeout(), func() bool { return w.agreed(core) }) {
+	if w.awaitSteadyView(core) {
 		if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
 			return Safety
 		}
@@ -92,6 +92,18 @@ func (w *World) runLivenessPhase() Outcome {
 		return Excused
 	}
 	return w.failToAgree(fmt.Sprintf("%v did not agree", coreNames))
+}
+
+// awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether it did.
+func (w *World) awaitSteadyView(core []*host) bool {
+	disagreedAt := w.Now
+	return w.Until(w.timeout(), func() bool {
+		if !w.agreed(core) {
+			disagreedAt = w.Now
+			return false
+		}
+		return w.Now-disagreedAt >= w.Steady
+	})
 }
 
 // recover resumes a paused host and ensures that its daemon runs without starvation.
@@ -116,11 +128,7 @@ func (w *World) mustProgress(core []*host) bool {
 // hosts stay.
 func (w *World) drawCore() (core []*host) {
 	if w.Top > 0 {
-		for _, h := range w.hosts {
-			if h.leaving {
-				h.command(control.OrderJoin, 0)
-			}
-		}
+		w.rejoinAll()
 		return w.hosts
 	}
 	gone := make([]bool, len(w.hosts))

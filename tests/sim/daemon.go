@@ -80,6 +80,9 @@ func (h *host) config() control.HostConfig {
 		AgentGrace: w.AgentGrace, Quarantine: w.Quarantine, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
 		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace,
 	}
+	if h.profile != nil {
+		c.Interval, c.Rounds = h.profile.Interval, h.profile.Rounds
+	}
 	for i, h := range w.hosts {
 		if i == 0 || h.group != w.hosts[i-1].group {
 			c.Inventory = append(c.Inventory, nil)
@@ -258,7 +261,9 @@ func (h *host) step() {
 		h.w.fail("contract", "%s: Step wrote to the register that it was given as input", h.name)
 	}
 	a.out, a.part, a.busy = out, partRecord, true
-	h.execute()
+	if !h.trigger(&a.out) {
+		h.execute()
+	}
 }
 
 // snapshot is a daemon's copy of its kernel's state. All steps of all hosts reuse one snapshot.

@@ -20,6 +20,10 @@
 // Runs of class Stalls inject only network stalls (stall.go), and compare every removal with the true state of the
 // network (check_stalls.go). They have no liveness phase, because all nodes must be back soon after the last stall.
 //
+// Kinds lists the families of random runs. Besides those above, there are runs whose faults wait for a moment of the
+// protocol (moment.go), runs with many restarts or high counters (restart.go), rolling changes of the profile
+// (profile.go), and runs in which a leader's link is bad (bad_link.go).
+//
 // The faults of the safety phase form a plan that is drawn from the seed before the run starts. Shrink can therefore
 // drop them one by one to find a small run that violates the same guarantee. The directory testdata stores such runs
 // with their full options, so they survive changes to the way options are drawn. Package tests/mutants checks that each
@@ -28,7 +32,7 @@
 // The package's tests also include scripted scenarios, which use the helpers in scenario_test.go.
 //
 //	go test ./tests/sim # scenarios, stored runs and fixed seeds
-//	go test ./tests/sim -timeout 0 -run TestSeeds -v -args -seconds 600 # fresh seeds for ten minutes
+//	go run ./tests/soak -during 10m # fresh seeds of all kinds
 //	go test ./tests/sim -v -run TestSeeds$ -args -seed 1234 -trace # one run, with one line per event
 //	go test ./tests/sim -run TestSeedsOfGroups -args -seed 1234 -shrink # minimize a failing run
 //	go test ./tests/sim -run TestStored -args -stored testdata/NAME.json -trace

@@ -12,31 +12,36 @@ import (
 type Fault uint8
 
 const (
-	faultCrash    Fault = iota // A host loses power.
-	faultBoot                  // One host regains power.
-	faultStop                  // A daemon gets SIGSTOP.
-	faultCont                  // All daemons get SIGCONT.
-	faultKill                  // A daemon is killed.
-	faultStart                 // All dead daemons restart.
-	faultStall                 // A daemon gets no CPU time for a while.
-	faultOneWay                // One direction between two hosts is cut.
-	faultIsolate               // A host is cut off from all others.
-	faultSplit                 // The network is partitioned into two sides.
-	faultFlip                  // A link goes up and down periodically.
-	faultClog                  // A link holds all traffic for a while and then releases it in a burst.
-	faultLossy                 // One direction of a link drops frames at random.
-	faultSwizzle               // Some hosts are cut off one by one, and reconnected in another order.
-	faultHeal                  // All links are repaired.
-	faultLeave                 // An operator tells a node to leave.
-	faultJoin                  // An operator tells all nodes that left to rejoin.
-	faultBlackout              // Some hosts lose power simultaneously and regain it one by one.
-	faultNetwork               // Part of the network stalls.
-	numFaults                  // numFaults is the number of kinds.
+	faultCrash       Fault = iota // A host loses power.
+	faultBoot                     // One host regains power.
+	faultStop                     // A daemon gets SIGSTOP.
+	faultCont                     // All daemons get SIGCONT.
+	faultKill                     // A daemon is killed.
+	faultStart                    // All dead daemons restart.
+	faultStall                    // A daemon gets no CPU time for a while.
+	faultOneWay                   // One direction between two hosts is cut.
+	faultIsolate                  // A host is cut off from all others.
+	faultSplit                    // The network is partitioned into two sides.
+	faultFlip                     // A link goes up and down periodically.
+	faultClog                     // A link holds all traffic for a while and then releases it in a burst.
+	faultLossy                    // One direction of a link drops frames at random.
+	faultSwizzle                  // Some hosts are cut off one by one, and reconnected in another order.
+	faultHeal                     // All links are repaired.
+	faultLeave                    // An operator tells a node to leave.
+	faultJoin                     // An operator tells all nodes that left to rejoin.
+	faultBlackout                 // Some hosts lose power simultaneously and regain it one by one.
+	faultNetwork                  // Part of the network stalls.
+	faultRepair                   // All links are repaired, all hosts and daemons run, and all nodes that left rejoin.
+	faultProfile                  // A daemon restarts with another profile.
+	faultBadLink                  // The link of a group's leader loses packets or flaps.
+	faultTerms                    // A host's followers have promised a high term.
+	faultGenerations              // A founder has tried to start many generations.
+	numFaults                     // numFaults is the number of kinds.
 )
 
 var faultNames = [numFaults]string{
 	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate", "split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
-	"network",
+	"network", "repair", "profile", "badlink", "terms", "generations",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -64,8 +69,17 @@ type Injection struct {
 	A, B  int     // A is the affected host, and B is the other end of the link.
 	For   float64 // For is the severity, as a fraction of the fault's maximum duration or loss rate.
 	// Which has one bit per host. It selects one side of a partition, or the affected hosts.
-	Which uint64 `json:",omitempty"`
-	Stall *Stall `json:",omitempty"` // Stall is set for faultNetwork.
+	Which   uint64   `json:",omitempty"`
+	Stall   *Stall   `json:",omitempty"` // Stall is set for faultNetwork.
+	Profile *Profile `json:",omitempty"` // Profile is set for faultProfile.
+	Link    *BadLink `json:",omitempty"` // Link is set for faultBadLink.
+	Number  uint32   `json:",omitempty"` // Number is the term for faultTerms, or the generation for faultGenerations.
+
+	// On makes the injection wait from At until a daemon reaches this moment. That daemon's host replaces A. Injections
+	// wait in line, so each one's moment comes after that of the previous one. A faultRepair cancels them.
+	On Moment `json:",omitempty"`
+	// Lag is the time between the moment and the fault. If it is 0, the fault comes before the daemon's output.
+	Lag time.Duration `json:",omitempty"`
 }
 
 // String describes the injection for traces.
@@ -73,7 +87,17 @@ func (i Injection) String() string {
 	if i.Stall != nil {
 		return fmt.Sprintf("%v stall at n%02d: %v", i.At, i.A, i.Stall)
 	}
-	return fmt.Sprintf("%v %s n%02d n%02d", i.At, i.Fault, i.A, i.B)
+	s := fmt.Sprintf("%v %s n%02d n%02d", i.At, i.Fault, i.A, i.B)
+	if i.Which != 0 {
+		s += fmt.Sprintf(" hosts %#x", i.Which)
+	}
+	if i.Profile != nil {
+		s += fmt.Sprintf(" %v x %d", i.Profile.Interval, i.Profile.Rounds)
+	}
+	if i.On != "" {
+		s += fmt.Sprintf(" on %s + %v", i.On, i.Lag)
+	}
+	return s
 }
 
 // drawPlan draws the faults of the safety phase.
@@ -129,7 +153,11 @@ func (w *World) schedulePlan() {
 		w.Plan = w.drawPlan()
 	}
 	for _, m := range w.Plan {
-		w.After(m.At, func() { w.inSafetyPhase(func() { w.inject(m) }) })
+		start := func() { w.inject(m) }
+		if m.On != "" {
+			start = func() { w.waiting = append(w.waiting, m) }
+		}
+		w.After(m.At, func() { w.inSafetyPhase(start) })
 	}
 }
 
@@ -188,12 +216,38 @@ func (w *World) inject(m Injection) {
 	case faultLeave:
 		h.command(control.OrderLeave, 0)
 	case faultJoin:
-		for _, h := range w.hosts {
-			if h.leaving {
-				h.command(control.OrderJoin, 0)
-			}
+		w.rejoinAll()
+	case faultRepair:
+		w.repair()
+	case faultProfile:
+		h.changeProfile(m.Profile, time.Duration(m.For*float64(w.Interval)))
+	case faultBadLink:
+		w.damageLeader(h.group, *m.Link)
+	case faultTerms:
+		h.skipTerms(m.Number)
+	case faultGenerations:
+		h.skipGenerations(uint16(m.Number))
+	}
+}
+
+// rejoinAll commands all nodes that left to rejoin.
+func (w *World) rejoinAll() {
+	for _, h := range w.hosts {
+		if h.leaving {
+			h.command(control.OrderJoin, 0)
 		}
 	}
+}
+
+// repair ends all faults, and cancels the injections that wait for a moment.
+func (w *World) repair() {
+	w.waiting = nil
+	w.net.heal()
+	for _, h := range w.hosts {
+		h.powerOn()
+		h.recover()
+	}
+	w.rejoinAll()
 }
 
 // inSafetyPhase calls f unless the safety phase has ended.

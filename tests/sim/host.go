@@ -36,6 +36,10 @@ type host struct {
 	// acceptsKey is indexed by the number of the key that signs a frame. If it is nil, keys are not checked.
 	acceptsKey []bool
 
+	profile *Profile // profile is the timing in the host's configuration file. If it is nil, Options sets the timing.
+
+	link         BadLink // link is the zero value while the host's port works.
+	hadBadLink   bool    // hadBadLink is set if the port has ever been bad.
 	pause        pause
 	dropMessages bool // dropMessages makes the network drop all messages that the host sends.
 	cannotProbe  bool // cannotProbe prevents the host's TCP probes from being sent.
@@ -61,7 +65,7 @@ func newHost(w *World, id int) *host {
 			MAC: [6]byte{2, 0, 0, rail, byte(id >> 8), byte(id)},
 		})
 	}
-	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1, Rate: world.ExactRate, PausedAt: world.Never}
+	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1 + uint64(w.Age.Uptime), Rate: world.ExactRate, PausedAt: world.Never}
 	if w.Drift > 0 {
 		h.clock.Rate = world.ExactRate - w.Drift + w.rng.Uint64N(2*w.Drift+1)
 	}

@@ -17,6 +17,11 @@ var Kinds = []Kind{
 	{"stalls", "TestSeedsOfStalls", DrawStalls},
 	{"relays", "TestSeedsWithRelays", drawRelays},
 	{"local-disks", "TestSeedsWithLocalDisks", drawLocalDisks},
+	{"moments", "TestSeedsOfMoments", drawMoments},
+	{"restarts", "TestSeedsOfRestarts", drawRestarts},
+	{"counters", "TestSeedsWithHighCounters", drawCounters},
+	{"profiles", "TestSeedsWithMixedProfiles", drawProfiles},
+	{"bad-links", "TestSeedsWithBadLinks", drawBadLinks},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

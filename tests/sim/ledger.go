@@ -19,6 +19,7 @@ import (
 //   - check_removals.go: the evidence for removals and their speed (G5 to G7).
 //   - check_progress.go: liveness (G8).
 //   - check_stalls.go: network stalls (G12).
+//   - check_bad_links.go: collateral removals (G11).
 //   - vms.go: the guarantees for VMs.
 type ledger struct {
 	w *World

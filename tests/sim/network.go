@@ -62,7 +62,12 @@ func (n *network) randomLink(from, to int) *link {
 }
 
 // heal repairs all links.
-func (n *network) heal() { clear(n.links) }
+func (n *network) heal() {
+	clear(n.links)
+	for _, h := range n.w.hosts {
+		h.link = BadLink{}
+	}
+}
 
 // send sends a request frame on every rail.
 func (n *network) send(from, to *host, f control.Frame) {
@@ -82,7 +87,7 @@ func (n *network) transmit(from, to *host, f control.Frame) {
 	}
 	l := n.link(int(f.Rail), from.id, to.id)
 	for range copies {
-		if !l.isUp(w.Now) || n.stalls.blocks(from, to) || w.chance(w.Loss) || w.chance(l.loss) {
+		if !l.isUp(w.Now) || n.stalls.blocks(from, to) || w.chance(w.Loss) || w.chance(l.loss) || w.portsDrop(from, to) {
 			continue
 		}
 		d := w.Latency + w.upto(w.Jitter)
@@ -115,14 +120,14 @@ func (h *host) SendMessage(l *control.Envelope) {
 	if there == nil || h.dropMessages || w.chance(w.MessageLoss) || w.net.delays(h, to, message{body}) {
 		return
 	}
-	at := max(w.Now, there.cloggedUntil, back.cloggedUntil) + w.Latency + w.upto(w.MessageDelay)
+	at := max(w.Now, there.cloggedUntil, back.cloggedUntil) + w.Latency + w.upto(w.MessageDelay) + w.retransmissionDelay(h, to)
 	to.schedule(at, eventMessage, w.messages.Put(message{body}))
 }
 
 // ProbeTCP sends a TCP probe. The target's kernel answers it even if no daemon runs there.
 func (h *host) ProbeTCP(rpc string) {
 	w, to, life := h.w, h.w.hostOf(rpc), h.daemon.id
-	if to == nil || h.cannotProbe || w.chance(w.Loss) {
+	if to == nil || h.cannotProbe || w.chance(w.Loss) || w.portsDrop(h, to) || w.portsDrop(to, h) {
 		return
 	}
 	w.After(2*w.Latency, func() {

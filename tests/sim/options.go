@@ -18,9 +18,10 @@ const (
 	Calm                // Calm injects only crashes. Each removal must take one round and one view.
 	// Stalls injects only network stalls. A removal needs a quorum that could not reach the node.
 	Stalls
+	BadLinks // BadLinks damages only the link of a leader. No other node may be removed.
 )
 
-var classNames = [...]string{"chaos", "starve", "calm", "stalls"}
+var classNames = [...]string{"chaos", "starve", "calm", "stalls", "bad links"}
 
 // String returns the name of the class as it appears in traces.
 func (c Class) String() string { return classNames[c] }
@@ -93,6 +94,10 @@ type Options struct {
 	// Grace is the time for which VMs with local disks wait for their hosts.
 	Grace  time.Duration `json:",omitzero"`
 	Pauses bool          // Pauses treats the hosts themselves as VMs, and pauses them at random.
+
+	Age Age `json:",omitzero"`
+	// Steady is the time for which the hosts must agree without interruption at the end of the liveness phase.
+	Steady time.Duration `json:",omitzero"`
 
 	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.
 
@@ -312,6 +317,9 @@ func (o Options) String() string {
 		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait, o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.NoRetries, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)
 	s += fmt.Sprintf("; latency %v+%v, message delay %v, step delay %v, heartbeat delay %v, disk %v, loss %.2f, duplicate %.2f, late %.2f up to %v, message loss %.2f, preempt %.2f up to %v",
 		o.Latency, o.Jitter, o.MessageDelay, o.StepDelay, o.BeatDelay, o.Disk, o.Loss, o.Duplicate, o.Late, o.LateMax, o.MessageLoss, o.Preempt, o.PreemptMax)
+	if o.Age != (Age{}) {
+		s += fmt.Sprintf("; age %+v", o.Age)
+	}
 	if o.Plan != nil {
 		return s + fmt.Sprintf("; planned: %v", o.Plan)
 	}

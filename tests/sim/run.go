@@ -60,6 +60,8 @@ func Run(o Options, trace func(line string)) (res Result) {
 	switch {
 	case o.Settle && !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }):
 		res.Outcome = w.failToAgree("the cluster did not bootstrap")
+	case !w.playOutages():
+		res.Outcome = w.failToAgree("the cluster did not recover from an outage of one group")
 	case o.Class == Calm:
 		res.Outcome = w.runCalm()
 	default:
@@ -241,6 +243,7 @@ func (s *shrinker) lessNoise() (smaller bool) {
 		func(o *Options) { o.Virtual = false },
 		func(o *Options) { o.Pauses = false },
 		func(o *Options) { o.Settle = true },
+		func(o *Options) { o.Age = Age{} },
 		func(o *Options) { o.Founders = 1 },
 		func(o *Options) { o.Contacts = o.Founders },
 	} {

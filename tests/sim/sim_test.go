@@ -72,6 +72,21 @@ func TestSeedsWithRelays(t *testing.T) { playSeeds(t, drawRelays, 80) }
 // TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
 func TestSeedsWithLocalDisks(t *testing.T) { playSeeds(t, drawLocalDisks, 100) }
 
+// TestSeedsOfMoments plays random runs whose faults come at moments of the protocol.
+func TestSeedsOfMoments(t *testing.T) { playSeeds(t, drawMoments, 100) }
+
+// TestSeedsOfRestarts plays random runs with one power failure after another.
+func TestSeedsOfRestarts(t *testing.T) { playSeeds(t, drawRestarts, 60) }
+
+// TestSeedsWithHighCounters plays random runs of clusters that have a long history.
+func TestSeedsWithHighCounters(t *testing.T) { playSeeds(t, drawCounters, 30) }
+
+// TestSeedsWithMixedProfiles plays random rolling changes of the interval and the rounds.
+func TestSeedsWithMixedProfiles(t *testing.T) { playSeeds(t, drawProfiles, 60) }
+
+// TestSeedsWithBadLinks plays random runs in which a leader's link loses packets or flaps.
+func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 20) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)

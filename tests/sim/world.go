@@ -32,6 +32,7 @@ type World struct {
 	// before holds the marks of the level that a kernel is currently serving, from before the change.
 	before     [2]mark
 	command    control.Command // command is the command that a kernel is currently applying.
+	waiting    []Injection     // waiting holds the injections that wait for their moments, in order.
 	safetyOver bool            // safetyOver is set when the safety phase has ended.
 	// maxTransit is the longest time that a frame from the safety phase can stay in transit.
 	maxTransit time.Duration
@@ -49,7 +50,7 @@ type Stats struct {
 
 // Violation describes a violated guarantee or an exceeded time limit.
 type Violation struct {
-	// Guarantee is G1 to G9, G12, V1 to V6, "contract" (misuse of the host interface), "crash" or "liveness".
+	// Guarantee is G1 to G9, G11, G12, V1 to V6, "contract" (misuse of the host interface), "crash" or "liveness".
 	Guarantee string
 	At        time.Duration
 	What      string
@@ -75,6 +76,7 @@ func New(o Options, trace func(line string)) *World {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
 	w.ranked = slices.SortedStableFunc(slices.Values(w.hosts), func(a, b *host) int { return cmp.Compare(a.rank, b.rank) })
+	w.recordInstance()
 	w.setUpVMs()
 	return w
 }
