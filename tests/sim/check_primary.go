@@ -141,7 +141,7 @@ func (h *host) checkFencing(before mark) {
 		*t = leaseRecord{of: world.LifeOf(r), since: r.Committed.Seq}
 		h.findEarlierRemoval()
 	}
-	if t.removed != 0 && !h.announcedLeave {
+	if t.removed != 0 {
 		if end := h.leaseEnd(); end > t.removed {
 			h.w.fail(h.fencingGuarantee(), "%s has a lease until %d, but seq %d without it was decided at %d", h.name, end, t.seq, t.removed)
 		}
@@ -187,7 +187,7 @@ func (l *ledger) checkFencingOfAll(c *decision) {
 		if h.lease.removed == 0 && !older {
 			h.lease.removed, h.lease.seq = c.at, c.seq
 		}
-		if end := h.leaseEnd(); end > c.at && !h.announcedLeave {
+		if end := h.leaseEnd(); end > c.at {
 			guarantee := h.fencingGuarantee()
 			if older {
 				guarantee = "G3"

@@ -489,7 +489,7 @@ func (l *ledger) checkValidity(h *host) {
 	}
 	r, v := h.reg, h.daemon.view
 	until := h.clock.When(min(r.LeaseUntil, r.UpperUntil)) - l.w.Now
-	if l.epochs.removed[r.Incarnation] == h && !h.announcedLeave {
+	if l.epochs.removed[r.Incarnation] == h {
 		l.w.fail("G4", "%s is not in epoch %d, but its view is valid for another %v", h.name, l.epochs.latest.Epoch(), until)
 	}
 	if life := (world.Life{Instance: v.Instance, Generation: v.Top.Generation}); l.head != nil && life.Before(l.head.life()) {
