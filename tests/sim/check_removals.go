@@ -17,6 +17,7 @@ type round struct {
 	sent   control.Time
 	// counted is false for an extra heartbeat that only announces a decision between two regular rounds.
 	counted bool
+	pair    bool // pair is set if the group had only two members then.
 	asked   control.Bitmap
 	heard   control.Bitmap
 	vouched control.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
@@ -73,6 +74,7 @@ func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Regi
 		}
 		if f.Round > r.lastRound {
 			x := round{number: f.Round, sent: now, asked: to, counted: r.lastCountedAt == 0 || now.Since(r.lastCountedAt) >= interval-interval/4}
+			x.pair = f.Ask.New.Len() == 2
 			if x.counted {
 				r.lastCountedAt = now
 			}
@@ -119,8 +121,8 @@ func minRoundAge(interval time.Duration) time.Duration { return interval - inter
 
 // missed returns the number of rounds that count against slot m since its last reply, and whether m ever replied under
 // this ballot. A round counts if it addressed m, is old enough, and was answered by another member. The last condition
-// is waived in a group of two, which has no other member. If m never replied, the probes that it missed before the
-// election count too.
+// is waived if the group has two members, or had two in that round. If m never replied, the probes that it missed
+// before the election count too.
 func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interval time.Duration) (n int, ever bool) {
 	for i := r.lastRound; i > 0 && r.lastRound-i < roundsKept; i-- {
 		x := &r.rounds[i%roundsKept]
@@ -132,7 +134,7 @@ func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interv
 		}
 		others := x.heard
 		others.Clear(self)
-		if x.counted && x.asked.Has(m) && now.Since(x.sent) >= minRoundAge(interval) && (two || !others.Empty()) {
+		if x.counted && x.asked.Has(m) && now.Since(x.sent) >= minRoundAge(interval) && (two || x.pair || !others.Empty()) {
 			n++
 		}
 	}
