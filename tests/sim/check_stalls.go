@@ -83,14 +83,14 @@ func (e electorate) quorumSide(p *period) int {
 func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:], side) }
 
 // checkStallRemovals applies rule 1 to a proposal that no leader has made before.
-func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
+func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Proposal) {
 	w, last := l.w, l.last[of]
 	if w.Class != Stalls || last == nil || last.seq >= p.Seq {
 		return
 	}
 	if last.generation != p.Ballot.Generation() {
 		if of.level == w.Top {
-			l.excuseUnreachable(last)
+			l.excuseOmissions(proposer, last)
 		}
 		return
 	}
@@ -106,15 +106,33 @@ func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal) {
 	}
 }
 
-// excuseUnreachable allows a restart of the top level to omit each node or group of its last view that a quorum of
-// that view cannot reach.
-func (l *ledger) excuseUnreachable(last *decision) {
-	members := last.proposal.New
+// excuseOmissions allows a restart of the top level to omit each node or group of its last view that a quorum of that
+// view cannot reach. G12 has one exception: if a stall has destroyed the quorum of a cluster with VMs, all groups are
+// re-formed.
+func (l *ledger) excuseOmissions(proposer *host, last *decision) {
+	w, members := l.w, last.proposal.New
+	reformsAll := w.Virtual && w.Top > 0 && l.anchorLacksQuorum(proposer, last)
 	for slot := members.First(); slot < control.Slots; slot = members.Next(slot + 1) {
-		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && l.w.reach.whyKeep(l.w, c) == "" {
-			l.w.reach.excuse(c)
+		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && (reformsAll || w.reach.whyKeep(w, c) == "") {
+			w.reach.excuse(c)
 		}
 	}
+}
+
+// anchorLacksQuorum reports whether a view still depends on an older anchor, of which the registers that a host can
+// reach are no quorum. That happens if removed seats have discarded their registers.
+func (l *ledger) anchorLacksQuorum(from *host, last *decision) bool {
+	var reachable control.Bitmap
+	anchored := false
+	for _, h := range l.w.hosts {
+		r := h.kernel.Registers[control.SeatAt(last.level)]
+		e := l.rosters[last.proposal.Roster].At(r.Slot)
+		if r.Serves() && e != nil && e.Incarnation == r.Incarnation && !l.w.net.stalls.separates(from, h) {
+			reachable.Set(r.Slot)
+			anchored = anchored || r.Accepted.Old == last.proposal.Old
+		}
+	}
+	return anchored && control.Decides(last.level, reachable, last.proposal.New) && !control.Decides(last.level, reachable, last.proposal.Old)
 }
 
 // removable is a node or a group that a leader might remove.
