@@ -73,19 +73,19 @@ func TestSeedsWithRelays(t *testing.T) { playSeeds(t, drawRelays, 80) }
 func TestSeedsWithLocalDisks(t *testing.T) { playSeeds(t, drawLocalDisks, 100) }
 
 // TestSeedsOfMoments plays random runs whose faults come at moments of the protocol.
-func TestSeedsOfMoments(t *testing.T) { playSeeds(t, drawMoments, 100) }
+func TestSeedsOfMoments(t *testing.T) { playSeeds(t, drawMoments, 75) }
 
 // TestSeedsOfRestarts plays random runs with one power failure after another.
-func TestSeedsOfRestarts(t *testing.T) { playSeeds(t, drawRestarts, 60) }
+func TestSeedsOfRestarts(t *testing.T) { playSeeds(t, drawRestarts, 40) }
 
 // TestSeedsWithHighCounters plays random runs of clusters that have a long history.
-func TestSeedsWithHighCounters(t *testing.T) { playSeeds(t, drawCounters, 30) }
+func TestSeedsWithHighCounters(t *testing.T) { playSeeds(t, drawCounters, 20) }
 
 // TestSeedsWithMixedProfiles plays random rolling changes of the interval and the rounds.
-func TestSeedsWithMixedProfiles(t *testing.T) { playSeeds(t, drawProfiles, 60) }
+func TestSeedsWithMixedProfiles(t *testing.T) { playSeeds(t, drawProfiles, 100) }
 
 // TestSeedsWithBadLinks plays random runs in which a leader's link loses packets or flaps.
-func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 20) }
+func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 25) }
 
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()

@@ -1,0 +1,51 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestSeedsThatOnceFailed replays the fresh seeds that found faults in the protocol or in a checker.
+func TestSeedsThatOnceFailed(t *testing.T) {
+	for name, seeds := range map[string][]uint64{
+		"groups": {172228813806924},
+		"relays": {154578189272030, 154578189272289, 219390311448124, 219390311448337, 219390311449150, 219390311449278},
+		"stalls": {18089055355830, 18089055356081, 18089055356111, 18089055356578, 18089055356647, 216415377824335, 216415377824500},
+	} {
+		k := Kinds[slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name })]
+		for _, seed := range seeds {
+			if v := Run(k.Draw(seed), nil).Violation; v != nil {
+				t.Errorf("%v\nreplay: go test ./tests/sim -v -run '%s$' -args -seed %d -trace", v, k.Test, seed)
+			}
+		}
+	}
+}
+
+// TestEveryMomentTriggersFaults fails if a change of the protocol makes a moment unrecognizable. The runs would then
+// pass without injecting the faults that wait for it.
+func TestEveryMomentTriggersFaults(t *testing.T) {
+	missing := []Moment{
+		momentCampaign, momentElect, momentPropose, momentDecide, momentAnchor, momentJoin, momentVacate, momentVote, momentFound,
+	}
+	watch := func(line string) {
+		if strings.Contains(line, " fault ") {
+			missing = slices.DeleteFunc(missing, func(m Moment) bool { return strings.Contains(line, " on "+string(m)) })
+		}
+	}
+	for seed := uint64(1); seed <= 20 && len(missing) > 0; seed++ {
+		Run(drawMoments(seed), watch)
+		Run(drawRestarts(seed), watch)
+	}
+	if len(missing) > 0 {
+		t.Errorf("no fault came at the moments %v", missing)
+	}
+}
+
+func TestCheckerDetectsCollateralRemoval(t *testing.T) {
+	o := defaults(1)
+	o.Class, o.Plan = BadLinks, []Injection{{Fault: faultIsolate, A: 4}}
+	if v := Run(o, nil).Violation; v == nil || v.Guarantee != "G11" {
+		t.Errorf("the removal of a host without a bad link gave %v, want a violation of G11", v)
+	}
+}
