@@ -48,7 +48,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a shutdown by a removed founder closes the instance for the remaining members",
 		patches: []patch{closedForAll},
-		check:   "../control/internal/node TestProposerSkipsWaitIfAllAnswered", breaks: "a view was decided after the closed one",
+		check:   "../control/internal/node TestProposerSkipsWaitIfAllAnswered", breaks: "the other voters continued after the shutdown",
 	},
 	{
 		name:    "bootstrap votes count although another register of the host has joined an instance",
@@ -94,7 +94,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder's record goes backward",
-		patches: []patch{{"internal/record/record.go", "\t\tif o.Epoch > r.Epoch {", "\t\tif o.Epoch != r.Epoch {"}},
+		patches: []patch{{"internal/record/record.go", "\t\tif compareViews(o, r) > 0 {", "\t\tif compareViews(o, r) != 0 {"}},
 		check:   "../control/internal/member TestRecordIgnoresOlderViews", breaks: "after view 4 followed view 5, the record has view 4",
 	},
 	{
@@ -160,13 +160,27 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestForeignHeartbeatsAreDetected", breaks: "another view of that number",
 	},
 	{
-		name: "the leader of a first view counts the time in which its members start against its quorum",
+		name:    "the leader of a first view counts the time in which its members start against its quorum",
 		patches: []patch{{"rules/sweep.go", "s.QuorumAt, s.Accusing = t.Round, 0", "s.QuorumAt, s.Accusing = t.QuorumAt, 0"}},
-		check: "../control/rules TestLateFirstViewKeepsItsLeader", breaks: "the leader gives up",
+		check:   "../control/rules TestLateFirstViewKeepsItsLeader", breaks: "the leader gives up",
+	},
+	{
+		name:    "a founder keeps a register that blocks its own proposal",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "n.YieldRegister() //", "//"}},
+		check:   "sim TestInstanceBeginsAlthoughItsProposerDies", breaks: "do not agree",
+	},
+	{
+		name:    "the founders wait for an election among registers that are still joining",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "if n.Register().State != rules.RegisterMember &&", "if false &&"}},
+		check:   "sim TestFirstViewSurvivesLongStall", breaks: "do not agree",
+	},
+	{
+		name:    "a later epoch of the same voters reopens a closed instance",
+		patches: []patch{{"internal/record/record.go", "sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)", "sameVoters := false"}},
+		check:   "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
 	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.
 var closedForAll = patch{"internal/record/record.go",
-	"\t\t\tr.Closed = false\n\t\t\tCopyView(r, o)\n\t\t}\n",
-	"\t\t\tCopyView(r, o)\n\t\t}\n\t\tr.Closed = r.Closed || o.Closed\n"}
+	"sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)", "sameVoters := true"}

@@ -127,4 +127,9 @@ var electionMutants = []mutant{
 		patches: []patch{{"internal/node/election.go", " + futile)", " + 0*futile)"}},
 		check:   "sim TestTermsLastAYear", breaks: "so the term wraps",
 	},
+	{
+		name:    "a stopping leader chooses a lossy successor",
+		patches: []patch{{"internal/leader/transfer.go", "of.Minus(lossy(n, of))", "of"}},
+		check:   "sim TestLossySuccessorDoesNotKeepTheRole", breaks: "bad link led",
+	},
 }

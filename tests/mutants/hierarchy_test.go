@@ -273,7 +273,17 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group is removed because its leader's daemon is stale",
-		patches: []patch{{"internal/leader/withhold.go", "if !n.Probes.Result(s).Gone {", "if false {"}},
+		patches: []patch{{"internal/leader/withhold.go", "if !n.Probes.Result(s).Gone && ", "if false && "}},
 		check:   "sim TestGroupWithStoppedDaemonsStays", breaks: "after its daemons stopped",
+	},
+	{
+		name:    "a group without daemons keeps its VMs",
+		patches: []patch{{"internal/leader/withhold.go", " || len(l.proposer.roster.Virtual) > 0", ""}},
+		check:   "sim TestVMsOfGroupWithoutDaemonsRunSomewhere", breaks: "still assigns VMs",
+	},
+	{
+		name:    "a group without daemons keeps a rebooted node out",
+		patches: []patch{{"internal/leader/withhold.go", " && !l.failures.wanted.Has(s)", ""}},
+		check:   "sim TestRebootedNodeJoinsGroupWithoutDaemons", breaks: "has no view",
 	},
 }

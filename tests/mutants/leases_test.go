@@ -41,7 +41,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a stale member is removed while its lease runs",
-		patches: []patch{{"internal/leader/withhold.go", "if w.since[s] == 0 || !l.proposer.hasLeaseEnded(n, w.since[s]) {", "if false {"}},
+		patches: []patch{{"internal/leader/withhold.go", "if w.since[s] != 0 && l.proposer.hasLeaseEnded(n, w.since[s]) {", "if true {"}},
 		check:   "sim", breaks: "G4", seeds: "2000",
 	},
 	{
@@ -137,6 +137,11 @@ var leaseMutants = []mutant{
 		name:    "a faster leader announces its own hold-off while older leases run",
 		patches: []patch{{"internal/leader/proposer.go", "if inherited <= n.Cfg.Rounds ||", "if true ||"}},
 		check:   "sim TestFasterLeaderAnnouncesOldHoldOff", breaks: "G4",
+	},
+	{
+		name:    "a leaver waits for all later leavers",
+		patches: []patch{{"internal/leader/withhold.go", "if ended != w.from && !overdue {", "if ended != w.from {"}},
+		check:   "sim TestLeaverDoesNotWaitForLaterLeavers", breaks: "still a member",
 	},
 }
 

@@ -169,7 +169,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq <= 1 ||", "true ||"}},
+		patches: []patch{{"internal/leader/proposer.go", "|| !restarted ||", "|| restarted || !restarted ||"}},
 		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{
@@ -178,8 +178,13 @@ var recoveryMutants = []mutant{
 		check:   "sim TestRegisterOfEndedInstanceIsDiscarded", breaks: "FAIL: TestRegisterOfEndedInstanceIsDiscarded",
 	},
 	{
-		name: "a node without a register forgets its vote when its daemon restarts",
+		name:    "a node without a register forgets its vote when its daemon restarts",
 		patches: []patch{{"internal/node/node.go", "if n.Record.HasForgottenVote() {", "if false {"}},
-		check: "sim TestVoteWithoutRegisterSurvivesDaemonRestart", breaks: "FAIL: TestVoteWithoutRegister",
+		check:   "sim TestVoteWithoutRegisterSurvivesDaemonRestart", breaks: "FAIL: TestVoteWithoutRegister",
+	},
+	{
+		name:    "the second root of a generation publishes an epoch before the running groups have reported",
+		patches: []patch{{"internal/leader/proposer.go", " || p.ballot.Generation() > 1 && n.Children.IsEmpty()", ""}},
+		check:   "sim TestSecondRootAfterRestartKeepsRunningGroups", breaks: "of 4 groups",
 	},
 }

@@ -348,3 +348,36 @@ func (s scenario) checkStartStatus() {
 		}
 	}
 }
+
+// TestShutdownIsRememberedAfterFounderLeft shuts a cluster down while one founder has left and a node that is no
+// founder leads. After a power cycle, the three founders alone must bootstrap the next instance.
+func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
+	o := multiGroup(3, 3)
+	o.Kernel, o.FoundWait = true, 10*time.Second
+	s := startCluster(t, o)
+	founders := s.ranked[:3]
+	transfer := func() {
+		s.leaderOf(1, 0).command(control.OrderResign, 0)
+		s.Run(5 * time.Second)
+	}
+	founders[0].command(control.OrderLeave, 0)
+	s.Run(15 * time.Second)
+	transfer()
+	transfer()
+	last := s.ranked[len(s.ranked)-1] // Its reboot advances the epoch without a change of the voters.
+	last.powerOff()
+	s.Run(5 * time.Second)
+	last.powerOn()
+	s.Run(15 * time.Second)
+	transfer()
+	founders[1].command(control.OrderShutdown, 0)
+	s.Run(10 * time.Second)
+
+	each(s.hosts, (*host).powerOff)
+	each(founders, (*host).powerOnAndRejoin)
+	if !s.Until(3*time.Minute, func() bool { return s.agreed(founders) }) {
+		for _, h := range founders {
+			t.Errorf("no view; %s has recorded epoch %d, closed %v", h.name, h.record().Epoch, h.record().Closed)
+		}
+	}
+}

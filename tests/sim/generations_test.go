@@ -203,3 +203,29 @@ func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
 		t.Fatalf("the scenario needs a restart, but the top level is in generation %d", s.ledger.head.generation)
 	}
 }
+
+// TestSecondRootAfterRestartKeepsRunningGroups restarts the top level, and crashes the new root just after its first
+// view. Every group keeps its quorum, so no epoch may lack one.
+func TestSecondRootAfterRestartKeepsRunningGroups(t *testing.T) {
+	o := multiGroup(4, 7)
+	o.Kernel = true
+	s := startCluster(t, o)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		if v := out.View; v != nil && len(v.Top.Below) < 4 && !t.Failed() {
+			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
+		}
+	}
+	var seats []*host
+	for _, h := range s.except(s.leaderOf(1, 0)) {
+		if h.kernel.Registers[control.SeatAt(1)].State != control.RegisterVacant {
+			seats = append(seats, h)
+		}
+	}
+	each(seats, (*host).powerOff)
+	each(seats, (*host).powerOn)
+	s.until(s.Now+time.Minute, func() bool { return s.ledger.head.generation == 2 })
+	s.Run(50 * time.Millisecond)
+	root := s.leaderOf(1, 0)
+	root.powerOff()
+	s.agree(s.except(root), time.Minute)
+}

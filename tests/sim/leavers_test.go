@@ -181,3 +181,20 @@ func TestLeaverDoesNotHideRemovalsFromRoot(t *testing.T) {
 		t.Fatal("the root has not learned of the removal")
 	}
 }
+
+// TestLeaverDoesNotWaitForLaterLeavers lets one node after another leave, 300 ms apart. The first one must be out
+// within the 5 s that rollcalld.service allows at a shutdown.
+func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel = 24, true
+	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+	s := startGroupWith(t, o)
+	leavers, began := s.hosts[4:], s.Now
+	for _, h := range leavers {
+		h.command(control.OrderLeave, 0)
+		s.Run(300 * time.Millisecond)
+	}
+	if first := leavers[0]; first.reg.State != control.RegisterVacant {
+		t.Errorf("%s is still a member %v after it asked to leave", first.name, s.Now-began)
+	}
+}

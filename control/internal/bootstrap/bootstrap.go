@@ -158,6 +158,10 @@ func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
 	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known, first, pollInterval) {
 		return false
 	}
+	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) > f.Abandoned {
+		n.YieldRegister() // MayTakePart would reject the proposal.
+		return false
+	}
 	f.Evidence = known
 	f.pausedUntil = n.Now().Add(f.voteTimeout(n, pollInterval))
 	f.Votes = nil
@@ -268,7 +272,8 @@ func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceReco
 }
 
 // mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an
-// incarnation, and must either have no register or have lost its leader. A founder must also have waited long enough.
+// incarnation, and must either have no register or have lost its leader. A founder without a register must also have
+// waited long enough.
 func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if name == n.Config().Self.Name {
 		return true
@@ -277,7 +282,8 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if s == nil || s.From.Incarnation == 0 || s.state.Register != 0 && !s.state.Lost {
 		return false
 	}
-	return f.votesProveEnd || !slices.Contains(n.Config().Founders, name) || f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
+	return f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||
+		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
 }
 
 // Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders, not

@@ -35,8 +35,13 @@ func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord, maxAge 
 }
 
 // canElectLeader reports whether the voters that hold registers are a quorum in every view that may still be running,
-// so that a normal election can succeed. A register that has promised a later generation does not count.
+// so that a normal election can succeed. A register that has promised a later generation does not count. One of the
+// registers must know a view, because a node that is still joining does not campaign.
 func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+	if n.Register().State != rules.RegisterMember &&
+		!slices.ContainsFunc(f.States, func(s PeerState) bool { return s.Holds != nil && s.Holds.Seq != 0 }) {
+		return false
+	}
 	holds := func(name string) bool {
 		promised := n.Register().Promised
 		if name != n.Config().Self.Name {

@@ -36,6 +36,8 @@ type Node interface {
 	Self() rules.Peer
 	FollowedLeader() string
 	HasLostLeader() bool
+	// YieldRegister gives up the register if that lets the node take part in a new instance.
+	YieldRegister() bool
 	AwaitsNextGeneration() bool
 	SendMessage(to string, m protocol.Message)
 	SendFrame(to rules.Bitmap, f rules.Frame)

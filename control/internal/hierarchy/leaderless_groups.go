@@ -75,6 +75,9 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // This host is about to form the group.
 			// The leader is silent. The group will soon elect another or be re-formed.
 			case n.Leader().Headless().Has(slot):
+				if m.Instance == 0 {
+					n.Leader().NoteWanted(slot)
+				}
 				l.add(h, m, level, group)
 			default:
 				h.redirect(m.From.RPC, m.Level, m.Group, leader.RPC)

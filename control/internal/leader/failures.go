@@ -30,6 +30,8 @@ type failures struct {
 	retired rules.Bitmap
 	// dormant is the set of child groups whose representatives answer, but whose daemons are stale.
 	dormant rules.Bitmap
+	// wanted is the set of dormant groups that a node waits to join.
+	wanted rules.Bitmap
 
 	// retiredAt holds, by slot, when each of those representatives left.
 	retiredAt map[uint16]rules.Time

@@ -149,11 +149,12 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	}
 }
 
-// gathersGroups reports whether this root has just restarted the top level. Its epochs then contain no node, and so are
-// not published, until every running group has had time to ask for its slot and to report.
+// gathersGroups reports whether the top level has just restarted, under this root or its predecessor. The epochs then
+// contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
 	due := p.electedAt.Add(protocol.GroupSlotRetryInterval * 3 / 2)
-	if !n.Children.IsTop || p.firstSeq <= 1 || !n.Now.Before(due) {
+	restarted := p.firstSeq > 1 || p.ballot.Generation() > 1 && n.Children.IsEmpty()
+	if !n.Children.IsTop || !restarted || !n.Now.Before(due) {
 		return false
 	}
 	n.WakeAt(due)

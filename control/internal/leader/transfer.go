@@ -24,7 +24,7 @@ func (l *Leader) considerTransfer(n *member.State) Ending {
 	if l.isOwnLinkFailing(n) {
 		// If the uplink is at fault, the voters with gaps are those of other groups, and one of them should lead.
 		reachable := l.reachableVoters(n)
-		l.offer(n, cmp.Or(reachable.And(lossy(n, reachable)), reachable), "a majority of the members does not answer this node reliably")
+		l.offer(n, cmp.Or(lossy(n, reachable), reachable), "a majority of the members does not answer this node reliably")
 	}
 	if l.shouldYield(n) {
 		n.YieldedAt = n.Now
@@ -44,6 +44,11 @@ func lossy(n *member.State, of rules.Bitmap) (b rules.Bitmap) {
 		}
 	}
 	return b
+}
+
+// bestConnected returns the responsive members of a set that are not lossy, or the whole set if there are none.
+func (l *Leader) bestConnected(n *member.State, of rules.Bitmap) rules.Bitmap {
+	return cmp.Or(l.responsive(n, of.Minus(lossy(n, of))), of)
 }
 
 // isOwnLinkFailing reports whether the leader's own link is probably at fault. That takes a majority of at least two
@@ -83,7 +88,7 @@ func (l *Leader) leave(n *member.State) Ending {
 	others.Clear(n.Reg.Slot)
 	switch stay := others.Minus(l.failures.leaving); {
 	case !stay.Empty():
-		return l.transfer(n, stay, "this node is leaving")
+		return l.transfer(n, l.bestConnected(n, stay), "this node is leaving")
 	case !others.Empty(): // All other voters are leaving too, and the leader removes them first.
 	// Keep sending heartbeats, because no other node is left to notify the removed members.
 	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
@@ -121,7 +126,7 @@ func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Endin
 // OfferLeadership asks another member to take over, because this leader's daemon is about to stop. The kernel would
 // keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
 func (l *Leader) OfferLeadership(n *member.State) {
-	l.offer(n, l.reachableVoters(n), "its daemon is about to stop")
+	l.offer(n, l.bestConnected(n, l.reachableVoters(n)), "its daemon is about to stop")
 }
 
 // offer asks the first responsive successor among the given members to campaign.

@@ -87,7 +87,9 @@ func (l *Leader) leavers(n *member.State) rules.Bitmap {
 
 // staleToRemove returns the members that must be removed because their daemons have been silent for longer than
 // Config.AgentGrace. If on_stale is "report", these are only seats, because voting needs a running daemon. A group
-// whose leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it.
+// whose leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it. It does
+// not stay if that would do harm: its VMs could not start elsewhere, and a node that waits to join it would get no
+// view.
 func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	if !n.Cfg.RemoveStale && (n.Cfg.Level == 0 || n.Cfg.AgentGrace == 0) {
 		return rules.Bitmap{}
@@ -95,22 +97,33 @@ func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	n.WakeAt(n.Now.Add(l.untilGraceExpires(n)))
 	stale := l.daemonsSilentFor(n, n.Cfg.AgentGrace)
 	l.failures.dormant = stale.Minus(rules.Voters(n.Cfg.Level, stale))
-	for s := stale.First(); s < rules.FirstSeat && !n.Cfg.RemoveStale && n.Probes != nil; s = stale.Next(s + 1) {
-		if !n.Probes.Result(s).Gone {
+	l.failures.wanted = l.failures.wanted.And(l.failures.dormant)
+	if n.Cfg.RemoveStale || n.Probes == nil || len(l.proposer.roster.Virtual) > 0 {
+		return stale
+	}
+	for s := stale.First(); s < rules.FirstSeat; s = stale.Next(s + 1) {
+		if !n.Probes.Result(s).Gone && !l.failures.wanted.Has(s) {
 			stale.Clear(s)
 		}
 	}
 	return stale
 }
 
-// withheldRemovable returns the members whose leases are withheld, once all of these leases have certainly ended. Until
-// then it returns none, so that one view removes them all.
-func (l *Leader) withheldRemovable(n *member.State) rules.Bitmap {
-	w := &l.withheld
+// NoteWanted records that a node without a register waits to join the child group in a slot.
+func (l *Leader) NoteWanted(slot uint16) { l.failures.wanted.Set(slot) }
+
+// withheldRemovable returns the members whose withheld leases have certainly ended. If other withheld leases still run,
+// it waits for them for at most one more lease length, so that one view removes nodes that leave together.
+func (l *Leader) withheldRemovable(n *member.State) (ended rules.Bitmap) {
+	w, overdue := &l.withheld, false
 	for s := w.from.First(); s < rules.Slots; s = w.from.Next(s + 1) {
-		if w.since[s] == 0 || !l.proposer.hasLeaseEnded(n, w.since[s]) {
-			return rules.Bitmap{}
+		if w.since[s] != 0 && l.proposer.hasLeaseEnded(n, w.since[s]) {
+			ended.Set(s)
+			overdue = overdue || l.proposer.hasLeaseEnded(n, w.since[s].Add(n.Cfg.LeaseLength()))
 		}
 	}
-	return w.from.And(l.proposer.view.New)
+	if ended != w.from && !overdue {
+		return rules.Bitmap{}
+	}
+	return ended.And(l.proposer.view.New)
 }

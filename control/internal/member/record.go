@@ -64,7 +64,7 @@ func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
 
 // FollowRegister records the register's view if that is decided and its anchor is an earlier view.
 func (k *RecordKeeper) FollowRegister() {
-	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && (k.Instance != k.node.Reg.Instance || k.Epoch < a.Seq) {
+	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && (k.Instance != k.node.Reg.Instance || k.Epoch != a.Seq) {
 		k.learnView(k.votersIn(a.Old))
 	}
 }

@@ -73,12 +73,20 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
 func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
-	if m.Version != 0 && n.Reg.Serves() && n.Reg.Instance < m.Instance && n.HostInstance == 0 && n.HasLostLeader() {
-		// The node votes when the proposal is repeated.
-		n.handleRemoval("another instance of the cluster is about to start")
-		return
+	if m.Version != 0 && n.Reg.Instance < m.Instance && n.YieldRegister() {
+		return // The node votes when the proposal is repeated.
 	}
 	n.Founder.Vote(n.ForBootstrap(), m)
+}
+
+// YieldRegister gives up the register, so that the node can take part in a new instance. It reports whether it did.
+// The node keeps its register while it has a leader, and while its host belongs to a group below.
+func (n *Node) YieldRegister() bool {
+	if !n.Reg.Serves() || n.HostInstance != 0 || !n.HasLostLeader() {
+		return false
+	}
+	n.handleRemoval("another instance of the cluster is about to start")
+	return true
 }
 
 // HandleBootstrapVote counts a vote, and starts the cluster if the proposal now has enough.

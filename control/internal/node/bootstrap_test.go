@@ -307,9 +307,12 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"all answer, and the other founders lost their records of a closed instance", closed, []*protocol.Message{b, c}, 4},
 		{"a majority of a closed instance's voters may hold registers", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
 		{"all answer, and the last instance may be running", open, []*protocol.Message{b, c, join(0)}, 0},
-		{"a view was decided after the closed one", closed, []*protocol.Message{state("b", record.FoundState{
-			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
+		{"the other voters continued after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
+			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters[1:]},
 		}), c, join(0)}, 0},
+		{"a founder recorded the same voters at a later epoch", closed, []*protocol.Message{state("b", record.FoundState{
+			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
+		}), c, join(0)}, 4},
 	} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,

@@ -51,6 +51,9 @@ func (l LeaderHandle) Suspects() rules.Bitmap { return l.node.Leader.Suspects() 
 // Headless returns the slots of the child groups whose leaders are suspected or have retired.
 func (l LeaderHandle) Headless() rules.Bitmap { return l.node.Leader.Headless() }
 
+// NoteWanted records that a node without a register waits to join the child group in a slot.
+func (l LeaderHandle) NoteWanted(slot uint16) { l.node.Leader.NoteWanted(slot) }
+
 // IsAdmitting reports whether the leader is distributing a roster that no decided view uses yet.
 func (l LeaderHandle) IsAdmitting() bool { return l.node.Leader.InProgress() }
 

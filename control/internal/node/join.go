@@ -186,6 +186,10 @@ func (n *Node) takeSlot(instance uint32, slot uint16) {
 		})
 		n.Rosters = nil
 	}
+	if n.Record.Closed && n.Record.Instance == instance { // Some members missed the shutdown and continued.
+		n.Record.Closed = false
+		n.Record.Write()
+	}
 }
 
 // precedesAssignment reports whether m carries an older roster than the one under which this node is joining, which it

@@ -17,6 +17,10 @@ func (m *Message) ForVersion(v rules.Version) Message {
 	older := *m
 	if v < rules.VersionLeavers {
 		older.Left = nil
+		if m.State != nil {
+			state := *m.State
+			state.Record.Reserved, older.State = 0, &state
+		}
 	}
 	if first, ok := older.InFirstForm(); ok && v < rules.VersionDisks {
 		older = first

@@ -119,12 +119,21 @@ func Forbids(r *InstanceRecord, l Lifetime) bool {
 	return l.Instance < r.Instance || len(r.Votes) > 0 && l.Before(VotedFor(&r.Votes[len(r.Votes)-1]))
 }
 
-// Learn merges o into r. The result has the highest instance, the voters of that instance's newest epoch, the newest VM
-// table, and all votes for later lifetimes. Epochs can be compared across generations, because a later generation
-// starts above all epochs of an earlier one.
+// compareViews orders two records of one instance by the age of their views. Releases 06af87a and 9159206a may begin a
+// generation below the epochs of the previous one, and the two releases before them report no generation.
+func compareViews(a, b *InstanceRecord) int {
+	if a.Generation != 0 && b.Generation != 0 && a.Generation != b.Generation {
+		return cmp.Compare(a.Generation, b.Generation)
+	}
+	return cmp.Compare(a.Epoch, b.Epoch)
+}
+
+// Learn merges o into r. The result has the highest instance, the voters of that instance's newest view, the newest VM
+// table, and all votes for later lifetimes.
 //
-// The instance counts as closed only if it was closed at the newest epoch. A node that closed it at an earlier epoch
-// had been removed, and the other members continued without it.
+// The instance counts as closed only if it was closed with the newest voters. A node that closed it with other voters
+// had been removed, and the other members continued without it. The epochs do not matter, because a founder records
+// only the first view of each set of voters that it sees.
 func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	if o.Tried != 0 {
 		NoteAttempt(r, LastAttempt(o))
@@ -137,12 +146,13 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 		r.Instance, r.Closed, r.Reserved = o.Instance, o.Closed, 0
 		CopyView(r, o)
 	case o.Instance == r.Instance:
-		if o.Epoch > r.Epoch {
-			r.Closed = false
+		sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)
+		if compareViews(o, r) > 0 {
+			r.Closed = r.Closed && sameVoters
 			CopyView(r, o)
 		}
-		if o.Epoch == r.Epoch {
-			r.Closed = r.Closed || o.Closed
+		r.Closed = r.Closed || o.Closed && (sameVoters || compareViews(o, r) == 0)
+		if compareViews(o, r) == 0 {
 			if len(r.Joiners) < len(o.Joiners) {
 				r.Joiners = o.Joiners
 			}
@@ -179,11 +189,11 @@ func CopyView(r *InstanceRecord, o *InstanceRecord) {
 
 // Covers reports whether r contains everything that o contains.
 func Covers(r *InstanceRecord, o *InstanceRecord) bool {
-	if o.Instance > r.Instance || o.Instance == r.Instance && o.Epoch > r.Epoch ||
+	if o.Instance > r.Instance || o.Instance == r.Instance && compareViews(o, r) > 0 ||
 		virtual.Later(o.Virtual, r.Virtual) || o.Instance == r.Instance && o.Reserved > max(r.Reserved, r.Generation) {
 		return false
 	}
-	if o.Instance == r.Instance && o.Epoch == r.Epoch &&
+	if o.Instance == r.Instance && compareViews(o, r) == 0 &&
 		(o.Closed && !r.Closed || len(o.Joiners) > len(r.Joiners) || len(o.Anchor) > len(r.Anchor) && !r.Settled) {
 		return false
 	}

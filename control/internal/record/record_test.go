@@ -28,3 +28,17 @@ func TestForbidsEarlierInstances(t *testing.T) {
 		}
 	}
 }
+
+// TestLaterGenerationWinsWithLowerEpoch merges the record of a generation that an older release began at a low epoch.
+func TestLaterGenerationWinsWithLowerEpoch(t *testing.T) {
+	second := InstanceRecord{Instance: 1, Generation: 2, Epoch: FirstEpoch(2), Voters: []Voter{{Name: "a"}}}
+	third := InstanceRecord{Instance: 1, Generation: 3, Epoch: 1_000_009, Voters: []Voter{{Name: "b"}}}
+	for _, order := range [][2]InstanceRecord{{second, third}, {third, second}} {
+		if order[0].Learn(&order[1]); !Same(&order[0], &third) {
+			t.Errorf("the merged record is %+v", order[0])
+		}
+	}
+	if Covers(&second, &third) {
+		t.Error("the record of generation 2 covers that of generation 3")
+	}
+}
