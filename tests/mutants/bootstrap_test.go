@@ -179,6 +179,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/record/record.go", "sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)", "sameVoters := false"}},
 		check:   "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
 	},
+	{
+		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",
+		patches: []patch{{"internal/node/node.go", "n.stopTally() // The heartbeats", "// The heartbeats"}},
+		check:   "sim TestProposerRestartsBeforeFirstView", breaks: "do not agree",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

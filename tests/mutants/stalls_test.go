@@ -122,6 +122,11 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/quarantine/probation.go", " || p.Sent-p.LastAnswered > Probes-AnswersNeeded", ""}},
 		check:   "../control TestTranscripts/probation-stall", breaks: "probing again in 10s",
 	},
+	{
+		name:    "a delayed roster of an earlier generation makes a member discard its register",
+		patches: []patch{{"internal/node/join.go", "if m.Version != 0 && m.Version < uint64(c.Ballot.Generation()) {", "if false {"}},
+		check:   "../control/internal/node TestRosterOfEarlierGenerationIsIgnored", breaks: "outdates",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

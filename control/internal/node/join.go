@@ -211,6 +211,9 @@ func (n *Node) precedesAssignment(m *protocol.Message) bool {
 // heartbeats, which go to the group's multicast address.
 func (n *Node) isOutdatedBy(m *protocol.Message) bool {
 	c, heard := &n.Reg.Committed, n.Reg.BeatBallot.Generation()
+	if m.Version != 0 && m.Version < uint64(c.Ballot.Generation()) {
+		return false // The message was delayed.
+	}
 	return m.Epoch > c.Seq || heard > c.Ballot.Generation() && m.Version == uint64(heard) && m.Epoch > 0
 }
 

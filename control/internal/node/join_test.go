@@ -240,3 +240,16 @@ func TestJoinerIgnoresHeartbeatsToItsPredecessor(t *testing.T) {
 		t.Error("the node does not ask again")
 	}
 }
+
+// TestRosterOfEarlierGenerationIsIgnored checks that a member of a re-formed group does not take a delayed message of
+// the old group for news, although that group's views had higher numbers.
+func TestRosterOfEarlierGenerationIsIgnored(t *testing.T) {
+	n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
+	n.Reg.BeatBallot = rules.NewBallot(2, 1, 0)
+	n.Reg.Committed = rules.Commit{Ballot: n.Reg.BeatBallot, Seq: 2}
+	for generation, want := range []bool{true, false, true} { // The two oldest releases send generation 0.
+		if got := n.isOutdatedBy(&protocol.Message{Version: uint64(generation), Epoch: 3}); got != want {
+			t.Errorf("view 3 of generation %d outdates view 2 of generation 2: %v, want %v", generation, got, want)
+		}
+	}
+}

@@ -193,7 +193,10 @@ func (n *Node) adoptRegister() {
 	n.Role = member.Follower
 	n.Since = n.Now
 	wasLeader := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
-	if wasLeader && n.Reg.State == rules.RegisterMember && n.AcceptedRoster() != nil {
+	switch {
+	case wasLeader && n.Reg.State == rules.RegisterJoining:
+		n.stopTally() // The heartbeats of an undecided first view never end by themselves.
+	case wasLeader && n.Reg.State == rules.RegisterMember && n.AcceptedRoster() != nil:
 		n.startCampaign(n.Reg.Promised, "the leader's daemon was restarted")
 	}
 }
