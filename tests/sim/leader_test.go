@@ -29,8 +29,9 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s.isolate(stays.id, true)
 	s.expect("the node has joined", func() bool { return leader.reg.Committed.Members.Len() == 4 })
 	leaver := s.except(leader, stays, knows)[0]
+	slot := leaver.reg.Slot
 	leaver.command(control.OrderLeave, 0)
-	s.expect("the node has left", func() bool { return leader.reg.Committed.Members.Len() == 3 })
+	s.until(s.Now+s.timeout(), func() bool { return !leader.reg.Committed.Members.Has(slot) })
 	knows.command(control.OrderLeave, 0)
 	s.Run(10 * s.Interval)
 	if !leader.reg.Accepted.New.Has(knows.reg.Slot) {
