@@ -51,7 +51,6 @@ func TestFirstViewSurvivesLongStall(t *testing.T) {
 	s.agree(s.hosts, o.FoundWait)
 }
 
-
 // TestProposerRestartsBeforeFirstView restarts the proposer's daemon and reboots the other founders before the first
 // view is decided. The heartbeats for that view must end, or the proposer would never start another lifetime.
 func TestProposerRestartsBeforeFirstView(t *testing.T) {
