@@ -77,6 +77,7 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	bits := map[string]int{
 		"CAP_BPF": unix.CAP_BPF, "CAP_PERFMON": unix.CAP_PERFMON, "CAP_NET_ADMIN": unix.CAP_NET_ADMIN,
 		"CAP_NET_RAW": unix.CAP_NET_RAW, "CAP_SYS_NICE": unix.CAP_SYS_NICE, "CAP_IPC_LOCK": unix.CAP_IPC_LOCK,
+		"CAP_NET_BIND_SERVICE": unix.CAP_NET_BIND_SERVICE,
 	}
 	all := [2]unix.CapUserData{}
 	self := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
