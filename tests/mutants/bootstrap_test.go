@@ -29,7 +29,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a leaving founder transfers the leadership of a view that no member knows",
 		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.JoinRetryInterval)", "t.ElectedAt.Add(0 * protocol.JoinRetryInterval)"}},
-		check:   "stored", breaks: "liveness", run: "leaving-founder-bootstraps.json",
+		check:   "../control/internal/leader TestNewLeaderDelaysItsLeaving", breaks: "after the election",
 	},
 	{
 		name:    "a daemon keeps leading an instance that its predecessor closed",
@@ -182,7 +182,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",
 		patches: []patch{{"internal/node/node.go", "n.stopTally() // The heartbeats", "// The heartbeats"}},
-		check:   "sim TestProposerRestartsBeforeFirstView", breaks: "do not agree",
+		check:   "../control/internal/node TestUndecidedFirstViewIsNotAdopted", breaks: "the heartbeats continue",
 	},
 }
 

@@ -175,7 +175,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a register of an ended instance stays if no register of the next one is left",
 		patches: []patch{{"internal/record/record.go", "return max(s.Register, s.Record.Instance)", "return s.Register"}},
-		check:   "sim TestRegisterOfEndedInstanceIsDiscarded", breaks: "FAIL: TestRegisterOfEndedInstanceIsDiscarded",
+		check:   "../control/internal/node TestRecordOfLaterInstanceEndsRegister", breaks: "keeps its register",
 	},
 	{
 		name:    "a node without a register forgets its vote when its daemon restarts",

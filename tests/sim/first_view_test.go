@@ -50,20 +50,3 @@ func TestFirstViewSurvivesLongStall(t *testing.T) {
 	s.partition()
 	s.agree(s.hosts, o.FoundWait)
 }
-
-// TestProposerRestartsBeforeFirstView restarts the proposer's daemon and reboots the other founders before the first
-// view is decided. The heartbeats for that view must end, or the proposer would never start another lifetime.
-func TestProposerRestartsBeforeFirstView(t *testing.T) {
-	o := defaults(1)
-	o.Kernel, o.Founders = true, 2
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	proposer, other := s.ranked[0], s.ranked[1]
-	s.until(s.Now+time.Minute, func() bool { return proposer.reg.State == control.RegisterJoining })
-	other.powerOff()
-	s.Run(time.Second)
-	proposer.killDaemon()
-	proposer.startDaemon()
-	other.powerOn()
-	s.agree(s.hosts, time.Minute)
-}

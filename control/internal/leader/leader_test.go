@@ -6,6 +6,7 @@ import (
 
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -102,5 +103,21 @@ func TestLeaderBlamesItsLink(t *testing.T) {
 		if c.change(n); n.lead.isOwnLinkFailing(n.State) != c.want {
 			t.Errorf("%s, and the leader blames its link: %v", c.what, !c.want)
 		}
+	}
+}
+
+// TestNewLeaderDelaysItsLeaving checks that a leaving node does not give up a role that it has just taken. The other
+// members may not know its view yet.
+func TestNewLeaderDelaysItsLeaving(t *testing.T) {
+	n := leaderAfterRemoval()
+	p := n.lead.proposer
+	term := Term{Ballot: p.ballot, ElectedAt: n.Now, View: p.view, Decided: true, Roster: p.roster}
+	n.lead.Reset(term, &n.departures, new(placement.LocalRequests))
+	n.Leaving = true
+	for _, want := range []Ending{{}, {Next: StepDown}} {
+		if e := n.lead.considerTransfer(n.State); e.Next != want.Next {
+			t.Errorf("%v after the election, the leader's decision is %+v", n.Now.Since(term.ElectedAt), e)
+		}
+		n.Now = n.Now.Add(time.Minute)
 	}
 }

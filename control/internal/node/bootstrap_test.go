@@ -308,7 +308,7 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"a majority of a closed instance's voters may hold registers", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
 		{"all answer, and the last instance may be running", open, []*protocol.Message{b, c, join(0)}, 0},
 		{"the other voters continued after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
-			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters[1:]},
+			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: []record.Voter{voters[1], {Name: "c", RPC: "c:7746"}}},
 		}), c, join(0)}, 0},
 		{"a founder recorded the same voters at a later epoch", closed, []*protocol.Message{state("b", record.FoundState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},

@@ -218,3 +218,25 @@ func TestProposerOfRestartKeepsItsSlot(t *testing.T) {
 		t.Errorf("the founder in slot 0 proposes the roster %+v", r)
 	}
 }
+
+// TestUndecidedFirstViewIsNotAdopted checks that a new daemon stops the heartbeats of a first view that its predecessor
+// proposed. They would never end, so the node would never count its leader as lost.
+func TestUndecidedFirstViewIsNotAdopted(t *testing.T) {
+	n := afterRemovalOfE("a", 0)
+	n.Role, n.Reg.State, n.Reg.BeatBallot = member.Absent, rules.RegisterJoining, n.Reg.Promised
+	n.Out.Commands = nil
+	n.adoptRegister()
+	if c := n.Out.Commands; len(c) != 1 || c[0].Kind != rules.CommandAsk || c[0].Ballot != 0 {
+		t.Errorf("the heartbeats continue; the commands are %+v", c)
+	}
+}
+
+// TestRecordOfLaterInstanceEndsRegister checks that a record is enough to show that this node's instance has ended.
+func TestRecordOfLaterInstanceEndsRegister(t *testing.T) {
+	n := afterRemovalOfE("b", 1)
+	later := record.FoundState{Record: record.InstanceRecord{Instance: 2}}
+	n.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("c", 9), State: &later})
+	if n.Reg.Serves() {
+		t.Error("the node keeps its register")
+	}
+}
