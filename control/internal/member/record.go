@@ -179,8 +179,8 @@ func (k *RecordKeeper) StoreRoster(r *rules.Roster) {
 		return
 	}
 	o := record.InstanceRecord{Virtual: r.Virtual}
-	if owner := record.OwnerOfGenerations(r); owner > 1 && k.Instance == k.node.Reg.Instance {
-		o.Instance, o.Reserved = k.Instance, owner
+	if owner := record.OwnerOfGenerations(r); owner > 1 {
+		o.Reserved = record.NewLifetime(k.node.Reg.Instance, owner)
 	}
 	k.learn(&o)
 }

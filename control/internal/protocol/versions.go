@@ -1,6 +1,9 @@
 package protocol
 
-import "rollcall/control/rules"
+import (
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
 
 // A daemon rejects a message with a kind or a field that it does not know. The state machine always writes messages for
 // rules.ProtocolVersion, and the transport converts them for an older receiver with the methods in this file.
@@ -19,7 +22,7 @@ func (m *Message) ForVersion(v rules.Version) Message {
 		older.Left = nil
 		if m.State != nil {
 			state := *m.State
-			state.Record.Reserved, older.State = 0, &state
+			state.Record.Reserved, older.State = record.Lifetime{}, &state
 		}
 	}
 	if first, ok := older.InFirstForm(); ok && v < rules.VersionDisks {

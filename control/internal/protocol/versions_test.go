@@ -10,13 +10,13 @@ import (
 // TestReleasesGetRecordsWithoutReserved checks the conversion for the releases 06af87a and 9159206a, which reject the
 // field reserved but need all other fields of a record.
 func TestReleasesGetRecordsWithoutReserved(t *testing.T) {
-	r := record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 9, Anchor: []record.Voter{{Name: "a"}}, Reserved: 2}
+	r := record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 9, Anchor: []record.Voter{{Name: "a"}}, Reserved: record.NewLifetime(1, 2)}
 	for _, m := range []Message{
 		{Kind: MessageState, State: &record.FoundState{Register: 1, Lost: true, Record: r}},
 		{Kind: MessagePropose, Instance: 1, Version: 3, State: &record.FoundState{Record: r}},
 	} {
 		for _, v := range []rules.Version{rules.VersionDisks, rules.VersionSilent} {
-			if got := m.ForVersion(v).State; got.Record.Reserved != 0 || len(got.Record.Anchor) == 0 || got.Lost != m.State.Lost {
+			if got := m.ForVersion(v).State; got.Record.Reserved != (record.Lifetime{}) || len(got.Record.Anchor) == 0 || got.Lost != m.State.Lost {
 				t.Errorf("%s for version %d contains %+v", m.Kind, v, got)
 			}
 		}

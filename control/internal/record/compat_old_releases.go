@@ -9,7 +9,7 @@ package record
 func (r *InstanceRecord) InFirstForm() InstanceRecord {
 	first := *r
 	first.Generation, first.Anchor, first.Settled, first.TriedGeneration = 0, nil, false, 0
-	first.Votes, first.Reserved = nil, 0
+	first.Votes, first.Reserved = nil, Lifetime{}
 	for _, v := range r.Votes {
 		if VotedFor(&v).Generation == 1 {
 			v.Generation = 0

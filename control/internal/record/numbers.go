@@ -39,9 +39,11 @@ func OwnerOfGenerations(r *rules.Roster) (owner uint16) {
 // NextGeneration returns the first generation of r's instance that is above promised, and that r does not know to have
 // been started, voted for or reserved.
 func NextGeneration(r *InstanceRecord, promised uint16) uint16 {
-	last := max(Current(r).Generation, r.Reserved, promised)
-	if r.Tried == r.Instance {
-		last = max(last, r.TriedGeneration)
+	last := max(Current(r).Generation, promised)
+	for _, l := range [...]Lifetime{LastAttempt(r), r.Reserved} {
+		if l.Instance == r.Instance {
+			last = max(last, l.Generation)
+		}
 	}
 	return last + 1
 }

@@ -7,7 +7,7 @@ func TestNextGenerationSkipsEveryKnownNumber(t *testing.T) {
 		3: {Instance: 1, Generation: 1},
 		4: {Instance: 1, Generation: 3},
 		6: {Instance: 1, Generation: 3, Tried: 1, TriedGeneration: 5},
-		8: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 9, Reserved: 7},
+		8: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 9, Reserved: Lifetime{1, 7}},
 	} {
 		if got := NextGeneration(&r, 2); got != want {
 			t.Errorf("after %+v and a promise to generation 2 comes generation %d, want %d", r, got, want)
@@ -27,19 +27,20 @@ func TestEveryGenerationOfAGroupHasOneOwner(t *testing.T) {
 func TestReservationEndsWithItsGenerationOrInstance(t *testing.T) {
 	for _, c := range []struct {
 		other InstanceRecord
-		want  uint16
+		want  Lifetime
 	}{
-		{InstanceRecord{Instance: 1, Reserved: 5}, 5},
-		{InstanceRecord{Instance: 1, Generation: 1, Epoch: 9}, 3},
-		{InstanceRecord{Instance: 1, Generation: 4, Epoch: FirstEpoch(4)}, 0},
-		{InstanceRecord{Instance: 2, Generation: 1, Epoch: 1}, 0},
+		{InstanceRecord{Instance: 1, Reserved: Lifetime{1, 5}}, Lifetime{1, 5}},
+		{InstanceRecord{Reserved: Lifetime{2, 2}}, Lifetime{2, 2}},
+		{InstanceRecord{Instance: 1, Generation: 1, Epoch: 9}, Lifetime{1, 3}},
+		{InstanceRecord{Instance: 1, Generation: 4, Epoch: FirstEpoch(4)}, Lifetime{}},
+		{InstanceRecord{Instance: 2, Generation: 1, Epoch: 1}, Lifetime{}},
 	} {
-		r := InstanceRecord{Instance: 1, Generation: 1, Epoch: 7, Reserved: 3}
-		if c.want > r.Reserved && Covers(&r, &c.other) {
+		r := InstanceRecord{Instance: 1, Generation: 1, Epoch: 7, Reserved: Lifetime{1, 3}}
+		if r.Reserved.Before(c.want) && Covers(&r, &c.other) {
 			t.Errorf("%+v covers %+v", r, c.other)
 		}
 		if r.Learn(&c.other); r.Reserved != c.want {
-			t.Errorf("after learning %+v, generation %d is reserved, want %d", c.other, r.Reserved, c.want)
+			t.Errorf("after learning %+v, %v is reserved, want %v", c.other, r.Reserved, c.want)
 		}
 	}
 }

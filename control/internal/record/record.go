@@ -39,9 +39,9 @@ type InstanceRecord struct {
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
-	// Reserved is the highest generation of the top level whose range of generations some group has entered early. It
-	// is 0 unless that happened, and ends with the next generation (see numbers.go).
-	Reserved uint16 `json:"reserved,omitempty"`
+	// Reserved is the latest lifetime whose range of generations some group has entered early (see numbers.go). It is
+	// zero unless it is later than the record's own lifetime.
+	Reserved Lifetime `json:"reserved,omitzero"`
 	// Virtual is the newest encoded VM table seen in any roster, of any instance.
 	Virtual []byte `json:"virtual,omitempty"`
 }
@@ -58,9 +58,9 @@ type FoundVote struct {
 // Lifetime identifies one lifetime of the cluster. A later lifetime always supersedes an earlier one.
 type Lifetime struct {
 	// Instance counts how often the cluster has been bootstrapped, starting at 1.
-	Instance uint32
+	Instance uint32 `json:"instance"`
 	// Generation counts the restarts of the top level within the instance, starting at 1.
-	Generation uint16
+	Generation uint16 `json:"generation"`
 }
 
 // NewLifetime returns a lifetime. It treats generation 0, which releases 79ca8ad and a77cee4 send and store, as
@@ -143,7 +143,7 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	}
 	switch {
 	case o.Instance > r.Instance:
-		r.Instance, r.Closed, r.Reserved = o.Instance, o.Closed, 0
+		r.Instance, r.Closed = o.Instance, o.Closed
 		CopyView(r, o)
 	case o.Instance == r.Instance:
 		sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)
@@ -164,11 +164,11 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 			}
 		}
 	}
-	if o.Instance == r.Instance {
-		r.Reserved = max(r.Reserved, o.Reserved)
+	if r.Reserved.Before(o.Reserved) {
+		r.Reserved = o.Reserved
 	}
-	if r.Reserved <= r.Generation {
-		r.Reserved = 0
+	if !Current(r).Before(r.Reserved) {
+		r.Reserved = Lifetime{}
 	}
 	votes := append(append([]FoundVote(nil), r.Votes...), o.Votes...)
 	r.Votes = nil
@@ -190,7 +190,7 @@ func CopyView(r *InstanceRecord, o *InstanceRecord) {
 // Covers reports whether r contains everything that o contains.
 func Covers(r *InstanceRecord, o *InstanceRecord) bool {
 	if o.Instance > r.Instance || o.Instance == r.Instance && compareViews(o, r) > 0 ||
-		virtual.Later(o.Virtual, r.Virtual) || o.Instance == r.Instance && o.Reserved > max(r.Reserved, r.Generation) {
+		virtual.Later(o.Virtual, r.Virtual) || r.Reserved.Before(o.Reserved) && Current(r).Before(o.Reserved) {
 		return false
 	}
 	if o.Instance == r.Instance && compareViews(o, r) == 0 &&

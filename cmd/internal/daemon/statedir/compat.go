@@ -23,10 +23,10 @@ func encodeOldFormat(r *control.InstanceRecord) ([]byte, error) {
 // saveReserved writes the field Reserved to ReservedFile if it is set, and returns the record without it. The field has
 // a file of its own because the releases 06af87a and 9159206a would reject it in WholeRecordFile.
 func saveReserved(dir string, r control.InstanceRecord) (control.InstanceRecord, error) {
-	if r.Reserved == 0 {
+	if r.Reserved.Instance == 0 {
 		return r, nil
 	}
-	text := fmt.Appendf(nil, "{\"instance\":%d,\"reserved\":%d}\n", r.Instance, r.Reserved)
-	r.Reserved = 0
+	text := fmt.Appendf(nil, "{\"reserved\":{\"instance\":%d,\"generation\":%d}}\n", r.Reserved.Instance, r.Reserved.Generation)
+	r.Reserved = control.InstanceRecord{}.Reserved
 	return r, disk.ReplaceDurably(filepath.Join(dir, ReservedFile), text, Mode)
 }

@@ -45,8 +45,8 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 	if text != nil && err == nil && !bytes.Equal(text, own) && !bytes.Equal(sum(text), whole.Before) {
 		whole.Learn(&old) // An older release has written RecordFile since.
 	}
-	if reserved.Instance == whole.Instance && reserved.Reserved > whole.Generation {
-		whole.Reserved = reserved.Reserved
+	if reserved.Reserved.Instance != 0 {
+		whole.Learn(&reserved)
 	}
 	return whole.InstanceRecord, err
 }

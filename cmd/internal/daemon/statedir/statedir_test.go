@@ -271,9 +271,9 @@ func TestAbandonedFilesAreRemoved(t *testing.T) {
 // older releases read.
 func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
 	dir := t.TempDir()
-	for _, r := range []control.InstanceRecord{
-		{Instance: 1, Generation: 1, Reserved: 3}, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1},
-	} {
+	reserving := control.InstanceRecord{Instance: 1, Generation: 1}
+	reserving.Reserved.Instance, reserving.Reserved.Generation = 1, 3
+	for _, r := range []control.InstanceRecord{reserving, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1}} {
 		if err := saveRecord(dir, &r); err != nil {
 			t.Fatal(err)
 		}
