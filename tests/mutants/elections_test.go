@@ -132,4 +132,9 @@ var electionMutants = []mutant{
 		patches: []patch{{"internal/leader/transfer.go", "of.Minus(lossy(n, of))", "of"}},
 		check:   "sim TestLossySuccessorDoesNotKeepTheRole", breaks: "bad link led",
 	},
+	{
+		name:    "a candidate counts the promise of a removed node",
+		patches: []patch{{"internal/node/election.go", "promises = election.StillVoting(n.State, &a, decided, promises)", ""}},
+		check:   "sim TestRemovedVoterElectsNoLeader", breaks: "do not agree",
+	},
 }

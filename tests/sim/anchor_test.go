@@ -131,3 +131,20 @@ func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
 		t.Errorf("both sides have a valid view:\n%s", s.Describe())
 	}
 }
+
+// TestRemovedVoterElectsNoLeader leaves a removed founder with its register, while the other founders reboot before
+// they have recorded its removal. The survivors are a quorum of the anchor only with that founder, which will not vote.
+func TestRemovedVoterElectsNoLeader(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, 300*time.Millisecond
+	s := startGroupWith(t, o)
+	s.Run(5 * time.Second)
+	n := s.hosts
+	n[0].killDaemon()
+	s.partition(n[0], n[1])
+	s.agree(n[2:], time.Second)
+	each(n[1:3], (*host).powerOff)
+	each(n[1:3], (*host).powerOn)
+	s.partition()
+	s.agree(n[1:], 2*time.Minute)
+}

@@ -155,3 +155,16 @@ func Acceptors(n *member.State, a *rules.Proposal, among rules.Bitmap) (b rules.
 	}
 	return b
 }
+
+// StillVoting returns the slots in among that can vote for a. That excludes a member of the anchor if it is known to be
+// removed, because it then answers no heartbeats. A candidate that counted its promise could win every election, and
+// lose every term for lack of a quorum. Its heartbeats would keep the founders from restarting the group.
+func StillVoting(n *member.State, a *rules.Proposal, decided bool, among rules.Bitmap) rules.Bitmap {
+	omitted := among.Minus(a.New)
+	for s := omitted.First(); s < rules.Slots; s = omitted.Next(s + 1) {
+		if m := &n.Tally.Members[s]; decided || m.Committed >= m.Accepted.Seq && !m.Accepted.New.Has(s) {
+			among.Clear(s)
+		}
+	}
+	return among
+}

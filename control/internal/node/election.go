@@ -116,6 +116,7 @@ func (n *Node) campaign() {
 		n.startCampaignWith(a.Roster, c.Prior, c.Reason)
 		return
 	}
+	promises = election.StillVoting(n.State, &a, decided, promises)
 	if n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
 		leadAt := c.StartedAt
 		if !n.SilentAmong(c.Accused).Empty() { // Give the accused members time to answer.
