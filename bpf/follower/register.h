@@ -188,11 +188,18 @@ static __always_inline __u64 rc_replied_at(const struct rc_group *r, __u64 round
 	return 0;
 }
 
-/* rc_up_to_date reports whether the register knows the latest view that the heartbeat declares committed. */
+/*
+ * rc_up_to_date implements rules.Register.knowsDecided. It reports whether the heartbeat continues from the register's
+ * committed view, and declares no later view committed.
+ */
 static __always_inline bool rc_up_to_date(const struct rc_group *r, const struct rc_frame *f)
 {
-	return r->committed.seq >= bpf_be64_to_cpu(f->ask.committed) &&
-	       rc_generation(r->committed.ballot) == rc_generation(bpf_be64_to_cpu(f->h.ballot));
+	const struct rc_commit *c = &r->committed;
+	__u64 seq = bpf_be64_to_cpu(f->ask.seq);
+	bool continues = seq > c->seq || (seq == c->seq && (!c->digest || c->digest == bpf_be64_to_cpu(f->ask.digest)));
+
+	return continues && c->seq >= bpf_be64_to_cpu(f->ask.committed) &&
+	       rc_generation(c->ballot) == rc_generation(bpf_be64_to_cpu(f->h.ballot));
 }
 
 /*

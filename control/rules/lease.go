@@ -67,8 +67,13 @@ func (r *Register) hasOutdatedEpoch(now Time, a *Ask) bool {
 
 // knowsDecided reports whether the register knows the latest view that the heartbeat announces as decided. If it does
 // not, the node may have been removed in that view, and the acknowledgment for its slot may be meant for another node.
+//
+// The heartbeat must also continue from the register's decided view, as every leader of its group does. Otherwise it
+// comes from another cluster with the same name and key.
 func (r *Register) knowsDecided(f *Frame) bool {
-	return r.Committed.Seq >= f.Ask.Committed && r.Committed.Ballot.Generation() == f.Ballot.Generation()
+	c, a := &r.Committed, &f.Ask
+	continues := a.Seq > c.Seq || a.Seq == c.Seq && (c.Digest == 0 || c.Digest == a.Digest)
+	return continues && c.Seq >= a.Committed && c.Ballot.Generation() == f.Ballot.Generation()
 }
 
 func (r *Register) echoedAt(round uint64) Time {

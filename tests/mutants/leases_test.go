@@ -143,6 +143,11 @@ var leaseMutants = []mutant{
 		patches: []patch{{"internal/leader/withhold.go", "if ended != w.from && !overdue {", "if ended != w.from {"}},
 		check:   "sim TestLeaverDoesNotWaitForLaterLeavers", breaks: "still a member",
 	},
+	{
+		name:    "a heartbeat that contradicts the decided view extends the lease",
+		patches: []patch{{"rules/lease.go", "return continues && c.Seq", "return (continues || true) && c.Seq"}},
+		check:   "sim TestHeartbeatOfTwinExtendsNoLease", breaks: "the twin keeps",
+	},
 }
 
 // oneMissedRound makes a single missed round sufficient for a removal. Normally k rounds outlast a lease, so the

@@ -172,3 +172,26 @@ func TestDeadRailOfLeaderBlamesNoMember(t *testing.T) {
 		return !slices.ContainsFunc(s.except(leader), func(h *host) bool { return h.lostRails()[1] != slotsOf(leader) })
 	})
 }
+
+// TestHeartbeatOfTwinExtendsNoLease cuts a member off from its own cluster. It then gets the heartbeats of another
+// cluster with the same name, key and instance number, whose view has the same number but other nodes.
+func TestHeartbeatOfTwinExtendsNoLease(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	member := s.followers(4)[3]
+	s.isolate(member.id, true)
+	r := *member.reg
+	for round := uint64(1); round <= 100; round++ {
+		member.kernel.Serve(member.Clock(), &control.Frame{
+			Kind: control.KindBeat, Cluster: r.Cluster, Instance: r.Instance, To: control.ToAll, Ballot: r.Promised + 1<<16, Round: round,
+			Ask: control.Ask{
+				Seq: r.Committed.Seq, Committed: r.Committed.Seq, Digest: 1, Roster: 1, Epoch: r.Committed.Seq, EpochDigest: 1,
+				IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: control.NoUpper,
+				New: r.Committed.Members, Old: r.Committed.Members, Heard1: r.Committed.Members,
+			},
+		})
+		s.Run(10 * time.Millisecond)
+	}
+	if s.agree(s.except(member), time.Second); member.reg.Valid(member.Clock()) {
+		t.Error("the member was removed from its own cluster, but the twin keeps its lease running")
+	}
+}

@@ -37,8 +37,8 @@ func (f *foreignHeartbeats) watch(n *member.State) {
 }
 
 // heartbeatLooksForeign reports whether no leader of this node's own group can have sent the latest heartbeat. Either
-// the heartbeat comes from this node's own slot although the node sends none, or it extends the lease although it
-// announces another view than the one that the node knows to be decided.
+// the heartbeat comes from this node's own slot although the node sends none, or it announces another view than the
+// one that the node knows to be decided.
 func heartbeatLooksForeign(n *member.State) bool {
 	r, c := &n.Reg, &n.Reg.Committed
 	switch {
@@ -46,7 +46,7 @@ func heartbeatLooksForeign(n *member.State) bool {
 		return false
 	case r.Leader() == r.Slot:
 		return n.Tally.Beating == 0
-	case n.Cluster.Top > 0 || !r.Leased(n.Now): // With several groups, heartbeats announce the cluster's view.
+	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
 	}
 	return r.Epoch < c.Seq || r.Epoch == c.Seq && r.EpochDigest != 0 && c.Digest != 0 && r.EpochDigest != c.Digest
@@ -55,5 +55,5 @@ func heartbeatLooksForeign(n *member.State) bool {
 // WhyDuplicate explains to the operator that this node follows the leader of another cluster with the given name.
 func WhyDuplicate(cluster string) string {
 	return fmt.Sprintf("this node follows the leader of another cluster named %s, which runs on this network with the same key; "+
-		"failures in this cluster go unnoticed until you separate the two or rename one", cluster)
+		"it has no valid view until you separate the two or rename one", cluster)
 }

@@ -24,7 +24,7 @@ func TestForeignHeartbeatsAreDetected(t *testing.T) {
 		"a leader in its own slot":      {1, 9, 90, foreignFor, true},
 	} {
 		n := &member.State{Role: member.Follower, Tally: new(rules.Tally), Reg: rules.Register{
-			State: rules.RegisterMember, Slot: 1, IntervalUS: 100_000, Rounds: 5, LeaseUntil: rules.MaxTime,
+			State: rules.RegisterMember, Slot: 1, IntervalUS: 100_000, Rounds: 5,
 			BeatBallot: rules.NewBallot(1, 1, c.leader), Committed: rules.Commit{Seq: 7, Digest: 70}, Epoch: c.epoch, EpochDigest: c.digest,
 		}}
 		var f foreignHeartbeats
