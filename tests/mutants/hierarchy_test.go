@@ -183,7 +183,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a re-formed branch assigns the same generations again",
-		patches: []patch{{"internal/leader/generations.go", "if !n.Children.IsTop {", "if false {"}},
+		patches: []patch{{"internal/leader/generations.go", "|| !n.Children.IsTop &&", "|| false &&"}},
 		check:   "../control/internal/leader TestParentGenerationsUseDisjointRanges", breaks: "also assigned by parent generation 1",
 	},
 	{

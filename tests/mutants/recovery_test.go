@@ -164,7 +164,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart assigns generations that a group has already used",
-		patches: []patch{{"internal/record/numbers.go", "r.Reserved, promised", "promised"}},
+		patches: []patch{{"internal/record/numbers.go", "LastAttempt(r), r.Reserved}", "LastAttempt(r)}"}},
 		check:   "sim TestOldGroupGetsAnUnusedGeneration", breaks: "generation",
 	},
 	{
@@ -186,5 +186,10 @@ var recoveryMutants = []mutant{
 		name:    "the second root of a generation publishes an epoch before the running groups have reported",
 		patches: []patch{{"internal/leader/proposer.go", " || p.ballot.Generation() > 1 && n.Children.IsEmpty()", ""}},
 		check:   "sim TestSecondRootAfterRestartKeepsRunningGroups", breaks: "of 4 groups",
+	},
+	{
+		name:    "a group with a flapping uplink is re-formed without a limit",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "max(since.Add(wait), n.Leader().ReformAt(slot))", "since.Add(wait)"}},
+		check:   "sim TestFlappingGroupSavesItsGenerations", breaks: "without delay",
 	},
 }

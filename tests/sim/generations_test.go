@@ -229,3 +229,27 @@ func TestSecondRootAfterRestartKeepsRunningGroups(t *testing.T) {
 	root.powerOff()
 	s.agree(s.except(root), time.Minute)
 }
+
+// TestFlappingGroupSavesItsGenerations cuts a group off whenever it is back. Each return needs a generation, so the
+// root must slow down, and must still let the group return.
+func TestFlappingGroupSavesItsGenerations(t *testing.T) {
+	o := multiGroup(4, 1)
+	o.Virtual, o.Kernel = true, true
+	o.setTiming(100*time.Millisecond, time.Millisecond)
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "first", 1, "")
+	s.awaitVMs(1, s.hosts...)
+	flapping, returns := s.hosts[3], 0
+	for ; returns < 1000; returns++ {
+		s.partition(flapping)
+		s.agree(s.except(flapping), time.Minute)
+		s.partition()
+		if !s.Until(time.Minute, func() bool { return s.agreed(s.hosts) }) {
+			break
+		}
+	}
+	if returns < 250 || returns > 260 {
+		t.Fatalf("the group returned %d times without delay, want about 256", returns)
+	}
+	s.agree(s.hosts, 10*time.Minute)
+}

@@ -87,6 +87,9 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 		why := l.whySpent(h, n, slot)
 		if why == "" {
 			why = cmp.Or(n.Leader().WhyDelayed(h.tally(n.Config().Level)), "its group is about to be formed")
+			if h.now.Before(n.Leader().ReformAt(slot)) {
+				why = "its group has failed so often that it is re-formed only every 10 minutes; check the group's uplink"
+			}
 			l.add(h, m, level, group)
 		}
 		h.sendMessage(m.From.RPC, m.Level, m.Group, protocol.Message{
@@ -219,7 +222,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 		// Only nodes without a register have asked, but members may have survived. They ask after LostAfter.
 		wait = max(wait, n.Register().LostAfter())
 	}
-	until := since.Add(wait)
+	until := max(since.Add(wait), n.Leader().ReformAt(slot))
 	if existed { // The group's leader may be alive and still searching for this newly elected leader.
 		until = max(until, n.Leader().ElectedAt().Add(2*protocol.GroupSlotRetryInterval))
 	}

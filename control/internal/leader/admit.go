@@ -32,6 +32,8 @@ type admitter struct {
 	surplus   rules.Bitmap
 	surplusOf uint64
 	spent     rules.Bitmap // spent is the set of child groups that have been reported as having no generation left.
+	// firstRoster is the roster with which the term began.
+	firstRoster *rules.Roster
 
 	// supersededBy holds, by the slot of a group, the highest generation that this leader has named in a notice that
 	// the group's earlier generations have ended. It is zero if this leader has sent no such notice.

@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"time"
+
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
@@ -14,22 +16,39 @@ import (
 // survivors may have missed the last rosters. Each parent generation therefore assigns from its own range. Only the
 // root can enter further ranges, once the founders have recorded that (see numbers.go in package record).
 //
-// If no generation is left, the child group stays without a leader, and nodes that ask get that as the reason.
+// If no generation is left, the child group stays without a leader, and nodes that ask get that as the reason. A
+// generation has only 16 bits in a ballot, so a leader limits how fast a group with a flapping uplink uses them.
 
-// NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
-func (ad *admitter) NextGeneration(n *member.State, slot uint16) uint16 {
-	first, last := record.FirstChildGeneration(ad.proposer.ballot.Generation()), 1<<16-1
-	if !n.Children.IsTop {
-		last = min(last, first+record.GenerationsPerParent-1)
-	}
-	r, _ := ad.NewestRoster()
+const (
+	// promptReforms is how many generations a leader assigns to a group as soon as they are needed. It gains one more
+	// with each reformPace of its term. A group that fails without pause then has generations for more than a year.
+	promptReforms = 256
+	reformPace    = 10 * time.Minute
+)
+
+// ReformAt returns the earliest time at which a child group may be re-formed.
+func (ad *admitter) ReformAt(n *member.State, slot uint16) rules.Time {
+	used := int(ad.NextGeneration(n, slot)) - ad.firstUnused(ad.firstRoster, slot)
+	return ad.proposer.electedAt.Add(time.Duration(max(used+1-promptReforms, 0)) * reformPace)
+}
+
+// firstUnused returns the lowest generation of this leader's range that is above the one which r names for a group.
+func (ad *admitter) firstUnused(r *rules.Roster, slot uint16) int {
+	first := record.FirstChildGeneration(ad.proposer.ballot.Generation())
 	if entry := r.At(slot); entry != nil {
 		first = max(first, int(entry.Below.Generation())+1)
 	}
-	if first = max(first, int(ad.supersededBy[slot])); first > last {
+	return first
+}
+
+// NextGeneration returns the generation in which a child group would be re-formed, or 0 if none is left.
+func (ad *admitter) NextGeneration(n *member.State, slot uint16) uint16 {
+	r, _ := ad.NewestRoster()
+	next := max(ad.firstUnused(r, slot), int(ad.supersededBy[slot]))
+	if next >= 1<<16 || !n.Children.IsTop && next >= record.FirstChildGeneration(ad.proposer.ballot.Generation()+1) {
 		return 0
 	}
-	return uint16(first)
+	return uint16(next)
 }
 
 // Appoint chooses a host to re-form a child group in its next generation. The host takes the group's slot, and

@@ -70,7 +70,7 @@ func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placeme
 		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures,
 	}
 	l.scheduler = placement.NewScheduler(&l.proposer, requests)
-	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures}
+	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures, firstRoster: t.Roster}
 }
 
 // Begin proposes the term's view as the first one of an instance or generation. That view has no predecessor, so a

@@ -81,6 +81,11 @@ func (l LeaderHandle) NextGeneration(slot uint16) uint16 {
 	return l.node.Leader.NextGeneration(l.node.State, slot)
 }
 
+// ReformAt returns the earliest time at which a child group may be re-formed.
+func (l LeaderHandle) ReformAt(slot uint16) rules.Time {
+	return l.node.Leader.ReformAt(l.node.State, slot)
+}
+
 // OldestGeneration returns the lowest generation of a child group that the leader has not declared ended.
 func (l LeaderHandle) OldestGeneration(slot uint16) uint16 {
 	return l.node.Leader.OldestGeneration(slot)
