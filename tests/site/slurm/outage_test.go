@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -27,9 +28,12 @@ func TestJobsSurviveOutages(t *testing.T) {
 	runs := func(job string) bool {
 		return r.run("squeue", "--noheader", "--jobs="+job, "--states=all", "--format=%T") == "RUNNING"
 	}
+	// Slurm shows a job as running before it has launched it, and ends the job itself if an outage interrupts the
+	// launch.
 	submit := func(node string) string {
-		job := r.run("sbatch", "--parsable", "--no-requeue", "--output=/dev/null", "--nodelist="+slurmName(node), "--wrap=sleep 600")
-		r.until("the job runs", func() bool { return runs(job) })
+		output := r.path(node + ".out")
+		job := r.run("sbatch", "--parsable", "--no-requeue", "--output="+output, "--nodelist="+slurmName(node), "--wrap=echo started; sleep 600")
+		r.until("the job has started", func() bool { text, _ := os.ReadFile(output); return len(text) > 0 })
 		return job
 	}
 	job := submit("n03")
