@@ -35,7 +35,10 @@ func (t *Tally) decided() bool { return t.Committed == t.Seq }
 
 // Due returns the time at which the next heartbeat should be sent. It returns 0 if the daemon has requested an
 // immediate heartbeat, and MaxTime if heartbeats are stopped.
-func (t *Tally) Due() Time {
+func (t *Tally) Due() Time { return t.Asking.Due() }
+
+// Due is like Tally.Due, for a caller that stores no more than the request.
+func (t *Asking) Due() Time {
 	switch {
 	case t.Beating == 0:
 		return MaxTime

@@ -461,8 +461,7 @@ func (h *host) due() bool {
 func (h *host) nextHeartbeat() control.Time {
 	at := control.MaxTime
 	for level := range h.levels {
-		t := control.Tally{Asking: h.levels[level].asking}
-		at = min(at, t.Due())
+		at = min(at, h.levels[level].asking.Due())
 	}
 	return at
 }
