@@ -192,4 +192,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "max(since.Add(wait), n.Leader().ReformAt(slot))", "since.Add(wait)"}},
 		check:   "sim TestFlappingGroupSavesItsGenerations", breaks: "without delay",
 	},
+	{
+		name:    "a restarted daemon continues its view in a generation that it has only promised",
+		patches: []patch{{"internal/node/election.go", "if n.AwaitsNextGeneration() && !n.Now.Before(n.candidate.RecoverUntil) {", "if false {"}},
+		check:   "../control/internal/node TestRestartedDaemonDoesNotLeadAnotherGeneration", breaks: "of generation 2",
+	},
 }

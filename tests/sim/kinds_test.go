@@ -9,7 +9,7 @@ import (
 // TestSeedsThatOnceFailed replays the fresh seeds that found faults in the protocol or in a checker.
 func TestSeedsThatOnceFailed(t *testing.T) {
 	for name, seeds := range map[string][]uint64{
-		"groups": {172228813806924},
+		"groups": {172228813806924, 193861876023137},
 		"relays": {154578189272030, 154578189272289, 219390311448124, 219390311448337, 219390311449150, 219390311449278},
 		"stalls": {18089055355830, 18089055356081, 18089055356111, 18089055356578, 18089055356647, 216415377824335, 216415377824500},
 	} {

@@ -209,7 +209,13 @@ func (n *Node) startCampaign(prior rules.Ballot, why string) {
 // startCampaignWith is like startCampaign, but counts promises by the given roster. That must be the roster of the
 // proposal from which the candidate would continue. A later roster may have given the members' slots to other nodes,
 // which never accepted that proposal.
+//
+// A node must not continue its view in a generation that it has only promised (G1), so it then stays a follower. An
+// operator's recovery is exempt, because it begins yet another generation.
 func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) {
+	if n.AwaitsNextGeneration() && !n.Now.Before(n.candidate.RecoverUntil) {
+		return
+	}
 	if n.Role == member.Leader {
 		n.ResetLeader(leader.Term{})
 	}

@@ -240,3 +240,16 @@ func TestRecordOfLaterInstanceEndsRegister(t *testing.T) {
 		t.Error("the node keeps its register")
 	}
 }
+
+// TestRestartedDaemonDoesNotLeadAnotherGeneration starts a daemon whose register has heard the multicast heartbeats of
+// a later generation, in which the leader has the same slot.
+func TestRestartedDaemonDoesNotLeadAnotherGeneration(t *testing.T) {
+	for generation, want := range map[uint16]member.Role{1: member.Candidate, 2: member.Follower} {
+		n := afterRemovalOfE("b", 1)
+		n.Reg.Promised = rules.NewBallot(generation, 7, n.Reg.Slot)
+		n.Reg.BeatBallot = n.Reg.Promised
+		if n.adoptRegister(); n.Role != want {
+			t.Errorf("after heartbeats of generation %d, the node is a %v, want a %v", generation, n.Role, want)
+		}
+	}
+}
