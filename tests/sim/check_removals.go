@@ -233,11 +233,11 @@ func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
 		n = max(n, k) // The member missed k rounds of the previous leader, as checkAccusations has verified.
 	}
 	if m == h.led.previous.Slot() && !ever {
-		// Removing the previous leader takes this many probe rounds. They may be unevenly spaced if the daemon was
-		// interrupted.
+		// Removing the previous leader takes this many rounds of probes or heartbeats. They may be closer than an
+		// interval if the daemon was interrupted, or if the previous leader had a shorter interval.
 		half := (k + 1) / 2
 		at := h.led.answered[m]
-		if at != 0 && h.Clock().Since(at) < time.Duration(half)*interval && h.led.missedProbes(m) < half {
+		if at != 0 && h.Clock().Since(at) < time.Duration(half)*interval && n < half {
 			h.w.fail("G5", "%s, now leading with ballot %v, removes the previous leader %s, whose kernel answered", h.name, c.Ballot, name)
 		}
 		return
