@@ -186,9 +186,8 @@ func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
 	}
 }
 
-// TestRestartKeepsRunningGroupsInEveryEpoch power-cycles most seats while every group keeps its quorum. The new root
-// must publish no epoch that lacks a group.
-func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
+// startWithLastingGroups starts four groups of seven, and fails the test if a later epoch lacks one of them.
+func startWithLastingGroups(t *testing.T) scenario {
 	o := multiGroup(4, 7)
 	o.Kernel = true
 	s := startCluster(t, o)
@@ -197,6 +196,13 @@ func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
 			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
 		}
 	}
+	return s
+}
+
+// TestRestartKeepsRunningGroupsInEveryEpoch power-cycles most seats while every group keeps its quorum. The new root
+// must publish no epoch that lacks a group.
+func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
+	s := startWithLastingGroups(t)
 	s.restartTopLevel(nil)
 	s.Run(time.Second)
 	if s.agree(s.hosts, time.Minute); s.ledger.head.generation != 2 {
@@ -207,14 +213,7 @@ func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
 // TestSecondRootAfterRestartKeepsRunningGroups restarts the top level, and crashes the new root just after its first
 // view. Every group keeps its quorum, so no epoch may lack one.
 func TestSecondRootAfterRestartKeepsRunningGroups(t *testing.T) {
-	o := multiGroup(4, 7)
-	o.Kernel = true
-	s := startCluster(t, o)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		if v := out.View; v != nil && len(v.Top.Below) < 4 && !t.Failed() {
-			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
-		}
-	}
+	s := startWithLastingGroups(t)
 	var seats []*host
 	for _, h := range s.except(s.leaderOf(1, 0)) {
 		if h.kernel.Registers[control.SeatAt(1)].State != control.RegisterVacant {

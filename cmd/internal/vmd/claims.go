@@ -15,7 +15,7 @@ import (
 // that is assigned such a VM claims the disk by creating a marker file next to it. A host without a lease polls for
 // these markers and stops the claimed VMs. As a result, it stops only those VMs that another host is waiting to run.
 //
-// Normally the lock tells the new host that it must claim the disk, and when the old copy has stopped. If locks are not
+// Normally the lock shows the new host that it must claim the disk, and when the old copy has stopped. If locks are not
 // known to work on both hosts, the new host always claims the disk, and waits for claimWait instead. Once the VM runs,
 // its host replaces the claim with its own name in createdDir, which stops an old copy that has missed the claim.
 

@@ -45,16 +45,16 @@ type admitter struct {
 type batch struct {
 	// queue lists the nodes that wait for the next roster.
 	queue []applicant
-	since rules.Time // since is when the oldest node in Queue asked.
+	since rules.Time // since is when the oldest node in queue asked.
 	// roster is the roster being distributed, or nil if there is none.
 	roster  *rules.Roster
 	version uint64
-	table   bool // table is set if Roster contains a new VM table.
-	// startedAt is when Roster was drawn up.
+	table   bool // table is set if roster contains a new VM table.
+	// startedAt is when roster was drawn up.
 	startedAt   rules.Time
 	joiners     rules.Bitmap
-	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed Roster.
-	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each joining node last confirmed Roster.
+	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed roster.
+	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each joining node last confirmed roster.
 	pushAt      rules.Time
 	// urgent is set if a child group waits for its leader, or if VMs wait for hosts. An urgent view ignores the rate
 	// limit for epochs.

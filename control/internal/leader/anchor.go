@@ -66,7 +66,7 @@ func (p *proposer) updateAnchor(n *member.State) {
 }
 
 // NoteRecorded notes that a founder has the voters of the given epoch on disk. Once a majority of the founders does,
-// the view becomes its own anchor. The result tells the founder that its record needs no older anchor.
+// the view becomes its own anchor. The result reports whether the founder's record needs no older anchor.
 func (p *proposer) NoteRecorded(n *member.State, name string, epoch uint64) (settled bool) {
 	w := &p.recorded
 	if !p.decided || w.since == 0 || epoch < w.since || epoch > p.view.Seq {
@@ -93,7 +93,7 @@ func (p *proposer) isAnchorSettled(n *member.State) bool {
 	return p.decided && n.SameVoters(p.view.New, p.view.Old) && n.IsQuorum(informed, p.view.New)
 }
 
-// announce tells the contacts that are not voters that this cluster is running, and who its voters are. Joining
+// announce sends the voters of this cluster to the contacts that are not voters, to show that it is running. Joining
 // nodes ask the contacts first, and a founder among them must not bootstrap another instance.
 func (p *proposer) announce(n *member.State) {
 	// Only the root announces the cluster. Its record follows its register, which learns of a decision from a

@@ -2,7 +2,7 @@ package leader
 
 import "rollcall/control/rules"
 
-// failures holds the leader's verdicts on its members. After every round, leader.Leader.DetectFailures moves each
+// failures holds the leader's verdicts on its members. After every round, Leader.detectFailures moves each
 // member between these states:
 //
 //	       missed some rounds          missed k rounds
@@ -20,9 +20,9 @@ type failures struct {
 	suspects rules.Bitmap
 	// failed is the set of members that must be removed.
 	failed rules.Bitmap
-	// rebooted is the subset of Failed whose leases ended with a reboot.
+	// rebooted is the subset of failed whose leases ended with a reboot.
 	rebooted rules.Bitmap
-	// accused is the subset of Failed whose leases had already ended under the previous leader.
+	// accused is the subset of failed whose leases had already ended under the previous leader.
 	accused rules.Bitmap
 	// leaving is the set of members that have asked to be removed.
 	leaving rules.Bitmap

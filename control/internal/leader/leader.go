@@ -46,12 +46,12 @@ type Leader struct {
 
 	// preferred is the set of healthy members that the operator prefers to this node as the leader.
 	preferred      rules.Bitmap
-	preferredSince rules.Time // preferredSince is the time since which all members of Preferred have been healthy.
+	preferredSince rules.Time // preferredSince is the time since which all members of preferred have been healthy.
 }
 
 // Term is the state in which a node starts to lead. The zero value belongs to a node that does not lead.
 type Term struct {
-	// Ballot is the ballot under which the node leads, and electedAt is when it won that ballot.
+	// Ballot is the ballot under which the node leads, and ElectedAt is when it won that ballot.
 	Ballot    rules.Ballot
 	ElectedAt rules.Time
 	// View is the view from which the node continues, and Decided is set if that view is known to be decided.

@@ -29,17 +29,17 @@ type proposer struct {
 
 	// view is the newest view, either proposed or decided. Its field Old is the anchor.
 	view rules.Proposal
-	// decided is set if View is decided.
+	// decided is set if view is decided.
 	decided bool
 	// committed is the sequence number of the last view that is known to be decided.
 	committed uint64
-	// roster names the nodes in the slots of View.
+	// roster names the nodes in the slots of view.
 	roster *rules.Roster
-	// before is the view that was decided before View. It is zero after an election.
+	// before is the view that was decided before view. It is zero after an election.
 	before rules.Proposal
-	// previousMembers is the set of members of the view before View, or of the anchor if that view is unknown.
+	// previousMembers is the set of members of the view before view, or of the anchor if that view is unknown.
 	previousMembers rules.Bitmap
-	// recorded tracks which founders have recorded the voters of View.
+	// recorded tracks which founders have recorded the voters of view.
 	recorded recordProgress
 	change   protocol.Event // change describes what the current proposal changes, and why.
 	// lastChange describes the last decided view. It is kept separately because the next view may be proposed in the
@@ -65,7 +65,7 @@ type proposer struct {
 	// notifyUntil is the last round in which recentlyRemoved receive heartbeats.
 	notifyUntil    uint64
 	forwardedEpoch uint64     // forwardedEpoch is the epoch of the level above that the heartbeats carry.
-	announceAt     rules.Time // announceAt is when Announce next notifies the contacts that are not voters.
+	announceAt     rules.Time // announceAt is when announce next notifies the contacts that are not voters.
 }
 
 // tenure records when a slot was assigned to its current holder.

@@ -150,7 +150,7 @@ func (n *Node) admitWaitingNodes(l []protocol.PendingJoin) {
 	}
 }
 
-// confirmAnnouncement tells the leader that this founder, which is not a member, has the announced view on disk.
+// confirmAnnouncement reports to the leader that this founder, which is not a member, has the announced view on disk.
 func (n *Node) confirmAnnouncement() {
 	r, m := &n.Record, n.Founder.Announcement
 	if m == nil || n.Reg.State == rules.RegisterMember || r.IsUnsaved() {
