@@ -186,6 +186,7 @@ static __always_inline void rc_join(struct rc_group *r, const struct rc_command 
 	r->level = c->level;
 	r->group = c->group;
 	r->slot = c->slot;
+	r->promised = c->ballot;
 	r->epoch = c->seq;
 }
 

@@ -11,8 +11,8 @@ const (
 	// CommandVacate leaves the group. The register discards its protocol state and takes the new Incarnation, which the
 	// data plane generates.
 	CommandVacate CommandKind = 1
-	// CommandJoin assigns a vacant register to Cluster, Instance, Level, Group and Slot. If the group has a level above
-	// it, the register accepts an upper lease only for epoch Seq or later.
+	// CommandJoin assigns a vacant register to Cluster, Instance, Level, Group and Slot, and promises Ballot. If the
+	// group has a level above it, the register accepts an upper lease only for epoch Seq or later.
 	CommandJoin CommandKind = 2
 	// CommandHold sets the roster versions that the register holds to Rosters.
 	CommandHold CommandKind = 3
@@ -99,7 +99,7 @@ func (r *Register) Apply(c *Command) {
 		r.State = RegisterJoining
 		r.Cluster, r.Instance = c.Cluster, c.Instance
 		r.Level, r.Group, r.Slot = c.Level, c.Group, c.Slot
-		r.Epoch = c.Seq
+		r.Promised, r.Epoch = c.Ballot, c.Seq
 	case CommandHold:
 		r.Rosters = c.Rosters
 	case CommandReport:

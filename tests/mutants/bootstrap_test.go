@@ -37,13 +37,9 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestClosedInstanceIsNotAdopted", breaks: "continues the closed instance",
 	},
 	{
-		name: "a founder that hears that an instance was closed never joins it again",
-		patches: []patch{
-			closedForAll,
-			{"internal/member/record.go", "Instance: o.Instance, Tried: o.Instance,", "Instance: o.Instance, Closed: o.Closed, Tried: o.Instance,"},
-			{"internal/record/record.go", "return l.Instance < r.Instance ||", "return l.Instance < r.Instance || l.Instance == r.Instance && r.Closed ||"},
-		},
-		check: "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
+		name:    "a founder that hears that an instance was closed never joins it again",
+		patches: []patch{{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Before(Current(r)) || l.Instance == r.Instance && r.Closed ||"}},
+		check:   "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
 	},
 	{
 		name:    "a shutdown by a removed founder closes the instance for the remaining members",
@@ -166,7 +162,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder keeps a register that blocks its own proposal",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "n.YieldRegister() //", "//"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "n.YieldRegisters(&known) //", "//"}},
 		check:   "sim TestInstanceBeginsAlthoughItsProposerDies", breaks: "do not agree",
 	},
 	{
@@ -183,6 +179,11 @@ var bootstrapMutants = []mutant{
 		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",
 		patches: []patch{{"internal/node/node.go", "n.stopTally() // The heartbeats", "// The heartbeats"}},
 		check:   "../control/internal/node TestUndecidedFirstViewIsNotAdopted", breaks: "the heartbeats continue",
+	},
+	{
+		name:    "the register of a group keeps its host from voting for a new instance",
+		patches: []patch{{"internal/hierarchy/host.go", "top != nil && top.Founder().HasYielded()", "top != nil && false"}},
+		check:   "sim TestFoundersWithGroupsOutlastDeadProposer", breaks: "do not agree",
 	},
 }
 

@@ -70,7 +70,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a rejoining node trusts an epoch that contains its old incarnation",
-		patches: []patch{{"rules/command.go", "		r.Epoch = c.Seq\n", ""}},
+		patches: []patch{{"rules/command.go", "r.Promised, r.Epoch = c.Ballot, c.Seq", "r.Promised = c.Ballot"}},
 		check:   "../control/rules TestJoinSetsMinimumEpoch", breaks: "the register has epoch 0",
 	},
 	{

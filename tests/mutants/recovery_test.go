@@ -5,7 +5,7 @@ package mutants
 var recoveryMutants = []mutant{
 	{
 		name:    "a recovery continues in the generation that lost its quorum",
-		patches: []patch{{"internal/node/recovery.go", "record.NextGeneration(&n.Record.InstanceRecord, n.Reg.Promised.Generation())", "n.Reg.Promised.Generation()"}},
+		patches: []patch{{"internal/node/recovery.go", "record.NextGeneration(&n.Record.InstanceRecord, max(n.Reg.Promised, t.Outbid).Generation())", "n.Reg.Promised.Generation()"}},
 		check:   "sim TestRecoverAfterQuorumLoss", breaks: "FAIL: TestRecoverAfterQuorumLoss",
 	},
 	{
@@ -169,7 +169,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/proposer.go", "|| !restarted ||", "|| restarted || !restarted ||"}},
+		patches: []patch{{"internal/leader/leader.go", "p.afterRestart = p.firstSeq > 1", ""}},
 		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{
@@ -184,7 +184,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "the second root of a generation publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/proposer.go", " || p.ballot.Generation() > 1 && n.Children.IsEmpty()", ""}},
+		patches: []patch{{"internal/leader/leader.go", "p.afterRestart = p.ballot.Generation() > 1 &&", "p.afterRestart = false &&"}},
 		check:   "sim TestSecondRootAfterRestartKeepsRunningGroups", breaks: "of 4 groups",
 	},
 	{
@@ -194,7 +194,37 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restarted daemon continues its view in a generation that it has only promised",
-		patches: []patch{{"internal/node/election.go", "if n.AwaitsNextGeneration() && !n.Now.Before(n.candidate.RecoverUntil) {", "if false {"}},
+		patches: []patch{{"internal/node/election.go", "if !n.mayBeCandidate() {", "if false {"}},
 		check:   "../control/internal/node TestRestartedDaemonDoesNotLeadAnotherGeneration", breaks: "of generation 2",
+	},
+	{
+		name:    "a vote stops binding when its generation has begun",
+		patches: []patch{{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Instance < r.Instance ||"}},
+		check:   "sim TestVoteBindsAfterItsGenerationHasBegun", breaks: "G3",
+	},
+	{
+		name:    "a register that has just got its slot votes in an earlier generation",
+		patches: []patch{{"internal/node/join.go", "Ballot: rules.NewBallot(l.Generation, 0, 0),", ""}},
+		check:   "sim TestVoteBindsAJoiningRegister", breaks: "G3",
+	},
+	{
+		name:    "a recovery continues the old view in a generation that is only promised",
+		patches: []patch{{"internal/node/election.go", "if !n.AwaitsNextGeneration() && n.IsQuorum", "if n.IsQuorum"}},
+		check:   "sim TestRecoveryOnPromisedNodeBeginsAGeneration", breaks: "G1",
+	},
+	{
+		name:    "a promise of a later generation ends every campaign",
+		patches: []patch{{"internal/node/election.go", "case c.IsOutbid(n.State):", "case t.Outbid > c.Ballot:"}},
+		check:   "sim TestQuorumElectsBesideWithdrawnPromise", breaks: "no leader after",
+	},
+	{
+		name:    "a promise of a later generation deposes the leader",
+		patches: []patch{{"internal/leader/step.go", " && t.Members[s].Promised.Generation() == p.ballot.Generation()", ""}},
+		check:   "sim TestWithdrawnPromiseDeposesNoLeader", breaks: "the ballot has changed",
+	},
+	{
+		name:    "a proposer that remains a member of the old generation keeps its proposal",
+		patches: []patch{{"internal/node/node.go", "\tn.dropUnsentVotes()\n", ""}},
+		check:   "sim TestVotersRejoinAfterOvertakenRestart", breaks: "no agreement after",
 	},
 }

@@ -39,7 +39,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a late notice about the previous generation removes a node from the next",
-		patches: []patch{{"internal/node/join.go", "max(n.Reg.Promised.Generation(), n.Joiner.Generation)", "n.Reg.Promised.Generation()"}},
+		patches: []patch{{"internal/node/join.go", "ended := n.Reg.Promised.Generation() <", "ended := n.Reg.Accepted.Ballot.Generation() <"}},
 		check:   "../control/internal/node TestLateNoticeSparesTheNextGeneration", breaks: "generation 2: false",
 	},
 	{

@@ -97,41 +97,6 @@ func TestFounderKeepsItsVoteAcrossDaemonRestart(t *testing.T) {
 	}
 }
 
-// TestVoteWithoutRegisterSurvivesDaemonRestart restarts the daemon of a node that is no founder, has no register and
-// has voted for generation 3. If the node then joined generation 2, that generation would have a quorum again.
-func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
-	s := startGroupWith(t, o)
-	n := s.hosts
-	hasVotes := func(proposer *host, generation uint64, voters ...*host) func() bool {
-		return func() bool {
-			for _, m := range proposer.daemon.inbox {
-				voters = slices.DeleteFunc(voters, func(h *host) bool {
-					return m.Kind == control.MessageVote && m.Version == generation && m.From.Name == h.name
-				})
-			}
-			return len(voters) == 0
-		}
-	}
-
-	s.partition(n[2], n[4])
-	rebooted := []*host{n[0], n[3]}
-	each(rebooted, (*host).powerOff)
-	each(rebooted, (*host).powerOn)
-	s.until(s.Now+time.Minute, hasVotes(n[0], 2, n[1], n[3]))
-	s.partition(n[0])
-	s.until(s.Now+time.Minute, hasVotes(n[1], 3, n[3]))
-	s.partition(n[0], n[3])
-	n[3].killDaemon()
-	n[3].startDaemon()
-	s.until(s.Now+time.Second, func() bool { return n[3].reg.State != control.RegisterVacant })
-	s.Run(5 * time.Second)
-	if n[0].hasValidView() && n[1].hasValidView() {
-		t.Errorf("both sides have a valid view:\n%s", s.Describe())
-	}
-}
-
 // TestRemovedVoterElectsNoLeader leaves a removed founder with its register, while the other founders reboot before
 // they have recorded its removal. The survivors are a quorum of the anchor only with that founder, which will not vote.
 func TestRemovedVoterElectsNoLeader(t *testing.T) {

@@ -159,7 +159,7 @@ func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
 		return false
 	}
 	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) > f.Abandoned {
-		n.YieldRegister() // MayTakePart would reject the proposal.
+		n.YieldRegisters(&known) // MayTakePart would reject the proposal.
 		return false
 	}
 	f.Evidence = known

@@ -4,6 +4,7 @@ import (
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -36,8 +37,8 @@ type Node interface {
 	Self() rules.Peer
 	FollowedLeader() string
 	HasLostLeader() bool
-	// YieldRegister gives up the register if that lets the node take part in a new instance.
-	YieldRegister() bool
+	// YieldRegisters gives up the host's registers if that lets it take part in a new instance.
+	YieldRegisters(evidence *record.InstanceRecord) bool
 	AwaitsNextGeneration() bool
 	SendMessage(to string, m protocol.Message)
 	SendFrame(to rules.Bitmap, f rules.Frame)

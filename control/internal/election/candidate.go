@@ -94,6 +94,25 @@ func (c *Candidate) PromisesFor(n *member.State, a *rules.Proposal) rules.Bitmap
 	return b
 }
 
+// NoteOutbid records a ballot that a voter has promised. It ignores the ballots of other generations, because no term
+// can beat them. A register that has promised a later generation is merely absent from this one, and a quorum of the
+// other voters may continue without it.
+func (c *Candidate) NoteOutbid(n *member.State, b rules.Ballot) {
+	if b.Generation() == n.Reg.Promised.Generation() {
+		c.Outbid = max(c.Outbid, b)
+	}
+}
+
+// IsOutbid reports whether a voter has answered this campaign with a higher ballot of the same generation.
+func (c *Candidate) IsOutbid(n *member.State) bool {
+	for s := c.Asked.First(); s < rules.Slots; s = c.Asked.Next(s + 1) {
+		if n.Tally.Heard[s].Strayed != 0 {
+			c.NoteOutbid(n, n.Tally.Members[s].Promised)
+		}
+	}
+	return c.Outbid > c.Ballot
+}
+
 // HasLostQuorum reports whether no quorum answered this candidate, and no leader has been heard since.
 func (c *Candidate) HasLostQuorum(r *rules.Register) bool {
 	return c.ReportedLoss && r.BeatAt <= c.StartedAt

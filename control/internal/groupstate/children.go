@@ -81,6 +81,13 @@ func PaceAfter(nodes int) time.Duration {
 // IsEmpty reports whether the last view is known to contain no node.
 func (c *Children) IsEmpty() bool { return c.Decided != nil && len(c.Decided.Below) == 0 }
 
+// LacksNodes reports whether a proposal with the given VM table contains no node. The digest shows that even if the
+// proposal's state is unknown.
+func (c *Children) LacksNodes(instance uint32, p *rules.Proposal, table uint64) bool {
+	empty := view.Compose(c.Cluster, instance, c.Level, c.Number, p.Ballot.Generation(), p.Seq, nil)
+	return empty.With(c.Cluster, instance, table).Digest == p.Digest
+}
+
 // Offer stores the state of a child group if it is newer than the known one, and reports whether it was.
 func (c *Children) Offer(g *view.Group) bool {
 	parent, slot := rules.Parent(g.Number)

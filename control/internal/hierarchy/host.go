@@ -124,14 +124,16 @@ func (h *Host) refuseToAbandon() {
 }
 
 // syncNodes creates a node for each register that is in use. It also keeps all of the host's registers in one instance.
-// If any register has seen a later instance, all registers of earlier instances are discarded.
+// If any register has seen a later instance, all registers of earlier instances are discarded. So are all
+// registers if the host is about to vote for a new instance.
 func (h *Host) syncNodes() {
 	for p := rules.Place(1); p < rules.Places && h.cfg.Top > 0; p++ {
 		if h.in.Registers[p].State != rules.RegisterVacant && p.Level() <= h.cfg.Top {
 			h.ensureNode(p)
 		}
 	}
-	if slices.ContainsFunc(h.in.Wakes[:], func(w rules.Wake) bool { return w&rules.WakeInstance != 0 }) {
+	top := h.nodes[rules.SeatAt(h.cfg.Top)]
+	if top != nil && top.Founder().HasYielded() || slices.ContainsFunc(h.in.Wakes[:], func(w rules.Wake) bool { return w&rules.WakeInstance != 0 }) {
 		h.discardRegisters()
 		return
 	}

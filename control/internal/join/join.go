@@ -34,8 +34,7 @@ type Joiner struct {
 	fetchAt          rules.Time // when a missing roster may be requested again
 	// Fetches counts the requests for a roster since the last one arrived.
 	Fetches int
-	// Generation and Epoch identify the last decided view at the time when a roster gave this node its slot.
-	Generation  uint16
+	// Epoch is the number of the last decided view at the time when a roster gave this node its slot.
 	Epoch       uint64
 	nextLeaveAt rules.Time
 	// DeferredRoster is a roster message that the node handles once its record is on disk.

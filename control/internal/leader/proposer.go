@@ -22,6 +22,8 @@ type proposer struct {
 	// firstSeq is the sequence number of the first view of the instance or generation if this node began it, and
 	// otherwise 0.
 	firstSeq uint64
+	// afterRestart is set if the term began a later generation, or inherited an epoch without nodes in one.
+	afterRestart bool
 	// startSeq is the sequence number of the view with which this term began.
 	startSeq uint64
 	// newcomers is the set of members of a bootstrapped view that had no register when it was proposed.
@@ -153,8 +155,7 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 // contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
 	due := p.electedAt.Add(protocol.GroupSlotRetryInterval * 3 / 2)
-	restarted := p.firstSeq > 1 || p.ballot.Generation() > 1 && n.Children.IsEmpty()
-	if !n.Children.IsTop || !restarted || !n.Now.Before(due) {
+	if !n.Children.IsTop || !p.afterRestart || !n.Now.Before(due) {
 		return false
 	}
 	n.WakeAt(due)

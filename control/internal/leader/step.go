@@ -58,7 +58,8 @@ func (l *Leader) Step(n *member.State) Ending {
 
 // checkBallot ends the term if the view omits this node and one of its voters can lead, or if a member has promised a
 // higher ballot. If a joint quorum still follows this leader, that member is only a straggler, and the leader gets a
-// higher ballot. Otherwise another leader is being elected.
+// higher ballot. Otherwise another leader is being elected. A member that has promised a later generation is only
+// absent from the quorum (see election.Candidate.NoteOutbid).
 func (l *Leader) checkBallot(n *member.State) Ending {
 	p, t := &l.proposer, n.Tally
 	if accepted := election.Acceptors(n, &p.view, t.Votes); !p.view.New.Has(n.Reg.Slot) && !accepted.Empty() {
@@ -70,7 +71,7 @@ func (l *Leader) checkBallot(n *member.State) Ending {
 		if h.Aligned(h.Answered, t.Round)&1 != 0 && h.Strayed == 0 {
 			following.Set(s)
 		}
-		strayed = strayed || h.Strayed != 0
+		strayed = strayed || h.Strayed != 0 && t.Members[s].Promised.Generation() == p.ballot.Generation()
 	}
 	switch {
 	case !strayed:

@@ -73,20 +73,35 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
 func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
-	if m.Version != 0 && n.Reg.Instance < m.Instance && n.YieldRegister() {
+	if m.Version != 0 && max(n.Reg.Instance, n.HostInstance) < m.Instance && n.YieldRegisters(&m.State.Record) {
 		return // The node votes when the proposal is repeated.
 	}
 	n.Founder.Vote(n.ForBootstrap(), m)
 }
 
-// YieldRegister gives up the register, so that the node can take part in a new instance. It reports whether it did.
-// The node keeps its register while it has a leader, and while its host belongs to a group below.
-func (n *Node) YieldRegister() bool {
-	if !n.Reg.Serves() || n.HostInstance != 0 || !n.HasLostLeader() {
+// YieldRegisters gives up all registers of this host, so that it can take part in a new instance, and reports whether
+// it did. It does so only if the host has no leader, and if the evidence contains a vote for another proposal. Such a
+// vote can rule out a restart of the top level, which would keep the registers.
+func (n *Node) YieldRegisters(evidence *record.InstanceRecord) bool {
+	if len(evidence.Votes) == 0 || !n.HasLostLeader() {
 		return false
 	}
 	n.handleRemoval("another instance of the cluster is about to start")
+	n.yielded = true
+	n.WakeAt(n.Now)
 	return true
+}
+
+// dropUnsentVotes ends this node's part in a restart that an election has overtaken. A register with a lease has not
+// promised the proposed generation, so the node has neither sent nor counted its vote. If the vote stayed, the node
+// would confirm no anchor, and the voters for its own proposal could not rejoin.
+func (n *Node) dropUnsentVotes() {
+	if len(n.Record.Votes) > 0 && n.Reg.Leased(n.Now) {
+		n.Founder.Proposed = record.Lifetime{}
+		n.Record.DropVotes(func(v *record.FoundVote) bool {
+			return v.Instance == n.Reg.Instance && v.Generation > n.Reg.Promised.Generation()
+		})
+	}
 }
 
 // HandleBootstrapVote counts a vote, and starts the cluster if the proposal now has enough.
@@ -115,7 +130,7 @@ func (n *Node) startLifetime() {
 		why = "restarted because the members could not elect a leader"
 	}
 	newcomers := n.Founder.Newcomers(n.ForBootstrap(), roster)
-	n.takeSlot(l.Instance, entry.Slot)
+	n.takeSlot(l, entry.Slot)
 	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
 	n.Record.StoreRoster(roster)
 	n.Rosters = nil

@@ -92,10 +92,10 @@ func (n *Node) campaign() {
 		}
 		n.WakeAt(c.RetryAt)
 		return
-	case n.Reg.Promised > c.Ballot:
+	case n.Reg.Promised > c.Ballot, !n.mayBeCandidate():
 		n.StandDown()
 		return
-	case t.Outbid > c.Ballot:
+	case c.IsOutbid(n.State):
 		c.Refusals++
 		n.StandDown()
 		return
@@ -117,7 +117,7 @@ func (n *Node) campaign() {
 		return
 	}
 	promises = election.StillVoting(n.State, &a, decided, promises)
-	if n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
+	if !n.AwaitsNextGeneration() && n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
 		leadAt := c.StartedAt
 		if !n.SilentAmong(c.Accused).Empty() { // Give the accused members time to answer.
 			leadAt = c.StartedAt.Add(n.Reg.Interval() / 4)
@@ -200,6 +200,12 @@ func (n *Node) accusedBy(prior rules.Ballot) (accused rules.Bitmap) {
 	return accused
 }
 
+// mayBeCandidate reports whether the node may ask for promises. A node must not continue its view in a generation that
+// it has only promised (G1). It then asks only for an operator's recovery, which begins yet another generation.
+func (n *Node) mayBeCandidate() bool {
+	return !n.AwaitsNextGeneration() || n.Now.Before(n.candidate.RecoverUntil)
+}
+
 // startCampaign makes the node a candidate. If prior is not zero, the leader with that ballot has asked for the
 // election.
 func (n *Node) startCampaign(prior rules.Ballot, why string) {
@@ -209,11 +215,8 @@ func (n *Node) startCampaign(prior rules.Ballot, why string) {
 // startCampaignWith is like startCampaign, but counts promises by the given roster. That must be the roster of the
 // proposal from which the candidate would continue. A later roster may have given the members' slots to other nodes,
 // which never accepted that proposal.
-//
-// A node must not continue its view in a generation that it has only promised (G1), so it then stays a follower. An
-// operator's recovery is exempt, because it begins yet another generation.
 func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) {
-	if n.AwaitsNextGeneration() && !n.Now.Before(n.candidate.RecoverUntil) {
+	if !n.mayBeCandidate() {
 		return
 	}
 	if n.Role == member.Leader {

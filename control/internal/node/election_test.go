@@ -240,7 +240,7 @@ func TestRefusedCandidateSkipsTerms(t *testing.T) {
 	others := n.candidate.Ballot.Term() + 3
 	refuse := func() {
 		n.Tally.Ballot, n.Tally.Preparing, n.Tally.Outbid = n.candidate.Ballot, 1, rules.NewBallot(1, others, 2)
-		n.candidate.Outbid = max(n.candidate.Outbid, n.Tally.Outbid) // Step does the same.
+		n.candidate.NoteOutbid(n.State, n.Tally.Outbid) // Step does the same.
 		n.campaign()
 		if n.Role == member.Candidate {
 			t.Fatalf("the candidate continues with ballot %v although other members promised %v", n.candidate.Ballot, n.Tally.Outbid)

@@ -16,6 +16,9 @@ func (f FounderHandle) Overhear(now rules.Time, count uint64) {
 	f.node.Founder.Overhear(f.node.ForBootstrap(), now, count)
 }
 
+// HasYielded reports whether the node's last step gave up the host's registers for a new instance.
+func (f FounderHandle) HasYielded() bool { return f.node.yielded }
+
 // DetectsDuplicate reports whether another cluster with the same name and key prevents bootstrapping.
 func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {
 	return f.node.Founder.Duplicate.IsDetected(now)

@@ -63,7 +63,7 @@ func (n *Node) answerJoinRequest(m *protocol.Message) {
 // HandleAnswer reacts to the answer to a join request.
 func (n *Node) HandleAnswer(m *protocol.Message) {
 	if m.Answer.Status == protocol.AnswerSuperseded {
-		if ended := max(n.Reg.Promised.Generation(), n.Joiner.Generation) < uint16(m.Version) || !n.Place.Votes(); ended && m.Instance >= n.Reg.Instance {
+		if ended := n.Reg.Promised.Generation() < uint16(m.Version) || !n.Place.Votes(); ended && m.Instance >= n.Reg.Instance {
 			n.handleRemoval(m.Answer.Why)
 		}
 		return
@@ -132,11 +132,12 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	entry := m.Roster.Held(&self)
 	mine := entry != nil && rules.PlaceOf(n.Cfg.Level, entry.Slot) == n.Place && n.Reg.Incarnation != 0
 	if n.Reg.State == rules.RegisterVacant {
-		if !mine || record.Forbids(&n.Record.InstanceRecord, record.NewLifetime(m.Instance, uint16(m.Version))) || m.Instance < n.HostInstance {
+		l := record.LifetimeOfRoster(&n.Record.InstanceRecord, m.Instance, uint16(m.Version))
+		if !mine || record.Forbids(&n.Record.InstanceRecord, l) || m.Instance < n.HostInstance {
 			return
 		}
-		n.takeSlot(m.Instance, entry.Slot)
-		n.Role, n.Joiner.Generation, n.Joiner.Epoch = member.Follower, uint16(m.Version), m.Epoch
+		n.takeSlot(l, entry.Slot)
+		n.Role, n.Joiner.Epoch = member.Follower, m.Epoch
 		n.Founder.Reset()
 		n.Since = n.Now
 	}
@@ -179,14 +180,18 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 }
 
 // takeSlot assigns a slot to the node's register if that is vacant. The rosters of an earlier membership are dropped.
-func (n *Node) takeSlot(instance uint32, slot uint16) {
+//
+// The register begins with a promise of the generation. It would otherwise vote in an earlier generation that gives it
+// the same slot, although that generation was ended with this node's vote (G3).
+func (n *Node) takeSlot(l record.Lifetime, slot uint16) {
 	if n.Reg.State == rules.RegisterVacant {
 		n.Command(rules.Command{
-			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: slot,
+			Kind: rules.CommandJoin, Cluster: n.Cfg.ClusterID, Instance: l.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: slot,
+			Ballot: rules.NewBallot(l.Generation, 0, 0),
 		})
 		n.Rosters = nil
 	}
-	if n.Record.Closed && n.Record.Instance == instance { // Some members missed the shutdown and continued.
+	if n.Record.Closed && n.Record.Instance == l.Instance { // Some members missed the shutdown and continued.
 		n.Record.Closed = false
 		n.Record.Write()
 	}
@@ -196,7 +201,7 @@ func (n *Node) takeSlot(instance uint32, slot uint16) {
 // therefore does not cancel. The message may have been delayed. Above level 0, it may also name an earlier leader of
 // this node's group, and be meant for another node of this host.
 func (n *Node) precedesAssignment(m *protocol.Message) bool {
-	if cmp.Or(cmp.Compare(uint16(m.Version), n.Joiner.Generation), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0 {
+	if cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0 {
 		return n.isSlotReassigned(m.Roster)
 	}
 	if len(n.Rosters) == 0 {

@@ -23,6 +23,7 @@ type Node struct {
 	// the node asks to join again instead of leaving.
 	rejoinInstance uint32
 	started        bool
+	yielded        bool       // yielded is set if the last step called YieldRegisters, so the host must discard its other registers.
 	wake           rules.Wake // wake holds the data plane's reasons for the current step.
 	current        *view.View // current is the installed view, or nil if there is none.
 
@@ -56,11 +57,11 @@ func newNode(c member.Settings) *Node {
 // Step processes the input, does the work of the node's current role, and returns what the driver must do.
 func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Now, n.Reg, n.Tally, n.Upper, n.wake = now, *in.Register, in.Tally, in.Upper, in.Wake
-	n.Out, n.Record.Saving = protocol.Output{}, in.Unsaved
+	n.Out, n.Record.Saving, n.yielded = protocol.Output{}, in.Unsaved, false
 	n.NextStepAt = now.Add(protocol.MaxStepInterval)
 	n.Follower.NoteProbesSent(in.Sent)
 	n.candidate.Observed.NoteProbesSent(in.Sent)
-	n.candidate.Outbid = max(n.candidate.Outbid, in.Tally.Outbid)
+	n.candidate.NoteOutbid(n.State, in.Tally.Outbid)
 	if !n.started {
 		n.started, n.Since = true, now
 		if n.Record.HasForgottenVote() {
@@ -72,6 +73,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	}
 	n.Record.FollowRegister()
 	n.syncRole()
+	n.dropUnsentVotes()
 	if n.Role != member.Leader {
 		n.Cfg.Interval = n.WantedInterval()
 	}

@@ -24,10 +24,11 @@ func (n *Node) HandleReform(m *protocol.Message) {
 	}
 	switch n.Reg.State {
 	case rules.RegisterVacant:
-		if n.Reg.Incarnation == 0 || record.Forbids(&n.Record.InstanceRecord, record.NewLifetime(m.Instance, generation)) {
+		l := record.NewLifetime(m.Instance, generation)
+		if n.Reg.Incarnation == 0 || record.Forbids(&n.Record.InstanceRecord, l) {
 			return
 		}
-		n.takeSlot(m.Instance, n.Cfg.FirstVoterSlot())
+		n.takeSlot(l, n.Cfg.FirstVoterSlot())
 		r := new(rules.Roster).With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		n.leadFirstView(generation, 1, rules.Of(n.Reg.Slot), rules.Bitmap{}, r, "formed at the cluster leader's request")
 	case rules.RegisterMember:
@@ -103,7 +104,7 @@ func (n *Node) finishRecovery() bool {
 		members = rules.Voters(n.Cfg.Level, members)
 	}
 	n.candidate.RecoverUntil = 0
-	generation := record.NextGeneration(&n.Record.InstanceRecord, n.Reg.Promised.Generation())
+	generation := record.NextGeneration(&n.Record.InstanceRecord, max(n.Reg.Promised, t.Outbid).Generation())
 	n.leadFirstView(generation, record.FirstEpoch(generation), members, rules.Bitmap{}, r, "recovered at the operator's request")
 	return true
 }

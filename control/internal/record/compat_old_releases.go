@@ -18,3 +18,12 @@ func (r *InstanceRecord) InFirstForm() InstanceRecord {
 	}
 	return first
 }
+
+// LifetimeOfRoster returns the lifetime of a roster with the given instance and generation. A leader of those releases
+// reports generation 0 even if it was elected in a later one, so the generation of r is assumed.
+func LifetimeOfRoster(r *InstanceRecord, instance uint32, generation uint16) Lifetime {
+	if generation == 0 && instance == r.Instance {
+		generation = r.Generation
+	}
+	return NewLifetime(instance, generation)
+}

@@ -113,10 +113,10 @@ func HasVote(r *InstanceRecord, l Lifetime, proposer string) bool {
 	return false
 }
 
-// Forbids reports whether the owner of r must not take part in lifetime l, because it knows of a later instance or
-// has voted for a later lifetime.
+// Forbids reports whether the owner of r must not take part in lifetime l, because it knows of a later lifetime or
+// has voted for one. A vote therefore still binds after Learn has replaced it by the lifetime itself (G3).
 func Forbids(r *InstanceRecord, l Lifetime) bool {
-	return l.Instance < r.Instance || len(r.Votes) > 0 && l.Before(VotedFor(&r.Votes[len(r.Votes)-1]))
+	return l.Before(Current(r)) || len(r.Votes) > 0 && l.Before(VotedFor(&r.Votes[len(r.Votes)-1]))
 }
 
 // compareViews orders two records of one instance by the age of their views. Releases 06af87a and 9159206a may begin a
