@@ -268,7 +268,7 @@ type StatusDocument struct {
 	Amiss    []string  `json:"amiss,omitempty"`
 	Pacing   Pacing    `json:"pacing"`
 	PID      int       `json:"pid"`
-	Realtime bool      `json:"realtime"` // whether the daemon runs under SCHED_RR
+	Realtime bool      `json:"realtime"` // whether the daemon has real-time priority
 	Locked   bool      `json:"locked"`   // whether the daemon's memory is locked
 	Started  time.Time `json:"started"`
 	Version  string    `json:"version"`

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -131,6 +132,7 @@ type limitListener struct {
 	mu        sync.Mutex
 	total     int
 	users     map[uint32]int
+	budgets   map[uint32]*budget
 }
 
 func limitAPIConns(l net.Listener) *limitListener {
@@ -138,7 +140,7 @@ func limitAPIConns(l net.Listener) *limitListener {
 }
 
 func newLimitListener(l net.Listener, maxTotal, maxPerUser int) *limitListener {
-	return &limitListener{Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser, rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}}
+	return &limitListener{Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser, rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}, budgets: map[uint32]*budget{}}
 }
 
 // Limited returns a listener for use with Serve that admits at most the given number of concurrent connections from l.
@@ -149,6 +151,7 @@ func Limited(l net.Listener, limit int) net.Listener { return newLimitListener(l
 type peerConn struct {
 	net.Conn
 	peer     Peer
+	meter    *meter
 	closed   sync.Once
 	listener *limitListener
 }
@@ -167,7 +170,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			}
 		}
 		if l.acquire(p.UID) {
-			return &peerConn{Conn: c, peer: p, listener: l}, nil
+			return &peerConn{Conn: c, peer: p, meter: l.meterFor(p.UID), listener: l}, nil
 		}
 		select {
 		case l.rejecting <- struct{}{}:
@@ -203,6 +206,21 @@ func (l *limitListener) acquire(uid uint32) bool {
 	l.total++
 	l.users[uid]++
 	return true
+}
+
+// meterFor returns a meter for a new connection of a user, or nil if the user has no budget. It also forgets the
+// budgets that are no longer needed.
+func (l *limitListener) meterFor(uid uint32) *meter {
+	if uid == 0 || int(uid) == os.Geteuid() || uid == anonymous.UID {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.budgets, func(user uint32, b *budget) bool { return l.users[user] == 0 && b.isFull() })
+	if l.budgets[uid] == nil {
+		l.budgets[uid] = newBudget()
+	}
+	return &meter{budget: l.budgets[uid]}
 }
 
 func (c *peerConn) Close() error {

@@ -63,7 +63,7 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if c, ok := c.(*peerConn); ok {
-				ctx = withConn(withPeer(ctx, c.peer), c.Conn)
+				ctx = context.WithValue(withConn(withPeer(ctx, c.peer), c.Conn), meterKey{}, c.meter)
 			}
 			return ctx
 		},
@@ -150,6 +150,13 @@ func pathsOf(match func(route) bool) (paths []string) {
 // ServeHTTP implements http.Handler. A request that did not arrive through Serve has no peer credentials, so it can
 // only read.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if meter := meterOf(r.Context()); meter != nil {
+		if !meter.start(r.Context()) {
+			writeError(w, http.StatusServiceUnavailable, budgetSpent)
+			return
+		}
+		defer meter.stop()
+	}
 	if r.URL.Path == "/metrics" && s.Metrics != nil {
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
 		s.Metrics.ServeHTTP(w, r)
@@ -188,16 +195,25 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if h.method == http.MethodGet {
-		s.refreshSource(r.Context())
+	if h.method == http.MethodGet && !s.refreshSource(r.Context()) {
+		writeError(w, http.StatusServiceUnavailable, budgetSpent)
+		return
 	}
 	h.serve(s, w, r, query)
 }
 
-func (s *Server) refreshSource(ctx context.Context) {
-	if l, ok := s.Source.(Looker); ok {
-		l.Look(ctx)
+const budgetSpent = "the request ended while it waited for this user's share of the daemon's CPU time; try again"
+
+// refreshSource lets the source refresh its state. Any number of requests can wait for that together, so each must
+// then wait for its user's budget again. It returns false if ctx ends during that wait.
+func (s *Server) refreshSource(ctx context.Context) bool {
+	l, ok := s.Source.(Looker)
+	if !ok {
+		return true
 	}
+	meterOf(ctx).stop()
+	l.Look(ctx)
+	return meterOf(ctx).start(ctx)
 }
 
 func documentHandler(what func(Source) any) func(*Server, http.ResponseWriter, *http.Request, url.Values) {

@@ -54,9 +54,10 @@ func (s *stream) writeLine(b []byte) bool {
 func (s *stream) writeDocument(d Document) bool { return d.encode(s.w) == nil && s.c.Flush() == nil }
 
 // waitUntilDrained blocks until the client has read all previous lines, so that the next line is fresh when the client
-// reads it. On a network connection it can only wait until the lines have reached the client's host. It returns false
-// if the client has disconnected or ctx is done.
+// reads it. On a network connection it can only wait until the lines have reached the client's host. It also waits
+// for the user's budget. It returns false if the client has disconnected or ctx is done.
 func (s *stream) waitUntilDrained(ctx context.Context) bool {
+	meterOf(ctx).stop()
 	switch {
 	case s.conn == nil:
 	case s.remote:
@@ -72,7 +73,7 @@ func (s *stream) waitUntilDrained(ctx context.Context) bool {
 			return false
 		}
 	}
-	return ctx.Err() == nil
+	return ctx.Err() == nil && meterOf(ctx).start(ctx)
 }
 
 func (s *stream) empty() (empty bool) {
@@ -101,8 +102,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 	}
 	out := newStream(w, r)
 	var last [sha256.Size]byte
-	for out.waitUntilDrained(r.Context()) {
-		s.refreshSource(r.Context())
+	for out.waitUntilDrained(r.Context()) && s.refreshSource(r.Context()) {
 		changed := s.Source.Changed()
 		d := s.Source.View()
 		key, err := d.fingerprint()
@@ -115,6 +115,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 				return
 			}
 		}
+		meterOf(r.Context()).stop()
 		select {
 		case <-changed:
 		case <-r.Context().Done():
@@ -126,7 +127,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, query url.Values)
 // follow streams the stored events and then each new event.
 func (s *Server) follow(w http.ResponseWriter, r *http.Request, since uint64) {
 	out := newStream(w, r)
-	for {
+	for meterOf(r.Context()).start(r.Context()) {
 		changed := s.Source.Changed()
 		for _, e := range s.Source.Events(since) {
 			b, err := json.Marshal(e)
@@ -135,6 +136,7 @@ func (s *Server) follow(w http.ResponseWriter, r *http.Request, since uint64) {
 			}
 			since = e.Number
 		}
+		meterOf(r.Context()).stop()
 		select {
 		case <-changed:
 		case <-r.Context().Done():
@@ -155,8 +157,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	var last string
 	keepAlive := time.NewTimer(keepAliveInterval)
 	defer keepAlive.Stop()
-	for due := true; out.waitUntilDrained(r.Context()); {
-		s.refreshSource(r.Context())
+	for due := true; out.waitUntilDrained(r.Context()) && s.refreshSource(r.Context()); {
 		changed := s.Source.Changed()
 		d := s.Source.View()
 		header := d
@@ -177,6 +178,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 			last = string(key)
 			keepAlive.Reset(keepAliveInterval)
 		}
+		meterOf(r.Context()).stop()
 		select {
 		case <-changed:
 			due = false

@@ -439,6 +439,7 @@ const ConsoleNow = '\x00'
 const consoleTimeout = 15 * time.Second
 
 func (s *Server) console(w http.ResponseWriter, r *http.Request, query url.Values) {
+	meterOf(r.Context()).stop() // A console stays open for long, and only trusted users may use it.
 	peer := peerOf(r.Context())
 	if err := s.authorizeConsole(peer); err != nil {
 		writeError(w, http.StatusForbidden, "console: %v", err)

@@ -1,0 +1,98 @@
+package publish
+
+import (
+	"context"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fakeCPU returns a budget, and a function that uses CPU time.
+func fakeCPU() (*budget, func(time.Duration)) {
+	var used atomic.Int64
+	b := newBudget()
+	b.cpuTime = func() time.Duration { return time.Duration(used.Load()) }
+	return b, func(d time.Duration) { used.Add(int64(d)) }
+}
+
+// Forty expensive requests that arrive together get the burst, and then a tenth of a CPU.
+func TestUserGetsOnlyAShareOfTheCPU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, work := fakeCPU()
+		var served atomic.Int32
+		for range 40 {
+			go func() {
+				if m := (&meter{budget: b}); m.start(t.Context()) {
+					work(20 * time.Millisecond)
+					served.Add(1)
+					m.stop()
+				}
+			}()
+		}
+		for _, want := range []int32{6, 11, 16} {
+			synctest.Wait()
+			if got := served.Load(); got != want {
+				t.Errorf("%d requests were served, want %d", got, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// A request that waits for another node delays the next one only briefly, and idle connections cost nothing.
+func TestWaitingIsNotCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, work := fakeCPU()
+		first, second, began := &meter{budget: b}, &meter{budget: b}, time.Now()
+		first.start(context.Background())
+		second.start(context.Background())
+		first.stop()
+		second.stop()
+		work(time.Hour)
+		if took := time.Since(began); took != turnLength || !b.isFull() {
+			t.Errorf("the second request waited for %v, and the budget is full: %v", took, b.isFull())
+		}
+	})
+}
+
+// A user cannot get a new budget by connecting again. Root and the daemon's own user have none.
+func TestBudgetOutlivesConnections(t *testing.T) {
+	l, user := limitAPIConns(nil), uint32(os.Geteuid()+1)
+	spent := l.meterFor(user).budget
+	spent.paidAt = time.Now().Add(time.Hour)
+	if l.meterFor(user+1).budget == spent || l.meterFor(user).budget != spent || len(l.budgets) != 1 {
+		t.Errorf("the budgets are %v", l.budgets)
+	}
+	if l.meterFor(0) != nil || l.meterFor(user-1) != nil || l.meterFor(anonymous.UID) != nil {
+		t.Error("root, the daemon's user or a network client has a budget")
+	}
+}
+
+// slowLooker needs a second to refresh its state.
+type slowLooker struct{ Source }
+
+func (slowLooker) Look(context.Context) { time.Sleep(time.Second) }
+
+// Requests that have waited for the source together do not all start to work together.
+func TestBudgetAppliesAfterRefresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, work := fakeCPU()
+		s := &Server{Source: slowLooker{}}
+		var served atomic.Int32
+		for range 40 {
+			go func() {
+				if m := (&meter{budget: b}); m.start(t.Context()) && s.refreshSource(context.WithValue(t.Context(), meterKey{}, m)) {
+					work(20 * time.Millisecond)
+					served.Add(1)
+					m.stop()
+				}
+			}()
+		}
+		time.Sleep(1100 * time.Millisecond)
+		if got := served.Load(); got != 6 {
+			t.Errorf("%d requests were served, want 6", got)
+		}
+	})
+}
