@@ -127,6 +127,18 @@ func OpenKernel(opt Options) (*Kernel, error) { return kernel.Open(opt) }
 // TryKernel checks that the kernel accepts the BPF programs, and returns how long loading took. See kernel.Try.
 func TryKernel() (time.Duration, error) { return kernel.Try() }
 
+// TryKernelFor is like TryKernel, but loads only the programs that an attach mode needs.
+func TryKernelFor(attach string) (time.Duration, error) { return kernel.TryFor(attach) }
+
+// TryPage checks that the kernel can create the shared memory that both data planes need.
+func TryPage() error {
+	p, err := plane.NewPage("rollcall-trial", 1)
+	if err != nil {
+		return err
+	}
+	return p.Close()
+}
+
 // Clusters lists the clusters that have pins under pinDir. See kernel.Clusters.
 func Clusters(pinDir string) ([]string, error) { return kernel.Clusters(pinDir) }
 

@@ -307,9 +307,6 @@ func (k *Plane) nextRepairAt(now rules.Time) rules.Time {
 	if k.recheckAt != 0 {
 		at = k.recheckAt
 	}
-	if k.timerPending != [rules.Places]bool{} {
-		at = min(at, now.Add(plane.LookAgain))
-	}
 	for _, r := range k.rails {
 		if state := &r.reattach; state.reattachedAt != 0 && now.Since(state.reattachedAt) < max(attachStableAfter, 2*state.backoff) {
 			at = min(at, state.checkedAt.Add(attachRecheckInterval))
@@ -318,19 +315,11 @@ func (k *Plane) nextRepairAt(now rules.Time) rules.Time {
 	return at
 }
 
-// scheduleAttachCheck makes the next call of maintainAttachments check every rail.
-func (k *Plane) scheduleAttachCheck() {
-	for _, r := range k.rails {
-		r.reattach.checkedAt = 0
-	}
-}
-
-// checkAttachmentsNow checks every rail after a netlink notification.
+// checkAttachmentsNow checks every rail after a netlink notification or a silence.
 func (k *Plane) checkAttachmentsNow() {
-	k.scheduleAttachCheck()
-	k.maintainAttachments(k.Now())
 	for _, r := range k.rails {
-		k.checkVethReplies(r)
+		r.reattach.checkedAt = plane.Now()
+		k.maintainAttachment(r.reattach.checkedAt, r)
 	}
 }
 

@@ -79,13 +79,15 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 			leader.awaitReply(t, 1, 1)
 			w.Enter(t, 1)
 			rail := member.rails[0]
-			rail.reattach.checkedAt = plane.Now().Add(time.Hour) // Prevent the periodic check.
+			member.onWorker(func() { rail.reattach.checkedAt = plane.Now().Add(time.Hour) }) // Prevent the periodic check.
 			c.damage(t, member.Plane)
 			if lost := rail.handle.check(rail.Link.Index); (lost == nil) != c.harmless {
 				t.Fatalf("unexpected result of the attachment check: %v", lost)
 			}
 			planetest.DescribedAs(t, member, "the reattachment", func(d *plane.Description) bool {
-				return rail.handle.check(rail.Link.Index) == nil && d.Attach == c.attach && planetest.Warns("was reattached")(d) != c.harmless
+				var lost error
+				member.onWorker(func() { lost = rail.handle.check(rail.Link.Index) })
+				return lost == nil && d.Attach == c.attach && planetest.Warns("was reattached")(d) != c.harmless
 			})
 			w.Enter(t, 0)
 			leader.beat(t, roster)
@@ -613,8 +615,10 @@ func TestKernelSurvivesAddressChanges(t *testing.T) {
 				return err
 			})
 			planetest.DescribedAs(t, leader, "the loss of the leader's address", func(d *plane.Description) bool { return len(d.Warnings) > 0 })
-			leader.rails[0].peers.checked, leader.rails[0].peers.renewed = 0, 0 // Force an immediate check.
-			leader.Stamp(0)
+			leader.onWorker(func() {
+				leader.rails[0].peers.checked, leader.rails[0].peers.renewed = 0, 0 // Force an immediate check.
+				leader.upkeep()
+			})
 			if now := leader.peerEntry(t, 1); now != ready {
 				t.Errorf("the member's header changed from % x to % x", ready.header, now.header)
 			}

@@ -36,6 +36,7 @@ func newTestClock(t *testing.T) (*testNode, *clock) {
 	w.Enter(t, 0)
 	leader := pair[0]
 	must.Do(t, leader.Apply(clockBeats(roster)))
+	leader.awaitWorker()
 	return leader, leader.clock
 }
 
@@ -142,7 +143,8 @@ func TestClockRunsOnlyWhileLeading(t *testing.T) {
 		}
 		time.Sleep(clockInterval)
 	}
-	must.Do(t, leader.Apply(clockBeats(leader.rosters[0])))
+	must.Do(t, leader.Apply(clockBeats(leader.roster)))
+	leader.awaitWorker()
 	c.awaitTicks(t, 3)
 }
 
@@ -220,6 +222,7 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 	c.Beats.IntervalUS = uint32(interval / time.Microsecond)
 	leader.Stamp(0)
 	must.Do(t, leader.Apply(c))
+	leader.awaitWorker()
 	leader.startPendingTimers()
 	leader.clock.awaitTicks(t, 3)
 	for wakes := (plane.Wakes{1}); wakes.Any(); { // Discard the wakes from starting up.
@@ -229,6 +232,7 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 		}
 		leader.Stamp(0)
 	}
+	leader.awaitWorker()
 	if lost := leader.Describe().Pacing.Lost; lost != 0 {
 		t.Fatalf("%d clock frames were lost before the test dropped any", lost)
 	}
@@ -275,6 +279,7 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 			w.Enter(t, 0)
 			cpu := pinToCPU(t, i)
 			leader, member := pair[0], pair[1]
+			leader.opt.CPUs = cpuSet(cpu)
 			c := beatCommand(roster, both)
 			c.Beats.Committed = 1
 			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(time.Second)
@@ -503,6 +508,7 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 			// When only the upper level remains, the clock slows down to that level's interval.
 			must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
 			leader.Stamp(0)
+			leader.awaitWorker()
 			if d := leader.Describe().Pacing; len(d.Levels) != 1 || d.Interval != 2*clockInterval {
 				t.Errorf("pacing with only the upper level: %+v", d)
 			}

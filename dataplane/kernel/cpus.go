@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/dataplane/plane"
 )
 
 // The clock and the silence timers stay on the CPU on which they were started. To keep them on Options.CPUs, the data
@@ -49,7 +51,7 @@ func confineThread(cpus *unix.CPUSet) (restore func() error, err error) {
 
 // runClock starts or repairs the clock on an allowed CPU, and moves it there if it ticks elsewhere.
 func (k *Plane) runClock() (err error) {
-	c, now := k.clock, k.Now()
+	c, now := k.clock, plane.Now()
 	if !c.settled(now) {
 		return nil
 	}

@@ -52,7 +52,7 @@ func (k *Plane) sendDueBeats(now rules.Time) {
 	for level := range k.pages.tallies {
 		if now >= k.dueAt(level) {
 			k.beat(rules.SeatAt(uint8(level)))
-			k.maintainClock()
+			k.startClockUpkeep()
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (k *Plane) sendBeat(p rules.Place, signed []byte, to rules.Bitmap) error {
 	for _, a := range plane.Parcels(&rules.Outgoing{Place: p, To: to, Frame: f}, k.pages.registers, &k.pages.members[p.Level()]) {
 		errs = append(errs, k.send(p, &a))
 	}
-	return errors.Join(append(errs, plane.Retry(k.transport, &tally, f, k.opt.Keys))...)
+	return errors.Join(append(errs, plane.Retry(&k.transport, &tally, f, k.opt.Keys))...)
 }
 
 // Trouble implements Plane.
@@ -174,7 +174,7 @@ func (k *Plane) beatInterval(level int) time.Duration {
 }
 
 // maintainClock keeps the clock running while this node leads, at the shortest interval of all its levels. If that
-// fails, this thread sends the heartbeats, and the next call retries the clock.
+// fails, Wait sends the heartbeats, and the next call retries the clock.
 func (k *Plane) maintainClock() {
 	if k.clock == nil {
 		return
@@ -192,7 +192,7 @@ func (k *Plane) maintainClock() {
 	if err == nil {
 		err = k.runClock()
 	}
-	if err != nil || k.clock.ticking(k.Now()) {
+	if err != nil || k.clock.ticking(plane.Now()) {
 		k.reportClockError(err)
 	}
 }

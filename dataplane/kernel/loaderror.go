@@ -33,19 +33,40 @@ func (e *RefusedError) Unwrap() error { return e.cause }
 
 // Try loads all BPF programs of the kernel data plane and unloads them again. It returns how long loading took, or a
 // *RefusedError.
-func Try() (time.Duration, error) {
+func Try() (time.Duration, error) { return tryHooks(hookXDP, hookTC) }
+
+// TryFor is like Try, but loads only the programs that an attach mode needs. Mode auto needs those of mode tc.
+func TryFor(attach string) (time.Duration, error) {
+	if attach == plane.AttachNative || attach == plane.AttachGeneric {
+		return tryHooks(hookXDP)
+	}
+	return tryHooks(hookTC)
+}
+
+func tryHooks(hooks ...*hook) (time.Duration, error) {
 	began := time.Now()
+	allowLockedMemory()
 	spec, err := builtInPrograms(supportsXDPFrags())
 	if err != nil {
 		return 0, err
 	}
-	coll, err := loadPrograms(spec, nil)
+	programs := []string{progControl, progTick}
+	for _, h := range hooks {
+		programs = append(programs, h.programs...)
+	}
+	coll, err := loadPrograms(withPrograms(spec, programs...), nil)
 	if err != nil {
 		return 0, err
 	}
 	took := time.Since(began)
 	coll.Close()
 	return took, nil
+}
+
+// allowLockedMemory lifts RLIMIT_MEMLOCK if this process may do so. Before Linux 5.11, maps and programs count against
+// that limit, and a shell's default is too low for them.
+func allowLockedMemory() {
+	_ = unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
 }
 
 // loadPrograms loads the programs and creates their maps, reusing the maps in keep.
@@ -66,7 +87,7 @@ func explainLoadError(err error, release string, features, capabilities []string
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy + socketOnlyRemedy
+		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy
 	case forbidden && len(capabilities) > 0:
 		refused.Reason = "this process cannot load the BPF programs without " + strings.Join(capabilities, " and ")
 		refused.Remedy = "run it as root, or grant the missing capabilities"

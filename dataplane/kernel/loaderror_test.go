@@ -41,6 +41,9 @@ func TestExplainLoadError(t *testing.T) {
 				t.Errorf("%s: error %q does not contain %q", c.name, err, want)
 			}
 		}
+		if strings.Count(err.Error(), socketOnlyRemedy) > 1 {
+			t.Errorf("%s: %q repeats its remedy", c.name, err)
+		}
 		if strings.Contains(err.Error(), "MEMLOCK") {
 			t.Errorf("%s: %q mentions MEMLOCK, which is not the cause", c.name, err)
 		}

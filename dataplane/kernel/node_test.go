@@ -64,8 +64,9 @@ func openKernel(t testing.TB, opt plane.Options) *Plane {
 // testNode is a kernel data plane in a small test group.
 type testNode struct {
 	*Plane
-	end  int
-	slot uint16
+	end    int
+	slot   uint16
+	roster *rules.Roster
 }
 
 // newPair opens a data plane at each end of a wire, and joins them to a group in slots 0 and 1.
@@ -78,7 +79,7 @@ func newPair(t testing.TB, change func(end int, o *plane.Options)) (*planetest.W
 		w.Enter(t, i)
 		opt := planetest.Options(planetest.PinDir(t))
 		change(i, &opt)
-		pair[i] = &testNode{Plane: openKernel(t, opt), end: i, slot: uint16(i)}
+		pair[i] = &testNode{Plane: openKernel(t, opt), end: i, slot: uint16(i), roster: roster}
 		roster.Seats = append(roster.Seats, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
 			Name: []string{"cn001", "cn002"}[i], Incarnation: pair[i].incarnation(), RPC: "x:1", Rails: planetest.Endpoints(pair[i]),
 		}})
@@ -89,6 +90,14 @@ func newPair(t testing.TB, change func(end int, o *plane.Options)) (*planetest.W
 	}
 	return w, pair, roster
 }
+
+// onWorker calls f where the rails may be used, after the tasks that are queued.
+func (k *Plane) onWorker(f func()) {
+	_ = k.worker.Run("test", func() error { f(); return nil })
+}
+
+// awaitWorker returns when the tasks that are queued have finished.
+func (k *Plane) awaitWorker() { k.onWorker(func() {}) }
 
 func (s *testNode) incarnation() uint64 {
 	r, _ := s.state(rules.Bitmap{})

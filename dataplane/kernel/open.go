@@ -3,6 +3,7 @@ package kernel
 import (
 	"bytes"
 	_ "embed"
+	"errors"
 	"fmt"
 	"os"
 
@@ -25,6 +26,7 @@ func OpenAfter(opt plane.Options, predecessor *Predecessor) (*Plane, error) {
 	if err != nil {
 		return nil, err
 	}
+	allowLockedMemory()
 	k := &Plane{opt: opt, predecessor: predecessor}
 	err = k.open()
 	k.openSpec, k.predecessor = nil, nil
@@ -37,6 +39,9 @@ func OpenAfter(opt plane.Options, predecessor *Predecessor) (*Plane, error) {
 
 func (k *Plane) open() (err error) {
 	k.report.About = plane.Description{Plane: "kernel", Transport: k.opt.Transport, PinDir: PinPath(k.opt.PinDir, k.opt.Cluster)}
+	if k.worker, err = plane.NewWorker(&k.report, k.opt.DeviceTimeout); err != nil {
+		return err
+	}
 	if k.watcher, err = plane.NewWatcher(plane.BindingChanges | unix.RTMGRP_TC); err != nil {
 		return err
 	}
@@ -72,7 +77,7 @@ func (k *Plane) open() (err error) {
 		err = k.takeOver()
 	}
 	if err == nil && k.ops.tick == nil {
-		err = k.startTickLoad()
+		k.startTickLoad()
 	}
 	if err != nil {
 		removePins(dir) // No peer relies on these registers yet.
@@ -209,16 +214,14 @@ func (k *Plane) openHandles() (err error) {
 	if k.poller, err = plane.NewPoller(); err != nil {
 		return err
 	}
-	for _, fd := range []int{k.events.fd, k.watcher.FD} {
-		if err := k.poller.Watch(fd); err != nil {
-			return err
-		}
+	if err := errors.Join(k.poller.Watch(k.events.fd), k.poller.WatchArrivals(k.watcher.FD)); err != nil {
+		return err
 	}
 	for _, r := range k.rails {
 		if r.peers, err = newPeers(k.coll.Maps[mapPeer], &k.opt, r); err != nil {
 			return err
 		}
-		if err := k.poller.Watch(r.peers.routes.FD); err != nil {
+		if err := k.poller.WatchArrivals(r.peers.routes.FD); err != nil {
 			return err
 		}
 	}
@@ -233,7 +236,7 @@ func (k *Plane) openHandles() (err error) {
 		if err != nil {
 			return err
 		}
-		k.transport = append(k.transport, t)
+		k.transport.Add(t)
 	}
 	return nil
 }
@@ -315,9 +318,10 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 	}
 	k.ops.control = k.coll.Programs[progControl]
 	if keep != nil || k.predecessor != nil {
-		if err := k.useTick(loadTick(spec, k.coll.Maps)); err != nil {
+		if k.ops.tick, err = loadTick(spec, k.coll.Maps); err != nil {
 			return err
 		}
+		k.coll.Programs[progTick] = k.ops.tick
 	}
 	k.registers.Map = k.coll.Maps[MapGroup]
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {

@@ -248,7 +248,7 @@ func (p *peers) follow(now rules.Time) {
 		return
 	}
 	p.checked = now
-	p.followRoutes() // A daemon that is always busy never blocks in Wait.
+	p.followRoutes() // A daemon that is always busy never polls in Wait.
 	changed := false
 	lost := p.neighbors.Each(func(kind uint16, body []byte) {
 		if kind != unix.RTM_NEWNEIGH {

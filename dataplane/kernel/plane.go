@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"sync/atomic"
 	"unsafe"
 
@@ -53,7 +54,8 @@ type Plane struct {
 	report      plane.Report
 	opt         plane.Options
 	rails       []*railState
-	transport   plane.Rails // the send-only sockets of the rails
+	transport   plane.Senders // the send-only sockets of the rails
+	worker      *plane.Worker // makes all requests about devices once the data plane is open (upkeep.go)
 	lock        *os.File
 	coll        *ebpf.Collection
 	openSpec    *ebpf.CollectionSpec // the embedded programs, cached only during Open
@@ -72,7 +74,6 @@ type Plane struct {
 	scratch     [wire.FrameLen]byte
 	watcher     *plane.Watcher
 	recheckAt   rules.Time                  // when to check a faulty rail again, or 0
-	rosters     [rules.Levels]*rules.Roster // the latest roster of each level
 	clock       *clock                      // nil if the thread sends the heartbeats
 	threadBeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
 	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
@@ -130,6 +131,7 @@ func (k *Plane) Stats() (counts [rules.Reasons]uint64) {
 
 // Describe implements Plane.
 func (k *Plane) Describe() plane.Description {
+	k.worker.Warn()
 	d := k.report.Description()
 	k.describePacing(&d.Pacing)
 	return d
@@ -152,6 +154,9 @@ func (k *Plane) Close() error {
 	}
 	k.closed = true
 	_ = k.awaitTick() // The load uses the maps, and its program must be closed with the others.
+	if k.worker != nil {
+		k.worker.Close()
+	}
 	var errs []error
 	errs = append(errs, k.transport.Close())
 	if k.poller != nil {
@@ -205,20 +210,15 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		k.poller.Look()
 		return wakes, nil
 	}
-	now := k.Now()
-	k.maintainAttachments(now) // There is no more urgent work.
-	deadline = min(deadline, k.nextRepairAt(now))
+	if k.timerPending != [rules.Places]bool{} { // Stamp tries again.
+		deadline = min(deadline, k.Now().Add(plane.LookAgain))
+	}
 	for {
 		interrupted, err := k.poller.Wait(min(deadline, k.due()))
 		if err != nil {
 			return plane.Wakes{}, fmt.Errorf("wait for events: %w", err)
 		}
-		if k.poller.Has(k.watcher.FD) {
-			k.watcher.Clear()
-			k.refreshRails()
-			k.checkAttachmentsNow()
-		}
-		k.followRoutes()
+		k.followNotifications()
 		k.sendDueBeats(k.Now())
 		// The ring may be readable while its event is still being written, in which case the loop continues.
 		if wakes := k.takeWakes(); wakes.Any() || interrupted || k.Now() >= deadline {
@@ -238,7 +238,7 @@ func (k *Plane) takeWakes() plane.Wakes {
 	k.pending = plane.Wakes{}
 	for _, w := range wakes {
 		if w&(rules.WakeSilent|rules.WakeRounds) != 0 { // Silence may mean that the entry program was detached.
-			k.scheduleAttachCheck()
+			k.startUpkeep("attachments", k.checkAttachmentsNow)
 		}
 	}
 	return wakes
@@ -270,12 +270,12 @@ func (k *Plane) Apply(c rules.Command) error {
 		c.Incarnation = plane.NewIncarnation()
 	}
 	if c.Kind == rules.CommandVacate && p == 0 {
-		if err := k.transport.LeaveGroup(); err != nil {
+		if err := k.LeaveMulticast(); err != nil {
 			return fmt.Errorf("leave group: %w", err)
 		}
 	}
 	if c.Kind == rules.CommandJoin && p == 0 {
-		if err := k.joinGroup(c.Group); err != nil {
+		if err := k.JoinMulticast(c.Group); err != nil {
 			return err
 		}
 	}
@@ -290,7 +290,7 @@ func (k *Plane) Apply(c rules.Command) error {
 		if c.Now != 0 {
 			k.beatNow(p)
 		}
-		k.maintainClock()
+		k.startClockUpkeep()
 	}
 	return nil
 }
@@ -360,14 +360,15 @@ func (k *Plane) Name(level uint8, r *rules.Roster) error {
 		atomic.StoreUint64(&m.Expected, expected) // The programs read this concurrently.
 		m.Name = name
 	}
-	k.rosters[level] = r
 	k.transport.SetPeers(level, r)
-	for _, rail := range k.rails {
-		if err := rail.peers.setRoster(level, r); err != nil {
-			return err
+	return k.worker.Run("roster of level "+strconv.Itoa(int(level)), func() error {
+		for _, rail := range k.rails {
+			if err := rail.peers.setRoster(level, r); err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Stamp implements Plane.
@@ -375,13 +376,7 @@ func (k *Plane) Stamp(health uint16) {
 	// This fails only if the data plane is closed.
 	runOnce(k.stamper.program, k.stamper.packet[:], nil, &skb{mark: rules.DaemonHealth(health, k.opt.Nap)})
 	k.startPendingTimers()
-	if k.recheckAt != 0 && !k.Now().Before(k.recheckAt) {
-		k.refreshRails()
-	}
-	for _, r := range k.rails {
-		r.peers.follow(k.Now())
-	}
-	k.maintainClock()
+	k.startUpkeep("upkeep", k.upkeep)
 }
 
 // key has the layout of struct rc_key in bpf/state/maps.h.

@@ -83,16 +83,13 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 	if err := k.putHost(r); err != nil {
 		return err
 	}
-	if k.transport[rail], err = plane.DeafSockets(next.Link, &k.opt, rail).Reopen(k.transport[rail], &previous, &next); err != nil {
+	if err := k.transport.Reopen(rail, plane.DeafSockets(next.Link, &k.opt, rail), &previous, &next); err != nil {
 		return err
 	}
-	for level, roster := range k.rosters {
-		if roster != nil {
-			k.transport[rail].SetPeers(uint8(level), roster)
+	if group, joined := k.transport.Group(); joined {
+		if err := k.joinGroup(group); err != nil {
+			return err
 		}
-	}
-	if err := k.rejoinGroup(); err != nil {
-		return err
 	}
 	if err := r.peers.rebind(&next); err != nil {
 		return err
@@ -102,6 +99,7 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 		d.Rails[rail] = plane.DescribeRail(&k.opt, rail, next.Link)
 		d.Rails[rail].Attach = attach
 	})
+	k.Interrupt() // The daemon must compare the addresses with those that its peers know.
 	// A bond keeps its index when it takes the type of its first port.
 	if next.Link.Index == previous.Link.Index && next.Link.Layer() == previous.Link.Layer() {
 		return nil

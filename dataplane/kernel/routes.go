@@ -9,13 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// followRoutes applies the route changes that ended the last wait. The BPF programs follow a new next hop on the same
-// device without the daemon, but not a route that moves to another device or disappears.
+// followRoutes applies the route changes that the kernel has reported. The BPF programs follow a new next hop on the
+// same device without the daemon, but not a route that moves to another device or disappears.
 func (k *Plane) followRoutes() {
 	for _, r := range k.rails {
-		if k.poller.Has(r.peers.routes.FD) {
-			r.peers.followRoutes()
-		}
+		r.peers.followRoutes()
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 )
 
 // Verifying rc_tick takes longer than verifying all other programs together, and only a candidate or a leader needs it.
@@ -36,24 +35,27 @@ func loadTick(spec *ebpf.CollectionSpec, maps map[string]*ebpf.Map) (*ebpf.Progr
 	return coll.DetachProgram(progTick), nil
 }
 
-// startTickLoad starts to load rc_tick. The goroutine also attaches the program to the clock, so that this takes no
-// time during an election.
-func (k *Plane) startTickLoad() error {
-	route, err := netlink.NewHandle(unix.NETLINK_ROUTE) // The goroutine's thread may be in another network namespace.
-	if err != nil {
-		return fmt.Errorf("open a netlink socket: %w", err)
-	}
+// startTickLoad starts to load rc_tick. The worker then attaches the program to the clock, so that this takes no time
+// during an election.
+func (k *Plane) startTickLoad() {
 	load, spec := &tickLoad{done: make(chan struct{})}, k.openSpec
 	k.tickLoad = load
 	go func() {
 		defer close(load.done)
-		defer route.Close()
-		if load.program, load.err = loadTick(spec, k.coll.Maps); load.err == nil && k.clock != nil {
-			// If this fails, the clock does not tick, and clock.run repairs it or reports the cause.
-			_ = route.FilterReplace(firstFilter(int(k.clock.pace.Tick), netlink.HANDLE_MIN_INGRESS, clockFilter, load.program, filterName))
+		if load.program, load.err = loadTick(spec, k.coll.Maps); load.err == nil {
+			k.worker.Start("leader's program", func() { k.installTick(load.program) })
 		}
 	}()
-	return nil
+}
+
+// installTick adds rc_tick to the programs that Close releases, and replaces its placeholder in the clock.
+func (k *Plane) installTick(program *ebpf.Program) {
+	k.coll.Programs[progTick] = program
+	if k.clock != nil {
+		k.clock.program = program
+		// If this fails, the clock does not tick, and clock.run repairs it or reports the cause.
+		_ = netlink.FilterReplace(firstFilter(int(k.clock.pace.Tick), netlink.HANDLE_MIN_INGRESS, clockFilter, program, filterName))
+	}
 }
 
 // awaitTick returns when rc_tick is ready for use, or has failed to load. A failure is permanent.
@@ -62,7 +64,11 @@ func (k *Plane) awaitTick() error {
 		return nil
 	}
 	<-k.tickLoad.done
-	return k.useTick(k.tickLoad.program, k.tickLoad.err)
+	if err := k.tickLoad.err; err != nil {
+		return err
+	}
+	k.ops.tick, k.tickLoad = k.tickLoad.program, nil
+	return nil
 }
 
 // pollTick is like awaitTick, but returns nil immediately if the load is still running.
@@ -76,16 +82,4 @@ func (k *Plane) pollTick() error {
 	default:
 		return nil
 	}
-}
-
-// useTick takes the result of loadTick. It passes the program to its users, or returns the error.
-func (k *Plane) useTick(program *ebpf.Program, err error) error {
-	if err != nil {
-		return err
-	}
-	k.coll.Programs[progTick], k.ops.tick, k.tickLoad = program, program, nil
-	if k.clock != nil {
-		k.clock.program = program
-	}
-	return nil
 }

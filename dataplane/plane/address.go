@@ -109,7 +109,7 @@ func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 		return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no address %s, which the configuration requires", link.Name, want),
 			"add the address to the interface, or remove `address` if the file is shared by all nodes"}
 	}
-	return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no global address", link.Name), "add one, or choose transport \"" + TransportEther + "\"" + TransportEther + "\""}
+	return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no global address", link.Name), "add one, or choose transport \"" + TransportEther + "\""}
 }
 
 // findAddress returns want, or the best address of the family if want is not valid, together with its rank. The result

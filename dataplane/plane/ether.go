@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -26,10 +27,22 @@ type Ether struct {
 	Link        Link
 	ioctlSocket int // a socket for ioctls, in the network namespace of the device
 	cluster     uint64
-	Joined      [6]byte // the group's multicast address, or zero if none is joined
-	group       net.Addr
+	Joined      [6]byte                        // the group's multicast address, or zero if none is joined
+	group       atomic.Pointer[multicastGroup] // the same for other goroutines, or nil
 	peers       [rules.Slots]net.Addr
 	fanOut      fanOut
+}
+
+// multicastGroup is a multicast address in both of the forms that are needed.
+type multicastGroup struct {
+	mac [6]byte
+	to  net.Addr
+}
+
+// HasJoined reports whether mac is the multicast address of the group. Any goroutine may call it.
+func (e *Ether) HasJoined(mac [6]byte) bool {
+	group := e.group.Load()
+	return group != nil && group.mac == mac
 }
 
 // OpenEther opens the Ethernet transport of a rail.
@@ -61,7 +74,8 @@ func (e *Ether) SetGroup(group uint16) error {
 	if err := Multicast(e.ioctlSocket, unix.SIOCADDMULTI, e.Link.Name, mac); err != nil {
 		return fmt.Errorf("join %s on %s (needs CAP_NET_ADMIN): %w", net.HardwareAddr(mac[:]), e.Link.Name, err)
 	}
-	e.Joined, e.group = mac, rawAddr(mac)
+	e.Joined = mac
+	e.group.Store(&multicastGroup{mac, rawAddr(mac)})
 	return nil
 }
 
@@ -71,7 +85,8 @@ func (e *Ether) LeaveGroup() error {
 	if mac == [6]byte{} {
 		return nil
 	}
-	e.Joined, e.group = [6]byte{}, nil
+	e.Joined = [6]byte{}
+	e.group.Store(nil)
 	if err := Multicast(e.ioctlSocket, unix.SIOCDELMULTI, e.Link.Name, mac); err != nil {
 		return fmt.Errorf("leave %s on %s: %w", net.HardwareAddr(mac[:]), e.Link.Name, err)
 	}
@@ -102,8 +117,8 @@ func (e *Ether) Send(level uint8, frame []byte, to rules.Bitmap) error {
 	if err := e.out.setTimeout(sendTimeout); err != nil {
 		return fmt.Errorf("send on %s: %w", e.Link.Name, err)
 	}
-	if wire.Addressee(frame) == rules.ToAll && e.group != nil {
-		if err := e.out.write(frame, e.group); err != nil {
+	if group := e.group.Load(); group != nil && wire.Addressee(frame) == rules.ToAll {
+		if err := e.out.write(frame, group.to); err != nil {
 			return fmt.Errorf("send to the group: %w", err)
 		}
 		return nil

@@ -44,6 +44,8 @@ const (
 	DefaultViewSize  = 64 << 10
 	DefaultInterval  = 100 * time.Millisecond
 	DefaultPinDir    = "/sys/fs/bpf/rollcall"
+
+	DefaultDeviceTimeout = 20 * time.Millisecond
 )
 
 // Priority is the socket priority of every frame, like RC_PRIORITY in the BPF programs. It puts frames ahead of bulk
@@ -81,6 +83,9 @@ type Options struct {
 	ViewSize int
 	Nap      time.Duration // Nap is the maximum time between two calls of Stamp by a healthy daemon.
 	RunsVMs  bool          // RunsVMs is true if the fences of VMs may depend on the kernel's register.
+	// DeviceTimeout is how long Name and Apply wait for the Worker to look up routes or to join a multicast group. After
+	// that time they return, and the work finishes in the background.
+	DeviceTimeout time.Duration
 }
 
 // Rail is this node's interface on one of the networks that connect all nodes. Rails with the same index on different
@@ -105,6 +110,7 @@ func (o Options) WithDefaults() (Options, error) {
 	setDefault(&o.Interval, DefaultInterval)
 	setDefault(&o.PinDir, DefaultPinDir)
 	setDefault(&o.ViewSize, DefaultViewSize)
+	setDefault(&o.DeviceTimeout, DefaultDeviceTimeout)
 	o.Rails = slices.Clone(o.Rails) // Callers fill in the addresses later.
 	switch {
 	case o.Cluster == "":

@@ -25,6 +25,7 @@ type Page struct {
 }
 
 // NewPage creates a page. The page is sealed, so no other process can write or resize it, whatever its privileges.
+// Before Linux 5.1 only its mode prevents writes, which does not stop root or this process's user.
 func NewPage(name string, size int) (*Page, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -38,8 +39,7 @@ func NewPage(name string, size int) (*Page, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map page %s: %w", name, err)
 	}
-	const seals = unix.F_SEAL_FUTURE_WRITE | unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_SEAL
-	if _, err := unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals); err != nil {
+	if err := seal(fd); err != nil {
 		unix.Munmap(b)
 		return nil, fmt.Errorf("seal page %s: %w", name, err)
 	}
@@ -49,6 +49,20 @@ func NewPage(name string, size int) (*Page, error) {
 		return nil, fmt.Errorf("open page %s for readers: %w", name, err)
 	}
 	return &Page{FD: reader, Bytes: b}, nil
+}
+
+// seal forbids all changes to a memfd, except through its existing mappings.
+func seal(fd int) error {
+	// A memfd is world-writable by default, and a process with any descriptor can reopen it through /proc.
+	if err := unix.Fchmod(fd, 0o444); err != nil {
+		return err
+	}
+	const fixedSize = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_SEAL
+	_, err := unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, fixedSize|unix.F_SEAL_FUTURE_WRITE)
+	if errors.Is(err, unix.EINVAL) { // The kernel does not know F_SEAL_FUTURE_WRITE.
+		_, err = unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, fixedSize)
+	}
+	return err
 }
 
 // Close releases the page in this process. Existing mappings in other processes keep their contents.

@@ -7,7 +7,8 @@ import (
 
 // Plane is a data plane: it sends, receives and answers frames. It has a register for each rules.Place and a tally for
 // each level. Only the goroutine that drives the node may call its methods, except for Interrupt, Stats and Describe,
-// which any goroutine may call.
+// which any goroutine may call. Apart from Close, no method makes a call that can wait for a lock of the kernel or for a
+// disk (see Worker).
 type Plane interface {
 	// Now reads CLOCK_BOOTTIME.
 	Now() rules.Time
@@ -41,7 +42,7 @@ type Plane interface {
 	// frames, SetKeys returns ErrKeySigns and changes nothing.
 	SetKeys(k *wire.Keys) error
 
-	// Stamp records in all registers that the daemon is alive, along with its health bits. It also does the data
+	// Stamp records in all registers that the daemon is alive, along with its health bits. It also starts the data
 	// plane's housekeeping, so call it soon after Wait returns and at least once per Options.Nap.
 	Stamp(health uint16)
 

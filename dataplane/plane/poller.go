@@ -67,10 +67,16 @@ func NewPoller() (*Poller, error) {
 }
 
 // Watch makes Wait return whenever the descriptor is readable. Closing the descriptor ends the watch.
-func (p *Poller) Watch(fd int) error {
+func (p *Poller) Watch(fd int) error { return p.watch(fd, unix.EPOLLIN) }
+
+// WatchArrivals is like Watch, but Wait returns only once for each arrival. Another goroutine can therefore read the
+// descriptor later.
+func (p *Poller) WatchArrivals(fd int) error { return p.watch(fd, unix.EPOLLIN|unix.EPOLLET) }
+
+func (p *Poller) watch(fd int, events uint32) error {
 	var err error
 	failed := p.conn.Control(func(epoll uintptr) {
-		err = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
+		err = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
 	})
 	if err = errors.Join(failed, err); err != nil {
 		return fmt.Errorf("watch descriptor %d: %w", fd, err)

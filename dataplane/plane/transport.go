@@ -12,8 +12,9 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// Transport sends signed requests on one rail or on all rails. It is not safe for concurrent use, and it never
-// receives. Only the Ethernet transport can block, for a bounded time (see sendTimeout).
+// Transport sends signed requests on one rail or on all rails. It never receives, and is not safe for concurrent
+// use, except that one goroutine may change the group while another sends. Only the Ethernet transport can block: in
+// Send for a bounded time (see sendTimeout), and in a change of the group for any time (see Worker).
 type Transport interface {
 	// SetGroup sets this node's group at level 0. Over Ethernet, it leaves the previous group's multicast address and
 	// joins the new one. The membership outlives the process.
@@ -171,36 +172,41 @@ func (open *Sockets) Open(opt *Options) (Transport, error) {
 // stay open, because only one socket can be bound to an address and port. After an error, the returned transport can be
 // passed to Reopen again.
 func (open *Sockets) Reopen(t Transport, previous, current *Binding) (Transport, error) {
+	next, retired, err := open.reopen(t, previous, current)
+	retired.Close()
+	return next, err
+}
+
+// reopen is like Reopen, but leaves t usable. The caller must close the retired parts once it no longer uses t.
+func (open *Sockets) reopen(t Transport, previous, current *Binding) (next Transport, retired Rails, err error) {
 	switch old := t.(type) {
 	case *Ether:
 		if !current.sameDevice(previous) {
-			return replace(old, open.Ether)
+			t, err = replace(old, open.Ether, &retired)
 		}
 	case *UDP:
 		if !current.sameAddress(previous) {
-			return replace(old, open.UDP)
+			t, err = replace(old, open.UDP, &retired)
 		}
 	case *Mixed:
-		var err error
+		mixed := *old
 		if !current.sameDevice(previous) {
-			if old.Ether, err = replace(old.Ether, open.Ether); err != nil {
-				return t, err
-			}
+			mixed.Ether, err = replace(old.Ether, open.Ether, &retired)
 		}
-		if !current.sameAddress(previous) {
-			old.Above, err = replace(old.Above, open.UDP)
+		if err == nil && !current.sameAddress(previous) {
+			mixed.Above, err = replace(old.Above, open.UDP, &retired)
 		}
-		return t, err
+		t = &mixed
 	}
-	return t, nil
+	return t, retired, err
 }
 
-func replace[T Transport](old T, open func() (T, error)) (T, error) {
+func replace[T Transport](old T, open func() (T, error), retired *Rails) (T, error) {
 	next, err := open()
 	if err != nil {
 		return old, err
 	}
-	old.Close()
+	*retired = append(*retired, old)
 	return next, nil
 }
 

@@ -179,7 +179,7 @@ func (l *Local) Wait(deadline rules.Time) (w plane.Wakes, err error) {
 func Options(pins string) plane.Options {
 	keys := &wire.Keys{}
 	keys.Slots[0] = [16]byte{1, 2, 3, 4}
-	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: Interface}}, Keys: keys, PinDir: pins, Pacer: plane.PacerThread, ViewSize: 64 << 10, DSCP: plane.DefaultDSCP}
+	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: Interface}}, Keys: keys, PinDir: pins, Pacer: plane.PacerThread, ViewSize: 64 << 10, DSCP: plane.DefaultDSCP, DeviceTimeout: Patience}
 }
 
 // UDPOptions returns options for a node on the loopback interface. Tests share the addresses, but each gets its own

@@ -1,5 +1,5 @@
 // Package socket implements the data plane that answers frames in the daemon, using the rules in package control/rules.
-// It needs no privileges and works on any kernel, but it answers only while the daemon gets CPU time.
+// It needs no privileges and no BPF, but it answers only while the daemon gets CPU time.
 //
 // Registers survive a restart of the daemon in a mapped file (registerfile.go), and no reply is sent before the state
 // that it reveals is saved. A write that is interrupted leaves the previous state intact. The file records its layout
@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 	"unsafe"
 
@@ -25,29 +26,29 @@ import (
 // Plane is the socket data plane. The goroutine that calls Wait answers the frames. If Options.Registers is empty,
 // every Open starts a new incarnation.
 type Plane struct {
-	report      plane.Report
-	opt         plane.Options
-	registers   [rules.Places]rules.Register
-	tallies     [rules.Levels]rules.Tally
-	relays      [rules.Levels]rules.Relays
-	kernel      *rules.Kernel // applies the rules to the three fields above
-	file        *registerFile // nil if the registers are not being saved
-	saveRetryAt rules.Time    // when to retry creating the file, or 0
-	keys        *wire.Keys
-	out         plane.Rails
-	receivers   []receiver
-	bindings    []plane.Binding // indexed by rail
-	watcher     *plane.Watcher
-	recheckAt   rules.Time                  // when to check a faulty rail again, or 0
-	rosters     [rules.Levels]*rules.Roster // the latest roster of each level
-	poller      *plane.Poller
-	sendErrs    [rules.Levels]error // the send error of each level's last heartbeat
-	beatCPU     plane.Processor     // the CPU that sent the last heartbeat
-	stats       [rules.Reasons]atomic.Uint64
-	shared      *plane.Page // a copy of the level 0 register, for clients
-	view        *plane.Page
-	receiveBuf  [receiveBufferLen]byte
-	frame       []byte // a buffer for encoding frames
+	report     plane.Report
+	opt        plane.Options
+	registers  [rules.Places]rules.Register
+	tallies    [rules.Levels]rules.Tally
+	relays     [rules.Levels]rules.Relays
+	kernel     *rules.Kernel                // applies the rules to the three fields above
+	file       *registerFile                // nil if the registers are not being saved
+	staged     atomic.Pointer[registerFile] // a file that the worker has created, until Stamp takes it
+	keys       *wire.Keys
+	out        plane.Senders
+	worker     *plane.Worker // makes all requests about devices and files once the data plane is open
+	receiving  sync.Mutex    // guards receivers, which the worker replaces
+	receivers  []receiver
+	bindings   []plane.Binding // indexed by rail; belongs to the worker
+	watcher    *plane.Watcher
+	poller     *plane.Poller
+	sendErrs   [rules.Levels]error // the send error of each level's last heartbeat
+	beatCPU    plane.Processor     // the CPU that sent the last heartbeat
+	stats      [rules.Reasons]atomic.Uint64
+	shared     *plane.Page // a copy of the level 0 register, for clients
+	view       *plane.Page
+	receiveBuf [receiveBufferLen]byte
+	frame      []byte // a buffer for encoding frames
 }
 
 var _ plane.Plane = (*Plane)(nil)
@@ -88,13 +89,16 @@ func (s *Plane) InsteadOfKernel(detached string, refused error) {
 }
 
 func (s *Plane) open(opt *plane.Options) (err error) {
+	if s.worker, err = plane.NewWorker(&s.report, opt.DeviceTimeout); err != nil {
+		return err
+	}
 	if s.poller, err = plane.NewPoller(); err != nil {
 		return err
 	}
 	if s.watcher, err = plane.NewWatcher(plane.BindingChanges); err != nil {
 		return err
 	}
-	if err := s.poller.Watch(s.watcher.FD); err != nil {
+	if err := s.poller.WatchArrivals(s.watcher.FD); err != nil {
 		return err
 	}
 	for rail := range opt.Rails {
@@ -108,7 +112,8 @@ func (s *Plane) open(opt *plane.Options) (err error) {
 		if err != nil {
 			return err
 		}
-		s.bindings, s.out = append(s.bindings, b), append(s.out, t)
+		s.bindings = append(s.bindings, b)
+		s.out.Add(t)
 		s.report.About.Rails = append(s.report.About.Rails, plane.DescribeRail(opt, rail, b.Link))
 	}
 	if s.shared, err = plane.NewPage("rollcall-register", os.Getpagesize()); err != nil {
@@ -180,13 +185,13 @@ func (s *Plane) Apply(c rules.Command) error {
 	p := c.Place()
 	r := &s.registers[p]
 	if c.Kind == rules.CommandJoin && p == 0 && r.State == rules.RegisterVacant {
-		if err := s.out.SetGroup(c.Group); err != nil {
+		if err := s.JoinMulticast(c.Group); err != nil {
 			return fmt.Errorf("join group %d: %w", c.Group, err)
 		}
 	}
 	if c.Kind == rules.CommandVacate {
 		if p == 0 {
-			if err := s.out.LeaveGroup(); err != nil {
+			if err := s.LeaveMulticast(); err != nil {
 				return fmt.Errorf("vacate: %w", err)
 			}
 		}
@@ -222,7 +227,6 @@ func (s *Plane) applyKeys() error {
 // Name implements Plane.
 func (s *Plane) Name(level uint8, r *rules.Roster) error {
 	s.kernel.Name(level, r)
-	s.rosters[level] = r
 	s.out.SetPeers(level, r)
 	return nil
 }
@@ -256,12 +260,7 @@ func (s *Plane) Stamp(health uint16) {
 	now := plane.Now()
 	s.kernel.Stamp(now, rules.DaemonHealth(health, s.opt.Nap))
 	s.publish()
-	if s.recheckAt != 0 && !now.Before(s.recheckAt) {
-		s.refreshRails()
-	}
-	if s.saveRetryAt != 0 && !now.Before(s.saveRetryAt) {
-		_ = s.saveAll() // A warning reports the failure.
-	}
+	s.resumeSaving()
 }
 
 // Show implements Plane.
@@ -281,6 +280,7 @@ func (s *Plane) Stats() (counts [rules.Reasons]uint64) {
 
 // Describe implements Plane.
 func (s *Plane) Describe() plane.Description {
+	s.worker.Warn()
 	d := s.report.Description()
 	d.Pacing.CPU = s.beatCPU.Last()
 	return d
@@ -298,6 +298,9 @@ func (s *Plane) publish() {
 
 // Close implements Plane. An Ethernet interface stays subscribed to the group's multicast address.
 func (s *Plane) Close() error {
+	if s.worker != nil {
+		s.worker.Close()
+	}
 	var errs []error
 	for _, e := range s.receivers {
 		errs = append(errs, e.close())
@@ -309,8 +312,8 @@ func (s *Plane) Close() error {
 	if s.poller != nil {
 		s.poller.Close()
 	}
-	if s.file != nil {
-		errs = append(errs, s.file.close())
+	if f := cmp.Or(s.file, s.staged.Load()); f != nil {
+		errs = append(errs, f.close())
 	}
 	for _, p := range []*plane.Page{s.shared, s.view} {
 		if p != nil {
@@ -340,34 +343,32 @@ func (s *Plane) beat(level uint8) {
 	}
 	s.beatCPU.Note()
 	s.publish()
-	s.sendErrs[level] = errors.Join(s.send(&beat), plane.Retry(s.out, &s.tallies[level].Asking, beat.Frame, s.keys))
+	s.sendErrs[level] = errors.Join(s.send(&beat), plane.Retry(&s.out, &s.tallies[level].Asking, beat.Frame, s.keys))
 }
 
 // Trouble implements Plane.
 func (s *Plane) Trouble() error { return cmp.Or(s.sendErrs[:]...) }
 
-// refreshRails adapts to changed devices and addresses.
+// refreshRails adapts to changed devices and addresses. It is a task of the worker.
 func (s *Plane) refreshRails() {
-	s.recheckAt = plane.Follow(s.opt.Rails, func(rail int) *plane.Binding { return &s.bindings[rail] }, s.rebind, s.report.Warn)
+	s.watcher.Clear()
+	again := plane.Follow(s.opt.Rails, func(rail int) *plane.Binding { return &s.bindings[rail] }, s.rebind, s.report.Warn)
+	s.worker.StartAt(cmp.Or(again, rules.MaxTime), "links", s.refreshRails)
 }
 
-func (s *Plane) rebind(rail int, next plane.Binding) (err error) {
+func (s *Plane) rebind(rail int, next plane.Binding) error {
 	own, current := &s.opt.Rails[rail], &s.bindings[rail]
 	previous := *current
 	own.Address = next.Address
-	if s.out[rail], err = s.sockets(next.Link, &s.opt, rail).Reopen(s.out[rail], &previous, &next); err != nil {
+	if err := s.out.Reopen(rail, s.sockets(next.Link, &s.opt, rail), &previous, &next); err != nil {
 		own.Address = previous.Address
 		return err
 	}
 	*current = next
-	for level, roster := range s.rosters {
-		if roster != nil {
-			s.out[rail].SetPeers(uint8(level), roster)
-		}
-	}
 	s.report.Change(func(d *plane.Description) { d.Rails[rail] = plane.DescribeRail(&s.opt, rail, next.Link) })
-	if r := &s.registers[0]; r.State != rules.RegisterVacant {
-		return s.out.SetGroup(r.Group)
+	s.Interrupt() // The daemon must compare the addresses with those that its peers know.
+	if group, joined := s.out.Group(); joined {
+		return s.out.SetGroup(group)
 	}
 	return nil
 }
@@ -377,12 +378,21 @@ func (s *Plane) listen(e receiver) error {
 	if err := errors.Join(enlargeReceiveBuffer(e.descriptor()), s.poller.Watch(e.descriptor())); err != nil {
 		return err
 	}
+	if old := s.swapReceiver(e); old != nil {
+		old.close()
+	}
+	return nil
+}
+
+// swapReceiver stores a receiver, and returns the one that it replaces, or nil.
+func (s *Plane) swapReceiver(e receiver) receiver {
+	s.receiving.Lock()
+	defer s.receiving.Unlock()
 	_, ether := e.(*etherReceiver)
 	for i, old := range s.receivers {
 		if _, same := old.(*etherReceiver); old.railNumber() == e.railNumber() && same == ether {
-			old.close()
 			s.receivers[i] = e
-			return nil
+			return old
 		}
 	}
 	s.receivers = append(s.receivers, e)
@@ -395,9 +405,6 @@ const maxBatch = 4 * rules.Slots
 
 // Wait implements Plane. It is the only method that answers received frames.
 func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
-	if s.recheckAt != 0 { // Stamp does the check.
-		deadline = min(deadline, s.recheckAt)
-	}
 	for {
 		until := min(deadline, s.kernel.SilentAt(), s.kernel.Due())
 		if s.kernel.Wakes.Any() {
@@ -407,16 +414,11 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		if err != nil {
 			return plane.Wakes{}, fmt.Errorf("wait for frames: %w", err)
 		}
-		for _, e := range s.receivers {
-			if s.poller.Has(e.descriptor()) {
-				if err := s.drain(e); err != nil {
-					return plane.Wakes{}, err
-				}
-			}
+		if err := s.drainReady(); err != nil {
+			return plane.Wakes{}, err
 		}
 		if s.poller.Has(s.watcher.FD) {
-			s.watcher.Clear()
-			s.refreshRails()
+			s.worker.Start("links", s.refreshRails)
 		}
 		now := plane.Now()
 		s.sendDueBeats(now)
@@ -425,6 +427,20 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 			return s.kernel.Wakes.Take(), nil
 		}
 	}
+}
+
+// drainReady serves the receivers that ended the last wait.
+func (s *Plane) drainReady() error {
+	s.receiving.Lock()
+	defer s.receiving.Unlock()
+	for _, e := range s.receivers {
+		if s.poller.Has(e.descriptor()) {
+			if err := s.drain(e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // drain serves up to maxBatch frames from a receiver.
@@ -450,7 +466,7 @@ func (s *Plane) drain(in receiver) error {
 		case o.Reply:
 			in.answer(reply, from) // A failed send is treated like packet loss.
 		case o.PassOn:
-			if errors.Is(s.out[in.railNumber()].Send(p.Level(), reply, rules.Of(wire.Addressee(reply))), plane.ErrNoAddress) {
+			if errors.Is(s.out.SendOn(in.railNumber(), p.Level(), reply, rules.Of(wire.Addressee(reply))), plane.ErrNoAddress) {
 				o.Reason = rules.ReasonNoWay
 			}
 		}

@@ -98,7 +98,7 @@ func (e *etherReceiver) receive(buf *[receiveBufferLen]byte) ([]byte, unix.Socka
 // checkDestination returns the reason why a frame is not for this host, or ReasonNone. If a frame's VLAN has no
 // interface here, the kernel removes the tag and marks the frame PACKET_OTHERHOST regardless of its address.
 func (e *etherReceiver) checkDestination(to [6]byte, kind uint8) rules.Reason {
-	group := to == e.Joined
+	group := e.HasJoined(to)
 	switch {
 	case kind == unix.PACKET_HOST, kind == unix.PACKET_MULTICAST && group:
 		return rules.ReasonNone

@@ -62,15 +62,49 @@ func (s *Plane) adopt() error {
 // serving, warns and retries later. saveAll returns an error only if it also fails to remove an outdated file, which
 // the next daemon would adopt.
 func (s *Plane) saveAll() (outdated error) {
-	rf, err := createRegisterFile(s.opt.Registers, s.opt.Cluster, &s.registers)
-	s.file, s.saveRetryAt = rf, 0
-	if err != nil {
-		s.saveRetryAt = plane.Now().Add(saveRetry)
+	var err error
+	if s.file, err = createRegisterFile(s.opt.Registers, s.opt.Cluster, &s.registers); err != nil {
 		outdated = remove(s.opt.Registers)
-		err = fmt.Errorf("the next restart of the daemon counts as a reboot of this node, because its registers cannot be saved: %w", err)
+		s.retrySaving(err, s.stageFile)
 	}
-	s.report.Warn("registers", err)
 	return outdated
+}
+
+// retrySaving warns about an error, and makes the worker repeat the step that has failed.
+func (s *Plane) retrySaving(err error, step func()) {
+	s.report.Warn("registers", fmt.Errorf("the next restart of the daemon counts as a reboot of this node, because its registers cannot be saved: %w", err))
+	s.worker.StartAt(plane.Now().Add(saveRetry), "registers", step)
+}
+
+// stageFile is a task of the worker that creates an empty register file for resumeSaving.
+func (s *Plane) stageFile() {
+	rf, err := stageRegisterFile(s.opt.Registers, s.opt.Cluster, new([rules.Places]rules.Register))
+	if err != nil {
+		s.retrySaving(err, s.stageFile)
+		return
+	}
+	s.staged.Store(rf)
+	s.Interrupt()
+}
+
+// resumeSaving fills a staged file, if there is one. Only then may the file get the name under which it is adopted.
+func (s *Plane) resumeSaving() {
+	if rf := s.staged.Swap(nil); rf != nil {
+		s.file = rf
+		for p := range rules.Place(rules.Places) {
+			s.save(p)
+		}
+		s.worker.Start("registers", s.renameFile)
+	}
+}
+
+// renameFile is a task of the worker that gives a staged file its final name.
+func (s *Plane) renameFile() {
+	if err := os.Rename(s.opt.Registers+stagedSuffix, s.opt.Registers); err != nil {
+		s.retrySaving(err, s.renameFile)
+		return
+	}
+	s.report.Warn("registers", nil)
 }
 
 // save writes the register at p to the register file. It must be called before any frame reveals the register's new
@@ -181,6 +215,21 @@ func (rf *registerFile) put(p rules.Place, r *rules.Register) {
 
 // createRegisterFile atomically creates a file that holds the registers.
 func createRegisterFile(path, cluster string, registers *[rules.Places]rules.Register) (*registerFile, error) {
+	rf, err := stageRegisterFile(path, cluster, registers)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Rename(path+stagedSuffix, path); err != nil {
+		return nil, errors.Join(err, rf.close(), os.Remove(path+stagedSuffix))
+	}
+	return rf, nil
+}
+
+// stagedSuffix ends the name of a register file that no daemon may adopt yet.
+const stagedSuffix = ".new"
+
+// stageRegisterFile is like createRegisterFile, but the name of the file has stagedSuffix.
+func stageRegisterFile(path, cluster string, registers *[rules.Places]rules.Register) (*registerFile, error) {
 	head := currentHeader(cluster)
 	all := make([]byte, head.copyAt(rules.Places, 0))
 	if n := copy(all[:headerSize], head.line()); n == headerSize || head.Boot == "" {
@@ -189,7 +238,7 @@ func createRegisterFile(path, cluster string, registers *[rules.Places]rules.Reg
 	for p := range registers {
 		writeCopy(all[head.copyAt(p, 0):], 0, plane.BytesOf(&registers[p]))
 	}
-	next := path + ".new"
+	next := path + stagedSuffix
 	if err := remove(next); err != nil { // A killed daemon may have left it behind.
 		return nil, err
 	}
@@ -202,9 +251,6 @@ func createRegisterFile(path, cluster string, registers *[rules.Places]rules.Reg
 	// kill the process.
 	if _, err = f.Write(all); err == nil {
 		rf, err = mapRegisterFile(f, registers)
-	}
-	if err == nil {
-		err = os.Rename(next, path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close(), os.Remove(next))

@@ -278,11 +278,7 @@ func TestRegisterFileCreationIsRetried(t *testing.T) {
 	if _, err := os.Stat(opt.Registers); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the data plane retried immediately: %v", err)
 	}
-	s.saveRetryAt = 1
-	s.Stamp(0)
-	if about := s.Describe(); len(about.Warnings) != 0 {
-		t.Errorf("warnings %q remain although the directory exists", about.Warnings)
-	}
+	planetest.DescribedAs(t, s, "the end of the warning", func(d *plane.Description) bool { return len(d.Warnings) == 0 })
 	if _, again, _ := mustOpen(t, afterKill(t, opt)); again.Incarnation != r.Incarnation {
 		t.Errorf("incarnation %x, was %x", again.Incarnation, r.Incarnation)
 	}
