@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/stalls"
 	"rollcall/tests/lab/torture"
@@ -31,7 +32,7 @@ func (t *tortureFlags) register(f *pflag.FlagSet, lab string) {
 	f.IntVar(&t.Options.Nodes, "nodes", 16, "number of nodes")
 	f.IntVar(&t.Options.Groups, "groups", 1, "number of equally sized groups into which the nodes are divided")
 	f.IntVar(&t.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
-	f.IntVar(&t.priority, "priority", 50, "real-time priority of the daemons; 0 means none")
+	f.IntVar(&t.priority, "priority", config.DefaultPriority, "real-time priority of the daemons; 0 means none")
 	f.Float64Var(&t.seconds, "seconds", 60, "length of each scenario in seconds")
 	f.StringVar(&t.scenarios, "scenario", "", "run only the scenarios whose name matches this regular `expression`")
 	f.Uint64Var(&t.Seed, "seed", 0, "seed for the random faults, to repeat an earlier run; 0 picks one")
@@ -58,8 +59,7 @@ func (t *tortureFlags) prepare() (undo func() error, err error) {
 		}
 	}
 	t.Options.Extra = fmt.Sprintf("priority = %d", t.priority)
-	// The lab sets this priority while the daemon is setting its own, so the two must be equal. Otherwise the threads
-	// can end up with different priorities, and one that spins in the Go runtime starves the one that it waits for.
+	// The lab sets this priority while the daemon is setting its own, so the two must be equal.
 	t.Options.Priority = t.priority
 	return torture.Prepare()
 }

@@ -37,10 +37,12 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	becomeOldKernel()
 	// Parallel tests spend most of their time waiting.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
+	flag.Parse()
 	os.Exit(runTests(m))
 }
 
@@ -61,7 +63,10 @@ func runTests(m *testing.M) int {
 		return 1
 	}
 	binaries = dir
-	undo, err := cluster.ShortenTimeslice()
+	undo := func() error { return nil }
+	if flag.Lookup("test.bench").Value.String() == "" { // Benchmarks keep the time slice that users have.
+		undo, err = cluster.ShortenTimeslice()
+	}
 	if setupErr = err; setupErr != nil {
 		return m.Run()
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // TestSchedulingAppliesToEveryThread starts a daemon as if on a host with 384 CPUs. It must have few threads, all with
-// the configured CPU and priority. Its hooks must have that CPU too, but normal priority.
+// the configured CPU and policy. Its hooks must have that CPU too, but normal priority.
 func TestSchedulingAppliesToEveryThread(t *testing.T) {
 	var allowed, want unix.CPUSet
 	must.Do(t, unix.SchedGetaffinity(0, &allowed))
@@ -26,14 +26,24 @@ func TestSchedulingAppliesToEveryThread(t *testing.T) {
 		cpu--
 	}
 	want.Set(cpu)
-	for _, priority := range []uint32{50, 20, 0} {
-		t.Run(fmt.Sprint("priority ", priority), func(t *testing.T) {
+	own, err := unix.SchedGetAttr(0, 0)
+	must.Do(t, err)
+	for name, c := range map[string]struct {
+		attach, setting string
+		priority        uint32
+		nice            int32
+	}{
+		"default":     {"native", "", 98, 0},
+		"priority 20": {"socket", "priority = 20", 20, 0},
+		"priority 0":  {"native", "priority = 0", 0, own.Nice},
+	} {
+		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			hook, seen := filepath.Join(dir, "hook"), filepath.Join(dir, "seen")
-			// Field 40 of the file stat is the real-time priority.
-			script := "#!/bin/sh\ngrep Cpus_allowed_list /proc/$$/status >> %[1]s\necho priority $(cut -d' ' -f40 /proc/$$/stat) >> %[1]s\n"
+			// Fields 19 and 40 of the file stat are the nice value and the real-time priority.
+			script := "#!/bin/sh\ngrep Cpus_allowed_list /proc/$$/status >> %[1]s\necho priority $(cut -d' ' -f19,40 /proc/$$/stat) >> %[1]s\n"
 			must.Do(t, os.WriteFile(hook, fmt.Appendf(nil, script, seen), 0o755))
-			r := startAsLargeHost(t, fmt.Sprintf("cpus = \"%d\"\npriority = %d\nhooks = %q", cpu, priority, hook))
+			r := startAsLargeHost(t, c.attach, fmt.Sprintf("cpus = \"%d\"\n%s\nhooks = %q", cpu, c.setting, hook))
 
 			threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", r.Nodes()[0].PID()))
 			must.Do(t, err)
@@ -47,15 +57,15 @@ func TestSchedulingAppliesToEveryThread(t *testing.T) {
 				if err != nil || unix.SchedGetaffinity(thread, &got) != nil {
 					continue // The thread has exited.
 				}
-				if got != want || attr.Priority != priority {
-					t.Errorf("thread %d has priority %d and the CPU mask %x", thread, attr.Priority, got)
+				if got != want || attr.Priority != c.priority || attr.Nice != c.nice {
+					t.Errorf("thread %d has priority %d, nice %d and the CPU mask %x", thread, attr.Priority, attr.Nice, got)
 				}
 			}
 			var text []byte
 			for ctx := r.waitContext(); ctx.Err() == nil && !strings.Contains(string(text), "priority"); time.Sleep(20 * time.Millisecond) {
 				text, _ = os.ReadFile(seen)
 			}
-			if !strings.HasPrefix(string(text), fmt.Sprintf("Cpus_allowed_list:\t%d\npriority 0\n", cpu)) {
+			if !strings.HasPrefix(string(text), fmt.Sprintf("Cpus_allowed_list:\t%d\npriority 0 0\n", cpu)) {
 				t.Errorf("the hook reported %q", text)
 			}
 		})
@@ -64,7 +74,7 @@ func TestSchedulingAppliesToEveryThread(t *testing.T) {
 
 // TestUnusableCPUsAreAWarning checks that a node joins even if its host has none of the configured CPUs.
 func TestUnusableCPUsAreAWarning(t *testing.T) {
-	r := startAsLargeHost(t, `cpus = "1023"`)
+	r := startAsLargeHost(t, "native", `cpus = "1023"`)
 	s, err := r.Nodes()[0].Client().Status(r.waitContext())
 	must.Do(t, err)
 	if !slices.ContainsFunc(s.Warnings, func(w string) bool { return strings.Contains(w, "CPUs 1023") }) {
@@ -73,9 +83,9 @@ func TestUnusableCPUsAreAWarning(t *testing.T) {
 }
 
 // startAsLargeHost starts a cluster of one node with additional configuration, and with the GOMAXPROCS of 384 CPUs.
-func startAsLargeHost(t *testing.T, extra string) *rig {
+func startAsLargeHost(t *testing.T, attach, extra string) *rig {
 	t.Helper()
-	r := build(t, cluster.Options{Nodes: 1, Interval: 100 * time.Millisecond, Extra: extra})
+	r := build(t, cluster.Options{Nodes: 1, Interval: 100 * time.Millisecond, Attach: attach, Extra: extra})
 	t.Cleanup(r.cleanup)
 	script := filepath.Join(t.TempDir(), "rollcalld")
 	must.Do(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOMAXPROCS=384 exec %s \"$@\"\n", filepath.Join(binaries, "rollcalld")), 0o755))

@@ -11,7 +11,7 @@ import (
 	"rollcall/view/publish"
 )
 
-var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases")
+var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases and BenchmarkStart")
 
 // Three groups whose nodes run a release and the current version form a cluster, whichever version most founders run.
 // Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster down, up and down

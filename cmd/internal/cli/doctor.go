@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"rollcall/cmd/internal/hostlimits"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/schedule/softirqd"
 	"rollcall/cmd/internal/version"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
@@ -42,6 +44,24 @@ type finding struct {
 }
 
 func okFinding(check, what string) finding { return finding{check, verdictOK, what, ""} }
+
+// text returns the problem together with its remedy, as a daemon's warning would state them.
+func (f *finding) text() string {
+	if f.Remedy == "" {
+		return f.What
+	}
+	return f.What + "; " + f.Remedy
+}
+
+// withoutRepeats omits the daemon's warnings that another check has reported too.
+func withoutRepeats(found []finding) (distinct []finding) {
+	for _, f := range found {
+		if f.Check != "daemon" || !slices.ContainsFunc(distinct, func(earlier finding) bool { return earlier.text() == f.text() }) {
+			distinct = append(distinct, f)
+		}
+	}
+	return distinct
+}
 
 func (a *app) doctorCommand() *cobra.Command {
 	path := config.DefaultPath
@@ -66,11 +86,13 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 				found = append(found, a.checkNetwork(c.Context(), conf)...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
 				found = append(found, checkCPUs(conf, cpuset.Local)...)
+				found = append(found, judgeLoad(conf, softirqd.NewGuard(conf, softirqd.Record).Predict())...)
+				found = append(found, checkCPUController(conf, cpuset.Local.Root)...)
 			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			found = append(found, a.checkDaemon(ctx, c.Flags().Changed("socket"), conf)...)
-			return a.showFindings(found)
+			return a.showFindings(withoutRepeats(found))
 		},
 	}
 	c.Flags().StringVar(&path, "config", path, "the daemon's configuration `FILE`")
@@ -82,11 +104,7 @@ func (a *app) showFindings(found []finding) error {
 	var failed []string
 	var rows [][]string
 	for _, f := range found {
-		what := f.What
-		if f.Remedy != "" {
-			what += "; " + f.Remedy
-		}
-		rows = append(rows, []string{f.Verdict, f.Check, what})
+		rows = append(rows, []string{f.Verdict, f.Check, f.text()})
 		if f.Verdict == verdictFail {
 			failed = append(failed, f.Check)
 		}
@@ -161,6 +179,8 @@ func checkHost(c *config.Config) []finding {
 	case c.Attach == dataplane.AttachSocket:
 	case err != nil:
 		found = append(found, finding{"bpffs", verdictFail, err.Error(), ""})
+	case !on && c.Attach == dataplane.AttachAuto:
+		found = append(found, finding{"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, "run: mount -t bpf bpf /sys/fs/bpf"})
 	case !on:
 		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", "run: mount -t bpf bpf /sys/fs/bpf"})
 	default:
@@ -245,19 +265,36 @@ func checkKernel(c *config.Config) []finding {
 	if err := unix.Uname(&u); err != nil {
 		return []finding{{"kernel", verdictFail, "read the kernel's version: " + err.Error(), ""}}
 	}
-	took, err := dataplane.TryKernel()
-	needed := c != nil && c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachSocket
-	return judgeKernel(unix.ByteSliceToString(u.Release[:]), needed, took, err)
+	attach := dataplane.AttachAuto
+	if c != nil {
+		attach = c.Attach
+	}
+	took, err := dataplane.TryKernelFor(attach)
+	needed := attach != dataplane.AttachAuto && attach != dataplane.AttachSocket
+	if errors.Is(err, unix.EPERM) && !dataplane.Capable(unix.CAP_BPF) { // The refusal concerns this user, not the daemon.
+		needed = false
+	}
+	found := judgeKernel(unix.ByteSliceToString(u.Release[:]), needed, took, err)
+	if err != nil && attach == dataplane.AttachAuto && dataplane.Capable(unix.CAP_BPF) {
+		found = append(found, finding{"kernel", verdictNote, fallsBack, ""})
+	}
+	if err := dataplane.TryPage(); err != nil {
+		found = append(found, finding{"kernel", verdictFail, err.Error(), "both data planes need memfd_create and /proc"})
+	}
+	return found
 }
+
+// fallsBack describes what a daemon with attach = "auto" does if it cannot use the kernel data plane.
+const fallsBack = "the daemon will use the socket data plane, so a job at its priority or above can remove this node"
 
 // judgeKernel turns the result of the test load into findings. needed is true if the daemon cannot run without the
 // programs.
 func judgeKernel(release string, needed bool, took time.Duration, err error) []finding {
 	if err == nil {
-		return []finding{okFinding("kernel", fmt.Sprintf("Linux %s loaded all BPF programs in %v", release, took.Round(time.Millisecond)))}
+		return []finding{okFinding("kernel", fmt.Sprintf("Linux %s loaded the BPF programs in %v", release, took.Round(time.Millisecond)))}
 	}
 	verdict := verdictNote
-	if needed && !errors.Is(err, unix.EPERM) { // EPERM concerns the user who runs doctor, not the daemon.
+	if needed {
 		verdict = verdictFail
 	}
 	refused := (*dataplane.RefusedError)(nil)
@@ -360,7 +397,7 @@ func checkState(c *config.Config) []finding {
 	for _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist); _, err = os.Stat(dir) {
 		dir = filepath.Dir(dir)
 	}
-	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS); err != nil {
+	if err := checkWritable(dir); err != nil {
 		return []finding{{"state", verdict, fmt.Sprintf("state_dir %s cannot be written: %s: %v", c.StateDir, dir, err), without}}
 	}
 	var s unix.Statfs_t
@@ -371,6 +408,15 @@ func checkState(c *config.Config) []finding {
 		return []finding{{"state", verdictNote, "events are not saved: " + err.Error(), ""}}
 	}
 	return []finding{okFinding("state", c.StateDir)}
+}
+
+// checkWritable returns an error unless the calling thread may create files in a directory. Before Linux 5.8, Faccessat
+// only compares the directory's mode, so Access must detect a read-only file system.
+func checkWritable(dir string) error {
+	if err := unix.Access(dir, unix.W_OK); errors.Is(err, unix.EROFS) {
+		return err
+	}
+	return unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK|unix.X_OK, unix.AT_EACCESS)
 }
 
 // checkHeldKey checks that the key file contains the signing key that a previous daemon left in the kernel.

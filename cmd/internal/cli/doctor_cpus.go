@@ -2,9 +2,13 @@ package cli
 
 import (
 	"fmt"
+	"io/fs"
+	"strings"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/schedule/softirqd"
+	"rollcall/dataplane"
 )
 
 // checkCPUs reports which CPUs are reserved for jobs, and whether received heartbeats can interrupt them.
@@ -43,4 +47,32 @@ func judgeReceivers(name string, r cpuset.Receivers, reserved, own cpuset.Set) f
 			"check /proc/interrupts; see operations/noise.md"}
 	}
 	return okFinding(check, fmt.Sprintf("%s interrupts only CPUs %v", name, r.Interrupts))
+}
+
+// judgeLoad reports the ways in which a busy CPU can remove this node. checkKernel reports a fallback to the socket
+// data plane, and checkFabric reports the devices that need a thread.
+func judgeLoad(c *config.Config, risks []softirqd.Risk) (found []finding) {
+	if c.Attach == dataplane.AttachSocket {
+		found = append(found, finding{"load", verdictNote, "the daemon answers heartbeats, so a job at its priority or above can remove this node",
+			`keep real-time jobs below the key priority, or set attach = "auto" if the kernel loads the programs`})
+	}
+	for _, r := range risks {
+		found = append(found, finding{"load", verdictNote, r.Problem, r.Remedy})
+	}
+	if found == nil {
+		return []finding{okFinding("load", "no setting of this host lets a job delay received packets")}
+	}
+	return found
+}
+
+// checkCPUController reports if the daemon's real-time priority conflicts with the cpu controller of cgroup v2.
+func checkCPUController(c *config.Config, root fs.FS) []finding {
+	release, _ := fs.ReadFile(root, "proc/sys/kernel/osrelease")
+	options, _ := fs.ReadFile(root, "boot/config-"+strings.TrimSpace(string(release)))
+	_, notUnified := fs.Stat(root, "sys/fs/cgroup/cgroup.controllers")
+	if c.Priority == 0 || notUnified != nil || !strings.Contains(string(options), "\nCONFIG_RT_GROUP_SCHED=y\n") {
+		return nil
+	}
+	return []finding{{"cgroups", verdictNote, "this kernel has CONFIG_RT_GROUP_SCHED, so a real-time daemon and the cpu controller of cgroup v2 exclude each other",
+		"set priority = 0 if a service needs that controller; see operations/scheduling.md"}}
 }

@@ -8,6 +8,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/schedule/softirqd"
 	"rollcall/tests/must"
 )
 
@@ -32,5 +33,35 @@ func TestDoctorChecksCPUsAndInterrupts(t *testing.T) {
 		if got := fmt.Sprint(last.Check, " ", last.Verdict, " ", last.What); !strings.HasPrefix(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
+	}
+}
+
+func TestDoctorReportsConflictWithCPUController(t *testing.T) {
+	for _, c := range []struct {
+		option, cgroupFile string
+		priority, want     int
+	}{
+		{"CONFIG_RT_GROUP_SCHED=y", "cgroup.controllers", 98, 1},
+		{"CONFIG_RT_GROUP_SCHED=y", "cgroup.controllers", 0, 0},
+		{"CONFIG_RT_GROUP_SCHED=y", "cpu/tasks", 98, 0},
+		{"# CONFIG_RT_GROUP_SCHED is not set", "cgroup.controllers", 98, 0},
+	} {
+		found := checkCPUController(&config.Config{Priority: c.priority}, fstest.MapFS{
+			"proc/sys/kernel/osrelease":     {Data: []byte("4.18.0\n")},
+			"boot/config-4.18.0":            {Data: []byte("CONFIG_CGROUPS=y\n" + c.option + "\n")},
+			"sys/fs/cgroup/" + c.cgroupFile: {},
+		})
+		if len(found) != c.want {
+			t.Errorf("%+v: %v", c, found)
+		}
+	}
+}
+
+func TestDoctorReportsEachRiskOnce(t *testing.T) {
+	risk := softirqd.Risk{Problem: "eth0 uses threads", Remedy: "turn them off"}
+	found := judgeLoad(&config.Config{Attach: "socket"}, []softirqd.Risk{risk})
+	found = withoutRepeats(append(found, finding{"daemon", verdictNote, "eth0 uses threads; turn them off", ""}))
+	if len(found) != 2 || !strings.Contains(found[0].What, "the daemon answers heartbeats") || found[1] != (finding{"load", verdictNote, risk.Problem, risk.Remedy}) {
+		t.Errorf("the findings are %q", found)
 	}
 }

@@ -115,10 +115,10 @@ func TestJudgeKernel(t *testing.T) {
 		err    error
 		want   []finding
 	}{
-		{"taken", true, nil, []finding{okFinding("kernel", "Linux 9.9 loaded all BPF programs in 64ms")}},
+		{"taken", true, nil, []finding{okFinding("kernel", "Linux 9.9 loaded the BPF programs in 64ms")}},
 		{"refused, but a socket is allowed", false, refused, append([]finding{why}, log...)},
 		{"refused, and BPF is required", true, refused, append([]finding{asked}, log...)},
-		{"the user lacks privileges", true, fmt.Errorf("load: %w", unix.EPERM), []finding{{"kernel", verdictNote, "load: operation not permitted", ""}}},
+		{"even root is refused", true, fmt.Errorf("load: %w", unix.EPERM), []finding{{"kernel", verdictFail, "load: operation not permitted", ""}}},
 		{"broken", true, errors.New("no object"), []finding{{"kernel", verdictFail, "no object", ""}}},
 	} {
 		if got := judgeKernel("9.9", c.needed, 64*time.Millisecond, c.err); !cmp.Equal(got, c.want) {

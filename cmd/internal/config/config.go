@@ -37,8 +37,9 @@ func Registers(socket string) string { return filepath.Join(filepath.Dir(socket)
 // DefaultHooks is the default directory of the programs that run when the view changes. It need not exist.
 const DefaultHooks = "/etc/rollcall/hooks.d"
 
-// DefaultPriority is the default real-time priority. The daemon also uses it until it has read its configuration.
-const DefaultPriority = 50
+// DefaultPriority is the daemon's default real-time priority. It is above that of nearly all jobs, because a job with a
+// higher priority stops the daemon completely. It is below that of ksoftirqd, so that the daemon delays no heartbeat.
+const DefaultPriority = 98
 
 // Limits of a configuration.
 const (

@@ -47,7 +47,7 @@ func TestDefaults(t *testing.T) {
 	if !c.Founder() || c.OwnGroup().Name != "rack0" || len(c.OwnGroup().Nodes) != 64 {
 		t.Errorf("founder %v, group %+v", c.Founder(), c.OwnGroup())
 	}
-	if c.FoundWait != 10*time.Second || c.JoinWindow != 250*time.Millisecond || c.Priority != 50 || c.EtherType != 0x88b5 {
+	if c.FoundWait != 10*time.Second || c.JoinWindow != 250*time.Millisecond || c.Priority != 98 || c.EtherType != 0x88b5 {
 		t.Errorf("unexpected defaults: %+v", c)
 	}
 }

@@ -180,14 +180,16 @@ var topDocs = map[string]KeyDoc{
 	"ksoftirqd": {Limits: "`auto`, `raise` or `leave`", Text: `Whether the daemon raises the kernel's ksoftirqd threads to
 		real-time priority 99. Before Linux 6.5, packets may wait for these threads, so a busy real-time job can get a live
 		node removed. The mode auto raises them only on such kernels, and skips the CPUs outside cpus that receive no
-		packets from a rail. The cost is that a flood of packets then takes CPU time
-		from real-time jobs.`},
+		packets from a rail. A job at priority 99 can still remove the node. The cost is that heavy network traffic takes
+		more CPU time from all jobs.`},
 	"cpus": {Default: "the CPUs outside `nohz_full` and `isolcpus`, within the daemon's affinity", Limits: "CPUs 0 to 1023", Text: `The
 		CPUs on which the daemon, its hooks, the kernel's heartbeat timers, rollcall-vmd and the Slurm service run, as a list
 		such as 0-1,64. It does not apply to VMs or to the interrupts of network cards. If a host can use none of the listed
 		CPUs, the daemon warns and uses the default.`},
-	"priority": {Text: `The daemon's real-time (SCHED_RR) priority, which keeps view changes fast on a busy host. With 0,
-		the daemon leaves its scheduling unchanged and competes with jobs for the CPU.`},
+	"priority": {Text: `The daemon's real-time (SCHED_RR) priority. A job at this priority or above stops the daemon, and
+		with it all view changes, if it occupies all of the daemon's CPUs. A job below it can be interrupted briefly. If the
+		kernel refuses the priority, the daemon runs at nice -20 and warns. With 0, the daemon leaves its scheduling
+		unchanged.`},
 }
 
 var groupDocs = map[string]KeyDoc{

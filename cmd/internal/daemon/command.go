@@ -91,8 +91,9 @@ line is invalid.`,
 				set[key] = *value
 			}
 		}
-		args := arguments{config: path, flags: set, scheduler: s}
+		args := arguments{config: path, flags: set}
 		if !check {
+			args.scheduler = s
 			return args.serve(c.Context())
 		}
 		p, _, err := args.loadPlan()
@@ -107,6 +108,7 @@ line is invalid.`,
 // serve waits until the daemon can start, and then runs it until ctx ends.
 func (a *arguments) serve(ctx context.Context) error {
 	a.scheduler.start()
+	runtime.UnlockOSThread() // No restart follows, and a locked loop would wake up more slowly.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
@@ -119,7 +121,6 @@ func (a *arguments) serve(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	runtime.UnlockOSThread() // No further restart follows, and a locked loop would wake up more slowly.
 	p.hangups = hangups
 	log, flush := newLog(os.Stderr, p.cfg.LogLevel, p.cfg.Node)
 	defer flush.Close()

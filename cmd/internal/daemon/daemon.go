@@ -24,15 +24,15 @@ type daemon struct {
 	plan *plan
 	// sender always uses the configured node name. effectRunner.sender differs from it while the node leaves under a
 	// previous name.
-	sender     *rpc.Sender
-	server     *rpc.Server
-	keys       *keyring
-	api        *api.Source
-	loop       *loop
-	addresses  *addressTracker
-	privileges privileges
-	started    time.Time
-	context    context.Context // context outlives an API request, for the key withdrawal that a reload starts.
+	sender    *rpc.Sender
+	server    *rpc.Server
+	keys      *keyring
+	api       *api.Source
+	loop      *loop
+	addresses *addressTracker
+	locked    bool // whether the process has locked its memory
+	started   time.Time
+	context   context.Context // context outlives an API request, for the key withdrawal that a reload starts.
 }
 
 // startupLength is the time after which the daemon has usually loaded all BPF programs and joined. It then returns the
@@ -49,15 +49,13 @@ const (
 // run runs the daemon until ctx ends, and returns nil after a graceful shutdown. The kernel keeps answering heartbeats
 // for the node afterwards.
 func run(ctx context.Context, p *plan, log zerolog.Logger) error {
-	var privileges privileges
-	privileges.realtime = checkRealtime(p.cfg.Priority, log)
 	if err := p.open(); err != nil {
 		return err
 	}
 	defer p.close()
 	l, plane := p.resources.listeners, p.resources.plane
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
-	privileges.locked = tryLockMemory(log)
+	locked := tryLockMemory(log)
 	defer time.AfterFunc(startupLength, debug.FreeOSMemory).Stop()
 	if p.cfg.Size() > largeClusterSize && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(largeClusterGCPercent)
@@ -72,18 +70,17 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	services, ctx := errgroup.WithContext(ctx)
-	d, err := newDaemon(ctx, services, p, privileges, log)
+	d, err := newDaemon(ctx, services, p, locked, log)
 	if err != nil {
 		return err
 	}
 	defer d.sender.Close()
-	d.warnings.cpus.Set(p.cpuWarning)
-	d.warnings.receive.apply()
+	d.warnings.host.check(time.Now())
 	d.serve(ctx, services, l)
 	description := plane.Describe()
 	d.logStart(&description)
 
-	err = d.runLoop(ctx, previous)
+	err = confined(func() error { return d.runLoop(ctx, previous) })
 	d.publisher.Retire()
 	stop()
 	d.cache.Close()
@@ -100,6 +97,9 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	}
 	return err
 }
+
+// confined calls the loop. A build for tests replaces it, to check the loop's system calls (strict_loop.go).
+var confined = func(loop func() error) error { return loop() }
 
 // runLoop runs the event loop until ctx ends. Before that, the node leaves under its previous identity if it has one,
 // and leaves again if an operator has asked it to stay out.
@@ -134,7 +134,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run} {
+	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run} {
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })
@@ -148,7 +148,7 @@ func (d *daemon) logStart(description *dataplane.Description) {
 	line := d.log.Info().Str("version", version.String()).Str("cluster", cfg.Cluster).
 		Str("plane", description.Plane).Str("attach", description.Attach).Str("transport", description.Transport).
 		Strs("interfaces", cfg.Interfaces).Strs("addresses", addressesOf(description.Rails)).Str("rpc", d.plan.control.Self.RPC).
-		Bool("adopted", description.Adopted).Bool("realtime", d.privileges.realtime).Bool("locked", d.privileges.locked)
+		Bool("adopted", description.Adopted).Bool("realtime", isRealtime()).Bool("locked", d.locked)
 	if len(description.Refused) > 0 {
 		line = line.Strs("refused", description.Refused)
 	}
@@ -163,7 +163,7 @@ func (d *daemon) logStart(description *dataplane.Description) {
 func (d *daemon) Health() api.Health {
 	description, n := d.plane.Describe(), &d.loop.counts
 	h := api.Health{
-		Plane: description, Started: d.started, Realtime: d.privileges.realtime, Locked: d.privileges.locked,
+		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
 		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0), LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(),
 		Wakes: n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}

@@ -111,9 +111,8 @@ func (fx *effectRunner) tick() {
 	fx.refresh()
 	fx.maintenance.Tick()
 	fx.warnings.leave.retrySave()
-	fx.warnings.receive.recheck()
+	fx.warnings.host.tick()
 	description := fx.plane.Describe()
 	fx.warnings.logChanges(&description)
 	fx.notifier.tick()
-	limitProcs()
 }

@@ -69,7 +69,7 @@ type effects interface {
 }
 
 // loop is the daemon's event loop. It runs in one goroutine, and is the only code that steps the protocol and changes
-// the state of the data plane.
+// the state of the data plane. It must make no call that can wait for a lock of the kernel, a disk or a name service.
 //
 // Each iteration waits for a wake-up, reads the registers, runs one step and performs its urgent results: commands,
 // frames, messages and the shared view. The rest (the log, hooks, the API's snapshot and the disk) is deferred for

@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -107,5 +109,36 @@ func TestServiceUnitVerifies(t *testing.T) {
 	const exposed = 40 // the exposure level in tenths, within the range that systemd rates as "OK"
 	if out, err := exec.Command(analyze, "security", "--offline=true", fmt.Sprint("--threshold=", exposed), path).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// settingsOfSystemd239 lists settings that systemd 239 knows. Check its manual pages before you add one.
+var settingsOfSystemd239 = strings.Fields(`After AmbientCapabilities Before CapabilityBoundingSet Description Documentation
+	Environment ExecReload ExecStart ExecStartPre ExecStop ExecStopPost KillMode KillSignal LimitMEMLOCK LimitNOFILE
+	LimitRTPRIO LockPersonality MemoryDenyWriteExecute NoNewPrivileges NotifyAccess OOMScoreAdjust PrivateDevices PrivateTmp
+	ProtectControlGroups ProtectHome ProtectKernelModules ProtectKernelTunables ProtectSystem ReadWritePaths Requires
+	RequiresMountsFor Restart RestartSec RestrictAddressFamilies RestrictNamespaces RestrictRealtime RuntimeDirectory
+	RuntimeDirectoryMode RuntimeDirectoryPreserve StartLimitIntervalSec StateDirectory StateDirectoryMode
+	SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStartSec TimeoutStopSec Type User WantedBy Wants
+	WatchdogSec`)
+
+// The manual says what happens on systemd 239 to each setting that it may not know.
+func TestUnitsWorkWithSystemd239(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/operations/old-systems.md")
+	must.Do(t, err)
+	units, _ := filepath.Glob("../packaging/*.service")
+	if len(units) == 0 {
+		t.Fatal("found no units")
+	}
+	for _, path := range units {
+		text, err := os.ReadFile(path)
+		must.Do(t, err)
+		options, err := unit.DeserializeOptions(bytes.NewReader(text))
+		must.Do(t, err)
+		for _, o := range options {
+			if !slices.Contains(settingsOfSystemd239, o.Name) && !bytes.Contains(page, []byte("`"+o.Name+"=`")) {
+				t.Errorf("%s: %s= is neither in the list of old settings nor on the page about old systems", path, o.Name)
+			}
+		}
 	}
 }

@@ -26,8 +26,6 @@ type plan struct {
 	args      arguments        // the command line from which the plan was built
 	hangups   <-chan os.Signal // delivers SIGHUP, which reloads the key file
 	resources resources
-
-	cpuWarning string // why the configured CPUs cannot be used; empty if they can
 }
 
 // prepare reads the files that the configuration names, and builds the plan. It changes nothing. If only an interface

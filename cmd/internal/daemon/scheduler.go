@@ -1,115 +1,170 @@
 package daemon
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
-	"runtime"
-	"strconv"
-	"strings"
+	"os/signal"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/schedule/cpuset"
 )
 
-// maxProcs is the daemon's GOMAXPROCS: one thread for the loop and one for everything else. More would only take CPU
-// time from jobs.
-const maxProcs = 2
+const (
+	// fallbackNice is the nice value of a daemon that has no real-time priority.
+	fallbackNice = -20
 
-// limitProcs sets GOMAXPROCS to maxProcs, or to 1 if the daemon may use only one CPU. The loop calls it on every tick,
-// because a site may confine the daemon to one CPU after it has started.
+	// A real-time thread that runs for overrunAfter without sleeping makes the daemon give up real-time priority for
+	// overrunPause. If the daemon cannot react because it hangs, the kernel kills it after killAfter.
+	overrunAfter = 2 * time.Second
+	overrunPause = time.Minute
+	killAfter    = 6 * time.Second
+
+	// incidentShownFor is how long a warning lasts after the daemon has corrected its cause.
+	incidentShownFor = 10 * time.Minute
+)
+
+// scheduler applies the keys priority and cpus to the daemon's process, and keeps all its threads alike. A nil
+// scheduler leaves the process unchanged.
 //
-// During a garbage collection, one thread may spin until another has finished. If both have real-time priority and
-// share a CPU, the spinning thread keeps that CPU for a whole SCHED_RR time slice, which stalls the daemon for 100 ms.
-func limitProcs() { runtime.GOMAXPROCS(procsFor(cpuset.Affinity())) }
-
-func procsFor(cpus cpuset.Set) int { return max(1, min(maxProcs, cpus.Count())) }
-
-// restartVariable passes a scheduler's state to the restarted program. Its value holds the three fields in order,
-// separated by slashes.
-const restartVariable = "ROLLCALLD_RESTARTED"
-
-// scheduler applies the keys priority and cpus to the daemon's process.
-//
-// The daemon changes its priority by restarting itself, which takes a few milliseconds (see schedule.Policy.Restart).
-// The restart also limits GOMAXPROCS before the runtime creates threads for every CPU of the host. A nil scheduler
-// leaves the process unchanged.
+// It also sets GOMAXPROCS to 1. With more, one thread of Go's runtime often spins until another has made progress,
+// above all in a garbage collection. Under a real-time policy the spinning thread keeps the other off a shared CPU, for
+// a whole time slice or forever. Any tool can give the daemon such a policy at any time, so the limit is unconditional.
 type scheduler struct {
-	priority int             // the real-time priority that the last restart requested; 0 for the inherited policy
-	policy   schedule.Policy // the policy with which the daemon was started
-	affinity cpuset.Set      // the affinity with which the daemon was started
+	inherited schedule.Policy // the policy with which the daemon was started
+	affinity  cpuset.Set      // the affinity with which the daemon was started
+
+	mu          sync.Mutex
+	cpus        cpuset.Set      // the value of the key cpus
+	wanted      schedule.Policy // the policy that the configuration asks for
+	pausedUntil time.Time       // when to return to the wanted policy after an overrun; zero if there was none
+	incidentAt  time.Time       // when incident was set
+
+	badCPUs  snapshot.Notice // The configured CPUs cannot be used.
+	refused  snapshot.Notice // The kernel has refused the wanted policy.
+	incident snapshot.Notice // The daemon has recently had to correct its policy.
 }
 
-// start moves the daemon to the default CPUs and the default priority, until the configured ones are known. On a fully
-// loaded node, reading the configuration at normal priority could take longer than the daemon may be absent.
-//
-// It ignores failures, because configure tries again and reports them.
+// start prepares the process before the configuration is known. It leaves the policy unchanged.
 func (s *scheduler) start() {
-	if s == nil || s.decode(os.Getenv(restartVariable)) {
+	if s == nil {
 		return
 	}
-	s.policy, _ = schedule.Current()
-	s.affinity = cpuset.Affinity()
-	_ = s.confine(cpuset.Set{})
-	_ = s.restart(config.DefaultPriority)
+	schedule.UseOneProc()
+	s.inherited, _ = schedule.PolicyOf(os.Getpid()) // The zero value is the normal policy.
+	s.wanted, s.affinity = s.inherited, cpuset.Affinity()
+	s.confine()
+
+	overruns := make(chan os.Signal, 1)
+	signal.Notify(overruns, unix.SIGXCPU)
+	schedule.LimitRealtime(overrunAfter, killAfter)
+	go func() {
+		for range overruns {
+			s.pauseRealtime(time.Now())
+		}
+	}()
 }
 
-// configure applies a configuration. It returns a warning if the configured CPUs cannot be used, or if a sandbox
-// prevents the restart. The daemon can run in both cases.
-func (s *scheduler) configure(ctx context.Context, cfg *config.Config) (warning string, err error) {
+// configure applies a configuration. Failures become warnings, because the daemon can run regardless.
+func (s *scheduler) configure(cfg *config.Config) {
 	if s == nil {
-		return "", nil
+		return
 	}
-	if err := s.confine(cfg.CPUs); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cpus = cfg.CPUs
+	s.confine()
+	wanted := s.inherited
+	if cfg.Priority != 0 {
+		wanted = schedule.RoundRobin(cfg.Priority)
+	}
+	if wanted != s.wanted {
+		s.wanted = wanted
+		s.apply()
+	}
+}
+
+// confine moves all threads to the configured CPUs.
+func (s *scheduler) confine() {
+	warning := ""
+	if err := cpuset.Apply(s.cpus, s.affinity); err != nil {
 		warning = err.Error()
 	}
-	if cfg.Priority == s.priority {
-		return warning, nil
-	}
-	if ctx.Err() != nil { // The restarted program would not know that it was asked to stop.
-		return "", ctx.Err()
-	}
-	failure := fmt.Sprintf("failed to set the daemon's priority, so a busy CPU may delay it: %v", s.restart(cfg.Priority))
-	if warning != "" {
-		failure = warning + "; " + failure
-	}
-	return failure, nil
+	s.badCPUs.Set(warning)
 }
 
-// confine moves all threads to the configured CPUs. They may be a single one, so it runs with GOMAXPROCS 1.
-func (s *scheduler) confine(configured cpuset.Set) error {
-	runtime.GOMAXPROCS(1)
-	defer limitProcs()
-	return cpuset.Apply(configured, s.affinity)
+// apply gives all threads the wanted policy, or else the best one that the kernel allows.
+func (s *scheduler) apply() {
+	s.pausedUntil = time.Time{}
+	schedule.LimitRealtime(overrunAfter, killAfter) // The kernel raises the first limit whenever it is reached.
+	warning := ""
+	if err := s.wanted.ApplyToProcess(); err != nil {
+		warning = fmt.Sprintf("the daemon runs at %v, so a busy CPU may delay it: %v; grant CAP_SYS_NICE and a real-time budget "+
+			"(see operations/scheduling.md), or set priority = 0", s.fallBack(), err)
+	}
+	s.refused.Set(warning)
 }
 
-// restart executes the daemon again with the given priority. All threads get the same SCHED_RR priority, so that a
-// thread that spins in the runtime yields to the thread that it waits for. restart returns only if it fails.
-func (s *scheduler) restart(priority int) error {
-	policy := s.policy
-	if priority != 0 {
-		policy = schedule.RoundRobin(priority)
+// fallBack gives all threads the best policy that is not real-time, and returns it.
+func (s *scheduler) fallBack() schedule.Policy {
+	for _, nice := range []int{fallbackNice, 0} {
+		if p := schedule.Nice(nice); p.ApplyToProcess() == nil {
+			return p
+		}
 	}
-	inherited, err := s.policy.MarshalText()
-	if err != nil {
-		return err
-	}
-	return policy.Restart(
-		fmt.Sprintf("%s=%d/%s/%v", restartVariable, priority, inherited, s.affinity),
-		"GOMAXPROCS="+strconv.Itoa(procsFor(cpuset.Affinity())),
-	)
+	return s.inherited
 }
 
-// decode reads the value of restartVariable, and reports whether it is valid.
-func (s *scheduler) decode(value string) bool {
-	fields := strings.Split(value, "/")
-	if len(fields) != 3 {
-		return false
+// pauseRealtime gives up real-time priority after a thread has kept its CPU for overrunAfter.
+func (s *scheduler) pauseRealtime(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pausedUntil, s.incidentAt = now.Add(overrunPause), now
+	s.incident.Set(fmt.Sprintf("the daemon kept a CPU busy for %v at real-time priority, so it switched to %v for %v; "+
+		"look for a flood of frames or requests", overrunAfter, s.fallBack(), overrunPause))
+}
+
+// check corrects what has changed since the configuration was applied. It leaves a policy alone that an operator has
+// given to all threads.
+func (s *scheduler) check(now time.Time) {
+	if s == nil {
+		return
 	}
-	var priorityErr, affinityErr error
-	s.priority, priorityErr = strconv.Atoi(fields[0])
-	s.affinity, affinityErr = cpuset.Parse(fields[2])
-	return errors.Join(priorityErr, s.policy.UnmarshalText([]byte(fields[1])), affinityErr) == nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.incidentAt) >= incidentShownFor {
+		s.incident.Set("")
+	}
+	switch {
+	case !s.pausedUntil.IsZero() && now.After(s.pausedUntil):
+		s.apply()
+	case !schedule.ThreadsAgree(os.Getpid()):
+		s.apply()
+		s.incidentAt = now
+		s.incident.Set("the scheduling policy of only some of the daemon's threads was changed, which can stall it, so it has undone the change; " +
+			"set the key priority instead of using chrt or renice")
+	}
+	// If a thread's last CPU goes offline, the kernel lets the thread run anywhere, even after that CPU is back.
+	if !s.cpus.Empty() && (s.badCPUs.Text() != "" || !s.cpus.Confines(os.Getpid())) {
+		s.confine()
+	}
+}
+
+// warnings returns the current warnings, some of which may be empty.
+func (s *scheduler) warnings() []string {
+	if s == nil {
+		return nil
+	}
+	return []string{s.badCPUs.Text(), s.refused.Text(), s.incident.Text()}
+}
+
+// isRealtime reports whether the daemon currently has real-time priority.
+func isRealtime() bool {
+	p, err := schedule.PolicyOf(os.Getpid())
+	return err == nil && p.Priority() > 0
 }

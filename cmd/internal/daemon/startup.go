@@ -36,13 +36,14 @@ type arguments struct {
 	scheduler *scheduler // applies each configuration that is loaded to the process; may be nil
 }
 
-// loadPlan loads the configuration and builds the plan. Even with an error it returns a configuration, which is
-// complete enough to report that error.
+// loadPlan loads the configuration, applies its scheduling and builds the plan. Even with an error it returns a
+// configuration, which is complete enough to report that error.
 func (a *arguments) loadPlan() (*plan, *config.Config, error) {
 	cfg, err := config.Load(a.config, a.flags)
 	if err != nil {
 		return nil, cfg, err
 	}
+	a.scheduler.configure(cfg)
 	p, err := prepare(cfg)
 	if err != nil {
 		return nil, cfg, runtimeError{err}
@@ -72,17 +73,14 @@ func shouldWait(err error) bool {
 	return errors.As(err, &missing) || isService()
 }
 
-// attempt builds the plan, calls beforeOpen, applies the scheduling and opens the resources. If only opening fails, it
-// returns the plan together with the error.
-func (a *arguments) attempt(ctx context.Context, beforeOpen func()) (*plan, *config.Config, error) {
+// attempt builds the plan, calls beforeOpen and opens the resources. If only opening fails, it returns the plan
+// together with the error.
+func (a *arguments) attempt(beforeOpen func()) (*plan, *config.Config, error) {
 	p, cfg, err := a.loadPlan()
 	if err != nil {
 		return nil, cfg, err
 	}
 	beforeOpen()
-	if p.cpuWarning, err = a.scheduler.configure(ctx, cfg); err != nil {
-		return nil, cfg, runtimeError{err}
-	}
 	if err := p.open(); err != nil {
 		return p, cfg, runtimeError{err}
 	}
@@ -92,7 +90,7 @@ func (a *arguments) attempt(ctx context.Context, beforeOpen func()) (*plan, *con
 // awaitPlan returns a plan with open resources as soon as that is possible. Until then, the daemon counts as started,
 // and reports what it is waiting for to systemd, in the log and through the API.
 func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*plan, error) {
-	p, _, err := a.attempt(ctx, func() {})
+	p, _, err := a.attempt(func() {})
 	if err == nil || !shouldWait(err) {
 		return p, err
 	}
@@ -114,7 +112,7 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 		notifyStarting()
 	}()
 	for {
-		p, cfg, err := a.attempt(ctx, reporter.pause) // The real API server needs the socket.
+		p, cfg, err := a.attempt(reporter.pause) // The real API server needs the socket.
 		if err == nil || !shouldWait(err) {
 			return p, err
 		}

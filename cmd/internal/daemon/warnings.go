@@ -24,24 +24,23 @@ type warningSet struct {
 		Failing() []rpc.Failing
 		InboundFailures() []rpc.Failing // the peers that cannot connect to this daemon
 	}
-	receive receivePriority
-	limits  limitWarnings
-	leave   leaveState
-	pacing  pacingLogger
-	logger  warningLogger
+	host   hostWatcher
+	limits limitWarnings
+	leave  leaveState
+	pacing pacingLogger
+	logger warningLogger
 
 	addresses   snapshot.Notice // This node has addresses that its peers do not know.
 	outdated    snapshot.Notice // The configuration has changed since the daemon read it.
 	permissions snapshot.Notice // Users other than root could modify the daemon's files.
-	cpus        snapshot.Notice // The configured CPUs cannot be used.
 	http        snapshot.Notice // The HTTP address cannot be served.
 }
 
-func newWarningSet(b *snapshot.State, sender *rpc.Sender, log zerolog.Logger) *warningSet {
+func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log zerolog.Logger) *warningSet {
 	cfg := b.Config
 	s := &warningSet{
 		State: b, sender: sender, pacing: pacingLogger{log: log}, logger: warningLogger{log: log}, leave: leaveState{dir: cfg.StateDir, node: cfg.Node},
-		receive: receivePriority{ksoftirqd: cfg.Ksoftirqd, interfaces: cfg.Interfaces, cpus: cfg.CPUs, record: softirqd.Record},
+		host: hostWatcher{scheduler: own, guard: softirqd.NewGuard(cfg, softirqd.Record), ticks: make(chan struct{}, 1)},
 	}
 	s.leave.load()
 	s.checkPermissions()
@@ -50,8 +49,8 @@ func newWarningSet(b *snapshot.State, sender *rpc.Sender, log zerolog.Logger) *w
 
 // all returns the current warnings of the data plane and of the daemon.
 func (s *warningSet) all(description *dataplane.Description) []string {
-	list := slices.Concat(description.Warnings, s.receive.warnings(), s.limits.list(),
-		[]string{s.addresses.Text(), s.outdated.Text(), s.permissions.Text(), s.cpus.Text(), s.http.Text(), s.leave.unsaved.Text(), s.leave.cloned.Text()},
+	list := slices.Concat(description.Warnings, s.host.warnings(), s.limits.list(),
+		[]string{s.addresses.Text(), s.outdated.Text(), s.permissions.Text(), s.http.Text(), s.leave.unsaved.Text(), s.leave.cloned.Text()},
 		s.unreachableMembers(), []string{s.inboundFailure(unreachableAfter)})
 	return slices.DeleteFunc(list, func(w string) bool { return w == "" })
 }

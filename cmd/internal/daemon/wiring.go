@@ -24,7 +24,7 @@ import (
 
 // newDaemon builds a daemon from a plan whose resources are open, but does not start it. Its background work will run
 // in services, and ends with ctx.
-func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, privileges privileges, log zerolog.Logger) (*daemon, error) {
+func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bool, log zerolog.Logger) (*daemon, error) {
 	plane := p.resources.plane
 	page, err := openRegister(plane.Pages())
 	if err != nil {
@@ -39,7 +39,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, privilege
 	surveyor := &survey.Survey{State: state, QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure}
 	instruments := api.NewInstruments()
 
-	d := &daemon{plan: p, sender: sender, privileges: privileges, started: time.Now(), context: ctx}
+	d := &daemon{plan: p, sender: sender, locked: locked, started: time.Now(), context: ctx}
 	d.effectRunner = &effectRunner{
 		viewPublisher: viewPublisher{
 			log:       log,
@@ -55,7 +55,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, privilege
 		plane:       plane,
 		sender:      sender,
 		instruments: instruments,
-		warnings:    newWarningSet(state, sender, log),
+		warnings:    newWarningSet(state, sender, p.args.scheduler, log),
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
 	d.hosting = d.newHosting(surveyor)

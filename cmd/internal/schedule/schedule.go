@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,15 +25,6 @@ func RoundRobin(priority int) Policy { return policy(unix.SCHED_RR, priority, 0)
 // Nice returns the normal policy with a nice value from -20 to 19. A lower value gets a larger share of the CPUs.
 func Nice(nice int) Policy { return policy(unix.SCHED_NORMAL, 0, nice) }
 
-// Current returns the policy of the calling thread.
-func Current() (Policy, error) {
-	a, err := unix.SchedGetAttr(0, 0)
-	if err != nil {
-		return Policy{}, fmt.Errorf("read scheduling policy: %w", err)
-	}
-	return Policy{*a}, nil
-}
-
 func policy(kind uint32, priority, nice int) Policy {
 	return Policy{unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: kind, Priority: uint32(priority), Nice: int32(nice)}}
 }
@@ -48,6 +40,14 @@ func PolicyOf(thread int) (Policy, error) {
 
 // Priority returns the real-time priority, 1 to 99, or 0 if the policy is not real-time.
 func (p Policy) Priority() int { return int(p.attr.Priority) }
+
+// String describes the policy for a message.
+func (p Policy) String() string {
+	if p.Priority() > 0 {
+		return fmt.Sprintf("real-time priority %d", p.Priority())
+	}
+	return fmt.Sprintf("nice %d", p.attr.Nice)
+}
 
 // MarshalText implements encoding.TextMarshaler.
 func (p Policy) MarshalText() ([]byte, error) {
@@ -68,9 +68,42 @@ func (p *Policy) UnmarshalText(text []byte) error {
 // ApplyToThread applies the policy to the calling thread.
 func (p Policy) ApplyToThread() error { return p.set(0) }
 
-// ApplyToProcess applies the policy to all threads of this process. It can deadlock if the process has only one CPU, so
-// daemons must use Restart instead.
-func (p Policy) ApplyToProcess() error { return p.ApplyToPID(os.Getpid()) }
+// ApplyToProcess applies the policy to all threads of this process. The threads differ while it runs, so a program
+// that changes from or to a real-time policy should have GOMAXPROCS 1.
+func (p Policy) ApplyToProcess() error {
+	if err := p.ApplyToPID(os.Getpid()); err != nil {
+		return err
+	}
+	// With autogroups, a nice value counts only within the session, unless the session has it too. The file is missing
+	// if the kernel has no autogroups.
+	if session, _ := unix.Getsid(0); session == os.Getpid() {
+		_ = os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(int(p.attr.Nice))), 0)
+	}
+	return nil
+}
+
+// ThreadsAgree reports whether all threads of a process have the same policy.
+func ThreadsAgree(process int) bool {
+	policies := map[Policy]bool{}
+	_ = EachThread(process, func(thread int) error {
+		if p, err := PolicyOf(thread); err == nil { // Otherwise the thread has exited.
+			policies[p] = true
+		}
+		return nil
+	})
+	return len(policies) <= 1
+}
+
+// LimitRealtime limits how long a real-time thread of this process may run without sleeping. The kernel sends SIGXCPU
+// after warn, and SIGKILL after kill. A lower hard limit that the process has inherited remains.
+func LimitRealtime(warn, kill time.Duration) {
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_RTTIME, &limit) == nil {
+		limit.Max = min(limit.Max, uint64(kill.Microseconds()))
+		limit.Cur = min(limit.Max, uint64(warn.Microseconds()))
+		_ = unix.Setrlimit(unix.RLIMIT_RTTIME, &limit) // Any process may stay within its hard limit.
+	}
+}
 
 // ApplyToPID applies the policy to all threads of the given process, including threads that start during the call.
 func (p Policy) ApplyToPID(process int) error { return EachThread(process, p.set) }
@@ -102,7 +135,7 @@ func EachThread(process int, f func(thread int) error) error {
 
 func (p Policy) set(thread int) error {
 	if err := unix.SchedSetAttr(thread, &p.attr, 0); err != nil && err != unix.ESRCH {
-		return fmt.Errorf("set scheduling policy %d, priority %d, nice %d: %w", p.attr.Policy, p.attr.Priority, p.attr.Nice, err)
+		return fmt.Errorf("set %v: %w", p, err)
 	}
 	return nil
 }

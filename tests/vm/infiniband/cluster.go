@@ -51,6 +51,7 @@ func Build(o Options) (*Cluster, error) {
 	lab := cluster.Options{
 		Lab: fmt.Sprint("ib", usedAdapters), Nodes: 4, Interval: Interval, Rounds: Rounds, Attach: "auto", IPv6: o.IPv6,
 		NoQuarantine: true, Daemon: o.Daemon,
+		Extra: "priority = 50", // This leaves room for AboveDaemons.
 	}
 	if o.Ethernet {
 		lab.Rails = 2

@@ -3,7 +3,7 @@
 // The protocol never waits for a hook. Changes are queued and delivered in order. If the hooks fall too far behind, the
 // newest changes are merged into one, which states how many it covers.
 //
-// Hooks are children of a separate process, the runner (runner.go). The daemon has real-time priority and is protected
+// Hooks are children of a separate process, the runner (runner.go). The daemon has a high priority and is protected
 // from the OOM killer, and hooks must inherit neither.
 package hooks
 

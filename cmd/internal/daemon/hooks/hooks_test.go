@@ -173,10 +173,10 @@ func TestProgramsDoNotInheritPrivileges(t *testing.T) {
 		t.Skip("the test needs real-time priority: ", err)
 	}
 	defer schedule.Nice(0).ApplyToProcess()
-	s := newFixture(t, `awk '{print $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)
+	s := newFixture(t, `awk '{print $19, $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)
 	s.View(epoch(1, "cn001"))
-	if got := s.runUntil(1)[0].Output; got != "0 0\n0\n0 1 2 3 /" { // ls opens descriptor 3 itself.
-		t.Errorf("priority and policy, oom_score_adj, open files, directory: %q", got)
+	if got := s.runUntil(1)[0].Output; got != "0 0 0\n0\n0 1 2 3 /" { // ls opens descriptor 3 itself.
+		t.Errorf("nice value, priority and policy, oom_score_adj, open files, directory: %q", got)
 	}
 }
 

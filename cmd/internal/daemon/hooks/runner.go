@@ -8,14 +8,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/schedule"
 	"rollcall/view"
@@ -23,10 +21,6 @@ import (
 
 // runnerName is the argv[0] with which the daemon starts its own executable as the runner.
 const runnerName = "rollcalld-hooks"
-
-// loweredVariable is set once the runner has restarted itself with normal priority. The daemon cannot start it with
-// that priority, because the daemon is blocked until its child has had the CPU.
-const loweredVariable = "ROLLCALLD_HOOKS_LOWERED"
 
 // job asks the runner to run the programs for one change, sequentially. The runner sends one report per program.
 type job struct {
@@ -96,6 +90,7 @@ func (r *runner) send(o *job) error {
 func (r *runner) start() (err error) {
 	c := exec.Command("/proc/self/exe") // This is the running binary, even if an upgrade has replaced the file.
 	c.Args, c.Dir, c.Env, c.Stderr = []string{runnerName}, "/", []string{"GOMAXPROCS=1"}, os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // The scheduler may favor the daemon's session as a whole.
 	if r.jobs, err = c.StdinPipe(); err != nil {
 		return err
 	}
@@ -126,11 +121,9 @@ func BecomeRunner() {
 	if os.Args[0] != runnerName {
 		return
 	}
-	run := func() error { return serve(os.Stdin, os.Stdout) }
-	if os.Getenv(loweredVariable) == "" {
-		run = func() error { return schedule.Nice(0).Restart(loweredVariable + "=1") }
-	}
-	if err := run(); err != nil {
+	// The daemon cannot start the runner with normal priority, because it is blocked until its child has had the CPU.
+	_ = schedule.Nice(0).ApplyToProcess() // This fails only if the daemon's priority is even lower.
+	if err := serve(os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -140,7 +133,7 @@ func BecomeRunner() {
 // serve executes jobs until its input ends.
 func serve(jobs io.Reader, reports io.Writer) error {
 	// Hooks must not inherit the descriptors with which the daemon was started.
-	if err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
+	if err := closeOnExec(); err != nil {
 		return fmt.Errorf("close the daemon's file descriptors: %w", err)
 	}
 	// Drop the daemon's OOM protection. If that fails, the hooks run anyway.
@@ -166,6 +159,18 @@ func serve(jobs io.Reader, reports io.Writer) error {
 			}
 		}
 	}
+}
+
+// closeOnExec marks all descriptors except the standard ones as close-on-exec. It reads /proc, because close_range can
+// do that only since Linux 5.11.
+func closeOnExec() error {
+	open, err := os.ReadDir("/proc/self/fd")
+	for _, entry := range open {
+		if fd, _ := strconv.Atoi(entry.Name()); fd > syscall.Stderr {
+			syscall.CloseOnExec(fd)
+		}
+	}
+	return err
 }
 
 // execute runs one program in a process group of its own.

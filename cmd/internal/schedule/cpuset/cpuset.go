@@ -110,6 +110,19 @@ func (s Set) Confine(process int) error {
 	})
 }
 
+// Confines reports whether no thread of a process may run outside the set.
+func (s Set) Confines(process int) bool {
+	confined := true
+	_ = schedule.EachThread(process, func(thread int) error {
+		var allowed Set
+		if unix.SchedGetaffinity(thread, (*unix.CPUSet)(&allowed)) == nil { // Otherwise the thread has exited.
+			confined = confined && allowed.Minus(s).Empty()
+		}
+		return nil
+	})
+	return confined
+}
+
 // Host reads a host's CPU settings from the sys and proc directories of a file system.
 type Host struct{ Root fs.FS }
 

@@ -22,19 +22,33 @@ func TestNeeded(t *testing.T) {
 	}
 }
 
-// TestKernelThread checks that a process cannot pass as a kernel thread by choosing its name, even with parentheses.
-func TestKernelThread(t *testing.T) {
-	for stat, want := range map[string]string{
-		"15 (ksoftirqd/0) S 2 0 0 0 -1":             "ksoftirqd/0",
-		"915 (ksoftirqd/0) S 914 0 0 0 -1":          "",
-		"915 (ksoftirqd/0) S 2 ) R 914 0 0 0 -1":    "",
-		"16 (napi/eth0-8193) S 2 0 0 0 -1 69238848": "napi/eth0-8193",
-		"": "", "15 (ksoftirqd/0": "", "15 (ksoftirqd/0)": "",
+// A process cannot pass as a kernel thread by choosing its name, even with parentheses.
+func TestParseThread(t *testing.T) {
+	for _, want := range []thread{
+		{id: 15, name: "ksoftirqd/3", kernel: true, cpu: 3, priority: 99},
+		{id: 915, name: "ksoftirqd/0", runnable: true},
+		{id: 915, name: "ksoftirqd/0) S 2 "},
 	} {
-		if got := kernelThread(stat); got != want {
-			t.Errorf("%q: %q, want %q", stat, got, want)
+		if got, ok := parseThread(statOf(want)); got != want || !ok {
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
+	if own, ok := readThread(cpuset.Local.Root, "proc/self"); !ok || own.id != os.Getpid() || own.kernel {
+		t.Errorf("this process is %+v", own)
+	}
+}
+
+func FuzzParseThread(f *testing.F) {
+	for _, stat := range []string{"", "15 (ksoftirqd/0", "15 (ksoftirqd/0)", statOf(thread{id: 1})} {
+		f.Add(stat)
+	}
+	f.Fuzz(func(t *testing.T, stat string) {
+		if first, ok := parseThread(stat); ok {
+			if second, _ := parseThread(statOf(first)); second != first {
+				t.Errorf("%+v became %+v", first, second)
+			}
+		}
+	})
 }
 
 // TestRestoreUndoesRaise checks that Restore brings back the original policies, even after a second Raise.
@@ -51,16 +65,12 @@ func TestRestoreUndoesRaise(t *testing.T) {
 	if done, err := Restore(record); done || err != nil {
 		t.Errorf("restored without a record: %v, %v", done, err)
 	}
-	var first cpuset.Set
-	first.Add(0)
-	must.Do(t, Raise(record, first))
-	if now, err := policies(); now[Prefix+"0"] != before[Prefix+"0"] || err != nil {
-		t.Errorf("the thread of a spared CPU has changed: %v, %v", now, err)
-	}
+	threads, err := kernelThreads(cpuset.Local.Root, Prefix)
+	must.Do(t, err)
 	for range 2 { // The second call stands for a second daemon.
-		must.Do(t, Raise(record, cpuset.Set{}))
-		if lowest, err := Lowest(Prefix); lowest != Priority || err != nil {
-			t.Errorf("the lowest has priority %d, %v", lowest, err)
+		must.Do(t, raise(record, threads))
+		if now, err := kernelThreads(cpuset.Local.Root, Prefix); lowest(now) != Priority || err != nil {
+			t.Errorf("the lowest has priority %d, %v", lowest(now), err)
 		}
 	}
 	if done, err := Restore(record); !done || err != nil {
@@ -70,15 +80,18 @@ func TestRestoreUndoesRaise(t *testing.T) {
 		t.Errorf("%v before, %v after, %v", before, after, err)
 	}
 	must.Do(t, os.WriteFile(record, []byte("{"), 0o644))
-	if err := Raise(record, cpuset.Set{}); err == nil {
+	if err := raise(record, threads); err == nil {
 		t.Error("Raise succeeded although the record is unreadable")
 	}
 }
 
 func policies() (map[string]schedule.Policy, error) {
 	all := map[string]schedule.Policy{}
-	return all, forEachThread(Prefix, func(name string, thread int) (err error) {
-		all[name], err = schedule.PolicyOf(thread)
-		return err
-	})
+	threads, err := kernelThreads(cpuset.Local.Root, Prefix)
+	for _, t := range threads {
+		if all[t.name], err = schedule.PolicyOf(t.id); err != nil {
+			break
+		}
+	}
+	return all, err
 }
