@@ -7,8 +7,8 @@ import (
 
 // Plane is a data plane: it sends, receives and answers frames. It has a register for each rules.Place and a tally for
 // each level. Only the goroutine that drives the node may call its methods, except for Interrupt, Stats and Describe,
-// which any goroutine may call. Apart from Close, no method makes a call that can wait for a lock of the kernel or for a
-// disk (see Worker).
+// which any goroutine may call. Apart from Close, no method makes a call that can wait for a lock of the kernel or
+// for a disk (see Worker).
 type Plane interface {
 	// Now reads CLOCK_BOOTTIME.
 	Now() rules.Time

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
@@ -101,7 +102,7 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 	t.host.Move(own)
 	t.known, t.rpcChanged = own, false
 	t.sender.AddPeer(&own)
-	t.sender.Reconnect() // Connections from the old address are dead.
+	t.reconnect()
 	if !member || !t.leave.leftAt().IsZero() {
 		return nil
 	}
@@ -110,6 +111,23 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 	}
 	t.loop.readRegisters()
 	return nil
+}
+
+// reconnectWait is how long the loop waits for old connections to close, so that its next messages use new ones.
+const reconnectWait = 20 * time.Millisecond
+
+// reconnect closes the connections from the old address, which are dead. Closing a TLS connection writes to it, which
+// can block, so the loop must not do that itself.
+func (t *addressTracker) reconnect() {
+	closed := make(chan struct{})
+	go func() {
+		t.sender.Reconnect()
+		close(closed)
+	}()
+	select {
+	case <-closed:
+	case <-time.After(reconnectWait):
+	}
 }
 
 // sameRPCAddress reports whether a peer that knows address a can reach a daemon at address b. If no address is

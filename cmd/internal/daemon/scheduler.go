@@ -24,6 +24,10 @@ const (
 	overrunAfter = 2 * time.Second
 	overrunPause = time.Minute
 	killAfter    = 6 * time.Second
+	// For slowStart after the daemon has started, both limits are slowStartFactor times as long, because a slow CPU may
+	// need seconds to verify a BPF program.
+	slowStart       = time.Minute
+	slowStartFactor = 10
 
 	// incidentShownFor is how long a warning lasts after the daemon has corrected its cause.
 	incidentShownFor = 10 * time.Minute
@@ -38,6 +42,7 @@ const (
 type scheduler struct {
 	inherited schedule.Policy // the policy with which the daemon was started
 	affinity  cpuset.Set      // the affinity with which the daemon was started
+	startedAt time.Time
 
 	mu          sync.Mutex
 	cpus        cpuset.Set      // the value of the key cpus
@@ -62,7 +67,8 @@ func (s *scheduler) start() {
 
 	overruns := make(chan os.Signal, 1)
 	signal.Notify(overruns, unix.SIGXCPU)
-	schedule.LimitRealtime(overrunAfter, killAfter)
+	s.startedAt = time.Now()
+	schedule.LimitRealtime(slowStartFactor*overrunAfter, slowStartFactor*killAfter)
 	go func() {
 		for range overruns {
 			s.pauseRealtime(time.Now())
@@ -101,7 +107,6 @@ func (s *scheduler) confine() {
 // apply gives all threads the wanted policy, or else the best one that the kernel allows.
 func (s *scheduler) apply() {
 	s.pausedUntil = time.Time{}
-	schedule.LimitRealtime(overrunAfter, killAfter) // The kernel raises the first limit whenever it is reached.
 	warning := ""
 	if err := s.wanted.ApplyToProcess(); err != nil {
 		warning = fmt.Sprintf("the daemon runs at %v, so a busy CPU may delay it: %v; grant CAP_SYS_NICE and a real-time budget "+
@@ -125,7 +130,7 @@ func (s *scheduler) pauseRealtime(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pausedUntil, s.incidentAt = now.Add(overrunPause), now
-	s.incident.Set(fmt.Sprintf("the daemon kept a CPU busy for %v at real-time priority, so it switched to %v for %v; "+
+	s.incident.Set(fmt.Sprintf("the daemon kept a CPU busy for at least %v at real-time priority, so it switched to %v for %v; "+
 		"look for a flood of frames or requests", overrunAfter, s.fallBack(), overrunPause))
 }
 
@@ -137,6 +142,9 @@ func (s *scheduler) check(now time.Time) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if now.Sub(s.startedAt) >= slowStart {
+		schedule.LimitRealtime(overrunAfter, killAfter) // The kernel raises the first limit whenever it is reached.
+	}
 	if now.Sub(s.incidentAt) >= incidentShownFor {
 		s.incident.Set("")
 	}

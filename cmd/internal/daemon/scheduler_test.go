@@ -43,13 +43,17 @@ func expectPolicy(t *testing.T, s *scheduler, want schedule.Policy, warning stri
 }
 
 func TestSchedulerBoundsSpinning(t *testing.T) {
-	if startScheduler(t) == nil {
+	s := startScheduler(t)
+	if s == nil {
 		return
 	}
-	var limit unix.Rlimit
-	must.Do(t, unix.Getrlimit(unix.RLIMIT_RTTIME, &limit))
-	if procs := runtime.GOMAXPROCS(0); procs != 1 || limit != (unix.Rlimit{Cur: 2e6, Max: 6e6}) {
-		t.Errorf("GOMAXPROCS is %d, and RLIMIT_RTTIME is %+v", procs, limit)
+	for i, want := range []unix.Rlimit{{Cur: 20e6, Max: 60e6}, {Cur: 2e6, Max: 6e6}} {
+		s.check(s.startedAt.Add(time.Duration(i) * slowStart))
+		var limit unix.Rlimit
+		must.Do(t, unix.Getrlimit(unix.RLIMIT_RTTIME, &limit))
+		if procs := runtime.GOMAXPROCS(0); procs != 1 || limit != want {
+			t.Errorf("GOMAXPROCS is %d, and RLIMIT_RTTIME is %+v, want %+v", procs, limit, want)
+		}
 	}
 }
 
