@@ -85,6 +85,11 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in five minutes (root; installs corosync)
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
+.PHONY: bench-priority
+bench-priority: vm-tools ## measure view changes under busy jobs with three policies of the daemon, in a VM (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run 'TestHost$$' \
+		-args -host '-test.run=^$$ -test.bench=ViewChange -test.benchtime=2x'
+
 .PHONY: bench-256
 bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
 	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json

@@ -52,6 +52,11 @@ func TestKernel(t *testing.T) {
 			t.Run("a starved member stays", func(t *testing.T) { g.starve(t, false, "950000") })
 			t.Run("a starved leader stays without throttling", func(t *testing.T) { g.starve(t, true, "-1") })
 			t.Run("a killed node is removed and rejoins", g.killAndRejoin)
+			if series == "6.1" { // A crashed VM does not return, and the group survives only one.
+				t.Run("a node whose kernel panics is removed", g.panicMember)
+			} else {
+				t.Run("a node that runs kexec is removed", g.kexecMember)
+			}
 		})
 	}
 }
@@ -63,7 +68,7 @@ type group struct {
 }
 
 func bootstrap(t *testing.T, series string) *group {
-	kernelOf(t, series)
+	kernel := kernelOf(t, series)
 	dir := t.TempDir()
 	key, config := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "rollcall.toml")
 	if out, err := exec.Command(binaries+"/rollcall", "keygen", key).CombinedOutput(); err != nil {
@@ -72,8 +77,8 @@ func bootstrap(t *testing.T, series string) *group {
 	if err := os.WriteFile(config, []byte(configuration), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	files := machine.Files{"/etc/rollcall/cluster.key": key, "/etc/rollcall/rollcall.toml": config}
-	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kernel.test", "fence.test"} {
+	files := machine.Files{"/etc/rollcall/cluster.key": key, "/etc/rollcall/rollcall.toml": config, "/vmlinuz": kernel.Image()}
+	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kexec", "kernel.test", "fence.test"} {
 		files["/bin/"+name] = filepath.Join(binaries, name)
 	}
 	g := &group{rig: newRig(t, series, files)}
@@ -161,18 +166,54 @@ func (g *group) killAndRejoin(t *testing.T) {
 	leader, number := g.roles(t)
 	member := g.machines[number-1]
 	member.Kill()
+	g.checkRemoved(t, leader, member)
+	g.machines[number-1] = g.boot(number)
+	g.run(t, g.machines[number-1], "sh", "-c", startDaemon)
+}
+
+// panicMember makes a member's kernel panic. The VM stays powered on, with its BPF programs in memory.
+func (g *group) panicMember(t *testing.T) {
+	g.crashMember(t, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger", "Kernel panic - not syncing: sysrq")
+}
+
+// kexecMember replaces a member's kernel without a shutdown. The new kernel finds no init, and halts.
+func (g *group) kexecMember(t *testing.T) {
+	g.crashMember(t, "kexec /vmlinuz 'console=ttyS0 quiet no_timer_check'", "kexec_core: Starting new kernel")
+}
+
+// crashMember runs a script that ends a member's kernel, and checks that the member is removed in time. Its console
+// must show the given text, and its VM must still exist.
+func (g *group) crashMember(t *testing.T, script, console string) {
+	leader, number := g.roles(t)
+	member := g.machines[number-1]
+	g.run(t, member, "sh", "-c", "(sleep 1; "+script+") >/dev/console 2>&1 &")
+	g.checkRemoved(t, leader, member)
+	output, _ := os.ReadFile(filepath.Join(g.logs, member.Name))
+	if !strings.Contains(string(output), console) {
+		t.Errorf("the console of %s does not show %q", member.Name, console)
+	}
+	select {
+	case <-member.Exited():
+		t.Errorf("the VM of %s has exited, which is no different from a power failure", member.Name)
+	default:
+	}
+}
+
+// checkRemoved checks that all other nodes remove a member that has failed, and that the leader does so in time.
+func (g *group) checkRemoved(t *testing.T, leader, member *machine.Machine) {
 	for _, m := range g.machines {
 		if m != member {
 			g.run(t, m, "rollcall", "wait", member.Name, "gone")
 		}
 	}
 	removed := g.removals(t, leader, member.Name)
+	if len(removed) == 0 {
+		t.Fatalf("%s has not removed %s", leader.Name, member.Name)
+	}
 	last := removed[len(removed)-1]
 	took := time.Duration(last.InstallNS - last.LastEvidenceNS)
 	if most := (rounds+1)*interval + emulationSlack; took > most {
 		t.Errorf("%s was removed after %v, want at most %v", member.Name, took, most)
 	}
 	t.Logf("%s was removed after %v", member.Name, took)
-	g.machines[number-1] = g.boot(number)
-	g.run(t, g.machines[number-1], "sh", "-c", startDaemon)
 }

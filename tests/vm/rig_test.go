@@ -34,7 +34,7 @@ func buildAndRun(m *testing.M) int {
 		defer os.RemoveAll(dir)
 		binaries = dir
 		err = errors.Join(
-			machine.Build(context.Background(), dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog"),
+			machine.Build(context.Background(), dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog", "rollcall/tests/vm/kexec"),
 			machine.BuildTest(context.Background(), dir+"/kernel.test", "rollcall/dataplane/kernel"),
 			machine.BuildTest(context.Background(), dir+"/fence.test", "rollcall/dataplane/fence"),
 		)

@@ -1,0 +1,38 @@
+package vm
+
+import (
+	"context"
+	"flag"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+	"rollcall/tests/vm/machine"
+)
+
+var hostArguments = flag.String("host", "", "further `arguments` for the tests that TestHost runs in its guest")
+
+// TestHost runs the tests of package host. The guest keeps virtual time, so the results do not depend on the load of
+// this host.
+func TestHost(t *testing.T) {
+	kernel := kernelOf(t, "6.1").WithModules("bridge")
+	files := machine.Files{"/bin/host.test": filepath.Join(t.TempDir(), "host.test"), "/bin/rollcalld": filepath.Join(binaries, "rollcalld")}
+	must.Do(t, machine.BuildTest(t.Context(), files["/bin/host.test"], "rollcall/tests/vm/host"))
+	t.Parallel()
+	ctx := t.Context()
+	if deadline, ok := t.Deadline(); ok { // Leave time to show the console of a frozen guest.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-10*time.Second))
+		defer cancel()
+	}
+	guest, err := kernel.BootAlone(ctx, files)
+	must.Do(t, err)
+	defer guest.Close()
+	out, err := guest.Run(ctx, append([]string{"host.test", "-in-guest", "-test.v", "-test.timeout=0"}, strings.Fields(*hostArguments)...)...)
+	t.Log(out)
+	if err != nil || strings.Contains(out, "--- SKIP") {
+		t.Fatalf("a test failed or was skipped: %.200v\nthe console:\n%s", err, guest.Console())
+	}
+}
