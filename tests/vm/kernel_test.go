@@ -178,7 +178,7 @@ func (g *group) panicMember(t *testing.T) {
 
 // kexecMember replaces a member's kernel without a shutdown. The new kernel finds no init, and halts.
 func (g *group) kexecMember(t *testing.T) {
-	g.crashMember(t, "kexec /vmlinuz 'console=ttyS0 quiet no_timer_check'", "kexec_core: Starting new kernel")
+	g.crashMember(t, "dmesg -n 7; kexec /vmlinuz 'console=ttyS0 quiet no_timer_check'", "kexec_core: Starting new kernel")
 }
 
 // crashMember runs a script that ends a member's kernel, and checks that the member is removed in time. Its console
@@ -188,15 +188,22 @@ func (g *group) crashMember(t *testing.T, script, console string) {
 	member := g.machines[number-1]
 	g.run(t, member, "sh", "-c", "(sleep 1; "+script+") >/dev/console 2>&1 &")
 	g.checkRemoved(t, leader, member)
-	output, _ := os.ReadFile(filepath.Join(g.logs, member.Name))
-	if !strings.Contains(string(output), console) {
-		t.Errorf("the console of %s does not show %q", member.Name, console)
-	}
+	g.awaitConsole(t, member, console)
 	select {
 	case <-member.Exited():
 		t.Errorf("the VM of %s has exited, which is no different from a power failure", member.Name)
 	default:
 	}
+}
+
+// awaitConsole waits until the console of a VM shows the text. A dying kernel may print it after its removal.
+func (g *group) awaitConsole(t *testing.T, m *machine.Machine, text string) {
+	for deadline := time.Now().Add(commandTimeout); time.Now().Before(deadline); time.Sleep(interval) {
+		if output, _ := os.ReadFile(filepath.Join(g.logs, m.Name)); strings.Contains(string(output), text) {
+			return
+		}
+	}
+	t.Errorf("the console of %s does not show %q", m.Name, text)
 }
 
 // checkRemoved checks that all other nodes remove a member that has failed, and that the leader does so in time.
