@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"rollcall/cmd/internal/sdnotify"
 	"rollcall/control"
 )
 
@@ -34,21 +36,33 @@ func watchdog() time.Duration {
 	return every
 }
 
+// notifyTimeout limits the wait for a service manager whose queue is full.
+const notifyTimeout = 2 * time.Second
+
+// notify sends a notification, or drops it after notifyTimeout, because the daemon must work even if systemd hangs.
+func notify(state string) { _ = sdnotify.Send(state, notifyTimeout) }
+
+// notifyUntilSent sends a notification that must not be lost. It waits for a busy service manager until ctx ends.
+func notifyUntilSent(ctx context.Context, state string) {
+	for errors.Is(sdnotify.Send(state, notifyTimeout), os.ErrDeadlineExceeded) && ctx.Err() == nil {
+	}
+}
+
 // run sends notifications until ctx ends. It starts with READY, so the daemon must be ready when run is called.
 func (n *notifier) run(ctx context.Context) {
-	_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
+	notifyUntilSent(ctx, systemd.SdNotifyReady)
 	if n.watchdog > 0 { // Restore the timeout that notifyStarting may have raised.
-		_, _ = systemd.SdNotify(false, fmt.Sprintf("WATCHDOG_USEC=%d", n.watchdog.Microseconds()))
+		notifyUntilSent(ctx, fmt.Sprintf("WATCHDOG_USEC=%d", n.watchdog.Microseconds()))
 	}
 	for {
 		select {
 		case <-ctx.Done():
-			_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping)
+			notify(systemd.SdNotifyStopping)
 			return
 		case <-n.alive:
-			_, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog)
+			notify(systemd.SdNotifyWatchdog)
 		case s := <-n.status:
-			_, _ = systemd.SdNotify(false, "STATUS="+s)
+			notifyUntilSent(ctx, "STATUS="+s)
 		}
 	}
 }
@@ -86,17 +100,17 @@ const (
 // notifyWaiting reports the daemon as ready, with a status that says what it is waiting for.
 func notifyWaiting(what string, since time.Time) {
 	what = strings.ToValidUTF8(what[:min(len(what), statusMax)], "")
-	_, _ = systemd.SdNotify(false, fmt.Sprintf("%s\nSTATUS=waiting since %s: %s", systemd.SdNotifyReady, since.Format(time.DateTime), what))
+	notify(fmt.Sprintf("%s\nSTATUS=waiting since %s: %s", systemd.SdNotifyReady, since.Format(time.DateTime), what))
 }
 
 // notifyStarting reports that the wait is over. It also extends the watchdog timeout, because the loop, which feeds the
 // watchdog, is not running yet.
 func notifyStarting() {
-	_, _ = systemd.SdNotify(false, fmt.Sprintf("STATUS=starting\nWATCHDOG_USEC=%d", loadTimeout.Microseconds()))
+	notify(fmt.Sprintf("STATUS=starting\nWATCHDOG_USEC=%d", loadTimeout.Microseconds()))
 }
 
 // notifyAlive feeds the watchdog while the daemon waits to start.
-func notifyAlive() { _, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog) }
+func notifyAlive() { notify(systemd.SdNotifyWatchdog) }
 
 // startupTicker returns a ticker for a daemon that waits to start. On each tick the daemon must feed the watchdog, and
 // retry in case of a change that causes no event.

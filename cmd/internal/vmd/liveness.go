@@ -8,6 +8,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"rollcall/cmd/internal/sdnotify"
 	"rollcall/cmd/internal/vmhost"
 )
 
@@ -45,7 +46,8 @@ func (l *liveness) isOverdue() bool {
 	return last != nil && time.Since(*last) > vmhost.HungAfter
 }
 
-func feedWatchdog() { _, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog) }
+// feedWatchdog shows systemd that the loop runs. If systemd's queue stays full, the next heartbeat tries again.
+func feedWatchdog() { _ = sdnotify.Send(systemd.SdNotifyWatchdog, time.Second) }
 
 // feedWatchdogDuring runs f, and keeps systemd from restarting the service meanwhile. It is for a wait that a restart
 // would only repeat. rollcalld still reports a hang.
