@@ -64,6 +64,9 @@ func (s *rawSender) setTimeout(d time.Duration) error {
 // never tried.
 func (s *rawSender) write(frame []byte, to net.Addr) error {
 	_, err := s.conn.WriteTo(frame, to)
+	if errors.Is(err, unix.ENETDOWN) { // A packet socket reports once that its device was down, even if it is up again.
+		_, err = s.conn.WriteTo(frame, to)
+	}
 	if errors.Is(err, os.ErrDeadlineExceeded) && s.retryTimeout > 0 {
 		err = s.conn.SetWriteDeadline(time.Now().Add(s.retryTimeout))
 		if s.retryTimeout = 0; err == nil {
