@@ -99,6 +99,24 @@ func (k *Plane) onWorker(f func()) {
 // awaitWorker returns when the tasks that are queued have finished.
 func (k *Plane) awaitWorker() { k.onWorker(func() {}) }
 
+// Wait is like Plane.Wait, but also waits for the tasks that it starts, so that a test can check their results.
+func (s *testNode) Wait(deadline rules.Time) (plane.Wakes, error) {
+	defer s.awaitWorker()
+	return s.Plane.Wait(deadline)
+}
+
+// Stamp is like Plane.Stamp, but also waits for the tasks that it starts.
+func (s *testNode) Stamp(health uint16) {
+	s.Plane.Stamp(health)
+	s.awaitWorker()
+}
+
+// Apply is like Plane.Apply, but also waits for the tasks that it starts.
+func (s *testNode) Apply(c rules.Command) error {
+	defer s.awaitWorker()
+	return s.Plane.Apply(c)
+}
+
 func (s *testNode) incarnation() uint64 {
 	r, _ := s.state(rules.Bitmap{})
 	return r.Incarnation
