@@ -9,8 +9,9 @@
  *  2. rc_xdp_enter or rc_tc_enter finds out whether the daemon is running.
  *  3. rc_xdp_serve or rc_tc_serve validates the frame, and then answers, counts or relays it.
  *
- * rc_control executes the daemon's commands. rc_tick sends a leader's heartbeats and casts this node's own vote. A
- * follower does not need rc_tick, so a starting node answers frames before the verifier has checked it.
+ * rc_control executes the daemon's commands, and rc_watch starts the silence timers. rc_tick sends a leader's
+ * heartbeats and casts this node's own vote. A follower does not need rc_tick, so a starting node answers frames before
+ * the verifier has checked it.
  *
  * The headers are grouped by job:
  *   - packet/ parses, authenticates, dispatches and addresses frames. Start with packet/serve.h.
@@ -30,6 +31,7 @@
 
 #include "daemon/command.h"
 #include "daemon/request.h"
+#include "follower/silence_timer.h"
 #include "packet/link.h"
 #include "clock/tick.h"
 
@@ -179,7 +181,7 @@ int rc_tc_serve(struct __sk_buff *skb)
 }
 
 /*
- * rc_control executes the operations that every node needs. It also holds the place of rc_tick on the clock's device
+ * rc_control executes the commands that every node needs. It also holds the place of rc_tick on the clock's device
  * until rc_tick is loaded, and drops the packets that arrive there.
  */
 SEC("tc")
@@ -189,6 +191,20 @@ int rc_control(struct __sk_buff *skb)
 		return TC_ACT_SHOT;
 	rc_pull(skb, sizeof(struct rc_op_header) + sizeof(struct rc_command));
 	return rc_execute_control((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+}
+
+/*
+ * rc_watch executes RC_OP_WATCH. It is a separate program, because a kernel without BPF timers rejects every program
+ * that contains their code, even if that code is unreachable.
+ */
+SEC("tc")
+int rc_watch(struct __sk_buff *skb)
+{
+	const struct rc_op_header *header = (void *)(long)skb->data;
+
+	if ((void *)(header + 1) > (void *)(long)skb->data_end || header->op != RC_OP_WATCH || header->level >= RC_LEVELS)
+		return -1;
+	return rc_start_silence_timer(header->level * 2 + (header->seat & 1)) ? 0 : -1;
 }
 
 /* rc_route sends the packet to a peer through the kernel's routing. See rc_send_routed. */

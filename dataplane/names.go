@@ -130,6 +130,9 @@ func TryKernel() (time.Duration, error) { return kernel.Try() }
 // TryKernelFor is like TryKernel, but loads only the programs that an attach mode needs.
 func TryKernelFor(attach string) (time.Duration, error) { return kernel.TryFor(attach) }
 
+// HasBPFTimers reports whether the kernel has BPF timers. See kernel.HasTimers.
+func HasBPFTimers() bool { return kernel.HasTimers() }
+
 // TryPage checks that the kernel can create the shared memory that both data planes need.
 func TryPage() error {
 	p, err := plane.NewPage("rollcall-trial", 1)

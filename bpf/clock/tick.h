@@ -33,17 +33,17 @@ static __attribute__((noinline)) void rc_wake_for_round(__u32 place, __u32 wake)
  */
 static __always_inline void rc_deliver_to_own_leader_slot(__u32 level, struct rc_frame *f, struct rc_scratch *scratch)
 {
-	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
-	__u32 place = level * 2;
+	__u32 place = level * 2, earlier = scratch->out.wake, wake;
 	const struct rc_group *r = rc_group_at(place);
 
 	if (!r || r->state == RC_STATE_VACANT || r->group != bpf_ntohs(f->h.group) || !rc_has(&scratch->out.to, r->slot))
 		return;
 	rc_clear(&scratch->out.to, r->slot);
-	rc_deliver_locally(place, f, &scratch->frame, &o);
-	scratch->out.wake |= o.wake & ~RC_WAKES_OF_REGISTER;
-	if (o.wake & RC_WAKES_OF_REGISTER)
-		rc_wake_for_round(place, o.wake & RC_WAKES_OF_REGISTER);
+	rc_deliver_locally(place, f, &scratch->frame, &scratch->out);
+	wake = scratch->out.wake;
+	scratch->out.wake = earlier | (wake & ~RC_WAKES_OF_REGISTER);
+	if (wake & RC_WAKES_OF_REGISTER)
+		rc_wake_for_round(place, wake & RC_WAKES_OF_REGISTER);
 }
 
 /*

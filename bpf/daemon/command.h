@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * Executes the operations that every node needs: commands, and starting the silence timer. daemon/operation.h defines
- * them. The command logic is the C version of control/rules/command.go.
+ * Executes the daemon's commands, which daemon/operation.h defines. This is the C version of control/rules/command.go.
  *
  * A program of type "syscall" would be the natural way to call into the kernel. However, such programs may sleep, so
  * they cannot take a spin lock. The daemon runs a TC program instead.
@@ -10,7 +9,7 @@
 #define RC_COMMAND_H
 
 #include "daemon/operation.h"
-#include "follower/silence_timer.h"
+#include "packet/serve.h"
 
 /*
  * rc_command_outdated reports whether a member that the command lists as silent or stale has shown a sign of life that
@@ -246,17 +245,13 @@ static __attribute__((noinline)) bool rc_apply_command(const struct rc_op_header
 	return true;
 }
 
-/* rc_execute_control runs the RC_OP_COMMAND or RC_OP_WATCH in the packet, and reports whether it succeeded. */
+/* rc_execute_control runs the RC_OP_COMMAND in the packet, and reports whether it succeeded. */
 static __always_inline bool rc_execute_control(void *data, void *data_end)
 {
 	struct rc_op_header *header = data;
 	struct rc_command *c = (void *)(header + 1);
 
-	if ((void *)(header + 1) > data_end)
-		return false;
-	if (header->op == RC_OP_WATCH)
-		return header->level < RC_LEVELS && rc_start_silence_timer(header->level * 2 + (header->seat & 1));
-	return header->op == RC_OP_COMMAND && (void *)(c + 1) <= data_end && rc_apply_command(header, c);
+	return (void *)(c + 1) <= data_end && header->op == RC_OP_COMMAND && rc_apply_command(header, c);
 }
 
 #endif

@@ -51,8 +51,8 @@ struct rc_command {
 
 /*
  * To execute an operation, the daemon runs a program with BPF_PROG_TEST_RUN on a packet that starts with struct
- * rc_op_header. rc_control executes RC_OP_COMMAND and RC_OP_WATCH, and rc_tick executes the other two. The program
- * returns 0 on success and -1 on failure, and writes its results into the packet.
+ * rc_op_header. rc_control executes RC_OP_COMMAND, rc_watch executes RC_OP_WATCH, and rc_tick executes the other two.
+ * The program returns 0 on success and -1 on failure, and writes its results into the packet.
  */
 enum rc_op {
 	/* Applies the struct rc_command that follows the header (rules.Apply). */

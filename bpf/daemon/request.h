@@ -8,23 +8,21 @@
 
 #include "daemon/operation.h"
 #include "leader/replies/local_vote.h"
-#include "leader/heartbeats/round.h"
 
 /* rc_deliver implements rules.Deliver. It returns false if the register or the key does not exist. */
-static __attribute__((noinline)) bool rc_deliver(struct rc_op_header *header, struct rc_frame *f,
-						 struct rc_frame *scratch)
+static __always_inline bool rc_deliver(struct rc_op_header *header, struct rc_frame *f, struct rc_frame *scratch)
 {
-	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
+	struct rc_round_result out = {};
 	const struct rc_key *key = rc_find_key(f);
 
 	if (!key || header->level >= RC_LEVELS)
 		return false;
 	f->h.sent = bpf_cpu_to_be64(rc_now());
-	if (!rc_deliver_locally(header->level * 2 + (header->seat & 1), f, scratch, &o))
+	if (!rc_deliver_locally(header->level * 2 + (header->seat & 1), f, scratch, &out))
 		return false;
 	rc_sign(f, key);
-	header->reason = o.reason;
-	header->wake = o.wake;
+	header->reason = out.reason;
+	header->wake = out.wake;
 	return true;
 }
 

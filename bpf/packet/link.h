@@ -73,7 +73,7 @@ static __always_inline bool rc_is_ip_device(__u32 ifindex)
  */
 static __always_inline bool rc_resize_link_header(struct __sk_buff *skb, __u64 length)
 {
-	__u8 moved[RC_LINK_HEADER_MAX - ETH_HLEN];
+	__u8 moved[RC_LINK_HEADER_MAX - ETH_HLEN] = {}; /* Older verifiers do not see that the helper fills it. */
 	__u64 excess = length - ETH_HLEN - 1;
 
 	if (length <= ETH_HLEN)

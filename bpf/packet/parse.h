@@ -45,6 +45,18 @@ struct rc_parsed {
 	bool whole;  /* The length fields in the headers match exactly one frame. */
 };
 
+/*
+ * rc_holds reports whether the first length bytes of the packet are accessible. The compiler cannot omit this check, so
+ * it serves to repeat an earlier one for the verifier (see state/bits.h).
+ */
+static __always_inline bool rc_holds(const void *data, const void *data_end, __u32 length)
+{
+	const void *end = data + length;
+
+	barrier_var(end);
+	return end <= data_end;
+}
+
 /* rc_pull makes the first length bytes of the packet, or all of a shorter packet, directly accessible. */
 static __always_inline void rc_pull(struct __sk_buff *skb, __u32 length)
 {
@@ -171,7 +183,7 @@ static __always_inline const struct rc_host *rc_find_host(__u32 rail)
  */
 __attribute__((noinline)) __u32 rc_rail_by_ether(__u64 mac)
 {
-#pragma unroll
+#pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
@@ -183,7 +195,7 @@ __attribute__((noinline)) __u32 rc_rail_by_ether(__u64 mac)
 
 __attribute__((noinline)) __u32 rc_rail_by_ip4(__u64 mac, __u32 ip)
 {
-#pragma unroll
+#pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
@@ -195,7 +207,7 @@ __attribute__((noinline)) __u32 rc_rail_by_ip4(__u64 mac, __u32 ip)
 
 __attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u64 first, __u64 last)
 {
-#pragma unroll
+#pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
@@ -208,19 +220,18 @@ __attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u64 first, __u64 las
 
 /*
  * rc_rail returns the rail that the packet is addressed to, or RC_RAILS if the packet is for another host. Switches
- * flood packets, and a neighbor must not answer for a dead member. The caller must have checked that the headers before
- * p->at are accessible.
+ * flood packets, and a neighbor must not answer for a dead member. p must describe an untagged packet.
  */
-static __always_inline __u32 rc_rail(const void *data, const struct rc_parsed *p)
+static __always_inline __u32 rc_rail(const void *data, const void *data_end, const struct rc_parsed *p)
 {
 	const struct ethhdr *eth = data;
 	const struct iphdr *ip4 = data + ETH_HLEN;
 	const __u32 *ip6 = ((const struct ipv6hdr *)ip4)->daddr.in6_u.u6_addr32;
 	__u64 mac = rc_mac(eth->h_dest);
 
-	if (p->transport == RC_UDP4)
+	if (p->transport == RC_UDP4 && rc_holds(data, data_end, RC_HEADER_UDP4))
 		return rc_rail_by_ip4(mac, ip4->daddr);
-	if (p->transport == RC_UDP6)
+	if (p->transport == RC_UDP6 && rc_holds(data, data_end, RC_HEADER_UDP6))
 		return rc_rail_by_ip6(mac, rc_half_ip6(ip6), rc_half_ip6(ip6 + 2));
 	return rc_rail_by_ether(mac);
 }
@@ -258,21 +269,22 @@ static __always_inline __sum16 rc_udp6_sum(const struct ipv6hdr *ip, const struc
  * rc_swap_addresses addresses the packet back to its sender. The frame must be final, because the checksum is computed
  * here. The new source address is mac and not the old destination, which may be a multicast address.
  */
-static __always_inline void rc_swap_addresses(void *data, const struct rc_parsed *p, const volatile __u8 *mac)
+static __always_inline void rc_swap_addresses(void *data, const void *data_end, const struct rc_parsed *p,
+					      const volatile __u8 *mac)
 {
 	struct ethhdr *eth = data;
 
 	__builtin_memcpy(eth->h_dest, eth->h_source, ETH_ALEN);
 	for (int i = 0; i < ETH_ALEN; i++)
 		eth->h_source[i] = mac[i];
-	if (p->transport == RC_UDP4) {
+	if (p->transport == RC_UDP4 && rc_holds(data, data_end, RC_HEADER_UDP4)) {
 		struct iphdr *ip = data + ETH_HLEN;
 		__be32 from = ip->saddr;
 
 		ip->saddr = ip->daddr; /* The swap does not change the header checksum. */
 		ip->daddr = from;
 		rc_swap_ports((void *)(ip + 1));
-	} else if (p->transport == RC_UDP6) {
+	} else if (p->transport == RC_UDP6 && rc_holds(data, data_end, RC_HEADER_UDP6 + RC_FRAME_LEN)) {
 		struct ipv6hdr *ip = data + ETH_HLEN;
 		struct udphdr *udp = (void *)(ip + 1);
 		struct in6_addr from = ip->saddr;

@@ -61,6 +61,8 @@ static __always_inline __u32 rc_frame_sum(struct rc_frame *f)
 /*
  * rc_address writes the peer's headers to the start of the packet, in which the frame must start at offset p->length.
  * sum is the frame's sum. It returns false if the peer is unknown or the packet is too short.
+ *
+ * The barriers keep the compiler from merging the last stores of the branches, away from their bounds checks.
  */
 static __always_inline bool rc_address(void *data, const void *data_end, const struct rc_peer *p, __u32 sum)
 {
@@ -73,6 +75,7 @@ static __always_inline bool rc_address(void *data, const void *data_end, const s
 		to[0] = from[0];
 		*(__u32 *)&to[1] = *(const __u32 *)&from[1];
 		*(__u16 *)(data + 12) = *((const __u16 *)from + 6);
+		barrier();
 	} else if (p->transport == RC_UDP4) {
 		if (data + RC_HEADER_UDP4 > data_end)
 			return false;
@@ -80,6 +83,7 @@ static __always_inline bool rc_address(void *data, const void *data_end, const s
 		for (int i = 0; i < RC_HEADER_UDP4 / 8; i++)
 			to[i] = from[i];
 		*(__u16 *)(data + RC_HEADER_UDP4 - 2) = 0; /* no checksum over IPv4 */
+		barrier();
 	} else if (p->transport == RC_UDP6) {
 		if (data + RC_HEADER_UDP6 > data_end)
 			return false;

@@ -177,7 +177,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		rc_count_frame(RC_VLAN_TAGGED);
 		return RC_PASS;
 	}
-	rail = rc_rail(data, &parsed);
+	rail = rc_rail(data, data_end, &parsed);
 	host = rc_find_host(rail);
 	if (!host) {
 		rc_count_frame(RC_BAD_DESTINATION);
@@ -202,7 +202,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		rc_apply_global(f, rc_now(), rail, &o);
 		if (o.reply) {
 			rc_sign(f, key);
-			rc_swap_addresses(data, &parsed, host->mac);
+			rc_swap_addresses(data, data_end, &parsed, host->mac);
 		}
 		if (o.pass_on && !rc_redirect(data, data_end, parsed.at, f, rail, can_route, ifindex)) {
 			o.reason = RC_NO_WAY;

@@ -12,6 +12,12 @@
  * The verifier of Linux 6.18 forks when a value that is -1 or 0 is ANDed with a constant, so multiply or shift a 1 or 0
  * instead. It also copies the program for most calls in it, so shorter programs load faster. For that reason, loops
  * over the words of a bitmap are not unrolled.
+ *
+ * The verifier of Linux 7.3 first merges all paths, and verifies the whole program again if that fails anywhere. A
+ * packet access must therefore follow its own bounds check, and not rely on one that was made on only some paths.
+ *
+ * Linux 5.10 accepts no pointer other than the context as the argument of a global function. The loader declares such
+ * functions static there, so that they are verified again for each call. Loops must not call them.
  */
 #ifndef RC_BITS_H
 #define RC_BITS_H
@@ -100,25 +106,29 @@ static __always_inline void rc_clear(struct rc_bitmap *set, __u32 slot)
 }
 
 /*
- * rc_next returns the first slot in the set that is at least from, or RC_SLOTS if there is none.
- *
- * It is a global function. The verifier checks a global function once, on its own, instead of once per call site and
- * path.
+ * rc_next_in_words implements rc_next. It is a global function, which the verifier checks once, on its own, instead of
+ * once per call site and path. It takes the words of the set as numbers, because loops call it.
  */
-__attribute__((noinline)) __u32 rc_next(const struct rc_bitmap *set, __u32 from)
+__attribute__((noinline)) __u32 rc_next_in_words(__u64 w0, __u64 w1, __u64 w2, __u64 w3, __u32 from)
 {
+	const __u64 words[RC_WORDS_OF_SLOTS] = { w0, w1, w2, w3 };
 	__u64 later = ~0ULL << (from & 63);
 
-	if (!set)
-		return RC_SLOTS;
-	for (__u32 word = from >> 6; word < RC_WORDS_OF_SLOTS; word++) {
-		__u64 left = set->word[rc_index(word, RC_WORDS_OF_SLOTS)] & later;
-
-		if (left)
-			return word * 64 + rc_lowest_bit(left);
+#pragma unroll
+	for (__u32 word = 0; word < RC_WORDS_OF_SLOTS; word++) {
+		if (word < from >> 6)
+			continue;
+		if (words[word] & later)
+			return word * 64 + rc_lowest_bit(words[word] & later);
 		later = ~0ULL;
 	}
 	return RC_SLOTS;
+}
+
+/* rc_next returns the first slot in the set that is at least from, or RC_SLOTS if there is none. */
+static __always_inline __u32 rc_next(const struct rc_bitmap *set, __u32 from)
+{
+	return rc_next_in_words(set->word[0], set->word[1], set->word[2], set->word[3], from);
 }
 
 #endif

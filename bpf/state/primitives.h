@@ -35,12 +35,15 @@ struct rc_outcome {
 
 /*
  * rc_add_with_barrier is an atomic addition that is also a full memory barrier. Only an atomic that returns the old
- * value is a barrier on every architecture, so the asm statement keeps that value in use.
+ * value is a barrier on every architecture, so the asm statement keeps that value in use. On x86-64 every atomic
+ * is a barrier, and the loader removes the request for the old value if the kernel does not know it.
  */
 static __always_inline void rc_add_with_barrier(__u32 *word, __u32 n)
 {
-	__u32 old = __sync_fetch_and_add(word, n);
+	__u32 old;
 
+	rc_opaque(n); /* Otherwise the compiler turns an addition of 0 into an atomic OR, which Linux 5.10 lacks. */
+	old = __sync_fetch_and_add(word, n);
 	asm volatile("" : : "r"(old) : "memory");
 }
 

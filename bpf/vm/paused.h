@@ -178,7 +178,7 @@ static __always_inline int rc_answer_for_vm(struct __sk_buff *skb, struct rc_fro
 	if (!may_answer || !pause->known || !rc_answer_frozen(f, pause->slot))
 		return TC_ACT_SHOT;
 	rc_sign(f, key);
-	rc_swap_addresses((void *)f - RC_HEADER_UDP4, &parsed, rc_fence_mac);
+	rc_swap_addresses((void *)f - RC_HEADER_UDP4, (void *)(long)skb->data_end, &parsed, rc_fence_mac);
 	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 

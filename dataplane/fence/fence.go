@@ -4,7 +4,6 @@
 package fence
 
 import (
-	"bytes"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -100,9 +99,9 @@ func (f *Fence) Hang(device string) error {
 //go:embed fence_bpfel.o
 var object []byte
 
-// readObject parses the embedded programs and maps.
+// readObject parses the embedded programs and maps, and adapts them to the running kernel.
 func readObject() (*ebpf.CollectionSpec, error) {
-	return ebpf.LoadCollectionSpecFromReader(bytes.NewReader(object))
+	return kernel.ReadObject(object)
 }
 
 // load loads the programs, reusing the existing maps. If the fence has a Right, the programs also use the host's pinned

@@ -25,7 +25,7 @@ func threadTime(b *testing.B) time.Duration {
 // and of loading the leader's program.
 func BenchmarkKernelLoad(b *testing.B) {
 	planetest.NeedBPF(b)
-	spec, err := builtInPrograms(false)
+	spec, err := builtInPrograms(withoutLineInfo(object), false)
 	must.Do(b, err)
 	maps, err := loadPrograms(withPrograms(spec), nil)
 	must.Do(b, err)
@@ -41,7 +41,7 @@ func BenchmarkKernelLoad(b *testing.B) {
 	defer runtime.UnlockOSThread()
 	var follower, leader []time.Duration
 	for b.Loop() {
-		follower = append(follower, load(append([]string{progControl}, hookTC.programs...)...))
+		follower = append(follower, load(append(basePrograms(), hookTC.programs...)...))
 		leader = append(leader, load(progTick))
 	}
 	report(b, follower, "follower")

@@ -12,6 +12,7 @@
 //   - It makes all other changes by running a program with BPF_PROG_TEST_RUN, which takes the same lock as the frame
 //     logic (operation.go). rc_control executes commands. rc_tick delivers the node's own requests and builds
 //     heartbeats, and a new node loads it in the background (tickload.go).
+//   - It adapts the programs to a kernel that lacks some of their features (adapt.go).
 //
 // The map rc_group is frozen, so that any client can map the register and only BPF programs can write it. A small
 // program writes the daemon's two fields. Views are published in sealed memory instead of a map, because the kernel

@@ -67,8 +67,7 @@ func openTestKernel(t testing.TB) *testKernel {
 func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 	t.Helper()
 	planetest.NeedBPF(t)
-	spec, err := readObject()
-	must.Do(t, err)
+	spec := builtIn(t)
 	must.Do(t, spec.Variables["rc_test_clock"].Set(testClock))
 	for _, name := range []string{"rc_stats", "rc_clock", "rc_relays"} {
 		spec.Maps[name].Flags |= unix.BPF_F_MMAPABLE
@@ -173,8 +172,11 @@ func (k *testKernel) execute(o testOp, body []byte) (testOp, []byte) {
 	k.Helper()
 	k.opBuf = append(append(k.opBuf[:0], unsafe.Slice((*byte)(unsafe.Pointer(&o)), unsafe.Sizeof(o))...), body...)
 	program := progTick
-	if o.op == opCommand || o.op == opWatch {
+	switch o.op {
+	case opCommand:
 		program = progControl
+	case opWatch:
+		program = progWatch
 	}
 	ret, out := k.run(program, k.opBuf)
 	if ret != 0 {

@@ -28,12 +28,19 @@ const (
 	stepsLimit  = 1_000_000
 	stepsBudget = stepsLimit / 10
 	framesLimit = 8
+
+	// staticStepsBudget applies to a kernel that verifies some functions once per call (makePointerFunctionsStatic).
+	staticStepsBudget = stepsLimit / 3
 )
 
 // TestProgramsLoad loads each program into the running kernel, and checks the cost of verifying it. It needs only BPF,
 // so that it can also run as a compiled test in a small VM.
 func TestProgramsLoad(t *testing.T) {
 	planetest.NeedBPF(t)
+	budget := stepsBudget
+	if errors.Is(probePointerArguments(), ErrMissing) {
+		budget = staticStepsBudget
+	}
 	for _, name := range sortedPrograms(builtIn(t)) {
 		t.Run(name, func(t *testing.T) {
 			spec := builtIn(t)
@@ -55,20 +62,43 @@ func TestProgramsLoad(t *testing.T) {
 			defer coll.Close()
 			took := time.Since(began)
 			p := coll.Programs[name]
-			info, err := p.Info()
-			must.Do(t, err)
-			steps, reported := info.VerifiedInstructions()
-			if !reported {
-				t.Fatal("the kernel does not report how many instructions it verified")
-			}
+			steps := loggedSteps(t, p.VerifierLog)
 			t.Logf("%d instructions verified in %v", steps, took.Round(time.Millisecond))
-			if steps > stepsBudget {
-				t.Errorf("the verifier took %d of its %d steps, want at most %d", steps, stepsLimit, stepsBudget)
+			if steps > budget {
+				t.Errorf("the verifier took %d of its %d steps, want at most %d", steps, stepsLimit, budget)
 			}
 			compareStacks(t, p.VerifierLog, stacksOf(spec.Programs[name]))
 		})
 	}
 	t.Run("rc_forward", testForwarderLoads)
+}
+
+// TestProgramsVerifyInOnePass checks that the verifier of Linux 7.3 accepts each program in its first pass, in which it
+// merges all paths (see bpf/state/bits.h). Older verifiers have no such pass, and never log its failure.
+func TestProgramsVerifyInOnePass(t *testing.T) {
+	planetest.NeedBPF(t)
+	coll, err := ebpf.NewCollectionWithOptions(builtIn(t), ebpf.CollectionOptions{
+		Programs: ebpf.ProgramOptions{LogLevel: ebpf.LogLevelBranch},
+	})
+	must.Do(t, err)
+	defer coll.Close()
+	for name, p := range coll.Programs {
+		if before, _, again := strings.Cut(p.VerifierLog, "path-sensitive run after pass"); again {
+			t.Errorf("%s needs a second pass, which doubles its load time; the first pass ends with:\n%s", name, before[max(0, len(before)-1000):])
+		}
+	}
+}
+
+// loggedSteps returns the number of instructions that the verifier processed.
+func loggedSteps(t *testing.T, log string) int {
+	t.Helper()
+	found := regexp.MustCompile(`(?m)^processed ([0-9]+) insns`).FindStringSubmatch(log)
+	if found == nil {
+		t.Fatalf("the verifier's log has no number of steps: %q", log)
+	}
+	steps, err := strconv.Atoi(found[1])
+	must.Do(t, err)
+	return steps
 }
 
 // The verifier logs the stack depths of all functions either on one line or, as in Linux 7.3, on one line each.
@@ -99,7 +129,7 @@ func compareStacks(t *testing.T, log string, functions []function) {
 		if i >= len(depths) {
 			t.Fatalf("the kernel knows %d functions, the object has %d", len(depths), len(functions))
 		}
-		if depths[i] != strconv.Itoa(f.stack) {
+		if depth, _ := strconv.Atoi(depths[i]); (depth+7)/8*8 != f.stack { // Linux 5.10 does not round up to a slot.
 			t.Errorf("%s uses %s bytes of stack, but the test computed %d", f.name, depths[i], f.stack)
 		}
 	}
@@ -121,13 +151,16 @@ func TestProgramsLeaveStack(t *testing.T) {
 	}
 }
 
-// builtIn returns the embedded object, with BPF_F_XDP_HAS_FRAGS cleared so that most kernels accept it.
-func builtIn(t *testing.T) *ebpf.CollectionSpec {
+// builtIn returns the embedded object, without BPF_F_XDP_HAS_FRAGS and the programs that this kernel does not need.
+func builtIn(t testing.TB) *ebpf.CollectionSpec {
 	t.Helper()
 	spec, err := readObject()
 	must.Do(t, err)
 	if len(spec.Programs) == 0 {
 		t.Fatal("the object has no programs")
+	}
+	if !HasTimers() {
+		delete(spec.Programs, progWatch)
 	}
 	for _, p := range spec.Programs {
 		p.Flags &^= unix.BPF_F_XDP_HAS_FRAGS

@@ -20,7 +20,7 @@ import (
 
 // RefusedError explains why the running kernel rejects the BPF programs, and what to do about it.
 type RefusedError struct {
-	Reason  string // for example "BPF timers are missing in Linux 5.10.0"
+	Reason  string // for example "ring buffers are missing in Linux 5.4.0"
 	Remedy  string
 	Program string   // the program that the verifier rejected, or "" for other failures
 	Log     []string // the last lines of the verifier's log
@@ -46,11 +46,11 @@ func TryFor(attach string) (time.Duration, error) {
 func tryHooks(hooks ...*hook) (time.Duration, error) {
 	began := time.Now()
 	allowLockedMemory()
-	spec, err := builtInPrograms(supportsXDPFrags())
+	spec, err := builtInPrograms(object, supportsXDPFrags())
 	if err != nil {
 		return 0, err
 	}
-	programs := []string{progControl, progTick}
+	programs := append(basePrograms(), progTick)
 	for _, h := range hooks {
 		programs = append(programs, h.programs...)
 	}
@@ -87,7 +87,7 @@ func explainLoadError(err error, release string, features, capabilities []string
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "use Linux 6.1 or later with the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy
+		refused.Remedy = "use Linux " + firstVersion("5.10", "6.0") + " or later with CONFIG_DEBUG_INFO_BTF and the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy
 	case forbidden && len(capabilities) > 0:
 		refused.Reason = "this process cannot load the BPF programs without " + strings.Join(capabilities, " and ")
 		refused.Remedy = "run it as root, or grant the missing capabilities"
@@ -97,7 +97,7 @@ func explainLoadError(err error, release string, features, capabilities []string
 	case errors.As(err, &verifier):
 		refused.Program, refused.Log = rejectedProgram(err), verifierReason(verifier.Log)
 		refused.Reason = fmt.Sprintf("the verifier of Linux %s rejects program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
-		refused.Remedy = "run a kernel that Rollcall is tested on (6.1, 6.12, 6.18, 7.3); otherwise " + socketOnlyRemedy
+		refused.Remedy = "run a kernel that Rollcall is tested on (5.10, 6.1, 6.12, 6.18, 7.3); otherwise " + socketOnlyRemedy
 	default:
 		refused.Reason = fmt.Sprintf("Linux %s rejects the BPF programs: %v", release, err)
 		refused.Remedy = socketOnlyRemedy
@@ -191,17 +191,21 @@ var ErrMissing = ebpf.ErrNotSupported
 
 // Features probes the running kernel. It needs CAP_BPF and CAP_NET_ADMIN, or root.
 func Features() []Feature {
-	return []Feature{
+	needed := []Feature{
 		{"XDP programs", "4.8", features.HaveProgramType(ebpf.XDP)},
 		{"TC programs", "4.1", features.HaveProgramType(ebpf.SchedCLS)},
 		{"program arrays", "4.2", features.HaveMapType(ebpf.ProgramArray)},
 		{"ring buffers", "5.8", features.HaveMapType(ebpf.RingBuf)},
 		{"mapped arrays", "5.5", features.HaveMapFlag(features.BPF_F_MMAPABLE)},
 		{"boot-time clocks", "5.8", features.HaveProgramHelper(ebpf.XDP, asm.FnKtimeGetBootNs)},
-		{"BPF timers", "5.15", features.HaveProgramHelper(ebpf.XDP, asm.FnTimerInit)},
-		{"atomic operations that return a value", firstVersion("5.12", "5.18"), probeProgram(fetchingAtomic)},
+		{"global functions", "5.6", probeProgram(globalCallWithContext)},
+		{"redirects through the neighbor table", "5.10", features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh)},
 		{"tail calls from programs with BPF-to-BPF calls", firstVersion("5.10", "6.0"), probeProgram(tailCallWithSubprogram)},
 	}
+	if !atomicsAreBarriers {
+		needed = append(needed, Feature{"atomic operations that return a value", firstVersion("5.12", "5.18"), probeFetchingAtomics()})
+	}
+	return needed
 }
 
 // Capable reports whether this process has a capability, such as unix.CAP_BPF, or another that implies it.

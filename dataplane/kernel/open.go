@@ -1,7 +1,6 @@
 package kernel
 
 import (
-	"bytes"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -257,10 +256,10 @@ const (
 	transportUDP6  = 4
 )
 
-// builtInPrograms returns the embedded programs and maps. frags sets BPF_F_XDP_HAS_FRAGS on all XDP programs, because
-// programs that share a program array must agree on that flag.
-func builtInPrograms(frags bool) (*ebpf.CollectionSpec, error) {
-	spec, err := readObject()
+// builtInPrograms returns the programs and maps of the embedded object, which may lack its source lines. frags sets
+// BPF_F_XDP_HAS_FRAGS on all XDP programs, because programs that share a program array must agree on that flag.
+func builtInPrograms(object []byte, frags bool) (*ebpf.CollectionSpec, error) {
+	spec, err := ReadObject(object)
 	if err != nil {
 		return nil, fmt.Errorf("read the embedded BPF programs: %w", err)
 	}
@@ -277,7 +276,7 @@ func builtInPrograms(frags bool) (*ebpf.CollectionSpec, error) {
 
 // spec returns the embedded programs, configured with the port and EtherType.
 func (k *Plane) spec(frags bool) (*ebpf.CollectionSpec, error) {
-	spec, err := builtInPrograms(frags)
+	spec, err := builtInPrograms(withoutLineInfo(object), frags)
 	if err != nil {
 		return nil, err
 	}
@@ -304,19 +303,27 @@ func supportsXDPFrags() bool {
 	return true
 }
 
-// load creates the maps, reusing those in keep, and loads rc_control and the programs of the hooks in use. If the node
+// basePrograms returns the names of the programs that every node loads, whichever hook it uses.
+func basePrograms() []string {
+	if !HasTimers() {
+		return []string{progControl}
+	}
+	return []string{progControl, progWatch}
+}
+
+// load creates the maps, reusing those in keep, and loads the base programs and those of the hooks in use. If the node
 // continues with earlier registers, it may be a leader already, so load includes rc_tick. It then fills the maps that
 // are not pinned.
 func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err error) {
 	k.openSpec = spec
-	programs := []string{progControl}
+	programs := basePrograms()
 	for _, h := range k.hooks {
 		programs = append(programs, h.programs...)
 	}
 	if k.coll, err = loadPrograms(withPrograms(spec, programs...), keep); err != nil {
 		return err
 	}
-	k.ops.control = k.coll.Programs[progControl]
+	k.ops.control, k.ops.watch = k.coll.Programs[progControl], k.coll.Programs[progWatch]
 	if keep != nil || k.predecessor != nil {
 		if k.ops.tick, err = loadTick(spec, k.coll.Maps); err != nil {
 			return err
@@ -395,7 +402,7 @@ func (k *Plane) acceptMulticast(group uint16) error {
 //go:embed rollcall_bpfel.o
 var object []byte
 
-// readObject parses the embedded programs and maps.
+// readObject parses the embedded programs and maps, and adapts them to the running kernel.
 func readObject() (*ebpf.CollectionSpec, error) {
-	return ebpf.LoadCollectionSpecFromReader(bytes.NewReader(object))
+	return ReadObject(object)
 }

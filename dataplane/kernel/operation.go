@@ -36,7 +36,8 @@ const (
 // opRunner executes operations by running a BPF program. This is how the daemon changes registers and tallies under the
 // same lock as the frame logic.
 type opRunner struct {
-	control *ebpf.Program // rc_control, which executes opCommand and opWatch
+	control *ebpf.Program // rc_control, which executes opCommand
+	watch   *ebpf.Program // rc_watch, which executes opWatch; nil if the kernel has no BPF timers
 	tick    *ebpf.Program // rc_tick, which executes opDeliver and opBeat; nil until awaitTick has succeeded
 	in, out [opHeaderLen + 2*wire.FrameLen]byte
 }
@@ -79,7 +80,7 @@ func (c *opRunner) deliver(p rules.Place, f *rules.Frame, keys *wire.Keys) ([]by
 // startSilenceTimer starts or restarts the silence timer, with the callback of this daemon's program.
 func (c *opRunner) startSilenceTimer(p rules.Place) error {
 	clear(c.in[opHeaderLen : opHeaderLen+8])
-	if _, err := c.run(c.control, opWatch, p, 8); err != nil {
+	if _, err := c.run(c.watch, opWatch, p, 8); err != nil {
 		return fmt.Errorf("start the silence timer: %w", err)
 	}
 	return nil

@@ -46,6 +46,7 @@ const (
 	progXDPServe    = "rc_xdp_serve"
 	progTCServe     = "rc_tc_serve"
 	progControl     = "rc_control"
+	progWatch       = "rc_watch"
 	progTick        = "rc_tick"
 )
 
@@ -85,6 +86,8 @@ type Plane struct {
 	// timerPending marks the places whose silence timers have not started yet. The kernel may temporarily refuse to
 	// start a timer (seen on Linux 6.18), so Stamp retries until it succeeds.
 	timerPending [rules.Places]bool
+	// silenceReported holds the arrival time of the heartbeat after which watchSilence last reported each place's leader.
+	silenceReported [rules.Places]rules.Time
 
 	predecessor *Predecessor // set only while opening with the registers of a socket data plane
 }
@@ -206,6 +209,7 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 	if err := k.pollTick(); err != nil {
 		return plane.Wakes{}, err
 	}
+	checkAt := k.watchSilence()
 	if wakes := k.takeWakes(); wakes.Any() {
 		k.poller.Look()
 		return wakes, nil
@@ -214,12 +218,13 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		deadline = min(deadline, k.Now().Add(plane.LookAgain))
 	}
 	for {
-		interrupted, err := k.poller.Wait(min(deadline, k.due()))
+		interrupted, err := k.poller.Wait(min(deadline, k.due(), checkAt))
 		if err != nil {
 			return plane.Wakes{}, fmt.Errorf("wait for events: %w", err)
 		}
 		k.followNotifications()
 		k.sendDueBeats(k.Now())
+		checkAt = k.watchSilence()
 		// The ring may be readable while its event is still being written, in which case the loop continues.
 		if wakes := k.takeWakes(); wakes.Any() || interrupted || k.Now() >= deadline {
 			return wakes, nil
@@ -301,18 +306,6 @@ func (k *Plane) joinGroup(group uint16) error {
 		return fmt.Errorf("join group %d: %w", group, err)
 	}
 	return k.acceptMulticast(group)
-}
-
-// startPendingTimers tries to start the silence timers that are not running yet.
-func (k *Plane) startPendingTimers() {
-	if k.timerPending == [rules.Places]bool{} {
-		return
-	}
-	k.onAllowedCPU(func() {
-		for p := range k.timerPending {
-			k.timerPending[p] = k.timerPending[p] && k.ops.startSilenceTimer(rules.Place(p)) != nil
-		}
-	})
 }
 
 // Send implements Plane.

@@ -1,7 +1,6 @@
 package kernel
 
 import (
-	"bytes"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -158,7 +157,7 @@ func (k *Plane) attachForwarder(f forwarder) (ebpf.ProgramID, error) {
 }
 
 func (k *Plane) loadForwarder(f forwarder) (*ebpf.Program, error) {
-	spec, err := ebpf.LoadCollectionSpecFromReader(bytes.NewReader(forwarderObject))
+	spec, err := ReadObject(forwarderObject)
 	if err != nil {
 		return nil, err
 	}

@@ -82,12 +82,16 @@ __attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rai
 	return 0;
 }
 
-/* Like rc_next, but continues at slot 0 after the last slot. */
-__attribute__((noinline)) __u32 rc_next_around(const struct rc_bitmap *set, __u32 from)
+/* rc_next_recipient is like rc_next for the current round's recipients, but continues at slot 0 after the last slot. */
+__attribute__((noinline)) __u32 rc_next_recipient(__u32 from)
 {
-	__u32 slot = rc_next(set, from);
+	const struct rc_scratch *scratch = rc_room_at(0);
+	__u32 slot;
 
-	return slot < RC_SLOTS ? slot : rc_next(set, 0);
+	if (!scratch)
+		return RC_SLOTS;
+	slot = rc_next(&scratch->out.to, from);
+	return slot < RC_SLOTS ? slot : rc_next(&scratch->out.to, 0);
 }
 
 /*
@@ -99,19 +103,18 @@ __attribute__((noinline)) __u32 rc_next_around(const struct rc_bitmap *set, __u3
  */
 __attribute__((noinline)) int rc_fan_out(struct __sk_buff *skb, __u32 level, __u32 own, __u32 rail, __u32 sum)
 {
-	const struct rc_scratch *scratch = rc_room_at(0);
 	const struct rc_tally *t = rc_tally_at(level);
 	const struct rc_peer *all = rc_find_peer(level, own, rail);
 	__u32 first;
 
 	if (all && all->transport)
 		return rc_send(skb, level * RC_SLOTS + own, rail, sum, false);
-	if (!scratch || !t)
+	if (!t)
 		return 0;
-	first = rc_next_around(&scratch->out.to, t->round % RC_WORDS_OF_SLOTS * 64);
+	first = rc_next_recipient(t->round % RC_WORDS_OF_SLOTS * 64);
 	for (__u32 n = 0, slot = first; n < RC_SLOTS && slot < RC_SLOTS; n++) {
 		rc_send(skb, level * RC_SLOTS + slot, rail, sum, false);
-		slot = rc_next_around(&scratch->out.to, slot + 1);
+		slot = rc_next_recipient(slot + 1);
 		if (slot == first)
 			break;
 	}

@@ -3,19 +3,20 @@
  * Builds a leader's next heartbeat. This is the C version of control/rules/round.go, which is the specification and
  * explains the rules.
  *
- * The clock or the daemon calls rc_make_beat. It evaluates all members (leader/replies/sweep.h) and builds the
- * heartbeat in one step under the level's lock, where the verifier allows no calls.
+ * The clock or the daemon calls rc_make_beat (leader/replies/local_vote.h). It evaluates all members
+ * (leader/replies/sweep.h), builds the heartbeat and votes for it in one step under the level's lock, where the
+ * verifier allows no calls.
  */
 #ifndef RC_ROUND_H
 #define RC_ROUND_H
 
 #include "leader/replies/sweep.h"
 
-/* rc_round_result holds the results of rc_make_beat other than the frame. */
+/* rc_round_result holds the results of rc_make_beat and rc_deliver_locally other than the frame. */
 struct rc_round_result {
-	struct rc_bitmap to; /* the recipients, including this node */
+	struct rc_bitmap to; /* the recipients of a new heartbeat, including this node */
 	__u32 wake;
-	__u32 zero;
+	enum rc_reason reason; /* the outcome of the frame at this node's register */
 };
 
 /* rc_agent_at reads the time of the daemon's last sign of life, which the daemon may write concurrently. */
@@ -114,7 +115,7 @@ static __always_inline void rc_write_beat(const struct rc_level_state *ls, const
 	const struct rc_beats *b = &t->beats;
 	__u64 epoch = b->epoch, epoch_digest = b->epoch_digest;
 	__u32 upper_us = RC_NO_UPPER;
-	__u64 grant_mask = -rc_has_joint_quorum(t, r->level, &s->last), frozen = 0;
+	__u64 grant_mask = -s->timely, frozen = 0;
 
 #pragma unroll
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
@@ -163,26 +164,6 @@ static __always_inline void rc_write_beat(const struct rc_level_state *ls, const
 }
 
 /*
- * rc_cast_own_vote casts the leader's own vote. It is rules.Deliver for a heartbeat that is known to be for this
- * register.
- */
-static __always_inline void rc_cast_own_vote(struct rc_level_state *ls, struct rc_frame *f, __u64 now,
-					     struct rc_outcome *o)
-{
-	struct rc_outcome vote = { .reason = RC_NONE };
-	__u64 expected = *(volatile __u64 *)&ls->member->expected;
-
-	rc_handle_heartbeat(ls->group, f, now, RC_NO_RAIL, o);
-	if (!o->reply || !expected || !ls->tally->ballot || ls->tally->preparing)
-		return;
-	rc_make_reply(ls->group, f, now);
-	rc_step_version(&ls->member->version);
-	rc_count_heartbeat_reply(ls->tally, ls->member, f, now, RC_NO_RAIL, expected, &vote);
-	rc_step_version(&ls->member->version);
-	o->wake |= vote.wake;
-}
-
-/*
  * rc_resign_if_daemon_away makes this heartbeat the last one of the ballot if the daemon is unresponsive. It also
  * writes the stale bitmap, which in a last heartbeat lists the accused members.
  */
@@ -215,14 +196,11 @@ static __always_inline void rc_advance_due_time(struct rc_tally *t, __u64 now, _
 }
 
 /*
- * rc_make_beat_locked implements rules.Tally.Beat. The caller must hold the level's lock. The local register answers a
- * copy of f in scratch.
+ * rc_build_beat implements rules.Tally.Beat, except for the leader's own vote. The caller must hold the level's lock.
  */
-static __always_inline bool rc_make_beat_locked(struct rc_level_state *ls, const struct rc_group *upper,
-						struct rc_frame *f, struct rc_frame *scratch, __u64 now,
-						struct rc_round_result *out)
+static __always_inline bool rc_build_beat(struct rc_level_state *ls, const struct rc_group *upper, struct rc_frame *f,
+					  struct rc_frame *scratch, __u64 now, struct rc_round_result *out)
 {
-	struct rc_outcome o = { .reason = RC_NONE };
 	struct rc_tally *t = ls->tally;
 	struct rc_sweep *s = (void *)scratch;
 	struct rc_group *r = ls->group;
@@ -252,48 +230,7 @@ static __always_inline bool rc_make_beat_locked(struct rc_level_state *ls, const
 	for (int i = 0; i < RC_WORDS_OF_SLOTS; i++)
 		out->to.word[i] = t->new_members.word[i] | (t->old_members.word[i] & proposes) |
 				  (t->beats.parted.word[i] & notify_removed);
-#pragma unroll
-	for (int i = 0; i < RC_WORDS; i++)
-		((__u64 *)scratch)[i] = ((__u64 *)f)[i];
-	rc_cast_own_vote(ls, scratch, now, &o);
-	out->wake |= o.wake;
 	return true;
-}
-
-/*
- * rc_make_beat builds the next heartbeat of a register (index = level * 2 + seat) in f, unsigned, and casts the
- * leader's own vote. It returns false if no heartbeat is due or requested, or if heartbeats have stopped. out->wake may
- * be set in either case.
- *
- * It is a global function, which the verifier checks on its own. To limit the number of paths, decisions are made
- * before the lock is taken, or without branches.
- */
-__attribute__((noinline)) int rc_make_beat(__u32 index, struct rc_frame *f, struct rc_frame *scratch,
-					   struct rc_round_result *out)
-{
-	__u32 above = (index & ~1U) + 2; /* the register of this group's leader at the level above */
-	const struct rc_group *r, *upper;
-	struct rc_level_state ls;
-	__u64 now = rc_now();
-	bool send;
-
-	if (!f || !scratch || !out)
-		return false;
-	out->wake = 0;
-	r = rc_group_at(index);
-	if (!r || !rc_look_up(index / 2, index & 1, r->slot & (RC_SLOTS - 1), &ls) || !ls.member)
-		return false;
-	upper = rc_group_at(above);
-	if (!upper) /* There is no level above. rc_write_beat detects this from the level number. */
-		upper = r;
-	bpf_spin_lock(&ls.lock->lock);
-	rc_step_version(&ls.group->version);
-	rc_step_version(&ls.tally->version);
-	send = rc_make_beat_locked(&ls, upper, f, scratch, now, out);
-	rc_step_version(&ls.tally->version);
-	rc_step_version(&ls.group->version);
-	bpf_spin_unlock(&ls.lock->lock);
-	return send;
 }
 
 #endif

@@ -28,6 +28,7 @@ struct rc_sweep {
 	__u64 over;      /* the rounds that count and have ended */
 	__u64 newest;    /* the bit position of the newest of them */
 	__u64 window;    /* the k newest of them */
+	__u64 timely;    /* 1 if a quorum answered the last round in time, and 0 otherwise */
 	__u64 witnessed; /* 1 if one quorum has answered all rounds of the window, and 0 otherwise */
 	/*
 	 * A member that was last heard in or before one of these rounds has missed one round, has missed enough rounds to
@@ -35,8 +36,8 @@ struct rc_sweep {
 	 */
 	__u64 missed_one, suspect, failed;
 	struct rc_bitmap self;       /* only the leader's slot */
+	struct rc_bitmap before;     /* members that answered the round before the last one in time */
 	struct rc_bitmap last;       /* members that answered the last round in time */
-	struct rc_bitmap before;     /* members that answered the round before it in time */
 	/*
 	 * The first two sets are needed only before the other two are computed. They share their room, because a sweep
 	 * must fit into a frame.
@@ -67,10 +68,27 @@ static __always_inline __u64 rc_decided(const struct rc_tally *t)
 	return rc_nonzero(t->beats.committed ^ t->seq) ^ 1;
 }
 
-/* rc_has_joint_quorum returns 1 if have is a quorum of both the view and its anchor, and 0 otherwise. */
-static __always_inline __u64 rc_has_joint_quorum(const struct rc_tally *t, __u32 level, const struct rc_bitmap *have)
+_Static_assert(RC_FOLLOWS(struct rc_sweep, last, responders) && RC_FOLLOWS(struct rc_sweep, responders, witnesses),
+	       "rc_find_quorums indexes these bitmaps as an array");
+
+/* The positions of the bits in the result of rc_find_quorums. */
+enum { RC_QUORUM_OF_LAST = 0, RC_QUORUM_OF_RESPONDERS = 2, RC_QUORUM_OF_WITNESSES = 4 };
+
+/*
+ * rc_find_quorums returns a bit for each of s->last, s->responders and s->witnesses, which is set if those members are
+ * a quorum of both the view and its anchor. The other bits have no meaning.
+ */
+static __always_inline __u64 rc_find_quorums(const struct rc_tally *t, __u32 level, const struct rc_sweep *s)
 {
-	return rc_has_quorum(level, have, &t->new_members) & rc_has_quorum(level, have, &t->old_members);
+	const struct rc_bitmap *have = (const void *)s + __builtin_offsetof(struct rc_sweep, last);
+	__u64 quorums = 0;
+
+#pragma nounroll
+	for (__u64 i = 0; i < 6; i++) {
+		rc_opaque(i);
+		quorums |= rc_has_quorum(level, &have[i / 2], &rc_electorates(t)[i % 2]) << i;
+	}
+	return quorums & quorums >> 1;
 }
 
 /* rc_ended_rounds returns the mask of rounds that count and were sent at least 7/8 of an interval ago. */
@@ -236,18 +254,20 @@ static __always_inline __u64 rc_earlier(__u64 a, __u64 b)
 	return a + ((b - a) & rc_negative_mask(b - a));
 }
 
-/* rc_weigh_evidence updates t->quorum_at, and sets s->witnessed and the three thresholds. */
+/* rc_weigh_evidence updates t->quorum_at, and sets s->timely, s->witnessed and the three thresholds. */
 static __always_inline void rc_weigh_evidence(struct rc_tally *t, __u32 level, struct rc_sweep *s)
 {
-	__u64 quorate, starting, accusing, forgotten;
+	__u64 quorums, quorate, starting, accusing, forgotten;
 
 	rc_opaque(s);
-	quorate = rc_nonzero(s->over) & rc_has_joint_quorum(t, level, &s->responders);
+	quorums = rc_find_quorums(t, level, s);
+	s->timely = quorums >> RC_QUORUM_OF_LAST & 1;
+	quorate = rc_nonzero(s->over) & quorums >> RC_QUORUM_OF_RESPONDERS;
 	t->quorum_at += (t->round - s->newest - t->quorum_at) * quorate;
 	/* The members of a first view get unlimited time to start. */
 	starting = (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t)) ^ 1;
 	t->quorum_at += (t->round - t->quorum_at) * starting;
-	s->witnessed = (rc_nonzero(s->over) ^ 1) | rc_has_joint_quorum(t, level, &s->witnesses);
+	s->witnessed = (rc_nonzero(s->over) ^ 1) | (quorums >> RC_QUORUM_OF_WITNESSES & 1);
 	accusing = s->over & ~rc_last_rounds(t->round - t->quorum_at) & (starting - 1);
 	s->missed_one = rc_miss_threshold(t, s->over, 1);
 	s->suspect = rc_miss_threshold(t, accusing, rc_suspect_at(level, t->beats.rounds));

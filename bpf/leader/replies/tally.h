@@ -145,6 +145,32 @@ static __always_inline void rc_record_path(struct rc_tally *t, const struct rc_h
 		*word |= bit;
 }
 
+/* RC_FOLLOWS is true if the bitmap second directly follows the bitmap first in a struct. */
+#define RC_FOLLOWS(type, first, second) \
+	(__builtin_offsetof(type, second) == __builtin_offsetof(type, first) + sizeof(struct rc_bitmap))
+
+/*
+ * rc_electorates returns the members of the view and of its anchor, as an array of two. A loop over them needs only one
+ * copy of rc_has_quorum, which is expensive to verify.
+ */
+static __always_inline const struct rc_bitmap *rc_electorates(const struct rc_tally *t)
+{
+	_Static_assert(RC_FOLLOWS(struct rc_tally, new_members, old_members), "the two bitmaps form an array");
+
+	return (const void *)t + __builtin_offsetof(struct rc_tally, new_members);
+}
+
+/* rc_votes_decide returns 1 if the votes are a quorum of both the view and its anchor, and 0 otherwise. */
+static __always_inline __u64 rc_votes_decide(const struct rc_tally *t, __u32 level)
+{
+	__u64 both = 1;
+
+#pragma nounroll
+	for (int i = 0; i < 2; i++)
+		both &= rc_has_quorum(level, &t->votes, &rc_electorates(t)[i]);
+	return both;
+}
+
 /*
  * rc_count_heartbeat_reply counts a heartbeat reply, and the member's vote if the member has accepted the current
  * proposal.
@@ -186,8 +212,7 @@ static __always_inline void rc_count_heartbeat_reply(struct rc_tally *t, struct 
 		if (t->latest < bpf_be64_to_cpu(f->h.round))
 			t->latest = bpf_be64_to_cpu(f->h.round);
 	}
-	if (!t->quorate && rc_has_quorum(f->h.level, &t->votes, &t->old_members) &&
-	    rc_has_quorum(f->h.level, &t->votes, &t->new_members)) {
+	if (!t->quorate && rc_votes_decide(t, f->h.level)) {
 		t->quorate = t->latest ? t->latest : 1;
 		o->wake |= RC_WAKE_QUORUM;
 	}

@@ -278,6 +278,9 @@ func checkKernel(c *config.Config) []finding {
 	if err != nil && attach == dataplane.AttachAuto && dataplane.Capable(unix.CAP_BPF) {
 		found = append(found, finding{"kernel", verdictNote, fallsBack, ""})
 	}
+	if err == nil && attach != dataplane.AttachSocket && !dataplane.HasBPFTimers() {
+		found = append(found, finding{"kernel", verdictNote, watchesSilence, ""})
+	}
 	if err := dataplane.TryPage(); err != nil {
 		found = append(found, finding{"kernel", verdictFail, err.Error(), "both data planes need memfd_create and /proc"})
 	}
@@ -286,6 +289,9 @@ func checkKernel(c *config.Config) []finding {
 
 // fallsBack describes what a daemon with attach = "auto" does if it cannot use the kernel data plane.
 const fallsBack = "the daemon will use the socket data plane, so a job at its priority or above can remove this node"
+
+// watchesSilence describes what the daemon does on a kernel without BPF timers.
+const watchesSilence = "the kernel answers heartbeats but has no BPF timers, so the daemon will wake up every few intervals to check on the leader"
 
 // judgeKernel turns the result of the test load into findings. needed is true if the daemon cannot run without the
 // programs.
