@@ -141,7 +141,7 @@ layer-%:
 	@echo '== $*'; trap 'echo "== $* took $$SECONDS s"' EXIT; go test $(TESTFLAGS) $($*)
 
 .PHONY: test-vm
-test-vm: vm-tools ## run the tests on Linux 6.1 and 6.12, in VMs (root; installs QEMU)
+test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -timeout 11m ./tests/vm/...

@@ -1,4 +1,4 @@
-// Package vm tests Rollcall on Debian 12's kernels 6.1 and 6.12, regardless of the host's kernel, in small VMs (see
+// Package vm tests Rollcall on Debian's kernels 5.10, 6.1 and 6.12, regardless of the host's kernel, in small VMs (see
 // package machine). Each VM has one emulated CPU, so the tests use long heartbeat intervals and wait for events instead
 // of fixed times.
 //

@@ -17,6 +17,7 @@ const configuration = `
 cluster    = "vm"
 interfaces = ["eth0"]
 founders   = "n[1-3]"
+prefer     = "n1"
 interval   = "100ms"
 rounds     = 5
 found_wait = "2s"
@@ -42,21 +43,27 @@ const startDaemon = `rollcalld >/dev/console 2>&1 &
 until [ -S /run/rollcall/rollcall.sock ]; do usleep 50000; done
 rollcall wait 'n[1-3]' alive`
 
-// TestKernel runs all scenarios on the same three VMs for each kernel, because booting takes most of the time.
+// TestKernel runs all scenarios on the same three VMs for each cluster, because booting takes most of the time. Each
+// cluster ends with another kind of crash, because a crashed VM does not return and the group survives only one.
 func TestKernel(t *testing.T) {
-	for _, series := range []string{"6.1", "6.12"} {
-		t.Run(series, func(t *testing.T) {
-			g := bootstrap(t, series)
+	for _, c := range []struct {
+		series    []string // series names the kernel of each VM. The first VM leads, and the second is the member under test.
+		lastName  string
+		lastCrash func(*group, *testing.T)
+	}{
+		{[]string{"5.10", "5.10", "6.12"}, "a leader that is powered off is replaced", (*group).killLeader},
+		{[]string{"6.1", "6.1", "6.1"}, "a node whose kernel panics is removed", (*group).panicMember},
+		{[]string{"6.12", "6.12", "6.12"}, "a node that runs kexec is removed", (*group).kexecMember},
+	} {
+		t.Run(c.series[0], func(t *testing.T) {
+			g := bootstrap(t, c.series)
 			t.Run("programs load", g.checkProgramsLoad)
 			t.Run("the kernel handles heartbeats", g.checkKernelHeartbeats)
+			t.Run("doctor agrees with the daemon", g.checkDoctor)
 			t.Run("a starved member stays", func(t *testing.T) { g.starve(t, false, "950000") })
 			t.Run("a starved leader stays without throttling", func(t *testing.T) { g.starve(t, true, "-1") })
 			t.Run("a killed node is removed and rejoins", g.killAndRejoin)
-			if series == "6.1" { // A crashed VM does not return, and the group survives only one.
-				t.Run("a node whose kernel panics is removed", g.panicMember)
-			} else {
-				t.Run("a node that runs kexec is removed", g.kexecMember)
-			}
+			t.Run(c.lastName, func(t *testing.T) { c.lastCrash(g, t) })
 		})
 	}
 }
@@ -64,11 +71,12 @@ func TestKernel(t *testing.T) {
 // group is a running cluster of three VMs.
 type group struct {
 	*rig
+	series   []string // series names the kernel of each VM.
 	machines []*machine.Machine
 }
 
-func bootstrap(t *testing.T, series string) *group {
-	kernel := kernelOf(t, series)
+func bootstrap(t *testing.T, series []string) *group {
+	kernel := kernelOf(t, series[0])
 	dir := t.TempDir()
 	key, config := filepath.Join(dir, "cluster.key"), filepath.Join(dir, "rollcall.toml")
 	if out, err := exec.Command(binaries+"/rollcall", "keygen", key).CombinedOutput(); err != nil {
@@ -81,18 +89,19 @@ func bootstrap(t *testing.T, series string) *group {
 	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kexec", "kernel.test", "fence.test"} {
 		files["/bin/"+name] = filepath.Join(binaries, name)
 	}
-	g := &group{rig: newRig(t, series, files)}
-	for number := 1; number <= 3; number++ {
-		g.machines = append(g.machines, g.boot(number))
+	g := &group{rig: newRig(t, files), series: series}
+	for i := range series {
+		g.machines = append(g.machines, g.boot(i+1, series[i]))
 	}
 	g.runOnAll(g.machines, "sh", "-c", startDaemon)
 	return g
 }
 
-// checkProgramsLoad checks that the kernel's verifier accepts all BPF programs.
+// checkProgramsLoad checks that the kernel's verifier accepts all BPF programs. Before Linux 5.11 they count against
+// the limit on locked memory.
 func (g *group) checkProgramsLoad(t *testing.T) {
 	for binary, test := range map[string]string{"kernel.test": "TestProgramsLoad", "fence.test": "TestFenceDropsSpoofedPackets"} {
-		out := g.run(t, g.machines[0], "env", "ROLLCALL_REQUIRE_BPF=1", binary, "-test.v", "-test.run=^"+test+"$")
+		out := g.run(t, g.machines[0], "sh", "-c", "ulimit -l unlimited; ROLLCALL_REQUIRE_BPF=1 "+binary+" -test.v -test.run=^"+test+"$")
 		if !strings.Contains(out, "--- PASS: "+test) {
 			t.Errorf("no %s: %s", test, out)
 		}
@@ -110,15 +119,27 @@ func (g *group) checkKernelHeartbeats(t *testing.T) {
 	}
 }
 
-// roles returns the leader and the number of another VM.
+// checkDoctor checks that doctor predicts the kernel data plane, and notices whether the kernel has BPF timers.
+func (g *group) checkDoctor(t *testing.T) {
+	out := g.run(t, g.machines[0], "rollcall", "doctor")
+	if !strings.Contains(out, "loaded the BPF programs") || strings.Contains(out, "no BPF timers") != (g.series[0] == "5.10") {
+		t.Errorf("doctor reports on Linux %s:\n%s", g.series[0], out)
+	}
+}
+
+// roles waits until the preferred first VM leads, and returns it and the number of the second VM.
 func (g *group) roles(t *testing.T) (leader *machine.Machine, member int) {
 	t.Helper()
-	s := rollcallJSON[publish.StatusDocument](t, g.rig, g.machines[0], "status")
-	lead := slices.IndexFunc(g.machines, func(m *machine.Machine) bool { return m.Name == s.Leader })
-	if lead < 0 {
-		t.Fatalf("there is no leader: %+v", s)
+	leader = g.machines[0]
+	for deadline := time.Now().Add(commandTimeout); ; time.Sleep(time.Second) {
+		s := rollcallJSON[publish.StatusDocument](t, g.rig, leader, "status")
+		if s.Leader == leader.Name {
+			return leader, 2
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s does not lead: %+v", leader.Name, s)
+		}
 	}
-	return g.machines[lead], (lead+1)%len(g.machines) + 1
 }
 
 // removals returns the events recorded on m that removed the given node.
@@ -167,8 +188,17 @@ func (g *group) killAndRejoin(t *testing.T) {
 	member := g.machines[number-1]
 	member.Kill()
 	g.checkRemoved(t, leader, member)
-	g.machines[number-1] = g.boot(number)
+	g.machines[number-1] = g.boot(number, g.series[number-1])
 	g.run(t, g.machines[number-1], "sh", "-c", startDaemon)
+}
+
+// killLeader powers the leader off, and checks that the other nodes elect a successor and remove it.
+func (g *group) killLeader(t *testing.T) {
+	leader, _ := g.roles(t)
+	leader.Kill()
+	for _, m := range g.machines[1:] {
+		g.run(t, m, "rollcall", "wait", leader.Name, "gone")
+	}
 }
 
 // panicMember makes a member's kernel panic. The VM stays powered on, with its BPF programs in memory.

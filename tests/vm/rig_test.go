@@ -50,9 +50,8 @@ func buildAndRun(m *testing.M) int {
 type rig struct {
 	*testing.T
 	*machine.Network
-	kernel    *machine.Kernel
-	initramfs string
-	logs      string
+	files machine.Files // files lists what every VM contains.
+	logs  string        // logs is the directory of the console logs and the initramfs images.
 }
 
 // kernelCache returns the directory in which kernels are kept, and skips the test if none is named.
@@ -74,11 +73,9 @@ func kernelOf(t *testing.T, series string) *machine.Kernel {
 }
 
 // newRig creates a network for VMs that contain the given files.
-func newRig(t *testing.T, series string, files machine.Files) *rig {
+func newRig(t *testing.T, files machine.Files) *rig {
 	t.Helper()
-	r := &rig{T: t, kernel: kernelOf(t, series), logs: t.TempDir()}
-	r.initramfs = filepath.Join(r.logs, "initramfs")
-	r.must(r.kernel.Initramfs(t.Context(), r.initramfs, files))
+	r := &rig{T: t, files: files, logs: t.TempDir()}
 	var err error
 	r.Network, err = machine.NewNetwork(fmt.Sprintf("rc-vm%d", os.Getpid()))
 	r.must(err)
@@ -108,11 +105,22 @@ func (r *rig) must(err error) {
 	must.Do(r, err)
 }
 
-// boot starts a VM. The first command that is run in it waits until it is up.
-func (r *rig) boot(number int) *machine.Machine {
+// bootFiles returns a kernel and the path of its initramfs, which the first call builds.
+func (r *rig) bootFiles(series string) (kernel *machine.Kernel, initramfs string) {
 	r.Helper()
+	kernel, initramfs = kernelOf(r.T, series), filepath.Join(r.logs, "initramfs-"+series)
+	if _, err := os.Stat(initramfs); err != nil {
+		r.must(kernel.Initramfs(r.Context(), initramfs, r.files))
+	}
+	return kernel, initramfs
+}
+
+// boot starts a VM with a kernel of the given series. The first command that is run in it waits until it is up.
+func (r *rig) boot(number int, series string) *machine.Machine {
+	r.Helper()
+	kernel, initramfs := r.bootFiles(series)
 	m, err := r.Start(machine.Options{
-		Number: number, Kernel: r.kernel, Initramfs: r.initramfs, Log: filepath.Join(r.logs, fmt.Sprintf("n%d", number)),
+		Number: number, Kernel: kernel, Initramfs: initramfs, Log: filepath.Join(r.logs, fmt.Sprintf("n%d", number)),
 	})
 	r.must(err)
 	return m

@@ -38,7 +38,7 @@ type host struct {
 // starts without a host name, a key or a configuration.
 func TestService(t *testing.T) {
 	kernelOf(t, "6.1")
-	h := &host{rig: newRig(t, "6.1", nil), disk: debianDisk(t)}
+	h := &host{rig: newRig(t, nil), disk: debianDisk(t)}
 	h.start()
 	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
 	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
@@ -98,8 +98,9 @@ func TestService(t *testing.T) {
 
 func (h *host) start() {
 	h.Helper()
+	kernel, initramfs := h.bootFiles("6.1")
 	m, err := h.Start(machine.Options{
-		Number: 1, Kernel: h.kernel, Initramfs: h.initramfs, Disk: h.disk, Log: filepath.Join(h.logs, "n1"),
+		Number: 1, Kernel: kernel, Initramfs: initramfs, Disk: h.disk, Log: filepath.Join(h.logs, "n1"),
 	})
 	h.must(err)
 	h.Machine = m

@@ -12,9 +12,9 @@ import (
 )
 
 // fullPackages are the metapackages of Debian's full kernels. The cloud kernels do not include ib_ipoib.
-var fullPackages = map[string]string{
-	"6.1":  "linux-image-amd64",
-	"6.12": "linux-image-6.12-amd64",
+var fullPackages = map[string]metapackage{
+	"6.1":  {name: "linux-image-amd64"},
+	"6.12": {name: "linux-image-6.12-amd64"},
 }
 
 // softibSource is a kernel module that simulates InfiniBand adapters, a switch and a subnet administrator.

@@ -11,10 +11,17 @@ import (
 	"strings"
 )
 
-// packages maps each kernel series to the Debian 12 metapackage that depends on its newest kernel.
-var packages = map[string]string{
-	"6.1":  "linux-image-cloud-amd64",
-	"6.12": "linux-image-6.12-cloud-amd64",
+// metapackage is a Debian package that depends on the newest kernel of a series.
+type metapackage struct {
+	name  string
+	suite string // suite is the code name of the Debian release that contains it, or empty for this host's release.
+}
+
+// packages maps each kernel series to its metapackage.
+var packages = map[string]metapackage{
+	"5.10": {name: "linux-image-cloud-amd64", suite: "bullseye"},
+	"6.1":  {name: "linux-image-cloud-amd64"},
+	"6.12": {name: "linux-image-6.12-cloud-amd64"},
 }
 
 // modules lists the modules that VMs load, together with their dependencies. A kernel may have some of them built in.
@@ -30,14 +37,14 @@ type Kernel struct {
 	builtModules []string
 }
 
-// Fetch returns the cached kernel of a series, 6.1 or 6.12. The first call downloads the newest one.
+// Fetch returns the cached kernel of a series: 5.10, 6.1 or 6.12. The first call downloads the newest one.
 func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
 	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, packages)
 }
 
 // fetch returns the kernel in the directory root. If root does not exist, fetch downloads the kernel on which the
 // series' metapackage depends.
-func fetch(ctx context.Context, root, series string, metapackages map[string]string) (*Kernel, error) {
+func fetch(ctx context.Context, root, series string, metapackages map[string]metapackage) (*Kernel, error) {
 	root, err := filepath.Abs(root)
 	if err != nil {
 		return nil, err
@@ -55,8 +62,8 @@ func fetch(ctx context.Context, root, series string, metapackages map[string]str
 }
 
 // download unpacks the kernel package next to root, and renames it to root once it is complete.
-func download(ctx context.Context, root, metapackage string) error {
-	if metapackage == "" {
+func download(ctx context.Context, root string, meta metapackage) error {
+	if meta.name == "" {
 		return errors.New("unknown kernel series")
 	}
 	if err := os.MkdirAll(filepath.Dir(root), 0o755); err != nil {
@@ -67,17 +74,17 @@ func download(ctx context.Context, root, metapackage string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	if downloadPackage(ctx, scratch, metapackage) != nil { // apt's package lists may be missing or out of date.
+	if downloadPackage(ctx, scratch, meta) != nil { // apt's package lists may be missing or out of date.
 		if _, err := command(ctx, "", "apt-get", "update", "--error-on=any"); err != nil {
 			return err
 		}
-		if err := downloadPackage(ctx, scratch, metapackage); err != nil {
+		if err := downloadPackage(ctx, scratch, meta); err != nil {
 			return err
 		}
 	}
 	archives, err := filepath.Glob(scratch + "/*.deb")
 	if err != nil || len(archives) != 1 {
-		return fmt.Errorf("downloading %s yielded %d archives, %w", metapackage, len(archives), err)
+		return fmt.Errorf("downloading %s yielded %d archives, %w", meta.name, len(archives), err)
 	}
 	unpacked := scratch + "/unpacked"
 	if _, err := command(ctx, scratch, "dpkg-deb", "--extract", archives[0], unpacked); err != nil {
@@ -85,7 +92,7 @@ func download(ctx context.Context, root, metapackage string) error {
 	}
 	releases, err := filepath.Glob(unpacked + "/lib/modules/*")
 	if err != nil || len(releases) != 1 {
-		return fmt.Errorf("%s has %d releases, %w", metapackage, len(releases), err)
+		return fmt.Errorf("%s has %d releases, %w", meta.name, len(releases), err)
 	}
 	if _, err := command(ctx, scratch, "depmod", "--basedir", unpacked, filepath.Base(releases[0])); err != nil {
 		return err
@@ -94,18 +101,49 @@ func download(ctx context.Context, root, metapackage string) error {
 }
 
 // downloadPackage downloads the package on which a metapackage depends.
-func downloadPackage(ctx context.Context, dir, metapackage string) error {
-	depends, err := command(ctx, dir, "apt-cache", "depends", "--important", metapackage)
+func downloadPackage(ctx context.Context, dir string, meta metapackage) error {
+	options, err := aptOptions(ctx, dir, meta.suite)
+	if err != nil {
+		return err
+	}
+	depends, err := command(ctx, dir, "apt-cache", append(options, "depends", "--important", meta.name)...)
 	if err != nil {
 		return err
 	}
 	_, image, ok := strings.Cut(depends, "Depends: ")
 	if !ok {
-		return fmt.Errorf("package %s depends on no kernel", metapackage)
+		return fmt.Errorf("package %s depends on no kernel", meta.name)
 	}
 	image, _, _ = strings.Cut(image, "\n")
-	_, err = command(ctx, dir, "apt-get", "download", image)
+	_, err = command(ctx, dir, "apt-get", append(options, "download", image)...)
 	return err
+}
+
+// aptOptions returns the options with which apt sees only the given suite, on the Debian mirror that this host uses.
+// It downloads the suite's package list into dir, so the host's own lists stay unchanged. The empty suite needs no
+// options.
+func aptOptions(ctx context.Context, dir, suite string) ([]string, error) {
+	if suite == "" {
+		return nil, nil
+	}
+	mirrors, err := command(ctx, dir, "apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian")
+	if err != nil {
+		return nil, err
+	}
+	mirror, _, ok := strings.Cut(mirrors, "\n")
+	if !ok {
+		return nil, errors.New("apt has no package list from a Debian mirror")
+	}
+	source := fmt.Sprintf("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] %s %s main\n", mirror, suite)
+	if err := errors.Join(os.WriteFile(dir+"/sources.list", []byte(source), 0o644), os.MkdirAll(dir+"/lists/partial", 0o755)); err != nil {
+		return nil, err
+	}
+	options := []string{
+		"-o", "Dir::Etc::SourceList=" + dir + "/sources.list", "-o", "Dir::Etc::SourceParts=-",
+		"-o", "Dir::State::Lists=" + dir + "/lists", "-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache=" + dir,
+	}
+	_, err = command(ctx, dir, "apt-get", append(options, "update", "--error-on=any")...)
+	return options, err
 }
 
 // WithModules returns a copy of the kernel whose guests also load the named modules.
