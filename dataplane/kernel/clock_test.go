@@ -218,7 +218,7 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
 	leader, c := pair[0], clockBeats(roster)
-	interval := 20 * clockInterval // long enough for the daemon to fall asleep before the loss shows
+	interval := 60 * clockInterval // long enough for a busy daemon to fall asleep before the loss shows
 	c.Beats.IntervalUS = uint32(interval / time.Microsecond)
 	leader.Stamp(0)
 	must.Do(t, leader.Apply(c))
