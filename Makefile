@@ -140,11 +140,12 @@ test: vet bpffs-if-root ## run the tests, layer by layer; without root, some of 
 layer-%:
 	@echo '== $*'; trap 'echo "== $* took $$SECONDS s"' EXIT; go test $(TESTFLAGS) $($*)
 
+# Three guests keep virtual time, so they may share two CPUs.
 .PHONY: test-vm
 test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -timeout 14m ./tests/vm/...
+		go test -count=1 -p 1 -parallel 3 -timeout 14m ./tests/vm/...
 
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
