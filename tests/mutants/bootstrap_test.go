@@ -37,9 +37,13 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestClosedInstanceIsNotAdopted", breaks: "continues the closed instance",
 	},
 	{
-		name:    "a founder that hears that an instance was closed never joins it again",
-		patches: []patch{{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Before(Current(r)) || l.Instance == r.Instance && r.Closed ||"}},
-		check:   "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
+		name: "a founder that hears that an instance was closed never joins it again",
+		patches: []patch{
+			closedForAll,
+			{"internal/member/record.go", "Instance: o.Instance, Tried: o.Instance,", "Instance: o.Instance, Closed: o.Closed, Tried: o.Instance,"},
+			{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Before(Current(r)) || l.Instance == r.Instance && r.Closed ||"},
+		},
+		check: "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
 	},
 	{
 		name:    "a shutdown by a removed founder closes the instance for the remaining members",
@@ -183,7 +187,17 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "the register of a group keeps its host from voting for a new instance",
 		patches: []patch{{"internal/hierarchy/host.go", "top != nil && top.Founder().HasYielded()", "top != nil && false"}},
+		check:   "sim TestFoundersWithGroupsOutlastDeadProposer", breaks: "FAIL: TestFoundersWithGroups",
+	},
+	{
+		name:    "a host rejoins its old group before it has voted for a new instance",
+		patches: []patch{{"internal/node/bootstrap.go", "\t\tn.Founder.DeferredProposal = m\n", ""}},
 		check:   "sim TestFoundersWithGroupsOutlastDeadProposer", breaks: "do not agree",
+	},
+	{
+		name:    "a founder keeps its register of an abandoned instance",
+		patches: []patch{{"internal/node/bootstrap.go", " && max(n.Reg.Instance, n.HostInstance) > n.Founder.Abandoned", ""}},
+		check:   "sim TestAbandonBesideSurvivingRegister", breaks: "do not agree",
 	},
 }
 

@@ -164,7 +164,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart assigns generations that a group has already used",
-		patches: []patch{{"internal/record/numbers.go", "LastAttempt(r), r.Reserved}", "LastAttempt(r)}"}},
+		patches: []patch{{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}},
 		check:   "sim TestOldGroupGetsAnUnusedGeneration", breaks: "generation",
 	},
 	{
@@ -226,5 +226,10 @@ var recoveryMutants = []mutant{
 		name:    "a proposer that remains a member of the old generation keeps its proposal",
 		patches: []patch{{"internal/node/node.go", "\tn.dropUnsentVotes()\n", ""}},
 		check:   "sim TestVotersRejoinAfterOvertakenRestart", breaks: "no agreement after",
+	},
+	{
+		name:    "an attempt at a later instance makes an old answer withdraw a restart",
+		patches: []patch{{"internal/record/record.go", "return !NewLifetime(r.Instance, r.TriedGeneration).Before(l)", "return !NewLifetime(r.Tried, r.TriedGeneration).Before(l)"}},
+		check:   "sim TestDelayedStateWithdrawsNoLaterVote", breaks: "G3",
 	},
 }

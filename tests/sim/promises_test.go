@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,4 +92,17 @@ func TestWithdrawnPromiseDeposesNoLeader(t *testing.T) {
 	if s.Run(10 * time.Second); n[5].reg.Promised != ballot {
 		t.Errorf("the ballot has changed from %v to %v", ballot, n[5].reg.Promised)
 	}
+}
+
+// TestVoterNamesTheProposerThatItWaitsFor lets generation 1 continue after a failed restart, whose proposer stays off.
+func TestVoterNamesTheProposerThatItWaitsFor(t *testing.T) {
+	s, n := startWithFailedRestart(t)
+	s.partition()
+	s.Run(time.Minute)
+	if got := n[3].status().Awaiting; !strings.Contains(got, "n00 to withdraw its restart") {
+		t.Errorf("the voter awaits %q", got)
+	}
+	n[3].killDaemon()
+	n[3].startDaemon()
+	s.agree(n[2:], time.Minute)
 }

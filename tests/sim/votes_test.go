@@ -60,12 +60,19 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	s.expectOneValidSide(n[0], n[1])
 }
 
-// TestVoteBindsAJoiningRegister changes the partition when n03 has taken its slot in generation 3, but has not heard a
-// heartbeat. Generation 2 gives it the same slot. No message is lost except through the partitions.
+// TestVoteBindsAJoiningRegister delays the roster of generation 3 to n03 until the partition has changed, so n03 takes
+// its slot but hears no heartbeat. Generation 2 gives it the same slot.
 func TestVoteBindsAJoiningRegister(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 2, 3)
-	s.until(s.Now+time.Second, func() bool { return n[3].reg.State == control.RegisterJoining })
+	var delayed []*control.Message
+	s.until(s.Now+time.Second, func() bool {
+		delayed, n[3].daemon.inbox = append(delayed, n[3].daemon.inbox...), nil
+		return slices.ContainsFunc(delayed, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+	})
 	s.partition(n[0], n[3])
+	s.Run(5 * time.Millisecond)
+	n[3].daemon.inbox = append(n[3].daemon.inbox, delayed...)
+	n[3].scheduleStep()
 	s.Run(time.Minute)
 	s.expectOneValidSide(n[0], n[1])
 }
@@ -89,29 +96,24 @@ func (s scenario) expectOneValidSide(a, b *host) {
 	}
 }
 
-// TestFoundersWithGroupsOutlastDeadProposer cuts two of five founders off, and power-cycles the others. Their proposer
+// TestFoundersWithGroupsOutlastDeadProposer cuts two of five groups off, and power-cycles the others. Their proposer
 // dies when one vote for instance 2 is on disk. The network is then repaired, so four founders run and are connected.
 func TestFoundersWithGroupsOutlastDeadProposer(t *testing.T) {
-	one := defaults(1)
-	for name, o := range map[string]Options{"one group": one, "five groups": multiGroup(5, 1)} {
-		t.Run(name, func(t *testing.T) {
-			o.Kernel, o.Founders, o.Contacts = true, 5, 5
-			s := newScenario(t, o)
-			n := s.hosts
-			each(n, (*host).powerOn)
-			s.agree(n, time.Minute)
-			s.Run(5 * time.Second)
-			s.partition(n[3], n[4])
-			each(n[:3], (*host).powerOff)
-			each(n[:3], (*host).powerOn)
-			s.until(s.Now+time.Minute, func() bool { return len(n[1].record().Votes) > 0 })
-			if v := n[1].record().Votes; len(v) != 1 || v[0].Instance != 2 || v[0].Proposer != n[0].name {
-				t.Fatalf("the scenario needs a vote for instance 2 of the first founder: %+v", v)
-			}
-			n[0].powerOff()
-			s.partition()
-			s.agree(n[1:], 5*time.Minute)
-		})
+	for seed := range uint64(4) {
+		o := multiGroup(5, 3)
+		o.Seed, o.Kernel, o.Founders, o.Contacts, o.FoundWait = seed, true, 5, 5, 10*time.Second
+		s := startCluster(t, o)
+		n, cut := s.ranked, append(s.hostsIn(3), s.hostsIn(4)...)
+		s.partition(cut...)
+		each(s.except(cut...), (*host).powerOff)
+		each(s.except(cut...), (*host).powerOn)
+		s.until(s.Now+time.Minute, func() bool { return len(n[1].record().Votes) > 0 })
+		if v := n[1].record().Votes; len(v) != 1 || v[0].Instance != 2 || v[0].Proposer != n[0].name {
+			t.Fatalf("the scenario needs a vote for instance 2 of the first founder: %+v", v)
+		}
+		n[0].powerOff()
+		s.partition()
+		s.agree(n[1:], 30*time.Second)
 	}
 }
 
@@ -137,5 +139,62 @@ func TestVotersRejoinAfterOvertakenRestart(t *testing.T) {
 		if !s.Until(time.Minute, func() bool { return s.agreed(n) }) {
 			t.Errorf("seed %d: no agreement after a minute; n00 has the votes %+v\n%s", seed, n[0].record().Votes, s.Describe())
 		}
+	}
+}
+
+// TestDelayedStateWithdrawsNoLaterVote lets n00 propose instance 2, withdraw it, and restart instance 1 instead. One
+// answer of n00 from between the two proposals reaches n01 after n01 has voted for the restart.
+func TestDelayedStateWithdrawsNoLaterVote(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+	s.partition(n[3], n[4])
+	each(n[:3], (*host).powerOff)
+	each(n[:3], (*host).powerOn)
+	s.until(s.Now+time.Minute, func() bool { return len(n[0].record().Votes) > 0 })
+	if v := n[0].record().Votes; len(v) != 1 || v[0].Instance != 2 {
+		t.Fatalf("the scenario needs a proposal of instance 2: %+v", v)
+	}
+	s.partition(n[2], n[4])
+	var answer *control.Message
+	voted := hasVotes(n[0], 2, n[1], n[3])
+	s.until(s.Now+time.Minute, func() bool {
+		n[1].daemon.inbox = slices.DeleteFunc(n[1].daemon.inbox, func(m *control.Message) bool {
+			if m.Kind == control.MessageState && m.From.Name == n[0].name && len(m.State.Record.Votes) == 0 {
+				answer = m
+			}
+			return m.Kind == control.MessagePropose && m.Instance == 2
+		})
+		return voted()
+	})
+	if answer == nil || !voted() {
+		t.Fatalf("the scenario needs an answer and a restart\n%s", s.Describe())
+	}
+	s.partition(n[0], n[3])
+	n[1].daemon.inbox = append(n[1].daemon.inbox, answer)
+	n[1].scheduleStep()
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestAbandonBesideSurvivingRegister abandons an instance on two founders, one or both of which have kept their
+// registers.
+func TestAbandonBesideSurvivingRegister(t *testing.T) {
+	for _, rebooted := range [][]int{{0}, {1}, nil} {
+		o := defaults(1)
+		o.Hosts, o.Kernel, o.FoundWait = 7, true, 10*time.Second
+		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+		s := startGroupWith(t, o)
+		n := s.hosts
+		each(n[2:], (*host).powerOff)
+		for _, i := range rebooted {
+			n[i].powerOff()
+			n[i].powerOn()
+		}
+		s.Run(30 * time.Second)
+		n[0].command(control.OrderAbandon, 1)
+		n[1].command(control.OrderAbandon, 1)
+		s.agree(n[:2], 20*time.Second)
 	}
 }

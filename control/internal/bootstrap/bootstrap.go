@@ -68,8 +68,8 @@ type Founder struct {
 	Evidence record.InstanceRecord
 	// Votes lists the nodes that have voted for the proposal.
 	Votes []string
-	// DeferredProposal is a proposal that this node votes for once its register has promised the generation, or once
-	// any old lease has ended.
+	// DeferredProposal is a proposal that this node votes for once its register has promised the generation, its
+	// host has given up its registers, or any old lease has ended.
 	DeferredProposal *protocol.Message
 
 	// Announcement is a leader's announcement that this founder must confirm once it is on disk.
@@ -158,7 +158,7 @@ func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
 	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known, first, pollInterval) {
 		return false
 	}
-	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) > f.Abandoned {
+	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) != 0 {
 		n.YieldRegisters(&known) // MayTakePart would reject the proposal.
 		return false
 	}

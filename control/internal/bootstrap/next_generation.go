@@ -133,7 +133,7 @@ func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
 }
 
 // MayTakePart reports whether this node may take part in a lifetime. It must follow no leader, and hold no register
-// of a later lifetime or of an earlier instance that is not abandoned.
+// of a later lifetime or of an earlier instance.
 func (f *Founder) MayTakePart(n Node, l record.Lifetime) bool {
 	held := max(n.Register().Instance, n.Host().HostInstance)
 	switch {
@@ -144,7 +144,7 @@ func (f *Founder) MayTakePart(n Node, l record.Lifetime) bool {
 	case held == l.Instance && held != 0:
 		return n.Register().State == rules.RegisterVacant || n.HasLostLeader()
 	}
-	return held <= f.Abandoned
+	return held == 0
 }
 
 // Promise makes a surviving register promise the generation of l, and reports whether it has done so.

@@ -156,7 +156,7 @@ func (k *RecordKeeper) IsUnsaved() bool {
 func (k *RecordKeeper) Begin(l record.Lifetime, epoch uint64, r *rules.Roster) {
 	k.InstanceRecord = record.InstanceRecord{
 		Instance: l.Instance, Generation: l.Generation, Epoch: epoch, Settled: true,
-		Tried: k.Tried, TriedGeneration: k.TriedGeneration, Virtual: k.Virtual,
+		Tried: k.Tried, TriedGeneration: l.Generation, Virtual: k.Virtual,
 	}
 	for i := range r.Seats {
 		k.Voters = append(k.Voters, record.Voter{Name: r.Seats[i].Name, RPC: r.Seats[i].RPC})

@@ -74,16 +74,18 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
 func (n *Node) HandleBootstrapProposal(m *protocol.Message) {
 	if m.Version != 0 && max(n.Reg.Instance, n.HostInstance) < m.Instance && n.YieldRegisters(&m.State.Record) {
-		return // The node votes when the proposal is repeated.
+		// The node must vote before the host's group admits it again.
+		n.Founder.DeferredProposal = m
+		return
 	}
 	n.Founder.Vote(n.ForBootstrap(), m)
 }
 
 // YieldRegisters gives up all registers of this host, so that it can take part in a new instance, and reports whether
-// it did. It does so only if the host has no leader, and if the evidence contains a vote for another proposal. Such a
-// vote can rule out a restart of the top level, which would keep the registers.
+// it did. It does so only if the host has no leader, and if no restart of the top level will keep the registers. That
+// is the case if their instance is abandoned, and is likely if the evidence contains a vote for another proposal.
 func (n *Node) YieldRegisters(evidence *record.InstanceRecord) bool {
-	if len(evidence.Votes) == 0 || !n.HasLostLeader() {
+	if len(evidence.Votes) == 0 && max(n.Reg.Instance, n.HostInstance) > n.Founder.Abandoned || !n.HasLostLeader() {
 		return false
 	}
 	n.handleRemoval("another instance of the cluster is about to start")

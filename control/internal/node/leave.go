@@ -6,6 +6,7 @@ import (
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -85,10 +86,10 @@ func (n *Node) leaveClosed(instance uint32) {
 		return
 	}
 	if len(n.Cfg.Founders) > 0 {
-		if n.Record.Instance != instance { // The node never learned the voters of this instance.
-			n.Record.Instance, n.Record.Epoch, n.Record.Voters, n.Record.Joiners = instance, 0, nil, nil
+		if n.Record.Instance < instance { // The node never learned the voters of this instance.
+			n.Record.Learn(&record.InstanceRecord{Instance: instance})
 		}
-		n.Record.Closed = true
+		n.Record.Closed = n.Record.Closed || n.Record.Instance == instance
 		n.Record.Write()
 	}
 	n.Leaving = true

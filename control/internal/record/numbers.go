@@ -39,11 +39,9 @@ func OwnerOfGenerations(r *rules.Roster) (owner uint16) {
 // NextGeneration returns the first generation of r's instance that is above promised, and that r does not know to have
 // been started, voted for or reserved.
 func NextGeneration(r *InstanceRecord, promised uint16) uint16 {
-	last := max(Current(r).Generation, promised)
-	for _, l := range [...]Lifetime{LastAttempt(r), r.Reserved} {
-		if l.Instance == r.Instance {
-			last = max(last, l.Generation)
-		}
+	last := max(Current(r).Generation, r.TriedGeneration, promised)
+	if r.Reserved.Instance == r.Instance {
+		last = max(last, r.Reserved.Generation)
 	}
 	return last + 1
 }

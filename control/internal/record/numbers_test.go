@@ -7,7 +7,8 @@ func TestNextGenerationSkipsEveryKnownNumber(t *testing.T) {
 		3: {Instance: 1, Generation: 1},
 		4: {Instance: 1, Generation: 3},
 		6: {Instance: 1, Generation: 3, Tried: 1, TriedGeneration: 5},
-		8: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 9, Reserved: Lifetime{1, 7}},
+		7: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 6},
+		8: {Instance: 1, Generation: 3, Tried: 2, TriedGeneration: 4, Reserved: Lifetime{1, 7}},
 	} {
 		if got := NextGeneration(&r, 2); got != want {
 			t.Errorf("after %+v and a promise to generation 2 comes generation %d, want %d", r, got, want)
@@ -42,5 +43,15 @@ func TestReservationEndsWithItsGenerationOrInstance(t *testing.T) {
 		if r.Learn(&c.other); r.Reserved != c.want {
 			t.Errorf("after learning %+v, %v is reserved, want %v", c.other, r.Reserved, c.want)
 		}
+	}
+}
+
+// TestRecordOfOldReleaseKeepsGeneration merges the record of a daemon that reports no generation.
+func TestRecordOfOldReleaseKeepsGeneration(t *testing.T) {
+	r := InstanceRecord{Instance: 1, Generation: 3, Epoch: FirstEpoch(3)}
+	later := InstanceRecord{Instance: 1, Generation: 3, Epoch: FirstEpoch(3) + 1}
+	old := later.InFirstForm()
+	if r.Learn(&old); !Forbids(&r, NewLifetime(1, 2)) {
+		t.Errorf("the record has gone back to %+v, and allows generation 2", Current(&r))
 	}
 }

@@ -35,7 +35,7 @@ type InstanceRecord struct {
 	Closed bool `json:"closed"`
 	// Votes lists the votes for later lifetimes of the cluster in ascending order, except those whose proposals are
 	// known to be withdrawn. Tried is the highest instance that this founder has ever voted for, and TriedGeneration is
-	// the highest generation of that instance.
+	// the highest generation of Instance. Neither ever decreases, so a proposer uses no number twice.
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
@@ -80,14 +80,20 @@ func VotedFor(v *FoundVote) Lifetime { return NewLifetime(v.Instance, v.Generati
 // Current returns the lifetime whose voters r lists.
 func Current(r *InstanceRecord) Lifetime { return NewLifetime(r.Instance, r.Generation) }
 
-// LastAttempt returns the latest lifetime that the owner of r has ever voted for.
-func LastAttempt(r *InstanceRecord) Lifetime { return NewLifetime(r.Tried, r.TriedGeneration) }
-
 // NoteAttempt records that l was voted for, so that no later proposal reuses its number.
 func NoteAttempt(r *InstanceRecord, l Lifetime) {
-	if r.Tried == 0 || LastAttempt(r).Before(l) {
-		r.Tried, r.TriedGeneration = l.Instance, l.Generation
+	if r.Tried = max(r.Tried, l.Instance); l.Instance == r.Instance {
+		r.TriedGeneration = max(r.TriedGeneration, l.Generation)
 	}
+}
+
+// hasTried reports whether the owner of r has used up the number of l. If it has proposed l, then r is newer than that
+// proposal. A withdrawn attempt at a later instance says nothing about the restarts of the current one.
+func hasTried(r *InstanceRecord, l Lifetime) bool {
+	if l.Generation == 1 {
+		return r.Tried >= l.Instance
+	}
+	return !NewLifetime(r.Instance, r.TriedGeneration).Before(l)
 }
 
 // Voter identifies a voter of the top level by its name and RPC address.
@@ -100,7 +106,7 @@ type Voter struct {
 func Withdrew(s *FoundState, v *FoundVote) bool {
 	r, l := &s.Record, VotedFor(v)
 	started := s.Register == v.Instance && l.Generation == 1 || Current(r) == l
-	return !started && !LastAttempt(r).Before(l) && !HasVote(r, l, v.Proposer)
+	return !started && hasTried(r, l) && !HasVote(r, l, v.Proposer)
 }
 
 // HasVote reports whether r contains a vote for the proposer's proposal of l.
@@ -135,21 +141,19 @@ func compareViews(a, b *InstanceRecord) int {
 // had been removed, and the other members continued without it. The epochs do not matter, because a founder records
 // only the first view of each set of voters that it sees.
 func (r *InstanceRecord) Learn(o *InstanceRecord) {
-	if o.Tried != 0 {
-		NoteAttempt(r, LastAttempt(o))
-	}
 	if virtual.Later(o.Virtual, r.Virtual) {
 		r.Virtual = o.Virtual
 	}
 	switch {
 	case o.Instance > r.Instance:
-		r.Instance, r.Closed = o.Instance, o.Closed
+		r.Instance, r.Closed, r.TriedGeneration = o.Instance, o.Closed, 0
 		CopyView(r, o)
 	case o.Instance == r.Instance:
 		sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)
 		if compareViews(o, r) > 0 {
-			r.Closed = r.Closed && sameVoters
+			generation := max(r.Generation, o.Generation)
 			CopyView(r, o)
+			r.Generation, r.Closed = generation, r.Closed && sameVoters
 		}
 		r.Closed = r.Closed || o.Closed && (sameVoters || compareViews(o, r) == 0)
 		if compareViews(o, r) == 0 {
@@ -163,6 +167,9 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 				r.Anchor = o.Anchor
 			}
 		}
+	}
+	if r.Tried = max(r.Tried, o.Tried); o.Instance == r.Instance {
+		r.TriedGeneration = max(r.TriedGeneration, o.TriedGeneration)
 	}
 	if r.Reserved.Before(o.Reserved) {
 		r.Reserved = o.Reserved
