@@ -193,9 +193,15 @@ test-ulfm: bpffs site-tools bin/conda/openmpi ## shrink a ULFM job with Open MPI
 test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
 	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
 
+.PHONY: test-applications
+test-applications: bpffs site-tools ## run GROMACS and LAMMPS through a crash, and compare their results (root; installs them)
+	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='gmx_mpi:gromacs lmp:lammps'
+	ROLLCALL_SITE=1 go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestApplications -args -applications
+
 .PHONY: bench-mpi
-bench-mpi: bpffs mpi-tools ## measure how soon an MPICH job is signaled and restarted after a crash (root; installs MPICH)
-	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MPICHRestart -benchtime 11x
+bench-mpi: bpffs mpi-tools ## measure how soon an MPICH job computes again after a crash, and the memory per node (root; installs MPICH)
+	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MPICHRestart -benchtime 5x
+	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MemoryPerNode -benchtime 1x
 
 .PHONY: vet
 vet: ## run go vet

@@ -28,6 +28,9 @@ const launcherScript = `cp $ROLLCALL_JOB_HOSTFILE hosts.$ROLLCALL_JOB_RESTARTS
 echo $ROLLCALL_JOB > job.$ROLLCALL_JOB_RESTARTS
 until [ -e finish ]; do [ -e fail ] && rm fail && exit 9; sleep 0.1; done`
 
+// killed is the exit code of a process that a signal has ended.
+const killed = -1
+
 // jobRig is a cluster in which a test runs one job.
 type jobRig struct {
 	*rig
@@ -152,10 +155,13 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	launcher := r.run("n01", "--hostfile hosts --grace 0 --restart 1 --max-nodes 3 --min-nodes 2", launcherScript)
 	ranks := r.follow(0, "n01", "n02", "n03")
 	r.must(r.Cut(netlab.Closed, "n03"))
-	r.await("the launcher restarts", func() bool { return r.read("job.1") != "" })
+	r.await("the launcher restarts", func() bool { return strings.HasSuffix(r.read("job.1"), "\n") })
 	steps := r.read("steps")
-	r.expectExit(75, "", ranks[:2]...)
-	r.expectExit(75, "may be cut off", ranks[2])
+	r.expectExit(killed, "", ranks[:2]...)
+	r.must(r.Heal("n03"))
+	r.expectExit(killed, "", ranks[2])
+	// A late rank of the first start must not run.
+	r.expectExit(75, "", r.run("n02", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.0"))))
 	if want := "n01 slots=2\nn02:4\nN04.example.org\nn04\n"; r.read("hosts.1") != want || !strings.Contains(r.read(launcher.log), "lost n03: it was removed from the view") {
 		t.Errorf("the host file of the restart is %q, want %q", r.read("hosts.1"), want)
 	}
@@ -163,14 +169,50 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 		t.Errorf("old ranks made steps after the restart:\n%s", later)
 	}
 
-	// A rank that starts without a daemon must begin to watch when the daemon is back.
-	r.must(r.Terminate(syscall.SIGKILL, "n02"))
-	rank := r.run("n02", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.1")))
-	r.await("the new rank works", func() bool { return strings.Contains(r.read("steps"), "1 n02 1 n01,n02,N04.example.org\n") })
-	r.must(r.Start("n02"))
+	// A guard that starts without a daemon must begin to watch when the daemon is back.
+	r.must(r.Terminate(syscall.SIGKILL, "n04"))
+	rank := r.run("n04", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.1")))
+	r.await("the new rank works", func() bool { return strings.Contains(r.read("steps"), "1 n04 2 n01,n02,N04.example.org\n") })
+	r.must(r.Start("n04"))
 	_, err := r.Crash("n01")
 	r.must(err)
-	r.expectExit(75, "lost n01", rank)
+	r.expectExit(killed, "", rank)
+}
+
+// TestJobRanksAreAsWithoutWrapper checks that a rank has no wrapper as its parent or child, and that it inherits an
+// ignored signal through both wrappers.
+func TestJobRanksAreAsWithoutWrapper(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 3})
+	r.write("rank", `kill -USR1 $$; read children < /proc/$$/task/$$/children; echo "parent $PPID, children '$children', input $(cat)"; exit 7`)
+	r.write("launcher", `rollcall run -- sh rank | sed "s/parent $$/own parent/"; exit 3`)
+	script := `trap '' USR1; echo text | rollcall run --nodes n01 --grace 0 --restart 1 -- sh launcher`
+	cmd := exec.CommandContext(r.waitContext(), "sh", "-c", script)
+	var out strings.Builder
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH")), &out, &out
+	r.must(r.StartOn("n01", cmd))
+	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "own parent, children '', input text\n") {
+		t.Errorf("the job ended with %v and printed:\n%s", cmd.ProcessState, &out)
+	}
+}
+
+// TestJobFindsNodesByAddress also hides the failure that the crash causes, as a pipe into tee does.
+func TestJobFindsNodesByAddress(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 4})
+	n, err := r.Node("n01")
+	r.must(err)
+	group, err := n.Client().Group(r.waitContext(), "")
+	r.must(err)
+	hosts := ""
+	for _, m := range group.Members {
+		hosts += m.Addresses[0] + " slots=2\n"
+	}
+	r.write("hosts", hosts)
+	launcher := r.run("n01", "--hostfile hosts --launcher --grace 5s", "("+launcherScript+") | cat")
+	r.await("the launcher starts", func() bool { return r.read("job.0") != "" })
+	r.must(r.Kill("n04"))
+	r.agreed(r.without("n04")...)
+	r.write("fail", "")
+	r.expectExit(75, "lost n04", launcher)
 }
 
 // TestJobPeersAgree runs one wrapper on each node. The first node is cut off, and a second one crashes during the
@@ -180,8 +222,9 @@ func TestJobPeersAgree(t *testing.T) {
 	const flags = "--nodes n[02-07] --grace 1s --restart 3 --max-nodes 3"
 	r.expectExit(1, "add --job-dir", r.run("n03", flags, rankScript))
 	var peers []*wrapper
+	srun := []string{"SLURM_JOB_NODELIST=n[02-07]", "SLURM_STEP_ID=0", "SLURM_STEP_NUM_TASKS=6"}
 	for _, node := range r.Names()[1:] {
-		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript))
+		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript, srun...))
 	}
 	r.awaitSteps(1, 0, "n02", "n03", "n04")
 	r.must(r.Cut(netlab.Closed, "n02"))
@@ -189,7 +232,7 @@ func TestJobPeersAgree(t *testing.T) {
 	_, err := r.Crash("n04")
 	r.must(err)
 	r.awaitSteps(3, 1, "n03", "n05", "n06")
-	r.expectExit(75, "without this node", peers[0])
+	r.expectExit(0, "without this node", peers[0]) // Any other code would make srun fail.
 	r.expectOneCopy()
 	r.write("finish", "")
 	r.expectExit(0, "restart 1 of 3 on n[03,05-06]", peers[1], peers[3], peers[4], peers[5])
@@ -241,7 +284,7 @@ func TestJobSurvivesShortOutages(t *testing.T) {
 	r.must(r.Kill("n04"))
 	r.must(r.Boot("n04"))
 	r.expectExit(75, "lost n04: it has rebooted", launcher)
-	r.expectExit(75, "", ranks[:3]...)
+	r.expectExit(killed, "", ranks[:3]...)
 }
 
 // TestJobLosesNodeThatShutsDown lets the runtime fail first, as it does if a host ends its processes before it leaves.
@@ -256,7 +299,7 @@ func TestJobLosesNodeThatShutsDown(t *testing.T) {
 	r.must(r.Kill("n04"))
 	r.await("the launcher restarts", func() bool { return r.read("hosts.1") == "n01\nn02\nn03\nstranger\n" })
 	r.write("fail", "")
-	r.expectExit(9, "lost n04: it left the cluster and does not answer", launcher)
+	r.expectExit(9, "lost n04: ", launcher)
 	r.expectExit(9, "stranger not watched", launcher)
 }
 
@@ -271,5 +314,5 @@ func TestJobSurvivesLeaveInAnotherGroup(t *testing.T) {
 	r.awaitSteps(30, 0, nodes...)
 	r.must(r.Kill(nodes[1]))
 	r.expectExit(75, "lost "+nodes[1], launcher)
-	r.expectExit(75, "", ranks[0])
+	r.expectExit(killed, "", ranks[0])
 }

@@ -13,33 +13,50 @@ import (
 )
 
 const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
-it has been out of the view for the grace period, has rebooted, or has shut down. All descendants
-of the command then get SIGTERM, and SIGKILL at most a second later, and the exit code is 75.
-Otherwise the standard streams, signals and exit code are those of the command. No privileges are
-needed.
+it has rebooted, or has been out of the view for the grace period and does not answer. All
+processes of the job then get SIGTERM, and SIGKILL at most a second later. The exit code is 75, and
+a Slurm batch job is requeued if it allows that. Otherwise the standard streams, signals and exit
+code are those of the command. The processes on a node that is cut off are paused, and continue if
+the job has not been restarted. No privileges are needed.
 
-The nodes default to those of the Slurm or PBS job. Without a daemon or a valid view, the command
-runs unwatched after a warning. With --restart, it starts again on the remaining nodes. Each start
-sets these variables:
+With --restart, the command starts again on the remaining nodes. If it is srun, mpirun, mpiexec or
+torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes default to those in the
+command, and then to those of the Slurm or PBS job. Without a daemon or a valid view, the command
+runs unwatched after a warning. Each start sets these variables for other commands:
 
   ROLLCALL_JOB_NODES       the nodes, separated by commas
   ROLLCALL_JOB_NNODES      their number
-  ROLLCALL_JOB_HOSTFILE    a file on this host with their lines from --hostfile, or their names
+  ROLLCALL_JOB_HOSTFILE    a file on this host that lists them with their slots
   ROLLCALL_JOB_FIRST_NODE  the first of them
   ROLLCALL_JOB_NODE_RANK   the position of this node among them, from 0, or -1
   ROLLCALL_JOB_RESTARTS    the number of restarts so far
 
-Wrap both the launcher and the ranks, so that a node that is cut off ends its own ranks. An inner
-wrapper follows the outer one, and ignores its own options. If each node runs its own launcher, as
-with torchrun, the wrappers agree on restarts through --job-dir.`
+Outside Slurm, such a command must put "rollcall run --" in front of each rank's program, so that a
+node that is cut off pauses its ranks. That inner wrapper ignores its own options. If each node
+runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.`
 
-const jobExamples = `  rollcall run -- mpirun rollcall run -- ./app
-  rollcall run --hostfile hosts --restart 3 -- \
-      sh -c 'mpirun --hostfile $ROLLCALL_JOB_HOSTFILE rollcall run -- ./app'
-  srun --no-kill --ntasks-per-node 1 rollcall run --restart 3 --max-nodes 8 -- ./train.sh`
+const jobExamples = `  rollcall run --restart 3 -- srun ./app < input
+  rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
+  srun --no-kill rollcall run --restart 3 -- torchrun --nproc-per-node 8 train.py`
+
+// guardCommand returns the command through which rollcall run starts its guards. It is not meant for users.
+func (a *app) guardCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   job.GuardCommand + " MODE",
+		Short: "Pause and end the ranks of a job on this node, on behalf of rollcall run",
+		Long: `Pause and end the ranks of a job on this node. Only rollcall run starts this command, and passes
+the job to it in the environment.`,
+		Example: "  rollcall guard step",
+		Hidden:  true,
+		Args:    exactly(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return job.Guard(args[0], job.Options{Socket: a.socket, Getenv: a.getenv, Stderr: a.stderr})
+		},
+	}
+}
 
 func (a *app) jobCommand() *cobra.Command {
-	o := job.Options{Getenv: a.getenv, Stderr: a.stderr}
+	o := job.Options{Getenv: a.getenv, Stdout: a.stdout, Stderr: a.stderr}
 	var nodes string
 	var grace time.Duration
 	c := &cobra.Command{
@@ -78,6 +95,7 @@ func (a *app) jobCommand() *cobra.Command {
 	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
 	flags.StringVar(&o.Dir, "job-dir", "", "agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
 	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "print the command of the first start and of a restart, and run nothing")
 	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")
 	c.MarkFlagsMutuallyExclusive("job-dir", "launcher")
 	completeFlag(c, "nodes", a.completeNodes())

@@ -117,7 +117,7 @@ migrate VMs exit with 5 if a guest did not keep running.`,
 			root.AddCommand(c)
 		}
 	}
-	root.AddCommand(a.versionCommand(), a.completionCommand())
+	root.AddCommand(a.versionCommand(), a.completionCommand(), a.guardCommand())
 	return root
 }
 

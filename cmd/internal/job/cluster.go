@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -36,14 +36,15 @@ type cluster struct {
 	timing policy.Timing
 
 	members names.Hosts // members holds the nodes that are or were in a view. It is nil after watch.
-	outer   string      // outer is the name of the outer wrapper's node. It is empty unless the wrapper is a follower.
-	nodes   []policy.Node
-	index   map[string]int // index maps a name to its position in nodes.
+	// hasWitnesses is true if answers from the job's other nodes replace the lease, as they do in the role Rank.
+	hasWitnesses bool
+	nodes        []policy.Node
+	index        map[string]int // index maps a name to its first position in nodes.
 
 	decoded      *view.View // decoded is the view that incarnations describes.
 	incarnations []uint64
 
-	addresses sync.Map // addresses maps a node's name to its RPC address, if the daemon has reported one.
+	addresses sync.Map // addresses maps a node's name to its RPC address, once that is known.
 }
 
 // attachCluster maps the view, and finds the name of the local node.
@@ -84,8 +85,8 @@ func hasRun(socket string) bool {
 	return err == nil
 }
 
-// openCluster is like attachCluster, but also waits for a valid view and reads what a follower gets from the outer
-// wrapper.
+// openCluster is like attachCluster, but also waits for a valid view and reads what a guard gets from the
+// launcher.
 func openCluster(ctx context.Context, socket string) (*cluster, error) {
 	c, err := attachCluster(ctx, socket)
 	if err != nil {
@@ -117,22 +118,11 @@ func openCluster(ctx context.Context, socket string) (*cluster, error) {
 	return c, nil
 }
 
-// identify returns the node that a user's name for it refers to.
-func (c *cluster) identify(written string) policy.Node {
-	name := c.members.Find(written)
-	if name == "" && strings.EqualFold(written, "localhost") {
-		name = c.self
-	}
-	if name == "" {
-		return policy.Node{Name: written}
-	}
-	return policy.Node{Name: name, Watched: true}
-}
-
 // watch selects the nodes that observe and inquire describe.
 func (c *cluster) watch(config *policy.Config) {
 	c.members, c.nodes, c.timing, c.index = nil, config.Nodes, config.Timing, make(map[string]int, len(config.Nodes))
-	for i, n := range c.nodes {
+	c.hasWitnesses = config.Role == policy.Rank
+	for i, n := range slices.Backward(c.nodes) {
 		c.index[n.Name] = i
 	}
 }
@@ -154,12 +144,15 @@ func (c *cluster) observe(now time.Duration) policy.View {
 				c.incarnations[i] = m.Incarnation
 			}
 		}
+		for i, n := range c.nodes { // A guard on the launcher's node lists that node twice.
+			c.incarnations[i] = c.incarnations[c.index[n.Name]]
+		}
 	}
 	return policy.View{Instance: v.Instance, Epoch: v.Epoch, LeaseEnd: now + lease, Incarnations: c.incarnations}
 }
 
-// notifyChanges sends to changed after each new view, until ctx is done.
-func (c *cluster) notifyChanges(ctx context.Context, changed chan<- struct{}) {
+// notifyChanges calls changed after each new view, until ctx is done.
+func (c *cluster) notifyChanges(ctx context.Context, changed func()) {
 	var last *view.View
 	for ctx.Err() == nil {
 		v, err := c.reader.Wait(ctx, last)
@@ -168,10 +161,7 @@ func (c *cluster) notifyChanges(ctx context.Context, changed chan<- struct{}) {
 			continue
 		}
 		last = v
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		changed()
 	}
 }
 

@@ -2,6 +2,7 @@ package job
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -17,11 +18,14 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// handoffVariable passes the job to nested wrappers. It is also set with the prefix openMPIPrefix, because Open MPI
-// forwards only such variables to other hosts by default.
 const (
+	// handoffVariable passes the job to guards and nested wrappers. It is also set with two prefixes, because Open MPI
+	// forwards only variables with the first to other hosts, and srun --export=NONE only those with the second.
 	handoffVariable = "ROLLCALL_JOB"
 	openMPIPrefix   = "OMPI_"
+	slurmPrefix     = "SLURM_"
+	// markVariable marks the processes of one start for the guards in a Slurm job.
+	markVariable = "SLURM_ROLLCALL_START"
 )
 
 // handoffEncoding hides the quotes of JSON, because some launchers pass the environment through a shell.
@@ -30,7 +34,7 @@ var handoffEncoding = base64.RawURLEncoding
 // plainListMax is the length in bytes beyond which ROLLCALL_JOB_NODES uses ranges. Linux limits a variable to 128 KiB.
 const plainListMax = 100 << 10
 
-// handoff is what a nested wrapper needs to follow the outer one.
+// handoff is what a guard or a nested wrapper needs to follow the outer one.
 type handoff struct {
 	policy.Timing
 	Hosts     string `json:"hosts"`               // Hosts lists the plan's nodes in order, as the user wrote them.
@@ -40,13 +44,19 @@ type handoff struct {
 	Restarts  int    `json:"restarts"`
 	Batch     string `json:"batch,omitempty"` // Batch is the ID of the Slurm or PBS job.
 	Port      string `json:"port"`            // Port is the daemons' RPC port.
+	// Addresses lists where the launcher serves its guards. It is empty if the outer wrapper is not such a launcher.
+	Addresses []string `json:"addresses,omitempty"`
+	Secret    string   `json:"secret,omitempty"`     // Secret identifies the job, and admits a guard to the launcher.
+	FirstHost string   `json:"first_host,omitempty"` // FirstHost can replace the first of Hosts for connections.
+	// MayRestart is true if the outer wrapper can start the job again.
+	MayRestart bool `json:"may_restart,omitempty"`
 
 	hosts []string // hosts is Hosts in expanded form.
 }
 
 // readHandoff returns the outer wrapper's handoff, or nil if there is none.
 func readHandoff(getenv func(string) string) (*handoff, error) {
-	text := cmp.Or(getenv(handoffVariable), getenv(openMPIPrefix+handoffVariable))
+	text := cmp.Or(getenv(handoffVariable), getenv(openMPIPrefix+handoffVariable), getenv(slurmPrefix+handoffVariable))
 	if text == "" {
 		return nil, nil
 	}
@@ -80,17 +90,24 @@ func decodeHandoff(text string) (*handoff, error) {
 	if len(h.hosts) == 0 || h.Grace < 0 || h.Grace > view.MaxGracePeriod {
 		return nil, errors.New("it has no nodes, or its grace period is out of range")
 	}
-	return &h, nil
+	_, err = h.nodes()
+	return &h, err
 }
+
+// mark returns the value of markVariable for a start.
+func (h *handoff) mark(restarts int) string { return fmt.Sprintf("%s.%d", h.publicID(), restarts) }
+
+// publicID identifies the job without revealing its secret.
+func (h *handoff) publicID() string { return fmt.Sprintf("%.12x", sha256.Sum256([]byte(h.Secret))) }
 
 func (h *handoff) nodes() ([]policy.Node, error) {
 	all, err1 := hostlist.Expand(h.Nodes)
 	unwatched, err2 := hostlist.Expand(h.Unwatched)
 	if err := cmp.Or(err1, err2); err != nil {
-		return nil, fmt.Errorf("%s is invalid: %w", handoffVariable, err)
+		return nil, err
 	}
 	if h.Outer < 0 || h.Outer >= len(all) {
-		return nil, fmt.Errorf("%s is invalid: it lacks the outer wrapper's node", handoffVariable)
+		return nil, errors.New("it lacks the outer wrapper's node")
 	}
 	slices.Sort(unwatched)
 	nodes := make([]policy.Node, len(all))
@@ -101,8 +118,8 @@ func (h *handoff) nodes() ([]policy.Node, error) {
 	return nodes, nil
 }
 
-// encodeHandoff returns the value of handoffVariable for a plan that runs on the given hosts.
-func (s *setup) encodeHandoff(p *policy.Plan, hosts []string) string {
+// newHandoff describes a plan.
+func (s *setup) newHandoff(p *policy.Plan) *handoff {
 	indexes := p.Nodes
 	if !slices.Contains(indexes, s.config.Self) {
 		indexes = append(slices.Clone(indexes), s.config.Self)
@@ -114,32 +131,55 @@ func (s *setup) encodeHandoff(p *policy.Plan, hosts []string) string {
 			unwatched = append(unwatched, n.Name)
 		}
 	}
-	data, _ := json.Marshal(handoff{ // These types cannot fail to encode.
-		Timing: s.config.Timing, Hosts: foldInOrder(hosts), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
+	h := &handoff{
+		Timing: s.config.Timing, Hosts: foldInOrder(s.hostsOf(p)), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
-	})
+		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
+	}
+	if s.server != nil {
+		h.Addresses, h.Secret = s.server.addresses, s.server.secret
+	}
+	return h
+}
+
+func (h *handoff) encode() string {
+	data, _ := json.Marshal(h) // This type cannot fail to encode.
 	return handoffEncoding.EncodeToString(data)
 }
 
-// environment returns the command's environment for a plan. A follower has no host file of its own.
+// environment returns the command's environment for a plan.
 func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	if s.outer != nil {
-		rank := s.config.Self
-		if rank >= len(s.outer.hosts) {
-			rank = -1
-		}
-		return withVariables(os.Environ(), jobVariables(s.outer.hosts, rank, s.outer.Restarts))
+		return s.outer.rankEnvironment(s.config.Self)
 	}
-	hosts := make([]string, len(p.Nodes))
-	for k, i := range p.Nodes {
-		hosts[k] = s.hosts.Hosts[i]
-	}
-	set := jobVariables(hosts, slices.Index(p.Nodes, s.config.Self), p.Restarts)
-	set["ROLLCALL_JOB_HOSTFILE"] = hostfilePath
+	set := jobVariables(s.hostsOf(p), slices.Index(p.Nodes, s.config.Self), p.Restarts)
+	set["ROLLCALL_JOB_HOSTFILE"], set["ROLLCALL_JOB_FIRST_NODE"] = hostfilePath, s.firstHost(p)
 	if s.cluster != nil {
-		set[handoffVariable] = s.encodeHandoff(p, hosts)
-		set[openMPIPrefix+handoffVariable] = set[handoffVariable]
+		h := s.newHandoff(p)
+		text := h.encode()
+		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
+		if s.slurm != nil {
+			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
+		}
 	}
+	if s.slurm != nil && p.Restarts > 0 { // The old step keeps its CPUs while Slurm waits for the lost node.
+		set["SLURM_OVERLAP"] = "1"
+	}
+	// Slurm's plugin for PMIx looks up the nodes of a step by their position in this list, so it would send requests to
+	// the lost node.
+	if s.config.Scheduled && len(p.Nodes) < s.config.Candidates && len(s.slurm.Components) == 1 && (s.line == nil || !s.line.IsMpirun) {
+		set["SLURM_JOB_NODELIST"] = foldInOrder(s.hostsOf(p))
+	}
+	return withVariables(os.Environ(), set)
+}
+
+// rankEnvironment returns the environment of a nested command on the node with the given position in Nodes.
+func (h *handoff) rankEnvironment(self int) []string {
+	if self >= len(h.hosts) {
+		self = -1
+	}
+	set := jobVariables(h.hosts, self, h.Restarts)
+	set["ROLLCALL_JOB_FIRST_NODE"] = cmp.Or(h.FirstHost, h.hosts[0])
 	return withVariables(os.Environ(), set)
 }
 

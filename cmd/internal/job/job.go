@@ -1,10 +1,12 @@
 // Package job implements `rollcall run`, a wrapper that ends or restarts a parallel job when one of its nodes is lost.
 // docs/design/jobs.md describes the design.
 //
-// Package policy makes all decisions. This package connects it to the outside: setup.go and follower.go work out the
-// job's nodes and the wrapper's role, and wrapper.go is the event loop. cluster.go reads the view, and inquiry.go asks
-// why a node is missing. ledger.go is the directory through which peers agree, and environment.go passes the job to the
-// command.
+// Package policy makes all decisions, and this package connects it to the outside. setup.go and identify.go work out
+// the job's nodes and the wrapper's role, and loop.go is the event loop of every role. The loop controls either a
+// command (wrapper.go, command.go, input.go) or the ranks of one node (guard.go), which join the guard through inner.go
+// and entrance.go. cluster.go reads the view, and inquiry.go asks about missing nodes. The job's ledger is a directory
+// (ledger.go), or a service of the launcher (server.go, link.go). scheduler.go connects the wrapper to Slurm, and
+// environment.go passes the job to the command.
 package job
 
 import (
@@ -39,8 +41,10 @@ type Options struct {
 	MaxNodes int
 	Dir      string // Dir is the shared directory of a job with one wrapper on each node.
 	Launcher bool   // Launcher declares that this is the job's only wrapper that restarts it.
+	DryRun   bool   // DryRun prints the commands to Stdout instead of running one.
 
 	Getenv func(string) string
+	Stdout io.Writer
 	Stderr io.Writer
 }
 
@@ -62,12 +66,23 @@ func (r Result) Raise() int {
 // process should end afterwards. It returns an error only if it has not started the command. The context limits only
 // the preparation.
 func Run(ctx context.Context, o Options) (Result, error) {
-	signals := proctree.Signals()
 	log := newLogger(o.Stderr)
 	defer log.flush()
-	s, err := prepare(ctx, o, log)
+	s, err := newSetup(o, log)
 	if err != nil {
 		return Result{}, err
 	}
-	return newWrapper(s, log, signals).run(), nil
+	if s.outer != nil && !o.DryRun {
+		if result, failed := s.becomeRank(ctx); failed {
+			return result, nil
+		}
+	}
+	signals := proctree.Signals()
+	if err := s.prepare(ctx); err != nil {
+		return Result{}, err
+	}
+	if o.DryRun {
+		return Result{}, s.describe(ctx)
+	}
+	return s.wrap(ctx, signals)
 }

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,33 +15,38 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
-// ledger is the directory on a shared file system through which the peers of a job agree. Files are only ever added:
+// directory is the ledger of peers, on a shared file system. Except for permits, files are only ever added:
 //
 //	job             the settings that all peers must share
 //	joined.NODE     the peer on that node has started
-//	unfenced.NODE   that peer has no view, so it does not stop when it is cut off
+//	pauses.NODE     that peer pauses its processes at the end of the grace period
+//	unfenced.NODE   that peer has no view, so it does not pause when it is cut off
+//	permit.NODE     that peer may run its processes without a lease
+//	stopping.N      a peer has asked to end plan N
 //	stopped.N.NODE  that peer has ended its processes of plan N
 //	plan.N          the plan for restart N
 //	ended           the command has finished on some node
 //
 // NODE is the node's position in the job's list. Agreement rests on link(2), which fails if the name exists, and which
 // is atomic on NFS, Lustre and GPFS as well.
-type ledger struct {
+type directory struct {
 	dir   string
 	self  int
 	nodes int // nodes is the number of the job's nodes.
+
+	hasPermit bool // hasPermit is true while this peer's permit may exist.
 }
 
-// joinLedger creates the directory if necessary, and registers the peer on the node self.
-func joinLedger(dir, description string, self, nodes int) (*ledger, error) {
-	l := &ledger{dir: dir, self: self, nodes: nodes}
+// joinDirectory creates the directory if necessary, and registers the peer on the node self.
+func joinDirectory(dir, description string, self, nodes int) (*directory, error) {
+	l := &directory{dir: dir, self: self, nodes: nodes}
 	if err := l.join(description); err != nil {
 		return nil, fmt.Errorf("use the job directory %s: %w", dir, err)
 	}
 	return l, nil
 }
 
-func (l *ledger) join(description string) error {
+func (l *directory) join(description string) error {
 	if err := os.MkdirAll(l.dir, 0o700); err != nil {
 		return err
 	}
@@ -60,11 +66,11 @@ func (l *ledger) join(description string) error {
 	} else if err != nil {
 		return err
 	}
-	return f.Close()
+	return errors.Join(f.Close(), l.mark(fmt.Sprintf("pauses.%d", l.self)))
 }
 
 // createOnce creates a file with its complete content in one step. It does nothing if the file exists.
-func (l *ledger) createOnce(name string, content []byte) error {
+func (l *directory) createOnce(name string, content []byte) error {
 	f, err := os.CreateTemp(l.dir, "draft.")
 	if err != nil {
 		return err
@@ -80,22 +86,46 @@ func (l *ledger) createOnce(name string, content []byte) error {
 	return nil
 }
 
-func (l *ledger) mark(name string) error { return os.WriteFile(filepath.Join(l.dir, name), nil, 0o600) }
-
-func (l *ledger) markStopped(restarts int) error {
-	return l.mark(fmt.Sprintf("stopped.%d.%d", restarts, l.self))
+func (l *directory) mark(name string) error {
+	return os.WriteFile(filepath.Join(l.dir, name), nil, 0o600)
 }
 
-func (l *ledger) markUnfenced() error { return l.mark(fmt.Sprintf("unfenced.%d", l.self)) }
+// record stores the wishes of a request other than its proposal.
+func (l *directory) record(s *policy.Sync) error {
+	if permit := fmt.Sprintf("permit.%d", l.self); s.Permit && !l.hasPermit {
+		if err := l.mark(permit); err != nil {
+			return err
+		}
+		l.hasPermit = true
+	} else if !s.Permit && l.hasPermit {
+		_ = os.Remove(filepath.Join(l.dir, permit)) // A permit that remains only delays a restart.
+		l.hasPermit = false
+	}
+	switch {
+	case s.Stopped:
+		return l.mark(fmt.Sprintf("stopped.%d.%d", s.Restarts, l.self))
+	case s.Stopping:
+		return l.mark(fmt.Sprintf("stopping.%d", s.Restarts))
+	}
+	return nil
+}
 
-func (l *ledger) markEnded() error { return l.mark("ended") }
+func (l *directory) markUnfenced() error { return l.mark(fmt.Sprintf("unfenced.%d", l.self)) }
+
+func (l *directory) markEnded() error { return l.mark("ended") }
 
 // sync carries out the request, and returns a snapshot whose ReadAt is not set.
-func (l *ledger) sync(s *policy.Sync) (*policy.Ledger, error) {
-	if s.Stopped {
-		if err := l.markStopped(s.Restarts); err != nil {
-			return nil, err
-		}
+func (l *directory) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error) {
+	snapshot, err := l.update(s)
+	if err != nil {
+		return nil, fmt.Errorf("use the job directory: %w", err)
+	}
+	return snapshot, nil
+}
+
+func (l *directory) update(s *policy.Sync) (*policy.Ledger, error) {
+	if err := l.record(s); err != nil {
+		return nil, err
 	}
 	if s.Proposal != nil {
 		content, _ := json.Marshal(s.Proposal) // This type cannot fail to encode.
@@ -108,24 +138,27 @@ func (l *ledger) sync(s *policy.Sync) (*policy.Ledger, error) {
 
 // read lists the directory instead of looking names up, because an NFS client caches failed lookups but checks a
 // directory whenever it is opened.
-func (l *ledger) read() (*policy.Ledger, error) {
+func (l *directory) read() (*policy.Ledger, error) {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil {
 		return nil, err
 	}
-	var snapshot policy.Ledger
-	newest := 0
+	newest, exists := 0, make(map[string]bool, len(entries))
 	for _, e := range entries {
-		newest = max(newest, numberAfter("plan.", e.Name()))
-		snapshot.Ended = snapshot.Ended || e.Name() == "ended"
-		if node := numberAfter("unfenced.", e.Name()); node >= 0 && node < l.nodes {
-			snapshot.Unfenced = append(snapshot.Unfenced, node)
-		}
+		newest, exists[e.Name()] = max(newest, numberAfter("plan.", e.Name())), true
 	}
-	prefix := fmt.Sprintf("stopped.%d.", newest)
-	for _, e := range entries {
-		if node := numberAfter(prefix, e.Name()); node >= 0 && node < l.nodes {
-			snapshot.Stopped = append(snapshot.Stopped, node)
+	snapshot := policy.Ledger{Ended: exists["ended"], Stopping: exists[fmt.Sprint("stopping.", newest)]}
+	stopped := fmt.Sprintf("stopped.%d.", newest)
+	for i := range l.nodes {
+		node := strconv.Itoa(i)
+		if exists[stopped+node] {
+			snapshot.Stopping, snapshot.Stopped = true, append(snapshot.Stopped, i)
+		}
+		if exists["permit."+node] || !exists["pauses."+node] { // A peer that does not pause needs as long to stop.
+			snapshot.Permitted = append(snapshot.Permitted, i)
+		}
+		if exists["unfenced."+node] {
+			snapshot.Unfenced = append(snapshot.Unfenced, i)
 		}
 	}
 	if newest > 0 {
@@ -143,7 +176,7 @@ func numberAfter(prefix, name string) int {
 	return -1
 }
 
-func (l *ledger) readPlan(restarts int) (*policy.Plan, error) {
+func (l *directory) readPlan(restarts int) (*policy.Plan, error) {
 	path := filepath.Join(l.dir, fmt.Sprintf("plan.%d", restarts))
 	content, err := os.ReadFile(path)
 	if err != nil {

@@ -7,121 +7,132 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/slurm"
 	"rollcall/cmd/internal/names"
-	"rollcall/view/hostlist"
 )
 
 // setup is everything that a wrapper works out before it starts the command.
 type setup struct {
 	Options
-	config  policy.Config
-	hosts   *hostfile.File // hosts has the job's nodes as the user wrote them, in the order of config.Nodes.
-	cluster *cluster       // cluster is nil if no node is watched.
-	ledger  *ledger        // ledger is nil unless the wrapper is a peer.
-	outer   *handoff       // outer is nil unless the wrapper is a follower.
-	// awaitsDaemon is true if the wrapper is a follower that found no daemon at its start.
-	awaitsDaemon bool
+	log    *logger
+	config policy.Config
+	hosts  *hostfile.File // hosts has the job's nodes as the user wrote them, in the order of config.Nodes.
+
+	outer   *handoff     // outer is nil unless the wrapper runs below another one.
+	slurm   *slurm.Job   // slurm is nil outside a Slurm job.
+	line    *launch.Line // line is nil unless the command is a launcher that the wrapper can adjust.
+	unclear error        // unclear says why the line of a known launcher cannot be adjusted, or is nil.
+	cluster *cluster     // cluster is nil if no node is watched.
+	// slurmNames maps the index of each node that belongs to the Slurm job to its name there.
+	slurmNames map[int]string
+	// hostNames maps Slurm's name for a node to its NodeHostName, if Rollcall does not know the former.
+	hostNames map[string]string
+
+	directory *directory // directory is nil unless the wrapper is a peer.
+	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
 }
 
-func prepare(ctx context.Context, o Options, log *logger) (*setup, error) {
-	s := &setup{Options: o}
-	var err error
-	if s.outer, err = readHandoff(o.Getenv); err != nil {
-		return nil, err
+// newSetup reads the environment.
+func newSetup(o Options, log *logger) (s *setup, err error) {
+	s = &setup{Options: o, log: log}
+	if s.outer, err = readHandoff(o.Getenv); err != nil || s.outer != nil {
+		return s, err
 	}
+	if s.slurm, err = slurm.FromEnvironment(o.Getenv); s.namesNodes() { // The options do not depend on Slurm's lists.
+		return s, nil
+	}
+	return s, err
+}
+
+// namesNodes reports whether the wrapper's own options name the job's nodes.
+func (o *Options) namesNodes() bool { return o.Nodes != nil || o.Hostfile != "" }
+
+// prepare finds the job's nodes and the wrapper's role. It changes nothing outside the process.
+func (s *setup) prepare(ctx context.Context) (err error) {
 	if s.outer != nil {
-		return s, s.prepareFollower(ctx, log)
+		return s.prepareNested(ctx)
 	}
+	s.readLine()
 	if s.hosts, err = s.readHosts(); err != nil {
-		return nil, err
+		return err
 	}
-	if s.cluster, err = openCluster(ctx, o.Socket); ctx.Err() != nil {
-		return nil, ctx.Err()
+	if s.cluster, err = openCluster(ctx, s.Socket); ctx.Err() != nil {
+		return ctx.Err()
 	} else if err != nil {
-		log.printf("warning: the job's nodes are not watched: %v", err)
+		s.log.printf("warning: the job's nodes are not watched: %v", err)
 		s.watchNothing(s.hosts.Hosts)
 	} else {
-		s.watchKnownNodes(log)
+		s.watchKnownNodes(ctx)
 	}
-	if err := s.applyLimits(); err != nil {
-		return nil, err
+	if err := cmp.Or(s.applyLimits(), s.chooseRole()); err != nil {
+		return err
 	}
-	return s, s.chooseRole()
+	if s.cluster != nil {
+		s.cluster.watch(&s.config)
+	}
+	return nil
+}
+
+// readLine recognizes the launcher. A line that it does not understand runs unchanged, as it would without a wrapper.
+func (s *setup) readLine() {
+	s.line, s.unclear = launch.Parse(s.Command, s.Getenv)
+	switch {
+	case s.unclear != nil || s.line == nil:
+	case s.line.Hosts != nil && s.Nodes != nil:
+		s.unclear = errors.New("both it and --nodes name the job's nodes; omit --nodes")
+	case s.line.OnEachNode && s.Dir == "" && (!s.isSlurmTask() || s.Launcher):
+		s.unclear = errors.New("each node needs its own wrapper; start them with srun, or give them --job-dir")
+	case !s.line.OnEachNode && (s.Dir != "" || s.isSlurmTask() && !s.Launcher): // Each node launches only local ranks.
+		s.line = nil
+	}
+	if s.unclear != nil {
+		s.line, s.unclear = nil, fmt.Errorf("cannot adjust the %s command for a restart: %w", s.Command[0], s.unclear)
+	}
 }
 
 // isSlurmTask reports whether srun has started this wrapper as one of several tasks.
-func (o *Options) isSlurmTask() bool {
-	tasks, _ := strconv.Atoi(o.Getenv("SLURM_STEP_NUM_TASKS"))
-	return tasks > 1
-}
+func (s *setup) isSlurmTask() bool { return s.slurm != nil && s.slurm.StepTasks > 1 }
 
-// readHosts returns the job's nodes from the command line or from the scheduler's environment.
-func (o *Options) readHosts() (*hostfile.File, error) {
-	variable := "SLURM_JOB_NODELIST"
-	if o.isSlurmTask() && o.Getenv("SLURM_STEP_NODELIST") != "" { // A step can use a part of the allocation.
-		variable = "SLURM_STEP_NODELIST"
-	}
+// readHosts returns the job's nodes from the options, from the launcher's line, or from the scheduler.
+func (s *setup) readHosts() (*hostfile.File, error) {
 	switch {
-	case o.Nodes != nil:
-		return hostfile.FromNames(o.Nodes)
-	case o.Hostfile != "":
-		return hostfile.Read(o.Hostfile)
-	case o.Getenv(variable) != "":
-		list, err := hostlist.Expand(o.Getenv(variable))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", variable, err)
-		}
-		return hostfile.FromNames(list)
-	case o.Getenv("PBS_NODEFILE") != "":
-		return hostfile.Read(o.Getenv("PBS_NODEFILE"))
+	case s.Nodes != nil:
+		return hostfile.FromNames(s.Nodes)
+	case s.Hostfile != "":
+		return hostfile.Read(s.Hostfile)
+	case s.line != nil && s.line.Hosts != nil:
+		return s.line.Hosts, nil
+	case s.isSlurmTask(): // A step can use a part of the allocation.
+		return hostfile.FromNames(s.slurm.StepNodes)
+	case s.slurm != nil:
+		isExcluded := func(node string) bool { return s.line != nil && slices.Contains(s.line.Excluded, node) }
+		return hostfile.WithSlots(slices.DeleteFunc(s.slurm.Nodes(), isExcluded), s.slurm.Slots)
+	case s.Getenv("PBS_NODEFILE") != "":
+		return hostfile.Read(s.Getenv("PBS_NODEFILE"))
 	}
-	return nil, errors.New("the job's nodes are not known; use --nodes or --hostfile, or run inside a Slurm or PBS job")
+	return nil, errors.Join(s.unclear, errors.New("the job's nodes are not known; use --nodes or --hostfile, or run inside a Slurm or PBS job"))
 }
 
 // watchNothing describes the nodes of a job that runs without Rollcall.
 func (s *setup) watchNothing(hosts []string) {
-	known := names.Hosts{}
 	for _, name := range hosts {
 		s.config.Nodes = append(s.config.Nodes, policy.Node{Name: name})
+	}
+	s.config.Candidates, s.config.Self = len(hosts), s.findLocalHost(hosts)
+}
+
+// findLocalHost returns the position of the local host without asking a daemon, or -1.
+func (o *Options) findLocalHost(hosts []string) int {
+	known := names.Hosts{}
+	for _, name := range hosts {
 		known.Add(name)
 	}
 	hostname, _ := os.Hostname()
-	s.config.Candidates = len(hosts)
-	s.config.Self = slices.Index(hosts, known.Find(cmp.Or(s.Getenv("SLURMD_NODENAME"), hostname)))
-}
-
-// watchKnownNodes matches the job's nodes with the cluster's, and adds the local node if the job does not list it.
-func (s *setup) watchKnownNodes(log *logger) {
-	c := &s.config
-	var keys, unknown []string
-	listed := map[string]bool{}
-	for _, written := range s.hosts.Hosts {
-		n := s.cluster.identify(written)
-		if keys = append(keys, n.Name); listed[n.Name] {
-			continue
-		}
-		if c.Nodes, listed[n.Name] = append(c.Nodes, n), true; !n.Watched {
-			unknown = append(unknown, written)
-		}
-	}
-	s.hosts.Merge(keys)
-	if len(unknown) > 0 {
-		log.printf("warning: %s not watched, because Rollcall has never had a member of that name; rollcall view lists the names",
-			hostlist.Fold(unknown))
-	}
-	c.Candidates, c.Timing = len(c.Nodes), s.cluster.timing
-	if !listed[s.cluster.self] {
-		c.Nodes = append(c.Nodes, policy.Node{Name: s.cluster.self, Watched: true})
-	}
-	c.Self = slices.IndexFunc(c.Nodes, func(n policy.Node) bool { return n.Name == s.cluster.self })
-	if s.Grace != nil {
-		c.Grace = *s.Grace
-	}
-	s.cluster.watch(c)
+	return slices.Index(hosts, cmp.Or(known.Find(o.Getenv("SLURMD_NODENAME")), known.Find(hostname)))
 }
 
 func (s *setup) applyLimits() error {
@@ -131,34 +142,59 @@ func (s *setup) applyLimits() error {
 	if c.MinNodes > c.Candidates {
 		return fmt.Errorf("--min-nodes is %d, but the job has only %d nodes", c.MinNodes, c.Candidates)
 	}
+	if s.line != nil && s.line.IsFixed {
+		c.MinNodes = min(c.MaxNodes, c.Candidates)
+	}
+	// A script that selects its own nodes through the job's variables needs no adjustment.
+	if s.unclear != nil && !s.usesJobVariables() {
+		c.Restarts = 0
+	}
+	c.TrustsSuccess = s.line != nil && s.line.TrustsSuccess
 	return nil
 }
 
-// chooseRole makes the wrapper a peer or a launcher. Two launchers of one job could choose different lists, so it
-// refuses that role on a node where the wrapper is likely to be one of several.
-func (s *setup) chooseRole() (err error) {
+// chooseRole makes the wrapper a peer, a launcher or the wrapper of one rank. Two launchers of one job could choose
+// different lists, so it refuses that role on a node where the wrapper is likely to be one of several.
+func (s *setup) chooseRole() error {
 	c := &s.config
 	choosesNodes := s.Restarts > 0 || s.MaxNodes > 0
 	if s.Dir == "" && choosesNodes && !s.Launcher && s.isSlurmTask() {
+		if s.slurm.StepTasks > len(s.slurm.StepNodes) {
+			return errors.New("srun has started several wrappers on each node; put rollcall run in front of srun, or use --ntasks-per-node=1")
+		}
 		s.Dir = fmt.Sprintf(".rollcall-job-%s.%s.%s", s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
 	}
 	isListed := c.Self >= 0 && c.Self < c.Candidates
-	isBatchScript := s.Getenv("SLURM_JOB_ID") != "" && s.Getenv("SLURM_STEP_ID") == ""
+	isBatchScript := s.slurm != nil && s.slurm.StepNodes == nil
+	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !isBatchScript && s.line == nil
 	switch {
 	case s.Dir != "" && !isListed:
 		return errors.New("this node is not one of the job's nodes; with --job-dir, run one wrapper on each of them")
 	case s.Dir != "":
 		c.Role = policy.Peer
-		s.ledger, err = joinLedger(s.Dir, s.description(), c.Self, c.Candidates)
-		if err == nil && s.cluster == nil {
-			err = s.ledger.markUnfenced()
-		}
-		return err
 	case choosesNodes && isListed && c.Self > 0 && !s.Launcher && !isBatchScript:
 		return fmt.Errorf("%s is not the job's first node, so other wrappers may restart the job as well; if each node runs one, "+
 			"add --job-dir with a new directory on a shared file system; if this is the only one, add --launcher", c.Nodes[c.Self].Name)
+	case !choosesNodes && !s.Launcher && (s.isSlurmTask() || isMPIRank):
+		c.Role, c.TrustsSuccess = policy.Rank, true
 	}
+	c.Scheduled = s.slurmNames != nil && c.Role != policy.Rank
 	return nil
+}
+
+// hostsOf returns the nodes of a plan as the user wrote them.
+func (s *setup) hostsOf(p *policy.Plan) []string {
+	hosts := make([]string, len(p.Nodes))
+	for k, i := range p.Nodes {
+		hosts[k] = s.hosts.Hosts[i]
+	}
+	return hosts
+}
+
+// firstHost returns a name under which programs can connect to the first node of a plan.
+func (s *setup) firstHost(p *policy.Plan) string {
+	written := s.hosts.Hosts[p.Nodes[0]]
+	return cmp.Or(s.hostNames[written], written)
 }
 
 // description returns the settings that all peers of a job must have in common.

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/names"
 	"rollcall/view/hostlist"
 )
 
@@ -25,15 +27,20 @@ func prepareWith(t *testing.T, o Options, environment string) (*setup, error) {
 	}
 	log := newLogger(io.Discard)
 	defer log.flush()
-	return prepare(t.Context(), o, log)
+	s, err := newSetup(o, log)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.prepare(t.Context())
 }
 
 func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 	t.Chdir(t.TempDir())
 	check(t, os.WriteFile("pbs", []byte("p1\np1\np2\n"), 0o600))
 	outer := &setup{Options: Options{Getenv: func(string) string { return "7" }}, cluster: &cluster{}}
+	outer.hosts, _ = hostfile.FromNames([]string{"n9", "n2", "n3"})
 	outer.config.Nodes = []policy.Node{{Name: "n9"}, {Name: "n2"}, {Name: "n3"}}
-	nested := " ROLLCALL_JOB=" + outer.encodeHandoff(&policy.Plan{Nodes: []int{0, 2}}, []string{"n9", "n3"})
+	nested := " ROLLCALL_JOB=" + outer.newHandoff(&policy.Plan{Nodes: []int{0, 2}}).encode()
 	const slurm = "SLURM_JOB_NODELIST=n[1-3] SLURMD_NODENAME=n2 "
 	const step = slurm + "SLURM_JOB_ID=7 SLURM_STEP_ID=0 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_NODELIST=n[2-3]"
 	for _, c := range []struct {
@@ -44,24 +51,22 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 		{"batch script", slurm + "SLURM_JOB_ID=7", policy.Launcher, "n1,n2,n3"},
 		{"PBS", "PBS_NODEFILE=pbs", policy.Launcher, "p1,p2"},
 		{"task of srun", step, policy.Peer, "n2,n3"},
-		{"second task on the node", step, 0, "another wrapper on this node"},
-		{"nested", step + nested, policy.Follower, "n9,n3"},
+		{"two tasks on each node", "SLURM_STEP_NUM_TASKS=4 " + step, 0, "several wrappers on each node"},
+		{"nested", step + nested, policy.Rank, "n9,n3"},
+		{"nested with --export=NONE", step + " SLURM_" + nested[1:], policy.Rank, "n9,n3"},
+		{"batch job that a task submitted", "SLURM_STEP_NODELIST=m[1-2] " + step, policy.Launcher, "n1,n2,n3"},
+		{"heterogeneous job", slurm + "SLURM_HET_SIZE=2 SLURM_JOB_NODELIST_HET_GROUP_1=g1", policy.Launcher, "n1,n2,n3,g1"},
 		{"batch job that a wrapped job submitted", slurm + "SLURM_JOB_ID=8" + nested, policy.Launcher, "n1,n2,n3"},
-		{"possibly one of several", slurm, 0, "add --job-dir"},
+		{"possibly one of several", "PBS_NODEFILE=pbs SLURMD_NODENAME=p2", 0, "add --job-dir"},
 		{"no nodes", "", 0, "use --nodes"},
 		{"damaged handoff", "ROLLCALL_JOB=x", 0, "ROLLCALL_JOB is invalid"},
 	} {
-		s, err := prepareWith(t, Options{Restarts: 1}, c.environment)
+		s, err := prepareWith(t, Options{Restarts: 1, Command: []string{"true"}}, c.environment)
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %v, want %q", c.name, err, c.want)
 			}
 			continue
-		}
-		if s.ledger != nil {
-			if snapshot, err := s.ledger.read(); err != nil || !slices.Equal(snapshot.Unfenced, []int{s.config.Self}) {
-				t.Errorf("%s: got %+v, %v; want a peer without a daemon to be recorded as unfenced", c.name, snapshot, err)
-			}
 		}
 		var nodes []string
 		for _, n := range s.config.Nodes {
@@ -76,16 +81,75 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 func TestLedgerKeepsTheFirstPlan(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "job")
 	for self := range 2 {
-		l, err := joinLedger(dir, "options", self, 3)
+		l, err := joinDirectory(dir, "options", self, 3)
 		check(t, err)
-		snapshot, err := l.sync(&policy.Sync{Stopped: true, Restarts: self, Proposal: &policy.Plan{Restarts: 1, Nodes: []int{self}}})
+		snapshot, err := l.sync(t.Context(), &policy.Sync{Stopped: true, Restarts: self, Proposal: &policy.Plan{Restarts: 1, Nodes: []int{self}}})
 		check(t, err)
 		if !slices.Equal(snapshot.Plan.Nodes, []int{0}) || len(snapshot.Stopped) != self {
 			t.Errorf("peer %d read the plan %+v, which %v have stopped", self, snapshot.Plan, snapshot.Stopped)
 		}
 	}
-	if _, err := joinLedger(dir, "other options", 2, 3); err == nil {
+	if _, err := joinDirectory(dir, "other options", 2, 3); err == nil {
 		t.Error("a wrapper with other options has joined")
+	}
+}
+
+func TestDirectoryReportsPeersThatMayKeepRunning(t *testing.T) {
+	dir := t.TempDir()
+	l, err := joinDirectory(dir, "options", 0, 2)
+	check(t, err)
+	if _, err := joinDirectory(dir, "options", 0, 2); err == nil {
+		t.Error("a second wrapper on the node has joined")
+	}
+	check(t, l.mark("joined.1")) // A peer of release 9159206a leaves only this file.
+	check(t, l.markUnfenced())
+	for _, want := range [][]int{{0, 1}, {1}} {
+		snapshot, err := l.sync(t.Context(), &policy.Sync{Permit: len(want) == 2})
+		if check(t, err); !slices.Equal(snapshot.Permitted, want) || !slices.Equal(snapshot.Unfenced, []int{0}) || snapshot.Stopping {
+			t.Errorf("got %+v, want permits for %v", snapshot, want)
+		}
+	}
+}
+
+func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
+	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4] SLURM_NTASKS=8 SLURM_TASKS_PER_NODE=2(x4) SLURMD_NODENAME=n1"
+	for line, want := range map[string]string{
+		"srun -l ./app":           "with: srun -l ./app\nif n4 is lost, for example, the job restarts with: srun -l '--nodelist=n[1-3]' --nodes=3 --ntasks=6 ./app\n",
+		"srun --multi-prog table": "it needs all of its 4 nodes",
+		"srun --strange x ./app":  "the option --strange is not known",
+		"torchrun train.py":       "each node needs its own wrapper",
+		"./script":                "./script restarts unchanged",
+	} {
+		var out strings.Builder
+		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line), Stdout: &out}, job)
+		check(t, err)
+		s.cluster = &cluster{}
+		if err := s.describe(t.Context()); err != nil {
+			out.WriteString(err.Error())
+		}
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s: got %q, want %q", line, out.String(), want)
+		}
+	}
+}
+
+func TestRestartHidesLostNodeFromSlurm(t *testing.T) {
+	s, err := prepareWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4]")
+	check(t, err)
+	s.config.Scheduled = true
+	env := s.environment(&policy.Plan{Restarts: 1, Nodes: []int{0, 1, 3}}, "")
+	if !slices.Contains(env, "SLURM_JOB_NODELIST=n[1-2,4]") || !slices.Contains(env, "SLURM_OVERLAP=1") {
+		t.Errorf("got %q", env[len(env)-8:])
+	}
+}
+
+func TestNameOfInterfaceFindsItsHost(t *testing.T) {
+	c := &cluster{members: names.Hosts{}}
+	c.members.Add("n01")
+	for host, want := range map[string]string{"n01-ib0": "n01", "N01-IB.example.org": "n01", "n01-vm": "", "n02-ib0": ""} {
+		if got := c.findByName(host); got != want {
+			t.Errorf("%s: got %q, want %q", host, got, want)
+		}
 	}
 }
 
@@ -101,7 +165,6 @@ func FuzzHandoff(f *testing.F) {
 	f.Add([]byte(`{"hosts":"n[1-2]","nodes":"n[1-2],login","unwatched":"n2","grace_ns":5}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if h, err := decodeHandoff(handoffEncoding.EncodeToString(data)); err == nil {
-			_, _ = h.nodes()
 			jobVariables(h.hosts, 0, h.Restarts)
 		}
 	})

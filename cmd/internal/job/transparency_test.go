@@ -113,6 +113,12 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 	check(t, cmd.Run())
 }
 
+func TestCommandIsFoundWithoutPath(t *testing.T) {
+	cmd := wrap(t, "sh", "-c", "true")
+	cmd.Env = cmd.Env[len(cmd.Env)-2:]
+	check(t, cmd.Run())
+}
+
 func TestCommandDiesWithKilledWrapper(t *testing.T) {
 	cmd := wrap(t, "sh", "-c", "echo ready; sleep 30 >/dev/null & wait; echo survived")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

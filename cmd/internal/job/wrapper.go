@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/proctree"
 )
@@ -20,93 +20,81 @@ import (
 // lastRecordTimeout limits how long a peer tries to write to the ledger before it exits.
 const lastRecordTimeout = 5 * time.Second
 
-// wrapper is the event loop around policy.Machine. Everything that can block runs in other goroutines, so that a hung
-// daemon or file system never delays a signal.
+// wrapper is the workload of a launcher, a peer or a rank's wrapper: one command and its descendants.
 type wrapper struct {
 	*setup
-	log     *logger
-	began   time.Time
-	machine *policy.Machine
-
+	input    *input
+	guards   *slurmGuards   // guards is nil unless the wrapper starts guards through Slurm.
 	tree     *proctree.Tree // tree is nil before the first start.
 	hostfile string         // hostfile is the path of the generated host file, or empty.
 	canceled syscall.Signal // canceled is the signal that asked the wrapper to end, or 0.
-
-	signals     <-chan os.Signal
-	childExited chan os.Signal
-	viewChanged chan struct{}
-	reports     chan *policy.Report
-	snapshots   chan *policy.Ledger
-	warnings    chan error
-	attached    chan *cluster
 }
 
-func newWrapper(s *setup, log *logger, signals <-chan os.Signal) *wrapper {
-	return &wrapper{
-		setup: s, log: log, began: time.Now(), machine: policy.New(s.config, 0), signals: signals,
-		childExited: make(chan os.Signal, 1), viewChanged: make(chan struct{}, 1), reports: make(chan *policy.Report, 1),
-		snapshots: make(chan *policy.Ledger, 1), warnings: make(chan error), attached: make(chan *cluster, 1),
-	}
-}
-
-func (w *wrapper) run() Result {
+// wrap runs the command until the job has ended. The context limits only the preparation.
+func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Result, error) {
 	runtime.LockOSThread() // proctree.Start needs this.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	w, l := &wrapper{setup: s, input: &input{}}, newLoop(s.log)
 	defer w.removeHostfile()
-	signal.Notify(w.childExited, syscall.SIGCHLD)
-	if w.cluster != nil {
-		go w.cluster.notifyChanges(ctx, w.viewChanged)
-	} else if w.awaitsDaemon {
-		go awaitDaemon(ctx, w.Socket, w.attached)
+	if err := w.connect(ctx, l); err != nil {
+		return Result{}, err
 	}
+	w.announce(preparation)
+	if s.cluster != nil && s.config.Restarts > 0 {
+		w.input = newInput(os.Stdin)
+	}
+	go w.receiveSignals(ctx, l, signals, childSignals())
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
-	for in := (policy.Input{}); ; {
-		w.observe(&in)
-		out := w.machine.Step(in)
-		if err := w.act(ctx, in.Now, out); err != nil {
-			return w.failToStart(err)
-		}
-		if out.Exit != policy.Continue {
-			return w.finish(out.Exit)
-		}
-		in = w.wait(ctx, out.Wake)
+	exit, err := l.run(ctx, s.config)
+	if s.server != nil {
+		s.server.end()
+		w.guards.awaitExit()
 	}
+	if err != nil {
+		return w.failToStart(err), nil
+	}
+	return w.finish(exit), nil
 }
 
-// observe adds the time and the state of the view and of the processes to the input.
-func (w *wrapper) observe(in *policy.Input) {
-	in.Now, in.Canceled = time.Since(w.began), w.canceled != 0
-	if w.cluster != nil {
-		in.View = w.cluster.observe(in.Now)
+// connect gives the loop the cluster, the ledger and the scheduler.
+func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
+	l.work, l.readAllocation = w, w.readAllocation
+	switch c := &w.config; {
+	case c.Role == policy.Peer:
+		if w.directory, err = joinDirectory(w.Dir, w.description(), c.Self, c.Candidates); err == nil && w.cluster == nil {
+			err = w.directory.markUnfenced()
+		}
+		l.ledger = w.directory
+	case c.Role == policy.Launcher && w.cluster != nil:
+		w.server, err = serveGuards(ctx, w.setup)
+		if l.ledger = w.server; c.Scheduled {
+			w.guards = &slurmGuards{setup: w.setup, ctx: ctx}
+		}
 	}
-	if t := w.tree; t != nil {
-		in.Process = policy.Process{Exited: t.Exited, Failed: t.Status != 0, Empty: t.Empty}
+	if err == nil && w.cluster != nil {
+		l.watch(ctx, w.cluster)
 	}
+	return err
 }
 
-// wait blocks until the next event or the given time, and returns any result that the event carries.
-func (w *wrapper) wait(ctx context.Context, until time.Duration) (in policy.Input) {
-	select {
-	case <-time.After(until - time.Since(w.began)):
-	case <-w.viewChanged:
-	case in.Report = <-w.reports:
-	case in.Ledger = <-w.snapshots:
-	case c := <-w.attached:
-		if w.follow(c) {
-			w.machine = policy.NewRunning(w.config, time.Since(w.began))
-			go c.notifyChanges(ctx, w.viewChanged)
-		}
-	case err := <-w.warnings:
-		w.log.printf("warning: %v", err)
-	case s := <-w.signals:
-		w.forward(s.(syscall.Signal))
-	case <-w.childExited:
-		if w.tree != nil {
-			w.tree.Reap()
+func childSignals() <-chan os.Signal {
+	c := make(chan os.Signal, 1)
+	signal.Notify(c, syscall.SIGCHLD)
+	return c
+}
+
+func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children <-chan os.Signal) {
+	for {
+		select {
+		case s := <-signals:
+			l.post(ctx, func(*policy.Input) { w.forward(s.(syscall.Signal)) })
+		case <-children:
+			l.post(ctx, func(*policy.Input) { w.reap() })
+		case <-ctx.Done():
+			return
 		}
 	}
-	return in
 }
 
 func (w *wrapper) forward(s syscall.Signal) {
@@ -118,54 +106,40 @@ func (w *wrapper) forward(s syscall.Signal) {
 	}
 }
 
-// act carries out the machine's output. It fails only if the command cannot be started.
-func (w *wrapper) act(ctx context.Context, now time.Duration, out policy.Output) error {
-	if out.Terminate {
-		w.tree.SignalAll(syscall.SIGTERM, syscall.SIGCONT)
+func (w *wrapper) reap() {
+	if w.tree != nil {
+		w.tree.Reap()
 	}
-	if out.Kill {
-		w.tree.SignalAll(syscall.SIGKILL)
-	}
-	for _, message := range out.Messages {
-		w.log.printf("%s", message)
-	}
-	if out.Exit != policy.Continue {
-		return nil
-	}
-	if out.Inquire != nil {
-		go func() { w.reports <- &policy.Report{AskedAt: now, Findings: w.cluster.inquire(ctx, out.Inquire)} }()
-	}
-	if out.Sync != nil {
-		go w.syncLedger(ctx, now, out.Sync)
-	}
-	if out.Start != nil {
-		return w.start(out.Start)
-	}
-	return nil
 }
 
-// syncLedger repeats a request until it succeeds, and warns about the first failure.
-func (w *wrapper) syncLedger(ctx context.Context, now time.Duration, s *policy.Sync) {
-	snapshot, err := w.ledger.sync(s)
+func (w *wrapper) observe(in *policy.Input) {
+	if in.Canceled = w.canceled != 0; w.tree != nil {
+		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty}
+	}
+}
+
+func (w *wrapper) signalAll(signals ...syscall.Signal) []int { return w.tree.SignalAll(signals...) }
+
+func (w *wrapper) react(*policy.Output) {}
+
+func (w *wrapper) start(p *policy.Plan) error {
+	stdin, err := w.input.open()
 	if err != nil {
-		w.warnings <- fmt.Errorf("use the job directory: %w; trying again", err)
+		return err
 	}
-	for err != nil && sleep(ctx, time.Second) {
-		snapshot, err = w.ledger.sync(s)
-	}
-	if err == nil {
-		snapshot.ReadAt = now
-		w.snapshots <- snapshot
-	}
-}
-
-func (w *wrapper) start(p *policy.Plan) (err error) {
+	command := w.Command
 	if w.outer == nil {
 		if err := w.writeHostfile(p); err != nil {
 			w.log.printf("warning: ROLLCALL_JOB_HOSTFILE is empty: %v; set TMPDIR to a writable directory", err)
 		}
+		command = w.commandFor(p, w.hostfile)
 	}
-	w.tree, err = proctree.Start(w.Command, w.environment(p, w.hostfile))
+	if p.Restarts > 0 && w.line != nil && w.speaksForJob(p) {
+		w.log.printf("starting %s", launch.Quote(command))
+	}
+	w.guards.cover(p)
+	w.tree, err = proctree.Start(command, w.environment(p, w.hostfile), stdin)
+	w.input.release()
 	return err
 }
 
@@ -190,10 +164,18 @@ func (w *wrapper) removeHostfile() {
 	}
 }
 
-// failToStart returns the exit code that a shell would use.
 func (w *wrapper) failToStart(err error) Result {
-	w.log.printf("start the command: %v", err)
+	if errors.Is(err, errInputLost) {
+		w.log.printf("the job is not restarted, because %v", err)
+		return w.finish(policy.ExitLost)
+	}
 	w.recordEnd()
+	return w.reportFailedStart(err)
+}
+
+// reportFailedStart logs the error, and returns the exit code that a shell would use.
+func (s *setup) reportFailedStart(err error) Result {
+	s.log.printf("start the command: %v", err)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		return Result{Code: codeNotFound}
 	}
@@ -201,12 +183,15 @@ func (w *wrapper) failToStart(err error) Result {
 }
 
 func (w *wrapper) finish(exit policy.Exit) Result {
-	switch exit {
-	case policy.ExitUnused:
+	switch {
+	case exit == policy.ExitUnused, exit == policy.ExitReplaced && w.isSlurmTask(): // srun fails if any task does.
 		return Result{}
-	case policy.ExitCanceled:
+	case exit == policy.ExitCanceled:
 		return Result{Signal: w.canceled}
-	case policy.ExitLost:
+	case exit == policy.ExitReplaced:
+		return Result{Code: CodeLost}
+	case exit == policy.ExitLost:
+		w.requeue()
 		return Result{Code: CodeLost}
 	}
 	// A host that shuts down cancels its peer, and the other peers must be able to continue without it.
@@ -221,17 +206,17 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 
 // recordEnd notifies the other peers that the command has finished on this node.
 func (w *wrapper) recordEnd() {
-	if w.ledger == nil {
+	if w.directory == nil {
 		return
 	}
 	done := make(chan error, 1)
-	go func() { done <- w.ledger.markEnded() }()
+	go func() { done <- w.directory.markEnded() }()
 	select {
 	case err := <-done:
 		if err != nil {
 			w.log.printf("warning: write to the job directory: %v", err)
 		}
 	case <-time.After(lastRecordTimeout):
-		w.log.printf("warning: write to the job directory %s: no response within %v", w.ledger.dir, lastRecordTimeout)
+		w.log.printf("warning: write to the job directory %s: no response within %v", w.directory.dir, lastRecordTimeout)
 	}
 }

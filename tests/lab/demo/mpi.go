@@ -30,9 +30,8 @@ const (
 	// hangTime is how long the demo watches the job that has no wrapper.
 	hangTime = 10 * time.Second
 
-	wrappedJob = `rollcall run --hostfile hosts --grace 0 --restart 1 -- \
-    sh -c 'mpiexec -f $ROLLCALL_JOB_HOSTFILE rollcall run -- ./app'`
-	plainJob = `mpiexec -f hosts ./app`
+	wrappedJob = `rollcall run --grace 0 --restart 1 -- ` + plainJob
+	plainJob   = `mpiexec -f hosts ./app`
 )
 
 // MPI demonstrates that "rollcall run" restarts an MPI job after a crash, and that the same job hangs without it. It
@@ -147,7 +146,7 @@ func showRestart(ctx context.Context, out io.Writer, site *jobs.Site) error {
 		return err
 	}
 	if len(signals) > 0 {
-		j.add(signals[0].At, "job ended", "the wrappers send SIGTERM to the blocked ranks")
+		j.add(signals[0].At, "job ended", "the guards send SIGTERM to the blocked ranks")
 	}
 	step := events.Of(jobs.Step).After(starts[0].At)[0]
 	j.add(step.At, "job continues", "%d ranks on %s, from the checkpoint of step %d", len(starts), hostlist.Fold(j.survivors), step.Value)

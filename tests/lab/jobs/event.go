@@ -96,3 +96,11 @@ func (l Events) Alive() Events {
 		return err == nil && dir == e.dir
 	})
 }
+
+// Unpaused returns the events whose processes are alive and not stopped by a signal.
+func (l Events) Unpaused() Events {
+	return l.Alive().filter(func(e Event) bool {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", e.PID))
+		return err == nil && !strings.Contains(string(stat), ") T ")
+	})
+}

@@ -29,6 +29,8 @@ type Job struct {
 	Dir string
 	// Env holds additional variables for the scripts that Start runs.
 	Env []string
+	// AsRoot makes Start run its scripts as root, even if the runtime is unprivileged.
+	AsRoot bool
 
 	site *Site
 }
@@ -40,22 +42,24 @@ func (s *Site) NewJob() (*Job, error) {
 		return nil, err
 	}
 	j := &Job{Dir: dir, site: s}
-	return j, errors.Join(j.Write("hold", ""), j.Write("events", ""), j.Write("hosts", strings.Join(s.Names(), "\n")+"\n"),
-		os.Symlink("../programs/app", j.Path("app")), os.Symlink("../programs/train.py", j.Path("train.py")))
+	return j, errors.Join(j.Write("hold", ""), j.Write("events", ""), j.Write("output", ""), j.Write("hosts", strings.Join(s.Names(), "\n")+"\n"),
+		os.Symlink("../programs/app", j.Path("app")), os.Symlink("../programs/train.py", j.Path("train.py")), s.giveToUser(dir))
 }
 
 // Path returns the path of a file in the job's directory.
 func (j *Job) Path(name string) string { return filepath.Join(j.Dir, name) }
 
 // Write creates a file in the job's directory.
-func (j *Job) Write(name, text string) error { return os.WriteFile(j.Path(name), []byte(text), 0o644) }
+func (j *Job) Write(name, text string) error {
+	return errors.Join(os.WriteFile(j.Path(name), []byte(text), 0o644), j.site.giveToUser(j.Path(name)))
+}
 
 // Release allows the job to finish.
 func (j *Job) Release() error { return os.Remove(j.Path("hold")) }
 
 // Printed returns what the job's scripts have written to their standard output and standard error.
 func (j *Job) Printed() string {
-	text, _ := os.ReadFile(j.Path("output")) // The file does not exist before the first script starts.
+	text, _ := os.ReadFile(j.Path("output")) // The file was created by NewJob.
 	return string(text)
 }
 
@@ -75,7 +79,11 @@ func (j *Job) Start(node, script string) (*Script, error) {
 	defer output.Close()
 	s := &Script{Cmd: exec.Command("/bin/bash", "-c", script), job: j, exited: make(chan struct{})}
 	s.Dir, s.Env, s.Stdout, s.Stderr = j.Dir, slices.Concat(j.site.env, j.Env), output, output
-	if err := j.site.StartOn(node, s.Cmd); err != nil {
+	user := j.site.user
+	if j.AsRoot {
+		user = nil
+	}
+	if err := j.site.startAs(user, node, s.Cmd); err != nil {
 		return nil, err
 	}
 	go func() {

@@ -20,6 +20,8 @@ type Runtime struct {
 	Commands map[string]string
 	// Env holds the settings that adapt the runtime to a lab: TCP instead of shared memory, and no CPU binding.
 	Env []string
+	// Unprivileged runs the jobs as the user nobody, who must be able to read the runtime and the rollcall command.
+	Unprivileged bool
 }
 
 // MPICH is Debian's MPICH.

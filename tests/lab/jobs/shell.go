@@ -65,7 +65,7 @@ func (s *Site) runRemoteCommand(node string, c *net.TCPConn) error {
 	defer output.Close()
 	cmd := exec.Command("/bin/sh", "-c", strings.TrimSuffix(script, "\x00"))
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = s.Dir, s.env, output, output
-	if err := s.StartOn(node, cmd); err != nil {
+	if err := s.startAs(s.user, node, cmd); err != nil {
 		return err
 	}
 	return cmd.Wait()

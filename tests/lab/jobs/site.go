@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"rollcall/tests/lab/cluster"
 )
@@ -25,6 +28,8 @@ type Site struct {
 	ctx    context.Context
 	env    []string // env is the environment of a user who logs in to a node.
 	shells []net.Listener
+	// user runs the jobs. It is nil if root does.
+	user *syscall.Credential
 }
 
 // Launch starts a lab and installs a runtime on it. The rollcall command must be in the same directory as the daemon.
@@ -39,7 +44,10 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 		return nil, err
 	}
 	s := &Site{Dir: dir, ctx: ctx}
-	if err := r.install(dir); err != nil {
+	if r.Unprivileged {
+		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
+	}
+	if err := errors.Join(r.install(dir), s.giveToUser(dir)); err != nil {
 		return nil, errors.Join(fmt.Errorf("install the runtime: %w", err), os.RemoveAll(dir))
 	}
 	if s.Cluster, _, err = cluster.Launch(ctx, out, o); err != nil {
@@ -53,6 +61,27 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 		}
 	}
 	return s, nil
+}
+
+// nobody is the ID of the user and the group that run unprivileged jobs.
+const nobody = 65534
+
+// giveToUser makes the jobs' user the owner of a file or a tree.
+func (s *Site) giveToUser(root string) error {
+	if s.user == nil {
+		return nil
+	}
+	return filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, nobody, nobody))
+	})
+}
+
+// startAs starts a command on a node. The user is nil for root.
+func (s *Site) startAs(user *syscall.Credential, node string, cmd *exec.Cmd) error {
+	if user != nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user, Pdeathsig: syscall.SIGKILL}
+	}
+	return s.StartOn(node, cmd)
 }
 
 // Down ends all jobs, and removes the lab and the site's directory.

@@ -3,6 +3,7 @@ package mpi
 import (
 	"context"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -13,11 +14,11 @@ import (
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
-// recoveryTime is how long a wrapper waits beyond the grace period if it cannot tell whether a node is lost. It is the
-// timer R of docs/design/jobs.md at the heartbeat interval of startRig.
+// recoveryTime is the timer R of docs/design/jobs.md at the heartbeat interval of startRig.
 const recoveryTime = 2 * time.Second
 
 // TestShortOutageAndDaemonRestartEndNoRank disconnects the cluster's leader until another node has replaced it.
@@ -53,6 +54,77 @@ func TestMissingDaemonEndsNoRank(t *testing.T) {
 	s := r.launch(documentedScript(t, openMPI.heading))
 	must.Do(t, r.site.Terminate(syscall.SIGKILL, "n04"))
 	r.expectUnharmed(s, shortGrace)
+}
+
+// TestWrappedJobOutlastsWhatPlainJobOutlasts runs the same job with and without the wrapper on three of seven nodes.
+// Each fault lasts longer than all timers of the wrapper.
+func TestWrappedJobOutlastsWhatPlainJobOutlasts(t *testing.T) {
+	t.Parallel()
+	site := launchSite(t, jobs.MPICH, cluster.Options{Nodes: 7}, shortGrace)
+	nodes, rigs := []string{"n01", "n02", "n03"}, []*rig{newJob(t, site), newJob(t, site)}
+	var scripts []*jobs.Script
+	for i, script := range []string{"mpiexec -f hosts ./app", documentedScript(t, mpich.heading)} {
+		must.Do(t, rigs[i].Write("hosts", strings.Join(nodes, "\n")))
+		scripts = append(scripts, rigs[i].start("n01", script))
+		must.Do(t, rigs[i].AwaitHeld(nodes...))
+	}
+	plain, wrapped := rigs[0], rigs[1]
+	expectBothCompute := func(after time.Duration) {
+		t.Helper()
+		from := dataplane.Now() + control.Time(after)
+		plain.expectProgress(from, nodes...)
+		wrapped.expectProgress(from, nodes...)
+	}
+	const outlast = shortGrace + recoveryTime + time.Second
+
+	t.Log("the whole network fails")
+	must.Do(t, site.Cut(netlab.Closed, site.Names()...))
+	wrapped.until("the ranks are paused", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) <= 1 })
+	time.Sleep(recoveryTime)
+	must.Do(t, site.Heal(site.Names()...))
+	expectBothCompute(0)
+	must.Do(t, site.AwaitAllAlive())
+
+	t.Log("n03 is quarantined")
+	for state := view.Gone; state != view.Quarantined; {
+		must.Do(t, site.Cut(netlab.Closed, "n03"))
+		wrapped.until("n03 is removed", func() bool { return wrapped.stateOf("n03").Removed() })
+		must.Do(t, site.Heal("n03"))
+		wrapped.until("n03 is back or quarantined", func() bool {
+			state = wrapped.stateOf("n03")
+			return state == view.Alive || state == view.Quarantined
+		})
+		expectBothCompute(0)
+	}
+	expectBothCompute(outlast)
+
+	t.Log("the daemon of n01 hangs while the view changes, and the cluster then loses its quorum")
+	n01, err := site.Node("n01")
+	must.Do(t, err)
+	must.Do(t, syscall.Kill(n01.PID(), syscall.SIGSTOP))
+	wrapped.crash("n07")
+	expectBothCompute(outlast)
+	must.Do(t, syscall.Kill(n01.PID(), syscall.SIGCONT))
+	must.Do(t, site.Kill("n04", "n05", "n06"))
+	expectBothCompute(outlast)
+
+	for i, r := range rigs {
+		if r.expectResult(scripts[i]); len(r.Events().Of(jobs.Start)) != len(nodes) {
+			t.Errorf("job %d was restarted", i)
+		}
+	}
+}
+
+// stateOf returns the state of a node as the leader n02 shows it.
+func (r *rig) stateOf(name string) view.State {
+	r.Helper()
+	n, err := r.site.Node("n02")
+	must.Do(r, err)
+	d, err := n.Client().Node(r.Context(), name)
+	if err != nil {
+		return view.Unknown
+	}
+	return d.State
 }
 
 // expectUnharmed checks that the original ranks still compute after all timers of the wrappers have expired, and that

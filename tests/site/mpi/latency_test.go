@@ -2,7 +2,13 @@ package mpi
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,13 +17,50 @@ import (
 	"rollcall/tests/must"
 )
 
-// BenchmarkMPICHRestart crashes a node of the documented MPICH job, at 10 ms x 5 and with a grace period of 0. It
-// reports the median and the maximum of two times:
+// BenchmarkMPICHRestart crashes a node of the documented MPICH job, with the timing profiles fast and safe. The profile
+// safe with a grace period of 10 s is the default. It reports the median and the maximum of two times:
 //
 //   - signal: from when the first survivor has the new view until the last surviving rank receives SIGTERM
 //   - restart: from the crash until every rank of the new start has completed a step
 func BenchmarkMPICHRestart(b *testing.B) {
-	site := launchSite(b, jobs.MPICH, 10*time.Millisecond, 0)
+	b.Run("fast,grace=0", func(b *testing.B) { benchmarkRestart(b, 10*time.Millisecond, 0) })
+	b.Run("safe,grace=0", func(b *testing.B) { benchmarkRestart(b, 100*time.Millisecond, 0) })
+	b.Run("safe,grace=10s", func(b *testing.B) { benchmarkRestart(b, 100*time.Millisecond, 10*time.Second) })
+}
+
+// BenchmarkMemoryPerNode starts 128 ranks on a node other than the launcher's, and reports the number of Rollcall's
+// processes there and their memory. The proportional set size (PSS) counts each shared page in part.
+func BenchmarkMemoryPerNode(b *testing.B) {
+	const ranks = 128
+	r := newJob(b, launchSite(b, jobs.MPICH, cluster.Options{Interval: 100 * time.Millisecond}, 10*time.Second))
+	r.start("n01", fmt.Sprintf("rollcall run --restart 1 -- mpiexec -hosts n03 -n %d sh -c 'echo >> started; exec sleep 600'", ranks))
+	r.until("all ranks run", func() bool { return len(r.read("started")) == ranks })
+	n03, err := r.site.Node("n03")
+	must.Do(b, err)
+	network, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", n03.PID()))
+	must.Do(b, err)
+	sums := map[string]float64{}
+	processes, _ := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range processes {
+		program, _ := os.Readlink(dir + "/exe")
+		if own, _ := os.Readlink(dir + "/ns/net"); own != network || program != filepath.Join(binaries, "rollcall") {
+			continue
+		}
+		sums["processes"]++
+		rollup, _ := os.ReadFile(dir + "/smaps_rollup")
+		for _, match := range regexp.MustCompile(`(?m)^(Pss|Anonymous): +([0-9]+)`).FindAllStringSubmatch(string(rollup), -1) {
+			kibibytes, _ := strconv.ParseFloat(match[2], 64)
+			sums[strings.ToLower(match[1])+"-MiB"] += kibibytes / 1024
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	for unit, sum := range sums {
+		b.ReportMetric(sum, unit)
+	}
+}
+
+func benchmarkRestart(b *testing.B, interval, grace time.Duration) {
+	site := launchSite(b, jobs.MPICH, cluster.Options{Interval: interval, NoQuarantine: true}, grace)
 	var signals, restarts []time.Duration
 	for b.Loop() {
 		signal, restart := measureRestart(newJob(b, site), "n03")

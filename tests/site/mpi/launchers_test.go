@@ -49,17 +49,18 @@ func TestCrashEndsJobWithoutRestart(t *testing.T) {
 }
 
 // TestJobRestartsAfterEachLoss crashes the cluster's leader, and then disconnects a second node. The ranks ignore
-// SIGTERM, so the disconnected node must kill its rank before the other nodes start again.
+// SIGTERM, so the disconnected node must pause its rank before the other nodes start again.
 func TestJobRestartsAfterEachLoss(t *testing.T) {
 	forEachLauncher(t, shortGrace, func(r *rig, script string) {
 		must.Do(r, r.Write("stubborn", ""))
-		s := r.launch(script)
+		s := r.launch(strings.Replace(script, "./app", "-np 4 ./app", 1))
 		r.expectRestart(r.crash("n02"), "n01", "n03", "n04")
 		cut := dataplane.Now()
 		must.Do(r, r.site.Cut(netlab.Closed, "n04"))
 		r.expectRestart(cut, "n01", "n03")
 		must.Do(r, r.site.Heal("n04"))
 		r.expectResult(s)
+		r.expectRanksEnd()
 	})
 }
 

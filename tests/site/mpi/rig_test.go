@@ -1,8 +1,10 @@
 package mpi
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,6 +44,10 @@ func buildAndRun(m *testing.M) int {
 		fmt.Fprintf(os.Stderr, "build the commands: %v\n%s", err, out)
 		return 1
 	}
+	if out, err := exec.Command("chmod", "-R", "a+rX", binaries).CombinedOutput(); err != nil {
+		fmt.Fprintf(os.Stderr, "allow all users to run the commands: %v\n%s", err, out)
+		return 1
+	}
 	return m.Run()
 }
 
@@ -56,22 +62,24 @@ type rig struct {
 func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
 	t.Helper()
 	t.Parallel() // The tests spend most of their time waiting for the grace period.
-	return newJob(t, launchSite(t, runtime, 50*time.Millisecond, grace))
+	return newJob(t, launchSite(t, runtime, cluster.Options{}, grace))
 }
 
 // labs counts the labs of this process, so that each gets its own name.
 var labs atomic.Int32
 
-// launchSite starts a lab of four nodes, which n02 leads.
-func launchSite(t testing.TB, runtime jobs.Runtime, interval, grace time.Duration) *jobs.Site {
+// launchSite starts a lab that n02 leads. By default it has four nodes, heartbeats every 50 ms, and the daemon's own
+// settings for quarantine. Jobs run as an ordinary user, unless their runtime is in the checkout, which may be private.
+func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace time.Duration) *jobs.Site {
 	t.Helper()
 	if binaries == "" {
 		t.Skip("requires third-party software; run: make test-site")
 	}
-	site, err := jobs.Launch(t.Context(), io.Discard, cluster.Options{
-		Lab: fmt.Sprintf("m%dx%d", os.Getpid(), labs.Add(1)), Nodes: 4, Interval: interval, Daemon: filepath.Join(binaries, "rollcalld"),
-		DieWithParent: true, NoQuarantine: true, Extra: fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace),
-	}, runtime)
+	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("m%dx%d", os.Getpid(), labs.Add(1)), filepath.Join(binaries, "rollcalld"), true
+	o.Nodes, o.Interval = cmp.Or(o.Nodes, 4), cmp.Or(o.Interval, 50*time.Millisecond)
+	o.Extra = fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace)
+	runtime.Unprivileged = !slices.ContainsFunc(slices.Collect(maps.Values(runtime.Commands)), filepath.IsAbs)
+	site, err := jobs.Launch(t.Context(), io.Discard, o, runtime)
 	must.Do(t, err)
 	t.Cleanup(func() { must.Do(t, site.Down()) })
 	return site
@@ -100,6 +108,14 @@ func documentedScript(t testing.TB, heading string) string {
 		t.Fatalf("jobs.md has no script below the heading %q", heading)
 	}
 	return string(match[1])
+}
+
+// releasedScript returns a job script from the manual of release 9159206a.
+func releasedScript(t testing.TB, name string) string {
+	t.Helper()
+	script, err := os.ReadFile("testdata/9159206a/" + name + ".sh")
+	must.Do(t, err)
+	return string(script)
 }
 
 // start runs a script on a node.
@@ -161,12 +177,12 @@ func (r *rig) awaitStart(t control.Time) jobs.Event {
 }
 
 // expectRestart waits until the job computes again after a fault. The argument nodes lists the node of each rank. The
-// job must continue from its checkpoint, and no rank of an earlier start may still run.
+// job must continue from its checkpoint, and each rank of an earlier start must have ended or be paused.
 func (r *rig) expectRestart(fault control.Time, nodes ...string) {
 	r.Helper()
 	restart := r.awaitStart(fault)
 	starts := r.Events().Of(jobs.Start)
-	if old := starts[:len(starts)-len(starts.After(fault))].Alive(); len(old) > 0 {
+	if old := starts[:len(starts)-len(starts.After(fault))].Unpaused(); len(old) > 0 {
 		r.Fatalf("the job started again while earlier ranks still ran on %v", old.Nodes())
 	}
 	r.expectProgress(restart.At, slices.Compact(slices.Clone(nodes))...)

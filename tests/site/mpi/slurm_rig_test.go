@@ -18,7 +18,8 @@ const controller = "n04"
 // slurm is a Slurm cluster on the nodes of a rig.
 type slurm struct {
 	*rig
-	admin *rig // admin has the directory with the files of Slurm and the output of its commands.
+	admin *rig   // admin has the directory with the files of Slurm and the output of its commands.
+	id    string // id is the ID of the job that was submitted last.
 }
 
 const slurmConf = `ClusterName=lab
@@ -36,18 +37,34 @@ SelectType=select/cons_tres
 MpiDefault=pmix
 ReturnToService=0
 SchedulerParameters=batch_sched_delay=0
-NodeName=n[01-04] CPUs=1 State=UNKNOWN
+SelectTypeParameters=CR_CPU
+SlurmdParameters=config_overrides
+KillOnBadExit=1
+NodeName=%[3]s[01-04] NodeHostname=n[01-04] CPUs=2 State=UNKNOWN
 PartitionName=all Nodes=ALL Default=YES
 `
 
+// mpichUnderSrun is for the tests that need no PMIx. On an overloaded computer, Open MPI sometimes crashes in MPI_Init
+// under Slurm's PMIx, even without a wrapper.
+var mpichUnderSrun = jobs.Runtime{Compiler: jobs.MPICH.Compiler, Env: append([]string{"SLURM_MPI_TYPE=pmi2"}, jobs.MPICH.Env...)}
+
+// startSlurm starts Slurm with nodes that have the names of their hosts.
 func startSlurm(t *testing.T, runtime jobs.Runtime) *slurm {
 	t.Helper()
+	return startNamedSlurm(t, runtime, "n")
+}
+
+// startNamedSlurm starts Slurm with nodes whose names have the given prefix in place of the n of their hosts.
+func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string) *slurm {
+	t.Helper()
 	r := startRig(t, runtime, shortGrace)
-	s := &slurm{r, newJob(t, r.site)}
+	s := &slurm{rig: r, admin: newJob(t, r.site)}
 	a := s.admin
 	a.Env = []string{"SLURM_CONF=" + a.Path("slurm.conf")}
-	r.Env = a.Env
-	must.Do(t, a.Write("slurm.conf", fmt.Sprintf(slurmConf, controller, a.Dir)))
+	r.Env, a.AsRoot = a.Env, true
+	must.Do(t, os.Chown(a.Dir, 0, 0))
+	must.Do(t, os.Chmod(a.Dir, 0o755))
+	must.Do(t, a.Write("slurm.conf", fmt.Sprintf(slurmConf, controller, a.Dir, prefix)))
 	must.Do(t, a.Write("cgroup.conf", "CgroupPlugin=cgroup/v1\n")) // This plugin needs nothing from the host.
 	must.Do(t, a.Write("slurm.toml", fmt.Sprintf("state_dir = %q\n", a.Dir)))
 	must.Do(t, os.WriteFile(a.Path("munge.key"), []byte(rand.Text()+rand.Text()), 0o600))
@@ -55,9 +72,9 @@ func startSlurm(t *testing.T, runtime jobs.Runtime) *slurm {
 	a.until("munged listens", func() bool { _, err := os.Stat(a.Path("munge.socket")); return err == nil })
 	a.start(controller, "mkdir state && exec slurmctld -D")
 	for _, node := range r.site.Names() {
-		a.start(node, "mkdir $HOSTNAME && exec slurmd -D")
+		a.start(node, fmt.Sprintf("mkdir -m 1777 %[1]s && exec slurmd -D -N %[1]s", prefix+node[1:]))
 	}
-	s.awaitNodes("idle", "n[01-04]")
+	s.awaitNodes("idle", prefix+"[01-04]")
 	return s
 }
 
@@ -80,15 +97,28 @@ func (s *slurm) awaitNodes(state, nodes string) {
 func (s *slurm) expectCompletion() {
 	s.Helper()
 	must.Do(s, s.Release())
+	s.expectState("COMPLETED")
+	must.Do(s, s.CheckResult())
+}
+
+// expectState waits until the job no longer runs, and checks its state.
+func (s *slurm) expectState(want string) {
+	s.Helper()
 	var state string
 	s.until("the job ends", func() bool {
-		state = s.query("squeue --noheader --states=all --format=%T")
+		state, _, _ = strings.Cut(s.query("squeue --noheader --states=all --format=%T --jobs="+s.id), "\n")
 		return state != "RUNNING" && state != "COMPLETING" && state != ""
 	})
-	if state != "COMPLETED" {
-		s.Errorf("the job's state is %s instead of COMPLETED", state)
+	if state != want {
+		s.Errorf("the job's state is %s instead of %s", state, want)
 	}
-	must.Do(s, s.CheckResult())
+}
+
+// otherJob returns the same Slurm cluster with the directory of a new job.
+func (s *slurm) otherJob() *slurm {
+	other := &slurm{rig: newJob(s.TB, s.site), admin: s.admin}
+	other.Env = s.Env
+	return other
 }
 
 // startSync starts "rollcall slurm sync" with the given grace period.
@@ -101,7 +131,19 @@ func (s *slurm) startSync(grace time.Duration) {
 // submit submits a batch script, and waits until the job computes on all nodes.
 func (s *slurm) submit(script string) {
 	s.Helper()
-	must.Do(s, s.Write("job.sh", script))
-	s.expectExit(s.start(controller, "sbatch --output=output --open-mode=append job.sh"), 0)
+	s.enqueue(script)
 	must.Do(s, s.AwaitHeld(s.site.Names()...))
+}
+
+// enqueue submits a batch script.
+func (s *slurm) enqueue(script string) {
+	s.Helper()
+	must.Do(s, s.Write("job.sh", script))
+	s.expectExit(s.start(controller, "sbatch --parsable --output=output --open-mode=append job.sh >id"), 0)
+	s.id = strings.TrimSpace(s.read("id"))
+}
+
+func (r *rig) read(name string) string {
+	text, _ := os.ReadFile(r.Path(name))
+	return string(text)
 }

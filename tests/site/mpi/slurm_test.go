@@ -1,10 +1,14 @@
 package mpi
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 )
 
 const slurmHeading = "Slurm with srun"
@@ -33,14 +37,92 @@ func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
 	s.expectCompletion()
 }
 
-func TestCrashOfSlurmBatchHostEndsTheJob(t *testing.T) {
-	s := startSlurm(t, jobs.OpenMPI)
-	s.startSync(shortGrace / 2)
-	s.submit(documentedScript(t, slurmHeading))
-	crashed := s.crash("n01")
-	s.expectRanksEnd()
-	if starts := s.Events().Of(jobs.Start).After(crashed); len(starts) > 0 {
-		t.Errorf("ranks started without a launcher: %v", starts)
+// TestSlurmTreatsWrappedJobAsPlainJob runs both jobs side by side. A node has an outage while they are suspended, the
+// guards get the signal that warns of a time limit, and the host of both batch scripts then crashes.
+func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
+	wrapped := startSlurm(t, mpichUnderSrun)
+	plain := wrapped.otherJob()
+	wrapped.submit(documentedScript(t, slurmHeading))
+	plain.submit("#!/bin/sh\n#SBATCH --nodes=4\nsrun ./app")
+	if strings.Contains(wrapped.Printed(), "SIGCONT") {
+		t.Error("a guard has paused the job at its start")
 	}
-	s.awaitNodes("idle", "n[02-04]")
+	wrapped.query("scancel --signal=USR1 " + wrapped.id + ".0")
+	both := wrapped.id + "," + plain.id
+	wrapped.query("scontrol suspend " + both)
+	wrapped.until("the ranks are stopped", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) == 0 })
+	time.Sleep(2 * time.Second) // Slurm waits this long between SIGTSTP and SIGSTOP.
+	must.Do(t, wrapped.site.Cut(netlab.Closed, "n03"))
+	wrapped.awaitMembers("n01", "n02", "n04")
+	must.Do(t, wrapped.site.Heal("n03"))
+	time.Sleep(shortGrace + recoveryTime)
+	wrapped.query("scontrol resume " + both)
+	for _, s := range []*slurm{plain, wrapped} {
+		if s.expectProgress(dataplane.Now(), s.site.Names()...); len(s.Events().Of(jobs.Start)) != 4 {
+			t.Fatal("the job was restarted")
+		}
+	}
+	must.Do(t, wrapped.site.AwaitAllAlive())
+	wrapped.startSync(shortGrace)
+	wrapped.crash("n01")
+	for _, s := range []*slurm{plain, wrapped} {
+		s.expectState("PENDING")
+		s.expectRanksEnd()
+	}
+}
+
+// TestSlurmJobRestartsFromContainers cuts off a node of a job whose ranks have neither the environment nor the daemon's
+// socket. The job has two ranks on each node, and reads standard input.
+func TestSlurmJobRestartsFromContainers(t *testing.T) {
+	s := startSlurm(t, mpichUnderSrun)
+	must.Do(t, s.Write("container", `[ $SLURM_PROCID = 0 ] && cat >> received && echo $SLURM_JOB_NODELIST >> received
+		exec env -u SLURM_JOB_ID -u SLURM_ROLLCALL_START -u SLURM_ROLLCALL_JOB -u ROLLCALL_JOB ROLLCALL_SOCKET=/none ./app`))
+	s.submit(`#!/bin/bash
+#SBATCH --nodes=4 --ntasks=8 --no-kill
+echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
+	cut := dataplane.Now()
+	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
+	s.expectRestart(cut, "n01", "n01", "n02", "n02", "n04", "n04")
+	must.Do(t, s.site.Heal("n03"))
+	s.until("the old ranks have ended", func() bool { return len(s.Events().Of(jobs.Start).Alive()) == 6 })
+	if s.expectCompletion(); s.read("received") != "input\nn[01-04]\ninput\nn[01-02,04]\n" || strings.Contains(s.Printed(), "rollcall run: warning") {
+		t.Errorf("the two starts read %q, or the wrapper printed a warning", s.read("received"))
+	}
+}
+
+// TestMpirunRestartsInsideSlurm gives MPICH nodes whose names in Slurm differ from their host names.
+func TestMpirunRestartsInsideSlurm(t *testing.T) {
+	t.Parallel()
+	for command, runtime := range map[string]jobs.Runtime{"mpiexec": jobs.MPICH, "mpirun": jobs.OpenMPI} {
+		t.Run(command, func(t *testing.T) {
+			s := startNamedSlurm(t, runtime, map[string]string{"mpiexec": "c", "mpirun": "n"}[command])
+			s.startSync(shortGrace)
+			s.submit(strings.Replace(documentedScript(t, "Slurm with mpirun"), "mpiexec", command, 1))
+			s.expectRestart(s.crash("n03"), "n01", "n01", "n02", "n02", "n04", "n04")
+			s.expectCompletion()
+		})
+	}
+}
+
+// TestHeterogeneousJobIsWatchedAndRequeued submits the job from the task of another job, whose variables it inherits.
+// Slurm never notices the crash, so only the wrapper can requeue the job.
+func TestHeterogeneousJobIsWatchedAndRequeued(t *testing.T) {
+	s := startNamedSlurm(t, jobs.Runtime{}, "c")
+	must.Do(t, s.Write("inner.sh", `#!/bin/bash
+#SBATCH --nodelist=c[01-02] --nodes=2
+#SBATCH hetjob
+#SBATCH --nodelist=c03 --nodes=1
+task='hostname >> started; sleep 600'
+rollcall run --restart 1 -- srun -n2 --mpi=none sh -c "$task" : -n1 --mpi=none sh -c "$task"`))
+	s.enqueue(`#!/bin/sh
+#SBATCH --nodelist=c[01-02] --nodes=2
+srun --mpi=none sh -c '[ $SLURM_PROCID != 0 ] || sbatch --parsable --output=output --open-mode=append inner.sh >inner'`)
+	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "\n") >= 3 })
+	s.id = strings.TrimSpace(s.read("inner"))
+	s.expectOutput("will not restart")
+	s.crash("n03")
+	s.until("the job is requeued", func() bool { return strings.Contains(s.query("scontrol show job "+s.id), "Restarts=1") })
+	if s.expectOutput("lost n03"); strings.Contains(s.Printed(), "no guard") {
+		t.Error("a node had no guard")
+	}
 }

@@ -3,6 +3,7 @@ package mpi
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"rollcall/tests/lab/jobs"
@@ -24,22 +25,32 @@ func pyTorch(t *testing.T) jobs.Runtime {
 
 // TestTorchrunSurvivesCrashOfFirstNode crashes the node on which the ranks meet.
 func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
-	r := startRig(t, pyTorch(t), shortGrace)
-	must.Do(t, r.Write("node.sh", documentedScript(t, "PyTorch with torchrun")))
-	var scripts []*jobs.Script
-	for _, node := range r.site.Names() {
-		scripts = append(scripts, r.start(node, "bash node.sh agreement 1"))
+	for name, script := range map[string]string{"manual": documentedScript(t, "PyTorch with torchrun"), "released": releasedScript(t, "torchrun")} {
+		t.Run(name, func(t *testing.T) {
+			r := startRig(t, pyTorch(t), shortGrace)
+			must.Do(t, r.Write("node.sh", script))
+			var scripts []*jobs.Script
+			for _, node := range r.site.Names() {
+				scripts = append(scripts, r.start(node, "bash node.sh agreement 1"))
+			}
+			must.Do(t, r.AwaitHeld(r.site.Names()...))
+			r.expectRestart(r.crash("n01"), "n02", "n03", "n04")
+			r.expectResult(scripts[1:]...)
+		})
 	}
-	must.Do(t, r.AwaitHeld(r.site.Names()...))
-	r.expectRestart(r.crash("n01"), "n02", "n03", "n04")
-	r.expectResult(scripts[1:]...)
 }
 
 func TestTorchrunRestartsUnderSlurm(t *testing.T) {
-	s := startSlurm(t, pyTorch(t))
-	s.startSync(shortGrace)
-	s.submit(documentedScript(t, "PyTorch under Slurm"))
-	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
-	s.awaitNodes("down", "n03")
-	s.expectCompletion()
+	manual := documentedScript(t, "PyTorch under Slurm")
+	rendezvous := strings.Replace(manual, "train.py", "--nnodes 4 --rdzv-backend c10d --rdzv-endpoint n03:29400 train.py", 1)
+	for name, script := range map[string]string{"manual": manual, "rendezvous": rendezvous, "released": releasedScript(t, "torchrun-slurm")} {
+		t.Run(name, func(t *testing.T) {
+			s := startNamedSlurm(t, pyTorch(t), "c")
+			s.startSync(shortGrace)
+			s.submit(script)
+			s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
+			s.awaitNodes("down", "c03")
+			s.expectCompletion()
+		})
+	}
 }

@@ -33,7 +33,7 @@ func startULFM(t *testing.T) (*rig, *jobs.Script) {
 	return r, r.launch(documentedScript(t, "ULFM"))
 }
 
-// TestULFMJobShrinksWithoutRestart crashes one node and disconnects another. The disconnected node must end its rank
+// TestULFMJobShrinksWithoutRestart crashes one node and disconnects another. The disconnected node must pause its rank
 // before the other ranks continue.
 func TestULFMJobShrinksWithoutRestart(t *testing.T) {
 	r, s := startULFM(t)
@@ -56,7 +56,7 @@ func TestULFMJobCompletesWithoutLoss(t *testing.T) {
 func (r *rig) expectShrink(original jobs.Events, fault control.Time, nodes ...string) {
 	r.Helper()
 	shrunk := r.awaitStart(fault)
-	if alive := original.Alive().Nodes(); !slices.Equal(alive, nodes) || shrunk.Value != len(nodes) {
+	if alive := original.Unpaused().Nodes(); !slices.Equal(alive, nodes) || shrunk.Value != len(nodes) {
 		r.Fatalf("the job continued with %d ranks while original ranks ran on %v; expected them on %v", shrunk.Value, alive, nodes)
 	}
 	r.expectProgress(shrunk.At, nodes...)

@@ -1,7 +1,6 @@
 // Package hostfile reads the host files of PBS, Open MPI, MPICH and DeepSpeed, and writes them again for fewer hosts.
 //
-// Each line starts with a host name. The package keeps the rest of the line as it is, so it needs to know nothing about
-// slots or other options.
+// Each line starts with a host name. The package keeps the rest of the line as it is, and reads only the slots from it.
 package hostfile
 
 import (
@@ -11,6 +10,9 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"rollcall/view/hostlist"
@@ -85,10 +87,23 @@ func Parse(text []byte) (*File, error) {
 // FromNames returns the file that has each name on a line of its own.
 func FromNames(names []string) (*File, error) { return Parse([]byte(strings.Join(names, "\n"))) }
 
+// WithSlots is like FromNames, but repeats each line once for each slot, which Open MPI and MPICH both understand. The
+// function slots may return 0, which counts as 1.
+func WithSlots(names []string, slots func(name string) int) (*File, error) {
+	f, err := FromNames(names)
+	for i := 0; err == nil && i < len(f.lines); i++ {
+		f.lines[i].count = max(1, slots(f.lines[i].text))
+	}
+	return f, err
+}
+
 func (f *File) add(text string) error {
 	name := hostOf(text)
 	if !isHostName(name) || strings.ContainsRune(text, '\r') {
 		return fmt.Errorf("%.80q does not start with a host name; write one host on each line, as in n01, n01:4 or n01 slots=4", text)
+	}
+	if words := strings.Fields(text); len(words) > 1 && isSibling(name, words[1]) {
+		return fmt.Errorf("%.80q names several hosts; write one host on each line", text)
 	}
 	if last := len(f.lines) - 1; last >= 0 && f.lines[last].text == text {
 		f.lines[last].count++
@@ -119,6 +134,29 @@ func hostOf(text string) string {
 	return word
 }
 
+// isSibling reports whether word differs from a host name only in its digits, as n02 does from n01.
+func isSibling(name, word string) bool {
+	return isHostName(word) && digits.ReplaceAllString(name, "0") == digits.ReplaceAllString(hostOf(word), "0")
+}
+
+var (
+	digits = regexp.MustCompile(`[0-9]+`)
+	// slotCount matches the slots in the syntax of Open MPI, of MPICH, and of Grid Engine.
+	slotCount = regexp.MustCompile(`\s(?:slots|cpu|count)\s*=\s*([0-9]{1,6})|^[^\s:]+(?::|\s+)([0-9]{1,6})(?:$|[\s:])`)
+)
+
+// Slots returns how many ranks the lines of the given hosts provide for. A line without a count provides for one.
+func (f *File) Slots(hosts []int) (slots int) {
+	for _, l := range f.linesOf(hosts) {
+		n := 1
+		if match := slotCount.FindStringSubmatch(l.text); match != nil {
+			n, _ = strconv.Atoi(match[1] + match[2])
+		}
+		slots += n * l.count
+	}
+	return slots
+}
+
 func isHostName(name string) bool {
 	isForeign := func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-:", r))
@@ -143,16 +181,17 @@ func (f *File) Merge(keys []string) {
 }
 
 // Format returns the lines of the given hosts, in their original order. The hosts are indexes into Hosts.
-func (f *File) Format(hosts []int) []byte {
+func (f *File) Format(hosts []int) (text []byte) {
+	for _, l := range f.linesOf(hosts) {
+		text = append(text, strings.Repeat(l.text+"\n", l.count)...)
+	}
+	return text
+}
+
+func (f *File) linesOf(hosts []int) []line {
 	wanted := make([]bool, len(f.Hosts))
 	for _, i := range hosts {
 		wanted[i] = true
 	}
-	var text []byte
-	for _, l := range f.lines {
-		if wanted[l.host] {
-			text = append(text, strings.Repeat(l.text+"\n", l.count)...)
-		}
-	}
-	return text
+	return slices.DeleteFunc(slices.Clone(f.lines), func(l line) bool { return !wanted[l.host] })
 }

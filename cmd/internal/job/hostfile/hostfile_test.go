@@ -72,3 +72,21 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestSlotsAreCountedInEachSyntax(t *testing.T) {
+	f, err := Parse([]byte("a slots=4 max_slots=9\nb:3:binding=x\nc 2 all.q@c UNDEFINED\nd\nd\nfe80::1\ne max_slots=9\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for host, want := range []int{4, 3, 2, 2, 1, 1} {
+		if got := f.Slots([]int{host}); got != want {
+			t.Errorf("%s has %d slots, want %d", f.Hosts[host], got, want)
+		}
+	}
+}
+
+func TestSeveralHostsOnOneLineAreRejected(t *testing.T) {
+	if _, err := Parse([]byte("n01 n02 n03\n")); err == nil {
+		t.Error("the line was accepted")
+	}
+}

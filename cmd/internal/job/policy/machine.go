@@ -12,12 +12,12 @@ import (
 type phase int
 
 const (
-	starting phase = iota // The command starts as soon as no node is in doubt.
-	running
-	failed   // The command has failed, and a lost node may still turn out to be the cause.
-	stopping // The descendants have been signaled.
-	stopped  // No descendant is left, and the wrapper waits for the next plan.
-	spare    // The plan does not use this peer's node.
+	starting phase = iota // The command starts as soon as it may run and no node is in doubt.
+	running               // The command runs or is paused.
+	exited                // The command has exited, and a lost node may still turn out to be the cause.
+	stopping              // The processes have been signaled.
+	stopped               // No process is left, and the wrapper waits for the next plan.
+	spare                 // The plan does not use this peer's node.
 )
 
 // Machine makes the decisions of one wrapper.
@@ -33,8 +33,9 @@ type Machine struct {
 	disturbedAt time.Duration // disturbedAt is the last time at which a needed node or the lease was missing.
 	inquiring   bool
 	killAt      time.Duration // killAt is the time for SIGKILL while the phase is stopping.
-	cleaningUp  bool          // cleaningUp is true if a follower stops only because its command has failed.
-	peers       peerState
+	permission  permission
+	ledger      ledgerState
+	allocation  allocationState
 
 	// These fields belong to the current step.
 	now       time.Duration
@@ -46,22 +47,22 @@ type Machine struct {
 // configuration, so wrappers that start in different epochs agree on it.
 func New(c Config, now time.Duration) *Machine {
 	m := &Machine{Config: c, now: now, disturbedAt: -never, nodes: make([]node, len(c.Nodes))}
+	m.permission = permission{leaseEnd: -never, permitEnd: -never}
+	m.ledger.syncedAt, m.allocation.readAt = -never, -never
 	for i, n := range c.Nodes {
 		m.nodes[i].Node = n
 	}
-	var first Plan
-	for i := range min(c.Candidates, c.MaxNodes) {
-		first.Nodes = append(first.Nodes, i)
-	}
-	m.adopt(first)
+	m.adopt(c.FirstPlan())
 	return m
 }
 
-// NewRunning is like New, for a wrapper whose command is already running.
-func NewRunning(c Config, now time.Duration) *Machine {
-	m := New(c, now)
-	m.enter(running)
-	return m
+// FirstPlan returns the plan with which a wrapper starts.
+func (c *Config) FirstPlan() Plan {
+	first := Plan{Restarts: c.First}
+	for i := range min(c.Candidates, c.MaxNodes) {
+		first.Nodes = append(first.Nodes, i)
+	}
+	return first
 }
 
 // adopt makes p the current plan, and starts all timers again.
@@ -69,10 +70,10 @@ func (m *Machine) adopt(p Plan) {
 	m.plan = p
 	for i := range m.nodes {
 		n := &m.nodes[i]
-		n.needed = n.Watched && (m.isInPlan(i) || i == m.Self && m.Role != Peer)
-		n.seen, n.absentSince, n.provenSince, n.askedAt, n.loss = m.now, never, never, never, ""
+		n.needed, n.loss = m.Role == Guard || m.isInPlan(i), ""
+		n.forgetAbsence()
 	}
-	m.peers.reset()
+	m.ledger.reset()
 	if m.enter(starting); m.Role == Peer && !m.isInPlan(m.Self) {
 		m.enter(spare)
 	}
@@ -105,11 +106,15 @@ func (m *Machine) Step(in Input) Output {
 	if in.Report != nil {
 		m.applyReport(in.Report)
 	}
-	m.observe(in.View)
-	m.reportLosses()
 	if in.Ledger != nil {
 		m.applyLedger(in.Ledger)
 	}
+	if in.Allocation != nil {
+		m.applyAllocation(in.Allocation)
+	}
+	m.observe(in.View)
+	m.observeLease()
+	m.reportLosses()
 	m.advance(in)
 	m.inquire()
 	m.syncLedger()
@@ -121,9 +126,11 @@ func (m *Machine) advance(in Input) {
 	switch {
 	case m.phase == stopping:
 		m.awaitDeath(in)
-	case m.phase == running && in.Process.Exited && !in.Process.Failed:
+	case m.Role == Guard && m.ledger.ended && !m.ledger.stopping && m.ledger.next == nil:
+		m.out.Resume, m.out.Exit = m.permission.paused, ExitUnused
+	case m.phase == running && in.Process.Exited && !in.Process.Failed && m.TrustsSuccess:
 		m.out.Exit = ExitAsCommand
-	case m.phase == running || m.phase == failed:
+	case m.phase == running || m.phase == exited:
 		m.supervise(in)
 	case in.Canceled:
 		m.out.Exit = ExitCanceled
@@ -136,87 +143,97 @@ func (m *Machine) advance(in Input) {
 	}
 }
 
-// start starts the command once no node is in doubt. A wrapper that started during another node's grace period would
-// otherwise stop later than the launcher expects.
+// start starts the command once no node is in doubt, because a launcher cannot start ranks on a dead node. A guard
+// never waits, because a scheduler can start ranks without asking it.
 func (m *Machine) start() {
 	switch {
-	case m.mustStop():
+	case m.Role != Guard && m.mustStop():
 		m.enter(stopped)
-	case !m.anyNeeded(m.isInDoubt) && m.isLedgerCurrent():
+	case m.Role == Guard || m.mayStart():
 		m.out.Start = new(m.plan)
 		m.enter(running)
 	}
 }
 
+func (m *Machine) mayStart() bool {
+	hasRead := m.Role == Launcher || m.Role == Rank || m.ledger.syncedAt >= m.since
+	return hasRead && m.mayRun() && !m.anyNeeded(m.isInDoubt)
+}
+
 func (m *Machine) supervise(in Input) {
 	switch {
-	case m.mustStop():
+	case m.mustStop(), in.Canceled && m.permission.paused: // Paused processes cannot react to a signal.
 		m.terminate()
-	case !in.Process.Exited:
-	case m.Role == Follower && !in.Process.Empty:
-		// The launcher may restart the job because of this failure, so the rank must leave nothing behind.
-		m.cleaningUp = true
-		m.terminate()
-	case in.Canceled || m.Role == Follower:
+	case in.Process.Exited && in.Canceled:
 		m.out.Exit = ExitAsCommand
-	case m.phase == running:
-		m.enter(failed)
-	case m.isOwnFailure():
-		m.out.Exit = ExitAsCommand
+	case in.Process.Exited && m.phase == running:
+		m.enter(exited)
+	case in.Process.Exited && m.isOwnResult(in.Process.Failed):
+		m.out.Resume, m.out.Exit = m.permission.paused, ExitAsCommand
+	default:
+		m.pauseOrResume()
 	}
 }
 
-// terminate sends SIGTERM, and schedules SIGKILL no later than the other wrappers rely on.
+// terminate ends the processes. They get SIGTERM first only if they may still run.
 func (m *Machine) terminate() {
-	m.out.Terminate = true
-	m.killAt = min(m.now+termTime, m.oldestEvidence()+m.limit()+lateTermTime)
-	m.enter(stopping)
+	if m.enter(stopping); m.permission.paused || !m.mayRun() {
+		m.out.Kill, m.killAt = true, m.now
+	} else {
+		m.out.Terminate, m.killAt = true, m.now+termTime
+	}
+	m.permission.paused = false
 }
 
 // mustStop reports whether the current plan has ended. It logs the reason unless that is a lost node.
 func (m *Machine) mustStop() bool {
-	switch {
+	switch l := &m.ledger; {
 	case m.anyNeeded(isLost):
-	case m.reached(m.oldestEvidence() + m.limit()):
-		m.logf("this node has no valid view and may be cut off; ending the job here")
-	case len(m.peers.stopped) > 0:
-		m.logf("the job was ended on %s; ending it here too", m.fold(m.peers.stopped))
-	case m.peers.next != nil:
+	case l.next != nil:
 		m.logf("the job was restarted on other nodes; ending it here")
+	case l.stopping:
+		m.logf("the job was ended on another node; ending it here too")
+	case m.isLauncherGone():
+		m.logf("the job's launcher no longer runs; ending the job here")
 	default:
 		return false
 	}
 	return true
 }
 
-// isOwnFailure reports whether the command has failed although no node was lost. A runtime can notice a dead node
-// before the cluster does, and a host that shuts down ends its processes before it leaves.
-func (m *Machine) isOwnFailure() bool {
-	wait := m.Recovery() / 2
+// isOwnResult reports whether the command has exited although no node was lost. A runtime can notice a dead node before
+// the cluster does, a host that shuts down ends its processes before it leaves, and a script can hide a failure.
+func (m *Machine) isOwnResult(failed bool) bool {
+	var wait time.Duration
 	switch {
 	case !m.isWatching():
-		wait = 0
+		return true
+	case !failed:
+	case m.Role == Peer && !m.valid: // The other peers may be about to continue without this node.
+		wait = m.Grace + m.permitFence()
 	case m.plan.Restarts == m.Restarts:
-	case m.anyNeeded(func(n *node) bool { return n.finding == Reachable }):
-		wait = m.limit() + shutdownTime
+		wait = m.Recovery() / 2
+	case m.anyNeeded(m.isExcused):
+		wait = m.Term() + shutdownTime
 	default:
-		wait = max(wait, m.Grace)
+		wait = max(m.Recovery()/2, m.Grace)
 	}
-	return m.reached(m.since+wait) && !m.anyNeeded(m.isInDoubt)
+	isAllocationKnown := m.Role == Peer && !failed || m.hasAllocationSince(m.since)
+	return m.reached(m.since+wait) && isAllocationKnown && !m.anyNeeded(m.isInDoubt) && (m.Role != Peer || !failed || m.mayRun())
 }
 
 func (m *Machine) awaitDeath(in Input) {
 	switch {
-	case in.Process.Empty && m.cleaningUp:
-		m.out.Exit = ExitAsCommand
 	case in.Process.Empty:
 		m.enter(stopped)
 	case m.reached(m.since + giveUpTime):
 		m.giveUp(fmt.Sprintf("some of its processes still exist %v after SIGKILL", giveUpTime))
-	case m.reached(m.killAt):
+	case m.reached(m.killAt) || !m.mayRun():
 		m.out.Kill = true
 		m.killAt = m.now + min(m.now-m.since, termTime)/10 + time.Millisecond // A process may have forked meanwhile.
 		m.reached(m.killAt)
+	case m.Role == Guard: // The ranks are not the guard's children, so their end does not wake it.
+		m.reached(m.now + pollTime)
 	}
 }
 

@@ -1,93 +1,180 @@
 package policy
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
 
-// bench drives one machine of a job with two nodes. The machine runs on the first node.
+// bench drives one machine of a job with three nodes, of which the last is a spare. The machine runs on the first node.
 type bench struct {
 	*Machine
-	in      Input
-	valid   bool
-	finding Finding // finding answers every inquiry.
-	steps   int
+	registry   *Registry
+	in         Input
+	valid      bool
+	finding    Finding    // finding answers every inquiry.
+	allocation Allocation // allocation answers every request for one.
+	steps      int
 }
 
 func newBench(role Role) *bench {
 	c := Config{
 		Timing: Timing{Grace: 10 * time.Second, Interval: 100 * time.Millisecond, Rounds: 5}, Role: role,
-		Nodes: []Node{{"a", true}, {"b", true}}, Candidates: 2, MinNodes: 1, MaxNodes: 2,
+		Nodes: []Node{{"a", true}, {"b", true}, {"c", true}}, Candidates: 3, MinNodes: 1, MaxNodes: 2, Outer: 1,
 	}
-	b := &bench{Machine: New(c, 0), valid: true}
-	b.in.View = View{Epoch: 1, Incarnations: []uint64{1, 1}}
+	b := &bench{Machine: New(c, 0), registry: NewRegistry(c), valid: true, finding: Silent}
+	b.in.View = View{Epoch: 1, Incarnations: []uint64{1, 1, 1}}
+	b.run(time.Second)
 	b.run(time.Second)
 	return b
 }
 
-// run returns the first output that ends something within d, or the zero value.
+// show installs the next view.
+func (b *bench) show(incarnations ...uint64) {
+	b.in.View.Epoch, b.in.View.Incarnations = b.in.View.Epoch+1, incarnations
+}
+
+// run returns the first output within d that starts, pauses or ends something, or the zero value.
 func (b *bench) run(d time.Duration) Output {
 	for end := b.in.Now + d; b.in.Now < end; b.steps++ {
 		if b.valid {
 			b.in.View.LeaseEnd = b.in.Now + 350*time.Millisecond
 		}
 		out := b.Step(b.in)
-		if b.in.Report = nil; out.Terminate || out.Exit != Continue {
+		b.answer(out)
+		if out.Terminate || out.Kill || out.Pause || out.Start != nil || out.Exit != Continue {
 			return out
 		}
-		if out.Inquire != nil {
-			b.in.Report = &Report{AskedAt: b.in.Now, Findings: map[int]Finding{out.Inquire[0].Node: b.finding}}
-		} else {
+		if b.in.Report == nil && b.in.Ledger == nil && b.in.Allocation == nil {
 			b.in.Now = min(out.Wake, end)
 		}
 	}
 	return Output{}
 }
 
+func (b *bench) answer(out Output) {
+	if b.in.Report, b.in.Ledger, b.in.Allocation = nil, nil, nil; out.Inquire != nil {
+		b.in.Report = &Report{AskedAt: b.in.Now, Findings: map[int]Finding{}}
+	}
+	for _, q := range out.Inquire {
+		b.in.Report.Findings[q.Node] = b.finding
+	}
+	if out.Sync != nil && (b.valid || b.Role == Launcher) {
+		b.in.Ledger = b.registry.Sync(*out.Sync, b.in.Now)
+		b.in.Ledger.ReadAt = b.in.Now
+	}
+	if out.ReadAllocation {
+		b.in.Allocation = new(b.allocation)
+		b.in.Allocation.AskedAt = b.in.Now
+	}
+}
+
+// awaitOutcome lets the processes die when they are signaled, and returns the next start or exit.
+func (b *bench) awaitOutcome() Output {
+	out := b.run(time.Minute)
+	if out.Terminate {
+		b.in.Process = Process{Exited: true, Failed: true, Empty: true}
+		return b.run(time.Minute)
+	}
+	return out
+}
+
 func TestExcusedNodeIsLostOnlyAfterItsExcuseEnds(t *testing.T) {
-	for _, c := range []struct {
-		name          string
-		local         bool
-		excuse, after Finding
-	}{
-		{"a node leaves and then dies", false, Reachable, Silent},
-		{"an announcement expires", false, Announced, Removed},
-		{"the local node leaves and is then cut off", true, Reachable, Silent},
-		{"the local node's announcement expires", true, Announced, Unexplained},
-	} {
-		b := newBench(Follower)
-		b.valid, b.finding, b.in.View.Epoch, b.in.View.Incarnations = !c.local, c.excuse, 2, []uint64{1, 0}
-		if out := b.run(time.Hour); out.Terminate {
-			t.Errorf("%s: the job ended during the excuse: %q", c.name, out.Messages)
+	for _, excuse := range []Finding{Reachable, Refused, Announced} {
+		b := newBench(Launcher)
+		b.finding = excuse
+		if b.show(1, 0, 1); b.run(time.Hour).Terminate {
+			t.Errorf("finding %d: the job ended during the excuse", excuse)
 		}
-		b.finding = c.after
-		if b.run(b.Grace-b.Recheck()).Terminate || !b.run(b.Recheck()+b.Recovery()).Terminate {
-			t.Errorf("%s: the job did not end about one grace period later", c.name)
+		b.finding = Silent
+		if b.run(b.Grace-b.Recheck()).Terminate || !b.run(b.Recheck()+time.Second).Terminate {
+			t.Errorf("finding %d: the job did not end about one grace period later", excuse)
 		}
 	}
 }
 
-func TestFailureWithoutLossPassesThrough(t *testing.T) {
+// TestRefusalAfterSilenceIsNoEvidence lets the address of a crashed host answer again, as it does in a crash kernel.
+func TestRefusalAfterSilenceIsNoEvidence(t *testing.T) {
 	b := newBench(Launcher)
-	b.in.Process = Process{Exited: true, Failed: true}
-	if out := b.run(b.Recovery()); out.Exit != ExitAsCommand {
-		t.Errorf("got %+v, want the command's exit code", out)
+	b.show(1, 0, 1)
+	b.run(b.Grace / 2)
+	if b.finding = Refused; !b.run(b.Grace/2 + time.Second).Terminate {
+		t.Error("the job still waits for the crashed host")
 	}
 }
 
-func TestFailedRankLeavesNothingBehind(t *testing.T) {
-	b := newBench(Follower)
-	b.in.Process = Process{Exited: true, Failed: true}
-	first := b.run(time.Millisecond)
-	b.in.Process.Empty = true
-	if second := b.run(time.Millisecond); !first.Terminate || second.Exit != ExitAsCommand {
-		t.Errorf("got %+v and then %+v, want SIGTERM and then the command's exit code", first, second)
+func TestAnnouncementPostponesThePause(t *testing.T) {
+	b := newBench(Guard)
+	if b.valid, b.finding = false, Announced; b.run(time.Hour).Pause {
+		t.Error("the ranks were paused during the announced outage")
+	}
+	if b.finding = Silent; !b.run(b.Grace + time.Second).Pause {
+		t.Error("the ranks still run after the announcement has expired")
+	}
+}
+
+func TestRankWithoutLedgerEndsOnlyIfItWasRemovedAndIsolated(t *testing.T) {
+	for _, c := range []struct {
+		witnesses   Finding
+		incarnation uint64
+		pause, end  bool
+	}{{Reachable, 2, false, false}, {Silent, 1, true, false}, {Silent, 2, true, true}} {
+		b := newBench(Rank)
+		b.valid, b.finding = false, c.witnesses
+		paused := b.run(time.Minute).Pause
+		b.valid = true
+		b.show(c.incarnation, 1, 1)
+		if out := b.run(time.Minute); paused != c.pause || out.Kill != c.end || out.Terminate || out.Pause {
+			t.Errorf("%+v: paused %t, and then got %+v", c, paused, out)
+		}
+	}
+}
+
+func TestResultWithoutLossPassesThrough(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		b := newBench(Launcher)
+		b.in.Process = Process{Exited: true, Failed: failed}
+		if out := b.run(b.Recovery()); out.Exit != ExitAsCommand {
+			t.Errorf("got %+v, want the command's exit code", out)
+		}
+	}
+}
+
+// TestSuccessWaitsForMissingNode covers a script such as "srun ./app | tee log".
+func TestSuccessWaitsForMissingNode(t *testing.T) {
+	for trusted, want := range map[bool]Exit{false: ExitLost, true: ExitAsCommand} {
+		b := newBench(Launcher)
+		b.show(1, 0, 1)
+		b.TrustsSuccess, b.in.Process = trusted, Process{Exited: true, Empty: true}
+		if out := b.awaitOutcome(); out.Exit != want {
+			t.Errorf("trusted %t: got %+v, want the exit %d", trusted, out, want)
+		}
+	}
+}
+
+func TestRestartFollowsTheAllocation(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		view    []uint64
+		removed []int
+		want    []int
+	}{
+		{"the scheduler has removed a node that is in the view", []uint64{1, 2, 1}, []int{1}, []int{0, 2}},
+		{"the scheduler has removed the spare", []uint64{1, 0, 1}, []int{2}, []int{0}},
+	} {
+		b := newBench(Launcher)
+		b.Restarts, b.Scheduled, b.allocation.Removed, b.in.Process = 1, true, c.removed, Process{Exited: true, Failed: true, Empty: true}
+		b.show(c.view...)
+		if out := b.awaitOutcome(); out.Start == nil || !slices.Equal(out.Start.Nodes, c.want) {
+			t.Errorf("%s: got %+v, want a start on %v", c.name, out, c.want)
+		}
 	}
 }
 
 func TestCanceledJobIsNotRestarted(t *testing.T) {
 	b := newBench(Launcher)
-	b.Restarts, b.finding, b.in.View.Epoch, b.in.View.Incarnations = 1, Removed, 2, []uint64{1, 0}
+	b.Restarts = 1
+	b.show(1, 0, 1)
 	b.run(time.Minute)
 	b.in.Canceled, b.in.Process = true, Process{Exited: true, Failed: true, Empty: true}
 	if out := b.run(time.Minute); out.Exit != ExitCanceled {
@@ -97,47 +184,43 @@ func TestCanceledJobIsNotRestarted(t *testing.T) {
 
 func TestRestartNeedsMinNodes(t *testing.T) {
 	b := newBench(Launcher)
-	b.Restarts, b.MinNodes, b.finding, b.in.View.Epoch, b.in.View.Incarnations = 1, 2, Removed, 2, []uint64{1, 0}
-	b.run(time.Minute)
-	b.in.Process = Process{Exited: true, Failed: true, Empty: true}
-	if out := b.run(time.Minute); out.Exit != ExitLost {
+	b.Restarts, b.MinNodes = 1, 2
+	b.show(1, 0, 0)
+	if out := b.awaitOutcome(); out.Exit != ExitLost {
 		t.Errorf("got %+v, want the job to end", out)
 	}
 }
 
-func TestWaitingWrapperSleepsLongerThanItsLease(t *testing.T) {
-	b := newBench(Follower)
-	if b.run(time.Minute); b.steps > 100 {
-		t.Errorf("the wrapper made %d steps in a minute", b.steps)
-	}
-}
-
-// TestReturnAfterBlindPeriodIsNoLoss lets a node leave and rejoin while the local daemon is missing. The daemon is back
-// just before the node is, so there is no time for an inquiry.
-func TestReturnAfterBlindPeriodIsNoLoss(t *testing.T) {
-	b := newBench(Follower)
-	b.Grace, b.valid, b.finding = 0, false, Reachable
-	b.run(time.Minute)
-	for epoch, incarnation := range []uint64{0, 2} {
-		b.in.View = View{Epoch: uint64(2 + epoch), LeaseEnd: b.in.Now + time.Second, Incarnations: []uint64{1, incarnation}}
-		if out := b.Step(b.in); out.Terminate {
-			t.Errorf("the job ended: %q", out.Messages)
+// TestNewGuardNeitherPausesNorAdmits covers the time until the launcher answers. Even a short pause can break a rank
+// that is initializing MPI.
+func TestNewGuardNeitherPausesNorAdmits(t *testing.T) {
+	for _, v := range []View{{Epoch: 1, LeaseEnd: time.Hour, Incarnations: []uint64{1, 1, 1}}, {}} {
+		m := New(newBench(Guard).Config, 0)
+		first, second := m.Step(Input{View: v}), m.Step(Input{Now: 500 * time.Millisecond, View: v})
+		if first.Sync == nil || first.Pause || second.Pause || second.Admit {
+			t.Errorf("got %+v and then %+v", first, second)
 		}
 	}
 }
 
-// TestPeerReadsLedgerAgainAfterOutage delays the peer's first snapshot until after an outage of its node. The other
-// peers may have replaced the plan in the meantime.
+func TestWaitingGuardSleepsLongerThanItsLease(t *testing.T) {
+	b := newBench(Guard)
+	if b.run(time.Minute); b.steps > 110 {
+		t.Errorf("the guard made %d steps in a minute", b.steps)
+	}
+}
+
+// TestPeerReadsLedgerAgainAfterOutage delays the peer's first snapshot until its node has been removed and has
+// rejoined. The other peers may have replaced the plan in the meantime.
 func TestPeerReadsLedgerAgainAfterOutage(t *testing.T) {
-	b := newBench(Peer)
-	b.valid = false
-	b.run(time.Second)
-	b.in.View.LeaseEnd, b.in.Ledger = time.Hour, &Ledger{ReadAt: 0}
-	if out := b.Step(b.in); out.Start != nil || out.Sync == nil {
+	m := New(newBench(Peer).Config, 0)
+	m.Step(Input{View: View{Epoch: 1, LeaseEnd: time.Second, Incarnations: []uint64{1, 1, 1}}})
+	in := Input{Now: time.Minute, View: View{Epoch: 3, LeaseEnd: time.Hour, Incarnations: []uint64{2, 1, 1}}, Ledger: &Ledger{ReadAt: 0}}
+	if out := m.Step(in); out.Start != nil || out.Sync == nil {
 		t.Errorf("got %+v after an outdated snapshot, want another Sync and no start", out)
 	}
-	b.in.Ledger = &Ledger{ReadAt: b.in.Now}
-	if out := b.Step(b.in); out.Start == nil {
+	in.Ledger = &Ledger{ReadAt: in.Now}
+	if out := m.Step(in); out.Start == nil {
 		t.Errorf("got %+v after a current snapshot, want a start", out)
 	}
 }

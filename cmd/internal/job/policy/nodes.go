@@ -7,62 +7,66 @@ import (
 	"rollcall/view"
 )
 
+// This file holds the first rule: a node is lost only on positive evidence. A valid view shows that it has rebooted, or
+// valid views lack it for the grace period while it answers nothing, or the scheduler has taken it away. A wrapper that
+// has no valid view, or that was suspended, concludes nothing from that time.
+
 // never stands for a time that does not come.
 const never = time.Duration(1 << 62)
 
 // node holds what one wrapper knows about one node.
-//
-// It measures an absence in two ways, because a wrapper can skip views. The decision to stop counts from seen, which
-// assumes that the node was out whenever the wrapper could not tell. The decision to restart counts from absentSince,
-// which assumes the opposite.
 type node struct {
 	Node
 	needed      bool   // needed is true if the current plan cannot run without the node.
 	incarnation uint64 // incarnation is from the last valid view that had the node, or 0.
 	present     bool   // present is true if the last valid view had the node.
 	rebooted    bool
-	unfenced    bool // unfenced is true if the node is in Ledger.Unfenced.
-
-	seen        time.Duration // seen is the last time at which the node was known to be alive.
-	absentSince time.Duration // absentSince is the start of the absence that was observed without a gap, or never.
-	// provenSince is the start of an absence that makes every wrapper stop, or never.
-	provenSince time.Duration
-
-	finding Finding       // finding is the last result of an inquiry since a valid view had the node.
-	askedAt time.Duration // askedAt is the time of that inquiry, or never.
-	loss    string        // loss says why the node is lost. It is empty if the node is not lost.
+	removed     bool   // removed is true if the node is in Allocation.Removed.
+	loss        string // loss says why the node is lost. It is empty if the node is not lost.
+	records            // records is what the last snapshot of the ledger says about the node.
+	absence
 }
 
-// isExcused reports whether the node has a harmless reason for being out of the view.
-func (n *node) isExcused() bool { return n.finding == Reachable || n.finding == Announced }
+// absence describes the time since a valid view last had a node.
+type absence struct {
+	absentSince  time.Duration // absentSince is the start of the absence that was observed without a gap, or never.
+	excusedUntil time.Duration // excusedUntil is when the last evidence that the node is alive expires.
+	askedAt      time.Duration // askedAt is the time of the last inquiry, or never.
+	finding      Finding       // finding is the last result of an inquiry.
+	foundAt      time.Duration // foundAt is the time of the inquiry that had that result.
+	// beganSilent is true if the first probe got no answer. A host that only lacks its daemon refuses every probe. A
+	// refusal after silence can come from a crash kernel or an emergency shell, so it is no evidence.
+	beganSilent bool
+	announced   bool // announced is true if an outage was announced at some time during the absence.
+}
+
+func (n *node) forgetAbsence() {
+	n.absence = absence{absentSince: never, excusedUntil: -never, askedAt: never}
+}
 
 // observe updates all nodes from the view of the current step.
 func (m *Machine) observe(v View) {
-	for i := range m.nodes {
-		if n := &m.nodes[i]; m.valid && n.present && n.loss == "" {
-			n.seen = min(m.now, m.view.LeaseEnd+m.slack())
-		}
-	}
 	if m.valid = m.now < v.LeaseEnd; !m.valid {
 		m.disturbedAt = m.now
 		m.noteFirstIncarnations(v)
 		return
 	}
-	// A node can return and be removed again within two epochs.
-	skipped := v.Instance != m.view.Instance || v.Epoch > m.view.Epoch+1
+	// A node can return and be removed again within two epochs. After a long time without a lease, the network may be
+	// recovering, so each node gets a full grace period to come back.
+	hasGap := v.Instance != m.view.Instance || v.Epoch > m.view.Epoch+1 || m.now > m.view.LeaseEnd+m.Term()
 	m.view = v
 	for i := range m.nodes {
 		switch n := &m.nodes[i]; {
 		case !n.Watched:
 		case v.Incarnations[i] == 0:
-			m.observeAbsent(n, skipped)
+			m.observeAbsent(n, hasGap)
 		default:
-			m.observePresent(n, v.Incarnations[i], skipped)
+			m.observePresent(n, v.Incarnations[i])
 		}
 	}
 }
 
-// noteFirstIncarnations lets a wrapper that starts on a cut-off node notice which nodes have rejoined afterwards.
+// noteFirstIncarnations lets a wrapper that starts on a cut-off node notice which nodes have rebooted afterwards.
 func (m *Machine) noteFirstIncarnations(invalid View) {
 	for i, incarnation := range invalid.Incarnations {
 		if n := &m.nodes[i]; n.incarnation == 0 {
@@ -71,55 +75,45 @@ func (m *Machine) noteFirstIncarnations(invalid View) {
 	}
 }
 
-func (m *Machine) observeAbsent(n *node, skipped bool) {
-	if n.present = false; skipped || n.absentSince == never {
+func (m *Machine) observeAbsent(n *node, hasGap bool) {
+	if n.present = false; hasGap || n.absentSince == never {
 		n.absentSince = m.now
 	}
 	if !n.needed {
 		return
 	}
 	m.disturbedAt = m.now
-	switch out := m.now - n.seen; {
-	case out >= m.Grace && n.finding == Removed:
-		m.lose(n, m.describeAbsence())
-	case out >= m.limit() && n.finding == Silent:
-		m.lose(n, "it left the cluster and does not answer")
-	case out >= m.limit():
-		m.lose(n, m.describeAbsence())
-	}
-	if n.loss != "" && (m.Grace == 0 || m.now-n.absentSince >= m.certain()) {
-		n.provenSince = min(n.provenSince, n.absentSince)
+	hasGuardAsked := m.Role == Launcher && n.permitted
+	if m.reached(m.deadline(n)) && n.finding == Silent && n.foundAt >= m.lastProbeTime(n) && !hasGuardAsked {
+		m.lose(n, m.describeAbsence(n))
 	}
 }
 
-func (m *Machine) observePresent(n *node, incarnation uint64, skipped bool) {
-	rejoined := n.incarnation != incarnation && (n.incarnation != 0 || n.absentSince != never)
+// deadline returns the time at which an absent node is lost if it stays silent.
+func (m *Machine) deadline(n *node) time.Duration { return max(n.absentSince+m.Grace, n.excusedUntil) }
+
+// lastProbeTime returns the start of the probe that decides about an absent node.
+func (m *Machine) lastProbeTime(n *node) time.Duration {
+	return max(m.deadline(n)-m.ProbeTimeout(), n.absentSince)
+}
+
+func (m *Machine) observePresent(n *node, incarnation uint64) {
 	n.rebooted = n.rebooted || view.Rebooted(view.Identity{Incarnation: n.incarnation}, view.Identity{Incarnation: incarnation})
-	if rejoined && n.needed {
+	if n.needed && n.incarnation != 0 && n.incarnation != incarnation {
 		m.disturbedAt = m.now
 	}
-	if skipped {
-		n.absentSince = never
-	}
-	switch {
-	case !n.needed:
-	case n.rebooted:
+	if n.needed && n.rebooted {
 		m.lose(n, "it has rebooted")
-		n.provenSince = min(n.provenSince, n.absentSince, m.now)
-	case rejoined && !n.isExcused() && m.now-n.seen >= m.Grace:
-		m.lose(n, m.describeAbsence())
-		if m.Grace == 0 {
-			n.provenSince = min(n.provenSince, m.now)
-		}
 	}
-	n.incarnation, n.present, n.absentSince, n.finding, n.askedAt = incarnation, true, never, Unexplained, never
-	if n.loss == "" {
-		n.seen = m.now
-	}
+	n.incarnation, n.present = incarnation, true
+	n.forgetAbsence()
 }
 
-func (m *Machine) describeAbsence() string {
-	if m.Grace == 0 {
+func (m *Machine) describeAbsence(n *node) string {
+	switch {
+	case n.excusedUntil > n.absentSince+m.Grace:
+		return "it is out of the view and no longer answers"
+	case m.Grace == 0:
 		return "it was removed from the view"
 	}
 	return fmt.Sprintf("it was out of the view for %v", m.Grace)
@@ -127,82 +121,63 @@ func (m *Machine) describeAbsence() string {
 
 // lose marks a node as lost. The first reason is kept.
 func (m *Machine) lose(n *node, why string) {
-	if n.loss != "" {
-		return
-	}
-	// A job can have thousands of followers, so they report only what the outer wrapper may be unable to.
-	if n.loss = why; m.Role != Follower || n == &m.nodes[m.Outer] || n == &m.nodes[m.Self] {
-		m.newlyLost = append(m.newlyLost, n)
+	if n.loss == "" {
+		n.loss, m.newlyLost = why, append(m.newlyLost, n)
 	}
 }
 
-// applyReport records the findings of an inquiry, unless a view has confirmed the node in the meantime.
+// applyReport records the findings of an inquiry, unless a view has confirmed the node in the meantime. It ignores a
+// late report, because a probe also times out if the wrapper is suspended.
 func (m *Machine) applyReport(r *Report) {
 	m.inquiring = false
 	for i := range m.nodes {
 		finding, asked := r.Findings[i]
 		n := &m.nodes[i]
-		if !asked || n.askedAt != r.AskedAt || n.loss != "" {
+		if !asked || n.askedAt != r.AskedAt || m.now > r.AskedAt+m.Term() {
 			continue
 		}
-		if finding != Unexplained {
-			n.finding = finding
+		if n.finding == Unasked {
+			n.beganSilent = finding == Silent
 		}
-		if finding != Reachable && finding != Announced {
-			continue
+		if finding == Refused && n.beganSilent {
+			finding = Silent
 		}
-		n.seen, n.absentSince = max(n.seen, r.AskedAt), never
-		if i == m.Self {
-			m.excuseOthers(n)
+		n.finding, n.foundAt, n.announced = finding, r.AskedAt, n.announced || finding == Announced
+		if finding != Silent {
+			n.excusedUntil = max(n.excusedUntil, r.AskedAt+m.Term())
 		}
 	}
 }
 
-// excuseOthers extends the local node's excuse to the nodes that it cannot observe without a valid view. A node that
-// was already missing without an excuse gets none.
-func (m *Machine) excuseOthers(self *node) {
-	for i := range m.nodes {
-		if n := &m.nodes[i]; n.present || n.isExcused() || m.view.Incarnations == nil {
-			n.seen, n.finding = max(n.seen, self.seen), self.finding
-		}
-	}
-}
-
-// inquire asks why nodes are missing. Without a valid view, only the local node can be asked about. The first inquiry
-// waits for half of the grace period, so that a short outage causes no requests.
+// inquire asks about the needed nodes that a valid view lacks. Without a valid view, it asks only about the local node.
 func (m *Machine) inquire() {
 	if m.inquiring {
 		return
 	}
 	for i := range m.nodes {
-		n := &m.nodes[i]
-		if !n.Watched || n.loss != "" || m.valid && (n.present || !n.needed) || !m.valid && i != m.Self {
-			continue
-		}
-		due := n.seen + m.Grace/2
-		if n.askedAt != never {
-			due = n.askedAt + m.Recheck()
-		} else if m.phase != running {
-			due = m.now
-		}
-		if m.reached(due) {
+		if n := &m.nodes[i]; n.Watched && n.loss == "" && m.reached(m.nextInquiry(i)) {
 			n.askedAt, m.inquiring = m.now, true
 			m.out.Inquire = append(m.out.Inquire, Question{Node: i, Last: n.finding})
 		}
 	}
 }
 
-// oldestEvidence returns the earliest time since which a needed node has not been known to be alive, or never if a
-// valid view has them all and none is lost.
-func (m *Machine) oldestEvidence() time.Duration {
-	oldest := never
-	for i := range m.nodes {
-		if n := &m.nodes[i]; n.needed && (!m.valid || !n.present || n.loss != "") {
-			oldest = min(oldest, n.seen)
-			m.reached(n.seen + m.Grace)
-		}
+// nextInquiry returns the time of the next inquiry about a node, or never.
+func (m *Machine) nextInquiry(i int) time.Duration {
+	n := &m.nodes[i]
+	switch {
+	case !m.valid && (i != m.Self || m.Role == Launcher), m.valid && n.present:
+		return never
+	case m.valid && !n.needed && m.phase != stopping && m.phase != stopped: // A spare matters only for the next plan.
+		return never
+	case !m.valid && n.askedAt == never:
+		return m.renewalTime()
+	case n.askedAt == never:
+		return m.now
+	case m.valid && n.askedAt < m.lastProbeTime(n):
+		return min(n.askedAt+m.Recheck(), m.lastProbeTime(n))
 	}
-	return oldest
+	return n.askedAt + m.Recheck()
 }
 
 // anyNeeded reports whether a node that the current plan needs satisfies the condition.
@@ -215,10 +190,17 @@ func (m *Machine) anyNeeded(condition func(*node) bool) bool {
 	return false
 }
 
-// isInDoubt reports whether a node is neither in a valid view nor excused.
-func (m *Machine) isInDoubt(n *node) bool { return !(m.valid && n.present) && !n.isExcused() }
+// isExcused reports whether a node is out of the view, but was alive at the last inquiry.
+func (m *Machine) isExcused(n *node) bool {
+	return !n.present && (n.finding > Silent || m.Role == Launcher && n.permitted)
+}
+
+// isInDoubt reports whether a valid view lacks a node that is not known to be alive.
+func (m *Machine) isInDoubt(n *node) bool {
+	return m.valid && n.Watched && !n.present && !m.isExcused(n)
+}
 
 func isLost(n *node) bool { return n.loss != "" }
 
-// isWatching reports whether the current plan needs any node that Rollcall knows.
-func (m *Machine) isWatching() bool { return m.anyNeeded(func(*node) bool { return true }) }
+// isWatching reports whether Rollcall knows the wrapper's own node.
+func (m *Machine) isWatching() bool { return m.Self >= 0 && m.nodes[m.Self].Watched }

@@ -3,95 +3,174 @@ package policy
 import (
 	"fmt"
 	"slices"
+	"time"
 )
+
+// This file holds the third rule: the job restarts only when each node has confirmed that its processes have ended, or
+// has been out of the view for so long that they are paused and will never get permission again.
+
+// allocationState is a wrapper's knowledge of the scheduler's allocation.
+type allocationState struct {
+	reading bool
+	readAt  time.Duration // readAt is the AskedAt of the last Allocation.
+	vital   []int
+}
+
+func (m *Machine) applyAllocation(a *Allocation) {
+	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital}
+	for _, i := range a.Removed {
+		if m.nodes[i].removed = true; m.nodes[i].needed {
+			m.lose(&m.nodes[i], "the scheduler has removed it from the job")
+		}
+	}
+}
+
+// hasAllocationSince reports whether the allocation was read at or after t. If not, it requests the allocation.
+func (m *Machine) hasAllocationSince(t time.Duration) bool {
+	a := &m.allocation
+	if !m.Scheduled || a.readAt >= t {
+		return true
+	}
+	m.out.ReadAllocation = m.out.ReadAllocation || !a.reading
+	a.reading = true
+	return false
+}
 
 // awaitPlan runs after the local processes have ended. It ends the wrapper, or works towards the next plan.
 func (m *Machine) awaitPlan() {
+	l := &m.ledger
+	l.proposal = nil
 	switch {
-	case m.Role == Peer && !m.peers.hasStopped(m.Self) && m.peers.next == nil && !m.reached(m.since+m.Fence()):
-		// The other peers may not have noticed the loss, so this peer must not exit before it has notified them.
-	case m.Role == Follower || m.Restarts == 0:
+	case l.next != nil:
+		m.follow(*l.next)
+	case m.Role == Guard:
+		m.awaitLauncher()
+	case m.Role != Rank && !(l.last.Stopped && l.last.Restarts == m.plan.Restarts) && !m.reached(m.since+m.Fence()):
+		// The other wrappers may not have noticed the loss, so this one must not exit before it has notified them.
+	case m.Restarts == 0:
 		m.out.Exit = ExitLost
 	case m.plan.Restarts == m.Restarts:
 		m.giveUp(fmt.Sprintf("it has reached --restart %d", m.Restarts))
-	case m.Role == Peer:
-		m.proposePlan()
+	case l.ended:
+		m.giveUp("its command has already finished on another node")
+	case m.isOverdue():
+		m.giveUp(m.describeDelay())
 	default:
-		m.decidePlan()
+		m.proposePlan()
+	}
+}
+
+// awaitLauncher runs in a guard whose ranks have ended. A launcher that was only cut off can still restart the job, so
+// the guard waits for it, unless a scheduler can requeue the job instead.
+func (m *Machine) awaitLauncher() {
+	switch isLost := m.anyNeeded(isLost); {
+	case isLost && (m.Scheduled || m.ledger.gone || m.isOverdue()):
+		m.out.Exit = ExitLost
+	case m.ledger.ended || m.isLauncherGone():
+		m.out.Exit = ExitUnused
 	}
 }
 
 // isOverdue reports whether the next plan should have been decided long ago. It allows for a second failure.
-func (m *Machine) isOverdue() bool { return m.reached(m.since + 2*m.Fence() + giveUpTime) }
+func (m *Machine) isOverdue() bool { return m.reached(m.since + 2*m.permitFence() + giveUpTime) }
 
-// decidePlan restarts the job of a launcher. The launcher cannot ask the followers whether they have stopped, so it
-// needs a loss that none of them can have missed, and waits until their deadlines for it have passed.
-func (m *Machine) decidePlan() {
-	self, provenSince := &m.nodes[m.Self], never
-	for i := range m.nodes {
-		provenSince = min(provenSince, m.nodes[i].provenSince)
-	}
+func (m *Machine) describeDelay() string {
 	switch {
-	case self.loss != "" || !m.valid && m.reached(self.seen+m.limit()):
-		m.giveUp("the launcher's own node was cut off")
-	case m.isOverdue():
-		m.giveUp("some of its nodes are neither in the view nor known to be lost")
 	case !m.valid:
-	case provenSince == never && !m.anyNeeded(func(n *node) bool { return !n.present && !n.isExcused() }):
-		m.giveUp("the outage ended too close to the end of the grace period to be sure that all ranks have ended")
-	case provenSince == never:
-		m.scheduleProof()
-	case m.reached(provenSince+m.Fence()) && m.isEveryNodeDecided():
-		m.follow(m.choosePlan())
+		return "this node has no valid view; rollcall status shows the reason"
+	case m.Role == Peer:
+		return "its wrappers did not agree in time; check that each node runs one, and that all share the job directory"
+	}
+	return "some of its nodes have not confirmed that their ranks have ended"
+}
+
+// standBy runs on a spare node. The spare takes part in a restart when another peer asks for one, or when no peer is
+// left that could do so.
+func (m *Machine) standBy() {
+	switch l := &m.ledger; {
+	case l.next != nil || l.stopping:
+		m.enter(stopped)
+	case l.ended:
+		m.out.Exit = ExitUnused
+	case !m.anyNeeded(func(n *node) bool { return !isLost(n) }):
+		m.enter(stopped)
 	}
 }
 
-// scheduleProof requests a step at the time when an absence becomes long enough to be a proof.
-func (m *Machine) scheduleProof() {
-	for i := range m.nodes {
-		m.reached(m.nodes[i].absentSince + m.certain())
+// proposePlan proposes the next plan as soon as that is safe. Peers may propose different plans, but the ledger stores
+// only the first.
+func (m *Machine) proposePlan() {
+	// The allocation is read while the wrapper waits, and again if the wait is long.
+	isAllocationKnown := m.hasAllocationSince(max(m.since, m.now-giveUpTime/4))
+	if !m.valid || !m.ledger.stopping || !isAllocationKnown || m.anyNeeded(m.isUndecided) {
+		return
+	}
+	if next := m.choosePlan(); next.Refusal != "" || m.isSafeToStart(next) {
+		m.ledger.proposal = &next
 	}
 }
 
-// isUsable reports whether a node can be part of the next plan.
-func (m *Machine) isUsable(i int) bool {
-	n := &m.nodes[i]
-	if n.loss != "" || n.rebooted || slices.Contains(m.plan.Lost, i) {
-		return false
-	}
-	return !n.Watched || n.present || n.finding == Reachable
-}
+// isUndecided reports whether a node is neither lost nor usable. A second node that is out during a restart thus gets
+// its own grace period.
+func (m *Machine) isUndecided(n *node) bool { return !isLost(n) && !m.isReachable(n) }
 
-// isEveryNodeDecided reports whether each needed node is either lost or usable. A second node that is out during a
-// restart thus gets its own grace period.
-func (m *Machine) isEveryNodeDecided() bool {
-	return !m.anyNeeded(func(n *node) bool { return n.loss == "" && !n.present && n.finding != Reachable })
+func (m *Machine) isReachable(n *node) bool {
+	return !n.Watched || n.present || m.isExcused(n) && n.finding != Announced
 }
 
 // choosePlan returns the plan that uses the first usable nodes.
 func (m *Machine) choosePlan() Plan {
 	next := Plan{Restarts: m.plan.Restarts + 1, Lost: slices.Clone(m.plan.Lost)}
 	for i := range m.Candidates {
-		if m.nodes[i].loss != "" {
+		switch n := &m.nodes[i]; {
+		case isLost(n):
 			next.Lost = append(next.Lost, i)
-		} else if len(next.Nodes) < m.MaxNodes && m.isUsable(i) {
+		case len(next.Nodes) < m.MaxNodes && m.isReachable(n) && !n.rebooted && !n.removed && !slices.Contains(m.plan.Lost, i):
 			next.Nodes = append(next.Nodes, i)
 		}
 	}
 	if len(next.Nodes) < m.MinNodes {
 		next.Refusal = fmt.Sprintf("it needs %d nodes and has only %d", m.MinNodes, len(next.Nodes))
 	}
+	if m.Role == Peer && slices.ContainsFunc(m.allocation.vital, func(i int) bool { return isLost(&m.nodes[i]) }) {
+		next.Refusal = "the host of its batch script is lost"
+	}
 	return next
+}
+
+// isSafeToStart reports whether every node of the current plan has stopped or is fenced, and whether every node of the
+// next plan is ready for it.
+func (m *Machine) isSafeToStart(next Plan) bool {
+	hasGuards := m.anyNeeded(func(n *node) bool { return !n.unguarded })
+	isDone := func(n *node) bool { return n.stopped || n.unguarded && m.isReachable(n) }
+	return !m.anyNeeded(func(n *node) bool { return !isDone(n) && !m.isFenced(n, hasGuards) }) &&
+		!slices.ContainsFunc(next.Nodes, func(i int) bool { return !isDone(&m.nodes[i]) })
+}
+
+// isFenced reports whether a node's processes can never run again, although the node has not said so.
+func (m *Machine) isFenced(n *node, hasGuards bool) bool {
+	if n.rebooted {
+		return true
+	}
+	// The node may have returned, and read the ledger just before the request to stop. A view shows that within skew.
+	wait := m.skew()
+	// If only some nodes have a guard, the ranks of the others may have wrappers in the role Rank.
+	if n.permitted || n.announced || n.unguarded && hasGuards {
+		wait = m.permitFence()
+	}
+	return isLost(n) && n.Watched && !n.present && !n.unfenced && m.reached(max(n.absentSince+m.Fence(), m.ledger.requestedAt+wait))
 }
 
 // follow acts on a decided plan.
 func (m *Machine) follow(p Plan) {
 	switch {
+	case m.Role == Guard:
+		m.adopt(p)
 	case p.Refusal != "":
 		m.giveUp(p.Refusal)
-	case slices.Contains(p.Lost, m.Self):
+	case m.Role == Peer && slices.Contains(p.Lost, m.Self):
 		m.logf("the job continues on %s without this node", m.fold(p.Nodes))
-		m.out.Exit = ExitLost
+		m.out.Exit = ExitReplaced
 	default:
 		m.logf("restart %d of %d on %s", p.Restarts, m.Restarts, m.fold(p.Nodes))
 		m.adopt(p)

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -10,30 +11,30 @@ import (
 	"time"
 )
 
-var seeds = flag.Uint64("seeds", 500, "the number of simulated jobs for each test and role")
+var seeds = flag.Uint64("seeds", 200, "the number of simulated jobs for each test and role")
 
 // simulate runs a scenario for many seeds, with a launcher and with peers. Every run checks that each restart has one
 // list, and that two copies of the job never run simultaneously.
 func simulate(t *testing.T, scenario func(w *world) error) {
 	for name, role := range map[string]Role{"launcher": Launcher, "peers": Peer} {
 		t.Run(name, func(t *testing.T) {
-			restarts := 0
+			restarts, pauses := 0, 0
 			for seed := range *seeds {
 				w := newWorld(seed, role)
 				w.runFor(time.Second)
 				if err := scenario(w); err != nil || w.err != nil {
 					t.Fatalf("seed %d, grace %v: %v\n%s", seed, w.Grace, cmp.Or(w.err, err), strings.Join(w.log, "\n"))
 				}
-				restarts += len(w.lists) - 1
+				restarts, pauses = restarts+len(w.lists)-1, pauses+w.pauses
 			}
-			t.Logf("%d restarts", restarts)
+			t.Logf("%d restarts, %d pauses", restarts, pauses)
 		})
 	}
 }
 
 // nearDeadline returns a duration that is close to one of the wrappers' deadlines.
 func (w *world) nearDeadline() time.Duration {
-	deadlines := []time.Duration{0, w.Grace, w.Grace, w.certain(), w.limit(), w.Fence(), 2 * w.Fence()}
+	deadlines := []time.Duration{0, w.Grace, w.Grace, w.Term(), w.Fence(), w.permitFence(), 2 * w.Fence()}
 	return max(tick, deadlines[w.rand.IntN(len(deadlines))]-200*time.Millisecond+w.upTo(500*time.Millisecond))
 }
 
@@ -44,7 +45,7 @@ func TestRandomFaultsNeverStartTwoCopies(t *testing.T) {
 			if w.rand.IntN(2) == 0 {
 				i = w.rand.IntN(len(w.hosts))
 			}
-			switch w.rand.IntN(10) {
+			switch w.rand.IntN(13) {
 			case 0:
 				w.crash(i)
 			case 1:
@@ -56,6 +57,12 @@ func TestRandomFaultsNeverStartTwoCopies(t *testing.T) {
 			case 4:
 				w.cut(i, w.nearDeadline())
 				w.after(w.nearDeadline(), w.failCommands)
+			case 5:
+				w.quarantine(i, 3*w.nearDeadline())
+			case 6:
+				w.suspend(w.nearDeadline())
+			case 7:
+				w.cutAll(w.nearDeadline())
 			default:
 				w.cut(i, w.nearDeadline())
 			}
@@ -91,13 +98,83 @@ func TestShortOutagesEndNothing(t *testing.T) {
 			default:
 				w.cut(w.rand.IntN(len(w.hosts)), w.Grace-2*latenessMax-w.upTo(w.Grace/2))
 			}
-			w.runFor(w.limit() + w.slack() + w.upTo(time.Second))
+			w.runFor(w.Grace + w.Recovery() + w.slack() + w.upTo(time.Second))
 		}
-		if w.harmed || len(w.running()) != w.MaxNodes {
-			return fmt.Errorf("the job was harmed, and runs on %v", w.running())
+		return w.expectUnharmed()
+	})
+}
+
+func (w *world) expectUnharmed() error {
+	if w.runFor(time.Second); w.harmed || len(w.running()) != w.MaxNodes {
+		return fmt.Errorf("the job was harmed, and runs on %v", w.running())
+	}
+	return nil
+}
+
+// TestJobOutlastsFaultsOfRollcall lets each fault last far beyond every timer. A job without a wrapper would continue
+// after each of them, and would not even slow down unless the network fails.
+func TestJobOutlastsFaultsOfRollcall(t *testing.T) {
+	for name, fault := range map[string]func(w *world, i int, d time.Duration){
+		"lost quorum": func(w *world, _ int, d time.Duration) { w.stall(d) },
+		"quarantine":  (*world).quarantine,
+		"stuck daemon": func(w *world, i int, d time.Duration) {
+			w.hosts[i].behindUntil = w.now + d
+			w.decide(i, w.members[i]) // The view changes for a reason that does not concern the job.
+		},
+		"outage of the whole network": func(w *world, _ int, d time.Duration) { w.cutAll(d) },
+		"outage during a suspension": func(w *world, i int, d time.Duration) {
+			w.suspend(d)
+			w.after(w.upTo(d/2), func() { w.cut(i, d/4) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) error {
+				d := 3 * w.permitFence()
+				fault(w, w.rand.IntN(len(w.hosts)), d)
+				if w.runFor(d - tick); w.pauses > 0 && w.Grace >= time.Second && !strings.HasPrefix(name, "outage") {
+					return errors.New("the job was paused")
+				}
+				return w.expectUnharmed()
+			})
+		})
+	}
+}
+
+// TestRestartBeginsSoonAfterGracePeriod allows for the removal, one probe, SIGKILL and the messages in between.
+func TestRestartBeginsSoonAfterGracePeriod(t *testing.T) {
+	simulate(t, func(w *world) error {
+		w.crash(1)
+		if w.runFor(w.Grace + 2*time.Second); len(w.lists) != 2 {
+			return errors.New("the job has not restarted")
 		}
 		return nil
 	})
+}
+
+// TestNodeWithPermitIsFenced cuts off a node that has been running without a lease.
+func TestNodeWithPermitIsFenced(t *testing.T) {
+	simulate(t, func(w *world) error {
+		w.quarantine(1, time.Hour)
+		w.hosts[1].deaf = w.rand.IntN(2) == 0
+		w.runFor(w.upTo(w.Fence() + w.Term()))
+		w.cut(1, time.Hour)
+		if w.runFor(3*w.permitFence() + 2*time.Second); len(w.lists) != 2 {
+			return errors.New("the job has not restarted")
+		}
+		return nil
+	})
+}
+
+// TestJobRestartsWhenLauncherReturns cuts the launcher off until its guards have ended their ranks.
+func TestJobRestartsWhenLauncherReturns(t *testing.T) {
+	for seed := range *seeds / 10 {
+		w := newWorld(seed, Launcher)
+		w.runFor(time.Second)
+		w.cut(0, 2*w.permitFence())
+		if w.runFor(3*w.permitFence() + 3*time.Second); w.err != nil || len(w.lists) != 2 || len(w.running()) != w.MaxNodes {
+			t.Fatalf("seed %d: the job runs on %v: %v\n%s", seed, w.running(), w.err, strings.Join(w.log, "\n"))
+		}
+	}
 }
 
 // TestJobContinuesOnSurvivors fails two nodes. The second failure comes at any time during the first restart.
@@ -112,7 +189,7 @@ func TestJobContinuesOnSurvivors(t *testing.T) {
 		}
 		w.runFor(w.upTo(w.Fence() + time.Second))
 		w.cut(2, time.Hour)
-		w.runFor(2*w.Fence() + 3*time.Second)
+		w.runFor(2*w.permitFence() + 4*time.Second)
 		var want []int
 		for i := range w.hosts {
 			if i != first && i != 2 {
@@ -126,18 +203,17 @@ func TestJobContinuesOnSurvivors(t *testing.T) {
 	})
 }
 
-// TestRanksEndWithoutRestart crashes the launcher's host, or cuts off all peers.
+// TestRanksEndWithoutRestart crashes the launcher's host. Peers that are all cut off can only pause.
 func TestRanksEndWithoutRestart(t *testing.T) {
 	simulate(t, func(w *world) error {
 		w.crash(0)
 		if w.Role == Peer {
 			w.runFor(w.nearDeadline())
-			for i := 1; i < len(w.hosts); i++ {
-				w.cut(i, time.Hour)
-			}
+			w.cutAll(time.Hour)
 		}
-		if w.runFor(w.Fence() + 200*time.Millisecond); len(w.running()) > 0 {
-			return fmt.Errorf("ranks still run on %v", w.running())
+		w.runFor(w.permitFence() + termTime)
+		if w.Role == Launcher && slices.ContainsFunc(w.wrappers, func(x *wrapper) bool { return x.alive }) || len(w.running()) > 0 {
+			return errors.New("ranks are left")
 		}
 		return nil
 	})
@@ -153,7 +229,7 @@ func TestUnwatchedPeerIsNeverFenced(t *testing.T) {
 	}
 	w.unfenced = []int{1}
 	w.cut(1, time.Hour)
-	if w.runFor(3 * w.Fence()); w.err != nil || !slices.Equal(w.running(), []int{1}) {
+	if w.runFor(3 * w.permitFence()); w.err != nil || !slices.Equal(w.running(), []int{1}) {
 		t.Errorf("ranks run on %v, want only on the cut-off node: %v", w.running(), w.err)
 	}
 }

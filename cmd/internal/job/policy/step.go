@@ -6,32 +6,39 @@ import "time"
 type Role int
 
 const (
-	// Launcher is the only wrapper of its job that may restart it, so it chooses the next list alone.
+	// Launcher is the only wrapper of its job that may restart it. It keeps the job's ledger in a Registry.
 	Launcher Role = iota
-	// Follower is a wrapper below another one. It only ends its command.
-	Follower
-	// Peer is one of a job's wrappers on each node. Peers agree on the next list through a Ledger.
+	// Guard pauses and ends a launcher's ranks on one node. It watches only its own node and the launcher's.
+	Guard
+	// Peer is one of a job's wrappers on each node. The ledger of peers is a shared directory.
 	Peer
+	// Rank is a wrapper around one rank that has no ledger. It only pauses and ends its command.
+	Rank
 )
 
 // Node describes a node of the job.
 type Node struct {
 	Name    string
-	Watched bool // Watched is false if Rollcall does not know the node. Such a node is never lost.
+	Watched bool // Watched is false if Rollcall does not know the node. Only the scheduler can report such a node lost.
 }
 
 // Config describes a job and one of its wrappers.
 type Config struct {
 	Timing
 	Role Role
-	// Nodes lists the nodes in the job's order. If the launcher's own node is not one of them, it is appended.
+	// Nodes lists the nodes in the job's order. If the wrapper's own node is not one of them, it is appended.
 	Nodes      []Node
 	Candidates int // Candidates is the number of leading Nodes that the command may use.
 	Self       int // Self is the index of the wrapper's own node, or -1 if it is not known.
-	Outer      int // Outer is the index of the outer wrapper's node, for a follower.
+	Outer      int // Outer is the index of the launcher's node, for a guard.
+	First      int // First is the number of restarts before the wrapper started, for a guard.
 	Restarts   int // Restarts is the largest number of restarts.
 	MinNodes   int
 	MaxNodes   int
+	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
+	Scheduled bool
+	// TrustsSuccess is true if the command is known to exit with 0 only if all ranks have finished.
+	TrustsSuccess bool
 }
 
 // Plan describes one start of the command.
@@ -54,28 +61,27 @@ type View struct {
 	Incarnations []uint64
 }
 
-// Finding explains why a node is not in a valid view.
+// Finding is the result of an inquiry about a node that is not in a valid view.
 type Finding int
 
 const (
-	// Unexplained means that the inquiry had no clear result.
-	Unexplained Finding = iota
-	// Removed means that the cluster removed the node, and that the node does not answer.
-	Removed
-	// Reachable means that the node has left or has no daemon, and that it answers TCP probes. For the local node, it
-	// means that other nodes answer.
-	Reachable
-	// Silent means that the node has left or has no daemon, and that the TCP probes got no answer.
+	// Unasked means that no inquiry has had a result yet.
+	Unasked Finding = iota
+	// Silent means that a TCP probe got no answer. For the local node, it means that no other node answered.
 	Silent
+	// Refused means that the node's address answers, but that no daemon listens there.
+	Refused
+	// Reachable means that the node's daemon answers, or that the node has left and its address answers. For the local
+	// node, it means that another node answers.
+	Reachable
 	// Announced means that a network outage is announced for the node.
 	Announced
 )
 
-// Question asks why a node is not in a valid view.
+// Question asks about a node that is not in a valid view.
 type Question struct {
 	Node int
-	// Last is the previous finding. It helps if the daemon is missing, or was not running when the node left.
-	Last Finding
+	Last Finding // Last is the previous finding. An announcement stays in force while the daemon does not answer.
 }
 
 // Report is the result of an inquiry.
@@ -84,14 +90,38 @@ type Report struct {
 	Findings map[int]Finding
 }
 
-// Ledger is a snapshot of the records that peers share.
+// Allocation is what the scheduler says about the job's nodes. It is empty if the scheduler did not answer.
+type Allocation struct {
+	AskedAt time.Duration // AskedAt is the time of the step that requested it.
+	Removed []int         // Removed lists the nodes that no longer belong to the job.
+	Vital   []int         // Vital lists the nodes without which the job cannot continue: the host of the batch script.
+}
+
+// Sync is a request to update the ledger and then to read it.
+type Sync struct {
+	Restarts int  `json:"restarts"`           // Restarts identifies the plan that the request is about.
+	Stopping bool `json:"stopping,omitempty"` // Stopping asks all wrappers to end that plan.
+	Stopped  bool `json:"stopped,omitempty"`  // Stopped records that the wrapper's processes of that plan have ended.
+	// Permit records that the wrapper may run its processes without a lease. If it is false, the record is removed.
+	Permit   bool  `json:"permit,omitempty"`
+	Proposal *Plan `json:"-"` // Proposal is stored unless the ledger already has a plan with the same number.
+}
+
+// Ledger is a snapshot of the records that the wrappers of a job share. A guard gets no lists of nodes.
 type Ledger struct {
-	ReadAt  time.Duration // ReadAt is the time of the step that requested the snapshot.
-	Plan    *Plan         // Plan is the newest stored plan, or nil before the first restart.
-	Stopped []int         // Stopped lists the nodes that have ended their processes of the newest plan.
-	// Unfenced lists the nodes whose peers watch nothing, and therefore do not stop when they are cut off.
-	Unfenced []int
-	Ended    bool // Ended is true if the command has finished on some node.
+	ReadAt time.Duration `json:"-"` // ReadAt is the time of the step that requested the snapshot.
+	// Unasked is true if the launcher has sent the snapshot without a request. Such a snapshot permits nothing.
+	Unasked  bool  `json:"unasked,omitempty"`
+	Plan     *Plan `json:"plan,omitempty"`     // Plan is the newest stored plan, or nil before the first restart.
+	Stopping bool  `json:"stopping,omitempty"` // Stopping is true if a wrapper has asked to end the newest plan.
+	Ended    bool  `json:"ended,omitempty"`    // Ended is true if the command has finished on some node.
+	Gone     bool  `json:"-"`                  // Gone is true if the launcher's host refused the connection.
+
+	Stopped   []int `json:"-"` // Stopped lists the nodes that have ended their processes of the newest plan.
+	Permitted []int `json:"-"` // Permitted lists the nodes whose processes may run for Term without a lease.
+	Unguarded []int `json:"-"` // Unguarded lists the nodes that have no guard, in the ledger of a launcher.
+	// Unfenced lists the nodes whose peers watch nothing, and therefore do not pause when they are cut off.
+	Unfenced []int `json:"-"`
 }
 
 // Process is the state of the command that was started last.
@@ -103,12 +133,13 @@ type Process struct {
 
 // Input is the wrapper's knowledge at one step.
 type Input struct {
-	Now      time.Duration // Now must be read before View.
-	View     View
-	Process  Process
-	Canceled bool    // Canceled is true once the wrapper has received a signal that asks it to end.
-	Report   *Report // Report is set once for each requested inquiry.
-	Ledger   *Ledger // Ledger is set once for each Sync.
+	Now        time.Duration // Now must be read before View.
+	View       View
+	Process    Process
+	Canceled   bool        // Canceled is true once the wrapper has received a signal that asks it to end.
+	Report     *Report     // Report is set once for each requested inquiry.
+	Ledger     *Ledger     // Ledger is set once for each Sync, and for each unasked snapshot.
+	Allocation *Allocation // Allocation is set once for each ReadAllocation.
 }
 
 // Exit says how the wrapper ends.
@@ -123,25 +154,26 @@ const (
 	ExitLost
 	// ExitCanceled means that the wrapper was canceled while no command was running.
 	ExitCanceled
-	// ExitUnused means that the job finished without this spare node.
+	// ExitUnused means that the job has ended elsewhere, and no longer needs this spare node or guard.
 	ExitUnused
+	// ExitReplaced means that the job continues without this node.
+	ExitReplaced
 )
-
-// Sync is a request to update the ledger and then to read it.
-type Sync struct {
-	Stopped  bool  // Stopped records that this node's processes of a plan have ended.
-	Restarts int   // Restarts identifies that plan.
-	Proposal *Plan // Proposal is stored unless the ledger already has a plan with the same number.
-}
 
 // Output lists what the wrapper must do after a step.
 type Output struct {
-	Terminate bool       // Terminate requests SIGTERM for all descendants.
-	Kill      bool       // Kill requests SIGKILL for all descendants.
-	Start     *Plan      // Start requests a start of the command.
-	Inquire   []Question // Inquire requests a Report.
-	Sync      *Sync
-	Messages  []string
-	Exit      Exit
-	Wake      time.Duration // Wake is the latest time of the next step.
+	// Pause requests SIGSTOP for all processes. It is repeated during a pause, because another program may have sent
+	// SIGCONT.
+	Pause          bool
+	Resume         bool       // Resume requests SIGCONT for all processes.
+	Terminate      bool       // Terminate requests SIGTERM for all processes.
+	Kill           bool       // Kill requests SIGKILL for all processes.
+	Start          *Plan      // Start requests a start of the command. A guard turns to that plan's ranks instead.
+	Admit          bool       // Admit is true if further ranks of the current plan may start on this node.
+	Inquire        []Question // Inquire requests a Report.
+	ReadAllocation bool       // ReadAllocation requests an Allocation.
+	Sync           *Sync
+	Messages       []string
+	Exit           Exit
+	Wake           time.Duration // Wake is the latest time of the next step.
 }

@@ -12,10 +12,10 @@ type Timing struct {
 const (
 	// termTime is the longest time between SIGTERM and SIGKILL.
 	termTime = time.Second
-	// lateTermTime is the time between SIGTERM and SIGKILL if the wrapper stops at its last deadline.
-	lateTermTime = 100 * time.Millisecond
-	// killMargin allows for a late wake-up of a wrapper, and for the delivery of SIGKILL.
-	killMargin = 100 * time.Millisecond
+	// signalMargin allows for a late wake-up of a wrapper, and for the delivery of SIGSTOP.
+	signalMargin = 200 * time.Millisecond
+	// pollTime is the time between two checks of something local that sends no notification.
+	pollTime = 20 * time.Millisecond
 	// shutdownTime is how long a host may keep answering TCP probes after it has left in order to shut down.
 	shutdownTime = 30 * time.Second
 	// giveUpTime is how long a wrapper waits for processes to die, and for a restart beyond its expected time.
@@ -27,27 +27,29 @@ func (t Timing) Recovery() time.Duration {
 	return max(400*time.Millisecond, 8*time.Duration(t.Rounds)*t.Interval)
 }
 
-// Recheck returns the time between two inquiries about a node that is out of the view.
-func (t Timing) Recheck() time.Duration { return max(t.Grace, t.Recovery()) / 4 }
+// Term returns how long a permit lasts, and how long an answer from a node counts as evidence that it is alive.
+func (t Timing) Term() time.Duration { return max(t.Grace, t.Recovery()) }
 
-// limit returns the longest time for which a command runs without any evidence that one of its nodes is alive.
-func (t Timing) limit() time.Duration { return t.Grace + t.Recovery() }
+// Recheck returns the time between two renewals of a permit, and between two probes of a node.
+func (t Timing) Recheck() time.Duration { return t.Term() / 4 }
+
+// ProbeTimeout returns how long a TCP probe waits for an answer.
+func (t Timing) ProbeTimeout() time.Duration {
+	return min(max(50*time.Millisecond, 2*t.Interval, t.Grace/10), time.Second)
+}
 
 // slack returns how long a wrapper sleeps past the end of the last lease that it saw.
 func (t Timing) slack() time.Duration { return 100*time.Millisecond + t.Grace/50 }
 
-// skew returns how long after a removal another wrapper may still count the removed node as present. That wrapper's
-// lease on the old view must end first, and the wrapper must then wake up.
+// skew returns how long after a change of the view another wrapper may still act on the old view. That wrapper's lease
+// on the old view must end first, and the wrapper must then wake up.
 func (t Timing) skew() time.Duration { return time.Duration(t.Rounds+2)*t.Interval + t.slack() }
 
-// Fence returns the time after a node's removal at which every wrapper has sent SIGKILL, unless the node returned
-// within the grace period.
-func (t Timing) Fence() time.Duration {
-	return withDrift(t.skew()+t.limit()+lateTermTime) + killMargin
-}
+// Fence returns the time after a node's removal at which its processes are paused, unless the node has a permit.
+func (t Timing) Fence() time.Duration { return withDrift(t.skew()+t.Grace) + signalMargin }
 
-// certain returns the length of an absence that every wrapper measures as at least the grace period.
-func (t Timing) certain() time.Duration { return withDrift(t.skew() + t.Grace) }
+// permitFence returns the time after a request to stop at which every permit has expired.
+func (t Timing) permitFence() time.Duration { return withDrift(t.skew()+t.Term()) + signalMargin }
 
 // withDrift lengthens d so that it has also passed on a host whose clock runs 1% slower.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }

@@ -9,7 +9,7 @@ import (
 
 const (
 	tick = 10 * time.Millisecond
-	// latenessMax is the longest delay of a wrapper's step. It is within killMargin.
+	// latenessMax is the longest delay of a wrapper's step. It is within signalMargin.
 	latenessMax = 30 * time.Millisecond
 )
 
@@ -23,16 +23,15 @@ type world struct {
 	wrappers []*wrapper
 	events   []event
 
-	epoch        uint64
-	members      []uint64      // members holds the incarnations in the current view.
-	stalledUntil time.Duration // Until then, the cluster grants no lease and decides no view.
+	epoch   uint64
+	members []uint64 // members holds the incarnations in the current view.
+	// Until stalledUntil, the cluster grants no lease and decides no view, as after the loss of its quorum.
+	stalledUntil time.Duration
 
-	plans    map[int]*Plan // plans, stopped and unfenced are the ledger.
-	stopped  map[int][]int
-	unfenced []int
-
+	ledgers
 	lists  map[int][]int // lists holds the nodes of each start, by its number of restarts.
-	harmed bool          // harmed is true once a wrapper has sent a signal or exited.
+	harmed bool          // harmed is true once a wrapper has ended a process or exited.
+	pauses int
 	log    []string
 	err    error
 }
@@ -45,26 +44,32 @@ type event struct {
 type host struct {
 	boot, joins uint64
 	down        bool
+	deaf        bool // deaf is true if the host answers no probe, although it reaches the ledger.
 	cutUntil    time.Duration
 	heardAt     time.Duration // heardAt is the time of the host's last heartbeat reply.
 	view        View
-	behindUntil time.Duration // Until then, the host does not get new views.
+	behindUntil time.Duration // Until then, the host does not get new views, as with a stuck daemon.
+	barredUntil time.Duration // Until then, the host is in quarantine.
+	// suspendedUntil is the end of a suspension of the host's wrappers and processes.
+	suspendedUntil time.Duration
 }
 
 type wrapper struct {
 	*Machine
 	rate     float64 // rate is the speed of the wrapper's clock.
-	base     int     // base is the number of restarts before a follower's plan.
 	host     int
 	wake     time.Duration
 	in       Input
+	inbox    []*Ledger
 	gone     bool
 	alive    bool // alive is true while the wrapper has processes.
+	paused   bool
 	restarts int
+	admitted bool // admitted is true once a guard has started the ranks of the current plan.
 }
 
 func newWorld(seed uint64, role Role) *world {
-	w := &world{rand: rand.New(rand.NewPCG(seed, uint64(role))), epoch: 1, plans: map[int]*Plan{}, stopped: map[int][]int{}, lists: map[int][]int{}}
+	w := &world{rand: rand.New(rand.NewPCG(seed, uint64(role))), epoch: 1, lists: map[int][]int{}}
 	n := 4 + w.rand.IntN(3)
 	grace := []time.Duration{0, 500 * time.Millisecond, 2 * time.Second}[w.rand.IntN(3)]
 	w.Config = Config{
@@ -75,10 +80,11 @@ func newWorld(seed uint64, role Role) *world {
 		w.Nodes = append(w.Nodes, Node{Name: fmt.Sprint("n", i), Watched: true})
 		w.hosts, w.members = append(w.hosts, &host{boot: 1}), append(w.members, 1<<32)
 	}
+	w.ledgers = ledgers{registry: NewRegistry(w.Config), plans: map[int]*Plan{}, stopping: map[int]bool{}, stopped: map[int][]int{}}
 	for i := range n {
 		if c := w.Config; role == Peer || i == 0 {
 			c.Self = i
-			w.after(w.upTo(100*time.Millisecond), func() { w.spawn(c, i, 0) })
+			w.after(w.upTo(100*time.Millisecond), func() { w.spawn(c, i) })
 		}
 	}
 	return w
@@ -90,15 +96,24 @@ func (w *world) upTo(d time.Duration) time.Duration {
 
 func (w *world) after(d time.Duration, do func()) { w.events = append(w.events, event{w.now + d, do}) }
 
+// when runs do as soon as the condition holds.
+func (w *world) when(condition func() bool, do func()) {
+	if condition() {
+		do()
+	} else {
+		w.after(5*tick, func() { w.when(condition, do) })
+	}
+}
+
 func (w *world) logf(format string, args ...any) {
 	w.log = append(w.log, fmt.Sprintf("%8v ", w.now)+fmt.Sprintf(format, args...))
 }
 
-func (w *world) spawn(c Config, host, base int) {
+func (w *world) spawn(c Config, host int) {
 	if w.hosts[host].down {
 		return
 	}
-	x := &wrapper{rate: 0.996 + 0.008*w.rand.Float64(), base: base, host: host}
+	x := &wrapper{rate: 0.996 + 0.008*w.rand.Float64(), host: host}
 	x.Machine = New(c, x.local(w.now))
 	w.wrappers = append(w.wrappers, x)
 }
@@ -113,6 +128,25 @@ func (w *world) cut(i int, d time.Duration) {
 func (w *world) stall(d time.Duration) {
 	w.logf("stall for %v", d)
 	w.stalledUntil = max(w.stalledUntil, w.now+d)
+}
+
+func (w *world) cutAll(d time.Duration) {
+	w.stall(d)
+	for i := range w.hosts {
+		w.cut(i, d)
+	}
+}
+
+func (w *world) quarantine(i int, d time.Duration) {
+	w.logf("quarantine n%d for %v", i, d)
+	w.hosts[i].barredUntil = w.now + d
+}
+
+func (w *world) suspend(d time.Duration) {
+	w.logf("suspend the job for %v", d)
+	for _, h := range w.hosts {
+		h.suspendedUntil = max(h.suspendedUntil, w.now+d)
+	}
 }
 
 func (w *world) crash(i int) {
@@ -132,6 +166,10 @@ func (w *world) reboot(i int, downtime time.Duration) {
 
 func (w *world) isConnected(i int) bool { return !w.hosts[i].down && w.now >= w.hosts[i].cutUntil }
 
+func (w *world) reaches(i, j int) bool { return i == j || w.isConnected(i) && w.isConnected(j) }
+
+func (w *world) isSuspended(i int) bool { return w.now < w.hosts[i].suspendedUntil }
+
 func (w *world) runFor(d time.Duration) {
 	for end := w.now + d; w.now < end && w.err == nil; w.now += tick {
 		for i := 0; i < len(w.events); i++ {
@@ -143,9 +181,21 @@ func (w *world) runFor(d time.Duration) {
 		}
 		w.runRound()
 		for _, x := range w.wrappers {
-			for !x.gone && x.wake <= w.now {
-				w.step(x)
+			for steps := 0; !x.gone && x.wake <= w.now && !w.isSuspended(x.host) && w.err == nil; steps++ {
+				if w.step(x); steps == 100 {
+					w.err = fmt.Errorf("the wrapper on n%d spins", x.host)
+				}
 			}
+		}
+		w.checkOneCopy()
+	}
+}
+
+// checkOneCopy fails if a process can run after a later start has begun, even if that start has ended again.
+func (w *world) checkOneCopy() {
+	for _, x := range w.wrappers {
+		if x.alive && !x.paused && !w.isSuspended(x.host) && x.restarts < len(w.lists)-1 {
+			w.err = fmt.Errorf("two copies: n%d runs number %d after number %d has started", x.host, x.restarts, len(w.lists)-1)
 		}
 	}
 }
@@ -153,15 +203,16 @@ func (w *world) runFor(d time.Duration) {
 // runRound removes and admits nodes, and extends leases.
 func (w *world) runRound() {
 	for i, h := range w.hosts {
+		answers := w.isConnected(i) && w.now >= h.barredUntil
 		switch isMember := w.members[i] != 0; {
 		case w.now < w.stalledUntil:
 			h.heardAt = w.now
-		case isMember && w.isConnected(i) && w.members[i]>>32 == h.boot:
+		case isMember && answers && w.members[i]>>32 == h.boot:
 			h.heardAt = w.now
 			w.deliverView(i)
 		case isMember && w.now-h.heardAt > time.Duration(w.Rounds)*w.Interval:
 			w.decide(i, 0)
-		case !isMember && w.isConnected(i):
+		case !isMember && answers:
 			h.joins, h.heardAt = h.joins+1, w.now
 			w.decide(i, h.boot<<32|h.joins)
 		}
@@ -181,135 +232,117 @@ func (w *world) deliverView(i int) {
 		if w.now < h.behindUntil {
 			return
 		}
-		w.wakeAll(i)
+		for _, x := range w.wrappers {
+			if x.host == i {
+				w.wakeSoon(x)
+			}
+		}
 	}
 	h.view = View{Instance: 1, Epoch: w.epoch, Incarnations: w.members, LeaseEnd: w.now + 7*w.Interval/2}
 }
 
-func (w *world) wakeAll(host int) {
-	for _, x := range w.wrappers {
-		if x.host == host {
-			w.wakeSoon(x)
-		}
-	}
-}
-
 func (w *world) wakeSoon(x *wrapper) { x.wake = min(x.wake, w.now+w.upTo(latenessMax-tick)) }
+
+// hostOf returns the host that has the given index in a wrapper's list of nodes.
+func (x *wrapper) hostOf(node int) int {
+	if x.Role == Guard {
+		return []int{x.host, 0}[node]
+	}
+	return node
+}
 
 func (w *world) step(x *wrapper) {
 	in := x.in
-	x.in.Report, x.in.Ledger = nil, nil
+	if x.in.Report = nil; len(x.inbox) > 0 {
+		in.Ledger, x.inbox = x.inbox[0], x.inbox[1:]
+	}
 	in.Now, in.View = x.local(w.now), w.hosts[x.host].view
 	in.View.LeaseEnd = x.local(in.View.LeaseEnd)
-	if x.Role == Follower && in.View.Incarnations != nil {
-		all := in.View.Incarnations
-		in.View.Incarnations = nil
-		for _, i := range w.lists[x.base] {
-			in.View.Incarnations = append(in.View.Incarnations, all[i])
-		}
+	if all := in.View.Incarnations; x.Role == Guard && all != nil {
+		in.View.Incarnations = []uint64{all[x.host], all[0]}
 	}
 	out := x.Step(in)
-	if x.wake = w.now; out.Wake > in.Now {
+	if x.wake = w.now; out.Wake > in.Now && len(x.inbox) == 0 {
 		x.wake += time.Duration(float64(out.Wake-in.Now)/x.rate) + 1 + w.upTo(latenessMax-tick)
 	}
 	for _, message := range out.Messages {
 		w.logf("n%d, role %d: %s", x.host, x.Role, message)
 	}
+	w.signal(x, out)
 	w.act(x, in.Now, out)
 }
 
-func (w *world) act(x *wrapper, now time.Duration, out Output) {
-	w.harmed = w.harmed || out.Terminate || out.Exit != Continue
-	if out.Kill || out.Terminate && w.rand.IntN(3) == 0 {
-		x.alive, x.in.Process = false, Process{Exited: true, Failed: true, Empty: true}
-		w.wakeSoon(x)
+func (w *world) signal(x *wrapper, out Output) {
+	w.harmed = w.harmed || out.Terminate || out.Kill || out.Exit != Continue
+	if out.Pause && !x.paused && x.alive {
+		w.pauses++
 	}
+	x.paused = (x.paused || out.Pause) && !out.Resume && !out.Terminate
+	if out.Kill || out.Terminate && (!x.alive || w.rand.IntN(3) == 0) {
+		w.endProcesses(x)
+	}
+}
+
+func (w *world) endProcesses(x *wrapper) {
+	x.alive, x.paused, x.in.Process = false, false, Process{Exited: x.Role != Guard, Failed: true, Empty: true}
+	w.wakeSoon(x)
+}
+
+func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	if out.Exit != Continue {
 		w.logf("n%d, role %d: exit %d", x.host, x.Role, out.Exit)
-		x.gone = true
+		w.exit(x)
 		return
 	}
 	if out.Inquire != nil {
-		w.after(w.upTo(3*tick), func() { w.answer(x, now, out.Inquire) })
+		w.inquire(x, now, out.Inquire)
 	}
 	if out.Sync != nil {
-		w.after(w.upTo(5*tick), func() { w.sync(x, now, out.Sync) })
+		w.after(w.upTo(3*tick), func() { w.sync(x, now, *out.Sync) })
 	}
 	if out.Start != nil {
 		w.start(x, out.Start)
 	}
+	if x.Role == Guard && out.Admit && !x.admitted && slices.Contains(w.lists[x.restarts], x.host) {
+		x.alive, x.admitted = true, true
+	}
 }
 
-func (w *world) answer(x *wrapper, askedAt time.Duration, questions []Question) {
-	x.in.Report = &Report{AskedAt: askedAt, Findings: map[int]Finding{}}
+func (w *world) inquire(x *wrapper, askedAt time.Duration, questions []Question) {
+	report, delay := &Report{AskedAt: askedAt, Findings: map[int]Finding{}}, w.upTo(tick)
 	for _, q := range questions {
-		i := q.Node
-		if x.in.Report.Findings[i] = Removed; i == x.Self {
-			x.in.Report.Findings[i] = Unexplained
+		if report.Findings[q.Node] = Reachable; q.Node == x.Self || w.hosts[x.hostOf(q.Node)].deaf || !w.reaches(x.host, x.hostOf(q.Node)) {
+			report.Findings[q.Node], delay = Silent, w.ProbeTimeout()
 		}
 	}
-	w.wakeSoon(x)
-}
-
-// sync applies a request to the ledger. The file system hangs while the host is cut off, and its reply can be late.
-func (w *world) sync(x *wrapper, readAt time.Duration, s *Sync) {
-	if x.gone {
-		return
-	}
-	if !w.isConnected(x.host) {
-		w.after(5*tick, func() { w.sync(x, readAt, s) })
-		return
-	}
-	if s.Stopped && !slices.Contains(w.stopped[s.Restarts], x.host) {
-		w.stopped[s.Restarts] = append(w.stopped[s.Restarts], x.host)
-	}
-	if s.Proposal != nil && w.plans[s.Proposal.Restarts] == nil {
-		w.plans[s.Proposal.Restarts] = s.Proposal
-	}
-	snapshot := &Ledger{ReadAt: readAt, Unfenced: w.unfenced, Plan: w.plans[len(w.plans)], Stopped: slices.Clone(w.stopped[len(w.plans)])}
-	var deliver func()
-	deliver = func() {
-		if !w.isConnected(x.host) {
-			w.after(5*tick, deliver)
-			return
-		}
-		x.in.Ledger = snapshot
+	w.after(delay, func() {
+		x.in.Report = report
 		w.wakeSoon(x)
-	}
-	w.after(w.upTo(20*tick), deliver)
+	})
 }
 
-// start checks the two safety properties, and starts a command. A launcher's command starts the followers.
+// start checks that each restart has one list, and starts a command. A launcher's command starts the missing guards.
 func (w *world) start(x *wrapper, p *Plan) {
-	x.alive, x.restarts, x.in.Process = true, x.base+p.Restarts, Process{}
-	w.logf("n%d, role %d: start %d on %v", x.host, x.Role, x.restarts, p.Nodes)
-	for _, other := range w.wrappers {
-		if other.alive && other.restarts != x.restarts {
-			w.err = fmt.Errorf("two copies: n%d starts number %d while n%d runs number %d", x.host, x.restarts, other.host, other.restarts)
-		}
-	}
-	if x.Role == Follower {
+	x.restarts, x.in.Process, x.admitted, x.paused = p.Restarts, Process{}, false, false
+	if x.Role == Guard {
 		return
 	}
+	x.alive = true
+	w.logf("n%d, role %d: start %d on %v", x.host, x.Role, x.restarts, p.Nodes)
 	if list := w.lists[p.Restarts]; list != nil && !slices.Equal(list, p.Nodes) {
 		w.err = fmt.Errorf("two lists for restart %d: %v and %v", p.Restarts, list, p.Nodes)
 	}
 	if w.lists[p.Restarts] = p.Nodes; x.Role == Peer {
 		return
 	}
-	c := Config{Timing: w.Timing, Role: Follower, Candidates: len(p.Nodes), MaxNodes: len(p.Nodes)}
 	for _, i := range p.Nodes {
-		c.Nodes = append(c.Nodes, w.Nodes[i])
-	}
-	launched := w.hosts[x.host].view.Incarnations
-	for k, i := range p.Nodes {
-		c := c
-		c.Self = k
+		c := Config{Timing: w.Timing, Role: Guard, Nodes: []Node{w.Nodes[i], w.Nodes[0]}, Candidates: 2, MaxNodes: 2, Outer: 1, First: p.Restarts}
 		w.after(w.upTo(10*tick), func() {
-			// The guarantee does not cover a follower that starts only after an outage has ended.
-			if !slices.ContainsFunc(p.Nodes, func(j int) bool { return w.isConnected(j) && w.members[j] != launched[j] }) {
-				w.spawn(c, i, p.Restarts)
-			}
+			w.when(func() bool { return w.reaches(0, i) }, func() {
+				if !slices.ContainsFunc(w.wrappers, func(g *wrapper) bool { return g.Role == Guard && g.host == i && !g.gone }) {
+					w.spawn(c, i)
+				}
+			})
 		})
 	}
 }
@@ -318,17 +351,16 @@ func (w *world) start(x *wrapper, p *Plan) {
 func (w *world) failCommands() {
 	w.logf("the runtime fails")
 	for _, x := range w.wrappers {
-		if x.alive && x.Role != Follower {
-			x.alive, x.in.Process = false, Process{Exited: true, Failed: true, Empty: true}
-			w.wakeSoon(x)
+		if x.alive && !x.paused && x.Role != Guard {
+			w.endProcesses(x)
 		}
 	}
 }
 
-// running returns the hosts that run ranks.
+// running returns the hosts on which ranks exist and are not paused.
 func (w *world) running() (hosts []int) {
 	for _, x := range w.wrappers {
-		if x.alive && x.Role != Launcher {
+		if x.alive && !x.paused && x.Role != Launcher {
 			hosts = append(hosts, x.host)
 		}
 	}

@@ -3,7 +3,6 @@ package proctree
 import (
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 	"unsafe"
@@ -11,30 +10,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ignoredAtStart lists the signals that the process inherited as ignored, for example from nohup. It is initialized
-// before main can install a handler. The Go runtime preserves this state only for these two signals.
-var ignoredAtStart = slices.DeleteFunc([]os.Signal{unix.SIGHUP, unix.SIGINT}, func(s os.Signal) bool { return !signal.Ignored(s) })
-
-// Signals returns a channel with the signals that a wrapper must forward to its command. Signals that were ignored at
-// the start stay ignored, also for the command. The signals of job control keep their default action, so the wrapper
-// stops and continues with its process group.
-func Signals() <-chan os.Signal {
-	forwarded := []os.Signal{
+// forwarded lists the signals that a wrapper passes on to its command. The signals of job control keep their default
+// action, so the wrapper stops and continues with its process group.
+var forwarded = func() []syscall.Signal {
+	list := []syscall.Signal{
 		unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM,
 		unix.SIGXCPU, unix.SIGWINCH, unix.SIGPWR,
 	}
 	for s := syscall.Signal(35); s <= 64; s++ { // These are the real-time signals that the C libraries do not reserve.
-		forwarded = append(forwarded, s)
+		list = append(list, s)
 	}
+	return list
+}()
+
+// Signals returns a channel with the signals that a wrapper must forward to its command. Signals that were ignored at
+// the start stay ignored, also for the command.
+func Signals() <-chan os.Signal {
 	received := make(chan os.Signal, 64)
 	for _, s := range forwarded {
-		if slices.Contains(ignoredAtStart, s) {
-			signal.Ignore(s)
-		} else {
-			signal.Notify(received, s)
-		}
+		signal.Notify(received, s)
 	}
 	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // A closed standard error must not end the wrapper.
+	keepIgnoredSignals()
 	return received
 }
 

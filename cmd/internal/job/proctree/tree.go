@@ -1,7 +1,8 @@
-// Package proctree runs a command on behalf of the calling process, and can end all of its descendants.
+// Package proctree runs a command on behalf of the calling process, and can end all of its descendants. It can
+// also find and signal the processes of a job that are not descendants of the caller (marked.go).
 //
-// The caller becomes a child subreaper, so a descendant that calls setsid or forks twice stays below it. The caller
-// must start no other children, because the package signals and reaps all of them.
+// The caller of Start becomes a child subreaper, so a descendant that calls setsid or forks twice stays below it. Reap
+// collects all children of the caller, so the caller cannot rely on the exit status of its other children.
 package proctree
 
 import (
@@ -25,26 +26,60 @@ type Tree struct {
 	Empty     bool            // Empty is true once Reap has found that no descendant is left.
 }
 
-// Start starts a command with the caller's process group and inheritable descriptors. The kernel kills the command if
-// the calling thread ends, so the calling goroutine must stay locked to its thread.
-func Start(argv, env []string) (*Tree, error) {
+// Start starts a command with the given standard input, and with the caller's process group and other inheritable
+// descriptors. The kernel kills the command if the calling thread ends, so the calling goroutine must stay locked to
+// its thread.
+func Start(argv, env []string, stdin uintptr) (*Tree, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become a child subreaper: %w", err)
 	}
-	path, err := exec.LookPath(argv[0])
-	if err != nil && !errors.Is(err, exec.ErrDot) { // A shell also honors a relative directory in PATH.
+	t := &Tree{inherited: childLister()(os.Getpid())}
+	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{stdin, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
+	err := execute(argv, func(path string, argv []string) (err error) {
+		t.pid, err = syscall.ForkExec(path, argv, attr)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	inherited := childLister()(os.Getpid())
-	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
-	pid, err := syscall.ForkExec(path, argv, attr)
-	if errors.Is(err, syscall.ENOEXEC) { // Like execvp, run a script that lacks a #! line with the shell.
-		pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", path}, argv[1:]...), attr)
+	return t, nil
+}
+
+// Become replaces the calling process with a command. It returns only if it fails.
+func Become(argv, env []string) error {
+	keepIgnoredSignals()
+	return execute(argv, func(path string, argv []string) error { return syscall.Exec(path, argv, env) })
+}
+
+// execute finds a program as execvp does, and passes it to run.
+func execute(argv []string, run func(path string, argv []string) error) error {
+	path, err := LookPath(argv[0])
+	if err != nil {
+		return err
+	}
+	if err = run(path, argv); errors.Is(err, syscall.ENOEXEC) { // The program is a script without a #! line.
+		err = run("/bin/sh", append([]string{"sh", path}, argv[1:]...))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("execute %s: %w", path, err)
+		return fmt.Errorf("execute %s: %w", path, err)
 	}
-	return &Tree{pid: pid, inherited: inherited}, nil
+	return nil
+}
+
+// LookPath finds a program as a shell does. It honors a relative directory in PATH, and has a default for PATH.
+func LookPath(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if _, isSet := os.LookupEnv("PATH"); !isSet && errors.Is(err, exec.ErrNotFound) {
+		for _, dir := range []string{"/usr/local/bin/", "/usr/bin/", "/bin/"} {
+			if path, err := exec.LookPath(dir + name); err == nil {
+				return path, nil
+			}
+		}
+	}
+	if errors.Is(err, exec.ErrDot) {
+		return path, nil
+	}
+	return path, err
 }
 
 // Reap collects all children that have exited, and updates the fields of t. Call it after each SIGCHLD.

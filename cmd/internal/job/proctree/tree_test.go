@@ -30,7 +30,7 @@ func TestSignalAllEndsOrphansAndSparesInheritedChildren(t *testing.T) {
 	defer inherited.Wait()
 	defer inherited.Process.Kill()
 	const script = `trap '' TERM; (setsid sh -c 'sleep 100 & touch ready; wait' &); exit 3`
-	tree, err := Start([]string{"sh", "-c", script}, os.Environ())
+	tree, err := Start([]string{"sh", "-c", script}, os.Environ(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}

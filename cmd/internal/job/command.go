@@ -1,0 +1,111 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/view/publish"
+)
+
+// hostfileName stands for the generated host file in a command that is only shown.
+const hostfileName = "HOSTFILE"
+
+// ownCommand returns the command that runs one of this program's subcommands on any node.
+func (o *Options) ownCommand(subcommand string, args ...string) []string {
+	path, _ := os.Executable() // Without /proc, the other nodes search their PATH.
+	command := []string{cmp.Or(path, "rollcall"), subcommand}
+	if o.Socket != publish.DefaultSocket {
+		command = append(command, "--socket="+o.Socket)
+	}
+	return append(command, args...)
+}
+
+// commandFor returns the command of a plan.
+func (s *setup) commandFor(p *policy.Plan, hostfilePath string) []string {
+	if s.line == nil {
+		return s.Command
+	}
+	first := s.config.FirstPlan()
+	start := launch.Start{
+		Size:  launch.Size{Nodes: len(p.Nodes), Slots: s.hosts.Slots(p.Nodes)},
+		First: launch.Size{Nodes: len(first.Nodes), Slots: s.hosts.Slots(first.Nodes)},
+		Hosts: s.hostsOf(p), FirstHost: s.firstHost(p), Hostfile: hostfilePath, Rank: slices.Index(p.Nodes, s.config.Self),
+		IsWhole: len(p.Nodes) == s.config.Candidates,
+	}
+	if s.cluster != nil {
+		start.Inner = s.ownCommand("run", "--")
+	}
+	return s.line.For(start)
+}
+
+// usesJobVariables reports whether the command mentions the variables that describe the nodes of each start.
+func (s *setup) usesJobVariables() bool {
+	return slices.ContainsFunc(s.Command, func(word string) bool { return strings.Contains(word, "ROLLCALL_JOB_") })
+}
+
+// speaksForJob reports whether this wrapper prints the messages that would be alike on all peers.
+func (s *setup) speaksForJob(p *policy.Plan) bool {
+	return s.outer == nil && (s.config.Role != policy.Peer || s.config.Self == p.Nodes[0])
+}
+
+// describeRestart says what happens if the last node of the first start is lost.
+func (s *setup) describeRestart() string {
+	c, first := &s.config, s.config.FirstPlan()
+	lost := first.Nodes[len(first.Nodes)-1]
+	if lost == c.Self && lost > 0 {
+		lost--
+	}
+	next := policy.Plan{Restarts: 1}
+	for i := range c.Candidates {
+		if i != lost && len(next.Nodes) < c.MaxNodes {
+			next.Nodes = append(next.Nodes, i)
+		}
+	}
+	switch {
+	case c.Restarts == 0 || s.cluster == nil:
+		return "the job does not restart after a loss"
+	case len(next.Nodes) < c.MinNodes:
+		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes", c.MinNodes)
+	case s.line == nil:
+		return fmt.Sprintf("after a loss, %s restarts unchanged, and must take its nodes from ROLLCALL_JOB_NODES or ROLLCALL_JOB_HOSTFILE", s.Command[0])
+	}
+	return fmt.Sprintf("if %s is lost, for example, the job restarts with: %s", s.hosts.Hosts[lost], launch.Quote(s.commandFor(&next, hostfileName)))
+}
+
+// announce says at the start what a restart would do, so that no surprise waits until the crash.
+func (s *setup) announce(ctx context.Context) {
+	if first := s.config.FirstPlan(); s.Restarts == 0 || s.cluster == nil || !s.speaksForJob(&first) {
+		return
+	}
+	if s.config.Restarts == 0 {
+		s.log.printf("warning: the job runs, but will not restart: %v", s.unclear)
+		return
+	}
+	if !s.usesJobVariables() {
+		s.log.printf("%s", s.describeRestart())
+	}
+	s.checkNoKill(ctx)
+}
+
+// describe carries out --dry-run. It fails if the job could not restart as the user has asked.
+func (s *setup) describe(ctx context.Context) error {
+	if s.outer != nil {
+		return errors.New("--dry-run does not apply to a wrapper below another one")
+	}
+	if s.Restarts > s.config.Restarts {
+		return s.unclear
+	}
+	if s.Restarts > 0 {
+		s.checkNoKill(ctx)
+	}
+	first := s.config.FirstPlan()
+	_, err := fmt.Fprintf(s.Stdout, "the job starts with: %s\n%s\n", launch.Quote(s.commandFor(&first, hostfileName)), s.describeRestart())
+	return err
+}

@@ -1,0 +1,175 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime/debug"
+	"strconv"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/job/slurm"
+)
+
+// GuardCommand is the subcommand of rollcall that calls Guard.
+const GuardCommand = "guard"
+
+// These are the modes of Guard.
+const (
+	stepMode   = "step"   // A launcher has started the guard as a Slurm step.
+	detachMode = "detach" // A rank has started the process, which only starts the next mode and exits.
+	rankMode   = "ranks"  // The guard has inherited its socket from the first rank on the node.
+)
+
+const (
+	// contactTimeout limits how long a new guard tries to reach its launcher.
+	contactTimeout = 10 * time.Second
+	// attachInterval is the time between two attempts of a guard to find a daemon that was missing at its start.
+	attachInterval = 2 * time.Second
+)
+
+// guard is the workload of the process that pauses and ends a job's ranks on one node. The ranks are not its children.
+type guard struct {
+	job      *handoff
+	slurm    *slurm.Job // slurm is nil unless the guard is a Slurm step.
+	firstTag uint64     // firstTag is the tag of the ranks before any restart. Each restart adds one.
+
+	restarts int // restarts identifies the current plan.
+	ranks    proctree.Marked
+	stopping bool
+	waiting  []*applicant // waiting lists the ranks that have not been admitted yet.
+}
+
+// Guard runs the guard of the job that the environment describes, until the job has ended. It uses only the options
+// Socket, Getenv and Stderr.
+func Guard(mode string, o Options) (err error) {
+	g := &guard{firstTag: 1<<62 + rand.Uint64N(1<<61)}
+	if g.job, err = readHandoff(o.Getenv); err != nil || g.job == nil || len(g.job.Addresses) == 0 {
+		return cmp.Or(err, errors.New("only rollcall run can start a guard"))
+	}
+	if mode == detachMode {
+		return o.detachGuard()
+	}
+	proctree.Signals() // Nothing reads the channel, because the signals that Slurm sends to all steps are for the ranks.
+	if mode == stepMode {
+		if g.slurm, err = slurm.FromEnvironment(o.Getenv); g.slurm == nil {
+			return cmp.Or(err, errors.New("the guard is not in a Slurm job"))
+		}
+	}
+	log := newLogger(o.Stderr)
+	defer log.flush()
+	exit, err := g.run(&o, log, mode)
+	if exit == policy.ExitLost && g.slurm != nil { // With --no-kill, Slurm would keep a job that has lost its script.
+		position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
+		time.Sleep(requeueDelay(position))
+		_, err = g.slurm.Requeue(context.Background(), true)
+	}
+	return err
+}
+
+func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	entrance, err := openEntrance(g.job, mode)
+	if err != nil {
+		return policy.Continue, err
+	}
+	defer entrance.Close()
+	nodes, _ := g.job.nodes() // decodeHandoff has checked the list.
+	config := policy.Config{
+		Timing: g.job.Timing, Role: policy.Guard, Nodes: []policy.Node{{Watched: true}, nodes[g.job.Outer]}, Candidates: 2, MaxNodes: 2,
+		Outer: 1, First: g.job.Restarts, Scheduled: g.slurm != nil,
+	}
+	l := newLoop(log)
+	attach := func(c *cluster) {
+		config := config
+		config.Nodes, c.port = []policy.Node{{Name: c.self, Watched: true}, config.Nodes[1]}, g.job.Port
+		c.watch(&config)
+		l.watch(ctx, c)
+	}
+	name := ""
+	if i := o.findLocalHost(g.job.hosts); i >= 0 && i < len(nodes) {
+		name = nodes[i].Name
+	}
+	if c, err := attachCluster(ctx, o.Socket); err == nil {
+		name = c.self
+		attach(c)
+	} else {
+		go awaitDaemon(ctx, o.Socket, func(c *cluster) { l.post(ctx, func(*policy.Input) { attach(c) }) })
+	}
+	if g.slurm != nil {
+		name = o.Getenv("SLURMD_NODENAME")
+	}
+	launcher := newLink(g.job, name, func(snapshot *policy.Ledger) {
+		l.post(ctx, func(in *policy.Input) { in.Ledger = snapshot })
+	})
+	l.work, l.ledger = g, launcher
+	go func() {
+		if !launcher.awaitContact(ctx, contactTimeout) {
+			cancel(fmt.Errorf("the guard on %s cannot reach the launcher at %v; check the firewall of that host", name, g.job.Addresses))
+		}
+	}()
+	defer g.resumeUnguarded(ctx)
+	go acceptRanks(ctx, entrance, func(a *applicant) { l.post(ctx, func(*policy.Input) { g.waiting = append(g.waiting, a) }) })
+	debug.FreeOSMemory()
+	return l.run(ctx, config)
+}
+
+// resumeUnguarded runs when the guard exits. A guard that never reached its launcher must not leave ranks paused.
+func (g *guard) resumeUnguarded(ctx context.Context) {
+	if ctx.Err() != nil {
+		g.signalAll(syscall.SIGCONT)
+	}
+}
+
+// awaitDaemon calls attached as soon as a daemon has a valid view.
+func awaitDaemon(ctx context.Context, socket string, attached func(*cluster)) {
+	for sleep(ctx, attachInterval) {
+		if c, err := attachCluster(ctx, socket); err == nil && c.reader.Valid() {
+			attached(c)
+			return
+		} else if c != nil {
+			c.reader.Close()
+		}
+	}
+}
+
+func (g *guard) start(p *policy.Plan) error {
+	g.restarts, g.stopping = p.Restarts, false
+	g.ranks = proctree.Marked{Tag: g.firstTag + uint64(p.Restarts)}
+	if g.slurm != nil {
+		g.ranks.IsRoot = g.slurm.TaskSelector(markVariable, g.job.mark(p.Restarts))
+	}
+	return nil
+}
+
+func (g *guard) signalAll(signals ...syscall.Signal) []int { return g.ranks.SignalAll(signals...) }
+
+func (g *guard) observe(in *policy.Input) {
+	if g.stopping {
+		in.Process.Empty = g.ranks.IsEmpty()
+		g.stopping = !in.Process.Empty
+	}
+}
+
+// react admits the waiting ranks of the current plan, and rejects those of earlier plans.
+func (g *guard) react(out *policy.Output) {
+	g.stopping = g.stopping || out.Terminate || out.Kill
+	var undecided []*applicant
+	for _, a := range g.waiting {
+		switch {
+		case a.restarts < g.restarts:
+			a.reject()
+		case a.restarts == g.restarts && out.Admit:
+			a.admit(g.ranks.Tag)
+		default:
+			undecided = append(undecided, a)
+		}
+	}
+	g.waiting = undecided
+}

@@ -1,0 +1,108 @@
+// Package launch understands the command lines of srun, of mpirun and mpiexec, and of torchrun. It finds the nodes that
+// a line names, and adjusts its nodes and counts for a start on other nodes. All other options stay as they are.
+package launch
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rollcall/cmd/internal/job/hostfile"
+)
+
+// Line is the command line of a known launcher.
+type Line struct {
+	// Hosts holds the nodes that the line names. It is nil if the launcher takes its nodes from the scheduler.
+	Hosts    *hostfile.File
+	Excluded []string // Excluded lists nodes of the scheduler that the line must not use.
+	// OnEachNode is true if each node runs the line, and false if the line starts the ranks of all nodes.
+	OnEachNode bool
+	IsMpirun   bool // IsMpirun is true for mpirun and mpiexec, which compare their host file with the whole allocation.
+	// IsFixed is true if the number of nodes cannot change, because the line gives different ranks different programs,
+	// or requests a total number of GPUs.
+	IsFixed bool
+	// TrustsSuccess is true if the launcher exits with 0 only if all ranks have finished.
+	TrustsSuccess bool
+
+	adjust func(Start) []string
+}
+
+// Size describes a list of nodes.
+type Size struct{ Nodes, Slots int }
+
+// Start describes the nodes of one start.
+type Start struct {
+	Size
+	Hosts     []string
+	FirstHost string // FirstHost is a name under which programs can connect to Hosts[0].
+	Hostfile  string // Hostfile is the path of a file that lists Hosts with their slots.
+	Rank      int    // Rank is the position of the local node in Hosts, or -1.
+	First     Size   // First is the size of the first start, to which the counts in the line refer.
+	IsWhole   bool   // IsWhole is true if the start uses all nodes of the job.
+	// Inner is the command to put in front of each rank's program, unless the launcher is srun.
+	Inner []string
+}
+
+// Parse returns nil if the command is not a known launcher. It returns an error if the command is one, but has a line
+// that cannot be adjusted.
+func Parse(argv []string, getenv func(string) string) (*Line, error) {
+	switch name := nameOf(argv[0]); name {
+	case "srun":
+		return parseSrun(argv, getenv)
+	case "mpirun", "mpiexec", "orterun", "prterun":
+		return parseMpirun(argv)
+	case "torchrun":
+		return parseTorchrun(argv)
+	}
+	return nil, nil
+}
+
+// nameOf returns the name of a program without its directory, and without a suffix as in mpirun.openmpi.
+func nameOf(program string) string {
+	name, suffix, _ := strings.Cut(filepath.Base(program), ".")
+	if !slices.Contains([]string{"", "openmpi", "mpich", "hydra"}, suffix) {
+		return ""
+	}
+	return name
+}
+
+// For returns the command for a start.
+func (l *Line) For(s Start) []string { return l.adjust(s) }
+
+// scale returns the share of the ranks that keeps the load of each slot. The result never exceeds ranks.
+func scale(ranks, slots, firstSlots int) int {
+	firstSlots = max(firstSlots, 1)
+	return max(1, min(ranks, (ranks*slots+firstSlots-1)/firstSlots))
+}
+
+// countMax limits the numbers of nodes and ranks in a line.
+const countMax = 1 << 24
+
+// count returns the value of the last option with one of the names, or 0 if there is none.
+func (list options) count(names ...string) (int, error) {
+	o := list.find(names...)
+	if o == nil {
+		return 0, nil
+	}
+	n, err := strconv.Atoi(o.value)
+	if err != nil || n < 1 || n > countMax {
+		return 0, fmt.Errorf("%q is not a number from 1 to %d", strings.Join(o.words, " "), countMax)
+	}
+	return n, nil
+}
+
+// Quote returns a command in the syntax of a shell.
+func Quote(argv []string) string {
+	isSpecial := func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=/.,:@%", r))
+	}
+	words := slices.Clone(argv)
+	for i, word := range words {
+		if word == "" || strings.ContainsFunc(word, isSpecial) {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,123 @@
+package launch
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// environment returns a getenv for a list of NAME=VALUE words.
+func environment(words string) func(string) string {
+	return func(name string) string {
+		for word := range strings.FieldsSeq(words) {
+			if value, found := strings.CutPrefix(word, name+"="); found {
+				return value
+			}
+		}
+		return ""
+	}
+}
+
+const (
+	job          = "SLURM_JOB_ID=7"
+	jobWithTasks = job + " SLURM_NTASKS=8"
+)
+
+// restart describes the loss of n3 among four nodes with two slots each.
+var restart = Start{
+	Size: Size{3, 6}, First: Size{4, 8}, Hosts: []string{"n1", "n2", "n4"}, FirstHost: "n1", Hostfile: "FILE", Rank: 2, Inner: []string{"INNER"},
+}
+
+func TestRestartKeepsOptionsAndAdjustsCounts(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("hosts", []byte("n1\nn2\nn3\nn4\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const three = "--nodelist=n[1-2,4] --nodes=3 "
+	for _, c := range []struct{ env, line, want string }{
+		{job, "srun ./app -n 9", "srun " + three + "--ntasks=3 ./app -n 9"},
+		{jobWithTasks, "/opt/bin/srun -- ./app", "/opt/bin/srun " + three + "--ntasks=6 ./app"},
+		{job, "srun -lN4 -n8 -J test -K -c 2 ./app", "srun -l -J test -K -c 2 " + three + "--ntasks=6 ./app"},
+		{job, "srun --ntasks-per-n 5 --site_option=1 ./app", "srun --ntasks-per-n 5 --site_option=1 " + three + "--ntasks=15 ./app"},
+		{job, "srun -N 2 -n 4 --container-image x ./app", "srun --container-image x --nodelist=n[1-2] --nodes=2 --ntasks=4 ./app"},
+		{job, "srun -n 1 ./app", "srun --nodelist=n1 --nodes=1 --ntasks=1 ./app"},
+		{job, "srun -w n[1-4] ./app", "srun " + three + "--ntasks=3 ./app"},
+		{"", "mpirun -np 8 --hostfile hosts --mca pml ob1 -x A ./app -np 2", "mpirun -n 6 --hostfile FILE --mca pml ob1 -x A INNER ./app -np 2"},
+		{"", "mpiexec.mpich -f hosts -genv A=1 -env B 2 -ppn 2 -n 7 app", "mpiexec.mpich -f FILE -genv A=1 -env B 2 -ppn 2 -n 6 INNER app"},
+		{"", "mpirun -H n1:2,N2:2,n3:2,n4:2 ./app", "mpirun -H n1:2,N2:2,n4:2 INNER ./app"},
+		{job, "mpirun ./app", "mpirun -hostfile FILE INNER ./app"},
+		{"", "mpirun --hostfile=hosts -n 2 ./a : -n 4 ./b", "mpirun --hostfile FILE -n 2 INNER ./a : -n 4 INNER ./b"},
+		{
+			"", "torchrun --nnodes 4 --rdzv_backend c10d --rdzv-endpoint n3:29400 --nproc-per-node 8 -m train --nnodes 1",
+			"torchrun --nnodes=3 --node_rank=2 --master_addr=n1 --nproc-per-node 8 -m --master_port=29400 train --nnodes 1",
+		},
+	} {
+		l, err := Parse(strings.Fields(c.line), environment(c.env))
+		if err != nil {
+			t.Errorf("%s: %v", c.line, err)
+		} else if got := strings.Join(l.For(restart), " "); got != c.want {
+			t.Errorf("%s:\n got %s\nwant %s", c.line, got, c.want)
+		}
+	}
+}
+
+func TestStartOnAllNodesKeepsTheLine(t *testing.T) {
+	for _, line := range []string{"srun -lN2 -- ./app", "mpirun -np 3 -H a,b ./app", "torchrun --nnodes 2:4 --rdzv-endpoint a train.py"} {
+		argv := strings.Fields(line)
+		if l, err := Parse(argv, environment(job)); err != nil || !slices.Equal(l.For(Start{IsWhole: true}), argv) {
+			t.Errorf("%s was changed or rejected: %v", line, err)
+		}
+	}
+}
+
+func TestUnclearLineIsRejected(t *testing.T) {
+	for line, want := range map[string]string{
+		"srun --strange x ./app":             "write --strange=VALUE",
+		"srun -N 2-4 ./app":                  "is not a number",
+		"srun -n":                            "lacks its value",
+		"srun -l":                            "names no program",
+		"srun ./a : ./b":                     "heterogeneous",
+		"srun -N4 -w n1 ./app":               "only some of its nodes",
+		"srun -w ./list ./app":               "names a file",
+		"srun torchrun train.py":             "between srun and torchrun",
+		"mpirun --rankfile r ./app":          "in a file",
+		"mpiexec -genvnone ./app":            "below rollcall run",
+		"mpirun -H a ./a : -H b ./b":         "several lists",
+		"mpirun --hostfile /no/such/file ./": "no such file",
+		"torchrun --standalone train.py":     "only one node",
+	} {
+		if _, err := Parse(strings.Fields(line), environment(job)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", line, err, want)
+		}
+	}
+}
+
+func TestScriptIsNoLauncher(t *testing.T) {
+	if l, err := Parse([]string{"./mpirun.sh", "-x"}, environment("")); l != nil || err != nil {
+		t.Errorf("got %+v, %v", l, err)
+	}
+}
+
+func TestQuoteProtectsWords(t *testing.T) {
+	if got := Quote([]string{"a=1", "", "it's $HOME"}); got != `a=1 '' 'it'\''s $HOME'` {
+		t.Errorf("got %s", got)
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add("srun -lN4 -n8 -w n[1-4] --mpi=pmix ./app")
+	f.Add("mpirun -H a:2,b -genv A=1 -n 2 ./a : -n 2 ./b")
+	f.Add("torchrun --rdzv_endpoint a:1 -m train")
+	f.Fuzz(func(t *testing.T, line string) {
+		argv := strings.Split(line, " ")
+		if strings.Contains(line, "f") { // A host file option would read whatever file the line names.
+			return
+		}
+		if l, err := Parse(argv, environment(job)); l != nil && err == nil {
+			if got := l.For(restart); got[0] != argv[0] || got[len(got)-1] != argv[len(argv)-1] {
+				t.Errorf("%q became %q", argv, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,140 @@
+package launch
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/view/hostlist"
+)
+
+// srunSyntax has the options of Slurm's srun, and those that the plugin pyxis adds.
+var srunSyntax = newSyntax(true, map[int]string{
+	0: `E H l O Q s u v X Z contiguous disable-status exact external-launcher hold label multi-prog no-allocate overcommit
+		overlap oversubscribe preserve-env quiet quit-on-interrupt reboot spread-job test-only unbuffered use-min-nodes verbose
+		wait-for-children container-mount-home no-container-mount-home container-remap-root no-container-remap-root
+		container-entrypoint no-container-entrypoint container-entrypoint-log container-writable container-readonly`,
+	attached: `I k K bcast compress exclusive immediate kill-on-bad-exit nice no-kill propagate pty resv-ports send-libs x11`,
+	1: `A b B c C d D e F G i J L m M n N o p q r S t T w W x accel-bind account acctg-freq bb bbf bcast-exclude begin chdir
+		cluster-constraint clusters comment constraint container container-id core-spec cores-per-socket cpu-bind cpu-freq
+		cpus-per-gpu cpus-per-task deadline delay-boot dependency distribution epilog error exclude export extra
+		extra-node-info gid gpu-bind gpu-freq gpus gpus-per-node gpus-per-socket gpus-per-task gres gres-flags het-group hint
+		input job-name jobid licenses mail-type mail-user mcs-label mem mem-bind mem-per-cpu mem-per-gpu mincpus mpi
+		msg-timeout network nodefile nodelist nodes ntasks ntasks-per-core ntasks-per-gpu ntasks-per-node ntasks-per-socket
+		open-mode output partition power prefer priority profile prolog qos relative reservation segment signal slurmd-debug
+		sockets-per-node switches task-epilog task-prolog tasks-per-node thread-spec threads threads-per-core time time-min
+		tmp tres-bind tres-per-task uid wait wckey container-image container-mounts container-workdir container-name
+		container-save container-env`,
+})
+
+// srun is a line that starts one step in an allocation.
+type srun struct {
+	path    string
+	options options
+	program []string
+	// nodes, tasks and perNode are the counts in the line, or 0.
+	nodes, tasks, perNode int
+	// hasJobTasks is true if the job has a number of tasks, which srun uses by default. It otherwise starts one task on
+	// each node.
+	hasJobTasks bool
+}
+
+func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
+	list, program, err := srunSyntax.split(argv[1:])
+	if err != nil {
+		return nil, err
+	}
+	s := &srun{path: argv[0], options: list, program: program, hasJobTasks: getenv("SLURM_NTASKS")+getenv("SLURM_NTASKS_PER_NODE") != ""}
+	if err := s.checkShape(getenv); err != nil {
+		return nil, err
+	}
+	var errs [3]error
+	s.nodes, errs[0] = list.count("N", "nodes")
+	s.tasks, errs[1] = list.count("n", "ntasks")
+	s.perNode, errs[2] = list.count("ntasks-per-node", "tasks-per-node")
+	l := &Line{
+		IsFixed: list.find("multi-prog", "G", "gpus") != nil || getenv("SLURM_GPUS") != "",
+		// With --no-kill, a step outlives its lost tasks.
+		TrustsSuccess: list.find("k", "no-kill") == nil && getenv("SLURM_NO_KILL") == "",
+		adjust: func(start Start) []string {
+			if start.IsWhole {
+				return argv
+			}
+			return s.adjust(start)
+		},
+	}
+	return l, errors.Join(append(errs[:], s.readNodes(l))...)
+}
+
+// checkShape rejects the lines whose placement of tasks cannot be carried over to other nodes.
+func (s *srun) checkShape(getenv func(string) string) error {
+	distribution := s.options.find("m", "distribution")
+	switch o := s.options.find("F", "nodefile", "r", "relative", "jobid"); {
+	case getenv("SLURM_JOB_ID") == "":
+		return errors.New("it would create its own allocation; run it under sbatch or salloc")
+	case slices.Contains(s.program, ":") || getenv("SLURM_HET_SIZE") != "":
+		return errors.New("it belongs to a heterogeneous job or step")
+	case o != nil:
+		return fmt.Errorf("the option %s selects its nodes", o.words[0])
+	case getenv("SLURM_HOSTFILE") != "" || distribution != nil && strings.HasPrefix(distribution.value, "arbitrary"):
+		return errors.New("it places each task on a given node")
+	case slices.ContainsFunc(s.program, func(word string) bool { return nameOf(word) == "torchrun" }):
+		return errors.New("it runs torchrun; put rollcall run between srun and torchrun")
+	}
+	return nil
+}
+
+// readNodes sets l.Hosts and l.Excluded.
+func (s *srun) readNodes(l *Line) (err error) {
+	expand := func(o *option) ([]string, error) {
+		if strings.Contains(o.value, "/") {
+			return nil, fmt.Errorf("the option %s names a file", o.words[0])
+		}
+		return hostlist.Expand(o.value)
+	}
+	if o := s.options.find("x", "exclude"); o != nil {
+		if l.Excluded, err = expand(o); err != nil {
+			return err
+		}
+	}
+	o := s.options.find("w", "nodelist")
+	if o == nil {
+		return nil
+	}
+	names, err := expand(o)
+	if err != nil {
+		return err
+	}
+	if s.nodes > len(names) {
+		return fmt.Errorf("the option %s names only some of its nodes", o.words[0])
+	}
+	if s.nodes == 0 {
+		s.nodes = len(names)
+	}
+	l.Hosts, err = hostfile.FromNames(names)
+	return err
+}
+
+func (s *srun) adjust(start Start) []string {
+	nodes, first := start.Nodes, start.First.Nodes
+	if s.nodes > 0 {
+		nodes, first = min(nodes, s.nodes), min(first, s.nodes)
+	}
+	tasks := nodes
+	switch {
+	case s.tasks > 0 && s.nodes+s.perNode > 0:
+		tasks = scale(s.tasks, nodes, first)
+	case s.tasks > 0:
+		tasks = scale(s.tasks, start.Slots, start.First.Slots)
+	case s.perNode > 0:
+		tasks = s.perNode * nodes
+	case s.hasJobTasks:
+		tasks = scale(start.Slots, nodes, start.Nodes)
+	}
+	nodes = min(nodes, tasks)
+	counts := []string{"--nodelist=" + hostlist.Fold(start.Hosts[:nodes]), "--nodes=" + strconv.Itoa(nodes), "--ntasks=" + strconv.Itoa(tasks)}
+	return slices.Concat([]string{s.path}, s.options.without("w", "nodelist", "N", "nodes", "n", "ntasks"), counts, s.program)
+}

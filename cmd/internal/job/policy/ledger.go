@@ -1,0 +1,135 @@
+package policy
+
+import "time"
+
+// ledgerState is a wrapper's knowledge of the ledger. It stays empty in the role Rank.
+type ledgerState struct {
+	pending  *Sync         // pending is the request that is in progress, or nil.
+	asker    membership    // asker is the local node's membership at the time of that request.
+	last     Sync          // last is the last request that was answered.
+	syncedAt time.Duration // syncedAt is the time of that request.
+	ended    bool          // ended is Ledger.Ended.
+	gone     bool          // gone is Ledger.Gone.
+
+	stopping    bool          // stopping is true if a wrapper has asked to end the current plan.
+	requestedAt time.Duration // requestedAt is when this wrapper first saw that request, or never.
+	proposal    *Plan         // proposal waits for the next Sync.
+	next        *Plan         // next is a newer plan than the current one, or nil.
+}
+
+// records is what the ledger says about one node. The fields correspond to the lists of Ledger.
+type records struct{ stopped, permitted, unguarded, unfenced bool }
+
+func (l *ledgerState) hasAnswered() bool { return l.syncedAt != -never }
+
+// reset forgets everything about the previous plan.
+func (l *ledgerState) reset() {
+	l.stopping, l.requestedAt, l.proposal, l.next = false, never, nil, nil
+}
+
+func (m *Machine) applyLedger(snapshot *Ledger) {
+	l := &m.ledger
+	if !snapshot.Unasked {
+		l.last, l.pending, l.syncedAt = *l.pending, nil, snapshot.ReadAt
+	}
+	if l.gone = snapshot.Gone; l.gone {
+		return
+	}
+	l.ended = l.ended || snapshot.Ended
+	newest := 0
+	if snapshot.Plan != nil {
+		newest = snapshot.Plan.Restarts
+	}
+	switch {
+	case newest < m.plan.Restarts: // An unasked snapshot has overtaken this one.
+	case newest > m.plan.Restarts:
+		l.next = snapshot.Plan
+	case snapshot.Stopping:
+		l.stopping, l.requestedAt = true, min(l.requestedAt, m.now)
+	case !snapshot.Unasked && l.last.Restarts == newest:
+		m.renewPermission()
+	}
+	if m.Role != Guard {
+		m.applyRecords(snapshot)
+	} else if outer := &m.nodes[m.Outer]; !snapshot.Unasked {
+		outer.excusedUntil = max(outer.excusedUntil, l.syncedAt+m.Term())
+	}
+}
+
+// renewPermission runs if the ledger has shown the current plan as running.
+func (m *Machine) renewPermission() {
+	if m.permission.vouched = m.ledger.asker; m.ledger.last.Permit {
+		m.permission.permitEnd = m.ledger.syncedAt + m.Term()
+	}
+}
+
+func (m *Machine) applyRecords(snapshot *Ledger) {
+	for i := range m.nodes {
+		m.nodes[i].records = records{}
+	}
+	for _, i := range snapshot.Stopped {
+		m.nodes[i].stopped = true
+	}
+	for _, i := range snapshot.Permitted {
+		m.nodes[i].permitted = true
+	}
+	for _, i := range snapshot.Unguarded {
+		m.nodes[i].unguarded = true
+	}
+	for _, i := range snapshot.Unfenced {
+		m.nodes[i].unfenced = true
+	}
+}
+
+// isLauncherGone reports whether a guard's launcher has exited on a host that still runs. If the host may have failed,
+// the guard waits until it is lost, because the scheduler must then requeue the job.
+func (m *Machine) isLauncherGone() bool {
+	return m.ledger.gone && !m.isInDoubt(&m.nodes[m.Outer])
+}
+
+// syncLedger requests a Sync if one is due.
+func (m *Machine) syncLedger() {
+	l := &m.ledger
+	if m.Role == Rank || l.pending != nil {
+		return
+	}
+	s := Sync{Restarts: m.plan.Restarts, Stopping: m.phase == stopping || m.phase == stopped, Stopped: m.phase == stopped}
+	// A wrapper keeps its permit until the ledger has vouched for its new membership.
+	s.Permit = m.Role != Launcher && m.isWatching() && !m.isVouched() && (!m.valid || l.last.Permit)
+	s.Proposal = l.proposal
+	if !m.reached(m.nextSync(s)) {
+		return
+	}
+	if !s.Permit {
+		m.permission.permitEnd = -never
+	}
+	if l.pending, m.out.Sync = &s, &s; m.isWatching() {
+		l.asker = m.membership()
+	}
+}
+
+// nextSync returns the time at which s is due, or never. A wrapper whose command runs uses the ledger only during and
+// after an outage, because no other wrapper stops without one.
+func (m *Machine) nextSync(s Sync) time.Duration {
+	l := &m.ledger
+	period := 50*time.Millisecond + time.Duration(len(m.nodes))*time.Millisecond
+	switch {
+	case s.Permit && !l.last.Permit && !s.Stopping:
+		return m.renewalTime()
+	case s != l.last, m.Role == Guard && !l.hasAnswered(), l.syncedAt < m.since && m.phase == starting:
+		return m.now
+	case m.Role != Launcher && m.valid && !s.Stopping && m.membership() != l.asker:
+		return m.now
+	case m.Role == Guard && (s.Permit || s.Stopping || !m.nodes[m.Outer].present):
+		return l.syncedAt + m.Recheck()
+	case m.Role == Guard: // The launcher sends every change without a request.
+		return never
+	case m.Role == Launcher && s.Stopping:
+		return l.syncedAt + pollTime
+	case s.Stopping:
+		return l.syncedAt + period
+	case m.phase == running && m.now > m.disturbedAt+m.permitFence():
+		return never
+	}
+	return l.syncedAt + max(period, m.Recheck()/2)
+}

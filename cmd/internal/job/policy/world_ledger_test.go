@@ -1,0 +1,102 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// ledgers holds the two kinds of ledger of a simulated job. Only one of them is used.
+type ledgers struct {
+	registry  *Registry // registry belongs to the launcher on the first host.
+	announced string    // announced describes the summary that the guards were last sent.
+
+	// The remaining fields are the directory of peers.
+	plans               map[int]*Plan
+	stopping            map[int]bool
+	stopped             map[int][]int
+	permitted, unfenced []int
+}
+
+func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
+	switch {
+	case x.gone:
+	case x.Role == Launcher:
+		w.deliver(x, readAt, w.registry.Sync(s, w.now))
+		w.notifyGuards()
+	case x.Role == Guard:
+		w.when(func() bool { return x.gone || w.reachesLauncher(x) }, func() { w.askLauncher(x, readAt, s) })
+	default: // The file system hangs while the host is cut off, and its reply can be late.
+		w.when(func() bool { return x.gone || w.isConnected(x.host) }, func() { w.useDirectory(x, readAt, s) })
+	}
+}
+
+func (w *world) deliver(x *wrapper, readAt time.Duration, snapshot *Ledger) {
+	snapshot.ReadAt, x.inbox = readAt, append(x.inbox, snapshot)
+	w.wakeSoon(x)
+}
+
+// deliverLater delays a snapshot, and loses none.
+func (w *world) deliverLater(x *wrapper, readAt time.Duration, snapshot Ledger) {
+	w.after(w.upTo(10*tick), func() {
+		w.when(func() bool { return x.gone || w.isConnected(x.host) || x.Role == Guard && x.host == 0 }, func() { w.deliver(x, readAt, &snapshot) })
+	})
+}
+
+func (w *world) reachesLauncher(x *wrapper) bool {
+	return !w.hosts[0].down && w.reaches(x.host, 0) && !w.isSuspended(0)
+}
+
+func (w *world) askLauncher(x *wrapper, readAt time.Duration, s Sync) {
+	switch {
+	case x.gone:
+	case w.wrappers[0].gone:
+		w.deliverLater(x, readAt, Ledger{Gone: true})
+	default:
+		w.deliverLater(x, readAt, w.registry.Answer(fmt.Sprintf("%p", x), x.host, s, w.now))
+		w.notifyGuards()
+	}
+}
+
+func (w *world) notifyGuards() {
+	summary := w.registry.Summary()
+	text := fmt.Sprint(*summary.Plan, summary.Stopping, summary.Ended)
+	if text == w.announced {
+		return
+	}
+	w.announced, summary.Unasked = text, true
+	for _, x := range w.wrappers {
+		if x.Role == Guard {
+			w.when(func() bool { return x.gone || w.reachesLauncher(x) }, func() { w.deliverLater(x, 0, summary) })
+		}
+	}
+}
+
+func (w *world) exit(x *wrapper) {
+	switch x.gone = true; x.Role {
+	case Launcher:
+		w.registry.End()
+		w.notifyGuards()
+	case Guard:
+		w.when(func() bool { return w.reachesLauncher(x) }, func() { w.registry.Drop(fmt.Sprintf("%p", x)) })
+	}
+}
+
+func (w *world) useDirectory(x *wrapper, readAt time.Duration, s Sync) {
+	if x.gone {
+		return
+	}
+	if w.permitted = slices.DeleteFunc(slices.Clone(w.permitted), func(i int) bool { return i == x.host }); s.Permit {
+		w.permitted = append(w.permitted, x.host)
+	}
+	if w.stopping[s.Restarts] = w.stopping[s.Restarts] || s.Stopping; s.Stopped && !slices.Contains(w.stopped[s.Restarts], x.host) {
+		w.stopped[s.Restarts] = append(w.stopped[s.Restarts], x.host)
+	}
+	if s.Proposal != nil && w.plans[s.Proposal.Restarts] == nil {
+		w.plans[s.Proposal.Restarts] = s.Proposal
+	}
+	newest := len(w.plans)
+	w.deliverLater(x, readAt, Ledger{
+		Plan: w.plans[newest], Stopping: w.stopping[newest], Stopped: slices.Clone(w.stopped[newest]), Permitted: w.permitted, Unfenced: w.unfenced,
+	})
+}

@@ -1,0 +1,137 @@
+package job
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/slurm"
+	"rollcall/view/hostlist"
+)
+
+const (
+	// guardStartTimeout limits how long a start waits for its guards.
+	guardStartTimeout = 20 * time.Second
+	// guardExitTimeout limits how long a wrapper waits for srun to collect its guards. srun waits for a dead node.
+	guardExitTimeout = time.Second
+	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
+	// that succeeds ends the others.
+	requeueSpread = 5 * time.Second
+)
+
+// slurmGuards keeps a guard on each node of a launcher's job, in steps of their own. Its methods accept a nil receiver.
+type slurmGuards struct {
+	*setup
+	ctx   context.Context // ctx ends the steps.
+	steps []*slurm.Step
+}
+
+// cover starts guards on those nodes of a plan that have none, and waits until they have registered.
+func (g *slurmGuards) cover(p *policy.Plan) {
+	if g == nil || len(g.config.Nodes) == 1 {
+		return
+	}
+	missing := g.unguarded(p)
+	if len(missing) == 0 {
+		return
+	}
+	env := []string{handoffVariable + "=" + g.newHandoff(p).encode()}
+	steps, err := g.slurm.StartHelpers(g.ctx, missing, "rollcall-guard", g.ownCommand(GuardCommand, stepMode), env)
+	g.steps = append(g.steps, steps...)
+	for began := time.Now(); err == nil && len(missing) > 0 && time.Since(began) < guardStartTimeout && !haveExited(steps); {
+		time.Sleep(10 * time.Millisecond)
+		missing = g.unguarded(p)
+	}
+	if len(missing) == 0 {
+		return
+	}
+	cause := "no answer within " + guardStartTimeout.String()
+	for _, step := range steps {
+		if complaint := step.Complaint(); complaint != "" {
+			cause = complaint
+		}
+	}
+	if err != nil {
+		cause = err.Error()
+	}
+	g.log.printf("warning: no guard runs on %s, so ranks there are not paused if their node is cut off: %s", hostlist.Fold(missing), cause)
+}
+
+// unguarded returns Slurm's names for the nodes of a plan that have no guard.
+func (g *slurmGuards) unguarded(p *policy.Plan) (names []string) {
+	for _, i := range g.server.unguarded() {
+		if _, isUsed := slices.BinarySearch(p.Nodes, i); isUsed && g.slurmNames[i] != "" {
+			names = append(names, g.slurmNames[i])
+		}
+	}
+	return names
+}
+
+// haveExited reports whether all steps have exited.
+func haveExited(steps []*slurm.Step) bool {
+	for _, step := range steps {
+		select {
+		case <-step.Done:
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// awaitExit gives the steps time to end normally, so that Slurm's accounting shows them as completed.
+func (g *slurmGuards) awaitExit() {
+	for began := time.Now(); g != nil && !haveExited(g.steps) && time.Since(began) < guardExitTimeout; {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// readAllocation asks Slurm which nodes the job still has.
+func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
+	status, err := s.slurm.Status(ctx)
+	if err != nil {
+		return a
+	}
+	slices.Sort(status.Nodes)
+	for i, name := range s.slurmNames {
+		if _, found := slices.BinarySearch(status.Nodes, name); !found {
+			a.Removed = append(a.Removed, i)
+		}
+		if name == status.BatchHost {
+			a.Vital = append(a.Vital, i)
+		}
+	}
+	return a
+}
+
+// checkNoKill warns if Slurm would end the job instead of letting it restart.
+func (s *setup) checkNoKill(ctx context.Context) {
+	if !s.config.Scheduled {
+		return
+	}
+	if where := s.slurm.MissingNoKill(ctx); where != "" {
+		s.log.printf("warning: unless you gave --no-kill to %s, Slurm ends the job when it sets a lost node DOWN, even after a restart", where)
+	}
+}
+
+// requeue runs when a lost node has ended the job. Slurm would requeue a job without a wrapper, but takes the exit code
+// for the job's own failure.
+func (s *setup) requeue() {
+	if s.slurm == nil || s.namesNodes() {
+		return
+	}
+	if s.config.Role != policy.Launcher {
+		time.Sleep(requeueDelay(s.config.Self))
+	}
+	if done, err := s.slurm.Requeue(context.Background(), false); err != nil {
+		s.log.printf("warning: requeue the job: %v", err)
+	} else if done {
+		s.log.printf("requeued the job")
+	}
+}
+
+// requeueDelay returns how long the wrapper at the given position waits before it tries to requeue the job.
+func requeueDelay(position int) time.Duration {
+	return min(time.Duration(position)*requeueSpread/25, requeueSpread)
+}

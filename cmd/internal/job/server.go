@@ -1,0 +1,217 @@
+package job
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+)
+
+const (
+	// messageMax is the length limit, in bytes, of a line between a guard and its launcher.
+	messageMax = 4096
+	// greetingTimeout limits the wait for the first request on a connection.
+	greetingTimeout = 10 * time.Second
+	// farewellTimeout limits how long a launcher tries to notify its guards that it exits.
+	farewellTimeout = time.Second
+)
+
+// request is one line from a guard to its launcher. The launcher answers with one policy.Ledger on a line, and sends
+// another whenever the ledger changes.
+type request struct {
+	policy.Sync
+	Secret string `json:"secret"`
+	Guard  string `json:"guard"` // Guard is a random ID, which stays the same if the guard connects again.
+	Node   string `json:"node"`  // Node is the guard's node, under its name in Rollcall or in the job.
+}
+
+// server is the ledger of a launcher. It serves a policy.Registry to the job's guards over TCP.
+type server struct {
+	addresses []string
+	secret    string
+	positions map[string]int // positions maps each name of a node to its index.
+	began     time.Time
+	writers   sync.WaitGroup
+
+	mutex       sync.Mutex
+	registry    *policy.Registry
+	published   policy.Ledger // published is the summary that the guards were last sent.
+	sessions    map[*session]bool
+	connections map[string]int // connections counts the open connections of each guard.
+}
+
+// session is the connection of a guard.
+type session struct {
+	conn    net.Conn
+	changed chan struct{}
+	writing sync.Mutex
+}
+
+// serveGuards listens on a free port until ctx is done.
+func serveGuards(ctx context.Context, s *setup) (*server, error) {
+	// Keepalive probes would end the connections of a job that is only paused.
+	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(ctx, "tcp", ":0")
+	if err != nil {
+		return nil, fmt.Errorf("listen for the job's guards: %w", err)
+	}
+	context.AfterFunc(ctx, func() { listener.Close() })
+	v := &server{
+		secret: rand.Text(), positions: map[string]int{}, began: time.Now(), registry: policy.NewRegistry(s.config),
+		sessions: map[*session]bool{}, connections: map[string]int{},
+	}
+	v.published = v.registry.Summary()
+	for i, name := range s.slurmNames {
+		v.positions[name] = i
+	}
+	for i, n := range s.config.Nodes {
+		v.positions[n.Name] = i
+	}
+	// The host name may lead over another network than Rollcall's, which keeps the job running if only that one fails.
+	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	host, _, _ := net.SplitHostPort(s.cluster.address(ctx, s.cluster.self)) // openCluster has checked the address.
+	v.addresses = []string{net.JoinHostPort(host, port)}
+	if hostname, err := os.Hostname(); err == nil {
+		v.addresses = append(v.addresses, net.JoinHostPort(hostname, port))
+	}
+	go v.accept(ctx, listener)
+	return v, nil
+}
+
+func (v *server) accept(ctx context.Context, listener net.Listener) {
+	for {
+		if conn, err := listener.Accept(); err == nil {
+			go v.serve(&session{conn: conn, changed: make(chan struct{}, 1)})
+		} else if !sleep(ctx, syncRetryTime) {
+			return
+		}
+	}
+}
+
+func (v *server) serve(s *session) {
+	defer s.conn.Close()
+	lines := bufio.NewScanner(s.conn)
+	lines.Buffer(nil, messageMax)
+	_ = s.conn.SetReadDeadline(time.Now().Add(greetingTimeout))
+	r, ok := v.read(lines)
+	if !ok || !v.open(s, r.Guard) {
+		return
+	}
+	_ = s.conn.SetReadDeadline(time.Time{})
+	guard := r.Guard
+	for ; ok; r, ok = v.read(lines) {
+		s.write(v.answer(guard, r))
+	}
+	// A connection that timed out does not show that the guard has exited.
+	v.close(s, guard, lines.Err() == nil || errors.Is(lines.Err(), syscall.ECONNRESET))
+}
+
+func (v *server) read(lines *bufio.Scanner) (r request, ok bool) {
+	ok = lines.Scan() && json.Unmarshal(lines.Bytes(), &r) == nil
+	return r, ok && subtle.ConstantTimeCompare([]byte(r.Secret), []byte(v.secret)) == 1
+}
+
+// write sends a snapshot. A guard whose connection fails connects again and asks, so errors need no handling.
+func (s *session) write(snapshot policy.Ledger) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_ = json.NewEncoder(s.conn).Encode(snapshot)
+}
+
+// open registers a session. It returns false if the launcher is exiting.
+func (v *server) open(s *session, guard string) bool {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	if v.published.Ended {
+		return false
+	}
+	v.sessions[s] = true
+	v.connections[guard]++
+	v.writers.Go(func() { v.notify(s) })
+	return true
+}
+
+func (v *server) close(s *session, guard string, hasExited bool) {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	delete(v.sessions, s)
+	close(s.changed)
+	if v.connections[guard]--; v.connections[guard] == 0 && hasExited {
+		delete(v.connections, guard)
+		v.registry.Drop(guard)
+	}
+}
+
+// notify sends the summary to a guard after each change.
+func (v *server) notify(s *session) {
+	for range s.changed {
+		v.mutex.Lock()
+		summary := v.published
+		v.mutex.Unlock()
+		summary.Unasked = true
+		if s.write(summary); summary.Ended {
+			return
+		}
+	}
+}
+
+// publish notifies the guards if the summary has changed. The caller must hold the mutex.
+func (v *server) publish() {
+	now, before := v.registry.Summary(), v.published
+	if now.Plan.Restarts == before.Plan.Restarts && now.Stopping == before.Stopping && now.Ended == before.Ended {
+		return
+	}
+	v.published = now
+	for s := range v.sessions {
+		select {
+		case s.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (v *server) answer(guard string, r request) policy.Ledger {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	defer v.publish()
+	node, known := v.positions[r.Node]
+	if !known {
+		node = -1
+	}
+	return v.registry.Answer(guard, node, r.Sync, time.Since(v.began))
+}
+
+func (v *server) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error) {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	defer v.publish()
+	return v.registry.Sync(*s, time.Since(v.began)), nil
+}
+
+// unguarded returns the nodes that have no guard.
+func (v *server) unguarded() []int {
+	snapshot, _ := v.sync(context.Background(), &policy.Sync{})
+	return snapshot.Unguarded
+}
+
+// end notifies the guards that the launcher exits.
+func (v *server) end() {
+	v.mutex.Lock()
+	v.registry.End()
+	v.publish()
+	for s := range v.sessions {
+		_ = s.conn.SetWriteDeadline(time.Now().Add(farewellTimeout))
+	}
+	v.mutex.Unlock()
+	v.writers.Wait()
+}

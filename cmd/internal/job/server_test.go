@@ -1,0 +1,105 @@
+package job
+
+import (
+	"context"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+)
+
+// startServer serves the guards of a job with the nodes a and b, and returns what they need to connect.
+func startServer(ctx context.Context, t testing.TB) (*server, *handoff) {
+	s := &setup{cluster: &cluster{self: "a"}, config: policy.Config{Nodes: []policy.Node{{Name: "a"}, {Name: "b"}}}}
+	s.cluster.addresses.Store("a", "127.0.0.1:1")
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	t.Cleanup(cancel)
+	v, err := serveGuards(ctx, s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v, &handoff{Addresses: v.addresses[:1], Secret: v.secret, Timing: policy.Timing{Grace: time.Minute}}
+}
+
+func receive(t *testing.T, snapshots <-chan *policy.Ledger) *policy.Ledger {
+	t.Helper()
+	select {
+	case snapshot := <-snapshots:
+		return snapshot
+	case <-time.After(time.Minute):
+		t.Fatal("the guard received nothing")
+		return nil
+	}
+}
+
+func TestGuardStaysRegisteredWhileItReconnects(t *testing.T) {
+	v, h := startServer(t.Context(), t)
+	unasked := make(chan *policy.Ledger, 8)
+	l := newLink(h, "b", func(snapshot *policy.Ledger) { unasked <- snapshot })
+	for range 20 {
+		_, err := l.sync(t.Context(), &policy.Sync{Permit: true})
+		check(t, err)
+		if snapshot, _ := v.sync(t.Context(), &policy.Sync{}); !slices.Equal(snapshot.Unguarded, []int{0}) || !slices.Equal(snapshot.Permitted, []int{1}) {
+			t.Fatalf("got %+v, want a guard with a permit on b", snapshot)
+		}
+		l.mutex.Lock()
+		l.current.failed = true
+		l.mutex.Unlock()
+	}
+	_, err := v.sync(t.Context(), &policy.Sync{Stopping: true})
+	if check(t, err); !receive(t, unasked).Stopping {
+		t.Error("the guard was not asked to stop")
+	}
+	if v.end(); !receive(t, unasked).Ended {
+		t.Error("the guard was not notified of the end")
+	}
+}
+
+func TestLauncherIgnoresWrongSecret(t *testing.T) {
+	v, h := startServer(t.Context(), t)
+	h.Secret = "guess"
+	if _, err := newLink(h, "b", nil).sync(t.Context(), &policy.Sync{Stopping: true}); err == nil {
+		t.Error("the launcher answered")
+	}
+	if snapshot, _ := v.sync(t.Context(), &policy.Sync{}); snapshot.Stopping {
+		t.Error("the request has ended the job")
+	}
+}
+
+func TestGuardNoticesKilledLauncher(t *testing.T) {
+	ctx, kill := context.WithCancel(t.Context())
+	v, h := startServer(ctx, t)
+	unasked := make(chan *policy.Ledger, 8)
+	_, err := newLink(h, "b", func(snapshot *policy.Ledger) { unasked <- snapshot }).sync(t.Context(), &policy.Sync{})
+	check(t, err)
+	for kill(); err == nil; {
+		var conn net.Conn
+		if conn, err = net.Dial("tcp", h.Addresses[0]); err == nil {
+			conn.Close()
+		}
+	}
+	v.mutex.Lock()
+	for s := range v.sessions {
+		s.conn.Close()
+	}
+	v.mutex.Unlock()
+	if !receive(t, unasked).Gone {
+		t.Error("the guard did not notice that the launcher is gone")
+	}
+}
+
+func FuzzRequests(f *testing.F) {
+	f.Add(`"guard":"g","node":"b","restarts":-1,"permit":true}` + "\n{}")
+	v, h := startServer(f.Context(), f)
+	f.Fuzz(func(t *testing.T, text string) {
+		guard, launcher := net.Pipe()
+		go func() {
+			defer guard.Close()
+			guard.Write([]byte(`{"secret":"` + h.Secret + `",` + text))
+		}()
+		_ = launcher.SetWriteDeadline(time.Now())
+		v.serve(&session{conn: launcher, changed: make(chan struct{}, 1)})
+	})
+}

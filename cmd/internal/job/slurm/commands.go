@@ -1,0 +1,138 @@
+package slurm
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/view/hostlist"
+)
+
+// commandTimeout limits each command. It exceeds Slurm's default MessageTimeout.
+const commandTimeout = 15 * time.Second
+
+// run returns the output of a command. The wrapper reaps all its children, so the exit status may be lost. A command
+// therefore counts as failed only if it has also explained why.
+func run(ctx context.Context, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	path, err := proctree.LookPath(argv[0])
+	if err != nil {
+		return "", err
+	}
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, path, argv[1:]...)
+	cmd.Env = withoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_") // These variables filter the results.
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
+	if err := cmd.Run(); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
+		return "", fmt.Errorf("%s: %w: %.200s", argv[0], err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return stdout.String(), nil
+}
+
+func withoutPrefixes(env []string, prefixes ...string) []string {
+	return slices.DeleteFunc(env, func(entry string) bool {
+		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(entry, prefix) })
+	})
+}
+
+// Status is what slurmctld currently says about a job.
+type Status struct {
+	Nodes     []string // Nodes lists the nodes that still belong to the job.
+	BatchHost string   // BatchHost is empty unless the job has a batch script.
+
+	isRunning  bool // isRunning is false if the job runs only because it was requeued after the caller started.
+	mayRequeue bool
+}
+
+// Status asks slurmctld about the job.
+func (j *Job) Status(ctx context.Context) (*Status, error) {
+	text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--Format=State:20,BatchFlag:4,Requeue:4,RestartCnt:8,BatchHost:256,NodeList:0")
+	if err != nil {
+		return nil, err
+	}
+	return parseStatus(text, cmp.Or(j.getenv("SLURM_RESTART_COUNT"), "0"))
+}
+
+// parseStatus reads one line for each component of a job. It rejects a line that is cut short, because the missing
+// nodes would count as removed. The argument requeues says how often the job had been requeued when the caller started.
+func parseStatus(text, requeues string) (*Status, error) {
+	var s Status
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
+		if len(fields) != 6 || !strings.HasSuffix(line, "\n") {
+			return nil, fmt.Errorf("squeue does not show the job as running: %.200q", strings.Join(fields, " "))
+		}
+		nodes, err := hostlist.Expand(fields[5])
+		if err != nil {
+			return nil, fmt.Errorf("read the output of squeue: %w", err)
+		}
+		if s.Nodes == nil && fields[1] != "0" {
+			s.BatchHost, s.mayRequeue = fields[4], fields[2] != "0"
+		}
+		s.Nodes = append(s.Nodes, nodes...)
+		s.isRunning = (fields[0] == "RUNNING" || fields[0] == "SUSPENDED") && fields[3] == requeues
+	}
+	if len(s.Nodes) == 0 {
+		return nil, errors.New("squeue does not list the job")
+	}
+	return &s, nil
+}
+
+// Requeue requeues a running batch job that allows it, as Slurm does after a node failure. It reports whether it did.
+// If cancel is true, it cancels a batch job that does not allow it.
+func (j *Job) Requeue(ctx context.Context, cancel bool) (bool, error) {
+	s, err := j.Status(ctx)
+	switch {
+	case err != nil || !s.isRunning || s.BatchHost == "":
+	case s.mayRequeue:
+		_, err = run(ctx, "scontrol", "requeue", j.id())
+		return err == nil, err
+	case cancel:
+		_, err = run(ctx, "scancel", j.id())
+	}
+	return false, err
+}
+
+// Hosts returns the NodeHostName and the NodeAddr of the given nodes.
+func (j *Job) Hosts(ctx context.Context, nodes []string) (map[string][]string, error) {
+	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%N %n %o")
+	hosts := map[string][]string{}
+	for line := range strings.Lines(text) {
+		if fields := strings.Fields(line); len(fields) == 3 {
+			hosts[fields[0]] = fields[1:]
+		}
+	}
+	return hosts, err
+}
+
+var (
+	jobNoKill  = regexp.MustCompile(`(?m)^#SBATCH[^#\n]*\s(--no-kill|-k)(\s|$)`)
+	stepNoKill = regexp.MustCompile(`(?m)^[^#\n]*\s(--no-kill|-k)(\s|$)`)
+)
+
+// MissingNoKill returns where the job seems to lack the option --no-kill, or "" if it has it. Slurm can neither show
+// nor change that option, so the function looks at the environment and at the batch script.
+func (j *Job) MissingNoKill(ctx context.Context) string {
+	if j.getenv("SLURM_NO_KILL") != "" {
+		return ""
+	}
+	script, _ := run(ctx, "scontrol", "write", "batch_script", j.id(), "-") // A job of salloc has no script.
+	var missing []string
+	if !jobNoKill.MatchString(script) && j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") == "" {
+		missing = append(missing, "sbatch or salloc")
+	}
+	if j.StepTasks > 1 && !stepNoKill.MatchString(script) {
+		missing = append(missing, "srun")
+	}
+	return strings.Join(missing, " and to ")
+}

@@ -1,0 +1,132 @@
+package slurm
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/view/hostlist"
+)
+
+// Step is a running srun that keeps one helper process on some of the job's nodes.
+type Step struct {
+	Done   chan struct{} // Done is closed when srun has exited.
+	stderr chan string   // stderr receives the first line of srun's messages.
+}
+
+// Complaint returns the first message of srun or of a helper, or "" if there is none yet.
+func (s *Step) Complaint() string {
+	select {
+	case line := <-s.stderr:
+		return line
+	default:
+		return ""
+	}
+}
+
+// StartHelpers runs a command once on each of the given nodes, with one step for each component. The steps take no
+// resources from other steps, run outside any container, and survive the loss of a node. They end when ctx is done.
+func (j *Job) StartHelpers(ctx context.Context, nodes []string, name string, argv, env []string) (steps []*Step, err error) {
+	wanted := map[string]bool{}
+	for _, node := range nodes {
+		wanted[node] = true
+	}
+	for i, component := range j.Components {
+		component = slices.DeleteFunc(slices.Clone(component), func(node string) bool { return !wanted[node] })
+		if len(component) == 0 {
+			continue
+		}
+		count := strconv.Itoa(len(component))
+		options := []string{
+			"--job-name=" + name, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
+			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--gres=none", "--mpi=none", "--no-kill",
+			"--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
+		}
+		if len(j.Components) > 1 {
+			options = append(options, "--het-group="+strconv.Itoa(i))
+		}
+		step, err := startStep(ctx, append(options, argv...), append(helperEnvironment(), env...))
+		if err != nil {
+			return steps, fmt.Errorf("start srun: %w", err)
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}
+
+// jobIdentity matches the variables of Slurm that say which job is meant. The others are mostly defaults for the
+// options of srun, such as the GPUs of each task or a container image.
+var jobIdentity = regexp.MustCompile(`^SLURM_(CONF|CONF_SERVER|CLUSTER_NAME|WORKING_CLUSTER|JWT|STEPMGR|HET_SIZE|RESTART_COUNT|JOB_?ID(_HET_GROUP_[0-9]+)?|ARRAY_(JOB|TASK)_ID)=`)
+
+func helperEnvironment() []string {
+	identity := slices.DeleteFunc(os.Environ(), func(entry string) bool { return !jobIdentity.MatchString(entry) })
+	return slices.Concat(withoutPrefixes(os.Environ(), "SLURM_", "_SLURM_", "SRUN_", "PYXIS_"), identity, []string{"SLURM_OVERLAP=1"})
+}
+
+func startStep(ctx context.Context, args, env []string) (*Step, error) {
+	path, err := proctree.LookPath("srun")
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Env, cmd.SysProcAttr = env, &syscall.SysProcAttr{Setsid: true} // The terminal's signals are for the job.
+	cmd.WaitDelay = time.Second
+	stderr, err := cmd.StderrPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	s := &Step{Done: make(chan struct{}), stderr: make(chan string, 1)}
+	go func() {
+		defer close(s.Done)
+		first := make([]byte, 512)
+		n, _ := stderr.Read(first)
+		line, _, _ := strings.Cut(string(first[:n]), "\n")
+		s.stderr <- line
+		_, _ = io.Copy(io.Discard, stderr)
+		_ = cmd.Wait() // The wrapper may have reaped srun already.
+	}()
+	return s, nil
+}
+
+// stepTitle matches the title of a slurmstepd, such as "slurmstepd: [17.0]" or "slurmstepd: [17.batch]".
+var stepTitle = regexp.MustCompile(`^\S*slurmstepd: \[([0-9]+)\.([a-z]+|[0-9]+)`)
+
+// stepOf returns the job and the step that a slurmstepd manages. They are empty for other processes.
+func stepOf(p proctree.Process) (job, step string) {
+	if match := stepTitle.FindStringSubmatch(p.Title()); match != nil {
+		return match[1], match[2]
+	}
+	return "", ""
+}
+
+// TaskSelector returns a function that selects the topmost processes of the job on the caller's node that have a
+// variable with the given value. It also selects the job's tasks that have cleared their environment, as env -i and
+// some container runtimes do.
+func (j *Job) TaskSelector(variable, value string) func(proctree.Process) bool {
+	job, node := j.getenv("SLURM_JOB_ID"), j.getenv("SLURMD_NODENAME")
+	return func(p proctree.Process) bool {
+		switch getenv := p.Environment(); {
+		case getenv(variable) == value: // A job that this one has submitted inherits the variable.
+			isOwnJob := getenv("SLURM_JOB_ID") == job || len(j.Components) > 1 && getenv("SLURM_HET_SIZE") != ""
+			return isOwnJob && getenv("SLURMD_NODENAME") == node && p.Parent().Environment()(variable) != value
+		case getenv("SLURM_JOB_ID") == "":
+			parent := p.Parent()
+			parentJob, step := stepOf(parent)
+			// One host can run several nodes, each in its own network namespace.
+			return parentJob == job && step[0] <= '9' && parent.SharesNetwork() && !strings.Contains(p.Title(), "slurmstepd")
+		}
+		return false
+	}
+}

@@ -1,0 +1,3 @@
+#!/bin/bash
+exec rollcall run --hostfile hosts --restart 3 --min-nodes 2 -- sh -c '
+    exec mpiexec -f "$ROLLCALL_JOB_HOSTFILE" rollcall run -- ./app'
