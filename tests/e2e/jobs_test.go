@@ -183,9 +183,9 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 // ignored signal through both wrappers.
 func TestJobRanksAreAsWithoutWrapper(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 3})
-	r.write("rank", `kill -USR1 $$; read children < /proc/$$/task/$$/children; echo "parent $PPID, children '$children', input $(cat)"; exit 7`)
+	r.write("rank", `kill -HUP $$; read children < /proc/$$/task/$$/children; echo "parent $PPID, children '$children', input $(cat)"; exit 7`)
 	r.write("launcher", `rollcall run -- sh rank | sed "s/parent $$/own parent/"; exit 3`)
-	script := `trap '' USR1; echo text | rollcall run --nodes n01 --grace 0 --restart 1 -- sh launcher`
+	script := `trap '' HUP; echo text | rollcall run --nodes n01 --grace 0 --restart 1 -- sh launcher`
 	cmd := exec.CommandContext(r.waitContext(), "sh", "-c", script)
 	var out strings.Builder
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH")), &out, &out

@@ -3,6 +3,7 @@ package proctree
 import (
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 	"unsafe"
@@ -23,8 +24,19 @@ var forwarded = func() []syscall.Signal {
 	return list
 }()
 
-// Signals returns a channel with the signals that a wrapper must forward to its command. Signals that were ignored at
-// the start stay ignored, also for the command.
+// ignoredAtStart lists the signals that the process inherited as ignored, for example from nohup. It is initialized
+// before main can install a handler. The Go runtime preserves this state only for these two signals.
+var ignoredAtStart = slices.DeleteFunc([]os.Signal{unix.SIGHUP, unix.SIGINT}, func(s os.Signal) bool { return !signal.Ignored(s) })
+
+// keepIgnoredSignals removes the handlers of the signals in ignoredAtStart, so that a command inherits them as ignored.
+func keepIgnoredSignals() {
+	for _, s := range ignoredAtStart {
+		signal.Ignore(s)
+	}
+}
+
+// Signals returns a channel with the signals that a wrapper must forward to its command. If SIGHUP or SIGINT was
+// ignored at the start, it stays ignored, also for the command.
 func Signals() <-chan os.Signal {
 	received := make(chan os.Signal, 64)
 	for _, s := range forwarded {
