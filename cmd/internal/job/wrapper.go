@@ -42,7 +42,8 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	}
 	w.announce(preparation)
 	if s.cluster != nil && s.config.Restarts > 0 {
-		w.input = newInput(os.Stdin)
+		w.input = newInput(syscall.Stdin)
+		defer w.input.close()
 	}
 	go w.receiveSignals(ctx, l, signals, childSignals())
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
@@ -139,7 +140,6 @@ func (w *wrapper) start(p *policy.Plan) error {
 	}
 	w.guards.cover(p)
 	w.tree, err = proctree.Start(command, w.environment(p, w.hostfile), stdin)
-	w.input.release()
 	return err
 }
 
