@@ -3,6 +3,7 @@ package job
 import (
 	"bufio"
 	"context"
+	"crypto/hmac"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 // link is the ledger of a guard: its connection to the launcher.
 type link struct {
 	addresses []string
+	proof     string               // proof is what each reply must contain.
 	timeout   time.Duration        // timeout limits each connection attempt and each request.
 	deliver   func(*policy.Ledger) // deliver receives the snapshots that the guard has not asked for.
 	contacted atomic.Bool          // contacted is true once the launcher has answered.
@@ -38,9 +40,10 @@ type connection struct {
 }
 
 func newLink(h *handoff, node string, deliver func(*policy.Ledger)) *link {
+	id := rand.Text()
 	return &link{
 		addresses: h.Addresses, timeout: min(max(h.Recheck(), time.Second), 5*time.Second), deliver: deliver,
-		request: request{Secret: h.Secret, Guard: rand.Text(), Node: node},
+		request: request{Proof: prove(h.Secret, id, policy.Guard), Guard: id, Node: node}, proof: prove(h.Secret, id, policy.Launcher),
 	}
 }
 
@@ -116,10 +119,11 @@ func (l *link) receive(ctx context.Context, c *connection) {
 	lines := bufio.NewScanner(c)
 	lines.Buffer(nil, messageMax)
 	for lines.Scan() {
-		snapshot := new(policy.Ledger)
-		if json.Unmarshal(lines.Bytes(), snapshot) != nil {
+		var r reply
+		if json.Unmarshal(lines.Bytes(), &r) != nil || !hmac.Equal([]byte(r.Proof), []byte(l.proof)) {
 			break
 		}
+		snapshot := &r.Ledger
 		if snapshot.Unasked {
 			l.deliver(snapshot)
 			continue

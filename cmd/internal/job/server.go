@@ -3,13 +3,16 @@ package job
 import (
 	"bufio"
 	"context"
+	"crypto/hmac"
 	"crypto/rand"
-	"crypto/subtle"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -23,17 +26,35 @@ const (
 	messageMax = 4096
 	// greetingTimeout limits the wait for the first request on a connection.
 	greetingTimeout = 10 * time.Second
+	// writeTimeout limits each write to a guard.
+	writeTimeout = time.Minute
+	// strangersMin is the number of connections without a request that a launcher keeps, besides one for each node.
+	strangersMin = 64
 	// farewellTimeout limits how long a launcher tries to notify its guards that it exits.
 	farewellTimeout = time.Second
 )
 
-// request is one line from a guard to its launcher. The launcher answers with one policy.Ledger on a line, and sends
-// another whenever the ledger changes.
+// request is one line from a guard to its launcher. The launcher answers with one reply on a line, and sends another
+// whenever the ledger changes.
 type request struct {
 	policy.Sync
-	Secret string `json:"secret"`
-	Guard  string `json:"guard"` // Guard is a random ID, which stays the same if the guard connects again.
-	Node   string `json:"node"`  // Node is the guard's node, under its name in Rollcall or in the job.
+	Proof string `json:"proof"` // Proof is the result of prove for a guard.
+	Guard string `json:"guard"` // Guard is a random ID, which stays the same if the guard connects again.
+	Node  string `json:"node"`  // Node is the guard's node, under its name in Rollcall or in the job.
+}
+
+// reply is one line from a launcher to a guard.
+type reply struct {
+	policy.Ledger
+	Proof string `json:"proof"` // Proof is the result of prove for a launcher.
+}
+
+// prove returns the text with which one end of a guard's connection shows that it knows the job's secret. The two ends
+// differ, so a program that has taken over the launcher's port cannot answer with what the guard has sent.
+func prove(secret, guard string, sender policy.Role) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	fmt.Fprintf(mac, "%d %s", sender, guard)
+	return hex.EncodeToString(mac.Sum(nil))
 }
 
 // server is the ledger of a launcher. It serves a policy.Registry to the job's guards over TCP.
@@ -42,18 +63,22 @@ type server struct {
 	secret    string
 	positions map[string]int // positions maps each name of a node to its index.
 	began     time.Time
-	writers   sync.WaitGroup
+	// strangersMax is the length limit of strangers, so that other programs cannot use up the launcher's descriptors.
+	strangersMax int
+	writers      sync.WaitGroup
 
 	mutex       sync.Mutex
 	registry    *policy.Registry
 	published   policy.Ledger // published is the summary that the guards were last sent.
 	sessions    map[*session]bool
 	connections map[string]int // connections counts the open connections of each guard.
+	strangers   []net.Conn     // strangers lists the connections that have sent no request yet, oldest first.
 }
 
 // session is the connection of a guard.
 type session struct {
 	conn    net.Conn
+	proof   string // proof is the launcher's proof for this guard.
 	changed chan struct{}
 	writing sync.Mutex
 }
@@ -68,7 +93,7 @@ func serveGuards(ctx context.Context, s *setup) (*server, error) {
 	context.AfterFunc(ctx, func() { listener.Close() })
 	v := &server{
 		secret: rand.Text(), positions: map[string]int{}, began: time.Now(), registry: policy.NewRegistry(s.config),
-		sessions: map[*session]bool{}, connections: map[string]int{},
+		sessions: map[*session]bool{}, connections: map[string]int{}, strangersMax: strangersMin + len(s.config.Nodes),
 	}
 	v.published = v.registry.Summary()
 	for i, name := range s.slurmNames {
@@ -91,11 +116,29 @@ func serveGuards(ctx context.Context, s *setup) (*server, error) {
 func (v *server) accept(ctx context.Context, listener net.Listener) {
 	for {
 		if conn, err := listener.Accept(); err == nil {
+			v.addStranger(conn)
 			go v.serve(&session{conn: conn, changed: make(chan struct{}, 1)})
 		} else if !sleep(ctx, syncRetryTime) {
 			return
 		}
 	}
+}
+
+// addStranger closes the oldest stranger if there are too many. A guard sends its request immediately, so idle
+// connections do not keep it out.
+func (v *server) addStranger(conn net.Conn) {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	if v.strangers = append(v.strangers, conn); len(v.strangers) > v.strangersMax {
+		v.strangers[0].Close()
+		v.strangers = v.strangers[1:]
+	}
+}
+
+func (v *server) removeStranger(conn net.Conn) {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	v.strangers = slices.DeleteFunc(v.strangers, func(c net.Conn) bool { return c == conn })
 }
 
 func (v *server) serve(s *session) {
@@ -104,7 +147,8 @@ func (v *server) serve(s *session) {
 	lines.Buffer(nil, messageMax)
 	_ = s.conn.SetReadDeadline(time.Now().Add(greetingTimeout))
 	r, ok := v.read(lines)
-	if !ok || !v.open(s, r.Guard) {
+	v.removeStranger(s.conn)
+	if s.proof = prove(v.secret, r.Guard, policy.Launcher); !ok || !v.open(s, r.Guard) {
 		return
 	}
 	_ = s.conn.SetReadDeadline(time.Time{})
@@ -118,14 +162,17 @@ func (v *server) serve(s *session) {
 
 func (v *server) read(lines *bufio.Scanner) (r request, ok bool) {
 	ok = lines.Scan() && json.Unmarshal(lines.Bytes(), &r) == nil
-	return r, ok && subtle.ConstantTimeCompare([]byte(r.Secret), []byte(v.secret)) == 1
+	return r, ok && hmac.Equal([]byte(r.Proof), []byte(prove(v.secret, r.Guard, policy.Guard)))
 }
 
-// write sends a snapshot. A guard whose connection fails connects again and asks, so errors need no handling.
+// write sends a snapshot. It closes the connection after an error, and the guard then connects again and asks.
 func (s *session) write(snapshot policy.Ledger) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	_ = json.NewEncoder(s.conn).Encode(snapshot)
+	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if json.NewEncoder(s.conn).Encode(reply{snapshot, s.proof}) != nil {
+		s.conn.Close()
+	}
 }
 
 // open registers a session. It returns false if the launcher is exiting.
@@ -210,7 +257,7 @@ func (v *server) end() {
 	v.registry.End()
 	v.publish()
 	for s := range v.sessions {
-		_ = s.conn.SetWriteDeadline(time.Now().Add(farewellTimeout))
+		defer time.AfterFunc(farewellTimeout, func() { s.conn.Close() }).Stop()
 	}
 	v.mutex.Unlock()
 	v.writers.Wait()

@@ -2,6 +2,7 @@ package job
 
 import (
 	"context"
+	"io"
 	"net"
 	"slices"
 	"testing"
@@ -68,6 +69,38 @@ func TestLauncherIgnoresWrongSecret(t *testing.T) {
 	}
 }
 
+func TestIdleConnectionsAreLimitedAndKeepNoGuardOut(t *testing.T) {
+	v, h := startServer(t.Context(), t)
+	for range 2 * v.strangersMax {
+		conn, err := net.Dial("tcp", h.Addresses[0])
+		check(t, err)
+		defer conn.Close()
+	}
+	_, err := newLink(h, "b", nil).sync(t.Context(), &policy.Sync{})
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	if err != nil || len(v.strangers) > v.strangersMax {
+		t.Errorf("the guard got %v, and the launcher keeps %d idle connections", err, len(v.strangers))
+	}
+}
+
+// TestGuardIgnoresAnotherProgramOnThePort answers a request to stop with that same request.
+func TestGuardIgnoresAnotherProgramOnThePort(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	defer listener.Close()
+	go func() {
+		if conn, err := listener.Accept(); err == nil {
+			defer conn.Close()
+			io.Copy(conn, conn)
+		}
+	}()
+	h := &handoff{Addresses: []string{listener.Addr().String()}, Secret: "secret"}
+	if snapshot, err := newLink(h, "b", nil).sync(t.Context(), &policy.Sync{Stopping: true}); err == nil {
+		t.Errorf("the guard has accepted %+v", snapshot)
+	}
+}
+
 func TestGuardNoticesKilledLauncher(t *testing.T) {
 	ctx, kill := context.WithCancel(t.Context())
 	v, h := startServer(ctx, t)
@@ -91,15 +124,15 @@ func TestGuardNoticesKilledLauncher(t *testing.T) {
 }
 
 func FuzzRequests(f *testing.F) {
-	f.Add(`"guard":"g","node":"b","restarts":-1,"permit":true}` + "\n{}")
+	f.Add(`"node":"b","restarts":-1,"permit":true}` + "\n{}")
 	v, h := startServer(f.Context(), f)
 	f.Fuzz(func(t *testing.T, text string) {
 		guard, launcher := net.Pipe()
 		go func() {
 			defer guard.Close()
-			guard.Write([]byte(`{"secret":"` + h.Secret + `",` + text))
+			guard.Write([]byte(`{"guard":"g","proof":"` + prove(h.Secret, "g", policy.Guard) + `",` + text))
 		}()
-		_ = launcher.SetWriteDeadline(time.Now())
+		go io.Copy(io.Discard, guard)
 		v.serve(&session{conn: launcher, changed: make(chan struct{}, 1)})
 	})
 }
