@@ -126,7 +126,7 @@ func (m *Machine) advance(in Input) {
 	switch {
 	case m.phase == stopping:
 		m.awaitDeath(in)
-	case m.Role == Guard && m.ledger.ended && !m.ledger.stopping && m.ledger.next == nil:
+	case m.Role == Guard && m.isDismissed():
 		m.out.Resume, m.out.Exit = m.permission.paused, ExitUnused
 	case m.phase == running && in.Process.Exited && !in.Process.Failed && m.TrustsSuccess:
 		m.out.Exit = ExitAsCommand
@@ -141,6 +141,14 @@ func (m *Machine) advance(in Input) {
 	default:
 		m.awaitPlan()
 	}
+}
+
+// isDismissed reports whether a guard must exit and leave its ranks as they are. A scheduler that cancels a job kills
+// the launcher first, and gives the ranks time to write a checkpoint.
+func (m *Machine) isDismissed() bool {
+	l := &m.ledger
+	isLeftToScheduler := m.Scheduled && m.isLauncherGone() && !m.anyNeeded(isLost) && m.mayRun()
+	return (l.ended || isLeftToScheduler) && !l.stopping && l.next == nil
 }
 
 // start starts the command once no node is in doubt, because a launcher cannot start ranks on a dead node. A guard

@@ -171,6 +171,28 @@ func TestRestartFollowsTheAllocation(t *testing.T) {
 	}
 }
 
+// TestRestartWaitsForInnerWrappersWithoutGuard runs the launcher on a node that the job does not use. An inner wrapper of
+// release 9159206a ends its rank only after the grace period and Recovery.
+func TestRestartWaitsForInnerWrappersWithoutGuard(t *testing.T) {
+	b := newBench(Launcher)
+	b.Restarts, b.Self = 1, 2
+	removed := b.in.Now
+	b.show(1, 0, 1)
+	if out := b.awaitOutcome(); out.Start == nil || b.in.Now < removed+b.Fence()+b.Recovery() {
+		t.Errorf("got %+v %v after the removal", out, b.in.Now-removed)
+	}
+}
+
+func TestGuardLeavesRanksOfKilledLauncherToScheduler(t *testing.T) {
+	for _, scheduled := range []bool{true, false} {
+		b := newBench(Guard)
+		b.Scheduled, b.in.Ledger = scheduled, &Ledger{Unasked: true, Gone: true}
+		if out := b.run(time.Second); out.Terminate == scheduled || (out.Exit == ExitUnused) != scheduled {
+			t.Errorf("scheduled %t: got %+v", scheduled, out)
+		}
+	}
+}
+
 func TestCanceledJobIsNotRestarted(t *testing.T) {
 	b := newBench(Launcher)
 	b.Restarts = 1

@@ -141,21 +141,22 @@ func (m *Machine) choosePlan() Plan {
 // isSafeToStart reports whether every node of the current plan has stopped or is fenced, and whether every node of the
 // next plan is ready for it.
 func (m *Machine) isSafeToStart(next Plan) bool {
-	hasGuards := m.anyNeeded(func(n *node) bool { return !n.unguarded })
+	// A node without a guard may have inner wrappers that watch the cluster themselves, as those of release 9159206a do.
+	// Only a command that has started no guard on the launcher's own node is known to have no inner wrappers.
+	hasInner := !m.isInPlan(m.Self) || m.anyNeeded(func(n *node) bool { return !n.unguarded })
 	isDone := func(n *node) bool { return n.stopped || n.unguarded && m.isReachable(n) }
-	return !m.anyNeeded(func(n *node) bool { return !isDone(n) && !m.isFenced(n, hasGuards) }) &&
+	return !m.anyNeeded(func(n *node) bool { return !isDone(n) && !m.isFenced(n, hasInner) }) &&
 		!slices.ContainsFunc(next.Nodes, func(i int) bool { return !isDone(&m.nodes[i]) })
 }
 
 // isFenced reports whether a node's processes can never run again, although the node has not said so.
-func (m *Machine) isFenced(n *node, hasGuards bool) bool {
+func (m *Machine) isFenced(n *node, hasInner bool) bool {
 	if n.rebooted {
 		return true
 	}
 	// The node may have returned, and read the ledger just before the request to stop. A view shows that within skew.
 	wait := m.skew()
-	// If only some nodes have a guard, the ranks of the others may have wrappers in the role Rank.
-	if n.permitted || n.announced || n.unguarded && hasGuards {
+	if n.permitted || n.announced || n.unguarded && hasInner {
 		wait = m.permitFence()
 	}
 	return isLost(n) && n.Watched && !n.present && !n.unfenced && m.reached(max(n.absentSince+m.Fence(), m.ledger.requestedAt+wait))
