@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 
 // A rank joins its node's guard through an abstract Unix socket, the entrance. The rank sends the number of its plan,
 // and the guard answers with a tag as soon as that plan may run. The tag 0 means that the plan has ended. The rank
-// marks itself and then asks again, because the guard may have paused or ended the other ranks in between.
+// marks itself and then asks again, because the guard may have paused or ended the other ranks in between. When the
+// plan ends, the guard also sends 0 to the wrappers that are still connected, because it may exit before they ask.
 
 // entranceDescriptor is the descriptor with which a guard inherits its entrance.
 const entranceDescriptor = 3
@@ -53,6 +55,7 @@ func isOwnUser(conn *net.UnixConn) (isOwn bool) {
 type applicant struct {
 	conn     net.Conn
 	restarts int
+	hasLeft  *atomic.Bool // hasLeft is true once the connection is closed.
 }
 
 // acceptRanks passes each rank that has named its plan to arrived.
@@ -65,9 +68,11 @@ func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*appli
 			return
 		}
 		go func() {
+			hasLeft := new(atomic.Bool)
+			defer hasLeft.Store(true)
 			defer conn.Close()
 			for isOwn := isOwnUser(conn.(*net.UnixConn)); isOwn; {
-				a := &applicant{conn: conn}
+				a := &applicant{conn: conn, hasLeft: hasLeft}
 				if readNumber(conn, &a.restarts) != nil {
 					return
 				}

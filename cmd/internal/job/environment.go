@@ -50,6 +50,10 @@ type handoff struct {
 	FirstHost string   `json:"first_host,omitempty"` // FirstHost can replace the first of Hosts for connections.
 	// MayRestart is true if the outer wrapper can start the job again.
 	MayRestart bool `json:"may_restart,omitempty"`
+	// Replace is true if an inner wrapper may replace itself with its rank, because no script waits for its exit code.
+	Replace bool `json:"replace,omitempty"`
+	// InScript is true if the outer wrapper runs in a Slurm batch script, so that both are lost together.
+	InScript bool `json:"in_script,omitempty"`
 
 	hosts []string // hosts is Hosts in expanded form.
 }
@@ -135,6 +139,7 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Timing: s.config.Timing, Hosts: foldInOrder(s.hostsOf(p)), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
+		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(),
 	}
 	if s.server != nil {
 		h.Addresses, h.Secret = s.server.addresses, s.server.secret
@@ -162,7 +167,8 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
 		}
 	}
-	if s.slurm != nil && p.Restarts > 0 { // The old step keeps its CPUs while Slurm waits for the lost node.
+	// The old step keeps its CPUs while Slurm waits for the lost node.
+	if s.slurm != nil && p.Restarts > 0 || s.guardsHoldCPUs {
 		set["SLURM_OVERLAP"] = "1"
 	}
 	// Slurm's plugin for PMIx looks up the nodes of a step by their position in this list, so it would send requests to
@@ -180,6 +186,7 @@ func (h *handoff) rankEnvironment(self int) []string {
 	}
 	set := jobVariables(h.hosts, self, h.Restarts)
 	set["ROLLCALL_JOB_FIRST_NODE"] = cmp.Or(h.FirstHost, h.hosts[0])
+	set[handoffVariable] = h.encode()
 	return withVariables(os.Environ(), set)
 }
 

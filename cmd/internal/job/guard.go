@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -41,8 +42,10 @@ type guard struct {
 
 	restarts int // restarts identifies the current plan.
 	ranks    proctree.Marked
-	stopping bool
+	hasEnded bool         // hasEnded is true once the guard has begun to end the ranks of the current plan.
+	stopping bool         // stopping is true from then until no rank is left.
 	waiting  []*applicant // waiting lists the ranks that have not been admitted yet.
+	admitted []*applicant // admitted lists the admitted ranks that may still be connected.
 }
 
 // Guard runs the guard of the job that the environment describes, until the job has ended. It uses only the options
@@ -64,7 +67,7 @@ func Guard(mode string, o Options) (err error) {
 	log := newLogger(o.Stderr)
 	defer log.flush()
 	exit, err := g.run(&o, log, mode)
-	if exit == policy.ExitLost && g.slurm != nil { // With --no-kill, Slurm would keep a job that has lost its script.
+	if exit == policy.ExitLost && g.slurm != nil && g.job.InScript { // With --no-kill, Slurm would keep a job that has lost its script.
 		position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
 		time.Sleep(requeueDelay(position))
 		_, err = g.slurm.Requeue(context.Background(), true)
@@ -140,7 +143,7 @@ func awaitDaemon(ctx context.Context, socket string, attached func(*cluster)) {
 }
 
 func (g *guard) start(p *policy.Plan) error {
-	g.restarts, g.stopping = p.Restarts, false
+	g.restarts, g.hasEnded, g.stopping = p.Restarts, false, false
 	g.ranks = proctree.Marked{Tag: g.firstTag + uint64(p.Restarts)}
 	if g.slurm != nil {
 		g.ranks.IsRoot = g.slurm.TaskSelector(markVariable, g.job.mark(p.Restarts))
@@ -157,16 +160,20 @@ func (g *guard) observe(in *policy.Input) {
 	}
 }
 
-// react admits the waiting ranks of the current plan, and rejects those of earlier plans.
+// react admits the waiting ranks of the current plan, and rejects the ranks of plans that have ended.
 func (g *guard) react(out *policy.Output) {
-	g.stopping = g.stopping || out.Terminate || out.Kill
+	g.admitted = slices.DeleteFunc(g.admitted, func(a *applicant) bool { return a.hasLeft.Load() })
+	if out.Terminate || out.Kill {
+		g.hasEnded, g.stopping, g.waiting, g.admitted = true, true, append(g.waiting, g.admitted...), nil
+	}
 	var undecided []*applicant
 	for _, a := range g.waiting {
 		switch {
-		case a.restarts < g.restarts:
+		case a.restarts < g.restarts, a.restarts == g.restarts && g.hasEnded:
 			a.reject()
 		case a.restarts == g.restarts && out.Admit:
 			a.admit(g.ranks.Tag)
+			g.admitted = append(g.admitted, a)
 		default:
 			undecided = append(undecided, a)
 		}

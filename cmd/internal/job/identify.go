@@ -23,7 +23,7 @@ const lookupsMax = 32
 func (s *setup) watchKnownNodes(ctx context.Context) {
 	c := &s.config
 	var slurmNodes, keys, unknown []string
-	if s.slurm != nil && !s.namesNodes() {
+	if s.slurm != nil && (!s.namesNodes() || s.line != nil) {
 		slurmNodes = s.slurm.Nodes()
 	}
 	members := s.identify(ctx, slices.Concat(s.hosts.Hosts, slurmNodes))

@@ -4,27 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
+	"syscall"
+	"time"
 
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/proctree"
 	"rollcall/view/publish"
 )
 
-// becomeRank puts a nested wrapper under its node's guard, and replaces the process with the command. It returns true
-// if the process must exit instead, and false if it must stay and wrap the command itself.
-func (s *setup) becomeRank(ctx context.Context) (result Result, failed bool) {
+// An inner wrapper runs below a launcher's wrapper, in front of one rank. If the launcher's wrapper has inserted it, it
+// joins the node's guard and replaces itself with the rank. If the user's script contains it, the script may test for
+// the exit code 75, so it stays, and runs an inner wrapper of the first kind as its command.
+
+var errPlanEnded = errors.New("this start of the job has ended")
+
+// joinGuard puts an inner wrapper under its node's guard. It returns true if the process must exit with the result, and
+// false if it must stay around its command. It does not return if it has replaced the process.
+func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
 	// No guard can signal the first process of its own PID namespace.
 	if len(s.outer.Addresses) == 0 || os.Getpid() == 1 {
 		return Result{}, false
 	}
-	err := s.joinGuard(ctx)
+	conn, err := s.awaitAdmission(ctx)
 	switch {
-	case errors.Is(err, errPlanEnded) || ctx.Err() != nil:
+	case ctx.Err() != nil:
+		return Result{Signal: syscall.SIGTERM}, true
+	case errors.Is(err, errPlanEnded):
 		return Result{Code: CodeLost}, true
 	case err != nil:
 		s.log.printf("warning: this rank has no guard, so a wrapper stays around it: %v", err)
+		return Result{}, false
+	case !s.outer.Replace:
+		s.guard, s.outer.Replace, s.Command = conn, true, append(s.ownCommand("run", "--"), s.Command...)
 		return Result{}, false
 	}
 	command := s.Command
@@ -36,30 +50,47 @@ func (s *setup) becomeRank(ctx context.Context) (result Result, failed bool) {
 	return s.reportFailedStart(proctree.Become(command, s.outer.rankEnvironment(s.findOwnNode()))), true
 }
 
-var errPlanEnded = errors.New("this start of the job has ended")
-
-// joinGuard waits until the guard admits the rank, and marks the process. The wait lasts as long as the job is paused.
-func (s *setup) joinGuard(ctx context.Context) error {
+// awaitAdmission waits until the guard admits the rank, which takes as long as the job is paused. It marks the process
+// if that is to become the rank.
+func (s *setup) awaitAdmission(ctx context.Context) (net.Conn, error) {
 	conn, err := s.dialGuard(s.outer)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	for tag, previous := uint64(0), uint64(0); ; previous = tag {
-		fmt.Fprintln(conn, s.outer.Restarts)
-		switch {
-		case readNumber(conn, &tag) != nil:
-			return fmt.Errorf("the guard has exited; check that this node can connect to the launcher at %v", s.outer.Addresses)
-		case tag == 0:
-			return errPlanEnded
-		case tag == previous:
-			return nil
-		}
-		if err := proctree.SetTag(tag); err != nil {
-			return err
+	tag, err := s.askGuard(conn)
+	if err == nil && s.outer.Replace {
+		if err = proctree.SetTag(tag); err == nil {
+			_, err = s.askGuard(conn)
 		}
 	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// askGuard returns the tag of the current plan's ranks.
+func (s *setup) askGuard(conn net.Conn) (tag uint64, err error) {
+	fmt.Fprintln(conn, s.outer.Restarts) // A guard that has exited may still have left an answer.
+	switch {
+	case readNumber(conn, &tag) != nil:
+		return 0, fmt.Errorf("the guard has exited; check that this node can connect to the launcher at %v", s.outer.Addresses)
+	case tag == 0:
+		return 0, errPlanEnded
+	}
+	return tag, nil
+}
+
+// wasEndedByGuard reports whether the node's guard has ended the rank around which an inner wrapper has stayed.
+func (s *setup) wasEndedByGuard() bool {
+	if s.guard == nil {
+		return false
+	}
+	_ = s.guard.SetDeadline(time.Now().Add(contactTimeout))
+	_, err := s.askGuard(s.guard)
+	return errors.Is(err, errPlanEnded)
 }
 
 // findOwnNode returns the position of the local node in the outer wrapper's list, or -1.
@@ -77,11 +108,15 @@ func (s *setup) findOwnNode() int {
 	return slices.Index(nodes, policy.Node{Name: name, Watched: true})
 }
 
-// prepareNested prepares a nested wrapper that has no guard. It takes the nodes and the timing from the outer wrapper,
-// and ignores its own options.
+// prepareNested prepares an inner wrapper that stays around its command. It ignores its own options. If it has no
+// guard, it watches the outer wrapper's nodes itself.
 func (s *setup) prepareNested(ctx context.Context) error {
 	s.watchNothing(s.outer.hosts)
 	s.config.Role, s.config.MaxNodes, s.config.TrustsSuccess = policy.Rank, s.config.Candidates, true
+	if s.guard != nil {
+		s.config.Self = s.findOwnNode()
+		return nil
+	}
 	c, err := attachCluster(ctx, s.Socket)
 	if err == nil {
 		nodes, _ := s.outer.nodes() // decodeHandoff has checked the list.

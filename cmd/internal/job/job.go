@@ -73,7 +73,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		return Result{}, err
 	}
 	if s.outer != nil && !o.DryRun {
-		if result, failed := s.becomeRank(ctx); failed {
+		if result, mustExit := s.joinGuard(ctx); mustExit {
 			return result, nil
 		}
 	}

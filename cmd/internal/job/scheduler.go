@@ -29,7 +29,7 @@ type slurmGuards struct {
 
 // cover starts guards on those nodes of a plan that have none, and waits until they have registered.
 func (g *slurmGuards) cover(p *policy.Plan) {
-	if g == nil || len(g.config.Nodes) == 1 {
+	if g == nil {
 		return
 	}
 	missing := g.unguarded(p)
@@ -118,17 +118,35 @@ func (s *setup) checkNoKill(ctx context.Context) {
 // requeue runs when a lost node has ended the job. Slurm would requeue a job without a wrapper, but takes the exit code
 // for the job's own failure.
 func (s *setup) requeue() {
-	if s.slurm == nil || s.namesNodes() {
+	if s.slurmNames == nil {
 		return
 	}
 	if s.config.Role != policy.Launcher {
 		time.Sleep(requeueDelay(s.config.Self))
 	}
-	if done, err := s.slurm.Requeue(context.Background(), false); err != nil {
+	ctx := context.Background()
+	isScriptLost := s.isBatchHostMissing(ctx)
+	// A script that continues after the wrapper may handle the exit code itself, unless the wrapper is in charge of the
+	// restarts of a launcher's line.
+	isInCharge := s.Restarts > 0 && (s.line != nil || s.unclear != nil) && !s.usesJobVariables()
+	if !isScriptLost && !isInCharge && !s.slurm.EndsWithWrapper(ctx, s.Command[0]) {
+		return
+	}
+	if done, err := s.slurm.Requeue(ctx, isScriptLost); err != nil {
 		s.log.printf("warning: requeue the job: %v", err)
 	} else if done {
 		s.log.printf("requeued the job")
 	}
+}
+
+// isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.
+func (s *setup) isBatchHostMissing(ctx context.Context) bool {
+	if s.isBatchScript() || !s.cluster.reader.Valid() {
+		return false
+	}
+	return slices.ContainsFunc(s.readAllocation(ctx).Vital, func(i int) bool {
+		return s.config.Nodes[i].Watched && !s.cluster.reader.Has(s.config.Nodes[i].Name)
+	})
 }
 
 // requeueDelay returns how long the wrapper at the given position waits before it tries to requeue the job.

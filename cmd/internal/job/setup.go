@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
+	"strconv"
 
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/launch"
@@ -23,6 +25,7 @@ type setup struct {
 	hosts  *hostfile.File // hosts has the job's nodes as the user wrote them, in the order of config.Nodes.
 
 	outer   *handoff     // outer is nil unless the wrapper runs below another one.
+	guard   net.Conn     // guard is nil unless an inner wrapper stays around a rank that has a guard.
 	slurm   *slurm.Job   // slurm is nil outside a Slurm job.
 	line    *launch.Line // line is nil unless the command is a launcher that the wrapper can adjust.
 	unclear error        // unclear says why the line of a known launcher cannot be adjusted, or is nil.
@@ -31,6 +34,8 @@ type setup struct {
 	slurmNames map[int]string
 	// hostNames maps Slurm's name for a node to its NodeHostName, if Rollcall does not know the former.
 	hostNames map[string]string
+	// guardsHoldCPUs is true if Slurm would make the command's steps wait for the CPUs of the guards' step.
+	guardsHoldCPUs bool
 
 	directory *directory // directory is nil unless the wrapper is a peer.
 	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
@@ -79,15 +84,19 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 
 // readLine recognizes the launcher. A line that it does not understand runs unchanged, as it would without a wrapper.
 func (s *setup) readLine() {
+	isOneOfSeveral := s.Dir != "" || s.isSlurmTask() && !s.Launcher
+	if isOneOfSeveral && !launch.RunsOnEachNode(s.Command) { // Each node launches only local ranks.
+		return
+	}
 	s.line, s.unclear = launch.Parse(s.Command, s.Getenv)
 	switch {
 	case s.unclear != nil || s.line == nil:
-	case s.line.Hosts != nil && s.Nodes != nil:
-		s.unclear = errors.New("both it and --nodes name the job's nodes; omit --nodes")
-	case s.line.OnEachNode && s.Dir == "" && (!s.isSlurmTask() || s.Launcher):
+	case s.namesNodes() && (s.line.Hosts != nil || s.line.Hostfile != "" && s.line.Hostfile != s.Hostfile):
+		s.unclear = errors.New("both it and the wrapper's options name the job's nodes; omit --nodes and --hostfile")
+	case launch.RunsOnEachNode(s.Command) && !isOneOfSeveral:
 		s.unclear = errors.New("each node needs its own wrapper; start them with srun, or give them --job-dir")
-	case !s.line.OnEachNode && (s.Dir != "" || s.isSlurmTask() && !s.Launcher): // Each node launches only local ranks.
-		s.line = nil
+	case s.line.Hostfile != "" && !s.namesNodes():
+		s.line.Hosts, s.unclear = hostfile.Read(s.line.Hostfile)
 	}
 	if s.unclear != nil {
 		s.line, s.unclear = nil, fmt.Errorf("cannot adjust the %s command for a restart: %w", s.Command[0], s.unclear)
@@ -96,6 +105,14 @@ func (s *setup) readLine() {
 
 // isSlurmTask reports whether srun has started this wrapper as one of several tasks.
 func (s *setup) isSlurmTask() bool { return s.slurm != nil && s.slurm.StepTasks > 1 }
+
+// isTaskItself reports whether the wrapper's exit code goes to srun, and not to a script that the task runs.
+func (s *setup) isTaskItself() bool {
+	return s.isSlurmTask() && s.Getenv("SLURM_TASK_PID") == strconv.Itoa(os.Getpid())
+}
+
+// isBatchScript reports whether the wrapper runs in a Slurm job, but not in one of its steps.
+func (s *setup) isBatchScript() bool { return s.slurm != nil && s.slurm.StepNodes == nil }
 
 // readHosts returns the job's nodes from the options, from the launcher's line, or from the scheduler.
 func (s *setup) readHosts() (*hostfile.File, error) {
@@ -145,8 +162,8 @@ func (s *setup) applyLimits() error {
 	if s.line != nil && s.line.IsFixed {
 		c.MinNodes = min(c.MaxNodes, c.Candidates)
 	}
-	// A script that selects its own nodes through the job's variables needs no adjustment.
-	if s.unclear != nil && !s.usesJobVariables() {
+	// A user who names the nodes or uses the job's variables is responsible for the line, which then restarts unchanged.
+	if s.unclear != nil && !s.usesJobVariables() && !s.namesNodes() {
 		c.Restarts = 0
 	}
 	c.TrustsSuccess = s.line != nil && s.line.TrustsSuccess
@@ -165,14 +182,13 @@ func (s *setup) chooseRole() error {
 		s.Dir = fmt.Sprintf(".rollcall-job-%s.%s.%s", s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
 	}
 	isListed := c.Self >= 0 && c.Self < c.Candidates
-	isBatchScript := s.slurm != nil && s.slurm.StepNodes == nil
-	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !isBatchScript && s.line == nil
+	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !s.isBatchScript() && s.line == nil
 	switch {
 	case s.Dir != "" && !isListed:
 		return errors.New("this node is not one of the job's nodes; with --job-dir, run one wrapper on each of them")
 	case s.Dir != "":
 		c.Role = policy.Peer
-	case choosesNodes && isListed && c.Self > 0 && !s.Launcher && !isBatchScript:
+	case choosesNodes && isListed && c.Self > 0 && !s.Launcher && !s.isBatchScript():
 		return fmt.Errorf("%s is not the job's first node, so other wrappers may restart the job as well; if each node runs one, "+
 			"add --job-dir with a new directory on a shared file system; if this is the only one, add --launcher", c.Nodes[c.Self].Name)
 	case !choosesNodes && !s.Launcher && (s.isSlurmTask() || isMPIRank):

@@ -114,11 +114,11 @@ func TestDirectoryReportsPeersThatMayKeepRunning(t *testing.T) {
 func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4] SLURM_NTASKS=8 SLURM_TASKS_PER_NODE=2(x4) SLURMD_NODENAME=n1"
 	for line, want := range map[string]string{
-		"srun -l ./app":           "with: srun -l ./app\nif n4 is lost, for example, the job restarts with: srun -l '--nodelist=n[1-3]' --nodes=3 --ntasks=6 ./app\n",
-		"srun --multi-prog table": "it needs all of its 4 nodes",
-		"srun --strange x ./app":  "the option --strange is not known",
-		"torchrun train.py":       "each node needs its own wrapper",
-		"./script":                "./script restarts unchanged",
+		"srun -l ./app":                "with: srun -l ./app\nif n4 is lost, for example, the job restarts with: srun -l '--nodelist=n[1-3]' --nodes=3 --ntasks=6 ./app\n",
+		"srun --multi-prog table":      "it needs all of its 4 nodes",
+		"srun --strange x ./app":       "the option --strange is not known",
+		"torchrun --nnodes 4 train.py": "each node needs its own wrapper",
+		"./script":                     "./script restarts unchanged",
 	} {
 		var out strings.Builder
 		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line), Stdout: &out}, job)
@@ -129,6 +129,21 @@ func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 		}
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%s: got %q, want %q", line, out.String(), want)
+		}
+	}
+}
+
+// TestOwnListOfNodesLeavesTheLineAlone gives the wrapper and mpirun different files, of which only mpirun's has slots.
+func TestOwnListOfNodesLeavesTheLineAlone(t *testing.T) {
+	t.Chdir(t.TempDir())
+	check(t, os.WriteFile("nodes", []byte("n1\nn2\n"), 0o600))
+	check(t, os.WriteFile("slots", []byte("n1 slots=8\nn2 slots=8\n"), 0o600))
+	for file, want := range map[string]string{"nodes": "slots", "slots": "generated"} {
+		o := Options{Restarts: 1, Launcher: true, Hostfile: file, Command: []string{"mpirun", "--hostfile", "slots", "./app"}}
+		s, err := prepareWith(t, o, "")
+		check(t, err)
+		if got := s.commandFor(new(s.config.FirstPlan()), "generated"); got[2] != want || s.config.Restarts != 1 {
+			t.Errorf("--hostfile %s: got %q with %d restarts", file, got, s.config.Restarts)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/job/slurm"
 )
 
 // lastRecordTimeout limits how long a peer tries to write to the ledger before it exits.
@@ -69,8 +70,8 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 		l.ledger = w.directory
 	case c.Role == policy.Launcher && w.cluster != nil:
 		w.server, err = serveGuards(ctx, w.setup)
-		if l.ledger = w.server; c.Scheduled {
-			w.guards = &slurmGuards{setup: w.setup, ctx: ctx}
+		if l.ledger = w.server; c.Scheduled && len(c.Nodes) > 1 {
+			w.guards, w.guardsHoldCPUs = &slurmGuards{setup: w.setup, ctx: ctx}, !slurm.SharesEverything(ctx)
 		}
 	}
 	if err == nil && w.cluster != nil {
@@ -184,8 +185,11 @@ func (s *setup) reportFailedStart(err error) Result {
 
 func (w *wrapper) finish(exit policy.Exit) Result {
 	switch {
-	case exit == policy.ExitUnused, exit == policy.ExitReplaced && w.isSlurmTask(): // srun fails if any task does.
+	case exit == policy.ExitUnused, exit == policy.ExitReplaced && w.isTaskItself(): // srun fails if any task does.
 		return Result{}
+	case w.wasEndedByGuard():
+		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
+		return Result{Code: CodeLost}
 	case exit == policy.ExitCanceled:
 		return Result{Signal: w.canceled}
 	case exit == policy.ExitReplaced:

@@ -5,6 +5,7 @@ package launch
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,12 +15,12 @@ import (
 
 // Line is the command line of a known launcher.
 type Line struct {
-	// Hosts holds the nodes that the line names. It is nil if the launcher takes its nodes from the scheduler.
+	// Hosts holds the nodes that the line lists, and Hostfile is the path of the file that it names instead. Both are
+	// empty if the launcher takes its nodes from the scheduler. Parse does not read the file, which may be a pipe.
 	Hosts    *hostfile.File
+	Hostfile string
 	Excluded []string // Excluded lists nodes of the scheduler that the line must not use.
-	// OnEachNode is true if each node runs the line, and false if the line starts the ranks of all nodes.
-	OnEachNode bool
-	IsMpirun   bool // IsMpirun is true for mpirun and mpiexec, which compare their host file with the whole allocation.
+	IsMpirun bool     // IsMpirun is true for mpirun and mpiexec, which compare their host file with the whole allocation.
 	// IsFixed is true if the number of nodes cannot change, because the line gives different ranks different programs,
 	// or requests a total number of GPUs.
 	IsFixed bool
@@ -45,19 +46,29 @@ type Start struct {
 	Inner []string
 }
 
-// Parse returns nil if the command is not a known launcher. It returns an error if the command is one, but has a line
-// that cannot be adjusted.
+// Parse returns nil if the command is not a known launcher of several nodes. It returns an error if the command is one,
+// but has a line that cannot be adjusted.
 func Parse(argv []string, getenv func(string) string) (*Line, error) {
 	switch name := nameOf(argv[0]); name {
 	case "srun":
 		return parseSrun(argv, getenv)
 	case "mpirun", "mpiexec", "orterun", "prterun":
-		return parseMpirun(argv)
+		return parseMpirun(argv, getenv)
 	case "torchrun":
-		return parseTorchrun(argv)
+		return parseTorchrun(argv, getenv)
+	}
+	if match := hiddenLauncher.FindStringSubmatch(nameOf(argv[0]) + " " + strings.Join(argv[1:], " ")); match != nil {
+		return nil, fmt.Errorf("it hides %s; put rollcall run directly in front of %[1]s", match[1])
 	}
 	return nil, nil
 }
+
+// hiddenLauncher matches a launcher behind a shell or a common prefix, if nothing can make it follow the job's nodes.
+var hiddenLauncher = regexp.MustCompile("^(?:sh|bash|env|time|timeout|nice|nohup|numactl|stdbuf) (?:[^$`;&|\n]*[ /])?(srun|mpirun|mpiexec)[ .][^$`]*$")
+
+// RunsOnEachNode reports whether a command is a launcher that each node must run. The other launchers start the ranks
+// of all nodes.
+func RunsOnEachNode(argv []string) bool { return nameOf(argv[0]) == "torchrun" }
 
 // nameOf returns the name of a program without its directory, and without a suffix as in mpirun.openmpi.
 func nameOf(program string) string {
@@ -76,6 +87,20 @@ func scale(ranks, slots, firstSlots int) int {
 	firstSlots = max(firstSlots, 1)
 	return max(1, min(ranks, (ranks*slots+firstSlots-1)/firstSlots))
 }
+
+// spread returns how many ranks a start keeps if the launcher spreads them over all nodes. No node gets more ranks than
+// the fullest node of the first start had.
+func (s *Start) spread(ranks int) int {
+	nodes := max(s.First.Nodes, 1)
+	kept := min(ranks, (ranks+nodes-1)/nodes*s.Nodes)
+	if ranks <= s.First.Slots { // Otherwise the slots are not known, or are oversubscribed on purpose.
+		kept = min(kept, s.Slots)
+	}
+	return max(kept, scale(ranks, s.Slots, s.First.Slots))
+}
+
+// fill is like spread for a launcher that fills the slots of one node after the other.
+func (s *Start) fill(ranks int) int { return max(min(ranks, s.Slots), s.spread(ranks)) }
 
 // countMax limits the numbers of nodes and ranks in a line.
 const countMax = 1 << 24

@@ -1,7 +1,6 @@
 package launch
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -30,10 +29,6 @@ var restart = Start{
 }
 
 func TestRestartKeepsOptionsAndAdjustsCounts(t *testing.T) {
-	t.Chdir(t.TempDir())
-	if err := os.WriteFile("hosts", []byte("n1\nn2\nn3\nn4\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	const three = "--nodelist=n[1-2,4] --nodes=3 "
 	for _, c := range []struct{ env, line, want string }{
 		{job, "srun ./app -n 9", "srun " + three + "--ntasks=3 ./app -n 9"},
@@ -62,6 +57,28 @@ func TestRestartKeepsOptionsAndAdjustsCounts(t *testing.T) {
 	}
 }
 
+// TestRestartKeepsRanksThatStillFit loses one of five nodes with four slots each.
+func TestRestartKeepsRanksThatStillFit(t *testing.T) {
+	start := Start{Size: Size{4, 16}, First: Size{5, 20}, Hosts: []string{"a", "b", "c", "d"}}
+	for line, want := range map[string]string{
+		"mpirun -np 15 app":               "-n 15 ",
+		"mpirun -np 20 app":               "-n 16 ",
+		"mpirun -np 40 app":               "-n 32 ",
+		"mpirun -np 10 --map-by node app": "-n 8 ",
+		"mpirun -np 8 -npernode 2 app":    "-n 8 ",
+		"srun -n 16 app":                  "--ntasks=16 ",
+		"srun -n 5 app":                   "--ntasks=4 ",
+	} {
+		l, err := Parse(strings.Fields(line), environment(job))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(l.For(start), " "); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", line, got, want)
+		}
+	}
+}
+
 func TestStartOnAllNodesKeepsTheLine(t *testing.T) {
 	for _, line := range []string{"srun -lN2 -- ./app", "mpirun -np 3 -H a,b ./app", "torchrun --nnodes 2:4 --rdzv-endpoint a train.py"} {
 		argv := strings.Fields(line)
@@ -73,19 +90,19 @@ func TestStartOnAllNodesKeepsTheLine(t *testing.T) {
 
 func TestUnclearLineIsRejected(t *testing.T) {
 	for line, want := range map[string]string{
-		"srun --strange x ./app":             "write --strange=VALUE",
-		"srun -N 2-4 ./app":                  "is not a number",
-		"srun -n":                            "lacks its value",
-		"srun -l":                            "names no program",
-		"srun ./a : ./b":                     "heterogeneous",
-		"srun -N4 -w n1 ./app":               "only some of its nodes",
-		"srun -w ./list ./app":               "names a file",
-		"srun torchrun train.py":             "between srun and torchrun",
-		"mpirun --rankfile r ./app":          "in a file",
-		"mpiexec -genvnone ./app":            "below rollcall run",
-		"mpirun -H a ./a : -H b ./b":         "several lists",
-		"mpirun --hostfile /no/such/file ./": "no such file",
-		"torchrun --standalone train.py":     "only one node",
+		"srun --strange x ./app":                "write --strange=VALUE",
+		"srun -N 2-4 ./app":                     "is not a number",
+		"sh -c srun ./app | tee log":            "directly in front of srun",
+		"/usr/bin/time -v mpirun.openmpi ./app": "directly in front of mpirun",
+		"srun -n":                               "lacks its value",
+		"srun -l":                               "names no program",
+		"srun ./a : ./b":                        "heterogeneous",
+		"srun -N4 -w n1 ./app":                  "only some of its nodes",
+		"srun -w ./list ./app":                  "names a file",
+		"srun torchrun train.py":                "between srun and torchrun",
+		"mpirun --rankfile r ./app":             "in a file",
+		"mpiexec -genvnone ./app":               "below rollcall run",
+		"mpirun -H a ./a : -H b ./b":            "several lists",
 	} {
 		if _, err := Parse(strings.Fields(line), environment(job)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", line, err, want)
@@ -93,9 +110,17 @@ func TestUnclearLineIsRejected(t *testing.T) {
 	}
 }
 
-func TestScriptIsNoLauncher(t *testing.T) {
-	if l, err := Parse([]string{"./mpirun.sh", "-x"}, environment("")); l != nil || err != nil {
-		t.Errorf("got %+v, %v", l, err)
+func TestOtherCommandsAreNoLaunchers(t *testing.T) {
+	for _, line := range []string{"./mpirun.sh -x", "sh -c srun $OPTIONS app", "torchrun train.py", "torchrun --nnodes=1 train.py", "torchrun --nnodes 2 --standalone train.py"} {
+		if l, err := Parse(strings.Fields(line), environment("")); l != nil || err != nil {
+			t.Errorf("%s: got %+v, %v", line, l, err)
+		}
+	}
+}
+
+func TestRendezvousInEnvironmentIsRejected(t *testing.T) {
+	if _, err := Parse([]string{"torchrun", "--nnodes=2", "train.py"}, environment("PET_MASTER_ADDR=a")); err == nil {
+		t.Error("the line was accepted")
 	}
 }
 
@@ -108,12 +133,9 @@ func TestQuoteProtectsWords(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add("srun -lN4 -n8 -w n[1-4] --mpi=pmix ./app")
 	f.Add("mpirun -H a:2,b -genv A=1 -n 2 ./a : -n 2 ./b")
-	f.Add("torchrun --rdzv_endpoint a:1 -m train")
+	f.Add("torchrun --nnodes 2 --rdzv_endpoint a:1 -m train")
 	f.Fuzz(func(t *testing.T, line string) {
 		argv := strings.Split(line, " ")
-		if strings.Contains(line, "f") { // A host file option would read whatever file the line names.
-			return
-		}
 		if l, err := Parse(argv, environment(job)); l != nil && err == nil {
 			if got := l.For(restart); got[0] != argv[0] || got[len(got)-1] != argv[len(argv)-1] {
 				t.Errorf("%q became %q", argv, got)

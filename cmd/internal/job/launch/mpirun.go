@@ -30,9 +30,11 @@ var mpirunSyntax = newSyntax(false, map[int]string{
 })
 
 var (
-	hostfileOptions = []string{"f", "hostfile", "machinefile"}
-	hostListOptions = []string{"H", "host", "hosts"}
-	rankOptions     = []string{"c", "n", "np"}
+	hostfileOptions  = []string{"f", "hostfile", "machinefile"}
+	hostListOptions  = []string{"H", "host", "hosts"}
+	rankOptions      = []string{"c", "n", "np"}
+	mappingOptions   = strings.Fields("N bynode cpus-per-proc cpus-per-rank map-by npernode npersocket perhost pernode ppn ppr tune")
+	mappingVariables = []string{"OMPI_MCA_rmaps_base_mapping_policy", "PRTE_MCA_rmaps_default_mapping_policy", "I_MPI_PERHOST"}
 )
 
 // application is one program of an mpirun line, with the options in front of it.
@@ -42,7 +44,7 @@ type application struct {
 	ranks   int // ranks is 0 if the line has no count.
 }
 
-func parseMpirun(argv []string) (*Line, error) {
+func parseMpirun(argv []string, getenv func(string) string) (*Line, error) {
 	var apps []application
 	var all options
 	for args := argv[1:]; ; args = args[1:] {
@@ -62,9 +64,24 @@ func parseMpirun(argv []string) (*Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Line{Hosts: hosts, IsMpirun: true, IsFixed: len(apps) > 1, TrustsSuccess: true, adjust: func(s Start) []string {
-		return append([]string{argv[0]}, adjustMpirun(apps, s)...)
-	}}, nil
+	count := (*Start).fill
+	if hasMapping(all, getenv) {
+		count = (*Start).spread
+	}
+	l := &Line{Hosts: hosts, IsMpirun: true, IsFixed: len(apps) > 1, TrustsSuccess: true, adjust: func(s Start) []string {
+		return append([]string{argv[0]}, adjustMpirun(apps, s, count)...)
+	}}
+	if o := all.find(hostfileOptions...); o != nil {
+		l.Hostfile = o.value
+	}
+	return l, nil
+}
+
+// hasMapping reports whether the user may have limited the ranks of a node to fewer than its slots.
+func hasMapping(all options, getenv func(string) string) bool {
+	return all.find(mappingOptions...) != nil ||
+		slices.ContainsFunc(all, func(o option) bool { return strings.HasPrefix(o.value, "rmaps_") }) ||
+		slices.ContainsFunc(mappingVariables, func(name string) bool { return getenv(name) != "" })
 }
 
 func parseApplication(args []string) (app application, err error) {
@@ -84,7 +101,7 @@ func parseApplication(args []string) (app application, err error) {
 	return app, err
 }
 
-// readMpirunHosts returns the nodes that the options name, or nil.
+// readMpirunHosts returns the nodes that the options list, or nil.
 func readMpirunHosts(all options, applications int) (*hostfile.File, error) {
 	naming := slices.DeleteFunc(slices.Clone(all), func(o option) bool {
 		return !slices.Contains(hostfileOptions, o.name) && !slices.Contains(hostListOptions, o.name)
@@ -95,14 +112,14 @@ func readMpirunHosts(all options, applications int) (*hostfile.File, error) {
 	case len(naming) > 1:
 		return nil, errors.New("it has several lists of nodes")
 	case slices.Contains(hostfileOptions, naming[0].name):
-		return hostfile.Read(naming[0].value)
+		return nil, nil
 	case applications > 1 && naming[0].name != "hosts":
 		return nil, errors.New("it names the nodes of one of its programs")
 	}
 	return hostfile.FromNames(strings.Split(naming[0].value, ","))
 }
 
-func adjustMpirun(apps []application, s Start) (args []string) {
+func adjustMpirun(apps []application, s Start, count func(*Start, int) int) (args []string) {
 	namesHosts := false
 	for i, app := range apps {
 		if i > 0 {
@@ -116,7 +133,7 @@ func adjustMpirun(apps []application, s Start) (args []string) {
 			case slices.Contains(hostListOptions, o.name) && !s.IsWhole:
 				args, namesHosts = append(args, strings.SplitN(o.words[0], "=", 2)[0], keepHosts(o.value, s.Hosts)), true
 			case slices.Contains(rankOptions, o.name) && len(apps) == 1 && !s.IsWhole:
-				args = append(args, "-n", strconv.Itoa(scale(app.ranks, s.Slots, s.First.Slots)))
+				args = append(args, "-n", strconv.Itoa(count(&s, app.ranks)))
 			default:
 				args = append(args, o.words...)
 			}

@@ -128,7 +128,7 @@ func (s *srun) adjust(start Start) []string {
 	case s.tasks > 0 && s.nodes+s.perNode > 0:
 		tasks = scale(s.tasks, nodes, first)
 	case s.tasks > 0:
-		tasks = scale(s.tasks, start.Slots, start.First.Slots)
+		tasks = start.spread(s.tasks)
 	case s.perNode > 0:
 		tasks = s.perNode * nodes
 	case s.hasJobTasks:

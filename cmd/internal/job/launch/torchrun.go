@@ -1,7 +1,7 @@
 package launch
 
 import (
-	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -17,13 +17,18 @@ var torchrunSyntax = newSyntax(true, map[int]string{
 
 // parseTorchrun replaces the user's rendezvous with a static one on the first node, because the user's meeting point
 // may be the lost node. A start on all nodes keeps the user's rendezvous, if the line has one.
-func parseTorchrun(argv []string) (*Line, error) {
+func parseTorchrun(argv []string, getenv func(string) string) (*Line, error) {
 	list, program, err := torchrunSyntax.split(argv[1:])
 	if err != nil {
 		return nil, err
 	}
-	if list.find("standalone") != nil {
-		return nil, errors.New("with --standalone, it uses only one node")
+	if nodes := list.find("nnodes"); nodes == nil || nodes.value == "1" || nodes.value == "1:1" || list.find("standalone") != nil {
+		return nil, nil // Each node runs a job of its own.
+	}
+	for _, name := range []string{"PET_RDZV_BACKEND", "PET_RDZV_ENDPOINT", "PET_MASTER_ADDR"} {
+		if getenv(name) != "" {
+			return nil, fmt.Errorf("the variable %s selects its rendezvous; use the option instead", name)
+		}
 	}
 	endpoint := list.find("rdzv-endpoint")
 	hasRendezvous := endpoint != nil || list.find("master-addr") != nil
@@ -33,7 +38,7 @@ func parseTorchrun(argv []string) (*Line, error) {
 			kept = append(kept, "--master_port="+port)
 		}
 	}
-	return &Line{OnEachNode: true, TrustsSuccess: true, adjust: func(s Start) []string {
+	return &Line{TrustsSuccess: true, adjust: func(s Start) []string {
 		if s.IsWhole && hasRendezvous {
 			return argv
 		}

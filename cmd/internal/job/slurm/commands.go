@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -115,24 +114,12 @@ func (j *Job) Hosts(ctx context.Context, nodes []string) (map[string][]string, e
 	return hosts, err
 }
 
-var (
-	jobNoKill  = regexp.MustCompile(`(?m)^#SBATCH[^#\n]*\s(--no-kill|-k)(\s|$)`)
-	stepNoKill = regexp.MustCompile(`(?m)^[^#\n]*\s(--no-kill|-k)(\s|$)`)
-)
-
-// MissingNoKill returns where the job seems to lack the option --no-kill, or "" if it has it. Slurm can neither show
-// nor change that option, so the function looks at the environment and at the batch script.
-func (j *Job) MissingNoKill(ctx context.Context) string {
-	if j.getenv("SLURM_NO_KILL") != "" {
-		return ""
-	}
-	script, _ := run(ctx, "scontrol", "write", "batch_script", j.id(), "-") // A job of salloc has no script.
-	var missing []string
-	if !jobNoKill.MatchString(script) && j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") == "" {
-		missing = append(missing, "sbatch or salloc")
-	}
-	if j.StepTasks > 1 && !stepNoKill.MatchString(script) {
-		missing = append(missing, "srun")
-	}
-	return strings.Join(missing, " and to ")
+// SharesEverything reports whether an overlapping step leaves all resources to other steps, as it does from Slurm 22.05.
+// Before that, another step can share its CPUs only if it also overlaps.
+func SharesEverything(ctx context.Context) bool {
+	text, _ := run(ctx, "srun", "--version")
+	var product string
+	var year int
+	_, err := fmt.Sscanf(text, "%s %d", &product, &year)
+	return err != nil || year >= 22
 }

@@ -1,5 +1,6 @@
 // Package slurm gives `rollcall run` access to the Slurm job that it runs in. job.go reads the environment, commands.go
-// asks and instructs slurmctld, and steps.go starts the guards and recognizes the job's tasks.
+// asks and instructs slurmctld, script.go reads the batch script, and steps.go starts the guards and recognizes the
+// job's tasks.
 package slurm
 
 import (

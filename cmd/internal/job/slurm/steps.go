@@ -48,8 +48,8 @@ func (j *Job) StartHelpers(ctx context.Context, nodes []string, name string, arg
 		count := strconv.Itoa(len(component))
 		options := []string{
 			"--job-name=" + name, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
-			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--gres=none", "--mpi=none", "--no-kill",
-			"--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
+			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--mem=0", "--gres=none", "--mpi=none",
+			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
 		}
 		if len(j.Components) > 1 {
 			options = append(options, "--het-group="+strconv.Itoa(i))
