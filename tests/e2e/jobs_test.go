@@ -28,9 +28,6 @@ const launcherScript = `cp $ROLLCALL_JOB_HOSTFILE hosts.$ROLLCALL_JOB_RESTARTS
 echo $ROLLCALL_JOB > job.$ROLLCALL_JOB_RESTARTS
 until [ -e finish ]; do [ -e fail ] && rm fail && exit 9; sleep 0.1; done`
 
-// killed is the exit code of a process that a signal has ended.
-const killed = -1
-
 // jobRig is a cluster in which a test runs one job.
 type jobRig struct {
 	*rig
@@ -157,9 +154,9 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	r.must(r.Cut(netlab.Closed, "n03"))
 	r.await("the launcher restarts", func() bool { return strings.HasSuffix(r.read("job.1"), "\n") })
 	steps := r.read("steps")
-	r.expectExit(killed, "", ranks[:2]...)
+	r.expectExit(75, "", ranks[:2]...)
 	r.must(r.Heal("n03"))
-	r.expectExit(killed, "", ranks[2])
+	r.expectExit(75, "", ranks[2])
 	// A late rank of the first start must not run.
 	r.expectExit(75, "", r.run("n02", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.0"))))
 	if want := "n01 slots=2\nn02:4\nN04.example.org\nn04\n"; r.read("hosts.1") != want || !strings.Contains(r.read(launcher.log), "lost n03: it was removed from the view") {
@@ -176,7 +173,7 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	r.must(r.Start("n04"))
 	_, err := r.Crash("n01")
 	r.must(err)
-	r.expectExit(killed, "", rank)
+	r.expectExit(75, "", rank)
 }
 
 // TestJobRanksAreAsWithoutWrapper checks that a rank has no wrapper as its parent or child, and that it inherits an
@@ -184,8 +181,9 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 func TestJobRanksAreAsWithoutWrapper(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 3})
 	r.write("rank", `kill -HUP $$; read children < /proc/$$/task/$$/children; echo "parent $PPID, children '$children', input $(cat)"; exit 7`)
-	r.write("launcher", `rollcall run -- sh rank | sed "s/parent $$/own parent/"; exit 3`)
-	script := `trap '' HUP; echo text | rollcall run --nodes n01 --grace 0 --restart 1 -- sh launcher`
+	r.write("mpirun", `shift 2; "$@" | sed "s/parent $$/own parent/"; exit 3`)
+	r.must(os.Chmod(filepath.Join(r.dir, "mpirun"), 0o755))
+	script := `trap '' HUP; echo text | rollcall run --grace 0 --restart 1 -- ./mpirun -H n01 sh rank`
 	cmd := exec.CommandContext(r.waitContext(), "sh", "-c", script)
 	var out strings.Builder
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH")), &out, &out
@@ -222,9 +220,8 @@ func TestJobPeersAgree(t *testing.T) {
 	const flags = "--nodes n[02-07] --grace 1s --restart 3 --max-nodes 3"
 	r.expectExit(1, "add --job-dir", r.run("n03", flags, rankScript))
 	var peers []*wrapper
-	srun := []string{"SLURM_JOB_NODELIST=n[02-07]", "SLURM_STEP_ID=0", "SLURM_STEP_NUM_TASKS=6"}
 	for _, node := range r.Names()[1:] {
-		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript, srun...))
+		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript))
 	}
 	r.awaitSteps(1, 0, "n02", "n03", "n04")
 	r.must(r.Cut(netlab.Closed, "n02"))
@@ -232,7 +229,7 @@ func TestJobPeersAgree(t *testing.T) {
 	_, err := r.Crash("n04")
 	r.must(err)
 	r.awaitSteps(3, 1, "n03", "n05", "n06")
-	r.expectExit(0, "without this node", peers[0]) // Any other code would make srun fail.
+	r.expectExit(75, "without this node", peers[0])
 	r.expectOneCopy()
 	r.write("finish", "")
 	r.expectExit(0, "restart 1 of 3 on n[03,05-06]", peers[1], peers[3], peers[4], peers[5])
@@ -284,7 +281,7 @@ func TestJobSurvivesShortOutages(t *testing.T) {
 	r.must(r.Kill("n04"))
 	r.must(r.Boot("n04"))
 	r.expectExit(75, "lost n04: it has rebooted", launcher)
-	r.expectExit(killed, "", ranks[:3]...)
+	r.expectExit(75, "", ranks[:3]...)
 }
 
 // TestJobLosesNodeThatShutsDown lets the runtime fail first, as it does if a host ends its processes before it leaves.
@@ -303,7 +300,7 @@ func TestJobLosesNodeThatShutsDown(t *testing.T) {
 	r.expectExit(9, "stranger not watched", launcher)
 }
 
-// TestJobSurvivesLeaveInAnotherGroup covers a node that the launcher's daemon shows as gone instead of left.
+// TestJobSurvivesLeaveInAnotherGroup covers a node whose address the launcher's daemon does not know.
 func TestJobSurvivesLeaveInAnotherGroup(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Groups: 2, PerGroup: 3})
 	r.waitForSeats()
@@ -314,5 +311,5 @@ func TestJobSurvivesLeaveInAnotherGroup(t *testing.T) {
 	r.awaitSteps(30, 0, nodes...)
 	r.must(r.Kill(nodes[1]))
 	r.expectExit(75, "lost "+nodes[1], launcher)
-	r.expectExit(killed, "", ranks[0])
+	r.expectExit(75, "", ranks[0])
 }

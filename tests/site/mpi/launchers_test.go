@@ -1,6 +1,10 @@
 package mpi
 
 import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +58,7 @@ func TestJobRestartsAfterEachLoss(t *testing.T) {
 	forEachLauncher(t, shortGrace, func(r *rig, script string) {
 		must.Do(r, r.Write("stubborn", ""))
 		s := r.launch(strings.Replace(script, "./app", "-np 4 ./app", 1))
+		r.expectPrivateSecret()
 		r.expectRestart(r.crash("n02"), "n01", "n03", "n04")
 		cut := dataplane.Now()
 		must.Do(r, r.site.Cut(netlab.Closed, "n04"))
@@ -102,4 +107,22 @@ func TestFailingJobKeepsItsExitCode(t *testing.T) {
 			r.Error("the job was restarted although no node was lost")
 		}
 	})
+}
+
+// expectPrivateSecret checks that the launcher has put ROLLCALL_JOB on no command line, which all users can read.
+func (r *rig) expectPrivateSecret() {
+	r.Helper()
+	environment, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", r.Events().Of(jobs.Start)[0].PID))
+	must.Do(r, err)
+	_, rest, found := bytes.Cut(environment, []byte("OMPI_ROLLCALL_JOB="))
+	if !found {
+		r.Fatal("a rank lacks the job's variable")
+	}
+	value, _, _ := bytes.Cut(rest, []byte{0})
+	paths, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, path := range paths {
+		if line, _ := os.ReadFile(path); bytes.Contains(line, value) {
+			r.Errorf("the command line %q reveals the job's secret", line)
+		}
+	}
 }

@@ -36,7 +36,7 @@ TaskPlugin=task/none
 SelectType=select/cons_tres
 MpiDefault=pmix
 ReturnToService=0
-SchedulerParameters=batch_sched_delay=0
+SchedulerParameters=batch_sched_delay=0,bf_interval=1
 SelectTypeParameters=CR_CPU
 SlurmdParameters=config_overrides
 KillOnBadExit=1
@@ -44,8 +44,8 @@ NodeName=%[3]s[01-04] NodeHostname=n[01-04] CPUs=2 State=UNKNOWN
 PartitionName=all Nodes=ALL Default=YES
 `
 
-// mpichUnderSrun is for the tests that need no PMIx. On an overloaded computer, Open MPI sometimes crashes in MPI_Init
-// under Slurm's PMIx, even without a wrapper.
+// mpichUnderSrun needs no PMIx. On an overloaded computer, Open MPI sometimes crashes in MPI_Init under Slurm's PMIx,
+// even without a wrapper, so only TestApplicationsReachTheUndisturbedResult uses that combination.
 var mpichUnderSrun = jobs.Runtime{Compiler: jobs.MPICH.Compiler, Env: append([]string{"SLURM_MPI_TYPE=pmi2"}, jobs.MPICH.Env...)}
 
 // startSlurm starts Slurm with nodes that have the names of their hosts.
@@ -112,6 +112,10 @@ func (s *slurm) expectState(want string) {
 	if state != want {
 		s.Errorf("the job's state is %s instead of %s", state, want)
 	}
+}
+
+func (s *slurm) wasRequeued() bool {
+	return strings.Contains(s.query("scontrol show job "+s.id), "Restarts=1")
 }
 
 // otherJob returns the same Slurm cluster with the directory of a new job.

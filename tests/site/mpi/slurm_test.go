@@ -1,6 +1,7 @@
 package mpi
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ const slurmHeading = "Slurm with srun"
 // TestSlurmJobRestartsBeforeNodeIsDown checks that the new step does not wait for the old one, and that it survives
 // when Slurm later removes the dead node from the job.
 func TestSlurmJobRestartsBeforeNodeIsDown(t *testing.T) {
-	s := startSlurm(t, jobs.OpenMPI)
+	s := startSlurm(t, mpichUnderSrun)
 	s.submit(documentedScript(t, slurmHeading))
 	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
 	s.startSync(0)
@@ -28,7 +29,7 @@ func TestSlurmJobRestartsBeforeNodeIsDown(t *testing.T) {
 // TestSlurmJobRestartsAfterNodeIsDown checks the opposite order. Slurm kills the step while the wrapper still waits for
 // its grace period.
 func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
-	s := startSlurm(t, jobs.OpenMPI)
+	s := startSlurm(t, mpichUnderSrun)
 	s.startSync(shortGrace / 2)
 	s.submit(documentedScript(t, slurmHeading))
 	crashed := s.crash("n03")
@@ -90,6 +91,39 @@ echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 	}
 }
 
+// TestSlurmJobIsRequeuedUnlessItsScriptContinues crashes a node of two jobs that do not restart. Slurm never notices the
+// crash, so only a wrapper can requeue a job.
+func TestSlurmJobIsRequeuedUnlessItsScriptContinues(t *testing.T) {
+	ending := startSlurm(t, jobs.Runtime{})
+	continuing := ending.otherJob()
+	const script = "#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01-03]\nrollcall run -- srun --mpi=none sh -c 'echo >> started; exec sleep 600'\n"
+	ending.enqueue(script)
+	continuing.enqueue(script + "echo $? > code")
+	ending.until("both jobs run", func() bool { return len(ending.read("started")+continuing.read("started")) == 6 })
+	ending.crash("n03")
+	continuing.until("the script continues", func() bool { return continuing.read("code") == "75\n" })
+	ending.until("the job is requeued", ending.wasRequeued)
+	if continuing.wasRequeued() {
+		t.Error("the job was requeued although its script has handled the exit code")
+	}
+}
+
+// TestSlurmJobOfPeersOutlastsReturnOfLostNode runs the script for PyTorch with a stand-in for torchrun. With
+// KillOnBadExit, srun would end the restarted job if the wrapper on the lost node reported a failure.
+func TestSlurmJobOfPeersOutlastsReturnOfLostNode(t *testing.T) {
+	s := startNamedSlurm(t, jobs.Runtime{}, "c")
+	must.Do(t, s.Write("torchrun", `echo "$@" >> started; while [ -e hold ]; do sleep 0.2; done`))
+	must.Do(t, os.Chmod(s.Path("torchrun"), 0o755))
+	s.enqueue(strings.NewReplacer("torchrun", "./torchrun", "srun", "srun --mpi=none").Replace(documentedScript(t, "PyTorch under Slurm")))
+	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "--nnodes=4") == 4 })
+	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
+	s.until("the job restarts", func() bool { return strings.Count(s.read("started"), "--nnodes=3") == 3 })
+	must.Do(t, s.site.Heal("n03"))
+	s.until("the wrapper on n03 exits", func() bool { return strings.Contains(s.Printed(), "without this node") })
+	must.Do(t, s.Release())
+	s.expectState("COMPLETED")
+}
+
 // TestMpirunRestartsInsideSlurm gives MPICH nodes whose names in Slurm differ from their host names.
 func TestMpirunRestartsInsideSlurm(t *testing.T) {
 	t.Parallel()
@@ -121,7 +155,7 @@ srun --mpi=none sh -c '[ $SLURM_PROCID != 0 ] || sbatch --parsable --output=outp
 	s.id = strings.TrimSpace(s.read("inner"))
 	s.expectOutput("will not restart")
 	s.crash("n03")
-	s.until("the job is requeued", func() bool { return strings.Contains(s.query("scontrol show job "+s.id), "Restarts=1") })
+	s.until("the job is requeued", s.wasRequeued)
 	if s.expectOutput("lost n03"); strings.Contains(s.Printed(), "no guard") {
 		t.Error("a node had no guard")
 	}

@@ -42,7 +42,7 @@ func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
 
 func TestTorchrunRestartsUnderSlurm(t *testing.T) {
 	manual := documentedScript(t, "PyTorch under Slurm")
-	rendezvous := strings.Replace(manual, "train.py", "--nnodes 4 --rdzv-backend c10d --rdzv-endpoint n03:29400 train.py", 1)
+	rendezvous := strings.Replace(manual, "train.py", "--rdzv-backend c10d --rdzv-endpoint n03:29400 train.py", 1)
 	for name, script := range map[string]string{"manual": manual, "rendezvous": rendezvous, "released": releasedScript(t, "torchrun-slurm")} {
 		t.Run(name, func(t *testing.T) {
 			s := startNamedSlurm(t, pyTorch(t), "c")
