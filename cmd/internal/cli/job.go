@@ -14,10 +14,11 @@ import (
 
 const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
 it has rebooted, or has been out of the view for the grace period and does not answer. All
-processes of the job then get SIGTERM, and SIGKILL at most a second later. The exit code is 75, and
-a Slurm batch job is requeued if it allows that. Otherwise the standard streams, signals and exit
-code are those of the command. The processes on a node that is cut off are paused, and continue if
-the job has not been restarted. No privileges are needed.
+processes of the job then get SIGTERM, and SIGKILL at most a second later. The exit code is 75. A
+Slurm batch job is requeued if this is its last command, or if --restart is given for a known
+launcher. Without a loss, the standard streams, signals and exit code are those of the command. The
+processes on a node that is cut off are paused, and continue if the job has not been restarted. No
+privileges are needed.
 
 With --restart, the command starts again on the remaining nodes. If it is srun, mpirun, mpiexec or
 torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes default to those in the
@@ -37,7 +38,7 @@ runs its own launcher, as with torchrun, the wrappers agree on restarts through 
 
 const jobExamples = `  rollcall run --restart 3 -- srun ./app < input
   rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
-  srun --no-kill rollcall run --restart 3 -- torchrun --nproc-per-node 8 train.py`
+  srun --no-kill rollcall run --restart 3 -- torchrun --nnodes 4 --nproc-per-node 8 train.py`
 
 // guardCommand returns the command through which rollcall run starts its guards. It is not meant for users.
 func (a *app) guardCommand() *cobra.Command {
