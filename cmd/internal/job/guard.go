@@ -67,7 +67,8 @@ func Guard(mode string, o Options) (err error) {
 	log := newLogger(o.Stderr)
 	defer log.flush()
 	exit, err := g.run(&o, log, mode)
-	if exit == policy.ExitLost && g.slurm != nil && g.job.InScript { // With --no-kill, Slurm would keep a job that has lost its script.
+	// With --no-kill, Slurm would keep a job that has lost its script.
+	if exit == policy.ExitLost && g.slurm != nil && g.job.InScript {
 		position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
 		time.Sleep(requeueDelay(position))
 		_, err = g.slurm.Requeue(context.Background(), true)

@@ -151,7 +151,7 @@ func (f *feeder) peek(source int, buffer []byte) (int, error) {
 	return unix.Read(f.scratch[0], buffer[:n])
 }
 
-// offer waits until the command has read a chunk or the feeder is stopped. It returns the number of bytes that were read.
+// offer waits until the command has read a chunk or the feeder is stopped. It returns the number of bytes read.
 func (f *feeder) offer(chunk []byte) int {
 	n, _ := unix.Write(f.command[1], chunk)
 	if n <= 0 || f.await(f.command[1], unix.POLLOUT) {

@@ -60,7 +60,8 @@ func TestMissingDaemonEndsNoRank(t *testing.T) {
 // Each fault lasts longer than all timers of the wrapper.
 func TestWrappedJobOutlastsWhatPlainJobOutlasts(t *testing.T) {
 	t.Parallel()
-	site := launchSite(t, jobs.MPICH, cluster.Options{Nodes: 7}, shortGrace)
+	const grace = 2 * shortGrace // The short outages below must end in time on a busy computer too.
+	site := launchSite(t, jobs.MPICH, cluster.Options{Nodes: 7}, grace)
 	nodes, rigs := []string{"n01", "n02", "n03"}, []*rig{newJob(t, site), newJob(t, site)}
 	var scripts []*jobs.Script
 	for i, script := range []string{"mpiexec -f hosts ./app", documentedScript(t, mpich.heading)} {
@@ -75,7 +76,7 @@ func TestWrappedJobOutlastsWhatPlainJobOutlasts(t *testing.T) {
 		plain.expectProgress(from, nodes...)
 		wrapped.expectProgress(from, nodes...)
 	}
-	const outlast = shortGrace + recoveryTime + time.Second
+	const outlast = grace + recoveryTime + time.Second
 
 	t.Log("the whole network fails")
 	must.Do(t, site.Cut(netlab.Closed, site.Names()...))

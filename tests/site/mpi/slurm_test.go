@@ -91,8 +91,8 @@ echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 	}
 }
 
-// TestSlurmJobIsRequeuedUnlessItsScriptContinues crashes a node of two jobs that do not restart. Slurm never notices the
-// crash, so only a wrapper can requeue a job.
+// TestSlurmJobIsRequeuedUnlessItsScriptContinues crashes a node of two jobs that do not restart. Slurm never notices
+// the crash, so only a wrapper can requeue a job.
 func TestSlurmJobIsRequeuedUnlessItsScriptContinues(t *testing.T) {
 	ending := startSlurm(t, jobs.Runtime{})
 	continuing := ending.otherJob()

@@ -114,8 +114,8 @@ func (j *Job) Hosts(ctx context.Context, nodes []string) (map[string][]string, e
 	return hosts, err
 }
 
-// SharesEverything reports whether an overlapping step leaves all resources to other steps, as it does from Slurm 22.05.
-// Before that, another step can share its CPUs only if it also overlaps.
+// SharesEverything reports whether an overlapping step leaves all resources to other steps, as it does from Slurm
+// 22.05. Before that, another step can share its CPUs only if it also overlaps.
 func SharesEverything(ctx context.Context) bool {
 	text, _ := run(ctx, "srun", "--version")
 	var product string
