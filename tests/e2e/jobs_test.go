@@ -31,14 +31,15 @@ until [ -e finish ]; do [ -e fail ] && rm fail && exit 9; sleep 0.1; done`
 // jobRig is a cluster in which a test runs one job.
 type jobRig struct {
 	*rig
-	dir string // dir is the working directory of all wrappers.
+	dir     string // dir is the working directory of all wrappers.
+	program string // program is the path of the wrappers' rollcall command.
 }
 
 func startJobRig(t *testing.T, o cluster.Options) *jobRig {
 	t.Parallel()
 	o.Interval, o.Quarantine = 50*time.Millisecond, manyRemovals
 	dir := t.TempDir() // The directory must outlive the cluster's processes.
-	return &jobRig{rig: startCluster(t, o), dir: dir}
+	return &jobRig{rig: startCluster(t, o), dir: dir, program: filepath.Join(binaries, "rollcall")}
 }
 
 // wrapper is a running `rollcall run`.
@@ -55,7 +56,7 @@ func (r *jobRig) run(node, flags, script string, env ...string) *wrapper {
 	log, err := os.CreateTemp(r.dir, "log.")
 	r.must(err)
 	defer log.Close()
-	cmd := exec.Command(filepath.Join(binaries, "rollcall"), slices.Concat([]string{"run"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
+	cmd := exec.Command(r.program, slices.Concat([]string{"run"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), env...), log, log
 	r.must(r.StartOn(node, cmd))
 	w := &wrapper{node: node, log: filepath.Base(log.Name()), cmd: cmd, done: make(chan struct{})}
@@ -174,6 +175,22 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	_, err := r.Crash("n01")
 	r.must(err)
 	r.expectExit(75, "", rank)
+}
+
+// TestJobRestartsOnLinux418 runs the wrappers and guards without later system calls, such as those for pidfds. Such a
+// kernel needs the socket data plane.
+func TestJobRestartsOnLinux418(t *testing.T) {
+	r := startJobRig(t, cluster.Options{Nodes: 3, Attach: "socket"})
+	r.program = onOldKernel(t, "rollcall")
+	launcher := r.run("n01", "--nodes n[01-03] --grace 2s --restart 1", launcherScript)
+	old := r.follow(0, r.Names()...)
+	r.must(r.Cut(netlab.Closed, "n03"))
+	ranks := r.follow(1, "n01", "n02")
+	r.must(r.Heal("n03"))
+	r.expectExit(75, "guard has ended the rank", old...)
+	r.expectOneCopy()
+	r.write("finish", "")
+	r.expectExit(0, "", append(ranks, launcher)...)
 }
 
 // TestJobRanksAreAsWithoutWrapper checks that a rank has no wrapper as its parent or child, and that it inherits an
