@@ -16,8 +16,11 @@ purge_vms() {
 	[ -d "$1" ] || return 0
 	find "$1/" -mindepth 1 -maxdepth 1 -type d -user "$(id -u)" -regextype posix-extended \
 		-regex '.*/([a-z][a-z0-9-]*[0-9]\.[1-9][0-9]*|try\.0)' | while read -r vm; do
-		if [ -s "$vm/rollcall-vm" ]; then
-			[ "$(cat "$vm/rollcall-vm")" = "${vm##*/}" ] || continue
+		name=$(cat "$vm/rollcall-vm" 2>/dev/null) || true
+		[ -n "$name" ] || name=$(LC_ALL=C grep -saoE '"rollcall-[0-9]+","local-hostname":"[a-z0-9-]+"' "$vm/seed.iso" |
+			sed -nE '1s/"rollcall-([0-9]+)".*:"(.*)"/\2.\1/p')
+		if [ -n "$name" ]; then
+			[ "$name" = "${vm##*/}" ] || continue
 		else
 			[ "$(stat -c %A "$vm" | tr s x)" = drwx--x--x ] || continue
 		fi
@@ -37,8 +40,9 @@ purge)
 	fi
 	rmdir "$root/etc/rollcall/hooks.d" 2>/dev/null || true
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
-	state='[^/]+\.jsonl?|instance|lock|returned-vm-[0-9]+'
+	state='(record|reserved|rosters|departures|expected|left|since)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
+	state='[^/]+\.json' # The Slurm service names its file after the cluster.
 	purge "$root/var/lib/rollcall-slurm" "$state|\.($state)\.[0-9]+"
 	purge_vms "$root/var/lib/rollcall-vmd"
 	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.

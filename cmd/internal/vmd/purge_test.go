@@ -23,23 +23,25 @@ func TestPurgeDeletesOnlyOwnFiles(t *testing.T) {
 	root := t.TempDir()
 	dir := root + "/var/lib/rollcall-vmd"
 	writeDir(t, root+"/etc/rollcall", 0o755, "rollcall.toml.old", "hooks.d/10-page")
-	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json.backup")
+	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json.backup", "record-backup.json")
 	writeDir(t, dir, dirMode, "images/debian.qcow2", "shared/lab/db1.1.qcow2", "retained/notes")
 	writeDir(t, dir+"/job.4711", dirMode, "console")
 	writeDir(t, dir+"/run1.5", 0o755, diskFile)
 	writeDir(t, dir+"/copy1.1", dirMode, diskFile, markerFile)
 	writeDir(t, dir+"/db2.2", dirMode, "disk.qcow2.backup")
+	writeReleasedDir(t, dir+"/old-db1.1", dirMode)
 	want := describeTree(t, root)
 
 	writeDir(t, root+"/etc/rollcall", 0o755, "rollcall.toml", "cluster.key", "slurm.toml")
 	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json", ".record.json.17", "instance", "events.jsonl", "lock", "returned-vm-3")
 	writeDir(t, root+"/var/lib/rollcall-slurm", 0o755, "lab.json")
 	writeDir(t, dir, dirMode, storageTokenFile, vmhost.LocalLocksFile, "db2.2/"+diskFile)
-	for _, name := range []string{"db1.1", "db3.3"} {
+	for _, name := range []string{"db4.4", "db3.3"} {
 		must.Do(t, makeVMDir(filepath.Join(dir, name)))
 		writeDir(t, filepath.Join(dir, name), dirMode, diskFile, seedFile, "console.0")
 	}
 	must.Do(t, discardVMDir(dir+"/db3.3"))
+	writeReleasedDir(t, dir+"/db1.1", 0o751)
 
 	c := exec.CommandContext(t.Context(), "sh", script, "purge")
 	c.Env = append(os.Environ(), "DPKG_ROOT="+root)

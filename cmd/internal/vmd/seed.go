@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/cavaliergopher/cpio"
@@ -73,6 +75,25 @@ type fields map[string]any
 // metaData names the VM. cloud-init uses the instance ID to recognize a disk that it has already initialized.
 func (s *seed) metaData() string {
 	return yaml(fields{"instance-id": fmt.Sprintf("rollcall-%d", s.id), "local-hostname": s.name})
+}
+
+// metaDataPattern matches the result of metaData in every release, and captures the VM's ID and name.
+var metaDataPattern = regexp.MustCompile(`\{"instance-id":"rollcall-([0-9]+)","local-hostname":"([a-z0-9-]+)"\}`)
+
+// vmNamedInSeed returns NAME.ID of the VM for which the seed at path was written, or "" if that is unknown.
+func vmNamedInSeed(path string) string {
+	const searchMax = 1 << 20 // The meta data is the first file in the image.
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	text, _ := io.ReadAll(io.LimitReader(f, searchMax)) // A part of the image may suffice.
+	parts := metaDataPattern.FindSubmatch(text)
+	if parts == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s.%s", parts[2], parts[1])
 }
 
 // network returns the network configuration in version 1 of cloud-init's format, which all of its renderers support.

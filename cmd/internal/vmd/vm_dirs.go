@@ -80,7 +80,7 @@ func ownDirMode(path string) (mode fs.FileMode, own bool) {
 }
 
 // isVMDir reports whether rollcall-vmd has created the directory of a VM at path. Releases up to 9159206a write no
-// marker, so a directory without one is recognized by its mode and its files.
+// marker, so a directory without one is recognized by the VM that its seed names, or else by its mode and its files.
 func isVMDir(path string) bool {
 	mode, own := ownDirMode(path)
 	if !own || !vmDirName.MatchString(filepath.Base(path)) {
@@ -88,6 +88,9 @@ func isVMDir(path string) bool {
 	}
 	if name, _ := disk.ReadAtMost(filepath.Join(path, markerFile), unix.NAME_MAX); len(name) > 0 {
 		return string(name) == filepath.Base(path)
+	}
+	if name := vmNamedInSeed(filepath.Join(path, seedFile)); name != "" {
+		return name == filepath.Base(path)
 	}
 	files, err := os.ReadDir(path)
 	return err == nil && mode == dirMode && (slices.ContainsFunc(files, isVMFile) || path == vmDirPath(filepath.Dir(path), trialName, trialID))

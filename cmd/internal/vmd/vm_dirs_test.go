@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -127,7 +128,7 @@ func TestDirectoriesOfReleasesAreAdopted(t *testing.T) {
 func TestCopiesOnSharedStorageAreKept(t *testing.T) {
 	d := &sharedDisks{dir: t.TempDir()}
 	writeDir(t, d.dir, 0o755, "db1.1.qcow2")
-	must.Do(t, d.sweep(&publish.VirtualIDs{Last: 1, Are: [][2]uint64{{1, 1}}})) // This records the disk.
+	must.Do(t, d.recordCreation("db1.1.qcow2"))
 	copies := []string{"db1.1.qcow2.backup", "db1.1.backup.qcow2", "db1.1.raw", "db1.1", "backup.1.qcow2", "old-db1.1.qcow2", "db1.01.qcow2"}
 	writeDir(t, d.dir, 0o755, copies...)
 	want := describeTree(t, d.dir)
@@ -154,5 +155,33 @@ func TestExistingSharedDirectoryKeepsItsMode(t *testing.T) {
 	_, _ = d.verify()
 	if mode := fmt.Sprint(describeTree(t, d.dir)[""]); mode != "drwxrwxr-x" {
 		t.Errorf("the mode is now %s", mode)
+	}
+}
+
+// writeReleasedDir creates the directory that a release up to 9159206a leaves for the VM db1 with ID 1.
+func writeReleasedDir(t *testing.T, path string, mode fs.FileMode) {
+	t.Helper()
+	writeDir(t, path, mode, diskFile)
+	must.Do(t, writeSeed(filepath.Join(path, seedFile), &seed{id: 1, name: "db1", addr: netip.MustParsePrefix("192.0.2.1/24")}))
+}
+
+// TestBackupBeforeUpgradeIsNotAdopted uses copies that are as exact as those of cp -a.
+func TestBackupBeforeUpgradeIsNotAdopted(t *testing.T) {
+	dir := t.TempDir()
+	writeReleasedDir(t, dir+"/old-db1.1", dirMode)
+	writeReleasedDir(t, dir+"/db1.2026", dirMode)
+	want := describeTree(t, dir)
+	writeReleasedDir(t, dir+"/db1.1", dirMode)
+	newTestReconciler(t, dir, &fakeDriver{}).reconcile(t.Context(), allDeleted, false)
+	if got := describeTree(t, dir); !maps.Equal(got, want) {
+		t.Errorf("after the VM's deletion, the directory contains\n%v\nwant\n%v", got, want)
+	}
+}
+
+func TestReleasedDirectoryIsAdoptedAfterChmod(t *testing.T) {
+	dir := t.TempDir()
+	writeReleasedDir(t, dir+"/db1.1", 0o751)
+	if dirs, err := listVMDirs(dir); dirs[1] == "" || err != nil {
+		t.Errorf("the VM directories are %v, %v", dirs, err)
 	}
 }
