@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -144,7 +145,9 @@ func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
 			}
 		}
 		// Of several disks with one ID, all but one are an operator's copies, and only a start shows which one is not.
-		disks := slices.DeleteFunc(names, func(name string) bool { return records[id] != nil || !d.holdsData(name) })
+		disks := slices.DeleteFunc(names, func(name string) bool {
+			return records[id] != nil || !d.holdsData(name) || !d.belongsToVM(name, id)
+		})
 		if len(disks) == 1 && !all.Deleted(id) {
 			err = errors.Join(err, d.recordCreation(disks[0]))
 		}
@@ -170,6 +173,13 @@ func (d *sharedDisks) holdsData(name string) bool {
 	}
 	info, err := os.Stat(filepath.Join(d.dir, name))
 	return err != nil || info.Size() > 0
+}
+
+// belongsToVM reports whether a file belongs to the user of a VM, as every disk does that a host has created. An
+// operator's file with a similar name, such as rocky9.4.qcow2, does not.
+func (d *sharedDisks) belongsToVM(name string, id uint64) bool {
+	info, err := os.Stat(filepath.Join(d.dir, name))
+	return err == nil && info.Sys().(*syscall.Stat_t).Uid == userOf(id)
 }
 
 // removeRecorded deletes a disk and then its record, so that a later sweep finishes an interrupted removal.

@@ -129,6 +129,7 @@ func TestDiskIsCreatedOnlyOnce(t *testing.T) {
 	expect("a deleted disk", n2, "db1.7", diskAssignment(image, "n1"), "is missing")
 
 	writeFile(t, n1.path("old1.10"), "created by release 06af87a")
+	must.Do(t, os.Chown(n1.path("old1.10"), int(userOf(10)), -1))
 	must.Do(t, n1.sweep(&publish.VirtualIDs{Last: 10, Are: [][2]uint64{{8, 10}}}))
 	must.Do(t, os.Remove(n1.path("old1.10")))
 	expect("a deleted disk of a release", n2, "old1.10", diskAssignment(image, "n1"), "is missing")

@@ -185,3 +185,15 @@ func TestReleasedDirectoryIsAdoptedAfterChmod(t *testing.T) {
 		t.Errorf("the VM directories are %v, %v", dirs, err)
 	}
 }
+
+// TestImageOnSharedStorageIsKept uses an image whose version looks like the ID of a VM.
+func TestImageOnSharedStorageIsKept(t *testing.T) {
+	d := &sharedDisks{dir: t.TempDir()}
+	writeDir(t, d.dir, 0o755, "rocky9.4.qcow2")
+	for _, all := range []publish.VirtualIDs{{Last: 3}, {Last: 4, Are: [][2]uint64{{4, 4}}}, {Last: 4}} {
+		must.Do(t, d.sweep(&all))
+	}
+	if !diskExists(d.path("rocky9.4")) {
+		t.Error("the image was deleted together with the VM that had the ID 4")
+	}
+}
