@@ -100,9 +100,9 @@ func (rec *reconciler) isClaimed(ctx context.Context, m *vm) bool {
 	if !rec.usesSharedDisk(m) {
 		return false
 	}
-	d, vmDir := rec.disks, m.dir
+	d, vmDir, ownerIsStale := rec.disks, m.dir, m.ownerIsStale
 	claimed, _ := rec.accessClaim(ctx, m, func(path string) (bool, error) {
-		if info, err := statCurrent(path); info != nil || err != nil {
+		if info, err := statCurrent(path); info != nil || err != nil || ownerIsStale {
 			return info != nil, err
 		}
 		owner := d.ownerOf(vmDir)
@@ -141,5 +141,7 @@ func (rec *reconciler) recordOwnership(ctx context.Context, p *pass, m *vm) {
 	if m.ownsDisk = err == nil; err != nil {
 		rec.log.Warn().Err(err).Str("folder", m.dir).Msg("failed to record this host as the owner of the VM's shared disk")
 		p.repeatWithin(storageProbeInterval)
+		return
 	}
+	m.ownerIsStale = false
 }

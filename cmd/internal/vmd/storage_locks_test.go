@@ -124,3 +124,25 @@ func TestOldCopyStopsWithoutLocks(t *testing.T) {
 		}
 	}
 }
+
+// TestUpgradeKeepsVMThatAReleaseStarted covers a rolling upgrade. The VM ran on an upgraded host, and then moved to
+// this host, whose release 9159206a did not record itself as the owner. A rollcalld that starts has no lease at first.
+func TestUpgradeKeepsVMThatAReleaseStarted(t *testing.T) {
+	mount := t.TempDir()
+	disks, _ := confirmedPair(t, "n1", mount, "n2", mount)
+	vmDir, d := vmDirPath(disks.local, "mpi2", 8), &fakeDriver{runs: map[string]*fakeVM{}}
+	writeDir(t, vmDir, dirMode, seedFile)
+	writeFile(t, vmDir+"/"+tokenFile, "null")
+	writeFile(t, disks.recordPath(vmDir), "n2")
+	d.runs[vmDir] = &fakeVM{d, vmDir, make(chan struct{})}
+	rec := newTestReconciler(t, disks.local, d)
+	rec.disks = disks
+	if rec.reconcile(t.Context(), &publish.HostedDocument{}, true); len(d.runs) != 1 {
+		t.Fatal("the upgrade stopped the VM")
+	}
+	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Clusters: []publish.HostedCluster{*twoVMCluster()}}, false)
+	writeFile(t, disks.recordPath(vmDir), "n2")
+	if rec.reconcile(t.Context(), &publish.HostedDocument{}, false); len(d.runs) != 0 {
+		t.Error("the VM still runs after a real takeover")
+	}
+}

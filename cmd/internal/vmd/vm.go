@@ -33,6 +33,9 @@ type vm struct {
 	removed      bool               // removed is set if the latest step removed the VM from this host.
 	spaceRetry   spaceRetry
 	ownsDisk     bool // ownsDisk is set once recordOwnership has succeeded under the current fencing token.
+	// ownerIsStale is set for a running VM that a release up to 9159206a has started, until recordOwnership succeeds.
+	// Those releases record no owner, so the record may still name the VM's previous host.
+	ownerIsStale bool
 	// claimed is when awaitExclusiveDisk claimed the disk, or zero. claimToken is the fencing token of that time.
 	claimed    time.Time
 	claimToken *publish.Right
@@ -144,6 +147,8 @@ func (m *vm) adopt(ctx context.Context, d driver) (err error) {
 	if m.guest, err = d.Adopt(ctx, m.dir); err != nil {
 		return err
 	}
+	_, err = os.Stat(filepath.Join(m.dir, markerFile))
+	m.ownerIsStale = errors.Is(err, fs.ErrNotExist)
 	if err := makeVMDir(m.dir); err != nil { // The directory may have no marker yet.
 		return err
 	}
@@ -230,7 +235,7 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
-	m.claimed = time.Time{}
+	m.claimed, m.ownerIsStale = time.Time{}, false
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil
