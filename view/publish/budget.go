@@ -16,6 +16,10 @@ const (
 	// turnLength is how long one piece of work keeps the user's next one from starting. Without turns, any number of
 	// requests could start before the first is charged. A turn is short, because the work may wait for another node.
 	turnLength = 5 * time.Millisecond
+	// The HTTP server accepts a connection and parses a request before any meter runs, and never passes a malformed
+	// request on. The user pays for that work with a fee for each read and for each byte.
+	readFee = 100 * time.Microsecond
+	byteFee = 100 * time.Nanosecond
 )
 
 // budget accounts for the CPU time of one user. Go cannot measure the CPU time of a goroutine, so the user is charged
@@ -52,6 +56,15 @@ func (b *budget) charge(change int) (wait time.Duration) {
 	}
 	b.working, b.charged = b.working+change, used
 	return b.paidAt.Sub(now) - budgetBurst*budgetShare
+}
+
+// pay charges a fee, and waits until the budget covers it.
+func (b *budget) pay(fee time.Duration) {
+	b.charge(0)
+	b.mu.Lock()
+	b.paidAt = b.paidAt.Add(fee * budgetShare)
+	b.mu.Unlock()
+	time.Sleep(b.charge(0))
 }
 
 // isFull reports whether the user has the whole budget, so that it need not be remembered.
@@ -120,6 +133,25 @@ func (m *meter) set(running bool, endTurn func()) (was bool) {
 	}
 	m.running, m.endTurn = running, endTurn
 	return was
+}
+
+// isIdle reports whether the connection has a budget, and no request of it is being worked on.
+func (m *meter) isIdle() bool {
+	if m == nil {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.running
+}
+
+// Read charges for the work that precedes a request's handler.
+func (c *peerConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 && c.meter.isIdle() {
+		c.meter.budget.pay(readFee + time.Duration(n)*byteFee)
+	}
+	return n, err
 }
 
 // Write does not charge the time in which it waits for a slow client.

@@ -2,6 +2,8 @@ package publish
 
 import (
 	"context"
+	"io"
+	"net"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -93,6 +95,25 @@ func TestBudgetAppliesAfterRefresh(t *testing.T) {
 		time.Sleep(1100 * time.Millisecond)
 		if got := served.Load(); got != 6 {
 			t.Errorf("%d requests were served, want 6", got)
+		}
+	})
+}
+
+// The server parses malformed requests too, although they reach no handler.
+func TestUserPaysForEveryByte(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := fakeCPU()
+		client, server := net.Pipe()
+		go func() {
+			defer client.Close()
+			for range 1000 {
+				_, _ = client.Write(make([]byte, headerMax))
+			}
+		}()
+		began := time.Now()
+		_, _ = io.Copy(io.Discard, &peerConn{Conn: server, meter: &meter{budget: b}})
+		if took := time.Since(began); took < 8*time.Second {
+			t.Errorf("the user sent 1,000 headers of the largest size in %v, want at least 8 s", took)
 		}
 	})
 }
