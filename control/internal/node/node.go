@@ -23,9 +23,10 @@ type Node struct {
 	// the node asks to join again instead of leaving.
 	rejoinInstance uint32
 	started        bool
-	yielded        bool       // yielded is set if the last step called YieldRegisters, so the host must discard its other registers.
 	wake           rules.Wake // wake holds the data plane's reasons for the current step.
 	current        *view.View // current is the installed view, or nil if there is none.
+	// yielded is set if the last step called YieldRegisters, so the host must discard its other registers.
+	yielded bool
 
 	Joiner     join.Joiner
 	Follower   election.Follower
