@@ -53,6 +53,8 @@ type daemon struct {
 
 	writing *control.InstanceRecord // writing is the record that is being written to the disk, or nil.
 	next    *control.InstanceRecord // next is the newest record that waits for that write to finish, or nil.
+	// recordOfJoin is set if the daemon has taken a slot and written its record since it last recorded a shutdown.
+	recordOfJoin bool
 }
 
 // startDaemon starts a daemon, which adopts the registers that its predecessor left in the kernel.
@@ -259,6 +261,10 @@ func (h *host) step() {
 	}
 	if h.w.seen.registers[0] != *h.reg {
 		h.w.fail("contract", "%s: Step wrote to the register that it was given as input", h.name)
+	}
+	if out.Record != nil {
+		a.recordOfJoin = a.recordOfJoin || slices.ContainsFunc(out.Commands, func(c control.Command) bool { return c.Kind == control.CommandJoin })
+		a.recordOfJoin = a.recordOfJoin && !out.Record.Closed
 	}
 	a.out, a.part, a.busy = out, partRecord, true
 	if !h.trigger(&a.out) {

@@ -392,9 +392,11 @@ func (h *host) checkMonotonic(r *control.Register, before mark) {
 	}
 }
 
-// checkRecord checks that a founder's new record is not older than the one that it replaces.
+// checkRecord checks that a founder's new record is not older than the one that it replaces. A closed instance is
+// open again only if the founder takes a slot in it, because members that missed the shutdown have continued.
 func (h *host) checkRecord(before, after *control.InstanceRecord) {
-	if after.Instance < before.Instance || after.Instance == before.Instance && (after.Epoch < before.Epoch || after.Epoch == before.Epoch && before.Closed && !after.Closed) {
+	reopened := before.Closed && !after.Closed && !h.daemon.recordOfJoin
+	if after.Instance < before.Instance || after.Instance == before.Instance && (after.Epoch < before.Epoch || after.Epoch == before.Epoch && reopened) {
 		h.w.fail("G9", "the record of %s went back from %+v to %+v", h.name, *before, *after)
 	}
 }
