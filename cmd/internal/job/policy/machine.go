@@ -235,13 +235,28 @@ func (m *Machine) awaitDeath(in Input) {
 	case in.Process.Empty:
 		m.enter(stopped)
 	case m.reached(m.since + giveUpTime):
-		m.giveUp(fmt.Sprintf("some of its processes still exist %v after SIGKILL", giveUpTime))
+		m.abandonProcesses()
 	case m.reached(m.killAt) || !m.mayRun():
 		m.out.Kill = true
 		m.killAt = m.now + min(m.now-m.since, termTime)/10 + time.Millisecond // A process may have forked meanwhile.
 		m.reached(m.killAt)
 	case m.Role == Guard: // The ranks are not the guard's children, so their end does not wake it.
 		m.reached(m.now + pollTime)
+	}
+}
+
+// abandonProcesses ends a wrapper whose processes outlast SIGKILL. If the job has moved on without them, the wrapper
+// must not report a loss, because a scheduler would then requeue a healthy job.
+func (m *Machine) abandonProcesses() {
+	stuck := fmt.Sprintf("some of its processes still exist %v after SIGKILL", giveUpTime)
+	switch l := &m.ledger; {
+	case m.Role == Guard && !m.anyNeeded(isLost) && (l.next != nil || l.ended || m.isLauncherGone()):
+		m.out.Exit = ExitUnused
+	case m.Role == Peer && l.next != nil && slices.Contains(l.next.Lost, m.Self):
+		m.logf("warning: the job was ended on this node, but %s", stuck)
+		m.follow(*l.next)
+	default:
+		m.giveUp(stuck)
 	}
 }
 

@@ -246,3 +246,32 @@ func TestPeerReadsLedgerAgainAfterOutage(t *testing.T) {
 		t.Errorf("got %+v after a current snapshot, want a start", out)
 	}
 }
+
+// TestStuckProcessesOfReplacedNodeLoseNoJob lets the processes of a returning node outlast SIGKILL, as they do in a
+// hung file system or driver. ExitLost would make Slurm requeue the job, which runs well on other nodes.
+func TestStuckProcessesOfReplacedNodeLoseNoJob(t *testing.T) {
+	next := &Plan{Restarts: 1, Nodes: []int{1, 2}, Lost: []int{0}}
+	for _, c := range []struct {
+		role   Role
+		ledger Ledger
+		want   Exit
+	}{
+		{Guard, Ledger{Plan: next}, ExitUnused},
+		{Guard, Ledger{Gone: true}, ExitUnused},
+		{Peer, Ledger{Plan: next}, ExitReplaced},
+		{Guard, Ledger{Stopping: true}, ExitLost},
+		{Peer, Ledger{Stopping: true}, ExitLost},
+	} {
+		b := newBench(c.role)
+		c.ledger.Unasked, b.in.Ledger = true, &c.ledger
+		b.valid = false // The ledger answers no further request.
+		out := b.run(time.Hour)
+		for out.Exit == Continue && b.in.Now < time.Hour {
+			b.in.Now += time.Second
+			out = b.run(time.Hour)
+		}
+		if out.Exit != c.want {
+			t.Errorf("role %d with the ledger %+v: got the exit %d, want %d", c.role, c.ledger, out.Exit, c.want)
+		}
+	}
+}
