@@ -116,11 +116,16 @@ func (s *setup) isBatchScript() bool { return s.slurm != nil && s.slurm.StepNode
 
 // readHosts returns the job's nodes from the options, from the launcher's line, or from the scheduler.
 func (s *setup) readHosts() (*hostfile.File, error) {
+	isSlurmLine := s.slurm != nil && s.line != nil
 	switch {
+	case isSlurmLine && s.Nodes != nil && len(slices.Compact(slices.Sorted(slices.Values(s.Nodes)))) == len(s.Nodes):
+		return hostfile.WithSlots(s.Nodes, s.slurm.Slots) // Only a list that repeats a name has slots of its own.
 	case s.Nodes != nil:
 		return hostfile.FromNames(s.Nodes)
 	case s.Hostfile != "":
 		return hostfile.Read(s.Hostfile)
+	case isSlurmLine && s.line.Hosts != nil && !s.line.IsMpirun:
+		return hostfile.WithSlots(s.line.Hosts.Hosts, s.slurm.Slots)
 	case s.line != nil && s.line.Hosts != nil:
 		return s.line.Hosts, nil
 	case s.isSlurmTask(): // A step can use a part of the allocation.

@@ -78,6 +78,24 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 	}
 }
 
+func TestNamedNodesKeepTheirSlurmTasks(t *testing.T) {
+	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3] SLURMD_NODENAME=n1 SLURM_NTASKS=24 SLURM_TASKS_PER_NODE=8(x3)"
+	for _, c := range []struct{ nodes, line, want string }{
+		{"", "srun -w n[1-3] ./app", "--ntasks=16 "},
+		{"n1 n2 n3", "srun ./app", "--ntasks=16 "},
+	} {
+		o := Options{Restarts: 1, Command: strings.Fields(c.line)}
+		if c.nodes != "" {
+			o.Nodes = strings.Fields(c.nodes)
+		}
+		s, err := prepareWith(t, o, job)
+		check(t, err)
+		if got := strings.Join(s.commandFor(&policy.Plan{Restarts: 1, Nodes: []int{0, 1}}, ""), " "); !strings.Contains(got, c.want) {
+			t.Errorf("%s on %q: got %s, want %s", c.line, c.nodes, got, c.want)
+		}
+	}
+}
+
 func TestLedgerKeepsTheFirstPlan(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "job")
 	for self := range 2 {

@@ -22,7 +22,7 @@ type Line struct {
 	Excluded []string // Excluded lists nodes of the scheduler that the line must not use.
 	IsMpirun bool     // IsMpirun is true for mpirun and mpiexec, which compare their host file with the whole allocation.
 	// IsFixed is true if the number of nodes cannot change, because the line gives different ranks different programs,
-	// or requests a total number of GPUs.
+	// requests a total number of GPUs, or passes a number of nodes to PyTorch.
 	IsFixed bool
 	// TrustsSuccess is true if the launcher exits with 0 only if all ranks have finished.
 	TrustsSuccess bool
@@ -64,7 +64,8 @@ func Parse(argv []string, getenv func(string) string) (*Line, error) {
 }
 
 // hiddenLauncher matches a launcher behind a shell or a common prefix, if nothing can make it follow the job's nodes.
-var hiddenLauncher = regexp.MustCompile("^(?:sh|bash|env|time|timeout|nice|nohup|numactl|stdbuf) (?:[^$`;&|\n]*[ /])?(srun|mpirun|mpiexec)[ .][^$`]*$")
+var hiddenLauncher = regexp.MustCompile("^(?:sh|bash|env|time|timeout|nice|nohup|numactl|stdbuf) (?:[^$`;&|\n]*[ /])?" +
+	"(srun|mpirun|mpiexec)(?:[.](?:openmpi|mpich|hydra))? [^$`]*$")
 
 // RunsOnEachNode reports whether a command is a launcher that each node must run. The other launchers start the ranks
 // of all nodes.

@@ -100,6 +100,7 @@ func TestUnclearLineIsRejected(t *testing.T) {
 		"srun -N4 -w n1 ./app":                  "only some of its nodes",
 		"srun -w ./list ./app":                  "names a file",
 		"srun torchrun train.py":                "between srun and torchrun",
+		"srun --ntasks-per-gpu=1 ./app":         "add --ntasks",
 		"mpirun --rankfile r ./app":             "in a file",
 		"mpiexec -genvnone ./app":               "below rollcall run",
 		"mpirun -H a ./a : -H b ./b":            "several lists",
@@ -110,8 +111,23 @@ func TestUnclearLineIsRejected(t *testing.T) {
 	}
 }
 
+// TestFixedPyTorchNodesBelowSrunNeedSpares covers lines that would wait for the lost node after a restart.
+func TestFixedPyTorchNodesBelowSrunNeedSpares(t *testing.T) {
+	for script, isFixed := range map[string]bool{
+		"torchrun --nnodes 4 --node_rank $SLURM_PROCID train.py": true,
+		"cd x; python -m torch.distributed.run --nnodes=16 a.py": true,
+		"torchrun --nnodes $SLURM_NNODES train.py":               false,
+		"torchrun --nnodes 2:4 train.py":                         false,
+		"torchrun --nnodes 1 train.py":                           false,
+	} {
+		if l, err := Parse([]string{"srun", "bash", "-c", script}, environment(job)); err != nil || l.IsFixed != isFixed {
+			t.Errorf("%s: got %+v, %v", script, l, err)
+		}
+	}
+}
+
 func TestOtherCommandsAreNoLaunchers(t *testing.T) {
-	for _, line := range []string{"./mpirun.sh -x", "sh -c srun $OPTIONS app", "torchrun train.py", "torchrun --nnodes=1 train.py", "torchrun --nnodes 2 --standalone train.py"} {
+	for _, line := range []string{"./mpirun.sh -x", "bash ./mpirun.sh -x", "sh srun.sh", "sh -c srun $OPTIONS app", "torchrun train.py", "torchrun --nnodes=1 train.py", "torchrun --nnodes 2 --standalone train.py"} {
 		if l, err := Parse(strings.Fields(line), environment("")); l != nil || err != nil {
 			t.Errorf("%s: got %+v, %v", line, l, err)
 		}

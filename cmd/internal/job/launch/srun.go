@@ -3,6 +3,7 @@ package launch
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,7 +57,8 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 	s.tasks, errs[1] = list.count("n", "ntasks")
 	s.perNode, errs[2] = list.count("ntasks-per-node", "tasks-per-node")
 	l := &Line{
-		IsFixed: list.find("multi-prog", "G", "gpus") != nil || getenv("SLURM_GPUS") != "",
+		IsFixed: list.find("multi-prog", "G", "gpus") != nil || getenv("SLURM_GPUS") != "" ||
+			fixedPyTorchNodes.MatchString(strings.Join(program, " ")),
 		// With --no-kill, a step outlives its lost tasks.
 		TrustsSuccess: list.find("k", "no-kill") == nil && getenv("SLURM_NO_KILL") == "",
 		adjust: func(start Start) []string {
@@ -68,6 +70,9 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 	}
 	return l, errors.Join(append(errs[:], s.readNodes(l))...)
 }
+
+// fixedPyTorchNodes matches a launcher of PyTorch that waits for a fixed number of several nodes.
+var fixedPyTorchNodes = regexp.MustCompile(`(?s)\b(?:torchrun|torch\.distributed\.(?:run|launch))\b.*--nnodes[= ]+(?:[2-9]|[1-9][0-9]+)(?:\s|$)`)
 
 // checkShape rejects the lines whose placement of tasks cannot be carried over to other nodes.
 func (s *srun) checkShape(getenv func(string) string) error {
@@ -83,6 +88,8 @@ func (s *srun) checkShape(getenv func(string) string) error {
 		return errors.New("it places each task on a given node")
 	case slices.ContainsFunc(s.program, func(word string) bool { return nameOf(word) == "torchrun" }):
 		return errors.New("it runs torchrun; put rollcall run between srun and torchrun")
+	case s.options.find("ntasks-per-gpu") != nil && s.options.find("n", "ntasks") == nil && !s.hasJobTasks:
+		return errors.New("it derives the number of tasks from the GPUs; add --ntasks")
 	}
 	return nil
 }
