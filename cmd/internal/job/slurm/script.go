@@ -48,11 +48,19 @@ func endsWithWrapper(commands [][]string, program string) bool {
 			return false
 		}
 		k := slices.IndexFunc(words, func(word string) bool { return filepath.Base(word) == "rollcall" })
-		if k >= 0 && slices.Contains(words[k:], "run") && slices.Contains(words[k:], program) {
+		if k >= 0 && slices.Contains(words[k:], "run") && mayRunProgram(words[k:], program) {
 			return i == len(commands)-1 || words[0] == "exec"
 		}
 	}
 	return false
+}
+
+// mayRunProgram reports whether the words of a wrapper's command name the program, or leave its name to the shell.
+func mayRunProgram(words []string, program string) bool {
+	if i := slices.Index(words, "--"); i >= 0 && i+1 < len(words) && strings.ContainsAny(words[i+1], `$~'"`) {
+		return true
+	}
+	return slices.Contains(words, program)
 }
 
 // shellToken matches a continued line, a comment, a separator of commands, or a word with its quotes and redirections.
