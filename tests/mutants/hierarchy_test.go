@@ -286,4 +286,9 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/leader/withhold.go", " && !l.failures.wanted.Has(s)", ""}},
 		check:   "sim TestRebootedNodeJoinsGroupWithoutDaemons", breaks: "has no view",
 	},
+	{
+		name:    "a leader keeps sending heartbeats by the roster of an abandoned admission",
+		patches: []patch{{"internal/leader/admit.go", "if n.Cfg.Level > 0 && b.roster == nil && n.Reg.Rosters[0] != ad.proposer.view.Roster {", "if false {"}},
+		check:   "../control/internal/leader TestAbandonedRosterDirectsNoHeartbeats", breaks: "abandoned roster",
+	},
 }

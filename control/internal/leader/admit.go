@@ -207,6 +207,11 @@ func (ad *admitter) advance(n *member.State) {
 	if b.roster != nil {
 		ad.proposeJoiners(n)
 	}
+	// The newest held roster directs the heartbeats. That of an abandoned batch may give a group's slot to another
+	// host.
+	if n.Cfg.Level > 0 && b.roster == nil && n.Reg.Rosters[0] != ad.proposer.view.Roster {
+		n.HoldRoster(ad.proposer.roster)
+	}
 	ad.pushRosters(n)
 }
 

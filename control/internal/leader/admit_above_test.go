@@ -371,3 +371,16 @@ func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
 		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
 	}
 }
+
+// TestAbandonedRosterDirectsNoHeartbeats abandons an admission that would have given a group's slot to another host.
+// If the heartbeats kept going there, that host would answer for the slot, and its real holder would get no lease.
+func TestAbandonedRosterDirectsNoHeartbeats(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 0, Peer: fixture.Peer("holder", 2), Below: rules.NewBallot(1, 1, 0)})
+	p := &n.lead.proposer
+	p.view.Roster = p.roster.Version()
+	n.HoldRoster(p.roster.With(rules.Entry{Slot: 0, Peer: fixture.Peer("successor", 3), Below: rules.NewBallot(1, 2, 1)}))
+	n.lead.Abandon()
+	if n.lead.advance(n.State); n.Reg.Rosters[0] != p.view.Roster {
+		t.Errorf("the leader still uses the abandoned roster, which gives the slot to %s", n.NameOf(0))
+	}
+}
