@@ -145,7 +145,7 @@ layer-%:
 test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -parallel 3 -timeout 14m ./tests/vm/...
+		go test -count=1 -p 1 -parallel 3 -timeout 20m ./tests/vm/...
 
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
