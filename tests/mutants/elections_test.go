@@ -137,4 +137,9 @@ var electionMutants = []mutant{
 		patches: []patch{{"internal/node/election.go", "promises = election.StillVoting(n.State, &a, decided, promises)", ""}},
 		check:   "sim TestRemovedVoterElectsNoLeader", breaks: "do not agree",
 	},
+	{
+		name:    "a leaving leader transfers its role to a dead voter",
+		patches: []patch{{"internal/leader/transfer.go", "l.answering(n, others.Minus(l.failures.leaving))", "others.Minus(l.failures.leaving)"}},
+		check:   "../control/internal/leader TestLeavingLeaderOutlastsSilentSuccessor", breaks: "no other voter answers",
+	},
 }

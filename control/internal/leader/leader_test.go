@@ -115,9 +115,20 @@ func TestNewLeaderDelaysItsLeaving(t *testing.T) {
 	n.lead.Reset(term, &n.departures, new(placement.LocalRequests))
 	n.Leaving = true
 	for _, want := range []Ending{{}, {Next: StepDown}} {
+		n.Tally.Heard[1].EchoAt = n.Now
 		if e := n.lead.considerTransfer(n.State); e.Next != want.Next {
 			t.Errorf("%v after the election, the leader's decision is %+v", n.Now.Since(term.ElectedAt), e)
 		}
 		n.Now = n.Now.Add(time.Minute)
+	}
+}
+
+// TestLeavingLeaderOutlastsSilentSuccessor checks that a leaving node keeps leading if no other voter answers. It would
+// otherwise pass its role to a dead host after every election, and never remove that host.
+func TestLeavingLeaderOutlastsSilentSuccessor(t *testing.T) {
+	n := leaderAfterRemoval()
+	n.Leaving = true
+	if e := n.lead.LeaveNow(n.State); e.Next != Continue {
+		t.Errorf("no other voter answers, and the leader's decision is %+v", e)
 	}
 }

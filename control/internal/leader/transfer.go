@@ -86,10 +86,10 @@ func (l *Leader) LeaveNow(n *member.State) Ending {
 func (l *Leader) leave(n *member.State) Ending {
 	others := rules.Voters(n.Cfg.Level, l.proposer.view.New)
 	others.Clear(n.Reg.Slot)
-	switch stay := others.Minus(l.failures.leaving); {
+	switch stay := l.answering(n, others.Minus(l.failures.leaving)); {
 	case !stay.Empty():
 		return l.transfer(n, l.bestConnected(n, stay), "this node is leaving")
-	case !others.Empty(): // All other voters are leaving too, and the leader removes them first.
+	case !others.Empty(): // All other voters are leaving too or are silent, and the leader removes them first.
 	// Keep sending heartbeats, because no other node is left to notify the removed members.
 	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
 	case !l.childGroupsHaveOthers(n): // Otherwise the leader stays until one of those members has a seat.
