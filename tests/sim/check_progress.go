@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/view"
 )
 
@@ -77,6 +78,9 @@ func (w *World) runLivenessPhase() Outcome {
 		h.powerOn()
 	}
 	w.Run(w.maxTransit + w.Interval) // Frames that were in transit when the other hosts went away may still be accepted.
+	if w.Quarantine > 0 && slices.ContainsFunc(core, (*host).isQuarantined) {
+		w.Run(10 * time.Minute) // The first quarantine of a host with a bad link lasts that long.
+	}
 	required := w.mustProgress(core)
 	w.tracef(-1, "recovery", "core %v, progress required: %v", coreNames, required)
 	if len(core) == 0 { // All hosts have left.
@@ -226,3 +230,6 @@ func (w *World) canBootstrap(gone []bool) bool {
 	}
 	return true
 }
+
+// isQuarantined reports whether the host's leader has refused it because it was removed too often.
+func (h *host) isQuarantined() bool { return h.status().AwaitingCode == awaiting.Quarantine }

@@ -144,6 +144,7 @@ func TestCheckerDetectsRegisterRollback(t *testing.T) {
 func TestCheckerDetectsRecordRollback(t *testing.T) {
 	s := startGroup(t, 3, 3)
 	known := control.InstanceRecord{Instance: 2, Epoch: 5, Closed: true}
+	s.hosts[0].daemon.recordOfJoin = false // Recording the shutdown does the same.
 	for _, less := range []control.InstanceRecord{{Instance: 1, Epoch: 9}, {Instance: 2, Epoch: 4, Closed: true}, {Instance: 2, Epoch: 5}} {
 		s.hosts[0].checkRecord(&known, &less)
 		if v := s.takeViolation(); v == nil || v.Guarantee != "G9" {
