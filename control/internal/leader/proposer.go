@@ -37,7 +37,7 @@ type proposer struct {
 	committed uint64
 	// roster names the nodes in the slots of view.
 	roster *rules.Roster
-	// before is the view that was decided before view. It is zero after an election.
+	// before is the previous decided view. It is zero after an election.
 	before rules.Proposal
 	// previousMembers is the set of members of the view before view, or of the anchor if that view is unknown.
 	previousMembers rules.Bitmap

@@ -35,7 +35,7 @@ type InstanceRecord struct {
 	Closed bool `json:"closed"`
 	// Votes lists the votes for later lifetimes of the cluster in ascending order, except those whose proposals are
 	// known to be withdrawn. Tried is the highest instance that this founder has ever voted for, and TriedGeneration is
-	// the highest generation of Instance. Neither ever decreases, so a proposer uses no number twice.
+	// the highest generation of Instance that it has voted for. A proposer therefore uses no number twice.
 	Votes           []FoundVote `json:"votes,omitempty"`
 	Tried           uint32      `json:"tried,omitempty"`
 	TriedGeneration uint16      `json:"tried_generation,omitempty"`
