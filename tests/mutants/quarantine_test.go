@@ -69,7 +69,7 @@ var quarantineMutants = []mutant{
 	},
 	{
 		name:    "a stall during probation is penalized like a bad link",
-		patches: []patch{{"internal/quarantine/probation.go", "if failed < quickRetries {", "if failed += quickRetries; false {"}},
+		patches: []patch{{"internal/quarantine/probation.go", "isExcused && h.quickPauses < quickRetries {", "isExcused && false {"}},
 		check:   "../control TestStallDuringProbationKeepsNoNodeOut", breaks: "G13",
 	},
 }

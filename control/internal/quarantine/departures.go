@@ -227,7 +227,7 @@ func whyQuarantined(r *removalHistory) string {
 // Readmit ends a node's quarantine or failed probation and discards its removals. It reports whether there was
 // anything to end.
 func (t *Tracker) Readmit(n *member.State, name string) bool {
-	i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.Probations.failed > 0) })
+	i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.HasFailedProbation()) })
 	if i < 0 {
 		return false
 	}
@@ -284,8 +284,10 @@ func (t *Tracker) WhyProbationPaused(n *member.State, name string) string {
 
 // ProbationHistory is what a leader remembers about a node's earlier probations.
 type ProbationHistory struct {
-	failed int
-	until  rules.Time // until is the earliest time for the next probation.
+	// quickPauses and longPauses count the pauses that followed failed probations.
+	quickPauses, longPauses int
+	// until is the earliest time for the next probation. It is zero if the node has failed none.
+	until rules.Time
 	// AskedAt is when the node last asked to join.
 	AskedAt rules.Time
 	// Reason explains the last failure.

@@ -55,26 +55,24 @@ type Probation struct {
 	Pending bool
 }
 
-// nextPause is how long the node must wait after the probation that it has just failed.
-func (r *removalHistory) nextPause(p *Probation) time.Duration {
-	failed := r.Probations.failed
-	if !r.lastCounts() || p.Sent-p.LastAnswered > Probes-AnswersNeeded {
-		if failed < quickRetries {
-			return quickRetryPause
-		}
-		failed -= quickRetries
+// countPause returns how long the node must wait after the probation that it has just failed, and counts that pause.
+func (r *removalHistory) countPause(p *Probation) time.Duration {
+	h := &r.Probations
+	if isExcused := !r.lastCounts() || p.Sent-p.LastAnswered > Probes-AnswersNeeded; isExcused && h.quickPauses < quickRetries {
+		h.quickPauses++
+		return quickRetryPause
 	}
-	return probationPause << min(failed, maxPauseDoublings)
+	h.longPauses++
+	return probationPause << min(h.longPauses-1, maxPauseDoublings)
 }
 
 // HasFailedProbation reports whether the node has failed a probation and has not passed one since.
-func (r *removalHistory) HasFailedProbation() bool { return r.Probations.failed > 0 }
+func (r *removalHistory) HasFailedProbation() bool { return r.Probations.until != 0 }
 
 // FailProbation records a failed probation, and sets the pause before the next one.
 func (r *removalHistory) FailProbation(now rules.Time, p *Probation) {
-	pause := r.nextPause(p)
-	r.Probations = ProbationHistory{
-		failed: r.Probations.failed + 1, until: now.Add(pause), AskedAt: r.Probations.AskedAt,
-		Reason: fmt.Sprintf("%s was removed and its link is still unreliable: %d of %d probes were answered; probing again in %v", r.Name, p.Answered, p.Sent, pause),
-	}
+	pause := r.countPause(p)
+	r.Probations.until = now.Add(pause)
+	r.Probations.Reason = fmt.Sprintf("%s was removed and its link is still unreliable: %d of %d probes were answered; probing again in %v",
+		r.Name, p.Answered, p.Sent, pause)
 }
