@@ -104,4 +104,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.BeatAt"}},
 		check:   "../control/internal/node TestDuplicateRemovalNoticeIsIgnored", breaks: "has had its slot for 0s; it stays: false",
 	},
+	{
+		name:    "a delayed join request brings back a removed incarnation",
+		patches: []patch{{"internal/leader/admit.go", "case ad.mayBeOutdated(entry, m):", "case false:"}},
+		check:   "../control/internal/leader TestRemovedIncarnationDoesNotReturn", breaks: "G4",
+	},
 }

@@ -125,10 +125,26 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(whyQuarantined)))
 	case ad.departures.WhyProbationPaused(n, m.From.Name) != "":
 		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(ad.departures.WhyProbationPaused(n, m.From.Name))))
+	case ad.mayBeOutdated(entry, m):
+		inquiry = ad.newInquiry(n)
+		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	default:
 		ad.enqueue(n, applicant{Peer: m.From, slot: rules.Slots})
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	}
+}
+
+// mayBeOutdated reports whether a request may have been delayed since before its sender was admitted and removed. A
+// removed incarnation must not return (G4). Only a node without a register echoes an inquiry, so an echo from after the
+// last assignment of the slot proves that the incarnation has never been a member.
+func (ad *admitter) mayBeOutdated(entry *rules.Entry, m *protocol.Message) bool {
+	return entry != nil && entry.Incarnation == m.From.Incarnation &&
+		(m.Inquiry.Ballot != ad.proposer.ballot || m.Inquiry.At <= ad.proposer.tenures[entry.Slot].at)
+}
+
+// newInquiry returns a nonce that the node must echo to prove that its request is recent.
+func (ad *admitter) newInquiry(n *member.State) protocol.Inquiry {
+	return protocol.Inquiry{Ballot: ad.proposer.ballot, At: n.Now}
 }
 
 // answerRemoved notifies a node that still holds a register that the group has removed it.

@@ -104,3 +104,29 @@ func TestRosterRepeatsBackOff(t *testing.T) {
 		t.Errorf("the leader sent %d copies of the roster in 10 s, want 5 to 9", copies)
 	}
 }
+
+// TestRemovedIncarnationDoesNotReturn sends join requests in the name of a member that has been removed. Only a request
+// that cannot be older than its admission is accepted.
+func TestRemovedIncarnationDoesNotReturn(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(m *protocol.Message)
+		want   bool
+	}{
+		"a delayed request":                      {func(m *protocol.Message) { m.Inquiry = protocol.Inquiry{} }, false},
+		"an echo from before the admission":      {func(m *protocol.Message) { m.Inquiry.At = 100 }, false},
+		"an echo for an earlier leader":          {func(m *protocol.Message) { m.Inquiry.Ballot-- }, false},
+		"an echo of a node that has never voted": {func(*protocol.Message) {}, true},
+		"a new incarnation":                      {func(m *protocol.Message) { m.From.Incarnation++; m.Inquiry = protocol.Inquiry{} }, true},
+	} {
+		n := leaderAfterRemoval()
+		n.Now, n.lead.proposer.tenures = 200, map[uint16]tenure{4: {at: 100}}
+		m := protocol.Message{Kind: protocol.MessageJoin, From: n.lead.proposer.roster.At(4).Peer}
+		n.lead.admitter.Admit(n.State, &m)
+		m.Inquiry = n.Out.Messages[0].Message.Inquiry
+		c.change(&m)
+		n.lead.admitter.Admit(n.State, &m)
+		if got := len(n.lead.admitter.batch.queue) > 0; got != c.want {
+			t.Errorf("G4: %s is accepted: %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -39,7 +39,7 @@ func (ad *admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer
 	}
 	q := ad.inquiries[entry.Slot]
 	if q.incarnation != entry.Incarnation {
-		q = rebootChallenge{entry.Incarnation, protocol.Inquiry{Ballot: ad.proposer.ballot, At: n.Now}}
+		q = rebootChallenge{entry.Incarnation, ad.newInquiry(n)}
 		if ad.inquiries == nil {
 			ad.inquiries = map[uint16]rebootChallenge{}
 		}
