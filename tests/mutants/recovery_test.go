@@ -214,7 +214,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a promise of a later generation ends every campaign",
-		patches: []patch{{"internal/node/election.go", "case c.IsOutbid(n.State):", "case t.Outbid > c.Ballot:"}},
+		patches: []patch{{"internal/node/election.go", "case c.Outbid > c.Ballot:", "case t.Outbid > c.Ballot:"}},
 		check:   "sim TestQuorumElectsBesideWithdrawnPromise", breaks: "no leader after",
 	},
 	{

@@ -103,14 +103,13 @@ func (c *Candidate) NoteOutbid(n *member.State, b rules.Ballot) {
 	}
 }
 
-// IsOutbid reports whether a voter has answered this campaign with a higher ballot of the same generation.
-func (c *Candidate) IsOutbid(n *member.State) bool {
+// CollectRefusals records the ballots that the asked voters have promised instead of this campaign's.
+func (c *Candidate) CollectRefusals(n *member.State) {
 	for s := c.Asked.First(); s < rules.Slots; s = c.Asked.Next(s + 1) {
 		if n.Tally.Heard[s].Strayed != 0 {
 			c.NoteOutbid(n, n.Tally.Members[s].Promised)
 		}
 	}
-	return c.Outbid > c.Ballot
 }
 
 // HasLostQuorum reports whether no quorum answered this candidate, and no leader has been heard since.

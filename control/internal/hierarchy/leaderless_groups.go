@@ -87,8 +87,9 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 		why := l.whySpent(h, n, slot)
 		if why == "" {
 			why = cmp.Or(n.Leader().WhyDelayed(h.tally(n.Config().Level)), "its group is about to be formed")
-			if h.now.Before(n.Leader().ReformAt(slot)) {
-				why = "its group has failed so often that it is re-formed only every 10 minutes; check the group's uplink"
+			if at := n.Leader().ReformAt(slot); h.now.Before(at) {
+				why = fmt.Sprintf("its group has failed so often that it is re-formed only in %d minutes; check the group's uplink",
+					at.Since(h.now)/time.Minute+1)
 			}
 			l.add(h, m, level, group)
 		}

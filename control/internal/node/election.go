@@ -95,7 +95,9 @@ func (n *Node) campaign() {
 	case n.Reg.Promised > c.Ballot, !n.mayBeCandidate():
 		n.StandDown()
 		return
-	case c.IsOutbid(n.State):
+	}
+	switch c.CollectRefusals(n.State); {
+	case c.Outbid > c.Ballot:
 		c.Refusals++
 		n.StandDown()
 		return
