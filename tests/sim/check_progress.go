@@ -62,7 +62,7 @@ func (h *host) memberOf(v *view.ClusterView) bool {
 // runLivenessPhase ends all faults for a random core of hosts, and waits until they agree.
 func (w *World) runLivenessPhase() Outcome {
 	w.until(max(w.Now, w.net.stalls.end), nil)
-	w.safetyOver, w.maxTransit = true, max(w.LateMax, 8*w.Interval)
+	w.safetyOver, w.maxTransit = true, max(w.LateMax, w.HeldMax, 8*w.Interval)
 	w.Noise = Noise{}
 	w.net.heal()
 	w.Class = Chaos // Hosts outside the core may now be removed.

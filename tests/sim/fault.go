@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -36,12 +37,15 @@ const (
 	faultBadLink                  // The link of a group's leader loses packets or flaps.
 	faultTerms                    // A host's followers have promised a high term.
 	faultGenerations              // A founder has tried to start many generations.
+	faultRestart                  // A daemon is killed and starts again immediately.
+	faultOust                     // A host is cut off from all others, and all other links are repaired.
+	faultDefect                   // A host changes to the other side of a partition.
 	numFaults                     // numFaults is the number of kinds.
 )
 
 var faultNames = [numFaults]string{
 	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate", "split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
-	"network", "repair", "profile", "badlink", "terms", "generations",
+	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -191,6 +195,9 @@ func (w *World) inject(m Injection) {
 		for _, h := range w.hosts {
 			h.startDaemon()
 		}
+	case faultRestart:
+		h.killDaemon()
+		h.startDaemon()
 	case faultStall:
 		h.starve(part(40 * w.Interval))
 	case faultOneWay:
@@ -199,6 +206,10 @@ func (w *World) inject(m Injection) {
 		w.isolate(m.A, true)
 	case faultSplit:
 		w.split(m.Which)
+	case faultOust:
+		w.partition(h)
+	case faultDefect:
+		w.defect(h)
 	case faultFlip:
 		w.net.randomLink(m.A, m.B).flip = part(10 * w.Interval)
 	case faultClog:
@@ -266,6 +277,11 @@ func (w *World) split(side uint64) {
 		}
 	}
 	w.partition(there...)
+}
+
+// defect connects a host to the hosts that it cannot reach, and cuts it off from the rest.
+func (w *World) defect(h *host) {
+	w.partition(slices.DeleteFunc(slices.Clone(w.hosts), func(o *host) bool { return o != h && !w.net.link(0, h.id, o.id).cut })...)
 }
 
 // setLoss makes a link drop frames with probability p. If from equals to, it affects the links from all hosts to that

@@ -19,6 +19,7 @@ var Kinds = []Kind{
 	{"local-disks", "TestSeedsWithLocalDisks", drawLocalDisks},
 	{"moments", "TestSeedsOfMoments", drawMoments},
 	{"restarts", "TestSeedsOfRestarts", drawRestarts},
+	{"votes", "TestSeedsOfVotes", drawVotes},
 	{"counters", "TestSeedsWithHighCounters", drawCounters},
 	{"profiles", "TestSeedsWithMixedProfiles", drawProfiles},
 	{"bad-links", "TestSeedsWithBadLinks", drawBadLinks},

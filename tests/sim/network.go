@@ -121,6 +121,9 @@ func (h *host) SendMessage(l *control.Envelope) {
 		return
 	}
 	at := max(w.Now, there.cloggedUntil, back.cloggedUntil) + w.Latency + w.upto(w.MessageDelay) + w.retransmissionDelay(h, to)
+	if w.chance(w.Held) {
+		at += w.upto(w.HeldMax)
+	}
 	to.schedule(at, eventMessage, w.messages.Put(message{body}))
 }
 

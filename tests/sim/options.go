@@ -33,6 +33,10 @@ type Noise struct {
 	Late        float64 // Late is the probability that a frame is delayed by a uniform time of up to LateMax.
 	LateMax     time.Duration
 	MessageLoss float64
+	// Held is the probability that a message is held up for a uniform time of up to HeldMax, as by a congested
+	// connection. It then arrives even if a partition has begun meanwhile.
+	Held    float64       `json:",omitempty"`
+	HeldMax time.Duration `json:",omitempty"`
 	// Preempt is the probability that a daemon is interrupted between two parts of an output, for up to PreemptMax.
 	Preempt    float64
 	PreemptMax time.Duration

@@ -78,6 +78,9 @@ func TestSeedsOfMoments(t *testing.T) { playSeeds(t, drawMoments, 75) }
 // TestSeedsOfRestarts plays random runs with one power failure after another.
 func TestSeedsOfRestarts(t *testing.T) { playSeeds(t, drawRestarts, 40) }
 
+// TestSeedsOfVotes plays random runs in which the partition changes while the founders vote for a restart.
+func TestSeedsOfVotes(t *testing.T) { playSeeds(t, drawVotes, 20) }
+
 // TestSeedsWithHighCounters plays random runs of clusters that have a long history.
 func TestSeedsWithHighCounters(t *testing.T) { playSeeds(t, drawCounters, 20) }
 
