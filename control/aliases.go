@@ -170,6 +170,7 @@ const (
 	MessageVirtual  = protocol.MessageVirtual
 	MessageOrdered  = protocol.MessageOrdered
 	MessageLeft     = protocol.MessageLeft
+	MessageForward  = protocol.MessageForward
 )
 
 // The values of AnswerStatus.

@@ -208,7 +208,7 @@ func (h *host) logMessage(l *control.Envelope) {
 	switch m.Kind {
 	case control.MessageJoin:
 		if m.Inquiry != (control.Inquiry{}) {
-			h.message(to, "confirms to TO that it has rebooted")
+			h.message(to, "repeats its request to TO with the nonce")
 			return
 		}
 		h.message(to, "sends a join request to TO")
@@ -226,7 +226,7 @@ func (h *host) logMessage(l *control.Envelope) {
 			what += ", " + why.Text
 		}
 		if m.Inquiry != (control.Inquiry{}) {
-			what += "; asks whether it has rebooted"
+			what += ", with a nonce"
 		}
 		h.message(to, "answers TO: "+what)
 	case control.MessageRoster:

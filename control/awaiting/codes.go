@@ -14,6 +14,7 @@ const (
 	InstanceNotOver   Code = "instance_not_over"
 	LeaderUnreachable Code = "unreachable"
 	DuplicateCluster  Code = "duplicate_cluster"
+	Vote              Code = "vote"
 
 	Group      Code = "group"
 	Leader     Code = "leader"
@@ -82,6 +83,8 @@ var Table = []Section{
 			"Repair the network between this node and the leader that the message names."},
 		{DuplicateCluster, "Another cluster with the same name and key is running on this network.",
 			"Rename one of the clusters. If they are meant to be one cluster, correct their `founders` and `contacts`."},
+		{Vote, "The cluster is running, but this node has voted for a restart whose proposer does not answer. The node cannot be a top-level voter meanwhile.",
+			"Start the founder that the message names. If it is lost permanently, [cancel the vote](../operations/recovery.md#cancel-a-vote)."},
 	}},
 	{"Joining a cluster", []Description{
 		{Group, "The cluster is running, but this node's group has not been formed yet.",

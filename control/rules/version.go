@@ -12,7 +12,7 @@ const (
 	VersionVirtual Version = 2 // release a77cee4: rosters with a VM table
 	VersionDisks   Version = 3 // release 06af87a: VM disks, live migration, and generations of the top level
 	VersionSilent  Version = 4 // release 9159206a, the last one that announces no number
-	VersionLeavers Version = 5 // messages name the nodes that left gracefully
+	VersionLeavers Version = 5 // messages name the nodes that left gracefully, and can be forwarded
 
 	// ProtocolVersion is the version of this code. The health word has room for versions up to 15.
 	ProtocolVersion = VersionLeavers

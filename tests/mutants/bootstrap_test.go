@@ -199,6 +199,16 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go", " && max(n.Reg.Instance, n.HostInstance) > n.Founder.Abandoned", ""}},
 		check:   "sim TestAbandonBesideSurvivingRegister", breaks: "do not agree",
 	},
+	{
+		name: "an abandoned instance stays abandoned although it continues",
+		patches: []patch{{"internal/node/node.go", "\t\tn.Founder.Abandoned = 0\n", ""}},
+		check: "sim TestAbandonEndsWhenTheInstanceContinues", breaks: "G3",
+	},
+	{
+		name: "an operator can abandon an instance that has not begun",
+		patches: []patch{{"internal/bootstrap/operator.go", "min(instance, known))", "instance, known)"}},
+		check: "sim TestAbandonOfFutureInstance", breaks: "G1",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

@@ -118,12 +118,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group with a silent leader gets only the time for a message, not for an election",
-		patches: []patch{{"internal/leader/child_leaders.go", "n.Now.Since(since) < max(timeout, l.childElectionTime(n))", "n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "n.Now.Since(since) < timeout", "n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
 		name:    "the time for a group's election is computed from half of the rounds",
-		patches: []patch{{"internal/leader/child_leaders.go", "below := n.Cfg.Rounds - 2", "below := n.Cfg.Rounds / 2"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "time.Duration(2*rounds+4) * n.Cfg.Interval", "time.Duration(n.Cfg.Rounds+4) * n.Cfg.Interval"}},
 		check:   "sim TestGroupOutlivesDeafLeaderAtLongInterval", breaks: "the whole group was removed",
 	},
 	{
@@ -290,5 +290,10 @@ var hierarchyMutants = []mutant{
 		name:    "a leader keeps sending heartbeats by the roster of an abandoned admission",
 		patches: []patch{{"internal/leader/admit.go", "if n.Cfg.Level > 0 && b.roster == nil && n.Reg.Rosters[0] != ad.proposer.view.Roster {", "if false {"}},
 		check:   "../control/internal/leader TestAbandonedRosterDirectsNoHeartbeats", breaks: "abandoned roster",
+	},
+	{
+		name: "the root expects a group to have its own number of rounds",
+		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "timeout"}},
+		check: "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
 	},
 }

@@ -106,7 +106,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a delayed join request brings back a removed incarnation",
-		patches: []patch{{"internal/leader/admit.go", "case ad.mayBeOutdated(entry, m):", "case false:"}},
+		patches: []patch{{"internal/leader/admit.go", "case !ad.batch.isPending(&m.From) && !ad.isRecent(m):", "case false:"}},
 		check:   "../control/internal/leader TestRemovedIncarnationDoesNotReturn", breaks: "G4",
 	},
 }

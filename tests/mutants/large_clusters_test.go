@@ -74,12 +74,12 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "every member asks the contacts for the group state",
-		patches: []patch{{"internal/hierarchy/group_state_requests.go", "n.Config().UsesRelays && n.Role() != member.Leader", "false && n.Role() != member.Leader"}},
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", "case n.Config().UsesRelays:", "case false:"}},
 		check:   "../control/internal/hierarchy TestWantsBackOff", breaks: "asked the founder",
 	},
 	{
 		name:    "a member asks elsewhere for the group state although its leader answers",
-		patches: []patch{{"internal/hierarchy/group_state.go", "\t\td.requests.heard(h)\n", ""}},
+		patches: []patch{{"internal/hierarchy/group_state.go", "defer d.requests.heard(h)", "_ = 0"}},
 		check:   "../control/internal/hierarchy TestLeaderThatAnswersIsNotBypassed", breaks: "want only the leader",
 	},
 	{

@@ -232,4 +232,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/record/record.go", "return !NewLifetime(r.Instance, r.TriedGeneration).Before(l)", "return !NewLifetime(r.Tried, r.TriedGeneration).Before(l)"}},
 		check:   "sim TestDelayedStateWithdrawsNoLaterVote", breaks: "G3",
 	},
+	{
+		name: "a restart admits a node that a record shows to be removed",
+		patches: []patch{{"internal/node/bootstrap.go", "if n.recordShowsRemoval() {", "if false {"}},
+		check: "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
+	},
 }

@@ -88,7 +88,7 @@ func (m *message) isDeferrable() bool {
 // replaces reports whether the message makes an older, queued one obsolete. Small deltas build on each other.
 func (m *message) replaces(o *message) bool {
 	switch {
-	case m.Kind != o.Kind || m.Level != o.Level || m.Group != o.Group || m.Seat != o.Seat || m.Instance != o.Instance:
+	case m.Forward != nil || m.Kind != o.Kind || m.Level != o.Level || m.Group != o.Group || m.Seat != o.Seat || m.Instance != o.Instance:
 		return false
 	case m.Content != nil:
 		return m.payload != nil && o.payload != nil

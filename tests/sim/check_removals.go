@@ -313,16 +313,14 @@ func (w *World) allHoldRoster() bool {
 
 // checkRemovalViews checks the view changes that removed hosts which crashed simultaneously.
 func (w *World) checkRemovalViews(removals []removal, victims int, withLeader bool) {
-	minRounds, maxRounds, maxViews := 1, 1, 1
+	minRounds, maxRounds := 1, 1
 	if withLeader { // The successor needs one more round for the prepare phase.
 		maxRounds = 2
-		if victims > 1 { // The successor may detect the other failures only under its own ballot.
-			maxViews = 2
-		} else {
+		if victims == 1 {
 			minRounds = 2
 		}
 	}
-	if len(removals) > maxViews {
+	if len(removals) > 1 {
 		w.fail("G7", "%d hosts that crashed simultaneously were removed in %d views", victims, len(removals))
 	}
 	for i := range removals {

@@ -176,9 +176,9 @@ func TestCheckerDetectsSlowRemovals(t *testing.T) {
 		withLeader bool
 	}{
 		{"", []removal{one}, false},
-		{"", []removal{{carried: 1, rounds: 2}, one}, true},
+		{"", []removal{{carried: 1, rounds: 2}}, true},
 		{"G7", []removal{one, one}, false},
-		{"G7", []removal{one, one, one}, true},
+		{"G7", []removal{one, one}, true},
 		{"G6", []removal{{carried: 2, rounds: 1}}, false},
 		{"G6", []removal{{carried: 1, rounds: 2}}, false},
 		{"G6", []removal{{carried: 1, rounds: 3}}, true},

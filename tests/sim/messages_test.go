@@ -62,7 +62,9 @@ func TestSuccessorMessageCount(t *testing.T) {
 			w.awaitRemoval(w.Now, []*host{w.leaderOf(1, 0)})
 		})
 		// The messages that distribute the new epoch are not part of the change of leader.
-		got := countUpperMessages(slices.DeleteFunc(all, func(m sentMessage) bool { return m.Message.Kind == control.MessageContent && m.Message.Level == 1 }))
+		got := countUpperMessages(slices.DeleteFunc(all, func(m sentMessage) bool {
+			return m.Message.Level == 1 && (m.Message.Kind == control.MessageContent || m.Message.Kind == control.MessageWant)
+		}))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
 		if w.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.

@@ -75,3 +75,24 @@ func TestFasterLeaderAnnouncesOldHoldOff(t *testing.T) {
 	leader.powerOff()
 	s.agree(s.except(leader, member), 2*time.Second)
 }
+
+// TestSlowerGroupSurvivesItsLeader crashes the leader of a group whose daemons have more rounds than the root (G11).
+func TestSlowerGroupSurvivesItsLeader(t *testing.T) {
+	for _, rootRounds := range []int{32, 5} {
+		o := multiGroup(3, 5)
+		o.Kernel = true
+		o.setTiming(500*time.Millisecond, time.Millisecond)
+		s := newScenario(t, o)
+		for _, h := range s.hosts {
+			h.profile = &Profile{o.Interval, rootRounds}
+			if h.group == s.Groups[2] {
+				h.profile.Rounds = 32
+			}
+		}
+		each(s.hosts, (*host).powerOn)
+		s.agree(s.hosts, time.Minute)
+		s.Run(time.Minute)
+		s.crash(2*time.Minute, s.leaderOf(0, s.Groups[2]))
+		s.expectNoLiveRemoved("the root has %d rounds: ", rootRounds)
+	}
+}

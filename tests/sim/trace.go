@@ -90,6 +90,9 @@ func describeRoster(r *control.Roster) string {
 }
 
 func describeMessage(m *control.Message) string {
+	if f := m.Forward; f != nil {
+		return fmt.Sprintf("forward to %s: %s", f.To, describeMessage(&f.Message))
+	}
 	s := fmt.Sprintf("%s instance %d", m.Kind, m.Instance)
 	if m.Version != 0 {
 		s += fmt.Sprintf(" version %x", m.Version)

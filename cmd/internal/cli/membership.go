@@ -234,6 +234,9 @@ func (a *app) recoverCommand() *cobra.Command {
 only if a majority of all voters is permanently lost, so that there will never be a quorum again.
 Run it on a node that holds a seat. You must confirm by typing the cluster's name.
 
+On a node that waits for a lost founder to withdraw its restart (code vote), the command cancels
+that node's vote instead.
+
 Warning: first make sure that the missing voters are really down. If they are only cut off, both
 sides may continue and disagree. See docs/operations/recovery.md.`,
 		Example: "  rollcall status\n  rollcall recover",

@@ -34,7 +34,8 @@ type topic struct {
 	inquiry  bool
 
 	// delta is the payload of a small group state. Each delta builds on the previous one, so none replaces another. If
-	// a large group state is replaced, the receiver requests the missing data.
+	// a large group state is replaced, the receiver requests the missing data. Forwarded messages are never replaced
+	// either.
 	delta *payload
 }
 
@@ -50,7 +51,7 @@ func topicOf(p *payload) topic {
 	if m.Kind == control.MessageWant { // only the newest base matters
 		t.version = 0
 	}
-	if m.Content != nil && !isLargeContent(m) {
+	if m.Content != nil && !isLargeContent(m) || m.Forward != nil {
 		t.delta = p
 	}
 	return t

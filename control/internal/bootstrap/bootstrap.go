@@ -47,12 +47,13 @@ type Founder struct {
 	// States holds the newest answer of each founder or voter.
 	States   []PeerState
 	election struct{ since, checkedAt rules.Time } // the period in which an election has been possible
-	// Abandoned is the highest instance that the operator has declared dead.
+	// Abandoned is the highest instance that the operator has declared dead in the present outage.
 	Abandoned uint32
 	// Waiting counts the nodes that wait for a cluster.
 	Waiting waitingNodes
 	// Duplicate watches for another cluster with the same name and key.
-	Duplicate duplicateWatch
+	Duplicate        duplicateWatch
+	ignoresDuplicate bool // ignoresDuplicate is set if the operator has abandoned any instance.
 	// Requests holds the join requests that KeepRequest has stored.
 	Requests []protocol.PendingJoin
 

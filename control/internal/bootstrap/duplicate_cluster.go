@@ -52,7 +52,7 @@ func (w *duplicateWatch) hearsFrames(n Node, now rules.Time) bool {
 // not listened for long enough, or because it overhears a duplicate. `rollcall found --abandon` overrides both.
 func (f *Founder) heldBackByDuplicate(n Node) bool {
 	w := &f.Duplicate
-	if w.since == 0 || f.Abandoned != 0 || f.knowsOfMember(n) {
+	if w.since == 0 || f.ignoresDuplicate || f.knowsOfMember(n) {
 		return false
 	}
 	if w.polledAt.Since(w.since) < 2*n.Config().Interval {

@@ -82,10 +82,7 @@ func (f *Founder) WasAnswered(n Node, now rules.Time) bool {
 
 // Awaiting returns what a node that belongs to no group is waiting for.
 func (f *Founder) Awaiting(n Node) awaiting.Reason {
-	switch running, votes := f.DescribeRunningInstance(n.Now()), n.Record().Votes; {
-	case running != "" && len(votes) > 0:
-		return awaiting.Founders.Reasonf("%s to withdraw its restart of the cluster, for which this node has voted; start that founder, "+
-			"or see \"Cancel a vote\" in the manual's page on recovery", votes[len(votes)-1].Proposer)
+	switch running := f.DescribeRunningInstance(n.Now()); {
 	case f.WasAnswered(n, n.Now()):
 		return n.LeadersReason()
 	case running != "":

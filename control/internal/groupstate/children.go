@@ -35,8 +35,8 @@ type Children struct {
 	States [rules.FirstSeat]*view.Group
 	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet.
 	Early map[uint16]earlyState
-	// RequestedAt holds, by slot, when the state of each child group was last requested.
-	RequestedAt [rules.FirstSeat]rules.Time
+	// Requests holds, by slot, the last request for the state of each child group.
+	Requests [rules.FirstSeat]Request
 	// Gone is the set of child groups whose leaders are not members. Their states count again once they are reported
 	// again.
 	Gone rules.Bitmap
@@ -292,4 +292,10 @@ func (c *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
 		shrinks = shrinks || old != nil && LostMembers(g, old)
 	}
 	return changed, shrinks
+}
+
+// Request describes the last request for a child group's state.
+type Request struct {
+	At      rules.Time // At is when the request was sent, or 0 if none was.
+	Repeats uint32     // Repeats counts the requests that came immediately before it.
 }

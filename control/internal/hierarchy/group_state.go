@@ -101,7 +101,7 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 		return
 	}
 	if m.Level == h.cfg.Top {
-		d.requests.heard(h)
+		defer d.requests.heard(h) // noteSource still needs the number of unanswered requests.
 	}
 	h.leavers.add(m.Left)
 	body := d.assemble(h, m)
@@ -519,13 +519,7 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		if f := v.Early[s]; f.Sender == sender && f.Group != nil && f.Group.Digest == r.Digest {
 			continue
 		}
-		if at := v.RequestedAt[s].Add(requestPause); v.RequestedAt[s] != 0 && h.now.Before(at) {
-			h.wakeAt(at)
-			continue
-		}
-		v.RequestedAt[s] = h.now
-		h.wakeAt(h.now.Add(requestPause))
-		d.request(h, n.AddressAt(s), level-1, n.Config().Group*rules.PerBranch+s, nil)
+		d.requestChild(h, level, n, s)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -17,7 +18,7 @@ type requestPacer struct {
 	senderNext rules.Time // the earliest time at which a delta that does not apply causes a request
 	sent       int        // requests since the last state was accepted
 	unanswered int        // periodic requests since any state arrived
-	// detour is the address of the daemon that supplied the last epoch in place of an unreachable root, or "".
+	// detour is the address of the daemon that supplied the last epoch in place of an unreachable leader, or "".
 	detour string
 }
 
@@ -31,7 +32,7 @@ const (
 	requestPausePerNode = 16 * time.Microsecond
 	// bypassLeaderAfter is the number of unanswered requests after which the leader's daemon may be down.
 	bypassLeaderAfter = 4
-	// bypassRootAfter is the number of requests from which a group's leader also asks the leader of another group.
+	// bypassRootAfter is the number of requests from which the path between the root and a group's leader may be broken.
 	bypassRootAfter = 2
 )
 
@@ -104,11 +105,33 @@ func (d *distributor) catchUp(h *hostState) {
 		base = d.current.Top
 	}
 	w.unanswered++
-	for _, to := range []string{w.otherSource(h), w.otherLeader(h), stateSource(h)} {
-		if to != "" {
+	contact, neighbor := w.otherSources(h)
+	for _, to := range []string{contact, neighbor, w.otherLeader(h), stateSource(h)} {
+		if to != "" && to != h.cfg.Self.RPC {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
 	}
+}
+
+// requestChild requests the state of the child group in a slot from that group's leader. Repeated requests also go
+// through the other members in turn.
+func (d *distributor) requestChild(h *hostState, level uint8, n *node.Handle, slot uint16) {
+	r := &h.children[level].Requests[slot]
+	switch since := h.now.Since(r.At); {
+	case r.At == 0 || since >= 2*requestPause:
+		r.Repeats = 0
+	case since < requestPause:
+		h.wakeAt(r.At.Add(requestPause))
+		return
+	default:
+		r.Repeats++
+	}
+	r.At = h.now
+	h.wakeAt(h.now.Add(requestPause))
+	if r.Repeats >= bypassRootAfter {
+		h.forwardThrough(n.AddressAt(memberAt(n.Leader().Proposal().New, int(r.Repeats))), n.AddressAt(slot))
+	}
+	d.request(h, n.AddressAt(slot), level-1, n.Config().Group*rules.PerBranch+slot, nil)
 }
 
 // stateSource returns the address of the leader that normally sends epochs to this host, or "" if none is known. A host
@@ -131,42 +154,37 @@ func stateSource(h *hostState) string {
 	return ""
 }
 
-// otherSource returns whom to ask besides a leader that does not answer, or "" for none. In a small cluster that is a
-// contact. In a large cluster the members take turns: in each round one of them asks a contact, and the others ask the
-// member whose turn it was before (G15).
-func (p *requestPacer) otherSource(h *hostState) string {
+// otherSources returns a contact and a member of the group to ask besides a leader that does not answer. Either may be
+// "". The members take turns, and each asks the member whose turn it was before. In a large cluster only the member
+// whose turn it is asks a contact (G15).
+func (p *requestPacer) otherSources(h *hostState) (contact, neighbor string) {
 	n, r, contacts := h.nodes[0], &h.in.Registers[0], h.cfg.Contacts
-	if len(contacts) == 0 || p.unanswered < bypassLeaderAfter {
-		return ""
+	turn, members := p.unanswered-bypassLeaderAfter, r.Committed.Members
+	if len(contacts) == 0 || turn < 0 {
+		return "", ""
 	}
-	to := contacts[(int(r.Slot)+p.unanswered)%len(contacts)]
-	if members := r.Committed.Members; n.Config().UsesRelays && n.Role() != member.Leader && members.Has(r.Slot) {
-		turn := p.unanswered - bypassLeaderAfter
-		switch {
-		case memberAt(members, turn) == r.Slot:
-			to = contacts[(int(h.cfg.Group)+p.unanswered)%len(contacts)]
-		case turn == 0:
-			return ""
-		default:
-			to = n.AddressAt(memberAt(members, turn-1))
-		}
+	contact = contacts[(int(r.Slot)+p.unanswered)%len(contacts)]
+	switch {
+	case n.Role() == member.Leader || !members.Has(r.Slot):
+		return contact, ""
+	case memberAt(members, turn) == r.Slot:
+		return contacts[(int(h.cfg.Group)+p.unanswered)%len(contacts)], ""
+	case n.Config().UsesRelays:
+		contact = ""
 	}
-	if to == h.cfg.Self.RPC {
-		return ""
+	if turn > 0 {
+		neighbor = n.AddressAt(memberAt(members, turn-1))
 	}
-	return to
+	return contact, neighbor
 }
 
 // otherLeader returns the daemon that a group's leader asks besides the root, or "" for none. Heartbeats bypass a
 // broken path to the root through other members, but RPCs do not, and the contacts may be unreachable too. The leader
-// therefore asks the leaders of the other groups in turn (G16).
+// therefore asks the leaders of the other groups in turn (G16). Every host first asks the source of its last detour.
 func (p *requestPacer) otherLeader(h *hostState) string {
 	place := rules.LeaderAt(h.cfg.Top)
 	r := h.memberIn(h.instance(), place)
-	if r == nil || h.nodes[place] == nil || h.leads(h.cfg.Top-1) == nil {
-		return ""
-	}
-	if p.unanswered < bypassRootAfter {
+	if r == nil || h.nodes[place] == nil || h.leads(h.cfg.Top-1) == nil || p.unanswered < bypassRootAfter {
 		return p.detour
 	}
 	leaders := r.Committed.Members.Minus(rules.Voters(h.cfg.Top, r.Committed.Members))

@@ -53,6 +53,7 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	h.syncNodes()
 	if in.Message != nil {
 		h.inbox = append(h.inbox, in.Message)
+		h.stopForwarding(in.Message.From.RPC)
 	}
 	var m *protocol.Message
 	if len(h.inbox) > 0 {

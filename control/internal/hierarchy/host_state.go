@@ -20,9 +20,11 @@ type hostState struct {
 	cfg   hostSettings
 	nodes [rules.Places]*node.Handle
 	// children holds, by level, the child states of this host's voters above level 0.
-	children   [rules.Levels]*groupstate.Children
-	leaving    bool // leaving is set if the operator has asked the host to leave.
-	leavers    leaverLog
+	children [rules.Levels]*groupstate.Children
+	leaving  bool // leaving is set if the operator has asked the host to leave.
+	leavers  leaverLog
+	// forwarders lists the forwarders for daemons that this host cannot reach directly.
+	forwarders []forwarder
 	emptyTally *rules.Tally // emptyTally stands in for a tally that the driver does not supply.
 
 	// The remaining fields belong to the step in progress.
@@ -174,6 +176,7 @@ func (h *hostState) post(to string, m protocol.Message) {
 		return
 	}
 	h.out.Messages = append(h.out.Messages, protocol.Envelope{To: to, Message: m})
+	h.forwardCopy(to, &m)
 }
 
 // sendMessage sends a message about the given group, with the host's node at level 0 as the sender.

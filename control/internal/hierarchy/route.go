@@ -59,6 +59,9 @@ func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 	if m.Seat {
 		return h.nodeAt(rules.SeatAt(m.Level))
 	}
+	if m.Answer.Status == protocol.AnswerRedirect && m.Level > 0 {
+		h.noteRedirect(m)
+	}
 	return h.nodeAt(rules.LeaderAt(m.Level))
 }
 

@@ -41,7 +41,7 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 	seat := rules.SeatAt(h.cfg.Top)
 	own, top := s.Group.Reason(), s.Places[seat].Reason()
 	var inSeat awaiting.Reason
-	if !top.IsZero() && r[seat].State != rules.RegisterVacant {
+	if !top.IsZero() && r[seat].State != rules.RegisterVacant || top.Code == awaiting.Vote {
 		inSeat = top.Prepend("as a top-level voter: ")
 	}
 	// The node asks the contacts in turn, so a founder's answer stays valid for a whole cycle.

@@ -125,7 +125,7 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(whyQuarantined)))
 	case ad.departures.WhyProbationPaused(n, m.From.Name) != "":
 		answer(protocol.AnswerWaiting, protocol.EncodeReason(awaiting.Link.Reason(ad.departures.WhyProbationPaused(n, m.From.Name))))
-	case ad.mayBeOutdated(entry, m):
+	case !ad.batch.isPending(&m.From) && !ad.isRecent(m):
 		inquiry = ad.newInquiry(n)
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	default:
@@ -134,12 +134,16 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 	}
 }
 
-// mayBeOutdated reports whether a request may have been delayed since before its sender was admitted and removed. A
-// removed incarnation must not return (G4). Only a node without a register echoes an inquiry, so an echo from after the
-// last assignment of the slot proves that the incarnation has never been a member.
-func (ad *admitter) mayBeOutdated(entry *rules.Entry, m *protocol.Message) bool {
-	return entry != nil && entry.Incarnation == m.From.Incarnation &&
-		(m.Inquiry.Ballot != ad.proposer.ballot || m.Inquiry.At <= ad.proposer.tenures[entry.Slot].at)
+// isRecent reports whether a join request proves that its sender has never been a member. A request may have been
+// delayed since before its sender was admitted and removed, and a removed incarnation must not return (G4). Only a node
+// without a register echoes an inquiry, so an echo from after the last decision is such a proof.
+func (ad *admitter) isRecent(m *protocol.Message) bool {
+	return m.Inquiry.Ballot == ad.proposer.ballot && m.Inquiry.At >= ad.proposer.lastChange.Commit
+}
+
+// isPending reports whether this incarnation of a node is in the queue or in the roster in progress.
+func (b *batch) isPending(p *rules.Peer) bool {
+	return b.admits(p) || slices.ContainsFunc(b.queue, func(a applicant) bool { return a.Name == p.Name && a.Incarnation == p.Incarnation })
 }
 
 // newInquiry returns a nonce that the node must echo to prove that its request is recent.

@@ -113,13 +113,12 @@ func TestRemovedIncarnationDoesNotReturn(t *testing.T) {
 		want   bool
 	}{
 		"a delayed request":                      {func(m *protocol.Message) { m.Inquiry = protocol.Inquiry{} }, false},
-		"an echo from before the admission":      {func(m *protocol.Message) { m.Inquiry.At = 100 }, false},
+		"an echo from before the removal":        {func(m *protocol.Message) { m.Inquiry.At = 100 }, false},
 		"an echo for an earlier leader":          {func(m *protocol.Message) { m.Inquiry.Ballot-- }, false},
 		"an echo of a node that has never voted": {func(*protocol.Message) {}, true},
-		"a new incarnation":                      {func(m *protocol.Message) { m.From.Incarnation++; m.Inquiry = protocol.Inquiry{} }, true},
 	} {
 		n := leaderAfterRemoval()
-		n.Now, n.lead.proposer.tenures = 200, map[uint16]tenure{4: {at: 100}}
+		n.Now, n.lead.proposer.lastChange.Commit = 200, 150
 		m := protocol.Message{Kind: protocol.MessageJoin, From: n.lead.proposer.roster.At(4).Peer}
 		n.lead.admitter.Admit(n.State, &m)
 		m.Inquiry = n.Out.Messages[0].Message.Inquiry

@@ -14,9 +14,8 @@ import (
 // one interval after that.
 //
 // The estimate matters only if it exceeds the fixed timeouts in awaitsElection, which it does at long intervals.
-func (l *Leader) childElectionTime(n *member.State) time.Duration {
-	below := n.Cfg.Rounds - 2 // See rules.RoundsAt.
-	return time.Duration(2*below+4) * n.Cfg.Interval
+func childElectionTime(n *member.State, rounds int) time.Duration {
+	return time.Duration(2*rounds+4) * n.Cfg.Interval
 }
 
 // KeepsSlot reports whether the slot of a child group's silent leader must be kept, because a successor has asked
@@ -39,7 +38,7 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 // awaitsElection reports whether a group that has had no known leader since the given time still stays in the view. The
 // time for an election runs only while TCP probes reach a quorum of the group.
 func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) bool {
-	timeout := protocol.LeaderlessGroupTimeout
+	timeout := max(protocol.LeaderlessGroupTimeout, childElectionTime(n, n.Cfg.Rounds-2)) // See rules.RoundsAt.
 	var k member.ProbeResult
 	if n.Probes != nil {
 		k = n.Probes.Result(slot)
@@ -48,9 +47,10 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 	case k.Gone:
 		return false
 	case k.ElectableSince != 0 || k.Blind:
-		since, timeout = max(since, k.ElectableSince), protocol.GroupElectionTimeout
+		// The group's daemons may be configured with more rounds than this one.
+		since, timeout = max(since, k.ElectableSince), max(protocol.GroupElectionTimeout, childElectionTime(n, rules.RoundsMax))
 	}
-	return n.Now.Since(since) < max(timeout, l.childElectionTime(n))
+	return n.Now.Since(since) < timeout
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have

@@ -39,16 +39,16 @@ type failures struct {
 	reasons map[uint16]string
 	// firstMissedAt is when the first heartbeat was sent that a failed member missed.
 	firstMissedAt rules.Time
-	// removeBy is the round by which failed members are removed even if other members are still suspected. It is 0 if
+	// removeBy is the time by which failed members are removed even if other members are still suspected. It is 0 if
 	// none has failed.
-	removeBy uint64
+	removeBy rules.Time
 	// missedBefore counts, by slot, the probes that a member missed before this node led. The member's first answer
 	// resets the count.
 	missedBefore [rules.Slots]uint8
 }
 
-// fail marks a member for removal. Members that fail until the round removeBy are removed in the same view.
-func (f *failures) fail(slot uint16, why string, removeBy uint64) {
+// fail marks a member for removal. Members that fail until removeBy are removed in the same view.
+func (f *failures) fail(slot uint16, why string, removeBy rules.Time) {
 	if f.failed.Set(slot); f.removeBy == 0 {
 		f.removeBy = removeBy
 	}
@@ -59,7 +59,7 @@ func (f *failures) fail(slot uint16, why string, removeBy uint64) {
 }
 
 // failRebooted marks a member for removal because its host has rebooted.
-func (f *failures) failRebooted(slot uint16, removeBy uint64) {
+func (f *failures) failRebooted(slot uint16, removeBy rules.Time) {
 	f.fail(slot, "rebooted", removeBy)
 	f.rebooted.Set(slot)
 }

@@ -11,10 +11,10 @@ import (
 // no verdict.
 func TestFailuresClearWhenMembersAnswer(t *testing.T) {
 	var l failures
-	expect := func(when string, failed rules.Bitmap, removeBy uint64) {
+	expect := func(when string, failed rules.Bitmap, removeBy rules.Time) {
 		t.Helper()
 		if l.failed != failed || l.removeBy != removeBy {
-			t.Errorf("%s: the failed members are %v with deadline round %d, want %v with %d", when, l.failed, l.removeBy, failed, removeBy)
+			t.Errorf("%s: the failed members are %v with the deadline %d, want %v with %d", when, l.failed, l.removeBy, failed, removeBy)
 		}
 	}
 	l.fail(1, "5 rounds unanswered", 8)

@@ -399,9 +399,9 @@ func (p *proposer) hasHeardFrom(n *member.State, slot uint16) bool {
 	return h.EchoAt != 0 || h.AnswerAt > p.electedAt
 }
 
-// removalDeadline returns the last round for which a removal waits, so that other suspects can answer or fail too.
-func (p *proposer) removalDeadline(n *member.State) uint64 {
-	return n.Tally.Round + 1 + uint64(rules.SuspectAfter(n.Cfg.Rounds))
+// removalDeadline returns the time until which a removal waits, so that other suspects can answer or fail too.
+func (p *proposer) removalDeadline(n *member.State) rules.Time {
+	return n.Now.Add(time.Duration(rules.SuspectAfter(n.Cfg.Rounds)) * n.Cfg.Interval)
 }
 
 // hasLeaseEnded reports whether a lease that was last extended by a reply at the given time has certainly ended.

@@ -12,14 +12,13 @@ import (
 // ProposeRemovals proposes one view without all failed members, once no other member is suspected or the wait for
 // the suspects is over.
 func (l *Leader) ProposeRemovals(n *member.State) {
-	t := n.Tally
 	withheld := l.withheldRemovable(n)
 	out := withheld
 	if !l.proposer.decided || l.failures.failed.Or(l.failures.leaving).Or(out).And(l.proposer.view.New).Empty() {
 		return
 	}
 	doubtful := l.failures.suspects.And(l.proposer.view.New).Minus(l.failures.failed)
-	if !l.failures.failed.Minus(l.failures.rebooted).Empty() && !doubtful.Empty() && t.Round+1 < l.failures.removeBy {
+	if !l.failures.failed.Minus(l.failures.rebooted).Empty() && !doubtful.Empty() && n.Now.Before(l.failures.removeBy) {
 		return
 	}
 	gone := l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)

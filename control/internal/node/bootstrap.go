@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"rollcall/control/awaiting"
@@ -68,7 +69,19 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		n.handleRemoval("the other members continued in the previous generation")
 		return
 	}
+	if n.recordShowsRemoval() {
+		n.handleRemoval("the other members decided on a view without this node")
+	}
 	f.NoteState(n.Now, m)
+}
+
+// recordShowsRemoval reports whether the record contains a later view than the register, and that view omits this
+// node. A restart would otherwise admit the removed incarnation again (G4).
+func (n *Node) recordShowsRemoval() bool {
+	r, a := &n.Record, &n.Reg.Accepted
+	return n.Reg.State == rules.RegisterMember && r.Epoch > a.Seq &&
+		!record.Current(&r.InstanceRecord).Before(record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation())) &&
+		!slices.ContainsFunc(r.Voters, func(v record.Voter) bool { return v.Name == n.Cfg.Self.Name })
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.

@@ -9,7 +9,6 @@ import (
 	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
-	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -75,6 +74,9 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Record.FollowRegister()
 	n.syncRole()
 	n.dropUnsentVotes()
+	if n.FollowedLeader() != "" { // An operator abandons an instance only for the present outage (G3).
+		n.Founder.Abandoned = 0
+	}
 	if n.Role != member.Leader {
 		n.Cfg.Interval = n.WantedInterval()
 	}
@@ -153,14 +155,15 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 	case protocol.OrderReadmit:
 		n.readmit(in.Name)
 	case protocol.OrderRecover:
-		n.startRecovery()
+		if !n.Founder.CancelVotes(n.ForBootstrap()) {
+			n.startRecovery()
+		}
 	case protocol.OrderResign:
 		if n.Role == member.Leader {
 			n.Leader.OfferLeadership(n.State)
 		}
 	case protocol.OrderAbandon:
-		n.Founder.Abandoned = max(n.Founder.Abandoned, in.Abandon)
-		n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Instance <= in.Abandon })
+		n.Founder.Abandon(n.ForBootstrap(), in.Abandon)
 	}
 }
 

@@ -45,7 +45,9 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 
 // awaiting returns what the node is waiting for.
 func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
-	switch {
+	switch bound := n.Founder.WhyBound(n.ForBootstrap(), now); {
+	case n.Role == member.Absent && !bound.IsZero():
+		return bound
 	case n.Role == member.Absent && n.Cfg.Level > 0 && n.Place.Votes() && !n.Cfg.IsFounder():
 		if n.Joiner.Invited {
 			return awaiting.Seat.Reason("an answer to its request for the seat that it was offered")

@@ -58,6 +58,8 @@ const (
 	MessageOrdered MessageKind = "ordered"
 	// MessageLeft names in Left the nodes that left the group Group gracefully, once the last of them has left.
 	MessageLeft MessageKind = "left"
+	// MessageForward carries in Forward a message whose sender cannot reach the destination directly.
+	MessageForward MessageKind = "forward"
 )
 
 // KindInfo describes how messages of one kind are validated, routed and handled.
@@ -162,6 +164,8 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 		}
 	case MessageLeft:
 		row = KindInfo{Route: Router.RouteLeavers, NeedsHierarchy: true, Since: rules.VersionLeavers}
+	case MessageForward:
+		row = KindInfo{Route: Router.RouteForward, needs: needsForward, NeedsHierarchy: true, Since: rules.VersionLeavers}
 	}
 	return row, row.Route != nil
 }
@@ -186,6 +190,7 @@ type Router interface {
 	RouteVMRequest(*Message) PlaceSet
 	RouteVMOutcome(*Message) PlaceSet
 	RouteLeavers(*Message) PlaceSet
+	RouteForward(*Message) PlaceSet
 }
 
 // Receiver is implemented by a node. Each method handles one kind of message.
@@ -221,6 +226,7 @@ const (
 	needsOrder
 	needsAnswer
 	needsName
+	needsForward
 )
 
 // check returns an error if m lacks a required field. The error lists all fields that the kind requires.
@@ -241,6 +247,7 @@ func (f fields) check(m *Message) error {
 		{needsContent, "content", m.Content != nil},
 		{needsOrder, "order", m.Order != nil},
 		{needsAnswer, "answer", m.Answer != nil},
+		{needsForward, "forward", m.Forward != nil},
 	}
 	names, complete := make([]string, 0, len(all)), true
 	for _, c := range all {

@@ -48,6 +48,8 @@ type Message struct {
 
 	// Left names nodes that left gracefully, in MessageLeft and in the first part of MessageContent.
 	Left []Leaver `json:"left,omitempty"`
+	// Forward is the message that MessageForward carries, with its final destination.
+	Forward *Envelope `json:"forward,omitempty"`
 }
 
 // Standing describes the position of a join request's sender in the group that it asks about. Above level 0 it
@@ -161,6 +163,14 @@ func (m *Message) Validate() error {
 	if s := m.State; s != nil {
 		if err := s.Record.Validate(); err != nil {
 			return fmt.Errorf("message %q from %s: %w", m.Kind, m.From.Name, err)
+		}
+	}
+	if f := m.Forward; f != nil {
+		if len(f.To) > rules.RPCMax || f.Message.Forward != nil {
+			return fmt.Errorf("message %q from %s: the destination is too long, or the message is forwarded twice", m.Kind, m.From.Name)
+		}
+		if err := f.Message.Validate(); err != nil {
+			return fmt.Errorf("forwarded by %s: %w", m.From.Name, err)
 		}
 	}
 	if m.Roster != nil {

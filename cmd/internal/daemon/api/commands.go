@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/view/publish"
 )
 
@@ -52,6 +53,9 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 		}
 		return control.HostInput{Order: control.OrderReadmit, Name: o.Node}, nil
 	case publish.Recover:
+		if s.GroupStatus().AwaitingCode == awaiting.Vote {
+			return control.HostInput{Order: control.OrderRecover}, nil
+		}
 		if len(s.Config.Groups) == 1 {
 			return control.HostInput{}, errors.New("this cluster has only one group, so it has no top-level voters to recover; " +
 				"see docs/operations/recovery.md for how to restart it")

@@ -1,0 +1,41 @@
+package bootstrap
+
+import (
+	"rollcall/control/awaiting"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// A node cannot tell whether a silent host is dead or cut off, so only an operator can release it from waiting for one.
+
+// Abandon declares the instances up to the given one dead, until this node follows a leader again. The command covers
+// only instances that this node knows of, so a number that is too high leaves the next instance protected (G3).
+func (f *Founder) Abandon(n Node, instance uint32) {
+	known := max(n.Record().Instance, n.Record().Tried, n.Register().Instance, n.Host().HostInstance)
+	for i := range f.States {
+		s := &f.States[i].state
+		known = max(known, record.LatestInstance(s), s.Record.Tried)
+	}
+	f.Abandoned, f.ignoresDuplicate = max(f.Abandoned, min(instance, known)), true
+	n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Instance <= instance })
+}
+
+// WhyBound explains that a vote keeps this node out of a running cluster. It returns the zero value if none does.
+func (f *Founder) WhyBound(n Node, now rules.Time) awaiting.Reason {
+	votes := n.Record().Votes
+	if len(votes) == 0 || n.Register().State != rules.RegisterVacant || f.DescribeRunningInstance(now) == "" {
+		return awaiting.Reason{}
+	}
+	return awaiting.Vote.Reasonf("%s to withdraw its restart of the cluster, for which this node has voted; start that founder, "+
+		"or run `rollcall recover` if it is lost permanently", votes[len(votes)-1].Proposer)
+}
+
+// CancelVotes drops the votes for the proposer that WhyBound names, and reports whether it did. The rest of the record
+// stays, because this founder may have the only copy of the last view.
+func (f *Founder) CancelVotes(n Node) bool {
+	if f.WhyBound(n, n.Now()).IsZero() {
+		return false
+	}
+	proposer := n.Record().Votes[len(n.Record().Votes)-1].Proposer
+	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == proposer })
+}

@@ -1,0 +1,132 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+func (s scenario) cutBoth(a, b *host) {
+	s.cut(a.id, b.id, true)
+	s.cut(b.id, a.id, true)
+}
+
+// startWithFarGroup starts four groups of five with the default timing, and returns the root and another group.
+func startWithFarGroup(t *testing.T, seed uint64) (s scenario, root *host, group uint16) {
+	o := multiGroup(4, 5)
+	o.Seed, o.Kernel, o.Founders, o.Contacts = seed, true, 3, 3
+	o.setTiming(100*time.Millisecond, time.Millisecond)
+	s = startCluster(t, o)
+	return s, s.leaderOf(1, 0), s.Groups[3]
+}
+
+// TestCrashIsPublishedDespiteOneCutPath cuts the one path between the root and a group's leader. A member of that group
+// reboots, and another one crashes later. The cluster's view must drop the dead node and admit the rebooted one.
+func TestCrashIsPublishedDespiteOneCutPath(t *testing.T) {
+	s, root, group := startWithFarGroup(t, 1)
+	s.cutBoth(root, s.leaderOf(0, group))
+	s.Run(2 * time.Second)
+	rebooted := s.ordinaryMemberOf(group)
+	rebooted.powerOff()
+	s.Run(5 * time.Second)
+	rebooted.powerOn()
+	s.Run(10 * time.Second)
+	if !rebooted.hasValidView() {
+		t.Errorf("%s has no valid view 10 s after its boot", rebooted.name)
+	}
+	var dead *host
+	for _, h := range s.hostsIn(group) {
+		if h != rebooted && h != s.leaderOf(0, group) {
+			dead = h
+		}
+	}
+	slot := dead.reg.Slot
+	dead.powerOff()
+	s.Run(3 * time.Second)
+	if m := root.daemon.view.Group(group).Member(slot); m != nil && m.Name == dead.name {
+		t.Errorf("%s has been dead for 3 s, and is in the root's view (valid: %v)\n%s", dead.name, root.hasValidView(), s.Describe())
+	}
+}
+
+// TestGroupSurvivesSuccessorWithoutPathToRoot crashes a group's leader. The one path between its successor and the root
+// is cut (G11).
+func TestGroupSurvivesSuccessorWithoutPathToRoot(t *testing.T) {
+	s, _, group := startWithFarGroup(t, 1)
+	s.leaderOf(0, group).powerOff()
+	s.Run(5 * time.Second)
+	successor := s.leaderOf(0, group).id
+
+	s, root, group := startWithFarGroup(t, 1)
+	s.cutBoth(root, s.hosts[successor])
+	s.Run(5 * time.Second)
+	s.agree(s.hosts, time.Second)
+	clear(s.ledger.epochs.liveRemoved)
+	leader := s.leaderOf(0, group)
+	leader.powerOff()
+	s.Run(30 * time.Second)
+	s.expectNoLiveRemoved("")
+	s.agree(s.except(leader), time.Second)
+}
+
+// TestDetourIsRememberedInLargeCluster is TestGroupCutOffFromRootGetsEpochs with 64 and with 72 nodes.
+func TestDetourIsRememberedInLargeCluster(t *testing.T) {
+	for _, size := range []int{8, 9} {
+		o := multiGroup(8, size)
+		o.Founders, o.Contacts = 1, 1
+		o.setTiming(100*time.Millisecond, time.Millisecond)
+		w := startCluster(t, o)
+		root, far := w.leaderOf(1, 0), w.Groups[7]
+		for _, a := range w.hostsIn(root.group) {
+			for _, b := range w.hostsIn(far) {
+				w.cutBoth(a, b)
+			}
+		}
+		w.Run(5 * time.Second)
+		for i := range 3 {
+			w.ordinaryMemberOf(w.Groups[1+i]).powerOff()
+			w.within(5*time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-i-1 })
+			epoch, member, since := root.daemon.view.Epoch(), w.ordinaryMemberOf(far), w.Now
+			w.within(time.Minute, func() bool { return member.daemon.view.Epoch() >= epoch })
+			if i > 0 && w.Now-since > 3*w.Interval {
+				t.Errorf("%d nodes: the epoch of crash %d took %v despite a known detour", len(w.hosts), i+1, w.Now-since)
+			}
+			w.Run(5 * time.Second)
+		}
+	}
+}
+
+// TestMemberCutFromLeaderGetsEpochs cuts the path between one member and its leader while the contacts are down. The
+// leader reaches the root, and the member reaches every other running node (G16).
+func TestMemberCutFromLeaderGetsEpochs(t *testing.T) {
+	o := multiGroup(4, 6)
+	o.Kernel, o.Founders, o.Contacts = true, 1, 1
+	s := startCluster(t, o)
+	m, leader := s.ordinaryMemberOf(s.Groups[3]), s.leaderOf(0, s.Groups[3])
+	s.cutBoth(m, leader)
+	s.ranked[0].powerOff()
+	s.Run(2 * time.Minute)
+	if !m.hasValidView() {
+		t.Errorf("%s has no valid view after two minutes (its leader has one: %v)", m.name, leader.hasValidView())
+	}
+}
+
+// TestMemberRemembersItsDetour kills a leader's daemon under the rules of a large cluster. The second epoch must not
+// cost the members their valid view for seconds again.
+func TestMemberRemembersItsDetour(t *testing.T) {
+	o := multiGroup(4, 8)
+	o.Kernel, o.Relays = true, true
+	s := startCluster(t, o)
+	m := s.ordinaryMemberOf(s.Groups[3])
+	s.leaderOf(0, s.Groups[3]).killDaemon()
+	for i := range 2 {
+		s.ordinaryMemberOf(s.Groups[1+i]).powerOff()
+		var invalid time.Duration
+		for range 1000 {
+			if s.Run(10 * time.Millisecond); !m.hasValidView() {
+				invalid += 10 * time.Millisecond
+			}
+		}
+		if i > 0 && invalid > time.Second {
+			t.Errorf("the second epoch left %s without a valid view for %v", m.name, invalid)
+		}
+	}
+}
