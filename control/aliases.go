@@ -90,6 +90,9 @@ type Answer = protocol.Answer
 // AnswerStatus is the verdict in an Answer.
 type AnswerStatus = protocol.AnswerStatus
 
+// Forward describes a message that travels through a third daemon.
+type Forward = protocol.Forward
+
 // Standing describes the role that the sender of a join request has in its group.
 type Standing = protocol.Standing
 

@@ -200,14 +200,14 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestAbandonBesideSurvivingRegister", breaks: "do not agree",
 	},
 	{
-		name: "an abandoned instance stays abandoned although it continues",
+		name:    "an abandoned instance stays abandoned although it continues",
 		patches: []patch{{"internal/node/node.go", "\t\tn.Founder.Abandoned = 0\n", ""}},
-		check: "sim TestAbandonEndsWhenTheInstanceContinues", breaks: "G3",
+		check:   "sim TestAbandonEndsWhenTheInstanceContinues", breaks: "G3",
 	},
 	{
-		name: "an operator can abandon an instance that has not begun",
+		name:    "an operator can abandon an instance that has not begun",
 		patches: []patch{{"internal/bootstrap/operator.go", "min(instance, known))", "instance, known)"}},
-		check: "sim TestAbandonOfFutureInstance", breaks: "G1",
+		check:   "sim TestAbandonOfFutureInstance", breaks: "G1",
 	},
 }
 

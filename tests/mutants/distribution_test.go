@@ -116,13 +116,13 @@ var distributionMutants = []mutant{
 		check:   "sim TestSlowDiskDelaysNoView", breaks: "waits for its disk",
 	},
 	{
-		name: "the root requests a group's state only directly",
+		name:    "the root requests a group's state only directly",
 		patches: []patch{{"internal/hierarchy/group_state_requests.go", "if r.Repeats >= bypassRootAfter {", "if false {"}},
-		check: "sim TestCrashIsPublishedDespiteOneCutPath", breaks: "has been dead",
+		check:   "sim TestCrashIsPublishedDespiteOneCutPath", breaks: "has been dead",
 	},
 	{
-		name: "a successor asks for its slot only directly",
+		name:    "a successor asks for its slot only directly",
 		patches: []patch{{"internal/hierarchy/route.go", "\t\th.noteRedirect(m)\n", ""}},
-		check: "sim TestGroupSurvivesSuccessorWithoutPathToRoot", breaks: "removed",
+		check:   "sim TestGroupSurvivesSuccessorWithoutPathToRoot", breaks: "removed",
 	},
 }

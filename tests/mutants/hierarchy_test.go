@@ -292,8 +292,8 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/leader TestAbandonedRosterDirectsNoHeartbeats", breaks: "abandoned roster",
 	},
 	{
-		name: "the root expects a group to have its own number of rounds",
+		name:    "the root expects a group to have its own number of rounds",
 		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "timeout"}},
-		check: "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
+		check:   "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
 	},
 }

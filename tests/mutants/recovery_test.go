@@ -233,8 +233,8 @@ var recoveryMutants = []mutant{
 		check:   "sim TestDelayedStateWithdrawsNoLaterVote", breaks: "G3",
 	},
 	{
-		name: "a restart admits a node that a record shows to be removed",
+		name:    "a restart admits a node that a record shows to be removed",
 		patches: []patch{{"internal/node/bootstrap.go", "if n.recordShowsRemoval() {", "if false {"}},
-		check: "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
+		check:   "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
 	},
 }

@@ -96,12 +96,13 @@ func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Prop
 	}
 	gone := last.proposal.New.Minus(p.New)
 	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
-		// The removal of nodes that the cluster's view does not contain is harmless.
-		if c := l.removableIn(last, slot); slices.ContainsFunc(c.incarnations, w.reach.inView) {
+		// The cluster's view may not contain the nodes yet. Their removal is harmless unless a later epoch does.
+		switch c := l.removableIn(last, slot); {
+		case len(c.incarnations) == 0:
+		case w.reach.whyKeep(w, c) == "":
 			w.reach.excuse(c)
-			if why := w.reach.whyKeep(w, c); why != "" {
-				w.fail("G12", "a leader proposes to remove %s, although %s", c.name, why)
-			}
+		case slices.ContainsFunc(c.incarnations, w.reach.inView):
+			w.fail("G12", "a leader proposes to remove %s, although %s", c.name, w.reach.whyKeep(w, c))
 		}
 	}
 }

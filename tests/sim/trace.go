@@ -91,7 +91,7 @@ func describeRoster(r *control.Roster) string {
 
 func describeMessage(m *control.Message) string {
 	if f := m.Forward; f != nil {
-		return fmt.Sprintf("forward to %s: %s", f.To, describeMessage(&f.Message))
+		return fmt.Sprintf("forward to %s: %s", f.To, describeMessage(m.Original()))
 	}
 	s := fmt.Sprintf("%s instance %d", m.Kind, m.Instance)
 	if m.Version != 0 {

@@ -32,10 +32,10 @@ type topic struct {
 	holds    bool
 	epoch    bool // whether the message reports a decided view
 	inquiry  bool
+	forward  [3]string // the original sender, the destination and the kind of a forwarded message
 
 	// delta is the payload of a small group state. Each delta builds on the previous one, so none replaces another. If
-	// a large group state is replaced, the receiver requests the missing data. Forwarded messages are never replaced
-	// either.
+	// a large group state is replaced, the receiver requests the missing data.
 	delta *payload
 }
 
@@ -48,10 +48,13 @@ func topicOf(p *payload) topic {
 	if m.Answer != nil {
 		t.status = m.Answer.Status
 	}
+	if f := m.Forward; f != nil {
+		t.forward = [3]string{f.From.RPC, f.To, string(f.Kind)}
+	}
 	if m.Kind == control.MessageWant { // only the newest base matters
 		t.version = 0
 	}
-	if m.Content != nil && !isLargeContent(m) || m.Forward != nil {
+	if m.Content != nil && !isLargeContent(m) {
 		t.delta = p
 	}
 	return t

@@ -34,23 +34,23 @@ func (h *hostState) stopForwarding(to string) {
 }
 
 // forwardCopy sends a copy of a message through the forwarder for its destination, if there is one.
-func (h *hostState) forwardCopy(to string, m *protocol.Message) {
-	for _, f := range h.forwarders {
-		if f.to == to && h.now.Before(f.until) && m.Forward == nil {
-			h.sendMessage(f.via, 0, h.cfg.Group, protocol.Message{Kind: protocol.MessageForward, Forward: &protocol.Envelope{To: to, Message: *m}})
-		}
+func (h *hostState) forwardCopy(to string, m protocol.Message) {
+	i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && h.now.Before(f.until) })
+	if i >= 0 && m.Forward == nil {
+		m.Kind, m.Forward = protocol.MessageForward, &protocol.Forward{To: to, Kind: m.Kind, From: m.From}
+		h.post(h.forwarders[i].via, m)
 	}
 }
 
 // RouteForward passes a message on to its destination, or queues it if that is this host. A message takes only one
 // extra hop, so it cannot circle.
 func (h *Host) RouteForward(m *protocol.Message) protocol.PlaceSet {
-	switch inner := &m.Forward.Message; {
-	case m.Forward.To == h.cfg.Self.RPC:
-		h.forwardThrough(m.From.RPC, inner.From.RPC)
-		h.inbox = append(h.inbox, inner)
-	case inner.From.RPC == m.From.RPC:
-		h.sendMessage(m.Forward.To, 0, h.cfg.Group, protocol.Message{Kind: protocol.MessageForward, Forward: m.Forward})
+	switch f := m.Forward; {
+	case f.To == h.cfg.Self.RPC:
+		h.forwardThrough(m.From.RPC, f.From.RPC)
+		h.inbox = append(h.inbox, m.Original())
+	case f.From.RPC == m.From.RPC:
+		h.sendMessage(f.To, m.Level, m.Group, *m)
 	}
 	return 0
 }

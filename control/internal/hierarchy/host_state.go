@@ -176,7 +176,7 @@ func (h *hostState) post(to string, m protocol.Message) {
 		return
 	}
 	h.out.Messages = append(h.out.Messages, protocol.Envelope{To: to, Message: m})
-	h.forwardCopy(to, &m)
+	h.forwardCopy(to, m)
 }
 
 // sendMessage sends a message about the given group, with the host's node at level 0 as the sender.

@@ -58,7 +58,7 @@ const (
 	MessageOrdered MessageKind = "ordered"
 	// MessageLeft names in Left the nodes that left the group Group gracefully, once the last of them has left.
 	MessageLeft MessageKind = "left"
-	// MessageForward carries in Forward a message whose sender cannot reach the destination directly.
+	// MessageForward carries a message whose sender cannot reach the destination directly.
 	MessageForward MessageKind = "forward"
 )
 

@@ -48,8 +48,22 @@ type Message struct {
 
 	// Left names nodes that left gracefully, in MessageLeft and in the first part of MessageContent.
 	Left []Leaver `json:"left,omitempty"`
-	// Forward is the message that MessageForward carries, with its final destination.
-	Forward *Envelope `json:"forward,omitempty"`
+	// Forward is set in MessageForward. All other fields except Kind and From are those of the original message.
+	Forward *Forward `json:"forward,omitempty"`
+}
+
+// Forward describes a message that travels through a third daemon.
+type Forward struct {
+	To   string      `json:"to"` // To is the RPC address of the destination.
+	Kind MessageKind `json:"kind"`
+	From rules.Peer  `json:"from"`
+}
+
+// Original returns the message that a MessageForward carries.
+func (m *Message) Original() *Message {
+	original := *m
+	original.Kind, original.From, original.Forward = m.Forward.Kind, m.Forward.From, nil
+	return &original
 }
 
 // Standing describes the position of a join request's sender in the group that it asks about. Above level 0 it
@@ -166,10 +180,10 @@ func (m *Message) Validate() error {
 		}
 	}
 	if f := m.Forward; f != nil {
-		if len(f.To) > rules.RPCMax || f.Message.Forward != nil {
-			return fmt.Errorf("message %q from %s: the destination is too long, or the message is forwarded twice", m.Kind, m.From.Name)
+		if len(f.To) > rules.RPCMax {
+			return fmt.Errorf("message %q from %s: the destination's address is too long", m.Kind, m.From.Name)
 		}
-		if err := f.Message.Validate(); err != nil {
+		if err := m.Original().Validate(); err != nil {
 			return fmt.Errorf("forwarded by %s: %w", m.From.Name, err)
 		}
 	}
