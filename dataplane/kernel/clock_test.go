@@ -215,6 +215,19 @@ func (c *clock) bucket(t *testing.T) *netlink.Tbf {
 // must then wake the daemon, which has no deadline. The thread must send the overdue heartbeat, and Stamp must restart
 // the clock and count the lost frames.
 func TestLostClockFramesAreReplaced(t *testing.T) {
+	// The thread also sends an overdue heartbeat if a notification wakes it, and then no silence occurs.
+	for range 5 {
+		wasRestarted := false
+		if t.Run("attempt", func(t *testing.T) { wasRestarted = loseClockFrames(t) }); !wasRestarted {
+			return
+		}
+	}
+	t.Error("the clock restarted without a silence in every attempt")
+}
+
+// loseClockFrames is one attempt of TestLostClockFramesAreReplaced. It returns true if the clock kept ticking or
+// restarted before the silence timer was due, so that the attempt proves nothing.
+func loseClockFrames(t *testing.T) (wasRestarted bool) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
 	leader, c := pair[0], clockBeats(roster)
@@ -246,6 +259,9 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 	for err == nil && wakes[0]&rules.WakeSilent == 0 && plane.Now() < deadline {
 		wakes, err = leader.Wait(deadline) // Do not call Stamp, which would restart the clock.
 	}
+	if err == nil && wakes[0]&rules.WakeSilent == 0 && leader.clock.pace.Ticks >= ticks+5 {
+		return true
+	}
 	if silent := plane.Now().Since(last.BeatAt); err != nil || wakes[0]&rules.WakeSilent == 0 || silent < 3*interval {
 		t.Fatalf("woken by %v %v after the clock's last heartbeat, want %v after ceil(k/2) intervals: %v; pace %+v", wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
 	}
@@ -256,7 +272,7 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 		leader.Stamp(0)
 		d := leader.Describe().Pacing
 		if leader.clock.pace.Ticks >= ticks+5 && d.Lost == clockFrames && d.Ticking && d.Pacer == plane.PacerKernel {
-			return
+			return false
 		}
 		if plane.Now() > deadline || d.Lost > clockFrames {
 			t.Fatalf("the clock did not recover: %+v; pace %+v", d, *leader.clock.pace)
