@@ -138,7 +138,7 @@ func (o *outboxes) touch(box *outbox) {
 // expects more parts.
 func (o *outboxes) release(box *outbox) {
 	box.running = false
-	if box.ctx.Err() == nil && box.failures == 0 && box.filling == nil {
+	if box.ctx.Err() == nil && box.failures == 0 && len(box.waiting) == 0 {
 		table, _ := o.table(box)
 		table.remove(box.to)
 		box.cancel()

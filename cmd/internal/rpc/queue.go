@@ -70,11 +70,13 @@ func (t *transfer) isComplete() bool {
 	return c == nil || len(t.parts) >= c.Parts
 }
 
+// unsent returns the number of parts that are ready to be sent.
+func (t *transfer) unsent() int { return len(t.parts) - t.sent }
+
 // queue holds the messages for one destination.
 type queue struct {
-	current *transfer // the transfer that has begun, if any; it is never replaced
-	waiting []*transfer
-	filling *transfer // the transfer that expects more parts, if any
+	current *transfer   // the transfer that is being sent, if any; it is never replaced
+	waiting []*transfer // the other transfers, including those that have begun and wait for their next part
 }
 
 // add queues a message, and returns the number of messages that it dropped to make room.
@@ -84,7 +86,6 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 		return 0
 	}
 	t := &transfer{topic: topicOf(p), parts: []*payload{p}, queued: now}
-	q.filling = nil
 	if q.current != nil && isLargeContent(&p.message) && q.current.parts[0].holds(&p.message) {
 		return 0 // the receiver repeated its request while the group state is in transit
 	}
@@ -96,66 +97,71 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 		q.waiting = slices.Delete(q.waiting, i, i+1)
 	}
 	if len(q.waiting) >= queueMax {
-		dropped = len(q.waiting[0].parts)
+		dropped = q.waiting[0].unsent()
 		q.waiting = slices.Delete(q.waiting, 0, 1)
 	}
 	q.waiting = append(q.waiting, t)
-	if !t.isComplete() {
-		q.filling = t
-	}
 	return dropped
 }
 
 // addPart appends a later part to its transfer. It ignores the part if the first one was ignored or has failed.
+// Forwarded parts arrive between other messages, so several transfers can be incomplete.
 func (q *queue) addPart(p *payload) {
-	t := q.filling
-	if t == nil || t.topic != topicOf(p) || p.message.Content.Part != len(t.parts) {
-		return
+	topic, c := topicOf(p), p.message.Content
+	for _, t := range append([]*transfer{q.current}, q.waiting...) {
+		if t != nil && t.topic == topic && c.Part == len(t.parts) && t.parts[0].message.Content.Seq == c.Seq {
+			t.parts = append(t.parts, p)
+			return
+		}
 	}
-	if t.parts = append(t.parts, p); t.isComplete() {
-		q.filling = nil
+}
+
+// next returns the transfer to send from, or nil if no part is ready.
+func (q *queue) next() *transfer {
+	if q.current != nil && q.current.unsent() > 0 {
+		return q.current
 	}
+	if i := slices.IndexFunc(q.waiting, func(t *transfer) bool { return t.unsent() > 0 }); i >= 0 {
+		return q.waiting[i]
+	}
+	return nil
 }
 
 // peek returns the next message, or nil if there is none.
 func (q *queue) peek() *payload {
-	switch t := q.current; {
-	case t != nil && t.sent < len(t.parts):
+	if t := q.next(); t != nil {
 		return t.parts[t.sent]
-	case len(q.waiting) > 0:
-		return q.waiting[0].parts[0]
 	}
 	return nil
 }
 
 // pop marks the message that peek returned as in flight.
 func (q *queue) pop() {
-	if t := q.current; t == nil || t.sent == len(t.parts) {
-		q.current = q.waiting[0]
-		q.waiting = slices.Delete(q.waiting, 0, 1)
-	}
+	q.current = q.next()
+	q.waiting = slices.DeleteFunc(q.waiting, func(t *transfer) bool { return t == q.current })
 	q.current.sent++
 }
 
 // delivered records that the message in flight has arrived.
 func (q *queue) delivered() {
-	if t := q.current; t.sent == len(t.parts) && t != q.filling {
-		q.current = nil
+	t := q.current
+	if t.unsent() > 0 {
+		return
+	}
+	if q.current = nil; !t.isComplete() {
+		q.waiting = slices.Insert(q.waiting, 0, t)
 	}
 }
 
 // abort records that the message in flight has failed. It drops the remaining parts of that message, and all messages
 // that were queued before the given time. It returns their number.
 func (q *queue) abort(before time.Time) (dropped int) {
-	dropped = len(q.current.parts) - q.current.sent
-	if q.filling == q.current {
-		q.filling = nil
-	}
+	dropped = q.current.unsent()
 	q.current = nil
 	q.waiting = slices.DeleteFunc(q.waiting, func(t *transfer) bool {
 		stale := t.queued.Before(before)
 		if stale {
-			dropped += len(t.parts)
+			dropped += t.unsent()
 		}
 		return stale
 	})

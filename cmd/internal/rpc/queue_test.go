@@ -159,3 +159,32 @@ func TestSharedContentIsEncodedOnce(t *testing.T) {
 		t.Errorf("the cache holds %d payloads, want %d", len(cache.recent), payloadsMax)
 	}
 }
+
+// TestQueueKeepsInterleavedTransfers queues an epoch of three parts as the root does for a daemon that is both a
+// receiver and the forwarder for another receiver. A forwarder may send each part before the next one arrives.
+func TestQueueKeepsInterleavedTransfers(t *testing.T) {
+	for _, sendsAtOnce := range []bool{false, true} {
+		var q queue
+		var cache payloads
+		sent := map[control.MessageKind]int{}
+		drain := func() {
+			for p := q.peek(); p != nil; p = q.peek() {
+				if p.message.Content.Part == sent[p.message.Kind] {
+					sent[p.message.Kind]++
+				}
+				q.pop()
+				q.delivered()
+			}
+		}
+		for _, m := range content(1, 2, 3, compressMin) {
+			q.add(cache.of(&m), time.Now())
+			m.Kind, m.Forward = control.MessageForward, &control.Forward{To: "far:1", Kind: m.Kind, From: m.From}
+			if q.add(cache.of(&m), time.Now()); sendsAtOnce {
+				drain()
+			}
+		}
+		if drain(); sent[control.MessageContent] != 3 || sent[control.MessageForward] != 3 || len(q.waiting) > 0 {
+			t.Errorf("the queue sent %v in order and keeps %d transfers, want 3 parts of each", sent, len(q.waiting))
+		}
+	}
+}
