@@ -206,8 +206,8 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "an operator can abandon an instance that has not begun",
-		patches: []patch{{"internal/bootstrap/operator.go", "min(instance, known))", "instance, known)"}},
-		check:   "sim TestAbandonOfFutureInstance", breaks: "G1",
+		patches: []patch{{"internal/hierarchy/host.go", "case h.in.Abandon > latest:", "case false:"}},
+		check:   "sim TestAbandonOfFutureInstance", breaks: "G3",
 	},
 }
 

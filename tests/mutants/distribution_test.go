@@ -122,7 +122,12 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a successor asks for its slot only directly",
-		patches: []patch{{"internal/hierarchy/route.go", "\t\th.noteRedirect(m)\n", ""}},
+		patches: []patch{{"internal/hierarchy/forwarding.go", "|| !h.awaitsSlot() {", "|| true {"}},
 		check:   "sim TestGroupSurvivesSuccessorWithoutPathToRoot", breaks: "removed",
+	},
+	{
+		name:    "every forwarded message opens the way back",
+		patches: []patch{{"internal/hierarchy/forwarding.go", "if f.Kind == protocol.MessageWant ||", "if true || f.Kind == protocol.MessageWant ||"}},
+		check:   "sim TestForwardingEndsAfterRepair", breaks: "after the repair",
 	},
 }

@@ -237,4 +237,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go", "if n.recordShowsRemoval() {", "if false {"}},
 		check:   "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
 	},
+	{
+		name:    "a restart keeps a register that a later view has removed",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "case s.Holds != nil && f.wasRemoved(s):", "case false:"}},
+		check:   "sim TestRestartReadmitsNoRemovedNonFounder", breaks: "G4",
+	},
 }

@@ -42,21 +42,26 @@ func startSeven(t *testing.T) (scenario, []*host) {
 	return s, s.hosts
 }
 
-// TestAbandonOfFutureInstance mistypes the number of the instance. The proposer is cut off when it has begun the next
-// instance, so the other founders must wait for it.
+// TestAbandonOfFutureInstance mistypes the number of the instance on two founders in turn. If the first command began
+// the next instance, the second one would abandon it while its proposer is cut off.
 func TestAbandonOfFutureInstance(t *testing.T) {
-	s, n := startSeven(t)
-	each(n, (*host).powerOff)
-	each(n[:2], (*host).powerOn)
-	s.Run(30 * time.Second)
-	n[0].command(control.OrderAbandon, 11)
-	n[1].command(control.OrderAbandon, 11)
-	s.until(s.Now+time.Minute, hasVotes(n[0], 1, n[1]))
-	s.partition(n[0])
-	n[2].powerOn()
-	s.Run(time.Minute)
-	if !n[0].hasValidView() {
-		t.Fatalf("the scenario needs the proposer to continue alone\n%s", s.Describe())
+	for _, first := range []uint32{1, 11} {
+		s, n := startSeven(t)
+		each(n, (*host).powerOff)
+		each(n[:2], (*host).powerOn)
+		s.Run(30 * time.Second)
+		if n[0].command(control.OrderAbandon, first); first == 1 {
+			s.until(s.Now+time.Minute, hasVotes(n[0], 1, n[1]))
+		} else if s.Run(time.Minute); hasVotes(n[0], 1, n[1])() || n[0].hasValidView() {
+			t.Fatal("the founder accepted the number of an instance that has not begun")
+		}
+		s.partition(n[0])
+		s.Run(10 * time.Second)
+		n[1].command(control.OrderAbandon, 11)
+		n[2].powerOn()
+		s.Run(time.Minute)
+		if first == 1 {
+			s.expectOneValidSide(n[0], n[1])
+		}
 	}
-	s.expectOneValidSide(n[0], n[1])
 }

@@ -3,6 +3,8 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"rollcall/control"
 )
 
 func (s scenario) cutBoth(a, b *host) {
@@ -128,5 +130,76 @@ func TestMemberRemembersItsDetour(t *testing.T) {
 		if i > 0 && invalid > time.Second {
 			t.Errorf("the second epoch left %s without a valid view for %v", m.name, invalid)
 		}
+	}
+}
+
+// TestGroupSurvivesSuccessorWithoutPathToContacts cuts the one path between the root and the successor of a group's
+// leader. The root is the only contact that runs (G11).
+func TestGroupSurvivesSuccessorWithoutPathToContacts(t *testing.T) {
+	for _, contacts := range []int{1, 3} {
+		start := func() (scenario, *host, uint16) {
+			o := multiGroup(4, 5)
+			o.Seed, o.Kernel, o.Founders, o.Contacts = 1, true, 1, contacts
+			o.setTiming(100*time.Millisecond, time.Millisecond)
+			s := startCluster(t, o)
+			s.Run(10 * time.Second)
+			for _, h := range s.ranked[1:contacts] {
+				h.powerOff()
+				s.Run(10 * time.Second)
+			}
+			return s, s.leaderOf(1, 0), s.Groups[3]
+		}
+		s, _, group := start()
+		s.leaderOf(0, group).powerOff()
+		s.Run(5 * time.Second)
+		next := s.leaderOf(0, group).id
+
+		s, root, group := start()
+		s.cutBoth(root, s.hosts[next])
+		s.Run(5 * time.Second)
+		clear(s.ledger.epochs.liveRemoved)
+		s.leaderOf(0, group).powerOff()
+		s.Run(2 * time.Minute)
+		if got, want := root.daemon.view.Top.Len(), len(s.hosts)-contacts; got != want {
+			t.Errorf("%d contacts: the root's view has %d of %d live nodes", contacts, got, want)
+			continue
+		}
+		s.expectNoLiveRemoved("")
+	}
+}
+
+// TestForwardingEndsAfterRepair repairs the path between the root and a group's leader while a member of that group
+// keeps rebooting.
+func TestForwardingEndsAfterRepair(t *testing.T) {
+	s, root, group := startWithFarGroup(t, 1)
+	leader, m := s.leaderOf(0, group), s.ordinaryMemberOf(group)
+	s.MessageDelay = 0 // As on a real network, two hops take longer than one.
+	forwarded := 0
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for i := range out.Messages {
+			if out.Messages[i].Message.Kind == control.MessageForward {
+				forwarded++
+			}
+		}
+	}
+	churn := func(times int) {
+		for range times {
+			m.powerOff()
+			s.Run(3 * time.Second)
+			m.powerOn()
+			s.Run(3 * time.Second)
+		}
+	}
+	s.cutBoth(root, leader)
+	churn(1)
+	if forwarded == 0 {
+		t.Fatal("the scenario needs forwarded messages")
+	}
+	s.partition()
+	churn(10)
+	forwarded = 0
+	churn(2)
+	if forwarded > 0 {
+		t.Errorf("%d messages were forwarded more than a minute after the repair", forwarded)
 	}
 }

@@ -65,3 +65,38 @@ func TestDelayedRequestAfterRestart(t *testing.T) {
 		t.Errorf("G4: the removed incarnation of %s is a member again", n[4].name)
 	}
 }
+
+// TestRestartReadmitsNoRemovedNonFounder is TestRestartReadmitsNoRemovedIncarnation for a node that is no founder. The
+// founders query it because it is a contact, or because the record of a founder that was off still lists it.
+func TestRestartReadmitsNoRemovedNonFounder(t *testing.T) {
+	for _, why := range []string{"contact", "outdated record"} {
+		t.Run(why, func(t *testing.T) {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 7, true, 10*time.Second, 3, 3
+			if why == "contact" {
+				o.Contacts = 4
+			}
+			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+			s := startGroupWith(t, o)
+			s.Run(5 * time.Second)
+			cut := s.hosts[3]
+			removed, rest := cut.reg.Incarnation, s.except(cut)
+			running := rest
+			if why != "contact" {
+				s.hosts[0].powerOff()
+				s.Run(5 * time.Second)
+				running = rest[1:]
+			}
+			s.partition(cut)
+			s.agree(running, time.Minute)
+			s.Run(time.Minute)
+			each(running, (*host).powerOff)
+			s.partition()
+			each(rest, (*host).powerOn)
+			s.agree(s.hosts, time.Minute)
+			if cut.reg.Incarnation == removed {
+				t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
+			}
+		})
+	}
+}

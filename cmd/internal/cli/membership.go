@@ -261,7 +261,7 @@ func (a *app) recover(ctx context.Context, confirmed string) error {
 		if s.Awaiting != "" {
 			a.note("Waiting: %s", s.Awaiting)
 		}
-		fmt.Fprintf(a.stderr, "Voters that do not answer will be declared failed. Type the cluster's name to continue: ")
+		fmt.Fprintf(a.stderr, "The nodes that this node is waiting for will be declared failed. Type the cluster's name to continue: ")
 		if confirmed, err = a.readLine(); err != nil {
 			return err
 		}

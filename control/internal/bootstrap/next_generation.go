@@ -100,6 +100,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	for i := range f.States {
 		switch s := &f.States[i]; {
 		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
+		case s.Holds != nil && f.wasRemoved(s):
 		case s.Holds != nil:
 			hold(s.From, s.Holds)
 		default:
@@ -120,6 +121,15 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 		}
 	}
 	return r
+}
+
+// wasRemoved reports whether the evidence contains a later view than a node's register, and that view omits the node.
+// Only founders query, so any other node cannot learn that from a record by itself (G4).
+func (f *Founder) wasRemoved(s *PeerState) bool {
+	e := &f.Evidence
+	return s.Holds.Seq != 0 && e.Epoch > s.Holds.Seq &&
+		!slices.ContainsFunc(e.Voters, func(v record.Voter) bool { return v.Name == s.From.Name }) &&
+		!slices.Contains(e.Joiners, record.Voter{Name: s.From.Name, RPC: s.From.RPC})
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.

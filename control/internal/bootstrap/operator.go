@@ -8,15 +8,19 @@ import (
 
 // A node cannot tell whether a silent host is dead or cut off, so only an operator can release it from waiting for one.
 
-// Abandon declares the instances up to the given one dead, until this node follows a leader again. The command covers
-// only instances that this node knows of, so a number that is too high leaves the next instance protected (G3).
-func (f *Founder) Abandon(n Node, instance uint32) {
+// LatestInstance returns the highest instance that this node has heard of, including those that were only proposed.
+func (f *Founder) LatestInstance(n Node) uint32 {
 	known := max(n.Record().Instance, n.Record().Tried, n.Register().Instance, n.Host().HostInstance)
 	for i := range f.States {
 		s := &f.States[i].state
 		known = max(known, record.LatestInstance(s), s.Record.Tried)
 	}
-	f.Abandoned, f.ignoresDuplicate = max(f.Abandoned, min(instance, known)), true
+	return known
+}
+
+// Abandon declares the instances up to the given one dead, until this node follows a leader again.
+func (f *Founder) Abandon(n Node, instance uint32) {
+	f.Abandoned, f.ignoresDuplicate = max(f.Abandoned, instance), true
 	n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Instance <= instance })
 }
 

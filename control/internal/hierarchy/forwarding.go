@@ -11,7 +11,7 @@ import (
 // bypass it too, or the root would never learn of the group's changes or of its next leader (G11, G16).
 //
 // A daemon whose requests go unanswered therefore sends a copy of each message through a third daemon. The receiver
-// answers along the same path. The first direct message ends that.
+// answers along the same path, until a direct message arrives or the forwarder expires.
 
 // forwarder is the daemon through which another daemon is reached.
 type forwarder struct {
@@ -35,32 +35,50 @@ func (h *hostState) stopForwarding(to string) {
 
 // forwardCopy sends a copy of a message through the forwarder for its destination, if there is one.
 func (h *hostState) forwardCopy(to string, m protocol.Message) {
-	i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && h.now.Before(f.until) })
-	if i >= 0 && m.Forward == nil {
+	if via := h.forwarderFor(to, &m); via != "" && via != to && via != h.cfg.Self.RPC {
 		m.Kind, m.Forward = protocol.MessageForward, &protocol.Forward{To: to, Kind: m.Kind, From: m.From}
-		h.post(h.forwarders[i].via, m)
+		h.post(via, m)
 	}
+}
+
+// forwarderFor returns the daemon through which a message must also be sent, or "". A group's leader whose requests for
+// its slot get no answer tries the members of its group and the contacts in turn.
+func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
+	if m.Forward != nil {
+		return ""
+	}
+	if i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && h.now.Before(f.until) }); i >= 0 {
+		return h.forwarders[i].via
+	}
+	if m.Kind != protocol.MessageJoin || m.Level != 1 || m.Seat || h.leads(0) == nil || !h.awaitsSlot() {
+		return ""
+	}
+	n, turn := h.leads(0), int(h.now.Since(0)/protocol.GroupSlotRetryInterval)+int(h.cfg.Group)
+	if contacts := h.cfg.Contacts; turn%2 == 1 && len(contacts) > 0 {
+		return contacts[protocol.Spread(turn/2, len(contacts))]
+	}
+	return n.AddressAt(memberAt(n.Leader().Proposal().New, turn/2))
+}
+
+// awaitsSlot reports whether the leader above has not answered this host's requests for its group's slot.
+func (h *hostState) awaitsSlot() bool {
+	n := h.nodes[rules.LeaderAt(1)]
+	return n != nil && n.Register().State != rules.RegisterMember &&
+		h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.GroupSlotRetryInterval
 }
 
 // RouteForward passes a message on to its destination, or queues it if that is this host. A message takes only one
-// extra hop, so it cannot circle.
+// extra hop, so it cannot circle. That also covers a contact that is configured under another address than its own.
 func (h *Host) RouteForward(m *protocol.Message) protocol.PlaceSet {
-	switch f := m.Forward; {
-	case f.To == h.cfg.Self.RPC:
-		h.forwardThrough(m.From.RPC, f.From.RPC)
-		h.inbox = append(h.inbox, m.Original())
-	case f.From.RPC == m.From.RPC:
+	f := m.Forward
+	if f.To != h.cfg.Self.RPC && f.From.RPC == m.From.RPC {
 		h.sendMessage(f.To, m.Level, m.Group, *m)
+		return 0
 	}
+	// Only messages that need an answer open the way back. Two daemons would otherwise renew each other's forwarders.
+	if f.Kind == protocol.MessageWant || f.Kind == protocol.MessageJoin || f.Kind == protocol.MessageRoster {
+		h.forwardThrough(m.From.RPC, f.From.RPC)
+	}
+	h.inbox = append(h.inbox, m.Original())
 	return 0
-}
-
-// noteRedirect makes a group's leader ask for its slot through the daemon that has redirected it, if the leader above
-// does not answer.
-func (h *hostState) noteRedirect(m *protocol.Message) {
-	n := h.nodes[rules.LeaderAt(m.Level)]
-	if n != nil && n.Register().State != rules.RegisterMember &&
-		h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.GroupSlotRetryInterval {
-		h.forwardThrough(m.From.RPC, m.Answer.Leader)
-	}
 }

@@ -129,7 +129,7 @@ func (d *distributor) requestChild(h *hostState, level uint8, n *node.Handle, sl
 	r.At = h.now
 	h.wakeAt(h.now.Add(requestPause))
 	if r.Repeats >= bypassRootAfter {
-		h.forwardThrough(n.AddressAt(memberAt(n.Leader().Proposal().New, int(r.Repeats))), n.AddressAt(slot))
+		h.forwardThrough(n.AddressAt(memberAt(n.Leader().Proposal().New, int(r.Repeats)+int(slot))), n.AddressAt(slot))
 	}
 	d.request(h, n.AddressAt(slot), level-1, n.Config().Group*rules.PerBranch+slot, nil)
 }

@@ -49,7 +49,7 @@ func NewHost(c protocol.HostConfig) *Host {
 func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	h.now, h.in, h.out = now, &in, protocol.HostOutput{}
 	h.deadline = rules.MaxTime
-	h.refuseToAbandon()
+	h.checkAbandon()
 	h.syncNodes()
 	if in.Message != nil {
 		h.inbox = append(h.inbox, in.Message)
@@ -109,18 +109,29 @@ func (h *Host) superviseChildren() {
 	}
 }
 
-// refuseToAbandon rejects OrderAbandon while members of the instance report that they follow a leader, unless the
-// operator forces it.
-func (h *Host) refuseToAbandon() {
-	founder := h.nodes[rules.SeatAt(h.cfg.Top)]
-	if h.in.Order != protocol.OrderAbandon || h.in.Force || founder == nil {
+// checkAbandon rejects OrderAbandon for an instance that has not begun, which would leave the next one unprotected
+// (G3). Unless the operator forces it, it also rejects the order while members report that they follow a leader.
+func (h *Host) checkAbandon() {
+	if h.in.Order != protocol.OrderAbandon {
 		return
 	}
-	if missing := founder.Founder().DescribeRunningInstance(h.now); missing != "" {
+	latest, missing := uint32(0), ""
+	if n := h.nodes[rules.SeatAt(h.cfg.Top)]; n != nil {
+		latest, missing = n.Founder().LatestInstance(), n.Founder().DescribeRunningInstance(h.now)
+	}
+	why := ""
+	switch {
+	case missing != "" && !h.in.Force:
+		why = fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing)
+	case latest == 0:
+		h.in.Abandon = 0 // The order then only overrides the warning about a duplicate cluster.
+	case h.in.Abandon > latest:
+		why = fmt.Sprintf("instance %d has not begun: the latest that this node knows is %d; `rollcall status` shows the number",
+			h.in.Abandon, latest)
+	}
+	if why != "" {
 		h.in.Order = protocol.OrderNone
-		h.out.Events = append(h.out.Events, protocol.Event{
-			Kind: protocol.EventRefused, Why: fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing),
-		})
+		h.out.Events = append(h.out.Events, protocol.Event{Kind: protocol.EventRefused, Why: why})
 	}
 }
 

@@ -59,9 +59,6 @@ func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 	if m.Seat {
 		return h.nodeAt(rules.SeatAt(m.Level))
 	}
-	if m.Answer.Status == protocol.AnswerRedirect && m.Level > 0 {
-		h.noteRedirect(m)
-	}
 	return h.nodeAt(rules.LeaderAt(m.Level))
 }
 

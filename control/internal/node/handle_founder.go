@@ -59,3 +59,8 @@ func (f FounderHandle) CountRequest(now rules.Time, m *protocol.Message) (relay 
 	f.node.Founder.CountWaiting(f.node.ForBootstrap(), now, m.From.Name)
 	return ""
 }
+
+// LatestInstance returns the highest instance that the node has heard of.
+func (f FounderHandle) LatestInstance() uint32 {
+	return f.node.Founder.LatestInstance(f.node.ForBootstrap())
+}
