@@ -95,7 +95,9 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 // TestLastMemberAnnouncesRemovalBeforeLeaving checks that the last member does not leave until the node that it removed
 // has learned of the removal.
 func TestLastMemberAnnouncesRemovalBeforeLeaving(t *testing.T) {
-	s := startGroup(t, 2, 2)
+	o := defaults(2)
+	o.Hosts, o.Founders, o.Contacts = 2, 1, 1 // A founder would also learn of its removal from the other one's record.
+	s := startGroupWith(t, o)
 	last, leaver := s.leader(), s.followers(1)[0]
 	s.Loss = 1 // Only frames are dropped, so leave messages still arrive.
 	leaver.command(control.OrderLeave, 0)

@@ -173,8 +173,8 @@ func TestLeaverDoesNotHideRemovalsFromRoot(t *testing.T) {
 		group = s.Groups[2]
 	}
 	leader, leaver := s.leaderOf(0, group), s.ordinaryMemberOf(group)
-	s.cut(root.id, leader.id, true)
-	s.cut(leader.id, root.id, true)
+	s.cutBoth(root, leader)
+	leader.dropMessages = true // A message could otherwise be forwarded.
 	s.Run(time.Second)
 	leaver.command(control.OrderLeave, 0)
 	if !s.within(3*time.Second, func() bool { return allShowSize([]*host{root}, len(s.hosts)-1) }) {
