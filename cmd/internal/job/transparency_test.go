@@ -108,9 +108,25 @@ func TestSignalsReachTheCommand(t *testing.T) {
 }
 
 func TestIgnoredSignalsStayIgnored(t *testing.T) {
-	cmd := wrap(t, "sh", "-c", "kill -HUP $$; kill -INT $$")
-	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", `trap '' HUP INT; exec "$@"`, "sh"}, cmd.Args...)
-	check(t, cmd.Run())
+	cmd := wrap(t, "sh", "-c", "for s in HUP INT USR1 PIPE 40; do kill -$s $$; done; kill -USR2 $$")
+	ignore(cmd, "HUP INT USR1 PIPE 40")
+	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 128+int(syscall.SIGUSR2) {
+		t.Errorf("got %v, want death by the only signal that is not ignored", cmd.ProcessState)
+	}
+}
+
+// ignore runs a command from a shell that ignores signals.
+func ignore(cmd *exec.Cmd, signals string) {
+	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", `trap '' ` + signals + `; "$@"; exit`, "sh"}, cmd.Args...)
+}
+
+// TestIgnoredSignalReachesCommandThatHandlesIt repeats the signal, because the wrapper ignores it during the start.
+func TestIgnoredSignalReachesCommandThatHandlesIt(t *testing.T) {
+	cmd := wrap(t, "env", "--default-signal=USR1", "sh", "-c", `trap 'exit 7' USR1; while kill -USR1 $PPID; do sleep 0.02; done`)
+	ignore(cmd, "USR1")
+	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 7 {
+		t.Errorf("got %v, want the exit code of the trap", cmd.ProcessState)
+	}
 }
 
 func TestCommandIsFoundWithoutPath(t *testing.T) {

@@ -100,7 +100,7 @@ func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children
 }
 
 func (w *wrapper) forward(s syscall.Signal) {
-	if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT {
+	if (s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
 	if w.tree != nil {

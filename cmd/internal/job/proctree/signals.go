@@ -3,7 +3,6 @@ package proctree
 import (
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 	"unsafe"
@@ -24,26 +23,17 @@ var forwarded = func() []syscall.Signal {
 	return list
 }()
 
-// ignoredAtStart lists the signals that the process inherited as ignored, for example from nohup. It is initialized
-// before main can install a handler. The Go runtime preserves this state only for these two signals.
-var ignoredAtStart = slices.DeleteFunc([]os.Signal{unix.SIGHUP, unix.SIGINT}, func(s os.Signal) bool { return !signal.Ignored(s) })
+// received holds the signals that wait to be forwarded.
+var received = make(chan os.Signal, 64)
 
-// keepIgnoredSignals removes the handlers of the signals in ignoredAtStart, so that a command inherits them as ignored.
-func keepIgnoredSignals() {
-	for _, s := range ignoredAtStart {
-		signal.Ignore(s)
-	}
-}
-
-// Signals returns a channel with the signals that a wrapper must forward to its command. If SIGHUP or SIGINT was
-// ignored at the start, it stays ignored, also for the command.
+// Signals returns a channel with the signals that a wrapper must forward to its command.
 func Signals() <-chan os.Signal {
-	received := make(chan os.Signal, 64)
 	for _, s := range forwarded {
 		signal.Notify(received, s)
 	}
 	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // A closed standard error must not end the wrapper.
-	keepIgnoredSignals()
+	// Until a command starts, an ignored signal must not cancel the preparation.
+	passOnIgnored()
 	return received
 }
 

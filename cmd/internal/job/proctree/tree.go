@@ -33,6 +33,7 @@ func Start(argv, env []string, stdin uintptr) (*Tree, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become a child subreaper: %w", err)
 	}
+	defer passOnIgnored()()
 	t := &Tree{inherited: childLister()(os.Getpid())}
 	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{stdin, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
 	err := execute(argv, func(path string, argv []string) (err error) {
@@ -47,7 +48,7 @@ func Start(argv, env []string, stdin uintptr) (*Tree, error) {
 
 // Become replaces the calling process with a command. It returns only if it fails.
 func Become(argv, env []string) error {
-	keepIgnoredSignals()
+	defer passOnIgnored()()
 	return execute(argv, func(path string, argv []string) error { return syscall.Exec(path, argv, env) })
 }
 
