@@ -69,7 +69,7 @@ func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
 var labs atomic.Int32
 
 // launchSite starts a lab that n02 leads. By default it has four nodes, heartbeats every 50 ms, and the daemon's own
-// settings for quarantine. Jobs run as an ordinary user, unless their runtime is in the checkout, which may be private.
+// settings for quarantine. Jobs run as an ordinary user, unless their runtime is in a private checkout.
 func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace time.Duration) *jobs.Site {
 	t.Helper()
 	if binaries == "" {
@@ -78,11 +78,22 @@ func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace tim
 	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("m%dx%d", os.Getpid(), labs.Add(1)), filepath.Join(binaries, "rollcalld"), true
 	o.Nodes, o.Interval = cmp.Or(o.Nodes, 4), cmp.Or(o.Interval, 50*time.Millisecond)
 	o.Extra = fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace)
-	runtime.Unprivileged = !slices.ContainsFunc(slices.Collect(maps.Values(runtime.Commands)), filepath.IsAbs)
+	runtime.Unprivileged = !slices.ContainsFunc(slices.Collect(maps.Values(runtime.Commands)), isPrivate)
 	site, err := jobs.Launch(t.Context(), io.Discard, o, runtime)
 	must.Do(t, err)
 	t.Cleanup(func() { must.Do(t, site.Down()) })
 	return site
+}
+
+// isPrivate reports whether an absolute path leads through a file or directory that other users cannot use.
+func isPrivate(path string) bool {
+	const othersReadAndExecute = 0o005
+	for ; filepath.IsAbs(path) && path != "/"; path = filepath.Dir(path) {
+		if info, err := os.Stat(path); err != nil || info.Mode()&othersReadAndExecute != othersReadAndExecute {
+			return true
+		}
+	}
+	return false
 }
 
 // newJob returns a rig with a new job on an existing lab.

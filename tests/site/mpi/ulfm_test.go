@@ -26,9 +26,10 @@ func startULFM(t *testing.T) (*rig, *jobs.Script) {
 		Commands: map[string]string{"mpirun": filepath.Join(prefix, "bin/mpirun")},
 		Env:      slices.Concat(jobs.OpenMPI.Env, []string{"PRTE_MCA_hwloc_default_binding_policy=none"}),
 	}, shortGrace)
-	source, err := filepath.Abs("../../../docs/integrations/ulfm-notify.c")
+	source, err := os.ReadFile("../../../docs/integrations/ulfm-notify.c")
 	must.Do(t, err)
-	r.expectExit(r.start("n01", "cc -Wall -Werror -o ulfm-notify '"+source+"' $(pkg-config --cflags --libs pmix)"), 0)
+	must.Do(t, r.Write("ulfm-notify.c", string(source)))
+	r.expectExit(r.start("n01", "cc -Wall -Werror -o ulfm-notify ulfm-notify.c $(pkg-config --cflags --libs pmix)"), 0)
 	must.Do(t, r.Write("hosts", openMPI.hosts))
 	return r, r.launch(documentedScript(t, "ULFM"))
 }
