@@ -15,10 +15,9 @@ import (
 const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
 it has rebooted, or has been out of the view for the grace period and does not answer. All
 processes of the job then get SIGTERM, and SIGKILL at most a second later. The exit code is 75. A
-Slurm batch job is requeued if this is its last command, or if --restart is given for a known
-launcher. Without a loss, the standard streams, signals and exit code are those of the command. The
-processes on a node that is cut off are paused, and continue if the job has not been restarted. No
-privileges are needed.
+Slurm batch job is requeued, unless its script handles that code. Without a loss, the standard
+streams, signals and exit code are those of the command. The processes on a node that is cut off
+are paused, and continue if the job has not been restarted. No privileges are needed.
 
 With --restart, the command starts again on the remaining nodes. If it is srun, mpirun, mpiexec or
 torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes default to those in the

@@ -151,6 +151,13 @@ func (c *cluster) observe(now time.Duration) policy.View {
 	return policy.View{Instance: v.Instance, Epoch: v.Epoch, LeaseEnd: now + lease, Incarnations: c.incarnations}
 }
 
+// ownView returns a function like observe that describes only the local node. It may run concurrently with observe.
+func (c *cluster) ownView() func(now time.Duration) policy.View {
+	own := &cluster{reader: c.reader}
+	own.watch(&policy.Config{Nodes: []policy.Node{{Name: c.self, Watched: true}}})
+	return own.observe
+}
+
 // notifyChanges calls changed after each new view, until ctx is done.
 func (c *cluster) notifyChanges(ctx context.Context, changed func()) {
 	var last *view.View

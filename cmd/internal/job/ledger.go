@@ -157,6 +157,9 @@ func (l *directory) read() (*policy.Ledger, error) {
 		if exists["permit."+node] || !exists["pauses."+node] { // A peer that does not pause needs as long to stop.
 			snapshot.Permitted = append(snapshot.Permitted, i)
 		}
+		if !exists["joined."+node] {
+			snapshot.Missing = append(snapshot.Missing, i)
+		}
 		if exists["unfenced."+node] {
 			snapshot.Unfenced = append(snapshot.Unfenced, i)
 		}

@@ -2,7 +2,10 @@ package job
 
 import (
 	"context"
+	"os"
+	"os/signal"
 	"slices"
+	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
@@ -11,10 +14,14 @@ import (
 )
 
 const (
+	// guardStepName is the name of the guards' steps in Slurm.
+	guardStepName = "rollcall-guard"
 	// guardStartTimeout limits how long a start waits for its guards.
 	guardStartTimeout = 20 * time.Second
 	// guardExitTimeout limits how long a wrapper waits for srun to collect its guards. srun waits for a dead node.
 	guardExitTimeout = time.Second
+	// jobEndTimeout limits how long a wrapper waits for Slurm to end a job that the wrapper has requeued or canceled.
+	jobEndTimeout = 30 * time.Second
 	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
 	// that succeeds ends the others.
 	requeueSpread = 5 * time.Second
@@ -37,7 +44,7 @@ func (g *slurmGuards) cover(p *policy.Plan) {
 		return
 	}
 	env := []string{handoffVariable + "=" + g.newHandoff(p).encode()}
-	steps, err := g.slurm.StartHelpers(g.ctx, missing, "rollcall-guard", g.ownCommand(GuardCommand, stepMode), env)
+	steps, err := g.slurm.StartHelpers(g.ctx, missing, guardStepName, g.ownCommand(GuardCommand, stepMode), env)
 	g.steps = append(g.steps, steps...)
 	for began := time.Now(); err == nil && len(missing) > 0 && time.Since(began) < guardStartTimeout && !haveExited(steps); {
 		time.Sleep(10 * time.Millisecond)
@@ -93,15 +100,24 @@ func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
 	if err != nil {
 		return a
 	}
+	var used []string
+	if s.config.UsesSubset {
+		used = s.slurm.OwnStepNodes(ctx, guardStepName)
+	}
 	slices.Sort(status.Nodes)
+	slices.Sort(used)
 	for i, name := range s.slurmNames {
-		if _, found := slices.BinarySearch(status.Nodes, name); !found {
+		if _, found := slices.BinarySearch(used, name); found {
+			a.Used = append(a.Used, i)
+		}
+		if _, found := slices.BinarySearch(status.Nodes, name); !found || status.WasRequeued {
 			a.Removed = append(a.Removed, i)
 		}
 		if name == status.BatchHost {
 			a.Vital = append(a.Vital, i)
 		}
 	}
+	slices.Sort(a.Used)
 	return a
 }
 
@@ -125,18 +141,28 @@ func (s *setup) requeue() {
 		time.Sleep(requeueDelay(s.config.Self))
 	}
 	ctx := context.Background()
-	isScriptLost := s.isBatchHostMissing(ctx)
-	// A script that continues after the wrapper may handle the exit code itself, unless the wrapper is in charge of the
-	// restarts of a launcher's line.
-	isInCharge := s.Restarts > 0 && (s.line != nil || s.unclear != nil) && !s.usesJobVariables()
-	if !isScriptLost && !isInCharge && !s.slurm.EndsWithWrapper(ctx, s.Command[0]) {
+	isScriptLost, sequel := s.isBatchHostMissing(ctx), s.slurm.SequelOf(ctx, s.Command[0], CodeLost)
+	if sequel == slurm.Handles && !isScriptLost && !s.isInCharge() {
 		return
 	}
-	if done, err := s.slurm.Requeue(ctx, isScriptLost); err != nil {
+	ended := make(chan os.Signal, 1)
+	signal.Notify(ended, syscall.SIGTERM)
+	outcome, err := s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores)
+	if err != nil {
 		s.log.printf("warning: requeue the job: %v", err)
-	} else if done {
-		s.log.printf("requeued the job")
+	} else if outcome != "" {
+		s.log.printf("%s the job", outcome)
+		select { // The script must not continue as if the command had finished.
+		case <-ended:
+		case <-time.After(jobEndTimeout):
+		}
 	}
+}
+
+// isInCharge reports whether the wrapper restarts a launcher's line on the whole allocation. The job then has --no-kill
+// for the wrapper's sake, and no other step can continue.
+func (s *setup) isInCharge() bool {
+	return s.Restarts > 0 && s.line != nil && !s.usesJobVariables() && len(s.slurmNames) == len(s.slurm.Nodes())
 }
 
 // isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.

@@ -69,7 +69,8 @@ type server struct {
 
 	mutex       sync.Mutex
 	registry    *policy.Registry
-	published   policy.Ledger // published is the summary that the guards were last sent.
+	ownView     func(now time.Duration) policy.View // ownView returns a view whose only node is the launcher's.
+	published   policy.Ledger                       // published is the summary that the guards were last sent.
 	sessions    map[*session]bool
 	connections map[string]int // connections counts the open connections of each guard.
 	strangers   []net.Conn     // strangers lists the connections that have sent no request yet, oldest first.
@@ -84,7 +85,7 @@ type session struct {
 }
 
 // serveGuards listens on a free port until ctx is done.
-func serveGuards(ctx context.Context, s *setup) (*server, error) {
+func serveGuards(ctx context.Context, s *setup, ownView func(now time.Duration) policy.View) (*server, error) {
 	// Keepalive probes would end the connections of a job that is only paused.
 	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(ctx, "tcp", ":0")
 	if err != nil {
@@ -94,6 +95,7 @@ func serveGuards(ctx context.Context, s *setup) (*server, error) {
 	v := &server{
 		secret: rand.Text(), positions: map[string]int{}, began: time.Now(), registry: policy.NewRegistry(s.config),
 		sessions: map[*session]bool{}, connections: map[string]int{}, strangersMax: strangersMin + len(s.config.Nodes),
+		ownView: ownView,
 	}
 	v.published = v.registry.Summary()
 	for i, name := range s.slurmNames {
@@ -195,7 +197,7 @@ func (v *server) close(s *session, guard string, hasExited bool) {
 	close(s.changed)
 	if v.connections[guard]--; v.connections[guard] == 0 && hasExited {
 		delete(v.connections, guard)
-		v.registry.Drop(guard)
+		v.registry.Drop(guard, v.observe())
 	}
 }
 
@@ -215,7 +217,7 @@ func (v *server) notify(s *session) {
 // publish notifies the guards if the summary has changed. The caller must hold the mutex.
 func (v *server) publish() {
 	now, before := v.registry.Summary(), v.published
-	if now.Plan.Restarts == before.Plan.Restarts && now.Stopping == before.Stopping && now.Ended == before.Ended {
+	if now.Plan.Restarts == before.Plan.Restarts && now.Stopping == before.Stopping && now.Ended == before.Ended && now.Poll == before.Poll {
 		return
 	}
 	v.published = now
@@ -235,7 +237,14 @@ func (v *server) answer(guard string, r request) policy.Ledger {
 	if !known {
 		node = -1
 	}
-	return v.registry.Answer(guard, node, r.Sync, time.Since(v.began))
+	return v.registry.Answer(guard, node, r.Sync, v.observe())
+}
+
+// observe shows the current view to the registry, and returns the time. The caller must hold the mutex.
+func (v *server) observe() time.Duration {
+	now := time.Since(v.began)
+	v.registry.Observe(v.ownView(now), now)
+	return now
 }
 
 func (v *server) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error) {

@@ -13,11 +13,13 @@ import (
 
 // startServer serves the guards of a job with the nodes a and b, and returns what they need to connect.
 func startServer(ctx context.Context, t testing.TB) (*server, *handoff) {
-	s := &setup{cluster: &cluster{self: "a"}, config: policy.Config{Nodes: []policy.Node{{Name: "a"}, {Name: "b"}}}}
+	s := &setup{cluster: &cluster{self: "a"}, config: policy.Config{Nodes: []policy.Node{{Name: "a"}, {Name: "b"}}, Candidates: 2, MaxNodes: 2}}
 	s.cluster.addresses.Store("a", "127.0.0.1:1")
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	t.Cleanup(cancel)
-	v, err := serveGuards(ctx, s)
+	v, err := serveGuards(ctx, s, func(time.Duration) policy.View {
+		return policy.View{LeaseEnd: time.Hour, Incarnations: []uint64{1}}
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +57,18 @@ func TestGuardStaysRegisteredWhileItReconnects(t *testing.T) {
 	}
 	if v.end(); !receive(t, unasked).Ended {
 		t.Error("the guard was not notified of the end")
+	}
+}
+
+func TestLauncherWithoutLeasePollsItsGuards(t *testing.T) {
+	v, h := startServer(t.Context(), t)
+	v.mutex.Lock()
+	v.ownView = func(time.Duration) policy.View { return policy.View{} }
+	v.mutex.Unlock()
+	unasked := make(chan *policy.Ledger, 8)
+	_, err := newLink(h, "b", func(snapshot *policy.Ledger) { unasked <- snapshot }).sync(t.Context(), &policy.Sync{})
+	if check(t, err); receive(t, unasked).Poll != 1 {
+		t.Error("the guard was not polled")
 	}
 }
 

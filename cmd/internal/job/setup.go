@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"slices"
@@ -37,6 +38,8 @@ type setup struct {
 	// guardsHoldCPUs is true if Slurm would make the command's steps wait for the CPUs of the guards' step.
 	guardsHoldCPUs bool
 
+	hasDefaultDir bool // hasDefaultDir is true if the wrapper has chosen Dir itself.
+
 	directory *directory // directory is nil unless the wrapper is a peer.
 	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
 }
@@ -64,6 +67,12 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 	s.readLine()
 	if s.hosts, err = s.readHosts(); err != nil {
 		return err
+	}
+	if err := s.checkNodes(); err != nil {
+		s.rejectLine(err)
+		if s.hosts, err = s.readHosts(); err != nil {
+			return err
+		}
 	}
 	if s.cluster, err = openCluster(ctx, s.Socket); ctx.Err() != nil {
 		return ctx.Err()
@@ -99,8 +108,29 @@ func (s *setup) readLine() {
 		s.line.Hosts, s.unclear = hostfile.Read(s.line.Hostfile)
 	}
 	if s.unclear != nil {
-		s.line, s.unclear = nil, fmt.Errorf("cannot adjust the %s command for a restart: %w", s.Command[0], s.unclear)
+		s.rejectLine(s.unclear)
 	}
+}
+
+func (s *setup) rejectLine(cause error) {
+	s.line, s.unclear = nil, fmt.Errorf("cannot adjust the %s command for a restart: %w", s.Command[0], cause)
+}
+
+// checkNodes returns an error if the first start would leave the choice of its nodes to Slurm. It does not if the
+// wrapper keeps spares, because it then names the nodes.
+func (s *setup) checkNodes() error {
+	all := make([]int, len(s.hosts.Hosts))
+	for i := range all {
+		all[i] = i
+	}
+	if s.line == nil || s.slurm == nil || s.namesNodes() || s.MaxNodes > 0 && s.MaxNodes < len(all) {
+		return nil
+	}
+	size := launch.Size{Nodes: len(all), Slots: s.hosts.Slots(all)}
+	if len(all) == len(s.slurm.Nodes()) { // No further node exists.
+		size.Slots = math.MaxInt
+	}
+	return s.line.CheckNodes(size)
 }
 
 // isSlurmTask reports whether srun has started this wrapper as one of several tasks.
@@ -184,6 +214,7 @@ func (s *setup) chooseRole() error {
 		if s.slurm.StepTasks > len(s.slurm.StepNodes) {
 			return errors.New("srun has started several wrappers on each node; put rollcall run in front of srun, or use --ntasks-per-node=1")
 		}
+		s.hasDefaultDir = true
 		s.Dir = fmt.Sprintf(".rollcall-job-%s.%s.%s", s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
 	}
 	isListed := c.Self >= 0 && c.Self < c.Candidates
@@ -200,6 +231,7 @@ func (s *setup) chooseRole() error {
 		c.Role, c.TrustsSuccess = policy.Rank, true
 	}
 	c.Scheduled = s.slurmNames != nil && c.Role != policy.Rank
+	c.UsesSubset = c.Scheduled && c.Role == policy.Launcher && c.Restarts == 0 && s.unclear != nil && launch.IsSrun(s.Command)
 	return nil
 }
 

@@ -96,6 +96,31 @@ func TestNamedNodesKeepTheirSlurmTasks(t *testing.T) {
 	}
 }
 
+func TestStepOnNodesOfSlurmsChoiceIsNotRestarted(t *testing.T) {
+	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4] SLURMD_NODENAME=n1 SLURM_NTASKS=32 SLURM_TASKS_PER_NODE=8(x4)"
+	for _, c := range []struct {
+		line     string
+		maxNodes int
+		restarts bool
+	}{
+		{"srun -N1 --exact ./app", 0, false},
+		{"srun -n3 ./app", 0, false},
+		{"srun -w n[1-2] -n 32 ./app", 0, false},
+		{"srun -w n[1-2] ./app", 0, false},
+		{"srun -w n[1-3] -N2 ./app", 0, false},
+		{"srun -w n[1-2] -n 16 ./app", 0, true},
+		{"srun -w n[1-2] -N2 -n 32 ./app", 0, true},
+		{"srun -w n[1-4] -n 64 ./app", 0, true},
+		{"srun -x n4 -N3 ./app", 0, true},
+		{"srun -N3 ./app", 3, true},
+	} {
+		s, err := prepareWith(t, Options{Restarts: 1, MaxNodes: c.maxNodes, Command: strings.Fields(c.line)}, job)
+		if check(t, err); (s.config.Restarts == 1) != c.restarts || !c.restarts && len(s.config.Nodes) != 4 {
+			t.Errorf("%s: got %d restarts on %v: %v", c.line, s.config.Restarts, s.config.Nodes, s.unclear)
+		}
+	}
+}
+
 func TestLedgerKeepsTheFirstPlan(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "job")
 	for self := range 2 {
@@ -125,6 +150,30 @@ func TestDirectoryReportsPeersThatMayKeepRunning(t *testing.T) {
 		snapshot, err := l.sync(t.Context(), &policy.Sync{Permit: len(want) == 2})
 		if check(t, err); !slices.Equal(snapshot.Permitted, want) || !slices.Equal(snapshot.Unfenced, []int{0}) || snapshot.Stopping {
 			t.Errorf("got %+v, want permits for %v", snapshot, want)
+		}
+	}
+}
+
+func TestDirectoryReportsPeersThatHaveNotJoined(t *testing.T) {
+	l, err := joinDirectory(t.TempDir(), "options", 1, 3)
+	check(t, err)
+	snapshot, err := l.sync(t.Context(), &policy.Sync{})
+	if check(t, err); !slices.Equal(snapshot.Missing, []int{0, 2}) {
+		t.Errorf("got %+v", snapshot)
+	}
+}
+
+// TestOnlyUnusableDefaultDirectoryLetsJobRun uses a working directory in which not even root can create files.
+func TestOnlyUnusableDefaultDirectoryLetsJobRun(t *testing.T) {
+	t.Chdir("/proc")
+	const task = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2] SLURMD_NODENAME=n1 SLURM_STEP_ID=0 SLURM_STEP_NUM_TASKS=2"
+	for _, dir := range []string{"", "given"} {
+		s, err := prepareWith(t, Options{Restarts: 1, Dir: dir, Command: []string{"true"}}, task)
+		check(t, err)
+		s.log = newLogger(io.Discard)
+		defer s.log.flush()
+		if err := s.joinPeers(); (err == nil) != (dir == "") || err == nil && (s.config.Role != policy.Rank || s.config.Restarts > 0) {
+			t.Errorf("--job-dir %q: got the role %d, %v", dir, s.config.Role, err)
 		}
 	}
 }

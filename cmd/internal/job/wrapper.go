@@ -41,6 +41,9 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	if err := w.connect(ctx, l); err != nil {
 		return Result{}, err
 	}
+	if s.config.Role == policy.Rank && s.config.Self >= s.config.MaxNodes && s.hasDefaultDir {
+		return Result{}, nil // No restart needs this spare.
+	}
 	w.announce(preparation)
 	if s.cluster != nil && s.config.Restarts > 0 {
 		w.input = newInput(syscall.Stdin)
@@ -64,12 +67,11 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 	l.work, l.readAllocation = w, w.readAllocation
 	switch c := &w.config; {
 	case c.Role == policy.Peer:
-		if w.directory, err = joinDirectory(w.Dir, w.description(), c.Self, c.Candidates); err == nil && w.cluster == nil {
-			err = w.directory.markUnfenced()
+		if err = w.joinPeers(); w.directory != nil {
+			l.ledger = w.directory
 		}
-		l.ledger = w.directory
 	case c.Role == policy.Launcher && w.cluster != nil:
-		w.server, err = serveGuards(ctx, w.setup)
+		w.server, err = serveGuards(ctx, w.setup, w.cluster.ownView())
 		if l.ledger = w.server; c.Scheduled && len(c.Nodes) > 1 {
 			w.guards, w.guardsHoldCPUs = &slurmGuards{setup: w.setup, ctx: ctx}, !slurm.SharesEverything(ctx)
 		}
@@ -78,6 +80,28 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 		l.watch(ctx, w.cluster)
 	}
 	return err
+}
+
+// joinPeers joins the job's directory. A plain job needs no directory, so the job runs without restarts if the default
+// one is not usable.
+func (s *setup) joinPeers() error {
+	c := &s.config
+	d, err := joinDirectory(s.Dir, s.description(), c.Self, c.Candidates)
+	if err == nil && s.cluster == nil {
+		err = d.markUnfenced()
+	}
+	if err == nil {
+		s.directory = d
+	}
+	if err == nil || !s.hasDefaultDir {
+		return err
+	}
+	s.log.printf("warning: the job runs, but will not restart: %v; set --job-dir to a new directory on a shared file system", err)
+	s.Restarts, c.Restarts, c.Role, c.Scheduled = 0, 0, policy.Rank, false
+	if s.cluster != nil {
+		s.cluster.watch(c)
+	}
+	return nil
 }
 
 func childSignals() <-chan os.Signal {

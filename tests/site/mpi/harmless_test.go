@@ -80,7 +80,7 @@ func TestWrappedJobOutlastsWhatPlainJobOutlasts(t *testing.T) {
 
 	t.Log("the whole network fails")
 	must.Do(t, site.Cut(netlab.Closed, site.Names()...))
-	wrapped.until("the ranks are paused", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) <= 1 })
+	wrapped.until("the ranks are paused", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) == 0 })
 	time.Sleep(recoveryTime)
 	must.Do(t, site.Heal(site.Names()...))
 	expectBothCompute(0)

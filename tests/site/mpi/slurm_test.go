@@ -91,20 +91,24 @@ echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 	}
 }
 
-// TestSlurmJobIsRequeuedUnlessItsScriptContinues crashes a node of two jobs that do not restart. Slurm never notices
-// the crash, so only a wrapper can requeue a job.
-func TestSlurmJobIsRequeuedUnlessItsScriptContinues(t *testing.T) {
-	ending := startSlurm(t, jobs.Runtime{})
-	continuing := ending.otherJob()
-	const script = "#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01-03]\nrollcall run -- srun --mpi=none sh -c 'echo >> started; exec sleep 600'\n"
-	ending.enqueue(script)
-	continuing.enqueue(script + "echo $? > code")
-	ending.until("both jobs run", func() bool { return len(ending.read("started")+continuing.read("started")) == 6 })
-	ending.crash("n03")
-	continuing.until("the script continues", func() bool { return continuing.read("code") == "75\n" })
-	ending.until("the job is requeued", ending.wasRequeued)
-	if continuing.wasRequeued() {
-		t.Error("the job was requeued although its script has handled the exit code")
+// TestSlurmJobIsRequeuedUnlessItsScriptTakesOver crashes a node of two jobs that do not restart. One script ignores the
+// exit code, and the other runs a step on each node. Slurm never notices the crash, so only a wrapper can requeue a
+// job.
+func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
+	ignoring := startSlurm(t, jobs.Runtime{})
+	handling := ignoring.otherJob()
+	const header = "#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01-03] --no-kill\n"
+	const task = " --mpi=none sh -c 'echo >> started; while [ -e hold ]; do sleep 0.2; done'"
+	ignoring.enqueue(header + "rollcall run -- srun" + task + " | tee log\necho > finished")
+	handling.enqueue(header + "for i in 1 2 3; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" + task + "; echo $? >> codes) & done; wait")
+	ignoring.until("both jobs run", func() bool { return len(ignoring.read("started")+handling.read("started")) == 6 })
+	ignoring.crash("n03")
+	handling.until("the step on n03 ends", func() bool { return handling.read("codes") != "" })
+	ignoring.until("the job is requeued", ignoring.wasRequeued)
+	must.Do(t, handling.Release())
+	handling.until("all steps end", func() bool { return strings.Count(handling.read("codes"), "\n") == 3 })
+	if codes := handling.read("codes"); codes != "75\n0\n0\n" || handling.wasRequeued() || ignoring.read("finished") != "" {
+		t.Errorf("the steps ended with %q, their job was requeued, or the script of the other job has continued", codes)
 	}
 }
 

@@ -28,6 +28,7 @@ type Line struct {
 	TrustsSuccess bool
 
 	adjust func(Start) []string
+	fits   func(Size) error // fits is nil if the line always runs on the nodes that it is given.
 }
 
 // Size describes a list of nodes.
@@ -79,6 +80,18 @@ func nameOf(program string) string {
 	}
 	return name
 }
+
+// CheckNodes returns an error if the unchanged line may run on other nodes than those of a list with the given size.
+// The list holds Hosts, or else the scheduler's nodes.
+func (l *Line) CheckNodes(list Size) error {
+	if l.fits == nil {
+		return nil
+	}
+	return l.fits(list)
+}
+
+// IsSrun reports whether a command is srun itself.
+func IsSrun(argv []string) bool { return nameOf(argv[0]) == "srun" }
 
 // For returns the command for a start.
 func (l *Line) For(s Start) []string { return l.adjust(s) }

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -68,7 +69,21 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 			return s.adjust(start)
 		},
 	}
+	jobTasks, _ := strconv.Atoi(getenv("SLURM_NTASKS"))
+	l.fits = func(list Size) error { return s.checkNodes(list, l.Hosts != nil, jobTasks) }
 	return l, errors.Join(append(errs[:], s.readNodes(l))...)
+}
+
+// checkNodes rejects a line for which Slurm chooses the nodes. That is the case if its counts leave some nodes of the
+// list unused, or if its tasks may not fit on the nodes that it names.
+func (s *srun) checkNodes(list Size, isNamed bool, jobTasks int) error {
+	switch tasks := cmp.Or(s.tasks, jobTasks); {
+	case s.nodes > 0 && s.nodes < list.Nodes, s.tasks > 0 && s.tasks < list.Nodes:
+		return fmt.Errorf("it uses only some of %d nodes, which Slurm chooses; name them with --nodelist, or give the wrapper --max-nodes", list.Nodes)
+	case isNamed && s.options.find("N", "nodes") == nil && tasks > max(list.Slots, s.perNode*list.Nodes):
+		return fmt.Errorf("its %d tasks may need more nodes than it names; add --nodes=%d", tasks, list.Nodes)
+	}
+	return nil
 }
 
 // fixedPyTorchNodes matches a launcher of PyTorch that waits for a fixed number of several nodes.

@@ -8,8 +8,12 @@ type ledgerState struct {
 	asker    membership    // asker is the local node's membership at the time of that request.
 	last     Sync          // last is the last request that was answered.
 	syncedAt time.Duration // syncedAt is the time of that request.
-	ended    bool          // ended is Ledger.Ended.
-	gone     bool          // gone is Ledger.Gone.
+	// joinDeadline is when the first peer checks that all peers have joined. It is never in all other cases.
+	joinDeadline time.Duration
+	ended        bool          // ended is Ledger.Ended.
+	gone         bool          // gone is Ledger.Gone.
+	poll         int           // poll is the highest Ledger.Poll.
+	shortfall    time.Duration // shortfall is Ledger.Shortfall of the last answer.
 
 	stopping    bool          // stopping is true if a wrapper has asked to end the current plan.
 	requestedAt time.Duration // requestedAt is when this wrapper first saw that request, or never.
@@ -18,7 +22,7 @@ type ledgerState struct {
 }
 
 // records is what the ledger says about one node. The fields correspond to the lists of Ledger.
-type records struct{ stopped, permitted, unguarded, unfenced bool }
+type records struct{ stopped, permitted, unguarded, unfenced, missing bool }
 
 func (l *ledgerState) hasAnswered() bool { return l.syncedAt != -never }
 
@@ -30,12 +34,12 @@ func (l *ledgerState) reset() {
 func (m *Machine) applyLedger(snapshot *Ledger) {
 	l := &m.ledger
 	if !snapshot.Unasked {
-		l.last, l.pending, l.syncedAt = *l.pending, nil, snapshot.ReadAt
+		l.last, l.pending, l.syncedAt, l.shortfall = *l.pending, nil, snapshot.ReadAt, snapshot.Shortfall
 	}
 	if l.gone = snapshot.Gone; l.gone {
 		return
 	}
-	l.ended = l.ended || snapshot.Ended
+	l.ended, l.poll = l.ended || snapshot.Ended, max(l.poll, snapshot.Poll)
 	newest := 0
 	if snapshot.Plan != nil {
 		newest = snapshot.Plan.Restarts
@@ -46,7 +50,7 @@ func (m *Machine) applyLedger(snapshot *Ledger) {
 		l.next = snapshot.Plan
 	case snapshot.Stopping:
 		l.stopping, l.requestedAt = true, min(l.requestedAt, m.now)
-	case !snapshot.Unasked && l.last.Restarts == newest:
+	case !snapshot.Unasked && l.last.Restarts == newest && l.shortfall < m.Term():
 		m.renewPermission()
 	}
 	if m.Role != Guard {
@@ -59,7 +63,7 @@ func (m *Machine) applyLedger(snapshot *Ledger) {
 // renewPermission runs if the ledger has shown the current plan as running.
 func (m *Machine) renewPermission() {
 	if m.permission.vouched = m.ledger.asker; m.ledger.last.Permit {
-		m.permission.permitEnd = m.ledger.syncedAt + m.Term()
+		m.permission.permitEnd = m.ledger.syncedAt + m.Term() - m.ledger.shortfall
 	}
 }
 
@@ -79,6 +83,29 @@ func (m *Machine) applyRecords(snapshot *Ledger) {
 	for _, i := range snapshot.Unfenced {
 		m.nodes[i].unfenced = true
 	}
+	for _, i := range snapshot.Missing {
+		// The peer on a node that has been alive may use a directory of its own, from which it always gets a permit.
+		n := &m.nodes[i]
+		n.missing, n.unfenced = true, n.incarnation != 0
+	}
+	if m.ledger.syncedAt >= m.ledger.joinDeadline {
+		m.reportMissingPeers()
+	}
+}
+
+// reportMissingPeers warns once about the live nodes whose peers have not joined.
+func (m *Machine) reportMissingPeers() {
+	m.ledger.joinDeadline = never
+	var missing []int
+	for i := range m.nodes {
+		if m.nodes[i].missing && m.nodes[i].present {
+			missing = append(missing, i)
+		}
+	}
+	if missing != nil {
+		m.logf("warning: the job cannot restart, because no wrapper on %s has joined the job directory within %v; "+
+			"run one on each node, and set --job-dir to a new directory on a shared file system", m.fold(missing), joinTime)
+	}
 }
 
 // isLauncherGone reports whether a guard's launcher has exited on a host that still runs. If the host may have failed,
@@ -96,7 +123,7 @@ func (m *Machine) syncLedger() {
 	s := Sync{Restarts: m.plan.Restarts, Stopping: m.phase == stopping || m.phase == stopped, Stopped: m.phase == stopped}
 	// A wrapper keeps its permit until the ledger has vouched for its new membership.
 	s.Permit = m.Role != Launcher && m.isWatching() && !m.isVouched() && (!m.valid || l.last.Permit)
-	s.Proposal = l.proposal
+	s.Proposal, s.Poll = l.proposal, l.poll
 	if !m.reached(m.nextSync(s)) {
 		return
 	}
@@ -114,12 +141,16 @@ func (m *Machine) nextSync(s Sync) time.Duration {
 	l := &m.ledger
 	period := 50*time.Millisecond + time.Duration(len(m.nodes))*time.Millisecond
 	switch {
+	case s.Poll != l.last.Poll:
+		return m.now
 	case s.Permit && !l.last.Permit && !s.Stopping:
 		return m.renewalTime()
 	case s != l.last, m.Role == Guard && !l.hasAnswered(), l.syncedAt < m.since && m.phase == starting:
 		return m.now
 	case m.Role != Launcher && m.valid && !s.Stopping && m.membership() != l.asker:
 		return m.now
+	case l.shortfall > m.Term()/2 && !s.Stopping && !m.isVouched(): // The launcher's poll may be complete by then.
+		return l.syncedAt + m.Recheck()/4
 	case m.Role == Guard && (s.Permit || s.Stopping || !m.nodes[m.Outer].present):
 		return l.syncedAt + m.Recheck()
 	case m.Role == Guard: // The launcher sends every change without a request.
@@ -129,7 +160,7 @@ func (m *Machine) nextSync(s Sync) time.Duration {
 	case s.Stopping:
 		return l.syncedAt + period
 	case m.phase == running && m.now > m.disturbedAt+m.permitFence():
-		return never
+		return l.joinDeadline
 	}
 	return l.syncedAt + max(period, m.Recheck()/2)
 }

@@ -49,6 +49,9 @@ func New(c Config, now time.Duration) *Machine {
 	m := &Machine{Config: c, now: now, disturbedAt: -never, nodes: make([]node, len(c.Nodes))}
 	m.permission = permission{leaseEnd: -never, permitEnd: -never}
 	m.ledger.syncedAt, m.allocation.readAt = -never, -never
+	if m.ledger.joinDeadline = never; c.Role == Peer && c.Self == 0 {
+		m.ledger.joinDeadline = now + joinTime
+	}
 	for i, n := range c.Nodes {
 		m.nodes[i].Node = n
 	}
@@ -70,7 +73,7 @@ func (m *Machine) adopt(p Plan) {
 	m.plan = p
 	for i := range m.nodes {
 		n := &m.nodes[i]
-		n.needed, n.loss = m.Role == Guard || m.isInPlan(i), ""
+		n.needed, n.loss = m.Role == Guard || m.isInPlan(i) && !m.UsesSubset, ""
 		n.forgetAbsence()
 	}
 	m.ledger.reset()
@@ -114,6 +117,7 @@ func (m *Machine) Step(in Input) Output {
 	}
 	m.observe(in.View)
 	m.observeLease()
+	m.askForSubset()
 	m.reportLosses()
 	m.advance(in)
 	m.inquire()
@@ -234,7 +238,7 @@ func (m *Machine) awaitDeath(in Input) {
 	switch {
 	case in.Process.Empty:
 		m.enter(stopped)
-	case m.reached(m.since + giveUpTime):
+	case m.reached(m.since+giveUpTime) && m.mayReportLoss():
 		m.abandonProcesses()
 	case m.reached(m.killAt) || !m.mayRun():
 		m.out.Kill = true

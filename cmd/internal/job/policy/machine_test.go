@@ -171,6 +171,23 @@ func TestRestartFollowsTheAllocation(t *testing.T) {
 	}
 }
 
+func TestStepOnSubsetEndsOnlyForItsOwnNodes(t *testing.T) {
+	for _, used := range [][]int{nil, {0}, {1}} {
+		b := newBench(Launcher)
+		c := b.Config
+		c.Scheduled, c.UsesSubset = true, true
+		b.Machine, b.allocation.Used = New(c, b.in.Now), used
+		b.run(time.Second)
+		b.show(1, 0, 1)
+		if ends := b.run(b.Grace + time.Second).Terminate; ends != slices.Contains(used, 1) {
+			t.Errorf("a step on %v: ended %t", used, ends)
+		}
+		if used != nil && !slices.Equal(b.registry.plan.Nodes, used) {
+			t.Errorf("a step on %v: the launcher polls the guards on %v", used, b.registry.plan.Nodes)
+		}
+	}
+}
+
 // TestRestartWaitsForInnerWrappersWithoutGuard runs the launcher on a node that the job does not use. An inner wrapper
 // of release 9159206a ends its rank only after the grace period and Recovery.
 func TestRestartWaitsForInnerWrappersWithoutGuard(t *testing.T) {

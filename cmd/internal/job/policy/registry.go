@@ -1,6 +1,9 @@
 package policy
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Registry is the ledger of a launcher. The launcher keeps it in memory, and answers its guards from it.
 type Registry struct {
@@ -11,6 +14,10 @@ type Registry struct {
 	guards   map[string]guardRecord // guards maps the ID of each connected guard to its record.
 	// permitEnds holds the end of each node's last permit. It outlasts the guard's connection.
 	permitEnds []time.Duration
+	mandate    mandate
+	// deserted is true if a guard has exited without answering a poll, after the end of the mandate. That guard may
+	// have lost the launcher.
+	deserted bool
 }
 
 type guardRecord struct {
@@ -20,27 +27,92 @@ type guardRecord struct {
 
 // NewRegistry returns an empty ledger for a job.
 func NewRegistry(c Config) *Registry {
-	return &Registry{timing: c.Timing, guards: map[string]guardRecord{}, permitEnds: make([]time.Duration, len(c.Nodes))}
+	return &Registry{timing: c.Timing, plan: c.FirstPlan(), guards: map[string]guardRecord{}, permitEnds: make([]time.Duration, len(c.Nodes))}
+}
+
+// Observe reads a view whose only node is the launcher's. It must precede each call of Answer and Drop, with the same
+// time. That time must be read before the view.
+func (r *Registry) Observe(v View, now time.Duration) {
+	m := &r.mandate
+	if m.observe(v, r.timing.Term(), now); !m.isLeased && !r.deserted && !r.hasGuards() { // No guard can have lost it.
+		m.vouched, m.end = m.current, now+r.timing.Term()
+		m.observe(v, r.timing.Term(), now)
+	}
 }
 
 // Answer records the request of a guard on a node, and returns the snapshot for that guard.
 func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Ledger {
 	r.guards[guard] = guardRecord{node, s}
+	if s.Poll == r.mandate.poll {
+		r.mandate.excuse(guard, r.timing.Term())
+	}
 	if s.Restarts == r.plan.Restarts {
-		if r.stopping = r.stopping || s.Stopping; s.Permit && !r.stopping && node >= 0 {
+		if r.stopping = r.stopping || s.Stopping || r.deserted; s.Permit && !r.stopping && node >= 0 {
 			r.permitEnds[node] = now + withDrift(r.timing.Term()) + signalMargin
 		}
 	}
-	return r.Summary()
+	r.pollIfDue(now)
+	snapshot := r.Summary()
+	snapshot.Shortfall = r.timing.Term() - max(r.mandate.end-now, 0)
+	return snapshot
+}
+
+// pollIfDue starts a poll if the launcher cannot rely on its lease. Only requests start polls, so a job whose guards
+// need nothing sends nothing.
+func (r *Registry) pollIfDue(now time.Duration) {
+	m := &r.mandate
+	if m.isLeased || r.stopping || len(m.awaited) > 0 || m.poll > 0 && now < m.polledAt+r.timing.Recheck()/2 {
+		return
+	}
+	guards := map[string]bool{}
+	for id := range r.guards {
+		if r.isInPlan(id) {
+			guards[id] = true
+		}
+	}
+	m.startPoll(guards, now)
+}
+
+// isInPlan reports whether a guard is connected, and runs on a node of the current plan.
+func (r *Registry) isInPlan(guard string) bool {
+	g, isKnown := r.guards[guard]
+	_, found := slices.BinarySearch(r.plan.Nodes, g.node)
+	return isKnown && found
+}
+
+func (r *Registry) hasGuards() bool {
+	for id := range r.guards {
+		if r.isInPlan(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// setPlan replaces the plan, and stops waiting for the guards of other nodes.
+func (r *Registry) setPlan(p Plan) {
+	if p.Restarts > r.plan.Restarts {
+		r.stopping, r.deserted = false, false
+	}
+	r.plan = p
+	for id := range r.mandate.awaited {
+		if !r.isInPlan(id) {
+			r.mandate.excuse(id, r.timing.Term())
+		}
+	}
 }
 
 // Summary returns the part of the ledger that guards need.
 func (r *Registry) Summary() Ledger {
-	return Ledger{Plan: &Plan{Restarts: r.plan.Restarts}, Stopping: r.stopping, Ended: r.ended}
+	return Ledger{Plan: &Plan{Restarts: r.plan.Restarts}, Stopping: r.stopping, Ended: r.ended, Poll: r.mandate.poll}
 }
 
 // Drop forgets a guard that has exited.
-func (r *Registry) Drop(guard string) { delete(r.guards, guard) }
+func (r *Registry) Drop(guard string, now time.Duration) {
+	r.deserted = r.deserted || r.mandate.awaited[guard] && now >= r.mandate.end
+	r.mandate.excuse(guard, r.timing.Term())
+	delete(r.guards, guard)
+}
 
 // End records that the launcher exits.
 func (r *Registry) End() { r.ended = true }
@@ -51,8 +123,8 @@ func (r *Registry) Sync(s Sync, now time.Duration) *Ledger {
 	r.stopping = r.stopping || s.Stopping && s.Restarts == r.plan.Restarts
 	if p := s.Proposal; p != nil && p.Refusal != "" {
 		return &Ledger{Plan: p}
-	} else if p != nil && p.Restarts > r.plan.Restarts {
-		r.plan, r.stopping = *p, false
+	} else if p != nil && p.Restarts >= r.plan.Restarts {
+		r.setPlan(*p)
 	}
 	guards, running := make([]int, len(r.permitEnds)), make([]int, len(r.permitEnds))
 	for _, g := range r.guards {

@@ -18,10 +18,29 @@ type allocationState struct {
 
 func (m *Machine) applyAllocation(a *Allocation) {
 	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital}
+	if m.UsesSubset && len(a.Used) > 0 {
+		m.UsesSubset, m.plan.Nodes = false, a.Used
+		m.ledger.proposal = new(m.plan)
+		for _, i := range a.Used {
+			m.nodes[i].needed = true
+		}
+	}
 	for _, i := range a.Removed {
 		if m.nodes[i].removed = true; m.nodes[i].needed {
 			m.lose(&m.nodes[i], "the scheduler has removed it from the job")
 		}
+	}
+}
+
+// askForSubset asks which nodes the command uses, but only during an outage, so that a calm job does not load the
+// scheduler. It repeats the question, because the command may still wait for its nodes.
+func (m *Machine) askForSubset() {
+	if !m.UsesSubset || m.phase != running {
+		return
+	}
+	isDisturbed := !m.valid || slices.ContainsFunc(m.nodes, func(n node) bool { return n.Watched && (!n.present || n.rebooted) })
+	if isDisturbed && m.reached(m.allocation.readAt+m.Term()) {
+		m.hasAllocationSince(m.now)
 	}
 }
 
@@ -47,6 +66,7 @@ func (m *Machine) awaitPlan() {
 		m.awaitLauncher()
 	case m.Role != Rank && !(l.last.Stopped && l.last.Restarts == m.plan.Restarts) && !m.reached(m.since+m.Fence()):
 		// The other wrappers may not have noticed the loss, so this one must not exit before it has notified them.
+	case (m.plan.Restarts == m.Restarts || l.ended) && !m.mayReportLoss():
 	case m.Restarts == 0:
 		m.out.Exit = ExitLost
 	case m.plan.Restarts == m.Restarts:
@@ -64,11 +84,20 @@ func (m *Machine) awaitPlan() {
 // the guard waits for it, unless a scheduler can requeue the job instead.
 func (m *Machine) awaitLauncher() {
 	switch isLost := m.anyNeeded(isLost); {
+	case isLost && !m.ledger.hasAnswered() && m.Scheduled: // The launcher does not poll a guard that it does not know.
+		m.out.Exit = ExitUnused
+	case isLost && !m.mayReportLoss():
 	case isLost && (m.Scheduled || m.ledger.gone || m.isOverdue()):
 		m.out.Exit = ExitLost
 	case m.ledger.ended || m.isLauncherGone():
 		m.out.Exit = ExitUnused
 	}
+}
+
+// mayReportLoss reports whether the wrapper may end with ExitLost. A scheduler then requeues the job, which is a
+// restart too, so the processes on nodes that are cut off must have had time to pause.
+func (m *Machine) mayReportLoss() bool {
+	return !m.Scheduled || m.Role != Guard && m.isSafeToStart(Plan{}) || m.reached(m.since+m.permitFence())
 }
 
 // isOverdue reports whether the next plan should have been decided long ago. It allows for a second failure.
@@ -105,7 +134,7 @@ func (m *Machine) proposePlan() {
 	if !m.valid || !m.ledger.stopping || !isAllocationKnown || m.anyNeeded(m.isUndecided) {
 		return
 	}
-	if next := m.choosePlan(); next.Refusal != "" || m.isSafeToStart(next) {
+	if next := m.choosePlan(); next.Refusal != "" && m.mayReportLoss() || next.Refusal == "" && m.isSafeToStart(next) {
 		m.ledger.proposal = &next
 	}
 }

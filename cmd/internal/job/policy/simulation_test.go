@@ -15,19 +15,22 @@ var seeds = flag.Uint64("seeds", 200, "the number of simulated jobs for each tes
 
 // simulate runs a scenario for many seeds, with a launcher and with peers. Every run checks that each restart has one
 // list, and that two copies of the job never run simultaneously.
-func simulate(t *testing.T, scenario func(w *world) error) {
+func simulate(t *testing.T, scenario func(w *world) error, options ...func(*world)) {
 	for name, role := range map[string]Role{"launcher": Launcher, "peers": Peer} {
 		t.Run(name, func(t *testing.T) {
-			restarts, pauses := 0, 0
+			restarts, pauses, requeues := 0, 0, 0
 			for seed := range *seeds {
-				w := newWorld(seed, role)
+				w := newWorld(seed, role, options...)
 				w.runFor(time.Second)
 				if err := scenario(w); err != nil || w.err != nil {
 					t.Fatalf("seed %d, grace %v: %v\n%s", seed, w.Grace, cmp.Or(w.err, err), strings.Join(w.log, "\n"))
 				}
 				restarts, pauses = restarts+len(w.lists)-1, pauses+w.pauses
+				if w.isRequeued {
+					requeues++
+				}
 			}
-			t.Logf("%d restarts, %d pauses", restarts, pauses)
+			t.Logf("%d restarts, %d pauses, %d requeues", restarts, pauses, requeues)
 		})
 	}
 }
@@ -38,39 +41,64 @@ func (w *world) nearDeadline() time.Duration {
 	return max(tick, deadlines[w.rand.IntN(len(deadlines))]-200*time.Millisecond+w.upTo(500*time.Millisecond))
 }
 
-func TestRandomFaultsNeverStartTwoCopies(t *testing.T) {
+func TestRandomFaultsNeverStartTwoCopies(t *testing.T) { simulate(t, injectRandomFaults) }
+
+func TestRandomFaultsNeverRequeueBesideOldCopy(t *testing.T) {
+	simulate(t, injectRandomFaults, withScheduler)
+}
+
+// TestCutOffLauncherHostPausesBeforeRequeue cuts off the first host, alone or with a second one. The hosts return after
+// the job has started again.
+func TestCutOffLauncherHostPausesBeforeRequeue(t *testing.T) {
 	simulate(t, func(w *world) error {
-		i := 0
-		for range 1 + w.rand.IntN(6) {
-			if w.rand.IntN(2) == 0 {
-				i = w.rand.IntN(len(w.hosts))
-			}
-			switch w.rand.IntN(13) {
-			case 0:
-				w.crash(i)
-			case 1:
-				w.reboot(i, w.nearDeadline())
-			case 2:
-				w.stall(w.nearDeadline())
-			case 3:
-				w.hosts[i].behindUntil = w.now + w.nearDeadline()
-			case 4:
-				w.cut(i, w.nearDeadline())
-				w.after(w.nearDeadline(), w.failCommands)
-			case 5:
-				w.quarantine(i, 3*w.nearDeadline())
-			case 6:
-				w.suspend(w.nearDeadline())
-			case 7:
-				w.cutAll(w.nearDeadline())
-			default:
-				w.cut(i, w.nearDeadline())
-			}
-			w.runFor(w.nearDeadline())
+		d := 3*w.permitFence() + 2*time.Second
+		w.split(1+w.rand.IntN(2), d)
+		if w.runFor(d); w.Role == Launcher && !w.hasRunAgain {
+			return errors.New("the job was not requeued")
 		}
-		w.runFor(3 * w.Fence())
+		w.runFor(2 * w.permitFence())
+		if w.Role == Launcher && slices.ContainsFunc(w.wrappers, func(x *wrapper) bool { return x.alive && x.Role == Guard }) {
+			return errors.New("ranks of the old run are left")
+		}
 		return nil
-	})
+	}, withScheduler)
+}
+
+func injectRandomFaults(w *world) error {
+	i := 0
+	for range 1 + w.rand.IntN(6) {
+		if w.rand.IntN(2) == 0 {
+			i = w.rand.IntN(len(w.hosts))
+		}
+		switch w.rand.IntN(15) {
+		case 0:
+			w.crash(i)
+		case 1:
+			w.reboot(i, w.nearDeadline())
+		case 2:
+			w.stall(w.nearDeadline())
+		case 3:
+			w.hosts[i].behindUntil = w.now + w.nearDeadline()
+		case 4:
+			w.cut(i, w.nearDeadline())
+			w.after(w.nearDeadline(), w.failCommands)
+		case 5:
+			w.quarantine(i, 3*w.nearDeadline())
+		case 6:
+			w.suspend(w.nearDeadline())
+		case 7:
+			w.cutAll(w.nearDeadline())
+		case 8:
+			w.split(1+i%2, w.nearDeadline())
+		case 9:
+			w.split(1+i%2, w.permitFence()+w.nearDeadline())
+		default:
+			w.cut(i, w.nearDeadline())
+		}
+		w.runFor(w.nearDeadline())
+	}
+	w.runFor(3 * w.Fence())
+	return nil
 }
 
 // TestSkippedReturnIsNoProof lets a node have two outages that are each shorter than the grace period. One wrapper
@@ -231,5 +259,19 @@ func TestUnwatchedPeerIsNeverFenced(t *testing.T) {
 	w.cut(1, time.Hour)
 	if w.runFor(3 * w.permitFence()); w.err != nil || !slices.Equal(w.running(), []int{1}) {
 		t.Errorf("ranks run on %v, want only on the cut-off node: %v", w.running(), w.err)
+	}
+}
+
+// TestPeerWithOwnDirectoryIsReportedAndNeverFenced cuts off a peer that grants itself permits.
+func TestPeerWithOwnDirectoryIsReportedAndNeverFenced(t *testing.T) {
+	for seed := range *seeds / 20 {
+		w := newWorld(seed, Peer)
+		w.isPrivate = true
+		w.runFor(joinTime + time.Second)
+		warnings := strings.Count(strings.Join(w.log, "\n"), "no wrapper on n1 has joined")
+		w.cut(1, time.Hour)
+		if w.runFor(3 * w.permitFence()); w.err != nil || warnings != 1 || !slices.Equal(w.running(), []int{1}) {
+			t.Fatalf("seed %d: %d warnings, and ranks run on %v: %v", seed, warnings, w.running(), w.err)
+		}
 	}
 }

@@ -37,6 +37,9 @@ type Config struct {
 	MaxNodes   int
 	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
 	Scheduled bool
+	// UsesSubset is true if the scheduler chooses which of the nodes run the command. No node can be lost until an
+	// Allocation has listed them. Restarts must be 0.
+	UsesSubset bool
 	// TrustsSuccess is true if the command is known to exit with 0 only if all ranks have finished.
 	TrustsSuccess bool
 }
@@ -94,6 +97,7 @@ type Report struct {
 type Allocation struct {
 	AskedAt time.Duration // AskedAt is the time of the step that requested it.
 	Removed []int         // Removed lists the nodes that no longer belong to the job.
+	Used    []int         // Used lists the nodes of the running command in ascending order, if Config.UsesSubset is true.
 	Vital   []int         // Vital lists the nodes without which the job cannot continue: the host of the batch script.
 }
 
@@ -103,8 +107,10 @@ type Sync struct {
 	Stopping bool `json:"stopping,omitempty"` // Stopping asks all wrappers to end that plan.
 	Stopped  bool `json:"stopped,omitempty"`  // Stopped records that the wrapper's processes of that plan have ended.
 	// Permit records that the wrapper may run its processes without a lease. If it is false, the record is removed.
-	Permit   bool  `json:"permit,omitempty"`
-	Proposal *Plan `json:"-"` // Proposal is stored unless the ledger already has a plan with the same number.
+	Permit bool `json:"permit,omitempty"`
+	Poll   int  `json:"poll,omitempty"` // Poll answers the launcher's poll with that number.
+	// Proposal is stored unless a peer has stored a plan with the same number. A launcher can replace its own plan.
+	Proposal *Plan `json:"-"`
 }
 
 // Ledger is a snapshot of the records that the wrappers of a job share. A guard gets no lists of nodes.
@@ -116,12 +122,18 @@ type Ledger struct {
 	Stopping bool  `json:"stopping,omitempty"` // Stopping is true if a wrapper has asked to end the newest plan.
 	Ended    bool  `json:"ended,omitempty"`    // Ended is true if the command has finished on some node.
 	Gone     bool  `json:"-"`                  // Gone is true if the launcher's host refused the connection.
+	// Poll is the number of the launcher's last poll, which each guard must answer with a Sync.
+	Poll int `json:"poll,omitempty"`
+	// Shortfall is the time by which a permit is shorter than Term, because the launcher's mandate ends earlier. If it
+	// equals Term, the snapshot does not confirm the plan at all.
+	Shortfall time.Duration `json:"shortfall_ns,omitempty"`
 
 	Stopped   []int `json:"-"` // Stopped lists the nodes that have ended their processes of the newest plan.
 	Permitted []int `json:"-"` // Permitted lists the nodes whose processes may run for Term without a lease.
 	Unguarded []int `json:"-"` // Unguarded lists the nodes that have no guard, in the ledger of a launcher.
 	// Unfenced lists the nodes whose peers watch nothing, and therefore do not pause when they are cut off.
 	Unfenced []int `json:"-"`
+	Missing  []int `json:"-"` // Missing lists the nodes whose peers have not joined the ledger.
 }
 
 // Process is the state of the command that was started last.

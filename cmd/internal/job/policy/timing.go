@@ -18,6 +18,8 @@ const (
 	pollTime = 20 * time.Millisecond
 	// shutdownTime is how long a host may keep answering TCP probes after it has left in order to shut down.
 	shutdownTime = 30 * time.Second
+	// joinTime is how long the peers of a job may take to start before a missing one is reported.
+	joinTime = 10 * time.Second
 	// giveUpTime is how long a wrapper waits for processes to die, and for a restart beyond its expected time.
 	giveUpTime = time.Minute
 )

@@ -16,6 +16,7 @@ type ledgers struct {
 	stopping            map[int]bool
 	stopped             map[int][]int
 	permitted, unfenced []int
+	isPrivate           bool // isPrivate is true if the second host has a directory of its own.
 }
 
 func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
@@ -26,6 +27,8 @@ func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
 		w.notifyGuards()
 	case x.Role == Guard:
 		w.when(func() bool { return x.gone || w.reachesLauncher(x) }, func() { w.askLauncher(x, readAt, s) })
+	case w.isPrivate && x.host == 1:
+		w.deliver(x, readAt, &Ledger{Missing: []int{0}})
 	default: // The file system hangs while the host is cut off, and its reply can be late.
 		w.when(func() bool { return x.gone || w.isConnected(x.host) }, func() { w.useDirectory(x, readAt, s) })
 	}
@@ -39,7 +42,7 @@ func (w *world) deliver(x *wrapper, readAt time.Duration, snapshot *Ledger) {
 // deliverLater delays a snapshot, and loses none.
 func (w *world) deliverLater(x *wrapper, readAt time.Duration, snapshot Ledger) {
 	w.after(w.upTo(10*tick), func() {
-		w.when(func() bool { return x.gone || w.isConnected(x.host) || x.Role == Guard && x.host == 0 }, func() { w.deliver(x, readAt, &snapshot) })
+		w.when(func() bool { return x.gone || w.isConnected(x.host) || x.Role == Guard && w.reaches(x.host, 0) }, func() { w.deliver(x, readAt, &snapshot) })
 	})
 }
 
@@ -53,14 +56,20 @@ func (w *world) askLauncher(x *wrapper, readAt time.Duration, s Sync) {
 	case w.wrappers[0].gone:
 		w.deliverLater(x, readAt, Ledger{Gone: true})
 	default:
-		w.deliverLater(x, readAt, w.registry.Answer(fmt.Sprintf("%p", x), x.host, s, w.now))
+		w.deliverLater(x, readAt, w.registry.Answer(fmt.Sprintf("%p", x), x.host, s, w.observeLauncher()))
 		w.notifyGuards()
 	}
 }
 
+// observeLauncher shows the view of the first host to the registry, and returns the time.
+func (w *world) observeLauncher() time.Duration {
+	w.registry.Observe(w.hosts[0].view, w.now)
+	return w.now
+}
+
 func (w *world) notifyGuards() {
 	summary := w.registry.Summary()
-	text := fmt.Sprint(*summary.Plan, summary.Stopping, summary.Ended)
+	text := fmt.Sprint(*summary.Plan, summary.Stopping, summary.Ended, summary.Poll)
 	if text == w.announced {
 		return
 	}
@@ -78,7 +87,7 @@ func (w *world) exit(x *wrapper) {
 		w.registry.End()
 		w.notifyGuards()
 	case Guard:
-		w.when(func() bool { return w.reachesLauncher(x) }, func() { w.registry.Drop(fmt.Sprintf("%p", x)) })
+		w.when(func() bool { return w.reachesLauncher(x) }, func() { w.registry.Drop(fmt.Sprintf("%p", x), w.observeLauncher()) })
 	}
 }
 
@@ -95,8 +104,13 @@ func (w *world) useDirectory(x *wrapper, readAt time.Duration, s Sync) {
 	if s.Proposal != nil && w.plans[s.Proposal.Restarts] == nil {
 		w.plans[s.Proposal.Restarts] = s.Proposal
 	}
+	var missing []int
+	if w.isPrivate {
+		missing = []int{1}
+	}
 	newest := len(w.plans)
 	w.deliverLater(x, readAt, Ledger{
 		Plan: w.plans[newest], Stopping: w.stopping[newest], Stopped: slices.Clone(w.stopped[newest]), Permitted: w.permitted, Unfenced: w.unfenced,
+		Missing: missing,
 	})
 }

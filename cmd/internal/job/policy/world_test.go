@@ -29,6 +29,7 @@ type world struct {
 	stalledUntil time.Duration
 
 	ledgers
+	scheduler
 	lists  map[int][]int // lists holds the nodes of each start, by its number of restarts.
 	harmed bool          // harmed is true once a wrapper has ended a process or exited.
 	pauses int
@@ -46,6 +47,8 @@ type host struct {
 	down        bool
 	deaf        bool // deaf is true if the host answers no probe, although it reaches the ledger.
 	cutUntil    time.Duration
+	// islandUntil is the end of a partition in which the host reaches only the other hosts of that partition.
+	islandUntil time.Duration
 	heardAt     time.Duration // heardAt is the time of the host's last heartbeat reply.
 	view        View
 	behindUntil time.Duration // Until then, the host does not get new views, as with a stuck daemon.
@@ -68,7 +71,8 @@ type wrapper struct {
 	admitted bool // admitted is true once a guard has started the ranks of the current plan.
 }
 
-func newWorld(seed uint64, role Role) *world {
+// newWorld returns a world whose job has the configuration that the options leave.
+func newWorld(seed uint64, role Role, options ...func(*world)) *world {
 	w := &world{rand: rand.New(rand.NewPCG(seed, uint64(role))), epoch: 1, lists: map[int][]int{}}
 	n := 4 + w.rand.IntN(3)
 	grace := []time.Duration{0, 500 * time.Millisecond, 2 * time.Second}[w.rand.IntN(3)]
@@ -79,6 +83,9 @@ func newWorld(seed uint64, role Role) *world {
 	for i := range n {
 		w.Nodes = append(w.Nodes, Node{Name: fmt.Sprint("n", i), Watched: true})
 		w.hosts, w.members = append(w.hosts, &host{boot: 1}), append(w.members, 1<<32)
+	}
+	for _, option := range options {
+		option(w)
 	}
 	w.ledgers = ledgers{registry: NewRegistry(w.Config), plans: map[int]*Plan{}, stopping: map[int]bool{}, stopped: map[int][]int{}}
 	for i := range n {
@@ -164,9 +171,21 @@ func (w *world) reboot(i int, downtime time.Duration) {
 	w.after(200*time.Millisecond+downtime, func() { w.hosts[i].down, w.hosts[i].boot = false, w.hosts[i].boot+1 })
 }
 
-func (w *world) isConnected(i int) bool { return !w.hosts[i].down && w.now >= w.hosts[i].cutUntil }
+// split cuts the first n hosts off from the cluster, but not from each other.
+func (w *world) split(n int, d time.Duration) {
+	w.logf("split %d hosts off for %v", n, d)
+	for _, h := range w.hosts[:n] {
+		h.islandUntil = w.now + d
+	}
+}
 
-func (w *world) reaches(i, j int) bool { return i == j || w.isConnected(i) && w.isConnected(j) }
+func (w *world) hasLink(i int) bool { return !w.hosts[i].down && w.now >= w.hosts[i].cutUntil }
+
+func (w *world) isConnected(i int) bool { return w.hasLink(i) && w.now >= w.hosts[i].islandUntil }
+
+func (w *world) reaches(i, j int) bool {
+	return i == j || w.hasLink(i) && w.hasLink(j) && w.isConnected(i) == w.isConnected(j)
+}
 
 func (w *world) isSuspended(i int) bool { return w.now < w.hosts[i].suspendedUntil }
 
@@ -187,6 +206,7 @@ func (w *world) runFor(d time.Duration) {
 				}
 			}
 		}
+		w.runScheduler()
 		w.checkOneCopy()
 	}
 }
@@ -253,7 +273,7 @@ func (x *wrapper) hostOf(node int) int {
 
 func (w *world) step(x *wrapper) {
 	in := x.in
-	if x.in.Report = nil; len(x.inbox) > 0 {
+	if x.in.Report, x.in.Allocation = nil, nil; len(x.inbox) > 0 {
 		in.Ledger, x.inbox = x.inbox[0], x.inbox[1:]
 	}
 	in.Now, in.View = x.local(w.now), w.hosts[x.host].view
@@ -291,8 +311,13 @@ func (w *world) endProcesses(x *wrapper) {
 func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	if out.Exit != Continue {
 		w.logf("n%d, role %d: exit %d", x.host, x.Role, out.Exit)
-		w.exit(x)
+		if w.exit(x); out.Exit == ExitLost && x.Scheduled {
+			w.requeue(x.host)
+		}
 		return
+	}
+	if out.ReadAllocation {
+		w.readAllocation(x, now)
 	}
 	if out.Inquire != nil {
 		w.inquire(x, now, out.Inquire)
@@ -303,7 +328,7 @@ func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	if out.Start != nil {
 		w.start(x, out.Start)
 	}
-	if x.Role == Guard && out.Admit && !x.admitted && slices.Contains(w.lists[x.restarts], x.host) {
+	if x.Role == Guard && out.Admit && !x.admitted && !w.isRequeued && slices.Contains(w.lists[x.restarts], x.host) {
 		x.alive, x.admitted = true, true
 	}
 }
@@ -324,7 +349,7 @@ func (w *world) inquire(x *wrapper, askedAt time.Duration, questions []Question)
 // start checks that each restart has one list, and starts a command. A launcher's command starts the missing guards.
 func (w *world) start(x *wrapper, p *Plan) {
 	x.restarts, x.in.Process, x.admitted, x.paused = p.Restarts, Process{}, false, false
-	if x.Role == Guard {
+	if x.Role == Guard || x.Role == Launcher && w.isRequeued { // The scheduler starts no step for the old run.
 		return
 	}
 	x.alive = true
@@ -337,6 +362,7 @@ func (w *world) start(x *wrapper, p *Plan) {
 	}
 	for _, i := range p.Nodes {
 		c := Config{Timing: w.Timing, Role: Guard, Nodes: []Node{w.Nodes[i], w.Nodes[0]}, Candidates: 2, MaxNodes: 2, Outer: 1, First: p.Restarts}
+		c.Scheduled = w.Scheduled
 		w.after(w.upTo(10*tick), func() {
 			w.when(func() bool { return w.reaches(0, i) }, func() {
 				if !slices.ContainsFunc(w.wrappers, func(g *wrapper) bool { return g.Role == Guard && g.host == i && !g.gone }) {

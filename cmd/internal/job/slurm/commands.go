@@ -2,13 +2,13 @@ package slurm
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -49,7 +49,10 @@ type Status struct {
 	Nodes     []string // Nodes lists the nodes that still belong to the job.
 	BatchHost string   // BatchHost is empty unless the job has a batch script.
 
-	isRunning  bool // isRunning is false if the job runs only because it was requeued after the caller started.
+	// WasRequeued is true if the job was requeued after the caller started. The nodes then belong to its next run.
+	WasRequeued bool
+
+	isRunning  bool
 	mayRequeue bool
 }
 
@@ -59,12 +62,14 @@ func (j *Job) Status(ctx context.Context) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseStatus(text, cmp.Or(j.getenv("SLURM_RESTART_COUNT"), "0"))
+	requeues, _ := strconv.Atoi(j.getenv("SLURM_RESTART_COUNT"))
+	return parseStatus(text, requeues)
 }
 
 // parseStatus reads one line for each component of a job. It rejects a line that is cut short, because the missing
 // nodes would count as removed. The argument requeues says how often the job had been requeued when the caller started.
-func parseStatus(text, requeues string) (*Status, error) {
+// It can be too high, because a job inherits that count from the job that submitted it.
+func parseStatus(text string, requeues int) (*Status, error) {
 	var s Status
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -79,7 +84,9 @@ func parseStatus(text, requeues string) (*Status, error) {
 			s.BatchHost, s.mayRequeue = fields[4], fields[2] != "0"
 		}
 		s.Nodes = append(s.Nodes, nodes...)
-		s.isRunning = (fields[0] == "RUNNING" || fields[0] == "SUSPENDED") && fields[3] == requeues
+		count, _ := strconv.Atoi(fields[3])
+		s.WasRequeued = count > requeues
+		s.isRunning = (fields[0] == "RUNNING" || fields[0] == "SUSPENDED") && !s.WasRequeued
 	}
 	if len(s.Nodes) == 0 {
 		return nil, errors.New("squeue does not list the job")
@@ -87,19 +94,20 @@ func parseStatus(text, requeues string) (*Status, error) {
 	return &s, nil
 }
 
-// Requeue requeues a running batch job that allows it, as Slurm does after a node failure. It reports whether it did.
-// If cancel is true, it cancels a batch job that does not allow it.
-func (j *Job) Requeue(ctx context.Context, cancel bool) (bool, error) {
+// Requeue requeues a running batch job that allows it, as Slurm does after a node failure. If cancel is true, it
+// cancels a batch job that does not allow it. It returns "requeued" or "canceled", or "" if it has attempted neither.
+func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, err error) {
 	s, err := j.Status(ctx)
 	switch {
 	case err != nil || !s.isRunning || s.BatchHost == "":
 	case s.mayRequeue:
 		_, err = run(ctx, "scontrol", "requeue", j.id())
-		return err == nil, err
+		return "requeued", err
 	case cancel:
 		_, err = run(ctx, "scancel", j.id())
+		return "canceled", err
 	}
-	return false, err
+	return "", err
 }
 
 // Hosts returns the NodeHostName and the NodeAddr of the given nodes.

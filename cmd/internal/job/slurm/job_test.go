@@ -3,6 +3,8 @@ package slurm
 import (
 	"slices"
 	"testing"
+
+	"rollcall/cmd/internal/job/proctree"
 )
 
 func TestSlotsFollowTasksPerNode(t *testing.T) {
@@ -21,12 +23,12 @@ func TestLastTaskOfArrayIsNotTheWholeArray(t *testing.T) {
 }
 
 func TestStatusNeedsCompleteLines(t *testing.T) {
-	s, err := parseStatus("RUNNING 1 1 0 n1 n[1,3]\nRUNNING 1 1 0 g1 g1\n", "0")
+	s, err := parseStatus("RUNNING 1 1 0 n1 n[1,3]\nRUNNING 1 1 0 g1 g1\n", 0)
 	if err != nil || !slices.Equal(s.Nodes, []string{"n1", "n3", "g1"}) || s.BatchHost != "n1" || !s.mayRequeue || !s.isRunning {
 		t.Errorf("got %+v, %v", s, err)
 	}
 	for _, text := range []string{"", "PENDING 1 1 0 n/a\n", "RUNNING 1 1 0 n1 n1,n"} {
-		if s, err := parseStatus(text, "0"); err == nil {
+		if s, err := parseStatus(text, 0); err == nil {
 			t.Errorf("%q: got %+v", text, s)
 		}
 	}
@@ -34,8 +36,21 @@ func TestStatusNeedsCompleteLines(t *testing.T) {
 
 // TestRequeuedJobIsAnotherRun keeps a wrapper that returns from an outage from requeuing the job a second time.
 func TestRequeuedJobIsAnotherRun(t *testing.T) {
-	if s, err := parseStatus("RUNNING 1 1 1 n2 n[2-3]\n", "0"); err != nil || s.isRunning {
+	if s, err := parseStatus("RUNNING 1 1 1 n2 n[2-3]\n", 0); err != nil || s.isRunning || !s.WasRequeued {
 		t.Errorf("got %+v, %v", s, err)
+	}
+	if s, err := parseStatus("RUNNING 1 1 0 n2 n[2-3]\n", 2); err != nil || !s.isRunning || s.WasRequeued {
+		t.Errorf("a job that has inherited the count of its submitter: got %+v, %v", s, err)
+	}
+}
+
+func TestOwnStepsAreFoundByTheirProcess(t *testing.T) {
+	line := func(nodes, name, pid string) string {
+		return "StepId=7.0 State=RUNNING NodeList=" + nodes + " Nodes=2 CPUs=2 Name=" + name + " Network=(null) SrunHost:Pid=n1:" + pid + "\n"
+	}
+	text := line("n1", "batch", "0") + line("n[1-4]", "guard", "10") + line("n[2-3]", "my app", "10") + line("n4", "app", "100")
+	if got := parseStepNodes(text, "guard", func(p proctree.Process) bool { return p == 10 }); !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("got %q", got)
 	}
 }
 
@@ -44,7 +59,8 @@ func FuzzJob(f *testing.F) {
 	f.Fuzz(func(t *testing.T, nodes, tasks, status string) {
 		env := map[string]string{"SLURM_JOB_NODELIST": nodes, "SLURM_TASKS_PER_NODE": tasks, "SLURM_STEP_ID": "0"}
 		_, _ = FromEnvironment(func(name string) string { return env[name] })
-		if s, err := parseStatus(status, "0"); err == nil && len(s.Nodes) == 0 {
+		parseStepNodes(status, "", isDescendant)
+		if s, err := parseStatus(status, 0); err == nil && len(s.Nodes) == 0 {
 			t.Error("a job without nodes was accepted")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -19,6 +20,11 @@ var (
 	stepNoKill = regexp.MustCompile(`(?m)^[^#\n]*\s(--no-kill|-k)(\s|$)`)
 )
 
+// hasNoKill reports whether the job itself is known to have the option --no-kill.
+func (j *Job) hasNoKill(script string) bool {
+	return jobNoKill.MatchString(script) || j.getenv("SLURM_NO_KILL")+j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") != ""
+}
+
 // MissingNoKill returns where the job seems to lack the option --no-kill, or "" if it has it. Slurm can neither show
 // nor change that option, so the function looks at the environment and at the batch script.
 func (j *Job) MissingNoKill(ctx context.Context) string {
@@ -27,7 +33,7 @@ func (j *Job) MissingNoKill(ctx context.Context) string {
 	}
 	script := j.script(ctx)
 	var missing []string
-	if !jobNoKill.MatchString(script) && j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") == "" {
+	if !j.hasNoKill(script) {
 		missing = append(missing, "sbatch or salloc")
 	}
 	if j.StepTasks > 1 && !stepNoKill.MatchString(script) {
@@ -36,23 +42,91 @@ func (j *Job) MissingNoKill(ctx context.Context) string {
 	return strings.Join(missing, " and to ")
 }
 
-// EndsWithWrapper reports whether the batch script has nothing left to do after the wrapper around the given program
-// has exited. It returns false in case of doubt.
-func (j *Job) EndsWithWrapper(ctx context.Context, program string) bool {
-	return endsWithWrapper(splitCommands(j.script(ctx)), program)
+// Sequel says what a batch script does after a wrapper has exited with the code for a loss.
+type Sequel int
+
+const (
+	// Passes means that the code may become the job's exit code, but that the script does not replace a requeue.
+	Passes Sequel = iota
+	// Ignores means that the script continues without seeing the code, so the unfinished job could count as a success.
+	Ignores
+	// Handles means that the script can see the code, and has taken over the reaction to a loss. It shows that by naming
+	// the code, or through --no-kill, with which Slurm would not requeue a plain job either.
+	Handles
+)
+
+// SequelOf returns what the batch script does if the wrapper around the given program exits with the given code.
+func (j *Job) SequelOf(ctx context.Context, program string, code int) Sequel {
+	script := j.script(ctx)
+	return sequelOf(script, program, code, j.hasNoKill(script))
 }
 
-func endsWithWrapper(commands [][]string, program string) bool {
-	for i, words := range commands {
-		if words[0] == "trap" && (slices.Contains(words, "EXIT") || slices.Contains(words, "ERR") || slices.Contains(words, "0")) {
-			return false
+func sequelOf(script, program string, code int, hasNoKill bool) Sequel {
+	commands := splitCommands(script)
+	isFound, isSeen, isIgnored := false, false, false
+	for i, c := range commands {
+		if !c.runsWrapper(program) {
+			continue
 		}
-		k := slices.IndexFunc(words, func(word string) bool { return filepath.Base(word) == "rollcall" })
-		if k >= 0 && slices.Contains(words[k:], "run") && mayRunProgram(words[k:], program) {
-			return i == len(commands)-1 || words[0] == "exec"
+		isFound = true
+		if c.words[0] != "exec" || c.separator != "" {
+			isSeen, isIgnored = isSeen || seesCode(commands, i), isIgnored || i < len(commands)-1
 		}
 	}
-	return false
+	isSeen = isSeen || !isFound // Another script runs the wrapper.
+	switch {
+	case isSeen && (hasNoKill || namesCode(commands, code)):
+		return Handles
+	case isIgnored && !isSeen:
+		return Ignores
+	}
+	return Passes
+}
+
+// seesCode reports whether a script can react to the exit code of the command at position i.
+func seesCode(commands []command, i int) bool {
+	if slices.ContainsFunc(commands, func(c command) bool { return c.words[0] == "wait" || c.trapsFailure() }) {
+		return true
+	}
+	first, last := i, i
+	for first > 0 && commands[first-1].isChained() {
+		first--
+	}
+	for last+1 < len(commands) && (commands[last].isChained() || commands[last+1].isOneOf("}", "fi", "done", "esac")) {
+		last++
+	}
+	readsCode := func(word string) bool { return strings.Contains(word, "$?") || strings.Contains(word, "PIPESTATUS") }
+	return commands[first].isOneOf("if", "elif", "while", "until") || commands[last].separator == "||" ||
+		last+1 < len(commands) && slices.ContainsFunc(commands[last+1].words, readsCode)
+}
+
+// namesCode reports whether a script compares something with the code, or has a case for it.
+func namesCode(commands []command, code int) bool {
+	number := strconv.Itoa(code)
+	comparison := regexp.MustCompile(`(?:^|(?:-eq|-ne| =|==|!=| in) ?)["']?` + number + `\b`)
+	return slices.ContainsFunc(commands, func(c command) bool { return comparison.MatchString(strings.Join(c.words, " ")) })
+}
+
+// command is a simple command of a shell script.
+type command struct {
+	words     []string
+	separator string // separator is the operator that follows, such as "|" or "&&". It is empty for a plain sequence.
+}
+
+func (c command) isOneOf(names ...string) bool { return slices.Contains(names, c.words[0]) }
+
+// isChained reports whether the next command belongs to the same pipeline, or runs only after a success.
+func (c command) isChained() bool {
+	return c.separator == "|" || c.separator == "|&" || c.separator == "&&"
+}
+
+func (c command) trapsFailure() bool {
+	return c.isOneOf("trap") && slices.ContainsFunc(c.words, func(word string) bool { return word == "EXIT" || word == "ERR" || word == "0" })
+}
+
+func (c command) runsWrapper(program string) bool {
+	k := slices.IndexFunc(c.words, func(word string) bool { return filepath.Base(word) == "rollcall" })
+	return k >= 0 && slices.Contains(c.words[k:], "run") && mayRunProgram(c.words[k:], program)
 }
 
 // mayRunProgram reports whether the words of a wrapper's command name the program, or leave its name to the shell.
@@ -64,19 +138,24 @@ func mayRunProgram(words []string, program string) bool {
 }
 
 // shellToken matches a continued line, a comment, a separator of commands, or a word with its quotes and redirections.
-var shellToken = regexp.MustCompile(`(?s)\\\n|#[^\n]*|[\n;&|()]|(?:[<>]&|\\[^\n]|'[^']*'|"(?:\\.|[^"\\])*"|[^\s;&|()\\])+`)
+var shellToken = regexp.MustCompile(`(?s)\\\n|#[^\n]*|&>|[\n;&|()]|(?:[<>]&|\\[^\n]|'[^']*'|"(?:\\.|[^"\\])*"|[^\s;&|()\\])+`)
 
-// splitCommands returns the words of each simple command in a shell script. It does not know the rest of the shell's
+// splitCommands returns the simple commands of a shell script. It does not know the rest of the shell's
 // grammar, so a word such as "done" counts as a command.
-func splitCommands(script string) (commands [][]string) {
+func splitCommands(script string) (commands []command) {
 	var words []string
 	for _, token := range shellToken.FindAllString(script+"\n\n", -1) {
 		switch {
 		case token == "\\\n" || token[0] == '#':
 		case len(token) > 1 || !strings.Contains("\n;&|()", token):
 			words = append(words, token)
-		case words != nil:
-			commands, words = append(commands, words), nil
+		default:
+			if words != nil {
+				commands, words = append(commands, command{words: words}), nil
+			}
+			if commands != nil && (token == "&" || token == "|") {
+				commands[len(commands)-1].separator += token
+			}
 		}
 	}
 	return commands

@@ -6,28 +6,55 @@ import (
 	"testing"
 )
 
-func TestScriptThatCanHandleTheExitCodeDoesNotEndWithWrapper(t *testing.T) {
-	const line = "rollcall run --nodes 'n[1-2]' -- sh -c 'a; b\n c'"
-	for script, want := range map[string]bool{
-		"#!/bin/sh\nmodule load x\n" + line:                true,
-		line + " >log 2>&1 # it's the last\n\n# the end\n": true,
-		"/opt/bin/rollcall run -- \\\n  sh job\r\n":        true,
-		"exec srun " + line + "\necho never":               true,
-		"srun sh -c '\nrollcall run -- sh\n' &\n" + line:   true,
-		`rollcall run -- "$SHELL" job`:                     true,
-		"rollcall run -- 'sh' job":                         true,
-		"./other-script\nrollcall run -- ./report $1":      false,
-		"trap : USR1\n" + line:                             true,
-		line + "\n[ $? = 75 ] && sbatch job.sh":            false,
-		line + " || cleanup":                               false,
-		line + "\n" + line:                                 false,
-		"until " + line + "; do :; done":                   false,
-		"trap 'report $?' EXIT\n" + line:                   false,
-		"./other-script\nrollcall run -- ./report":         false,
+const wrapperLine = "rollcall run --nodes 'n[1-2]' -- sh -c 'a; b\n c'"
+
+func TestScriptThatCannotSeeTheCodeNeverHandlesIt(t *testing.T) {
+	const line = wrapperLine
+	for script, want := range map[string]Sequel{
+		"#!/bin/sh\nmodule load x\n" + line:                Passes,
+		line + " >log 2>&1 # it's the last\n\n# the end\n": Passes,
+		line + " &>log": Passes,
+		"/opt/bin/rollcall run -- \\\n  sh job\r\n":  Passes,
+		"exec srun " + line + "\necho never":         Passes,
+		`rollcall run -- "$SHELL" job`:               Passes,
+		"rollcall run -- 'sh' job":                   Passes,
+		"trap : USR1\n" + line:                       Passes,
+		line + "\necho done":                         Ignores,
+		line + " | tee log":                          Ignores,
+		"exec " + line + " |& tee log":               Ignores,
+		line + " && ./report\ndate":                  Ignores,
+		line + "\n" + line:                           Ignores,
+		line + "\ndate\n[ $? = 75 ]":                 Ignores,
+		"if true; then\n" + line + "\nfi\necho done": Ignores,
+		"for i in 1 2; do " + line + "; done":        Ignores,
+	} {
+		if got := sequelOf(script, "sh", 75, true); got != want {
+			t.Errorf("%q: got %d, want %d", script, got, want)
+		}
+	}
+}
+
+// TestScriptThatSeesTheCodeMustTakeOver checks that Slurm's rule decides, unless the script is written for the wrapper.
+func TestScriptThatSeesTheCodeMustTakeOver(t *testing.T) {
+	const line = wrapperLine
+	for script, namesCode := range map[string]bool{
+		line + "\n[ $? = 75 ] && sbatch job.sh":         true,
+		line + " | tee log\n((PIPESTATUS[0]==75)) && x": true,
+		line + "\ncase $? in\n0) ;;\n75) x;; esac":      true,
+		line + "\ncode=$?\ntest $code -ne '75' || x":    true,
+		"N=75\nx -n 75\n" + line + "\necho $?":          false,
+		line + " || exit 1":                             false,
+		"(" + line + " && x) ||\n cleanup":              false,
+		"until " + line + "; do :; done":                false,
+		"if cat in | " + line + "; then :; fi":          false,
+		"for i in 1 2; do " + line + " & done; wait":    false,
+		"trap 'report $?' EXIT\n" + line:                false,
+		"./other-script\nrollcall run -- ./report $1":   false,
 		"": false,
 	} {
-		if got := endsWithWrapper(splitCommands(script), "sh"); got != want {
-			t.Errorf("%q: got %t", script, got)
+		want := map[bool]Sequel{true: Handles, false: Passes}[namesCode]
+		if plain, noKill := sequelOf(script, "sh", 75, false), sequelOf(script, "sh", 75, true); plain != want || noKill != Handles {
+			t.Errorf("%q: got %d, and %d with --no-kill", script, plain, noKill)
 		}
 	}
 }
@@ -47,5 +74,5 @@ func TestOnlyOldSlurmReservesTheCPUsOfAnOverlappingStep(t *testing.T) {
 
 func FuzzScript(f *testing.F) {
 	f.Add("trap : EXIT; exec rollcall run -- sh -c 'a\n' \\\n \"b\\\"\" 2>&1 # c")
-	f.Fuzz(func(_ *testing.T, script string) { endsWithWrapper(splitCommands(script), "sh") })
+	f.Fuzz(func(_ *testing.T, script string) { sequelOf(script, "sh", 75, false) })
 }

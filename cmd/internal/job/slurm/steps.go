@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -98,6 +99,40 @@ func startStep(ctx context.Context, args, env []string) (*Step, error) {
 		_ = cmd.Wait() // The wrapper may have reaped srun already.
 	}()
 	return s, nil
+}
+
+// OwnStepNodes returns the nodes of the steps whose srun descends from the caller, except for the steps with the given
+// name. It returns nil if Slurm does not answer, or has not started such a step.
+func (j *Job) OwnStepNodes(ctx context.Context, except string) (nodes []string) {
+	for i := range j.Components {
+		id := cmp.Or(j.getenv("SLURM_JOB_ID_HET_GROUP_"+strconv.Itoa(i)), j.getenv("SLURM_JOB_ID"))
+		text, err := run(ctx, "scontrol", "--oneliner", "show", "step", id)
+		if err != nil {
+			return nil
+		}
+		nodes = append(nodes, parseStepNodes(text, except, isDescendant)...)
+	}
+	return nodes
+}
+
+// stepLine matches the nodes, the name and the process of srun in a line of scontrol.
+var stepLine = regexp.MustCompile(` NodeList=(\S+) .*? Name=(\S*).* SrunHost:Pid=\S*:([0-9]+)\s`)
+
+func parseStepNodes(text, except string, isOwn func(proctree.Process) bool) (nodes []string) {
+	for _, match := range stepLine.FindAllStringSubmatch(text, -1) {
+		if pid, _ := strconv.Atoi(match[3]); match[2] != except && isOwn(proctree.Process(pid)) {
+			names, _ := hostlist.Expand(match[1]) // An invalid list yields no nodes.
+			nodes = append(nodes, names...)
+		}
+	}
+	return nodes
+}
+
+func isDescendant(p proctree.Process) bool {
+	for p > 1 && int(p) != os.Getpid() {
+		p = p.Parent()
+	}
+	return int(p) == os.Getpid()
 }
 
 // stepTitle matches the title of a slurmstepd, such as "slurmstepd: [17.0]" or "slurmstepd: [17.batch]".
