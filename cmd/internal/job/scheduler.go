@@ -154,6 +154,7 @@ func (s *setup) requeue() {
 		s.log.printf("%s the job", outcome)
 		select { // The script must not continue as if the command had finished.
 		case <-ended:
+			time.Sleep(time.Second) // Slurm may signal the script after the wrapper.
 		case <-time.After(jobEndTimeout):
 		}
 	}
