@@ -32,6 +32,7 @@ type Machine struct {
 	valid       bool          // valid is true if the view was valid at the last step.
 	disturbedAt time.Duration // disturbedAt is the last time at which a needed node or the lease was missing.
 	inquiring   bool
+	knowsSubset bool          // knowsSubset is true once an Allocation has listed the nodes of a command on a subset.
 	killAt      time.Duration // killAt is the time for SIGKILL while the phase is stopping.
 	permission  permission
 	ledger      ledgerState
@@ -118,6 +119,7 @@ func (m *Machine) Step(in Input) Output {
 	m.observe(in.View)
 	m.observeLease()
 	m.askForSubset()
+	m.choosePolledNodes()
 	m.reportLosses()
 	m.advance(in)
 	m.inquire()

@@ -182,8 +182,23 @@ func TestStepOnSubsetEndsOnlyForItsOwnNodes(t *testing.T) {
 		if ends := b.run(b.Grace + time.Second).Terminate; ends != slices.Contains(used, 1) {
 			t.Errorf("a step on %v: ended %t", used, ends)
 		}
-		if used != nil && !slices.Equal(b.registry.plan.Nodes, used) {
-			t.Errorf("a step on %v: the launcher polls the guards on %v", used, b.registry.plan.Nodes)
+	}
+}
+
+// TestStepOnSubsetPollsEveryGuardThatCanRequeue runs a step on the launcher's node. The guard on another node can lose
+// the launcher and requeue the job, so the launcher must wait for it, unless that node has failed.
+func TestStepOnSubsetPollsEveryGuardThatCanRequeue(t *testing.T) {
+	const returned, rebooted = 1 << 32, 2 << 32
+	b := newBench(Launcher)
+	c := b.Config
+	c.Scheduled, c.UsesSubset = true, true
+	b.Machine, b.allocation.Used = New(c, b.in.Now), []int{0}
+	b.run(time.Second)
+	for _, second := range []uint64{0, returned, 0, rebooted} {
+		b.show(1, second, 1)
+		b.run(time.Second)
+		if polled := b.registry.plan.Nodes; !slices.Contains(polled, 0) || slices.Contains(polled, 1) != (second == returned) {
+			t.Errorf("with the incarnation %x of node 1, the launcher polls the guards on %v", second, polled)
 		}
 	}
 }

@@ -19,8 +19,7 @@ type allocationState struct {
 func (m *Machine) applyAllocation(a *Allocation) {
 	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital}
 	if m.UsesSubset && len(a.Used) > 0 {
-		m.UsesSubset, m.plan.Nodes = false, a.Used
-		m.ledger.proposal = new(m.plan)
+		m.UsesSubset, m.knowsSubset, m.plan.Nodes = false, true, a.Used
 		for _, i := range a.Used {
 			m.nodes[i].needed = true
 		}
@@ -41,6 +40,23 @@ func (m *Machine) askForSubset() {
 	isDisturbed := !m.valid || slices.ContainsFunc(m.nodes, func(n node) bool { return n.Watched && (!n.present || n.rebooted) })
 	if isDisturbed && m.reached(m.allocation.readAt+m.Term()) {
 		m.hasAllocationSince(m.now)
+	}
+}
+
+// choosePolledNodes gives the registry the nodes whose guards a command on a subset must poll. The guards on the other
+// nodes can lose the launcher and requeue the job too, so a poll skips only those that have failed.
+func (m *Machine) choosePolledNodes() {
+	if !m.knowsSubset || m.phase != running {
+		return
+	}
+	polled := Plan{Restarts: m.plan.Restarts}
+	for i := range m.nodes {
+		if n := &m.nodes[i]; n.needed || n.present && !n.rebooted && !n.removed {
+			polled.Nodes = append(polled.Nodes, i)
+		}
+	}
+	if l := &m.ledger; l.proposal == nil || !slices.Equal(l.proposal.Nodes, polled.Nodes) {
+		l.proposal = &polled
 	}
 }
 
