@@ -163,7 +163,11 @@ func (s *setup) requeue() {
 // isInCharge reports whether the wrapper restarts a launcher's line on the whole allocation. The job then has --no-kill
 // for the wrapper's sake, and no other step can continue.
 func (s *setup) isInCharge() bool {
-	return s.Restarts > 0 && s.line != nil && !s.usesJobVariables() && len(s.slurmNames) == len(s.slurm.Nodes())
+	used := len(s.slurmNames)
+	if _, isInJob := s.slurmNames[s.config.Self]; isInJob && s.config.Self >= s.config.Candidates {
+		used-- // The wrapper watches its own node even if the line does not use it.
+	}
+	return s.Restarts > 0 && s.line != nil && !s.usesJobVariables() && used == len(s.slurm.Nodes())
 }
 
 // isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.

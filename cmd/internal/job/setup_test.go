@@ -121,6 +121,21 @@ func TestStepOnNodesOfSlurmsChoiceIsNotRestarted(t *testing.T) {
 	}
 }
 
+// TestWrapperIsInChargeOnlyOfWholeAllocation runs a step on every node except the host of the script.
+func TestWrapperIsInChargeOnlyOfWholeAllocation(t *testing.T) {
+	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2] SLURMD_NODENAME=n1"
+	for line, want := range map[string]bool{"srun ./app": true, "srun -w n2 ./app": false} {
+		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line)}, job)
+		check(t, err)
+		s.cluster, s.config.Nodes = &cluster{self: "n1", members: names.Hosts{}}, nil
+		s.cluster.members.Add("n1")
+		s.cluster.members.Add("n2")
+		if s.watchKnownNodes(t.Context()); s.isInCharge() != want {
+			t.Errorf("%s: got %t", line, !want)
+		}
+	}
+}
+
 func TestLedgerKeepsTheFirstPlan(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "job")
 	for self := range 2 {
