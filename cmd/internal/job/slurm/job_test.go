@@ -1,7 +1,10 @@
 package slurm
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"rollcall/cmd/internal/job/proctree"
@@ -49,8 +52,28 @@ func TestOwnStepsAreFoundByTheirProcess(t *testing.T) {
 		return "StepId=7.0 State=RUNNING NodeList=" + nodes + " Nodes=2 CPUs=2 Name=" + name + " Network=(null) SrunHost:Pid=n1:" + pid + "\n"
 	}
 	text := line("n1", "batch", "0") + line("n[1-4]", "guard", "10") + line("n[2-3]", "my app", "10") + line("n4", "app", "100")
+	text += strings.Replace(line("n[1-4]", "(null)", "10"), "RUNNING", "PENDING", 1) // It lists all nodes of the job.
 	if got := parseStepNodes(text, "guard", func(p proctree.Process) bool { return p == 10 }); !slices.Equal(got, []string{"n2", "n3"}) {
 		t.Errorf("got %q", got)
+	}
+}
+
+// TestComplaintPrefersErrorToNotice uses the notice that srun prints for each helper step under TaskPlugin=task/none.
+func TestComplaintPrefersErrorToNotice(t *testing.T) {
+	const notice, failure = "srun: cluster configuration lacks support for cpu binding", "rollcall: unknown command"
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	if err := os.WriteFile(filepath.Join(dir, "srun"), []byte("#!/bin/sh\nprintf '%s\\n' \"$@\" >&2"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for want, lines := range map[string][]string{notice: {notice}, failure: {notice, failure, "srun: error: n3: task 2: Exited"}} {
+		step, err := startStep(t.Context(), lines, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if <-step.Done; step.Complaint() != want {
+			t.Errorf("%q: want the complaint %q", lines, want)
+		}
 	}
 }
 

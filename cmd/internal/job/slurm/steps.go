@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -18,20 +20,31 @@ import (
 	"rollcall/view/hostlist"
 )
 
+// complaintMax is the length limit, in bytes, of a message that Step keeps.
+const complaintMax = 4096
+
 // Step is a running srun that keeps one helper process on some of the job's nodes.
 type Step struct {
-	Done   chan struct{} // Done is closed when srun has exited.
-	stderr chan string   // stderr receives the first line of srun's messages.
+	Done      chan struct{} // Done is closed when srun has exited.
+	complaint atomic.Value  // complaint holds the result of Complaint.
 }
 
-// Complaint returns the first message of srun or of a helper, or "" if there is none yet.
+// Complaint returns the first error message of srun or of a helper. If there is none yet, it returns srun's last
+// notice, or "".
 func (s *Step) Complaint() string {
-	select {
-	case line := <-s.stderr:
-		return line
-	default:
-		return ""
+	line, _ := s.complaint.Load().(string)
+	return line
+}
+
+// readComplaint reads srun's standard error to its end.
+func (s *Step) readComplaint(stderr io.Reader) {
+	lines := bufio.NewScanner(stderr)
+	lines.Buffer(nil, complaintMax)
+	for isNotice := true; isNotice && lines.Scan(); {
+		s.complaint.Store(lines.Text())
+		isNotice = strings.HasPrefix(lines.Text(), "srun: ") && !strings.HasPrefix(lines.Text(), "srun: error")
 	}
+	_, _ = io.Copy(io.Discard, stderr)
 }
 
 // StartHelpers runs a command once on each of the given nodes, with one step for each component. The steps take no
@@ -88,14 +101,10 @@ func startStep(ctx context.Context, args, env []string) (*Step, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	s := &Step{Done: make(chan struct{}), stderr: make(chan string, 1)}
+	s := &Step{Done: make(chan struct{})}
 	go func() {
 		defer close(s.Done)
-		first := make([]byte, 512)
-		n, _ := stderr.Read(first)
-		line, _, _ := strings.Cut(string(first[:n]), "\n")
-		s.stderr <- line
-		_, _ = io.Copy(io.Discard, stderr)
+		s.readComplaint(stderr)
 		_ = cmd.Wait() // The wrapper may have reaped srun already.
 	}()
 	return s, nil
@@ -115,13 +124,14 @@ func (j *Job) OwnStepNodes(ctx context.Context, except string) (nodes []string) 
 	return nodes
 }
 
-// stepLine matches the nodes, the name and the process of srun in a line of scontrol.
-var stepLine = regexp.MustCompile(` NodeList=(\S+) .*? Name=(\S*).* SrunHost:Pid=\S*:([0-9]+)\s`)
+// stepLine matches the state, the nodes, the name and the process of srun in a line of scontrol.
+var stepLine = regexp.MustCompile(` State=(\S+) .*?NodeList=(\S+) .*? Name=(\S*).* SrunHost:Pid=\S*:([0-9]+)\s`)
 
+// parseStepNodes skips a step that still waits for its nodes, because Slurm lists all nodes of the job for it.
 func parseStepNodes(text, except string, isOwn func(proctree.Process) bool) (nodes []string) {
 	for _, match := range stepLine.FindAllStringSubmatch(text, -1) {
-		if pid, _ := strconv.Atoi(match[3]); match[2] != except && isOwn(proctree.Process(pid)) {
-			names, _ := hostlist.Expand(match[1]) // An invalid list yields no nodes.
+		if pid, _ := strconv.Atoi(match[4]); match[1] != "PENDING" && match[3] != except && isOwn(proctree.Process(pid)) {
+			names, _ := hostlist.Expand(match[2]) // An invalid list yields no nodes.
 			nodes = append(nodes, names...)
 		}
 	}
