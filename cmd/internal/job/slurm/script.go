@@ -63,19 +63,21 @@ func (j *Job) SequelOf(ctx context.Context, program string, code int) Sequel {
 
 func sequelOf(script, program string, code int, hasNoKill bool) Sequel {
 	commands := splitCommands(script)
-	isFound, isSeen, isIgnored := false, false, false
+	isNamed, isFound, isSeen, isIgnored := namesCode(commands, code), false, false, false
 	for i, c := range commands {
 		if !c.runsWrapper(program) {
 			continue
 		}
 		isFound = true
 		if c.words[0] != "exec" || c.separator != "" {
-			isSeen, isIgnored = isSeen || seesCode(commands, i), isIgnored || i < len(commands)-1
+			isLast := i == len(commands)-1
+			mayEndFunction := !isLast && commands[i+1].isOneOf("}") // The function's caller then gets the code.
+			isSeen, isIgnored = isSeen || seesCode(commands, i) || mayEndFunction && isNamed, isIgnored || !isLast
 		}
 	}
 	isSeen = isSeen || !isFound // Another script runs the wrapper.
 	switch {
-	case isSeen && (hasNoKill || namesCode(commands, code)):
+	case isSeen && (hasNoKill || isNamed):
 		return Handles
 	case isIgnored && !isSeen:
 		return Ignores
@@ -100,10 +102,21 @@ func seesCode(commands []command, i int) bool {
 		last+1 < len(commands) && slices.ContainsFunc(commands[last+1].words, readsCode)
 }
 
-// namesCode reports whether a script compares something with the code, or has a case for it.
+// namesCode reports whether a script compares something with the code, or has a case for it. A variable to which the
+// script assigns the code counts as the code.
 func namesCode(commands []command, code int) bool {
 	number := strconv.Itoa(code)
-	comparison := regexp.MustCompile(`(?:^|(?:-eq|-ne| =|==|!=| in) ?)["']?` + number + `\b`)
+	spellings, assignment := number, regexp.MustCompile(`^(\w+)=["']?`+number+`["']?$`)
+	for _, c := range commands {
+		for _, word := range c.words {
+			if match := assignment.FindStringSubmatch(word); match != nil {
+				spellings += `|\$\{?` + match[1]
+			}
+		}
+	}
+	const operator = `(?:-eq|-ne| =|==|!=)`
+	value := `["']?(?:` + spellings + `)\b`
+	comparison := regexp.MustCompile(`(?:^|(?:` + operator + `| in) ?)` + value + `|\s` + value + `[}"']* ?` + operator)
 	return slices.ContainsFunc(commands, func(c command) bool { return comparison.MatchString(strings.Join(c.words, " ")) })
 }
 

@@ -26,6 +26,7 @@ func TestScriptThatCannotSeeTheCodeNeverHandlesIt(t *testing.T) {
 		line + "\n" + line:                           Ignores,
 		line + "\ndate\n[ $? = 75 ]":                 Ignores,
 		"if true; then\n" + line + "\nfi\necho done": Ignores,
+		"job() {\n" + line + "\n}\njob\ndate":        Ignores,
 		"for i in 1 2; do " + line + "; done":        Ignores,
 	} {
 		if got := sequelOf(script, "sh", 75, true); got != want {
@@ -38,18 +39,22 @@ func TestScriptThatCannotSeeTheCodeNeverHandlesIt(t *testing.T) {
 func TestScriptThatSeesTheCodeMustTakeOver(t *testing.T) {
 	const line = wrapperLine
 	for script, namesCode := range map[string]bool{
-		line + "\n[ $? = 75 ] && sbatch job.sh":         true,
-		line + " | tee log\n((PIPESTATUS[0]==75)) && x": true,
-		line + "\ncase $? in\n0) ;;\n75) x;; esac":      true,
-		line + "\ncode=$?\ntest $code -ne '75' || x":    true,
-		"N=75\nx -n 75\n" + line + "\necho $?":          false,
-		line + " || exit 1":                             false,
-		"(" + line + " && x) ||\n cleanup":              false,
-		"until " + line + "; do :; done":                false,
-		"if cat in | " + line + "; then :; fi":          false,
-		"for i in 1 2; do " + line + " & done; wait":    false,
-		"trap 'report $?' EXIT\n" + line:                false,
-		"./other-script\nrollcall run -- ./report $1":   false,
+		line + "\n[ $? = 75 ] && sbatch job.sh":            true,
+		line + " | tee log\n((PIPESTATUS[0]==75)) && x":    true,
+		line + "\ncase $? in\n0) ;;\n75) x;; esac":         true,
+		line + "\ncode=$?\ntest $code -ne '75' || x":       true,
+		line + "\n[ 75 -eq $? ] && x":                      true,
+		"LOST=75\n" + line + "\n[ $? = \"${LOST}\" ] && x": true,
+		"job() {\n" + line + "\n}\njob\n[ $? = 75 ] && x":  true,
+		"N=75\nx -n $N\n" + line + "\necho $?":             false,
+		"N=75\nx -n 75\n" + line + "\necho $?":             false,
+		line + " || exit 1":                                false,
+		"(" + line + " && x) ||\n cleanup":                 false,
+		"until " + line + "; do :; done":                   false,
+		"if cat in | " + line + "; then :; fi":             false,
+		"for i in 1 2; do " + line + " & done; wait":       false,
+		"trap 'report $?' EXIT\n" + line:                   false,
+		"./other-script\nrollcall run -- ./report $1":      false,
 		"": false,
 	} {
 		want := map[bool]Sequel{true: Handles, false: Passes}[namesCode]
