@@ -114,9 +114,9 @@ func namesCode(commands []command, code int) bool {
 			}
 		}
 	}
-	const operator = `(?:-eq|-ne| =|==|!=)`
+	const operator = `(?:-eq\b|-ne\b| =|==|!=)`
 	value := `["']?(?:` + spellings + `)\b`
-	comparison := regexp.MustCompile(`(?:^|(?:` + operator + `| in) ?)` + value + `|\s` + value + `[}"']* ?` + operator)
+	comparison := regexp.MustCompile(`(?:^|(?:` + operator + `|\bcase .* in) ?)` + value + `|\s` + value + `[}"']* ?` + operator)
 	return slices.ContainsFunc(commands, func(c command) bool { return comparison.MatchString(strings.Join(c.words, " ")) })
 }
 
