@@ -241,8 +241,9 @@ func TestJobPeersAgree(t *testing.T) {
 		peers = append(peers, r.run(node, flags+" --job-dir shared", rankScript))
 	}
 	r.awaitSteps(1, 0, "n02", "n03", "n04")
+	r.must(peers[2].cmd.Process.Signal(syscall.SIGSTOP)) // The restart then waits for n04, however late it crashes.
 	r.must(r.Cut(netlab.Closed, "n02"))
-	r.await("n04 has lost n02", func() bool { return strings.Contains(r.read(peers[2].log), "lost n02") })
+	r.await("n03 has lost n02", func() bool { return strings.Contains(r.read(peers[1].log), "lost n02") })
 	_, err := r.Crash("n04")
 	r.must(err)
 	r.awaitSteps(3, 1, "n03", "n05", "n06")
