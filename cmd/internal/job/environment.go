@@ -54,6 +54,8 @@ type handoff struct {
 	Replace bool `json:"replace,omitempty"`
 	// InScript is true if the outer wrapper runs in a Slurm batch script, so that both are lost together.
 	InScript bool `json:"in_script,omitempty"`
+	// UsesSubset is true if the command is a Slurm step that may share the job's nodes with other steps.
+	UsesSubset bool `json:"uses_subset,omitempty"`
 
 	hosts []string // hosts is Hosts in expanded form.
 }
@@ -139,7 +141,7 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Timing: s.config.Timing, Hosts: foldInOrder(s.hostsOf(p)), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
-		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(),
+		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
 	}
 	if s.server != nil {
 		h.Addresses, h.Secret = s.server.addresses, s.server.secret

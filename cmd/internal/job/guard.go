@@ -40,12 +40,13 @@ type guard struct {
 	slurm    *slurm.Job // slurm is nil unless the guard is a Slurm step.
 	firstTag uint64     // firstTag is the tag of the ranks before any restart. Each restart adds one.
 
-	restarts int // restarts identifies the current plan.
-	ranks    proctree.Marked
-	hasEnded bool         // hasEnded is true once the guard has begun to end the ranks of the current plan.
-	stopping bool         // stopping is true from then until no rank is left.
-	waiting  []*applicant // waiting lists the ranks that have not been admitted yet.
-	admitted []*applicant // admitted lists the admitted ranks that may still be connected.
+	restarts  int // restarts identifies the current plan.
+	ranks     proctree.Marked
+	hasPaused bool         // hasPaused is true once the guard has paused the ranks.
+	hasEnded  bool         // hasEnded is true once the guard has begun to end the ranks of the current plan.
+	stopping  bool         // stopping is true from then until no rank is left.
+	waiting   []*applicant // waiting lists the ranks that have not been admitted yet.
+	admitted  []*applicant // admitted lists the admitted ranks that may still be connected.
 }
 
 // Guard runs the guard of the job that the environment describes, until the job has ended. It uses only the options
@@ -147,12 +148,19 @@ func (g *guard) start(p *policy.Plan) error {
 	g.restarts, g.hasEnded, g.stopping = p.Restarts, false, false
 	g.ranks = proctree.Marked{Tag: g.firstTag + uint64(p.Restarts)}
 	if g.slurm != nil {
-		g.ranks.IsRoot = g.slurm.TaskSelector(markVariable, g.job.mark(p.Restarts))
+		g.ranks.IsRoot = g.slurm.TaskSelector(markVariable, g.job.mark(p.Restarts), g.takesClearedTasks)
 	}
 	return nil
 }
 
-func (g *guard) signalAll(signals ...syscall.Signal) []int { return g.ranks.SignalAll(signals...) }
+// takesClearedTasks reports whether the job's tasks without an environment count as ranks. Beside a step on a subset,
+// they may belong to other steps. Slurm ends the step's own tasks unless the node is cut off, which causes a pause.
+func (g *guard) takesClearedTasks() bool { return !g.job.UsesSubset || g.hasPaused }
+
+func (g *guard) signalAll(signals ...syscall.Signal) []int {
+	g.hasPaused = g.hasPaused || slices.Contains(signals, syscall.SIGSTOP)
+	return g.ranks.SignalAll(signals...)
+}
 
 func (g *guard) observe(in *policy.Input) {
 	if g.stopping {

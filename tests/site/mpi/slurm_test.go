@@ -92,15 +92,15 @@ echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 }
 
 // TestSlurmJobIsRequeuedUnlessItsScriptTakesOver crashes a node of two jobs that do not restart. One script ignores the
-// exit code, and the other runs a step on each node. Slurm never notices the crash, so only a wrapper can requeue a
-// job.
+// exit code, and the other runs a step on each node, two of which clear their environment. Slurm never notices the
+// crash, so only a wrapper can requeue a job.
 func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	ignoring := startSlurm(t, jobs.Runtime{})
 	handling := ignoring.otherJob()
 	const header = "#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01-03] --no-kill\n"
-	const task = " --mpi=none sh -c 'echo >> started; while [ -e hold ]; do sleep 0.2; done'"
+	const task = " --mpi=none env $clear sh -c 'echo >> started; while [ -e hold ]; do sleep 0.2; done'"
 	ignoring.enqueue(header + "rollcall run -- srun" + task + " | tee log\necho > finished")
-	handling.enqueue(header + "for i in 1 2 3; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" + task + "; echo $? >> codes) & done; wait")
+	handling.enqueue(header + "for clear in '' -i -i; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" + task + "; echo $? >> codes) & done; wait")
 	ignoring.until("both jobs run", func() bool { return len(ignoring.read("started")+handling.read("started")) == 6 })
 	ignoring.crash("n03")
 	handling.until("the step on n03 ends", func() bool { return handling.read("codes") != "" })

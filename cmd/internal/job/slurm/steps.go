@@ -157,16 +157,16 @@ func stepOf(p proctree.Process) (job, step string) {
 }
 
 // TaskSelector returns a function that selects the topmost processes of the job on the caller's node that have a
-// variable with the given value. It also selects the job's tasks that have cleared their environment, as env -i and
-// some container runtimes do.
-func (j *Job) TaskSelector(variable, value string) func(proctree.Process) bool {
+// variable with the given value. While takesCleared returns true, it also selects the job's tasks that have cleared
+// their environment, as env -i and some container runtimes do. Such a task may belong to any step of the job.
+func (j *Job) TaskSelector(variable, value string, takesCleared func() bool) func(proctree.Process) bool {
 	job, node := j.getenv("SLURM_JOB_ID"), j.getenv("SLURMD_NODENAME")
 	return func(p proctree.Process) bool {
 		switch getenv := p.Environment(); {
 		case getenv(variable) == value: // A job that this one has submitted inherits the variable.
 			isOwnJob := getenv("SLURM_JOB_ID") == job || len(j.Components) > 1 && getenv("SLURM_HET_SIZE") != ""
 			return isOwnJob && getenv("SLURMD_NODENAME") == node && p.Parent().Environment()(variable) != value
-		case getenv("SLURM_JOB_ID") == "":
+		case getenv("SLURM_JOB_ID") == "" && takesCleared():
 			parent := p.Parent()
 			parentJob, step := stepOf(parent)
 			// One host can run several nodes, each in its own network namespace.
