@@ -32,12 +32,13 @@ func (s *setup) commandFor(p *policy.Plan, hostfilePath string) []string {
 	if s.line == nil {
 		return s.Command
 	}
-	first := s.config.FirstPlan()
+	first := s.config.FirstNodesExcept(nil) // The counts in the line refer to these nodes.
 	start := launch.Start{
 		Size:  launch.Size{Nodes: len(p.Nodes), Slots: s.hosts.Slots(p.Nodes)},
-		First: launch.Size{Nodes: len(first.Nodes), Slots: s.hosts.Slots(first.Nodes)},
+		First: launch.Size{Nodes: len(first), Slots: s.hosts.Slots(first)},
 		Hosts: s.hostsOf(p), FirstHost: s.firstHost(p), Hostfile: hostfilePath, Rank: slices.Index(p.Nodes, s.config.Self),
-		IsWhole: len(p.Nodes) == s.config.Candidates,
+		// The line keeps its counts unless the user has allowed restarts or has set spares aside.
+		IsWhole: len(p.Nodes) == s.config.Candidates || s.Restarts == 0 && len(first) == s.config.Candidates,
 	}
 	if s.cluster != nil {
 		start.Inner = s.ownCommand("run", "--")
@@ -59,15 +60,10 @@ func (s *setup) speaksForJob(p *policy.Plan) bool {
 func (s *setup) describeRestart() string {
 	c, first := &s.config, s.config.FirstPlan()
 	lost := first.Nodes[len(first.Nodes)-1]
-	if lost == c.Self && lost > 0 {
-		lost--
+	if lost == c.Self && len(first.Nodes) > 1 {
+		lost = first.Nodes[len(first.Nodes)-2]
 	}
-	next := policy.Plan{Restarts: 1}
-	for i := range c.Candidates {
-		if i != lost && len(next.Nodes) < c.MaxNodes {
-			next.Nodes = append(next.Nodes, i)
-		}
-	}
+	next := policy.Plan{Restarts: 1, Nodes: c.FirstNodesExcept(slices.Sorted(slices.Values(append([]int{lost}, c.Removed...))))}
 	switch {
 	case c.Restarts == 0 || s.cluster == nil:
 		return "the job does not restart after a loss"

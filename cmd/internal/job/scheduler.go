@@ -121,6 +121,23 @@ func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
 	return a
 }
 
+// findRemovedNodes asks Slurm which nodes the job has lost before the launcher started. The environment of a script
+// still lists them, but Slurm refuses a step of guards that names one of them.
+func (s *setup) findRemovedNodes(ctx context.Context) {
+	c := &s.config
+	if !c.Scheduled || c.Role != policy.Launcher || len(c.Nodes) == 1 {
+		return
+	}
+	c.Removed = slices.Sorted(slices.Values(s.readAllocation(ctx).Removed))
+	var names []string
+	for _, i := range c.Removed {
+		names = append(names, s.slurmNames[i])
+	}
+	if names != nil {
+		s.log.printf("Slurm has already removed %s from the job", hostlist.Fold(names))
+	}
+}
+
 // checkNoKill warns if Slurm would end the job instead of letting it restart.
 func (s *setup) checkNoKill(ctx context.Context) {
 	if !s.config.Scheduled {

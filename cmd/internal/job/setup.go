@@ -88,7 +88,8 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 	if s.cluster != nil {
 		s.cluster.watch(&s.config)
 	}
-	return nil
+	s.findRemovedNodes(ctx)
+	return ctx.Err()
 }
 
 // readLine recognizes the launcher. A line that it does not understand runs unchanged, as it would without a wrapper.
@@ -194,7 +195,7 @@ func (s *setup) applyLimits() error {
 	if c.MinNodes > c.Candidates {
 		return fmt.Errorf("--min-nodes is %d, but the job has only %d nodes", c.MinNodes, c.Candidates)
 	}
-	if s.line != nil && s.line.IsFixed {
+	if s.line != nil && s.line.IsFixed && (s.Restarts > 0 || s.MaxNodes > 0) {
 		c.MinNodes = min(c.MaxNodes, c.Candidates)
 	}
 	// A user who names the nodes or uses the job's variables is responsible for the line, which then restarts unchanged.

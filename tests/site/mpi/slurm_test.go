@@ -112,6 +112,24 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	}
 }
 
+// TestSlurmJobContinuesAfterNodeWasRemoved starts two wrappers after Slurm has taken a live node from their job. The
+// first must run its line as a plain job would. The second must shrink its line without spending a restart.
+func TestSlurmJobContinuesAfterNodeWasRemoved(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{})
+	const task = " --mpi=none sh -c 'echo $SLURM_NTASKS $ROLLCALL_JOB_RESTARTS $ROLLCALL_JOB_NODES >> started'\n"
+	s.enqueue("#!/bin/bash -e\n#SBATCH --nodes=4 --no-kill\necho > waiting; while [ -e hold ]; do sleep 0.2; done\n" +
+		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --restart 1 -- srun -n 4" + task)
+	s.until("the script runs", func() bool { return s.read("waiting") != "" })
+	s.query("scontrol update nodename=n03 state=down reason=test")
+	s.awaitNodes("down", "n03")
+	must.Do(t, s.Release())
+	s.expectState("COMPLETED")
+	want := strings.Repeat("4 0 n01,n02,n04\n", 4) + strings.Repeat("3 0 n01,n02,n04\n", 3)
+	if started := s.read("started"); started != want || strings.Contains(s.Printed(), "no guard") {
+		t.Errorf("the tasks printed %q, or a node had no guard", started)
+	}
+}
+
 // TestSlurmJobOfPeersOutlastsReturnOfLostNode runs the script for PyTorch with a stand-in for torchrun. With
 // KillOnBadExit, srun would end the restarted job if the wrapper on the lost node reported a failure.
 func TestSlurmJobOfPeersOutlastsReturnOfLostNode(t *testing.T) {

@@ -57,16 +57,28 @@ func New(c Config, now time.Duration) *Machine {
 		m.nodes[i].Node = n
 	}
 	m.adopt(c.FirstPlan())
+	m.remove(c.Removed)
 	return m
 }
 
-// FirstPlan returns the plan with which a wrapper starts.
+// FirstPlan returns the plan with which a wrapper starts. If too few nodes remain, the plan includes removed nodes, so
+// it ends with their loss before the command starts.
 func (c *Config) FirstPlan() Plan {
-	first := Plan{Restarts: c.First}
-	for i := range min(c.Candidates, c.MaxNodes) {
-		first.Nodes = append(first.Nodes, i)
+	nodes := c.FirstNodesExcept(c.Removed)
+	if len(nodes) < max(c.MinNodes, 1) {
+		nodes = c.FirstNodesExcept(nil)
 	}
-	return first
+	return Plan{Restarts: c.First, Nodes: nodes}
+}
+
+// FirstNodesExcept returns up to MaxNodes candidates that are not in the given ascending list.
+func (c *Config) FirstNodesExcept(excluded []int) (nodes []int) {
+	for i := 0; i < c.Candidates && len(nodes) < c.MaxNodes; i++ {
+		if _, isExcluded := slices.BinarySearch(excluded, i); !isExcluded {
+			nodes = append(nodes, i)
+		}
+	}
+	return nodes
 }
 
 // adopt makes p the current plan, and starts all timers again.

@@ -171,6 +171,23 @@ func TestRestartFollowsTheAllocation(t *testing.T) {
 	}
 }
 
+// TestFirstStartLeavesOutRemovedNodes starts a launcher late in a job that has already lost its second node.
+func TestFirstStartLeavesOutRemovedNodes(t *testing.T) {
+	for minNodes, want := range map[int][]int{2: {0, 2}, 3: nil} {
+		b := newBench(Launcher)
+		c := b.Config
+		c.Scheduled, c.Removed, c.MinNodes, c.MaxNodes = true, []int{1}, minNodes, 3
+		b.Machine, b.registry = New(c, b.in.Now), NewRegistry(c)
+		out := b.run(time.Minute)
+		if want == nil && out.Exit != ExitLost || want != nil && (out.Start == nil || !slices.Equal(out.Start.Nodes, want)) {
+			t.Errorf("at least %d nodes: got %+v, want a start on %v", minNodes, out, want)
+		}
+		if b.show(1, 0, 1); want != nil && b.run(time.Minute).Terminate {
+			t.Error("the crash of the removed node has ended the job")
+		}
+	}
+}
+
 func TestStepOnSubsetEndsOnlyForItsOwnNodes(t *testing.T) {
 	for _, used := range [][]int{nil, {0}, {1}} {
 		b := newBench(Launcher)

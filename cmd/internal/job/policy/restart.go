@@ -24,7 +24,12 @@ func (m *Machine) applyAllocation(a *Allocation) {
 			m.nodes[i].needed = true
 		}
 	}
-	for _, i := range a.Removed {
+	m.remove(a.Removed)
+}
+
+// remove records that the scheduler has taken nodes away from the job.
+func (m *Machine) remove(nodes []int) {
+	for _, i := range nodes {
 		if m.nodes[i].removed = true; m.nodes[i].needed {
 			m.lose(&m.nodes[i], "the scheduler has removed it from the job")
 		}

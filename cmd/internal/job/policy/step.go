@@ -37,6 +37,8 @@ type Config struct {
 	MaxNodes   int
 	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
 	Scheduled bool
+	// Removed lists, in ascending order, the nodes that the scheduler had removed before a launcher started.
+	Removed []int
 	// UsesSubset is true if the scheduler chooses which of the nodes run the command. No node can be lost until an
 	// Allocation has listed them. Restarts must be 0.
 	UsesSubset bool
