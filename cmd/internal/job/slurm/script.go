@@ -15,28 +15,30 @@ func (j *Job) script(ctx context.Context) string {
 	return script
 }
 
-var (
-	jobNoKill  = regexp.MustCompile(`(?m)^#SBATCH[^#\n]*\s(--no-kill|-k)(\s|$)`)
-	stepNoKill = regexp.MustCompile(`(?m)^[^#\n]*\s(--no-kill|-k)(\s|$)`)
-)
+// jobNoKill matches the option only in front of the script's first command, because sbatch reads no further.
+var jobNoKill = regexp.MustCompile(`\A(?:[ \t]*(?:#.*)?\n)*#SBATCH[^#\n]*[ \t](?:--no-kill|-k)(?:\s|$)`)
 
-// hasNoKill reports whether the job itself is known to have the option --no-kill.
+// hasNoKill reports whether the job itself is known to have the option --no-kill. sbatch and salloc each read only
+// their own variable, and SLURM_NO_KILL reaches the job only if srun has created it.
 func (j *Job) hasNoKill(script string) bool {
-	return jobNoKill.MatchString(script) || j.getenv("SLURM_NO_KILL")+j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") != ""
+	if script != "" {
+		return jobNoKill.MatchString(script) || j.getenv("SBATCH_NO_KILL") != ""
+	}
+	return j.getenv("SLURM_NO_KILL")+j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") != ""
 }
 
 // MissingNoKill returns where the job seems to lack the option --no-kill, or "" if it has it. Slurm can neither show
 // nor change that option, so the function looks at the environment and at the batch script.
 func (j *Job) MissingNoKill(ctx context.Context) string {
-	if j.getenv("SLURM_NO_KILL") != "" {
-		return ""
-	}
-	script := j.script(ctx)
+	return j.missingNoKill(j.script(ctx))
+}
+
+func (j *Job) missingNoKill(script string) string {
 	var missing []string
 	if !j.hasNoKill(script) {
 		missing = append(missing, "sbatch or salloc")
 	}
-	if j.StepTasks > 1 && !stepNoKill.MatchString(script) {
+	if j.StepTasks > 1 && j.getenv("SLURM_NO_KILL") == "" && !slices.ContainsFunc(splitCommands(script), command.isSrunWithNoKill) {
 		missing = append(missing, "srun")
 	}
 	return strings.Join(missing, " and to ")
@@ -135,6 +137,23 @@ func (c command) isChained() bool {
 
 func (c command) trapsFailure() bool {
 	return c.isOneOf("trap") && slices.ContainsFunc(c.words, func(word string) bool { return word == "EXIT" || word == "ERR" || word == "0" })
+}
+
+// isSrunWithNoKill reports whether the command is srun with the option --no-kill. The words after rollcall do not
+// count, because they belong to other programs.
+func (c command) isSrunWithNoKill() bool {
+	isSrun := false
+	for _, word := range c.words {
+		switch name := filepath.Base(word); {
+		case name == "rollcall":
+			return false
+		case isSrun && (word == "--no-kill" || word == "-k"):
+			return true
+		case name == "srun":
+			isSrun = true
+		}
+	}
+	return false
 }
 
 func (c command) runsWrapper(program string) bool {

@@ -67,6 +67,26 @@ func TestScriptThatSeesTheCodeMustTakeOver(t *testing.T) {
 	}
 }
 
+func TestNoKillCountsOnlyWhereSlurmReadsIt(t *testing.T) {
+	const header, peers = "#!/bin/sh\n\n  # a job\n#SBATCH -N4 --no-kill\n", " rollcall run --restart 3 -- torchrun train.py"
+	for _, c := range []struct{ script, variable, want string }{
+		{header + "srun --no-kill" + peers, "", ""},
+		{header + "time /usr/bin/srun -l \\\n -k" + peers, "", ""},
+		{header + "srun" + peers, "SLURM_NO_KILL", ""},
+		{header + "srun" + peers + " -k 5", "", "srun"},
+		{header + "sort -k 2 data\nsrun" + peers, "", "srun"},
+		{"#!/bin/sh\nmodule load x\n#SBATCH --no-kill\nsrun -k" + peers, "", "sbatch or salloc"},
+		{"#!/bin/sh\nsrun" + peers, "SLURM_NO_KILL", "sbatch or salloc"},
+		{"#!/bin/sh\nsrun -k" + peers, "SBATCH_NO_KILL", ""},
+		{"", "SLURM_NO_KILL", ""},
+	} {
+		j := &Job{StepTasks: 4, getenv: func(name string) string { return map[string]string{c.variable: "1"}[name] }}
+		if got := j.missingNoKill(c.script); got != c.want {
+			t.Errorf("%q with the variable %q: got %q, want %q", c.script, c.variable, got, c.want)
+		}
+	}
+}
+
 func TestOnlyOldSlurmReservesTheCPUsOfAnOverlappingStep(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
