@@ -99,14 +99,16 @@ func seesCode(commands []command, i int) bool {
 	for last+1 < len(commands) && (commands[last].isChained() || commands[last+1].isOneOf("}", "fi", "done", "esac")) {
 		last++
 	}
-	readsCode := func(word string) bool { return strings.Contains(word, "$?") || strings.Contains(word, "PIPESTATUS") }
 	return commands[first].isOneOf("if", "elif", "while", "until") || commands[last].separator == "||" ||
-		last+1 < len(commands) && slices.ContainsFunc(commands[last+1].words, readsCode)
+		last+1 < len(commands) && commands[last+1].readsCode()
 }
 
 // namesCode reports whether a script compares something with the code, or has a case for it. A variable to which the
 // script assigns the code counts as the code.
 func namesCode(commands []command, code int) bool {
+	if !slices.ContainsFunc(commands, command.readsCode) { // The number is then only data, as in a here-document.
+		return false
+	}
 	number := strconv.Itoa(code)
 	spellings, assignment := number, regexp.MustCompile(`^(\w+)=["']?`+number+`["']?$`)
 	for _, c := range commands {
@@ -133,6 +135,11 @@ func (c command) isOneOf(names ...string) bool { return slices.Contains(names, c
 // isChained reports whether the next command belongs to the same pipeline, or runs only after a success.
 func (c command) isChained() bool {
 	return c.separator == "|" || c.separator == "|&" || c.separator == "&&"
+}
+
+// readsCode reports whether the command uses the exit code of an earlier one.
+func (c command) readsCode() bool {
+	return slices.ContainsFunc(c.words, func(word string) bool { return strings.Contains(word, "$?") || strings.Contains(word, "PIPESTATUS") })
 }
 
 func (c command) trapsFailure() bool {

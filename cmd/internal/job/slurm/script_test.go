@@ -51,6 +51,7 @@ func TestScriptThatSeesTheCodeMustTakeOver(t *testing.T) {
 		"for t in 75 100; do " + line + " || exit; done":   false,
 		"x -steps 75 -nex 9\n" + line + " || exit":         false,
 		line + "\ncase \"$?\" in 75) x;; esac":             true,
+		"cat <<E\nref_t = 75\nE\n" + line + " || exit 1":   false,
 		line + " || exit 1":                                false,
 		"(" + line + " && x) ||\n cleanup":                 false,
 		"until " + line + "; do :; done":                   false,
