@@ -147,6 +147,10 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; in
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -parallel 3 -timeout 20m ./tests/vm/...
 
+.PHONY: test-vm-differential
+test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
+
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
