@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/disk"
@@ -15,18 +16,13 @@ import (
 // that is assigned such a VM claims the disk by creating a marker file next to it. A host without a lease polls for
 // these markers and stops the claimed VMs. As a result, it stops only those VMs that another host is waiting to run.
 //
-// Normally the lock shows the new host that it must claim the disk, and when the old copy has stopped. If locks are not
-// known to work on both hosts, the new host always claims the disk, and waits for claimWait instead. Once the VM runs,
-// its host replaces the claim with its own name in createdDir, which stops an old copy that has missed the claim.
+// Once the VM runs, its host replaces the claim with its own name in createdDir, which stops an old copy that has missed
+// the claim. Claims only speed a takeover up. The lock alone keeps two copies from writing (see storage_locks.go).
 
 const claimSuffix = ".claimed"
 
-const (
-	// claimTimeout limits how long an operation on a claim may delay its VM's step.
-	claimTimeout = 2 * time.Second
-	// claimWait is several times what a host without a lease needs to find a claim and to stop the VM.
-	claimWait = 10 * time.Second
-)
+// claimTimeout limits how long an operation on a claim may delay its VM's step.
+const claimTimeout = 2 * time.Second
 
 // accessClaim calls f with the path of the claim on a VM's shared disk.
 func (rec *reconciler) accessClaim(ctx context.Context, m *vm, f func(path string) (bool, error)) (bool, error) {
@@ -50,48 +46,44 @@ func (rec *reconciler) claim(ctx context.Context, m *vm) error {
 
 // These errors delay the start of a VM with a shared disk.
 var (
-	errTestingLocks = errors.New("its host is testing whether file locks on the shared storage reach other hosts")
-	errAwaitsClaim  = errors.New("its previous host is given time to stop it, because file locks between the two hosts are untested")
+	errTestingLocks  = errors.New("its host is testing whether file locks on the shared storage reach other hosts")
+	errUntestedLocks = errors.New("its host could not test whether file locks on the shared storage reach other hosts: run rollcall-vmd on a second host")
+	errMayStillRun   = errors.New("it may still write to its disk on another host")
 )
 
-// awaitExclusiveDisk returns an error while a start could make two hosts write to a VM's shared disk.
-func (rec *reconciler) awaitExclusiveDisk(ctx context.Context, m *vm, a *assignment) error {
+// checkExclusiveDisk returns an error if a start could make two hosts write to a VM's shared disk.
+func (rec *reconciler) checkExclusiveDisk(ctx context.Context, m *vm, a *assignment) error {
 	if !rec.needsSharedStorage(m, a) {
 		return nil
 	}
 	d, vmDir := rec.disks, m.dir
-	guarded, err := callStorage(ctx, vmDir, func() (bool, error) { return d.isGuarded(vmDir, a.spec.Disk) })
-	if err != nil || guarded {
-		return err
-	}
-	if m.claimed.IsZero() || !sameToken(m.claimToken, a.token) {
-		if err := rec.claim(ctx, m); err != nil {
-			return err
-		}
-		m.claimed, m.claimToken = time.Now(), a.token
-	}
-	if time.Since(m.claimed) < claimWait {
-		return errAwaitsClaim
-	}
-	return nil
+	_, err := callStorage(ctx, vmDir, func() (bool, error) { return true, d.checkExclusive(vmDir, a.spec.Disk) })
+	return err
 }
 
-// isGuarded reports whether a VM may start without a claim, because no other host can be running it or because the
-// start would fail on that host's lock. previous is the host that ran the VM last, or "" if that is no other host.
-func (d *sharedDisks) isGuarded(vmDir, previous string) (bool, error) {
+// checkExclusive returns an error unless no other host can be running a VM, or a start would fail on that host's lock.
+// previous is the host that ran the VM last, or "" if that is no other host. No wait can replace the lock, because the
+// writes of a host that is cut off reach the storage whenever its network returns.
+func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 	if _, err := d.verify(); err != nil {
-		return false, err
-	}
-	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
-	for _, host := range []string{previous, d.ownerOf(vmDir)} {
-		if host != "" && host != d.node && !(d.locksWork() && d.locksWorkOn(host)) {
-			return false, nil
-		}
+		return err
 	}
 	if d.isTestingLocks() {
-		return false, errTestingLocks
+		return errTestingLocks
 	}
-	return true, nil
+	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
+	writers := slices.DeleteFunc([]string{previous, d.ownerOf(vmDir)}, func(host string) bool { return host == "" || host == d.node })
+	isRestart := len(writers) == 0 && hadDisk(vmDir)
+	if !isRestart && len(d.others) > 0 && !d.locksWork() {
+		return errUntestedLocks
+	}
+	for _, host := range writers {
+		if !d.reliesOnLocksOf(host) {
+			return fmt.Errorf("%w, because file locks are not known to work between this host and %s: correct the mounts and run rollcall-vmd on both, or power %[2]s off and delete %s",
+				errMayStillRun, host, d.lockFile(host))
+		}
+	}
+	return nil
 }
 
 // isClaimed reports whether another host is waiting for the VM's disk or has taken it over. It returns false if the
@@ -109,6 +101,20 @@ func (rec *reconciler) isClaimed(ctx context.Context, m *vm) bool {
 		return owner != "" && owner != d.node, nil
 	})
 	return claimed
+}
+
+// pollClaims stops the claimed VMs of a process that has never reached rollcalld, and so cannot begin a pass. It returns
+// the time until it should be called again.
+func (rec *reconciler) pollClaims(ctx context.Context) time.Duration {
+	for _, m := range rec.vms {
+		if !m.steps.isBusy() {
+			rec.beginStep(ctx, m, func(ctx context.Context) stepResult {
+				rec.stopIfClaimed(ctx, &pass{}, m)
+				return stepResult{report: m.fullReport()}
+			})
+		}
+	}
+	return retryMin
 }
 
 // ownerOf returns the host that last ran a VM under a valid lease, or "" if that is unknown.
@@ -143,5 +149,8 @@ func (rec *reconciler) recordOwnership(ctx context.Context, p *pass, m *vm) {
 		p.repeatWithin(storageProbeInterval)
 		return
 	}
-	m.ownerIsStale = false
+	if m.ownerIsStale {
+		m.ownerIsStale = false
+		markVMDir(m.dir)
+	}
 }

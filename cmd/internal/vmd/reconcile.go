@@ -3,6 +3,7 @@ package vmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -240,7 +241,7 @@ func (rec *reconciler) mayStart(ctx context.Context, p *pass, m *vm) bool {
 // start starts a VM and logs the outcome. If another host may still use the VM's shared disk, start claims it.
 func (rec *reconciler) start(ctx context.Context, m *vm, a *assignment) {
 	before := m.report
-	err := rec.awaitExclusiveDisk(ctx, m, a)
+	err := rec.checkExclusiveDisk(ctx, m, a)
 	if err == nil {
 		err = m.start(ctx, rec.driver, a)
 	} else {
@@ -254,7 +255,7 @@ func (rec *reconciler) start(ctx context.Context, m *vm, a *assignment) {
 	if m.report.Starts != before.Starts || m.report.Why != before.Why {
 		rec.log.Warn().Str("machine", a.spec.Name).Int("starts", m.report.Starts).Str("why", m.report.Why).Msg("failed to start the VM")
 	}
-	if qemu.Locked(err) {
+	if qemu.Locked(err) || errors.Is(err, errMayStillRun) {
 		if err := rec.claim(ctx, m); err != nil {
 			rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to claim the VM's shared disk")
 		}

@@ -120,6 +120,8 @@ func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 			return nil
 		}
 		switch {
+		case desired == nil && rec.daemonLost.Load():
+			nextPass.Reset(rec.pollClaims(ctx))
 		case desired == nil:
 		case newPass:
 			nextPass.Reset(rec.reconcile(ctx, desired, reconnected))

@@ -85,8 +85,7 @@ func (d *sharedDisks) confirm() (confirmed bool, _ error) {
 	if slices.ContainsFunc(d.others, func(host string) bool { _, found := slices.BinarySearch(hosts, host); return found }) {
 		return true, d.storeToken()
 	}
-	disks, err := listCurrent(d.dir)
-	disks = slices.DeleteFunc(disks, func(name string) bool { return !strings.HasSuffix(name, diskSuffix) })
+	disks, err := d.listDisks()
 	switch alone := len(d.others) == 0; {
 	case err != nil:
 		return false, err
@@ -98,6 +97,12 @@ func (d *sharedDisks) confirm() (confirmed bool, _ error) {
 		return false, d.unconfirmedError()
 	}
 	return false, nil
+}
+
+// listDisks returns the file names of the disks on the storage.
+func (d *sharedDisks) listDisks() ([]string, error) {
+	names, err := listCurrent(d.dir)
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, diskSuffix) }), err
 }
 
 func (d *sharedDisks) unconfirmedError() error {

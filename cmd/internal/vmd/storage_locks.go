@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
@@ -26,8 +27,10 @@ import (
 //   - If one of them is locked, locks work on this host.
 //   - If they keep changing although they are not locked, locks are local. The host then refuses the storage until it
 //     sees a lock, even after a restart.
-//   - Otherwise no other host takes part at present, and locks are untested. The host uses the storage, but takes a
-//     disk over only after its previous host has had time to stop the VM (see claims.go).
+//   - Otherwise no other host takes part at present, and the host's previous result stands. Without one, its locks are
+//     untested, and it only restarts the VMs that it ran last.
+//
+// A host takes a disk over only if locks work on both hosts (see checkExclusive).
 
 const (
 	// lockTestTime is long enough to see lockChangesMin changes by a host that probes every storageProbeInterval.
@@ -45,14 +48,15 @@ const (
 type lockStamp struct {
 	Session string `json:"session"` // Session identifies one uninterrupted hold of the lock.
 	Count   uint64 `json:"count"`   // Count is the number of writes in the session.
-	Works   bool   `json:"works"`   // Works is set if the host has seen the lock of another host.
+	Works   bool   `json:"works"`   // Works is set if the host's latest result is that locks work.
 }
 
 // lockTest is a host's state in the test. It applies to one mount of the storage, and changes only under
 // verifyMu.
 type lockTest struct {
-	began atomic.Pointer[time.Time] // began is the time of this process's first attempt, or nil.
+	began atomic.Pointer[time.Time] // began is when the session or the first attempt began, or nil.
 	works atomic.Bool               // works is own.Works as of the end of the latest round.
+	ended atomic.Bool               // ended is set once this session has seen the lock on another host's file.
 
 	file    *os.File // file is this host's locked file, or nil.
 	own     lockStamp
@@ -73,11 +77,10 @@ func (d *sharedDisks) testLocks() error {
 		return fmt.Errorf("%s does not support file locks (%w): %s", filepath.Dir(d.dir), err, vmhost.LocalLocksRemedy)
 	}
 	var err error
-	if !t.own.Works && d.seesOtherLock() {
+	if !t.ended.Load() && d.seesOtherLock() {
 		t.own.Works, t.changes, err = true, 0, removeIfExists(verdict)
+		t.ended.Store(true)
 	}
-	t.works.Store(t.own.Works)
-	t.writeStamp()
 	if t.changes >= lockChangesMin {
 		if _, missing := os.Stat(verdict); missing != nil {
 			err = disk.ReplaceDurably(verdict, nil, 0o600)
@@ -86,7 +89,11 @@ func (d *sharedDisks) testLocks() error {
 			t.changes = 0
 		}
 	}
-	if local := vmhost.CheckLocks(d.local, filepath.Dir(d.dir)); local != nil {
+	local := vmhost.CheckLocks(d.local, filepath.Dir(d.dir))
+	t.own.Works = local == nil && t.changes < lockChangesMin && (t.own.Works || d.seesLockOfRelease())
+	t.works.Store(t.own.Works)
+	t.writeStamp()
+	if local != nil {
 		return fmt.Errorf("%w: %s", local, vmhost.LocalLocksRemedy)
 	}
 	if err != nil {
@@ -106,7 +113,9 @@ func (d *sharedDisks) holdLock() error {
 		}
 		t.release()
 	}
-	t.own = lockStamp{Session: rand.Text()}
+	before, _, _ := readLockFile(path)
+	t.own = lockStamp{Session: rand.Text(), Works: before.Works}
+	t.ended.Store(false)
 	_ = os.Mkdir(filepath.Dir(path), 0o700)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -114,6 +123,7 @@ func (d *sharedDisks) holdLock() error {
 	}
 	if err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err == nil {
 		t.file = f
+		t.began.Store(new(time.Now()))
 		return nil
 	}
 	f.Close()
@@ -143,10 +153,7 @@ func (t *lockTest) writeStamp() {
 // seesOtherLock examines the files of some other hosts, and reports whether one of them is locked.
 func (d *sharedDisks) seesOtherLock() bool {
 	t := &d.locks
-	hosts, _ := listCurrent(filepath.Join(d.dir, locksDir))
-	hosts = slices.DeleteFunc(hosts, func(host string) bool { return host == d.node })
-	mathrand.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
-	for _, host := range hosts[:min(len(hosts), lockSampleMax)] {
+	for _, host := range sample(d.otherTesters()) {
 		stamp, locked, err := readLockFile(d.lockFile(host))
 		if locked {
 			return true
@@ -165,6 +172,29 @@ func (d *sharedDisks) seesOtherLock() bool {
 	return false
 }
 
+// otherTesters returns the other hosts that have ever taken part in the test.
+func (d *sharedDisks) otherTesters() []string {
+	hosts, _ := listCurrent(filepath.Join(d.dir, locksDir))
+	return slices.DeleteFunc(hosts, func(host string) bool { return host == d.node })
+}
+
+// seesLockOfRelease reports whether this is the first host to take part in the test, and sees the lock of a VM that runs
+// elsewhere. The other hosts then run a release up to 9159206a. The test continues, because a program on this host
+// could hold that lock.
+func (d *sharedDisks) seesLockOfRelease() bool {
+	if len(d.otherTesters()) > 0 {
+		return false
+	}
+	disks, _ := d.listDisks()
+	return slices.ContainsFunc(sample(disks), d.isLockedElsewhere)
+}
+
+// sample shuffles names, and returns up to lockSampleMax of them.
+func sample(names []string) []string {
+	mathrand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names[:min(len(names), lockSampleMax)]
+}
+
 // readLockFile returns the stamp in a host's file, and whether the file is locked. locked is valid despite an error.
 func readLockFile(path string) (stamp lockStamp, locked bool, _ error) {
 	f, err := os.Open(path)
@@ -180,15 +210,16 @@ func readLockFile(path string) (stamp lockStamp, locked bool, _ error) {
 // locksWork reports whether this host's locks are known to cross hosts, as of the latest call of verify.
 func (d *sharedDisks) locksWork() bool { return d.locks.works.Load() }
 
-// isTestingLocks reports whether the test has no result yet, and may soon have one. It never blocks.
+// isTestingLocks reports whether this session has no result yet, and may soon have one. It never blocks.
 func (d *sharedDisks) isTestingLocks() bool {
 	began := d.locks.began.Load()
-	return began != nil && !d.locksWork() && time.Since(*began) < lockTestTime
+	return began != nil && !d.locks.ended.Load() && time.Since(*began) < lockTestTime
 }
 
-// locksWorkOn reports whether another host has found that its locks cross hosts. It may have failed since.
-func (d *sharedDisks) locksWorkOn(host string) bool {
+// reliesOnLocksOf reports whether this host may rely on the locks of another host, which may have failed since its test.
+// A host without a file runs a release that does not test its locks, or an operator has declared it to be off.
+func (d *sharedDisks) reliesOnLocksOf(host string) bool {
 	revalidate(filepath.Join(d.dir, locksDir))
-	stamp, _, _ := readLockFile(d.lockFile(host))
-	return stamp.Works
+	stamp, _, err := readLockFile(d.lockFile(host))
+	return errors.Is(err, fs.ErrNotExist) || stamp.Works && d.locksWork()
 }

@@ -1,10 +1,13 @@
 package vmd
 
 import (
+	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +33,7 @@ func untestedPair(t *testing.T) (first, second *sharedDisks) {
 	mount := t.TempDir()
 	first, second = confirmedPair(t, "n1", mount, "n2", mount)
 	first, second = restarted(first), restarted(second)
+	must.Do(t, os.RemoveAll(filepath.Join(first.dir, locksDir)))
 	for _, d := range []*sharedDisks{first, second} {
 		expectVerdict(t, "after a restart", d, "confirmed")
 		hideLock(t, d)
@@ -40,7 +44,7 @@ func untestedPair(t *testing.T) (first, second *sharedDisks) {
 func TestStorageWithLocalLocksIsRefused(t *testing.T) {
 	const refused = "do not reach other hosts"
 	n1, n2 := untestedPair(t)
-	if _, err := n1.isGuarded("db1.7", ""); !errors.Is(err, errTestingLocks) {
+	if err := n1.checkExclusive("db1.7", ""); !errors.Is(err, errTestingLocks) {
 		t.Errorf("a start during the test gives %v", err)
 	}
 	for range lockChangesMin {
@@ -64,10 +68,27 @@ func TestHostThatExitsIsNoSignOfLocalLocks(t *testing.T) {
 	for range 2 * lockChangesMin {
 		expectVerdict(t, "the other host wrote once more and exited", n1, "confirmed")
 	}
-	n1.locks.began.Store(new(time.Now().Add(-lockTestTime)))
-	if guarded, err := n1.isGuarded("db1.7", ""); !guarded {
-		t.Errorf("the only remaining host cannot start a VM: %v", err)
+}
+
+// endLockTest lets the time pass for which a host waits for a result.
+func endLockTest(d *sharedDisks) { d.locks.began.Store(new(time.Now().Add(-lockTestTime))) }
+
+func expectStart(t *testing.T, what string, d *sharedDisks, previous string, want error) {
+	t.Helper()
+	if err := d.checkExclusive(filepath.Join(d.local, "db1.7"), previous); !errors.Is(err, want) {
+		t.Errorf("%s: a start gives %v, want %v", what, err, want)
 	}
+}
+
+func TestHostWithUntestedLocksOnlyRestartsItsVMs(t *testing.T) {
+	n1, _ := untestedPair(t)
+	endLockTest(n1)
+	expectStart(t, "a new VM", n1, "", errUntestedLocks)
+	writeFile(t, filepath.Join(n1.local, "db1.7", seedFile), "")
+	expectStart(t, "its own VM", n1, "", nil)
+	expectStart(t, "a VM that has run elsewhere", n1, "n2", errUntestedLocks)
+	writeFile(t, n1.recordPath("db1.7"), "n2")
+	expectStart(t, "a VM whose start elsewhere was never reported", n1, "", errUntestedLocks)
 }
 
 func TestWorkingLocksAllowImmediateTakeover(t *testing.T) {
@@ -75,53 +96,122 @@ func TestWorkingLocksAllowImmediateTakeover(t *testing.T) {
 	n1, n2 := confirmedPair(t, "n1", mount, "n2", mount)
 	expectVerdict(t, "the next probe", n2, "confirmed")
 	n1.locks.release() // The host crashes.
-	for previous, want := range map[string]bool{"": true, "n1": true, "n3": false} {
-		if guarded, err := n2.isGuarded("db1.7", previous); guarded != want || err != nil {
-			t.Errorf("a takeover from %q is guarded: %v, %v, want %v", previous, guarded, err, want)
+	expectStart(t, "a new VM", n2, "", nil)
+	expectStart(t, "a takeover", n2, "n1", nil)
+}
+
+// After a power failure, one of two hosts may return alone.
+func TestResultOfLockTestStandsUntilItIsRefuted(t *testing.T) {
+	mount := t.TempDir()
+	n1, n2 := confirmedPair(t, "n1", mount, "n2", mount)
+	expectVerdict(t, "the next probe", n2, "confirmed")
+	n1, n2 = restarted(n1), restarted(n2)
+	expectStart(t, "while the other host may still return", n2, "n1", errTestingLocks)
+	endLockTest(n2)
+	expectStart(t, "the other host stays off", n2, "n1", nil)
+
+	hideLock(t, n2)
+	expectVerdict(t, "the other host returns", n1, "confirmed")
+	hideLock(t, n1)
+	for range lockChangesMin + 1 {
+		_, _ = n2.verify()
+		_, _ = n1.verify()
+	}
+	if stamp, _, err := readLockFile(n2.lockFile("n2")); err != nil || stamp.Works {
+		t.Errorf("with local locks, the stamp is %+v, %v", stamp, err)
+	}
+}
+
+func TestFirstUpgradedHostTestsLocksWithDisks(t *testing.T) {
+	d := sharedAt(t, "n1", t.TempDir())
+	writeFile(t, d.path("db2.8"), "data")
+	expectStart(t, "another host may still be upgraded", d, "n2", errTestingLocks)
+	endLockTest(d)
+	expectStart(t, "no lock is visible", d, "n2", errUntestedLocks)
+	disk, err := lockDisk(d.path("db2.8"))
+	must.Do(t, err)
+	defer disk.Close()
+	expectStart(t, "another host has locked a disk", d, "n2", nil)
+}
+
+// newLocklessHost returns a reconciler whose VMs take no locks.
+func newLocklessHost(t *testing.T, disks *sharedDisks) (*reconciler, *fakeDriver) {
+	d := &fakeDriver{runs: map[string]*fakeVM{}}
+	d.onStart = func() { must.Do(t, os.WriteFile(disks.local+"/mpi2.8/"+seedFile, nil, 0o600)) }
+	rec := newTestReconciler(t, disks.local, d)
+	rec.disks = disks
+	return rec, d
+}
+
+// desiredWithDisk assigns the VM mpi2, with a disk, to a host.
+func desiredWithDisk(valid bool, previous string) *publish.HostedDocument {
+	c := twoVMCluster()
+	c.Image, c.Machines[1].Disk = "image", previous
+	return &publish.HostedDocument{Valid: valid, Clusters: []publish.HostedCluster{*c}}
+}
+
+// TestNoTakeoverFromHostWithoutWorkingLocks cuts off a host whose VM holds no lock that others can see. The VM must not
+// start elsewhere until an operator has intervened. The old host must stop its copy whether it looks at the storage
+// before or after that.
+func TestNoTakeoverFromHostWithoutWorkingLocks(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		mount := t.TempDir()
+		n2, _ := confirmedPair(t, "n2", mount, "n3", mount)
+		n1 := &sharedDisks{dir: n2.dir, local: t.TempDir(), node: "n1"}
+		writeFile(t, n1.lockFile("n1"), `{"works":false}`)
+		old, oldDriver := newLocklessHost(t, n1)
+		old.reconcile(t.Context(), desiredWithDisk(true, ""), false)
+		if old.reconcile(t.Context(), desiredWithDisk(false, ""), false); len(oldDriver.runs) != 1 {
+			t.Fatalf("the VM does not run on a host that has merely lost its lease: %+v", old.vms[8].report)
+		}
+
+		next, nextDriver := newLocklessHost(t, n2)
+		synctest.Test(t, func(t *testing.T) {
+			m, a := next.track("mpi2", 8), (&pass{desired: desiredWithDisk(true, "n1")}).assignments()[0]
+			for range 3 {
+				next.start(t.Context(), m, a)
+				time.Sleep(time.Hour)
+			}
+			if nextDriver.started != 0 || !strings.Contains(m.report.Why, "delete "+n1.lockFile("n1")) {
+				t.Fatalf("after %d starts on the new host: %+v", nextDriver.started, m.report)
+			}
+		})
+		if late {
+			must.Do(t, os.Remove(n1.lockFile("n1")))
+			if next.reconcile(t.Context(), desiredWithDisk(true, "n1"), false); nextDriver.started != 1 {
+				t.Fatalf("the VM has not started after the remedy: %+v", next.vms[8].report)
+			}
+		}
+		if old.reconcile(t.Context(), desiredWithDisk(false, ""), false); len(oldDriver.runs) != 0 {
+			t.Errorf("the old copy still runs; the new one has started: %v", late)
 		}
 	}
 }
 
-// TestOldCopyStopsWithoutLocks uses VMs that take no locks. The old host must stop its copy whether it looks at the
-// storage before or after the new copy has started.
-func TestOldCopyStopsWithoutLocks(t *testing.T) {
-	for _, late := range []bool{false, true} {
-		n1, n2 := untestedPair(t)
-		n1.locks.release()
-		n1 = &sharedDisks{dir: n1.dir, local: n1.local, node: n1.node} // The old host takes no part in the test.
-		newHost := func(disks *sharedDisks) (*reconciler, *fakeDriver) {
-			d := &fakeDriver{runs: map[string]*fakeVM{}}
-			d.onStart = func() { must.Do(t, os.WriteFile(disks.local+"/mpi2.8/"+seedFile, nil, 0o600)) }
-			rec := newTestReconciler(t, disks.local, d)
-			rec.disks = disks
-			return rec, d
-		}
-		desired := func(valid bool, previous string) *publish.HostedDocument {
-			c := twoVMCluster()
-			c.Image, c.Machines[1].Disk = "image", previous
-			return &publish.HostedDocument{Valid: valid, Clusters: []publish.HostedCluster{*c}}
-		}
-		old, oldDriver := newHost(n1)
-		old.reconcile(t.Context(), desired(true, ""), false)
-		if old.reconcile(t.Context(), desired(false, ""), false); len(oldDriver.runs) != 1 {
-			t.Fatalf("the VM does not run on a host that has merely lost its lease: %+v", old.vms[8].report)
-		}
+func TestClaimStopsVMWhileDaemonHasNeverAnswered(t *testing.T) {
+	mount := t.TempDir()
+	disks, _ := confirmedPair(t, "n1", mount, "n2", mount)
+	rec, d := newLocklessHost(t, disks)
+	rec.reconcile(t.Context(), desiredWithDisk(true, ""), false)
+	vmDir := rec.vms[8].dir
+	writeFile(t, disks.path(vmDir)+claimSuffix, "")
 
-		next, nextDriver := newHost(n2)
-		next.reconcile(t.Context(), desired(true, "n1"), false)
-		m := next.vms[8]
-		if nextDriver.started != 0 || !strings.Contains(m.report.Why, "given time to stop") {
-			t.Fatalf("after %d starts on the new host: %+v", nextDriver.started, m.report)
+	rec = newTestReconciler(t, disks.local, d) // rollcall-vmd restarts.
+	rec.disks = disks
+	rec.daemonLost.Store(true)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	ended := rec.vms[8].guest.Ended()
+	go func() {
+		select {
+		case <-ended:
+			cancel()
+		case <-ctx.Done():
 		}
-		if late {
-			m.claimed, m.retryAt = m.claimed.Add(-claimWait), time.Time{}
-			if next.reconcile(t.Context(), desired(true, "n1"), false); nextDriver.started != 1 {
-				t.Fatalf("the VM has not started after the wait: %+v", m.report)
-			}
-		}
-		if old.reconcile(t.Context(), desired(false, ""), false); len(oldDriver.runs) != 0 {
-			t.Errorf("the old copy still runs; the new one has started: %v", late)
-		}
+	}()
+	must.Do(t, rec.loop(ctx, nil))
+	if rec.awaitSteps(time.Minute); len(d.runs) != 0 {
+		t.Error("the claimed VM still runs")
 	}
 }
 
@@ -135,6 +225,7 @@ func TestUpgradeKeepsVMThatAReleaseStarted(t *testing.T) {
 	writeFile(t, vmDir+"/"+tokenFile, "null")
 	writeFile(t, disks.recordPath(vmDir), "n2")
 	d.runs[vmDir] = &fakeVM{d, vmDir, make(chan struct{})}
+	newTestReconciler(t, disks.local, d) // This process ends before the host has a lease.
 	rec := newTestReconciler(t, disks.local, d)
 	rec.disks = disks
 	if rec.reconcile(t.Context(), &publish.HostedDocument{}, true); len(d.runs) != 1 {
@@ -142,6 +233,8 @@ func TestUpgradeKeepsVMThatAReleaseStarted(t *testing.T) {
 	}
 	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Clusters: []publish.HostedCluster{*twoVMCluster()}}, false)
 	writeFile(t, disks.recordPath(vmDir), "n2")
+	rec = newTestReconciler(t, disks.local, d)
+	rec.disks = disks
 	if rec.reconcile(t.Context(), &publish.HostedDocument{}, false); len(d.runs) != 0 {
 		t.Error("the VM still runs after a real takeover")
 	}

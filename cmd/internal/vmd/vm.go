@@ -34,11 +34,9 @@ type vm struct {
 	spaceRetry   spaceRetry
 	ownsDisk     bool // ownsDisk is set once recordOwnership has succeeded under the current fencing token.
 	// ownerIsStale is set for a running VM that a release up to 9159206a has started, until recordOwnership succeeds.
-	// Those releases record no owner, so the record may still name the VM's previous host.
+	// Those releases record no owner, so the record may still name the VM's previous host. The VM's directory gets
+	// its marker only then, so that the next process knows this too.
 	ownerIsStale bool
-	// claimed is when awaitExclusiveDisk claimed the disk, or zero. claimToken is the fencing token of that time.
-	claimed    time.Time
-	claimToken *publish.Right
 
 	steps stepper
 }
@@ -148,9 +146,9 @@ func (m *vm) adopt(ctx context.Context, d driver) (err error) {
 		return err
 	}
 	_, err = os.Stat(filepath.Join(m.dir, markerFile))
-	m.ownerIsStale = errors.Is(err, fs.ErrNotExist)
-	if err := makeVMDir(m.dir); err != nil { // The directory may have no marker yet.
-		return err
+	m.ownerIsStale = errors.Is(err, fs.ErrNotExist) && m.guest != nil && hadDisk(m.dir) && !hasLocalDisk(m.dir)
+	if !m.ownerIsStale {
+		markVMDir(m.dir)
 	}
 	m.loadHistory()
 	if m.guest == nil {
@@ -235,7 +233,7 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
-	m.claimed, m.ownerIsStale = time.Time{}, false
+	m.ownerIsStale = false
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil

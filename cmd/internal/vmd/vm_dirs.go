@@ -104,9 +104,14 @@ func makeVMDir(path string) error {
 	if _, own := ownDirMode(path); !own {
 		return fmt.Errorf("%s is in the way, and rollcall-vmd did not create it: move it elsewhere", path)
 	}
-	// If the file system is full, isVMDir recognizes the directory without its marker.
-	_ = os.WriteFile(filepath.Join(path, markerFile), []byte(filepath.Base(path)), 0o600)
+	markVMDir(path)
 	return nil
+}
+
+// markVMDir writes the marker of a VM's directory. If the file system is full, isVMDir recognizes the directory without
+// its marker.
+func markVMDir(path string) {
+	_ = os.WriteFile(filepath.Join(path, markerFile), []byte(filepath.Base(path)), 0o600)
 }
 
 // removeVMDir deletes the files of a VM, including its disk. It removes the directory too, unless other files are left.
