@@ -159,6 +159,9 @@ func lockDir(dir string) (*os.File, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, fmt.Errorf("create the directory for VMs: %w", err)
 	}
+	if err := vmhost.CheckDir(dir); err != nil { // In a parent such as /tmp, a user may have created it first.
+		return nil, err
+	}
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open the directory for VMs: %w", err)

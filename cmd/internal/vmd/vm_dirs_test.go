@@ -79,6 +79,26 @@ func TestDirectoryThatOthersCanWriteIsRefused(t *testing.T) {
 	}
 }
 
+func TestDirectoryThatAUserCanReplaceIsRefused(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root to give a directory to another user")
+	}
+	root := t.TempDir()
+	writeDir(t, root+"/user/vms", dirMode)
+	writeDir(t, root+"/open/vms", dirMode)
+	must.Do(t, os.Chown(root+"/user", 65534, 65534))
+	must.Do(t, os.Chmod(root+"/open", 0o777))
+	must.Do(t, os.Symlink(root+"/user", root+"/link"))
+	for _, dir := range []string{"user", "user/vms", "user/new", "link", "open/vms"} {
+		if _, err := lockDir(filepath.Join(root, dir)); err == nil || !strings.Contains(err.Error(), "only root can change") {
+			t.Errorf("%s: the error is %v", dir, err)
+		}
+	}
+	if _, err := os.Stat(root + "/user/new"); err == nil {
+		t.Error("a directory was created in the user's directory")
+	}
+}
+
 func TestVMDoesNotUseForeignDirectoryOfItsName(t *testing.T) {
 	dir, elsewhere, d := t.TempDir(), t.TempDir(), &fakeDriver{runs: map[string]*fakeVM{}}
 	writeDir(t, elsewhere, dirMode, diskFile, tokenFile)

@@ -6,24 +6,22 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
+
+	"rollcall/cmd/internal/trusted"
 )
 
-// CheckDir returns an error with a remedy if dir exists and is not fit to hold the directories of VMs. rollcall-vmd
-// works there as root, so no other user may be able to add or replace an entry. It never changes the directory's mode,
-// because the directory may have other uses.
+// CheckDir returns an error with a remedy if dir is not fit to hold the directories of VMs. If dir does not exist, it
+// checks the existing parents. rollcall-vmd works there as root, so no other user may be able to add or replace an entry,
+// or the directory itself. It never changes a directory's mode or owner, because the directory may have other uses.
 func CheckDir(dir string) error {
-	const remedy = "set dir in [virtual] to a directory that does not exist yet, such as %[1]s/rollcall-vmd"
-	info, err := os.Stat(dir)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case !info.IsDir():
+	if err := trusted.Path(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		problem, _, _ := strings.Cut(err.Error(), "; run: ")
+		return fmt.Errorf("%s cannot hold VMs, because %s: set dir in [virtual] to a directory that only root can change, as well as its parents", dir, problem)
+	}
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
 		return fmt.Errorf("%s is not a directory: correct dir in [virtual]", dir)
-	case info.Mode()&0o022 != 0:
-		return fmt.Errorf("users other than its owner can write to %[1]s, so it cannot hold VMs: "+remedy, dir)
 	}
 	return nil
 }
