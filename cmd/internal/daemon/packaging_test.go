@@ -64,7 +64,7 @@ func TestServiceUnit(t *testing.T) {
 		"Service.StateDirectory":     "", // This would prevent a start on a read-only root.
 		// This is the only command before the daemon, and it may fail. There is no --check, because an interface may
 		// appear late and the daemon waits for it.
-		"Service.ExecStartPre":             "-+/usr/bin/install -d -o root -g root -m 0700 /var/lib/rollcall",
+		"Service.ExecStartPre":             "-+/bin/mkdir -p -m 0700 /var/lib/rollcall",
 		"Service.Restart":                  "always",
 		"Service.RestartPreventExitStatus": "",    // A Go panic exits with 2, like an invalid configuration.
 		"Service.RuntimeDirectoryPreserve": "yes", // The cached rosters must survive a restart.
@@ -118,7 +118,7 @@ var settingsOfSystemd239 = strings.Fields(`After AmbientCapabilities Before Capa
 	LimitRTPRIO LockPersonality MemoryDenyWriteExecute NoNewPrivileges NotifyAccess OOMScoreAdjust PrivateDevices PrivateTmp
 	ProtectControlGroups ProtectHome ProtectKernelModules ProtectKernelTunables ProtectSystem ReadWritePaths Requires
 	RequiresMountsFor Restart RestartSec RestrictAddressFamilies RestrictNamespaces RestrictRealtime RuntimeDirectory
-	RuntimeDirectoryMode RuntimeDirectoryPreserve StartLimitIntervalSec StateDirectory StateDirectoryMode
+	RuntimeDirectoryMode RuntimeDirectoryPreserve StartLimitIntervalSec
 	SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStartSec TimeoutStopSec Type User WantedBy Wants
 	WatchdogSec`)
 
@@ -140,5 +140,51 @@ func TestUnitsWorkWithSystemd239(t *testing.T) {
 				t.Errorf("%s: %s= is neither in the list of old settings nor on the page about old systems", path, o.Name)
 			}
 		}
+	}
+}
+
+// The units create their state directories, and leave the mode and the owner of existing ones to the operator.
+func TestUnitsKeepExistingStateDirectories(t *testing.T) {
+	units, _ := filepath.Glob("../packaging/*.service")
+	prepared := 0
+	for _, path := range units {
+		text, err := os.ReadFile(path)
+		must.Do(t, err)
+		options, err := unit.DeserializeOptions(bytes.NewReader(text))
+		must.Do(t, err)
+		for _, o := range options {
+			if o.Name == "StateDirectory" {
+				t.Errorf("%s: %s= resets an existing directory", path, o.Name)
+			}
+			if o.Name == "ExecStartPre" {
+				prepared++
+				checkCreatesOnly(t, strings.TrimLeft(o.Value, "-+"))
+			}
+		}
+	}
+	if prepared != 2 {
+		t.Errorf("%d units create a directory, want those of the daemon and of the Slurm service", prepared)
+	}
+}
+
+// checkCreatesOnly checks that a command creates a directory in /var/lib, and does not change it if it exists.
+func checkCreatesOnly(t *testing.T, command string) {
+	lib := t.TempDir()
+	run := func() os.FileInfo {
+		c := exec.Command("sh", "-c", strings.NewReplacer("/var/lib", lib, "$$", "$").Replace(command))
+		c.Env = append(os.Environ(), fmt.Sprint("USER=", os.Geteuid()))
+		out, err := c.CombinedOutput()
+		created, _ := filepath.Glob(lib + "/*")
+		if err != nil || len(created) != 1 {
+			t.Fatalf("%s: %v: %s; created %v", command, err, out, created)
+		}
+		info, err := os.Stat(created[0])
+		must.Do(t, err)
+		return info
+	}
+	const chosen = 0o750
+	must.Do(t, os.Chmod(filepath.Join(lib, run().Name()), chosen))
+	if mode := run().Mode().Perm(); mode != chosen {
+		t.Errorf("%s changed the mode from %o to %o", command, chosen, mode)
 	}
 }

@@ -38,12 +38,14 @@ purge)
 		echo 'rollcall: keeping the configuration, key and state, because /usr/local/sbin/rollcalld needs them' >&2
 		exit 0
 	fi
+	# The Slurm service names its file after the cluster.
+	cluster=$(LC_ALL=C sed -nE "s/^[^#[:alnum:]]*cluster[\"']?[[:blank:]]*=[[:blank:]]*[\"']+([a-z0-9-]+)[\"'].*/\1/Ip" \
+		"$root/etc/rollcall/rollcall.toml" 2>/dev/null | head -n 1)
+	purge "$root/var/lib/rollcall-slurm" "($cluster)\.json|\.($cluster)\.json\.[0-9]+"
 	rmdir "$root/etc/rollcall/hooks.d" 2>/dev/null || true
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
 	state='(record|reserved|rosters|departures|expected|left|since)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
-	state='[^/]+\.json' # The Slurm service names its file after the cluster.
-	purge "$root/var/lib/rollcall-slurm" "$state|\.($state)\.[0-9]+"
 	purge_vms "$root/var/lib/rollcall-vmd"
 	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.
 	[ -n "$root" ] || ! getent -s files group rollcall | grep -qE '^rollcall:[^:]*:[0-9]{1,3}:' || groupdel rollcall || true

@@ -24,6 +24,7 @@ func TestPurgeDeletesOnlyOwnFiles(t *testing.T) {
 	dir := root + "/var/lib/rollcall-vmd"
 	writeDir(t, root+"/etc/rollcall", 0o755, "rollcall.toml.old", "hooks.d/10-page")
 	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json.backup", "record-backup.json")
+	writeDir(t, root+"/var/lib/rollcall-slurm", 0o755, "lab-backup.json", "notes.json")
 	writeDir(t, dir, dirMode, "images/debian.qcow2", "shared/lab/db1.1.qcow2", "retained/notes")
 	writeDir(t, dir+"/job.4711", dirMode, "console")
 	writeDir(t, dir+"/run1.5", 0o755, diskFile)
@@ -33,8 +34,9 @@ func TestPurgeDeletesOnlyOwnFiles(t *testing.T) {
 	want := describeTree(t, root)
 
 	writeDir(t, root+"/etc/rollcall", 0o755, "rollcall.toml", "cluster.key", "slurm.toml")
+	writeFile(t, root+"/etc/rollcall/rollcall.toml", "\ufeffcluster    = 'lab' # once \"notes\"\r\n# cluster = \"notes\"\r\n")
 	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json", ".record.json.17", "instance", "events.jsonl", "lock", "returned-vm-3")
-	writeDir(t, root+"/var/lib/rollcall-slurm", 0o755, "lab.json")
+	writeDir(t, root+"/var/lib/rollcall-slurm", 0o755, "lab.json", ".lab.json.5")
 	writeDir(t, dir, dirMode, storageTokenFile, vmhost.LocalLocksFile, "db2.2/"+diskFile)
 	for _, name := range []string{"db4.4", "db3.3"} {
 		must.Do(t, makeVMDir(filepath.Join(dir, name)))
