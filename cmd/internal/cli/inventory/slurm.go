@@ -266,6 +266,7 @@ var wrongFiles = []struct {
 	what string
 }{
 	{regexp.MustCompile(`\x00`), "is not UTF-8 text; save it as UTF-8"},
+	{regexp.MustCompile("(?m)^[ \t]*(```|~~~)"), "contains a Markdown code fence; remove the lines that start with ``` or ~~~"},
 	{regexp.MustCompile(`(?im)^\s*\w+Name=\S+ (Level|BlockIndex)=`), "is the output of scontrol show topology, which may be truncated; use topology.conf itself"},
 	{regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`), "is a slurm.conf; use the topology.conf next to it, or list the nodes with --from hostlist"},
 }
@@ -339,7 +340,11 @@ func (l *line) pairs(p *problems, each func(key, value string)) {
 const yamlMax = 2 << 20
 
 // yamlStart matches a file whose first significant line starts a YAML document or list.
-var yamlStart = regexp.MustCompile(`\A(\s*(#.*)?\n)*\s*[-\[{%]`)
+var yamlStart = regexp.MustCompile(`\A(\s*(#.*)?\n)*[\s\p{Zs}]*[-\[{%]`)
+
+// unusualSpace matches a line with a non-ASCII space outside a comment. YAML takes such a space for text, so its parser
+// would report a problem on another line.
+var unusualSpace = regexp.MustCompile(`(?m)^[^#\n]*[^\P{Zs} ]`)
 
 // kinds lists the topology types that group nodes, each with the key of its list.
 var kinds = [][2]string{{"tree", "switches"}, {"block", "blocks"}, {"ring", "rings"}}
@@ -356,6 +361,10 @@ func (p *problems) parseYAML(text, wanted string) ([]switchLine, error) {
 	}
 	var doc yaml.Node
 	text = strings.ToValidUTF8(text, "\ufffd") // A comment may use another encoding. Names are always ASCII.
+	if found := unusualSpace.FindStringIndex(text); found != nil {
+		return nil, fmt.Errorf("topology line %d: contains a non-breaking or other non-ASCII space; replace it with an ordinary space",
+			1+strings.Count(text[:found[0]], "\n"))
+	}
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
 		return nil, fmt.Errorf("topology %s", strings.TrimPrefix(err.Error(), "yaml: "))
 	}
