@@ -48,7 +48,7 @@ rollcalld --check on that node.`,
 			if len(args) > 0 {
 				path = args[0]
 			}
-			cfg, err := config.Inventory(path)
+			cfg, err := interruptible(c.Context(), func() (*config.Config, error) { return config.Inventory(path) })
 			if err != nil {
 				return err
 			}
@@ -157,11 +157,13 @@ or a new group. Changes are reported on standard error. An invalid result is nev
 		Args:              exactly(1),
 		ValidArgsFunction: positional(files),
 		RunE: func(c *cobra.Command, args []string) error {
-			racks, err := a.readRacks(c.InOrStdin(), from, args[0], topology)
-			if err != nil {
-				return err
-			}
-			text, err := a.generate(racks, size, keep)
+			text, err := interruptible(c.Context(), func() (string, error) {
+				racks, err := a.readRacks(c.InOrStdin(), from, args[0], topology)
+				if err != nil {
+					return "", err
+				}
+				return a.generate(racks, size, keep)
+			})
 			if err != nil {
 				return err
 			}

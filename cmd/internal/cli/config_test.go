@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/tests/must"
@@ -203,5 +206,31 @@ func TestConfigCheckReportsNodeSpecificKeys(t *testing.T) {
 		if r.code != exitOK || strings.Contains(r.errors, ": good") || !strings.Contains(r.errors, "valid only for cn1, because it sets "+key) {
 			t.Errorf("%s: %v", line, r)
 		}
+	}
+}
+
+// A named pipe stands for a file that takes long to read or to parse.
+func TestSignalEndsCommandThatReadsAFile(t *testing.T) {
+	for _, command := range []string{"config check", "config generate --from slurm-topology", "doctor --config", "ping cn1 --config"} {
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		must.Do(t, syscall.Mkfifo(pipe, 0o600))
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan bool, 1)
+		go func() {
+			r := invoke(ctx, "/nowhere", append(strings.Fields(command), pipe)...)
+			ended <- r.code != exitOK && strings.Contains(r.errors, errInterrupted.Error())
+		}()
+		writer, err := os.OpenFile(pipe, os.O_WRONLY, 0) // This returns once the command has opened the pipe.
+		must.Do(t, err)
+		cancel()
+		select {
+		case interrupted := <-ended:
+			if !interrupted {
+				t.Errorf("%s does not report the interruption", command)
+			}
+		case <-time.After(20 * time.Second):
+			t.Errorf("%s ignores the signal", command)
+		}
+		writer.Close()
 	}
 }

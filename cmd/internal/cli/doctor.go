@@ -77,7 +77,14 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
 		RunE: func(c *cobra.Command, _ []string) error {
-			conf, found := checkConfig(path)
+			var found []finding
+			conf, err := interruptible(c.Context(), func() (conf *config.Config, _ error) {
+				conf, found = checkConfig(path)
+				return conf, nil
+			})
+			if err != nil {
+				return err
+			}
 			found = append(found, checkKernel(conf)...)
 			found = append(found, checkCapabilities()...)
 			found = append(found, checkUnits(unitDirs)...)

@@ -108,7 +108,7 @@ func (f *pingFlags) check() error {
 }
 
 func (a *app) ping(ctx context.Context, f pingFlags, socketGiven bool, peers []string) error {
-	c, err := config.Load(f.config, nil)
+	c, err := interruptible(ctx, func() (*config.Config, error) { return config.Load(f.config, nil) })
 	if err != nil {
 		return err
 	}

@@ -164,6 +164,25 @@ var errNoView = errors.New("no valid view")
 // errInterrupted means that a signal ended the command before it was complete.
 var errInterrupted = errors.New("interrupted")
 
+// interruptible returns the results of f, or the error of ctx if that ends first. The process catches SIGINT and
+// SIGTERM, so work that takes no context, such as reading and parsing a file, would otherwise ignore them. f must be
+// safe to abandon at any point.
+func interruptible[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = f()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}
+
 // exitCode maps an error to one of the documented exit codes.
 func exitCode(err error) int {
 	switch {
