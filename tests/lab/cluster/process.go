@@ -293,24 +293,3 @@ func (n *Node) Daemon() string {
 	}
 	return "running"
 }
-
-// timesliceSysctl holds the SCHED_RR time slice in milliseconds. It applies to the whole host.
-const timesliceSysctl = "/proc/sys/kernel/sched_rr_timeslice_ms"
-
-// ShortenTimeslice sets the host's SCHED_RR time slice to 2 ms, so that the leader's daemon gets a CPU in time while
-// other daemons load their BPF programs. The returned function restores the previous value.
-func ShortenTimeslice() (undo func() error, err error) {
-	previous, err := os.ReadFile(timesliceSysctl)
-	if err != nil {
-		return nil, fmt.Errorf("read the SCHED_RR time slice: %w", err)
-	}
-	if err := os.WriteFile(timesliceSysctl, []byte("2"), 0); err != nil {
-		return nil, fmt.Errorf("shorten the SCHED_RR time slice: %w", err)
-	}
-	return func() error {
-		if err := os.WriteFile(timesliceSysctl, previous, 0); err != nil {
-			return fmt.Errorf("restore the SCHED_RR time slice: %w", err)
-		}
-		return nil
-	}, nil
-}
