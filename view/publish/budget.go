@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"os"
 	"sync"
 	"time"
 
@@ -21,6 +22,9 @@ const (
 	readFee = 100 * time.Microsecond
 	byteFee = 100 * time.Nanosecond
 )
+
+// hasBudget reports whether a user is neither root, nor this process's user, nor a client on the network.
+func hasBudget(uid uint32) bool { return uid != 0 && int(uid) != os.Geteuid() && uid != anonymous.UID }
 
 // budget accounts for the CPU time of one user. Go cannot measure the CPU time of a goroutine, so the user is charged
 // for all that the process uses while it works on at least one of the user's requests.

@@ -27,6 +27,9 @@ const SocketPathMax = 107
 //
 // Listen locks the file path+".lock" so that two daemons that start simultaneously cannot both succeed. The file is
 // never removed, and has no effect while it is unlocked.
+//
+// A user who keeps connecting more than 1,000 times a second temporarily loses the permission to connect. Root and this
+// process's user are exempt.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > SocketPathMax {
 		return nil, fmt.Errorf("listen on %s: the path is %d bytes long, the limit is %d; configure a shorter socket path", path, len(path), SocketPathMax)
@@ -50,7 +53,7 @@ func Listen(path string) (net.Listener, error) {
 		lock.Close()
 		return nil, err
 	}
-	return &lockedListener{Listener: l, lock: lock}, nil
+	return &lockedListener{Listener: newConnectionGuard(l, path), lock: lock}, nil
 }
 
 // lockedListener holds the lock file until the listener is closed.
@@ -175,7 +178,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		select {
 		case l.rejecting <- struct{}{}:
 			go func() {
-				l.reject(c)
+				l.reject(&peerConn{Conn: c, meter: l.meterFor(p.UID)})
 				<-l.rejecting
 			}()
 		default:
@@ -186,8 +189,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 
 // reject responds with status 503 and closes c. It reads the request first, because a client whose connection is closed
 // while it is still writing may never see the response.
-func (l *limitListener) reject(c net.Conn) {
-	defer c.Close()
+func (l *limitListener) reject(c *peerConn) {
+	defer c.Conn.Close() // The connection was never counted.
 	_ = c.SetDeadline(time.Now().Add(time.Second))
 	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, headerMax)))
 	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.maxPerUser)
@@ -211,7 +214,7 @@ func (l *limitListener) acquire(uid uint32) bool {
 // meterFor returns a meter for a new connection of a user, or nil if the user has no budget. It also forgets the
 // budgets that are no longer needed.
 func (l *limitListener) meterFor(uid uint32) *meter {
-	if uid == 0 || int(uid) == os.Geteuid() || uid == anonymous.UID {
+	if !hasBudget(uid) {
 		return nil
 	}
 	l.mu.Lock()
