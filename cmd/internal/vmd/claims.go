@@ -16,8 +16,8 @@ import (
 // that is assigned such a VM claims the disk by creating a marker file next to it. A host without a lease polls for
 // these markers and stops the claimed VMs. As a result, it stops only those VMs that another host is waiting to run.
 //
-// Once the VM runs, its host replaces the claim with its own name in createdDir, which stops an old copy that has missed
-// the claim. Claims only speed a takeover up. The lock alone keeps two copies from writing (see storage_locks.go).
+// Once the VM runs, its host replaces the claim with its own name in createdDir, which stops an old copy that has
+// missed the claim. Only the lock keeps two copies from writing (see storage_locks.go).
 
 const claimSuffix = ".claimed"
 
@@ -103,8 +103,8 @@ func (rec *reconciler) isClaimed(ctx context.Context, m *vm) bool {
 	return claimed
 }
 
-// pollClaims stops the claimed VMs of a process that has never reached rollcalld, and so cannot begin a pass. It returns
-// the time until it should be called again.
+// pollClaims stops the claimed VMs of a process that has never reached rollcalld, and so cannot begin a pass. It
+// returns the time until it should be called again.
 func (rec *reconciler) pollClaims(ctx context.Context) time.Duration {
 	for _, m := range rec.vms {
 		if !m.steps.isBusy() {

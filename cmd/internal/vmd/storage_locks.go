@@ -178,8 +178,8 @@ func (d *sharedDisks) otherTesters() []string {
 	return slices.DeleteFunc(hosts, func(host string) bool { return host == d.node })
 }
 
-// seesLockOfRelease reports whether this is the first host to take part in the test, and sees the lock of a VM that runs
-// elsewhere. The other hosts then run a release up to 9159206a. The test continues, because a program on this host
+// seesLockOfRelease reports whether this is the first host to take part in the test, and sees the lock of a VM that
+// runs elsewhere. The other hosts then run a release up to 9159206a. The test continues, because a program on this host
 // could hold that lock.
 func (d *sharedDisks) seesLockOfRelease() bool {
 	if len(d.otherTesters()) > 0 {
@@ -216,8 +216,8 @@ func (d *sharedDisks) isTestingLocks() bool {
 	return began != nil && !d.locks.ended.Load() && time.Since(*began) < lockTestTime
 }
 
-// reliesOnLocksOf reports whether this host may rely on the locks of another host, which may have failed since its test.
-// A host without a file runs a release that does not test its locks, or an operator has declared it to be off.
+// reliesOnLocksOf reports whether this host may rely on the locks of another host, which may have failed since. A host
+// without a file runs a release that does not test its locks, or an operator has declared it to be off.
 func (d *sharedDisks) reliesOnLocksOf(host string) bool {
 	revalidate(filepath.Join(d.dir, locksDir))
 	stamp, _, err := readLockFile(d.lockFile(host))

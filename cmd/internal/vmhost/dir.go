@@ -13,8 +13,8 @@ import (
 )
 
 // CheckDir returns an error with a remedy if dir is not fit to hold the directories of VMs. If dir does not exist, it
-// checks the existing parents. rollcall-vmd works there as root, so no other user may be able to add or replace an entry,
-// or the directory itself. It never changes a directory's mode or owner, because the directory may have other uses.
+// checks the existing parents. rollcall-vmd works there as root, so no other user may be able to add or replace an
+// entry, or the directory itself. It never changes a directory's mode or owner, because that may have other uses.
 func CheckDir(dir string) error {
 	if err := trusted.Path(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		problem, _, _ := strings.Cut(err.Error(), "; run: ")
