@@ -1,6 +1,7 @@
 package plane
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -62,7 +63,7 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		unix.Close(fd)
 		return nil, fmt.Errorf("open udp socket on %s: %w", local, err)
 	}
-	if err := unix.Bind(fd, u.sockaddr(local)); err != nil {
+	if err := u.bind(local); err != nil {
 		unix.Close(fd)
 		switch {
 		case errors.Is(err, unix.EADDRINUSE):
@@ -73,6 +74,16 @@ func OpenUDP(opt *Options, rail int) (*UDP, error) {
 		return nil, fmt.Errorf("bind udp socket to %s: %w", local, err)
 	}
 	return u, nil
+}
+
+// bind binds the socket, even if another socket of the same user reserves the port with SO_REUSEPORT. It then clears
+// that option, so that no second daemon can share the address.
+func (u *UDP) bind(local netip.AddrPort) error {
+	if err := unix.Bind(u.Socket, u.sockaddr(local)); !errors.Is(err, unix.EADDRINUSE) {
+		return err
+	}
+	share := func(on int) error { return unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_REUSEPORT, on) }
+	return cmp.Or(share(1), unix.Bind(u.Socket, u.sockaddr(local)), share(0))
 }
 
 // setOptions sets the socket's DSCP, priority and send buffer.

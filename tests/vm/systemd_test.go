@@ -43,6 +43,7 @@ func TestService(t *testing.T) {
 	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
 	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
 	h.install("../../cmd/internal/packaging/rollcalld.service", "/etc/systemd/system/rollcalld.service", "0644")
+	h.install("../../cmd/internal/packaging/rollcall-ports.service", "/etc/systemd/system/rollcall-ports.service", "0644")
 	h.shell("systemctl daemon-reload; systemctl enable --now rollcalld")
 
 	dir := t.TempDir()
@@ -72,7 +73,7 @@ func TestService(t *testing.T) {
 	for _, step := range []struct{ name, command string }{
 		{"killed as by the watchdog", "systemctl kill --signal=ABRT rollcalld"},
 		{"upgraded", "cd /usr/sbin; cp rollcalld next; mv next rollcalld; systemctl restart rollcalld"},
-		{"stopped and started", "systemctl stop rollcalld; systemctl start rollcalld"},
+		{"stopped and started", "systemctl stop rollcalld; " + portIsReserved + "; systemctl start rollcalld"},
 	} {
 		h.shell(step.command)
 		h.shell(fmt.Sprintf("until p=$(systemctl show --value -p MainPID rollcalld)\n"+
@@ -88,12 +89,27 @@ func TestService(t *testing.T) {
 	<-h.Exited()
 	h.start()
 	h.expectWaiting("localhost is in no group")
+	h.checkReservation()
 	// When the last node leaves gracefully, it closes the instance.
 	h.shell(`grep '"closed":true' /var/lib/rollcall/instance`)
 	h.shell("hostname n1")
 	if s := h.awaitMember(); s.Incarnation == first.Incarnation {
 		t.Errorf("the incarnation survived a reboot: %+v", s)
 	}
+}
+
+// portIsReserved is a command that succeeds if a socket is bound to UDP port 7746 on all IPv4 addresses.
+const portIsReserved = "grep -q ' 00000000:1E42 ' /proc/net/udp"
+
+// checkReservation checks that the ports were reserved before ordinary services could start, and that they are released
+// when a release without that unit is installed.
+func (h *host) checkReservation() {
+	h.Helper()
+	h.shell(portIsReserved + `
+		since() { systemctl show --value -p ActiveEnterTimestampMonotonic $1; }
+		[ $(since rollcall-ports) -le $(since basic.target) ]
+		rm /etc/systemd/system/rollcall-ports.service; systemctl daemon-reload
+		if ` + portIsReserved + `; then exit 1; fi`)
 }
 
 func (h *host) start() {
@@ -216,5 +232,5 @@ func (h *host) checkSlurmUnit() {
 	h.install("../../cmd/internal/packaging/rollcall-slurm.service", "/etc/systemd/system/rollcall-slurm.service", "0644")
 	h.shell("systemctl daemon-reload; systemctl start rollcall-slurm\n" +
 		"until journalctl -u rollcall-slurm | grep 'n1: back, but its slurmd is silent'; do sleep 0.1; done\n" +
-		"systemctl stop rollcall-slurm")
+		"systemctl stop rollcall-slurm; [ -d /var/lib/rollcall-slurm ]")
 }

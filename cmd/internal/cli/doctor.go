@@ -21,6 +21,7 @@ import (
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/hostlimits"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/ports"
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/schedule/softirqd"
 	"rollcall/cmd/internal/version"
@@ -465,12 +466,12 @@ func checkPorts(c *config.Config) []finding {
 	if !rpc.Addr().IsValid() {
 		rpc = netip.AddrPortFrom(own[0].UDP.Addr(), rpc.Port())
 	}
-	l, err := net.Listen("tcp", rpc.String())
+	l, err := ports.Listen(rpc.String(), nil)
 	if err == nil {
 		l.Close()
 		if own[0].UDP.IsValid() {
 			var frames net.PacketConn
-			if frames, err = net.ListenPacket("udp", own[0].UDP.String()); err == nil {
+			if frames, err = (&net.ListenConfig{Control: ports.Share}).ListenPacket(context.Background(), "udp", own[0].UDP.String()); err == nil {
 				frames.Close()
 			}
 		}

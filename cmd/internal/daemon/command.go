@@ -47,7 +47,7 @@ func command() *cobra.Command { return commandWith(nil) }
 
 func commandWith(s *scheduler) *cobra.Command {
 	var path string
-	var check, showVersion bool
+	var check, reserve, showVersion bool
 	c := &cobra.Command{
 		Use:   "rollcalld",
 		Short: "Run the Rollcall membership daemon on this node",
@@ -72,6 +72,7 @@ line is invalid.`,
 	c.Flags().SortFlags = false
 	c.Flags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration, print a summary and exit")
+	c.Flags().BoolVar(&reserve, "reserve-ports", false, "let systemd reserve the configured ports for root, and exit; used by rollcall-ports.service")
 	values := map[string]*string{}
 	for _, k := range config.Keys {
 		values[k.Name] = c.Flags().String(flagName(k.Name), k.Default(), k.Usage)
@@ -84,6 +85,9 @@ line is invalid.`,
 		if showVersion {
 			_, err := fmt.Fprintln(c.OutOrStdout(), "rollcalld", version.String())
 			return err
+		}
+		if reserve {
+			return reservePorts(path, c.ErrOrStderr())
 		}
 		set := map[string]string{}
 		for key, value := range values {

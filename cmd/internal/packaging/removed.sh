@@ -31,7 +31,8 @@ purge_vms() {
 }
 
 case $1 in
-remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload ;;
+# When rpm goes back to a release, the reload ends the reservation of the ports, whose unit is gone only now.
+remove | 0 | 1) [ ! -d /run/systemd/system ] || systemctl daemon-reload ;;
 purge)
 	root=${DPKG_ROOT-}
 	if [ -e "$root/usr/local/sbin/rollcalld" ]; then

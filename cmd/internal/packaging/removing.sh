@@ -18,7 +18,7 @@ case $runs in
 	;;
 esac
 units=
-for unit in rollcalld.service rollcall-slurm.service rollcall-vmd.service; do
+for unit in rollcalld.service rollcall-slurm.service rollcall-vmd.service rollcall-ports.service; do
 	[ -z "$(systemctl list-unit-files --no-legend "$unit")" ] || units="$units $unit"
 done
 [ -n "$units" ] || exit 0

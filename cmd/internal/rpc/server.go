@@ -17,6 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/ports"
 	"rollcall/control"
 	"rollcall/view/publish"
 )
@@ -81,7 +82,7 @@ func (s *Server) Counts() (taken, refused uint64) { return s.accepted.Load(), s.
 
 // Listen opens a TCP listener for RPCs.
 func Listen(addr string) (net.Listener, error) {
-	l, err := (&net.ListenConfig{Control: prepareListener}).Listen(context.Background(), "tcp", addr)
+	l, err := ports.Listen(addr, prepareListener)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("listen for RPCs: %w; stop the program that uses the port (see ss -ltnp), or change the rpc setting", err)
 	}
