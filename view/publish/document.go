@@ -262,7 +262,7 @@ type StatusDocument struct {
 	Warning  string   `json:"warning,omitempty"` // the first element of Warnings
 	// why this host cannot use the shared storage for VM disks, with the remedy
 	StorageProblem string `json:"storage_problem,omitempty"`
-	// VMDProblem says that this host's rollcall-vmd hangs, and what to do. It is empty otherwise.
+	// VMDProblem says that this host's rollcall-vmd hangs or cannot fence VMs, and what to do. It is empty otherwise.
 	VMDProblem string `json:"vmd_problem,omitempty"`
 	// the VMs that should be running on this host but are not, each with its reason
 	Amiss    []string  `json:"amiss,omitempty"`

@@ -286,6 +286,9 @@ func checkKernel(c *config.Config) []finding {
 	if err != nil && attach == dataplane.AttachAuto && dataplane.Capable(unix.CAP_BPF) {
 		found = append(found, finding{"kernel", verdictNote, fallsBack, ""})
 	}
+	if c != nil && (attach == dataplane.AttachSocket || dataplane.Capable(unix.CAP_BPF) || dataplane.Capable(unix.CAP_SYS_ADMIN)) {
+		found = append(found, checkFence(c, err == nil && attach != dataplane.AttachSocket)...)
+	}
 	if err == nil && attach != dataplane.AttachSocket && !dataplane.HasBPFTimers() {
 		found = append(found, finding{"kernel", verdictNote, watchesSilence, ""})
 	}

@@ -247,3 +247,12 @@ func TestDoctorFindsHiddenUnits(t *testing.T) {
 		t.Errorf("found %+v", found)
 	}
 }
+
+func TestDoctorReportsVMHostThatCannotFence(t *testing.T) {
+	for hosts, want := range map[string]bool{"n1": false, "n1 n2": true, "n2 n3": false} {
+		c := &config.Config{Node: "n1", Attach: dataplane.AttachSocket, Virtual: config.Virtual{Hosts: strings.Fields(hosts)}}
+		if found := fmt.Sprint(checkKernel(c)); strings.Contains(found, "starts no VM") != want {
+			t.Errorf("with the hosts %s: %s", hosts, found)
+		}
+	}
+}

@@ -39,6 +39,15 @@ func checkVMHost(c *config.Config) (found []finding) {
 	return append(found, checkMigrationPort(c)...)
 }
 
+// checkFence checks that the data plane that the daemon will use allows this host to run VMs.
+func checkFence(c *config.Config, kernelPlane bool) []finding {
+	if err := vmhost.CheckFence(c, kernelPlane); err != nil {
+		problem, remedy, _ := strings.Cut(err.Error(), ": ")
+		return []finding{{"machines", verdictNote, problem, remedy}}
+	}
+	return nil
+}
+
 // checkVMDir checks that rollcall-vmd accepts the directory for VMs, and that no user can get in its way there.
 func checkVMDir(dir string) (none finding) {
 	if err := cmp.Or(vmhost.CheckDir(dir), vmhost.CheckSearchable(dir)); err != nil {

@@ -1,4 +1,4 @@
-// Package vmhost defines the files on a VM host that rollcall-vmd shares with rollcalld and rollcall doctor.
+// Package vmhost defines the files and checks of a VM host that rollcall-vmd shares with rollcalld and rollcall doctor.
 package vmhost
 
 import (

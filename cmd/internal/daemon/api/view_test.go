@@ -56,9 +56,11 @@ func (idleVMHost) VMRunning(uint64) bool { return false }
 // sourceFor returns a Source that answers from the given state.
 func sourceFor(b *snapshot.State) *Source {
 	surveyor := &survey.Survey{State: b}
+	hosting := vms.New(surveyor, func() bool { return true }, nil)
+	hosting.Local = idleVMHost{}
 	return &Source{
 		Survey: surveyor, Records: &history.Records{Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }},
-		Hosting: &vms.Hosting{Survey: surveyor, Local: idleVMHost{}}, Maintenance: planned(surveyor), Instruments: NewInstruments(),
+		Hosting: hosting, Maintenance: planned(surveyor), Instruments: NewInstruments(),
 		Daemon: &fakeDaemon{health: Health{
 			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
 			Failing: []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}},

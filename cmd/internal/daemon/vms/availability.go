@@ -62,8 +62,12 @@ func (s *Hosting) vmdSilence() time.Duration {
 	return s.readSilence()
 }
 
-// VMDProblem describes a hang of this host's rollcall-vmd. It returns "" if there is none.
+// VMDProblem returns why this host's rollcall-vmd cannot work although it may be running, or "" if there is no reason.
 func (s *Hosting) VMDProblem() string {
+	// A daemon without a view may still be waiting to open its data plane.
+	if err := vmhost.CheckFence(s.Config, s.Installed() == nil || s.fenced()); err != nil {
+		return err.Error()
+	}
 	if len(s.Config.Virtual.Hosts) == 0 || s.vmdSilence() < vmhost.HungAfter {
 		return ""
 	}

@@ -2,10 +2,10 @@ package vms
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/vmhost"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -17,10 +17,10 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	if len(s.Config.Virtual.Hosts) == 0 && s.client.table.Load() == nil {
 		return d, errNoVMs
 	}
-	several, fenced := len(s.Config.Virtual.Hosts) > 1, s.fenced()
-	if several && !fenced && s.Config.VirtualHost() {
-		return d, errors.New("a cluster with several VM hosts requires the kernel data plane: with attach = \"socket\", this host could not fence its VMs")
+	if err := vmhost.CheckFence(s.Config, s.fenced()); err != nil {
+		return d, err
 	}
+	several, fenced := len(s.Config.Virtual.Hosts) > 1, s.fenced()
 	in := s.Installed()
 	if in == nil {
 		return d, nil

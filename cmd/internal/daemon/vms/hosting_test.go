@@ -52,6 +52,9 @@ func TestHostedListsVMsAndToken(t *testing.T) {
 	}
 	s.Config.Virtual.Hosts = []string{"cn001", "cn002"}
 	s.fenced = func() bool { return false }
+	if problem := s.VMDProblem(); !strings.Contains(problem, "require the kernel data plane") {
+		t.Errorf("one of several hosts cannot fence its VMs, and reports %q", problem)
+	}
 	if d, err := s.Hosted(); err == nil {
 		t.Errorf("a host that cannot fence its VMs received the desired state %+v", d)
 	}
