@@ -220,6 +220,7 @@ func (k *Plane) openHandles() (err error) {
 		if r.peers, err = newPeers(k.coll.Maps[mapPeer], &k.opt, r); err != nil {
 			return err
 		}
+		r.peers.synced = !k.report.About.Adopted // A new map is empty, so its vacant slots need no write.
 		if err := k.poller.WatchArrivals(r.peers.routes.FD); err != nil {
 			return err
 		}
