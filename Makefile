@@ -140,7 +140,7 @@ test: vet bpffs-if-root ## run the tests, layer by layer; without root, some of 
 layer-%:
 	@echo '== $*'; trap 'echo "== $* took $$SECONDS s"' EXIT; go test $(TESTFLAGS) $($*)
 
-# Three guests keep virtual time, so they may share two CPUs.
+# The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
 .PHONY: test-vm
 test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run

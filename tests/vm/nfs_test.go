@@ -18,6 +18,7 @@ func TestNFS(t *testing.T) {
 	kernel := kernelOf(t, "6.1").WithModules("nfsd", "nfsv4")
 	binary := filepath.Join(t.TempDir(), "vmd.test")
 	must.Do(t, machine.BuildTest(t.Context(), binary, "rollcall/cmd/internal/vmd"))
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	guest, err := kernel.BootAlone(ctx, machine.Files{"/bin/vmd.test": binary})
