@@ -73,9 +73,16 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 	}
 	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
 	writers := slices.DeleteFunc([]string{previous, d.ownerOf(vmDir)}, func(host string) bool { return host == "" || host == d.node })
-	isRestart := len(writers) == 0 && hadDisk(vmDir)
-	if !isRestart && len(d.others) > 0 && !d.locksWork() {
+	if len(writers) == 0 {
+		return nil // The cluster names this host as previous to any host that takes the VM over.
+	}
+	if len(d.others) > 0 && !d.locksWork() {
 		return errUntestedLocks
+	}
+	if info, err := statCurrent(d.path(vmDir)); err != nil {
+		return &storageError{err}
+	} else if info == nil {
+		return nil // The previous host has never started the VM, for example because it refuses the storage.
 	}
 	for _, host := range writers {
 		if !d.reliesOnLocksOf(host) {

@@ -28,7 +28,7 @@ import (
 //   - If they keep changing although they are not locked, locks are local. The host then refuses the storage until it
 //     sees a lock, even after a restart.
 //   - Otherwise no other host takes part at present, and the host's previous result stands. Without one, its locks are
-//     untested, and it only restarts the VMs that it ran last.
+//     untested, and it starts only VMs that no other host has had before it.
 //
 // A host takes a disk over only if locks work on both hosts (see checkExclusive).
 

@@ -80,12 +80,10 @@ func expectStart(t *testing.T, what string, d *sharedDisks, previous string, wan
 	}
 }
 
-func TestHostWithUntestedLocksOnlyRestartsItsVMs(t *testing.T) {
+func TestHostWithUntestedLocksTakesNoVMOver(t *testing.T) {
 	n1, _ := untestedPair(t)
 	endLockTest(n1)
-	expectStart(t, "a new VM", n1, "", errUntestedLocks)
-	writeFile(t, filepath.Join(n1.local, "db1.7", seedFile), "")
-	expectStart(t, "its own VM", n1, "", nil)
+	expectStart(t, "a new VM, or its own", n1, "", nil)
 	expectStart(t, "a VM that has run elsewhere", n1, "n2", errUntestedLocks)
 	writeFile(t, n1.recordPath("db1.7"), "n2")
 	expectStart(t, "a VM whose start elsewhere was never reported", n1, "", errUntestedLocks)
@@ -97,6 +95,10 @@ func TestWorkingLocksAllowImmediateTakeover(t *testing.T) {
 	expectVerdict(t, "the next probe", n2, "confirmed")
 	n1.locks.release() // The host crashes.
 	expectStart(t, "a new VM", n2, "", nil)
+	writeFile(t, n2.lockFile("n3"), `{"works":false}`)
+	expectStart(t, "a host with local locks has passed a new VM on", n2, "n3", nil)
+	writeFile(t, n2.path("db1.7"), "data")
+	expectStart(t, "a takeover from a host with local locks", n2, "n3", errMayStillRun)
 	expectStart(t, "a takeover", n2, "n1", nil)
 }
 
@@ -105,6 +107,7 @@ func TestResultOfLockTestStandsUntilItIsRefuted(t *testing.T) {
 	mount := t.TempDir()
 	n1, n2 := confirmedPair(t, "n1", mount, "n2", mount)
 	expectVerdict(t, "the next probe", n2, "confirmed")
+	writeFile(t, n2.path("db1.7"), "data")
 	n1, n2 = restarted(n1), restarted(n2)
 	expectStart(t, "while the other host may still return", n2, "n1", errTestingLocks)
 	endLockTest(n2)
@@ -159,6 +162,7 @@ func TestNoTakeoverFromHostWithoutWorkingLocks(t *testing.T) {
 		n2, _ := confirmedPair(t, "n2", mount, "n3", mount)
 		n1 := &sharedDisks{dir: n2.dir, local: t.TempDir(), node: "n1"}
 		writeFile(t, n1.lockFile("n1"), `{"works":false}`)
+		writeFile(t, n1.path("mpi2.8"), "data")
 		old, oldDriver := newLocklessHost(t, n1)
 		old.reconcile(t.Context(), desiredWithDisk(true, ""), false)
 		if old.reconcile(t.Context(), desiredWithDisk(false, ""), false); len(oldDriver.runs) != 1 {
