@@ -39,7 +39,7 @@ func (h *host) checkWaitsInsteadOfRestarting() {
 	for _, c := range []struct{ cause, message, fix string }{
 		{"chown nobody /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key"},
 		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key", "which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
-		{"systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
+		{"systemctl stop rollcall-ports; systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
 			"address already in use", "systemctl stop squatter"},
 	} {
 		h.run("systemctl stop rollcalld; " + c.cause)
@@ -58,15 +58,29 @@ func (h *host) checkWaitsInsteadOfRestarting() {
 			h.Errorf("%s: %s: the daemon was restarted %s times", h.name, c.cause, n)
 		}
 	}
+	h.checkPortsAreReserved()
 	h.run("systemctl stop rollcalld; sed -i 's/^founders.*/founders = \"n1\"/' /etc/rollcall/rollcall.toml; rm -r /var/lib/rollcall")
 	h.run("mount --bind /var/lib /var/lib; mount -o remount,bind,ro /var/lib")
 	h.run("systemctl start rollcalld; rollcall wait " + h.name + " alive -t 60s; rollcall doctor; umount /var/lib")
 }
 
+// checkPortsAreReserved starts with a daemon whose ports are not reserved, as those of a release are. The restart of an
+// upgrade must reserve them, so that no user can take them while the daemon is stopped.
+func (h *host) checkPortsAreReserved() {
+	h.Helper()
+	h.run("systemctl try-restart rollcalld; systemctl stop rollcalld")
+	out := h.run(`setpriv --reuid 65534 --regid 65534 --clear-groups perl -MIO::Socket::INET -e 'for (qw(tcp udp)) {
+		print IO::Socket::INET->new(Proto => $_, LocalPort => 7746, ReuseAddr => 1, ReusePort => 1) ? "bound\n" : "$!\n" }'`)
+	if out != strings.Repeat("Address already in use\n", 2) {
+		h.Errorf("%s: a user who binds the daemon's ports gets: %s", h.name, out)
+	}
+	h.run("rollcall doctor")
+}
+
 // checkPrivilegedPorts checks that the unit lets the daemon use ports that ordinary users cannot occupy.
 func (h *host) checkPrivilegedPorts() {
 	h.Helper()
-	h.run(`sed -i '1i port = 746\nrpc = ":746"' /etc/rollcall/rollcall.toml; systemctl restart rollcalld`)
+	h.run(`sed -i '1i port = 746\nrpc = ":746"' /etc/rollcall/rollcall.toml; systemctl restart rollcall-ports rollcalld`)
 	if sockets := h.run("ss -Hltun 'sport = 746'"); !strings.Contains(sockets, "tcp") {
 		h.Errorf("%s: the daemon does not listen on port 746: %s", h.name, h.run("systemctl show -P StatusText rollcalld"))
 	}
