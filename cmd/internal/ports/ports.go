@@ -11,11 +11,17 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// probeTimeout limits the wait for a local connection, which takes time only if a firewall drops it. It is short,
+// because the daemon's event loop opens a listener when an address changes.
+const probeTimeout = 20 * time.Millisecond
 
 // Reserve reserves a TCP port and a UDP port for this process's user, until all copies of the returned file are closed.
 //
@@ -82,10 +88,10 @@ func bundle(fds []int) (*os.File, error) {
 }
 
 // Listen opens a TCP listener with the given control function, which may be nil. The port may be reserved for this
-// process's user. If it is not, the listener shares it with no other socket.
+// process's user. It fails with EADDRINUSE if another socket listens on the address.
 func Listen(address string, control func(network, address string, c syscall.RawConn) error) (net.Listener, error) {
 	l, err := (&net.ListenConfig{Control: control}).Listen(context.Background(), "tcp", address)
-	if !errors.Is(err, unix.EADDRINUSE) {
+	if !errors.Is(err, unix.EADDRINUSE) || hasListener(address) {
 		return l, err
 	}
 	shared := net.ListenConfig{Control: func(network, address string, c syscall.RawConn) error {
@@ -95,6 +101,27 @@ func Listen(address string, control func(network, address string, c syscall.RawC
 		return control(network, address, c)
 	}}
 	return shared.Listen(context.Background(), "tcp", address)
+}
+
+// hasListener reports whether a local address accepts a connection. The kernel would let two listeners share a reserved
+// port, and each would then receive a part of the other's connections.
+func hasListener(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return false
+	}
+	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(at.Port()), Addr: at.Addr().As16()})
+	if at.Addr().Is4() {
+		family, to = unix.AF_INET, &unix.SockaddrInet4{Port: int(at.Port()), Addr: at.Addr().As4()}
+	}
+	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	// A dialer's deadline would also count the time in which this process waits for a CPU.
+	timeout := unix.NsecToTimeval(probeTimeout.Nanoseconds())
+	return unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout) == nil && unix.Connect(fd, to) == nil
 }
 
 // Share is a control function that lets a socket bind a port that is reserved for this process's user.

@@ -86,6 +86,12 @@ func runDaemon(t *testing.T) {
 	server, err := l.Accept()
 	must.Do(t, err)
 	server.Close()
+	if second, err := Listen(address, nil); !errors.Is(err, unix.EADDRINUSE) {
+		t.Errorf("a second listener on the same address gives %v", err)
+		if err == nil {
+			second.Close()
+		}
+	}
 
 	sender, err := net.Dial("udp", address)
 	must.Do(t, err)
