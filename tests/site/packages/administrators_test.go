@@ -80,8 +80,12 @@ func (h *host) checkPortsAreReserved() {
 // checkPrivilegedPorts checks that the unit lets the daemon use ports that ordinary users cannot occupy.
 func (h *host) checkPrivilegedPorts() {
 	h.Helper()
-	h.run(`sed -i '1i port = 746\nrpc = ":746"' /etc/rollcall/rollcall.toml; systemctl restart rollcall-ports rollcalld`)
+	h.run(`sed -i '1i port = 746\nrpc = ":746"' /etc/rollcall/rollcall.toml`)
+	h.run("systemctl stop rollcall-ports; systemctl restart rollcalld")
 	if sockets := h.run("ss -Hltun 'sport = 746'"); !strings.Contains(sockets, "tcp") {
 		h.Errorf("%s: the daemon does not listen on port 746: %s", h.name, h.run("systemctl show -P StatusText rollcalld"))
+	}
+	if sockets := h.run("ss -Hlun"); !strings.Contains(sockets, "0.0.0.0:746 ") || strings.Contains(sockets, ":7746 ") {
+		h.Errorf("%s: the reservation has not moved to port 746:\n%s", h.name, sockets)
 	}
 }
