@@ -2,8 +2,10 @@ package publish
 
 import (
 	"encoding/binary"
+	"errors"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -12,63 +14,121 @@ import (
 )
 
 // Accepting a connection costs CPU time even if the client sends nothing, and only then does the daemon learn the user.
-// If it accepted more slowly, one user could fill the socket's queue and keep root out. The daemon therefore lets the
-// kernel refuse a user who connects too often, by denying that user in the access control list (ACL) of the socket.
+// If it accepted more slowly, one user could fill the socket's queue and keep root out. The daemon therefore accepts
+// every connection, and delays those that exceed their user's rate. That slows down a program that waits for its
+// answers. A user who keeps connecting without waiting is denied in the access control list (ACL) of the socket, so
+// that the kernel refuses the user.
 const (
 	connectionSpacing = time.Millisecond         // connectionSpacing is the shortest mean time between connections.
 	connectionBurst   = 4000 * connectionSpacing // connectionBurst allows all ranks of a large node to start together.
+	delayedMax        = 1000                     // delayedMax is the number of connections that may wait on a socket.
 	deniedUsersMax    = 256                      // deniedUsersMax keeps the ACL within the limits of all file systems.
 )
 
 // connectionGuard is a listener on a Unix socket that limits the rate of each user's connections.
 type connectionGuard struct {
-	net.Listener
-	setACL func(acl []byte) error
+	*net.UnixListener
+	setACL     func(acl []byte) error
+	maxDelayed int
 
-	mu     sync.Mutex
-	paidAt map[uint32]time.Time // paidAt holds when each user will have earned all of its connections.
-	denied map[uint32]bool
-	closed bool // closed is set once the socket's path may belong to another process.
+	mu      sync.Mutex
+	paidAt  map[uint32]time.Time // paidAt holds when each user will have earned all of its connections.
+	delayed []delayedConn        // delayed is sorted by the time at which the connections are due.
+	denied  map[uint32]bool
+	closed  bool // closed is set once the socket's path may belong to another process.
 }
 
-func newConnectionGuard(l net.Listener, path string) *connectionGuard {
+// delayedConn is an accepted connection that Accept must not return before it is due.
+type delayedConn struct {
+	net.Conn
+	due time.Time
+}
+
+func newConnectionGuard(l *net.UnixListener, path string) *connectionGuard {
 	return &connectionGuard{
-		Listener: l, paidAt: map[uint32]time.Time{}, denied: map[uint32]bool{},
+		UnixListener: l, maxDelayed: shareOfDescriptors(16, delayedMax),
+		paidAt: map[uint32]time.Time{}, denied: map[uint32]bool{},
 		setACL: func(acl []byte) error { return unix.Lsetxattr(path, "system.posix_acl_access", acl, 0) },
 	}
 }
 
 // Accept implements net.Listener.
 func (g *connectionGuard) Accept() (net.Conn, error) {
-	c, err := g.Listener.Accept()
-	if err != nil {
-		return nil, err
+	for {
+		c, next := g.takeDue()
+		if c != nil {
+			return c, nil
+		}
+		_ = g.SetDeadline(next) // If the listener is closed, Accept reports that.
+		c, err := g.UnixListener.Accept()
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if p, err := peerOfConn(c); err != nil || !hasBudget(p.UID) || g.admit(p.UID, c) {
+			return c, nil
+		}
 	}
-	if p, err := peerOfConn(c); err == nil && hasBudget(p.UID) && !g.charge(p.UID) {
-		time.Sleep(connectionSpacing)
-	}
-	return c, nil
 }
 
 // Close implements net.Listener.
 func (g *connectionGuard) Close() error {
 	g.mu.Lock()
-	g.closed = true
+	for _, c := range g.delayed {
+		c.Close()
+	}
+	g.delayed, g.closed = nil, true
 	g.mu.Unlock()
-	return g.Listener.Close()
+	return g.UnixListener.Close()
 }
 
-// charge counts a connection. It returns false if the user has exceeded the limit and could not be denied access.
-func (g *connectionGuard) charge(uid uint32) bool {
+// takeDue returns a delayed connection that is due. Otherwise it returns when the next one is due, or the zero time.
+func (g *connectionGuard) takeDue() (_ net.Conn, next time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if len(g.delayed) == 0 {
+		return nil, time.Time{}
+	}
+	first := g.delayed[0]
+	if time.Now().Before(first.due) {
+		return nil, first.due
+	}
+	g.delayed = slices.Delete(g.delayed, 0, 1)
+	return first.Conn, time.Time{}
+}
+
+// admit reports whether a user's new connection may be served immediately. If not, admit delays or closes it.
+func (g *connectionGuard) admit(uid uint32, c net.Conn) bool {
+	g.mu.Lock()
 	now := time.Now()
 	if !g.paidAt[uid].After(now) {
 		maps.DeleteFunc(g.paidAt, func(_ uint32, at time.Time) bool { return !at.After(now) })
 		g.paidAt[uid] = now
 	}
-	g.paidAt[uid] = g.paidAt[uid].Add(connectionSpacing)
-	if g.paidAt[uid].Sub(now) <= connectionBurst || g.denied[uid] { // A denied user may have connections in the queue.
+	paidAt := g.paidAt[uid].Add(connectionSpacing)
+	due := paidAt.Add(-connectionBurst)
+	if due.After(now) && (len(g.delayed) >= g.maxDelayed || g.closed) {
+		denied := g.deny(uid)
+		g.mu.Unlock()
+		if c.Close(); !denied {
+			time.Sleep(connectionSpacing)
+		}
+		return false
+	}
+	defer g.mu.Unlock()
+	if g.paidAt[uid] = paidAt; !due.After(now) {
+		return true
+	}
+	i, _ := slices.BinarySearchFunc(g.delayed, due, func(c delayedConn, due time.Time) int { return c.due.Compare(due) })
+	g.delayed = slices.Insert(g.delayed, i, delayedConn{c, due})
+	return false
+}
+
+// deny withdraws a user's access for a while, and reports whether that is possible. The caller must hold g.mu.
+func (g *connectionGuard) deny(uid uint32) bool {
+	if g.denied[uid] { // A denied user may have connections in the socket's queue.
 		return true
 	}
 	g.denied[uid] = true

@@ -3,9 +3,12 @@ package publish
 import (
 	"bytes"
 	"errors"
+	"math"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,56 +49,93 @@ func TestUserWhoKeepsConnectingIsDenied(t *testing.T) {
 		fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		must.Do(t, err)
 		defer unix.Close(fd)
-		if err := asUser(uid, func() error { return unix.Connect(fd, &unix.SockaddrUnix{Name: path}) }); err != nil {
-			return err
-		}
+		return asUser(uid, func() error { return unix.Connect(fd, &unix.SockaddrUnix{Name: path}) })
+	}
+	expectNext := func(uid uint32) {
+		t.Helper()
 		c, err := l.Accept()
 		must.Do(t, err)
-		return c.Close()
+		defer c.Close()
+		if p, err := peerOfConn(c); err != nil || p.UID != uid {
+			t.Fatalf("the next connection is from user %d, want %d: %v", p.UID, uid, err)
+		}
 	}
 	const user = 65534
 	guard := l.(*lockedListener).Listener.(*connectionGuard)
-	must.Do(t, connectAs(user))
+	guard.maxDelayed = 2
 	guard.paidAt[user] = time.Now().Add(time.Hour) // The user exceeds the limit, however slowly this test runs.
-	must.Do(t, connectAs(user))
+	for range guard.maxDelayed + 1 {
+		must.Do(t, errors.Join(connectAs(user), connectAs(0)))
+		expectNext(0)
+	}
 	if err := connectAs(user); !errors.Is(err, unix.EACCES) {
 		t.Errorf("a connection beyond the limit gives %v", err)
 	}
-	must.Do(t, errors.Join(connectAs(user-1), connectAs(0)))
+	must.Do(t, connectAs(user-1))
+	expectNext(user - 1)
+
 	guard.mu.Lock()
+	guard.delayed[0].due = time.Now().Add(10 * time.Millisecond)
 	clear(guard.paidAt)
 	guard.mu.Unlock()
+	expectNext(user)
 	guard.readmit(user)
 	must.Do(t, connectAs(user))
+	expectNext(user)
+}
+
+// unusedConn is a connection that can only be closed.
+type unusedConn struct{ net.Conn }
+
+func (unusedConn) Close() error { return nil }
+
+// keepConnecting lets the processes of one user connect for a while. Each connects again as soon as it is served. It
+// returns how many connections were accepted, and whether the user was denied access.
+func keepConnecting(t *testing.T, processes int, during time.Duration, aclErr error) (accepted int, wasDenied bool) {
+	const user = 0x01020304
+	var denied atomic.Bool
+	g := newConnectionGuard(nil, "")
+	g.maxDelayed = delayedMax
+	g.setACL = func(acl []byte) error {
+		denied.Store(aclErr == nil && bytes.Contains(acl, []byte{4, 3, 2, 1}))
+		return aclErr
+	}
+	for end := time.Now().Add(during); time.Now().Before(end) && accepted < 100_000; {
+		if c, _ := g.takeDue(); c != nil {
+			continue
+		}
+		if wasDenied = wasDenied || denied.Load(); denied.Load() || len(g.delayed) == processes {
+			time.Sleep(connectionSpacing)
+			continue
+		}
+		accepted++
+		g.admit(user, unusedConn{})
+	}
+	if time.Sleep(3 * connectionBurst); denied.Load() {
+		t.Error("the user stays denied")
+	}
+	return accepted, wasDenied
+}
+
+// TestRanksThatWaitForAnswersAreNeverDenied covers a job whose ranks call Reader.Reopen in a loop.
+func TestRanksThatWaitForAnswersAreNeverDenied(t *testing.T) {
+	for _, ranks := range []int{1, 128, delayedMax} {
+		synctest.Test(t, func(t *testing.T) {
+			accepted, denied := keepConnecting(t, ranks, 10*time.Second, nil)
+			if denied || accepted < 10_000 || accepted > 14_010+ranks {
+				t.Errorf("%d ranks: %d connections were accepted in 10 s; denied: %v", ranks, accepted, denied)
+			}
+		})
+	}
 }
 
 func TestConnectionsAreLimitedWithAndWithoutACLs(t *testing.T) {
-	for _, aclErr := range []error{nil, unix.EOPNOTSUPP} {
+	// Without ACLs, the guard also closes one connection for each that it serves.
+	for aclErr, most := range map[error]int{nil: 15_010, unix.EOPNOTSUPP: 25_010} {
 		synctest.Test(t, func(t *testing.T) {
-			const user, seconds = 0x01020304, 10
-			g, denied := newConnectionGuard(nil, ""), false
-			g.setACL = func(acl []byte) error {
-				denied = aclErr == nil && bytes.Contains(acl, []byte{4, 3, 2, 1})
-				return aclErr
-			}
-			isDenied := func() bool {
-				g.mu.Lock()
-				defer g.mu.Unlock()
-				return denied
-			}
-			accepted := 0
-			for end := time.Now().Add(seconds * time.Second); time.Now().Before(end) && accepted < 100_000; {
-				if isDenied() {
-					time.Sleep(connectionSpacing)
-				} else if accepted++; !g.charge(user) {
-					time.Sleep(connectionSpacing)
-				}
-			}
-			if least := seconds * 1000; accepted < least || accepted > least+4010 {
-				t.Errorf("ACL error %v: %d connections were accepted in %d s", aclErr, accepted, seconds)
-			}
-			if time.Sleep(2 * connectionBurst); isDenied() {
-				t.Error("the user stays denied")
+			accepted, denied := keepConnecting(t, math.MaxInt, 10*time.Second, aclErr)
+			if denied != (aclErr == nil) || accepted < 10_000 || accepted > most {
+				t.Errorf("ACL error %v: %d connections were accepted in 10 s; denied: %v", aclErr, accepted, denied)
 			}
 		})
 	}

@@ -28,8 +28,8 @@ const SocketPathMax = 107
 // Listen locks the file path+".lock" so that two daemons that start simultaneously cannot both succeed. The file is
 // never removed, and has no effect while it is unlocked.
 //
-// A user who keeps connecting more than 1,000 times a second temporarily loses the permission to connect. Root and this
-// process's user are exempt.
+// If a user keeps connecting more than 1,000 times a second, the excess connections are delayed. If too many of them
+// are waiting, the user temporarily loses the permission to connect. Root and this process's user are exempt.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > SocketPathMax {
 		return nil, fmt.Errorf("listen on %s: the path is %d bytes long, the limit is %d; configure a shorter socket path", path, len(path), SocketPathMax)
@@ -68,7 +68,7 @@ func (l *lockedListener) Close() error {
 
 // replaceSocket creates a socket at path. It fails if the path is in use by a listening socket or by another kind of
 // file.
-func replaceSocket(path string) (net.Listener, error) {
+func replaceSocket(path string) (*net.UnixListener, error) {
 	switch info, err := os.Lstat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -88,7 +88,7 @@ func replaceSocket(path string) (net.Listener, error) {
 			return nil, fmt.Errorf("listen on %s: remove the stale socket: %w", path, err)
 		}
 	}
-	l, err := net.Listen("unix", path)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
@@ -114,6 +114,16 @@ func inUseError(path string) error {
 		return fmt.Errorf("listen on %s: %w; stop it or configure another socket path", path, ErrLiving)
 	}
 	return fmt.Errorf("listen on %s: %w (pid %d); stop it or configure another socket path", path, ErrLiving, p.PID)
+}
+
+// shareOfDescriptors returns the given fraction of this process's limit on descriptors, but no more than most. Local
+// clients must not use up the descriptors that the daemon needs for other daemons.
+func shareOfDescriptors(divisor, most uint64) int {
+	var files unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
+		return int(most)
+	}
+	return int(min(most, files.Cur/divisor))
 }
 
 // These are the limits on concurrent connections to the API socket, in total and per user. They do not apply to root.

@@ -30,7 +30,7 @@ func TestListenReplacesOnlyStaleSockets(t *testing.T) {
 		c.Close()
 	}
 	// A daemon that is killed leaves its socket behind, but releases its lock.
-	l.(*lockedListener).Listener.(*connectionGuard).Listener.(*net.UnixListener).SetUnlinkOnClose(false)
+	l.(*lockedListener).Listener.(*connectionGuard).SetUnlinkOnClose(false)
 	l.Close()
 	if _, err := os.Stat(path); err != nil {
 		t.Fatal(err)

@@ -49,13 +49,7 @@ type watcherConn struct {
 }
 
 func newWaker() *waker {
-	w := &waker{maxTotal: maxWatchers, maxPerUser: maxWatchersPerUser, pending: make(chan struct{}, 1)}
-	// Watchers must not use up the descriptors that the daemon needs for other daemons.
-	var files unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
-		w.maxTotal = int(min(maxWatchers, files.Cur/4))
-	}
-	return w
+	return &waker{maxTotal: shareOfDescriptors(4, maxWatchers), maxPerUser: maxWatchersPerUser, pending: make(chan struct{}, 1)}
 }
 
 // WakeWatchers makes every Watcher check the view and its lease. The daemon must call it when the lease ends or
