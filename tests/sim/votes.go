@@ -22,8 +22,8 @@ func drawVotes(seed uint64) Options {
 		o.Plan = append(o.Plan, Injection{At: at, Fault: faultRepair})
 		at += 30 * o.Interval
 		o.Plan = append(o.Plan,
-			Injection{At: at, Fault: faultSplit, Which: o.drawTwo(r)},
-			Injection{At: at, Fault: faultBlackout, Which: o.drawTwo(r) | o.drawTwo(r)})
+			Injection{At: at, Fault: faultSplit, Which: o.drawHosts(r, 2)},
+			Injection{At: at, Fault: faultBlackout, Which: o.drawHosts(r, 4)})
 		if r.IntN(4) > 0 { // The first restart has begun, but only its proposer knows that.
 			o.Plan = append(o.Plan, Injection{At: at, Fault: faultOust, On: momentFound})
 		}
@@ -36,14 +36,19 @@ func drawVotes(seed uint64) Options {
 	return o
 }
 
-// drawTwo draws a bit mask of one or two hosts.
-func (o *Options) drawTwo(r *rand.Rand) uint64 { return 1<<r.IntN(o.Hosts) | 1<<r.IntN(o.Hosts) }
+// drawHosts draws a bit mask of at least one and at most n hosts.
+func (o *Options) drawHosts(r *rand.Rand, n int) (mask uint64) {
+	for range n {
+		mask |= 1 << r.IntN(o.Hosts)
+	}
+	return mask
+}
 
 // drawFaultDuringVote draws a fault that waits for a step of a restart.
 func (o *Options) drawFaultDuringVote(r *rand.Rand, at time.Duration) Injection {
 	return Injection{
 		At: at, Fault: pick(r, faultDefect, faultDefect, faultDefect, faultDefect, faultOust, faultSplit, faultRestart),
-		On: pick(r, momentVote, momentVote, momentJoin, momentJoin, momentFound), Which: o.drawTwo(r),
+		On: pick(r, momentVote, momentVote, momentJoin, momentJoin, momentFound), Which: o.drawHosts(r, 2),
 		Lag: time.Duration(r.Float64() * float64(pick(r, 0, 0, o.Disk+2*(o.Latency+o.MessageDelay), o.FoundWait))),
 	}
 }
