@@ -127,6 +127,11 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", "if m.Version != 0 && m.Version < uint64(c.Ballot.Generation()) {", "if false {"}},
 		check:   "../control/internal/node TestRosterOfEarlierGenerationIsIgnored", breaks: "outdates",
 	},
+	{
+		name:    "the root waits for a successor although the slot's holder leads again",
+		patches: []patch{{"internal/leader/admit_above.go", "if ad.proposer.decided && ad.batch.joiners.Has(slot) &&", "if false && ad.batch.joiners.Has(slot) &&"}},
+		check:   "sim TestReelectedLeaderEndsAdmissionOfSuccessor", breaks: "G12",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

@@ -53,3 +53,11 @@ func TestCheckerDetectsCollateralRemoval(t *testing.T) {
 		t.Errorf("the removal of a host without a bad link gave %v, want a violation of G11", v)
 	}
 }
+
+// TestReelectedLeaderEndsAdmissionOfSuccessor replays stalls in which a node leads its group just long enough to ask a
+// new root for the slot. The root needs a report from every group, and that node will never send one.
+func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
+	for _, seed := range []uint64{78499883289294, 78499883290959} {
+		playSeed(t, DrawStalls, seed, nil)
+	}
+}

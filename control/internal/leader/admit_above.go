@@ -31,6 +31,10 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
 		switch {
 		case same && ad.proposer.InView().Has(slot):
+			// The holder has been elected again, so the node that is about to get the slot will never report a state.
+			if ad.proposer.decided && ad.batch.joiners.Has(slot) && ad.batch.outdoneBy(slot, ballot) {
+				ad.Abandon()
+			}
 			answer(protocol.AnswerMember, "")
 		// Check this before the ballot, because a host that was appointed to re-form a group has no ballot yet.
 		case ad.batch.admits(&m.From):
