@@ -28,6 +28,7 @@ const (
 // connectionGuard is a listener on a Unix socket that limits the rate of each user's connections.
 type connectionGuard struct {
 	*net.UnixListener
+	path       string
 	setACL     func(acl []byte) error
 	maxDelayed int
 
@@ -46,7 +47,7 @@ type delayedConn struct {
 
 func newConnectionGuard(l *net.UnixListener, path string) *connectionGuard {
 	return &connectionGuard{
-		UnixListener: l, maxDelayed: shareOfDescriptors(16, delayedMax),
+		UnixListener: l, path: path, maxDelayed: shareOfDescriptors(16, delayedMax),
 		paidAt: map[uint32]time.Time{}, denied: map[uint32]bool{},
 		setACL: func(acl []byte) error { return unix.Lsetxattr(path, "system.posix_acl_access", acl, 0) },
 	}
@@ -154,30 +155,33 @@ func (g *connectionGuard) readmit(uid uint32) {
 	}
 }
 
-// updateACL gives the socket the mode 0666, with an exception for each denied user. The format is that of
+// updateACL keeps the mode of the socket, with an exception for each denied user. The format is that of
 // linux/posix_acl_xattr.h. The caller must hold g.mu.
 func (g *connectionGuard) updateACL() error {
 	const (
 		version                         = 2
 		owner, user, group, mask, other = 0x01, 0x02, 0x04, 0x10, 0x20
-		readWrite                       = 6
 	)
 	if g.closed {
 		return nil
+	}
+	mode := uint16(0o666)
+	if info, err := os.Lstat(g.path); err == nil { // An administrator may have restricted the socket.
+		mode = uint16(info.Mode().Perm())
 	}
 	order := binary.LittleEndian
 	acl := order.AppendUint32(nil, version)
 	add := func(tag, permissions uint16, id uint32) {
 		acl = order.AppendUint32(order.AppendUint16(order.AppendUint16(acl, tag), permissions), id)
 	}
-	add(owner, readWrite, invalidID)
+	add(owner, mode>>6, invalidID)
 	for _, uid := range slices.Sorted(maps.Keys(g.denied)) {
 		add(user, 0, uid)
 	}
-	add(group, readWrite, invalidID)
+	add(group, mode>>3&7, invalidID)
 	if len(g.denied) > 0 {
-		add(mask, readWrite, invalidID)
+		add(mask, mode>>3&7, invalidID)
 	}
-	add(other, readWrite, invalidID)
+	add(other, mode&7, invalidID)
 	return g.setACL(acl)
 }

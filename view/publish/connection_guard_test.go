@@ -82,6 +82,12 @@ func TestUserWhoKeepsConnectingIsDenied(t *testing.T) {
 	guard.readmit(user)
 	must.Do(t, connectAs(user))
 	expectNext(user)
+
+	must.Do(t, os.Chmod(path, 0o600))
+	guard.readmit(user)
+	if err := connectAs(user); !errors.Is(err, unix.EACCES) {
+		t.Errorf("after an administrator has restricted the socket, a connection gives %v", err)
+	}
 }
 
 // unusedConn is a connection that can only be closed.
