@@ -71,6 +71,9 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 	if d.isTestingLocks() {
 		return errTestingLocks
 	}
+	if err := d.checkLockFile(); err != nil {
+		return err
+	}
 	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
 	writers := slices.DeleteFunc([]string{previous, d.ownerOf(vmDir)}, func(host string) bool { return host == "" || host == d.node })
 	if len(writers) == 0 {

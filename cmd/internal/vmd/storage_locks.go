@@ -216,6 +216,17 @@ func (d *sharedDisks) isTestingLocks() bool {
 	return began != nil && !d.locks.ended.Load() && time.Since(*began) < lockTestTime
 }
 
+// checkLockFile returns an error if this host has no file in locksDir. Other hosts would then rely on its locks.
+func (d *sharedDisks) checkLockFile() error {
+	if len(d.others) == 0 {
+		return nil
+	}
+	if _, err := os.Stat(d.lockFile(d.node)); err != nil {
+		return &storageError{fmt.Errorf("the file for the lock test could not be created (%w): check that the storage has room and is writable", err)}
+	}
+	return nil
+}
+
 // reliesOnLocksOf reports whether this host may rely on the locks of another host, which may have failed since. A host
 // without a file runs a release that does not test its locks, or an operator has declared it to be off.
 func (d *sharedDisks) reliesOnLocksOf(host string) bool {

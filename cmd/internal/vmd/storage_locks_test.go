@@ -243,3 +243,19 @@ func TestUpgradeKeepsVMThatAReleaseStarted(t *testing.T) {
 		t.Error("the VM still runs after a real takeover")
 	}
 }
+
+// TestHostWithoutLockFileStartsNoVM covers storage that is full. Other hosts would take such a host for a release.
+func TestHostWithoutLockFileStartsNoVM(t *testing.T) {
+	n1, _ := untestedPair(t)
+	n1 = restarted(n1)
+	must.Do(t, os.Remove(n1.lockFile("n1")))
+	must.Do(t, os.Symlink("missing", n1.lockFile("n1"))) // The file can be neither created nor found.
+	endLockTest(n1)
+	if err := n1.checkExclusive("db1.7", ""); !isStorageFault(err) {
+		t.Errorf("a start gives %v", err)
+	}
+	must.Do(t, os.Remove(n1.lockFile("n1")))
+	expectVerdict(t, "the storage has room again", n1, "confirmed")
+	endLockTest(n1)
+	expectStart(t, "a new VM", n1, "", nil)
+}
