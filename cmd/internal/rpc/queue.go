@@ -90,7 +90,7 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 		return 0 // the receiver repeated its request while the group state is in transit
 	}
 	if i := slices.IndexFunc(q.waiting, func(old *transfer) bool { return old.topic == t.topic }); i >= 0 {
-		if old := q.waiting[i]; old.parts[0].holds(&p.message) {
+		if old := q.waiting[i]; old.sent == 0 && old.parts[0].holds(&p.message) {
 			old.queued = now // a repeat keeps its position, so that it cannot starve
 			return 0
 		}
@@ -109,7 +109,10 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 func (q *queue) addPart(p *payload) {
 	topic, c := topicOf(p), p.message.Content
 	for _, t := range append([]*transfer{q.current}, q.waiting...) {
-		if t != nil && t.topic == topic && c.Part == len(t.parts) && t.parts[0].message.Content.Seq == c.Seq {
+		if t == nil || t.topic != topic || t.isComplete() {
+			continue
+		}
+		if first := t.parts[0].message.Content; c.Part == len(t.parts) && c.Seq == first.Seq && c.Parts == first.Parts {
 			t.parts = append(t.parts, p)
 			return
 		}

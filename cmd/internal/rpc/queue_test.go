@@ -3,6 +3,7 @@ package rpc
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"testing"
@@ -186,5 +187,55 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 		if drain(); sent[control.MessageContent] != 3 || sent[control.MessageForward] != 3 || len(q.waiting) > 0 {
 			t.Errorf("the queue sent %v in order and keeps %d transfers, want 3 parts of each", sent, len(q.waiting))
 		}
+	}
+}
+
+func drainParts(q *queue) (l []string) {
+	for p := q.peek(); p != nil; p = q.peek() {
+		l = append(l, fmt.Sprintf("%d/%d", p.message.Content.Part, p.message.Content.Parts))
+		q.pop()
+		q.delivered()
+	}
+	return l
+}
+
+// TestQueueAddsNoPartToCompleteTransfer queues the full state of an epoch while its large delta is in flight.
+func TestQueueAddsNoPartToCompleteTransfer(t *testing.T) {
+	var q queue
+	var cache payloads
+	q.add(cache.of(&content(1, 2, 1, compressMin)[0]), time.Now())
+	q.pop()
+	for _, m := range content(1, 2, 3, compressMin) {
+		q.add(cache.of(&m), time.Now())
+	}
+	q.delivered()
+	if got := fmt.Sprint(drainParts(&q)); got != "[0/3 1/3 2/3]" || len(q.waiting) > 0 {
+		t.Errorf("the queue sent %s and keeps %d transfers", got, len(q.waiting))
+	}
+}
+
+// TestQueueRepeatsTruncatedTransfer forwards a state whose sender lost its last parts, and later repeats it.
+func TestQueueRepeatsTruncatedTransfer(t *testing.T) {
+	var q queue
+	var cache payloads
+	parts := content(1, 2, 3, compressMin)
+	q.add(cache.of(&parts[0]), time.Now())
+	drainParts(&q)
+	for _, m := range parts {
+		q.add(cache.of(&m), time.Now().Add(time.Hour))
+	}
+	if got := fmt.Sprint(drainParts(&q)); got != "[0/3 1/3 2/3]" {
+		t.Errorf("the queue sent %s of the repeated state", got)
+	}
+}
+
+// TestQueueIgnoresPartOfOtherMessage forwards two requests. The second one has a stray part, which Validate accepts.
+func TestQueueIgnoresPartOfOtherMessage(t *testing.T) {
+	var q queue
+	m := control.Message{Kind: control.MessageForward, Forward: &control.Forward{To: "far:1", Kind: control.MessageWant}}
+	q.add(&payload{message: m}, time.Now())
+	m.Content = &control.Content{Part: 1, Parts: 2}
+	if q.add(&payload{message: m}, time.Now()); len(q.waiting) != 1 || len(q.waiting[0].parts) != 1 {
+		t.Error("the queue has accepted the stray part")
 	}
 }
