@@ -242,4 +242,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/next_generation.go", "case s.Holds != nil && f.wasRemoved(s):", "case false:"}},
 		check:   "sim TestRestartReadmitsNoRemovedNonFounder", breaks: "G4",
 	},
+	{
+		name:    "a restart keeps a leader that a view with the same number has removed",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "e.Epoch >= s.Holds.Seq", "e.Epoch > s.Holds.Seq"}},
+		check:   "sim TestRestartReadmitsNoRemovedLeader", breaks: "G4",
+	},
 }

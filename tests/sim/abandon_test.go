@@ -61,6 +61,9 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 		n[2].powerOn()
 		s.Run(time.Minute)
 		if first == 1 {
+			if !n[0].hasValidView() {
+				t.Fatalf("the scenario needs the proposer to continue alone\n%s", s.Describe())
+			}
 			s.expectOneValidSide(n[0], n[1])
 		}
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -94,6 +95,61 @@ func TestRestartReadmitsNoRemovedNonFounder(t *testing.T) {
 			s.partition()
 			each(rest, (*host).powerOn)
 			s.agree(s.hosts, time.Minute)
+			if cut.reg.Incarnation == removed {
+				t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
+			}
+		})
+	}
+}
+
+// TestRestartReadmitsNoRemovedLeader cuts a leader off as it proposes to remove a dead member, so its register accepts
+// a view that is never decided. The other nodes remove the leader in a view with the same number, and then lose power.
+func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
+	for _, founder := range []bool{true, false} {
+		t.Run(fmt.Sprint("founder=", founder), func(t *testing.T) {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 7, true, 10*time.Second, 3, 4
+			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+			s := startGroupWith(t, o)
+			s.Run(5 * time.Second)
+			for i := 0; !founder && s.leader() != s.hosts[3] && i < 20; i++ {
+				old := s.leader()
+				old.powerOff()
+				s.Run(5 * time.Second)
+				if s.leader() == s.hosts[3] {
+					each(s.hosts[:3], func(h *host) {
+						if h.daemon.state == daemonDead {
+							h.powerOn()
+						}
+					})
+					s.agree(s.hosts, time.Minute)
+					s.Run(5 * time.Second)
+				}
+			}
+			cut, dead := s.leader(), s.hosts[6]
+			if !founder && cut != s.hosts[3] {
+				t.Fatalf("the scenario needs n03 to lead\n%s", s.Describe())
+			}
+			removed, rest := cut.reg.Incarnation, s.except(cut, dead)
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				for i := range out.Commands {
+					if h == cut && out.Commands[i].Kind == control.CommandBeat && out.Commands[i].Seq > cut.reg.Committed.Seq {
+						s.partition(cut, dead)
+					}
+				}
+			}
+			dead.powerOff()
+			s.Run(2 * time.Second)
+			s.afterStep = nil
+			s.agree(rest, time.Minute)
+			s.Run(time.Minute)
+			if own, decided := cut.reg.Accepted.Seq, rest[0].reg.Committed.Seq; own != decided {
+				t.Fatalf("the scenario needs equal numbers, but the leader accepted %d and the others decided %d", own, decided)
+			}
+			each(rest, (*host).powerOff)
+			s.partition()
+			each(rest, (*host).powerOn)
+			s.agree(s.except(dead), time.Minute)
 			if cut.reg.Incarnation == removed {
 				t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
 			}

@@ -123,11 +123,11 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	return r
 }
 
-// wasRemoved reports whether the evidence contains a later view than a node's register, and that view omits the node.
+// wasRemoved reports whether the evidence contains a view at least as new as a node's register that omits the node.
 // Only founders query, so any other node cannot learn that from a record by itself (G4).
 func (f *Founder) wasRemoved(s *PeerState) bool {
 	e := &f.Evidence
-	return s.Holds.Seq != 0 && e.Epoch > s.Holds.Seq &&
+	return s.Holds.Seq != 0 && e.Epoch >= s.Holds.Seq &&
 		!slices.ContainsFunc(e.Voters, func(v record.Voter) bool { return v.Name == s.From.Name }) &&
 		!slices.Contains(e.Joiners, record.Voter{Name: s.From.Name, RPC: s.From.RPC})
 }

@@ -115,15 +115,15 @@ func (h *Host) checkAbandon() {
 	if h.in.Order != protocol.OrderAbandon {
 		return
 	}
-	latest, missing := uint32(0), ""
-	if n := h.nodes[rules.SeatAt(h.cfg.Top)]; n != nil {
+	latest, missing, n := uint32(0), "", h.nodes[rules.SeatAt(h.cfg.Top)]
+	if n != nil {
 		latest, missing = n.Founder().LatestInstance(), n.Founder().DescribeRunningInstance(h.now)
 	}
 	why := ""
 	switch {
 	case missing != "" && !h.in.Force:
 		why = fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing)
-	case latest == 0:
+	case latest == 0 && n != nil && n.Founder().DetectsDuplicate(h.now):
 		h.in.Abandon = 0 // The order then only overrides the warning about a duplicate cluster.
 	case h.in.Abandon > latest:
 		why = fmt.Sprintf("instance %d has not begun: the latest that this node knows is %d; `rollcall status` shows the number",

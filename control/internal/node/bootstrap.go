@@ -75,11 +75,11 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	f.NoteState(n.Now, m)
 }
 
-// recordShowsRemoval reports whether the record contains a later view than the register, and that view omits this
+// recordShowsRemoval reports whether the record contains a view at least as new as the register that omits this
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
 	r, a := &n.Record, &n.Reg.Accepted
-	return n.Reg.State == rules.RegisterMember && r.Epoch > a.Seq &&
+	return n.Reg.State == rules.RegisterMember && r.Epoch >= max(a.Seq, 1) &&
 		!record.Current(&r.InstanceRecord).Before(record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation())) &&
 		!slices.ContainsFunc(r.Voters, func(v record.Voter) bool { return v.Name == n.Cfg.Self.Name })
 }
