@@ -112,4 +112,9 @@ var agreementMutants = []mutant{
 		patches: []patch{{"internal/leader/leader.go", "p.decided && (!n.HasFounders() ||", "p.decided && (true ||"}},
 		check:   "sim TestMovedAnchorLeavesOneValidSide", breaks: "G4",
 	},
+	{
+		name:    "a later roster names the members of an earlier view",
+		patches: []patch{{"internal/member/rosters.go", "a.Seq > c.Seq+1 || a.Ballot.Generation() != c.Ballot.Generation() {", "false {"}},
+		check:   "../control/internal/member TestDecidedViewWithoutDigest", breaks: "G1",
+	},
 }

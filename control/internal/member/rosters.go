@@ -127,10 +127,14 @@ func (n *State) AddressOf(name string) string {
 // the roster.
 //
 // A register that learned of the decision from the next proposal knows neither the roster's hash nor the digest. The
-// roster of that proposal is used then, because it names the same members.
+// roster of that proposal is used then, because it names the same members. The roster of any later proposal may have
+// given their slots to other incarnations (G1).
 func (n *State) RosterFor(c *rules.Commit) *rules.Roster {
-	if c.Roster == 0 {
-		return n.RosterWithHash(n.Reg.Accepted.Roster)
+	if a := &n.Reg.Accepted; c.Roster == 0 {
+		if a.Seq > c.Seq+1 || a.Ballot.Generation() != c.Ballot.Generation() {
+			return nil
+		}
+		return n.RosterWithHash(a.Roster)
 	}
 	r := n.RosterWithHash(c.Roster)
 	for i := 0; r == nil && i < len(n.Rosters) && n.Cfg.Level == 0; i++ {
@@ -144,8 +148,8 @@ func (n *State) RosterFor(c *rules.Commit) *rules.Roster {
 // AcceptedRoster returns a roster that names the members of the accepted view, or nil. The node cannot lead without
 // one.
 func (n *State) AcceptedRoster() *rules.Roster {
-	if c := &n.Reg.Committed; c.Seq == n.Reg.Accepted.Seq {
-		return n.RosterFor(c)
+	if n.IsAcceptedDecided() {
+		return n.RosterFor(&n.Reg.Committed)
 	}
 	return n.RosterWithHash(n.Reg.Accepted.Roster)
 }

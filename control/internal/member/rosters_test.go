@@ -25,3 +25,20 @@ func TestRosterOfAcceptedViewIsKept(t *testing.T) {
 		t.Errorf("the newest roster is not the first of %x", n.Reg.Rosters)
 	}
 }
+
+// TestDecidedViewWithoutDigest checks which accepted proposals may name the members of a view whose own roster is
+// unknown. Only the next view is sure to have the same node in each of its slots.
+func TestDecidedViewWithoutDigest(t *testing.T) {
+	for _, c := range []struct {
+		generation uint16
+		seq        uint64
+		names      bool
+	}{{1, 6, true}, {1, 7, true}, {1, 8, false}, {2, 7, false}, {2, 1_000_000_000_001, false}} {
+		n := afterRemovalOfE("b", 1)
+		n.Reg.Committed.Roster = 0
+		n.Reg.Accepted.Ballot, n.Reg.Accepted.Seq = rules.NewBallot(c.generation, 2, 0), c.seq
+		if got := n.RosterFor(&n.Reg.Committed) != nil; got != c.names {
+			t.Errorf("G1: the roster of view %d of generation %d names the members of view 6: %v, want %v", c.seq, c.generation, got, c.names)
+		}
+	}
+}
