@@ -68,8 +68,11 @@ var quarantineMutants = []mutant{
 		check:   "../control TestRebootDoesNotExcuseFailedProbation", breaks: "was admitted",
 	},
 	{
-		name:    "a stall during probation is penalized like a bad link",
-		patches: []patch{{"internal/quarantine/probation.go", "isExcused && h.quickPauses < quickRetries {", "isExcused && false {"}},
-		check:   "../control TestStallDuringProbationKeepsNoNodeOut", breaks: "G13",
+		name: "a stall during probation is penalized like a bad link",
+		patches: []patch{
+			{"internal/quarantine/probation.go", "h.failures <= quickRetries {", "false {"},
+			{"internal/quarantine/probation.go", "h.failures-quickRetries-1", "h.failures-1"},
+		},
+		check: "../control TestStallDuringProbationKeepsNoNodeOut", breaks: "G13",
 	},
 }

@@ -118,11 +118,6 @@ var stallMutants = []mutant{
 		check:   "../control/internal/leader TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{
-		name:    "a stall during probation counts as a lossy link",
-		patches: []patch{{"internal/quarantine/probation.go", " || p.Sent-p.LastAnswered > Probes-AnswersNeeded", ""}},
-		check:   "../control TestTranscripts/probation-stall", breaks: "probing again in 10s",
-	},
-	{
 		name:    "a delayed roster of an earlier generation makes a member discard its register",
 		patches: []patch{{"internal/node/join.go", "if m.Version != 0 && m.Version < uint64(c.Ballot.Generation()) {", "if false {"}},
 		check:   "../control/internal/node TestRosterOfEarlierGenerationIsIgnored", breaks: "outdates",

@@ -19,7 +19,7 @@ func (ad *admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 		p := b.probationOf(s)
 		if p.Pending && !n.Tally.Heard[s].AnswerAt.Before(p.SentAt) {
 			p.Answered++
-			p.Pending, p.LastAnswered = false, p.Sent
+			p.Pending = false
 		}
 		switch every := min(n.Cfg.Interval, quarantine.ProbeInterval); {
 		case p.Answered >= quarantine.AnswersNeeded:

@@ -284,8 +284,8 @@ func (t *Tracker) WhyProbationPaused(n *member.State, name string) string {
 
 // ProbationHistory is what a leader remembers about a node's earlier probations.
 type ProbationHistory struct {
-	// quickPauses and longPauses count the pauses that followed failed probations.
-	quickPauses, longPauses int
+	// failures counts the probations that the node has failed in a row.
+	failures int
 	// until is the earliest time for the next probation. It is zero if the node has failed none.
 	until rules.Time
 	// AskedAt is when the node last asked to join.

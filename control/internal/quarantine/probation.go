@@ -28,16 +28,15 @@ const (
 	AnswersNeeded = Probes - Probes/3
 	// ProbeInterval is the time between two probes, unless the heartbeat interval is shorter.
 	ProbeInterval = 100 * time.Millisecond
-	// probationPause is the pause after the first failed probation. It doubles with each further failure.
+	// probationPause is the first pause after the quick retries. It doubles with each further failure.
 	probationPause    = 10 * time.Second
 	maxPauseDoublings = 5 // maxPauseDoublings limits how often the pause doubles.
 	// probationShownFor is how long after its last join request a node is still shown as on probation.
 	probationShownFor = 2 * protocol.MaxJoinRetryInterval
 )
 
-// If a node's removal was shared or announced, the same outage may return and make the node fail its probation. So the
-// first quickRetries failures cost such a node only quickRetryPause each. The same holds for a node that failed by an
-// unbroken run of unanswered probes, because that looks like a stall and not like a lossy link.
+// The outage that removed a node may return and make it fail its probation, and a few probes cannot tell that from a
+// lossy link. The first quickRetries failures therefore cost only quickRetryPause each.
 const (
 	quickRetries    = 5
 	quickRetryPause = time.Second
@@ -47,31 +46,27 @@ const (
 type Probation struct {
 	Slot           uint16
 	Sent, Answered int
-	// LastAnswered is the number of the last probe that was answered, counted from 1.
-	LastAnswered int
 	// SentAt is when the last probe was sent.
 	SentAt rules.Time
 	// Pending is set while the last probe has no answer.
 	Pending bool
 }
 
-// countPause returns how long the node must wait after the probation that it has just failed, and counts that pause.
-func (r *removalHistory) countPause(p *Probation) time.Duration {
-	h := &r.Probations
-	if isExcused := !r.lastCounts() || p.Sent-p.LastAnswered > Probes-AnswersNeeded; isExcused && h.quickPauses < quickRetries {
-		h.quickPauses++
+// pause returns how long the node must wait after its latest failed probation.
+func (h *ProbationHistory) pause() time.Duration {
+	if h.failures <= quickRetries {
 		return quickRetryPause
 	}
-	h.longPauses++
-	return probationPause << min(h.longPauses-1, maxPauseDoublings)
+	return probationPause << min(h.failures-quickRetries-1, maxPauseDoublings)
 }
 
 // HasFailedProbation reports whether the node has failed a probation and has not passed one since.
-func (r *removalHistory) HasFailedProbation() bool { return r.Probations.until != 0 }
+func (r *removalHistory) HasFailedProbation() bool { return r.Probations.failures > 0 }
 
 // FailProbation records a failed probation, and sets the pause before the next one.
 func (r *removalHistory) FailProbation(now rules.Time, p *Probation) {
-	pause := r.countPause(p)
+	r.Probations.failures++
+	pause := r.Probations.pause()
 	r.Probations.until = now.Add(pause)
 	r.Probations.Reason = fmt.Sprintf("%s was removed and its link is still unreliable: %d of %d probes were answered; probing again in %v",
 		r.Name, p.Answered, p.Sent, pause)

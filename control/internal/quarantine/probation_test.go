@@ -66,16 +66,12 @@ func TestReadmittedFromProbation(t *testing.T) {
 	}
 }
 
-// TestQuickRetriesDoNotLengthenThePause checks that the long pauses begin with 10 s, however many stalls came first.
-func TestQuickRetriesDoNotLengthenThePause(t *testing.T) {
-	n := &testNode{State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 3}}, Role: member.Leader, Now: 1}}
-	n.tracker.countRemoval(n.State, "n1")
-	stall, loss := Probation{Sent: 7}, Probation{Sent: 19, Answered: 12, LastAnswered: 18}
+func TestPausesAfterFailedProbations(t *testing.T) {
 	var seconds []int
-	for _, p := range []Probation{stall, stall, stall, stall, loss, stall, stall, loss, loss, loss, loss} {
-		seconds = append(seconds, int(n.tracker.RecentRemovals(n.State, "n1").countPause(&p)/time.Second))
+	for failures := range 12 {
+		seconds = append(seconds, int((&ProbationHistory{failures: failures + 1}).pause()/time.Second))
 	}
-	if want := []int{1, 1, 1, 1, 10, 1, 20, 40, 80, 160, 320}; !slices.Equal(seconds, want) {
+	if want := []int{1, 1, 1, 1, 1, 10, 20, 40, 80, 160, 320, 320}; !slices.Equal(seconds, want) {
 		t.Errorf("the pauses are %v seconds, want %v", seconds, want)
 	}
 }
