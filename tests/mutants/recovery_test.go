@@ -124,7 +124,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a register that promised the next generation campaigns in the previous one",
-		patches: []patch{{"internal/member/state.go", "return a.Seq != 0 && a.Ballot.Generation() <", "return false && a.Ballot.Generation() <"}},
+		patches: []patch{{"internal/member/state.go", "return n.Reg.Accepted.Ballot.Generation() <", "return false && n.Reg.Accepted.Ballot.Generation() <"}},
 		check:   "../control/internal/node TestRegisterGivesUpOldGeneration", breaks: "campaigns in the generation that it gave up",
 	},
 	{
@@ -239,12 +239,22 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart keeps a register that a later view has removed",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "case s.Holds != nil && f.wasRemoved(s):", "case false:"}},
+		patches: []patch{{"internal/bootstrap/next_generation.go", "case f.wasRemoved(s.From.Name):", "case false:"}},
 		check:   "sim TestRestartReadmitsNoRemovedNonFounder", breaks: "G4",
 	},
 	{
 		name:    "a restart keeps a leader that a view with the same number has removed",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "e.Epoch >= s.Holds.Seq", "e.Epoch > s.Holds.Seq"}},
+		patches: []patch{{"internal/record/record.go", "r.Epoch >= seq &&", "r.Epoch > seq &&"}},
 		check:   "sim TestRestartReadmitsNoRemovedLeader", breaks: "G4",
+	},
+	{
+		name:    "a restart gives a removed founder a free slot",
+		patches: []patch{{"internal/bootstrap/next_generation.go", " || f.wasRemoved(p.Name)", ""}},
+		check:   "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
+	},
+	{
+		name:    "a joining node stays bound to a generation that never began",
+		patches: []patch{{"internal/member/state.go", "return n.Reg.Accepted.Ballot.Generation() <", "return n.Reg.Accepted.Seq != 0 && n.Reg.Accepted.Ballot.Generation() <"}},
+		check:   "sim TestSeedsThatOnceFailed", breaks: "did not agree",
 	},
 }

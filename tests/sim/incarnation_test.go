@@ -2,32 +2,60 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"rollcall/control"
+	"rollcall/view"
 )
 
-// TestRestartReadmitsNoRemovedIncarnation cuts a founder off until it is removed. The other hosts then lose power, and
-// the network is repaired.
-func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
-	for victim := range 3 {
-		o := defaults(1)
-		o.Hosts, o.Kernel, o.FoundWait = 5, true, 10*time.Second
-		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-		s := startGroupWith(t, o)
-		cut := s.hosts[victim]
-		removed, rest := cut.reg.Incarnation, s.except(cut)
-		s.partition(cut)
-		s.agree(rest, time.Minute)
-		s.Run(time.Minute)
-		each(rest, (*host).powerOff)
-		s.partition()
-		each(rest, (*host).powerOn)
-		s.agree(s.hosts, time.Minute)
-		if cut.reg.Incarnation == removed {
-			t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
+// startSlowGroup starts a group with three founders and the default timing.
+func startSlowGroup(t *testing.T, hosts, contacts int) scenario {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = hosts, true, 10*time.Second, 3, contacts
+	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+	s := startGroupWith(t, o)
+	s.Run(5 * time.Second)
+	return s
+}
+
+// expectNewIncarnation restarts the rest of a group after a power failure, repairs the network, and checks that no view
+// contains the incarnation of a host that was cut off and removed before.
+func (s scenario) expectNewIncarnation(cut *host, rest []*host) {
+	s.t.Helper()
+	removed, also := cut.reg.Incarnation, s.afterStep
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		if also != nil {
+			also(h, in, out)
 		}
+		if h != cut && out.Group != nil && slices.ContainsFunc(out.Group.Members, func(m view.Identity) bool { return m.Name == cut.name && m.Incarnation == removed }) {
+			s.t.Fatalf("G4: %s was removed, and epoch %d contains its incarnation %x again", cut.name, out.Group.Epoch, removed)
+		}
+	}
+	each(rest, (*host).powerOff)
+	s.partition()
+	each(rest, (*host).powerOn)
+	s.agree(append(rest, cut), time.Minute)
+}
+
+// TestRestartReadmitsNoRemovedIncarnation cuts a founder off until it is removed. The other hosts then lose power. In
+// half of the runs, the founder's own queries are lost at first, so it cannot learn of its removal by itself.
+func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
+	for run := range 6 {
+		s := startSlowGroup(t, 5, 3)
+		cut := s.hosts[run%3]
+		s.partition(cut)
+		s.agree(s.except(cut), time.Minute)
+		s.Run(time.Minute)
+		if until := s.Now + 20*time.Second; run >= 3 {
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+					return h == cut && s.Now < until && (e.Message.Kind == control.MessageAsk || e.Message.Kind == control.MessageJoin)
+				})
+			}
+		}
+		s.expectNewIncarnation(cut, s.except(cut))
 	}
 }
 
@@ -70,34 +98,20 @@ func TestDelayedRequestAfterRestart(t *testing.T) {
 // TestRestartReadmitsNoRemovedNonFounder is TestRestartReadmitsNoRemovedIncarnation for a node that is no founder. The
 // founders query it because it is a contact, or because the record of a founder that was off still lists it.
 func TestRestartReadmitsNoRemovedNonFounder(t *testing.T) {
-	for _, why := range []string{"contact", "outdated record"} {
+	for why, contacts := range map[string]int{"contact": 4, "outdated record": 3} {
 		t.Run(why, func(t *testing.T) {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 7, true, 10*time.Second, 3, 3
-			if why == "contact" {
-				o.Contacts = 4
-			}
-			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-			s := startGroupWith(t, o)
-			s.Run(5 * time.Second)
+			s := startSlowGroup(t, 7, contacts)
 			cut := s.hosts[3]
-			removed, rest := cut.reg.Incarnation, s.except(cut)
-			running := rest
+			running := s.except(cut)
 			if why != "contact" {
 				s.hosts[0].powerOff()
 				s.Run(5 * time.Second)
-				running = rest[1:]
+				running = running[1:]
 			}
 			s.partition(cut)
 			s.agree(running, time.Minute)
 			s.Run(time.Minute)
-			each(running, (*host).powerOff)
-			s.partition()
-			each(rest, (*host).powerOn)
-			s.agree(s.hosts, time.Minute)
-			if cut.reg.Incarnation == removed {
-				t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
-			}
+			s.expectNewIncarnation(cut, s.except(cut))
 		})
 	}
 }
@@ -107,11 +121,7 @@ func TestRestartReadmitsNoRemovedNonFounder(t *testing.T) {
 func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 	for _, founder := range []bool{true, false} {
 		t.Run(fmt.Sprint("founder=", founder), func(t *testing.T) {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 7, true, 10*time.Second, 3, 4
-			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-			s := startGroupWith(t, o)
-			s.Run(5 * time.Second)
+			s := startSlowGroup(t, 7, 4)
 			for i := 0; !founder && s.leader() != s.hosts[3] && i < 20; i++ {
 				old := s.leader()
 				old.powerOff()
@@ -130,7 +140,7 @@ func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 			if !founder && cut != s.hosts[3] {
 				t.Fatalf("the scenario needs n03 to lead\n%s", s.Describe())
 			}
-			removed, rest := cut.reg.Incarnation, s.except(cut, dead)
+			rest := s.except(cut, dead)
 			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 				for i := range out.Commands {
 					if h == cut && out.Commands[i].Kind == control.CommandBeat && out.Commands[i].Seq > cut.reg.Committed.Seq {
@@ -146,13 +156,7 @@ func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 			if own, decided := cut.reg.Accepted.Seq, rest[0].reg.Committed.Seq; own != decided {
 				t.Fatalf("the scenario needs equal numbers, but the leader accepted %d and the others decided %d", own, decided)
 			}
-			each(rest, (*host).powerOff)
-			s.partition()
-			each(rest, (*host).powerOn)
-			s.agree(s.except(dead), time.Minute)
-			if cut.reg.Incarnation == removed {
-				t.Errorf("G4: %s was removed, and is a member of instance %d again as incarnation %x", cut.name, cut.reg.Instance, removed)
-			}
+			s.expectNewIncarnation(cut, rest)
 		})
 	}
 }

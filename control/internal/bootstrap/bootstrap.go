@@ -95,7 +95,7 @@ func (f *Founder) Reset() { *f = Founder{MemberHeardAt: f.MemberHeardAt, Abandon
 // Poll queries the other founders and, when the rules allow it, proposes the next lifetime and asks for votes. It
 // reports whether the proposal has enough votes.
 func (f *Founder) Poll(n Node) bool {
-	if len(n.Config().Founders) == 0 || !n.Config().IsFounder() && len(n.Record().Votes) == 0 && !n.AwaitsNextGeneration() {
+	if len(n.Config().Founders) == 0 || !n.Config().IsFounder() && len(n.Record().Votes) == 0 {
 		// Other nodes query only if they have voted, to learn the outcome.
 		return false
 	}

@@ -88,7 +88,8 @@ func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord, maxAge ti
 
 // rosterOfAnswers returns the first roster of the next generation. A node that holds a register keeps its slot, and
 // rebooted founders and voters get free slots. If two registers claim one slot, the one with the newer view wins,
-// because the other must have been removed. The proposer always keeps its slot, because it must lead from it.
+// because the other must have been removed. A register that was removed gets no slot (G4). The proposer always keeps
+// its slot, because it must lead from it.
 func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Duration) *rules.Roster {
 	r, seqs := new(rules.Roster), map[uint16]uint64{}
 	hold := func(p rules.Peer, s *protocol.Standing) {
@@ -100,7 +101,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	for i := range f.States {
 		switch s := &f.States[i]; {
 		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
-		case s.Holds != nil && f.wasRemoved(s):
+		case f.wasRemoved(s.From.Name):
 		case s.Holds != nil:
 			hold(s.From, s.Holds)
 		default:
@@ -112,7 +113,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	}
 	voters := f.Evidence.Voters
 	for _, p := range slices.Concat(founders, others) {
-		if r.Named(p.Name) != nil || !slices.Contains(n.Config().Founders, p.Name) &&
+		if r.Named(p.Name) != nil || f.wasRemoved(p.Name) || !slices.Contains(n.Config().Founders, p.Name) &&
 			!slices.ContainsFunc(voters, func(v record.Voter) bool { return v.Name == p.Name }) {
 			continue
 		}
@@ -123,13 +124,10 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	return r
 }
 
-// wasRemoved reports whether the evidence contains a view at least as new as a node's register that omits the node.
-// Only founders query, so any other node cannot learn that from a record by itself (G4).
-func (f *Founder) wasRemoved(s *PeerState) bool {
-	e := &f.Evidence
-	return s.Holds.Seq != 0 && e.Epoch >= s.Holds.Seq &&
-		!slices.ContainsFunc(e.Voters, func(v record.Voter) bool { return v.Name == s.From.Name }) &&
-		!slices.Contains(e.Joiners, record.Voter{Name: s.From.Name, RPC: s.From.RPC})
+// wasRemoved reports whether the evidence shows that the register of a node that answered has been removed.
+func (f *Founder) wasRemoved(name string) bool {
+	s := f.stateOf(name)
+	return s != nil && s.Holds != nil && record.ShowsRemoval(&f.Evidence, name, s.Holds.Seq)
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.

@@ -39,7 +39,6 @@ type Node interface {
 	HasLostLeader() bool
 	// YieldRegisters gives up the host's registers if that lets it take part in a new instance.
 	YieldRegisters(evidence *record.InstanceRecord) bool
-	AwaitsNextGeneration() bool
 	SendMessage(to string, m protocol.Message)
 	SendFrame(to rules.Bitmap, f rules.Frame)
 	Emit(e protocol.Event)

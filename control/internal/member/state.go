@@ -213,8 +213,7 @@ func (n *State) IsAcceptedDecided() bool {
 // AwaitsNextGeneration reports whether the register has promised a generation of which it has accepted no view. The
 // node then takes no part in any earlier generation, and must not continue its view in the promised one (G1).
 func (n *State) AwaitsNextGeneration() bool {
-	a := &n.Reg.Accepted
-	return a.Seq != 0 && a.Ballot.Generation() < n.Reg.Promised.Generation()
+	return n.Reg.Accepted.Ballot.Generation() < n.Reg.Promised.Generation()
 }
 
 // OwnProposal is the last view that a node proposed, with the reason. It outlives the leadership, because a leader can

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"slices"
 	"time"
 
 	"rollcall/control/awaiting"
@@ -78,10 +77,9 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // recordShowsRemoval reports whether the record contains a view at least as new as the register that omits this
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
-	r, a := &n.Record, &n.Reg.Accepted
-	return n.Reg.State == rules.RegisterMember && r.Epoch >= max(a.Seq, 1) &&
-		!record.Current(&r.InstanceRecord).Before(record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation())) &&
-		!slices.ContainsFunc(r.Voters, func(v record.Voter) bool { return v.Name == n.Cfg.Self.Name })
+	r, a := &n.Record.InstanceRecord, &n.Reg.Accepted
+	return n.Reg.State == rules.RegisterMember && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq) &&
+		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.

@@ -100,6 +100,10 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 			again.Inquiry = m.Inquiry
 			n.SendMessage(m.From.RPC, again)
 		}
+		// The register may have promised a generation that never began. The leader's state shows that.
+		if a.Status == protocol.AnswerMember && n.HasLostLeader() {
+			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAsk})
+		}
 	// No seat is free. A founder asks again later, and other nodes wait for an invitation.
 	case protocol.AnswerTaken:
 		j.Hint(n.State, m.From.RPC)

@@ -212,6 +212,13 @@ func Covers(r *InstanceRecord, o *InstanceRecord) bool {
 	return true
 }
 
+// ShowsRemoval reports whether r omits the named voter, although its view is at least as new as the view with number
+// seq, which that voter's register has accepted.
+func ShowsRemoval(r *InstanceRecord, name string, seq uint64) bool {
+	named := func(v Voter) bool { return v.Name == name }
+	return seq != 0 && r.Epoch >= seq && !slices.ContainsFunc(r.Voters, named) && !slices.ContainsFunc(r.Joiners, named)
+}
+
 // union returns the voters in a, followed by those in b that are not in a. It does not modify a.
 func union(a, b []Voter) []Voter {
 	l := a[:len(a):len(a)]
