@@ -255,6 +255,11 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a joining node stays bound to a generation that never began",
 		patches: []patch{{"internal/member/state.go", "return n.Reg.Accepted.Ballot.Generation() <", "return n.Reg.Accepted.Seq != 0 && n.Reg.Accepted.Ballot.Generation() <"}},
-		check:   "sim TestSeedsThatOnceFailed", breaks: "did not agree",
+		check:   "../control/internal/node TestGenerationThatNeverBeganIsGivenUp", breaks: "keeps its promise",
+	},
+	{
+		name:    "a member without a leader never asks for the leader's generation",
+		patches: []patch{{"internal/node/join.go", "a.Status == protocol.AnswerMember && n.HasLostLeader()", "false"}},
+		check:   "../control/internal/node TestGenerationThatNeverBeganIsGivenUp", breaks: "keeps its promise",
 	},
 }

@@ -158,6 +158,29 @@ func TestRegisterGivesUpOldGeneration(t *testing.T) {
 	}
 }
 
+// TestGenerationThatNeverBeganIsGivenUp covers a node that promised generation 2, while the others continued in
+// generation 1. Its register refuses their heartbeats, so it must rejoin as a new incarnation.
+func TestGenerationThatNeverBeganIsGivenUp(t *testing.T) {
+	for _, state := range []rules.RegisterState{rules.RegisterMember, rules.RegisterJoining} {
+		n, leader := afterRemovalOfE("d", 3), afterRemovalOfE("a", 0)
+		leader.Reg.LeaseUntil, leader.Reg.UpperUntil = rules.MaxTime, rules.MaxTime
+		n.Reg.State, n.Reg.Promised, n.Now = state, rules.NewBallot(2, 0, 0), n.Now.Add(time.Minute)
+		if state == rules.RegisterJoining {
+			n.Reg.Accepted, n.Reg.Committed = rules.Proposal{}, rules.Commit{}
+		}
+		n.HandleAnswer(&protocol.Message{From: leader.Self(), Instance: 1, Answer: &protocol.Answer{Status: protocol.AnswerMember}})
+		for _, e := range n.Out.Messages {
+			leader.receive(&e.Message)
+		}
+		for _, e := range leader.Out.Messages {
+			n.receive(&e.Message)
+		}
+		if n.Reg.State != rules.RegisterVacant {
+			t.Errorf("a register in state %d keeps its promise", state)
+		}
+	}
+}
+
 // TestLaterInstanceWins checks that a node gives up its register when it hears of a later instance, and reports its own
 // instance to a node of an earlier one.
 func TestLaterInstanceWins(t *testing.T) {
