@@ -173,7 +173,7 @@ it cannot keep changing the view. Failures that were announced or shared with ot
 count. A quarantine also ends by itself after ten minutes, and lasts twice as long each time.
 
 A removed node is on probation while its link loses too many probes. The link is tested again after
-10 seconds, then after 20, and so on.`,
+1 second for the first five retries, then after 10 seconds, after 20, and so on.`,
 		Example:           "  rollcall view -s quarantined,probation\n  rollcall readmit cn007",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeNodes(view.Quarantined, view.Probation)),
