@@ -244,7 +244,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart keeps a leader that a view with the same number has removed",
-		patches: []patch{{"internal/record/record.go", "r.Epoch >= seq &&", "r.Epoch > seq &&"}},
+		patches: []patch{{"internal/record/record.go", "r.Epoch >= max(seq, 1) &&", "r.Epoch > seq &&"}},
 		check:   "sim TestRestartReadmitsNoRemovedLeader", breaks: "G4",
 	},
 	{
@@ -259,7 +259,22 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a member without a leader never asks for the leader's generation",
-		patches: []patch{{"internal/node/join.go", "a.Status == protocol.AnswerMember && n.HasLostLeader()", "false"}},
+		patches: []patch{{"internal/node/join.go", "a.Status == protocol.AnswerMember && n.Place.Votes()", "false && n.Place.Votes()"}},
 		check:   "../control/internal/node TestGenerationThatNeverBeganIsGivenUp", breaks: "keeps its promise",
+	},
+	{
+		name:    "a restart does not ask a removed founder for its vote",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.wasRemoved(p.Name) {", "false {"}},
+		check:   "sim TestRestartNeedsRemovedFounder", breaks: "first proposals failed",
+	},
+	{
+		name:    "a removed founder that is still joining proposes itself",
+		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && record.ShowsRemoval", "n.Reg.State == rules.RegisterMember && record.ShowsRemoval"}},
+		check:   "sim TestRestartReadmitsNoRemovedJoiningNode", breaks: "G4",
+	},
+	{
+		name:    "a seat keeps a failed promise while its host has a leader",
+		patches: []patch{{"internal/node/bootstrap.go", " && !n.isPromiseOvertaken(m) {", " {"}},
+		check:   "sim TestSeatGivesUpPromiseOfFailedRestart", breaks: "still promises",
 	},
 }

@@ -40,7 +40,7 @@ func (s scenario) expectNewIncarnation(cut *host, rest []*host) {
 }
 
 // TestRestartReadmitsNoRemovedIncarnation cuts a founder off until it is removed. The other hosts then lose power. In
-// half of the runs, the founder's own queries are lost at first, so it cannot learn of its removal by itself.
+// half of the runs, the founder's own queries are lost at first.
 func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
 	for run := range 6 {
 		s := startSlowGroup(t, 5, 3)
@@ -48,12 +48,8 @@ func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
 		s.partition(cut)
 		s.agree(s.except(cut), time.Minute)
 		s.Run(time.Minute)
-		if until := s.Now + 20*time.Second; run >= 3 {
-			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-				out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-					return h == cut && s.Now < until && (e.Message.Kind == control.MessageAsk || e.Message.Kind == control.MessageJoin)
-				})
-			}
+		if run >= 3 {
+			s.dropQueries(cut, 20*time.Second)
 		}
 		s.expectNewIncarnation(cut, s.except(cut))
 	}
@@ -157,6 +153,72 @@ func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 				t.Fatalf("the scenario needs equal numbers, but the leader accepted %d and the others decided %d", own, decided)
 			}
 			s.expectNewIncarnation(cut, rest)
+		})
+	}
+}
+
+// removeWhileJoining reboots a host, and cuts it off before it learns that the view which admits it is decided. The
+// group then removes it, and its register is still joining.
+func removeWhileJoining(t *testing.T, victim int, accepts bool) (scenario, *host) {
+	s := startSlowGroup(t, 5, 4)
+	cut := s.hosts[victim]
+	cut.powerOff()
+	s.agree(s.except(cut), time.Minute)
+	s.Run(5 * time.Second)
+	leader := s.leader()
+	cut.powerOn()
+	proposed := false
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, c := range out.Commands {
+			if !accepts && h == leader && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+				s.partition(cut)
+				proposed = true
+			}
+		}
+	}
+	s.until(s.Now+time.Minute, func() bool { return proposed || cut.reg.Accepted.Seq != 0 })
+	s.afterStep = nil
+	s.partition(cut)
+	s.until(s.Now+time.Minute, func() bool { return leader.reg.Committed.Members.Len() == 5 })
+	admitted := leader.reg.Committed.Members.Len() == 5
+	s.agree(s.except(cut), time.Minute)
+	s.Run(time.Minute)
+	if !admitted || cut.reg.State != control.RegisterJoining || accepts != (cut.reg.Accepted.Seq != 0) {
+		t.Fatalf("the scenario needs a removed register that is still joining\n%s", s.Describe())
+	}
+	return s, cut
+}
+
+func TestRestartReadmitsNoRemovedJoiningNode(t *testing.T) {
+	for _, accepts := range []bool{true, false} {
+		for _, victim := range []int{0, 2, 3} {
+			t.Run(fmt.Sprint("accepts=", accepts, ",victim=", victim), func(t *testing.T) {
+				s, cut := removeWhileJoining(t, victim, accepts)
+				s.expectNewIncarnation(cut, s.except(cut))
+			})
+		}
+	}
+}
+
+// TestRestartNeedsRemovedFounder leaves one founder off, so the restart needs the vote of a removed one. That founder's
+// queries are lost, so it still has its register when it votes.
+func TestRestartNeedsRemovedFounder(t *testing.T) {
+	s, cut := removeWhileJoining(t, 2, true)
+	off := s.hosts[1]
+	off.powerOff()
+	s.dropQueries(cut, 10*time.Second)
+	s.expectNewIncarnation(cut, s.except(cut, off))
+	if g := cut.reg.Promised.Generation(); g != 2 {
+		t.Errorf("the restart began generation %d, so its first proposals failed", g)
+	}
+}
+
+// dropQueries loses a host's queries and join requests for a while, so that it cannot learn of its removal by itself.
+func (s scenario) dropQueries(from *host, d time.Duration) {
+	until := s.Now + d
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+			return h == from && s.Now < until && (e.Message.Kind == control.MessageAsk || e.Message.Kind == control.MessageJoin)
 		})
 	}
 }

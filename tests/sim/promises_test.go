@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -105,4 +106,52 @@ func TestVoterNamesTheProposerThatItWaitsFor(t *testing.T) {
 	n[3].killDaemon()
 	n[3].startDaemon()
 	s.agree(n[2:], time.Minute)
+}
+
+// TestSeatGivesUpPromiseOfFailedRestart is startWithFailedRestart with several groups. A seat that is no founder has
+// promised generation 2, which never begins. It cannot vote in generation 1, so it must not keep its seat there.
+func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
+	for run := range 8 {
+		restartsDaemon, seed := run%2 == 1, uint64(1+run/2)
+		t.Run(fmt.Sprint("restartsDaemon=", restartsDaemon, ",seed=", seed), func(t *testing.T) {
+			o := multiGroup(3, 5)
+			o.Seed, o.Kernel, o.FoundWait = seed, true, 10*time.Second
+			s := startCluster(t, o)
+			seat := func(h *host) *control.Register { return h.kernel.Registers[control.SeatAt(1)] }
+			var founders, others []*host
+			for _, h := range s.hosts {
+				if h.rank < 3 {
+					founders = append(founders, h)
+				} else if seat(h).State == control.RegisterMember {
+					others = append(others, h)
+				}
+			}
+			promiser, deaf := others[0], others[1]
+			s.partition(founders[2], others[2], others[3])
+			each(founders[:2], (*host).powerOff)
+			each(founders[:2], (*host).powerOn)
+			dropProposals := func() {
+				deaf.daemon.inbox = slices.DeleteFunc(deaf.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+			}
+			s.until(s.Now+time.Minute, func() bool { dropProposals(); return seat(promiser).Promised.Generation() == 2 })
+			if seat(promiser).Promised.Generation() != 2 {
+				t.Fatalf("the scenario needs a promise\n%s", s.Describe())
+			}
+			each(founders[:2], (*host).powerOff)
+			s.until(s.Now+20*time.Millisecond, func() bool { dropProposals(); return false })
+			if restartsDaemon {
+				promiser.killDaemon()
+				promiser.startDaemon()
+				s.Run(5 * time.Second)
+			}
+			s.partition()
+			s.Run(time.Minute)
+			each(founders[:2], (*host).powerOn)
+			s.agree(s.hosts, time.Minute)
+			s.Run(2 * time.Minute)
+			if r, top := seat(promiser), seat(founders[2]); r.Serves() && r.Promised.Generation() > top.Promised.Generation() {
+				t.Errorf("%s still promises %v while the cluster runs under %v; its seat is in the view: %v", promiser.name, r.Promised, top.Promised, top.Committed.Members.Has(r.Slot))
+			}
+		})
+	}
 }

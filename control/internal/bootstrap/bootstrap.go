@@ -464,8 +464,8 @@ func (f *Founder) voteTimeout(n Node, pollInterval time.Duration) time.Duration 
 	return max(n.Config().FoundWait/2, 4*pollInterval)
 }
 
-// askForVotes sends the proposal to every node that has not voted yet, among the proposed members and the voters of the
-// views that may still be running.
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the removed
+// registers and the voters of the views that may still be running.
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
@@ -480,6 +480,11 @@ func (f *Founder) askForVotes(n Node) {
 	}
 	for i := range f.Roster.Seats {
 		ask(f.Roster.Seats[i].Name, f.Roster.Seats[i].RPC)
+	}
+	for i := range f.States {
+		if p := &f.States[i].From; f.wasRemoved(p.Name) {
+			ask(p.Name, p.RPC)
+		}
 	}
 	for _, old := range record.PossiblyRunning(&f.Evidence, f.Abandoned) {
 		for _, v := range old.Voters {
@@ -501,10 +506,10 @@ func (f *Founder) shouldKeepProposal(n Node, maxAge time.Duration) bool {
 		return false
 	}
 	mayVote := func(name string) bool { return f.mayVote(n, name, maxAge) }
-	// A founder was asked only if the proposed roster has its current incarnation.
+	// A founder was asked only if the proposed roster has its current incarnation, or omits it as removed.
 	asked := func(name string) bool {
 		s := f.freshState(n, name, maxAge)
-		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil)
+		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil || f.wasRemoved(name))
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
 		!f.Suffices(n, &known, mayVote)

@@ -201,7 +201,13 @@ func (n *State) HasLostLeader() bool {
 	if n.Reg.State == rules.RegisterVacant {
 		return (n.Role == Absent || n.Role == Left) && n.HostInstance != 0 && n.HostLeader == ""
 	}
-	return n.HasFounders() && n.Role != Leader && n.FollowedLeader() == "" && n.Now.Since(max(n.Reg.BeatAt, n.Since)) >= n.Reg.LostAfter()
+	return n.HearsNoLeader() && n.FollowedLeader() == ""
+}
+
+// HearsNoLeader reports whether this register of the top level has long accepted no heartbeat. Unlike HasLostLeader, it
+// ignores the host's other registers.
+func (n *State) HearsNoLeader() bool {
+	return n.HasFounders() && n.Role != Leader && n.Now.Since(max(n.Reg.BeatAt, n.Since)) >= n.Reg.LostAfter()
 }
 
 // IsAcceptedDecided reports whether the register knows that the view which it has accepted last is decided.

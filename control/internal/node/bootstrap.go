@@ -50,7 +50,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		n.Joiner.Hint(n.State, m.From.RPC)
 		n.handleRemoval("a later instance of the cluster is running")
 	}
-	if n.Role != member.Absent && !n.HasLostLeader() {
+	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) {
 		n.handleInstanceReport(m)
 		return
 	}
@@ -64,7 +64,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	}
 	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
 	n.Record.Merge(&m.State.Record)
-	if leads := m.Answer != nil && m.Standing != nil; leads && n.AwaitsNextGeneration() && m.Standing.Ballot.Generation() < n.Reg.Promised.Generation() {
+	if n.isPromiseOvertaken(m) {
 		n.handleRemoval("the other members continued in the previous generation")
 		return
 	}
@@ -78,8 +78,19 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
 	r, a := &n.Record.InstanceRecord, &n.Reg.Accepted
-	return n.Reg.State == rules.RegisterMember && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq) &&
-		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
+	seq, generation := a.Seq, a.Ballot.Generation()
+	if seq == 0 { // Only a view after the one in which the node got its slot can have removed it.
+		seq, generation = n.Joiner.Epoch+1, n.Reg.Promised.Generation()
+	}
+	return n.Reg.Serves() && record.ShowsRemoval(r, n.Cfg.Self.Name, seq) &&
+		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, generation))
+}
+
+// isPromiseOvertaken reports whether the sender of m follows a leader of an earlier generation than the one for which
+// this node's register has been waiting.
+func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
+	return m.Answer != nil && m.Standing != nil && n.AwaitsNextGeneration() && n.HearsNoLeader() &&
+		m.Standing.Ballot.Generation() < n.Reg.Promised.Generation()
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.

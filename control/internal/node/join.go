@@ -101,7 +101,7 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 			n.SendMessage(m.From.RPC, again)
 		}
 		// The register may have promised a generation that never began. The leader's state shows that.
-		if a.Status == protocol.AnswerMember && n.HasLostLeader() {
+		if a.Status == protocol.AnswerMember && n.Place.Votes() && n.Reg.Serves() && n.HearsNoLeader() {
 			n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAsk})
 		}
 	// No seat is free. A founder asks again later, and other nodes wait for an invitation.

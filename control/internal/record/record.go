@@ -213,10 +213,11 @@ func Covers(r *InstanceRecord, o *InstanceRecord) bool {
 }
 
 // ShowsRemoval reports whether r omits the named voter, although its view is at least as new as the view with number
-// seq, which that voter's register has accepted.
+// seq, which that voter's register has accepted. A register that has accepted no view may have been admitted and
+// removed without its vote.
 func ShowsRemoval(r *InstanceRecord, name string, seq uint64) bool {
 	named := func(v Voter) bool { return v.Name == name }
-	return seq != 0 && r.Epoch >= seq && !slices.ContainsFunc(r.Voters, named) && !slices.ContainsFunc(r.Joiners, named)
+	return r.Epoch >= max(seq, 1) && !slices.ContainsFunc(r.Voters, named) && !slices.ContainsFunc(r.Joiners, named)
 }
 
 // union returns the voters in a, followed by those in b that are not in a. It does not modify a.
