@@ -106,7 +106,7 @@ func seesCode(commands []command, i int) bool {
 // namesCode reports whether a script compares something with the code, or has a case for it. A variable to which the
 // script assigns the code counts as the code.
 func namesCode(commands []command, code int) bool {
-	if !slices.ContainsFunc(commands, command.readsCode) { // The number is then only data, as in a here-document.
+	if !slices.ContainsFunc(commands, command.readsCode) { // The number is then only data.
 		return false
 	}
 	number := strconv.Itoa(code)
@@ -118,9 +118,11 @@ func namesCode(commands []command, code int) bool {
 			}
 		}
 	}
-	const operator = `(?:-eq\b|-ne\b| =|==|!=)`
+	const operator = `(?:-eq\b|-ne\b|==|!=)`
 	value := `["']?(?:` + spellings + `)\b`
-	comparison := regexp.MustCompile(`(?:^|(?:` + operator + `|\bcase .* in) ?)` + value + `|\s` + value + `[}"']* ?` + operator)
+	const test = `(?:\[|\btest)(?: .*)?` // A single equals sign compares only in such a command.
+	comparison := regexp.MustCompile(`(?:^|(?:` + operator + `|` + test + ` =|\bcase .* in) ?)` + value +
+		`|\s` + value + `[}"']* ?` + operator + `|` + test + ` ` + value + `[}"']* =`)
 	return slices.ContainsFunc(commands, func(c command) bool { return comparison.MatchString(strings.Join(c.words, " ")) })
 }
 
@@ -179,11 +181,26 @@ func mayRunProgram(words []string, program string) bool {
 // shellToken matches a continued line, a comment, a separator of commands, or a word with its quotes and redirections.
 var shellToken = regexp.MustCompile(`(?s)\\\n|#[^\n]*|&>|[\n;&|()]|(?:[<>]&|\\[^\n]|'[^']*'|"(?:\\.|[^"\\])*"|[^\s;&|()\\])+`)
 
+// hereDocument matches a line that begins a here-document, and the word that ends it.
+var hereDocument = regexp.MustCompile(`^[^#]*[^<#]<<-?[ \t]*['"\\]?([\w.-]+)`)
+
+// withoutHereDocuments removes the bodies of a script's here-documents, because they are data and not commands.
+func withoutHereDocuments(script string) string {
+	lines := strings.Split(script, "\n")
+	for i := 0; i < len(lines); i++ {
+		if match := hereDocument.FindStringSubmatch(lines[i]); match != nil {
+			end := slices.IndexFunc(lines[i+1:], func(line string) bool { return strings.TrimLeft(line, "\t") == match[1] })
+			lines = slices.Delete(lines, i+1, i+2+end) // Without an end, as after $((1<<n)), this deletes nothing.
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
 // splitCommands returns the simple commands of a shell script. It does not know the rest of the shell's
 // grammar, so a word such as "done" counts as a command.
 func splitCommands(script string) (commands []command) {
 	var words []string
-	for _, token := range shellToken.FindAllString(script+"\n\n", -1) {
+	for _, token := range shellToken.FindAllString(withoutHereDocuments(script)+"\n\n", -1) {
 		switch {
 		case token == "\\\n" || token[0] == '#':
 		case len(token) > 1 || !strings.Contains("\n;&|()", token):
