@@ -22,9 +22,14 @@ var jobNoKill = regexp.MustCompile(`\A(?:[ \t]*(?:#.*)?\n)*#SBATCH[^#\n]*[ \t](?
 // their own variable, and SLURM_NO_KILL reaches the job only if srun has created it.
 func (j *Job) hasNoKill(script string) bool {
 	if script != "" {
-		return jobNoKill.MatchString(script) || j.getenv("SBATCH_NO_KILL") != ""
+		return j.isOn("SBATCH_NO_KILL") || j.getenv("SBATCH_NO_KILL") == "" && jobNoKill.MatchString(script)
 	}
-	return j.getenv("SLURM_NO_KILL")+j.getenv("SBATCH_NO_KILL")+j.getenv("SALLOC_NO_KILL") != ""
+	return j.isOn("SLURM_NO_KILL") || j.isOn("SBATCH_NO_KILL") || j.isOn("SALLOC_NO_KILL")
+}
+
+// isOn reports whether a variable for --no-kill turns that option on. The variable overrides a line of the script.
+func (j *Job) isOn(variable string) bool {
+	return !slices.Contains([]string{"", "off", "no"}, strings.ToLower(j.getenv(variable)))
 }
 
 // MissingNoKill returns where the job seems to lack the option --no-kill, or "" if it has it. Slurm can neither show
@@ -38,7 +43,7 @@ func (j *Job) missingNoKill(script string) string {
 	if !j.hasNoKill(script) {
 		missing = append(missing, "sbatch or salloc")
 	}
-	if j.StepTasks > 1 && j.getenv("SLURM_NO_KILL") == "" && !slices.ContainsFunc(splitCommands(script), command.isSrunWithNoKill) {
+	if j.StepTasks > 1 && !j.isOn("SLURM_NO_KILL") && !hasStepWithNoKill(splitCommands(script)) {
 		missing = append(missing, "srun")
 	}
 	return strings.Join(missing, " and to ")
@@ -148,25 +153,31 @@ func (c command) trapsFailure() bool {
 	return c.isOneOf("trap") && slices.ContainsFunc(c.words, func(word string) bool { return word == "EXIT" || word == "ERR" || word == "0" })
 }
 
-// isSrunWithNoKill reports whether the command is srun with the option --no-kill. The words after rollcall do not
-// count, because they belong to other programs.
-func (c command) isSrunWithNoKill() bool {
-	isSrun := false
-	for _, word := range c.words {
-		switch name := filepath.Base(word); {
-		case name == "rollcall":
-			return false
-		case isSrun && (word == "--no-kill" || word == "-k"):
-			return true
-		case name == "srun":
-			isSrun = true
+// hasStepWithNoKill reports whether the srun that starts the wrappers has the option --no-kill. If no srun names
+// rollcall, any srun may start the wrappers through a script.
+func hasStepWithNoKill(commands []command) bool {
+	var direct, others []string
+	for _, c := range commands {
+		switch srun, wrapper := c.find("srun"), c.find("rollcall"); {
+		case srun >= 0 && srun < wrapper:
+			direct = append(direct, c.words[srun:wrapper]...)
+		case srun >= 0 && wrapper < 0:
+			others = append(others, c.words[srun:]...)
 		}
 	}
-	return false
+	if direct == nil {
+		direct = others
+	}
+	return slices.Contains(direct, "--no-kill") || slices.Contains(direct, "-k")
+}
+
+// find returns the position of the first word that names a program, or -1.
+func (c command) find(program string) int {
+	return slices.IndexFunc(c.words, func(word string) bool { return filepath.Base(word) == program })
 }
 
 func (c command) runsWrapper(program string) bool {
-	k := slices.IndexFunc(c.words, func(word string) bool { return filepath.Base(word) == "rollcall" })
+	k := c.find("rollcall")
 	return k >= 0 && slices.Contains(c.words[k:], "run") && mayRunProgram(c.words[k:], program)
 }
 

@@ -3,6 +3,7 @@ package slurm
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -82,15 +83,21 @@ func TestNoKillCountsOnlyWhereSlurmReadsIt(t *testing.T) {
 	for _, c := range []struct{ script, variable, want string }{
 		{header + "srun --no-kill" + peers, "", ""},
 		{header + "time /usr/bin/srun -l \\\n -k" + peers, "", ""},
-		{header + "srun" + peers, "SLURM_NO_KILL", ""},
+		{header + "srun" + peers, "SLURM_NO_KILL=set", ""},
 		{header + "srun" + peers + " -k 5", "", "srun"},
 		{header + "sort -k 2 data\nsrun" + peers, "", "srun"},
 		{"#!/bin/sh\nmodule load x\n#SBATCH --no-kill\nsrun -k" + peers, "", "sbatch or salloc"},
-		{"#!/bin/sh\nsrun" + peers, "SLURM_NO_KILL", "sbatch or salloc"},
-		{"#!/bin/sh\nsrun -k" + peers, "SBATCH_NO_KILL", ""},
-		{"", "SLURM_NO_KILL", ""},
+		{"#!/bin/sh\nsrun" + peers, "SLURM_NO_KILL=set", "sbatch or salloc"},
+		{"#!/bin/sh\nsrun -k" + peers, "SBATCH_NO_KILL=set", ""},
+		{"", "SLURM_NO_KILL=set", ""},
+		{"#!/bin/sh\nsrun -k" + peers, "SBATCH_NO_KILL=off", "sbatch or salloc"},
+		{header + "srun -k" + peers, "SBATCH_NO_KILL=No", "sbatch or salloc"},
+		{header + "srun" + peers, "SLURM_NO_KILL=off", "srun"},
+		{header + "srun ./prepare -k 5\nsrun" + peers, "", "srun"},
+		{header + "rollcall view\nsrun -k ./task", "", ""},
 	} {
-		j := &Job{StepTasks: 4, getenv: func(name string) string { return map[string]string{c.variable: "1"}[name] }}
+		variable, value, _ := strings.Cut(c.variable, "=")
+		j := &Job{StepTasks: 4, getenv: func(name string) string { return map[string]string{variable: value}[name] }}
 		if got := j.missingNoKill(c.script); got != c.want {
 			t.Errorf("%q with the variable %q: got %q, want %q", c.script, c.variable, got, c.want)
 		}
