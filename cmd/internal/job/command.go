@@ -100,6 +100,9 @@ func (s *setup) describe(ctx context.Context) error {
 	if s.Restarts > s.config.Restarts {
 		return s.unclear
 	}
+	if c := &s.config; len(c.FirstNodesExcept(c.Removed)) < c.MinNodes {
+		return fmt.Errorf("the job would not start, because Slurm has left it fewer than the %d nodes that it needs", c.MinNodes)
+	}
 	if s.Restarts > 0 {
 		s.checkNoKill(ctx)
 	}

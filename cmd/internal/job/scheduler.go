@@ -125,7 +125,13 @@ func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
 // still lists them, but Slurm refuses a step of guards that names one of them.
 func (s *setup) findRemovedNodes(ctx context.Context) {
 	c := &s.config
-	if !c.Scheduled || c.Role != policy.Launcher || len(c.Nodes) == 1 {
+	if !c.Scheduled || c.Role != policy.Launcher {
+		return
+	}
+	if !s.isBatchScript() {
+		s.slurm.ReadRequeues(ctx)
+	}
+	if len(c.Nodes) == 1 {
 		return
 	}
 	c.Removed = slices.Sorted(slices.Values(s.readAllocation(ctx).Removed))
@@ -133,8 +139,12 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	for _, i := range c.Removed {
 		names = append(names, s.slurmNames[i])
 	}
-	if names != nil {
-		s.log.printf("Slurm has already removed %s from the job", hostlist.Fold(names))
+	if names == nil {
+		return
+	}
+	s.log.printf("Slurm has already removed %s from the job", hostlist.Fold(names))
+	if s.line != nil && s.line.IsFixed && s.MaxNodes == 0 { // The line can never restart, so it runs as in a plain job.
+		s.Restarts, c.Restarts, c.MinNodes = 0, 0, max(s.MinNodes, 1)
 	}
 }
 

@@ -112,22 +112,41 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	}
 }
 
-// TestSlurmJobContinuesAfterNodeWasRemoved starts two wrappers after Slurm has taken a live node from their job. The
-// first must run its line as a plain job would. The second must shrink its line without spending a restart.
+// TestSlurmJobContinuesAfterNodeWasRemoved starts wrappers after Slurm has taken a live node from their job. The first
+// must run its line as a plain job would. The second must shrink its line without spending a restart. The third has a
+// line that cannot shrink, and must run it as the first does. A dry run must fail if too few nodes remain.
 func TestSlurmJobContinuesAfterNodeWasRemoved(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{})
 	const task = " --mpi=none sh -c 'echo $SLURM_NTASKS $ROLLCALL_JOB_RESTARTS $ROLLCALL_JOB_NODES >> started'\n"
 	s.enqueue("#!/bin/bash -e\n#SBATCH --nodes=4 --no-kill\necho > waiting; while [ -e hold ]; do sleep 0.2; done\n" +
-		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --restart 1 -- srun -n 4" + task)
+		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --restart 1 -- srun -n 4" + task +
+		"rollcall run --restart 1 -- srun --overcommit -n 4 --mpi=none --multi-prog table\n" +
+		"! rollcall run --dry-run --restart 1 --min-nodes 4 -- srun true")
+	must.Do(t, s.Write("table", "0-3 sh task\n"))
+	must.Do(t, s.Write("task", "echo fixed >> started"))
 	s.until("the script runs", func() bool { return s.read("waiting") != "" })
 	s.query("scontrol update nodename=n03 state=down reason=test")
 	s.awaitNodes("down", "n03")
 	must.Do(t, s.Release())
 	s.expectState("COMPLETED")
-	want := strings.Repeat("4 0 n01,n02,n04\n", 4) + strings.Repeat("3 0 n01,n02,n04\n", 3)
+	want := strings.Repeat("4 0 n01,n02,n04\n", 4) + strings.Repeat("3 0 n01,n02,n04\n", 3) + strings.Repeat("fixed\n", 4)
 	if started := s.read("started"); started != want || strings.Contains(s.Printed(), "no guard") {
 		t.Errorf("the tasks printed %q, or a node had no guard", started)
 	}
+}
+
+// TestSlurmWrapperJoinsRequeuedJob runs a wrapper below srun --jobid, whose tasks do not learn how often their job has
+// been requeued.
+func TestSlurmWrapperJoinsRequeuedJob(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{})
+	s.enqueue("#!/bin/sh\n#SBATCH --nodes=1\necho >> started; while [ -e hold ]; do sleep 0.2; done")
+	s.until("the script runs", func() bool { return s.read("started") != "" })
+	s.query("scontrol requeue " + s.id)
+	s.expectState("PENDING")
+	time.Sleep(2 * time.Second) // slurmd refuses a launch in the second in which it has ended the job.
+	s.query("scontrol update starttime=now job=" + s.id)
+	s.until("the script runs again", func() bool { return s.read("started") == "\n\n" })
+	s.expectExit(s.start(controller, "srun --jobid="+s.id+" --overlap --mpi=none rollcall run -- true"), 0)
 }
 
 // TestSlurmJobOfPeersOutlastsReturnOfLostNode runs the script for PyTorch with a stand-in for torchrun. With

@@ -52,6 +52,7 @@ type Status struct {
 	// WasRequeued is true if the job was requeued after the caller started. The nodes then belong to its next run.
 	WasRequeued bool
 
+	requeues   int // requeues says how often the job has been requeued.
 	isRunning  bool
 	mayRequeue bool
 }
@@ -63,7 +64,15 @@ func (j *Job) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	requeues, _ := strconv.Atoi(j.getenv("SLURM_RESTART_COUNT"))
-	return parseStatus(text, requeues)
+	return parseStatus(text, max(requeues, j.requeues))
+}
+
+// ReadRequeues makes the job's current run the caller's own. A task of srun --jobid needs that, because its environment
+// does not say how often the job has been requeued. It must not run concurrently with other methods.
+func (j *Job) ReadRequeues(ctx context.Context) {
+	if s, err := j.Status(ctx); err == nil {
+		j.requeues = s.requeues
+	}
 }
 
 // parseStatus reads one line for each component of a job. It rejects a line that is cut short, because the missing
@@ -84,8 +93,8 @@ func parseStatus(text string, requeues int) (*Status, error) {
 			s.BatchHost, s.mayRequeue = fields[4], fields[2] != "0"
 		}
 		s.Nodes = append(s.Nodes, nodes...)
-		count, _ := strconv.Atoi(fields[3])
-		s.WasRequeued = count > requeues
+		s.requeues, _ = strconv.Atoi(fields[3])
+		s.WasRequeued = s.requeues > requeues
 		s.isRunning = (fields[0] == "RUNNING" || fields[0] == "SUSPENDED") && !s.WasRequeued
 	}
 	if len(s.Nodes) == 0 {

@@ -30,8 +30,9 @@ type Job struct {
 	StepNodes []string
 	StepTasks int
 
-	slots  map[string]int
-	getenv func(string) string
+	requeues int // requeues is the result of ReadRequeues, or 0.
+	slots    map[string]int
+	getenv   func(string) string
 }
 
 // FromEnvironment returns the caller's job, or nil outside of Slurm.
