@@ -24,10 +24,14 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+# ldflags returns the linker's flags for an architecture. rollcall gets an entry point that records which signals are
+# ignored, because the Go runtime replaces that state (see cmd/internal/job/proctree/ignored.go).
+STAMP   := -X rollcall/cmd/internal/version.stamp=$(VERSION)
+ldflags  = -ldflags '$(STAMP)' $(if $(filter amd64 arm64,$1),-ldflags './cmd/rollcall=$(STAMP) -E rollcall_entry')
+
 .PHONY: build
 build: ## build the commands into bin/ (needs only Go)
-	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
-		-o bin/ $(addprefix ./cmd/,$(COMMANDS))
+	go build -buildvcs=false $(call ldflags,$(shell go env GOARCH)) -o bin/ $(addprefix ./cmd/,$(COMMANDS))
 
 PREFIX ?= /usr/local
 
@@ -53,7 +57,7 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 
 .PHONY: packages-arm64
 packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
-	GOARCH=arm64 go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)' \
+	GOARCH=arm64 go build -buildvcs=false $(call ldflags,arm64) \
 		-o bin/arm64/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
 	GOARCH=arm64 BINARIES=bin/arm64 cmd/internal/packaging/packages.sh
 

@@ -76,6 +76,7 @@ func TestMakeInstall(t *testing.T) {
 	if out := run(t, filepath.Join(root, "/opt/rollcall/sbin/rollcalld"), "--version"); out != "rollcalld old\n" {
 		t.Errorf("the daemon's version is %q", out)
 	}
+	expectSignalsStayIgnored(t, filepath.Join(root, "/opt/rollcall/bin/rollcall"))
 	unit, err := os.ReadFile(filepath.Join(root, "/opt/rollcall/lib/systemd/system/rollcalld.service"))
 	must.Do(t, err)
 	if !strings.Contains(string(unit), "\nExecStart=/opt/rollcall/sbin/rollcalld\n") || strings.Contains(string(unit), "/usr/sbin/rollcall") {
@@ -87,5 +88,17 @@ func TestMakeInstall(t *testing.T) {
 	run(t, "make", append(where, "uninstall")...)
 	if left := filesBelow(t, root); !slices.Equal(left, []string{"/etc/rollcall/cluster.key", notes}) {
 		t.Errorf("uninstall left %q, want only the key and the operator's notes", left)
+	}
+}
+
+// expectSignalsStayIgnored lets a shell replace itself with a wrapper. Only the entry point that the Makefile selects
+// can then find the ignored signals.
+func expectSignalsStayIgnored(t *testing.T, rollcall string) {
+	t.Helper()
+	const script = `trap '' QUIT USR1 PIPE TERM 64; exec "$@" grep SigIgn /proc/self/status 2>/dev/null`
+	plain := run(t, "sh", "-c", script, "sh")
+	wrapped := run(t, "sh", "-c", script, "sh", rollcall, "run", "--socket", filepath.Join(t.TempDir(), "none"), "--nodes", "a", "--")
+	if wrapped != plain {
+		t.Errorf("a wrapped command has %q, and a plain one has %q", wrapped, plain)
 	}
 }

@@ -14,13 +14,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The Makefile links rollcall with the entry point rollcall_entry, which sets these variables before the Go runtime
+// starts. They stay zero in other builds, and on architectures without that function.
+var (
+	hasOwnEntry bool
+	// actionsAtEntry holds the kernel's struct sigaction for each signal. Its first word is the handler.
+	actionsAtEntry [65][4]uint64
+)
+
+// inheritable lists the signals that a wrapper passes on as ignored.
+var inheritable = append([]syscall.Signal{unix.SIGPIPE, unix.SIGXFSZ}, forwarded...)
+
 // reportedAsIgnored lists the signals that the Go runtime has left ignored. It does that only for SIGHUP and SIGINT,
-// and replaces the action of the other signals before any of our code runs. The list is initialized before main can
+// and replaces the action of the other signals before any Go code runs. The list is initialized before main can
 // install a handler.
 var reportedAsIgnored = slices.DeleteFunc([]syscall.Signal{unix.SIGHUP, unix.SIGINT}, func(s syscall.Signal) bool { return !signal.Ignored(s) })
 
 // ignoredAtStart returns the signals that the process is known to have inherited as ignored.
-var ignoredAtStart = sync.OnceValue(func() []syscall.Signal { return append(ignoredByShell(os.Getppid()), reportedAsIgnored...) })
+var ignoredAtStart = sync.OnceValue(func() []syscall.Signal {
+	if !hasOwnEntry {
+		return append(ignoredByShell(os.Getppid()), reportedAsIgnored...)
+	}
+	const sigIgn = 1
+	return slices.DeleteFunc(slices.Clone(inheritable), func(s syscall.Signal) bool { return actionsAtEntry[s][0] != sigIgn })
+})
 
 var (
 	shellName   = regexp.MustCompile(`^(?:ba|da|z|m?k)?sh(?:93)?$`)
@@ -36,7 +53,7 @@ func ignoredByShell(pid int) []syscall.Signal {
 		return nil
 	}
 	mask, _ := strconv.ParseUint(string(match[1]), 16, 64)
-	return slices.DeleteFunc(append([]syscall.Signal{unix.SIGPIPE, unix.SIGXFSZ}, forwarded...), func(s syscall.Signal) bool {
+	return slices.DeleteFunc(slices.Clone(inheritable), func(s syscall.Signal) bool {
 		return mask>>(s-1)&1 == 0 || s == unix.SIGHUP || s == unix.SIGINT || s == unix.SIGQUIT || s == unix.SIGTERM
 	})
 }
