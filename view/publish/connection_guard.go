@@ -42,6 +42,7 @@ type connectionGuard struct {
 // delayedConn is an accepted connection that Accept must not return before it is due.
 type delayedConn struct {
 	net.Conn
+	uid uint32
 	due time.Time
 }
 
@@ -108,22 +109,25 @@ func (g *connectionGuard) admit(uid uint32, c net.Conn) bool {
 		maps.DeleteFunc(g.paidAt, func(_ uint32, at time.Time) bool { return !at.After(now) })
 		g.paidAt[uid] = now
 	}
-	paidAt := g.paidAt[uid].Add(connectionSpacing)
-	due := paidAt.Add(-connectionBurst)
-	if due.After(now) && (len(g.delayed) >= g.maxDelayed || g.closed) {
-		denied := g.deny(uid)
+	g.paidAt[uid] = g.paidAt[uid].Add(connectionSpacing)
+	due := g.paidAt[uid].Add(-connectionBurst)
+	if due.After(now) {
+		i, _ := slices.BinarySearchFunc(g.delayed, due, func(c delayedConn, due time.Time) int { return c.due.Compare(due) })
+		g.delayed = slices.Insert(g.delayed, i, delayedConn{c, uid, due})
+	}
+	if !due.After(now) || len(g.delayed) <= g.maxDelayed && !g.closed {
 		g.mu.Unlock()
-		if c.Close(); !denied {
-			time.Sleep(connectionSpacing)
-		}
-		return false
+		return !due.After(now)
 	}
-	defer g.mu.Unlock()
-	if g.paidAt[uid] = paidAt; !due.After(now) {
-		return true
+	// The connection that is due last belongs to the user who has the most waiting connections.
+	last := g.delayed[len(g.delayed)-1]
+	g.delayed = g.delayed[:len(g.delayed)-1]
+	g.paidAt[last.uid] = g.paidAt[last.uid].Add(-connectionSpacing)
+	denied := g.deny(last.uid)
+	g.mu.Unlock()
+	if last.Close(); !denied {
+		time.Sleep(connectionSpacing)
 	}
-	i, _ := slices.BinarySearchFunc(g.delayed, due, func(c delayedConn, due time.Time) int { return c.due.Compare(due) })
-	g.delayed = slices.Insert(g.delayed, i, delayedConn{c, due})
 	return false
 }
 

@@ -146,3 +146,20 @@ func TestConnectionsAreLimitedWithAndWithoutACLs(t *testing.T) {
 		})
 	}
 }
+
+// TestFullQueueDeniesTheUserWhoFilledIt lets another user's excess connection be the one that exceeds the limit.
+func TestFullQueueDeniesTheUserWhoFilledIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const flooder, patient = 60001, 60002
+		g := newConnectionGuard(nil, "")
+		g.maxDelayed, g.setACL = 10, func([]byte) error { return nil }
+		g.paidAt[flooder], g.paidAt[patient] = time.Now().Add(connectionBurst), time.Now().Add(connectionBurst)
+		for range g.maxDelayed {
+			g.admit(flooder, unusedConn{})
+		}
+		if g.admit(patient, unusedConn{}); g.denied[patient] || !g.denied[flooder] || len(g.delayed) != g.maxDelayed {
+			t.Errorf("the denied users are %v, and %d connections wait", g.denied, len(g.delayed))
+		}
+		time.Sleep(3 * connectionBurst)
+	})
+}
