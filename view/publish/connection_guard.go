@@ -25,6 +25,9 @@ const (
 	deniedUsersMax    = 256                      // deniedUsersMax keeps the ACL within the limits of all file systems.
 )
 
+// aclAttribute is the extended attribute that holds a file's ACL.
+const aclAttribute = "system.posix_acl_access"
+
 // connectionGuard is a listener on a Unix socket that limits the rate of each user's connections.
 type connectionGuard struct {
 	*net.UnixListener
@@ -50,7 +53,7 @@ func newConnectionGuard(l *net.UnixListener, path string) *connectionGuard {
 	return &connectionGuard{
 		UnixListener: l, path: path, maxDelayed: shareOfDescriptors(16, delayedMax),
 		paidAt: map[uint32]time.Time{}, denied: map[uint32]bool{},
-		setACL: func(acl []byte) error { return unix.Lsetxattr(path, "system.posix_acl_access", acl, 0) },
+		setACL: func(acl []byte) error { return unix.Lsetxattr(path, aclAttribute, acl, 0) },
 	}
 }
 
@@ -135,6 +138,9 @@ func (g *connectionGuard) admit(uid uint32, c net.Conn) bool {
 func (g *connectionGuard) deny(uid uint32) bool {
 	if g.denied[uid] { // A denied user may have connections in the socket's queue.
 		return true
+	}
+	if _, err := unix.Lgetxattr(g.path, aclAttribute, nil); err == nil && len(g.denied) == 0 {
+		return false // The ACL belongs to an administrator.
 	}
 	g.denied[uid] = true
 	if len(g.denied) > deniedUsersMax || g.updateACL() != nil {

@@ -88,6 +88,20 @@ func TestUserWhoKeepsConnectingIsDenied(t *testing.T) {
 	if err := connectAs(user); !errors.Is(err, unix.EACCES) {
 		t.Errorf("after an administrator has restricted the socket, a connection gives %v", err)
 	}
+
+	must.Do(t, os.Chmod(path, 0o666))
+	guard.mu.Lock()
+	defer guard.mu.Unlock()
+	if !guard.deny(user) {
+		t.Error("a user who was readmitted cannot be denied again")
+	}
+	clear(guard.denied)
+	administrator := newConnectionGuard(nil, path) // This guard only writes an ACL, as setfacl would.
+	administrator.denied[user-1] = true
+	must.Do(t, administrator.updateACL())
+	if guard.deny(user); !errors.Is(connectAs(user-1), unix.EACCES) {
+		t.Error("a denial has replaced the ACL of an administrator")
+	}
 }
 
 // unusedConn is a connection that can only be closed.
