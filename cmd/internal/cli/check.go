@@ -53,7 +53,8 @@ disks, or if VMs that should run here do not.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
-stale node causes a warning, and a cluster of several groups asks every daemon whether it runs.`,
+stale node causes a warning. A cluster of several groups also queries every daemon, and warns about
+nodes of other groups that are silent, which can mean a stopped daemon or packet loss.`,
 		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
 		Args:        exactly(0),
 		Annotations: map[string]string{pluginAnnotation: "nagios"},
@@ -121,8 +122,10 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		staleHealth := healthOK
 		if warning.given != "" || critical.given != "" {
 			staleHealth = healthWarning
-			if err := a.markStaleInOtherGroups(ctx, d, s.Node); err != nil {
-				f.add(healthWarning, "cannot check for stale nodes in other groups: %v", err)
+			if silent, err := a.silentInOtherGroups(ctx, d, s.Node); err != nil {
+				f.add(healthWarning, "cannot query the daemons of other groups: %v", err)
+			} else if len(silent) > 0 {
+				f.add(healthWarning, "%d of %d nodes silent: %s (%s)", len(silent), len(d.Members), truncateList(hostlist.Fold(silent)), silentAdvice)
 			}
 		}
 		if stale := staleNodes(d); len(stale) > 0 {
@@ -189,32 +192,35 @@ func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
 	}
 }
 
-// markStaleInOtherGroups marks the members of other groups as stale if their daemons do not answer. The view cannot
-// show that, because only a node's own group knows whether the node is stale.
-func (a *app) markStaleInOtherGroups(ctx context.Context, d *publish.Document, self string) error {
+// silentAdvice lists the faults that make a daemon miss a query, and the command that distinguishes them.
+const silentAdvice = "their daemons are stopped or hung, or the path to them loses packets; run rollcall ping NODE"
+
+// silentInOtherGroups lists the members of other groups whose daemons do not answer a query, except those that are
+// expected to be down. They are not necessarily stale, which only a node's own group can know.
+func (a *app) silentInOtherGroups(ctx context.Context, d *publish.Document, self string) (names []string, err error) {
 	own := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == self })
-	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Group != d.Members[own].Group }
+	unchecked := func(m publish.Member) bool {
+		return m.State == view.Alive && m.Group != d.Members[own].Group && m.Expected == nil
+	}
 	if own < 0 || !slices.ContainsFunc(d.Members, unchecked) {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	answers, err := a.client().Verify(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	silent := map[string]bool{}
 	for _, name := range answers.Silent {
 		silent[name] = true
 	}
-	for i := range d.Members {
-		if m := &d.Members[i]; unchecked(*m) && silent[m.Name] {
-			m.State = view.Stale
-			d.Counts[view.Alive]--
-			d.Counts[view.Stale]++
+	for _, m := range d.Members {
+		if unchecked(m) && silent[m.Name] {
+			names = append(names, m.Name)
 		}
 	}
-	return nil
+	return names, nil
 }
 
 // staleNodes lists the members whose daemons are silent, except those that are expected to be down.

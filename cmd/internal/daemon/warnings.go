@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/schedule/softirqd"
 	"rollcall/cmd/internal/trusted"
+	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
 )
@@ -61,13 +63,14 @@ func (s *warningSet) logChanges(description *dataplane.Description) {
 	s.logger.update(s.all(description))
 }
 
-// inboundFailure returns a warning if a peer has reported for at least the given time that it cannot connect to this
-// daemon. Replies to messages are separate RPCs, so this daemon does not receive them.
+// inboundFailure returns a warning if a peer has kept reporting for at least the given time that it cannot connect to
+// this daemon. Replies to messages are separate RPCs, so this daemon does not receive them. The warning blames neither
+// node, because the fault may be at either end.
 func (s *warningSet) inboundFailure(atLeast time.Duration) string {
 	for _, f := range s.sender.InboundFailures() {
-		if time.Since(f.Since) >= atLeast {
-			return fmt.Sprintf("other daemons cannot connect to this one: %s reports %s; open TCP port %d on this node, and check that its address is correct",
-				f.Address, f.Why, s.Config.RPC.Port())
+		if f.Last.Sub(f.Since) >= atLeast {
+			host, _, _ := net.SplitHostPort(f.Address) // The address is valid, because an RPC to it was answered.
+			return fmt.Sprintf("the daemon at %s cannot connect to this one on TCP port %d: %s", host, s.Config.RPC.Port(), f.Describe(host))
 		}
 	}
 	return ""
@@ -84,21 +87,32 @@ func (s *warningSet) checkPermissions() {
 	s.permissions.Set("")
 }
 
-// unreachableAfter is how long RPCs must fail before they cause a warning.
+// unreachableAfter is how long RPCs must keep failing before they cause a warning. It is measured up to the latest
+// failure, because a failure that was never retried says nothing about the time since.
 const unreachableAfter = 10 * time.Second
 
 // unreachableMembers returns a warning for each member whose daemon is alive according to its kernel, but does not
-// accept RPCs. Such a member learns of new members late or never.
+// accept RPCs. Such a member learns of new members late or never. Failures from before the member became alive do not
+// count, because its daemon may not have been running then.
 func (s *warningSet) unreachableMembers() (list []string) {
 	own := s.GroupStatus()
 	for _, f := range s.sender.Failing() {
 		for _, entry := range s.RosterEntries() {
-			if entry.RPC == f.Address && own.Members.Has(entry.Slot) && own.States[entry.Slot] == view.Alive && time.Since(f.Since) > unreachableAfter {
-				list = append(list, fmt.Sprintf("the daemon of %s is running but unreachable, so its view may be out of date: %s; check its address and any firewalls between the two nodes", entry.Name, f.Why))
+			if entry.RPC != f.Address || !own.Members.Has(entry.Slot) || own.States[entry.Slot] != view.Alive {
+				continue
+			}
+			if min(f.Last.Sub(f.Since), f.Last.Sub(s.aliveSince(&entry))) >= unreachableAfter {
+				list = append(list, fmt.Sprintf("the daemon of %s is running but unreachable, so its view may be out of date: %s", entry.Name, f.Describe(entry.Name)))
 			}
 		}
 	}
 	return list
+}
+
+// aliveSince returns when a member of this node's group last became alive, or the zero time if that is unknown.
+func (s *warningSet) aliveSince(e *control.Entry) time.Time {
+	joinedAt, _ := s.Installed().JoinedAt(view.Identity{Name: e.Name, Group: s.Config.OwnGroup().ID, Slot: e.Slot, Incarnation: e.Incarnation})
+	return s.Host().Since(e.Name, view.Alive, joinedAt)
 }
 
 // warningLogger logs each warning once when it appears and once when it ends.

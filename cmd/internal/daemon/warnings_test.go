@@ -50,31 +50,55 @@ func TestWarningsAreLoggedOnce(t *testing.T) {
 	}
 }
 
-// failingSender reports two unreachable peers.
-type failingSender struct{}
+// failingSender reports the same failures in both directions.
+type failingSender []rpc.Failing
 
-func (failingSender) InboundFailures() []rpc.Failing { return nil }
+func (s failingSender) InboundFailures() []rpc.Failing { return s }
+func (s failingSender) Failing() []rpc.Failing         { return s }
 
-func (failingSender) Failing() []rpc.Failing {
-	return []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}}
+// A member causes a warning only if RPCs kept failing while its daemon was alive.
+func TestUnreachableMemberCausesWarning(t *testing.T) {
+	for name, c := range map[string]struct {
+		state       view.State
+		since, last time.Duration // the first and the latest failure, counted from the member's join
+		want        int
+	}{
+		"keeps failing":           {view.Alive, time.Second, 12 * time.Second, 1},
+		"stale":                   {view.Stale, time.Second, 12 * time.Second, 0},
+		"failed once":             {view.Alive, 20 * time.Second, 20 * time.Second, 0},
+		"failed before its start": {view.Alive, -20 * time.Second, -time.Second, 0},
+		"failed during its start": {view.Alive, -20 * time.Second, time.Second, 0},
+	} {
+		b, _, _ := snapshottest.OneGroup()
+		joined := time.Now().Add(-time.Minute)
+		b.Install(b.Installed().WithHistory(slices.Repeat([]snapshot.Moment{snapshot.MomentOf(joined)}, 3), nil))
+		own := &b.Host().Status.Group
+		own.Roster.Seats[1].RPC, own.States[1] = "10.0.0.7:7746", c.state
+		own.Members.Set(1)
+		s := &warningSet{State: b, sender: failingSender{
+			{Address: "10.0.0.7:7746", Why: "i/o timeout", Since: joined.Add(c.since), Last: joined.Add(c.last)},
+			{Address: "cn009:7746", Why: "no such host", Since: joined, Last: time.Now()},
+		}}
+		list := s.unreachableMembers()
+		if len(list) != c.want || c.want == 1 && !(strings.Contains(list[0], "cn002 is running but unreachable") && strings.Contains(list[0], "`rollcall ping cn002`")) {
+			t.Errorf("%s: %q", name, list)
+		}
+	}
 }
 
-// An unreachable member causes a warning if its daemon is alive, but not if it is stale.
-func TestUnreachableMemberCausesWarning(t *testing.T) {
+// A peer that cannot connect to this daemon causes a warning only if it keeps reporting that. The warning names that
+// peer, and suggests a test for packet loss.
+func TestInboundFailureNamesThePeer(t *testing.T) {
 	b, _, _ := snapshottest.OneGroup()
-	s := &warningSet{State: b, sender: failingSender{}}
-	seen := *s.Host()
-	own := &seen.Status.Group
-	slot := own.Roster.Seats[1].Slot
-	own.Roster = &control.Roster{Seats: slices.Clone(own.Roster.Seats)}
-	own.Roster.Seats[1].RPC = "10.0.0.7:7746" // an address that failingSender reports
-	own.Members.Set(slot)
-	for state, want := range map[view.State]int{view.Alive: 1, view.Stale: 0} {
-		own.States[slot] = state
-		s.SetHost(&seen)
-		if list := s.unreachableMembers(); len(list) != want || want == 1 && !strings.Contains(list[0], own.Roster.Seats[1].Name+" is running but unreachable") {
-			t.Errorf("%v: %q", state, list)
-		}
+	first := time.Now().Add(-2 * unreachableAfter)
+	failures := failingSender{{Address: "10.0.0.7:7746", Why: "i/o timeout", Since: first, Last: first}}
+	s := &warningSet{State: b, sender: failures}
+	if got := s.inboundFailure(unreachableAfter); got != "" {
+		t.Errorf("one old report causes the warning %q", got)
+	}
+	failures[0].Last = time.Now()
+	if got := s.inboundFailure(unreachableAfter); !strings.HasPrefix(got, "the daemon at 10.0.0.7 cannot connect") || !strings.Contains(got, "`rollcall ping 10.0.0.7`") {
+		t.Errorf("repeated reports cause the warning %q", got)
 	}
 }
 

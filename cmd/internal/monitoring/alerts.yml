@@ -45,7 +45,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} has no valid view"
-          description: "The node is partitioned from the cluster or is waiting to join. Run rollcall status on it to see the reason."
+          description: "The node is partitioned from the cluster, is waiting to join, or is on a path that loses packets. Run rollcall status on it to see the reason."
 
       - alert: RollcallDaemonsSilent
         expr: |
@@ -106,8 +106,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} receives frames that are signed with a different key"
-          description: "A node has an old key file, or another cluster uses the same port."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} receives frames with invalid signatures"
+          description: "A link or switch corrupts packets, a node has an old key file, or another cluster uses the same port. Run rollcall key status on the leader to compare the keys, and rollcall ping to test the links."
 
       - alert: RollcallWarning
         expr: rollcall_warnings > 0
@@ -164,4 +164,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
-          description: "The node or rollcalld is down, or the http setting does not match the scrape target."
+          description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."

@@ -20,8 +20,9 @@ import (
 type Failing struct {
 	Address string
 	Why     string    // Why is the error of the last RPC, with a hint for the operator.
+	Cause   Cause     // Cause classifies that error.
 	Since   time.Time // Since is the time of the first failure after the last success.
-	last    time.Time
+	Last    time.Time // Last is the time of the latest failure.
 }
 
 // failureTable records the peers whose RPCs fail. An entry expires if the peer is no longer tried.
@@ -36,15 +37,18 @@ const (
 	failingMax = 2 * control.Slots
 )
 
-// record stores the result of an RPC. A nil error means success and removes the entry.
-func (f *failureTable) record(address string, err error) {
+// clear removes the entry of an address after an RPC has succeeded.
+func (f *failureTable) clear(address string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.at.remove(address)
+}
+
+// record stores the error of an RPC.
+func (f *failureTable) record(address, why string, cause Cause) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
-	if err == nil {
-		f.at.remove(address)
-		return
-	}
 	f.expire(now)
 	of, ok := f.at.get(address)
 	if !ok {
@@ -53,7 +57,7 @@ func (f *failureTable) record(address string, err error) {
 		}
 		of = &Failing{Address: address, Since: now}
 	}
-	of.Why, of.last = err.Error(), now
+	of.Why, of.Cause, of.Last = why, cause, now
 	f.at.put(address, of)
 }
 
@@ -61,7 +65,7 @@ func (f *failureTable) record(address string, err error) {
 func (f *failureTable) expire(now time.Time) {
 	for f.at.len() > 0 {
 		address, of := f.at.oldest()
-		if now.Sub(of.last) <= failingFor {
+		if now.Sub(of.Last) <= failingFor {
 			return
 		}
 		f.at.remove(address)
@@ -78,14 +82,14 @@ func (f *failureTable) makeRoom(address string) {
 }
 
 // why returns the error of the last RPC to an address, or "" if none has failed recently.
-func (f *failureTable) why(address string) string {
+func (f *failureTable) why(address string) (string, Cause) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.expire(time.Now())
 	if of, ok := f.at.get(address); ok {
-		return of.Why
+		return of.Why, of.Cause
 	}
-	return ""
+	return "", CauseUnknown
 }
 
 // list returns the entries, sorted by address.
@@ -104,6 +108,18 @@ func (f *failureTable) list() (l []Failing) {
 // internal_error in RFC 8446.
 const alertNoCommonKey = tls.AlertError(80)
 
+// alertCorrupted is the TLS alert that a peer sends if data was changed in transit. It is bad_record_mac in RFC 8446.
+const alertCorrupted = tls.AlertError(20)
+
+// remoteAlert returns the text of the TLS alert that the peer sent, or "" if err is not such an alert.
+func remoteAlert(err error) string {
+	var alert *net.OpError // The type of a TLS alert in OpError.Err is not exported.
+	if errors.As(err, &alert) && alert.Op == "remote error" {
+		return alert.Err.Error()
+	}
+	return ""
+}
+
 // explain adds a hint for the operator to the error of an RPC. It also reports whether the error needs the operator's
 // attention. An unreachable peer does not, because nodes are expected to fail.
 func explain(err error) (explained error, needsOperator bool) {
@@ -111,12 +127,12 @@ func explain(err error) (explained error, needsOperator bool) {
 		err = call.Err // The address is logged separately.
 	}
 	var verify *tls.CertificateVerificationError
-	var alert *net.OpError // The type of a TLS alert in OpError.Err is not exported.
-	alerted := errors.As(err, &alert) && alert.Op == "remote error"
-	if alerted && alert.Err.Error() == alertNoCommonKey.Error() {
+	switch alert := remoteAlert(err); {
+	case alert == alertCorrupted.Error():
+		return fmt.Errorf("%w; a link or switch probably corrupts packets", err), true
+	case alert == alertNoCommonKey.Error():
 		return errors.New("the peer has none of the keys in this node's key file; copy the cluster's current key file to this node, then run `rollcall key reload`"), true
-	}
-	if errors.As(err, &verify) || alerted {
+	case alert != "" || errors.As(err, &verify):
 		return fmt.Errorf("%w; check that both nodes have the same cluster key and correct clocks", err), true
 	}
 	if refusal := (*rejectedError)(nil); errors.As(err, &refusal) && refusal.status == http.StatusBadRequest {
@@ -129,12 +145,16 @@ func explain(err error) (explained error, needsOperator bool) {
 // are separate RPCs, so the client would otherwise never learn why they do not arrive.
 const unreachedHeader = "Rollcall-Unreached"
 
+// unreachedCauseHeader holds the Cause of the error in unreachedHeader. Without it, the cause is CauseUnknown.
+const unreachedCauseHeader = "Rollcall-Unreached-Cause"
+
 // setUnreachedHeader adds unreachedHeader to the response if RPCs to the message's sender fail.
 func (s *Server) setUnreachedHeader(w http.ResponseWriter, sender string) {
 	if s.LastError == nil {
 		return
 	}
-	if why := s.LastError(sender); why != "" {
+	if why, cause := s.LastError(sender); why != "" {
+		w.Header().Set(unreachedCauseHeader, string(cause))
 		w.Header().Set(unreachedHeader, strings.ToValidUTF8(strings.Join(strings.Fields(why[:min(len(why), errorTextMax)]), " "), ""))
 	}
 }
@@ -142,15 +162,15 @@ func (s *Server) setUnreachedHeader(w http.ResponseWriter, sender string) {
 // readUnreachedHeader records whether the peer that received a message can connect to this daemon.
 func (s *Sender) readUnreachedHeader(to string, answer *http.Response) {
 	if why := answer.Header.Get(unreachedHeader); why != "" {
-		s.inboundFailures.record(to, errors.New(why[:min(len(why), errorTextMax)]))
+		s.inboundFailures.record(to, why[:min(len(why), errorTextMax)], Cause(answer.Header.Get(unreachedCauseHeader)))
 	} else {
-		s.inboundFailures.record(to, nil)
+		s.inboundFailures.clear(to)
 	}
 }
 
-// LastError returns the error of the last RPC to an address. It returns "" if that RPC succeeded or if none was sent
-// recently.
-func (s *Sender) LastError(address string) string { return s.failing.why(address) }
+// LastError returns the error of the last RPC to an address, and its cause. The error is "" if that RPC succeeded or if
+// none was sent recently.
+func (s *Sender) LastError(address string) (why string, cause Cause) { return s.failing.why(address) }
 
 // InboundFailures lists the peers that receive this daemon's messages but report that they cannot connect back to it.
 func (s *Sender) InboundFailures() []Failing { return s.inboundFailures.list() }

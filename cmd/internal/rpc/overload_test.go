@@ -197,7 +197,7 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 	a.mu.Unlock()
 	a.Send(control.Envelope{To: b.address, Message: leave})
 	await(t, "the healthy daemon has its message", func() bool { return len(b.taken) > 0 })
-	if why := a.LastError(hung[0].Addr().String()); why != "" {
+	if why, _ := a.LastError(hung[0].Addr().String()); why != "" {
 		t.Errorf("the message arrived only after a call to a hung daemon had ended: %s", why)
 	}
 }

@@ -195,7 +195,7 @@ func (s *Sender) attempt(box *outbox, p *payload) {
 	dropped := box.end(err, time.Now())
 	s.mu.Unlock()
 	if err == nil {
-		s.failing.record(box.to, nil)
+		s.failing.clear(box.to)
 		s.sent.Add(1)
 		return
 	}
@@ -224,7 +224,7 @@ func (e *rejectedError) Error() string {
 
 // reportFailure records and logs a message that was not delivered.
 func (s *Sender) reportFailure(to string, m *control.Message, err error) {
-	level := zerolog.DebugLevel
+	level, cause := zerolog.DebugLevel, causeOf(err)
 	err, needsOperator := explain(err)
 	if needsOperator {
 		level = zerolog.WarnLevel
@@ -232,7 +232,7 @@ func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 	if s.peers.hasAddress(to) {
 		s.failing.makeRoom(to)
 	}
-	s.failing.record(to, err)
+	s.failing.record(to, err.Error(), cause)
 	s.log.WithLevel(level).Err(err).Str("to", to).Str("kind", string(m.Kind)).Msg("message not delivered")
 }
 

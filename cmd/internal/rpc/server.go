@@ -51,7 +51,7 @@ type Server struct {
 	Console func(context.Context, string) (io.ReadWriteCloser, error)
 	Disks   publish.DiskManager // the retained disks of this host
 	// LastError returns why RPCs to an address fail, or "" if they do not.
-	LastError func(address string) (why string)
+	LastError func(address string) (why string, cause Cause)
 	// ConnectBack opens a persistent connection to a peer that has requested one.
 	ConnectBack func(address string)
 	Log         zerolog.Logger

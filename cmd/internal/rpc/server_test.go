@@ -355,15 +355,15 @@ func TestFailingAddresses(t *testing.T) {
 	sender.Send(control.Envelope{To: address, Message: hello("cn001")})
 	sender.done.Wait()
 	l := sender.Failing()
-	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || !strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
+	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || l[0].Cause != CauseRefused || !strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
 		t.Fatalf("Failing() = %+v", l)
 	}
-	sender.failing.record(address, nil)
+	sender.failing.clear(address)
 	if l := sender.Failing(); len(l) != 0 {
 		t.Errorf("after a success, Failing() = %+v", l)
 	}
 	for i := range 2 * failingMax {
-		sender.failing.record(string(rune('a'+i)), net.ErrClosed)
+		sender.failing.record(string(rune('a'+i)), "timeout", CauseUnknown)
 	}
 	if n := len(sender.Failing()); n != failingMax {
 		t.Errorf("%d addresses, want at most %d", n, failingMax)
@@ -375,17 +375,17 @@ func TestInboundFailureIsReported(t *testing.T) {
 	k := key.Generate()
 	server, address, _ := serve(t, k)
 	m, why := hello("cn002"), "dial tcp:\nconnection refused"
-	server.LastError = func(of string) string {
+	server.LastError = func(of string) (string, Cause) {
 		if of != m.From.RPC {
 			t.Errorf("the server looked up the address %q", of)
 		}
-		return why
+		return why, CauseRefused
 	}
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	sender.Send(control.Envelope{To: address, Message: m})
 	sender.Flush()
-	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" {
+	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" || l[0].Cause != CauseRefused {
 		t.Errorf("InboundFailures() = %+v", l)
 	}
 	why = ""

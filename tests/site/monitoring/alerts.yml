@@ -41,7 +41,7 @@ tests:
           - exp_labels: {severity: warning, job: rollcall, instance: "cn002:7747"}
             exp_annotations:
               summary: "cn002:7747 does not answer Prometheus"
-              description: "The node or rollcalld is down, or the http setting does not match the scrape target."
+              description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
   - name: a node is cut off, and another is behind
     interval: 1m
@@ -62,7 +62,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, instance: b}
             exp_annotations:
               summary: "tofu: b has no valid view"
-              description: "The node is partitioned from the cluster or is waiting to join. Run rollcall status on it to see the reason."
+              description: "The node is partitioned from the cluster, is waiting to join, or is on a path that loses packets. Run rollcall status on it to see the reason."
       - eval_time: 10m
         alertname: RollcallViewBehind
         exp_alerts:
@@ -128,8 +128,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, instance: a}
             exp_annotations:
-              summary: "tofu: a receives frames that are signed with a different key"
-              description: "A node has an old key file, or another cluster uses the same port."
+              summary: "tofu: a receives frames with invalid signatures"
+              description: "A link or switch corrupts packets, a node has an old key file, or another cluster uses the same port. Run rollcall key status on the leader to compare the keys, and rollcall ping to test the links."
       - eval_time: 20m
         alertname: RollcallWarning
         exp_alerts:

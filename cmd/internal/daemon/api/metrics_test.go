@@ -188,3 +188,15 @@ func TestMonitoringUsesOnlyExistingMetrics(t *testing.T) {
 		}
 	}
 }
+
+// Each alert that a faulty link can raise names the network among its causes.
+func TestAlertsNameNetworkFaults(t *testing.T) {
+	text, err := os.ReadFile("../../monitoring/alerts.yml")
+	must.Do(t, err)
+	for _, alert := range []string{"RollcallForeignFrames", "RollcallNodeCutOff", "RollcallDaemonUnreachable"} {
+		description := regexp.MustCompile(`(?s)alert: ` + alert + `\n.*?description: ([^\n]*)`).FindSubmatch(text)
+		if description == nil || !regexp.MustCompile(`(loses|corrupts) packets`).Match(description[1]) {
+			t.Errorf("the description of %s does not name a faulty link", alert)
+		}
+	}
+}

@@ -78,13 +78,17 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 // awaiting chooses the most important reason for waiting. Problems of the daemon take precedence over own, which is the
 // reason that the protocol reports. If the node itself is healthy, awaiting reports what the cluster lacks.
 func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.StatusDocument, h *Health) awaiting.Reason {
+	// Probation and quarantine are answers of the leader, and a lossy link explains failed connections too.
+	isExcluded := own.Code == awaiting.Link || own.Code == awaiting.Quarantine
 	switch diskError := s.Stuck.Text(); {
-	case h.InboundFailure != "" && !d.Valid && d.Role != "left":
+	case h.InboundFailure != "" && !d.Valid && d.Role != "left" && !isExcluded:
 		return awaiting.NoInboundRPC.Reason(h.InboundFailure) // The node cannot receive the answer that it is waiting for.
 	case diskError != "":
 		return awaiting.Disk.Reason(diskError)
 	case d.Role == "left" && !h.LeftAt.IsZero():
 		return own.Append(": the node left on " + h.LeftAt.Format(time.DateTime) + " and will not rejoin by itself")
+	case own.Code == awaiting.Founders && slices.ContainsFunc(h.Failing, func(f rpc.Failing) bool { return f.Cause == rpc.CauseUnknown }):
+		return own.Append(mayBeCutOff)
 	case !own.IsZero():
 		return own
 	case !d.Valid:
@@ -92,6 +96,10 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	}
 	return s.clusterReason(ctx, s.Host(), s.Installed())
 }
+
+// mayBeCutOff is added to the status of a node that finds no cluster while its RPCs get no answer. Such a node cannot
+// distinguish hosts that are down from a network that loses its packets.
+const mayBeCutOff = "; some hosts do not answer, so if the cluster is already running, test the path to them with `rollcall ping`"
 
 // unreachedPeers lists the peers whose RPCs have failed recently. It takes a peer's name from the roster, or from its
 // address if that is a host name.

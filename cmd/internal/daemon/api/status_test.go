@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
+	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/control/awaiting"
 	"rollcall/dataplane"
@@ -135,6 +137,29 @@ func TestStatusReportsDaemonProblemsWithCodes(t *testing.T) {
 	*r = control.Register{}
 	s.Daemon.(*fakeDaemon).health.InboundFailure = "any text"
 	expect("uncalled")
+}
+
+// A node that the leader excludes reports the leader's reason, even if connections to the node fail too.
+func TestExclusionOutranksInboundFailure(t *testing.T) {
+	s, _, _ := newSource()
+	for own, want := range map[awaiting.Code]awaiting.Code{
+		awaiting.Link: awaiting.Link, awaiting.Quarantine: awaiting.Quarantine, awaiting.Founders: awaiting.NoInboundRPC,
+	} {
+		if got := s.awaiting(t.Context(), own.Reason("text"), &publish.StatusDocument{}, &Health{InboundFailure: "timeout"}); got.Code != want {
+			t.Errorf("the code %s became %s, want %s", own, got.Code, want)
+		}
+	}
+}
+
+// A node that finds no cluster says that one may be running, unless every host that it tried has answered.
+func TestWaitingNodeMayBeCutOff(t *testing.T) {
+	s, _, _ := newSource()
+	for cause, want := range map[rpc.Cause]bool{rpc.CauseUnknown: true, rpc.CauseRefused: false} {
+		got := s.awaiting(t.Context(), awaiting.Founders.Reason("a founder"), &publish.StatusDocument{}, &Health{Failing: []rpc.Failing{{Cause: cause}}})
+		if got.Code != awaiting.Founders || strings.Contains(got.Text, "`rollcall ping`") != want {
+			t.Errorf("cause %q: %+v", cause, got)
+		}
+	}
 }
 
 func TestStartupCodeClassifiesErrors(t *testing.T) {
