@@ -201,18 +201,20 @@ func (n *Node) takeSlot(l record.Lifetime, slot uint16) {
 	}
 }
 
-// precedesAssignment reports whether m carries an older roster than the one under which this node is joining, which it
-// therefore does not cancel. The message may have been delayed. Above level 0, it may also name an earlier leader of
-// this node's group, and be meant for another node of this host.
+// precedesAssignment reports whether m gives this node's slot to another node, in an older roster than the one under
+// which this node is joining. Such a roster cancels nothing. The message may have been delayed. Above level 0, it may
+// also name an earlier leader of this node's group, and be meant for another node of this host.
 func (n *Node) precedesAssignment(m *protocol.Message) bool {
-	if cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0 {
-		return n.isSlotReassigned(m.Roster)
-	}
-	if len(n.Rosters) == 0 {
+	switch {
+	case !n.isSlotReassigned(m.Roster):
+		return false
+	case cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0:
+		return true
+	case len(n.Rosters) == 0:
 		return false
 	}
 	other, own := m.Roster.At(n.Reg.Slot), n.Rosters[0].At(n.Reg.Slot)
-	return other != nil && own != nil && other.Below < own.Below
+	return own != nil && other.Below < own.Below
 }
 
 // isOutdatedBy reports whether m describes a later view than this node knows. Sequence numbers alone do not show that,

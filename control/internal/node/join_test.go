@@ -95,6 +95,21 @@ func TestJoinerIgnoresRosterWithPredecessor(t *testing.T) {
 	}
 }
 
+// TestJoinerHoldsEveryRosterThatNamesIt covers two roots that both give this node its group's slot. The second one acts
+// on an older request, but its view may be the one that is decided.
+func TestJoinerHoldsEveryRosterThatNamesIt(t *testing.T) {
+	own := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 8), Below: rules.NewBallot(1, 4, 0)}
+	n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
+	n.Role, n.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
+	n.HoldRoster(new(rules.Roster).With(own))
+	own.Below = rules.NewBallot(1, 3, 0)
+	second := new(rules.Roster).With(own)
+	n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: second})
+	if n.RosterWithHash(second.Version()) == nil {
+		t.Error("the node does not hold the second roster")
+	}
+}
+
 // TestLateRemovalNoticeIsIgnored covers a removal notice that arrives late, for example from a leader whose daemon was
 // paused. A node that hears heartbeats has been readmitted since it asked, and must stay.
 func TestLateRemovalNoticeIsIgnored(t *testing.T) {
