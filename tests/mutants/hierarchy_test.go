@@ -296,4 +296,24 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "timeout"}},
 		check:   "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
 	},
+	{
+		name:    "a former leader keeps asking for its group's slot",
+		patches: []patch{{"internal/hierarchy/representative.go", "assignedBallot(n).Term() != 0:", "false:"}},
+		check:   "../control/internal/hierarchy TestFormerLeaderStopsAskingForSlot", breaks: "still waits for the slot",
+	},
+	{
+		name:    "a joining node rejects a roster that names it under an older ballot",
+		patches: []patch{{"internal/node/join.go", "case !n.isSlotReassigned(m.Roster):", "case m.Roster.At(n.Reg.Slot) == nil:"}},
+		check:   "../control/internal/node TestJoinerHoldsEveryRosterThatNamesIt", breaks: "does not hold the second roster",
+	},
+	{
+		name:    "a re-formed group admits a removed incarnation",
+		patches: []patch{{"internal/node/recovery.go", "last.Has(o.Slot) && entry", "(last.Has(o.Slot) || true) && entry"}},
+		check:   "../control/internal/node TestReformOmitsRemovedIncarnation", breaks: "re-forms the group with",
+	},
+	{
+		name:    "a survivor that missed a view re-forms its group",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if ln.standing.Seq != p.standing.Seq {", "if false {"}},
+		check:   "../control/internal/hierarchy TestSurvivorWithNewestViewIsAppointed", breaks: "older view is preferred",
+	},
 }

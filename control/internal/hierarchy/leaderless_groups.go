@@ -240,7 +240,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 
 // leadsBefore reports whether o is a better choice than p for forming the group. A node that was appointed without
 // success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the later
-// generation, the lower candidate rank, and the name.
+// generation, the later view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	if ln.tried != p.tried {
 		return p.tried
@@ -251,6 +251,9 @@ func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	}
 	if ga != gb {
 		return ga > gb
+	}
+	if ln.standing.Seq != p.standing.Seq { // The other node may have missed a removal, even its own.
+		return ln.standing.Seq > p.standing.Seq
 	}
 	if ra, rb := h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name); ra != rb {
 		return ra < rb

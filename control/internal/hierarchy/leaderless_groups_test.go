@@ -127,3 +127,15 @@ func TestSpentGroupIsReported(t *testing.T) {
 		}
 	}
 }
+
+// TestSurvivorWithNewestViewIsAppointed checks that a survivor which has missed a view, and so perhaps its own removal,
+// does not re-form the group in place of one that knows the view.
+func TestSurvivorWithNewestViewIsAppointed(t *testing.T) {
+	survivor := func(name string, seq uint64) *leaderlessNode {
+		return &leaderlessNode{peer: rules.Peer{Name: name}, standing: protocol.Standing{Ballot: rules.NewBallot(1, 2, 0), Seq: seq}}
+	}
+	h, behind, current := &hostState{}, survivor("a", 2), survivor("b", 3)
+	if behind.leadsBefore(h, current) || !current.leadsBefore(h, behind) {
+		t.Error("the survivor with the older view is preferred")
+	}
+}

@@ -5,6 +5,7 @@ import (
 
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -85,8 +86,8 @@ func (r *representation) act(h *hostState, c *distributor, level uint8) {
 	}
 }
 
-// askAgain discards this host's register in the level above. The host then asks for the slot as its own successor,
-// under a new incarnation to which no earlier leave request or appointment applies.
+// askAgain discards this host's register in the level above. If the host leads, it then asks for the slot as its own
+// successor, under a new incarnation to which no earlier leave request or appointment applies.
 func (r *representation) askAgain(h *hostState, p rules.Place) {
 	old := h.nodes[p]
 	h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandVacate, Level: p.Level()})
@@ -99,13 +100,20 @@ func (r *representation) askAgain(h *hostState, p rules.Place) {
 // that it leads. That happens if the root acts on a request that a stall delayed, and the group has since elected this
 // host.
 func (r *representation) appointedBeyond(h *hostState, level uint8) bool {
-	n := h.nodes[rules.LeaderAt(level+1)]
+	return assignedBallot(h.nodes[rules.LeaderAt(level+1)]).Generation() > h.leads(level).Leader().Ballot().Generation()
+}
+
+// assignedBallot returns the ballot of the group below for which the newest roster gives n its slot, or 0 if it does
+// not. The ballot of an appointment has no term.
+func assignedBallot(n *node.Handle) rules.Ballot {
 	if n.Register().State == rules.RegisterVacant || len(n.Rosters()) == 0 {
-		return false
+		return 0
 	}
 	self := n.Self()
-	entry := n.Rosters()[0].Held(&self)
-	return entry != nil && entry.Below.Generation() > h.leads(level).Leader().Ballot().Generation()
+	if entry := n.Rosters()[0].Held(&self); entry != nil {
+		return entry.Below
+	}
+	return 0
 }
 
 // noteGeneration records the generation that this host leads in its register of the level above. It does so before the
@@ -121,7 +129,8 @@ func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.
 	}
 }
 
-// retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
+// retire releases the slot at p if this host has not led the group for too long and no successor has taken over. A
+// former leader that is still waiting for the slot stops asking immediately.
 func (r *representation) retire(h *hostState, p rules.Place) {
 	n, reg := h.nodes[p], &h.in.Registers[p]
 	// Start the wait now, because a restarted daemon does not know what happened while it was down.
@@ -145,6 +154,10 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 			below.AskAgainNow()
 			h.wakeAt(h.now)
 		}
+	// The root may be waiting for the state of the group, which only its leader can report. This register has no vote,
+	// so no view needs it.
+	case reg.State == rules.RegisterJoining && assignedBallot(n).Term() != 0:
+		r.askAgain(h, p)
 	case h.now.Since(since) < timeout:
 		h.wakeAt(since.Add(timeout))
 	case !n.IsLeaving():

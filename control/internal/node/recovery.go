@@ -12,7 +12,7 @@ import (
 // HandleReform re-forms this node's group at the root's request. Level 1 has decided, in a roster, that only this node
 // may start the generation in m.Version.
 //
-// The message's roster lists the survivors. Those whose slots and incarnations match this node's own roster become
+// The message's roster lists the survivors. Those that are in the newest view that this node knows become
 // members and keep their incarnations. They follow this node because a ballot of a higher generation beats all earlier
 // ballots. The first view has no predecessor, so its own members decide it. Its sequence number exceeds m.Epoch and
 // every number that the survivors know. A node without a register instead forms the group alone, and starts at
@@ -40,8 +40,12 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			r = m.Roster.With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
+		last := n.Reg.Accepted.New // A roster still names the nodes that were removed, and they must not return (G4).
+		if n.Reg.Committed.Seq > n.Reg.Accepted.Seq {
+			last = n.Reg.Committed.Members
+		}
 		for _, o := range m.Roster.Seats {
-			if entry := r.At(o.Slot); entry != nil && entry.Name == o.Name && entry.Incarnation == o.Incarnation {
+			if entry := r.At(o.Slot); last.Has(o.Slot) && entry != nil && entry.Name == o.Name && entry.Incarnation == o.Incarnation {
 				members.Set(o.Slot)
 			}
 		}
