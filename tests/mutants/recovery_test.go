@@ -269,12 +269,17 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a removed founder that is still joining proposes itself",
-		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && record.ShowsRemoval", "n.Reg.State == rules.RegisterMember && record.ShowsRemoval"}},
+		patches: []patch{{"internal/node/bootstrap.go", "!n.Reg.Serves() || n.Reg.Accepted.Seq != 0 ||", "true ||"}},
 		check:   "sim TestRestartReadmitsNoRemovedJoiningNode", breaks: "G4",
 	},
 	{
 		name:    "a seat keeps a failed promise while its host has a leader",
 		patches: []patch{{"internal/node/bootstrap.go", " && !n.isPromiseOvertaken(m) {", " {"}},
 		check:   "sim TestSeatGivesUpPromiseOfFailedRestart", breaks: "still promises",
+	},
+	{
+		name:    "a joining founder discards its register when any record omits it",
+		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && a.Seq != 0 &&", "n.Reg.Serves() &&"}},
+		check:   "sim TestNeededJoinerKeepsItsRegister", breaks: "discarded its register",
 	},
 }

@@ -222,3 +222,81 @@ func (s scenario) dropQueries(from *host, d time.Duration) {
 		})
 	}
 }
+
+// TestNeededJoinerKeepsItsRegister cuts the leader off as it proposes a view that needs the votes of two joining
+// founders. Their daemons restart during the stall. No view has removed them, so they must keep their registers, and
+// the group must continue in its generation when the stall ends.
+func TestNeededJoinerKeepsItsRegister(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 3, true, 10*time.Second, 3, 3
+			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+			s := startGroupWith(t, o)
+			leader, joiners := s.hosts[0], s.hosts[1:]
+			joiners[1].powerOff()
+			s.agree(s.hosts[:2], time.Minute)
+			s.Run(5 * time.Second)
+			joiners[0].powerOff()
+			s.agree(s.hosts[:1], time.Minute)
+			s.Run(5 * time.Second)
+			each(joiners, (*host).powerOn)
+			proposed := false
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				for _, c := range out.Commands {
+					if h == leader && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+						s.partition(leader)
+						proposed = true
+					}
+				}
+			}
+			s.until(s.Now+time.Minute, func() bool { return proposed })
+			s.afterStep = nil
+			s.Run(time.Second)
+			if leader.reg.Accepted.New.Len() != 3 || joiners[0].reg.State != control.RegisterJoining {
+				t.Fatalf("the scenario needs one view for both\n%s", s.Describe())
+			}
+			before := incarnations(joiners)
+			if restart {
+				each(joiners, (*host).killDaemon)
+				each(joiners, (*host).startDaemon)
+			}
+			s.Run(10 * time.Second)
+			for i, h := range joiners {
+				if h.reg.Incarnation != before[i] {
+					t.Errorf("%s discarded its register", h.name)
+				}
+			}
+			s.partition()
+			start := s.Now
+			s.agree(s.hosts, 5*time.Minute)
+			if g := leader.reg.Promised.Generation(); g != 1 || s.Now-start > 5*time.Second {
+				t.Errorf("a valid view took %v after the stall, in generation %d", s.Now-start, g)
+			}
+		})
+	}
+}
+
+// TestRemovedJoiningFounderVotesAndThenProposes lets a removed founder, whose register has accepted nothing, vote for a
+// restart. The proposer loses power before the votes arrive, and the removed founder proposes the next restart.
+func TestRemovedJoiningFounderVotesAndThenProposes(t *testing.T) {
+	s, cut := removeWhileJoining(t, 0, false)
+	removed, rest := cut.reg.Incarnation, s.except(cut)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+			k := e.Message.Kind
+			return k == control.MessageVote || h == cut && (k == control.MessageAsk || k == control.MessageJoin)
+		})
+	}
+	each(rest, (*host).powerOff)
+	s.partition()
+	each(rest, (*host).powerOn)
+	s.until(s.Now+time.Minute, func() bool { return cut.reg.Promised.Generation() == 2 })
+	if cut.reg.Promised.Generation() != 2 || cut.reg.Incarnation != removed {
+		t.Fatalf("the scenario needs a promise\n%s", s.Describe())
+	}
+	each(rest, (*host).powerOff)
+	s.afterStep = nil
+	s.Run(time.Minute)
+	s.expectNewIncarnation(cut, rest)
+}

@@ -163,6 +163,9 @@ func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
 		n.YieldRegisters(&known) // MayTakePart would reject the proposal.
 		return false
 	}
+	if n.DiscardUnlistedRegister(&known) {
+		return false
+	}
 	f.Evidence = known
 	f.pausedUntil = n.Now().Add(f.voteTimeout(n, pollInterval))
 	f.Votes = nil

@@ -39,6 +39,8 @@ type Node interface {
 	HasLostLeader() bool
 	// YieldRegisters gives up the host's registers if that lets it take part in a new instance.
 	YieldRegisters(evidence *record.InstanceRecord) bool
+	// DiscardUnlistedRegister gives up a register that has accepted no view and that the evidence omits.
+	DiscardUnlistedRegister(evidence *record.InstanceRecord) bool
 	SendMessage(to string, m protocol.Message)
 	SendFrame(to rules.Bitmap, f rules.Frame)
 	Emit(e protocol.Event)

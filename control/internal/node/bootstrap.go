@@ -78,12 +78,20 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
 	r, a := &n.Record.InstanceRecord, &n.Reg.Accepted
-	seq, generation := a.Seq, a.Ballot.Generation()
-	if seq == 0 { // Only a view after the one in which the node got its slot can have removed it.
-		seq, generation = n.Joiner.Epoch+1, n.Reg.Promised.Generation()
+	return n.Reg.Serves() && a.Seq != 0 && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq) &&
+		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
+}
+
+// DiscardUnlistedRegister gives up a register that has accepted no view and that the evidence omits, and reports
+// whether it did. Such a register may have been removed, so its node must not lead a restart from it (G4). The node
+// keeps the register until it is about to propose, because a pending view may need its vote.
+func (n *Node) DiscardUnlistedRegister(evidence *record.InstanceRecord) bool {
+	if !n.Reg.Serves() || n.Reg.Accepted.Seq != 0 || !record.ShowsRemoval(evidence, n.Cfg.Self.Name, 0) {
+		return false
 	}
-	return n.Reg.Serves() && record.ShowsRemoval(r, n.Cfg.Self.Name, seq) &&
-		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, generation))
+	n.handleRemoval("the last recorded view does not include this node")
+	n.WakeAt(n.Now)
+	return true
 }
 
 // isPromiseOvertaken reports whether the sender of m follows a leader of an earlier generation than the one for which
