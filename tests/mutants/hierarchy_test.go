@@ -298,7 +298,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former leader keeps asking for its group's slot",
-		patches: []patch{{"internal/hierarchy/representative.go", "assignedBallot(n).Term() != 0:", "false:"}},
+		patches: []patch{{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}},
 		check:   "../control/internal/hierarchy TestFormerLeaderStopsAskingForSlot", breaks: "still waits for the slot",
 	},
 	{
@@ -308,12 +308,22 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a re-formed group admits a removed incarnation",
-		patches: []patch{{"internal/node/recovery.go", "last.Has(o.Slot) && entry", "(last.Has(o.Slot) || true) && entry"}},
+		patches: []patch{{"internal/node/recovery.go", "n.Reg.Accepted.New.Has(o.Slot) && entry", "entry"}},
 		check:   "../control/internal/node TestReformOmitsRemovedIncarnation", breaks: "re-forms the group with",
 	},
 	{
 		name:    "a survivor that missed a view re-forms its group",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if ln.standing.Seq != p.standing.Seq {", "if false {"}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "cmp.Compare(a.Seq, b.Seq)", "0"}},
 		check:   "../control/internal/hierarchy TestSurvivorWithNewestViewIsAppointed", breaks: "older view is preferred",
+	},
+	{
+		name:    "a survivor reports the generation that it promised with the view of an earlier one",
+		patches: []patch{{"internal/hierarchy/host_state.go", "max(r.Accepted.Ballot, 1) //", "max(r.Promised, 1) //"}},
+		check:   "../control/internal/hierarchy TestSurvivorReportsBallotOfItsView", breaks: "the survivor reports view",
+	},
+	{
+		name:    "a removed leader's undecided view counts as the newest",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "cmp.Compare(a.Ballot, b.Ballot)", "cmp.Compare(a.Ballot.Generation(), b.Ballot.Generation())"}},
+		check:   "sim TestReformPrefersDecidedViewOfEqualNumber", breaks: "is a member again",
 	},
 }

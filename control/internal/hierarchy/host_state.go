@@ -256,7 +256,7 @@ func (h *hostState) claim(p rules.Place) *protocol.Standing {
 	case level == 0:
 		s = protocol.Standing{Slot: r.Slot, Seq: max(r.Accepted.Seq, r.Committed.Seq)}
 		if r.State == rules.RegisterMember {
-			s.Ballot = max(r.Promised, 1)
+			s.Ballot = max(r.Accepted.Ballot, 1) // Seq belongs to this ballot. A promise may be of a later generation.
 		}
 	case h.leads(level-1) != nil: // This host claims the slot as the leader of the group below.
 		s = protocol.Standing{Slot: h.slotAt(level), Ballot: h.leads(level - 1).Leader().Ballot()}

@@ -239,21 +239,19 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 }
 
 // leadsBefore reports whether o is a better choice than p for forming the group. A node that was appointed without
-// success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the later
-// generation, the later view, the lower candidate rank, and the name.
+// success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the newer
+// view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	if ln.tried != p.tried {
 		return p.tried
 	}
-	ga, gb := ln.standing.Ballot.Generation(), p.standing.Ballot.Generation()
-	if held := ln.standing.Ballot != 0; held != (p.standing.Ballot != 0) {
+	a, b := &ln.standing, &p.standing
+	if held := a.Ballot != 0; held != (b.Ballot != 0) {
 		return held
 	}
-	if ga != gb {
-		return ga > gb
-	}
-	if ln.standing.Seq != p.standing.Seq { // The other node may have missed a removal, even its own.
-		return ln.standing.Seq > p.standing.Seq
+	// As in an election, the higher ballot has the newer view. The other node may have missed a removal, even its own.
+	if newer := cmp.Or(cmp.Compare(a.Ballot, b.Ballot), cmp.Compare(a.Seq, b.Seq)); newer != 0 {
+		return newer > 0
 	}
 	if ra, rb := h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name); ra != rb {
 		return ra < rb

@@ -139,3 +139,14 @@ func TestSurvivorWithNewestViewIsAppointed(t *testing.T) {
 		t.Error("the survivor with the older view is preferred")
 	}
 }
+
+
+// TestSurvivorReportsBallotOfItsView covers a register that has heard a later generation without belonging to it. Its
+// view must not pass for one of that generation.
+func TestSurvivorReportsBallotOfItsView(t *testing.T) {
+	h, accepted := twoLevelHost("head"), rules.Proposal{Ballot: rules.NewBallot(1, 3, 0), Seq: 8}
+	h.in.Registers[0] = rules.Register{State: rules.RegisterMember, Promised: rules.NewBallot(2, 1, 0), Accepted: accepted}
+	if s := h.claim(0); s.Ballot != accepted.Ballot || s.Seq != accepted.Seq {
+		t.Errorf("the survivor reports view %d of ballot %v", s.Seq, s.Ballot)
+	}
+}

@@ -129,23 +129,31 @@ func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.
 	}
 }
 
-// retire releases the slot at p if this host has not led the group for too long and no successor has taken over. A
-// former leader that is still waiting for the slot stops asking immediately.
+// retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
+//
+// A former leader that is still waiting for the slot gives up sooner, and only allows for a transfer to itself. The
+// root may need the state of the group, which only the real leader can report. The register has no vote, so no view
+// needs it.
 func (r *representation) retire(h *hostState, p rules.Place) {
-	n, reg := h.nodes[p], &h.in.Registers[p]
+	n, reg, group := h.nodes[p], &h.in.Registers[p], &h.in.Registers[rules.SeatAt(p.Level()-1)]
 	// Start the wait now, because a restarted daemon does not know what happened while it was down.
-	if r.notLeadingSince == 0 || reg.State == rules.RegisterJoining {
-		r.notLeadingSince = h.now // An appointed host cannot form its group until it has the slot, so its wait starts then.
+	if r.notLeadingSince == 0 {
+		r.notLeadingSince = h.now
 	}
 	if n == nil {
 		return
 	}
-	if reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
-		// This host is cut off from the level above, so the time without a leader may be due to a stall.
+	joining := reg.State == rules.RegisterJoining
+	appointed := joining && assignedBallot(n).Term() == 0
+	// An appointed host cannot form its group until it has the slot, so its wait starts then. If this host is cut off
+	// from the level above, the time without a leader may be due to a stall.
+	if appointed || reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
 		r.notLeadingSince = h.now
 	}
-	since := max(r.notLeadingSince, n.Since())
-	timeout := h.in.Registers[rules.SeatAt(p.Level()-1)].LostAfter()
+	since, timeout := max(r.notLeadingSince, n.Since()), group.LostAfter()
+	if joining && !appointed {
+		timeout = group.SilentAfter()
+	}
 	switch {
 	case reg.State == rules.RegisterVacant && (n.Role() == member.Left || n.Role() == member.Absent):
 		h.nodes[p] = nil
@@ -154,12 +162,10 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 			below.AskAgainNow()
 			h.wakeAt(h.now)
 		}
-	// The root may be waiting for the state of the group, which only its leader can report. This register has no vote,
-	// so no view needs it.
-	case reg.State == rules.RegisterJoining && assignedBallot(n).Term() != 0:
-		r.askAgain(h, p)
 	case h.now.Since(since) < timeout:
 		h.wakeAt(since.Add(timeout))
+	case joining:
+		r.askAgain(h, p)
 	case !n.IsLeaving():
 		n.Retire()
 		h.wakeAt(h.now)

@@ -40,12 +40,9 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			r = m.Roster.With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
-		last := n.Reg.Accepted.New // A roster still names the nodes that were removed, and they must not return (G4).
-		if n.Reg.Committed.Seq > n.Reg.Accepted.Seq {
-			last = n.Reg.Committed.Members
-		}
 		for _, o := range m.Roster.Seats {
-			if entry := r.At(o.Slot); last.Has(o.Slot) && entry != nil && entry.Name == o.Name && entry.Incarnation == o.Incarnation {
+			// A roster still names the nodes that were removed, and they must not return (G4).
+			if entry := r.At(o.Slot); n.Reg.Accepted.New.Has(o.Slot) && entry != nil && entry.Name == o.Name && entry.Incarnation == o.Incarnation {
 				members.Set(o.Slot)
 			}
 		}

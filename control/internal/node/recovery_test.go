@@ -280,21 +280,13 @@ func TestRestartedDaemonDoesNotLeadAnotherGeneration(t *testing.T) {
 // TestReformOmitsRemovedIncarnation covers a survivor that was removed before the group lost its quorum, and did not
 // know that when it asked the root for help (G4).
 func TestReformOmitsRemovedIncarnation(t *testing.T) {
+	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 	r, old := fixture.Roster("a", "b", "c"), rules.NewBallot(1, 7, 1)
-	for name, reg := range map[string]rules.Register{
-		"accepted": {Accepted: rules.Proposal{Ballot: old, Seq: 9, Roster: r.Version(), New: rules.Of(0, 1)}},
-		"learned": {
-			Accepted:  rules.Proposal{Ballot: old, Seq: 8, Roster: r.Version(), New: rules.Of(0, 1, 2)},
-			Committed: rules.Commit{Ballot: old, Seq: 9, Members: rules.Of(0, 1)},
-		},
-	} {
-		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
-		n.HoldRoster(r)
-		n.Role, n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = member.Follower, rules.RegisterMember, 2, 100
-		n.Reg.Promised, n.Reg.Accepted, n.Reg.Committed = old, reg.Accepted, reg.Committed
-		n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 9, Roster: r})
-		if got := n.Leader.Proposal().New; got != rules.Of(0, 1) {
-			t.Errorf("the node has %s the removal of slot 2, and re-forms the group with %v", name, got)
-		}
+	n.HoldRoster(r)
+	n.Role, n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = member.Follower, rules.RegisterMember, 2, 100
+	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{Ballot: old, Seq: 9, Roster: r.Version(), New: rules.Of(0, 1)}
+	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 9, Roster: r})
+	if got := n.Leader.Proposal().New; got != rules.Of(0, 1) {
+		t.Errorf("the node has accepted the removal of slot 2, and re-forms the group with %v", got)
 	}
 }

@@ -71,8 +71,8 @@ func (m *Message) Original() *Message {
 type Standing struct {
 	// Slot is the sender's slot. Above level 0 it is the slot of the child group.
 	Slot uint16 `json:"slot"`
-	// Ballot is the ballot that the sender has promised. Above level 0 it is the ballot under which the sender leads
-	// the child group.
+	// Ballot is the ballot that the sender has promised. In a join request at level 0 it is the ballot of the sender's
+	// accepted view, and above level 0 it is the ballot under which the sender leads the child group.
 	Ballot rules.Ballot `json:"ballot"`
 	// Seq is the highest sequence number that the sender has seen. A re-formed group must start above it.
 	Seq uint64 `json:"seq"`

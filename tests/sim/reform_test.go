@@ -1,0 +1,100 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// startWithLargeGroup returns a cluster and its last group, which has seven hosts and no founder.
+func startWithLargeGroup(t *testing.T, seed uint64, multicast bool) (scenario, []*host) {
+	o := multiGroup(4, 7)
+	o.Seed, o.Kernel, o.Multicast = seed, true, multicast
+	s := startCluster(t, o)
+	return s, s.hostsIn(3)
+}
+
+func without(l []*host, gone ...*host) []*host {
+	return slices.DeleteFunc(slices.Clone(l), func(h *host) bool { return slices.Contains(gone, h) })
+}
+
+// onProposal calls do once, as the leader hands its next proposal to its kernel.
+func (s scenario) onProposal(leader *host, do func()) {
+	done := false
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, c := range out.Commands {
+			if !done && h == leader && c.Level == 0 && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+				done = true
+				do()
+			}
+		}
+	}
+	s.until(s.Now+time.Minute, func() bool { return done })
+	if s.afterStep = nil; !done {
+		s.t.Fatal("the scenario needs a proposal")
+	}
+}
+
+// TestReformPrefersDecidedViewOfEqualNumber cuts a leader off as it proposes a view. The group removes that leader in a
+// view with the same number, and later loses its quorum. All survivors ask the root in time.
+func TestReformPrefersDecidedViewOfEqualNumber(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed=", seed+1), func(t *testing.T) {
+			s, g := startWithLargeGroup(t, seed+1, false)
+			old := s.leaderOf(0, 3)
+			rest := without(g, old)
+			dead, rest := rest[5], rest[:5]
+			dead.powerOff()
+			s.onProposal(old, func() { s.partition(old) })
+			s.agree(s.except(old, dead), time.Minute)
+			s.Run(5 * time.Second)
+			if old.reg.Accepted.Seq != rest[4].reg.Committed.Seq {
+				t.Fatalf("the scenario needs equal numbers: %d, %d", old.reg.Accepted.Seq, rest[4].reg.Committed.Seq)
+			}
+			removed := old.reg.Incarnation
+			each(rest[:3], (*host).powerOff)
+			s.Run(s.intervals(2))
+			s.partition()
+			s.agree(s.except(dead, rest[0], rest[1], rest[2]), time.Minute)
+			if old.reg.Incarnation == removed {
+				t.Errorf("G4: the removed incarnation of %s is a member again, in generation %d", old.name, old.reg.Promised.Generation())
+			}
+		})
+	}
+}
+
+// TestReformIgnoresNumberOfEarlierGeneration stops one daemon while the rest of its group reboots, so generation 2
+// numbers its views from 1. The stopped host's kernel promises that generation, because it hears the multicast
+// heartbeats. The daemon resumes when generation 2 has lost its quorum.
+func TestReformIgnoresNumberOfEarlierGeneration(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed=", seed+1), func(t *testing.T) {
+			s, g := startWithLargeGroup(t, seed+1, true)
+			stale, rest := g[6], g[:6]
+			for _, h := range g[3:6] { // Advance the number of the view.
+				h.powerOff()
+				s.agree(s.except(h), time.Minute)
+				h.powerOn()
+				s.agree(s.hosts, time.Minute)
+			}
+			removed := stale.reg.Incarnation
+			stale.stopDaemon()
+			each(rest, (*host).powerOff)
+			s.agree(s.except(g...), time.Minute)
+			each(rest, (*host).powerOn)
+			s.agree(s.except(stale), time.Minute)
+			s.Run(5 * time.Second)
+			each(rest[:4], (*host).powerOff)
+			s.Run(s.intervals(2))
+			stale.killDaemon()
+			stale.startDaemon()
+			s.agree(s.except(rest[:4]...), time.Minute)
+			if stale.reg.Incarnation == removed {
+				t.Errorf("G4: the incarnation of %s from generation 1 is a member again, in generation %d", stale.name, stale.reg.Promised.Generation())
+			}
+		})
+	}
+}
