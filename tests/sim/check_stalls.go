@@ -82,14 +82,15 @@ func (e electorate) quorumSide(p *period) int {
 // alone reports whether the side has a single host.
 func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:], side) }
 
-// checkStallRemovals applies rule 1 to a proposal that no leader has made before.
-func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Proposal) {
+// checkStallRemovals applies rule 1 to a proposal. A leader may repeat the proposal of a predecessor without grounds of
+// its own. If it has grounds, they count, because the cluster's view may have lost and regained the group since.
+func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Proposal, repeated bool) {
 	w, last := l.w, l.last[of]
 	if w.Class != Stalls || last == nil || last.seq >= p.Seq {
 		return
 	}
 	if last.generation != p.Ballot.Generation() {
-		if of.level == w.Top {
+		if of.level == w.Top && !repeated {
 			l.excuseOmissions(proposer, last)
 		}
 		return
@@ -101,7 +102,7 @@ func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Prop
 		case len(c.incarnations) == 0:
 		case w.reach.whyKeep(w, c) == "":
 			w.reach.excuse(c)
-		case slices.ContainsFunc(c.incarnations, w.reach.inView):
+		case !repeated && slices.ContainsFunc(c.incarnations, w.reach.inView):
 			w.fail("G12", "a leader proposes to remove %s, although %s", c.name, w.reach.whyKeep(w, c))
 		}
 	}

@@ -117,9 +117,7 @@ func (l *ledger) accepted(h *host, r *control.Register) {
 		v = &world.Vote{Proposal: *a}
 		l.votes[key] = v
 		vk := viewKey{key.groupKey, a.Ballot.Generation(), a.Seq}
-		if !slices.Contains(l.proposed[vk], a.New) {
-			l.checkStallRemovals(h, key.groupKey, a)
-		}
+		l.checkStallRemovals(h, key.groupKey, a, slices.Contains(l.proposed[vk], a.New))
 		l.proposed[vk] = append(l.proposed[vk], a.New)
 		l.w.tracef(h.id, "proposal", "%s%v/%d new %s old %s", key.prefix(), a.Ballot, a.Seq, slots(a.New), slots(a.Old))
 	}
