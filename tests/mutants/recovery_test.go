@@ -282,4 +282,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && a.Seq != 0 &&", "n.Reg.Serves() &&"}},
 		check:   "sim TestNeededJoinerKeepsItsRegister", breaks: "discarded its register",
 	},
+	{
+		name:    "a restart forgets the generations of the groups",
+		patches: []patch{{"internal/node/bootstrap.go", "if e.Slot < n.Cfg.FirstVoterSlot() {", "if false {"}},
+		check:   "sim TestRestartKeepsGenerationsOfGroups", breaks: "is a member again",
+	},
 }

@@ -98,3 +98,25 @@ func TestReformIgnoresNumberOfEarlierGeneration(t *testing.T) {
 		})
 	}
 }
+
+
+// TestRestartKeepsGenerationsOfGroups cuts off the leader of a group of two, which continues alone while its partner
+// re-forms the group. The top level then restarts, and the old leader is the first to ask the new root for the slot.
+func TestRestartKeepsGenerationsOfGroups(t *testing.T) {
+	s := startCluster(t, multiGroup(4, 2))
+	old, root := s.leaderOf(0, 3), s.leaderOf(1, 0)
+	partner, removed := without(s.hostsIn(3), old)[0], old.reg.Incarnation
+	s.partition(old)
+	s.agree(s.except(old), time.Minute)
+	s.Run(5 * time.Second)
+	partner.powerOff()
+	each(s.except(old, partner, root), (*host).powerOff)
+	s.Run(10 * time.Second)
+	each(s.except(old, partner, root), (*host).powerOn)
+	s.agree(s.except(old, partner), 2*time.Minute)
+	s.partition()
+	s.agree(s.except(partner), time.Minute)
+	if old.reg.Incarnation == removed {
+		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
+	}
+}

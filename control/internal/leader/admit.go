@@ -587,12 +587,15 @@ func (ad *admitter) NoteHeld(n *member.State, m *protocol.Message) {
 	}
 }
 
-// SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its nodes.
-func (ad *admitter) SendFirstRoster(n *member.State, r *rules.Roster, ownSlot uint16) {
+// SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its members.
+func (ad *admitter) SendFirstRoster(n *member.State, ownSlot uint16) {
 	ad.batch.holders.Set(ownSlot)
+	r := ad.proposer.roster
 	m := ad.RosterMessage(n, r)
 	for i := range r.Seats {
-		n.SendMessage(r.Seats[i].RPC, m)
+		if ad.proposer.view.New.Has(r.Seats[i].Slot) {
+			n.SendMessage(r.Seats[i].RPC, m)
+		}
 	}
 }
 

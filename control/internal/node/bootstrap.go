@@ -161,14 +161,27 @@ func (n *Node) startLifetime() {
 	if n.Founder.Restarts {
 		why = "restarted because the members could not elect a leader"
 	}
-	newcomers := n.Founder.Newcomers(n.ForBootstrap(), roster)
+	newcomers, complete := n.Founder.Newcomers(n.ForBootstrap(), roster), n.withChildGroups(roster, l)
 	n.takeSlot(l, entry.Slot)
 	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
 	n.Record.StoreRoster(roster)
 	n.Rosters = nil
-	n.leadFirstView(l.Generation, seq, members, newcomers, roster, why)
-	n.Leader.SendFirstRoster(n.State, roster, entry.Slot)
+	n.leadFirstView(l.Generation, seq, members, newcomers, complete, why)
+	n.Leader.SendFirstRoster(n.State, entry.Slot)
 	n.admitWaitingNodes(requests)
+}
+
+// withChildGroups adds the entries of the child groups that this node knows to the first roster of l. They are not
+// members, but they name the groups' generations. Without them, a generation that was replaced could return (G4).
+func (n *Node) withChildGroups(r *rules.Roster, l record.Lifetime) *rules.Roster {
+	if last := n.AcceptedRoster(); last != nil && n.Reg.Instance == l.Instance {
+		for _, e := range last.Seats {
+			if e.Slot < n.Cfg.FirstVoterSlot() {
+				r = r.With(e)
+			}
+		}
+	}
+	return r
 }
 
 // leadFirstView is how every generation begins: after a bootstrap, a restart, a recovery, or the root's request to form
