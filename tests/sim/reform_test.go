@@ -99,7 +99,6 @@ func TestReformIgnoresNumberOfEarlierGeneration(t *testing.T) {
 	}
 }
 
-
 // TestRestartKeepsGenerationsOfGroups cuts off the leader of a group of two, which continues alone while its partner
 // re-forms the group. The top level then restarts, and the old leader is the first to ask the new root for the slot.
 func TestRestartKeepsGenerationsOfGroups(t *testing.T) {

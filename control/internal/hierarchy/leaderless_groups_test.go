@@ -140,7 +140,6 @@ func TestSurvivorWithNewestViewIsAppointed(t *testing.T) {
 	}
 }
 
-
 // TestSurvivorReportsBallotOfItsView covers a register that has heard a later generation without belonging to it. Its
 // view must not pass for one of that generation.
 func TestSurvivorReportsBallotOfItsView(t *testing.T) {
