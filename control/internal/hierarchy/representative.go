@@ -131,9 +131,9 @@ func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.
 
 // retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
 //
-// A former leader that is still waiting for the slot gives up sooner, and only allows for a transfer to itself. The
-// root may need the state of the group, which only the real leader can report. The register has no vote, so no view
-// needs it.
+// A former leader that has not got the slot yet gives up sooner, because the root may need the state of the group and
+// only the real leader can report it. The host waits just long enough for a transfer of leadership to itself. Its
+// register has no vote, so no view needs it.
 func (r *representation) retire(h *hostState, p rules.Place) {
 	n, reg, group := h.nodes[p], &h.in.Registers[p], &h.in.Registers[rules.SeatAt(p.Level()-1)]
 	// Start the wait now, because a restarted daemon does not know what happened while it was down.
