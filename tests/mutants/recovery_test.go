@@ -165,7 +165,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a restart assigns generations that a group has already used",
 		patches: []patch{{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}},
-		check:   "sim TestOldGroupGetsAnUnusedGeneration", breaks: "generation",
+		check:   "../control/internal/record TestNextGenerationSkipsEveryKnownNumber", breaks: "want 8",
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",

@@ -9,7 +9,12 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
-		patches: []patch{{"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}},
+		patches: []patch{claimsPromisedBallot},
+		check:   "../control/internal/hierarchy TestFormerLeaderClaimsNoFailedBallot", breaks: "claims the slot under",
+	},
+	{
+		name:    "a deposed leader keeps claiming its group's slot under the ballot of a failed candidacy",
+		patches: []patch{claimsPromisedBallot, keepsAskingForSlot},
 		check:   "stored", breaks: "G12", run: "claim-without-election.json",
 	},
 	{
@@ -134,4 +139,9 @@ var stallMutants = []mutant{
 var (
 	probesWithoutQuorum = patch{"internal/election/follower.go", "return n.IsQuorum(answered, n.Reg.Accepted.New) && n.IsQuorum(answered, n.Reg.Accepted.Old)", "return true"}
 	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
+)
+
+var (
+	claimsPromisedBallot = patch{"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}
+	keepsAskingForSlot   = patch{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
 )

@@ -32,3 +32,15 @@ func TestFormerLeaderStopsAskingForSlot(t *testing.T) {
 		}
 	}
 }
+
+// TestFormerLeaderClaimsNoFailedBallot covers a host that waits for its group's slot, and has since lost an election.
+// The ballot of that candidacy would outrank the group's real leader.
+func TestFormerLeaderClaimsNoFailedBallot(t *testing.T) {
+	h, won := twoLevelHost("head"), rules.NewBallot(1, 4, 2)
+	h.in.Registers[rules.LeaderAt(1)] = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1}
+	h.in.Registers[0] = rules.Register{State: rules.RegisterMember, Instance: 1, Promised: rules.NewBallot(1, 9, 2)}
+	h.in.Registers[0].Accepted.Ballot = won
+	if got := h.claim(rules.LeaderAt(1)).Ballot; got != won {
+		t.Errorf("the host claims the slot under ballot %v, want %v", got, won)
+	}
+}
