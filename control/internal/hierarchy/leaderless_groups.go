@@ -66,11 +66,8 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			switch {
 			case leader == nil:
 			case leader.RPC == m.From.RPC: // The sender itself has the slot, so it is about to lead.
-				// If the incarnations differ, the sender has discarded the register that was appointed, and must be
-				// appointed again.
-				if n.Leader().Joiners().Has(slot) && leader.Incarnation != m.Standing.Slots[level+1] {
-					n.Leader().AbandonAdmission()
-					l.add(h, m, level, group)
+				if n.Leader().NoteIncarnation(slot, m.From.Name, m.Standing.Slots[level+1]) {
+					l.add(h, m, level, group) // The sender must be appointed again.
 				}
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // This host is about to form the group.
 			// The leader is silent. The group will soon elect another or be re-formed.

@@ -63,6 +63,29 @@ func TestGroupSlotRequests(t *testing.T) {
 	}
 }
 
+// TestNewIncarnationReplacesAppointment appoints a host because of a delayed request, although its group has elected it
+// since. The host discards the appointed register and asks again, and must not wait until the admission times out.
+func TestNewIncarnationReplacesAppointment(t *testing.T) {
+	n := newRoot(rules.Entry{})
+	ad := &n.lead.admitter
+	ad.enqueue(n.State, applicant{Peer: fixture.Peer("a", 100), slot: 3, childBallot: rules.NewBallot(2, 0, 0)})
+	ad.AssignSlots(n.State)
+	claim := func(name string, incarnation uint64) {
+		ad.Admit(n.State, &protocol.Message{
+			Kind: protocol.MessageJoin, From: fixture.Peer(name, incarnation),
+			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 4)},
+		})
+	}
+	claim("a", 100)
+	claim("b", 200)
+	if !ad.InProgress() {
+		t.Fatal("a repeated request or that of another node ended the admission")
+	}
+	if claim("a", 101); ad.InProgress() || !ad.IsRequested(3) {
+		t.Error("the root still waits for the appointed incarnation")
+	}
+}
+
 // TestRepeatedRequestResendsOneRoster checks that only the node that repeats its request gets the roster again.
 func TestRepeatedRequestResendsOneRoster(t *testing.T) {
 	n := newRoot(rules.Entry{})
