@@ -174,6 +174,7 @@ const (
 	MessageOrdered  = protocol.MessageOrdered
 	MessageLeft     = protocol.MessageLeft
 	MessageForward  = protocol.MessageForward
+	MessageUnheard  = protocol.MessageUnheard
 )
 
 // The values of AnswerStatus.

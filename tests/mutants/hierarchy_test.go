@@ -128,7 +128,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader releases its slot immediately",
-		patches: []patch{{"internal/hierarchy/representative.go", "\tcase h.now.Since(since) < timeout:\n", "\tcase h.now.Since(since) < 0*timeout:\n"}},
+		patches: []patch{{"internal/hierarchy/representative.go", "\tcase h.now.Since(since) < timeout:\n", "\tcase h.now.Since(since) < timeout && reg.State != rules.RegisterMember:\n"}},
 		check:   "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{
@@ -248,8 +248,23 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root appoints a host again with an incarnation that is gone",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().AbandonAdmission()\n\t\t\t\t\tl.add(h, m, level, group)", "n.Leader().AbandonAdmission()"}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "l.add(h, m, level, group) // The sender must be appointed again.", ""}},
 		check:   "../control/internal/hierarchy TestAppointmentUsesNewestIncarnation", breaks: "in incarnation 1",
+	},
+	{
+		name:    "the root waits for an incarnation that a group's leader has discarded",
+		patches: []patch{{"internal/leader/admit_above.go", "\t\tad.NoteIncarnation(slot, m.From.Name, m.From.Incarnation)\n", ""}},
+		check:   "../control/internal/leader TestNewIncarnationReplacesAppointment", breaks: "still waits",
+	},
+	{
+		name:    "a leader that the root does not hear keeps leading",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.reportUnheard(h, n, slot, addresses)", ""}},
+		check:   "sim TestLeaderWithoutRouteTransfersLeadership", breaks: "do not agree",
+	},
+	{
+		name:    "the leadership keeps moving in a group that the root does not hear",
+		patches: []patch{{"internal/hierarchy/unheard_leader.go", " && !h.now.Before(h.keepsRoleUntil)", ""}},
+		check:   "sim TestUnheardGroupIsRemoved", breaks: "stays in the view",
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
@@ -298,7 +313,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former leader keeps asking for its group's slot",
-		patches: []patch{{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}},
+		patches: []patch{keepsAskingForSlot},
 		check:   "../control/internal/hierarchy TestFormerLeaderStopsAskingForSlot", breaks: "still waits for the slot",
 	},
 	{

@@ -13,11 +13,13 @@ type BadLink struct {
 	Outbound float64 `json:",omitempty"`
 	// Flap is the time for which the port is alternately up and down. If it is 0, the port stays up.
 	Flap time.Duration `json:",omitempty"`
+	// NoRoute makes the host drop everything that it sends to other groups.
+	NoRoute bool `json:",omitempty"`
 }
 
 // String describes the link for traces.
 func (b BadLink) String() string {
-	return fmt.Sprintf("loss %.2f in and %.2f out, flap %v", b.Inbound, b.Outbound, b.Flap)
+	return fmt.Sprintf("loss %.2f in and %.2f out, flap %v, no route %v", b.Inbound, b.Outbound, b.Flap, b.NoRoute)
 }
 
 func (b *BadLink) isDown(now time.Duration) bool { return b.Flap != 0 && now/b.Flap%2 == 1 }
@@ -55,6 +57,9 @@ func (w *World) damageLeader(group uint16, link BadLink) {
 	}
 	w.tracef(h.id, "bad link", "%v", link)
 	h.link, h.hadBadLink = link, true
+	if link.NoRoute {
+		w.cutFromOtherGroups(h)
+	}
 	w.After(handOverWithin, func() {
 		if h.link == link && link.isSevere(w.Interval) && w.leaderOf(0, group) == h {
 			w.fail("liveness", "%s leads its group %v after its link went bad (%v)", h.name, handOverWithin, link)
@@ -62,8 +67,17 @@ func (w *World) damageLeader(group uint16, link BadLink) {
 	})
 }
 
+// cutFromOtherGroups drops everything that a host sends to other groups.
+func (w *World) cutFromOtherGroups(h *host) {
+	for _, other := range w.hosts {
+		if other.group != h.group {
+			w.cut(h.id, other.id, true)
+		}
+	}
+}
+
 // drawBadLinks returns the options of a run in which the link of a group's leader loses packets or flaps. The group has
-// up to 256 hosts. In a quarter of the runs it is one of three groups.
+// up to 256 hosts. In a quarter of the runs it is one of three groups, and its leader may lack a route instead.
 func drawBadLinks(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 0x6261646c696e6b))
 	size := pick(r, 4, 8, 16, 32, 48, 64, 64, 96, 128)
@@ -85,6 +99,9 @@ func drawBadLinks(seed uint64) Options {
 	link := pick(r, BadLink{Inbound: loss, Outbound: loss}, BadLink{Inbound: loss, Outbound: loss}, BadLink{Inbound: 2 * loss},
 		BadLink{Outbound: 2 * loss}, BadLink{Flap: logUniform(r, o.Interval/2, 6*o.Interval)})
 	at := logUniform(r, time.Second, 5*time.Second)
+	if len(o.Groups) > 1 && r.IntN(4) == 3 {
+		link = BadLink{NoRoute: true}
+	}
 	o.Plan, o.Safety = []Injection{{At: at, Fault: faultBadLink, A: victim, Link: &link}}, int((at+handOverWithin)/o.Interval)+10
 	return o
 }

@@ -60,6 +60,7 @@ type groupProbe struct {
 	answered  rules.Bitmap // members that answered in the current series of rounds
 	lost      rules.Bitmap // members that have lost their registers
 	rounds    int          // rounds of the current series that a witness answered
+	reports   int          // how often reportUnheard has run
 	limit     int          // the group is gone after this many rounds without a quorum
 	at        rules.Time   // when the last round was sent
 	witnesses []string     // the witnesses of the last round
@@ -92,7 +93,6 @@ func (t *probeTable) at(slot uint16) *groupProbe {
 }
 
 const (
-
 	// requestsLagFor is how long after a stall TCP may still deliver requests that were sent during it.
 	requestsLagFor = 5 * time.Second
 )
@@ -216,7 +216,7 @@ func (gp *groupProber) probe(h *hostState) {
 	for s := silent.First(); s < rules.FirstSeat; s = silent.Next(s + 1) {
 		if !n.Leader().SuccessorIsDue(s) {
 			if k := gp.at(h, s); k != nil {
-				k.advance(h, n, gp.addresses[s].known())
+				k.advance(h, n, s, gp.addresses[s].known())
 			}
 		}
 	}
@@ -288,7 +288,7 @@ func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
 
 // advance continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
 // starts a second later.
-func (p *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddress) {
+func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresses []probeAddress) {
 	next := p.at.Add(rules.MissedAfter(h.cfg.Interval))
 	if p.electable() {
 		if p.electableSince == 0 || p.rounds >= rules.SuspectAfter(p.limit) {
@@ -303,6 +303,7 @@ func (p *groupProbe) advance(h *hostState, n *node.Handle, addresses []probeAddr
 	switch {
 	case p.electable():
 		p.announceRoot(h, addresses)
+		p.reportUnheard(h, n, slot, addresses)
 		p.answered = rules.Bitmap{}
 	case p.heard:
 		if p.rounds++; p.rounds == p.limit {

@@ -129,6 +129,13 @@ func (l *Leader) OfferLeadership(n *member.State) {
 	l.offer(n, l.bestConnected(n, l.reachableVoters(n)), "its daemon is about to stop")
 }
 
+// OfferLeadershipTo asks a member to take over, because the root reaches that member and not this leader.
+func (l *Leader) OfferLeadershipTo(n *member.State, p *rules.Peer) {
+	if entry := l.proposer.roster.Held(p); entry != nil {
+		l.offer(n, l.reachableVoters(n).And(rules.Of(entry.Slot)), "the cluster leader gets no replies from this node")
+	}
+}
+
 // offer asks the first responsive successor among the given members to campaign.
 //
 // Unlike in transfer, the heartbeats continue until the register promises the successor's ballot. The group therefore

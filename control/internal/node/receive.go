@@ -38,6 +38,13 @@ func (n *Node) HandleInvite(m *protocol.Message) {
 	n.Joiner.Hint(n.State, m.From.RPC)
 }
 
+// HandleUnheard offers the leadership to the member that has passed the root's notice on.
+func (n *Node) HandleUnheard(m *protocol.Message) {
+	if n.Role == member.Leader {
+		n.Leader.OfferLeadershipTo(n.State, &m.From)
+	}
+}
+
 // HandleVMRequest passes a request about virtual clusters to the scheduler, if this node leads.
 func (n *Node) HandleVMRequest(m *protocol.Message) {
 	if n.Role == member.Leader && m.Instance == n.Reg.Instance {

@@ -60,6 +60,8 @@ const (
 	MessageLeft MessageKind = "left"
 	// MessageForward carries a message whose sender cannot reach the destination directly.
 	MessageForward MessageKind = "forward"
+	// MessageUnheard says that the root gets no replies from the leader of the group Group, which is called Name.
+	MessageUnheard MessageKind = "unheard"
 )
 
 // KindInfo describes how messages of one kind are validated, routed and handled.
@@ -166,6 +168,11 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 		row = KindInfo{Route: Router.RouteLeavers, NeedsHierarchy: true, Since: rules.VersionLeavers}
 	case MessageForward:
 		row = KindInfo{Route: Router.RouteForward, needs: needsForward, NeedsHierarchy: true, Since: rules.VersionLeavers}
+	case MessageUnheard:
+		row = KindInfo{
+			Route: Router.RouteUnheard, Receive: Receiver.HandleUnheard, needs: needsName,
+			NeedsHierarchy: true, Since: rules.VersionLeavers,
+		}
 	}
 	return row, row.Route != nil
 }
@@ -191,6 +198,7 @@ type Router interface {
 	RouteVMOutcome(*Message) PlaceSet
 	RouteLeavers(*Message) PlaceSet
 	RouteForward(*Message) PlaceSet
+	RouteUnheard(*Message) PlaceSet
 }
 
 // Receiver is implemented by a node. Each method handles one kind of message.
@@ -211,6 +219,7 @@ type Receiver interface {
 	HandleInvite(*Message)
 	HandleVMRequest(*Message)
 	HandleVMOutcome(*Message)
+	HandleUnheard(*Message)
 }
 
 // fields is a set of the fields of Message that a kind requires.
