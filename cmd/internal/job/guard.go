@@ -34,6 +34,9 @@ const (
 	attachInterval = 2 * time.Second
 )
 
+// outerIndex is the index of the launcher's node in a guard's list of nodes. The guard's own node comes first.
+const outerIndex = 1
+
 // guard is the workload of the process that pauses and ends a job's ranks on one node. The ranks are not its children.
 type guard struct {
 	job      *handoff
@@ -88,7 +91,7 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	nodes, _ := g.job.nodes() // decodeHandoff has checked the list.
 	config := policy.Config{
 		Timing: g.job.Timing, Role: policy.Guard, Nodes: []policy.Node{{Watched: true}, nodes[g.job.Outer]}, Candidates: 2, MaxNodes: 2,
-		Outer: 1, First: g.job.Restarts, Scheduled: g.slurm != nil,
+		Outer: outerIndex, First: g.job.Restarts, Scheduled: g.slurm != nil,
 	}
 	l := newLoop(log)
 	attach := func(c *cluster) {
@@ -108,7 +111,7 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 		go awaitDaemon(ctx, o.Socket, func(c *cluster) { l.post(ctx, func(*policy.Input) { attach(c) }) })
 	}
 	if g.slurm != nil {
-		name = o.Getenv("SLURMD_NODENAME")
+		name, l.readAllocation = o.Getenv("SLURMD_NODENAME"), g.readAllocation
 	}
 	launcher := newLink(g.job, name, func(snapshot *policy.Ledger) {
 		l.post(ctx, func(in *policy.Input) { in.Ledger = snapshot })
@@ -123,6 +126,18 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	go acceptRanks(ctx, entrance, func(a *applicant) { l.post(ctx, func(*policy.Input) { g.waiting = append(g.waiting, a) }) })
 	debug.FreeOSMemory()
 	return l.run(ctx, config)
+}
+
+// readAllocation asks Slurm whether the job still has the host of its batch script, on which the launcher runs. A guard
+// requeues no other launcher's job, so it then has nothing to wait for.
+func (g *guard) readAllocation(ctx context.Context) (a policy.Allocation) {
+	if g.job.InScript {
+		status, err := g.slurm.Status(ctx)
+		if err != nil || !status.WasRequeued && slices.Contains(status.Nodes, status.BatchHost) {
+			return a
+		}
+	}
+	return policy.Allocation{Removed: []int{outerIndex}}
 }
 
 // resumeUnguarded runs when the guard exits. A guard that never reached its launcher must not leave ranks paused.

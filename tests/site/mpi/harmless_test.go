@@ -139,15 +139,15 @@ func (r *rig) expectUnharmed(s *jobs.Script, grace time.Duration) {
 	}
 }
 
-// awaitMembers waits until the view of n01 has exactly the given members.
+// awaitMembers waits until the view of the first given member has exactly those members.
 func (r *rig) awaitMembers(names ...string) {
 	r.Helper()
-	w, err := r.site.Watch("n01")
+	w, err := r.site.Watch(names[0])
 	must.Do(r, err)
 	defer w.Stop()
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	defer cancel()
-	must.Do(r, w.Until(ctx, "the view changes", []string{"n01"}, func(_ string, s cluster.NodeState) bool {
+	must.Do(r, w.Until(ctx, "the view changes", names[:1], func(_ string, s cluster.NodeState) bool {
 		return s.View != nil && slices.Equal(cluster.Members(s.View), names)
 	}))
 }

@@ -72,6 +72,26 @@ func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
 	}
 }
 
+// TestSlurmDecidesForGuardThatHasRejoined crashes the host of the batch script while the job's other node is out of the
+// view. That node's guard cannot know whether the job has restarted without it, so it must requeue the job only after
+// Slurm has set the host DOWN.
+func TestSlurmDecidesForGuardThatHasRejoined(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{})
+	s.enqueue("#!/bin/sh\n#SBATCH --nodes=2 --nodelist=n[01,03] --no-kill\n" +
+		"rollcall run --restart 1 -- srun --mpi=none sh -c 'echo >> started; sleep 600'")
+	s.until("the job runs", func() bool { return s.read("started") == "\n\n" })
+	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
+	s.awaitMembers("n01", "n02", "n04")
+	s.crash("n01")
+	must.Do(t, s.site.Heal("n03"))
+	s.awaitMembers("n02", "n03", "n04")
+	if time.Sleep(3*shortGrace + 2*recoveryTime); s.wasRequeued() {
+		t.Fatal("the guard has requeued the job on its own")
+	}
+	s.query("scontrol update nodename=n01 state=down reason=test")
+	s.until("the job is requeued", s.wasRequeued)
+}
+
 // TestSlurmJobRestartsFromContainers cuts off a node of a job whose ranks have neither the environment nor the daemon's
 // socket. The job has two ranks on each node, and reads standard input.
 func TestSlurmJobRestartsFromContainers(t *testing.T) {

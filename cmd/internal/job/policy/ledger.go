@@ -15,6 +15,7 @@ type ledgerState struct {
 	poll         int           // poll is the highest Ledger.Poll.
 	shortfall    time.Duration // shortfall is Ledger.Shortfall of the last answer.
 
+	isPolled    bool          // isPolled is true if the last answer about the current plan was not Unpolled.
 	stopping    bool          // stopping is true if a wrapper has asked to end the current plan.
 	requestedAt time.Duration // requestedAt is when this wrapper first saw that request, or never.
 	proposal    *Plan         // proposal waits for the next Sync.
@@ -22,13 +23,16 @@ type ledgerState struct {
 }
 
 // records is what the ledger says about one node. The fields correspond to the lists of Ledger.
-type records struct{ stopped, permitted, unguarded, unfenced, missing bool }
+type records struct {
+	stopped, permitted, unguarded, unfenced, missing bool
+	guardIncarnation                                 uint64 // guardIncarnation is from Ledger.Incarnations, or 0.
+}
 
 func (l *ledgerState) hasAnswered() bool { return l.syncedAt != -never }
 
 // reset forgets everything about the previous plan.
 func (l *ledgerState) reset() {
-	l.stopping, l.requestedAt, l.proposal, l.next = false, never, nil, nil
+	l.isPolled, l.stopping, l.requestedAt, l.proposal, l.next = false, false, never, nil, nil
 }
 
 func (m *Machine) applyLedger(snapshot *Ledger) {
@@ -50,8 +54,10 @@ func (m *Machine) applyLedger(snapshot *Ledger) {
 		l.next = snapshot.Plan
 	case snapshot.Stopping:
 		l.stopping, l.requestedAt = true, min(l.requestedAt, m.now)
-	case !snapshot.Unasked && l.last.Restarts == newest && l.shortfall < m.Term():
-		m.renewPermission()
+	case !snapshot.Unasked && l.last.Restarts == newest:
+		if l.isPolled = !snapshot.Unpolled; l.shortfall < m.Term() {
+			m.renewPermission()
+		}
 	}
 	if m.Role != Guard {
 		m.applyRecords(snapshot)
@@ -70,6 +76,9 @@ func (m *Machine) renewPermission() {
 func (m *Machine) applyRecords(snapshot *Ledger) {
 	for i := range m.nodes {
 		m.nodes[i].records = records{}
+	}
+	for i, incarnation := range snapshot.Incarnations {
+		m.nodes[i].guardIncarnation = incarnation
 	}
 	for _, i := range snapshot.Stopped {
 		m.nodes[i].stopped = true
@@ -123,7 +132,9 @@ func (m *Machine) syncLedger() {
 	s := Sync{Restarts: m.plan.Restarts, Stopping: m.phase == stopping || m.phase == stopped, Stopped: m.phase == stopped}
 	// A wrapper keeps its permit until the ledger has vouched for its new membership.
 	s.Permit = m.Role != Launcher && m.isWatching() && !m.isVouched() && (!m.valid || l.last.Permit)
-	s.Proposal, s.Poll = l.proposal, l.poll
+	if s.Proposal, s.Poll = l.proposal, l.poll; m.Role == Guard {
+		s.Incarnation = m.nodes[m.Self].incarnation
+	}
 	if !m.reached(m.nextSync(s)) {
 		return
 	}

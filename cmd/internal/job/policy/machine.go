@@ -31,6 +31,7 @@ type Machine struct {
 	view        View          // view is the last valid view.
 	valid       bool          // valid is true if the view was valid at the last step.
 	disturbedAt time.Duration // disturbedAt is the last time at which a needed node or the lease was missing.
+	lostAt      time.Duration // lostAt is the last time at which a node was lost.
 	inquiring   bool
 	knowsSubset bool          // knowsSubset is true once an Allocation has listed the nodes of a command on a subset.
 	killAt      time.Duration // killAt is the time for SIGKILL while the phase is stopping.

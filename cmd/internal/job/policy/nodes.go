@@ -98,7 +98,7 @@ func (m *Machine) lastProbeTime(n *node) time.Duration {
 }
 
 func (m *Machine) observePresent(n *node, incarnation uint64) {
-	n.rebooted = n.rebooted || view.Rebooted(view.Identity{Incarnation: n.incarnation}, view.Identity{Incarnation: incarnation})
+	n.rebooted = n.rebooted || hasRebooted(n.incarnation, incarnation)
 	if n.needed && n.incarnation != 0 && n.incarnation != incarnation {
 		m.disturbedAt = m.now
 	}
@@ -107,6 +107,11 @@ func (m *Machine) observePresent(n *node, incarnation uint64) {
 	}
 	n.incarnation, n.present = incarnation, true
 	n.forgetAbsence()
+}
+
+// hasRebooted reports whether two incarnations of a node are known to belong to different boots.
+func hasRebooted(before, after uint64) bool {
+	return view.Rebooted(view.Identity{Incarnation: before}, view.Identity{Incarnation: after})
 }
 
 func (m *Machine) describeAbsence(n *node) string {
@@ -122,7 +127,7 @@ func (m *Machine) describeAbsence(n *node) string {
 // lose marks a node as lost. The first reason is kept.
 func (m *Machine) lose(n *node, why string) {
 	if n.loss == "" {
-		n.loss, m.newlyLost = why, append(m.newlyLost, n)
+		n.loss, m.lostAt, m.newlyLost = why, m.now, append(m.newlyLost, n)
 	}
 }
 

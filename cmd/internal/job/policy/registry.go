@@ -14,7 +14,9 @@ type Registry struct {
 	guards   map[string]guardRecord // guards maps the ID of each connected guard to its record.
 	// permitEnds holds the end of each node's last permit. It outlasts the guard's connection.
 	permitEnds []time.Duration
-	mandate    mandate
+	// incarnations holds the Sync.Incarnation of the last request from each node.
+	incarnations []uint64
+	mandate      mandate
 	// deserted is true if a guard has exited without answering a poll, after the end of the mandate. That guard may
 	// have lost the launcher.
 	deserted bool
@@ -27,7 +29,10 @@ type guardRecord struct {
 
 // NewRegistry returns an empty ledger for a job.
 func NewRegistry(c Config) *Registry {
-	return &Registry{timing: c.Timing, plan: c.FirstPlan(), guards: map[string]guardRecord{}, permitEnds: make([]time.Duration, len(c.Nodes))}
+	return &Registry{
+		timing: c.Timing, plan: c.FirstPlan(), guards: map[string]guardRecord{},
+		permitEnds: make([]time.Duration, len(c.Nodes)), incarnations: make([]uint64, len(c.Nodes)),
+	}
 }
 
 // Observe reads a view whose only node is the launcher's. It must precede each call of Answer and Drop, with the same
@@ -42,7 +47,9 @@ func (r *Registry) Observe(v View, now time.Duration) {
 
 // Answer records the request of a guard on a node, and returns the snapshot for that guard.
 func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Ledger {
-	r.guards[guard] = guardRecord{node, s}
+	if r.guards[guard] = (guardRecord{node, s}); node >= 0 {
+		r.incarnations[node] = s.Incarnation
+	}
 	if s.Poll == r.mandate.poll {
 		r.mandate.excuse(guard, r.timing.Term())
 	}
@@ -53,7 +60,7 @@ func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Led
 	}
 	r.pollIfDue(now)
 	snapshot := r.Summary()
-	snapshot.Shortfall = r.timing.Term() - max(r.mandate.end-now, 0)
+	snapshot.Shortfall, snapshot.Unpolled = r.timing.Term()-max(r.mandate.end-now, 0), !r.isInPlan(guard)
 	return snapshot
 }
 
@@ -128,14 +135,14 @@ func (r *Registry) Sync(s Sync, now time.Duration) *Ledger {
 	}
 	guards, running := make([]int, len(r.permitEnds)), make([]int, len(r.permitEnds))
 	for _, g := range r.guards {
-		if g.node < 0 {
+		if g.node < 0 || hasRebooted(g.last.Incarnation, r.incarnations[g.node]) {
 			continue
 		}
 		if guards[g.node]++; !g.last.Stopped || g.last.Restarts != r.plan.Restarts {
 			running[g.node]++
 		}
 	}
-	snapshot := &Ledger{Plan: new(r.plan), Stopping: r.stopping}
+	snapshot := &Ledger{Plan: new(r.plan), Stopping: r.stopping, Incarnations: slices.Clone(r.incarnations)}
 	for i, end := range r.permitEnds {
 		if guards[i] == 0 {
 			snapshot.Unguarded = append(snapshot.Unguarded, i)

@@ -105,20 +105,44 @@ func (m *Machine) awaitPlan() {
 // the guard waits for it, unless a scheduler can requeue the job instead.
 func (m *Machine) awaitLauncher() {
 	switch isLost := m.anyNeeded(isLost); {
-	case isLost && !m.ledger.hasAnswered() && m.Scheduled: // The launcher does not poll a guard that it does not know.
-		m.out.Exit = ExitUnused
-	case isLost && !m.mayReportLoss():
-	case isLost && (m.Scheduled || m.ledger.gone || m.isOverdue()):
+	case isLost && m.Scheduled && m.mayRequeue():
+		if m.mayReportLoss() {
+			m.out.Exit = ExitLost
+		}
+	case isLost && !m.Scheduled && (m.ledger.gone || m.isOverdue()):
 		m.out.Exit = ExitLost
 	case m.ledger.ended || m.isLauncherGone():
 		m.out.Exit = ExitUnused
 	}
 }
 
+// mayRequeue reports whether a guard that has lost its launcher may requeue the job. The launcher's mandate depends on
+// this guard only if the launcher cannot have turned to a plan without it. Any other guard leaves the decision to the
+// scheduler, and asks at growing intervals whether the scheduler has removed the launcher's node.
+func (m *Machine) mayRequeue() bool {
+	l, outer, readAt := &m.ledger, &m.nodes[m.Outer], m.allocation.readAt
+	if l.isPolled && !l.stopping && m.isVouched() || outer.rebooted || outer.removed {
+		return true
+	}
+	if m.reached(readAt + min(max(readAt-m.lostAt, m.Term()), giveUpTime)) {
+		m.hasAllocationSince(m.now)
+	}
+	return false
+}
+
 // mayReportLoss reports whether the wrapper may end with ExitLost. A scheduler then requeues the job, which is a
 // restart too, so the processes on nodes that are cut off must have had time to pause.
 func (m *Machine) mayReportLoss() bool {
-	return !m.Scheduled || m.Role != Guard && m.isSafeToStart(Plan{}) || m.reached(m.since+m.permitFence())
+	return !m.Scheduled || m.Role != Guard && m.isSafeToStart(Plan{}) || m.reached(max(m.since, m.lastPermitTime())+m.permitFence())
+}
+
+// lastPermitTime returns the time after which the ledger grants no further permit for the job. A launcher's mandate is
+// not renewed after a guard has lost it. Other wrappers must record a request to stop, unless they are overdue.
+func (m *Machine) lastPermitTime() time.Duration {
+	if m.Role == Guard {
+		return m.lostAt
+	}
+	return min(m.ledger.requestedAt, m.since+m.permitFence()+giveUpTime)
 }
 
 // isOverdue reports whether the next plan should have been decided long ago. It allows for a second failure.
@@ -201,7 +225,8 @@ func (m *Machine) isSafeToStart(next Plan) bool {
 
 // isFenced reports whether a node's processes can never run again, although the node has not said so.
 func (m *Machine) isFenced(n *node, hasInner bool) bool {
-	if n.rebooted {
+	// A launcher's command can reach a node only after its reboot, and start a guard and ranks there.
+	if hasNewGuard := n.guardIncarnation != 0 && !hasRebooted(n.guardIncarnation, n.incarnation); n.rebooted && !hasNewGuard && !n.permitted {
 		return true
 	}
 	// The node may have returned, and read the ledger just before the request to stop. A view shows that within skew.

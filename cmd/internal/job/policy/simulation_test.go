@@ -11,7 +11,10 @@ import (
 	"time"
 )
 
-var seeds = flag.Uint64("seeds", 200, "the number of simulated jobs for each test and role")
+var (
+	seeds     = flag.Uint64("seeds", 200, "the number of simulated jobs for each test and role")
+	firstSeed = flag.Uint64("from", 0, "the first seed of the tests that run with a launcher and with peers")
+)
 
 // simulate runs a scenario for many seeds, with a launcher and with peers. Every run checks that each restart has one
 // list, and that two copies of the job never run simultaneously.
@@ -19,12 +22,8 @@ func simulate(t *testing.T, scenario func(w *world) error, options ...func(*worl
 	for name, role := range map[string]Role{"launcher": Launcher, "peers": Peer} {
 		t.Run(name, func(t *testing.T) {
 			restarts, pauses, requeues := 0, 0, 0
-			for seed := range *seeds {
-				w := newWorld(seed, role, options...)
-				w.runFor(time.Second)
-				if err := scenario(w); err != nil || w.err != nil {
-					t.Fatalf("seed %d, grace %v: %v\n%s", seed, w.Grace, cmp.Or(w.err, err), strings.Join(w.log, "\n"))
-				}
+			for i := range *seeds {
+				w := play(t, *firstSeed+i, role, scenario, options...)
 				restarts, pauses = restarts+len(w.lists)-1, pauses+w.pauses
 				if w.isRequeued {
 					requeues++
@@ -33,6 +32,16 @@ func simulate(t *testing.T, scenario func(w *world) error, options ...func(*worl
 			t.Logf("%d restarts, %d pauses, %d requeues", restarts, pauses, requeues)
 		})
 	}
+}
+
+// play runs a scenario for one seed, and returns the world at its end.
+func play(t *testing.T, seed uint64, role Role, scenario func(w *world) error, options ...func(*world)) *world {
+	w := newWorld(seed, role, options...)
+	w.runFor(time.Second)
+	if err := scenario(w); err != nil || w.err != nil {
+		t.Fatalf("seed %d, grace %v: %v\n%s", seed, w.Grace, cmp.Or(w.err, err), strings.Join(w.log, "\n"))
+	}
+	return w
 }
 
 // nearDeadline returns a duration that is close to one of the wrappers' deadlines.
@@ -45,6 +54,13 @@ func TestRandomFaultsNeverStartTwoCopies(t *testing.T) { simulate(t, injectRando
 
 func TestRandomFaultsNeverRequeueBesideOldCopy(t *testing.T) {
 	simulate(t, injectRandomFaults, withScheduler)
+}
+
+func TestSeedsThatOnceFailedRunOneCopy(t *testing.T) {
+	play(t, 11505, Launcher, injectRandomFaults)
+	for _, seed := range []uint64{1088, 1281, 2558, 4570, 9393, 16320, 17053, 20200, 21017, 21189, 24913, 26100, 29527, 30729, 32887, 33427} {
+		play(t, seed, Launcher, injectRandomFaults, withScheduler)
+	}
 }
 
 // TestCutOffLauncherHostPausesBeforeRequeue cuts off the first host, alone or with a second one. The hosts return after
@@ -191,6 +207,23 @@ func TestNodeWithPermitIsFenced(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// TestRanksStartedAfterRebootEndBeforeRestart reboots a host before the launcher's command has reached it. The reboot
+// ends the plan, but does not end the ranks that start afterwards.
+func TestRanksStartedAfterRebootEndBeforeRestart(t *testing.T) {
+	for seed := range *seeds / 4 {
+		w := newWorld(seed, Launcher, func(w *world) { w.Grace = 2 * time.Second })
+		w.runUntil(func() bool { return len(w.lists) == 1 })
+		w.reboot(1, 0)
+		w.quarantine(1, w.upTo(time.Second))
+		w.runUntil(func() bool { return !w.hosts[1].down })
+		w.hosts[0].behindUntil = w.now + w.upTo(time.Second)
+		w.runUntil(w.hasRestarted)
+		if w.runFor(termTime); w.err != nil {
+			t.Fatalf("seed %d: %v\n%s", seed, w.err, strings.Join(w.log, "\n"))
+		}
+	}
 }
 
 // TestJobRestartsWhenLauncherReturns cuts the launcher off until its guards have ended their ranks.

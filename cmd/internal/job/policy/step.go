@@ -111,6 +111,8 @@ type Sync struct {
 	// Permit records that the wrapper may run its processes without a lease. If it is false, the record is removed.
 	Permit bool `json:"permit,omitempty"`
 	Poll   int  `json:"poll,omitempty"` // Poll answers the launcher's poll with that number.
+	// Incarnation is the incarnation of a guard's node. It is 0 in other roles, and if the guard has had no view.
+	Incarnation uint64 `json:"incarnation,omitempty"`
 	// Proposal is stored unless a peer has stored a plan with the same number. A launcher can replace its own plan.
 	Proposal *Plan `json:"-"`
 }
@@ -126,6 +128,8 @@ type Ledger struct {
 	Gone     bool  `json:"-"`                  // Gone is true if the launcher's host refused the connection.
 	// Poll is the number of the launcher's last poll, which each guard must answer with a Sync.
 	Poll int `json:"poll,omitempty"`
+	// Unpolled is true in the answer to a guard that the launcher's polls skip, because the plan does not use its node.
+	Unpolled bool `json:"unpolled,omitempty"`
 	// Shortfall is the time by which a permit is shorter than Term, because the launcher's mandate ends earlier. If it
 	// equals Term, the snapshot does not confirm the plan at all.
 	Shortfall time.Duration `json:"shortfall_ns,omitempty"`
@@ -136,6 +140,8 @@ type Ledger struct {
 	// Unfenced lists the nodes whose peers watch nothing, and therefore do not pause when they are cut off.
 	Unfenced []int `json:"-"`
 	Missing  []int `json:"-"` // Missing lists the nodes whose peers have not joined the ledger.
+	// Incarnations holds the Sync.Incarnation of the last request from each node, in the ledger of a launcher.
+	Incarnations []uint64 `json:"-"`
 }
 
 // Process is the state of the command that was started last.

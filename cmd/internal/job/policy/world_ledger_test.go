@@ -30,7 +30,8 @@ func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
 	case w.isPrivate && x.host == 1:
 		w.deliver(x, readAt, &Ledger{Missing: []int{0}})
 	default: // The file system hangs while the host is cut off, and its reply can be late.
-		w.when(func() bool { return x.gone || w.isConnected(x.host) }, func() { w.useDirectory(x, readAt, s) })
+		isServed := func() bool { return x.gone || w.isConnected(x.host) && w.now >= w.hosts[x.host].directoryHangsUntil }
+		w.when(isServed, func() { w.useDirectory(x, readAt, s) })
 	}
 }
 

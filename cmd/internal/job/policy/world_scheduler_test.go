@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -11,6 +12,7 @@ import (
 type scheduler struct {
 	isRequeued  bool
 	hasRunAgain bool
+	removed     []int                 // removed lists the hosts that the scheduler has taken from the job.
 	reachedAt   map[int]time.Duration // reachedAt holds the last time at which each host was connected.
 }
 
@@ -30,8 +32,10 @@ func (w *world) requeue(host int) {
 func (w *world) readAllocation(x *wrapper, askedAt time.Duration) {
 	w.after(w.upTo(3*tick), func() {
 		x.in.Allocation = &Allocation{AskedAt: askedAt}
-		for i := 0; w.isRequeued && w.isConnected(x.host) && i < len(w.hosts); i++ {
-			x.in.Allocation.Removed = append(x.in.Allocation.Removed, i)
+		for i := range x.Nodes {
+			if w.isConnected(x.host) && (w.isRequeued || slices.Contains(w.removed, x.hostOf(i))) {
+				x.in.Allocation.Removed = append(x.in.Allocation.Removed, i)
+			}
 		}
 		w.wakeSoon(x)
 	})
