@@ -17,8 +17,8 @@ type Registry struct {
 	// incarnations holds the Sync.Incarnation of the last request from each node.
 	incarnations []uint64
 	mandate      mandate
-	// deserted is true if a guard has exited without answering a poll, after the end of the mandate. That guard may
-	// have lost the launcher.
+	// deserted is true if a guard of the plan has exited after the end of the mandate. That guard may have lost the
+	// launcher.
 	deserted bool
 }
 
@@ -116,7 +116,7 @@ func (r *Registry) Summary() Ledger {
 
 // Drop forgets a guard that has exited.
 func (r *Registry) Drop(guard string, now time.Duration) {
-	r.deserted = r.deserted || r.mandate.awaited[guard] && now >= r.mandate.end
+	r.deserted = r.deserted || r.isInPlan(guard) && now >= r.mandate.end
 	r.mandate.excuse(guard, r.timing.Term())
 	delete(r.guards, guard)
 }

@@ -68,7 +68,7 @@ func TestPeerRecordsStopBeforeRequeue(t *testing.T) {
 	playRole(t, Peer, 0, func(w *world) error {
 		d := 4*w.permitFence() + termTime
 		for _, h := range w.hosts[1:] {
-			h.directoryHangsUntil = w.now + d + time.Second
+			h.ledgerHangsUntil = w.now + d + time.Second
 		}
 		w.cut(0, d)
 		w.runFor(d + time.Second)
@@ -81,11 +81,23 @@ func TestPeerRecordsStopBeforeRequeue(t *testing.T) {
 func TestPeerRequeuesWithoutDirectoryInTheEnd(t *testing.T) {
 	play(t, 1, Peer, func(w *world) error {
 		for _, h := range w.hosts {
-			h.directoryHangsUntil = never
+			h.ledgerHangsUntil = never
 		}
 		w.crash(0)
 		w.runFor(giveUpTime)
 		w.runUntil(func() bool { return w.hasRunAgain })
 		return nil
 	}, withScheduler)
+}
+
+// TestLauncherThatStartedNoPollNoticesRequeue keeps the guard on the launcher's host from asking until that host has
+// returned. The scheduler has ended all other guards by then, so a poll would find none that has lost the launcher.
+func TestLauncherThatStartedNoPollNoticesRequeue(t *testing.T) {
+	playRole(t, Launcher, 0, func(w *world) error {
+		d := 3*w.permitFence() + termTime
+		w.cut(0, d)
+		w.hosts[0].ledgerHangsUntil = w.now + d + 10*tick
+		w.runFor(d + w.permitFence())
+		return nil
+	})
 }

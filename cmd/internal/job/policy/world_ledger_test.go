@@ -30,7 +30,7 @@ func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
 	case w.isPrivate && x.host == 1:
 		w.deliver(x, readAt, &Ledger{Missing: []int{0}})
 	default: // The file system hangs while the host is cut off, and its reply can be late.
-		isServed := func() bool { return x.gone || w.isConnected(x.host) && w.now >= w.hosts[x.host].directoryHangsUntil }
+		isServed := func() bool { return x.gone || w.isConnected(x.host) && w.now >= w.hosts[x.host].ledgerHangsUntil }
 		w.when(isServed, func() { w.useDirectory(x, readAt, s) })
 	}
 }
@@ -48,7 +48,7 @@ func (w *world) deliverLater(x *wrapper, readAt time.Duration, snapshot Ledger) 
 }
 
 func (w *world) reachesLauncher(x *wrapper) bool {
-	return !w.hosts[0].down && w.reaches(x.host, 0) && !w.isSuspended(0)
+	return !w.hosts[0].down && w.reaches(x.host, 0) && !w.isSuspended(0) && w.now >= w.hosts[x.host].ledgerHangsUntil
 }
 
 func (w *world) askLauncher(x *wrapper, readAt time.Duration, s Sync) {

@@ -53,8 +53,8 @@ type host struct {
 	view        View
 	behindUntil time.Duration // Until then, the host does not get new views, as with a stuck daemon.
 	barredUntil time.Duration // Until then, the host is in quarantine.
-	// Until directoryHangsUntil, the host's requests to the directory of peers get no answer.
-	directoryHangsUntil time.Duration
+	// Until ledgerHangsUntil, the host reaches neither the directory of peers nor the launcher.
+	ledgerHangsUntil time.Duration
 	// suspendedUntil is the end of a suspension of the host's wrappers and processes.
 	suspendedUntil time.Duration
 }
