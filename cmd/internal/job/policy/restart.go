@@ -226,7 +226,9 @@ func (m *Machine) isSafeToStart(next Plan) bool {
 // isFenced reports whether a node's processes can never run again, although the node has not said so.
 func (m *Machine) isFenced(n *node, hasInner bool) bool {
 	// A launcher's command can reach a node only after its reboot, and start a guard and ranks there.
-	if hasNewGuard := n.guardIncarnation != 0 && !hasRebooted(n.guardIncarnation, n.incarnation); n.rebooted && !hasNewGuard && !n.permitted {
+	hasNewGuard := n.guardIncarnation != 0 && !hasRebooted(n.guardIncarnation, n.incarnation)
+	// A permit expires, but a peer's record of it outlasts the reboot.
+	if n.rebooted && !hasNewGuard && (!n.permitted || m.reached(m.ledger.requestedAt+m.permitFence())) {
 		return true
 	}
 	// The node may have returned, and read the ledger just before the request to stop. A view shows that within skew.

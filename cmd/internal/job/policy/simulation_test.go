@@ -226,6 +226,21 @@ func TestRanksStartedAfterRebootEndBeforeRestart(t *testing.T) {
 	}
 }
 
+// TestRebootOfNodeWithPermitRestartsJob reboots a host that runs without a lease. A peer's record of its permit outlasts
+// the reboot.
+func TestRebootOfNodeWithPermitRestartsJob(t *testing.T) {
+	simulate(t, func(w *world) error {
+		d := w.Grace + time.Second
+		w.quarantine(1, d)
+		w.runFor(d - tick)
+		w.reboot(1, 0)
+		if w.runFor(2*w.permitFence() + 2*time.Second); !w.hasRestarted() {
+			return errors.New("the job has not restarted")
+		}
+		return nil
+	})
+}
+
 // TestJobRestartsWhenLauncherReturns cuts the launcher off until its guards have ended their ranks.
 func TestJobRestartsWhenLauncherReturns(t *testing.T) {
 	for seed := range *seeds / 10 {
