@@ -118,9 +118,11 @@ func (m *Machine) reportMissingPeers() {
 }
 
 // isLauncherGone reports whether a guard's launcher has exited on a host that still runs. If the host may have failed,
-// the guard waits until it is lost, because the scheduler must then requeue the job.
+// the guard waits until it is lost, because the scheduler must then requeue the job. A lost host counts as failed until
+// it is in a view again.
 func (m *Machine) isLauncherGone() bool {
-	return m.ledger.gone && !m.isInDoubt(&m.nodes[m.Outer])
+	outer := &m.nodes[m.Outer]
+	return m.ledger.gone && !m.isInDoubt(outer) && (outer.present || !isLost(outer))
 }
 
 // syncLedger requests a Sync if one is due.

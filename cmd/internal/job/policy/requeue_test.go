@@ -62,6 +62,20 @@ func TestLauncherLostDuringRestartIsLeftToScheduler(t *testing.T) {
 	})
 }
 
+// TestGuardOutlastsRefusalByLostHost crashes the launcher's host into a crash kernel, which refuses connections. The
+// cluster then changes its leader while the guards wait to requeue the job.
+func TestGuardOutlastsRefusalByLostHost(t *testing.T) {
+	playRole(t, Launcher, 1, func(w *world) error {
+		w.crash(0)
+		w.runUntil(func() bool { return !slices.ContainsFunc(w.wrappers, func(x *wrapper) bool { return x.alive }) })
+		w.quarantine(0, time.Hour)
+		w.hosts[0].down, w.hosts[0].deaf = false, true
+		w.stall(w.Recovery())
+		w.runUntil(func() bool { return w.hasRunAgain })
+		return nil
+	})
+}
+
 // TestPeerRecordsStopBeforeRequeue lets the directory hang for all peers except one that is cut off. That peer would
 // continue after its return if the others had requeued the job without a record.
 func TestPeerRecordsStopBeforeRequeue(t *testing.T) {
