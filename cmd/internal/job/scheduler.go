@@ -25,6 +25,11 @@ const (
 	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
 	// that succeeds ends the others.
 	requeueSpread = 5 * time.Second
+	// slurmAnswerTimeout limits how long a launcher waits for Slurm before a requeue. It is twice the default time after
+	// which Slurm sets a silent host DOWN, and the guards then requeue the job.
+	slurmAnswerTimeout = 10 * time.Minute
+	// slurmRetryTime is the time between two questions during that wait.
+	slurmRetryTime = 2 * time.Second
 )
 
 // slurmGuards keeps a guard on each node of a launcher's job, in steps of their own. Its methods accept a nil receiver.
@@ -134,7 +139,8 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	if len(c.Nodes) == 1 {
 		return
 	}
-	c.Removed = slices.Sorted(slices.Values(s.readAllocation(ctx).Removed))
+	allocation := s.readAllocation(ctx)
+	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(allocation.Removed)), allocation.Vital != nil
 	var names []string
 	for _, i := range c.Removed {
 		names = append(names, s.slurmNames[i])
@@ -166,6 +172,8 @@ func (s *setup) requeue() {
 	}
 	if s.config.Role != policy.Launcher {
 		time.Sleep(requeueDelay(s.config.Self))
+	} else if s.hasBatchHost && !s.awaitSlurm() {
+		return
 	}
 	ctx := context.Background()
 	isScriptLost, sequel := s.isBatchHostMissing(ctx), s.slurm.SequelOf(ctx, s.Command[0], CodeLost)
@@ -185,6 +193,24 @@ func (s *setup) requeue() {
 		case <-time.After(jobEndTimeout):
 		}
 	}
+}
+
+// awaitSlurm reports whether Slurm answers before slurmAnswerTimeout or SIGTERM. A launcher that is cut off must not let
+// its script end, because the guards leave the requeue to a launcher that has asked them to stop. Other wrappers must not
+// wait, because the job can restart without them in the meantime.
+func (s *setup) awaitSlurm() bool {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, slurmAnswerTimeout)
+	defer cancel()
+	_, err := s.slurm.Status(ctx)
+	if err != nil {
+		s.log.printf("warning: requeue the job: %v; trying again for up to %v", err, slurmAnswerTimeout)
+	}
+	for err != nil && sleep(ctx, slurmRetryTime) {
+		_, err = s.slurm.Status(ctx)
+	}
+	return err == nil
 }
 
 // isInCharge reports whether the wrapper restarts a launcher's line on the whole allocation. The job then has --no-kill

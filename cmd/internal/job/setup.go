@@ -39,6 +39,7 @@ type setup struct {
 	guardsHoldCPUs bool
 
 	hasDefaultDir bool // hasDefaultDir is true if the wrapper has chosen Dir itself.
+	hasBatchHost  bool // hasBatchHost is true if Slurm has named the host of a batch script at a launcher's start.
 
 	directory *directory // directory is nil unless the wrapper is a peer.
 	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.

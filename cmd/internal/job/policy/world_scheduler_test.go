@@ -21,12 +21,14 @@ func withScheduler(w *world) {
 	w.Scheduled, w.Restarts, w.reachedAt = true, w.rand.IntN(3), map[int]time.Duration{}
 }
 
-// requeue carries out the request of a wrapper on the given host.
-func (w *world) requeue(host int) {
-	if w.isConnected(host) && !w.isRequeued {
-		w.logf("n%d requeues the job", host)
-		w.isRequeued = true
-	}
+// requeue carries out the request of a wrapper. Only a launcher waits until it reaches the scheduler.
+func (w *world) requeue(x *wrapper) {
+	w.when(func() bool { return x.Role != Launcher || w.hosts[x.host].down || w.isConnected(x.host) }, func() {
+		if w.isConnected(x.host) && !w.isRequeued {
+			w.logf("n%d requeues the job", x.host)
+			w.isRequeued = true
+		}
+	})
 }
 
 func (w *world) readAllocation(x *wrapper, askedAt time.Duration) {

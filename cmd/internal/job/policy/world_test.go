@@ -314,7 +314,7 @@ func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	if out.Exit != Continue {
 		w.logf("n%d, role %d: exit %d", x.host, x.Role, out.Exit)
 		if w.exit(x); out.Exit == ExitLost && x.Scheduled {
-			w.requeue(x.host)
+			w.requeue(x)
 		}
 		return
 	}
