@@ -54,7 +54,8 @@ func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Led
 		r.mandate.excuse(guard, r.timing.Term())
 	}
 	if s.Restarts == r.plan.Restarts {
-		if r.stopping = r.stopping || s.Stopping || r.deserted; s.Permit && !r.stopping && node >= 0 {
+		mayStop := node < 0 || r.isInPlan(guard) // A guard outside the plan has no ranks, and does not requeue on its own.
+		if r.stopping = r.stopping || s.Stopping && mayStop || r.deserted; s.Permit && !r.stopping && node >= 0 {
 			r.permitEnds[node] = now + withDrift(r.timing.Term()) + signalMargin
 		}
 	}

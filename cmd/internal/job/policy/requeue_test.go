@@ -27,6 +27,7 @@ func (w *world) hasRestarted() bool { return len(w.lists) > 1 }
 
 // TestGuardOfDroppedNodeDoesNotRequeue restarts the job on the first two hosts, and then cuts both off. Polls keep the
 // job running. The other hosts return before or after the cut, so their guards may or may not know the new plan.
+// Those guards must not end the job when the cut ends either.
 func TestGuardOfDroppedNodeDoesNotRequeue(t *testing.T) {
 	playRole(t, Launcher, 1, func(w *world) error {
 		for i := 2; i < len(w.hosts); i++ {
@@ -37,8 +38,9 @@ func TestGuardOfDroppedNodeDoesNotRequeue(t *testing.T) {
 			h.cutUntil = w.now + w.upTo(2*time.Second)
 		}
 		w.runFor(time.Second)
-		w.split(2, time.Hour)
-		if w.runFor(4*w.permitFence() + time.Second); w.isRequeued || !slices.Equal(w.running(), []int{0, 1}) {
+		d := 4*w.permitFence() + time.Second
+		w.split(2, d)
+		if w.runFor(d + w.permitFence() + termTime); w.isRequeued || !slices.Equal(w.running(), []int{0, 1}) {
 			return errors.New("the job was harmed")
 		}
 		return nil
