@@ -195,9 +195,9 @@ func (s *setup) requeue() {
 	}
 }
 
-// awaitSlurm reports whether Slurm answers before slurmAnswerTimeout or SIGTERM. A launcher that is cut off must not let
-// its script end, because the guards leave the requeue to a launcher that has asked them to stop. Other wrappers must not
-// wait, because the job can restart without them in the meantime.
+// awaitSlurm reports whether Slurm answers before slurmAnswerTimeout or SIGTERM. A launcher that is cut off must not
+// let its script end, because the guards leave the requeue to a launcher that has asked them to stop. Other wrappers
+// must not wait, because the job can restart without them in the meantime.
 func (s *setup) awaitSlurm() bool {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()

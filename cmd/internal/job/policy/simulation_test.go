@@ -226,8 +226,8 @@ func TestRanksStartedAfterRebootEndBeforeRestart(t *testing.T) {
 	}
 }
 
-// TestRebootOfNodeWithPermitRestartsJob reboots a host that runs without a lease. A peer's record of its permit outlasts
-// the reboot.
+// TestRebootOfNodeWithPermitRestartsJob reboots a host that runs without a lease. A peer's record of its permit
+// outlasts the reboot.
 func TestRebootOfNodeWithPermitRestartsJob(t *testing.T) {
 	simulate(t, func(w *world) error {
 		d := w.Grace + time.Second
