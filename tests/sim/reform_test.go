@@ -119,3 +119,55 @@ func TestRestartKeepsGenerationsOfGroups(t *testing.T) {
 		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
 	}
 }
+
+// TestRemovedNodeDoesNotReformItsGroup reconnects a removed node as its group loses its quorum. That node is already
+// asking the root, whereas the survivors begin later. If it asks last instead, it reports the ballot that its own
+// candidacy has raised, as the released daemons do.
+func TestRemovedNodeDoesNotReformItsGroup(t *testing.T) {
+	t.Run("asks first", func(t *testing.T) { reformBesideRemovedNode(t, false, false) })
+	t.Run("asks last", func(t *testing.T) { reformBesideRemovedNode(t, true, false) })
+	t.Run("released daemon", func(t *testing.T) { reformBesideRemovedNode(t, true, true) })
+}
+
+func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
+	s, g := startWithLargeGroup(t, 1, false)
+	leader, root := s.leaderOf(0, 3), s.leaderOf(1, 0)
+	rest := without(g, leader)
+	old, rest := rest[0], rest[1:]
+	s.partition(old)
+	s.agree(s.except(old), time.Minute)
+	s.Run(5 * time.Second)
+	var delayed []control.Envelope
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		for i := range out.Messages {
+			m := &out.Messages[i].Message
+			if released && h == old && m.Kind == control.MessageJoin && m.Level == 0 && m.Standing != nil && m.Standing.Ballot != 0 {
+				m.Standing.Ballot = h.reg.Promised
+			}
+		}
+		if h == old && asksLast {
+			delayed, out.Messages = append(delayed, out.Messages...), nil
+		}
+		if m := in.Message; asksLast && h == root && m != nil && m.Kind == control.MessageJoin && m.Level == 0 {
+			asksLast = false
+			s.After(s.Interval, func() {
+				for i := range delayed {
+					old.SendMessage(&delayed[i])
+				}
+			})
+		}
+	}
+	removed, dead := old.reg.Incarnation, []*host{leader, rest[0], rest[1], rest[2]}
+	each(dead, (*host).powerOff)
+	s.Run(s.intervals(2))
+	s.partition()
+	for _, h := range rest {
+		s.cutBoth(old, h)
+	}
+	s.within(time.Minute, func() bool { return max(old.reg.Promised, rest[3].reg.Promised, rest[4].reg.Promised).Generation() > 1 })
+	s.partition()
+	s.agree(s.except(dead...), time.Minute)
+	if old.reg.Incarnation == removed {
+		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
+	}
+}

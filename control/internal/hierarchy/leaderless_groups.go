@@ -101,6 +101,9 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 // add records the sender of m as waiting for a group.
 func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, group uint16) {
 	o := leaderlessNode{level: level, group: group, peer: m.From, standing: *m.Standing, request: m, since: h.now, at: h.now}
+	if level == 0 && o.isRemoved(h) { // It must not form the group in place of the real survivors (G4).
+		o.standing.Ballot, o.tried = 0, true
+	}
 	i, known := slices.BinarySearchFunc(l.list, o, leaderlessNode.compare)
 	if known {
 		o.since = l.list[i].since
@@ -109,6 +112,17 @@ func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, gr
 		l.list = slices.Insert(l.list, i, o)
 		h.wakeAt(h.now.Add(h.cfg.JoinWindow))
 	}
+}
+
+// isRemoved reports whether the last state that the group has reported shows that the node's register is obsolete.
+func (ln *leaderlessNode) isRemoved(h *hostState) bool {
+	_, slot := rules.Parent(ln.group)
+	s, g := &ln.standing, h.children[1].States[slot]
+	if s.Ballot == 0 || g == nil || cmp.Or(cmp.Compare(s.Ballot.Generation(), g.Generation), cmp.Compare(s.Seq, g.Seq)) > 0 {
+		return false
+	}
+	m := g.Member(s.Slot)
+	return m == nil || m.Incarnation != ln.peer.Incarnation
 }
 
 func (ln leaderlessNode) compare(p leaderlessNode) int {
