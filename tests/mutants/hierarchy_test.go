@@ -263,8 +263,23 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
-		patches: []patch{{"internal/hierarchy/unheard_leader.go", " && !h.now.Before(h.keepsRoleUntil)", ""}},
+		patches: []patch{{"internal/leader/transfer.go", "l.inherited && hasVolunteered(n)", "false"}},
 		check:   "sim TestUnheardGroupIsRemoved", breaks: "stays in the view",
+	},
+	{
+		name:    "a preferred node that the root does not hear gets the leadership back",
+		patches: []patch{{"internal/leader/transfer.go", " || hasVolunteered(n) {", " {"}},
+		check:   "sim TestPreferredLeaderWithoutRouteStaysReplaced", breaks: "had no valid view",
+	},
+	{
+		name:    "a leader that missed its group's removal asks only the root directly",
+		patches: []patch{{"internal/hierarchy/forwarding.go", "return n != nil && h.now", "return n != nil && n.Register().State != rules.RegisterMember && h.now"}},
+		check:   "sim TestGroupReturnsUnderLeaderWithoutRoute", breaks: "has no valid view",
+	},
+	{
+		name:    "the root appoints a node that it knows to have been removed",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "level == 0 && o.isRemoved(h)", "false"}},
+		check:   "sim TestRemovedNodeDoesNotReformItsGroup", breaks: "G4",
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",

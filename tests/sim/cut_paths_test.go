@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -68,37 +67,6 @@ func TestGroupSurvivesSuccessorWithoutPathToRoot(t *testing.T) {
 	s.Run(30 * time.Second)
 	s.expectNoLiveRemoved("")
 	s.agree(s.except(leader), time.Second)
-}
-
-// TestLeaderWithoutRouteTransfersLeadership cuts a group's leader and its first successor off from the other groups. A
-// third member must take over, and no node may be removed.
-func TestLeaderWithoutRouteTransfersLeadership(t *testing.T) {
-	for seed := range uint64(5) {
-		s, _, group := startWithFarGroup(t, seed+1)
-		cut := s.hostsIn(group)[:2]
-		if !slices.Contains(cut, s.leaderOf(0, group)) {
-			t.Fatalf("seed %d: %s leads", seed+1, s.leaderOf(0, group).name)
-		}
-		each(cut, s.cutFromOtherGroups)
-		s.Run(8 * time.Second)
-		s.agree(s.hosts, time.Second)
-		s.Run(time.Minute)
-		s.expectNoLiveRemoved("")
-	}
-}
-
-// TestUnheardGroupIsRemoved drops all frames that a group sends to the others, but no messages, as a firewall may. No
-// successor can help. The leadership must not keep moving, because the root would wait for each new leader.
-func TestUnheardGroupIsRemoved(t *testing.T) {
-	s, root, group := startWithFarGroup(t, 1)
-	for _, h := range s.hostsIn(group) {
-		for _, other := range s.except(s.hostsIn(group)...) {
-			s.net.link(0, h.id, other.id).loss = 1
-		}
-	}
-	if !s.within(20*time.Second, func() bool { return root.daemon.view.Group(group) == nil }) {
-		t.Error("the group stays in the view")
-	}
 }
 
 // TestDetourIsRememberedInLargeCluster is TestGroupCutOffFromRootGetsEpochs with 64 and with 72 nodes.

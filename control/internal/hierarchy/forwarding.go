@@ -60,11 +60,11 @@ func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
 	return n.AddressAt(memberAt(n.Leader().Proposal().New, turn/2))
 }
 
-// awaitsSlot reports whether the leader above has not answered this host's requests for its group's slot.
+// awaitsSlot reports whether the leader above has not answered this host's requests for its group's slot. A host that
+// has missed its removal still holds the slot's register, and must be told so.
 func (h *hostState) awaitsSlot() bool {
 	n := h.nodes[rules.LeaderAt(1)]
-	return n != nil && n.Register().State != rules.RegisterMember &&
-		h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.GroupSlotRetryInterval
+	return n != nil && h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.GroupSlotRetryInterval
 }
 
 // RouteForward passes a message on to its destination, or queues it if that is this host. A message takes only one

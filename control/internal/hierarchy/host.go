@@ -28,8 +28,6 @@ type Host struct {
 	resendAt    rules.Time // resendAt is when re-form requests and invitations may be sent again.
 	prober      groupProber
 	witness     witnessCheck
-	// keepsRoleUntil is the time before which this host, as its group's leader, ignores MessageUnheard.
-	keepsRoleUntil rules.Time
 
 	// groupVersion is the lowest protocol version in the group that this host leads, or its own if it leads none.
 	groupVersion rules.Version

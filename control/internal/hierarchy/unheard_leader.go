@@ -23,21 +23,3 @@ func (p *groupProbe) reportUnheard(h *hostState, n *node.Handle, slot uint16, ad
 		}
 	}
 }
-
-// RouteUnheard passes the root's notice on to the leader that it names. On that host it selects the leader, unless the
-// host has a lease from above again.
-//
-// If the root does not hear the successor either, the fault is not that of one host. The successor then keeps the role
-// until the root has had time to remove the group.
-func (h *Host) RouteUnheard(m *protocol.Message) protocol.PlaceSet {
-	n, reg := h.nodes[0], &h.in.Registers[0]
-	switch {
-	case !h.isOwnGroup(m) || m.Instance != reg.Instance || m.Name != n.NameOf(reg.Leader()):
-	case m.Name != h.cfg.Self.Name:
-		h.keepsRoleUntil = h.now.Add(2 * protocol.GroupElectionTimeout)
-		h.sendMessage(n.AddressAt(reg.Leader()), 0, m.Group, *m)
-	case !h.in.Registers[rules.LeaderAt(1)].Valid(h.now) && !h.now.Before(h.keepsRoleUntil):
-		return h.nodeAt(0)
-	}
-	return 0
-}

@@ -130,7 +130,13 @@ func (l *Leader) OfferLeadership(n *member.State) {
 }
 
 // OfferLeadershipTo asks a member to take over, because the root reaches that member and not this leader.
+//
+// If this leader was given the role for the same reason and never got a lease from above, the fault is not that of one
+// host. It then keeps the role, because the root would wait for each new leader and never remove the group.
 func (l *Leader) OfferLeadershipTo(n *member.State, p *rules.Peer) {
+	if l.inherited && hasVolunteered(n) && n.Upper.LeaseUntil == 0 {
+		return
+	}
 	if entry := l.proposer.roster.Held(p); entry != nil {
 		l.offer(n, l.reachableVoters(n).And(rules.Of(entry.Slot)), "the cluster leader gets no replies from this node")
 	}
@@ -172,16 +178,23 @@ func (p *proposer) askToLead(n *member.State, of rules.Bitmap) (successor uint16
 
 // A leader yields to a member that the operator prefers. A change of leader interrupts all leases for a few intervals,
 // so the successor must have been healthy for yieldAfter. In case the successor cannot keep the leadership, a node
-// yields at most once per yieldInterval.
+// yields at most once per yieldInterval. A node that has replaced a leader which the root did not hear waits for
+// unheardPause, because it cannot see whether that fault has been repaired.
 const (
 	yieldAfter    = 10 * time.Second
 	yieldInterval = time.Minute
+	unheardPause  = time.Hour
 )
+
+// hasVolunteered reports whether the node has recently offered to replace a leader that the root did not hear.
+func hasVolunteered(n *member.State) bool {
+	return n.VolunteeredAt != 0 && n.Now.Since(n.VolunteeredAt) < unheardPause
+}
 
 // shouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
 // other change is in progress.
 func (l *Leader) shouldYield(n *member.State) bool {
-	if n.Cfg.Preferences == nil {
+	if n.Cfg.Preferences == nil || hasVolunteered(n) {
 		return false
 	}
 	healthy := l.preferredMembers(n)

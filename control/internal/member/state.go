@@ -61,6 +61,8 @@ type State struct {
 
 	// YieldedAt is when the node last transferred leadership to a preferred node, or zero if it never did.
 	YieldedAt rules.Time
+	// VolunteeredAt is when this node last offered to replace a leader that the root does not hear, or 0 if it never did.
+	VolunteeredAt rules.Time
 
 	Briefing
 

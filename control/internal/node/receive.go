@@ -38,9 +38,15 @@ func (n *Node) HandleInvite(m *protocol.Message) {
 	n.Joiner.Hint(n.State, m.From.RPC)
 }
 
-// HandleUnheard offers the leadership to the member that has passed the root's notice on.
+// HandleUnheard passes the root's notice on to the leader that it names. That leader offers its role to the member that
+// did so, unless the group has a valid lease again.
 func (n *Node) HandleUnheard(m *protocol.Message) {
-	if n.Role == member.Leader {
+	switch leader := n.Reg.Leader(); {
+	case n.Upper == nil || m.Instance != n.Reg.Instance || m.Name != n.NameOf(leader):
+	case m.Name != n.Cfg.Self.Name:
+		n.VolunteeredAt = n.Now
+		n.SendMessage(n.AddressAt(leader), *m)
+	case n.Role == member.Leader && !n.Reg.Valid(n.Now):
 		n.Leader.OfferLeadershipTo(n.State, &m.From)
 	}
 }

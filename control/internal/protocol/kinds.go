@@ -170,7 +170,7 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 		row = KindInfo{Route: Router.RouteForward, needs: needsForward, NeedsHierarchy: true, Since: rules.VersionLeavers}
 	case MessageUnheard:
 		row = KindInfo{
-			Route: Router.RouteUnheard, Receive: Receiver.HandleUnheard, needs: needsName,
+			Route: Router.RouteToVoter, Receive: Receiver.HandleUnheard, needs: needsName,
 			NeedsHierarchy: true, Since: rules.VersionLeavers,
 		}
 	}
@@ -198,7 +198,6 @@ type Router interface {
 	RouteVMOutcome(*Message) PlaceSet
 	RouteLeavers(*Message) PlaceSet
 	RouteForward(*Message) PlaceSet
-	RouteUnheard(*Message) PlaceSet
 }
 
 // Receiver is implemented by a node. Each method handles one kind of message.
