@@ -263,7 +263,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
-		patches: []patch{{"internal/leader/transfer.go", "l.inherited && hasVolunteered(n)", "false"}},
+		patches: []patch{{"internal/leader/transfer.go", "hasVolunteered(n) && l.inherited", "false"}},
 		check:   "sim TestUnheardGroupIsRemoved", breaks: "stays in the view",
 	},
 	{

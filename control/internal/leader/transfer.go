@@ -134,7 +134,7 @@ func (l *Leader) OfferLeadership(n *member.State) {
 // If this leader was given the role for the same reason and never got a lease from above, the fault is not that of one
 // host. It then keeps the role, because the root would wait for each new leader and never remove the group.
 func (l *Leader) OfferLeadershipTo(n *member.State, p *rules.Peer) {
-	if l.inherited && hasVolunteered(n) && n.Upper.LeaseUntil == 0 {
+	if hasVolunteered(n) && l.inherited && n.Upper.LeaseUntil == 0 {
 		return
 	}
 	if entry := l.proposer.roster.Held(p); entry != nil {
