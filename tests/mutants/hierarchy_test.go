@@ -149,7 +149,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a request to form a group is remembered after the group has formed",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "leader := l.activeLeader(h, o.level, o.group)", "leader := \"\""}},
-		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "has a new incarnation or generation",
+		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "to re-form the group",
 	},
 	{
 		name:    "a root with a seat to assign spins while a join is in progress",
@@ -354,6 +354,6 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a removed leader's undecided view counts as the newest",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "cmp.Compare(a.Ballot, b.Ballot)", "cmp.Compare(a.Ballot.Generation(), b.Ballot.Generation())"}},
-		check:   "sim TestReformPrefersDecidedViewOfEqualNumber", breaks: "is a member again",
+		check:   "../control/internal/hierarchy TestAppointmentPrefersHigherBallot", breaks: "went to a",
 	},
 }

@@ -337,6 +337,13 @@ func TestYoungGroupIsNotReformedAfterPartition(t *testing.T) {
 		each(group, (*host).powerOn)
 		w.agree(w.hosts, 30*time.Second)
 		before := incarnations(group)
+		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			for _, e := range out.Messages {
+				if r := e.Message.Roster; e.Message.Level == 1 && r != nil && r.At(3) != nil && r.At(3).Below.Generation() > 1 {
+					t.Fatalf("%s appoints %s to re-form the group", h.name, r.At(3).Name)
+				}
+			}
+		}
 		w.partition(group...)
 		w.agree(others, 30*time.Second)
 		w.Run(wait * w.Interval)

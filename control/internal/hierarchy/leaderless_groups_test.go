@@ -70,6 +70,20 @@ func TestFailedAppointmentTriesNextNode(t *testing.T) {
 	}
 }
 
+// TestAppointmentPrefersHigherBallot covers a root that knows no state of the group. Node a proposed a view and was cut
+// off, and its successor may have removed it in a view with the same number.
+func TestAppointmentPrefersHigherBallot(t *testing.T) {
+	o := newTopHost()
+	for term, name := range []string{"a", "b"} {
+		s := &protocol.Standing{Ballot: rules.NewBallot(1, uint32(term+1), 0), Seq: 5}
+		s.Slots[1] = 1
+		o.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: fixture.Peer(name, 7), Standing: s})
+	}
+	if got := o.appointed(t).Name; got != "b" {
+		t.Errorf("the appointment went to %s, want b", got)
+	}
+}
+
 // TestAppointmentUsesNewestIncarnation checks that a node that has discarded its appointed register is appointed again
 // with its new incarnation.
 func TestAppointmentUsesNewestIncarnation(t *testing.T) {
