@@ -282,6 +282,11 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestRemovedNodeDoesNotReformItsGroup", breaks: "G4",
 	},
 	{
+		name:    "a survivor is told to discard its register while its group is being re-formed",
+		patches: []patch{{"internal/leader/admit_above.go", "case ad.isBeingFormed(n, slot) &&", "case false &&"}},
+		check:   "../control/internal/leader TestSurvivorIsSupersededOnlyAfterReform", breaks: "want \"waiting\"",
+	},
+	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
 		patches: []patch{{"internal/leader/admit.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
 		check:   "../control/internal/leader TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",

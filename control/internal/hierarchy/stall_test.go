@@ -146,7 +146,7 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
 		if superseded {
 			g.root.Leader.Admit(g.root.State, &protocol.Message{
-				Kind: protocol.MessageJoin, From: fixture.Peer("c", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
+				Kind: protocol.MessageJoin, From: fixture.Peer("a", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
 			})
 		}
 		if !waiting.sendReformRequests(g.hostState, 1, g.root.Handle()) {

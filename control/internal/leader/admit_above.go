@@ -41,6 +41,9 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		case ad.batch.admits(&m.From):
 			ad.pushAgain(n, m.From.RPC)
 			answer(protocol.AnswerWaiting, "")
+		// The new generation may keep the sender as a survivor, so the sender must not discard its register yet.
+		case ad.isBeingFormed(n, slot) && entry.Name != m.From.Name && ballot.Generation() < entry.Below.Generation():
+			answer(protocol.AnswerWaiting, "its group is about to be formed")
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
 			// Admitting the node under this ballot would erase the highest assigned generation from the roster (see
 			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
@@ -81,6 +84,15 @@ func (ad *admitter) NoteIncarnation(slot uint16, name string, incarnation uint64
 	}
 	ad.Abandon()
 	return true
+}
+
+// isBeingFormed reports whether a group's slot belongs to an appointed host that has not reported its generation yet.
+func (ad *admitter) isBeingFormed(n *member.State, slot uint16) bool {
+	if !ad.proposer.InView().Has(slot) || ad.proposer.roster.At(slot).Below.Term() != 0 {
+		return false
+	}
+	g := n.Children.At(slot)
+	return g == nil || g.Generation < ad.proposer.roster.At(slot).Below.Generation()
 }
 
 // reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is

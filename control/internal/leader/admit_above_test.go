@@ -86,6 +86,23 @@ func TestNewIncarnationReplacesAppointment(t *testing.T) {
 	}
 }
 
+// TestSurvivorIsSupersededOnlyAfterReform covers a group that elects a leader while the root appoints another member.
+// The new generation may list that leader as a survivor, and would have to remove it if it discarded its register.
+func TestSurvivorIsSupersededOnlyAfterReform(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(2, 0, 0)})
+	n.lead.proposer.view.New.Set(3)
+	for _, want := range []protocol.AnswerStatus{protocol.AnswerWaiting, protocol.AnswerSuperseded} {
+		n.Out = protocol.Output{}
+		n.lead.admitter.Admit(n.State, &protocol.Message{
+			Kind: protocol.MessageJoin, From: fixture.Peer("b", 200), Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 4)},
+		})
+		if got := n.Out.Messages[0].Message.Answer.Status; got != want {
+			t.Errorf("the leader of generation 1 gets the answer %q, want %q", got, want)
+		}
+		n.Children.States[3] = &view.Group{Number: 3, Generation: 2}
+	}
+}
+
 // TestRepeatedRequestResendsOneRoster checks that only the node that repeats its request gets the roster again.
 func TestRepeatedRequestResendsOneRoster(t *testing.T) {
 	n := newRoot(rules.Entry{})
