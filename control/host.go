@@ -42,6 +42,10 @@ func (h *Host) Move(self Peer) { h.host.Move(self) }
 // Expect replaces the list of nodes that are expected to be down. Such a node leads only if no other node can.
 func (h *Host) Expect(down []string) { h.host.Expect(down) }
 
+// Demote replaces the list of degraded nodes. Such a node leads only if no healthy node can, and is otherwise treated
+// like any member. The caller must not change the list afterward.
+func (h *Host) Demote(degraded []string) { h.host.Demote(degraded) }
+
 // ExpectOutage replaces the list of nodes that are under network maintenance. Such a node leaves and rejoins the view
 // as usual, but nothing irreversible is done to it. The driver must call Step afterward.
 func (h *Host) ExpectOutage(nodes []string) { h.host.ExpectOutage(nodes) }

@@ -174,6 +174,39 @@ func TestAvoidedLeadersStepDown(t *testing.T) {
 	w.agree(w.hosts, 10*time.Second)
 }
 
+// TestDegradedLeaderStepsDown marks a preferred root as degraded. Other nodes must soon lead its group and the cluster,
+// and it must stay a member. It must lead again after it has recovered.
+func TestDegradedLeaderStepsDown(t *testing.T) {
+	o := multiGroup(3, 3)
+	o.Prefer = []string{"g0n0"}
+	w := newScenario(t, o)
+	each(w.hosts, (*host).powerOn)
+	w.agree(w.hosts, 60*time.Second)
+	sick := w.hosts[0]
+	incarnation := sick.reg.Incarnation
+	await := func(leads bool, degraded ...string) {
+		t.Helper()
+		for _, h := range w.hosts {
+			h.daemon.Demote(degraded)
+			h.daemon.stepRequested = true
+			h.scheduleStep()
+		}
+		if !w.within(90*time.Second, func() bool {
+			group, root := w.leaderOf(0, 0), w.leaderOf(1, 0)
+			return group != nil && root != nil && (group == sick) == leads && (root == sick) == leads
+		}) {
+			t.Fatalf("degraded nodes %v: want %s to lead: %v\n%s", degraded, sick.name, leads, w.Describe())
+		}
+		w.agree(w.hosts, 10*time.Second)
+	}
+	await(true)
+	await(false, sick.name)
+	await(true)
+	if sick.reg.Incarnation != incarnation {
+		t.Errorf("%s was removed while it was degraded", sick.name)
+	}
+}
+
 // TestPreferredLeaderGetsSeatFirst runs more groups than there are seats. A free seat must go to the preferred node,
 // although its group has the highest number, because only a voter can become the root. That node must then lead its
 // group and the cluster.

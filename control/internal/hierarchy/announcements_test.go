@@ -27,6 +27,27 @@ func TestExpectedDownLeadLast(t *testing.T) {
 	}
 }
 
+// TestDegradedNodesRankLast checks that a degraded node ranks below an avoided one even if it is preferred, and above a
+// node that is expected to be down. Neither list replaces the other.
+func TestDegradedNodesRankLast(t *testing.T) {
+	h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{Self: rules.Peer{Name: "a"}, Prefer: []string{"a"}, Avoid: []string{"c"}}})
+	h.Expect([]string{"b"})
+	h.Demote([]string{"a", "b"})
+	for _, n := range []*node.Node{h.nodes[0].ForTest(), h.newNode(rules.SeatAt(1)).ForTest()} {
+		if p := n.Cfg.Preferences; !(p["d"] < p["c"] && p["c"] < p["a"] && p["a"] < p["b"]) {
+			t.Errorf("place %d: the ranks are %v, want d < c < a < b", n.Place, p)
+		}
+	}
+	h.Expect(nil)
+	if p := h.nodes[0].ForTest().Cfg.Preferences; !(p["c"] < p["a"] && p["a"] == p["b"]) {
+		t.Errorf("after the announcement ended, the ranks are %v, want c < a = b", p)
+	}
+	h.Demote(nil)
+	if p := h.nodes[0].ForTest().Cfg.Preferences; !(p["a"] < p["b"] && p["b"] < p["c"]) {
+		t.Errorf("after the nodes recovered, the ranks are %v, want a < b < c", p)
+	}
+}
+
 func TestAnnouncedFailuresAreNotCounted(t *testing.T) {
 	for kind, announce := range map[string]func(*Host, []string){"down": (*Host).Expect, "outage": (*Host).ExpectOutage} {
 		h := NewHost(protocol.HostConfig{Config: protocol.Config{Quarantine: 2}})

@@ -29,6 +29,9 @@ type Host struct {
 	prober      groupProber
 	witness     witnessCheck
 
+	// down and degraded hold the arguments of the last Expect and the last Demote.
+	down, degraded []string
+
 	// groupVersion is the lowest protocol version in the group that this host leads, or its own if it leads none.
 	groupVersion rules.Version
 }
@@ -319,9 +322,20 @@ func (h *Host) Move(self rules.Peer) {
 
 // Expect replaces the list of nodes that are expected to be down. Such a node leads only if no other node can.
 func (h *Host) Expect(down []string) {
-	h.cfg.Preferences = member.NewPreferences(h.cfg.Prefer, h.cfg.Avoid, down)
+	h.down, h.cfg.Announced.Down = down, member.NameSet(down)
+	h.rankNodes()
+}
+
+// Demote replaces the list of degraded nodes. Such a node leads only if no healthy node can.
+func (h *Host) Demote(degraded []string) {
+	h.degraded = degraded
+	h.rankNodes()
+}
+
+// rankNodes derives the preferences for leadership again.
+func (h *Host) rankNodes() {
+	h.cfg.Preferences = member.NewPreferences(h.cfg.Prefer, h.cfg.Avoid, h.degraded, h.down)
 	h.prober.successors = nil // they depend on the preferences
-	h.cfg.Announced.Down = member.NameSet(down)
 	h.shareAnnouncements()
 }
 

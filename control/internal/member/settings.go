@@ -22,7 +22,7 @@ type Settings struct {
 	protocol.Config
 	// ConfiguredInterval is the original value of Interval, which follows the root (see State.WantedInterval).
 	ConfiguredInterval time.Duration
-	// Preferences is derived from Prefer, Avoid and the announcements. All nodes of a host share it.
+	// Preferences is derived from Prefer, Avoid, the degraded nodes and the announcements. All nodes of a host share it.
 	Preferences Preferences
 	// AllFounders lists the cluster's founders, even for a node whose level has none and whose Founders is empty.
 	AllFounders []string
@@ -37,7 +37,7 @@ func NewSettings(c protocol.Config) Settings {
 	if c.Contents == nil {
 		c.Contents = new(groupstate.Codec)
 	}
-	return Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil), AllFounders: c.Founders}
+	return Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil, nil), AllFounders: c.Founders}
 }
 
 // Place returns the register that a node with these settings uses.

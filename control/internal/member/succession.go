@@ -10,21 +10,25 @@ import (
 // Preferences ranks nodes by name for leadership. A lower rank is preferred, and unlisted nodes have rank 0.
 type Preferences map[string]int
 
-// NewPreferences ranks the preferred nodes first, then all unnamed nodes, then the nodes to avoid, and last the
-// nodes that are expected to be down.
-func NewPreferences(prefer, avoid, down []string) Preferences {
-	if len(prefer)+len(avoid)+len(down) == 0 {
+// NewPreferences ranks the preferred nodes first, then all unnamed nodes, then the nodes to avoid, then the
+// degraded nodes, and last the nodes that are expected to be down.
+func NewPreferences(prefer, avoid, degraded, down []string) Preferences {
+	size := len(prefer) + len(avoid) + len(degraded) + len(down)
+	if size == 0 {
 		return nil
 	}
-	p := make(Preferences, len(prefer)+len(avoid)+len(down))
+	p := make(Preferences, size)
 	for _, name := range avoid {
 		p[name] = 1
 	}
 	for _, name := range prefer {
 		p[name] = -1
 	}
-	for _, name := range down {
+	for _, name := range degraded {
 		p[name] = 2
+	}
+	for _, name := range down {
+		p[name] = 3
 	}
 	return p
 }

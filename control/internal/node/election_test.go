@@ -344,7 +344,7 @@ func TestSuccessionFollowsPreferences(t *testing.T) {
 			t.Errorf("%s has rank %d, want %d", name, ranks[name], want)
 		}
 	}
-	if member.NewPreferences(nil, nil, nil) != nil {
+	if member.NewPreferences(nil, nil, nil, nil) != nil {
 		t.Error("empty preferences allocate a map")
 	}
 }
