@@ -63,6 +63,7 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
+	{Dir: "cmd/internal/degraded", Ours: []string{"view"}, Std: pureStd},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.
 	{Dir: "cmd/internal/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
