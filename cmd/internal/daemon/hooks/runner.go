@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -121,9 +120,11 @@ func BecomeRunner() {
 	if os.Args[0] != runnerName {
 		return
 	}
-	// The daemon cannot start the runner with normal priority, because it is blocked until its child has had the CPU.
-	_ = schedule.Nice(0).ApplyToProcess() // This fails only if the daemon's priority is even lower.
-	if err := serve(os.Stdin, os.Stdout); err != nil {
+	err := schedule.BecomeOrdinary()
+	if err == nil {
+		err = serve(os.Stdin, os.Stdout)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -132,12 +133,6 @@ func BecomeRunner() {
 
 // serve executes jobs until its input ends.
 func serve(jobs io.Reader, reports io.Writer) error {
-	// Hooks must not inherit the descriptors with which the daemon was started.
-	if err := closeOnExec(); err != nil {
-		return fmt.Errorf("close the daemon's file descriptors: %w", err)
-	}
-	// Drop the daemon's OOM protection. If that fails, the hooks run anyway.
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("0"), 0)
 	in, out := json.NewDecoder(jobs), json.NewEncoder(reports)
 	members := groupNames{}
 	for {
@@ -159,18 +154,6 @@ func serve(jobs io.Reader, reports io.Writer) error {
 			}
 		}
 	}
-}
-
-// closeOnExec marks all descriptors except the standard ones as close-on-exec. It reads /proc, because close_range can
-// do that only since Linux 5.11.
-func closeOnExec() error {
-	open, err := os.ReadDir("/proc/self/fd")
-	for _, entry := range open {
-		if fd, _ := strconv.Atoi(entry.Name()); fd > syscall.Stderr {
-			syscall.CloseOnExec(fd)
-		}
-	}
-	return err
 }
 
 // execute runs one program in a process group of its own.
