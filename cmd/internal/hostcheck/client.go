@@ -1,0 +1,168 @@
+package hostcheck
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
+)
+
+// serviceVariable names the socket on which systemd starts a worker for each connection. Such a worker is outside the
+// daemon's sandbox, which would falsify the site's checks, and outside its control group, which systemd must empty
+// before it can restart the daemon. Without the variable, workers are children of the daemon.
+const serviceVariable = "ROLLCALL_CHECK_SOCKET"
+
+var errNoService = errors.New("run: systemctl restart rollcall-check.socket")
+
+// request asks a worker to run a check. The zero value asks it to kill the program that it is running. Requests and
+// replies are JSON. During an upgrade, the two sides can belong to different releases.
+type request struct {
+	check
+	List     string `json:",omitempty"` // List is Options.Programs if the worker must also list the programs.
+	CPUs     string `json:",omitempty"` // CPUs lists the CPUs on which the daemon runs.
+	LockFile string `json:",omitempty"`
+}
+
+// reply is the result of a check. A new worker first sends a reply that contains only PID.
+type reply struct {
+	PID      int      `json:",omitempty"`
+	Error    string   `json:",omitempty"` // Error is empty if the check passed.
+	Programs []string `json:",omitempty"`
+	Skipped  string   `json:",omitempty"` // Skipped explains why Programs is incomplete.
+}
+
+// worker is the daemon's handle on a worker process, which is started on demand.
+type worker struct {
+	lockFile string
+	warned   bool // warned is true once errNoService has been logged.
+
+	conn    net.Conn // conn is nil if there is no process.
+	pid     int      // pid is 0 until it is known.
+	pending []byte   // pending holds received bytes that are not yet a complete reply.
+}
+
+// run returns the result of one check. If the check exceeds its time limit, run calls onHang and continues to wait.
+func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHang func()) (r reply, err error) {
+	if err := ctx.Err(); err != nil {
+		return r, err
+	}
+	if w.conn == nil {
+		if err := w.start(); err != nil {
+			return r, err
+		}
+	}
+	conn := w.conn
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	q.CPUs, q.LockFile = cpuset.Affinity().String(), w.lockFile
+	if err = json.NewEncoder(conn).Encode(q); err == nil {
+		r, err = w.await(newDeadline(timeout))
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		onHang()
+		if err = json.NewEncoder(conn).Encode(request{}); err == nil {
+			r, err = w.receive(time.Time{})
+		}
+	}
+	if err != nil {
+		w.close()
+		return r, fmt.Errorf("the worker process of the check exited: %w", err)
+	}
+	if r.Error != "" {
+		return r, errors.New(r.Error)
+	}
+	return r, nil
+}
+
+// await waits for the result of a check until d has expired.
+func (w *worker) await(d *deadline) (reply, error) {
+	for {
+		r, err := w.receive(time.Now().Add(d.step))
+		if !errors.Is(err, os.ErrDeadlineExceeded) || d.expiresAfterStep(w.pid) {
+			return r, err
+		}
+	}
+}
+
+func (w *worker) start() (err error) {
+	path := os.Getenv(serviceVariable)
+	if path == "" {
+		if err := w.startChild(); err != nil {
+			return fmt.Errorf("start the worker process of the check: %w", err)
+		}
+	} else if w.conn, err = net.DialTimeout("unix", path, time.Second); err != nil {
+		return fmt.Errorf("%w; %w", err, errNoService)
+	}
+	return nil
+}
+
+func (w *worker) startChild() error {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	ours, theirs := os.NewFile(uintptr(pair[0]), "worker"), os.NewFile(uintptr(pair[1]), "daemon")
+	defer ours.Close()
+	defer theirs.Close()
+	c := workerCommand()
+	c.Stdin = theirs
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // The scheduler may favor the daemon's session as a whole.
+	if err := c.Start(); err != nil {
+		return err
+	}
+	go schedule.Reap(c)
+	w.pid = c.Process.Pid
+	w.conn, err = net.FileConn(ours)
+	return err
+}
+
+// workerCommand returns a command that runs this binary as a worker, even if an upgrade has replaced the file.
+func workerCommand() *exec.Cmd {
+	return &exec.Cmd{Path: "/proc/self/exe", Args: []string{workerName}, Dir: "/", Env: []string{"GOMAXPROCS=1"}}
+}
+
+// close disconnects from the worker, which then kills its program and exits as soon as the kernel lets it.
+func (w *worker) close() {
+	if w.conn != nil {
+		w.conn.Close()
+	}
+	w.conn, w.pid, w.pending = nil, 0, nil
+}
+
+// replyMax is the maximum length of a reply, in bytes.
+const replyMax = 256 << 10
+
+// receive returns the next result of a check. A zero limit means that it waits indefinitely.
+func (w *worker) receive(limit time.Time) (reply, error) {
+	_ = w.conn.SetReadDeadline(limit) // If the connection is closed, Read fails too.
+	for {
+		line, rest, complete := bytes.Cut(w.pending, []byte("\n"))
+		if complete {
+			var r reply
+			w.pending = rest
+			if err := json.Unmarshal(line, &r); err != nil || r.PID == 0 {
+				return r, err
+			}
+			w.pid = r.PID
+			continue
+		}
+		if len(line) > replyMax {
+			return reply{}, io.ErrShortBuffer
+		}
+		var chunk [512]byte
+		n, err := w.conn.Read(chunk[:])
+		if err != nil {
+			return reply{}, err
+		}
+		w.pending = append(w.pending, chunk[:n]...)
+	}
+}

@@ -1,0 +1,91 @@
+package hostcheck
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+)
+
+const (
+	// steps is the number of samples that a time limit is divided into.
+	steps = 10
+	// slowStart is the factor by which the time limit grows until systemd has started the worker.
+	slowStart = 6
+	// clockTick is the unit of the CPU times in /proc.
+	clockTick = 10 * time.Millisecond
+	// threadsMax is the number of threads of one check that a sample reads.
+	threadsMax = 256
+)
+
+// deadline measures the time limit of a check. Time that the check spends waiting for a CPU does not count, because a
+// host whose CPUs are busy with jobs is healthy. The deadline counts samples instead of reading a clock, so a pause of
+// the whole host does not count either.
+type deadline struct {
+	step, left time.Duration
+	cpu        time.Duration // cpu is the CPU time at the previous sample.
+	sampled    bool
+}
+
+func newDeadline(timeout time.Duration) *deadline {
+	return &deadline{step: timeout / steps, left: timeout / steps * steps}
+}
+
+// expiresAfterStep accounts for one step of the worker with the given process ID, and reports whether the time is up.
+func (d *deadline) expiresAfterStep(pid int) bool {
+	if pid == 0 {
+		d.left -= d.step / slowStart
+		return d.left <= 0
+	}
+	var u usage
+	u.add(strconv.Itoa(pid))
+	if !u.runnable {
+		d.left -= d.step
+	} else if d.sampled {
+		d.left -= min(d.step, max(0, u.cpu-d.cpu))
+	}
+	d.cpu, d.sampled = u.cpu, true
+	return d.left <= 0
+}
+
+// usage is a sample of a process and its descendants.
+type usage struct {
+	runnable bool          // runnable is true if a thread runs or waits for a CPU.
+	cpu      time.Duration // cpu is the total CPU time, including that of exited descendants.
+	threads  int
+}
+
+// add adds a process and its descendants. It skips processes that exit meanwhile.
+func (u *usage) add(pid string) {
+	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
+	_, cpu := parseStat(stat)
+	u.cpu += cpu
+	threads, _ := os.ReadDir("/proc/" + pid + "/task")
+	for _, thread := range threads {
+		if u.threads++; u.threads > threadsMax {
+			return
+		}
+		dir := fmt.Sprintf("/proc/%s/task/%s/", pid, thread.Name())
+		stat, _ := os.ReadFile(dir + "stat")
+		runnable, _ := parseStat(stat)
+		u.runnable = u.runnable || runnable
+		children, _ := os.ReadFile(dir + "children")
+		for child := range bytes.FieldsSeq(children) {
+			u.add(string(child))
+		}
+	}
+}
+
+// parseStat reads the state and the four CPU times from a stat file, whose format is in proc(5).
+func parseStat(stat []byte) (runnable bool, cpu time.Duration) {
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) < 15 {
+		return false, 0
+	}
+	for _, field := range fields[11:15] {
+		ticks, _ := strconv.ParseUint(string(field), 10, 32)
+		cpu += time.Duration(ticks) * clockTick
+	}
+	return string(fields[0]) == "R", cpu
+}

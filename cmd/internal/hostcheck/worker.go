@@ -1,0 +1,126 @@
+package hostcheck
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"runtime/debug"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/trusted"
+)
+
+// workerName is the argv[0] with which the daemon or systemd starts the daemon's executable as a worker.
+const workerName = "rollcalld-check"
+
+// workerMemory is the size, in bytes, at which a worker collects garbage. Periodic collections would cost more CPU time
+// than the checks.
+const workerMemory = 12 << 20
+
+// BecomeWorker runs a worker and exits if this process was started as one. Otherwise it returns immediately. main must
+// call it before it does any work.
+func BecomeWorker() {
+	if os.Args[0] != workerName {
+		return
+	}
+	_ = schedule.BecomeOrdinary() // The checks are valid even if this fails.
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+	debug.SetGCPercent(-1)
+	debug.SetMemoryLimit(workerMemory)
+	// A blocking read would keep the runtime's monitor thread polling.
+	_ = syscall.SetNonblock(syscall.Stdin, true)
+	(&server{}).serve(os.NewFile(uintptr(syscall.Stdin), "daemon"))
+	os.Exit(0)
+}
+
+// server is the state of a worker process.
+type server struct {
+	program sync.Mutex // program is held while a site's program runs.
+	locked  bool
+	cpus    string
+}
+
+// serve runs checks until the daemon disconnects. It then waits for a running program to die, but not for other checks.
+func (s *server) serve(daemon io.ReadWriter) {
+	in, out := json.NewDecoder(daemon), json.NewEncoder(daemon)
+	_ = out.Encode(reply{PID: os.Getpid()}) // If the daemon has disconnected, Decode fails too.
+	kill := func() {}
+	for {
+		var q request
+		err := in.Decode(&q)
+		if kill(); err != nil {
+			s.program.Lock()
+			return
+		}
+		if q.Kind != "" {
+			ctx, cancel := context.WithCancel(context.Background())
+			kill = cancel
+			go func() { _ = out.Encode(s.run(ctx, q)) }()
+		}
+	}
+}
+
+func (s *server) run(ctx context.Context, q request) (r reply) {
+	if !s.locked {
+		lock(q)
+		s.locked = true
+	}
+	if q.CPUs != s.cpus {
+		s.cpus = q.CPUs
+		if set, err := cpuset.Parse(q.CPUs); err == nil {
+			_ = set.Confine(os.Getpid()) // The check is also valid on other CPUs.
+		}
+	}
+	var err error
+	switch q.Kind {
+	case Disk:
+		err = readPath(trivialCommand().Path)
+	case Start:
+		if err = trivialCommand().Run(); err == nil && q.List != "" {
+			r.Programs, r.Skipped = listPrograms(q.List)
+		}
+	case Path:
+		err = readPath(q.Name)
+	case Program:
+		s.program.Lock()
+		defer s.program.Unlock()
+		err = runProgram(ctx, q.Name)
+	}
+	if err != nil {
+		r.Error = printable(err.Error())
+	}
+	return r
+}
+
+// lock waits until no other worker runs the same check. The kernel releases the lock when the last thread of this
+// process has exited. If locking fails, the check runs anyway.
+func lock(q request) {
+	fd, err := unix.Open(q.LockFile, unix.O_WRONLY|unix.O_CREAT|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return
+	}
+	region := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(crc32.ChecksumIEEE([]byte(string(q.Kind) + q.Name))), Len: 1}
+	for unix.FcntlFlock(uintptr(fd), unix.F_SETLKW, &region) == unix.EINTR {
+	}
+}
+
+func listPrograms(path string) (programs []string, skipped string) {
+	programs, err := trusted.Programs(path, path == DefaultPrograms)
+	if len(programs) > ProgramsMax {
+		err = cmp.Or(err, fmt.Errorf("%s contains more than %d programs; combine them in a script", path, ProgramsMax))
+		programs = programs[:ProgramsMax]
+	}
+	if err != nil {
+		skipped = printable(err.Error())
+	}
+	return programs, skipped
+}
