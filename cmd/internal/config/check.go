@@ -26,6 +26,7 @@ func (p *problems) check(c *Config) {
 	p.checkTiming(c)
 	p.checkDataPlane(c)
 	p.checkPaths(c)
+	p.checkDegraded(&c.Degraded)
 	inventory := p.checkInventory(c)
 	if p.purpose == forGroups {
 		return
@@ -124,12 +125,16 @@ func (p *problems) checkPaths(c *Config) {
 	for _, at := range []struct{ key, path string }{
 		{"key_file", c.KeyFile}, {"socket", c.Socket}, {"state_dir", c.StateDir}, {"pin_dir", c.PinDir}, {"hooks", c.Hooks},
 	} {
-		if !filepath.IsAbs(at.path) || strings.ContainsRune(at.path, 0) {
-			p.atKey(at.key, "%.80q is not an absolute path", at.path)
-		}
+		p.absolute(at.key, at.path)
 	}
 	if len(c.Socket) > publish.SocketPathMax {
 		p.atKey("socket", "the path has %d bytes; a Unix socket allows at most %d", len(c.Socket), publish.SocketPathMax)
+	}
+}
+
+func (p *problems) absolute(key, path string) {
+	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
+		p.atKey(key, "%.80q is not an absolute path", path)
 	}
 }
 

@@ -105,6 +105,7 @@ type Config struct {
 	CPUs    cpuset.Set
 	Groups  []Group
 	Virtual Virtual
+	Degraded
 
 	// GracePeriod is how long a node must be out of the view before anything irreversible is done to it.
 	GracePeriod time.Duration
@@ -172,6 +173,7 @@ func defaults() *Config {
 		Ksoftirqd:   KsoftirqdAuto,
 
 		GracePeriod: view.DefaultGracePeriod,
+		Degraded:    degradedDefaults(),
 	}
 }
 

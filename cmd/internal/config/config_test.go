@@ -88,6 +88,13 @@ cpus = "0-1,64"
 http = "[fd00::1]:7747"
 hooks = "/h"
 hook_timeout = "5s"
+probes = "off"
+probe_dscp = 26
+host_check = "off"
+check_programs = "/c"
+check_paths = ["/home", "/scratch"]
+check_interval = "7s"
+check_timeout = "8s"
 group = [{id = 3, nodes = "a,b", transport = "ether"}]
 `
 	for _, k := range Keys {
@@ -103,6 +110,9 @@ group = [{id = 3, nodes = "a,b", transport = "ether"}]
 		[]string{"b:1", "10.0.0.1:2", "[fd00::1]:3"}, netip.MustParseAddrPort("10.0.0.9:7000"),
 		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10, []netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), " 0-1,64 ", 3)
 	if got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if got, want := fmt.Sprint(c.Degraded), "{off 26 off /c [/home /scratch] 7s 8s}"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -162,6 +172,12 @@ func TestProblemsNameFileLineAndRemedy(t *testing.T) {
 		"address":                  {top(`address = "10.0.0.1/24"`), `f:1: address: bad address "10.0.0.1/24"; give an address`},
 		"priority":                 {top("priority = 100"), `f:1: priority: 100 is out of range; use 0 to 99`},
 		"relative path":            {top(`state_dir = "state"`), `f:1: state_dir: "state" is not an absolute path`},
+		"probes":                   {top(`probes = "no"`), `f:1: probes: invalid value "no"; use one of on, off`},
+		"host_check":               {top(`host_check = "no"`), `f:1: host_check: invalid value "no"; use one of on, off`},
+		"relative check":           {top(`check_programs = "nhc"`), `f:1: check_programs: "nhc" is not an absolute path`},
+		"relative checked path":    {top(`check_paths = ["/a", "b"]`), `f:1: check_paths: "b" is not an absolute path`},
+		"checked path twice":       {top(`check_paths = ["/a", "/a"]`), `f:1: check_paths: "/a" is listed twice`},
+		"too many checked paths":   {top(`check_paths = [` + strings.Repeat(`"/a", `, 9) + `]`), `f:1: check_paths: 9 paths; at most 8`},
 		"long socket":              {top(`socket = "/` + strings.Repeat("s", 107) + `"`), `f:1: socket: the path has 108 bytes`},
 		"rpc":                      {top(`rpc = "7746"`), `f:1: rpc: bad address "7746"; write HOST:PORT`},
 		"http":                     {top(`http = "7747"`), `f:1: http: bad address "7747"; give an IP address of this host and a port`},

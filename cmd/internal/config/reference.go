@@ -163,6 +163,24 @@ var topDocs = map[string]KeyDoc{
 		changes. The path need not exist.`},
 	"hook_timeout": {Type: "duration", Text: `How long one hook may run before it is stopped. A longer timeout allows slow
 		hooks, but a hook that hangs then delays the later ones for longer.`},
+	"probes": {Limits: "`on` or `off`", Text: `Whether this node sends full-size probes to other members, to find lossy
+		links, MTU black holes and cut paths. With off, the node still answers probes and still lists the cluster's
+		findings, but a fault of its own link is found late or not at all. A finding never removes a node.`},
+	"probe_dscp": {Default: "`0`", Text: `The DSCP of those probes. Use the traffic class of the jobs, because a switch can
+		drop one class and pass another. The probes are UDP packets, so they do not test RDMA itself.`},
+	"host_check": {Limits: "`on` or `off`", Text: `Whether the daemon checks that this host can start a program and read its
+		root file system. A host that fails is reported as degraded and stays a member. With off, check_programs and
+		check_paths are not checked either.`},
+	"check_programs": {Type: "absolute path", Text: `A program, or a directory of programs, with the site's own checks of the
+		host. The node is degraded while one of them fails or hangs. The default directory need not exist, so each kind of
+		host can have its own checks.`},
+	"check_paths": {Default: "none", Limits: "at most 8 absolute paths", Text: `Files or directories that the host must be
+		able to read, such as the mount point of a parallel file system. The node is degraded while one of them fails or
+		hangs.`},
+	"check_interval": {Type: "duration", Text: `The time between two checks of each entry of check_programs and check_paths.
+		A shorter time finds a fault sooner, but disturbs jobs and file servers more often.`},
+	"check_timeout": {Type: "duration", Text: `How long an entry of check_programs or check_paths may take before it counts as
+		hung. A shorter time finds a hang sooner, but can report a host that is only slow.`},
 	"log_level": {Limits: "`debug`, `info`, `warn` or `error`", Text: `The lowest severity that the daemon logs. It does not
 		affect the history that rollcall events shows.`},
 	"ethertype": {Limits: "0x600 to 0xffff, except the types of IP, ARP and VLANs", Text: `The EtherType of frames with

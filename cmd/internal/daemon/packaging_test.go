@@ -44,6 +44,7 @@ func show(c *config.Config) []string {
 	return []string{
 		c.String(), c.KeyFile, c.RPC.String(), strings.Join(c.Contacts, " "), c.Socket, c.StateDir, c.PinDir, c.AgentGrace.String(), c.OnStale,
 		c.JoinWindow.String(), c.FoundWait.String(), c.LogLevel, c.Hooks, c.HookTimeout.String(), c.Ksoftirqd, string(rune(c.EtherType)), string(rune(c.Port)), string(rune(c.DSCP)), string(rune(c.Priority)),
+		c.Probes, string(rune(c.ProbeDSCP)), c.HostCheck, c.CheckPrograms, c.CheckInterval.String(), c.CheckTimeout.String(),
 	}
 }
 
