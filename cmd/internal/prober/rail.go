@@ -1,0 +1,229 @@
+package prober
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
+)
+
+// The lengths of the IP and UDP headers, in bytes.
+const (
+	headersUDP4 = 28
+	headersUDP6 = 48
+)
+
+// bufferSize is the size in bytes of a socket's send buffer and of its receive buffer. Pings to a dead peer occupy the
+// send buffer while the kernel tries to resolve the peer's address.
+const bufferSize = 4 << 20
+
+var errTooMany = fmt.Errorf("%d pings await a reply already: send fewer, or collect the results more often", PendingMax)
+
+// isUnreachable reports whether a send error means that a job's packet would not have reached the peer either.
+func isUnreachable(err error) bool {
+	return errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETDOWN) ||
+		errors.Is(err, unix.EPERM) // A firewall rule of this host dropped the packet.
+}
+
+// socket sends the pings of one flow and receives their replies.
+type socket struct {
+	fd      int
+	headers int    // headers is the length in bytes of the headers that count against the MTU.
+	pending int    // pending counts the pings that await a reply.
+	drops   uint32 // drops is the kernel's count of dropped replies, as last read.
+}
+
+// receive copies the start of the next packet to buf, and returns the packet's full length. It returns false if no
+// packet is queued.
+func (s *socket) receive(buf []byte) (length int, ok bool) {
+	length, _, err := unix.Recvfrom(s.fd, buf, unix.MSG_TRUNC)
+	if err != nil {
+		return 0, err != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
+	}
+	return length, true
+}
+
+// The indexes of rail.sockets that follow those of the flows.
+const (
+	etherSocket = Flows + iota // This socket sends raw Ethernet frames.
+	querySocket                // This socket sends nothing, and serves to look up routes and the device.
+	socketCount
+)
+
+// rail owns the sockets of one rail. It makes no request that takes the kernel's RTNL lock, so a stuck driver cannot
+// block it.
+type rail struct {
+	plane.Rail
+	usesUDP   bool
+	etherType uint16
+	sockets   [socketCount]*socket // An entry is nil until it is needed.
+}
+
+func (r *rail) isIPv4() bool { return r.Address.Unmap().Is4() }
+
+// socketFor returns the socket that sends a ping.
+func (r *rail) socketFor(p *Ping) (*socket, error) {
+	switch {
+	case r.usesUDP && r.Address.IsValid() && p.To.UDP.IsValid() && p.To.UDP.Addr().Unmap().Is4() == r.isIPv4():
+		return r.socket(int(p.Flow % Flows))
+	case !r.usesUDP && p.To.MAC != [6]byte{}:
+		return r.socket(etherSocket)
+	}
+	return nil, plane.ErrNoAddress
+}
+
+// socket returns one of r.sockets, and opens it if necessary.
+func (r *rail) socket(index int) (*socket, error) {
+	if s := r.sockets[index]; s != nil {
+		return s, nil
+	}
+	family, headers, setUp := unix.AF_INET6, headersUDP6, r.setUpUDP
+	switch {
+	case index == etherSocket:
+		family, headers, setUp = unix.AF_PACKET, 0, r.setUpEther
+	case !r.usesUDP:
+		family, setUp = unix.AF_INET, func(int) error { return nil }
+	case r.isIPv4():
+		family, headers = unix.AF_INET, headersUDP4
+	}
+	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err == nil {
+		if err = cmp.Or(enlargeBuffers(fd), setUp(fd)); err != nil {
+			unix.Close(fd)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open a socket for pings on %s: %v", r.Interface, err) // %v, because this is no loss
+	}
+	r.sockets[index] = &socket{fd: fd, headers: headers}
+	return r.sockets[index], nil
+}
+
+// enlargeBuffers sets both buffers to bufferSize. Without CAP_NET_ADMIN, the kernel applies its own limits.
+func enlargeBuffers(fd int) error {
+	set := func(option int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, option, bufferSize) }
+	if set(unix.SO_RCVBUFFORCE) == nil {
+		return set(unix.SO_SNDBUFFORCE)
+	}
+	return cmp.Or(set(unix.SO_RCVBUF), set(unix.SO_SNDBUF))
+}
+
+// setUpUDP forbids fragmentation, and binds the socket to the rail's address and an ephemeral port.
+func (r *rail) setUpUDP(fd int) error {
+	local, err := r.sockaddr(netip.AddrPortFrom(r.Address, 0), fd)
+	if err != nil {
+		return err
+	}
+	level, option, value := unix.IPPROTO_IPV6, unix.IPV6_DONTFRAG, 1
+	if r.isIPv4() {
+		level, option, value = unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO
+	}
+	return cmp.Or(unix.SetsockoptInt(fd, level, option, value), unix.Bind(fd, local))
+}
+
+// setUpEther makes a packet socket receive the frames that are addressed to this host and flagged as pings. It listens
+// on all devices, so it keeps working if the rail's device is created again.
+func (r *rail) setUpEther(fd int) error {
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: wire.AtFlags},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(rules.FlagPing), Jf: 3},
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: wire.AtKind},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(rules.KindAnswer), Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: wire.PaddedLenMax},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+	}
+	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	return cmp.Or(unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program),
+		unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: r.protocol()}))
+}
+
+// protocol returns the EtherType in network byte order.
+func (r *rail) protocol() uint16 {
+	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, r.etherType))
+}
+
+// readDevice returns the result of SIOCGIFINDEX or SIOCGIFMTU for the rail's device. fd is any socket.
+func (r *rail) readDevice(fd int, request uint) (int, error) {
+	req, err := unix.NewIfreq(r.Interface)
+	if err == nil {
+		err = unix.IoctlIfreq(fd, request, req)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("read interface %s: %w", r.Interface, err)
+	}
+	return int(req.Uint32()), nil
+}
+
+// sockaddr converts an address of the rail's family. fd is any socket.
+func (r *rail) sockaddr(a netip.AddrPort, fd int) (unix.Sockaddr, error) {
+	if r.isIPv4() {
+		return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}, nil
+	}
+	sa := &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16()}
+	if !a.Addr().IsLinkLocalUnicast() {
+		return sa, nil
+	}
+	index, err := r.readDevice(fd, unix.SIOCGIFINDEX)
+	sa.ZoneId = uint32(index)
+	return sa, err
+}
+
+// mtu returns the size of the largest packet that this host would send to a peer. Over UDP, that takes account of the
+// route's MTU and of the reports of routers.
+func (r *rail) mtu(to rules.Endpoint) (int, error) {
+	s, err := r.socket(querySocket)
+	if err != nil {
+		return 0, err
+	}
+	if !r.usesUDP {
+		return r.readDevice(s.fd, unix.SIOCGIFMTU)
+	}
+	peer, err := r.sockaddr(to.UDP, s.fd)
+	if err == nil {
+		err = unix.Connect(s.fd, peer)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if r.isIPv4() {
+		return unix.GetsockoptInt(s.fd, unix.IPPROTO_IP, unix.IP_MTU)
+	}
+	return unix.GetsockoptInt(s.fd, unix.IPPROTO_IPV6, unix.IPV6_MTU)
+}
+
+// send sends the payload of a ping through the socket that socketFor returned.
+func (r *rail) send(s *socket, payload []byte, p *Ping) error {
+	if r.usesUDP {
+		peer, err := r.sockaddr(p.To.UDP, s.fd)
+		if err != nil {
+			return err
+		}
+		return unix.Sendmsg(s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP), peer, 0)
+	}
+	index, err := r.readDevice(s.fd, unix.SIOCGIFINDEX)
+	if err != nil {
+		return err
+	}
+	peer := &unix.SockaddrLinklayer{Protocol: r.protocol(), Ifindex: index, Halen: uint8(len(p.To.MAC))}
+	copy(peer.Addr[:], p.To.MAC[:])
+	if err := unix.Sendto(s.fd, payload, 0, peer); err != unix.ENOBUFS {
+		return err
+	}
+	return nil // The device or its queue dropped the frame. That is loss, as it is for a UDP socket, which gets no error.
+}
+
+func (r *rail) close() {
+	for i, s := range r.sockets {
+		if s != nil {
+			unix.Close(s.fd)
+			r.sockets[i] = nil
+		}
+	}
+}
