@@ -36,6 +36,10 @@ type Document struct {
 	// period. Use the method GracePeriod.
 	GracePeriodMS *int64 `json:"grace_period_ms,omitempty"`
 
+	// Findings lists the faults that are known in the whole cluster. It is empty if there are none. It is nil if they
+	// are unknown, because the daemon has not received them since it started, or because its release has none.
+	Findings []Finding `json:"findings,omitzero"`
+
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
 	// it to detect an outdated line. It is zero outside streams.
 	Told time.Time `json:"told,omitzero"`
@@ -63,6 +67,10 @@ type Member struct {
 
 	// Outage is the announced network outage that applies to the node now, or nil.
 	Outage *Expected `json:"outage,omitempty"`
+
+	// Degraded is the oldest finding that blames this node, or nil. It is set only for a member of the view, and does
+	// not affect State.
+	Degraded *Finding `json:"degraded,omitempty"`
 }
 
 // NewDocument builds the Document for v. The function state returns the state of each member. If it is nil, all members
@@ -208,6 +216,9 @@ type NodeDocument struct {
 	Own    *StatusDocument `json:"own,omitempty"`     // the status, for the local node only
 	Denied *Denied         `json:"refused,omitempty"` // the rejected traffic, for the local node only
 	Events []EventDocument `json:"events"`            // the stored events about the node, oldest first
+
+	Degraded *Finding  `json:"degraded,omitempty"` // see Member.Degraded
+	Findings []Finding `json:"findings,omitempty"` // the findings that concern the node, its group or the whole network
 }
 
 // Denied counts the frames and RPCs that a node has rejected. The counters are the same as in StatsDocument.
@@ -274,6 +285,9 @@ type StatusDocument struct {
 	Version  string    `json:"version"`
 	Socket   string    `json:"socket"`
 	Config   string    `json:"config,omitempty"`
+
+	// Findings lists the findings that concern this node, its group or the whole network.
+	Findings []Finding `json:"findings,omitempty"`
 
 	// Virtual is true if the node is a VM in a virtual cluster. The configuration of a virtual cluster names more VMs
 	// than may ever be created, so absent nodes do not indicate a problem there.
@@ -371,7 +385,7 @@ type EventDocument struct {
 	Suspected []string  `json:"suspected,omitempty"` // the nodes that are silent but still in the view
 	// the local interface of the rail that Nodes lost or regained
 	Rail string `json:"rail,omitempty"`
-	// the nodes that a rail, probation or quarantine event concerns
+	// the nodes that a rail, probation, quarantine or finding event concerns
 	Nodes          []string   `json:"nodes,omitempty"`
 	Why            string     `json:"why,omitempty"`
 	Evidence       []Evidence `json:"evidence,omitempty"`
@@ -380,6 +394,9 @@ type EventDocument struct {
 	VerdictNS      uint64     `json:"verdict_ns"`       // when the leader decided to propose the removal
 	CommitNS       uint64     `json:"commit_ns"`        // when a quorum had voted for the view
 	InstallNS      uint64     `json:"install_ns"`       // when this node installed the view
+
+	// Finding is the finding that appeared or cleared, if Kind is EventDegraded or EventCleared.
+	Finding *Finding `json:"finding,omitempty"`
 }
 
 // Evidence records why the leader removed a member.

@@ -104,6 +104,7 @@ var routes = map[string]route{
 	"/v1/view":        {method: http.MethodGet, public: true, serve: (*Server).view},
 	"/v1/group":       {method: http.MethodGet, public: true, params: []string{"group"}, serve: (*Server).group},
 	"/v1/tree":        {method: http.MethodGet, public: true, serve: (*Server).tree},
+	"/v1/findings":    {method: http.MethodGet, public: true, serve: (*Server).findings},
 	"/v1/diff":        {method: http.MethodGet, public: true, params: []string{"from", "to"}, serve: (*Server).diff},
 	"/v1/verify":      {method: http.MethodGet, serve: (*Server).verify},
 	"/v1/status":      {method: http.MethodGet, public: true, serve: (*Server).status},

@@ -45,6 +45,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Warning = d.Warnings[0]
 	}
 	d.Amiss = s.Problems()
+	d.Findings = s.findingsOf(s.Config.Node, s.Config.OwnGroup().ID)
 	d.StorageProblem, _ = s.StorageProblem()
 	d.VMDProblem = s.VMDProblem()
 	d.Pacing = pacing(&about.Pacing)

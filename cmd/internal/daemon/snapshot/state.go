@@ -25,8 +25,9 @@ type State struct {
 	Epochs   Epochs
 	Stuck    Notice // Stuck describes what blocks the event loop, if anything does.
 
-	host atomic.Pointer[Host]
-	view atomic.Pointer[View]
+	host     atomic.Pointer[Host]
+	view     atomic.Pointer[View]
+	findings atomic.Pointer[[]publish.Finding]
 }
 
 // Notice is an optional line of text that any goroutine may set or read.

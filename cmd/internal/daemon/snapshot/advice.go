@@ -1,0 +1,59 @@
+package snapshot
+
+import (
+	"cmp"
+	"fmt"
+
+	"rollcall/view/publish"
+)
+
+// nextCheck returns what an operator should check first for a finding.
+func nextCheck(f *publish.Finding) string {
+	switch {
+	case f.Code == publish.CodeCheckFailed:
+		return fmt.Sprintf("repeat the check on %s, and read `journalctl -u rollcalld` there", f.Subject())
+	case f.Code == publish.CodeCheckHung:
+		return fmt.Sprintf("look for I/O errors and blocked tasks in `dmesg` on %s, over its console if logins hang", f.Subject())
+	case f.Code == publish.CodeUnsteady:
+		return fmt.Sprintf("look for reboots and lost links in the system log of %s, at the times that `rollcall events` lists", f.Subject())
+	case f.Scope == publish.ScopeNode:
+		return nextCheckOfLink(f)
+	}
+	switch where := equipment(f); f.Code {
+	case publish.CodeMTU:
+		return "compare the hosts' MTU with that of " + where
+	case publish.CodeFlows:
+		return "look for a dead member of a link aggregation or an ECMP route in " + where
+	case publish.CodeUnreachable:
+		return "check the routes, VLANs and packet filters of " + where
+	default:
+		return "check the error, discard and link-state counters of " + where
+	}
+}
+
+// nextCheckOfLink is nextCheck for a fault of one node's link.
+func nextCheckOfLink(f *publish.Finding) string {
+	node, rail := f.Subject(), cmp.Or(f.Rail, "INTERFACE")
+	switch f.Code {
+	case publish.CodeMTU:
+		return fmt.Sprintf("compare the MTU in `ip link show %s` on %s with that of its switch port", rail, node)
+	case publish.CodeFlows:
+		return fmt.Sprintf("check each member of the bond in /proc/net/bonding on %s, and the matching switch ports", node)
+	case publish.CodeUnreachable:
+		return fmt.Sprintf("check the carrier in `ip link show %s` on %s, then its packet filter and its switch port's traffic classes", rail, node)
+	}
+	return fmt.Sprintf("read the error and carrier counters in `ip -s -s link show %s` on %s, then check its cable and switch port", rail, node)
+}
+
+// equipment names the network equipment that a finding blames, unless it blames a node.
+func equipment(f *publish.Finding) string {
+	switch f.Scope {
+	case publish.ScopeGroup:
+		return "the switch in the " + f.Subject()
+	case publish.ScopeUplink:
+		return "the ports at both ends of the " + f.Subject()
+	case publish.ScopeFabric:
+		return "the switches that all nodes share"
+	}
+	return "the switches on the " + f.Subject()
+}

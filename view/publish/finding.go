@@ -1,0 +1,180 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/view/hostlist"
+)
+
+// Finding describes a fault that can stop a job although every node stays in the view, such as a lossy link or a hung
+// disk. Findings are not part of the agreed view. They cause no epoch, reach the nodes at slightly different times, and
+// clear when the fault ends.
+type Finding struct {
+	Code  FindingCode  `json:"code"`
+	Scope FindingScope `json:"scope"`
+	// Nodes lists the nodes of a finding with ScopeNode or ScopePath.
+	Nodes []string `json:"nodes,omitempty"`
+	// Groups lists the groups of a finding with ScopeGroup, ScopeUplink or ScopeGroupPath, as GroupLabel names them.
+	Groups []string  `json:"groups,omitempty"`
+	Rail   string    `json:"rail,omitempty"`  // the local name of the affected interface; empty if no rail is at fault
+	Check  string    `json:"check,omitempty"` // the name of the host check that failed or hangs
+	Loss   float64   `json:"loss,omitempty"`  // the share of probes that got no reply, from 0 to 1
+	Since  time.Time `json:"since"`           // when the fault was first named
+
+	// Evidence says what was measured, and NextCheck says what an operator should check next. Both are single lines for
+	// people, and their wording can change between releases.
+	Evidence  string `json:"evidence,omitempty"`
+	NextCheck string `json:"next_check,omitempty"`
+}
+
+// FindingCode names the symptom of a Finding. Programs must accept codes that they do not know.
+type FindingCode string
+
+// These are the values of FindingCode.
+const (
+	CodeLoss        FindingCode = "loss"         // Some packets are lost.
+	CodeFlapping    FindingCode = "flapping"     // Periods without any reply alternate with periods without loss.
+	CodeMTU         FindingCode = "mtu"          // Small packets pass, but full-size packets do not.
+	CodeFlows       FindingCode = "flows"        // Packets pass from some source ports, but not from others.
+	CodeUnreachable FindingCode = "unreachable"  // No probe passes, although the nodes are members.
+	CodeUnsteady    FindingCode = "unsteady"     // The node was removed several times without an announcement.
+	CodeCheckFailed FindingCode = "check_failed" // A host check failed.
+	CodeCheckHung   FindingCode = "check_hung"   // A host check did not finish in time.
+)
+
+// FindingScope names the part of the cluster that a Finding blames. Programs must accept scopes that they do not know.
+type FindingScope string
+
+// These are the values of FindingScope.
+const (
+	ScopeNode      FindingScope = "node"       // A node's host or link. Only this scope makes a member degraded.
+	ScopePath      FindingScope = "path"       // The path between two nodes.
+	ScopeGroup     FindingScope = "group"      // The network within a group, which is usually one switch.
+	ScopeUplink    FindingScope = "uplink"     // The connection between a group and all other groups.
+	ScopeGroupPath FindingScope = "group_path" // The path between two groups.
+	ScopeFabric    FindingScope = "fabric"     // The whole network.
+)
+
+// These are the values of EventDocument.Kind for findings.
+const (
+	EventDegraded = "degraded" // A finding appeared.
+	EventCleared  = "cleared"  // A finding cleared.
+)
+
+// Compare orders findings by the fault that they name. It returns 0 for two reports of the same fault, even if their
+// measurements, times or texts differ.
+func (f Finding) Compare(other Finding) int {
+	return cmp.Or(
+		cmp.Compare(f.Scope, other.Scope),
+		slices.CompareFunc(f.Nodes, other.Nodes, hostlist.Compare),
+		slices.CompareFunc(f.Groups, other.Groups, hostlist.Compare),
+		cmp.Compare(f.Code, other.Code), cmp.Compare(f.Rail, other.Rail), cmp.Compare(f.Check, other.Check),
+	)
+}
+
+// Concerns reports whether the finding names a node, the node's group or the whole network. The argument group is the
+// group's label.
+func (f Finding) Concerns(node, group string) bool {
+	return f.Scope == ScopeFabric || slices.Contains(f.Nodes, node) || slices.Contains(f.Groups, group)
+}
+
+// String describes the finding in one line for people, such as "cn007: 5% packet loss on eth0".
+func (f Finding) String() string { return f.Subject() + ": " + f.Symptom() }
+
+// Subject names the blamed part for people, such as "cn007" or "uplink of rack2".
+func (f Finding) Subject() string {
+	switch f.Scope {
+	case ScopeNode:
+		return hostlist.Fold(f.Nodes)
+	case ScopePath, ScopeGroupPath:
+		return "path between " + strings.Join(slices.Concat(f.Nodes, f.Groups), " and ")
+	case ScopeGroup:
+		return "network of " + hostlist.Fold(f.Groups)
+	case ScopeUplink:
+		return "uplink of " + hostlist.Fold(f.Groups)
+	case ScopeFabric:
+		return "whole network"
+	}
+	return strings.TrimSpace(string(f.Scope) + " " + hostlist.Fold(slices.Concat(f.Nodes, f.Groups)))
+}
+
+// Symptom describes the fault for people, such as "5% packet loss on eth0".
+func (f Finding) Symptom() string {
+	text, loss := string(f.Code), fmt.Sprintf("%.3g%%", float64(int(f.Loss*1000+0.5))/10)
+	switch f.Code {
+	case CodeLoss:
+		text = loss + " packet loss"
+	case CodeFlapping:
+		text = "flapping with " + loss + " packet loss"
+	case CodeMTU:
+		text = "full-size packets are lost"
+	case CodeFlows:
+		text = "some flows are lost (" + loss + " of packets)"
+	case CodeUnreachable:
+		text = "all probes are lost"
+	case CodeUnsteady:
+		text = "removed repeatedly"
+	case CodeCheckFailed:
+		text = "host check " + f.Check + " failed"
+	case CodeCheckHung:
+		text = "host check " + f.Check + " hangs"
+	}
+	if f.Rail != "" {
+		text += " on " + f.Rail
+	}
+	return text
+}
+
+// SetFindings sets Findings, and sets Degraded of each member of the view to the oldest finding that blames it.
+func (d *Document) SetFindings(findings []Finding) {
+	d.Findings = findings
+	oldest := map[string]*Finding{}
+	for i := range findings {
+		f := &findings[i]
+		for _, name := range f.Nodes {
+			if before := oldest[name]; f.Scope == ScopeNode && (before == nil || f.Since.Before(before.Since)) {
+				oldest[name] = f
+			}
+		}
+	}
+	for i := range d.Members {
+		m := &d.Members[i]
+		if m.Degraded = nil; m.Incarnation != "" {
+			m.Degraded = oldest[m.Name]
+		}
+	}
+}
+
+// FindingsDocument lists the findings of the whole cluster.
+type FindingsDocument struct {
+	Schema   int       `json:"schema"`
+	Cluster  string    `json:"cluster"`
+	Findings []Finding `json:"findings,omitzero"` // see Document.Findings
+}
+
+// Finder is implemented by a Source that reports findings.
+type Finder interface {
+	// Findings returns the findings of the whole cluster.
+	Findings() FindingsDocument
+}
+
+// Findings returns the findings of the whole cluster, without the members that View also returns. If the daemon's
+// release has no findings, the error is an APIError with status 404.
+func (c *Client) Findings(ctx context.Context) (*FindingsDocument, error) {
+	return get[FindingsDocument](ctx, c, "findings")
+}
+
+func (s *Server) findings(w http.ResponseWriter, _ *http.Request, _ url.Values) {
+	d := FindingsDocument{Schema: Schema}
+	if f, ok := s.Source.(Finder); ok {
+		d = f.Findings()
+	}
+	writeJSON(w, http.StatusOK, d)
+}
