@@ -71,6 +71,9 @@ func faultCommands() []*cobra.Command {
 		cut,
 		lossCommand(),
 		flipCommand(),
+		mtuCommand(),
+		deadPathCommand(),
+		separateCommand(),
 		partitionCommand(),
 		heal,
 	}

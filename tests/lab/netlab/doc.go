@@ -15,7 +15,7 @@
 // that the node sends, and a TC program filters the frames that it receives. A pinned map tells them whether to drop
 // all frames, random frames, frames during alternating periods, or frames from the other side of a partition. Closing a
 // gate takes a single map update, so several links can fail almost simultaneously, and the node notices nothing but
-// silence.
+// silence. The TC program can also drop packets by size, class, flow or sender (selective.go).
 //
 // The gate must be on the bridge side, because a packet filter in the node's namespace would run after the node's own
 // XDP program. The gate's XDP program also serves a second purpose: veth drops the frames that a native XDP program

@@ -47,6 +47,7 @@ type Link struct {
 	LossFrom  uint32 // LossFrom is the rate of random loss of frames from the node, in thousandths.
 	Flip      uint64 // Flip is the time in nanoseconds after which the link alternates between down and up, or 0.
 	FlipBegan uint64 // FlipBegan is the start of the first down period, in nanoseconds of CLOCK_BOOTTIME.
+	Selective
 }
 
 // TotalLoss is the loss rate that drops every frame.
@@ -70,6 +71,7 @@ func (l Link) String() string {
 	if l.Flip != 0 {
 		faults = append(faults, fmt.Sprintf("flips every %v", time.Duration(l.Flip)))
 	}
+	faults = append(faults, l.describe()...)
 	if len(faults) == 0 {
 		return Open.String()
 	}
@@ -168,7 +170,9 @@ func (g *gates) close() {
 // Field offsets in the context structures that the kernel passes to the programs.
 const (
 	xdpIngressIfindex = 12 // struct xdp_md
-	skbIngressIfindex = 36 // struct __sk_buff; the port on which a forwarded frame arrived
+	skbLen            = 0  // struct __sk_buff
+	skbProtocol       = 16
+	skbIngressIfindex = 36 // the port on which a forwarded frame arrived
 	skbIfindex        = 40
 )
 
@@ -252,7 +256,7 @@ func outProgram(table *ebpf.Map) asm.Instructions {
 }
 
 // inProgram returns the TC program that applies a link's faults to frames to the node. It also drops frames from
-// another side of a partition.
+// another side of a partition, and applies the selective faults of both links that a frame crosses.
 func inProgram(table *ebpf.Map) asm.Instructions {
 	code := asm.Instructions{
 		asm.Mov.Reg(asm.R6, asm.R1),
@@ -261,12 +265,17 @@ func inProgram(table *ebpf.Map) asm.Instructions {
 	code = append(code, lookup(table, "pass")...)
 	code = append(code, asm.Mov.Reg(asm.R8, asm.R0))
 	code = append(code, faults(ClosedIn, linkLossTo)...)
+	code = append(code, selectiveFaults("to_")...)
 	code = append(code, asm.LoadMem(asm.R2, asm.R6, skbIngressIfindex, asm.Word))
 	code = append(code, lookup(table, "pass")...)
-	return append(code,
+	code = append(code,
 		asm.LoadMem(asm.R1, asm.R0, linkSide, asm.Word),
 		asm.LoadMem(asm.R2, asm.R8, linkSide, asm.Word),
 		asm.JNE.Reg(asm.R1, asm.R2, "drop"),
+		asm.Mov.Reg(asm.R8, asm.R0),
+	)
+	code = append(code, selectiveFaults("from_")...)
+	return append(code,
 		asm.Mov.Imm(asm.R0, tcOK).WithSymbol("pass"),
 		asm.Return(),
 		asm.Mov.Imm(asm.R0, tcShot).WithSymbol("drop"),

@@ -80,6 +80,11 @@ func (n *Node) addRoutes() error {
 // SetUplink opens or closes the link between a segment and the router. The nodes within the segment can reach each
 // other either way.
 func (n *Network) SetUplink(segment int, to Gate) error {
+	return n.ChangeUplink(segment, func(l *Link) { l.Gate = to })
+}
+
+// ChangeUplink modifies the link between a segment and the router. The router takes the place of the link's node.
+func (n *Network) ChangeUplink(segment int, change func(*Link)) error {
 	if of := n.config.segments(); of == 1 || segment < 0 || segment >= of {
 		return fmt.Errorf("lab %s has no segment %d with an uplink", n.config.Lab, segment)
 	}
@@ -88,7 +93,7 @@ func (n *Network) SetUplink(segment int, to Gate) error {
 	if err != nil {
 		return err
 	}
-	l.Gate = to
+	change(&l)
 	return n.gates.write(port, l)
 }
 
