@@ -24,7 +24,7 @@
  *   - vm/ answers for a paused VM, as part of fence.bpf.c.
  *
  * The loader may set BPF_F_XDP_HAS_FRAGS on the XDP programs, which devices with a large MTU require. This is safe
- * because a Rollcall frame always fits in the first buffer.
+ * because a Rollcall frame always fits in the first buffer, and a ping's padding is never read.
  */
 #include <linux/bpf.h>
 #include <linux/pkt_cls.h>

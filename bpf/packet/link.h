@@ -112,7 +112,8 @@ static __always_inline enum rc_reason rc_make_ethernet(struct __sk_buff *skb)
 	if (rail >= RC_RAILS)
 		return RC_BAD_DESTINATION;
 	/* IP devices do not pad packets, so everything that is not the IP packet is the link header. */
-	if (!p.whole || !rc_resize_link_header(skb, skb->len - (p.at - ETH_HLEN + RC_FRAME_LEN)) ||
+	if (p.payload < RC_FRAME_LEN || p.payload > RC_PADDED_LEN_MAX ||
+	    !rc_resize_link_header(skb, skb->len - (p.at - ETH_HLEN + p.payload)) ||
 	    bpf_skb_store_bytes(skb, 0, &eth, sizeof(eth), 0))
 		return RC_BAD_LENGTH;
 	return RC_NONE;

@@ -40,9 +40,9 @@ static __always_inline bool rc_is_vlan(__be16 type)
 /* rc_parsed describes the frame that was found in a packet. */
 struct rc_parsed {
 	enum rc_transport transport;
-	__u32 at;    /* the offset of the frame, valid only if the packet is not tagged */
-	bool tagged; /* The packet has a VLAN tag. */
-	bool whole;  /* The length fields in the headers match exactly one frame. */
+	__u32 at;      /* the offset of the frame, valid only if the packet is not tagged */
+	bool tagged;   /* The packet has a VLAN tag. */
+	__u32 payload; /* the length of the UDP payload, or 0 for raw Ethernet or if the headers contradict each other */
 };
 
 /*
@@ -71,6 +71,12 @@ static __always_inline bool rc_is_frame_port(const struct udphdr *udp)
 	return udp->dest == bpf_htons(rc_port);
 }
 
+/* rc_udp_payload returns rc_parsed.payload. length is the length of the datagram according to the IP header. */
+static __always_inline __u32 rc_udp_payload(const struct udphdr *udp, __u32 length)
+{
+	return bpf_ntohs(udp->len) == length ? length - sizeof(*udp) : 0;
+}
+
 static __always_inline bool rc_find_ip4(const void *at, const void *data_end, struct rc_parsed *p)
 {
 	const struct iphdr *ip = at;
@@ -84,7 +90,7 @@ static __always_inline bool rc_find_ip4(const void *at, const void *data_end, st
 		return false;
 	p->transport = RC_UDP4;
 	p->at = ETH_HLEN + sizeof(*ip) + sizeof(*udp);
-	p->whole = udp->len == bpf_htons(RC_UDP_LEN) && ip->tot_len == bpf_htons(sizeof(*ip) + RC_UDP_LEN);
+	p->payload = rc_udp_payload(udp, bpf_ntohs(ip->tot_len) - sizeof(*ip));
 	return true;
 }
 
@@ -99,7 +105,7 @@ static __always_inline bool rc_find_ip6(const void *at, const void *data_end, st
 		return false;
 	p->transport = RC_UDP6;
 	p->at = ETH_HLEN + sizeof(*ip) + sizeof(*udp);
-	p->whole = udp->len == bpf_htons(RC_UDP_LEN) && ip->payload_len == bpf_htons(RC_UDP_LEN);
+	p->payload = rc_udp_payload(udp, bpf_ntohs(ip->payload_len));
 	return true;
 }
 
@@ -137,7 +143,7 @@ static __always_inline bool rc_find_frame(const void *data, const void *data_end
 		return false;
 	p->transport = RC_ETHER;
 	p->at = ETH_HLEN;
-	p->whole = true;
+	p->payload = 0;
 	return true;
 }
 
@@ -255,10 +261,10 @@ static __always_inline __sum16 rc_fold(__u64 sum)
 	return sum ? sum : 0xffff;
 }
 
-/* rc_udp6_sum computes the checksum of the whole datagram, which IPv6 requires. */
+/* rc_udp6_sum computes the checksum of the whole datagram, which IPv6 requires. Padding is zero, so it adds nothing. */
 static __always_inline __sum16 rc_udp6_sum(const struct ipv6hdr *ip, const struct udphdr *udp)
 {
-	__u64 sum = bpf_htons(RC_UDP_LEN) + bpf_htons(IPPROTO_UDP);
+	__u64 sum = udp->len + bpf_htons(IPPROTO_UDP);
 
 	sum += (__u32)bpf_csum_diff(0, 0, (__be32 *)&ip->saddr, 32, 0);
 	sum += (__u32)bpf_csum_diff(0, 0, (__be32 *)udp, RC_UDP_LEN, 0);

@@ -14,6 +14,12 @@ static __always_inline bool rc_is_ping(const struct rc_frame *f, enum rc_kind ki
 	return f->h.kind == kind && f->h.flags == RC_FLAG_PING && f->h.instance == 0;
 }
 
+/* wire.CutPadding: rc_may_be_padded reports whether padding may extend the frame to length bytes. */
+static __always_inline bool rc_may_be_padded(const struct rc_frame *f, __u32 length)
+{
+	return length > RC_FRAME_LEN && length <= RC_PADDED_LEN_MAX && (rc_is_ping(f, RC_PROBE) || rc_is_ping(f, RC_ANSWER));
+}
+
 /* rules.Frame.AnswerPing */
 static __always_inline void rc_answer_ping(struct rc_frame *f, __u16 health)
 {

@@ -184,8 +184,8 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		return RC_PASS;
 	}
 	f = data + parsed.at;
-	if (!parsed.whole || (void *)(f + 1) > data_end ||
-	    (parsed.transport == RC_ETHER && length != ETH_HLEN + RC_FRAME_LEN)) {
+	length = parsed.transport == RC_ETHER ? length - ETH_HLEN : parsed.payload;
+	if ((void *)(f + 1) > data_end || (length != RC_FRAME_LEN && !rc_may_be_padded(f, length))) {
 		o.reason = RC_BAD_LENGTH;
 	} else if (f->h.magic != bpf_htonl(RC_MAGIC) || f->h.version != RC_WIRE_VERSION) {
 		o.reason = RC_BAD_VERSION;

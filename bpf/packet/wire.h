@@ -4,7 +4,7 @@
  * be rewritten into its reply in place, without changing the IP and UDP length fields or the IPv4 header checksum.
  *
  * Over UDP, the frame is the datagram's payload. Over raw Ethernet, it follows the EtherType. Trailing bytes are an
- * error, because Ethernet does not pad frames of this size.
+ * error, because Ethernet does not pad frames of this size. Only a ping and its reply may be padded, with zeros.
  *
  * The tag is the SipHash-2-4 of the whole frame with the tag's own bytes set to zero, and is stored big endian. The
  * message words are read little endian, as SipHash specifies.
@@ -17,6 +17,7 @@
 #define RC_MAGIC 0x52434c31 /* "RCL1" */
 #define RC_WIRE_VERSION 1
 #define RC_FRAME_LEN 288
+#define RC_PADDED_LEN_MAX 9216 /* the greatest length of a ping with its padding */
 #define RC_SLOTS 256
 #define RC_TO_ALL 0xffff
 #define RC_NO_UPPER 0xffffffffU

@@ -76,7 +76,7 @@ static __always_inline struct rc_frame *rc_signed_frame(struct __sk_buff *skb, s
 	struct rc_frame *f;
 
 	if (!rc_find_frame((void *)(long)skb->data, (void *)(long)skb->data_end, parsed) || parsed->tagged ||
-	    parsed->transport != RC_UDP4 || !parsed->whole)
+	    parsed->transport != RC_UDP4 || parsed->payload != RC_FRAME_LEN)
 		return 0;
 	rc_pull(skb, RC_HEADER_UDP4 + RC_FRAME_LEN);
 	f = (void *)(long)skb->data + RC_HEADER_UDP4;

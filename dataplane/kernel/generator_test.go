@@ -272,6 +272,10 @@ func (g *generator) aPacket() []byte {
 	} else {
 		f = g.aRequest(i)
 	}
+	if g.chance(2) { // a ping, its reply, or a frame that almost is one
+		f.Kind = pick(g.rng, rules.KindProbe, rules.KindProbe, rules.KindAnswer, f.Kind)
+		f.Flags, f.Instance = pick(g.rng, rules.FlagPing, rules.FlagPing, rules.FlagPing|f.Flags, f.Flags), pick(g.rng, 0, 0, 0, f.Instance)
+	}
 	frame := wire.AppendFrame(nil, &f, &testKeys)
 	g.rail = (g.rail + 1) % len(hosts)
 	if taken := g.stats[rules.ReasonEchoTaken]; taken != g.echoes || g.last != nil && g.chance(2) {
@@ -290,6 +294,9 @@ func (g *generator) aPacket() []byte {
 		over = [...]carrier{overEther, overUDP4, overUDP6, overEther}[f.To%4] // see testPeer
 	}
 	b := packetBy(g.rail, over, frame)
+	if f.Flags&rules.FlagPing != 0 && g.chance(70) || g.chance(1) {
+		b = g.padded(over, frame)
+	}
 	if over == overEther && g.chance(50) {
 		copy(b, hosts[g.rail].groupMAC[:])
 	}
@@ -320,6 +327,18 @@ func (g *generator) aPacket() []byte {
 		b[30+g.rng.IntN(4)]++
 	}
 	return b
+}
+
+// padded returns a packet with a padded frame. A test run takes less than a page, so longer packets are cut off, and
+// only their headers state the full length.
+func (g *generator) padded(over carrier, frame []byte) []byte {
+	payload := make([]byte, pick(g.rng, wire.FrameLen+1+g.rng.IntN(1300), wire.FrameLen+1, wire.PaddedLenMax, wire.PaddedLenMax+1))
+	if g.chance(10) {
+		payload = g.garbled(payload)
+	}
+	copy(payload, frame)
+	b := packetBy(g.rail, over, payload)
+	return b[:min(len(b), 1700)]
 }
 
 func (g *generator) garbled(b []byte) []byte {

@@ -116,7 +116,7 @@ type parsed struct {
 	carrier carrier
 	ours    bool
 	tagged  bool
-	whole   bool
+	length  int // the length of the frame and its padding according to the headers, or 0 if they disagree
 }
 
 func find(b []byte) (f parsed) {
@@ -138,19 +138,36 @@ func find(b []byte) (f parsed) {
 	switch {
 	case kind == plane.DefaultEtherType:
 		f.carrier, f.ours = overEther, true
-		f.whole = len(b) == wire.FrameLen
+		f.length = len(b)
 	case kind == 0x0800 && len(b) >= 28:
 		udp := b[20:]
 		f.carrier = overUDP4
 		f.ours = b[0] == 0x45 && b[9] == 17 && b[6]&^0x40 == 0 && b[7] == 0 && binary.BigEndian.Uint16(udp[2:]) == plane.DefaultPort
-		f.whole = binary.BigEndian.Uint16(b[2:]) == 316 && binary.BigEndian.Uint16(udp[4:]) == 296 && len(b) >= 316
+		f.length = udpPayload(udp, int(binary.BigEndian.Uint16(b[2:]))-20)
 	case kind == 0x86dd && len(b) >= 48:
 		udp := b[40:]
 		f.carrier = overUDP6
 		f.ours = b[0]>>4 == 6 && b[6] == 17 && binary.BigEndian.Uint16(udp[2:]) == plane.DefaultPort
-		f.whole = binary.BigEndian.Uint16(b[4:]) == 296 && binary.BigEndian.Uint16(udp[4:]) == 296 && len(b) >= 336
+		f.length = udpPayload(udp, int(binary.BigEndian.Uint16(b[4:])))
 	}
 	return f
+}
+
+// udpPayload returns parsed.length for a datagram that has the given length according to its IP header.
+func udpPayload(udp []byte, length int) int {
+	if int(binary.BigEndian.Uint16(udp[4:])) != length {
+		return 0
+	}
+	return max(length-8, 0)
+}
+
+// hasValidLength reports whether payload starts with a whole frame that may be padded to the given length. The programs
+// never read the padding, so they do not notice if it is missing.
+func hasValidLength(payload []byte, length int) bool {
+	stated := make([]byte, length)
+	copy(stated, payload)
+	frame, _ := wire.CutPadding(stated)
+	return len(payload) >= wire.FrameLen && len(frame) == wire.FrameLen
 }
 
 // railOf returns the rail that the packet is addressed to, or -1.
@@ -185,7 +202,9 @@ func replyPacket(rail int, b []byte, t carrier, reply []byte) []byte {
 	case overUDP6:
 		swap(22, 16)
 		swap(54, 2)
-		binary.BigEndian.PutUint16(out[60:], udp6Sum(out[14:54], out[54:54+296]))
+		udp := make([]byte, binary.BigEndian.Uint16(out[58:])) // The checksum is valid only if the padding is zero.
+		copy(udp, out[54:54+8+wire.FrameLen])
+		binary.BigEndian.PutUint16(out[60:], udp6Sum(out[14:54], udp))
 	}
 	return out
 }
@@ -223,7 +242,7 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 	case rail < 0:
 		count(rules.ReasonBadDestination)
 		return passed, b
-	case !f.whole:
+	case !hasValidLength(b[f.carrier.at():], f.length):
 		count(rules.ReasonBadLength)
 		return dropped, b
 	}

@@ -86,17 +86,21 @@ func (u *UDP) bind(local netip.AddrPort) error {
 	return cmp.Or(share(1), unix.Bind(u.Socket, u.sockaddr(local)), share(0))
 }
 
-// setOptions sets the socket's DSCP, priority and send buffer.
+// setOptions sets the socket's DSCP, priority and send buffer. Like the BPF programs, the socket never fragments a
+// datagram, and ignores the MTU of routes.
 func (u *UDP) setOptions(dscp int) error {
-	level, class := unix.IPPROTO_IP, unix.IP_TOS
+	level, class, discovery := unix.IPPROTO_IP, unix.IP_TOS, unix.IP_MTU_DISCOVER
 	if !u.isIPv4 {
-		level, class = unix.IPPROTO_IPV6, unix.IPV6_TCLASS
+		level, class, discovery = unix.IPPROTO_IPV6, unix.IPV6_TCLASS, unix.IPV6_MTU_DISCOVER
 		if err := unix.SetsockoptInt(u.Socket, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1); err != nil {
 			return fmt.Errorf("set IPV6_V6ONLY: %w", err)
 		}
 	}
 	if err := unix.SetsockoptInt(u.Socket, level, class, dscp<<2); err != nil {
 		return fmt.Errorf("set dscp %d: %w", dscp, err)
+	}
+	if err := unix.SetsockoptInt(u.Socket, level, discovery, unix.IP_PMTUDISC_PROBE); err != nil { // IPv6 has the same value.
+		return fmt.Errorf("forbid fragmentation: %w", err)
 	}
 	// This must follow IP_TOS, which also sets the priority.
 	if err := unix.SetsockoptInt(u.Socket, unix.SOL_SOCKET, unix.SO_PRIORITY, Priority); err != nil {

@@ -48,7 +48,8 @@ type Plane struct {
 	shared     *plane.Page // a copy of the level 0 register, for clients
 	view       *plane.Page
 	receiveBuf [receiveBufferLen]byte
-	frame      []byte // a buffer for encoding frames
+	frame      []byte            // a buffer for encoding frames
+	drops      map[int]dropWatch // keyed by the descriptor of a receiver
 }
 
 var _ plane.Plane = (*Plane)(nil)
@@ -60,7 +61,7 @@ func Open(opt plane.Options) (*Plane, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Plane{opt: opt, keys: opt.Keys}
+	s := &Plane{opt: opt, keys: opt.Keys, drops: map[int]dropWatch{}}
 	s.kernel = rules.KernelOf(&s.registers, &s.tallies, &s.relays)
 	s.report.About = plane.Description{Plane: "socket", Attach: plane.AttachSocket, Transport: opt.Transport, Pacing: plane.Pacing{Pacer: plane.PacerThread, Refused: "the socket data plane has no kernel clock"}}
 	err = s.open(&s.opt)
@@ -463,6 +464,8 @@ func (s *Plane) drain(in receiver) error {
 		s.frame = reply
 		s.save(p) // Save a vote or promise before revealing it.
 		switch {
+		case o.Reply && wire.IsPingOrReply(reply):
+			s.answerPing(in, frame, reply, from)
 		case o.Reply:
 			in.answer(reply, from) // A failed send is treated like packet loss.
 		case o.PassOn:
@@ -479,6 +482,7 @@ func (s *Plane) drain(in receiver) error {
 // the register that is the frame's destination or relay. If the outcome calls for sending, Serve appends the outgoing
 // frame to buf: either the reply, signed with the request's key, or the unchanged frame to relay.
 func Serve(now rules.Time, rail int, by *rules.Kernel, keys *wire.Keys, frame, buf []byte) (rules.Place, rules.Outcome, []byte) {
+	frame, padding := wire.CutPadding(frame)
 	f, why := wire.ParseFrame(frame, keys)
 	if why != rules.ReasonNone {
 		return 0, rules.Outcome{Reason: why}, buf
@@ -487,7 +491,7 @@ func Serve(now rules.Time, rail int, by *rules.Kernel, keys *wire.Keys, frame, b
 	p, o := by.Serve(now, &f)
 	switch {
 	case o.Reply:
-		buf = wire.AppendFrame(buf, &f, keys)
+		buf = append(wire.AppendFrame(buf, &f, keys), padding...)
 	case o.PassOn:
 		buf = append(buf, frame...)
 	}

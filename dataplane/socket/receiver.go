@@ -30,8 +30,8 @@ type receiver interface {
 	close() error
 }
 
-// receiveBufferLen fits an Ethernet header, a frame, and one more byte to detect oversized frames.
-const receiveBufferLen = plane.EtherHeader + wire.FrameLen + 1
+// receiveBufferLen fits an Ethernet header, the longest ping, and one more byte to detect oversized packets.
+const receiveBufferLen = plane.EtherHeader + wire.PaddedLenMax + 1
 
 // udpReceiver receives on the transport's own socket. That socket is bound to this node's address, so the kernel has
 // already checked each datagram's destination.
