@@ -28,7 +28,7 @@ var errNoService = errors.New("run: systemctl restart rollcall-check.socket")
 // replies are JSON. During an upgrade, the two sides can belong to different releases.
 type request struct {
 	check
-	List     string `json:",omitempty"` // List is Options.Programs if the worker must also list the programs.
+	List     string `json:",omitempty"` // List is Options.Programs for the kinds Start and Program.
 	CPUs     string `json:",omitempty"` // CPUs lists the CPUs on which the daemon runs.
 	LockFile string `json:",omitempty"`
 }
@@ -95,7 +95,7 @@ func (w *worker) await(d *deadline) (reply, error) {
 
 func (w *worker) start() (err error) {
 	path := os.Getenv(serviceVariable)
-	if path == "" {
+	if path == "" || os.Geteuid() != 0 { // Only root may connect.
 		if err := w.startChild(); err != nil {
 			return fmt.Errorf("start the worker process of the check: %w", err)
 		}

@@ -164,7 +164,7 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 		defer w.close()
 		// The first pause is random, so that nodes that start together do not load a file server together.
 		for pause := rand.N(s.options.Interval); ctx.Err() == nil; pause = s.options.Interval {
-			s.run(ctx, w, request{check: k}, s.options.Timeout)
+			s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout)
 			sleep(ctx, pause)
 		}
 	})

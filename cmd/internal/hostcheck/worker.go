@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -91,9 +92,12 @@ func (s *server) run(ctx context.Context, q request) (r reply) {
 	case Path:
 		err = readPath(q.Name)
 	case Program:
-		s.program.Lock()
-		defer s.program.Unlock()
-		err = runProgram(ctx, q.Name)
+		// A program that was removed or has become untrusted since the last listing is no longer a check.
+		if programs, _ := listPrograms(q.List); slices.Contains(programs, q.Name) {
+			s.program.Lock()
+			defer s.program.Unlock()
+			err = runProgram(ctx, q.Name)
+		}
 	}
 	if err != nil {
 		r.Error = printable(err.Error())

@@ -13,7 +13,7 @@ units='rollcalld.service rollcall-slurm.service rollcall-vmd.service'
 # systemd and shells run the first file in their search path, which may not be the one that was just installed.
 first=
 hides() { [ ! -f "$1" ] || [ ! -f "$2" ] || first="$first $1"; }
-for unit in $units rollcall-ports.service; do
+for unit in $units rollcall-ports.service rollcall-check.socket rollcall-check@.service; do
 	hides "/etc/systemd/system/$unit" "$prefix/lib/systemd/system/$unit"
 	hides "/usr/local/lib/systemd/system/$unit" "/usr/lib/systemd/system/$unit"
 done

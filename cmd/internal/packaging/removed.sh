@@ -43,7 +43,7 @@ purge)
 	cluster=$(LC_ALL=C sed -nE "s/^[^#[:alnum:]]*cluster[\"']?[[:blank:]]*=[[:blank:]]*[\"']+([a-z0-9-]+)[\"'].*/\1/Ip" \
 		"$root/etc/rollcall/rollcall.toml" 2>/dev/null | head -n 1)
 	purge "$root/var/lib/rollcall-slurm" "($cluster)\.json|\.($cluster)\.json\.[0-9]+"
-	rmdir "$root/etc/rollcall/hooks.d" 2>/dev/null || true
+	rmdir "$root/etc/rollcall/hooks.d" "$root/etc/rollcall/checks.d" 2>/dev/null || true
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
 	state='(record|reserved|rosters|departures|expected|left|since)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"

@@ -1,0 +1,329 @@
+package hostcheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/tests/must"
+)
+
+func TestMain(m *testing.M) {
+	BecomeWorker()
+	os.Exit(m.Run())
+}
+
+// site is a running Checker with a directory of programs.
+type site struct {
+	*testing.T
+	Options
+	dir     string
+	checker *Checker
+	stop    func()
+
+	mu      sync.Mutex
+	reports [][]Failure
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{T: t, dir: t.TempDir()}
+	s.Options = Options{Programs: s.path("checks.d"), Interval: 20 * time.Millisecond, Timeout: 2 * time.Second, LockFile: s.path("lock")}
+	must.Do(t, os.Mkdir(s.Programs, 0o755))
+	s.checker = New(zerolog.Nop(), func(f []Failure) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.reports = append(s.reports, f)
+	})
+	return s
+}
+
+func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+
+// program adds a shell script that runs in the site's directory. Another process writes the file, because a parallel
+// test could fork while this process has it open, and the script would then be busy.
+func (s *site) program(name, script string) string {
+	path := filepath.Join(s.Programs, name)
+	install := exec.Command("install", "/dev/stdin", path)
+	install.Stdin = strings.NewReader("#!/bin/sh\ncd " + s.dir + "\n" + script + "\n")
+	must.Do(s, install.Run())
+	return path
+}
+
+func (s *site) start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	options := s.Options
+	running.Go(func() { s.checker.Run(ctx, options) })
+	s.stop = func() { cancel(); running.Wait() }
+	s.Cleanup(s.stop)
+}
+
+func (s *site) history() [][]Failure {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.reports)
+}
+
+func (s *site) until(what string, ok func() bool) {
+	s.Helper()
+	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.Fatalf("timed out waiting for %s; reports: %+v", what, s.history())
+		}
+	}
+}
+
+func (s *site) expect(want ...Failure) {
+	s.Helper()
+	s.until(fmt.Sprintf("%+v", want), func() bool {
+		h := s.history()
+		return len(h) > 0 && slices.Equal(h[len(h)-1], want)
+	})
+}
+
+// lines waits until a file that the programs write has at least count lines, and returns them.
+func (s *site) lines(name string, count int) (lines []string) {
+	s.Helper()
+	s.until("lines in "+name, func() bool {
+		text, _ := os.ReadFile(s.path(name))
+		lines = strings.Split(string(text), "\n")
+		lines = lines[:len(lines)-1]
+		return len(lines) >= count
+	})
+	return lines
+}
+
+func exists(pid string) bool {
+	_, err := os.Stat("/proc/" + pid)
+	return err == nil
+}
+
+func TestHealthyHostReportsNothing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	must.Do(t, os.WriteFile(s.path("empty"), nil, 0o600))
+	s.Paths = []string{s.dir, s.path("empty"), "/proc/uptime", os.Args[0]}
+	s.program("once", "[ -e flag ] || { touch flag; exit 1; }; echo >>runs") // A single error is not a failure.
+	s.start()
+	s.lines("runs", 20)
+	if h := s.history(); len(h) > 0 {
+		t.Errorf("reports: %+v", h)
+	}
+}
+
+func TestFailuresAppearAndClear(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Paths = []string{s.path("mounted")}
+	gpu := s.program("gpu", `[ -e fixed ] || { head -c 99999 /dev/zero; printf '\nGPU 3\tis \033lost\n\n' >&2; exit 4; }`)
+	s.start()
+	missing := Failure{Path, s.Paths[0], false, "open " + s.Paths[0] + ": no such file or directory"}
+	s.expect(missing, Failure{Program, gpu, false, "exit status 4: GPU 3 is lost"})
+	must.Do(t, os.WriteFile(s.path("fixed"), nil, 0o600))
+	s.expect(missing)
+
+	before := len(s.history())
+	s.stop()
+	s.program("witness", "echo >>runs")
+	s.start()
+	if s.lines("runs", 20); len(s.history()) != before {
+		t.Errorf("a reload changed the failures: %+v", s.history()[before:])
+	}
+	s.stop()
+	s.Paths = nil
+	s.start()
+	s.expect()
+}
+
+func TestRemovedOrUntrustedProgramIsNoFailure(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	removed, opened := s.program("a", "exit 1"), s.program("b", "exit 1")
+	s.start()
+	s.expect(Failure{Program, removed, false, "exit status 1"}, Failure{Program, opened, false, "exit status 1"})
+	must.Do(t, os.Remove(removed))
+	must.Do(t, os.Chmod(opened, 0o777))
+	s.expect()
+}
+
+func TestHungProgramIsKilledWithItsDescendants(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Timeout = 200 * time.Millisecond
+	path := s.program("nhc", `[ ! -e fixed ] || exit 0
+		for pid in $(cat pids); do [ ! -e /proc/$pid ] || touch piled; done
+		trap '' TERM; setsid sleep 100 & echo $! >>pids; wait`)
+	s.start()
+	s.expect(Failure{Program, path, true, "did not finish within 200ms"})
+	s.lines("pids", 3)
+	if _, err := os.Stat(s.path("piled")); err == nil || len(s.history()) != 1 {
+		t.Errorf("the runs overlapped, or the failure flapped: %+v", s.history())
+	}
+	s.stop()
+	s.until("the end of the programs", func() bool { return !slices.ContainsFunc(s.lines("pids", 3), exists) })
+	must.Do(t, os.WriteFile(s.path("fixed"), nil, 0o600))
+	s.start()
+	s.expect()
+}
+
+func TestHungPathDelaysNeitherOtherChecksNorStop(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Paths, s.Timeout = []string{s.path("fifo")}, time.Second
+	must.Do(t, unix.Mkfifo(s.Paths[0], 0o600))
+	s.program("other", "echo >>runs")
+	s.start()
+	s.expect(Failure{Path, s.Paths[0], true, "did not finish within 1s"})
+	s.lines("runs", len(s.lines("runs", 1))+3)
+	s.stop()
+}
+
+// A stopped worker stands for one that hangs in the kernel, because neither exits when the daemon disconnects.
+func TestNewDaemonWaitsForHungWorker(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Timeout = 200 * time.Millisecond
+	path := s.program("check", "echo $PPID >>workers")
+	s.start()
+	first := s.lines("workers", 1)[0]
+	pid, err := strconv.Atoi(first)
+	must.Do(t, err)
+	worker, err := os.FindProcess(pid)
+	must.Do(t, err)
+	must.Do(t, worker.Signal(syscall.SIGSTOP))
+	defer worker.Kill()
+	s.stop()
+	s.start()
+	s.expect(Failure{Program, path, true, "did not finish within 200ms"})
+	if workers := slices.Compact(s.lines("workers", 1)); len(workers) > 1 {
+		t.Errorf("a second worker ran the check: %v", workers)
+	}
+	must.Do(t, worker.Kill())
+	s.expect()
+}
+
+func TestKilledWorkerIsReplaced(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.program("check", "[ -e killed ] || { touch killed; kill -9 $PPID; exit; }; echo >>runs")
+	s.start()
+	if s.lines("runs", 3); len(s.history()) > 0 {
+		t.Errorf("reports: %+v", s.history())
+	}
+}
+
+func TestProgramsInheritNoPrivileges(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	path := s.program("check", `echo $(cut -d' ' -f19,41 /proc/$$/stat) $(cat /proc/$$/oom_score_adj) $(ls /proc/self/fd) >>seen`)
+	runtime.LockOSThread() // The thread is never unlocked, so it exits with the test.
+	if err := schedule.RoundRobin(1).ApplyToThread(); err != nil {
+		t.Skip("needs root to raise priorities")
+	}
+	w := &worker{lockFile: s.LockFile}
+	defer w.close()
+	_, err := w.run(t.Context(), request{check: check{Program, path}, List: path}, time.Minute, func() {})
+	must.Do(t, err)
+	if got := s.lines("seen", 1)[0]; got != "0 0 0 0 1 2 3" { // Descriptor 3 is the directory that ls reads.
+		t.Errorf("nice value, policy, OOM adjustment and descriptors: %s", got)
+	}
+}
+
+func TestMissingServiceIsNoFailure(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root uses the service")
+	}
+	s := newSite(t)
+	t.Setenv(serviceVariable, s.path("socket"))
+	var log strings.Builder
+	s.checker.log = zerolog.New(&log)
+	w := &worker{}
+	if _, passed := s.checker.run(t.Context(), w, request{check: diskCheck}, time.Millisecond); passed || len(s.history()) > 0 ||
+		!strings.Contains(log.String(), "rollcall-check.socket") {
+		t.Errorf("passed: %v, reports: %+v, log: %s", passed, s.history(), &log)
+	}
+}
+
+func TestReadPathWorksWithoutDirectIO(t *testing.T) {
+	for _, kind := range []string{"ramfs", "tmpfs"} {
+		file := filepath.Join(must.Mount(t, kind, ""), "file")
+		must.Do(t, os.WriteFile(file, []byte("short"), 0o600))
+		if err := errors.Join(readPath(file), readPath(filepath.Dir(file))); err != nil {
+			t.Errorf("%s: %v", kind, err)
+		}
+	}
+}
+
+func TestDeadlineCountsOnlyBlockedTimeAndCPUTime(t *testing.T) {
+	t.Parallel()
+	const timeout, spin = 300 * time.Millisecond, "while :; do :; done"
+	var cpu cpuset.Set
+	for i := 0; cpu.Empty(); i++ {
+		if cpuset.Affinity().Has(i) {
+			cpu.Add(i)
+		}
+	}
+	start := func(script string) int {
+		c := exec.Command("taskset", "-c", cpu.String(), "sh", "-c", script)
+		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		must.Do(t, c.Start())
+		t.Cleanup(func() { _ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL); _ = c.Wait() })
+		return c.Process.Pid
+	}
+	expires := func(pid, samples int) bool {
+		d := newDeadline(timeout)
+		for range samples {
+			if time.Sleep(d.step); d.expiresAfterStep(pid) {
+				return true
+			}
+		}
+		return false
+	}
+	spinning := start("sh -c '" + spin + "'; exit")
+	if !expires(spinning, 100*steps) {
+		t.Error("the deadline of a spinning check did not expire")
+	}
+	if expires(start("chrt -i 0 sh -c '"+spin+"'; exit"), 3*steps) {
+		t.Error("the deadline expired while the check waited for a CPU")
+	}
+	if !expires(start("sleep 100; exit"), 100*steps) {
+		t.Error("the deadline of a blocked check did not expire")
+	}
+}
+
+func FuzzReplies(f *testing.F) {
+	f.Add([]byte("{\"PID\":7}\n{\"Error\":\"a\\n\\u001b\"}\n"))
+	f.Add([]byte("7 (a) b) R 1 2 3 4 5 6 7 8 9 10 11 12 13 14"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		ours, theirs := net.Pipe()
+		defer ours.Close()
+		go func() { _, _ = theirs.Write(data); theirs.Close() }()
+		_, _ = (&worker{conn: ours}).receive(time.Time{})
+		if _, cpu := parseStat(data); cpu < 0 {
+			t.Errorf("CPU time %v", cpu)
+		}
+		text := printable(string(data))
+		if len(text) > DetailMax || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
+			t.Errorf("detail %q", text)
+		}
+	})
+}
