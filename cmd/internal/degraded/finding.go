@@ -16,7 +16,7 @@ const (
 	CodeMTU         Code = "mtu"         // Full-size packets are lost, and small packets arrive.
 	CodeFlows       Code = "flows"       // Some flows lose every packet, as with a dead bond member or ECMP path.
 	CodeUnreachable Code = "unreachable" // Every ping is lost, although heartbeats arrive.
-	CodeUnstable    Code = "unstable"    // The node was repeatedly out of the view for longer than the grace period.
+	CodeUnstable    Code = "unsteady"    // The node was repeatedly out of the view for longer than the grace period.
 )
 
 // Scope identifies the part of the cluster that a finding blames.
@@ -24,12 +24,12 @@ type Scope string
 
 // These are the scopes. Only a finding with ScopeNode makes a node degraded.
 const (
-	ScopeNode    Scope = "node"    // The link or the host of Nodes[0].
-	ScopePair    Scope = "pair"    // The path between Nodes[0] and Nodes[1].
-	ScopeGroup   Scope = "group"   // Most members of Groups[0], which for a network fault means their switch.
-	ScopeUplink  Scope = "uplink"  // The paths between Groups[0] and all other groups.
-	ScopeGroups  Scope = "groups"  // The paths between Groups[0] and Groups[1].
-	ScopeCluster Scope = "cluster" // Most groups, which for a network fault means the fabric.
+	ScopeNode    Scope = "node"       // The link or the host of Nodes[0].
+	ScopePair    Scope = "path"       // The path between Nodes[0] and Nodes[1].
+	ScopeGroup   Scope = "group"      // Most members of Groups[0], which for a network fault means their switch.
+	ScopeUplink  Scope = "uplink"     // The paths between Groups[0] and all other groups.
+	ScopeGroups  Scope = "group_path" // The paths between Groups[0] and Groups[1].
+	ScopeCluster Scope = "fabric"     // Most groups, which for a network fault means the fabric.
 )
 
 // NoRail is the rail of a finding that does not concern a particular network.

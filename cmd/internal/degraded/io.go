@@ -9,7 +9,7 @@ import (
 // These are the limits of a Machine's inputs and outputs.
 const (
 	RailsMax      = 4       // RailsMax is the number of rails that can be probed.
-	Flows         = 64      // Flows is the number of different values of Ping.Flow.
+	Flows         = 16      // Flows is the number of different values of Ping.Flow.
 	BatchMax      = 512     // BatchMax is the number of pings in one Output.
 	FindingsMax   = 256     // FindingsMax is the number of findings in a Verdict.
 	HostFaultsMax = 4       // HostFaultsMax is the number of failed host checks that one node reports.
@@ -25,6 +25,8 @@ type Config struct {
 	Rails int
 	// Grace is the cluster's grace period. Loss must last longer than Grace, and longer than the default grace period.
 	Grace time.Duration
+	// ReplyTimeout is the time after which the prober reports a ping as lost.
+	ReplyTimeout time.Duration
 	// Seed selects peers, flows and the phase of the screens. It must differ between nodes.
 	Seed uint64
 	// Resumed is true if the daemon restarted while the node remained a member. As a leader or root, the node then waits
@@ -53,6 +55,8 @@ type Group struct {
 
 // Ping is one probe to send.
 type Ping struct {
+	// ID identifies the ping in its Result.
+	ID uint32
 	// Peer is the destination.
 	Peer view.Identity
 	// Rail is the index of the rail.
@@ -77,6 +81,12 @@ const (
 	Lost
 )
 
+// Result is the outcome of the Ping with the same ID.
+type Result struct {
+	ID      uint32
+	Outcome Outcome
+}
+
 // HostFault is a host check that currently fails.
 type HostFault struct {
 	// Code identifies how the check fails. It must not be empty.
@@ -96,9 +106,9 @@ type Input struct {
 	Cluster *Cluster
 	// Removed lists the nodes that the new Cluster lacks although they neither left nor announced their absence.
 	Removed []string
-	// Outcomes contains one result for each ping of the most recent batch, in the same order. The caller must set it in
-	// the first Step at or after Output.Collect. Missing results count as Skipped.
-	Outcomes []Outcome
+	// Results contains the results that the prober has collected since the previous Step, in any order. The caller must
+	// collect them before each Step at Output.Wake. A ping without a result counts as Skipped.
+	Results []Result
 	// Host lists all host checks that currently fail. It is read only if HostChecked is true.
 	Host        []HostFault
 	HostChecked bool
@@ -108,15 +118,13 @@ type Input struct {
 
 // Output contains the effects of a Step. Its slices are valid until the next Step.
 type Output struct {
-	// Pings is a batch to send now. It is empty in every Step before Collect, so only one batch is outstanding.
+	// Pings lists the pings to send now. Their replies need no attention before Wake.
 	Pings []Ping
-	// Collect is the time at which the outcomes of the outstanding batch are due. Replies need no attention until then.
-	Collect time.Time
 	// Sends lists the messages to send. They may be lost, repeated or reordered.
 	Sends []Send
-	// Wake is the latest time for the next Step. It is never after Collect, and at rest it equals Collect.
+	// Wake is the latest time for the next Step.
 	Wake time.Time
-	// Changed is true if the result of Machine.Verdict has changed.
+	// Changed is true if the result of Machine.Verdict or Machine.Known has changed.
 	Changed bool
 }
 

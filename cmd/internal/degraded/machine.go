@@ -11,10 +11,11 @@ type Machine struct {
 // New returns a Machine that knows no cluster yet.
 func New(config Config) *Machine { return &Machine{config: config} }
 
-// Reconfigure changes the number of rails to probe and the grace period.
-func (m *Machine) Reconfigure(rails int, grace time.Duration) {
-	m.config.Rails, m.config.Grace = rails, grace
-}
+// Reconfigure applies Rails, Grace and ReplyTimeout of config.
+func (m *Machine) Reconfigure(config Config) { m.config = config }
+
+// Known reports whether this node has learned the cluster's findings.
+func (m *Machine) Known() bool { return false }
 
 // Verdict returns the cluster's findings as this node knows them.
 func (m *Machine) Verdict() Verdict { return m.verdict }
@@ -22,5 +23,5 @@ func (m *Machine) Verdict() Verdict { return m.verdict }
 // Step processes the input and returns its effects.
 func (m *Machine) Step(in Input) Output {
 	next := in.Now.Add(5 * time.Second)
-	return Output{Collect: next, Wake: next}
+	return Output{Wake: next}
 }
