@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"time"
+
+	"rollcall/cmd/internal/hostcheck"
 )
 
 // The values of the keys probes and host_check.
@@ -10,12 +12,6 @@ const (
 	On  = "on"
 	Off = "off"
 )
-
-// DefaultCheckPrograms is the default directory of the site's checks of the host. It need not exist.
-const DefaultCheckPrograms = "/etc/rollcall/checks.d"
-
-// CheckPathsMax is the maximum number of entries in the key check_paths.
-const CheckPathsMax = 8
 
 // Degraded holds the top-level keys that control the search for degraded nodes.
 type Degraded struct {
@@ -30,15 +26,18 @@ type Degraded struct {
 }
 
 func degradedDefaults() Degraded {
-	return Degraded{Probes: On, HostCheck: On, CheckPrograms: DefaultCheckPrograms, CheckInterval: time.Minute, CheckTimeout: 30 * time.Second}
+	return Degraded{
+		Probes: On, HostCheck: On,
+		CheckPrograms: hostcheck.DefaultPrograms, CheckInterval: hostcheck.DefaultInterval, CheckTimeout: hostcheck.DefaultTimeout,
+	}
 }
 
 func (p *problems) checkDegraded(d *Degraded) {
 	p.oneOf("probes", d.Probes, On, Off)
 	p.oneOf("host_check", d.HostCheck, On, Off)
 	p.absolute("check_programs", d.CheckPrograms)
-	if len(d.CheckPaths) > CheckPathsMax {
-		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs", len(d.CheckPaths), CheckPathsMax)
+	if len(d.CheckPaths) > hostcheck.PathsMax {
+		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs", len(d.CheckPaths), hostcheck.PathsMax)
 		return
 	}
 	for i, path := range d.CheckPaths {

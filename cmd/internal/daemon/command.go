@@ -14,6 +14,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/hostcheck"
 	"rollcall/cmd/internal/version"
 )
 
@@ -27,6 +28,7 @@ const (
 // daemon restarts itself.
 func Main() {
 	hooks.BecomeRunner()
+	hostcheck.BecomeWorker()
 	if err := commandWith(&scheduler{}).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
 		var failed runtimeError

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -27,6 +28,7 @@ type daemon struct {
 	sender    *rpc.Sender
 	server    *rpc.Server
 	keys      *keyring
+	frameKeys atomic.Pointer[dataplane.Keys] // the keys that the data plane holds
 	api       *api.Source
 	loop      *loop
 	addresses *addressTracker
@@ -134,7 +136,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run} {
+	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run} {
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })

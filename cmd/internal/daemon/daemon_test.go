@@ -23,6 +23,7 @@ import (
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/hostcheck"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
@@ -33,6 +34,7 @@ import (
 
 func TestMain(m *testing.M) {
 	hooks.BecomeRunner()
+	hostcheck.BecomeWorker()
 	os.Exit(m.Run())
 }
 

@@ -9,6 +9,7 @@
 // The subpackages are:
 //
 //   - api: the API and the metrics, on the Unix socket and over HTTP
+//   - diagnosis: the probes, host checks and messages that find degraded nodes
 //   - history: the event log, and the times at which nodes joined and left
 //   - hooks: the site's programs that run when the view changes
 //   - maintenance: announcements of planned downtime

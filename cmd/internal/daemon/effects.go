@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/api"
+	"rollcall/cmd/internal/daemon/diagnosis"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/daemon/snapshot"
@@ -23,6 +24,7 @@ type effectRunner struct {
 	plane       dataplane.Plane
 	sender      *rpc.Sender
 	hosting     *vms.Hosting
+	diagnosis   *diagnosis.Service
 	maintenance *maintenance.Store
 	warnings    *warningSet
 	instruments *api.Instruments
@@ -98,6 +100,7 @@ func (fx *effectRunner) reportSendError(err error) {
 func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
 	s.TrackStates(fx.state.Host(), snapshot.MomentOf(time.Now()))
 	fx.state.SetHost(s)
+	fx.diagnosis.Notice()
 	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
 		fx.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
 	}

@@ -35,6 +35,7 @@ type host interface {
 	Watch(level uint8) control.Bitmap
 	Status(control.Time, *[control.Places]control.Register) control.HostStatus
 	Expect(down []string)
+	Demote(degraded []string)
 	ExpectOutage(nodes []string)
 	Overhear(now control.Time, count uint64)
 	Health() uint16
@@ -91,6 +92,8 @@ type loop struct {
 
 	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
 	announced atomic.Pointer[announced]
+	// degraded holds a new list of degraded nodes in the same way.
+	degraded atomic.Pointer[[]string]
 
 	registers       [control.Places]control.Register
 	tallies         [control.Levels]*control.Tally // nil for a level above 0 at which this node has never voted
@@ -160,6 +163,12 @@ func (l *loop) offer(in input) error {
 	default:
 		return errBusy
 	}
+}
+
+// demote replaces the list of degraded nodes, which rank last for leadership. Any goroutine may call it.
+func (l *loop) demote(names []string) {
+	l.degraded.Store(&names)
+	l.plane.Interrupt()
 }
 
 // setKeys replaces the data plane's keys. Any goroutine may call it.
@@ -242,6 +251,9 @@ func (l *loop) iterate() error {
 	if a := l.announced.Swap(nil); a != nil {
 		l.host.Expect(a.down)
 		l.host.ExpectOutage(a.outages)
+	}
+	if names := l.degraded.Swap(nil); names != nil {
+		l.host.Demote(*names)
 	}
 	out, err := l.step(now, in.HostInput)
 	if in.processed != nil {

@@ -111,6 +111,7 @@ func (f *fakeNode) Step(now control.Time, in control.HostInput) control.HostOutp
 }
 func (f *fakeNode) Deadline() control.Time        { return f.due }
 func (f *fakeNode) ExpectOutage(nodes []string)   { f.note("expect outage %v", nodes) }
+func (f *fakeNode) Demote(degraded []string)      { f.note("demote %v", degraded) }
 func (f *fakeNode) Overhear(control.Time, uint64) {}
 
 func (f *fakeNode) ElectionProbes() []control.Outgoing { return f.out.Frames }

@@ -59,12 +59,15 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
 	d.hosting = d.newHosting(surveyor)
+	if d.diagnosis, err = d.newDiagnosis(); err != nil {
+		return nil, err
+	}
 	d.server = d.newServer(surveyor)
 	d.api = &api.Source{Survey: surveyor, Records: d.records, Hosting: d.hosting, Maintenance: d.maintenance, Instruments: instruments, Daemon: d}
 	d.buildLoop(&rpcListeners{context: ctx, services: services, serve: d.server.Serve, cancels: map[string]context.CancelFunc{}})
 	d.keys = &keyring{
 		file: p.cfg.KeyFile, log: log, register: page.read, wait: withdrawalDelay, held: p.keys,
-		setFrameKeys: d.loop.setKeys, setRPCKeys: d.setRPCKeys,
+		setFrameKeys: d.setFrameKeys, setRPCKeys: d.setRPCKeys,
 	}
 
 	// The sender and the receivers of its responses depend on each other, so these cannot be constructor arguments.
@@ -118,6 +121,8 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		ConnectBack:         d.sender.ConnectBack,
 		Sender:              d.sender,
 		Deliver:             d.deliver,
+		DeliverDegraded:     d.diagnosis.Deliver,
+		Targets:             d.diagnosis.Targets,
 	}
 }
 

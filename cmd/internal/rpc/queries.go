@@ -36,13 +36,27 @@ func query[D any](s *Sender, r *http.Request, max int64) (*D, error) {
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-		return nil, fmt.Errorf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))
+		return nil, &statusError{response.StatusCode, fmt.Sprintf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))}
 	}
 	d := new(D)
 	if err := json.NewDecoder(io.LimitReader(response.Body, max)).Decode(d); err != nil {
 		return nil, fmt.Errorf("read the response from %s: %w", to, err)
 	}
 	return d, nil
+}
+
+// statusError is a response to a query with a status other than 200.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+// IsNotFound reports whether a peer answered a query with status 404, as a release does if it lacks the path.
+func IsNotFound(err error) bool {
+	var e *statusError
+	return errors.As(err, &e) && e.status == http.StatusNotFound
 }
 
 // authenticated wraps serve so that it rejects clients without a current cluster key.

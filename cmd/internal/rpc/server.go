@@ -17,6 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/degraded"
 	"rollcall/cmd/internal/ports"
 	"rollcall/control"
 	"rollcall/view/publish"
@@ -69,6 +70,11 @@ type Server struct {
 	Announcements       func() *Announcements
 	LastAnnounced       func() time.Time
 	SpreadAnnouncements func(context.Context, Scope, *Announcements) (*publish.VerifyDocument, error)
+
+	// DeliverDegraded passes a message to the search for degraded nodes, and must not block.
+	DeliverDegraded func(*degraded.Message) error
+	// Targets returns the members that answer pings.
+	Targets func(context.Context, TargetQuery) ([]control.Peer, error)
 
 	inbound  inbound
 	rate     rateLimit  // of low-priority handshakes
@@ -137,6 +143,8 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET "+ConsolePath, s.authenticated(s.serveConsole))
 	mux.HandleFunc("GET "+AnnouncementsPath, s.authenticated(s.serveAnnouncements))
 	mux.HandleFunc("POST "+AnnouncementsPath, s.authenticated(s.receiveAnnouncements))
+	mux.HandleFunc("POST "+DegradedPath, s.authenticated(s.receiveDegraded))
+	mux.HandleFunc("GET "+TargetsPath, s.authenticated(s.serveTargets))
 	return withVersionHeader(s.withKeepAlive(s.withAnnouncedHeader(mux)))
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -73,6 +74,8 @@ type Member struct {
 	Committed   uint64
 	Keys        control.KeyIDs
 	Wire        [2]int
+
+	AnswersPings bool // whether the member runs a version whose data plane answers pings
 }
 
 // MemberFromTally extracts the data of one slot from the leader's tally.
@@ -84,6 +87,7 @@ func MemberFromTally(slot uint16, t *control.Tally) Member {
 	}
 	if h.EchoAt != 0 {
 		member.DaemonAgeMS, member.Exited = m.AgentAgeMS, m.Health&control.HealthOrphaned != 0
+		member.AnswersPings = rules.DaemonVersion(m.Health) > rules.VersionSilent
 	}
 	return member
 }

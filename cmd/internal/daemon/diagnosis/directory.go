@@ -1,0 +1,239 @@
+package diagnosis
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/view"
+)
+
+const (
+	// silentAfter is the number of consecutive lost pings after which the directory checks that the peer still answers
+	// pings at all. The peer may have been downgraded or paused, or may lack a new key.
+	silentAfter = 4
+	// A query is repeated after retryMin at first. The delay doubles up to retryMax while the peer stays silent.
+	retryMin = 2 * time.Second
+	retryMax = 5 * time.Minute
+	// queriesMax is the number of queries for pings that may run at the same time.
+	queriesMax = 8
+)
+
+// expectation says whether a peer should answer pings.
+type expectation uint8
+
+const (
+	unconfirmed expectation = iota // The peer has not answered, and its leader has not been asked.
+	answers                        // The peer has answered, or its leader says that it would.
+	ignores                        // The peer's leader says that it would not answer.
+)
+
+// target is the directory's knowledge of one member.
+type target struct {
+	expectation
+	peer   control.Peer // peer is zero until the member's leader has listed the member.
+	silent int          // silent counts the pings that were lost since the last answer.
+}
+
+// subject is the part of the cluster that one query covers. It is this node's whole group, or one member of another.
+type subject struct {
+	group uint16
+	name  string
+}
+
+// retry paces the queries about one subject.
+type retry struct {
+	running bool
+	last    time.Time
+	delay   time.Duration
+}
+
+// directory knows the addresses of peers, and whether a lost ping to a peer is evidence. A node holds only the roster
+// of its own group, and silence from a release without pings looks like a cut. The directory therefore asks the peer's
+// leader, which has the roster and hears the peer's version in each heartbeat reply. It repeats no query while all
+// pings are answered.
+type directory struct {
+	state *snapshot.State
+	own   uint16 // own is the number of this node's group.
+	query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
+
+	mu      sync.Mutex
+	targets map[view.Identity]*target
+	retries map[subject]*retry
+	running int
+}
+
+func newDirectory(state *snapshot.State, query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)) *directory {
+	return &directory{
+		state: state, own: state.Config.OwnGroup().ID, query: query,
+		targets: map[view.Identity]*target{}, retries: map[subject]*retry{},
+	}
+}
+
+// rails returns the endpoints at which to ping a member, or nil if it must not be pinged now. A new member of this
+// node's group is pinged without a query, so that a join causes no RPC from every member.
+func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpoint {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t := d.target(id)
+	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.subjectOf(id)] == nil) {
+		d.ask(ctx, id, false)
+	}
+	if t.expectation == ignores {
+		return nil
+	}
+	if id.Group != d.own {
+		return t.peer.Rails
+	}
+	if roster := d.state.GroupStatus().Roster; roster != nil {
+		if entry := roster.At(id.Slot); entry != nil && entry.Incarnation == id.Incarnation {
+			return entry.Rails
+		}
+	}
+	return nil
+}
+
+// noteAnswer records that a member has answered a ping.
+func (d *directory) noteAnswer(id view.Identity) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t := d.target(id)
+	t.expectation, t.silent = answers, 0
+}
+
+// noteLoss records that a ping to a member got no reply, and reports whether the member should have answered.
+func (d *directory) noteLoss(ctx context.Context, id view.Identity) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t := d.target(id)
+	if t.silent++; t.expectation == unconfirmed || t.silent >= silentAfter {
+		d.ask(ctx, id, t.silent == 1 || t.silent == silentAfter)
+	}
+	return t.expectation == answers
+}
+
+// find returns the addresses of the named member's daemon. It may wait for a query.
+func (d *directory) find(ctx context.Context, name string) (*control.Peer, error) {
+	o := outlineOf(d.state)
+	for _, roster := range []*control.Roster{d.state.GroupStatus().Roster, o.upper} {
+		if roster != nil && roster.Named(name) != nil {
+			return &roster.Named(name).Peer, nil
+		}
+	}
+	id, found := memberNamed(o.view, name)
+	if !found {
+		return nil, fmt.Errorf("find %s: it is not in this node's view", name)
+	}
+	peer := d.peerOf(id)
+	if peer.RPC == "" {
+		if err := d.fetch(ctx, d.subjectOf(id)); err != nil {
+			return nil, fmt.Errorf("find %s: %w", name, err)
+		}
+		if peer = d.peerOf(id); peer.RPC == "" {
+			return nil, fmt.Errorf("find %s: its leader does not list it, so it may run an older release", name)
+		}
+	}
+	return &peer, nil
+}
+
+func memberNamed(v *view.ClusterView, name string) (view.Identity, bool) {
+	if v != nil {
+		for id := range v.Top.All() {
+			if id.Name == name {
+				return id, true
+			}
+		}
+	}
+	return view.Identity{}, false
+}
+
+func (d *directory) peerOf(id view.Identity) control.Peer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.target(id).peer
+}
+
+// prune forgets the nodes that have left the view.
+func (d *directory) prune() {
+	installed := d.state.Installed()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.targets, func(id view.Identity, _ *target) bool {
+		_, member := installed.JoinedAt(id)
+		if !member && id.Group != d.own {
+			delete(d.retries, d.subjectOf(id))
+		}
+		return !member
+	})
+}
+
+// target returns the entry of a member, and creates it if necessary. The caller must hold d.mu.
+func (d *directory) target(id view.Identity) *target {
+	if d.targets[id] == nil {
+		d.targets[id] = &target{}
+	}
+	return d.targets[id]
+}
+
+func (d *directory) subjectOf(id view.Identity) subject {
+	if id.Group == d.own {
+		return subject{group: id.Group}
+	}
+	return subject{id.Group, id.Name}
+}
+
+// ask starts a query about a member, unless the last one is too recent. New evidence resets the delay between queries.
+// The caller must hold d.mu.
+func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool) {
+	s := d.subjectOf(id)
+	if d.retries[s] == nil {
+		d.retries[s] = &retry{}
+	}
+	r := d.retries[s]
+	if newEvidence {
+		r.delay = min(r.delay, retryMin)
+	}
+	if r.running || time.Since(r.last) < r.delay || d.running == queriesMax {
+		return
+	}
+	r.running, r.last, r.delay = true, time.Now(), min(max(2*r.delay, retryMin), retryMax)
+	d.running++
+	go func() {
+		_ = d.fetch(ctx, s) // The entries keep their values, and a later ping repeats the query.
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		r.running = false
+		d.running--
+	}()
+}
+
+// fetch asks the leader about a subject, and updates the entries of the members that the subject covers.
+func (d *directory) fetch(ctx context.Context, s subject) error {
+	v, register := outlineOf(d.state).view, d.state.Register()
+	if v == nil || v.Group(s.group) == nil {
+		return fmt.Errorf("group %d is not in this node's view", s.group)
+	}
+	peers, err := d.query(ctx, rpc.TargetQuery{Group: s.group, Name: s.name, Key: register.Keys[register.Key%control.KeySlots]})
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, id := range v.Group(s.group).Members {
+		if s.name != "" && id.Name != s.name {
+			continue
+		}
+		t := d.target(id)
+		t.expectation = ignores
+		if i := slices.IndexFunc(peers, func(p control.Peer) bool { return p.Incarnation == id.Incarnation && p.Name == id.Name }); i >= 0 {
+			t.expectation, t.peer = answers, peers[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"rollcall/cmd/internal/degraded"
+	"rollcall/control"
+)
+
+// DegradedPath is the path to which the messages of package degraded are posted. They bypass the event loop and the
+// protocol's queues. The releases lack this path, so they never decode such a message.
+const DegradedPath = "/rpc/v1/degraded"
+
+// PostDegraded sends one encoded message of package degraded, and waits until the peer has accepted it.
+func (s *Sender) PostDegraded(ctx context.Context, to string, message []byte) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+DegradedPath, bytes.NewReader(message))
+	if err != nil {
+		return fmt.Errorf("RPC to %s: %w", to, err)
+	}
+	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
+	_, err = query[struct{}](s, r, errorTextMax)
+	return err
+}
+
+// receiveDegraded handles DegradedPath.
+func (s *Server) receiveDegraded(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, degraded.MessageMax))
+	var m *degraded.Message
+	if err == nil {
+		m, err = degraded.Decode(body)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	replyOrError(s.DeliverDegraded(m), w, struct{}{})
+}
+
+// TargetsPath is the path of the query for the members of a group that answer pings.
+const TargetsPath = "/rpc/v1/targets"
+
+// targetsMax is the size limit of a response, in bytes. It has room for a whole group with four rails.
+const targetsMax = 256 << 10
+
+// TargetQuery selects members that answer pings. Only the leader of their group can answer it.
+type TargetQuery struct {
+	Group uint16
+	Name  string // Name selects one member. If it is empty, all members of the group are selected.
+	Key   uint32 // Key is the ID of the key that signs the pings.
+	Hops  uint8  // Hops is the number of daemons that have forwarded the query.
+}
+
+// QueryTargets returns the selected members that answer pings, with their addresses.
+func (s *Sender) QueryTargets(ctx context.Context, to string, q TargetQuery) ([]control.Peer, error) {
+	values := url.Values{"group": {fmt.Sprint(q.Group)}, "name": {q.Name}, "key": {fmt.Sprint(q.Key)}, "hops": {fmt.Sprint(q.Hops)}}
+	peers, err := get[[]control.Peer](ctx, s, to, TargetsPath+"?"+values.Encode(), targetsMax)
+	if err != nil {
+		return nil, err
+	}
+	for i := range *peers {
+		if err := (*peers)[i].Validate(); err != nil {
+			return nil, fmt.Errorf("read the response from %s: %w", to, err)
+		}
+	}
+	return *peers, nil
+}
+
+// serveTargets handles TargetsPath.
+func (s *Server) serveTargets(w http.ResponseWriter, r *http.Request) {
+	values := r.URL.Query()
+	group, badGroup := strconv.ParseUint(values.Get("group"), 10, 16)
+	key, badKey := strconv.ParseUint(values.Get("key"), 10, 32)
+	hops, badHops := strconv.ParseUint(values.Get("hops"), 10, 8)
+	if errors.Join(badGroup, badKey, badHops) != nil {
+		http.Error(w, fmt.Sprintf("invalid query %.80q: want numbers for group, key and hops", r.URL.RawQuery), http.StatusBadRequest)
+		return
+	}
+	peers, err := s.Targets(r.Context(), TargetQuery{uint16(group), values.Get("name"), uint32(key), uint8(hops)})
+	replyOrError(err, w, peers)
+}
