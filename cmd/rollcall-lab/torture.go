@@ -90,6 +90,8 @@ The exit status is 1 if any of the following happens and no stall of this host e
   - A live, reachable node is removed.
   - Two nodes have different views of one epoch.
   - A crash is detected too late.
+  - A finding blames a part that has no lasting fault, or no finding names a lossy link in a
+    scenario of more than 30 seconds. No stall of this host excuses these.
   - A node that was removed for packet loss is admitted again while it still loses most frames.
   - After an outage, the nodes do not soon share one view, or a node that kept its power has
     a new incarnation.

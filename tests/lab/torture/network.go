@@ -74,6 +74,7 @@ func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 	if err != nil {
 		return err
 	}
+	var total time.Duration // The pauses are so short that the stalls count as one.
 	for _, length := range lengths {
 		t.beginOutage(part.victims...)
 		if err := part.cut(way); err != nil {
@@ -84,6 +85,9 @@ func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 			return err
 		}
 		t.endOutage(part.victims...)
+		if total += length + pause; total >= gracePeriod {
+			t.markDamaged(anyPart)
+		}
 		sleep(ctx, pause)
 	}
 	after, err := t.waitAllAlive(ctx)

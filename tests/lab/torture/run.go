@@ -120,10 +120,11 @@ type target struct {
 	cluster *cluster.Cluster
 	watch   *cluster.Watch
 	peers   *peers.Peers
+	damage  damage // damage outlasts a scenario, because a finding can appear after its fault has ended.
 }
 
 func up(p Plan) (t *target, err error) {
-	t = new(target)
+	t = &target{damage: damage{}}
 	if t.cluster, err = cluster.Up(p.Options); err != nil {
 		return nil, err
 	}
@@ -162,6 +163,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 	}
 	recorder.Reset()
 	r.began = dataplane.Now()
+	beganAt := time.Now()
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -179,6 +181,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 	r.ended = dataplane.Now()
 	r.crashes, r.counters, r.outages = f.crashes, f.counters, f.outages
 	r.check(f.events())
+	r.violations = append(r.violations, t.damage.wrongVerdicts(f.events(), beganAt)...)
 	if t.peers != nil {
 		fail("peers", t.peers.CheckRunning())
 		r.compared = true

@@ -45,6 +45,7 @@ func allScenarios() []scenario {
 		scenario{name: "80 % loss from one node", run: lossy((*trial).member, 0, 800)},
 		scenario{name: "80 % loss to the leader", run: lossy((*trial).leader, 800, 0), changesLeader: true},
 		scenario{name: "80 % loss from the leader", run: lossy((*trial).leader, 0, 800), changesLeader: true},
+		scenario{name: "bursts of congestion", run: congested},
 		scenario{name: "a link down 1 s, up 1 s", run: flipping},
 		scenario{name: "partition 11/5, and heal", run: partitioned, changesLeader: true},
 		scenario{name: "daemons restarted in a row", run: restarted},
@@ -101,10 +102,11 @@ func lossy(target func(*trial, context.Context) (string, error), to, from uint32
 			return err
 		}
 		<-ctx.Done()
+		f.markDamaged(name)
 		if unreachable {
 			return f.checkLossyNode(name, since)
 		}
-		return nil
+		return f.checkNamed(name, since)
 	}
 }
 
@@ -120,6 +122,7 @@ func flipping(ctx context.Context, f *trial) error {
 	<-ctx.Done()
 	// Heal now, because flapping that continued after this point would not be recorded as an outage.
 	err = f.cluster.Heal(name)
+	f.markDamaged(name)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.outages = append(f.outages, flips(name, began, dataplane.Now(), time.Second)...)
