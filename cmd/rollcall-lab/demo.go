@@ -63,3 +63,22 @@ The demo needs mpicc.mpich and mpiexec.mpich, which Debian's packages mpich and 
 	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
 	return c
 }
+
+func degradedCommand() *cobra.Command {
+	o := cluster.Options{Nodes: 4, Interval: 100 * time.Millisecond, DieWithParent: true}
+	c := &cobra.Command{
+		Use:   "degraded",
+		Short: "Demonstrate how a lossy link is named while an MPI job runs",
+		Long: `Run an MPICH job on four nodes with the default timing, and drop 5% of the packets of one node. Show
+how the cluster names that link without removing the node, and how the finding clears after the repair.
+
+The demo needs mpicc.mpich and mpiexec.mpich, which Debian's packages mpich and libmpich-dev provide.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return demo.Degraded(c.Context(), c.OutOrStdout(), o)
+		},
+	}
+	nameFlag(c.Flags(), &o.Lab, "degraded")
+	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
+	return c
+}

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
 	"rollcall/tests/lab/load"
+	"rollcall/tests/lab/stability"
 )
 
 func switchesCommand() *cobra.Command {
@@ -73,4 +75,37 @@ func simulateCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE:   func(c *cobra.Command, _ []string) error { return load.Simulate(c.Context(), os.Stdin, c.OutOrStdout()) },
 	}
+}
+
+func rapidCommand() *cobra.Command {
+	p := stability.Plan{Options: cluster.Options{DieWithParent: true}}
+	var experiments string
+	c := &cobra.Command{
+		Use:   "rapid",
+		Short: "Run the three failure experiments of Rapid's paper",
+		Long: `Apply each of three faults to randomly chosen nodes of a new cluster, and print how the view settles:
+
+  crash      The nodes crash simultaneously.
+  flip-flop  The nodes receive nothing for 20 s and everything for 20 s, four times.
+  80% loss   The nodes lose 80% of the packets that they send, for two minutes.
+
+The exit status is 1 if a healthy node is removed, or if a finding blames anything but the faulty nodes.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if p.Experiments, err = regexp.Compile(experiments); err != nil {
+				return fmt.Errorf("--experiment: %w", err)
+			}
+			return stability.Run(c.Context(), c.OutOrStdout(), p)
+		},
+	}
+	f := c.Flags()
+	f.IntVar(&p.Options.Groups, "groups", 4, "number of groups")
+	f.IntVar(&p.Options.PerGroup, "per-group", 25, "number of nodes in each group")
+	f.DurationVar(&p.Options.Interval, "interval", 100*time.Millisecond, "time between heartbeat rounds")
+	f.IntVar(&p.Faulty, "faulty", 10, "number of faulty nodes")
+	f.Uint64Var(&p.Seed, "seed", 1, "seed that selects the faulty nodes")
+	f.StringVar(&experiments, "experiment", "", "run only the experiments whose name matches this regular `expression`")
+	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
+	nameFlag(f, &p.Options.Lab, "rapid")
+	return c
 }
