@@ -81,6 +81,10 @@ run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a cr
 run-mpi: bpffs mpi-tools build ## demo: restart an MPI job after a crash, and show it hanging without Rollcall (root; installs MPICH)
 	bin/rollcall-lab mpi
 
+.PHONY: run-degraded
+run-degraded: bpffs mpi-tools build ## demo: name a lossy link while an MPI job runs (root; installs MPICH)
+	bin/rollcall-lab degraded
+
 .PHONY: run-infiniband
 run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
@@ -97,6 +101,10 @@ bench-priority: vm-tools ## measure view changes under busy jobs with three poli
 .PHONY: bench-256
 bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
 	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
+
+.PHONY: bench-rapid
+bench-rapid: bpffs build ## run the three failure experiments of Rapid's paper on 100 daemons, in seven minutes (root)
+	bin/rollcall-lab rapid $(RAPIDFLAGS)
 
 .PHONY: torture
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
@@ -154,6 +162,10 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; in
 .PHONY: test-vm-differential
 test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
+
+.PHONY: test-host-check
+test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
 
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)

@@ -40,10 +40,7 @@ func TestService(t *testing.T) {
 	kernelOf(t, "6.1")
 	h := &host{rig: newRig(t, nil), disk: debianDisk(t)}
 	h.start()
-	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
-	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
-	h.install("../../cmd/internal/packaging/rollcalld.service", "/etc/systemd/system/rollcalld.service", "0644")
-	h.install("../../cmd/internal/packaging/rollcall-ports.service", "/etc/systemd/system/rollcall-ports.service", "0644")
+	h.installService()
 	h.shell("systemctl daemon-reload; systemctl enable --now rollcalld")
 
 	dir := t.TempDir()
@@ -84,6 +81,7 @@ func TestService(t *testing.T) {
 		}
 	}
 	h.shell("systemctl reload rollcalld")
+	h.shell("until [ $(systemctl list-units --no-legend --state=running 'rollcall-check@*' | wc -l) = 1 ]; do sleep 0.1; done")
 
 	_, _ = h.Run(t.Context(), "systemctl", "reboot") // The reboot may cut this command off.
 	<-h.Exited()
@@ -95,6 +93,16 @@ func TestService(t *testing.T) {
 	h.shell("hostname n1")
 	if s := h.awaitMember(); s.Incarnation == first.Incarnation {
 		t.Errorf("the incarnation survived a reboot: %+v", s)
+	}
+}
+
+// installService copies the daemon, the command and their units into the VM.
+func (h *host) installService() {
+	h.Helper()
+	h.install(binaries+"/rollcalld", "/usr/sbin/rollcalld", "0755")
+	h.install(binaries+"/rollcall", "/usr/bin/rollcall", "0755")
+	for _, unit := range []string{"rollcalld.service", "rollcall-ports.service", "rollcall-check.socket", "rollcall-check@.service"} {
+		h.install("../../cmd/internal/packaging/"+unit, "/etc/systemd/system/"+unit, "0644")
 	}
 }
 
