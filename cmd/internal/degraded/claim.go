@@ -1,5 +1,11 @@
 package degraded
 
+import (
+	"cmp"
+
+	"rollcall/view"
+)
+
 // extent says how far the loss that one node observes reaches.
 type extent string
 
@@ -16,7 +22,7 @@ const (
 type claim struct {
 	Symptom
 	Extent extent `json:"extent"`
-	// Node is the observer, or for extentHost the faulty node. It is empty if the claim stands for most of the group.
+	// Node is the observer, or for extentHost the faulty node. It is empty in a merged claim.
 	Node string `json:"node,omitempty"`
 	// Peer is the other end of the path, for extentPeer.
 	Peer string `json:"peer,omitempty"`
@@ -37,4 +43,33 @@ func (c *claim) isValid() bool {
 		return c.Rail != NoRail && c.Peer == ""
 	}
 	return c.Extent == extentHost && c.Rail == NoRail && c.Peer == ""
+}
+
+// covers reports whether c, a claim of self, accounts for loss on the path to peer.
+func (c *claim) covers(rail int, self, peer view.Identity) bool {
+	if c.Rail != rail {
+		return false
+	}
+	switch c.Extent {
+	case extentPeer:
+		return c.Peer == peer.Name
+	case extentGroup:
+		return c.PeerGroup == peer.Group
+	case extentFar:
+		return self.Group != peer.Group
+	}
+	return c.Extent == extentAll
+}
+
+// compareSubjects orders claims by what they are about. It ignores the observer and the measurements.
+func compareSubjects(a, b claim) int {
+	return cmp.Or(
+		cmp.Compare(a.Extent, b.Extent), cmp.Compare(a.Rail, b.Rail), cmp.Compare(a.Check, b.Check),
+		cmp.Compare(a.PeerGroup, b.PeerGroup), cmp.Compare(a.Peer, b.Peer),
+	)
+}
+
+// isSameClaim reports whether a and b have the same effect on the root's decisions.
+func isSameClaim(a, b claim) bool {
+	return compareSubjects(a, b) == 0 && a.Node == b.Node && min(a.Count, 2) == min(b.Count, 2)
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"rollcall/view"
 )
 
 // Code identifies the symptom of a fault. A host check supplies its own codes in HostFault.
@@ -58,6 +60,8 @@ type Finding struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Groups lists the blamed groups in ascending order. It is empty if Nodes is set or Scope is ScopeCluster.
 	Groups []uint16 `json:"groups,omitempty"`
+	// BetweenGroups is true if Scope is ScopeCluster and the paths within the groups lose nothing.
+	BetweenGroups bool `json:"between_groups,omitempty"`
 	// Reporters is the number of nodes whose evidence supports the finding.
 	Reporters int `json:"reporters"`
 	// Since is the time at which the fault was first named, by the clock of the root at that time.
@@ -79,4 +83,47 @@ func Compare(a, b Finding) int {
 // rank returns the position of s in a list of findings, or -1 if s is not a known scope.
 func (s Scope) rank() int {
 	return slices.Index([]Scope{ScopeCluster, ScopeGroup, ScopeUplink, ScopeGroups, ScopeNode, ScopePair}, s)
+}
+
+// covers reports whether f accounts for loss on the path between a and b.
+func (f *Finding) covers(rail int, a, b view.Identity) bool {
+	if f.Rail != rail {
+		return false
+	}
+	switch f.Scope {
+	case ScopeNode:
+		return f.Nodes[0] == a.Name || f.Nodes[0] == b.Name
+	case ScopePair:
+		return slices.Contains(f.Nodes, a.Name) && slices.Contains(f.Nodes, b.Name)
+	case ScopeGroup:
+		return f.Groups[0] == a.Group || f.Groups[0] == b.Group
+	case ScopeUplink:
+		return (f.Groups[0] == a.Group) != (f.Groups[0] == b.Group)
+	case ScopeGroups:
+		return a.Group != b.Group && slices.Contains(f.Groups, a.Group) && slices.Contains(f.Groups, b.Group)
+	}
+	return a.Group != b.Group || !f.BetweenGroups
+}
+
+// isWide reports whether f affects all members of a group, each of which could observe it.
+func (f *Finding) isWide() bool {
+	return f.Scope == ScopeGroup || f.Scope == ScopeUplink || f.Scope == ScopeCluster
+}
+
+// isPath reports whether f blames the path between two nodes or two groups.
+func (f *Finding) isPath() bool { return f.Scope == ScopePair || f.Scope == ScopeGroups }
+
+// find returns the finding of v that is about the same fault as f, or nil.
+func (v *Verdict) find(f Finding) *Finding {
+	if i, ok := slices.BinarySearchFunc(v.Findings, f, Compare); ok {
+		return &v.Findings[i]
+	}
+	return nil
+}
+
+// isIdentical reports whether two verdicts are equal, including their measurements.
+func isIdentical(a, b *Verdict) bool {
+	return a.Omitted == b.Omitted && slices.EqualFunc(a.Findings, b.Findings, func(f, g Finding) bool {
+		return Compare(f, g) == 0 && f.Symptom == g.Symptom && f.BetweenGroups == g.BetweenGroups && f.Reporters == g.Reporters && f.Since.Equal(g.Since)
+	})
 }

@@ -1,27 +1,196 @@
 package degraded
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"rollcall/view"
+)
 
 // Machine is the state of one node. It is not safe for concurrent use.
 type Machine struct {
 	config  Config
-	verdict Verdict
+	random  random
+	roster  roster
+	now     time.Time
+	started time.Time // started is the time of the first Step.
+	out     Output
+
+	// These fields belong to the node's own observations.
+	nextScreen, nextTick time.Time
+	screens              int // screens is the position in the rotation of peers.
+	nextID               uint32
+	batches              []batch
+	suspicions           []suspicion
+	trials               []*trial
+	held                 []*heldClaim
+	host                 []claim
+	outages              []outageCount
+
+	// These fields belong to the exchange of messages.
+	seq           int64
+	report, hello schedule
+	waiting       []view.Identity // waiting lists the nodes whose hello has had no answer.
+	heard         received        // heard is the message that brought the verdict. It is empty if none is known.
+	verdict       Verdict
+
+	leaderState
+	rootState
+}
+
+// leaderState is discarded when the node stops leading its group.
+type leaderState struct {
+	reports         inbox
+	summary         Message
+	summarySchedule schedule
+	summaryOutbox   outbox
+}
+
+// rootState is discarded when the node stops being the root.
+type rootState struct {
+	summaries       inbox
+	judge           judge
+	nextJudgment    time.Time
+	decided         Verdict // decided is the latest result of the judge, which may not have been sent yet.
+	verdictSchedule schedule
+	verdictOutbox   outbox
 }
 
 // New returns a Machine that knows no cluster yet.
-func New(config Config) *Machine { return &Machine{config: config} }
+func New(config Config) *Machine {
+	m := &Machine{config: config, random: random(mix(config.Seed)), hello: schedule{changed: true}}
+	m.Reconfigure(config)
+	return m
+}
 
 // Reconfigure applies Rails, Grace and ReplyTimeout of config.
-func (m *Machine) Reconfigure(config Config) { m.config = config }
+func (m *Machine) Reconfigure(config Config) {
+	m.config.Rails, m.config.Grace, m.config.ReplyTimeout = min(max(config.Rails, 0), RailsMax), config.Grace, config.ReplyTimeout
+	m.endObsoleteTrials()
+}
 
 // Known reports whether this node has learned the cluster's findings.
-func (m *Machine) Known() bool { return false }
+func (m *Machine) Known() bool { return m.heard.Message != nil }
 
 // Verdict returns the cluster's findings as this node knows them.
 func (m *Machine) Verdict() Verdict { return m.verdict }
 
 // Step processes the input and returns its effects.
 func (m *Machine) Step(in Input) Output {
-	next := in.Now.Add(5 * time.Second)
-	return Output{Wake: next}
+	m.now, m.out = in.Now, Output{Pings: m.out.Pings[:0], Sends: m.out.Sends[:0]}
+	if m.started.IsZero() {
+		m.started = m.now
+		m.nextScreen = m.now.Add(time.Duration(m.random.below(int(screenInterval/time.Millisecond))) * time.Millisecond)
+	}
+	if in.Cluster != nil {
+		m.setCluster(*in.Cluster, in.Removed)
+	}
+	if in.HostChecked {
+		m.setHostFaults(in.Host)
+	}
+	if in.Message != nil {
+		m.receive(in.Message)
+	}
+	m.record(in.Results)
+	m.evaluateBatches()
+	m.probe()
+	m.sendReport()
+	if m.roster.isLeader() {
+		m.sendSummary()
+	}
+	if m.roster.isRoot() {
+		m.sendVerdict()
+	}
+	m.exchangeHellos()
+	return m.out
+}
+
+// probe does the periodic work that is due.
+func (m *Machine) probe() {
+	if !m.now.Before(m.nextScreen) {
+		// The node keeps its phase after a late wake-up, so that the nodes do not synchronize after a common pause.
+		m.nextScreen = m.now.Add(screenInterval - m.now.Sub(m.nextScreen)%screenInterval)
+		m.expire()
+		m.reviewClaims()
+		m.screen()
+	}
+	m.out.Wake = m.nextScreen
+	m.startTrials()
+	if len(m.trials) > 0 {
+		if !m.now.Before(m.nextTick) {
+			m.nextTick = m.now.Add(tickInterval)
+			m.tickTrials()
+		}
+		m.wakeAt(m.nextTick)
+	}
+}
+
+func (m *Machine) wakeAt(at time.Time) {
+	if at.Before(m.out.Wake) {
+		m.out.Wake = at
+	}
+}
+
+func (m *Machine) grace() time.Duration { return max(m.config.Grace, view.DefaultGracePeriod) }
+
+// expire drops the state that is too old, or whose source has left the view.
+func (m *Machine) expire() {
+	r := &m.roster
+	m.forgetOutages()
+	m.expireVerdict()
+	m.reports.prune(m.now, func(e received) bool { _, ok := r.member(r.self.Group, e.From); return ok })
+	m.summaries.prune(m.now, func(e received) bool { return r.group(e.Group) != nil })
+}
+
+func (m *Machine) setCluster(c Cluster, removed []string) {
+	m.noteRemovals(removed)
+	old := m.roster
+	m.roster = newRoster(c, m.config.Self, old.self.Group)
+	m.noteReturns()
+	m.endObsoleteTrials()
+	m.expire()
+	r := &m.roster
+	if r.own == nil {
+		m.waiting = nil
+	}
+	if r.leader() != old.leader() || r.self != old.self {
+		m.report.changed = m.report.changed || len(m.held)+len(m.host) > 0
+		m.hello.changed = true
+	}
+	if r.Root != old.Root {
+		m.summarySchedule.changed = m.summarySchedule.changed || len(m.summary.Claims) > 0
+		m.hello.changed = m.hello.changed || r.isLeader()
+	}
+	m.changeRoles(&old)
+}
+
+// changeRoles starts and ends the work of a leader and of the root. A new root continues the verdict that it knows.
+func (m *Machine) changeRoles(old *roster) {
+	ready := m.now.Add(takeoverDelay)
+	if refreshed := m.started.Add(refreshGap + takeoverDelay); m.config.Resumed && refreshed.After(ready) {
+		ready = refreshed // The other nodes do not know that this daemon has lost their reports.
+	}
+	if is, was := m.roster.isLeader(), old.isLeader(); is && !was {
+		m.summarySchedule = schedule{changed: true, notBefore: ready}
+	} else if was && !is {
+		m.leaderState = leaderState{}
+	}
+	if is, was := m.roster.isRoot(), old.isRoot(); is && !was {
+		// The root waits a little longer than a leader that took over at the same time.
+		ready = ready.Add(changeGap)
+		m.nextJudgment, m.decided, m.verdictSchedule = ready, m.verdict, schedule{notBefore: ready}
+	} else if was && !is {
+		m.rootState = rootState{}
+	}
+}
+
+// endObsoleteTrials ends the trials whose path no longer exists, so that a crash is never taken for loss.
+func (m *Machine) endObsoleteTrials() {
+	isObsolete := func(s suspicion) bool {
+		return m.roster.own == nil || s.rail >= m.config.Rails || !m.roster.contains(s.peer)
+	}
+	m.suspicions = slices.DeleteFunc(m.suspicions, isObsolete)
+	for _, t := range m.trials {
+		t.ended = t.ended || t.self != m.roster.self || isObsolete(t.suspicion)
+	}
 }

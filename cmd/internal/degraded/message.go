@@ -22,11 +22,12 @@ const (
 type kind string
 
 const (
+	kindHello   kind = "hello"   // The sender does not know the verdict, and asks its leader or the root for it.
 	kindAsk     kind = "ask"     // The sender loses pings to the receiver, which should test the same path.
 	kindReport  kind = "report"  // A member lists its claims for its leader.
 	kindSummary kind = "summary" // A leader lists its group's claims for the root.
 	kindSpread  kind = "spread"  // The root sends the verdict to one member of a group, which passes it to the others.
-	kindVerdict kind = "verdict" // A member of the receiver's group passes on the verdict.
+	kindVerdict kind = "verdict" // The verdict is for the receiver only.
 )
 
 // Message is a message between two Machines. The transport treats it as opaque, and uses Encode and Decode.
@@ -74,7 +75,7 @@ func Decode(b []byte) (*Message, error) {
 
 func (m *Message) check() error {
 	switch {
-	case !slices.Contains([]kind{kindAsk, kindReport, kindSummary, kindSpread, kindVerdict}, m.Kind):
+	case !slices.Contains([]kind{kindHello, kindAsk, kindReport, kindSummary, kindSpread, kindVerdict}, m.Kind):
 		return fmt.Errorf("unknown kind %.40q", m.Kind)
 	case !isName(m.From) || m.RelayTo != "" && !isName(m.RelayTo):
 		return errors.New("invalid node name")

@@ -1,0 +1,119 @@
+package degraded
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"rollcall/view"
+)
+
+// pathDelay is how long a finding about a path waits. A dead bond member can look like a few cut paths until enough
+// peers have tested the node.
+const pathDelay = 6 * time.Second
+
+// candidate is a finding that the claims support.
+type candidate struct {
+	Finding
+	ends      [2]view.Identity // ends are the ends of an affected path, as far as the scope determines them.
+	notBefore time.Time
+}
+
+// judge decides on findings. It keeps only the times before which the candidates may not be named.
+type judge struct{ candidates []candidate }
+
+// decide returns the findings that the summaries support. A finding of the standing verdict needs less support than a
+// new one, because most nodes stop testing once it is named.
+func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing *Verdict) Verdict {
+	candidates := hostCandidates(r, summaries)
+	for rail := range RailsMax {
+		candidates = append(candidates, newEvidence(r, rail, summaries, standing).candidates()...)
+	}
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return Compare(a.Finding, b.Finding) })
+	candidates = slices.CompactFunc(candidates, func(a, b candidate) bool { return Compare(a.Finding, b.Finding) == 0 })
+	var v Verdict
+	for i := range candidates {
+		c := &candidates[i]
+		c.notBefore, c.Since = j.notBefore(now, c), now.UTC()
+		if slices.ContainsFunc(v.Findings, c.isExplainedBy) {
+			// When the wider fault ends, its claims expire one by one. The last of them must not be named as a new fault.
+			c.notBefore = now.Add(claimLife + 2*screenInterval)
+			continue
+		}
+		if f := standing.find(c.Finding); f != nil {
+			c.Since = f.Since
+		} else if now.Before(c.notBefore) {
+			continue
+		}
+		if len(v.Findings) < FindingsMax {
+			v.Findings = append(v.Findings, c.Finding)
+		} else {
+			v.Omitted++
+		}
+	}
+	for _, s := range summaries {
+		v.Omitted = min(v.Omitted+s.Omitted, countMax)
+	}
+	j.candidates = candidates
+	return v
+}
+
+func (j *judge) notBefore(now time.Time, c *candidate) time.Time {
+	if i, ok := slices.BinarySearchFunc(j.candidates, c, func(a candidate, b *candidate) int { return Compare(a.Finding, b.Finding) }); ok {
+		return j.candidates[i].notBefore
+	}
+	if c.isPath() {
+		return now.Add(pathDelay)
+	}
+	return now
+}
+
+// isWaiting reports whether the passing of time alone may add a finding.
+func (j *judge) isWaiting(now time.Time) bool {
+	return slices.ContainsFunc(j.candidates, func(c candidate) bool { return c.notBefore.After(now) && c.notBefore.Sub(now) <= pathDelay })
+}
+
+// isExplainedBy reports whether f, which is wider than c, accounts for the same loss or the same failed check.
+func (c *candidate) isExplainedBy(f Finding) bool {
+	switch {
+	case c.Rail != f.Rail || c.Scope == f.Scope:
+		return false
+	case c.Rail == NoRail:
+		return f.Scope == ScopeCluster && f.Check == c.Check
+	case c.isPath():
+		return f.covers(c.Rail, c.ends[0], c.ends[1])
+	case c.Scope == ScopeNode:
+		return false // The accusers have shown that the node loses far more than its neighbors.
+	}
+	return f.Scope == ScopeCluster && !(f.BetweenGroups && c.Scope == ScopeGroup) || f.Scope == ScopeGroup && f.Groups[0] == c.Groups[0]
+}
+
+// newCandidate returns a candidate with the symptom of the claims, of which there must be at least one.
+func newCandidate(f Finding, claims ...[]claim) candidate {
+	c := merge(slices.Concat(claims...))
+	f.Symptom, f.Reporters = c.Symptom, c.Count
+	return candidate{Finding: f}
+}
+
+// hostCandidates returns the faults of hosts. A check that fails in most groups, such as that of a shared file system,
+// is one fault of the cluster.
+func hostCandidates(r *roster, summaries []*Message) (candidates []candidate) {
+	var groupWide []claim
+	for _, s := range summaries {
+		for _, c := range s.Claims {
+			if c.Extent == extentHost && c.Node != "" {
+				candidates = append(candidates, newCandidate(Finding{Scope: ScopeNode, Nodes: []string{c.Node}}, []claim{c}))
+			} else if c.Extent == extentHost {
+				candidates = append(candidates, newCandidate(Finding{Scope: ScopeGroup, Groups: []uint16{s.Group}}, []claim{c}))
+				groupWide = append(groupWide, c)
+			}
+		}
+	}
+	slices.SortStableFunc(groupWide, func(a, b claim) int { return cmp.Compare(a.Check, b.Check) })
+	for _, same := range runs(groupWide, func(a, b claim) bool { return a.Check == b.Check }) {
+		if len(same) > 1 && 2*len(same) > len(r.Groups) {
+			candidates = append(candidates, newCandidate(Finding{Scope: ScopeCluster}, same))
+		}
+	}
+	return candidates
+}

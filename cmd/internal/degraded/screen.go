@@ -1,0 +1,74 @@
+package degraded
+
+import "time"
+
+const (
+	screenInterval = 5 * time.Second // screenInterval is the time between two screens, and between wake-ups at rest.
+	screenPings    = 32              // screenPings is the number of pings per rail in a screen.
+)
+
+// screen pings the next peers in rotation. Its cost does not depend on the size of the cluster.
+func (m *Machine) screen() {
+	r := &m.roster
+	if r.own == nil || m.config.Rails == 0 {
+		return
+	}
+	members, far := r.own.Members, r.farPeers()
+	if len(members) == 1 && len(far) == 0 {
+		return
+	}
+	// A ping tests both directions, so in a large group each node needs to cover only the half that follows it.
+	span := min(len(members)-1, max(screenPings, len(members)/2))
+	near := nearShare(len(members), len(far))
+	probes := make([]probe, 0, screenPings*m.config.Rails)
+	for rail := range m.config.Rails {
+		for i := range screenPings {
+			p := probe{rail: uint8(rail), full: true}
+			if i < near {
+				p.peer = &members[(r.position+1+(m.screens*near+i)%span)%len(members)]
+			} else {
+				p.peer = &far[(m.screens*(screenPings-near)+i)%len(far)]
+			}
+			probes = append(probes, p)
+		}
+	}
+	m.screens++
+	m.transmit(nil, probes)
+}
+
+// nearShare returns how many pings of a screen stay within the group. Every pair of members is covered in six screens.
+func nearShare(members, far int) int {
+	switch {
+	case members == 1:
+		return 0
+	case far == 0:
+		return screenPings
+	case members > 128:
+		return screenPings * 3 / 4
+	}
+	return screenPings / 2
+}
+
+// evaluateScreen selects at most one suspect per rail. A sentinel also suspects the paths that a wide finding covers,
+// because the finding lasts only as long as the sentinels confirm it.
+func (m *Machine) evaluateScreen(probes []probe) {
+	var chosen [RailsMax]*probe
+	var candidates [RailsMax]int
+	confirms := len(m.verdict.Findings) > 0 && m.isSentinel()
+	for i := range probes {
+		p := &probes[i]
+		if p.outcome != Lost && !(confirms && p.outcome == Answered && m.isUnderWideFinding(int(p.rail), *p.peer)) {
+			continue
+		}
+		if m.needsTrial(int(p.rail), *p.peer) {
+			if candidates[p.rail]++; m.random.below(candidates[p.rail]) == 0 {
+				chosen[p.rail] = p
+			}
+		}
+	}
+	for _, p := range chosen {
+		if p != nil {
+			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer})
+		}
+	}
+}

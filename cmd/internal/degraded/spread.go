@@ -1,0 +1,321 @@
+package degraded
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/view"
+)
+
+// Reports, summaries and the verdict are soft state. Each is sent in full when it changes, once more in case that
+// message was lost, and then regularly unless it is empty. The receiver forgets it if the repetitions stop.
+const (
+	changeGap   = time.Second       // changeGap is the shortest time between two versions.
+	repeatAfter = 5 * time.Second   // repeatAfter is the time until the first repetition.
+	refreshGap  = 30 * time.Second  // refreshGap is the time between further repetitions.
+	messageLife = 100 * time.Second // messageLife is the time for which a receiver keeps the last version.
+	// copies is how often each message between a leader and the root is sent, one changeGap apart. These messages are
+	// few, each matters to a whole group, and they must cross the paths whose faults they report.
+	copies = 3
+	// takeoverDelay is how long a new leader or root waits for the reports before it replaces the previous one's result.
+	takeoverDelay = repeatAfter + 2*changeGap
+	// gapPerFinding slows down the changes of a long verdict, which every node must receive.
+	gapPerFinding = 100 * time.Millisecond
+	// waitingMax is the number of nodes whose hello waits for an answer.
+	waitingMax = 1024
+)
+
+// schedule decides when one kind of soft state is sent.
+type schedule struct {
+	changed   bool      // changed is true if the receiver lacks the current version.
+	repeat    bool      // repeat is true if the first repetition is outstanding.
+	sent      time.Time // sent is the time of the last message.
+	notBefore time.Time
+}
+
+// next returns the time of the next message. The result is false if none is needed.
+func (s *schedule) next(empty bool) (time.Time, bool) {
+	at := s.sent.Add(refreshGap)
+	if s.changed {
+		at = s.sent
+	} else if s.repeat {
+		at = s.sent.Add(repeatAfter)
+	}
+	if at.Before(s.notBefore) {
+		at = s.notBefore
+	}
+	return at, s.changed || s.repeat || !empty
+}
+
+// isDue reports whether a message must be sent now, and if so records it as sent. It also requests the next wake-up.
+func (m *Machine) isDue(s *schedule, empty bool, gap time.Duration) bool {
+	at, needed := s.next(empty)
+	due := needed && !m.now.Before(at)
+	if due {
+		*s = schedule{repeat: s.changed, sent: m.now, notBefore: m.now.Add(gap)}
+		at, needed = s.next(empty)
+	}
+	if needed {
+		m.wakeAt(at)
+	}
+	return due
+}
+
+// outbox contains the last message between a leader and the root until all its copies are sent.
+type outbox struct {
+	message *Message
+	left    int
+	next    time.Time
+}
+
+// nextCopy returns the message if a copy of it is due, and otherwise nil. It also requests the next wake-up.
+func (m *Machine) nextCopy(o *outbox) (msg *Message) {
+	if o.left > 0 && !m.now.Before(o.next) {
+		msg, o.left, o.next = o.message, o.left-1, m.now.Add(changeGap)
+	}
+	if o.left > 0 {
+		m.wakeAt(o.next)
+	}
+	return msg
+}
+
+// received is the last message of one author.
+type received struct {
+	*Message
+	at time.Time
+}
+
+// inbox contains the last report of each member, or the last summary of each group.
+type inbox struct {
+	entries []received
+	changed bool
+}
+
+// put stores a message in place of the entry that satisfies replaces, unless that entry is a later one of its author.
+func (b *inbox) put(r received, replaces func(received) bool) {
+	i := slices.IndexFunc(b.entries, replaces)
+	if i < 0 {
+		b.entries = append(b.entries, r)
+	} else if old := b.entries[i]; old.From != r.From || old.Seq < r.Seq {
+		b.entries[i] = r
+	} else {
+		return
+	}
+	b.changed = true
+}
+
+// prune drops the entries that have expired or do not satisfy keep.
+func (b *inbox) prune(now time.Time, keep func(received) bool) {
+	b.entries = slices.DeleteFunc(b.entries, func(r received) bool { return now.Sub(r.at) > messageLife || !keep(r) })
+	b.changed = true
+}
+
+func (m *Machine) newMessage(msg Message) *Message {
+	// The clock makes the numbers of a restarted daemon continue after those of its predecessor.
+	m.seq = max(m.seq+1, m.now.UnixNano())
+	msg.From, msg.Group, msg.Seq = m.config.Self, m.roster.self.Group, m.seq
+	return &msg
+}
+
+// send sends a message. If the path to the receiver seems to be cut, a copy goes through a third node.
+func (m *Machine) send(to view.Identity, msg *Message) {
+	if to.Name == m.config.Self {
+		m.receive(msg)
+		return
+	}
+	m.out.Sends = append(m.out.Sends, Send{To: to.Name, Message: msg})
+	if !m.isCutFrom(to) {
+		return
+	}
+	r := &m.roster
+	via, ok := m.pick(r.farPeers(), func(p view.Identity) bool { return to.Group != r.self.Group && p.Group != to.Group })
+	if !ok {
+		via, ok = m.pick(r.own.Members, func(p view.Identity) bool { return p != to })
+	}
+	if !ok {
+		via, ok = m.pick(r.farPeers(), func(p view.Identity) bool { return p != to })
+	}
+	if ok {
+		relayed := *msg
+		relayed.RelayTo = to.Name
+		m.out.Sends = append(m.out.Sends, Send{To: via.Name, Message: &relayed})
+	}
+}
+
+// sendByName sends a message to a node of any group, if that node is in the view.
+func (m *Machine) sendByName(name string, msg *Message) {
+	to, ok := m.roster.member(m.roster.self.Group, name)
+	if !ok {
+		to, ok = m.roster.search(name)
+	}
+	if ok {
+		m.send(to, msg)
+	}
+}
+
+// isCutFrom reports whether this node knows of heavy loss that is specific to its path to peer.
+func (m *Machine) isCutFrom(peer view.Identity) bool {
+	const heavy = 0.5
+	self := m.roster.self
+	isCut := func(c claim) bool {
+		return c.Loss > heavy && (c.Extent == extentGroup || c.Extent == extentPeer && c.Node == self.Name) && c.covers(c.Rail, self, peer)
+	}
+	return slices.ContainsFunc(m.trials, func(t *trial) bool { return t.peer == peer && t.loss() > heavy }) ||
+		slices.ContainsFunc(m.held, func(h *heldClaim) bool { return isCut(h.claim) }) || slices.ContainsFunc(m.summary.Claims, isCut) ||
+		slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return f.isPath() && f.Loss > heavy && f.covers(f.Rail, self, peer) })
+}
+
+// receive handles a message. It ignores the messages of nodes that are not in the view.
+func (m *Machine) receive(msg *Message) {
+	r := &m.roster
+	from, isMember := r.member(msg.Group, msg.From)
+	switch {
+	case r.own == nil:
+	case msg.Kind == kindVerdict && msg.RelayTo == "":
+		m.receiveVerdict(msg) // The answer to a hello may be the verdict of a root that has left.
+	case !isMember:
+	case msg.RelayTo != "":
+		if to, ok := r.search(msg.RelayTo); ok && to != r.self {
+			forwarded := *msg
+			forwarded.RelayTo = ""
+			m.out.Sends = append(m.out.Sends, Send{To: to.Name, Message: &forwarded})
+		}
+	case msg.Kind == kindHello:
+		if len(m.waiting) < waitingMax && !slices.Contains(m.waiting, from) {
+			m.waiting = append(m.waiting, from)
+		}
+	case msg.Kind == kindAsk:
+		if m.needsTrial(msg.Rail, from) {
+			m.suspect(suspicion{rail: msg.Rail, peer: from, asked: true})
+		}
+	case msg.Kind == kindReport:
+		if from.Group == r.self.Group && len(msg.Claims) <= heldMax+HostFaultsMax &&
+			!slices.ContainsFunc(msg.Claims, func(c claim) bool { return c.Node != msg.From || c.Count != 1 }) {
+			m.reports.put(received{msg, m.now}, func(old received) bool { return old.From == msg.From })
+		}
+	case msg.Kind == kindSummary:
+		m.summaries.put(received{msg, m.now}, func(old received) bool { return old.Group == msg.Group })
+	case msg.Kind == kindSpread:
+		passed := *msg
+		passed.Kind = kindVerdict
+		if m.receiveVerdict(&passed) {
+			for _, member := range r.own.Members {
+				m.send(member, &passed)
+			}
+		}
+	}
+}
+
+// receiveVerdict installs a verdict if it is the current root's latest, or if this node knows none.
+func (m *Machine) receiveVerdict(msg *Message) bool {
+	if last := m.heard; last.Message != nil && (msg.From != m.roster.Root || msg.From == last.From && msg.Seq <= last.Seq) {
+		return false
+	}
+	m.out.Changed = m.out.Changed || !m.Known() || !isIdentical(&m.verdict, &msg.Verdict)
+	m.heard, m.verdict = received{msg, m.now}, msg.Verdict
+	return true
+}
+
+// expireVerdict forgets findings that the root no longer repeats.
+func (m *Machine) expireVerdict() {
+	if len(m.verdict.Findings) > 0 && m.now.Sub(m.heard.at) > messageLife {
+		m.heard, m.verdict, m.out.Changed = received{}, Verdict{}, true
+	}
+}
+
+// exchangeHellos asks for the verdict while this node does not know it, and otherwise answers the nodes that asked.
+// Without a hello, a node could not distinguish a healthy cluster from a verdict that it has missed.
+func (m *Machine) exchangeHellos() {
+	r := &m.roster
+	if m.Known() {
+		for _, node := range m.waiting {
+			m.send(node, m.heard.Message)
+		}
+		m.waiting, m.hello = nil, schedule{changed: true}
+		return
+	}
+	to := r.leader()
+	if r.isLeader() {
+		to = r.Root
+	}
+	if to != "" && !r.isRoot() && m.isDue(&m.hello, false, changeGap) {
+		m.sendByName(to, m.newMessage(Message{Kind: kindHello}))
+	}
+}
+
+// sendReport sends this node's claims to its leader.
+func (m *Machine) sendReport() {
+	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, len(m.held)+len(m.host) == 0, changeGap) {
+		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims()}))
+	}
+}
+
+// sendSummary sends the group's claims to the root.
+func (m *Machine) sendSummary() {
+	if m.reports.changed && m.isAllowed(m.summarySchedule.notBefore) {
+		claims := m.unstableClaims()
+		for _, r := range m.reports.entries {
+			claims = append(claims, r.Claims...)
+		}
+		summary, omitted := summarize(claims, len(m.roster.own.Members))
+		m.summarySchedule.changed = m.summarySchedule.changed || !slices.EqualFunc(summary, m.summary.Claims, isSameClaim)
+		m.summary, m.reports.changed = Message{Kind: kindSummary, Claims: summary, Verdict: Verdict{Omitted: omitted}}, false
+	}
+	if m.roster.Root != "" && m.isDue(&m.summarySchedule, len(m.summary.Claims) == 0, changeGap) {
+		m.summaryOutbox = outbox{message: m.newMessage(m.summary), left: copies}
+	}
+	if msg := m.nextCopy(&m.summaryOutbox); msg != nil {
+		m.sendByName(m.roster.Root, msg)
+	}
+}
+
+// sendVerdict judges the summaries, and sends the verdict to every group.
+func (m *Machine) sendVerdict() {
+	if m.summaries.changed && m.isAllowed(m.nextJudgment) {
+		var summaries []*Message
+		for _, s := range m.summaries.entries {
+			summaries = append(summaries, s.Message)
+		}
+		m.decided = m.judge.decide(m.now, &m.roster, summaries, &m.decided)
+		m.verdictSchedule.changed = m.verdictSchedule.changed ||
+			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
+		if !m.Known() && len(m.decided.Findings) == 0 {
+			m.receiveVerdict(m.newMessage(Message{Kind: kindVerdict}))
+		}
+		m.nextJudgment = m.now.Add(changeGap)
+		if m.summaries.changed = m.judge.isWaiting(m.now); m.summaries.changed {
+			m.wakeAt(m.nextJudgment)
+		}
+	}
+	findings := len(m.decided.Findings)
+	if m.isDue(&m.verdictSchedule, findings == 0, changeGap+time.Duration(findings)*gapPerFinding) {
+		m.verdictOutbox = outbox{message: m.newMessage(Message{Kind: kindSpread, Verdict: m.decided}), left: copies}
+	}
+	if msg := m.nextCopy(&m.verdictOutbox); msg != nil {
+		m.sendToGroups(msg)
+	}
+}
+
+// sendToGroups sends a message to the leader of each group, or to any member if the leader is not known.
+func (m *Machine) sendToGroups(msg *Message) {
+	for _, g := range m.roster.Groups {
+		to, ok := m.roster.member(g.Number, g.Leader)
+		if g.Number == m.roster.self.Group {
+			to, ok = m.roster.self, true
+		} else if !ok {
+			to, ok = m.pick(g.Members, func(view.Identity) bool { return true })
+		}
+		if ok {
+			m.send(to, msg)
+		}
+	}
+}
+
+// isAllowed reports whether the given time has come. If not, it requests a wake-up for that time.
+func (m *Machine) isAllowed(at time.Time) bool {
+	if m.now.Before(at) {
+		m.wakeAt(at)
+		return false
+	}
+	return true
+}

@@ -1,0 +1,64 @@
+package degraded
+
+import (
+	"cmp"
+	"slices"
+)
+
+const (
+	// accusersEnough is the number of nodes whose claims against a peer suffice without that peer's own claim.
+	accusersEnough = 3
+	// listedHosts is the number of nodes with the same host fault that are always listed by name.
+	listedHosts = 8
+)
+
+// summarize merges the claims of a group with size members. It returns at most claimsMax claims, and the number of
+// claims that did not fit. It reorders its argument.
+func summarize(claims []claim, size int) (summary []claim, omitted int) {
+	slices.SortStableFunc(claims, func(a, b claim) int { return cmp.Or(compareSubjects(a, b), cmp.Compare(a.Node, b.Node)) })
+	claims = slices.CompactFunc(claims, isSameClaim)
+	var merged, named []claim
+	for _, same := range runs(claims, func(a, b claim) bool { return compareSubjects(a, b) == 0 }) {
+		most := 2*len(same) > size
+		switch extent := same[0].Extent; {
+		case extent == extentPeer:
+			named = append(named, same[:min(len(same), accusersEnough)]...)
+		case extent == extentAll && !(most && len(same) > 1), extent == extentHost && !(most && len(same) > listedHosts):
+			named = append(named, same...)
+		default:
+			merged = append(merged, merge(same))
+		}
+	}
+	summary = append(merged, named...)
+	return summary[:min(len(summary), claimsMax)], max(len(summary)-claimsMax, 0)
+}
+
+// merge returns one claim that stands for several. It has the most common code, and the median loss for that code.
+func merge(claims []claim) claim {
+	claims = slices.Clone(claims)
+	slices.SortStableFunc(claims, func(a, b claim) int { return cmp.Or(cmp.Compare(a.Code, b.Code), cmp.Compare(a.Loss, b.Loss)) })
+	common := slices.MaxFunc(runs(claims, func(a, b claim) bool { return a.Code == b.Code }), func(a, b []claim) int { return len(a) - len(b) })
+	c := common[len(common)/2]
+	c.Node, c.Count = "", total(claims)
+	return c
+}
+
+// total returns the number of nodes that make the claims.
+func total(claims []claim) (n int) {
+	for i := range claims {
+		n = min(n+claims[i].Count, countMax)
+	}
+	return n
+}
+
+// runs splits list into its longest runs of equal elements.
+func runs[T any](list []T, equal func(a, b T) bool) (parts [][]T) {
+	for len(list) > 0 {
+		n := 1
+		for n < len(list) && equal(list[0], list[n]) {
+			n++
+		}
+		parts, list = append(parts, list[:n]), list[n:]
+	}
+	return parts
+}
