@@ -99,7 +99,8 @@ func (u *UDP) setOptions(dscp int) error {
 	if err := unix.SetsockoptInt(u.Socket, level, class, dscp<<2); err != nil {
 		return fmt.Errorf("set dscp %d: %w", dscp, err)
 	}
-	if err := unix.SetsockoptInt(u.Socket, level, discovery, unix.IP_PMTUDISC_PROBE); err != nil { // IPv6 has the same value.
+	// IPV6_PMTUDISC_PROBE has the same value.
+	if err := unix.SetsockoptInt(u.Socket, level, discovery, unix.IP_PMTUDISC_PROBE); err != nil {
 		return fmt.Errorf("forbid fragmentation: %w", err)
 	}
 	// This must follow IP_TOS, which also sets the priority.

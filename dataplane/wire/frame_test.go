@@ -294,3 +294,24 @@ func BenchmarkParseFrame(b *testing.B) {
 		}
 	}
 }
+
+// FuzzCutPadding checks that CutPadding loses no byte, and accepts padding only behind a ping or its reply.
+func FuzzCutPadding(f *testing.F) {
+	keys := planetest.Keys()
+	for _, frame := range []rules.Frame{rules.NewPing(1, 0, 2, 3), {Kind: rules.KindProbe}, {Kind: rules.KindBeat, Flags: rules.FlagPing}} {
+		for _, length := range []int{wire.FrameLen, wire.FrameLen + 1, wire.PaddedLenMax, wire.PaddedLenMax + 1} {
+			f.Add(append(wire.AppendFrame(nil, &frame, keys), make([]byte, length-wire.FrameLen)...))
+		}
+	}
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		frame, padding := wire.CutPadding(payload)
+		if string(frame)+string(padding) != string(payload) {
+			t.Fatal("the parts differ from the payload")
+		}
+		parsed, why := wire.ParseFrame(payload[:min(len(payload), wire.FrameLen)], keys)
+		mayPad := (parsed.IsPing() || parsed.IsPingReply()) && len(payload) <= wire.PaddedLenMax
+		if why == rules.ReasonNone && len(payload) > wire.FrameLen && mayPad != (len(frame) == wire.FrameLen) {
+			t.Fatalf("%d bytes that start with %+v give a frame of %d bytes", len(payload), parsed, len(frame))
+		}
+	})
+}

@@ -64,6 +64,8 @@ var Layers = []Layer{
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
 	{Dir: "cmd/internal/degraded", Ours: []string{"view"}, Std: pureStd},
+	// The prober's tests attach a pass-through XDP program to a router's port.
+	{Dir: "cmd/internal/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"github.com/cilium/ebpf", "golang.org/x/sys"}},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.
 	{Dir: "cmd/internal/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{

@@ -7,6 +7,7 @@
 package prober
 
 import (
+	"bytes"
 	"cmp"
 	"math/rand/v2"
 	"slices"
@@ -94,7 +95,7 @@ type Prober struct {
 	pending  int      // pending counts the flights that have a socket.
 	// out holds the ping that is being sent. Its padding is always zero.
 	out [wire.PaddedLenMax]byte
-	in  [wire.FrameLen]byte
+	in  [wire.PaddedLenMax]byte // in holds the packet that was received last.
 }
 
 // New returns a Prober. It opens each socket when a ping first needs it, in the calling thread's network namespace.
@@ -134,6 +135,11 @@ func (p *Prober) Close() {
 
 // Send sends the pings without blocking. Collect later returns exactly one Result for each of them.
 func (p *Prober) Send(pings []Ping) {
+	for i := range p.rails {
+		if p.rails[i].refreshScope() {
+			p.Close()
+		}
+	}
 	for _, ping := range pings {
 		p.sequence++
 		f := flight{Result: Result{Ping: ping}, sequence: p.sequence}
@@ -233,13 +239,16 @@ func (p *Prober) drain(s *socket) {
 
 // match finishes the ping that the packet in p.in answers, if there is one. length includes the padding.
 func (p *Prober) match(s *socket, length int) {
-	reply, why := wire.ParseFrame(p.in[:min(length, len(p.in))], p.opt.Keys)
+	reply, why := wire.ParseFrame(p.in[:min(length, wire.FrameLen)], p.opt.Keys)
 	if why != rules.ReasonNone || !reply.IsPingReply() || reply.Ballot != p.run {
 		return
 	}
 	i, found := slices.BinarySearchFunc(p.flights, reply.Round, func(f flight, sequence uint64) int { return cmp.Compare(f.sequence, sequence) })
 	if !found || p.flights[i].socket != s || p.flights[i].Size != s.headers+length {
 		return
+	}
+	if !bytes.Equal(p.in[wire.FrameLen:length], p.out[wire.FrameLen:length]) {
+		return // The path corrupted the padding, which neither the signature nor an IPv4 reply's checksum covers.
 	}
 	answered := &p.flights[i]
 	p.finish(answered, Answered)

@@ -29,7 +29,8 @@ var errTooMany = fmt.Errorf("%d pings await a reply already: send fewer, or coll
 // isUnreachable reports whether a send error means that a job's packet would not have reached the peer either.
 func isUnreachable(err error) bool {
 	return errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETDOWN) ||
-		errors.Is(err, unix.EPERM) // A firewall rule of this host dropped the packet.
+		errors.Is(err, unix.EADDRNOTAVAIL) || // A device loses its IPv6 addresses when it goes down.
+		err == unix.EPERM // A firewall rule of this host dropped the packet. A refusal to open a socket is wrapped.
 }
 
 // socket sends the pings of one flow and receives their replies.
@@ -40,7 +41,7 @@ type socket struct {
 	drops   uint32 // drops is the kernel's count of dropped replies, as last read.
 }
 
-// receive copies the start of the next packet to buf, and returns the packet's full length. It returns false if no
+// receive copies the next packet to buf, and returns the packet's full length. It returns false if no
 // packet is queued.
 func (s *socket) receive(buf []byte) (length int, ok bool) {
 	length, _, err := unix.Recvfrom(s.fd, buf, unix.MSG_TRUNC)
@@ -63,7 +64,9 @@ type rail struct {
 	plane.Rail
 	usesUDP   bool
 	etherType uint16
-	sockets   [socketCount]*socket // An entry is nil until it is needed.
+	// scope is the device's index if the rail's address is a link-local IPv6 address, and otherwise 0.
+	scope   uint32
+	sockets [socketCount]*socket // An entry is nil until it is needed.
 }
 
 func (r *rail) isIPv4() bool { return r.Address.Unmap().Is4() }
@@ -100,7 +103,7 @@ func (r *rail) socket(index int) (*socket, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open a socket for pings on %s: %v", r.Interface, err) // %v, because this is no loss
+		return nil, fmt.Errorf("open a socket for pings on %s: %w", r.Interface, err)
 	}
 	r.sockets[index] = &socket{fd: fd, headers: headers}
 	return r.sockets[index], nil
@@ -117,19 +120,15 @@ func enlargeBuffers(fd int) error {
 
 // setUpUDP forbids fragmentation, and binds the socket to the rail's address and an ephemeral port.
 func (r *rail) setUpUDP(fd int) error {
-	local, err := r.sockaddr(netip.AddrPortFrom(r.Address, 0), fd)
-	if err != nil {
-		return err
-	}
 	level, option, value := unix.IPPROTO_IPV6, unix.IPV6_DONTFRAG, 1
 	if r.isIPv4() {
 		level, option, value = unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO
 	}
-	return cmp.Or(unix.SetsockoptInt(fd, level, option, value), unix.Bind(fd, local))
+	return cmp.Or(unix.SetsockoptInt(fd, level, option, value), unix.Bind(fd, r.sockaddr(netip.AddrPortFrom(r.Address, 0))))
 }
 
-// setUpEther makes a packet socket receive the frames that are addressed to this host and flagged as pings. It listens
-// on all devices, so it keeps working if the rail's device is created again.
+// setUpEther makes a packet socket receive only the replies to pings. It listens on all devices, so it keeps working
+// if the rail's device is created again.
 func (r *rail) setUpEther(fd int) error {
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: wire.AtFlags},
@@ -161,18 +160,28 @@ func (r *rail) readDevice(fd int, request uint) (int, error) {
 	return int(req.Uint32()), nil
 }
 
-// sockaddr converts an address of the rail's family. fd is any socket.
-func (r *rail) sockaddr(a netip.AddrPort, fd int) (unix.Sockaddr, error) {
+// refreshScope updates r.scope, and reports whether it has changed. A socket with a link-local address is tied to one
+// device, and receives nothing after that device has been created again.
+func (r *rail) refreshScope() (changed bool) {
+	if !r.usesUDP || r.isIPv4() || !r.Address.IsLinkLocalUnicast() {
+		return false
+	}
+	fd, err := plane.RequestSocket()
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	index, _ := r.readDevice(fd, unix.SIOCGIFINDEX) // Without a device, no socket can be opened.
+	changed, r.scope = r.scope != uint32(index), uint32(index)
+	return changed
+}
+
+// sockaddr converts an address of the rail's family.
+func (r *rail) sockaddr(a netip.AddrPort) unix.Sockaddr {
 	if r.isIPv4() {
-		return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}, nil
+		return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}
 	}
-	sa := &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16()}
-	if !a.Addr().IsLinkLocalUnicast() {
-		return sa, nil
-	}
-	index, err := r.readDevice(fd, unix.SIOCGIFINDEX)
-	sa.ZoneId = uint32(index)
-	return sa, err
+	return &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16(), ZoneId: r.scope}
 }
 
 // mtu returns the size of the largest packet that this host would send to a peer. Over UDP, that takes account of the
@@ -185,11 +194,7 @@ func (r *rail) mtu(to rules.Endpoint) (int, error) {
 	if !r.usesUDP {
 		return r.readDevice(s.fd, unix.SIOCGIFMTU)
 	}
-	peer, err := r.sockaddr(to.UDP, s.fd)
-	if err == nil {
-		err = unix.Connect(s.fd, peer)
-	}
-	if err != nil {
+	if err := unix.Connect(s.fd, r.sockaddr(to.UDP)); err != nil {
 		return 0, err
 	}
 	if r.isIPv4() {
@@ -201,11 +206,7 @@ func (r *rail) mtu(to rules.Endpoint) (int, error) {
 // send sends the payload of a ping through the socket that socketFor returned.
 func (r *rail) send(s *socket, payload []byte, p *Ping) error {
 	if r.usesUDP {
-		peer, err := r.sockaddr(p.To.UDP, s.fd)
-		if err != nil {
-			return err
-		}
-		return unix.Sendmsg(s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP), peer, 0)
+		return unix.Sendmsg(s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP), r.sockaddr(p.To.UDP), 0)
 	}
 	index, err := r.readDevice(s.fd, unix.SIOCGIFINDEX)
 	if err != nil {
