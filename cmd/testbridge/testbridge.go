@@ -7,6 +7,7 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/prober"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/statuspage"
@@ -15,16 +16,20 @@ import (
 
 // The types that tests use.
 type (
-	Config    = config.Config
-	KeyRing   = key.Ring
-	RPCSender = rpc.Sender
-	RPCServer = rpc.Server
-	Policy    = schedule.Policy
+	Config        = config.Config
+	KeyRing       = key.Ring
+	Ping          = prober.Ping
+	PingResult    = prober.Result
+	ProberOptions = prober.Options
+	RPCSender     = rpc.Sender
+	RPCServer     = rpc.Server
+	Policy        = schedule.Policy
 )
 
 // The constants that tests use.
 const (
 	DefaultQuarantine = config.DefaultQuarantine
+	PingAnswered      = prober.Answered
 	RecordFile        = statedir.RecordFile
 	StateFileMode     = statedir.Mode
 	QEMUEmulated      = qemu.Emulated
@@ -44,6 +49,7 @@ var (
 // The functions that let a test act as a daemon on the network.
 var (
 	ListenRPC         = rpc.Listen
+	NewProber         = prober.New
 	NewRPCIdentity    = rpc.NewIdentity
 	NewRPCSender      = rpc.NewSender
 	StatusPageHandler = statuspage.Handler

@@ -58,6 +58,9 @@ func TestKernel(t *testing.T) {
 		t.Run(c.series[0], func(t *testing.T) {
 			g := bootstrap(t, c.series)
 			t.Run("programs load", g.checkProgramsLoad)
+			if c.series[0] == "5.10" {
+				t.Run("the kernel answers full-size pings", g.checkFullSizePings)
+			}
 			t.Run("the kernel handles heartbeats", g.checkKernelHeartbeats)
 			t.Run("doctor agrees with the daemon", g.checkDoctor)
 			t.Run("a starved member stays", func(t *testing.T) { g.starve(t, false, "950000") })
@@ -86,7 +89,7 @@ func bootstrap(t *testing.T, series []string) *group {
 		t.Fatal(err)
 	}
 	files := machine.Files{"/etc/rollcall/cluster.key": key, "/etc/rollcall/rollcall.toml": config, "/vmlinuz": kernel.Image()}
-	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kexec", "kernel.test", "fence.test"} {
+	for _, name := range []string{"rollcalld", "rollcall", "cpuhog", "kexec", "kernel.test", "fence.test", "prober.test"} {
 		files["/bin/"+name] = filepath.Join(binaries, name)
 	}
 	g := &group{rig: newRig(t, files), series: series}
@@ -105,6 +108,15 @@ func (g *group) checkProgramsLoad(t *testing.T) {
 		if !strings.Contains(out, "--- PASS: "+test) {
 			t.Errorf("no %s: %s", test, out)
 		}
+	}
+}
+
+// checkFullSizePings sends pings through a router inside the first VM, once to XDP and once to TC.
+func (g *group) checkFullSizePings(t *testing.T) {
+	out := g.run(t, g.machines[0], "sh", "-c",
+		"ulimit -l unlimited; ROLLCALL_REQUIRE_BPF=1 prober.test -test.v -test.run='^TestFullSizePingsAreAnswered$/^(native,udp4|tc,udp6)$'")
+	if strings.Count(out, "--- PASS: TestFullSizePingsAreAnswered/") != 2 {
+		t.Errorf("want two tests that pass: %s", out)
 	}
 }
 

@@ -37,6 +37,7 @@ func buildAndRun(m *testing.M) int {
 			machine.Build(context.Background(), dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog", "rollcall/tests/vm/kexec"),
 			machine.BuildTest(context.Background(), dir+"/kernel.test", "rollcall/dataplane/kernel"),
 			machine.BuildTest(context.Background(), dir+"/fence.test", "rollcall/dataplane/fence"),
+			machine.BuildTest(context.Background(), dir+"/prober.test", "rollcall/cmd/internal/prober"),
 		)
 	}
 	if err != nil {

@@ -12,8 +12,11 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"rollcall/cmd/testbridge"
 	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/dataplane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
@@ -79,6 +82,7 @@ func TestFaults(t *testing.T) {
 	}{
 		{"the kernel answers", r.kernelAnswers},
 		{"the kernel answers pings", r.kernelAnswersPings},
+		{"the kernel answers full-size pings", r.kernelAnswersFullSizePings},
 		{"a member's daemon is killed and restarted", r.killMemberDaemon},
 		{"a member's daemon is stopped", func(t *testing.T) { _, member := r.roles(t); r.stopDaemon(t, member) }},
 		{"the leader's daemon is stopped", func(t *testing.T) { leader, _ := r.roles(t); r.stopDaemon(t, leader) }},
@@ -114,6 +118,40 @@ func (r *rig) kernelAnswersPings(t *testing.T) {
 	must.Do(t, r.Network().Start(from.Name, ping))
 	if err := ping.Wait(); err != nil {
 		t.Errorf("%v:\n%s", err, &out)
+	}
+}
+
+// kernelAnswersFullSizePings stops the peer's daemon, and sends pings that fill the device's MTU or the longest ping.
+func (r *rig) kernelAnswersFullSizePings(t *testing.T) {
+	from, to := r.Nodes()[1], r.Nodes()[2]
+	keys, err := r.Keys()
+	must.Do(t, err)
+	opt, err := dataplane.Options{Cluster: from.Lab, Keys: keys, Rails: []dataplane.Rail{{Interface: Device, Address: address(from)}}}.WithDefaults()
+	must.Do(t, err)
+	var pings []testbridge.Ping
+	for flow := range uint8(8) {
+		pings = append(pings, testbridge.Ping{To: rules.Endpoint{UDP: netip.AddrPortFrom(address(to), opt.Port)}, Full: true, Flow: flow})
+	}
+	must.Do(t, r.Signal(syscall.SIGSTOP, to.Name))
+	defer r.Signal(syscall.SIGCONT, to.Name)
+	var results []testbridge.PingResult
+	must.Do(t, r.Network().Inside(from.Name, func() error {
+		p := testbridge.NewProber(testbridge.ProberOptions{Options: opt, Key: keys.First})
+		defer p.Close()
+		p.Send(pings)
+		time.Sleep(time.Until(p.Due()))
+		results = p.Collect(nil)
+		return nil
+	}))
+	if len(results) != len(pings) {
+		t.Fatalf("%d results for %d pings", len(results), len(pings))
+	}
+	mtu := r.device(t, from.Name).MTU
+	t.Logf("MTU %d, pings of %d bytes", mtu, results[0].Size)
+	for _, result := range results {
+		if result.Outcome != testbridge.PingAnswered || result.Size < min(mtu, wire.PaddedLenMax) {
+			t.Errorf("a ping of %d bytes is %v (%v), with an MTU of %d", result.Size, result.Outcome, result.Err, mtu)
+		}
 	}
 }
 
