@@ -13,6 +13,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/wire"
@@ -136,6 +138,7 @@ func (p *Prober) Close() {
 // Send sends the pings without blocking. Collect later returns exactly one Result for each of them.
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
+		p.rails[i].mtu = 0
 		if p.rails[i].refreshScope() {
 			p.Close()
 		}
@@ -161,24 +164,44 @@ func (p *Prober) send(f *flight) error {
 	if err != nil {
 		return err
 	}
-	f.Size = s.headers + wire.FrameLen
-	if f.Full {
-		mtu, err := p.rails[f.Rail].mtu(f.To)
-		if err != nil {
-			return err
-		}
-		f.Size = min(max(mtu, f.Size), s.headers+wire.PaddedLenMax)
-	}
 	frame := rules.NewPing(p.opt.ClusterID, p.opt.Key, p.run, f.sequence)
 	frame.SetPingDSCP(f.DSCP)
 	wire.AppendFrame(p.out[:0], &frame, p.opt.Keys)
-	if err := p.rails[f.Rail].send(s, p.out[:f.Size-s.headers], &f.Ping); err != nil {
+	if f.Full {
+		err = p.transmitFull(f, s)
+	} else {
+		err = p.transmit(f, s, 0)
+	}
+	if err != nil {
 		return err
 	}
 	f.socket, f.drops, f.deadline = s, s.drops, time.Now().Add(p.opt.Timeout)
 	s.pending++
 	p.pending++
 	return nil
+}
+
+// transmitFull pads the ping in p.out to the path's MTU and sends it. It first tries the device's MTU, which is nearly
+// always the same and saves a route lookup.
+func (p *Prober) transmitFull(f *flight, s *socket) error {
+	r := &p.rails[f.Rail]
+	if mtu, err := r.deviceMTU(s.fd); err == nil {
+		if err := p.transmit(f, s, mtu); err != unix.EMSGSIZE {
+			return err
+		}
+	}
+	mtu, err := r.pathMTU(f.To)
+	if err != nil {
+		return err
+	}
+	return p.transmit(f, s, mtu)
+}
+
+// transmit sends the ping in p.out, padded to size bytes as far as the limits of its length allow.
+func (p *Prober) transmit(f *flight, s *socket, size int) error {
+	length := min(max(size-s.headers, wire.FrameLen), wire.PaddedLenMax)
+	f.Size = s.headers + length
+	return p.rails[f.Rail].send(s, p.out[:length], &f.Ping)
 }
 
 // Due returns the time from which Collect returns the results of all pings that were sent. It returns the zero time if
@@ -266,7 +289,7 @@ func (p *Prober) judge(f *flight) Outcome {
 	}
 	if f.Full {
 		// A router that reports a smaller MTU is no black hole, because jobs adapt to it as the next ping will.
-		if mtu, err := p.rails[f.Rail].mtu(f.To); err == nil && mtu < f.Size {
+		if mtu, err := p.rails[f.Rail].pathMTU(f.To); err == nil && mtu < f.Size {
 			return Unknown
 		}
 	}

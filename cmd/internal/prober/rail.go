@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -44,11 +45,12 @@ type socket struct {
 // receive copies the next packet to buf, and returns the packet's full length. It returns false if no
 // packet is queued.
 func (s *socket) receive(buf []byte) (length int, ok bool) {
-	length, _, err := unix.Recvfrom(s.fd, buf, unix.MSG_TRUNC)
-	if err != nil {
-		return 0, err != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
+	// unix.Recvfrom would make a second system call to decode the sender's address.
+	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC, 0, 0)
+	if errno != 0 {
+		return 0, errno != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
 	}
-	return length, true
+	return int(n), true
 }
 
 // The indexes of rail.sockets that follow those of the flows.
@@ -64,6 +66,7 @@ type rail struct {
 	plane.Rail
 	usesUDP   bool
 	etherType uint16
+	mtu       int // mtu is the device's MTU in bytes, or 0 if it has not been read for the current batch.
 	// scope is the device's index if the rail's address is a link-local IPv6 address, and otherwise 0.
 	scope   uint32
 	sockets [socketCount]*socket // An entry is nil until it is needed.
@@ -184,9 +187,17 @@ func (r *rail) sockaddr(a netip.AddrPort) unix.Sockaddr {
 	return &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16(), ZoneId: r.scope}
 }
 
-// mtu returns the size of the largest packet that this host would send to a peer. Over UDP, that takes account of the
-// route's MTU and of the reports of routers.
-func (r *rail) mtu(to rules.Endpoint) (int, error) {
+// deviceMTU returns the MTU of the rail's device, which it reads once for each batch. fd is any socket.
+func (r *rail) deviceMTU(fd int) (mtu int, err error) {
+	if r.mtu == 0 {
+		r.mtu, err = r.readDevice(fd, unix.SIOCGIFMTU)
+	}
+	return r.mtu, err
+}
+
+// pathMTU returns the size of the largest packet that this host would send to a peer. Over UDP, that takes account of
+// the route's MTU and of the reports of routers.
+func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
 	s, err := r.socket(querySocket)
 	if err != nil {
 		return 0, err
