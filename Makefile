@@ -240,6 +240,10 @@ lint: vet ## check format, go.mod, vet and staticcheck
 soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
 	go run ./tests/soak -during $(SECONDS)s
 
+.PHONY: sim-degraded
+sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
+	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
+
 .PHONY: model
 model: model-tools ## check the model of elections, anchors and restarts exhaustively (installs Spin)
 	tests/model/check.sh

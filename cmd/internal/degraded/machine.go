@@ -50,6 +50,7 @@ type leaderState struct {
 type rootState struct {
 	summaries       inbox
 	judge           judge
+	hasJudged       bool
 	nextJudgment    time.Time
 	decided         Verdict // decided is the latest result of the judge, which may not have been sent yet.
 	verdictSchedule schedule
@@ -101,7 +102,8 @@ func (m *Machine) Step(in Input) Output {
 	if m.roster.isRoot() {
 		m.sendVerdict()
 	}
-	m.exchangeHellos()
+	m.askForVerdict()
+	m.answerHellos()
 	return m.out
 }
 
@@ -164,7 +166,7 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 	m.changeRoles(&old)
 }
 
-// changeRoles starts and ends the work of a leader and of the root. A new root continues the verdict that it knows.
+// changeRoles starts and ends the work of a leader and of the root.
 func (m *Machine) changeRoles(old *roster) {
 	ready := m.now.Add(takeoverDelay)
 	if refreshed := m.started.Add(refreshGap + takeoverDelay); m.config.Resumed && refreshed.After(ready) {
@@ -178,7 +180,7 @@ func (m *Machine) changeRoles(old *roster) {
 	if is, was := m.roster.isRoot(), old.isRoot(); is && !was {
 		// The root waits a little longer than a leader that took over at the same time.
 		ready = ready.Add(changeGap)
-		m.nextJudgment, m.decided, m.verdictSchedule = ready, m.verdict, schedule{notBefore: ready}
+		m.nextJudgment, m.verdictSchedule = ready, schedule{notBefore: ready}
 	} else if was && !is {
 		m.rootState = rootState{}
 	}

@@ -21,10 +21,11 @@ const (
 
 // suspicion is a reason for a trial.
 type suspicion struct {
-	rail   int
-	peer   view.Identity
-	asked  bool       // asked is true if the peer already tests the same path.
-	renews *heldClaim // renews is the claim that the trial tests again, or nil.
+	rail     int
+	peer     view.Identity
+	expected float64    // expected is an estimate of the loss rate, or 0.
+	asked    bool       // asked is true if the peer already tests the same path.
+	renews   *heldClaim // renews is the claim that the trial tests again, or nil.
 }
 
 // heldClaim is a claim of this node about the network.
@@ -185,7 +186,7 @@ func (m *Machine) reviewClaims() {
 			continue
 		}
 		if peer, ok := m.renewalPeer(h); ok && (m.isSentinel() || !m.isUnderWideFinding(h.Rail, peer)) {
-			m.suspect(suspicion{rail: h.Rail, peer: peer, renews: h})
+			m.suspect(suspicion{rail: h.Rail, peer: peer, expected: h.Loss, renews: h})
 		}
 	}
 }

@@ -53,12 +53,15 @@ func nearShare(members, far int) int {
 // because the finding lasts only as long as the sentinels confirm it.
 func (m *Machine) evaluateScreen(probes []probe) {
 	var chosen [RailsMax]*probe
-	var candidates [RailsMax]int
+	var candidates, lost [RailsMax]int
 	confirms := len(m.verdict.Findings) > 0 && m.isSentinel()
 	for i := range probes {
 		p := &probes[i]
 		if p.outcome != Lost && !(confirms && p.outcome == Answered && m.isUnderWideFinding(int(p.rail), *p.peer)) {
 			continue
+		}
+		if p.outcome == Lost {
+			lost[p.rail]++
 		}
 		if m.needsTrial(int(p.rail), *p.peer) {
 			if candidates[p.rail]++; m.random.below(candidates[p.rail]) == 0 {
@@ -68,7 +71,8 @@ func (m *Machine) evaluateScreen(probes []probe) {
 	}
 	for _, p := range chosen {
 		if p != nil {
-			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer})
+			// The loss that selected the suspect says nothing about the rate.
+			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer, expected: float64(max(lost[p.rail]-1, 0)) / screenPings})
 		}
 	}
 }

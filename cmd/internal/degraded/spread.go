@@ -219,29 +219,40 @@ func (m *Machine) receiveVerdict(msg *Message) bool {
 // expireVerdict forgets findings that the root no longer repeats.
 func (m *Machine) expireVerdict() {
 	if len(m.verdict.Findings) > 0 && m.now.Sub(m.heard.at) > messageLife {
-		m.heard, m.verdict, m.out.Changed = received{}, Verdict{}, true
+		m.heard, m.verdict, m.hello, m.out.Changed = received{}, Verdict{}, schedule{changed: true}, true
 	}
 }
 
-// exchangeHellos asks for the verdict while this node does not know it, and otherwise answers the nodes that asked.
-// Without a hello, a node could not distinguish a healthy cluster from a verdict that it has missed.
-func (m *Machine) exchangeHellos() {
+// askForVerdict sends hellos while this node does not know the verdict. Without them, a node could not distinguish a
+// healthy cluster from a verdict that it has missed. A root whose daemon has restarted asks any other node.
+func (m *Machine) askForVerdict() {
 	r := &m.roster
-	if m.Known() {
+	if m.Known() || r.leader() == "" || r.isRoot() && !m.config.Resumed || !m.isDue(&m.hello, false, changeGap) {
+		return
+	}
+	hello := m.newMessage(Message{Kind: kindHello})
+	if r.isRoot() {
+		if to, ok := m.pick(slices.Concat(r.own.Members, r.farPeers()), anyNode); ok {
+			m.send(to, hello)
+		}
+	} else if r.isLeader() {
+		m.sendByName(r.Root, hello)
+	} else {
+		m.sendByName(r.leader(), hello)
+	}
+}
+
+// answerHellos passes on the verdict. Findings must be recent, because the receiver keeps them for a full messageLife.
+func (m *Machine) answerHellos() {
+	if m.Known() && (len(m.verdict.Findings) == 0 || m.now.Sub(m.heard.at) < refreshGap+repeatAfter) {
 		for _, node := range m.waiting {
 			m.send(node, m.heard.Message)
 		}
-		m.waiting, m.hello = nil, schedule{changed: true}
-		return
-	}
-	to := r.leader()
-	if r.isLeader() {
-		to = r.Root
-	}
-	if to != "" && !r.isRoot() && m.isDue(&m.hello, false, changeGap) {
-		m.sendByName(to, m.newMessage(Message{Kind: kindHello}))
+		m.waiting = nil
 	}
 }
+
+func anyNode(view.Identity) bool { return true }
 
 // sendReport sends this node's claims to its leader.
 func (m *Machine) sendReport() {
@@ -276,6 +287,9 @@ func (m *Machine) sendVerdict() {
 		for _, s := range m.summaries.entries {
 			summaries = append(summaries, s.Message)
 		}
+		if !m.hasJudged {
+			m.decided, m.hasJudged = m.verdict, true // A new root continues the verdict of its predecessor.
+		}
 		m.decided = m.judge.decide(m.now, &m.roster, summaries, &m.decided)
 		m.verdictSchedule.changed = m.verdictSchedule.changed ||
 			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
@@ -303,7 +317,7 @@ func (m *Machine) sendToGroups(msg *Message) {
 		if g.Number == m.roster.self.Group {
 			to, ok = m.roster.self, true
 		} else if !ok {
-			to, ok = m.pick(g.Members, func(view.Identity) bool { return true })
+			to, ok = m.pick(g.Members, anyNode)
 		}
 		if ok {
 			m.send(to, msg)

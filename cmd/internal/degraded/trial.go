@@ -9,8 +9,8 @@ import (
 const (
 	tickInterval = 100 * time.Millisecond // tickInterval is the time between two batches of a trial.
 	controls     = 4                      // controls is the number of peers in each cell besides the suspect's.
-	// A trial sends as many pings per cell and tick as it needs to expect lossesPerTick losses, within these limits.
-	lossesPerTick, tickPingsMin, tickPingsMax = 2, 8, 64
+	// A trial sends as many pings per cell and tick as it needs to expect one loss, within these limits.
+	tickPingsMin, tickPingsMax = 8, 64
 	// smallPings is the number of small pings to the suspect per tick, which reveal an MTU black hole.
 	smallPings = 2
 	// compareAfter is the number of losses after which a trial also pings the controls. Most trials follow a stray loss
@@ -56,19 +56,24 @@ type cell struct {
 // nextProbes returns the pings of one tick.
 func (t *trial) nextProbes() []probe {
 	seen := t.cells[cellSuspect].total
+	// The first losses are known only after the reply timeout. Until then, the expected loss sets the rate.
 	n := tickPingsMax
 	if seen.lost > 0 {
-		n = min(max(lossesPerTick*seen.sent/seen.lost, tickPingsMin), tickPingsMax)
+		n = seen.sent / seen.lost
+	} else if t.expected > lossMin {
+		n = max(int(1/t.expected), seen.sent)
 	}
+	n = min(max(n, tickPingsMin), tickPingsMax)
 	active, small := 1, 0
 	if seen.lost >= compareAfter || t.renews != nil {
 		active, small = cells, smallPings
 	}
 	probes := make([]probe, 0, n*active+small)
-	// The cells alternate, so that a queue that overflows during the batch affects all of them alike.
+	// The cells alternate, so that a queue that overflows during the batch affects all of them alike. A cell whose
+	// loss has paused can no longer be lossy, so it needs no further pings.
 	for i := range n {
 		for c := range active {
-			if peers := t.cells[c].peers; len(peers) > 0 {
+			if peers := t.cells[c].peers; len(peers) > 0 && !t.cells[c].paused {
 				path := (t.turn + i) % len(peers)
 				probes = append(probes, probe{peer: &peers[path], rail: uint8(t.rail), cell: uint8(c), path: uint8(path), full: true})
 			}

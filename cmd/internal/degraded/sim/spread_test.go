@@ -1,0 +1,189 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/cmd/internal/degraded"
+)
+
+func (w *world) failChecks(n *node, checks ...string) {
+	in := degraded.Input{HostChecked: true}
+	for _, c := range checks {
+		in.Host = append(in.Host, degraded.HostFault{Code: "check_hung", Check: c, Detail: "no answer"})
+	}
+	w.step(n, in)
+}
+
+// keeps fails the test if any node that knows the verdict shows anything but want during the given time.
+func (w *world) keeps(t *testing.T, d time.Duration, want ...string) {
+	t.Helper()
+	if after, ok := w.until(d, func() bool { return !w.shows(want, func(n *node) bool { return n.machine.Known() }) }); ok {
+		t.Fatalf("D4: after %s, a node no longer shows %q", after, want)
+	}
+}
+
+func TestHostFaultReachesAllNodesAndClears(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.failChecks(w.nodes[6], "disk")
+	w.expect(t, "D1", 2*second, "node n6 check_hung")
+	w.keeps(t, 5*time.Minute, "node n6 check_hung")
+	w.failChecks(w.nodes[6])
+	w.expect(t, "D4", 3*second)
+}
+
+func TestCheckThatFailsEverywhereIsOneFinding(t *testing.T) {
+	w := newWorld(shape{4, 16, 1}, 1)
+	for _, n := range w.nodes {
+		w.after(w.between(0, time.Minute), func() { w.failChecks(n, "/lustre") })
+	}
+	w.run(70 * second)
+	clear(w.seen)
+	w.expect(t, "D6", second, "fabric check_hung")
+}
+
+func TestFindingsAreLimited(t *testing.T) {
+	w := newWorld(shape{10, 8, 1}, 1)
+	for _, n := range w.nodes {
+		w.failChecks(n, "a", "b", "c", "d", "e")
+	}
+	w.run(time.Minute)
+	v := w.nodes[77].machine.Verdict()
+	if all := len(w.nodes) * degraded.HostFaultsMax; len(v.Findings) != degraded.FindingsMax || v.Omitted != all-degraded.FindingsMax {
+		t.Errorf("D6: %d findings and %d omitted, of %d", len(v.Findings), v.Omitted, all)
+	}
+}
+
+func TestFindingsSurviveFailovers(t *testing.T) {
+	want := []string{"node n10 check_hung", "node n6 loss"}
+	for name, event := range map[string]func(w *world){
+		"the root crashes":           func(w *world) { w.disconnect(time.Minute, true, w.nodes[0]) },
+		"the leaders crash":          func(w *world) { w.disconnect(time.Minute, true, w.nodes[4], w.nodes[8]) },
+		"all three crash":            func(w *world) { w.disconnect(time.Minute, true, w.nodes[0], w.nodes[4], w.nodes[8]) },
+		"the root's daemon restarts": func(w *world) { w.start(w.nodes[0], true) },
+		"a leader's daemon restarts": func(w *world) { w.start(w.nodes[8], true) },
+		"the lossy node restarts":    func(w *world) { w.start(w.nodes[6], true) },
+		"a tenth of the RPCs fail":   func(w *world) { w.rpcLoss = 0.1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(racks, 1)
+			w.faults = []fault{drop(0.05, atLink(6))}
+			w.failChecks(w.nodes[10], "disk")
+			w.expect(t, "D1", time.Minute, want...)
+			since := w.nodes[1].machine.Verdict().Findings[0].Since
+			w.run(12 * second)
+			event(w)
+			w.keeps(t, 150*second, want...)
+			w.expect(t, "D4", second, want...)
+			if got := w.nodes[1].machine.Verdict().Findings[0].Since; !got.Equal(since) {
+				t.Errorf("D4: the finding's time changed from %s to %s", since, got)
+			}
+		})
+	}
+}
+
+func TestFindingsExpireWithTheirSource(t *testing.T) {
+	for name, stopped := range map[string]int{"the node": 6, "its leader": 4, "the root": 0} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(racks, 1)
+			w.failChecks(w.nodes[6], "disk")
+			w.expect(t, "D1", 2*second, "node n6 check_hung")
+			w.nodes[stopped].machine = nil
+			w.run(110 * second)
+			for _, n := range w.nodes {
+				if n.machine != nil && n.labels() != nil {
+					t.Fatalf("D4: %s still shows %q", n.Name, n.labels())
+				}
+			}
+		})
+	}
+}
+
+func TestRestartedDaemonLearnsTheVerdict(t *testing.T) {
+	w := newWorld(racks, 1)
+	for _, i := range []int{5, 8} {
+		if w.start(w.nodes[i], true); w.nodes[i].machine.Known() {
+			t.Errorf("n%d knows a verdict before it has received one", i)
+		}
+	}
+	w.expect(t, "D4", second)
+}
+
+// TestNodesThatFailTogetherAreUnsteady is the flip-flop experiment, in which two nodes are out for 20 s in every 40 s.
+func TestNodesThatFailTogetherAreUnsteady(t *testing.T) {
+	w := newWorld(shape{2, 8, 1}, 1)
+	for i := range 3 {
+		w.expect(t, "D3", second)
+		if i == 2 {
+			w.disconnect(2*second, true, w.nodes[8]) // The count survives a change of leader.
+			w.run(3 * second)
+		}
+		w.disconnect(20*second, false, w.nodes[11], w.nodes[12])
+		w.run([]time.Duration{40 * second, 40 * second, 20 * second}[i])
+	}
+	w.expect(t, "D1", 3*second, "node n11 unsteady", "node n12 unsteady")
+	w.keeps(t, 9*time.Minute, "node n11 unsteady", "node n12 unsteady")
+	w.expect(t, "D4", 70*second)
+}
+
+func TestLinkIsNamedDuringAFaultBetweenGroups(t *testing.T) {
+	w := newWorld(shape{3, 16, 1}, 1)
+	w.faults = []fault{drop(0.05, betweenGroups)}
+	w.expect(t, "D1", time.Minute, "fabric loss")
+	w.faults = append(w.faults, drop(0.05, atLink(25)))
+	w.expect(t, "D1", time.Minute, "fabric loss", "node n25 loss")
+}
+
+// rates returns the pings, messages and steps per node and second during the given time.
+func (w *world) rates(d time.Duration) (pings, messages, steps float64) {
+	w.pings, w.messages, w.steps = 0, 0, 0
+	w.run(d)
+	per := float64(len(w.nodes)) * d.Seconds()
+	return float64(w.pings) / per, float64(w.messages) / per, float64(w.steps) / per
+}
+
+func TestCostAtRestIsConstant(t *testing.T) {
+	shapes := []shape{tiny, racks, {16, 64, 1}}
+	if *long {
+		shapes = append(shapes, shape{40, 250, 1})
+	}
+	for _, s := range shapes {
+		w := newWorld(s, 1)
+		w.noise = 0
+		w.run(20 * second)
+		if pings, messages, steps := w.rates(30 * second); pings != 6.4 || messages != 0 || steps != 0.2 {
+			t.Errorf("D5: %v: %g pings, %g messages and %g wake-ups per node and second", s, pings, messages, steps)
+		}
+	}
+}
+
+// TestFabricFaultCausesNoStorm checks the load on the average node while the fault is being named, and afterwards.
+func TestFabricFaultCausesNoStorm(t *testing.T) {
+	s := shape{3, 100, 1}
+	if *long {
+		s = shape{40, 250, 1}
+	}
+	for name, f := range map[string]fault{
+		"loss":  drop(0.05, everywhere),
+		"flows": drop(1, betweenGroups, oneOf(16, true)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(s, 1)
+			w.faults, w.pings, w.messages = []fault{f}, 0, 0
+			took := w.expect(t, "D6", time.Minute, "fabric "+name)
+			w.run(70*second - took)
+			nodes := float64(len(w.nodes))
+			firstPings, firstMessages := float64(w.pings)/nodes, float64(w.messages)/nodes
+			pings, messages, _ := w.rates(2 * time.Minute)
+			report := fmt.Sprintf("%d nodes: named after %.0f s; per node %.0f pings and %.1f messages in the first 70 s, then %.1f pings and %.3f messages per second",
+				len(w.nodes), took.Seconds(), firstPings, firstMessages, pings, messages)
+			t.Log(report)
+			// The limits are a megabyte per second at an MTU of 9,000 at first, and twice the pings at rest afterwards.
+			if firstPings > 70*110 || firstMessages > 20 || pings > 2*6.4 || messages > 0.1 {
+				t.Errorf("D6: %s", report)
+			}
+			w.expect(t, "D6", second, "fabric "+name)
+		})
+	}
+}
