@@ -1,8 +1,8 @@
-// Package mutants is a mutation test for package control. Each mutant disables one protocol rule, and names the check
-// that must then fail and the failure that it must report. This proves that the rule is necessary and that the tests
-// would detect its loss. The check is either a single test of some package, or the command in the oracle directory,
-// which runs the simulator or the model checker. Read mutants_test.go first. The other test files list the mutants by
-// the area of the protocol that they cover.
+// Package mutants is a mutation test for packages control and degraded. Each mutant disables one rule and names the
+// check that must then fail and the failure that it must report. This proves that the rule is necessary and that the
+// tests would detect its loss. The check is either a single test of some package, or the command in the oracle
+// directory, which runs the simulator or the model checker. Read mutants_test.go first. The other test files list the
+// mutants by the area of the protocol that they cover.
 //
 // Add a mutant with every new rule. If the code of a rule changes, TestMutantsApply reports the patches that no longer
 // match.

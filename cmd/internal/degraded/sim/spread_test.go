@@ -72,7 +72,7 @@ func TestFindingsSurviveFailovers(t *testing.T) {
 			w.failChecks(w.nodes[10], "disk")
 			w.expect(t, "D1", time.Minute, want...)
 			since := w.nodes[1].machine.Verdict().Findings[0].Since
-			w.run(12 * second)
+			w.run(16 * second) // The next repetition of the reports is as far away as possible.
 			event(w)
 			w.keeps(t, 150*second, want...)
 			w.expect(t, "D4", second, want...)

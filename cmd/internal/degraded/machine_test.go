@@ -1,0 +1,82 @@
+package degraded
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/view"
+)
+
+func TestVerdictOfFormerRootOrOutOfOrderIsIgnored(t *testing.T) {
+	m := testMachine("n5")
+	for _, c := range []struct {
+		from      string
+		seq       int64
+		installed bool
+	}{{"n0", 5, true}, {"n0", 4, false}, {"n4", 9, false}, {"n0", 6, true}} {
+		msg := &Message{Kind: kindVerdict, From: c.from, Seq: c.seq, Verdict: Verdict{Omitted: int(c.seq)}}
+		if out := m.Step(Input{Now: testStart, Message: msg}); out.Changed != c.installed {
+			t.Errorf("D4: verdict %d of %s: installed is %t, want %t", c.seq, c.from, out.Changed, c.installed)
+		}
+	}
+}
+
+// TestPingsWithoutResultAreNoEvidence runs a node whose prober reports nothing, or only unknown IDs.
+func TestPingsWithoutResultAreNoEvidence(t *testing.T) {
+	m, now := testMachine("n5"), testStart
+	for range 100 {
+		out := m.Step(Input{Now: now, Results: []Result{{ID: m.nextID + 7, Outcome: Lost}}})
+		if len(m.trials) > 0 || len(m.batches) > 1 {
+			t.Fatalf("%d trials and %d batches are in progress", len(m.trials), len(m.batches))
+		}
+		now = out.Wake
+	}
+}
+
+func TestFarPeersAreFewAndStable(t *testing.T) {
+	var c Cluster
+	for g := range uint16(40) {
+		c.Groups = append(c.Groups, Group{Number: g})
+		for slot := range uint16(250) {
+			c.Groups[g].Members = append(c.Groups[g].Members, view.Identity{Name: fmt.Sprintf("n%d-%d", g, slot), Group: g, Slot: slot})
+		}
+	}
+	r := newRoster(c, "n7-7", 0)
+	before := r.farPeers()
+	g := &c.Groups[before[0].Group]
+	g.Members = slices.Delete(g.Members, int(before[0].Slot), int(before[0].Slot)+1)
+	r = newRoster(c, "n7-7", 7)
+	added := slices.DeleteFunc(slices.Clone(r.farPeers()), func(p view.Identity) bool { return slices.Contains(before, p) })
+	if len(before) != farMax || len(added) != 1 {
+		t.Errorf("D5: %d far peers, and %d new ones after one has left", len(before), len(added))
+	}
+}
+
+// BenchmarkScreen measures one wake-up of a member at rest.
+func BenchmarkScreen(b *testing.B) {
+	m, in := testMachine("n5"), Input{Now: testStart.Add(time.Minute), Message: &Message{Kind: kindVerdict, From: "n0"}}
+	b.ReportAllocs()
+	for b.Loop() {
+		out := m.Step(in)
+		in = Input{Now: out.Wake, Results: in.Results[:0]}
+		for _, p := range out.Pings {
+			in.Results = append(in.Results, Result{p.ID, Answered})
+		}
+	}
+}
+
+func TestBackgroundLossDoesNotProlongAStall(t *testing.T) {
+	var s series
+	for tick := range 140 {
+		if tick < 99 {
+			s.add(count{sent: 64, lost: 64})
+		} else {
+			s.add(count{sent: 64, lost: tick % 2})
+		}
+	}
+	if !s.paused {
+		t.Error("D3: a stall and the light loss after it count as steady loss")
+	}
+}

@@ -1,0 +1,97 @@
+package mutants
+
+// These are the directory of package degraded and its checks, in the form that patch and mutant need.
+const (
+	degradedDir  = "../cmd/internal/degraded/"
+	degradedUnit = "../cmd/internal/degraded "
+	degradedSim  = "../cmd/internal/degraded/sim "
+)
+
+// degradedMutants disable the rules by which faults are named (D1 to D6).
+var degradedMutants = []mutant{
+	{
+		name:    "a test is shorter than a stall",
+		patches: []patch{{degradedDir + "observer.go", "+ 2*windowTicks", "- windowTicks"}},
+		check:   degradedSim + "TestRepeatedStallsCauseNoFinding", breaks: "D3",
+	},
+	{
+		name:    "a pause in the loss does not end a test",
+		patches: []patch{{degradedDir + "trial.go", "t.cells[cellSuspect].paused ||", "false ||"}},
+		check:   degradedSim + "TestRepeatedStallsCauseNoFinding", breaks: "D3",
+	},
+	{
+		name:    "background loss bridges the ends of a stall",
+		patches: []patch{{degradedDir + "series.go", " || s.low*steadyRatio < s.peak", ""}},
+		check:   degradedUnit + "TestBackgroundLossDoesNotProlongAStall", breaks: "D3",
+	},
+	{
+		name:    "a paused daemon joins two stalls",
+		patches: []patch{{degradedDir + "observer.go", "m.now.Sub(t.lastSent) > tickGapMax ||", ""}},
+		check:   degradedSim + "TestPausedDaemonsJoinNoStalls", breaks: "D3",
+	},
+	{
+		name:    "short outages make a node unsteady",
+		patches: []patch{{degradedDir + "outages.go", "m.now.Sub(o.changed) > m.grace() {\n\t\t\t\to.count", "true {\n\t\t\t\to.count"}},
+		check:   degradedSim + "TestDisturbancesCauseNoFinding", breaks: "D3",
+	},
+	{
+		name:    "a node is blamed on its own claim",
+		patches: []patch{{degradedDir + "evidence.go", "(len(n.accusers) > 0 || e.stands(f))", "true"}},
+		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
+	},
+	{
+		name:    "other groups alone can blame a node",
+		patches: []patch{{degradedDir + "evidence.go", ">= enough && hasNeighbor", ">= enough && (hasNeighbor || true)"}},
+		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
+	},
+	{
+		name:    "a troubled group can accuse another",
+		patches: []patch{{degradedDir + "evidence.go", "return !e.isTroubled(e.byGroup[a.from])", "return true"}},
+		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
+	},
+	{
+		name:    "a fault of the fabric is first blamed on a switch",
+		patches: []patch{{degradedDir + "evidence.go", "!othersTroubled())", "!othersTroubled() || true)"}},
+		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
+	},
+	{
+		name:    "the last claims of a fault are named as a new fault",
+		patches: []patch{{degradedDir + "judge.go", "c.notBefore = now.Add(claimLife + 2*screenInterval)", "c.notBefore = now"}},
+		check:   degradedUnit + "TestRemainsOfAFaultAreNotNamed", breaks: "D2",
+	},
+	{
+		name:    "no message avoids a cut",
+		patches: []patch{{degradedDir + "spread.go", "if !m.isCutFrom(to) {", "if true {"}},
+		check:   degradedSim + "TestFaultsAreNamed/cut_between_the_root.s_group_and_another", breaks: "D1",
+	},
+	{
+		name:    "a node that cannot report is not blamed",
+		patches: []patch{{degradedDir + "evidence.go", "agreed || len(n.accusers) >= enough", "agreed || false && len(n.accusers) >= enough"}},
+		check:   degradedSim + "TestFaultsAreNamed/link_passes_only_heartbeats", breaks: "D1",
+	},
+	{
+		name:    "claims are not renewed",
+		patches: []patch{{degradedDir + "observer.go", "m.now.Sub(h.confirmed) < renewAfter ||", "true ||"}},
+		check:   degradedSim + "TestFaultsAreNamed/MTU_black_hole", breaks: "D4",
+	},
+	{
+		name:    "a new leader or root does not wait for reports",
+		patches: []patch{{degradedDir + "machine.go", "m.now.Add(takeoverDelay)", "m.now.Add(-changeGap)"}},
+		check:   degradedSim + "TestFindingsSurviveFailovers", breaks: "D4",
+	},
+	{
+		name:    "a restarted leader does not wait for reports",
+		patches: []patch{{degradedDir + "machine.go", "m.config.Resumed &&", "false &&"}},
+		check:   degradedSim + "TestFindingsSurviveFailovers", breaks: "D4",
+	},
+	{
+		name:    "an old verdict is passed on",
+		patches: []patch{{degradedDir + "spread.go", "len(m.verdict.Findings) == 0 || m.now.Sub(m.heard.at) <", "true || m.now.Sub(m.heard.at) <"}},
+		check:   degradedSim + "TestFindingsExpireWithTheirSource", breaks: "D4",
+	},
+	{
+		name:    "every node keeps testing a fault of the fabric",
+		patches: []patch{{degradedDir + "observer.go", "m.roster.position < sentinels ||", "true ||"}},
+		check:   degradedSim + "TestFabricFaultCausesNoStorm/loss", breaks: "D6",
+	},
+}
