@@ -74,6 +74,9 @@ func (s *server) run(ctx context.Context, q request) (r reply) {
 	if !s.locked {
 		lock(q)
 		s.locked = true
+		if q.Kind == Disk {
+			relaxTimers()
+		}
 	}
 	if q.CPUs != s.cpus {
 		s.cpus = q.CPUs
@@ -115,6 +118,14 @@ func lock(q request) {
 	region := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(crc32.ChecksumIEEE([]byte(string(q.Kind) + q.Name))), Len: 1}
 	for unix.FcntlFlock(uintptr(fd), unix.F_SETLKW, &region) == unix.EINTR {
 	}
+}
+
+// relaxTimers lets the timers of this process fire 10 ms late. Otherwise the runtime's monitor thread wakes up dozens
+// of times during each check, which costs more than the check. The site's programs must not inherit this setting.
+func relaxTimers() {
+	_ = schedule.EachThread(os.Getpid(), func(thread int) error {
+		return os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", thread), []byte("10000000"), 0)
+	})
 }
 
 func listPrograms(path string) (programs []string, skipped string) {
