@@ -219,6 +219,8 @@ type NodeDocument struct {
 
 	Degraded *Finding  `json:"degraded,omitempty"` // see Member.Degraded
 	Findings []Finding `json:"findings,omitempty"` // the findings that concern the node, its group or the whole network
+	// Cleared is the newest stored event that cleared a finding about the node, or nil. Events omits finding events.
+	Cleared *EventDocument `json:"cleared,omitempty"`
 }
 
 // Denied counts the frames and RPCs that a node has rejected. The counters are the same as in StatsDocument.

@@ -132,6 +132,17 @@ func (f Finding) Symptom() string {
 	return text
 }
 
+// DegradedNodes returns the sorted names of the nodes that the findings with ScopeNode blame.
+func DegradedNodes(findings []Finding) []string {
+	var names []string
+	for _, f := range findings {
+		if f.Scope == ScopeNode {
+			names = append(names, f.Nodes...)
+		}
+	}
+	return slices.Compact(hostlist.Sorted(names))
+}
+
 // SetFindings sets Findings, and sets Degraded of each member of the view to the oldest finding that blames it.
 func (d *Document) SetFindings(findings []Finding) {
 	d.Findings = findings
@@ -156,6 +167,7 @@ func (d *Document) SetFindings(findings []Finding) {
 type FindingsDocument struct {
 	Schema   int       `json:"schema"`
 	Cluster  string    `json:"cluster"`
+	Valid    bool      `json:"valid"`             // whether the node's view is valid; otherwise Findings may be out of date
 	Findings []Finding `json:"findings,omitzero"` // see Document.Findings
 }
 

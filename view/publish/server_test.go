@@ -457,7 +457,7 @@ func TestManualHasRoutes(t *testing.T) {
 
 // TestPublicPathsAreExactlyTheReviewedOnes keeps a route from being exposed to the network, or withdrawn, by accident.
 func TestPublicPathsAreExactlyTheReviewedOnes(t *testing.T) {
-	want := strings.Fields("/v1/diff /v1/events /v1/group /v1/node /v1/stats /v1/status /v1/tree /v1/version /v1/view /v1/watch")
+	want := strings.Fields("/v1/diff /v1/events /v1/findings /v1/group /v1/node /v1/stats /v1/status /v1/tree /v1/version /v1/view /v1/watch")
 	if diff := cmp.Diff(want, PublicPaths()); diff != "" {
 		t.Errorf("public paths (-want +got):\n%s", diff)
 	}

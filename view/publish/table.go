@@ -14,10 +14,10 @@ import (
 )
 
 // Text formats a view for people. The output is a headline followed by a table with one row per state, in which the
-// nodes appear as a hostlist. If Wide is set, the table has one row per node instead.
+// nodes appear as a hostlist. If Wide is set, the table has one row per node instead. Any findings follow the table.
 type Text struct {
 	Wide bool
-	// NoHeader omits the headline and the column names.
+	// NoHeader omits the headline, the column names and the findings.
 	NoHeader bool
 }
 
@@ -42,10 +42,26 @@ func (t Text) Write(w io.Writer, d *Document) error {
 		fmt.Fprintln(columns, strings.Join(row, "\t"))
 	}
 	columns.Flush()
+	if !t.NoHeader {
+		writeFindings(&b, d.Findings)
+	}
 	if _, err := w.Write(b.Bytes()); err != nil {
 		return fmt.Errorf("write the view: %w", err)
 	}
 	return nil
+}
+
+// findingsShown is the number of findings that Text lists.
+const findingsShown = 10
+
+func writeFindings(b *bytes.Buffer, findings []Finding) {
+	for i, f := range findings {
+		if i == findingsShown {
+			fmt.Fprintf(b, "degraded: and %d more; rollcall findings lists all\n", len(findings)-i)
+			return
+		}
+		fmt.Fprintf(b, "degraded: %v, since %s\n", f, When(f.Since))
+	}
 }
 
 // Headline returns one line that identifies the view and says whether it is valid.

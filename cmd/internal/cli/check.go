@@ -47,14 +47,14 @@ func (a *app) checkCommand() *cobra.Command {
 is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
-follows another cluster of the same name. It is a warning if the node left at the operator's
-request, if it is a founder whose disk fails or hangs, if it cannot use the shared storage for VM
-disks, or if VMs that should run here do not.
+follows another cluster of the same name. It is a warning if the node is degraded, if it left at
+the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the shared
+storage for VM disks, or if VMs that should run here do not.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
-stale node causes a warning. A cluster of several groups also queries every daemon, and warns about
-nodes of other groups that are silent, which can mean a stopped daemon or packet loss.`,
+stale node or a finding causes a warning. A cluster of several groups also queries every daemon,
+and warns about silent nodes of other groups, which can mean a stopped daemon or packet loss.`,
 		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
 		Args:        exactly(0),
 		Annotations: map[string]string{pluginAnnotation: "nagios"},
@@ -96,13 +96,13 @@ func (a *app) exitHealth(err error) int {
 	return int(h)
 }
 
-// findings collects the parts of the result line and the worst health among them.
-type findings struct {
+// checkResult collects the parts of the result line and the worst health among them.
+type checkResult struct {
 	worst health
 	parts []string
 }
 
-func (f *findings) add(h health, format string, args ...any) {
+func (f *checkResult) add(h health, format string, args ...any) {
 	f.worst, f.parts = max(f.worst, h), append(f.parts, fmt.Sprintf(format, args...))
 }
 
@@ -115,13 +115,13 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	if s.Virtual {
 		d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.State == view.Absent })
 	}
-	var f findings
+	var f checkResult
 	missing := missingNodes(d)
 	if d.Valid && s.Role != "left" {
 		f.judgeMissing(missing, len(d.Members), warning, critical)
-		staleHealth := healthOK
+		othersHealth := healthOK
 		if warning.given != "" || critical.given != "" {
-			staleHealth = healthWarning
+			othersHealth = healthWarning
 			if silent, err := a.silentInOtherGroups(ctx, d, s.Node); err != nil {
 				f.add(healthWarning, "cannot query the daemons of other groups: %v", err)
 			} else if len(silent) > 0 {
@@ -129,14 +129,18 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 			}
 		}
 		if stale := staleNodes(d); len(stale) > 0 {
-			f.add(staleHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
+			f.add(othersHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
 		}
+		f.judgeFindings(d, s.Node, othersHealth)
 	}
 	f.judgeNode(s, d.Valid)
 	of := strconv.Itoa(len(d.Members))
 	data = fmt.Sprintf("missing=%d;%s;%s;0;%s", len(missing), warning.nodes(len(d.Members)), critical.nodes(len(d.Members)), of)
 	for _, state := range []view.State{view.Alive, view.Stale, view.Suspect} {
 		data += fmt.Sprintf(" %s=%d;;;0;%s", state, d.Counts[state], of)
+	}
+	if d.Findings != nil {
+		data += fmt.Sprintf(" findings=%d;;;0", len(d.Findings))
 	}
 	return f.worst, strings.Join(f.parts, "; "), data
 }
@@ -152,7 +156,7 @@ func (a *app) statusAndView(ctx context.Context) (*publish.StatusDocument, *publ
 	return s, d, err
 }
 
-func (f *findings) judgeMissing(missing []string, all int, warning, critical limit) {
+func (f *checkResult) judgeMissing(missing []string, all int, warning, critical limit) {
 	h := healthOK
 	switch {
 	case len(missing) == 0:
@@ -165,8 +169,36 @@ func (f *findings) judgeMissing(missing []string, all int, warning, critical lim
 	f.add(h, "%d of %d nodes missing: %s", len(missing), all, truncateList(hostlist.Fold(missing)))
 }
 
+// judgeFindings lists the findings. One that blames the node self is a warning, and any other has the health others.
+// Findings about nodes with announced maintenance do not affect the health.
+func (f *checkResult) judgeFindings(d *publish.Document, self string, others health) {
+	if len(d.Findings) == 0 {
+		return
+	}
+	announced := map[string]bool{}
+	for _, m := range d.Members {
+		if m.Expected != nil || m.Outage != nil {
+			announced[m.Name] = true
+		}
+	}
+	h := healthOK
+	var texts []string
+	for _, finding := range d.Findings {
+		at := len(texts)
+		switch {
+		case slices.ContainsFunc(finding.Nodes, func(name string) bool { return announced[name] }):
+		case finding.Scope == publish.ScopeNode && slices.Contains(finding.Nodes, self):
+			h, at = healthWarning, 0 // The end of the list may be truncated.
+		default:
+			h = max(h, others)
+		}
+		texts = slices.Insert(texts, at, finding.String())
+	}
+	f.add(h, "degraded: %s", truncateList(strings.Join(texts, ", ")))
+}
+
 // judgeNode checks the node on which the command runs.
-func (f *findings) judgeNode(s *publish.StatusDocument, valid bool) {
+func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	if s.VMDProblem != "" {
 		f.add(healthWarning, "%s", s.VMDProblem)
 	}

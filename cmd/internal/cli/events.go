@@ -29,10 +29,10 @@ func (a *app) eventsCommand() *cobra.Command {
 		Use:        "events",
 		SuggestFor: []string{"log", "history"},
 		Short:      "Show the history of view changes and other events",
-		Long: `Show the events since this host booted, oldest first. They include view changes, elections and lost
-quorums. A view change lists the nodes that joined (+) or were removed (-), the reason, and the
-number of rounds that the decision took. A ? marks suspected nodes. With -o json, each event is
-one line with all timestamps and evidence.
+		Long: `Show the events since this host booted, oldest first. They include view changes, elections, lost
+quorums and findings. A view change lists the nodes that joined (+) or were removed (-), the
+reason, and the number of rounds that the decision took. A ? marks suspected nodes. With -o json,
+each event is one line with all timestamps and evidence.
 
 In a cluster of several groups, G:N in the EPOCH column means view N of group G, which is not an
 epoch of the cluster. An epoch of the cluster says which groups changed, and which nodes joined or
@@ -78,7 +78,7 @@ func eventKinds() (all []string) {
 	for k := control.EventInstalled; k < control.EventKinds; k++ {
 		all = append(all, k.String())
 	}
-	return all
+	return append(all, publish.EventDegraded, publish.EventCleared)
 }
 
 func (f *eventsFlags) matches(e *publish.EventDocument) bool {
@@ -236,6 +236,9 @@ func formatElapsed(from, to uint64) string {
 }
 
 func describeEvidence(e *publish.EventDocument) string {
+	if e.Finding != nil {
+		return dash(e.Finding.Evidence)
+	}
 	var parts []string
 	for _, v := range e.Evidence {
 		parts = append(parts, v.Name+": "+v.Why)

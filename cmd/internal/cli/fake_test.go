@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -200,6 +201,35 @@ func (f *fake) Tree(context.Context) publish.TreeDocument {
 	})
 }
 
+// findingsAbout returns a finding of packet loss for each node. The name "uplink" stands for the uplink of rack1, and
+// "none" for no finding.
+func findingsAbout(nodes []string) []publish.Finding {
+	list := []publish.Finding{}
+	for _, name := range nodes {
+		f := publish.Finding{
+			Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{name}, Rail: "hsn0", Loss: 0.0512, Since: second(9),
+			Evidence: "41 of 800 probes to 8 peers were lost", NextCheck: "check the cable",
+		}
+		if name == "uplink" {
+			f.Code, f.Scope, f.Nodes, f.Groups = publish.CodeMTU, publish.ScopeUplink, nil, []string{"rack1"}
+		}
+		if name != "none" {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
+func (f *fake) Findings() publish.FindingsDocument {
+	d := f.View()
+	return publish.FindingsDocument{Schema: publish.Schema, Cluster: d.Cluster, Valid: d.Valid, Findings: d.Findings}
+}
+
+// findingsOf returns the findings that concern a node of rack0. The caller must hold f.mu.
+func (f *fake) findingsOf(node string) []publish.Finding {
+	return slices.DeleteFunc(slices.Clone(f.doc.Findings), func(f publish.Finding) bool { return !f.Concerns(node, "rack0") })
+}
+
 func (f *fake) Diff(from, to uint64) (publish.DiffDocument, error) {
 	if from < 5 || to > 7 {
 		return publish.DiffDocument{}, fmt.Errorf("this node does not hold epoch %d: it has some of 5 to 7", from)
@@ -246,7 +276,7 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 			{Interface: "hsn0", Address: "10.0.0.1:7746", Attach: "tc"},
 			{Interface: "eth1", Address: "10.1.0.1:7746", Attach: "native", LostTo: []string{"cn003", "cn004"}},
 		},
-		Amiss: f.vmProblems, Pacing: f.paced,
+		Amiss: f.vmProblems, Findings: f.findingsOf("cn001"), Pacing: f.paced,
 		PID: 4711, Realtime: true, Started: time.Date(2026, 11, 22, 10, 20, 0, 0, time.UTC), Version: "v0.1.0",
 		Socket: "/run/rollcall/rollcall.sock", Config: "/etc/rollcall/rollcall.toml",
 	}
@@ -270,6 +300,9 @@ func (f *fake) Node(ctx context.Context, name string) (publish.NodeDocument, boo
 	default:
 		return d, false
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	d.Findings = f.findingsOf(d.Name)
 	return d, true
 }
 

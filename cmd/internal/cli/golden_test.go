@@ -47,6 +47,12 @@ func TestGolden(t *testing.T) {
 					f.set(func(doc *publish.Document) { doc.Valid, doc.LeaseMS = false, 0 })
 				case d.HasArg("new"):
 					f.set(func(doc *publish.Document) { *doc = publish.NewDocument(nil, nil, nil); doc.Cluster = "tofu" })
+				case d.HasArg("degraded"):
+					f.set(func(doc *publish.Document) { doc.SetFindings(findingsAbout(d.CmdArgs[0].Vals)) })
+					f.set(func(doc *publish.Document) { doc.Valid = !d.HasArg("expired") })
+					if d.HasArg("announced") {
+						f.set(func(doc *publish.Document) { doc.Members[0].Expected = new(maintenance()) })
+					}
 				case d.HasArg("refuses"):
 					f.refuse = "cn001 is the last member: rollcall shutdown ends the cluster"
 				}

@@ -84,6 +84,7 @@ func (a *app) node(ctx context.Context, name string) error {
 		{"lost rails", strings.Join(n.LostRails, ", ")},
 		{"keys", heldKeys(n)},
 	}
+	lines = append(lines, summarizeFindings(n.Findings)...)
 	if a.output == outputWide && n.Wire[0] != 0 {
 		lines = append(lines, [2]string{"wire", fmt.Sprintf("%d to %d", n.Wire[0], n.Wire[1])},
 			[2]string{"accepted", strconv.FormatUint(n.Accepted, 10)}, [2]string{"committed", strconv.FormatUint(n.Committed, 10)})

@@ -98,8 +98,8 @@ migrate VMs exit with 5 if a guest did not keep running.`,
 		commands  []*cobra.Command
 	}{
 		{"read", "Inspect the cluster:", []*cobra.Command{
-			a.viewCommand(), a.watchCommand(), a.statusCommand(), a.nodeCommand(), a.whyCommand(), a.groupCommand(), a.treeCommand(),
-			a.diffCommand(), a.verifyCommand(), a.eventsCommand(), a.statsCommand(), a.waitCommand(), a.checkCommand(),
+			a.viewCommand(), a.watchCommand(), a.statusCommand(), a.nodeCommand(), a.whyCommand(), a.findingsCommand(), a.groupCommand(),
+			a.treeCommand(), a.diffCommand(), a.verifyCommand(), a.eventsCommand(), a.statsCommand(), a.waitCommand(), a.checkCommand(),
 		}},
 		{"change", "Change the cluster:", []*cobra.Command{
 			a.leaveCommand(), a.joinCommand(), a.expectCommand(), a.readmitCommand(), a.shutdownCommand(), a.foundCommand(), a.recoverCommand(),

@@ -184,7 +184,7 @@ func (s *selection) matches(name string, state view.State) bool {
 	return (s.requested == nil || s.nodes[name]) && (s.states == nil || slices.Contains(s.states, state))
 }
 
-// filter returns the document with only the selected members.
+// filter returns the document with only the selected members, and without findings about other nodes.
 func (s *selection) filter(d publish.Document) publish.Document {
 	members := []publish.Member{}
 	for _, m := range d.Members {
@@ -193,7 +193,15 @@ func (s *selection) filter(d publish.Document) publish.Document {
 		}
 	}
 	d.Members, d.Counts = members, publish.Count(members)
+	if s.requested != nil {
+		d.Findings = slices.DeleteFunc(slices.Clone(d.Findings), s.excludes)
+	}
 	return d
+}
+
+// excludes reports whether a finding names only nodes that were not requested.
+func (s *selection) excludes(f publish.Finding) bool {
+	return len(f.Nodes) > 0 && !slices.ContainsFunc(f.Nodes, func(name string) bool { return s.nodes[name] })
 }
 
 // names returns the selected members. If no state was requested, it returns only members that are in the view.

@@ -30,6 +30,7 @@ lines, which appear only if they apply, are:
   pacer      the component that sends heartbeats while this node leads
   beats      the number of heartbeats sent as a leader
   refused    why a preferred way of attaching to the interface was not used
+  degraded   a finding about this node, its group or the whole network
   vm error   a VM that should be running but is not`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
@@ -74,6 +75,7 @@ func (a *app) status(ctx context.Context) error {
 	for _, r := range s.Refused {
 		lines = append(lines, [2]string{"refused", r})
 	}
+	lines = append(lines, summarizeFindings(s.Findings)...)
 	for _, w := range s.Warnings {
 		lines = append(lines, [2]string{"warning", w})
 	}

@@ -38,7 +38,7 @@ func (a *app) viewCommand() *cobra.Command {
 		Short:      "Show the members of the cluster",
 		Long: `Show the current view, with one line for each state or, with -o wide, one line for each node.
 -o nodeset lists the nodes in the view, or the nodes in the states given with -s. It prints nothing
-if there are none.
+if there are none. Findings, such as degraded nodes, follow the table unless --no-header is given.
 
 The exit code is 2 if the view is not valid. Either this node has not received a view yet, or its
 lease has expired and the cluster may have continued without it.

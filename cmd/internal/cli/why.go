@@ -18,10 +18,13 @@ import (
 func (a *app) whyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "why NODE",
-		Short: "Explain why a node is gone, or show its last incident",
+		Short: "Explain why a node is gone or degraded, or show its last incident",
 		Long: `Show a node's state and its last incident: which heartbeat rounds it missed, on which rails, which
 other members probed it, which leader removed it, and in which view. The answer combines the events
 that this node recorded since it booted with the records of that leader, if it is reachable.
+
+For each finding about the node, its group or the whole network, the command also shows the
+evidence and the next thing to check.
 
 -o json includes the event with all its evidence. For a VM, the output is that of rollcall vc show.`,
 		Example:           "  rollcall why cn007\n  rollcall why cn007 -o json",
@@ -59,12 +62,16 @@ type explanation struct {
 	Incident *publish.EventDocument `json:"trouble"`
 	Recovery *publish.EventDocument `json:"back,omitempty"` // Recovery is the event that ended the incident.
 
+	Findings []publish.Finding      `json:"findings,omitempty"`
+	Cleared  *publish.EventDocument `json:"cleared,omitempty"` // Cleared is the event of the last finding that cleared.
+
 	answers string // answers describes the node's last heartbeat reply.
 	own     *publish.StatusDocument
 }
 
 func explain(n *publish.NodeDocument) *explanation {
 	x := &explanation{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
+	x.Findings, x.Cleared = n.Findings, n.Cleared
 	if n.Own == nil {
 		x.answers = describeReplies(n)
 	}
@@ -107,7 +114,12 @@ func (a *app) printExplanation(x *explanation) error {
 			lines = append(lines, [2]string{"warning", w})
 		}
 	}
+	lines = append(lines, explainFindings(x.Findings)...)
+	if e := x.Cleared; e != nil {
+		lines = append(lines, [2]string{"cleared", formatEventTime(e.At) + ": " + e.Why})
+	}
 	switch e := x.Incident; {
+	case e == nil && x.State == view.Alive && (len(x.Findings) > 0 || x.Cleared != nil):
 	case e == nil:
 		lines = append(lines, [2]string{"why", x.reasonWithoutIncident()})
 	case slices.Contains(e.Removed, x.Node):

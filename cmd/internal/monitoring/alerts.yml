@@ -91,6 +91,18 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.interface }} of {{ $labels.instance }} does not reach {{ $value }} members"
           description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
 
+      # The instance label is dropped, so that a new cluster leader does not restart the alert.
+      - alert: RollcallDegraded
+        expr: |
+          max by (cluster, exported_cluster, code, scope, nodes, groups, interface, check) (rollcall_finding_info)
+            unless on (cluster, exported_cluster, nodes)
+              label_replace(label_replace(rollcall_expected_down, "nodes", "$1", "node", "(.+)"), "nodes", "$1", "exported_node", "(.+)")
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.scope }}{{ with $labels.nodes }} {{ . }}{{ end }}{{ with $labels.groups }} {{ . }}{{ end }} is degraded: {{ $labels.code }}{{ with $labels.check }} {{ . }}{{ end }}{{ with $labels.interface }} on {{ . }}{{ end }}"
+          description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."
+
       # A planned reboot causes two views, and also two changes in the count of left or planned nodes, which cancel out.
       - alert: RollcallUnsteady
         expr: |

@@ -90,15 +90,19 @@ func TestPageKnowsEveryState(t *testing.T) {
 // has its own mark.
 func TestStatesDifferWithoutColors(t *testing.T) {
 	css := pageFiles(t)["page.css"]
+	looks := []string{"degraded"}
+	for s := range view.States {
+		looks = append(looks, s.String())
+	}
 	for _, scheme := range strings.SplitN(css, "prefers-color-scheme: dark", 2) {
 		light := map[string]float64{}
 		for _, color := range regexp.MustCompile(`--([a-z]+): #([0-9a-f]{6});`).FindAllStringSubmatch(scheme, -1) {
 			light[color[1]] = luminance(t, color[2])
 		}
 		alive := light[view.Alive.String()] + 0.05
-		for s := range view.States {
-			other := light[s.String()] + 0.05
-			if contrast := max(alive, other) / min(alive, other); s != view.Alive && contrast < 1.5 {
+		for _, s := range looks {
+			other := light[s] + 0.05
+			if contrast := max(alive, other) / min(alive, other); s != view.Alive.String() && contrast < 1.5 {
 				t.Errorf("the contrast of %s to alive is %.2f, want 1.5", s, contrast)
 			}
 		}
@@ -110,8 +114,8 @@ func TestStatesDifferWithoutColors(t *testing.T) {
 		}
 		marks[mark[2]] = mark[1]
 	}
-	if len(marks) != int(view.States) {
-		t.Errorf("%d marks for %d states", len(marks), view.States)
+	if len(marks) != len(looks) {
+		t.Errorf("%d marks for %d states", len(marks), len(looks))
 	}
 }
 

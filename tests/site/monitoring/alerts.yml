@@ -297,3 +297,21 @@ tests:
             exp_annotations:
               summary: "tofu: 1 VMs of mpi are running but are not in its view"
               description: "Run rollcall vc show for their names and their last console output."
+
+  - name: a finding lasts across a change of leader, one is brief, and one concerns a node under repair
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="a",code="loss",scope="node",nodes="cn007",interface="ib0"}', values: '1 1 stale'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="b",code="loss",scope="node",nodes="cn007",interface="ib0"}', values: '_ _ 1x5'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="b",code="loss",scope="uplink",groups="rack1"}', values: '_ _ 1 1 stale'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="b",code="check_hung",scope="node",nodes="cn008"}', values: '1x7'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="c",node="host",exported_node="cn008"}', values: '1x7'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: RollcallDegraded}
+      - eval_time: 3m
+        alertname: RollcallDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: tofu, code: loss, scope: node, nodes: cn007, interface: ib0}
+            exp_annotations:
+              summary: "tofu: node cn007 is degraded: loss on ib0"
+              description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."

@@ -21,14 +21,15 @@ type Cluster struct {
 	name   string
 	groups []Group
 
-	changed publish.Signal
-	mu      sync.Mutex
-	epoch   uint64
-	at      time.Time // at is the time at which the epoch began.
-	valid   bool
-	members []*publish.Member // members lists all nodes, whether or not they are in the view.
-	named   map[string]*publish.Member
-	events  []publish.EventDocument
+	changed  publish.Signal
+	mu       sync.Mutex
+	epoch    uint64
+	at       time.Time // at is the time at which the epoch began.
+	valid    bool
+	members  []*publish.Member // members lists all nodes, whether or not they are in the view.
+	named    map[string]*publish.Member
+	events   []publish.EventDocument
+	findings []publish.Finding
 }
 
 // Group is a configured group of nodes.
@@ -104,6 +105,11 @@ func (c *Cluster) Expect(node, why string) {
 	})
 }
 
+// SetFindings replaces the findings.
+func (c *Cluster) SetFindings(findings ...publish.Finding) {
+	c.change(func() { c.findings = findings })
+}
+
 // Cut sets whether the serving node has lost its lease.
 func (c *Cluster) Cut(cut bool) { c.change(func() { c.valid = !cut }) }
 
@@ -133,6 +139,7 @@ func (c *Cluster) View() publish.Document {
 		m := c.named[d.Members[i].Name]
 		d.Members[i].Since, d.Members[i].Expected = m.Since, m.Expected
 	}
+	d.SetFindings(c.findings)
 	d.Valid, d.At = c.valid, c.at
 	return d
 }
@@ -161,6 +168,11 @@ func (c *Cluster) Node(_ context.Context, name string) (publish.NodeDocument, bo
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	for _, f := range c.findings {
+		if f.Concerns(name, c.groups[m.Group].Name) {
+			n.Findings = append(n.Findings, f)
+		}
+	}
 	for _, e := range c.events {
 		if slices.Contains(slices.Concat(e.Joined, e.Removed), name) {
 			n.Events = append(n.Events, e)

@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"rollcall/view"
+	"rollcall/view/publish"
 )
 
 // selectedColor is a JavaScript expression for the color of the selected node's square, in the form rgb(…). legendColor
@@ -19,8 +20,8 @@ const selectedColor = `(() => {
 	return 'rgb(' + r + ', ' + g + ', ' + b + ')';
 })()`
 
-func legendColor(state view.State) string {
-	return fmt.Sprintf(`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`, " "+state.String())
+func legendColor(state any) string {
+	return fmt.Sprintf(`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`, fmt.Sprint(" ", state))
 }
 
 // TestPageShowsCrash checks that the page shows a crash, and shows its reason when the node is selected.
@@ -48,6 +49,36 @@ func TestPageShowsCrash(t *testing.T) {
 	for _, text := range []string{"cn00018", "rack002", "since", "removed in epoch 2 (5 rounds unanswered)"} {
 		b.waitForText("#node", text)
 	}
+	if len(b.pageErrors) > 0 {
+		t.Errorf("errors in the page: %q", b.pageErrors)
+	}
+}
+
+// TestPageShowsFindings checks that a degraded node is marked and still counts as present, until its finding clears.
+func TestPageShowsFindings(t *testing.T) {
+	requireSite(t)
+	c := NewCluster("tofu", Racks(3, 16))
+	at, _ := serve(t, c.Handler(), "")
+	b := open(t, at, 1280, 800)
+	b.waitForText("#legend", "48 alive")
+	b.do(chromedp.SendKeys(chromedp.CSS("#search input"), "cn00018"))
+
+	c.SetFindings(publish.Finding{
+		Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn00018"}, Rail: "ib0", Loss: 0.05,
+		Evidence: "<b>40 of 800</b>", NextCheck: "check the cable",
+	}, publish.Finding{Code: publish.CodeUnreachable, Scope: publish.ScopeGroupPath, Groups: []string{"rack001", "rack003"}})
+	b.waitForText("#findings", "cn00018: loss 5% on ib0; group path rack001 and rack003: unreachable")
+	b.waitForText("#legend", "1 degraded")
+	b.waitForText("#legend", "47 alive")
+	b.waitForText("#headline", "48 of 48 nodes here")
+	b.waitFor(selectedColor + " === " + legendColor("degraded"))
+	for _, text := range []string{"alive, degraded", "<b>40 of 800</b>", "check the cable"} {
+		b.waitForText("#node", text)
+	}
+
+	c.SetFindings()
+	b.waitFor("document.getElementById('findings').hidden")
+	b.waitFor(selectedColor + " === " + legendColor(view.Alive))
 	if len(b.pageErrors) > 0 {
 		t.Errorf("errors in the page: %q", b.pageErrors)
 	}

@@ -174,7 +174,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	m := &v.Members[i]
 	d := publish.NodeDocument{
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Outage: m.Outage, Boot: m.Boot,
-		Events: s.eventsOf(name), Degraded: m.Degraded, Findings: s.findingsOf(name, m.Group),
+		Events: s.eventsOf(name), Degraded: m.Degraded, Findings: s.findingsOf(name, m.Group), Cleared: s.lastCleared(name),
 		GroupEntry: publish.GroupEntry{
 			Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, Addresses: []string{}, Keys: []string{},
 			EchoAgeMS: -1, AgentAgeMS: -1,
@@ -215,9 +215,13 @@ func (s *Source) denied() *publish.Denied {
 }
 
 // eventsOf returns the newest events that name a node. For the local node it includes the events of selfEventKinds.
+// It omits finding events, because clients take the last event as the reason for the node's state.
 func (s *Source) eventsOf(name string) []publish.EventDocument {
 	list := []publish.EventDocument{}
 	for _, e := range s.Events(0) {
+		if e.Finding != nil {
+			continue
+		}
 		itself := name == s.Config.Node && e.Level == 0 && slices.Contains(selfEventKinds, e.Kind)
 		if itself || slices.Contains(e.Joined, name) || slices.Contains(e.Removed, name) || slices.Contains(e.Suspected, name) || slices.Contains(e.Nodes, name) {
 			list = append(list, e)

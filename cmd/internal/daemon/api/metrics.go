@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/version"
 	"rollcall/control"
 	"rollcall/view"
@@ -64,6 +65,7 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	for _, g := range m.reportedGroups() {
 		m.group(out, g)
 	}
+	m.findings(out)
 	m.machines(out)
 	m.counters(out, &h)
 }
@@ -247,6 +249,11 @@ var (
 	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
+	findingsGauge = gauge("findings", "Number of findings in the whole cluster. It is missing until the daemon has received them.")
+	findingInfo   = gauge("finding_info", "1 for each finding. The labels give the symptom and the blamed part. Reported by the cluster leader.", findingLabels...)
+	findingLoss   = gauge("finding_loss_ratio", "Share of probes that were lost, for each finding with packet loss. Reported by the cluster leader.", findingLabels...)
+	findingLabels = []string{"code", "scope", "nodes", "groups", "interface", "check"}
+
 	railInfo          = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
 	railLost          = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another. Only a group's leader counts them.", "interface")
 	frames            = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
@@ -304,6 +311,8 @@ func NewInstruments() *Instruments {
 			m.events.WithLabelValues(kind.String())
 		}
 	}
+	m.events.WithLabelValues(publish.EventDegraded)
+	m.events.WithLabelValues(publish.EventCleared)
 	return m
 }
 
@@ -322,6 +331,12 @@ func (i *Instruments) ObserveEvent(e *control.Event) {
 	if e.Missed != 0 {
 		i.detection.WithLabelValues(level).Observe(e.Verdict.Since(e.Missed).Seconds())
 	}
+}
+
+// ObserveFindings counts the events for a change of the findings.
+func (i *Instruments) ObserveFindings(change snapshot.FindingsChange) {
+	i.events.WithLabelValues(publish.EventDegraded).Add(float64(len(change.Appeared)))
+	i.events.WithLabelValues(publish.EventCleared).Add(float64(len(change.Cleared)))
 }
 
 // ObserveHook counts one run of a hook program.

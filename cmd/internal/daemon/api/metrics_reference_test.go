@@ -26,7 +26,7 @@ Every daemon serves these Prometheus metrics at ~/metrics~, on its Unix socket a
 Each daemon reports its own node and the view that it holds. That takes about 50 series, whatever the size of the
 cluster. The nodes of a group are reported only by the group's leader, or by the cluster leader if the group has no
 leader. A sum over all daemons therefore counts every node once. A leader exports about 30 more series, plus at most
-three for each node.
+three for each node. The cluster leader also exports up to two for each finding.
 
 All series have the label ~cluster~ in addition to the labels in the table. The daemon also exports the standard
 ~process_*~ metrics of the Prometheus client library.

@@ -69,6 +69,10 @@ func busyLeader(t *testing.T) *Source {
 	s.ReportStorage(publish.StorageReport{})
 	s.Host().Status.Group.LostRails[1] = control.Of(1)
 	s.Maintenance = planned(s.Survey, "cn002")
+	s.Instruments.ObserveFindings(s.SetFindings([]publish.Finding{
+		{Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Rail: "hsn0", Loss: 0.05},
+		{Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Check: "/lustre"},
+	}))
 	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }
 	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
 	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled}) // Another node led this change.

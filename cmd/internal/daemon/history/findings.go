@@ -10,7 +10,7 @@ import (
 // goroutine may call it.
 func (rs *Records) FindingEvent(kind string, f publish.Finding) {
 	e := publish.EventDocument{
-		Kind: kind, At: time.Now(), AtNS: uint64(rs.Now()), Node: rs.Config.Node, Group: rs.Config.OwnGroup().ID,
+		Kind: kind, At: time.Now(), AtNS: uint64(rs.Now()), Node: rs.Config.Node, Top: true,
 		Nodes: f.Nodes, Rail: f.Rail, Why: f.String(), Finding: &f,
 	}
 	if in := rs.Installed(); in != nil {

@@ -1,4 +1,4 @@
-// Package hooks runs the site's hook programs when the node's view changes.
+// Package hooks runs the site's hook programs when the node's view or the cluster's findings change.
 //
 // The protocol never waits for a hook. Changes are queued and delivered in order. If the hooks fall too far behind, the
 // newest changes are merged into one, which states how many it covers.
@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/trusted"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -27,19 +28,24 @@ const waitingMax = 64
 
 // These are the values of Change.Event.
 const (
-	eventView    = "view"    // The node installed a view.
-	eventValid   = "valid"   // The node's view became valid.
-	eventInvalid = "invalid" // The view became invalid, because the node is partitioned or was removed.
+	eventView     = "view"     // The node installed a view.
+	eventValid    = "valid"    // The node's view became valid.
+	eventInvalid  = "invalid"  // The view became invalid, because the node is partitioned or was removed.
+	eventFindings = "findings" // A finding appeared or cleared.
 )
 
 // Change is the JSON document that a hook receives on its standard input.
 type Change struct {
-	Event string `json:"event"` // "view", "valid" or "invalid"
+	Event string `json:"event"` // "view", "valid", "invalid" or "findings"
 	publish.DiffDocument
 	Node    string `json:"node"` // the node on which the hook runs
 	Leader  string `json:"leader"`
 	Valid   bool   `json:"valid"`
 	Changes int    `json:"changes"` // the number of merged changes; 1 unless the hooks are too slow
+
+	Findings []publish.Finding `json:"findings,omitempty"` // all findings after the change
+	Appeared []publish.Finding `json:"appeared,omitempty"`
+	Cleared  []publish.Finding `json:"cleared,omitempty"`
 }
 
 // Options configures Hooks.
@@ -66,10 +72,11 @@ type Hooks struct {
 	runner  runner
 }
 
-// viewState is the node's view and its validity at one point in time.
+// viewState is the node's view, its validity and the findings at one point in time.
 type viewState struct {
-	view  *view.ClusterView // nil before the first view
-	valid bool
+	view     *view.ClusterView // nil before the first view
+	valid    bool
+	findings []publish.Finding
 }
 
 // change is a transition between two states.
@@ -96,6 +103,11 @@ func (h *Hooks) View(v *view.ClusterView) {
 // Valid queues a change of the view's validity.
 func (h *Hooks) Valid(valid bool) {
 	h.enqueue(func(m *viewState) { m.valid = valid })
+}
+
+// Findings queues a change of the findings. The argument is a result of snapshot.State.KnownFindings.
+func (h *Hooks) Findings(findings []publish.Finding) {
+	h.enqueue(func(m *viewState) { m.findings = findings })
 }
 
 func (h *Hooks) enqueue(update func(*viewState)) {
@@ -174,11 +186,16 @@ func (h *Hooks) runAll(ctx context.Context, c *change) {
 
 func (h *Hooks) describe(c *change) *Change {
 	d := &Change{Event: eventView, Node: h.Node, Valid: c.to.valid, Changes: c.changes}
-	if c.from.view == c.to.view {
+	found := snapshot.CompareFindings(c.from.findings, c.to.findings)
+	d.Findings, d.Appeared, d.Cleared = c.to.findings, found.Appeared, found.Cleared
+	switch {
+	case c.from.view != c.to.view:
+	case c.from.valid == c.to.valid && len(d.Appeared)+len(d.Cleared) > 0:
+		d.Event = eventFindings
+	case d.Valid:
+		d.Event = eventValid
+	default:
 		d.Event = eventInvalid
-		if d.Valid {
-			d.Event = eventValid
-		}
 	}
 	from, to := view.Differing(c.from.view, c.to.view)
 	d.Leader = to.Leader
@@ -217,7 +234,10 @@ func (j *job) environment(members []string) []string {
 	for _, of := range []struct {
 		variable string
 		nodes    []string
-	}{{"ROLLCALL_NODES=", members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted}} {
+	}{
+		{"ROLLCALL_NODES=", members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted},
+		{"ROLLCALL_DEGRADED=", publish.DegradedNodes(d.Findings)},
+	} {
 		if one := of.variable + hostlist.Fold(of.nodes); len(one) <= variableMax {
 			list = append(list, one)
 		}

@@ -20,6 +20,7 @@ import (
 	"rollcall/cmd/internal/schedule"
 	"rollcall/tests/must"
 	"rollcall/view"
+	"rollcall/view/publish"
 )
 
 func TestMain(m *testing.M) {
@@ -92,6 +93,29 @@ func epoch(n uint64, names ...string) *view.ClusterView {
 	return &view.ClusterView{Cluster: "tofu", Instance: 1, Leader: "cn001", Top: view.Leaf(v)}
 }
 
+func TestProgramsReceiveFindings(t *testing.T) {
+	s := newFixture(t, `echo "[$ROLLCALL_DEGRADED] [$ROLLCALL_JOINED]"; grep -oE '"(appeared|cleared)":\[\{"code":"\w+"' || true`)
+	lossy := publish.Finding{Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn002"}}
+	cut := publish.Finding{Code: publish.CodeUnreachable, Scope: publish.ScopePath, Nodes: []string{"cn001", "cn003"}}
+	s.View(epoch(1, "cn001", "cn002", "cn003"))
+	s.Findings([]publish.Finding{lossy})
+	s.Valid(true)
+	s.Findings([]publish.Finding{cut})
+	var got []string
+	for _, run := range s.runUntil(4) {
+		got = append(got, run.Event+" "+strings.Join(strings.Fields(run.Output), " "))
+	}
+	want := []string{
+		`view [] [cn[001-003]]`,
+		`findings [cn002] [] "appeared":[{"code":"loss"`,
+		`valid [cn002] []`,
+		`findings [] [] "appeared":[{"code":"unreachable" "cleared":[{"code":"loss"`,
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestProgramsReceiveTheChange(t *testing.T) {
 	s := newFixture(t, "env | grep ROLLCALL_ | sort", "cat")
 	s.View(epoch(1, "cn001", "cn002", "cn003"))
@@ -108,6 +132,7 @@ func TestProgramsReceiveTheChange(t *testing.T) {
 	}
 	want := `ROLLCALL_CHANGES=1
 ROLLCALL_CLUSTER=tofu
+ROLLCALL_DEGRADED=
 ROLLCALL_EPOCH=2
 ROLLCALL_EVENT=view
 ROLLCALL_INSTANCE=1

@@ -1,8 +1,9 @@
-// This module renders the text of the page: the headline, the legend with its counts, and the latest change.
+// This module renders the text of the page: the headline, the legend with its counts, the findings and the latest change.
 
-import { here, states } from './states.js';
+import { here, looks } from './states.js';
 
 const number = new Intl.NumberFormat('en');
+const percent = new Intl.NumberFormat('en', { style: 'percent', maximumFractionDigits: 1 });
 const clock = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const day = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 const by = (id) => document.getElementById(id);
@@ -46,7 +47,7 @@ export function headline(about, lost) {
 // legend creates a filter button for each state. It returns a function that updates the counts.
 export function legend(choose) {
 	let only = null;
-	const entries = Object.entries(states).map(([state, meaning]) => {
+	const entries = Object.entries(looks).map(([state, meaning]) => {
 		const button = document.createElement('button');
 		const [count, item] = [document.createElement('b'), document.createElement('li')];
 		button.title = meaning;
@@ -72,9 +73,24 @@ export function legend(choose) {
 	};
 }
 
+// describeFinding names the blamed part and the symptom of a finding.
+export function describeFinding({ scope, nodes = [], groups = [], code, check, loss, rail }) {
+	const part = [scope !== 'node' && scope.replace('_', ' '), [...nodes, ...groups].join(' and ')];
+	const symptom = [code.replace('_', ' '), check, loss && percent.format(loss), rail && `on ${rail}`];
+	return [part, symptom].map((words) => words.filter(Boolean).join(' ')).join(': ');
+}
+
+// listFindings shows the first few findings.
+export function listFindings(findings = []) {
+	const more = findings.length > 3 ? `; and ${number.format(findings.length - 3)} more (run rollcall findings)` : '';
+	const text = findings.length ? `Degraded: ${findings.slice(0, 3).map(describeFinding).join('; ')}${more}` : '';
+	by('findings').hidden = !text;
+	if (by('findings').textContent !== text) by('findings').textContent = text;
+}
+
 // latest shows the nodes whose state changed most recently.
 export function latest(nodes) {
-	const parts = Object.keys(states).map((state) => {
+	const parts = Object.keys(looks).map((state) => {
 		const names = nodes.filter((n) => n.state === state).map((n) => n.name);
 		const more = names.length > 3 ? ` and ${number.format(names.length - 3)} more` : '';
 		return names.length && `${names.slice(0, 3).join(', ')}${more}: ${state}`;

@@ -4,7 +4,7 @@ import { Cluster } from './cluster.js';
 import { Selection } from './selection.js';
 import { Squares } from './squares.js';
 import { ask, watch } from './stream.js';
-import { headline, latest, legend } from './header.js';
+import { headline, latest, legend, listFindings } from './header.js';
 
 const cluster = new Cluster();
 const squares = new Squares(document.querySelector('canvas'));
@@ -30,16 +30,18 @@ async function begin(signal) {
 
 function take(document) {
 	lastUpdate = new Date();
+	const areFindingsNew = JSON.stringify(document.findings) !== JSON.stringify(cluster.about?.findings);
 	const changed = cluster.update(document);
 	headline(document);
-	count(document.counts);
+	count(cluster.counts());
+	listFindings(document.findings);
 	if (!changed) {
 		arrange();
 	} else if (changed.length) {
 		squares.draw(changed);
 		latest(changed);
 	}
-	if (!changed || changed.includes(selection.node)) selection.loadDetails();
+	if (!changed || areFindingsNew || changed.includes(selection.node)) selection.loadDetails();
 }
 
 // arrange recomputes the layout after the set of nodes or the size of the window has changed.

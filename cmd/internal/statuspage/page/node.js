@@ -1,12 +1,12 @@
 // This module shows the details of the selected node. Data from the API is always inserted as text, never as HTML.
 
 import { ask } from './stream.js';
-import { when } from './header.js';
+import { describeFinding, when } from './header.js';
 
 // describe fills the section immediately from the model, and again when the daemon has returned the node's details.
 export async function describe(section, { name, state }, group, signal) {
 	const fill = (rows, events) => section.replaceChildren(element('h2', name), list(rows), history(events, name));
-	const known = [['state', state], ['group', group]];
+	const known = [['state', state === 'degraded' ? 'alive, degraded' : state], ['group', group]];
 	fill(known, []);
 	try {
 		const node = await (await ask(`v1/node?name=${encodeURIComponent(name)}`, signal)).json();
@@ -20,8 +20,13 @@ export async function describe(section, { name, state }, group, signal) {
 			const { until, why, by } = node.outage;
 			known.push(['expected', `network outage until ${when(until)}: ${why} (${by})`]);
 		}
+		for (const finding of node.findings ?? []) {
+			known.push(['degraded', `${describeFinding(finding)}, since ${when(finding.since)}`]);
+			if (finding.evidence) known.push(['evidence', finding.evidence]);
+			if (finding.next_check) known.push(['next check', finding.next_check]);
+		}
 		if (last) known.push(['why', describeEvent(last, name)]);
-		else if (state !== 'alive') known.push(['why', 'this daemon has no event for the node']);
+		else if (node.state !== 'alive') known.push(['why', 'this daemon has no event for the node']);
 		fill(known, before);
 	} catch (why) {
 		if (!signal.aborted) fill([...known, ['why', `no answer: ${why.message}`]], []);

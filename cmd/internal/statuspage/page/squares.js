@@ -2,7 +2,7 @@
 // squares whose state changed.
 
 import { arrange } from './layout.js';
-import { states } from './states.js';
+import { looks } from './states.js';
 
 const font = 'system-ui, sans-serif';
 
@@ -37,8 +37,8 @@ export class Squares {
 		if (!this.grid) return;
 		const style = getComputedStyle(document.documentElement);
 		const color = (name) => style.getPropertyValue(`--${name}`).trim();
-		this.colors = Object.fromEntries(Object.keys(states).map((state) => [state, color(state)]));
-		this.marks = Object.fromEntries(Object.keys(states).map((state) => [state, JSON.parse(color(`${state}-mark`))]));
+		this.colors = Object.fromEntries(Object.keys(looks).map((state) => [state, color(state)]));
+		this.marks = Object.fromEntries(Object.keys(looks).map((state) => [state, JSON.parse(color(`${state}-mark`))]));
 		this.pen.fillStyle = color('ground');
 		this.pen.fillRect(0, 0, this.canvas.width, this.canvas.height);
 		this.pen.fillStyle = color('quiet');

@@ -14,5 +14,8 @@ export const states = {
 	frozen: 'a paused VM whose host answers for it',
 };
 
+// looks describes each way to draw a node. An alive node with a finding is drawn as degraded.
+export const looks = { ...states, degraded: 'alive, but its link or its host has a fault that can stop a job' };
+
 // here lists the states that count as present, as in the headline of rollcall tree.
 export const here = ['alive', 'stale'];

@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// A finding that does not blame this node is a warning only for the check that covers the cluster.
+func TestCheckWarnsOfOtherFindingsOnlyWithThreshold(t *testing.T) {
+	f := start(t)
+	for _, c := range []struct {
+		about     string
+		threshold bool
+		want      health
+	}{{"none", true, healthOK}, {"uplink", true, healthWarning}, {"uplink", false, healthOK}, {"cn003", true, healthWarning}, {"cn003", false, healthOK}} {
+		f.set(func(d *publish.Document) {
+			d.Members[1].State = view.Alive
+			d.SetFindings(findingsAbout([]string{c.about}))
+		})
+		args := []string{"check"}
+		if c.threshold {
+			args = append(args, "--warning", "1")
+		}
+		if r := invoke(t.Context(), f.socket, args...); r.code != int(c.want) {
+			t.Errorf("%+v: %v", c, r)
+		}
+	}
+}
+
+func TestWhyShowsClearedFinding(t *testing.T) {
+	var out strings.Builder
+	a := &app{environment: environment{stdout: &out}}
+	n := &publish.NodeDocument{
+		GroupEntry: publish.GroupEntry{Name: "cn002", State: view.Alive, EchoAgeMS: -1},
+		Cleared:    &publish.EventDocument{At: second(9).Truncate(time.Second), Why: "cn002: removed repeatedly"},
+	}
+	const want = "node     cn002\nstate    alive\ncleared  2026-11-22T10:20:09.000Z: cn002: removed repeatedly\n"
+	if err := a.printExplanation(explain(n)); err != nil || out.String() != want {
+		t.Errorf("got %q, %v", out.String(), err)
+	}
+}
