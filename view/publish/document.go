@@ -39,6 +39,9 @@ type Document struct {
 	// Findings lists the faults that are known in the whole cluster. It is empty if there are none. It is nil if they
 	// are unknown, because the daemon has not received them since it started, or because its release has none.
 	Findings []Finding `json:"findings,omitzero"`
+	// FindingsOmitted is the number of further faults that exceeded a limit. If it is not 0, a member without Degraded
+	// may have a fault too.
+	FindingsOmitted int `json:"findings_omitted,omitempty"`
 
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
 	// it to detect an outdated line. It is zero outside streams.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -22,11 +23,13 @@ type Finding struct {
 	// Nodes lists the nodes of a finding with ScopeNode or ScopePath.
 	Nodes []string `json:"nodes,omitempty"`
 	// Groups lists the groups of a finding with ScopeGroup, ScopeUplink or ScopeGroupPath, as GroupLabel names them.
-	Groups []string  `json:"groups,omitempty"`
-	Rail   string    `json:"rail,omitempty"`  // the local name of the affected interface; empty if no rail is at fault
-	Check  string    `json:"check,omitempty"` // the name of the host check that failed or hangs
-	Loss   float64   `json:"loss,omitempty"`  // the share of probes that got no reply, from 0 to 1
-	Since  time.Time `json:"since"`           // when the fault was first named
+	Groups []string `json:"groups,omitempty"`
+	// GroupIDs lists the same groups by number, as in Member.Group.
+	GroupIDs []uint16  `json:"group_ids,omitempty"`
+	Rail     string    `json:"rail,omitempty"`  // the local name of the affected interface; empty if no rail is at fault
+	Check    string    `json:"check,omitempty"` // the name of the host check that failed or hangs
+	Loss     float64   `json:"loss,omitempty"`  // the share of round trips that were lost, from 0 to 1
+	Since    time.Time `json:"since"`           // when the fault was first named
 
 	// Evidence says what was measured, and NextCheck says what an operator should check next. Both are single lines for
 	// people, and their wording can change between releases.
@@ -56,10 +59,10 @@ type FindingScope string
 const (
 	ScopeNode      FindingScope = "node"       // A node's host or link. Only this scope makes a member degraded.
 	ScopePath      FindingScope = "path"       // The path between two nodes.
-	ScopeGroup     FindingScope = "group"      // The network within a group, which is usually one switch.
+	ScopeGroup     FindingScope = "group"      // Most nodes of a group. If Rail is set, their switch is the likely cause.
 	ScopeUplink    FindingScope = "uplink"     // The connection between a group and all other groups.
 	ScopeGroupPath FindingScope = "group_path" // The path between two groups.
-	ScopeFabric    FindingScope = "fabric"     // The whole network.
+	ScopeFabric    FindingScope = "fabric"     // Most groups. If Rail is set, the fabric is the likely cause.
 )
 
 // These are the values of EventDocument.Kind for findings.
@@ -68,21 +71,20 @@ const (
 	EventCleared  = "cleared"  // A finding cleared.
 )
 
-// Compare orders findings by the fault that they name. It returns 0 for two reports of the same fault, even if their
-// measurements, times or texts differ.
+// Compare orders findings by the part, the rail and the host check that they name. It returns 0 for two reports of the
+// same fault, even if their codes, measurements, times or texts differ.
 func (f Finding) Compare(other Finding) int {
 	return cmp.Or(
 		cmp.Compare(f.Scope, other.Scope),
 		slices.CompareFunc(f.Nodes, other.Nodes, hostlist.Compare),
 		slices.CompareFunc(f.Groups, other.Groups, hostlist.Compare),
-		cmp.Compare(f.Code, other.Code), cmp.Compare(f.Rail, other.Rail), cmp.Compare(f.Check, other.Check),
+		cmp.Compare(f.Rail, other.Rail), cmp.Compare(f.Check, other.Check),
 	)
 }
 
-// Concerns reports whether the finding names a node, the node's group or the whole network. The argument group is the
-// group's label.
-func (f Finding) Concerns(node, group string) bool {
-	return f.Scope == ScopeFabric || slices.Contains(f.Nodes, node) || slices.Contains(f.Groups, group)
+// Concerns reports whether the finding names a node, the node's group or the whole network.
+func (f Finding) Concerns(node string, group uint16) bool {
+	return f.Scope == ScopeFabric || slices.Contains(f.Nodes, node) || slices.Contains(f.GroupIDs, group)
 }
 
 // String describes the finding in one line for people, such as "cn007: 5% packet loss on eth0".
@@ -96,10 +98,16 @@ func (f Finding) Subject() string {
 	case ScopePath, ScopeGroupPath:
 		return "path between " + strings.Join(slices.Concat(f.Nodes, f.Groups), " and ")
 	case ScopeGroup:
+		if f.Rail == "" {
+			return "most nodes of " + hostlist.Fold(f.Groups)
+		}
 		return "network of " + hostlist.Fold(f.Groups)
 	case ScopeUplink:
 		return "uplink of " + hostlist.Fold(f.Groups)
 	case ScopeFabric:
+		if f.Rail == "" {
+			return "most nodes"
+		}
 		return "whole network"
 	}
 	return strings.TrimSpace(string(f.Scope) + " " + hostlist.Fold(slices.Concat(f.Nodes, f.Groups)))
@@ -107,7 +115,7 @@ func (f Finding) Subject() string {
 
 // Symptom describes the fault for people, such as "5% packet loss on eth0".
 func (f Finding) Symptom() string {
-	text, loss := string(f.Code), fmt.Sprintf("%.3g%%", float64(int(f.Loss*1000+0.5))/10)
+	text, loss := string(f.Code), fmt.Sprintf("%g%%", math.Round(f.Loss*1000)/10)
 	switch f.Code {
 	case CodeLoss:
 		text = loss + " packet loss"
@@ -167,8 +175,9 @@ func (d *Document) SetFindings(findings []Finding) {
 type FindingsDocument struct {
 	Schema   int       `json:"schema"`
 	Cluster  string    `json:"cluster"`
-	Valid    bool      `json:"valid"`             // whether the node's view is valid; otherwise Findings may be out of date
-	Findings []Finding `json:"findings,omitzero"` // see Document.Findings
+	Valid    bool      `json:"valid"`                      // whether the view is valid; otherwise Findings may be outdated
+	Findings []Finding `json:"findings,omitzero"`          // see Document.Findings
+	Omitted  int       `json:"findings_omitted,omitempty"` // see Document.FindingsOmitted
 }
 
 // Finder is implemented by a Source that reports findings.

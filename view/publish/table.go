@@ -43,7 +43,7 @@ func (t Text) Write(w io.Writer, d *Document) error {
 	}
 	columns.Flush()
 	if !t.NoHeader {
-		writeFindings(&b, d.Findings)
+		writeFindings(&b, d)
 	}
 	if _, err := w.Write(b.Bytes()); err != nil {
 		return fmt.Errorf("write the view: %w", err)
@@ -54,13 +54,13 @@ func (t Text) Write(w io.Writer, d *Document) error {
 // findingsShown is the number of findings that Text lists.
 const findingsShown = 10
 
-func writeFindings(b *bytes.Buffer, findings []Finding) {
-	for i, f := range findings {
-		if i == findingsShown {
-			fmt.Fprintf(b, "degraded: and %d more; rollcall findings lists all\n", len(findings)-i)
-			return
-		}
+func writeFindings(b *bytes.Buffer, d *Document) {
+	shown := d.Findings[:min(len(d.Findings), findingsShown)]
+	for _, f := range shown {
 		fmt.Fprintf(b, "degraded: %v, since %s\n", f, When(f.Since))
+	}
+	if more := len(d.Findings) - len(shown) + d.FindingsOmitted; more > 0 {
+		fmt.Fprintf(b, "degraded: and %d more; run rollcall findings\n", more)
 	}
 }
 

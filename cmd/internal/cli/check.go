@@ -140,7 +140,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		data += fmt.Sprintf(" %s=%d;;;0;%s", state, d.Counts[state], of)
 	}
 	if d.Findings != nil {
-		data += fmt.Sprintf(" findings=%d;;;0", len(d.Findings))
+		data += fmt.Sprintf(" findings=%d;;;0", len(d.Findings)+d.FindingsOmitted)
 	}
 	return f.worst, strings.Join(f.parts, "; "), data
 }

@@ -222,12 +222,12 @@ func findingsAbout(nodes []string) []publish.Finding {
 
 func (f *fake) Findings() publish.FindingsDocument {
 	d := f.View()
-	return publish.FindingsDocument{Schema: publish.Schema, Cluster: d.Cluster, Valid: d.Valid, Findings: d.Findings}
+	return publish.FindingsDocument{Schema: publish.Schema, Cluster: d.Cluster, Valid: d.Valid, Findings: d.Findings, Omitted: d.FindingsOmitted}
 }
 
-// findingsOf returns the findings that concern a node of rack0. The caller must hold f.mu.
+// findingsOf returns the findings that concern a node of group 0. The caller must hold f.mu.
 func (f *fake) findingsOf(node string) []publish.Finding {
-	return slices.DeleteFunc(slices.Clone(f.doc.Findings), func(f publish.Finding) bool { return !f.Concerns(node, "rack0") })
+	return slices.DeleteFunc(slices.Clone(f.doc.Findings), func(f publish.Finding) bool { return !f.Concerns(node, 0) })
 }
 
 func (f *fake) Diff(from, to uint64) (publish.DiffDocument, error) {

@@ -22,7 +22,7 @@ itself when the fault ends. A node is degraded while a finding with the scope "n
 
 -o wide adds the evidence and the next thing to check. -o nodeset lists the degraded nodes.
 
-The exit code is 0 even if there are findings. It is 2 if the list may be incomplete, because this
+The exit code is 0 even if there are findings. It is 2 if the list may be out of date, because this
 node has no valid view or its daemon has not received the findings yet.`,
 		Example: "  rollcall findings\n  rollcall findings -o wide\n  rollcall findings -o nodeset",
 		Args:    exactly(0),
@@ -37,6 +37,9 @@ func (a *app) findings(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	if d.Omitted > 0 {
+		a.note("%d further faults are not listed; they appear when others have cleared", d.Omitted)
 	}
 	switch err := a.printFindings(d); {
 	case err != nil:

@@ -50,6 +50,9 @@ func TestGolden(t *testing.T) {
 				case d.HasArg("degraded"):
 					f.set(func(doc *publish.Document) { doc.SetFindings(findingsAbout(d.CmdArgs[0].Vals)) })
 					f.set(func(doc *publish.Document) { doc.Valid = !d.HasArg("expired") })
+					if d.HasArg("omitted") {
+						f.set(func(doc *publish.Document) { doc.FindingsOmitted = 3 })
+					}
 					if d.HasArg("announced") {
 						f.set(func(doc *publish.Document) { doc.Members[0].Expected = new(maintenance()) })
 					}

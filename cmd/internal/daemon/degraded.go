@@ -23,8 +23,8 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 		Plane:       func() dataplane.Options { return d.withCurrentValues(options) },
 		Refresh:     func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
 		IsAnnounced: d.isAnnounced,
-		Report: func(findings []publish.Finding, degraded []string) {
-			d.reportFindings(findings)
+		Report: func(findings []publish.Finding, omitted int, degraded []string) {
+			d.reportFindings(findings, omitted)
 			d.loop.demote(degraded)
 		},
 	}), nil

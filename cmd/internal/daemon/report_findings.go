@@ -4,10 +4,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// reportFindings passes the complete list of the cluster's findings to the API, the events, the log and the hooks. It
+// reportFindings passes all findings of the cluster to the API, the events, the log and the hooks. It
 // does not block. Only one goroutine may call it, and only after this daemon has received the findings.
-func (fx *effectRunner) reportFindings(findings []publish.Finding) {
-	change := fx.state.SetFindings(findings)
+func (fx *effectRunner) reportFindings(findings []publish.Finding, omitted int) {
+	change := fx.state.SetFindings(findings, omitted)
 	if len(change.Appeared)+len(change.Cleared) == 0 {
 		return
 	}
@@ -21,5 +21,5 @@ func (fx *effectRunner) reportFindings(findings []publish.Finding) {
 		fx.log.Warn().Str("event", publish.EventDegraded).Stringer("finding", f).Str("evidence", f.Evidence).
 			Str("next_check", f.NextCheck).Msg("a part of the cluster is degraded")
 	}
-	fx.hooks.Findings(fx.state.KnownFindings())
+	fx.hooks.Findings(fx.state.KnownFindings().List)
 }

@@ -169,7 +169,7 @@ func (c *Cluster) Node(_ context.Context, name string) (publish.NodeDocument, bo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, f := range c.findings {
-		if f.Concerns(name, c.groups[m.Group].Name) {
+		if f.Concerns(name, m.Group) {
 			n.Findings = append(n.Findings, f)
 		}
 	}

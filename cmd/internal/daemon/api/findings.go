@@ -9,7 +9,8 @@ import (
 
 // Findings implements publish.Finder.
 func (s *Source) Findings() publish.FindingsDocument {
-	d := publish.FindingsDocument{Schema: publish.Schema, Cluster: s.Config.Cluster, Findings: s.KnownFindings()}
+	known := s.KnownFindings()
+	d := publish.FindingsDocument{Schema: publish.Schema, Cluster: s.Config.Cluster, Findings: known.List, Omitted: known.Omitted}
 	if in := s.Installed(); in != nil {
 		d.Valid, _ = s.Lease(in.Cluster)
 	}
@@ -18,14 +19,8 @@ func (s *Source) Findings() publish.FindingsDocument {
 
 // findingsOf returns the findings that concern a node or its group.
 func (s *Source) findingsOf(node string, group uint16) (list []publish.Finding) {
-	label := publish.GroupLabel("", group)
-	for i := range s.Config.Groups {
-		if g := &s.Config.Groups[i]; g.ID == group {
-			label = publish.GroupLabel(g.Name, g.ID)
-		}
-	}
-	for _, f := range s.KnownFindings() {
-		if f.Concerns(node, label) {
+	for _, f := range s.KnownFindings().List {
+		if f.Concerns(node, group) {
 			list = append(list, f)
 		}
 	}
@@ -44,15 +39,15 @@ func (s *Source) lastCleared(node string) *publish.EventDocument {
 
 // findings reports the number of findings. The root also reports each finding.
 func (m metrics) findings(out sink) {
-	list := m.KnownFindings()
-	if list == nil {
+	known := m.KnownFindings()
+	if known.List == nil {
 		return
 	}
-	out.emit(findingsGauge, float64(len(list)))
+	out.emit(findingsGauge, float64(len(known.List)+known.Omitted))
 	if root, _ := m.rootLeaders(); !root {
 		return
 	}
-	for _, f := range list {
+	for _, f := range known.List {
 		labels := []string{string(f.Code), string(f.Scope), strings.Join(f.Nodes, ","), strings.Join(f.Groups, ","), f.Rail, f.Check}
 		out.emit(findingInfo, 1, labels...)
 		if f.Loss > 0 {

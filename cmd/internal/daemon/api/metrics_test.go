@@ -72,7 +72,7 @@ func busyLeader(t *testing.T) *Source {
 	s.Instruments.ObserveFindings(s.SetFindings([]publish.Finding{
 		{Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Rail: "hsn0", Loss: 0.05},
 		{Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Check: "/lustre"},
-	}))
+	}, 0))
 	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }
 	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
 	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled}) // Another node led this change.

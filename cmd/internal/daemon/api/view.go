@@ -57,7 +57,9 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		m.Since = o.Host.Since(m.Name, m.State, joinedAt)
 	}
 	s.markAnnounced(&d)
-	d.SetFindings(s.KnownFindings())
+	known := s.KnownFindings()
+	d.SetFindings(known.List)
+	d.FindingsOmitted = known.Omitted
 	d.GracePeriodMS = new(s.Config.GracePeriod.Milliseconds())
 	d.Cluster, d.Valid, d.LeaseMS, d.At, d.MonoNS = s.Config.Cluster, valid, left.Milliseconds(), in.At, in.MonoNS
 	return d

@@ -31,7 +31,7 @@ func publicFindings(cfg *config.Config, findings []degraded.Finding) []publish.F
 	list := make([]publish.Finding, len(findings))
 	for i, f := range findings {
 		list[i] = publish.Finding{
-			Code: publish.FindingCode(f.Code), Scope: publish.FindingScope(f.Scope), Nodes: f.Nodes,
+			Code: publish.FindingCode(f.Code), Scope: publish.FindingScope(f.Scope), Nodes: f.Nodes, GroupIDs: f.Groups,
 			Rail: railName(cfg, f.Rail), Check: f.Check, Loss: f.Loss, Since: f.Since, Evidence: f.Detail,
 		}
 		for _, number := range f.Groups {

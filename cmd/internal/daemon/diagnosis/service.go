@@ -47,7 +47,7 @@ type Options struct {
 	// IsAnnounced reports whether an operator has announced that a node will be down or unreachable.
 	IsAnnounced func(node string) bool
 	// Report receives the cluster's findings whenever they change, and the nodes that they make degraded.
-	Report func(findings []publish.Finding, degraded []string)
+	Report func(findings []publish.Finding, omitted int, degraded []string)
 }
 
 // inboxMax is the number of messages that may wait for the state machine. It has room for one from each member of a
@@ -153,7 +153,7 @@ func (s *Service) step(ctx context.Context, message *degraded.Message) time.Time
 	s.courier.send(ctx, out.Sends)
 	if out.Changed && s.machine.Known() {
 		verdict := s.machine.Verdict()
-		s.Report(publicFindings(s.State.Config, verdict.Findings), degradedNodes(verdict.Findings))
+		s.Report(publicFindings(s.State.Config, verdict.Findings), verdict.Omitted, degradedNodes(verdict.Findings))
 	}
 	return out.Wake
 }

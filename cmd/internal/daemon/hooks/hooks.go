@@ -105,7 +105,7 @@ func (h *Hooks) Valid(valid bool) {
 	h.enqueue(func(m *viewState) { m.valid = valid })
 }
 
-// Findings queues a change of the findings. The argument is a result of snapshot.State.KnownFindings.
+// Findings queues a change of the findings. The list must be sorted, as in snapshot.Findings.
 func (h *Hooks) Findings(findings []publish.Finding) {
 	h.enqueue(func(m *viewState) { m.findings = findings })
 }

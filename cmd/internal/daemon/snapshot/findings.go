@@ -7,37 +7,42 @@ import (
 	"rollcall/view/publish"
 )
 
-// KnownFindings returns the cluster's findings in the order of publish.Finding.Compare. It returns nil until this
-// daemon has received them. The caller must not modify the result.
-func (state *State) KnownFindings() []publish.Finding {
-	if list := state.findings.Load(); list != nil {
-		return *list
+// Findings holds the cluster's findings. It is immutable.
+type Findings struct {
+	List    []publish.Finding // List is sorted by publish.Finding.Compare. It is nil until this daemon has received it.
+	Omitted int               // Omitted is the number of further faults that exceeded a limit.
+}
+
+// KnownFindings returns the findings that were published last.
+func (state *State) KnownFindings() Findings {
+	if known := state.findings.Load(); known != nil {
+		return *known
 	}
-	return nil
+	return Findings{}
 }
 
 // FindingsChange is the difference between two lists of findings.
 type FindingsChange struct{ Appeared, Cleared []publish.Finding }
 
 // SetFindings publishes the cluster's findings with the next check for each. It returns the faults that appeared and
-// cleared, which exclude those whose measurements changed. Only one goroutine may call it.
-func (state *State) SetFindings(findings []publish.Finding) FindingsChange {
+// cleared, which exclude those whose codes or measurements changed. Only one goroutine may call it.
+func (state *State) SetFindings(findings []publish.Finding, omitted int) FindingsChange {
 	list := append([]publish.Finding{}, findings...)
 	slices.SortFunc(list, publish.Finding.Compare)
 	list = slices.CompactFunc(list, func(a, b publish.Finding) bool { return a.Compare(b) == 0 })
 	for i := range list {
 		list[i].NextCheck = nextCheck(&list[i])
 	}
-	before := state.KnownFindings()
-	if reflect.DeepEqual(before, list) {
+	before, after := state.KnownFindings(), Findings{List: list, Omitted: omitted}
+	if reflect.DeepEqual(before, after) {
 		return FindingsChange{}
 	}
-	state.findings.Store(&list)
+	state.findings.Store(&after)
 	state.Raise()
-	return CompareFindings(before, list)
+	return CompareFindings(before.List, list)
 }
 
-// CompareFindings returns the difference between two results of KnownFindings.
+// CompareFindings returns the difference between two values of Findings.List.
 func CompareFindings(before, after []publish.Finding) FindingsChange {
 	return FindingsChange{Appeared: without(after, before), Cleared: without(before, after)}
 }

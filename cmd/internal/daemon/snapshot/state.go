@@ -27,7 +27,7 @@ type State struct {
 
 	host     atomic.Pointer[Host]
 	view     atomic.Pointer[View]
-	findings atomic.Pointer[[]publish.Finding]
+	findings atomic.Pointer[Findings]
 }
 
 // Notice is an optional line of text that any goroutine may set or read.

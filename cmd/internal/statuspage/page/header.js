@@ -80,9 +80,10 @@ export function describeFinding({ scope, nodes = [], groups = [], code, check, l
 	return [part, symptom].map((words) => words.filter(Boolean).join(' ')).join(': ');
 }
 
-// listFindings shows the first few findings.
-export function listFindings(findings = []) {
-	const more = findings.length > 3 ? `; and ${number.format(findings.length - 3)} more (run rollcall findings)` : '';
+// listFindings shows the first few findings of a document.
+export function listFindings({ findings = [], findings_omitted: omitted = 0 }) {
+	const rest = Math.max(0, findings.length - 3) + omitted;
+	const more = rest ? `; and ${number.format(rest)} more (run rollcall findings)` : '';
 	const text = findings.length ? `Degraded: ${findings.slice(0, 3).map(describeFinding).join('; ')}${more}` : '';
 	by('findings').hidden = !text;
 	if (by('findings').textContent !== text) by('findings').textContent = text;

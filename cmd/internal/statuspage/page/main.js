@@ -34,7 +34,7 @@ function take(document) {
 	const changed = cluster.update(document);
 	headline(document);
 	count(cluster.counts());
-	listFindings(document.findings);
+	listFindings(document);
 	if (!changed) {
 		arrange();
 	} else if (changed.length) {
