@@ -27,12 +27,12 @@ func (a *app) slurmCommand() *cobra.Command {
 		Short: "Set lost nodes DOWN in Slurm, and resume them when they are back",
 		Long: `Slurm takes minutes to notice that a node is gone. rollcall slurm sync, a service on the host of
 slurmctld, sets the node DOWN as soon as its grace period ends (10 s by default), and resumes it
-when its slurmd answers again.`,
+when its slurmd answers again. On request, it also drains degraded nodes.`,
 		Example: "  rollcall slurm status\n  rollcall slurm sync --dry-run",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.PersistentFlags().String("config", slurm.LimitsPath, "`FILE` that sets the rate limit and the grace period")
+	c.PersistentFlags().String("config", slurm.LimitsPath, "`FILE` that sets the rate limit, the grace period and the draining of degraded nodes")
 	completeFlag(c, "config", files)
 	c.AddCommand(a.slurmSyncCommand(), a.slurmStatusCommand(), a.slurmConfirmCommand())
 	return c
@@ -65,6 +65,9 @@ When the node is back and its slurmd answers, it is resumed, unless you have edi
 Nothing is done while this node's view is not valid, or to a node with an announced network outage.
 A node that an administrator took out of use is not resumed, but its jobs are requeued if it dies.
 If too many nodes would be set DOWN, the service waits for rollcall slurm confirm.
+
+With drain_degraded = true in slurm.toml, a degraded node is drained under the same rate limit. It
+is resumed after its findings have cleared, unless you have edited the reason.
 
 It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the unit for it.`,
 		Example: "  rollcall slurm sync\n  rollcall slurm sync --dry-run -t 10s",
@@ -103,10 +106,10 @@ func (a *app) confineService() {
 func (a *app) slurmConfirmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "confirm",
-		Short: "Set the nodes DOWN that the rate limit is holding",
+		Short: "Set DOWN or drain the nodes that the rate limit is holding",
 		Long: `If too many nodes are lost at once, rollcall slurm sync holds them instead of setting them DOWN,
 because the cause may be a network fault. Review the held nodes with rollcall slurm status. If they
-have really failed, run this command to set them DOWN.`,
+have really failed, run this command to set them DOWN. Degraded nodes that are held are drained.`,
 		Example: "  rollcall slurm status && rollcall slurm confirm",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -148,8 +151,10 @@ type slurmNode struct {
 func (a *app) slurmStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show the nodes that are, or will be, set DOWN or resumed in Slurm",
-		Long: `Show the nodes that are gone or that Rollcall set DOWN in Slurm, and what happens to each next.
+		Short: "Show the nodes that are, or will be, set DOWN, drained or resumed in Slurm",
+		Long: `Show the nodes that are gone or degraded, or that Rollcall set DOWN or drained in Slurm, and what
+happens to each next.
+
 The command queries Slurm, this node's daemon and the slurmd of each such node, so it works without
 rollcall slurm sync. If a node stays "to be set DOWN" or "to be resumed", check that service.`,
 		Example: "  rollcall slurm status\n  rollcall slurm status -o json",

@@ -227,3 +227,33 @@ func TestSlurmSurvivesBadState(t *testing.T) {
 		t.Errorf("a missing --config file: %v", r)
 	}
 }
+
+// The service wakes up by itself when a delay ends. A held drain stays a drain when it is confirmed.
+func TestSlurmDrainsDegradedNodes(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn001", s.answers, "IDLE")+node("cn003", s.answers, "ALLOCATED"))
+	findings := findingsAbout([]string{"cn003"})
+	findings[0].Since = time.Now()
+	f.set(func(d *publish.Document) { d.SetFindings(findings) })
+	s.syncUntil(t, f.socket, "cn003: degraded, but not drained")
+
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\ndrain_degraded = true\ndrain_delay = \"500ms\"\nresume_delay = \"300ms\"\n", s.dir))
+	s.syncUntil(t, f.socket, "NodeName=cn003 State=DRAIN Reason=rollcall: 5.1% packet loss on hsn0, degraded since ")
+	if waited := time.Since(findings[0].Since); waited < 500*time.Millisecond {
+		t.Errorf("the node was drained after %v", waited)
+	}
+
+	drained := node("cn003", s.answers, "ALLOCATED+DRAIN\n   Reason=rollcall: 5.1% packet loss on hsn0, degraded since 2026-12-21T07:20:12")
+	s.write(t, "node", node("cn001", s.answers, "IDLE")+drained)
+	findings = findingsAbout([]string{"cn001"})
+	findings[0].Since = time.Now().Add(-time.Minute)
+	f.set(func(d *publish.Document) { d.SetFindings(findings) })
+	s.syncUntil(t, f.socket, "cn001: its drain is held")
+	if r := invoke(t.Context(), f.socket, "slurm", "confirm", s.config()); !strings.Contains(r.errors, "NodeName=cn001 State=DRAIN") {
+		t.Errorf("confirm: %v", r)
+	}
+	s.syncUntil(t, f.socket, "NodeName=cn003 State=RESUME")
+	if calls := s.calls(t); strings.Count(calls, "State=DRAIN") != 2 || strings.Contains(calls, "State=DOWN") {
+		t.Errorf("calls: %s", calls)
+	}
+}

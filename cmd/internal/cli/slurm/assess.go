@@ -115,6 +115,7 @@ func decide(nodes []Node, d *publish.Document, known facts, limits Limits) *Asse
 		j := &assessment.Nodes[i]
 		if h := known.histories[j.Member]; h != nil {
 			h.apply(j, grace, now)
+			j.planDrain(h, limits, now)
 		}
 		if j.Verdict = Fine; d.Valid {
 			j.Verdict = j.judge(&known)
@@ -135,9 +136,12 @@ func (as *Assessment) WithVerdict(v Verdict) (list []*JudgedNode) {
 	return list
 }
 
-// outdatedBy reports whether a later view may change a verdict. That is the case if a node was newly removed, or if a
-// node that was removed or set DOWN by Rollcall is up.
+// outdatedBy reports whether a later view may change a verdict. That is the case if a node was newly removed, if a
+// node that was removed or set DOWN by Rollcall is up, or if other nodes are degraded.
 func (as *Assessment) outdatedBy(d *publish.Document) bool {
+	if !slices.Equal(publish.DegradedNodes(as.View.Findings), publish.DegradedNodes(d.Findings)) {
+		return true
+	}
 	previous, down := make(map[string]view.State, len(as.View.Members)), map[string]bool{}
 	for i := range as.View.Members {
 		previous[as.View.Members[i].Name] = as.View.Members[i].State
@@ -158,7 +162,7 @@ func (as *Assessment) updates(confirmed bool) []*update {
 	add := func(state, reason string, j *JudgedNode) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
-			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state == "DOWN" && !confirmed})
+			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state != "RESUME" && !confirmed})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
@@ -171,8 +175,11 @@ func (as *Assessment) updates(confirmed bool) []*update {
 			add("DOWN", r.String(), j)
 		}
 	}
+	for _, j := range as.WithVerdict(Drain) {
+		add("DRAIN", drainReason(j.finding, confirmed), j)
+	}
 	for _, j := range as.WithVerdict(Resume) {
-		if j.downedByRollcall() || j.AbandonedVM {
+		if j.downedByRollcall() || j.drainedByRollcall() || j.AbandonedVM {
 			add("RESUME", "", j)
 		} else {
 			// Replace Slurm's own reason. Some versions would show it again, with its old time, after the next crash.

@@ -19,14 +19,17 @@ type history struct {
 	answered bool
 	// reboot is the epoch at which the node lost its jobs to a reboot that Slurm may not know about, or 0.
 	reboot uint64
+	// healthySince is the time since which the node has certainly had no finding, or zero.
+	healthySince time.Time
 }
 
 // histories holds the history of each node, by its name in Rollcall. It starts empty when the service starts, which can
-// only postpone setting a node DOWN.
+// only postpone setting a node DOWN or ending a drain.
 type histories map[string]*history
 
 // observe records a view, and reports whether it reveals a reboot.
 func (all histories) observe(d *publish.Document) (rebooted bool) {
+	now := time.Now()
 	for i := range d.Members {
 		m := &d.Members[i]
 		h := all[m.Name]
@@ -35,6 +38,7 @@ func (all histories) observe(d *publish.Document) (rebooted bool) {
 			all[m.Name] = h
 		}
 		rebooted = h.observeBoot(m, d.Epoch) || rebooted
+		h.observeHealth(m, d, now)
 		switch {
 		case !m.State.Removed():
 			h.outSince, h.answered = time.Time{}, false
@@ -95,10 +99,15 @@ func (all histories) forgetReboots(assessment *Assessment) {
 	}
 }
 
-// untilGraceEnds returns the time until the first grace period ends, or limit if that is shorter.
-func (as *Assessment) untilGraceEnds(limit time.Duration) time.Duration {
+// untilDelayEnds returns the time until the first grace period or other delay ends, or limit if that is shorter.
+func (as *Assessment) untilDelayEnds(limit time.Duration) time.Duration {
 	for _, j := range as.WithVerdict(InGrace) {
 		limit = min(limit, time.Until(j.GraceEnds))
+	}
+	for i := range as.Nodes {
+		if end := as.Nodes[i].delayEnds; !end.IsZero() {
+			limit = min(limit, time.Until(end))
+		}
 	}
 	return limit
 }

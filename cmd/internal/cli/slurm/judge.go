@@ -19,12 +19,16 @@ type Verdict uint8
 // The verdicts.
 const (
 	SetDown Verdict = iota // The node is gone and its slurmd is silent.
-	// The node is back after a crash and its slurmd answers, or it is a VM that can be started again.
+	// The node is back after a crash or a finding and its slurmd answers, or it is a VM that can be started again.
 	Resume
+	Drain          // The node has been degraded for the drain delay.
+	HeldDrain      // The node should be drained, but the rate limit holds it.
+	Degraded       // The node is degraded, but draining is off or not due.
+	Drained        // Rollcall drained the node, and it has not been healthy for the resume delay.
 	Held           // The node should be set DOWN, but the rate limit holds it.
 	InGrace        // The node was removed, but its grace period has not ended.
 	InOutage       // The node is away during an announced network outage.
-	AwaitingSlurmd // Rollcall set the node DOWN. It is back, but its slurmd is silent.
+	AwaitingSlurmd // Rollcall set the node DOWN or drained it. It is back, but its slurmd is silent.
 	// The decision needs a probe of the node's slurmd, which has not run or has failed locally.
 	Unprobed
 	Down          // Rollcall set the node DOWN, and it is not back.
@@ -37,6 +41,10 @@ const (
 var verdicts = [...][2]string{
 	SetDown:        {"to-down", "to be set DOWN"},
 	Resume:         {"to-resume", "to be resumed"},
+	Drain:          {"to-drain", "to be drained"},
+	HeldDrain:      {"held-drain", "its drain is held by the rate limit"},
+	Degraded:       {"degraded", "degraded, but not drained"},
+	Drained:        {"drained", "drained by rollcall"},
 	Held:           {"held", "held by the rate limit"},
 	InGrace:        {"grace", "left alone until its grace period ends"},
 	InOutage:       {"outage", "left alone: its network outage was announced"},
@@ -70,19 +78,22 @@ type JudgedNode struct {
 
 	outage bool   // outage is true if a network outage is announced for the node.
 	reboot uint64 // reboot is a copy of history.reboot.
+
+	expected bool             // expected is true if the node is announced to be down.
+	finding  *publish.Finding // finding degrades the node. It is nil if the node is not degraded.
+	// isDrainDue and isResumeDue are true if the delay before a drain, or before its end, has passed.
+	isDrainDue, isResumeDue bool
+	delayEnds               time.Time // delayEnds is the end of such a delay, or zero if none is running.
 }
 
 // match pairs each Slurm node with a Rollcall node, by NodeHostName or else by NodeName. An unmatched node is kept only
 // if it may need an action. It is also listed in Unmatched, unless it is a cloud node.
 func (as *Assessment) match(nodes []Node, vms map[string]bool) {
-	hosts, states := names.Hosts{}, make(map[string]view.State, len(as.View.Members))
-	outages := map[string]bool{}
-	for _, m := range as.View.Members {
+	hosts, members := names.Hosts{}, make(map[string]*publish.Member, len(as.View.Members))
+	for i := range as.View.Members {
+		m := &as.View.Members[i]
 		hosts.Add(m.Name)
-		states[m.Name] = m.State
-		if m.Outage != nil {
-			outages[m.Name] = true
-		}
+		members[m.Name] = m
 	}
 	for _, n := range nodes {
 		member := hosts.Find(n.Host)
@@ -92,9 +103,12 @@ func (as *Assessment) match(nodes []Node, vms map[string]bool) {
 		if member == "" && !n.isCloud() {
 			as.Unmatched = append(as.Unmatched, n.Name)
 		}
-		abandonedVM := member == "" && vms[n.Name] && n.abandoned()
-		if member != "" || n.downedByRollcall() || abandonedVM {
-			as.Nodes = append(as.Nodes, JudgedNode{Node: n, Member: member, MemberState: states[member], AbandonedVM: abandonedVM, outage: outages[member]})
+		j := JudgedNode{Node: n, Member: member, AbandonedVM: member == "" && vms[n.Name] && n.abandoned()}
+		if m := members[member]; m != nil {
+			j.MemberState, j.outage, j.expected, j.finding = m.State, m.Outage != nil, m.Expected != nil, m.Degraded
+		}
+		if member != "" || n.downedByRollcall() || j.AbandonedVM {
+			as.Nodes = append(as.Nodes, j)
 		}
 	}
 }
@@ -106,6 +120,8 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 	switch {
 	case j.AbandonedVM:
 		return Resume
+	case j.isDrainDue && j.downedByRollcall(): // If the node were resumed first, Slurm could start a job on it.
+		return Drain
 	case isUp(j.MemberState) && (j.downedByRollcall() || j.downedBySlurm() && known.removed.explainsDown(j)):
 		ifAnswers, ifSilent = Resume, AwaitingSlurmd
 	case isUp(j.MemberState) && j.downedBySlurm():
@@ -116,8 +132,10 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		return InOutage
 	case isUp(j.MemberState) && j.reboot != 0 && j.crashAffectsJobs():
 		ifAnswers = Fine // Its slurmd reports the reboot to Slurm.
-	case !j.MemberState.Removed():
-		return Fine
+	case j.isResumeDue:
+		ifAnswers, ifSilent = Resume, AwaitingSlurmd
+	case !j.MemberState.Removed() || j.drainedByRollcall() && !j.crashAffectsJobs():
+		return j.judgeDrain()
 	case !j.crashAffectsJobs():
 		return OutOfUse
 	case !j.GraceEnds.IsZero():

@@ -28,6 +28,10 @@ type Limits struct {
 	GracePeriod *time.Duration `toml:"grace_period"` // GracePeriod is nil to use the cluster's grace period.
 	// StateDir is the directory that records which nodes were set DOWN.
 	StateDir string `toml:"state_dir"`
+
+	DrainDegraded bool          `toml:"drain_degraded"` // DrainDegraded turns the draining of degraded nodes on.
+	DrainDelay    time.Duration `toml:"drain_delay"`    // DrainDelay is the age at which a finding drains its node.
+	ResumeDelay   time.Duration `toml:"resume_delay"`   // ResumeDelay is the time without a finding that ends a drain.
 }
 
 // Share is a number of nodes or a percentage of all nodes.
@@ -53,7 +57,10 @@ func (s *Share) UnmarshalText(b []byte) error {
 }
 
 func defaultLimits() Limits {
-	return Limits{Max: Share{percent: 10}, Window: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm"}
+	return Limits{
+		Max: Share{percent: 10}, Window: 5 * time.Minute, StateDir: "/var/lib/rollcall-slurm",
+		DrainDelay: 30 * time.Second, ResumeDelay: 2 * time.Minute,
+	}
 }
 
 // ReadLimits reads slurm.toml. If the file does not exist, it returns the defaults.
@@ -78,13 +85,18 @@ func (l *Limits) parse(text []byte) error {
 		return err
 	}
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		return fmt.Errorf("unknown key %.80q; the keys are most, within, grace_period and state_dir", unknown[0].String())
+		return fmt.Errorf("unknown key %.80q; the keys are most, within, grace_period, state_dir, drain_degraded, drain_delay and resume_delay", unknown[0].String())
 	}
 	if l.Window <= 0 || l.Window > 24*time.Hour {
 		return fmt.Errorf("within = %v: give a duration of up to a day, such as \"5m\"", l.Window)
 	}
 	if g := l.GracePeriod; g != nil && (*g < 0 || *g > view.MaxGracePeriod || *g != 0 && meta.Type("grace_period") != "String") {
 		return fmt.Errorf("grace_period: give a duration from 0 to %v with its unit, such as \"30s\"", view.MaxGracePeriod)
+	}
+	for key, delay := range map[string]time.Duration{"drain_delay": l.DrainDelay, "resume_delay": l.ResumeDelay} {
+		if delay < 0 || delay > 24*time.Hour || delay != 0 && meta.Type(key) == "Integer" {
+			return fmt.Errorf("%s: give a duration of up to a day with its unit, such as \"2m\"", key)
+		}
 	}
 	if !filepath.IsAbs(l.StateDir) {
 		return fmt.Errorf("state_dir = %.80q: give an absolute path", l.StateDir)

@@ -14,46 +14,55 @@ import (
 	"rollcall/cmd/internal/disk"
 )
 
-// RateLimit is the state of the rate limit on setting nodes DOWN.
+// RateLimit is the state of the rate limit on setting nodes DOWN and draining them.
 type RateLimit struct {
-	// Recent counts the nodes set DOWN within the window, including those resumed since.
+	// Recent counts the nodes set DOWN or drained within the window, including those resumed since.
 	Recent int `json:"recent"`
 	// Held counts the nodes that wait for the window to pass or for confirmation.
 	Held   int           `json:"held"`
 	Max    int           `json:"most"` // Max is the number of nodes that may be set DOWN within the window.
 	Window time.Duration `json:"-"`    // Window is the length of the window.
+
+	drains bool // drains is true if degraded nodes are drained.
 }
 
 // String describes the state for operators.
 func (r RateLimit) String() string {
-	return fmt.Sprintf("%d set DOWN within %v, %d held, at most %d", r.Recent, r.Window, r.Held, r.Max)
+	what := "set DOWN"
+	if r.drains {
+		what += " or drained"
+	}
+	return fmt.Sprintf("%d %s within %v, %d held, at most %d", r.Recent, what, r.Window, r.Held, r.Max)
 }
 
-// applyRateLimit changes every SetDown verdict to Held if together they would exceed the rate limit. A node counts
-// once, however often it fails within the window.
+// applyRateLimit holds all SetDown verdicts if together they would exceed the rate limit, and then does the same for
+// the Drain verdicts, so that waiting drains hold no crashed node. A node counts once, however often it fails within
+// the window.
 func applyRateLimit(all []JudgedNode, recent ledger, limits Limits) RateLimit {
-	state := RateLimit{Recent: len(recent), Max: limits.Max.of(len(all)), Window: limits.Window}
-	var due []*JudgedNode
+	state := RateLimit{Recent: len(recent), Max: limits.Max.of(len(all)), Window: limits.Window, drains: limits.DrainDegraded}
 	total := len(recent)
-	for i := range all {
-		if j := &all[i]; j.Verdict == SetDown {
-			due = append(due, j)
-			if _, counted := recent[j.Name]; !counted {
-				total++
+	for _, verdict := range []struct{ due, held Verdict }{{SetDown, Held}, {Drain, HeldDrain}} {
+		var due []*JudgedNode
+		for i := range all {
+			if j := &all[i]; j.Verdict == verdict.due {
+				due = append(due, j)
+				if _, counted := recent[j.Name]; !counted {
+					total++
+				}
 			}
 		}
-	}
-	if total > state.Max {
-		for _, j := range due {
-			j.Verdict = Held
+		if total > state.Max {
+			for _, j := range due {
+				j.Verdict = verdict.held
+			}
+			state.Held += len(due)
 		}
-		state.Held = len(due)
 	}
 	return state
 }
 
-// ledger records when Rollcall last set each node DOWN without confirmation, by the node's name in Slurm. Slurm's own
-// state is not enough for the rate limit, because Slurm drops the reason when a node is resumed.
+// ledger records when Rollcall last set each node DOWN or drained it without confirmation, by the node's name in Slurm.
+// Slurm's own state is not enough for the rate limit, because Slurm drops the reason when a node is resumed.
 type ledger map[string]time.Time
 
 // ledgerMax limits the file that stores a ledger, in bytes. The entries of 63,488 nodes fit.
@@ -69,12 +78,13 @@ func (l ledger) add(name string, at time.Time) {
 	}
 }
 
-// update adds the nodes that Slurm shows as set DOWN by Rollcall, which includes those set by the service on another
-// host, and drops the entries that have left the window.
+// update adds the nodes that Slurm shows as set DOWN or drained by Rollcall, which includes the work of the service on
+// another host, and drops the entries that have left the window.
 func (l ledger) update(nodes []Node, window time.Duration, now time.Time) {
 	for i := range nodes {
 		n := &nodes[i]
-		if r, _ := parseReason(n.Reason); n.downedByRollcall() && !r.confirmed {
+		r, _ := parseReason(n.Reason)
+		if _, confirmed := parseDrainReason(n.Reason); n.downedByRollcall() && !r.confirmed || n.drainedByRollcall() && !confirmed {
 			l.add(n.Name, n.Set)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"rollcall/view/publish"
 )
 
 // reason explains why Rollcall set a node DOWN. Its text is stored in the node's Reason field in Slurm, and is the only
@@ -31,19 +33,23 @@ const causeMax = 200
 func (r reason) String() string {
 	gone := "gone by"
 	if r.cause != "" {
-		printable := strings.Map(func(c rune) rune {
-			if unicode.IsPrint(c) {
-				return c
-			}
-			return ' '
-		}, r.cause)
-		gone = fmt.Sprintf("%.*s, gone since", causeMax, printable)
+		gone = printable(r.cause) + ", gone since"
 	}
 	text := fmt.Sprintf("rollcall: %s epoch %d, %s", gone, r.epoch, r.at.Local().Format(timeFormat))
 	if r.confirmed {
 		text += " (confirmed)"
 	}
 	return text
+}
+
+// printable returns the start of a cause as one line.
+func printable(cause string) string {
+	return fmt.Sprintf("%.*s", causeMax, strings.Map(func(c rune) rune {
+		if unicode.IsPrint(c) {
+			return c
+		}
+		return ' '
+	}, cause))
 }
 
 var reasonPattern = regexp.MustCompile(`^rollcall: (?:(.+), gone since|gone by) epoch (\d+), (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)( \(confirmed\))?$`)
@@ -59,6 +65,26 @@ func parseReason(text string) (r reason, ok bool) {
 	epoch, _ := strconv.ParseUint(m[2], 10, 64)
 	at, _ := time.ParseInLocation(timeFormat, m[3], time.Local)
 	return reason{cause: m[1], epoch: epoch, at: at, confirmed: m[4] != ""}, true
+}
+
+// drainReason returns the text to store in Slurm for a node that a finding degrades. Like reason, it is a stored
+// format. It never parses as a reason, so a service that does not know it leaves the node alone. Its form is:
+//
+//	rollcall: SYMPTOM, degraded since TIME[ (confirmed)]
+func drainReason(f *publish.Finding, confirmed bool) string {
+	text := fmt.Sprintf("rollcall: %s, degraded since %s", printable(f.Symptom()), f.Since.Local().Format(timeFormat))
+	if confirmed {
+		text += " (confirmed)"
+	}
+	return text
+}
+
+var drainPattern = regexp.MustCompile(`^rollcall: .+, degraded since \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d( \(confirmed\))?$`)
+
+// parseDrainReason reports whether drainReason wrote a node's Reason, and whether an operator confirmed that drain.
+func parseDrainReason(text string) (ours, confirmed bool) {
+	m := drainPattern.FindStringSubmatch(text)
+	return m != nil, m != nil && m[1] != ""
 }
 
 // slurmCause identifies a reason with which Slurm itself sets a node DOWN.

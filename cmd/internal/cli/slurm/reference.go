@@ -15,7 +15,7 @@ func Reference() config.Table {
 		Intro:  "`rollcall slurm` reads `" + LimitsPath + "`, or the file given with `--config`, when it starts. The file and all its keys are optional.",
 		Keys: []config.KeyDoc{{
 			Name: "most", Type: "integer or percentage", Default: fmt.Sprintf("`%d%%`", defaults.Max.percent),
-			Text: `The number of nodes that may be set DOWN within the window without confirmation. A percentage refers to the
+			Text: `The number of nodes that may be set DOWN or drained within the window without confirmation. A percentage refers to the
 				nodes that both Slurm and Rollcall know, and is rounded up. A low limit protects jobs if a switch fails, but you
 				must run rollcall slurm confirm after a large real failure.`,
 		}, {
@@ -29,6 +29,18 @@ func Reference() config.Table {
 		}, {
 			Name: "state_dir", Type: "absolute path", Default: "`" + defaults.StateDir + "`",
 			Text: `The directory that records which nodes were set DOWN, so that the rate limit survives a restart of the service.`,
+		}, {
+			Name: "drain_degraded", Type: "boolean", Default: "`false`",
+			Text: `Whether to drain degraded nodes. Their running jobs continue, but Slurm starts no new ones there. Congestion
+				that never pauses can also make a node degraded, so watch rollcall findings for a while before you turn this on.`,
+		}, {
+			Name: "drain_delay", Type: "duration", Default: "`" + defaults.DrainDelay.String() + "`", Limits: "0s to 24h",
+			Text: `How long a finding must last before its node is drained. A longer delay ignores faults that end by themselves,
+				but lets more jobs start on a faulty node.`,
+		}, {
+			Name: "resume_delay", Type: "duration", Default: "`" + defaults.ResumeDelay.String() + "`", Limits: "0s to 24h",
+			Text: `How long a drained node must be alive without a finding before it is resumed. Keep it longer than
+				check_interval and check_timeout together, so that a rebooted node is checked before it gets jobs.`,
 		}},
 	}
 }

@@ -1,10 +1,10 @@
-// Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. It decides
-// from the current view and from what slurmctld reports, so this service, rollcalld and slurmctld can each be
-// restarted. It recognizes the nodes that it set DOWN by the reason that it gave. The only state that it stores is that
-// of the rate limit.
+// Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. On request
+// it also drains degraded nodes. It decides from the current view and from what slurmctld reports, so this service,
+// rollcalld and slurmctld can each be restarted. It recognizes the nodes that it set DOWN or drained by the reason that
+// it gave. The only state that it stores is that of the rate limit.
 //
 // Start with JudgedNode.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
-// scontrol.go talks to Slurm, and reason.go defines the reason text.
+// scontrol.go talks to Slurm, drain.go holds the rules for degraded nodes, and reason.go defines the reason text.
 package slurm
 
 import (
@@ -14,6 +14,7 @@ import (
 	"io"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,7 +80,7 @@ func (s *Sync) watch(ctx context.Context, views chan *publish.Document) {
 // such a view arrived. Other views are skipped, because a starting cluster produces too many to query Slurm for each.
 func (s *Sync) await(ctx context.Context, views <-chan *publish.Document, last *Assessment, wait time.Duration) bool {
 	if last != nil {
-		wait = last.untilGraceEnds(wait)
+		wait = last.untilDelayEnds(wait)
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -143,10 +144,10 @@ func (s *Sync) saveLedger(assessment *Assessment) {
 
 // logUnchanged logs why nodes are left as they are.
 func (s *Sync) logUnchanged(assessment *Assessment) {
-	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.code()] != "" {
+	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.code()]+s.lastLogged[HeldDrain.code()] != "" {
 		s.Log("no nodes are held anymore")
 	}
-	for _, v := range []Verdict{Held, InGrace, InOutage, AwaitingSlurmd, Unprobed, SlurmdAnswers, OutOfUse} {
+	for _, v := range []Verdict{Held, HeldDrain, Degraded, InGrace, InOutage, AwaitingSlurmd, Unprobed, SlurmdAnswers, OutOfUse} {
 		nodes := assessment.WithVerdict(v)
 		if len(nodes) == 0 {
 			s.logOnce(v.code(), "")
@@ -156,6 +157,8 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 		switch v {
 		case Held:
 			description += fmt.Sprintf(" (%v). If they have failed, run rollcall slurm confirm", assessment.RateLimit)
+		case HeldDrain:
+			description += fmt.Sprintf(" (%v). To drain them, run rollcall slurm confirm", assessment.RateLimit)
 		case Unprobed:
 			description += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
@@ -227,7 +230,7 @@ func (s *Sync) print(call []string) {
 	}
 }
 
-// Confirm immediately sets DOWN the nodes that the rate limit holds, and returns their names.
+// Confirm immediately sets DOWN or drains the nodes that the rate limit holds, and returns their names.
 func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
 	assessment, err := s.Assess(ctx)
 	if err != nil {
@@ -236,12 +239,16 @@ func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
 	if !assessment.View.Valid {
 		return nil, errNotValid
 	}
-	held := assessment.WithVerdict(Held)
+	held := slices.Concat(assessment.WithVerdict(Held), assessment.WithVerdict(HeldDrain))
 	if len(held) == 0 {
 		return nil, nil
 	}
 	for _, j := range held {
-		j.Verdict = SetDown
+		if j.Verdict == Held {
+			j.Verdict = SetDown
+		} else {
+			j.Verdict = Drain
+		}
 	}
 	return namesOf(held), s.apply(ctx, assessment.updates(true))
 }

@@ -1,0 +1,48 @@
+package slurm
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestDrain makes a site's host check fail on one node. Slurm must drain that node without ending its job, and resume
+// it when the check passes again. A degraded node that an administrator drained must stay drained.
+func TestDrain(t *testing.T) {
+	r := startRig(t, options{nodes: 5, slurm: func(*rig) string { return "" }, rollcall: func(r *rig) string {
+		// The daemons share a file system, so the check identifies its node by the address of its namespace.
+		script := fmt.Sprintf("#!/bin/sh\n! ip -o address | grep -qFf %s || { echo lost a GPU; exit 1; }\n", r.path("sick"))
+		r.write("sick", "")
+		r.must(os.WriteFile(r.path("gpus"), []byte(script), 0o700))
+		r.must(os.Chmod(r.dir, 0o700))
+		return fmt.Sprintf("prefer = \"n01\"\ncheck_programs = %q\ncheck_interval = \"1s\"", r.path("gpus"))
+	}})
+	field := func(node, format string) string {
+		return r.run("sinfo", "--noheader", "--nodes="+node, "--format="+format)
+	}
+	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\ndrain_degraded = true\ndrain_delay = \"1s\"\nresume_delay = \"1s\"\n", r.dir))
+	r.run("scontrol", "update", "NodeName=c2", "State=DRAIN", "Reason=bad DIMM")
+	r.run("sbatch", "--nodelist=c3", "--output=/dev/null", "--wrap=sleep 600")
+	r.until("the job runs", func() bool { return field("c3", "%T") == "allocated" })
+	r.start("n01", "rollcall", "slurm", "sync")
+
+	r.write("sick", fmt.Sprintf(" %s/\n %s/\n", r.Nodes()[1].IPv4, r.Nodes()[2].IPv4))
+	r.until("both nodes are degraded", func() bool { return r.run("rollcall", "findings", "-o", "nodeset") == "n[02-03]" })
+	r.until("the node is draining", func() bool { return field("c3", "%T") == "draining" })
+	if why := field("c3", "%E"); !strings.HasPrefix(why, "rollcall: host check ") || !strings.Contains(why, "gpus failed, degraded since ") {
+		t.Errorf("unexpected reason %q", why)
+	}
+	if why := r.run("rollcall", "why", "n03"); !strings.Contains(why, "lost a GPU") || !strings.Contains(why, "next check") {
+		t.Errorf("rollcall why lacks the evidence or the next check:\n%s", why)
+	}
+
+	r.write("sick", "")
+	r.until("the node is resumed", func() bool { return field("c3", "%T") == "allocated" })
+	if state := r.run("squeue", "--noheader", "--format=%T"); state != "RUNNING" {
+		t.Errorf("the job is %q", state)
+	}
+	if got := field("c2", "%T %E"); got != "drained bad DIMM" {
+		t.Errorf("the administrator's node is %q", got)
+	}
+}
