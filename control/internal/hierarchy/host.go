@@ -28,6 +28,8 @@ type Host struct {
 	resendAt    rules.Time // resendAt is when re-form requests and invitations may be sent again.
 	prober      groupProber
 	witness     witnessCheck
+	// keepsRoleUntil is the time before which this host, as its group's leader, ignores MessageUnheard.
+	keepsRoleUntil rules.Time
 
 	// down and degraded hold the arguments of the last Expect and the last Demote.
 	down, degraded []string
