@@ -33,7 +33,11 @@ runs unwatched after a warning. Each start sets these variables for other comman
 
 Outside Slurm, such a command must put "rollcall run --" in front of each rank's program, so that a
 node that is cut off pauses its ranks. That inner wrapper ignores its own options. If each node
-runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.`
+runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.
+
+A finding that concerns the job's nodes, such as a lossy link or a hung disk, is reported on
+standard error when it appears and when it clears. It ends nothing. With --avoid-degraded, the job
+restarts without a degraded node if it can, and otherwise keeps running.`
 
 const jobExamples = `  rollcall run --restart 3 -- srun ./app < input
   rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
@@ -94,6 +98,7 @@ func (a *app) jobCommand() *cobra.Command {
 	flags.IntVar(&o.MinNodes, "min-nodes", 0, "do not restart on fewer than `M` nodes (default: --max-nodes, or 1)")
 	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
 	flags.StringVar(&o.Dir, "job-dir", "", "agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
+	flags.BoolVar(&o.AvoidDegraded, "avoid-degraded", false, "also restart the job to leave out a degraded node, if enough other nodes remain; needs --restart")
 	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "print the command of the first start and of a restart, and run nothing")
 	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")
@@ -115,6 +120,8 @@ func (a *app) checkJobFlags(c *cobra.Command, o *job.Options) error {
 		return fmt.Errorf("--grace is %v; it must be between 0 and %v", *o.Grace, view.MaxGracePeriod)
 	case o.Restarts < 0 || o.Restarts > job.RestartsMax:
 		return fmt.Errorf("--restart is %d; it must be between 0 and %d", o.Restarts, job.RestartsMax)
+	case o.AvoidDegraded && o.Restarts == 0:
+		return errors.New("--avoid-degraded restarts the job, so it needs --restart with a number above 0")
 	case given("min-nodes") && o.MinNodes < 1 || given("max-nodes") && o.MaxNodes < 1:
 		return errors.New("--min-nodes and --max-nodes must be at least 1")
 	case o.MaxNodes > 0 && o.MinNodes > o.MaxNodes:

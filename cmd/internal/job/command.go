@@ -53,7 +53,7 @@ func (s *setup) usesJobVariables() bool {
 
 // speaksForJob reports whether this wrapper prints the messages that would be alike on all peers.
 func (s *setup) speaksForJob(p *policy.Plan) bool {
-	return s.outer == nil && (s.config.Role != policy.Peer || s.config.Self == p.Nodes[0])
+	return s.outer == nil && s.config.SpeaksFor(p)
 }
 
 // describeRestart says what happens if the last node of the first start is lost.
@@ -86,6 +86,9 @@ func (s *setup) announce(ctx context.Context) {
 		s.log.printf("warning: the job runs, but will not restart: %v", s.unclear)
 		return
 	}
+	if s.AvoidDegraded && !s.config.AvoidsDegraded {
+		s.log.printf("warning: the job will not avoid degraded nodes: %v", s.unclear)
+	}
 	if !s.usesJobVariables() {
 		s.log.printf("%s", s.describeRestart())
 	}
@@ -97,7 +100,7 @@ func (s *setup) describe(ctx context.Context) error {
 	if s.outer != nil {
 		return errors.New("--dry-run does not apply to a wrapper below another one")
 	}
-	if s.Restarts > s.config.Restarts {
+	if s.Restarts > s.config.Restarts || s.AvoidDegraded && !s.config.AvoidsDegraded {
 		return s.unclear
 	}
 	if c := &s.config; len(c.FirstNodesExcept(c.Removed)) < c.MinNodes {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,10 +28,10 @@ type input struct {
 	offset   int64
 	isStream bool // isStream is true if source is a pipe or a socket.
 
-	// While a feeder exists, only its goroutine may use recorded and isLost.
+	// While a feeder exists, only its goroutine may use recorded.
 	feeder   *feeder
 	recorded []byte
-	isLost   bool // isLost is true once the command has read more than inputMax.
+	isLost   atomic.Bool // isLost is true once the command has read more than inputMax.
 }
 
 // feeder copies a stream to one start of the command.
@@ -54,7 +55,7 @@ func newInput(source int) *input {
 // until the next call of open or close.
 func (in *input) open() (uintptr, error) {
 	switch in.close(); {
-	case in.isLost:
+	case in.isLost.Load():
 		return 0, errInputLost
 	case in.isFile:
 		if _, err := unix.Seek(in.source, in.offset, io.SeekStart); err != nil {
@@ -128,7 +129,8 @@ func (in *input) feed(f *feeder) {
 
 // consume records a chunk that the command has read, and removes it from the source.
 func (in *input) consume(chunk []byte) {
-	if in.isLost = in.isLost || len(in.recorded)+len(chunk) > inputMax; in.isLost {
+	if in.isLost.Load() || len(in.recorded)+len(chunk) > inputMax {
+		in.isLost.Store(true)
 		in.recorded = nil
 	} else {
 		in.recorded = append(in.recorded, chunk...)

@@ -4,9 +4,9 @@
 // Package policy makes all decisions, and this package connects it to the outside. setup.go and identify.go work out
 // the job's nodes and the wrapper's role, and loop.go is the event loop of every role. The loop controls either a
 // command (wrapper.go, command.go, input.go) or the ranks of one node (guard.go), which join the guard through inner.go
-// and entrance.go. cluster.go reads the view, and inquiry.go asks about missing nodes. The job's ledger is a directory
-// (ledger.go), or a service of the launcher (server.go, link.go). scheduler.go connects the wrapper to Slurm, and
-// environment.go passes the job to the command.
+// and entrance.go. cluster.go reads the view, inquiry.go asks about missing nodes, and findings.go about degraded ones.
+// The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). scheduler.go connects
+// the wrapper to Slurm, and environment.go passes the job to the command.
 package job
 
 import (
@@ -42,6 +42,8 @@ type Options struct {
 	Dir      string // Dir is the shared directory of a job with one wrapper on each node.
 	Launcher bool   // Launcher declares that this is the job's only wrapper that restarts it.
 	DryRun   bool   // DryRun prints the commands to Stdout instead of running one.
+	// AvoidDegraded restarts the job without a degraded node if that is possible.
+	AvoidDegraded bool
 
 	Getenv func(string) string
 	Stdout io.Writer

@@ -15,13 +15,14 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
-// directory is the ledger of peers, on a shared file system. Except for permits, files are only ever added:
+// directory is the ledger of peers, on a shared file system. Except for permits and ready, files are only ever added:
 //
 //	job             the settings that all peers must share
 //	joined.NODE     the peer on that node has started
 //	pauses.NODE     that peer pauses its processes at the end of the grace period
 //	unfenced.NODE   that peer has no view, so it does not pause when it is cut off
 //	permit.NODE     that peer may run its processes without a lease
+//	ready.N.NODE    that peer could restart plan N without its degraded nodes
 //	stopping.N      a peer has asked to end plan N
 //	stopped.N.NODE  that peer has ended its processes of plan N
 //	plan.N          the plan for restart N
@@ -34,7 +35,8 @@ type directory struct {
 	self  int
 	nodes int // nodes is the number of the job's nodes.
 
-	hasPermit bool // hasPermit is true while this peer's permit may exist.
+	hasPermit bool   // hasPermit is true while this peer's permit may exist.
+	ready     string // ready is the name of this peer's file ready.N.NODE, or empty if it has none.
 }
 
 // joinDirectory creates the directory if necessary, and registers the peer on the node self.
@@ -101,6 +103,9 @@ func (l *directory) record(s *policy.Sync) error {
 		_ = os.Remove(filepath.Join(l.dir, permit)) // A permit that remains only delays a restart.
 		l.hasPermit = false
 	}
+	if err := l.recordReady(s); err != nil {
+		return err
+	}
 	switch {
 	case s.Stopped:
 		return l.mark(fmt.Sprintf("stopped.%d.%d", s.Restarts, l.self))
@@ -108,6 +113,22 @@ func (l *directory) record(s *policy.Sync) error {
 		return l.mark(fmt.Sprintf("stopping.%d", s.Restarts))
 	}
 	return nil
+}
+
+// recordReady creates or removes this peer's file ready.N.NODE.
+func (l *directory) recordReady(s *policy.Sync) (err error) {
+	name := fmt.Sprintf("ready.%d.%d", s.Restarts, l.self)
+	switch {
+	case s.Ready && l.ready != name:
+		if err = l.mark(name); err == nil {
+			l.ready = name
+		}
+	case !s.Ready && l.ready != "":
+		if err = os.RemoveAll(filepath.Join(l.dir, l.ready)); err == nil {
+			l.ready = ""
+		}
+	}
+	return err
 }
 
 func (l *directory) markUnfenced() error { return l.mark(fmt.Sprintf("unfenced.%d", l.self)) }
@@ -148,7 +169,7 @@ func (l *directory) read() (*policy.Ledger, error) {
 		newest, exists[e.Name()] = max(newest, numberAfter("plan.", e.Name())), true
 	}
 	snapshot := policy.Ledger{Ended: exists["ended"], Stopping: exists[fmt.Sprint("stopping.", newest)]}
-	stopped := fmt.Sprintf("stopped.%d.", newest)
+	stopped, ready := fmt.Sprintf("stopped.%d.", newest), fmt.Sprintf("ready.%d.", newest)
 	for i := range l.nodes {
 		node := strconv.Itoa(i)
 		if exists[stopped+node] {
@@ -156,6 +177,9 @@ func (l *directory) read() (*policy.Ledger, error) {
 		}
 		if exists["permit."+node] || !exists["pauses."+node] { // A peer that does not pause needs as long to stop.
 			snapshot.Permitted = append(snapshot.Permitted, i)
+		}
+		if exists[ready+node] {
+			snapshot.Ready = append(snapshot.Ready, i)
 		}
 		if !exists["joined."+node] {
 			snapshot.Missing = append(snapshot.Missing, i)

@@ -98,7 +98,7 @@ func (g *slurmGuards) awaitExit() {
 func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
 	status, err := s.slurm.Status(ctx)
 	if err != nil {
-		return a
+		return policy.Allocation{Unanswered: true}
 	}
 	var used []string
 	if s.config.UsesSubset {

@@ -202,6 +202,7 @@ func (s *setup) applyLimits() error {
 	if s.unclear != nil && !s.usesJobVariables() && !s.namesNodes() {
 		c.Restarts = 0
 	}
+	c.AvoidsDegraded = s.AvoidDegraded && (s.unclear == nil || s.usesJobVariables()) // An unchanged line keeps its nodes.
 	c.TrustsSuccess = s.line != nil && s.line.TrustsSuccess
 	return nil
 }
@@ -258,6 +259,10 @@ func (s *setup) description() string {
 		grace = s.Grace.String()
 	}
 	c := &s.config
-	return fmt.Sprintf("--nodes %s --grace %s --restart %d --min-nodes %d --max-nodes %d\n",
+	text := fmt.Sprintf("--nodes %s --grace %s --restart %d --min-nodes %d --max-nodes %d",
 		foldInOrder(s.hosts.Hosts), grace, c.Restarts, c.MinNodes, c.MaxNodes)
+	if s.AvoidDegraded {
+		text += " --avoid-degraded"
+	}
+	return text + "\n"
 }

@@ -29,6 +29,7 @@ type wrapper struct {
 	tree     *proctree.Tree // tree is nil before the first start.
 	hostfile string         // hostfile is the path of the generated host file, or empty.
 	canceled syscall.Signal // canceled is the signal that asked the wrapper to end, or 0.
+	findings findingsWatch
 }
 
 // wrap runs the command until the job has ended. The context limits only the preparation.
@@ -78,6 +79,7 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 	}
 	if err == nil && w.cluster != nil {
 		l.watch(ctx, w.cluster)
+		go w.findings.poll(ctx, l)
 	}
 	return err
 }
@@ -139,6 +141,7 @@ func (w *wrapper) reap() {
 }
 
 func (w *wrapper) observe(in *policy.Input) {
+	in.Degraded, in.IsInputLost = w.findings.degraded, w.input.isLost.Load()
 	if in.Canceled = w.canceled != 0; w.tree != nil {
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty}
 	}
@@ -146,7 +149,14 @@ func (w *wrapper) observe(in *policy.Input) {
 
 func (w *wrapper) signalAll(signals ...syscall.Signal) []int { return w.tree.SignalAll(signals...) }
 
-func (w *wrapper) react(*policy.Output) {}
+// react logs the findings that have appeared or cleared.
+func (w *wrapper) react(out *policy.Output) {
+	speaks := w.reportsFindings(&out.Plan)
+	for _, message := range w.findings.report(&out.Plan, speaks) {
+		w.log.printf("%s", message)
+	}
+	w.findings.isWanted.Store(speaks || w.config.AvoidsDegraded || len(w.findings.reported) > 0)
+}
 
 func (w *wrapper) start(p *policy.Plan) error {
 	stdin, err := w.input.open()

@@ -24,8 +24,8 @@ type ledgerState struct {
 
 // records is what the ledger says about one node. The fields correspond to the lists of Ledger.
 type records struct {
-	stopped, permitted, unguarded, unfenced, missing bool
-	guardIncarnation                                 uint64 // guardIncarnation is from Ledger.Incarnations, or 0.
+	stopped, permitted, unguarded, unfenced, missing, ready bool
+	guardIncarnation                                        uint64 // guardIncarnation is from Ledger.Incarnations, or 0.
 }
 
 func (l *ledgerState) hasAnswered() bool { return l.syncedAt != -never }
@@ -86,6 +86,9 @@ func (m *Machine) applyRecords(snapshot *Ledger) {
 	for _, i := range snapshot.Permitted {
 		m.nodes[i].permitted = true
 	}
+	for _, i := range snapshot.Ready {
+		m.nodes[i].ready = true
+	}
 	for _, i := range snapshot.Unguarded {
 		m.nodes[i].unguarded = true
 	}
@@ -130,6 +133,8 @@ func (m *Machine) syncLedger() {
 		return
 	}
 	s := Sync{Restarts: m.plan.Restarts, Stopping: m.phase == stopping || m.phase == stopped, Stopped: m.phase == stopped}
+	// A wrapper records the stop before it ends a healthy command, so that no peer takes the result for a failure.
+	s.Ready, s.Stopping = m.avoidance.isReady, s.Stopping || m.avoidance.isAgreed
 	// A wrapper keeps its permit until the ledger has vouched for its new membership.
 	s.Permit = m.Role != Launcher && m.isWatching() && !m.isVouched() && (!m.valid || l.last.Permit)
 	if s.Proposal, s.Poll = l.proposal, l.poll; m.Role == Guard {
@@ -147,7 +152,7 @@ func (m *Machine) syncLedger() {
 }
 
 // nextSync returns the time at which s is due, or never. A wrapper whose command runs uses the ledger only during and
-// after an outage, because no other wrapper stops without one.
+// after an outage, or while it is ready to avoid a degraded node, because no other wrapper stops otherwise.
 func (m *Machine) nextSync(s Sync) time.Duration {
 	l := &m.ledger
 	period := 50*time.Millisecond + time.Duration(len(m.nodes))*time.Millisecond
@@ -168,6 +173,8 @@ func (m *Machine) nextSync(s Sync) time.Duration {
 		return never
 	case m.Role == Launcher && s.Stopping:
 		return l.syncedAt + pollTime
+	case m.Role == Launcher && s.Ready:
+		return l.syncedAt + m.Recheck()/2
 	case s.Stopping:
 		return l.syncedAt + period
 	case m.phase == running && m.now > m.disturbedAt+m.permitFence():

@@ -38,6 +38,7 @@ type Machine struct {
 	permission  permission
 	ledger      ledgerState
 	allocation  allocationState
+	avoidance   avoidance
 
 	// These fields belong to the current step.
 	now       time.Duration
@@ -84,7 +85,7 @@ func (c *Config) FirstNodesExcept(excluded []int) (nodes []int) {
 
 // adopt makes p the current plan, and starts all timers again.
 func (m *Machine) adopt(p Plan) {
-	m.plan = p
+	m.plan, m.avoidance = p, avoidance{}
 	for i := range m.nodes {
 		n := &m.nodes[i]
 		n.needed, n.loss = m.Role == Guard || m.isInPlan(i) && !m.UsesSubset, ""
@@ -134,10 +135,12 @@ func (m *Machine) Step(in Input) Output {
 	m.askForSubset()
 	m.choosePolledNodes()
 	m.reportLosses()
+	m.considerAvoiding(in)
 	m.advance(in)
 	m.inquire()
 	m.syncLedger()
 	m.scheduleLeaseCheck()
+	m.out.Plan = m.plan
 	return m.out
 }
 
@@ -195,7 +198,7 @@ func (m *Machine) supervise(in Input) {
 		m.out.Exit = ExitAsCommand
 	case in.Process.Exited && m.phase == running:
 		m.enter(exited)
-	case in.Process.Exited && m.isOwnResult(in.Process.Failed):
+	case in.Process.Exited && m.isOwnResult(in.Process.Failed) && !m.mayHaveBeenStopped():
 		m.out.Resume, m.out.Exit = m.permission.paused, ExitAsCommand
 	default:
 		m.pauseOrResume()
@@ -218,6 +221,8 @@ func (m *Machine) mustStop() bool {
 	case m.anyNeeded(isLost):
 	case l.next != nil:
 		m.logf("the job was restarted on other nodes; ending it here")
+	case l.stopping && m.avoidance.isReady:
+		m.logf("ending the job to restart it without the degraded %s", m.foldDegraded())
 	case l.stopping:
 		m.logf("the job was ended on another node; ending it here too")
 	case m.isLauncherGone():

@@ -58,17 +58,18 @@ func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Led
 			r.permitEnds[node] = now + withDrift(r.timing.Term()) + signalMargin
 		}
 	}
-	r.pollIfDue(now)
+	if !r.mandate.isLeased { // Only requests start polls, so a job whose guards need nothing sends nothing.
+		r.pollIfDue(now)
+	}
 	snapshot := r.Summary()
 	snapshot.Shortfall, snapshot.Unpolled = r.timing.Term()-max(r.mandate.end-now, 0), !r.isInPlan(guard)
 	return snapshot
 }
 
-// pollIfDue starts a poll if the launcher cannot rely on its lease. Only requests start polls, so a job whose guards
-// need nothing sends nothing.
+// pollIfDue starts a poll, unless the last one is incomplete or recent.
 func (r *Registry) pollIfDue(now time.Duration) {
 	m := &r.mandate
-	if m.isLeased || r.stopping || len(m.awaited) > 0 || m.poll > 0 && now < m.polledAt+r.timing.Recheck()/2 {
+	if r.stopping || len(m.awaited) > 0 || m.poll > 0 && now < m.polledAt+r.timing.Recheck()/2 {
 		return
 	}
 	guards := map[string]bool{}
@@ -143,7 +144,15 @@ func (r *Registry) Sync(s Sync, now time.Duration) *Ledger {
 		}
 	}
 	snapshot := &Ledger{Plan: new(r.plan), Stopping: r.stopping, Incarnations: slices.Clone(r.incarnations)}
+	m := &r.mandate
+	haveAnswered := m.poll > 0 && len(m.awaited) == 0 && now < m.polledAt+r.timing.Term()
+	if s.Ready && !haveAnswered {
+		r.pollIfDue(now)
+	}
 	for i, end := range r.permitEnds {
+		if haveAnswered && guards[i] > 0 {
+			snapshot.Ready = append(snapshot.Ready, i)
+		}
 		if guards[i] == 0 {
 			snapshot.Unguarded = append(snapshot.Unguarded, i)
 		} else if running[i] == 0 {

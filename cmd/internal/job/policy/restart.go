@@ -11,13 +11,14 @@ import (
 
 // allocationState is a wrapper's knowledge of the scheduler's allocation.
 type allocationState struct {
-	reading bool
-	readAt  time.Duration // readAt is the AskedAt of the last Allocation.
-	vital   []int
+	reading    bool
+	readAt     time.Duration // readAt is the AskedAt of the last Allocation.
+	vital      []int
+	unanswered bool
 }
 
 func (m *Machine) applyAllocation(a *Allocation) {
-	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital}
+	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital, unanswered: a.Unanswered}
 	if m.UsesSubset && len(a.Used) > 0 {
 		m.UsesSubset, m.knowsSubset, m.plan.Nodes = false, true, a.Used
 		for _, i := range a.Used {
@@ -192,16 +193,28 @@ func (m *Machine) isReachable(n *node) bool {
 	return !n.Watched || n.present || m.isExcused(n) && n.finding != Announced
 }
 
-// choosePlan returns the plan that uses the first usable nodes.
-func (m *Machine) choosePlan() Plan {
-	next := Plan{Restarts: m.plan.Restarts + 1, Lost: slices.Clone(m.plan.Lost)}
-	for i := range m.Candidates {
-		switch n := &m.nodes[i]; {
-		case isLost(n):
-			next.Lost = append(next.Lost, i)
-		case len(next.Nodes) < m.MaxNodes && m.isReachable(n) && !n.rebooted && !n.removed && !slices.Contains(m.plan.Lost, i):
-			next.Nodes = append(next.Nodes, i)
+// usableNodes returns the first nodes that a new plan could use.
+func (m *Machine) usableNodes(withDegraded bool) (nodes []int) {
+	for i := 0; i < m.Candidates && len(nodes) < m.MaxNodes; i++ {
+		n := &m.nodes[i]
+		isGone := isLost(n) || n.rebooted || n.removed || slices.Contains(m.plan.Lost, i)
+		if !isGone && m.isReachable(n) && (withDegraded || !n.degraded) {
+			nodes = append(nodes, i)
 		}
+	}
+	return nodes
+}
+
+// choosePlan returns the plan that uses the first usable nodes. It includes degraded nodes only if it needs them.
+func (m *Machine) choosePlan() Plan {
+	next := Plan{Restarts: m.plan.Restarts + 1, Nodes: m.usableNodes(false), Lost: slices.Clone(m.plan.Lost)}
+	for i := range m.Candidates {
+		if isLost(&m.nodes[i]) {
+			next.Lost = append(next.Lost, i)
+		}
+	}
+	if len(next.Nodes) < m.MinNodes {
+		next.Nodes = m.usableNodes(true)
 	}
 	if len(next.Nodes) < m.MinNodes {
 		next.Refusal = fmt.Sprintf("it needs %d nodes and has only %d", m.MinNodes, len(next.Nodes))

@@ -44,6 +44,13 @@ type Config struct {
 	UsesSubset bool
 	// TrustsSuccess is true if the command is known to exit with 0 only if all ranks have finished.
 	TrustsSuccess bool
+	// AvoidsDegraded is true if a launcher or peer restarts the job without its degraded nodes when that is possible.
+	AvoidsDegraded bool
+}
+
+// SpeaksFor reports whether the wrapper prints the messages about a plan that would be alike on all peers.
+func (c *Config) SpeaksFor(p *Plan) bool {
+	return c.Role != Peer || len(p.Nodes) > 0 && c.Self == p.Nodes[0]
 }
 
 // Plan describes one start of the command.
@@ -95,12 +102,14 @@ type Report struct {
 	Findings map[int]Finding
 }
 
-// Allocation is what the scheduler says about the job's nodes. It is empty if the scheduler did not answer.
+// Allocation is what the scheduler says about the job's nodes.
 type Allocation struct {
 	AskedAt time.Duration // AskedAt is the time of the step that requested it.
 	Removed []int         // Removed lists the nodes that no longer belong to the job.
 	Used    []int         // Used lists the nodes of the running command in ascending order, if Config.UsesSubset is true.
 	Vital   []int         // Vital lists the nodes without which the job cannot continue: the host of the batch script.
+	// Unanswered is true if the scheduler did not answer. The lists are then empty.
+	Unanswered bool
 }
 
 // Sync is a request to update the ledger and then to read it.
@@ -111,6 +120,9 @@ type Sync struct {
 	// Permit records that the wrapper may run its processes without a lease. If it is false, the record is removed.
 	Permit bool `json:"permit,omitempty"`
 	Poll   int  `json:"poll,omitempty"` // Poll answers the launcher's poll with that number.
+	// Ready records that a peer could restart that plan without its degraded nodes. If it is false, the record is removed.
+	// A launcher sets it to poll its guards.
+	Ready bool `json:"-"`
 	// Incarnation is the incarnation of a guard's node. It is 0 in other roles, and if the guard has had no view.
 	Incarnation uint64 `json:"incarnation,omitempty"`
 	// Proposal is stored unless a peer has stored a plan with the same number. A launcher can replace its own plan.
@@ -140,6 +152,8 @@ type Ledger struct {
 	// Unfenced lists the nodes whose peers watch nothing, and therefore do not pause when they are cut off.
 	Unfenced []int `json:"-"`
 	Missing  []int `json:"-"` // Missing lists the nodes whose peers have not joined the ledger.
+	// Ready lists the nodes whose peers have set Sync.Ready, or whose guards have answered a recent and complete poll.
+	Ready []int `json:"-"`
 	// Incarnations holds the Sync.Incarnation of the last request from each node, in the ledger of a launcher.
 	Incarnations []uint64 `json:"-"`
 }
@@ -160,6 +174,9 @@ type Input struct {
 	Report     *Report     // Report is set once for each requested inquiry.
 	Ledger     *Ledger     // Ledger is set once for each Sync, and for each unasked snapshot.
 	Allocation *Allocation // Allocation is set once for each ReadAllocation.
+	Degraded   []int       // Degraded lists the nodes that a finding blames, in ascending order.
+	// IsInputLost is true if another start could not read the same standard input.
+	IsInputLost bool
 }
 
 // Exit says how the wrapper ends.
@@ -192,6 +209,7 @@ type Output struct {
 	Admit          bool       // Admit is true if further ranks of the current plan may start on this node.
 	Inquire        []Question // Inquire requests a Report.
 	ReadAllocation bool       // ReadAllocation requests an Allocation.
+	Plan           Plan       // Plan is the current plan.
 	Sync           *Sync
 	Messages       []string
 	Exit           Exit

@@ -18,7 +18,7 @@ const (
 	pollTime = 20 * time.Millisecond
 	// shutdownTime is how long a host may keep answering TCP probes after it has left in order to shut down.
 	shutdownTime = 30 * time.Second
-	// joinTime is how long the peers of a job may take to start before a missing one is reported.
+	// joinTime is how long the wrappers of a job may take to start, or to get ready, before a missing one is reported.
 	joinTime = 10 * time.Second
 	// giveUpTime is how long a wrapper waits for processes to die, and for a restart beyond its expected time.
 	giveUpTime = time.Minute

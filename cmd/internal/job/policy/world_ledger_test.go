@@ -14,7 +14,7 @@ type ledgers struct {
 	// The remaining fields are the directory of peers.
 	plans               map[int]*Plan
 	stopping            map[int]bool
-	stopped             map[int][]int
+	stopped, ready      map[int][]int
 	permitted, unfenced []int
 	isPrivate           bool // isPrivate is true if the second host has a directory of its own.
 }
@@ -102,6 +102,9 @@ func (w *world) useDirectory(x *wrapper, readAt time.Duration, s Sync) {
 	if w.stopping[s.Restarts] = w.stopping[s.Restarts] || s.Stopping; s.Stopped && !slices.Contains(w.stopped[s.Restarts], x.host) {
 		w.stopped[s.Restarts] = append(w.stopped[s.Restarts], x.host)
 	}
+	if w.ready[s.Restarts] = slices.DeleteFunc(w.ready[s.Restarts], func(i int) bool { return i == x.host }); s.Ready {
+		w.ready[s.Restarts] = append(w.ready[s.Restarts], x.host)
+	}
 	if s.Proposal != nil && w.plans[s.Proposal.Restarts] == nil {
 		w.plans[s.Proposal.Restarts] = s.Proposal
 	}
@@ -112,6 +115,6 @@ func (w *world) useDirectory(x *wrapper, readAt time.Duration, s Sync) {
 	newest := len(w.plans)
 	w.deliverLater(x, readAt, Ledger{
 		Plan: w.plans[newest], Stopping: w.stopping[newest], Stopped: slices.Clone(w.stopped[newest]), Permitted: w.permitted, Unfenced: w.unfenced,
-		Missing: missing,
+		Missing: missing, Ready: slices.Clone(w.ready[newest]),
 	})
 }

@@ -12,6 +12,7 @@ import (
 type scheduler struct {
 	isRequeued  bool
 	hasRunAgain bool
+	isSilent    bool                  // isSilent is true if the scheduler answers no request for the allocation.
 	removed     []int                 // removed lists the hosts that the scheduler has taken from the job.
 	reachedAt   map[int]time.Duration // reachedAt holds the last time at which each host was connected.
 }
@@ -31,7 +32,7 @@ func (w *world) requeue(host int) {
 
 func (w *world) readAllocation(x *wrapper, askedAt time.Duration) {
 	w.after(w.upTo(3*tick), func() {
-		x.in.Allocation = &Allocation{AskedAt: askedAt}
+		x.in.Allocation = &Allocation{AskedAt: askedAt, Unanswered: w.isSilent}
 		for i := range x.Nodes {
 			if w.isConnected(x.host) && (w.isRequeued || slices.Contains(w.removed, x.hostOf(i))) {
 				x.in.Allocation.Removed = append(x.in.Allocation.Removed, i)

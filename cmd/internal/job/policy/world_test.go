@@ -55,6 +55,9 @@ type host struct {
 	barredUntil time.Duration // Until then, the host is in quarantine.
 	// Until ledgerHangsUntil, the host reaches neither the directory of peers nor the launcher.
 	ledgerHangsUntil time.Duration
+	unkillableUntil  time.Duration // Until then, the host's processes outlast every signal.
+	degraded         []int         // degraded lists the hosts that this host's findings blame.
+	isInputLost      bool
 	// suspendedUntil is the end of a suspension of the host's wrappers and processes.
 	suspendedUntil time.Duration
 }
@@ -89,7 +92,9 @@ func newWorld(seed uint64, role Role, options ...func(*world)) *world {
 	for _, option := range options {
 		option(w)
 	}
-	w.ledgers = ledgers{registry: NewRegistry(w.Config), plans: map[int]*Plan{}, stopping: map[int]bool{}, stopped: map[int][]int{}}
+	w.ledgers = ledgers{
+		registry: NewRegistry(w.Config), plans: map[int]*Plan{}, stopping: map[int]bool{}, stopped: map[int][]int{}, ready: map[int][]int{},
+	}
 	for i := range n {
 		if c := w.Config; role == Peer || i == 0 {
 			c.Self = i
@@ -254,13 +259,17 @@ func (w *world) deliverView(i int) {
 		if w.now < h.behindUntil {
 			return
 		}
-		for _, x := range w.wrappers {
-			if x.host == i {
-				w.wakeSoon(x)
-			}
-		}
+		w.wakeHost(i)
 	}
 	h.view = View{Instance: 1, Epoch: w.epoch, Incarnations: w.members, LeaseEnd: w.now + 7*w.Interval/2}
+}
+
+func (w *world) wakeHost(i int) {
+	for _, x := range w.wrappers {
+		if x.host == i {
+			w.wakeSoon(x)
+		}
+	}
 }
 
 func (w *world) wakeSoon(x *wrapper) { x.wake = min(x.wake, w.now+w.upTo(latenessMax-tick)) }
@@ -279,6 +288,7 @@ func (w *world) step(x *wrapper) {
 		in.Ledger, x.inbox = x.inbox[0], x.inbox[1:]
 	}
 	in.Now, in.View = x.local(w.now), w.hosts[x.host].view
+	in.Degraded, in.IsInputLost = w.hosts[x.host].degraded, w.hosts[x.host].isInputLost
 	in.View.LeaseEnd = x.local(in.View.LeaseEnd)
 	if all := in.View.Incarnations; x.Role == Guard && all != nil {
 		in.View.Incarnations = []uint64{all[x.host], all[0]}
@@ -300,7 +310,7 @@ func (w *world) signal(x *wrapper, out Output) {
 		w.pauses++
 	}
 	x.paused = (x.paused || out.Pause) && !out.Resume && !out.Terminate
-	if out.Kill || out.Terminate && (!x.alive || w.rand.IntN(3) == 0) {
+	if w.now >= w.hosts[x.host].unkillableUntil && (out.Kill || out.Terminate && (!x.alive || w.rand.IntN(3) == 0)) {
 		w.endProcesses(x)
 	}
 }
