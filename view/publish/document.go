@@ -37,7 +37,7 @@ type Document struct {
 	GracePeriodMS *int64 `json:"grace_period_ms,omitempty"`
 
 	// Findings lists the faults that are known in the whole cluster. It is empty if there are none. It is nil if they
-	// are unknown, because the daemon has not received them since it started, or because its release has none.
+	// are unknown, because the daemon has not received them recently, or because its release has none.
 	Findings []Finding `json:"findings,omitzero"`
 	// FindingsOmitted is the number of further faults that exceeded a limit. If it is not 0, a member without Degraded
 	// may have a fault too.

@@ -23,7 +23,7 @@ itself when the fault ends. A node is degraded while a finding with the scope "n
 -o wide adds the evidence and the next thing to check. -o nodeset lists the degraded nodes.
 
 The exit code is 0 even if there are findings. It is 2 if the list may be out of date, because this
-node has no valid view or its daemon has not received the findings yet.`,
+node has no valid view or its daemon has not received the findings recently.`,
 		Example: "  rollcall findings\n  rollcall findings -o wide\n  rollcall findings -o nodeset",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), false, a.findings) },
@@ -47,7 +47,7 @@ func (a *app) findings(ctx context.Context) error {
 	case !d.Valid:
 		return fmt.Errorf("%w: the findings may be out of date; rollcall status shows why", errNoView)
 	case d.Findings == nil:
-		return fmt.Errorf("%w of the findings: this daemon has not received them yet; try again or ask another node", errNoView)
+		return fmt.Errorf("%w of the findings: this daemon has not received them recently; try again in a minute, or ask another node", errNoView)
 	}
 	return nil
 }

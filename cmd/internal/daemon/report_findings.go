@@ -5,7 +5,7 @@ import (
 )
 
 // reportFindings passes all findings of the cluster to the API, the events, the log and the hooks. It
-// does not block. Only one goroutine may call it, and only after this daemon has received the findings.
+// does not block. A nil list means that the findings are unknown. Only one goroutine may call it.
 func (fx *effectRunner) reportFindings(findings []publish.Finding, omitted int) {
 	change := fx.state.SetFindings(findings, omitted)
 	if len(change.Appeared)+len(change.Cleared) == 0 {

@@ -26,7 +26,7 @@ func TestUnknownFindingsDifferFromNone(t *testing.T) {
 		if text := scrape(t, s); strings.Contains(text, "\nrollcall_findings{") != isKnown {
 			t.Errorf("known %v:\n%s", isKnown, text)
 		}
-		s.SetFindings(nil, 0)
+		s.SetFindings([]publish.Finding{}, 0)
 	}
 }
 

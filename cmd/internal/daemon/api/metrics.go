@@ -249,7 +249,7 @@ var (
 	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
-	findingsGauge = gauge("findings", "Number of findings in the whole cluster. It is missing until the daemon has received them.")
+	findingsGauge = gauge("findings", "Number of findings in the whole cluster. It is missing while the daemon does not know them.")
 	findingInfo   = gauge("finding_info", "1 for each finding. The labels give the symptom and the blamed part. Reported by the cluster leader.", findingLabels...)
 	findingLoss   = gauge("finding_loss_ratio", "Share of probes that were lost, for each finding with packet loss. Reported by the cluster leader.", findingLabels...)
 	findingLabels = []string{"code", "scope", "nodes", "groups", "interface", "check"}

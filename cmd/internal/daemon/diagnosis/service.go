@@ -46,7 +46,8 @@ type Options struct {
 	Refresh func(context.Context) error
 	// IsAnnounced reports whether an operator has announced that a node will be down or unreachable.
 	IsAnnounced func(node string) bool
-	// Report receives the cluster's findings whenever they change, and the nodes that they make degraded.
+	// Report receives the cluster's findings whenever they change, and the nodes that they make degraded. The
+	// list is nil if the findings are unknown.
 	Report func(findings []publish.Finding, omitted int, degraded []string)
 }
 
@@ -154,6 +155,8 @@ func (s *Service) step(ctx context.Context, message *degraded.Message) time.Time
 	if out.Changed && s.machine.Known() {
 		verdict := s.machine.Verdict()
 		s.Report(publicFindings(s.State.Config, verdict.Findings), verdict.Omitted, degradedNodes(verdict.Findings))
+	} else if out.Changed {
+		s.Report(nil, 0, nil)
 	}
 	return out.Wake
 }

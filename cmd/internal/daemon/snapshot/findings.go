@@ -9,8 +9,10 @@ import (
 
 // Findings holds the cluster's findings. It is immutable.
 type Findings struct {
-	List    []publish.Finding // List is sorted by publish.Finding.Compare. It is nil until this daemon has received it.
+	List    []publish.Finding // List is sorted by publish.Finding.Compare. It is nil if the findings are unknown.
 	Omitted int               // Omitted is the number of further faults that exceeded a limit.
+
+	lastKnown []publish.Finding // lastKnown is the newest List that was not nil.
 }
 
 // KnownFindings returns the findings that were published last.
@@ -25,21 +27,25 @@ func (state *State) KnownFindings() Findings {
 type FindingsChange struct{ Appeared, Cleared []publish.Finding }
 
 // SetFindings publishes the cluster's findings with the next check for each. It returns the faults that appeared and
-// cleared, which exclude those whose codes or measurements changed. Only one goroutine may call it.
+// cleared, which exclude those whose codes or measurements changed. If findings is nil, they are unknown, which clears
+// no fault. Only one goroutine may call it.
 func (state *State) SetFindings(findings []publish.Finding, omitted int) FindingsChange {
-	list := append([]publish.Finding{}, findings...)
+	list := slices.Clone(findings)
 	slices.SortFunc(list, publish.Finding.Compare)
 	list = slices.CompactFunc(list, func(a, b publish.Finding) bool { return a.Compare(b) == 0 })
 	for i := range list {
 		list[i].NextCheck = nextCheck(&list[i])
 	}
-	before, after := state.KnownFindings(), Findings{List: list, Omitted: omitted}
+	before, after := state.KnownFindings(), Findings{List: list, Omitted: omitted, lastKnown: list}
+	if list == nil {
+		after.lastKnown = before.lastKnown
+	}
 	if reflect.DeepEqual(before, after) {
 		return FindingsChange{}
 	}
 	state.findings.Store(&after)
 	state.Raise()
-	return CompareFindings(before.List, list)
+	return CompareFindings(before.lastKnown, after.lastKnown)
 }
 
 // CompareFindings returns the difference between two values of Findings.List.

@@ -19,15 +19,16 @@ func TestSetFindingsReportsFaultsOnce(t *testing.T) {
 		wakes bool
 		want  string
 	}{
-		{nil, true, "{[] []}"},
+		{[]publish.Finding{}, true, "{[] []}"},
 		{[]publish.Finding{loss, loss}, true, "{[cn7: 5% packet loss on ib0] []}"},
 		{[]publish.Finding{loss}, false, "{[] []}"},
 		{[]publish.Finding{worse, disk}, true, "{[most nodes of rack1: host check disk hangs] []}"},
+		{nil, true, "{[] []}"}, // The findings are unknown for a while.
 		{[]publish.Finding{disk}, true, "{[] [cn7: flapping with 50% packet loss on ib0]}"},
 	} {
 		changed := state.Changed()
 		got := fmt.Sprint(state.SetFindings(step.list, 0))
-		if woke := changed != state.Changed(); got != step.want || woke != step.wakes {
+		if woke := changed != state.Changed(); got != step.want || woke != step.wakes || (state.KnownFindings().List == nil) != (step.list == nil) {
 			t.Errorf("step %d: %s, woke %v; want %s, %v", i, got, woke, step.want, step.wakes)
 		}
 	}
