@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -94,8 +95,8 @@ func TestDisturbancesCauseNoFinding(t *testing.T) {
 	var total time.Duration
 	events := 0
 	for _, r := range runs {
-		t.Run(r.String(), func(t *testing.T) {
-			for seed := range r.seeds {
+		for seed := range r.seeds {
+			t.Run(fmt.Sprintf("%v/%d", r.shape, seed), func(t *testing.T) {
 				w := newWorld(r.shape, seed)
 				w.noise = []float64{5e-4, 5e-5, 0}[seed%3]
 				w.every(func() time.Duration {
@@ -106,10 +107,10 @@ func TestDisturbancesCauseNoFinding(t *testing.T) {
 				w.run(r.length)
 				total += r.length * time.Duration(len(w.nodes))
 				if wrong := w.wrong(nil); wrong != nil {
-					t.Errorf("seed %d: D3: wrong findings %q", seed, wrong)
+					t.Errorf("D3: wrong findings %q", wrong)
 				}
-			}
-		})
+			})
+		}
 	}
 	t.Logf("%.0f node-hours with %d disturbances", total.Hours(), events)
 }
