@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/schedule/cpuset"
 )
 
@@ -119,7 +118,7 @@ func (w *worker) startChild() error {
 	if err := c.Start(); err != nil {
 		return err
 	}
-	go schedule.Reap(c)
+	go c.Process.Wait() // schedule.Reap would keep a thread at another priority, which the daemon warns about.
 	w.pid = c.Process.Pid
 	w.conn, err = net.FileConn(ours)
 	return err
