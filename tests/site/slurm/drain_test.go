@@ -16,7 +16,7 @@ func TestDrain(t *testing.T) {
 		r.write("sick", "")
 		r.must(os.WriteFile(r.path("gpus"), []byte(script), 0o700))
 		r.must(os.Chmod(r.dir, 0o700))
-		return fmt.Sprintf("prefer = \"n01\"\ncheck_programs = %q\ncheck_interval = \"1s\"", r.path("gpus"))
+		return fmt.Sprintf("prefer = \"n01\"\ngrace_period = \"0s\"\ncheck_programs = %q\ncheck_interval = \"1s\"", r.path("gpus"))
 	}})
 	field := func(node, format string) string {
 		return r.run("sinfo", "--noheader", "--nodes="+node, "--format="+format)
@@ -28,7 +28,10 @@ func TestDrain(t *testing.T) {
 	r.start("n01", "rollcall", "slurm", "sync")
 
 	r.write("sick", fmt.Sprintf(" %s/\n %s/\n", r.Nodes()[1].IPv4, r.Nodes()[2].IPv4))
-	r.until("both nodes are degraded", func() bool { return r.run("rollcall", "findings", "-o", "nodeset") == "n[02-03]" })
+	r.until("both nodes are degraded", func() bool {
+		nodes, _ := r.try("rollcall", "findings", "-o", "nodeset") // This fails until the new cluster has a first list.
+		return nodes == "n[02-03]"
+	})
 	r.until("the node is draining", func() bool { return field("c3", "%T") == "draining" })
 	if why := field("c3", "%E"); !strings.HasPrefix(why, "rollcall: host check ") || !strings.Contains(why, "gpus failed, degraded since ") {
 		t.Errorf("unexpected reason %q", why)
@@ -45,4 +48,15 @@ func TestDrain(t *testing.T) {
 	if got := field("c2", "%T %E"); got != "drained bad DIMM" {
 		t.Errorf("the administrator's node is %q", got)
 	}
+
+	// A drained node keeps its reason when it crashes, so the service still recognizes the node after its repair.
+	r.write("sick", fmt.Sprintf(" %s/\n", r.Nodes()[2].IPv4))
+	r.until("the node is draining again", func() bool { return field("c3", "%T") == "draining" })
+	r.crash("n03")
+	r.until("the crashed node is DOWN", func() bool { return strings.Contains(r.run("scontrol", "show", "node", "c3"), "State=DOWN+DRAIN") })
+	r.write("sick", "")
+	r.must(r.Clear("n03"))
+	r.must(r.Boot("n03"))
+	r.slurmd("n03")
+	r.until("the repaired node is resumed", func() bool { return r.inState("down,drain") == "c2" })
 }
