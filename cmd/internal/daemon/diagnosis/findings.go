@@ -32,7 +32,7 @@ func publicFindings(cfg *config.Config, findings []degraded.Finding) []publish.F
 	for i, f := range findings {
 		list[i] = publish.Finding{
 			Code: publish.FindingCode(f.Code), Scope: publish.FindingScope(f.Scope), Nodes: f.Nodes, GroupIDs: f.Groups,
-			Rail: railName(cfg, f.Rail), Check: f.Check, Loss: f.Loss, Since: f.Since, Evidence: f.Detail,
+			Rail: railName(cfg, f.Rail), Check: f.Check, Loss: f.Loss, Since: f.Since, Evidence: evidenceOf(&f),
 		}
 		for _, number := range f.Groups {
 			list[i].Groups = append(list[i].Groups, groupLabel(cfg, number))

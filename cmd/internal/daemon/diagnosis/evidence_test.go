@@ -1,0 +1,27 @@
+package diagnosis
+
+import (
+	"testing"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/degraded"
+)
+
+func TestPublicFindingsContainEvidence(t *testing.T) {
+	hung := degraded.Symptom{Code: "check_hung", Rail: degraded.NoRail, Check: "disk", Detail: "no result after 10s"}
+	for want, f := range map[string]degraded.Finding{
+		"no result after 10s": {Symptom: hung, Scope: degraded.ScopeNode, Reporters: 1},
+		"reported by 30 nodes; one of them: no result after 10s": {Symptom: hung, Scope: degraded.ScopeGroup, Reporters: 30},
+		"9.8% of full-size probes got no reply, as reported by 1 node; the lossy paths all end at this node": {
+			Symptom: degraded.Symptom{Code: degraded.CodeLoss, Loss: 0.0976}, Scope: degraded.ScopeNode, Reporters: 1,
+		},
+		"25.0% of full-size probes got no reply, as reported by 40 nodes; the loss depends on the source port; " +
+			"most groups are affected; only paths between groups are lossy": {
+			Symptom: degraded.Symptom{Code: degraded.CodeFlows, Loss: 0.25}, Scope: degraded.ScopeCluster, Reporters: 40, BetweenGroups: true,
+		},
+	} {
+		if got := publicFindings(&config.Config{}, []degraded.Finding{f})[0].Evidence; got != want {
+			t.Errorf("got  %q\nwant %q", got, want)
+		}
+	}
+}
