@@ -28,11 +28,12 @@ type Machine struct {
 	outages              []outageCount
 
 	// These fields belong to the exchange of messages.
-	seq           int64
-	report, hello schedule
-	waiting       []view.Identity // waiting lists the nodes whose hello has had no answer.
-	heard         received        // heard is the message that brought the verdict. It is empty if none is known.
-	verdict       Verdict
+	seq            int64
+	report, hello  schedule
+	inheritsReport bool            // inheritsReport is true until the claims from before a restart have expired.
+	waiting        []view.Identity // waiting lists the nodes whose hello has had no answer.
+	heard          received        // heard is the message that brought the verdict. It is empty if none is known.
+	verdict        Verdict
 
 	leaderState
 	rootState
@@ -59,7 +60,7 @@ type rootState struct {
 
 // New returns a Machine that knows no cluster yet.
 func New(config Config) *Machine {
-	m := &Machine{config: config, random: random(mix(config.Seed)), hello: schedule{changed: true}}
+	m := &Machine{config: config, random: random(mix(config.Seed)), hello: schedule{changed: true}, inheritsReport: config.Resumed}
 	m.Reconfigure(config)
 	return m
 }

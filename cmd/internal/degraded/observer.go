@@ -179,6 +179,10 @@ func (m *Machine) reviewClaims() {
 	before := len(m.held)
 	m.held = slices.DeleteFunc(m.held, func(h *heldClaim) bool { return m.now.Sub(h.confirmed) >= claimLife || h.Rail >= m.config.Rails })
 	m.report.changed = m.report.changed || len(m.held) != before
+	// After a restart, the leader may still have the previous daemon's claims, which expire like any other.
+	if m.inheritsReport && m.now.Sub(m.started) >= claimLife {
+		m.inheritsReport, m.report.changed = false, m.report.changed || len(m.verdict.Findings) > 0
+	}
 	for _, h := range m.held {
 		running := slices.ContainsFunc(m.trials, func(t *trial) bool { return t.renews == h })
 		queued := slices.ContainsFunc(m.suspicions, func(s suspicion) bool { return s.renews == h })

@@ -100,6 +100,16 @@ func TestFindingsExpireWithTheirSource(t *testing.T) {
 	}
 }
 
+func TestRepairWithARestartClearsTheFinding(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.failChecks(w.nodes[6], "disk")
+	w.expect(t, "D1", 2*second, "node n6 check_hung")
+	w.start(w.nodes[6], true)
+	w.keeps(t, 40*second, "node n6 check_hung") // A check that still hangs needs this time to fail again.
+	clear(w.seen)
+	w.expect(t, "D4", 15*second)
+}
+
 func TestRestartedDaemonLearnsTheVerdict(t *testing.T) {
 	w := newWorld(racks, 1)
 	for _, i := range []int{5, 8} {
