@@ -1,0 +1,300 @@
+package diagnosis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/tests/must"
+	"rollcall/view"
+)
+
+// The cluster of these tests has the groups a, b and c, with three nodes each. The first node leads its group.
+const testKey = 7
+
+func member(name string) view.Identity {
+	return view.Identity{Name: name, Group: uint16(name[0] - 'a'), Slot: uint16(name[1] - '0'), Incarnation: 1}
+}
+
+func peer(name string) control.Peer {
+	return control.Peer{Name: name, Incarnation: 1, RPC: name + ":1", Rails: make([]control.Endpoint, 1)}
+}
+
+// install installs a view that lacks the given nodes.
+func install(state *snapshot.State, without ...string) {
+	var groups []*view.Group
+	for number, letter := range "abc" {
+		v := &view.View{Group: uint16(number)}
+		for slot := range 3 {
+			if name := fmt.Sprintf("%c%d", letter, slot); !slices.Contains(without, name) {
+				v.Members = append(v.Members, member(name))
+			}
+		}
+		groups = append(groups, view.Leaf(v))
+	}
+	cluster := &view.ClusterView{Leader: "a0", Top: view.Compose("", 0, 1, 0, 0, 1, groups)}
+	state.Install(snapshot.NewView(cluster).After(state.Installed()))
+}
+
+// newState returns the state of a node of group a.
+func newState(self string) *snapshot.State {
+	register := control.Register{State: control.RegisterMember, Keys: control.KeyIDs{testKey}, LeaseUntil: 1 << 62, UpperUntil: 1 << 62}
+	state := &snapshot.State{
+		Config:   &config.Config{Node: self, GracePeriod: 10 * time.Second, Groups: []config.Group{{Nodes: []string{"a0", "a1", "a2"}}}},
+		Register: func() control.Register { return register },
+		Now:      func() control.Time { return 0 },
+	}
+	host := &snapshot.Host{Register: register}
+	own, upper := &host.Status.Group, host.Status.At(control.LeaderAt(1))
+	own.Leader, own.Slot, own.Roster = "a0", member(self).Slot, &control.Roster{}
+	for slot := range uint16(3) {
+		own.Roster.Seats = append(own.Roster.Seats, control.Entry{Slot: slot, Peer: peer(fmt.Sprint("a", slot))})
+		own.Members.Set(slot)
+	}
+	if self == "a0" {
+		upper.Members = own.Members
+		upper.Roster = &control.Roster{Seats: []control.Entry{{Peer: peer("a0")}, {Slot: 1, Peer: peer("b0")}, {Slot: 2, Peer: peer("c0")}}}
+	}
+	state.SetHost(host)
+	install(state)
+	return state
+}
+
+// fakeLeaders answers a directory's queries.
+type fakeLeaders struct {
+	mu        sync.Mutex
+	answering []string
+	err       error
+	queries   int
+}
+
+func (f *fakeLeaders) query(context.Context, rpc.TargetQuery) (peers []control.Peer, _ error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.queries++
+	for _, name := range f.answering {
+		peers = append(peers, peer(name))
+	}
+	return peers, f.err
+}
+
+// ping imitates one ping per second for some time, and returns the number of pings that were sent and of those that
+// counted as lost.
+func ping(d *directory, name string, answered bool, span time.Duration) (sent, lost int) {
+	for range span / time.Second {
+		if d.rails(context.Background(), member(name)) != nil {
+			if sent++; answered {
+				d.noteAnswer(member(name))
+			} else if d.noteLoss(context.Background(), member(name)) {
+				lost++
+			}
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+	}
+	return sent, lost
+}
+
+func forNearAndFarPeer(t *testing.T, test func(t *testing.T, d *directory, leaders *fakeLeaders, name string)) {
+	for _, name := range []string{"a2", "b2"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				leaders := &fakeLeaders{answering: []string{name}}
+				test(t, newDirectory(newState("a1"), leaders.query), leaders, name)
+			})
+		})
+	}
+}
+
+func TestAnsweringPeerCostsOneQuery(t *testing.T) {
+	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
+		if sent, _ := ping(d, name, true, time.Hour); sent < 3599 || leaders.queries != 1 {
+			t.Errorf("sent %d pings and %d queries in an hour, want at least 3599 and 1", sent, leaders.queries)
+		}
+	})
+}
+
+func TestReleasedPeerLosesNoPingUntilItIsUpgraded(t *testing.T) {
+	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
+		leaders.answering = nil
+		if sent, lost := ping(d, name, false, time.Hour); sent > 1 || lost > 0 || leaders.queries > 20 {
+			t.Errorf("%d pings, %d losses and %d queries in an hour, want at most 1, 0 and 20", sent, lost, leaders.queries)
+		}
+		leaders.answering = []string{name}
+		if sent, _ := ping(d, name, true, retryMax+time.Second); sent == 0 {
+			t.Error("the peer is not pinged after its upgrade")
+		}
+	})
+}
+
+func TestDowngradedPeerStopsLosingPings(t *testing.T) {
+	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
+		ping(d, name, false, time.Hour) // An earlier fault has raised the delay between queries.
+		ping(d, name, true, time.Minute)
+		leaders.answering = nil
+		if _, lost := ping(d, name, false, time.Hour); lost > silentAfter {
+			t.Errorf("%d pings counted as lost, want at most %d", lost, silentAfter)
+		}
+	})
+}
+
+func TestLossCountsWhileTheLeaderIsUnreachable(t *testing.T) {
+	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
+		ping(d, name, true, time.Minute)
+		leaders.answering, leaders.err = nil, errors.New("cut")
+		if _, lost := ping(d, name, false, time.Hour); lost != 3600 || leaders.queries > 21 {
+			t.Errorf("%d losses and %d queries in an hour, want 3600 and at most 21", lost, leaders.queries)
+		}
+	})
+}
+
+func TestDirectoryForgetsFormerMembers(t *testing.T) {
+	forNearAndFarPeer(t, func(t *testing.T, d *directory, _ *fakeLeaders, name string) {
+		ping(d, name, true, time.Minute)
+		install(d.state, name)
+		d.prune()
+		if d.targets[member(name)] != nil || d.retries[subject{1, name}] != nil {
+			t.Errorf("%s is still known", name)
+		}
+	})
+}
+
+// fakeTransport records its calls. Calls to the address cut fail.
+type fakeTransport struct {
+	cut     string
+	release chan struct{} // Messages wait until release is closed.
+	mu      sync.Mutex
+	calls   []string
+}
+
+func (f *fakeTransport) note(to string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.calls = append(f.calls, to); to == f.cut {
+		return errors.New("cut")
+	}
+	return nil
+}
+
+func (f *fakeTransport) AddPeer(*control.Peer) {}
+
+func (f *fakeTransport) PostDegraded(_ context.Context, to string, _ []byte) error {
+	<-f.release
+	return f.note(to)
+}
+
+func (f *fakeTransport) QueryTargets(_ context.Context, to string, _ rpc.TargetQuery) ([]control.Peer, error) {
+	return nil, f.note(to)
+}
+
+func TestQueriesFollowTheHierarchy(t *testing.T) {
+	for name, test := range map[string]struct {
+		self, cut string
+		hops      uint8
+		want      string
+		fails     bool
+	}{
+		"member":        {self: "a1", want: "a0:1"},
+		"leader":        {self: "a0", want: "b0:1"},
+		"cut groups":    {self: "a0", cut: "b0:1", want: "b0:1 c0:1"},
+		"cut leader":    {self: "a1", cut: "a0:1", want: "a0:1", fails: true},
+		"too many hops": {self: "a0", hops: hopsMax, fails: true},
+	} {
+		transport := &fakeTransport{cut: test.cut}
+		s := &Service{Options: Options{State: newState(test.self), Transport: transport}}
+		_, err := s.Targets(t.Context(), rpc.TargetQuery{Group: 1, Hops: test.hops})
+		if got := strings.Join(transport.calls, " "); got != test.want || (err != nil) != test.fails {
+			t.Errorf("%s: asked %q with the result %v, want %q", name, got, err, test.want)
+		}
+	}
+}
+
+func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
+	for name, change := range map[string]func(*snapshot.Host){
+		"release":     func(h *snapshot.Host) { h.Members[1].AnswersPings = false },
+		"another key": func(h *snapshot.Host) { h.Members[1].Keys = control.KeyIDs{testKey + 1} },
+		"paused VM":   func(h *snapshot.Host) { h.Status.Group.States[2] = view.Frozen },
+	} {
+		state := newState("a0")
+		state.Now = func() control.Time { return control.Time(time.Minute) }
+		for slot := range uint16(2) {
+			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, AnswersPings: true, Keys: control.KeyIDs{0, testKey}})
+		}
+		s := &Service{Options: Options{State: state, Refresh: func(context.Context) error { change(state.Host()); return nil }}}
+		peers, err := s.Targets(t.Context(), rpc.TargetQuery{Key: testKey})
+		must.Do(t, err)
+		if len(peers) != 2 || peers[0].Name != "a0" || peers[1].Name != "a1" {
+			t.Errorf("%s: got %v, want a0 and a1", name, peers)
+		}
+	}
+}
+
+func TestCourierKeepsTheNewestMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transport := &fakeTransport{release: make(chan struct{})}
+		c := &courier{transport: transport, log: zerolog.Nop(), find: func(_ context.Context, name string) (*control.Peer, error) {
+			return &control.Peer{RPC: name}, nil
+		}}
+		for i := range 3 * lettersMax {
+			c.send(t.Context(), []degraded.Send{{To: fmt.Sprint(i), Message: &degraded.Message{}}})
+			synctest.Wait()
+		}
+		close(transport.release)
+		synctest.Wait()
+		if len(transport.calls) != sendersMax+lettersMax || !slices.Contains(transport.calls, fmt.Sprint(3*lettersMax-1)) || c.senders != 0 {
+			t.Errorf("sent %d messages and has %d goroutines, want the newest among %d, and none", len(transport.calls), c.senders, sendersMax+lettersMax)
+		}
+	})
+}
+
+func TestOnlyUnannouncedRemovalsOfTheOwnGroupCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &membership{state: newState("a0"), isAnnounced: func(name string) bool { return name == "a1" }}
+		if c, _ := m.update(time.Now()); c == nil || c.Root != "a0" || c.Groups[1].Leader != "b0" {
+			t.Fatalf("got %+v", c)
+		}
+		if c, _ := m.update(time.Now()); c != nil {
+			t.Errorf("got %+v without a change", c)
+		}
+		step := func(want string, without ...string) {
+			t.Helper()
+			time.Sleep(time.Second)
+			install(m.state, without...)
+			if _, removed := m.update(time.Now()); strings.Join(removed, " ") != want {
+				t.Errorf("without %v: got the removals %v, want %q", without, removed, want)
+			}
+		}
+		step("a2", "a1", "a2", "b1")
+		step("", "a2")
+		step("")
+		step("a2", "a2")
+	})
+}
+
+func TestClusterIsEmptyAfterTheGracePeriodWithoutLease(t *testing.T) {
+	m, began := &membership{state: newState("a1")}, time.Now()
+	m.update(began)
+	m.state.Host().Register.LeaseUntil = 0
+	for _, step := range []struct{ seconds, groups int }{{60, 3}, {69, -1}, {70, 0}, {80, -1}} {
+		groups := -1
+		if c, _ := m.update(began.Add(time.Duration(step.seconds) * time.Second)); c != nil {
+			groups = len(c.Groups)
+		}
+		if groups != step.groups {
+			t.Errorf("after %d s: got %d groups, want %d (-1 means no change)", step.seconds, groups, step.groups)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/key"
+	"rollcall/control"
+	"rollcall/tests/must"
+)
+
+func TestDegradedMessageIsDeliveredOnlyIfValid(t *testing.T) {
+	k := key.Generate()
+	server, addr, _ := serve(t, k)
+	delivered := make(chan *degraded.Message, 8)
+	server.DeliverDegraded = func(m *degraded.Message) error {
+		delivered <- m
+		return nil
+	}
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
+	defer outsider.Close()
+	valid := (&degraded.Message{Kind: "report", From: "cn002"}).Encode()
+	for name, err := range map[string]error{
+		"another key": outsider.PostDegraded(t.Context(), addr, valid),
+		"not JSON":    sender.PostDegraded(t.Context(), addr, []byte("{")),
+		"too long":    sender.PostDegraded(t.Context(), addr, append(bytes.Repeat([]byte(" "), degraded.MessageMax), valid...)),
+	} {
+		if err == nil || len(delivered) > 0 {
+			t.Errorf("%s: got %v and %d deliveries, want an error and none", name, err, len(delivered))
+		}
+	}
+	must.Do(t, sender.PostDegraded(t.Context(), addr, valid))
+	if m := <-delivered; m.From != "cn002" {
+		t.Errorf("got %+v", m)
+	}
+}
+
+func TestTargetsQuery(t *testing.T) {
+	k := key.Generate()
+	server, addr, _ := serve(t, k)
+	want := TargetQuery{Group: 247, Name: "cn007", Key: 1<<32 - 1, Hops: 2}
+	server.Targets = func(_ context.Context, q TargetQuery) ([]control.Peer, error) {
+		switch {
+		case q == want:
+			return []control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, nil
+		case q.Name == "bad":
+			return []control.Peer{{Name: "cn007"}}, nil
+		}
+		return nil, errors.New("no route")
+	}
+	own := identity(t, k, "tofu", "cn002")
+	sender := NewSender(own, zerolog.Nop())
+	defer sender.Close()
+	peers, err := sender.QueryTargets(t.Context(), addr, want)
+	must.Do(t, err)
+	if diff := cmp.Diff([]control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, peers); diff != "" {
+		t.Error(diff)
+	}
+	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Name: "bad"}); err == nil {
+		t.Error("a peer without an address was accepted")
+	}
+	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{}); err == nil || IsNotFound(err) || !strings.Contains(err.Error(), "no route") {
+		t.Errorf("got %v, want the server's error", err)
+	}
+	if _, err := get[struct{}](t.Context(), sender, addr, "/rpc/v1/later", 1); !IsNotFound(err) {
+		t.Errorf("got %v for a path that the server lacks", err)
+	}
+	if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+TargetsPath+"?group=65536&key=1&hops=0", nil); err != nil || answer.StatusCode != http.StatusBadRequest {
+		t.Errorf("got %v, %v for a group that is out of range", answer, err)
+	}
+}
