@@ -171,6 +171,11 @@ test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs 
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
 
+.PHONY: test-degraded
+test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|IsNoFault|FindingOutlasts' -args -all-faults
+	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
+
 RELEASES := 79ca8ad a77cee4 06af87a 9159206a
 
 .PHONY: test-upgrade
@@ -180,7 +185,7 @@ test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to 
 		git archive $$release | tar -x -C $$source; \
 		go build -C $$source -buildvcs=false -o $(CURDIR)/bin/$$release/ ./cmd/rollcalld; \
 		rm -rf $$source; \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run TestMixedReleases -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
 	done
 
 .PHONY: test-fabrics

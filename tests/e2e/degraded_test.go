@@ -1,0 +1,355 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+var allFaults = flag.Bool("all-faults", false, "run the tests of degraded nodes that take minutes")
+
+func needAllFaults(t *testing.T) {
+	if !*allFaults {
+		t.Skip("takes minutes: make test-degraded")
+	}
+}
+
+// defaultInterval is the heartbeat interval of the default profile.
+const defaultInterval = 100 * time.Millisecond
+
+// These are the times within which a fault must be named.
+const (
+	nameSoon  = 30 * time.Second
+	nameLater = 60 * time.Second
+)
+
+// quietSpan is longer than the time in which total loss is named, so a wrong finding would appear within it.
+const quietSpan = 45 * time.Second
+
+// summarize describes findings by their scope, their nodes or groups, and their code, such as "node n03 loss".
+func summarize(findings ...publish.Finding) string {
+	var lines []string
+	for _, f := range findings {
+		lines = append(lines, strings.Join(slices.Concat([]string{string(f.Scope)}, f.Nodes, f.Groups, []string{string(f.Code)}), " "))
+	}
+	return strings.Join(lines, "; ")
+}
+
+// awaitFindings waits until the named nodes list exactly the given findings, and returns the time that this took.
+func (r *rig) awaitFindings(want string, names ...string) time.Duration {
+	r.Helper()
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(r.Context(), 2*waitTimeout)
+	defer cancel()
+	lists := func(_ string, s cluster.NodeState) bool {
+		return s.View != nil && s.View.Findings != nil && summarize(s.View.Findings...) == want
+	}
+	if err := r.watch.Until(ctx, fmt.Sprintf("the findings are %q", want), names, lists); err != nil {
+		for _, name := range names {
+			if v := r.watch.State(name).View; v != nil {
+				r.Logf("%s lists %q (known: %v)", name, summarize(v.Findings...), v.Findings != nil)
+			}
+		}
+		r.Fatal(err)
+	}
+	return time.Since(began)
+}
+
+// checkOnlyFindings checks that no node has reported a finding other than the given ones, even briefly.
+func (r *rig) checkOnlyFindings(allowed ...string) {
+	r.Helper()
+	for _, name := range r.Names() {
+		for _, e := range r.watch.State(name).Events {
+			if e.Kind == publish.EventDegraded && !slices.Contains(allowed, summarize(*e.Finding)) {
+				r.Fatalf("%s reported the wrong finding %q: %s", name, summarize(*e.Finding), e.Finding.Evidence)
+			}
+		}
+	}
+}
+
+// scratch returns the file that a node of startCheckedCluster checks every second.
+func scratch(n *cluster.Node) string { return filepath.Join(n.Dir, "scratch") }
+
+// startCheckedCluster starts two groups whose nodes each check a file of their own.
+func startCheckedCluster(t T) *rig {
+	r := build(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: defaultInterval, Extra: `check_interval = "1s"`})
+	t.Cleanup(r.cleanup)
+	for _, n := range r.Nodes() {
+		r.must(os.WriteFile(scratch(n), nil, 0o644))
+		r.rewrite(n, `^check_interval`, fmt.Sprintf("check_paths = [%q]\ncheck_interval", scratch(n)))
+	}
+	r.must(r.Start(r.Names()...))
+	r.first = r.agreed(r.Names()...)
+	return r
+}
+
+// TestDegradedLeader fails a site's check on the root. Every node must learn of it, and the root must give up both
+// leaderships and stay a member. The finding must clear when the check passes again.
+func TestDegradedLeader(t *testing.T) { retryOnStall(testDegradedLeader)(t) }
+
+func testDegradedLeader(t T) {
+	t.Parallel()
+	r := startCheckedCluster(t)
+	began, sick := dataplane.Now(), r.first.Leader
+	n, err := r.Node(sick)
+	r.must(err)
+	r.must(os.Remove(scratch(n)))
+	want := "node " + sick + " check_failed"
+	r.awaitFindings(want, r.Names()...)
+	r.eventually(n, "the degraded node leads nothing", func(d *publish.StatusDocument) bool { return d.Role != "leader" })
+	r.until("another node is the root", r.Names(), func(s cluster.NodeState) bool {
+		return s.View != nil && s.View.Leader != "" && s.View.Leader != sick && state(s.View, sick) == "alive"
+	})
+
+	r.must(os.WriteFile(scratch(n), nil, 0o644))
+	r.awaitFindings("", r.Names()...)
+	r.checkOnlyFindings(want)
+	r.checkNoRemovals(began)
+	for _, name := range r.Names() { // The checks run at normal priority, but no thread of the daemon may.
+		if warnings := strings.Join(r.status(name).Warnings, "\n"); strings.Contains(warnings, "scheduling policy") {
+			r.Errorf("%s warns: %s", name, warnings)
+		}
+	}
+}
+
+// TestFindingOutlastsRestarts restarts the daemons of a degraded node, of its leader and of the root. The finding must
+// not clear in between, because Slurm would then resume the node. It must clear after a repair during a restart.
+func TestFindingOutlastsRestarts(t *testing.T) {
+	needAllFaults(t)
+	t.Parallel()
+	r := startCheckedCluster(t)
+	sick := r.Nodes()[len(r.Nodes())-1]
+	r.must(os.Remove(scratch(sick)))
+	want := "node " + sick.Name + " check_failed"
+	r.awaitFindings(want, r.Names()...)
+	r.restart(false, sick.Name, r.status(sick.Name).Leader, r.first.Leader)
+	time.Sleep(quietSpan)
+	r.awaitFindings(want, r.Names()...)
+	for _, name := range r.Names() {
+		if slices.ContainsFunc(r.watch.State(name).Events, func(e publish.EventDocument) bool { return e.Kind == publish.EventCleared }) {
+			t.Errorf("%s reported that the finding had cleared", name)
+		}
+	}
+	r.must(r.Terminate(syscall.SIGTERM, sick.Name))
+	r.must(os.WriteFile(scratch(sick), nil, 0o644))
+	r.must(r.Start(sick.Name))
+	if cleared := r.awaitFindings("", r.Names()...); cleared > nameLater {
+		t.Errorf("the finding cleared after %v, want at most %v", cleared, nameLater)
+	}
+}
+
+// fault is a fault that removes no node and must be named.
+type fault struct {
+	options cluster.Options
+	within  time.Duration
+	// inject causes the fault and returns the summary of the expected finding.
+	inject func(r *rig) string
+}
+
+// onMember returns a fault of the link of a member that does not lead.
+func onMember(code publish.FindingCode, change func(*netlab.Link)) func(*rig) string {
+	return func(r *rig) string {
+		victim := r.members(1)[0]
+		r.must(r.Network().ChangeRail(max(r.Options().Rails, 1)-1, change, victim))
+		return fmt.Sprintf("node %s %s", victim, code)
+	}
+}
+
+func losing(thousandths uint32) func(*netlab.Link) {
+	return func(l *netlab.Link) { l.LossTo, l.LossFrom = thousandths, thousandths }
+}
+
+func dropLarge(l *netlab.Link) { l.MTU = 1400 }
+
+// otherGroups returns the numbers of the groups that do not contain the root.
+func (r *rig) otherGroups() (numbers []int) {
+	for i, g := range r.Groups() {
+		if !slices.Contains(g, r.first.Leader) {
+			numbers = append(numbers, i)
+		}
+	}
+	return numbers
+}
+
+var (
+	oneGroup   = cluster.Options{Nodes: 6}
+	fourGroups = cluster.Options{Groups: 4, PerGroup: 3}
+)
+
+var faults = map[string]fault{
+	"10% loss":       {oneGroup, nameSoon, onMember(publish.CodeLoss, losing(100))},
+	"5% loss":        {fourGroups, nameSoon, onMember(publish.CodeLoss, losing(50))},
+	"1% loss":        {oneGroup, nameLater, onMember(publish.CodeLoss, losing(10))},
+	"1% loss inward": {oneGroup, nameLater, onMember(publish.CodeLoss, func(l *netlab.Link) { l.LossTo = 10 })},
+	"second rail":    {cluster.Options{Nodes: 6, Rails: 2}, nameSoon, onMember(publish.CodeLoss, losing(50))},
+	"sockets":        {cluster.Options{Nodes: 6, Attach: "socket"}, nameSoon, onMember(publish.CodeLoss, losing(50))},
+	"raw Ethernet":   {cluster.Options{Nodes: 6, Transport: "ether"}, nameSoon, onMember(publish.CodeLoss, losing(50))},
+	"MTU hole":       {oneGroup, nameSoon, onMember(publish.CodeMTU, dropLarge)},
+	"MTU hole IPv6":  {cluster.Options{Nodes: 6, IPv6: true, Attach: "tc"}, nameSoon, onMember(publish.CodeMTU, dropLarge)},
+	"bond member":    {oneGroup, nameSoon, onMember(publish.CodeFlows, func(l *netlab.Link) { l.Paths = 2 })},
+	"class of jobs": {
+		cluster.Options{Nodes: 6, Extra: "probe_dscp = 26"}, nameSoon,
+		onMember(publish.CodeUnreachable, func(l *netlab.Link) { l.DeadClasses = 1 << 26 }),
+	},
+	"flapping": {oneGroup, nameSoon, func(r *rig) string {
+		victim := r.members(1)[0]
+		r.must(r.Flip(300*time.Millisecond, victim))
+		return "node " + victim + " flapping"
+	}},
+	"MTU hole at the root": {fourGroups, nameSoon, func(r *rig) string {
+		r.must(r.Network().Change(dropLarge, r.first.Leader))
+		return "node " + r.first.Leader + " mtu"
+	}},
+	"cut between nodes": {oneGroup, nameLater, func(r *rig) string {
+		pair := r.members(2)
+		r.must(r.Network().CutBetween(pair[:1], pair[1:]))
+		return fmt.Sprintf("path %s %s unreachable", pair[0], pair[1])
+	}},
+	"cut between groups": {fourGroups, nameLater, func(r *rig) string {
+		a, b := r.otherGroups()[0], r.otherGroups()[1]
+		r.must(r.Network().CutBetween(r.Groups()[a], r.Groups()[b]))
+		return fmt.Sprintf("group_path %s %s unreachable", r.groupLabel(a), r.groupLabel(b))
+	}},
+	"lossy uplink": {fourGroups, nameSoon, func(r *rig) string {
+		g := r.otherGroups()[0]
+		r.must(r.Network().ChangeUplink(g, losing(50)))
+		return fmt.Sprintf("uplink %s loss", r.groupLabel(g))
+	}},
+	"lossy fabric": {fourGroups, nameLater, func(r *rig) string {
+		r.must(r.SetLoss(25, 25, r.Names()...))
+		return "fabric loss"
+	}},
+}
+
+func (r *rig) groupLabel(number int) string { return publish.GroupLabel("", uint16(number)) }
+
+// healAll ends the faults of all links.
+func (r *rig) healAll() {
+	r.must(r.Heal(r.Names()...))
+	for g := range r.Groups() {
+		if len(r.Groups()) > 1 {
+			r.must(r.Network().ChangeUplink(g, func(l *netlab.Link) { *l = netlab.Link{} }))
+		}
+	}
+}
+
+// TestFaultsAreNamed checks that every node names each fault in time and blames nothing else, that no node is removed,
+// and that the finding clears.
+func TestFaultsAreNamed(t *testing.T) {
+	needAllFaults(t)
+	for name, f := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f.options.Interval = defaultInterval
+			r := startCluster(t, f.options)
+			r.awaitFindings("", r.Names()...)
+			began, want := dataplane.Now(), f.inject(r)
+			named := r.awaitFindings(want, r.Names()...)
+			if named > f.within {
+				t.Errorf("%q was named after %v, want at most %v", want, named, f.within)
+			}
+			r.healAll()
+			cleared := r.awaitFindings("", r.Names()...)
+			t.Logf("%q was named after %.0f s, and cleared after %.0f s", want, named.Seconds(), cleared.Seconds())
+			r.checkOnlyFindings(want)
+			r.checkNoRemovals(began)
+		})
+	}
+}
+
+// TestNodesThatFailTogetherAreNamed cuts two nodes off repeatedly. Quarantine excuses their shared failures, so they keep
+// returning, but both must be degraded.
+func TestNodesThatFailTogetherAreNamed(t *testing.T) {
+	needAllFaults(t)
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Nodes: 8, Interval: defaultInterval})
+	pair := r.members(2)
+	for range 3 {
+		r.must(r.Cut(netlab.ClosedIn, pair...))
+		r.agreed(r.without(pair...)...)
+		time.Sleep(view.DefaultGracePeriod + 2*time.Second) // Shorter outages end no job, and are not counted.
+		r.must(r.Heal(pair...))
+		r.agreed(r.Names()...)
+	}
+	want := []string{"node " + pair[0] + " unsteady", "node " + pair[1] + " unsteady"}
+	r.awaitFindings(strings.Join(want, "; "), r.Names()...)
+	r.checkOnlyFindings(want...)
+}
+
+// TestMaintenanceIsNoFault changes the cluster's key, restarts all daemons, and lets nodes crash and leave.
+func TestMaintenanceIsNoFault(t *testing.T) {
+	needAllFaults(t)
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: defaultInterval})
+	r.awaitFindings("", r.Names()...)
+	time.Sleep(quietSpan / 3)
+	r.run(0, r.first.Leader, "key", "rotate", r.KeyFile())
+	for _, name := range r.Groups()[0] { // One group switches to a key that the other groups lack.
+		r.run(0, name, "key", "reload")
+	}
+	time.Sleep(quietSpan)
+	r.restart(false, r.Names()...)
+	gone := []string{r.Groups()[1][2], r.Groups()[2][2]}
+	r.must(r.Kill(gone[0]))
+	r.must(r.Leave(r.waitContext(), gone[1]))
+	time.Sleep(quietSpan)
+	r.awaitFindings("", r.without(gone...)...)
+	r.checkOnlyFindings()
+}
+
+// TestReleasedDaemonsAreNotDegraded checks that daemons which answer no pings cause no finding, whether they ran a
+// release from the start or were downgraded. A real fault must still be named between them.
+func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
+	if *releasedDaemon == "" {
+		t.Skip("needs the daemon of a release: make test-upgrade")
+	}
+	r := build(t, cluster.Options{Groups: 3, PerGroup: 5, Interval: defaultInterval})
+	t.Cleanup(r.cleanup)
+	var released, downgraded []string
+	for _, g := range r.Groups() {
+		released, downgraded = append(released, g[4]), append(downgraded, g[3])
+	}
+	useRelease := func(names []string) {
+		for _, name := range names {
+			n, err := r.Node(name)
+			r.must(err)
+			n.SetBinary(*releasedDaemon)
+		}
+	}
+	useRelease(released)
+	r.must(r.Start(r.Names()...))
+	r.first = r.agreed(r.Names()...)
+	began := dataplane.Now()
+	time.Sleep(quietSpan)
+	useRelease(downgraded)
+	r.restart(false, downgraded...)
+	time.Sleep(quietSpan)
+	current := r.without(slices.Concat(released, downgraded)...)
+	r.awaitFindings("", current...)
+	r.checkOnlyFindings()
+	for _, name := range released {
+		if bad := r.frameCounts()[name][control.ReasonBadTag.String()]; bad != 0 {
+			t.Errorf("%s counted %d frames with a bad signature, which raises an alert", name, bad)
+		}
+	}
+
+	victim := r.Groups()[2][2]
+	r.must(r.Network().Change(dropLarge, victim))
+	r.awaitFindings("node "+victim+" mtu", current...)
+	r.checkOnlyFindings("node " + victim + " mtu")
+	r.checkNoRemovals(began)
+}
