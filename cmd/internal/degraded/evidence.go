@@ -164,7 +164,9 @@ func (e *evidence) groupSwitch(g *groupEvidence) []candidate {
 		return slices.ContainsFunc(e.groups, func(o *groupEvidence) bool { return o != g && e.isTroubled(o) })
 	}
 	if len(inside) > 0 && e.stands(f) || len(g.most) > 0 && (e.isAccused(g) || !othersTroubled()) {
-		return []candidate{newCandidate(f, inside)}
+		c := newCandidate(f, inside)
+		c.tentative = len(e.roster.Groups) > 1 && !e.isAccused(g)
+		return []candidate{c}
 	}
 	return nil
 }
@@ -184,7 +186,7 @@ func (e *evidence) groupPaths(g *groupEvidence) (found []candidate) {
 		for _, b := range e.byGroup[a.from].accusers {
 			if b.from == g.number && g.number < a.from {
 				c := newCandidate(Finding{Scope: ScopeGroups, Groups: []uint16{g.number, a.from}}, []claim{a.claim, b.claim})
-				c.ends = [2]view.Identity{{Group: g.number}, {Group: a.from}}
+				c.ends, c.tentative = [2]view.Identity{{Group: g.number}, {Group: a.from}}, true
 				found = append(found, c)
 			}
 		}
@@ -217,7 +219,7 @@ func (e *evidence) paths(n *nodeEvidence) (found []candidate) {
 		}
 		if i := slices.IndexFunc(other.accusers, func(b accusation) bool { return b.Node == n.node.Name }); i >= 0 {
 			c := newCandidate(Finding{Scope: ScopePair, Nodes: []string{n.node.Name, a.Node}}, []claim{a.claim, other.accusers[i].claim})
-			c.ends = [2]view.Identity{n.node, other.node}
+			c.ends, c.tentative = [2]view.Identity{n.node, other.node}, true
 			found = append(found, c)
 		}
 	}

@@ -8,15 +8,22 @@ import (
 	"rollcall/view"
 )
 
-// pathDelay is how long a finding about a path waits. A dead bond member can look like a few cut paths until enough
-// peers have tested the node.
-const pathDelay = 6 * time.Second
+// tentativeDelay is how long a finding waits if claims that are still under way could explain it differently. A dead
+// bond member first looks like a few cut paths, and a fault of the fabric like that of one switch.
+const tentativeDelay = 6 * time.Second
 
 // candidate is a finding that the claims support.
 type candidate struct {
 	Finding
 	ends      [2]view.Identity // ends are the ends of an affected path, as far as the scope determines them.
-	notBefore time.Time
+	tentative bool             // tentative is true if the candidate must last for tentativeDelay.
+	appeared  time.Time        // appeared is the time since which the claims have supported the candidate.
+	notBefore time.Time        // notBefore is the time at which the claims of a wider finding have expired.
+}
+
+// isDelayed reports whether c has yet to last for tentativeDelay.
+func (c *candidate) isDelayed(now time.Time) bool {
+	return c.tentative && now.Sub(c.appeared) < tentativeDelay
 }
 
 // judge decides on findings. It keeps only the times before which the candidates may not be named.
@@ -34,7 +41,10 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	var v Verdict
 	for i := range candidates {
 		c := &candidates[i]
-		c.notBefore, c.Since = j.notBefore(now, c), now.UTC()
+		c.appeared, c.Since = now, now.UTC()
+		if old := j.previous(c); old != nil {
+			c.appeared, c.notBefore = old.appeared, old.notBefore
+		}
 		if slices.ContainsFunc(v.Findings, c.isExplainedBy) {
 			// When the wider fault ends, its claims expire one by one. The last of them must not be named as a new fault.
 			c.notBefore = now.Add(claimLife + 2*screenInterval)
@@ -42,7 +52,7 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 		}
 		if f := standing.find(c.Finding); f != nil {
 			c.Since = f.Since
-		} else if now.Before(c.notBefore) {
+		} else if c.isDelayed(now) || now.Before(c.notBefore) {
 			continue
 		}
 		if len(v.Findings) < FindingsMax {
@@ -58,19 +68,17 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	return v
 }
 
-func (j *judge) notBefore(now time.Time, c *candidate) time.Time {
+// previous returns the candidate of the previous decision that is about the same fault as c, or nil.
+func (j *judge) previous(c *candidate) *candidate {
 	if i, ok := slices.BinarySearchFunc(j.candidates, c, func(a candidate, b *candidate) int { return Compare(a.Finding, b.Finding) }); ok {
-		return j.candidates[i].notBefore
+		return &j.candidates[i]
 	}
-	if c.isPath() {
-		return now.Add(pathDelay)
-	}
-	return now
+	return nil
 }
 
-// isWaiting reports whether the passing of time alone may add a finding.
+// isWaiting reports whether a tentative candidate may soon become a finding.
 func (j *judge) isWaiting(now time.Time) bool {
-	return slices.ContainsFunc(j.candidates, func(c candidate) bool { return c.notBefore.After(now) && c.notBefore.Sub(now) <= pathDelay })
+	return slices.ContainsFunc(j.candidates, func(c candidate) bool { return c.isDelayed(now) })
 }
 
 // isExplainedBy reports whether f, which is wider than c, accounts for the same loss or the same failed check.

@@ -73,7 +73,7 @@ func TestJudgeNeedsASecondOpinion(t *testing.T) {
 	} {
 		decide, list := judgeOf(), strings.Split(claims, ", ")
 		decide(0, list...)
-		if got := decide(pathDelay, list...); got != want {
+		if got := decide(tentativeDelay, list...); got != want {
 			t.Errorf("D2: the claims %q blame %q, want %q", claims, got, want)
 		}
 	}
@@ -95,5 +95,15 @@ func TestRemainsOfAFaultAreNotNamed(t *testing.T) {
 		if got := decide(step.at, step.claims...); got != step.want {
 			t.Errorf("D2: after %s the verdict blames %q, want %q", step.at, got, step.want)
 		}
+	}
+}
+
+func TestFirstGroupToReportAFaultOfTheFabricIsNotBlamed(t *testing.T) {
+	decide, first := judgeOf(), []string{"b0 all", "b1 all", "b2 all"}
+	if got := decide(0, first...); got != "" {
+		t.Errorf("D2: the first summary blames %q", got)
+	}
+	if got := decide(2*time.Second, append(first, "c0 all", "c1 all", "c2 all")...); got != "fabric" {
+		t.Errorf("D2: two summaries blame %q, want the fabric", got)
 	}
 }

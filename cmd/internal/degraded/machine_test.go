@@ -9,13 +9,13 @@ import (
 	"rollcall/view"
 )
 
-func TestVerdictOfFormerRootOrOutOfOrderIsIgnored(t *testing.T) {
+func TestOutdatedVerdictIsIgnored(t *testing.T) {
 	m := testMachine("n5")
 	for _, c := range []struct {
 		from      string
 		seq       int64
 		installed bool
-	}{{"n0", 5, true}, {"n0", 4, false}, {"n4", 9, false}, {"n0", 6, true}} {
+	}{{"n4", 7, true}, {"n4", 8, true}, {"n0", 5, true}, {"n0", 4, false}, {"n4", 9, false}, {"n0", 6, true}} {
 		msg := &Message{Kind: kindVerdict, From: c.from, Seq: c.seq, Verdict: Verdict{Omitted: int(c.seq)}}
 		if out := m.Step(Input{Now: testStart, Message: msg}); out.Changed != c.installed {
 			t.Errorf("D4: verdict %d of %s: installed is %t, want %t", c.seq, c.from, out.Changed, c.installed)

@@ -206,9 +206,10 @@ func (m *Machine) receive(msg *Message) {
 	}
 }
 
-// receiveVerdict installs a verdict if it is the current root's latest, or if this node knows none.
+// receiveVerdict installs a verdict unless this node knows a later one. A former root's verdict counts until the
+// current root has sent one, because a root that names itself hands over while its verdict is under way.
 func (m *Machine) receiveVerdict(msg *Message) bool {
-	if last := m.heard; last.Message != nil && (msg.From != m.roster.Root || msg.From == last.From && msg.Seq <= last.Seq) {
+	if last := m.heard; last.Message != nil && (msg.From == last.From && msg.Seq <= last.Seq || msg.From != last.From && msg.From != m.roster.Root) {
 		return false
 	}
 	m.out.Changed = m.out.Changed || !m.Known() || !isIdentical(&m.verdict, &msg.Verdict)

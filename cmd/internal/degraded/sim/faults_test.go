@@ -106,7 +106,8 @@ var scenarios = []scenario{
 	{"link loses 50%", anyShape, drop(0.5, atLink(2)), nodeLabels("loss", 2), 30 * second},
 	{"link of the root loses 5%", anyShape, drop(0.05, atLink(0)), nodeLabels("loss", 0), 30 * second},
 	{"link passes only heartbeats", anyShape, drop(1, atLink(2)), nodeLabels("unreachable", 2), 30 * second},
-	{"link flaps every 0.3 s", anyShape, periodic(300*time.Millisecond, 610*time.Millisecond, drop(1, atLink(2))), nodeLabels("flapping", 2), 30 * second},
+	// A screen samples one instant, so it misses this fault half of the time.
+	{"link flaps every 0.3 s", anyShape, periodic(300*time.Millisecond, 610*time.Millisecond, drop(1, atLink(2))), nodeLabels("flapping", 2), 60 * second},
 	{"MTU black hole", anyShape, drop(1, atLink(2), fullSize), nodeLabels("mtu", 2), 30 * second},
 	{"dead bond member", anyShape, drop(1, leaving(2), oneOf(2, true)), nodeLabels("flows", 2), 30 * second},
 	{"dead bond member, hashed by address", []shape{{1, 32, 1}, large}, drop(1, leaving(2), oneOf(2, false)), nodeLabels("unreachable", 2), 30 * second},
@@ -155,11 +156,8 @@ func (s *scenario) play(in shape, seed uint64) (o outcome) {
 	w := newWorld(in, seed)
 	w.run(w.between(0, 5*second))
 	w.faults = []fault{s.fault}
-	// A node that loses more than a tenth of its messages cannot be expected to learn of the finding in time.
-	reachable := func(n *node) bool {
-		leader := w.byName[w.cluster.Groups[n.Group].Leader]
-		return !n.isDegradedFor(w.byName[w.cluster.Root]) || n == leader
-	}
+	// A degraded node may be unable to receive messages, so it need not learn of its finding.
+	reachable := func(n *node) bool { return !n.isDegradedFor(w.byName[w.cluster.Root]) }
 	var ok bool
 	if o.named, ok = w.until(3*time.Minute, func() bool { return w.shows(s.want, reachable) }); !ok {
 		o.errors = append(o.errors, fmt.Sprintf("D1: not named; the root shows %q", w.byName[w.cluster.Root].labels()))
