@@ -30,8 +30,9 @@ var allowedCalls = []uint32{
 var allowedWith = []struct{ call, argument, value uint32 }{
 	{unix.SYS_BPF, 0, unix.BPF_PROG_TEST_RUN}, {unix.SYS_BPF, 0, unix.BPF_MAP_LOOKUP_ELEM}, {unix.SYS_BPF, 0, unix.BPF_MAP_UPDATE_ELEM},
 	{unix.SYS_SOCKET, 0, unix.AF_INET}, {unix.SYS_SOCKET, 0, unix.AF_INET6},
-	{unix.SYS_WRITE, 2, 8}, // The runtime wakes its poller through an eventfd.
-	{unix.SYS_WRITE, 0, 2}, // The runtime prints the stack trace.
+	{unix.SYS_SENDMSG, 2, unix.MSG_DONTWAIT}, // The socket data plane answers a ping in its traffic class.
+	{unix.SYS_WRITE, 2, 8},                   // The runtime wakes its poller through an eventfd.
+	{unix.SYS_WRITE, 0, 2},                   // The runtime prints the stack trace.
 }
 
 func init() {
