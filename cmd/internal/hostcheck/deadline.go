@@ -11,8 +11,9 @@ import (
 const (
 	// steps is the number of samples that a time limit is divided into.
 	steps = 10
-	// slowStart is the factor by which the time limit grows until systemd has started the worker.
-	slowStart = 6
+	// startTimeout is the separate time limit for systemd to start a worker. It is long, because the daemon cannot see
+	// whether a worker that it does not know yet waits for a CPU.
+	startTimeout = 5 * time.Minute
 	// clockTick is the unit of the CPU times in /proc.
 	clockTick = 10 * time.Millisecond
 	// threadsMax is the number of threads of one check that a sample reads.
@@ -24,6 +25,7 @@ const (
 // the whole host does not count either.
 type deadline struct {
 	step, left time.Duration
+	starting   time.Duration // starting is how long the worker has been unknown.
 	cpu        time.Duration // cpu is the CPU time at the previous sample.
 	sampled    bool
 }
@@ -35,8 +37,8 @@ func newDeadline(timeout time.Duration) *deadline {
 // expiresAfterStep accounts for one step of the worker with the given process ID, and reports whether the time is up.
 func (d *deadline) expiresAfterStep(pid int) bool {
 	if pid == 0 {
-		d.left -= d.step / slowStart
-		return d.left <= 0
+		d.starting += d.step
+		return d.starting >= startTimeout
 	}
 	var u usage
 	u.add(strconv.Itoa(pid))

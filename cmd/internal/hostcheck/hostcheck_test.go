@@ -298,6 +298,13 @@ func TestDeadlineCountsOnlyBlockedTimeAndCPUTime(t *testing.T) {
 		}
 		return false
 	}
+	d, waited := newDeadline(timeout), time.Duration(0)
+	for !d.expiresAfterStep(0) {
+		waited += d.step
+	}
+	if waited < startTimeout-timeout {
+		t.Errorf("the deadline expired after %v while systemd started the worker", waited)
+	}
 	spinning := start("sh -c '" + spin + "'; exit")
 	if !expires(spinning, 100*steps) {
 		t.Error("the deadline of a spinning check did not expire")
