@@ -48,7 +48,7 @@ func TestHostCheck(t *testing.T) {
 	const awaitCheck = "rm -f /var/checked; until [ -e /var/checked ]; do sleep 0.5; done"
 	h.shell(awaitCheck)
 
-	h.shell(`nice -n -20 sh -c 'for i in $(seq 30); do { sleep 5; while :; do :; done; } & all="$all $!"; done; sleep 45; kill $all'`)
+	h.shell(`nice -n -20 sh -c 'sleep 45 & timer=$!; for i in $(seq 30); do while [ -e /proc/$timer ]; do :; done & done; wait'`)
 	h.shell("echo -1 >/proc/sys/kernel/sched_rt_runtime_us; cpuhog 60 40s; " + awaitCheck)
 	if events := h.shell("rollcall -o json events"); strings.Contains(events, `"`+publish.EventDegraded+`"`) {
 		t.Errorf("busy CPUs caused a finding:\n%s", events)
