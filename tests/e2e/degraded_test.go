@@ -271,8 +271,8 @@ func TestFaultsAreNamed(t *testing.T) {
 	}
 }
 
-// TestNodesThatFailTogetherAreNamed cuts two nodes off repeatedly. Quarantine excuses their shared failures, so they keep
-// returning, but both must be degraded.
+// TestNodesThatFailTogetherAreNamed cuts two nodes off repeatedly. Quarantine excuses their shared failures, so they
+// keep returning, but both must be degraded.
 func TestNodesThatFailTogetherAreNamed(t *testing.T) {
 	needAllFaults(t)
 	t.Parallel()
