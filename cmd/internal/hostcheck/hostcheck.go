@@ -171,7 +171,8 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// run runs a check and records the result. An error counts only if a second attempt fails too.
+// run runs a check and records the result. An error counts only if a second attempt fails too. A check that passes
+// late is repeated as well, so that its failure ends with the stall instead of an interval later.
 func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Duration) (r reply, passed bool) {
 	hung := false
 	onHang := func() {
@@ -179,7 +180,8 @@ func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Du
 		c.fail(Failure{Kind: q.Kind, Name: q.Name, Hung: true, Detail: "did not finish within " + timeout.String()})
 	}
 	r, err := w.run(ctx, q, timeout, onHang)
-	if err != nil && !hung && sleep(ctx, timeout/10) {
+	if (err != nil && !hung || err == nil && hung) && sleep(ctx, timeout/10) {
+		hung = false
 		r, err = w.run(ctx, q, timeout, onHang)
 	}
 	switch {

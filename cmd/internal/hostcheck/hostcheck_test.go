@@ -197,6 +197,20 @@ func TestHungPathDelaysNeitherOtherChecksNorStop(t *testing.T) {
 	s.stop()
 }
 
+// The finding must not outlast a stall of a file server by a whole interval, because Slurm would drain the node.
+func TestLatePassIsRepeatedImmediately(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Paths, s.Timeout, s.Interval = []string{s.path("fifo")}, time.Second, 100*time.Hour
+	must.Do(t, unix.Mkfifo(s.Paths[0], 0o600))
+	s.start()
+	s.expect(Failure{Path, s.Paths[0], true, "did not finish within 1s"})
+	must.Do(t, os.Link(s.Paths[0], s.path("stalled")))
+	must.Do(t, os.Rename(s.program("file", ""), s.Paths[0]))
+	must.Do(t, os.WriteFile(s.path("stalled"), nil, 0o600)) // This releases the blocked open.
+	s.expect()
+}
+
 // A stopped worker stands for one that hangs in the kernel, because neither exits when the daemon disconnects.
 func TestNewDaemonWaitsForHungWorker(t *testing.T) {
 	t.Parallel()
