@@ -14,6 +14,11 @@ import (
 // findingsInterval is the time between two requests for the cluster's findings. It also limits each request.
 const findingsInterval = 5 * time.Second
 
+// hostFindingDelay is how long a finding about a host check must last before the job avoids its node. With the default
+// settings, every node runs each check again within that time. A fault of a shared file server has then either ended or
+// become a finding about most nodes, and a restart would help in neither case.
+const hostFindingDelay = 90 * time.Second
+
 // concern is a finding that names some of the job's nodes, their groups or the whole network. A finding that blames
 // several nodes becomes one concern for each, so that a change of its list is not reported for the other nodes.
 type concern struct {
@@ -104,7 +109,7 @@ func (w *findingsWatch) update(answer *jobFindings) {
 	}
 	w.last = *answer
 	for _, c := range answer.concerns {
-		if c.Scope == publish.ScopeNode {
+		if c.Scope == publish.ScopeNode && (c.Check == "" || time.Since(c.Since) >= hostFindingDelay) {
 			w.degraded = append(w.degraded, c.sides[0][0])
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/publish"
@@ -42,6 +43,17 @@ func TestFindingIsReportedOnceAndWhenItClears(t *testing.T) {
 	} {
 		if got := show(&w, step.findings...); got != step.want || !slices.Equal(w.degraded, step.degraded) {
 			t.Errorf("step %d: got %q and the degraded nodes %v, want %q and %v", i, got, w.degraded, step.want, step.degraded)
+		}
+	}
+}
+
+// The nodes notice a stalled file server one after the other, so its first victim looks like a single sick node.
+func TestYoungHostFindingIsReportedButNotAvoided(t *testing.T) {
+	for age, want := range map[time.Duration][]int{time.Minute: nil, 2 * time.Minute: {1}} {
+		var w findingsWatch
+		f := publish.Finding{Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"b"}, Check: "/lustre", Since: time.Now().Add(-age)}
+		if got := show(&w, f); got != "degraded: b: host check /lustre hangs" || !slices.Equal(w.degraded, want) {
+			t.Errorf("after %v: got %q and the degraded nodes %v, want %v", age, got, w.degraded, want)
 		}
 	}
 }
