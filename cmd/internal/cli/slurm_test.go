@@ -257,3 +257,19 @@ func TestSlurmDrainsDegradedNodes(t *testing.T) {
 		t.Errorf("calls: %s", calls)
 	}
 }
+
+// The findings of a node expire if its daemon stops, and other groups still show that node as alive.
+func TestSlurmKeepsDrainWhileDaemonIsSilent(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	const drained = "IDLE+DRAIN\n   Reason=rollcall: host check disk hangs, degraded since 2026-12-21T07:20:12"
+	s.write(t, "node", node("cn003", s.answers, drained)+node("cn004", s.answers, drained))
+	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\nresume_delay = \"0s\"\n", s.dir))
+	f.set(func(d *publish.Document) {
+		d.Members[3].State, d.Members[3].Incarnation = view.Alive, "1" // The daemon of cn004 does not answer.
+		d.SetFindings([]publish.Finding{})
+	})
+	s.syncUntil(t, f.socket, "State=RESUME")
+	if calls := s.calls(t); !strings.Contains(calls, "[NodeName=cn003]") || strings.Contains(calls, "4") {
+		t.Errorf("calls: %s", calls)
+	}
+}

@@ -82,7 +82,8 @@ type facts struct {
 	recent    ledger
 }
 
-// gather probes the slurmds of the given nodes, and fetches the reasons for those that were removed.
+// gather probes the slurmds of the given nodes, fetches the reasons for those that were removed, and queries the
+// daemons of those whose drains are due to end.
 func (f *facts) gather(ctx context.Context, client *publish.Client, unprobed []*JudgedNode) {
 	var gone []string
 	for _, j := range unprobed {
@@ -100,6 +101,7 @@ func (f *facts) gather(ctx context.Context, client *publish.Client, unprobed []*
 			h.noteAnswer(a.answers, time.Now())
 		}
 	}
+	f.verifyDaemons(ctx, client, unprobed)
 	found.Wait()
 }
 

@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,33 @@ func isHealthy(m *publish.Member, d *publish.Document) bool {
 	return !slices.ContainsFunc(d.Findings, func(f publish.Finding) bool {
 		return f.Scope == publish.ScopeFabric || f.Scope == publish.ScopeGroup && slices.Contains(f.GroupIDs, m.Group)
 	})
+}
+
+// verifyTimeout limits the query of all daemons, which itself gives up on a silent daemon after less than 5 s.
+const verifyTimeout = 6 * time.Second
+
+// verifyDaemons postpones the end of a drain unless the node's daemon answers. The findings of a stopped daemon expire,
+// and the view shows only to the node's own group that it is stale. A daemon that is back needs time to check its host,
+// so the delay then starts once more.
+func (f *facts) verifyDaemons(ctx context.Context, client *publish.Client, probed []*JudgedNode) {
+	due := slices.DeleteFunc(slices.Clone(probed), func(j *JudgedNode) bool { return !j.isResumeDue || !f.answers[j.Name].answers })
+	if len(due) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	var views []publish.Verdict
+	if d, err := client.Verify(ctx); err == nil {
+		views = d.Views
+	}
+	for _, j := range due {
+		h := f.histories[j.Member]
+		isSilent := !slices.ContainsFunc(views, func(v publish.Verdict) bool { return slices.Contains(v.Nodes, j.Member) })
+		if isSilent || h.isDaemonSilent {
+			h.healthySince = time.Now()
+		}
+		h.isDaemonSilent = isSilent
+	}
 }
 
 // planDrain decides whether it is time to drain the node, or to end a drain. Otherwise it sets when that time comes.

@@ -21,6 +21,8 @@ type history struct {
 	reboot uint64
 	// healthySince is the time since which the node has certainly had no finding, or zero.
 	healthySince time.Time
+	// isDaemonSilent is true if the node's daemon did not answer when its drain was last due to end.
+	isDaemonSilent bool
 }
 
 // histories holds the history of each node, by its name in Rollcall. It starts empty when the service starts, which can

@@ -132,7 +132,7 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		return InOutage
 	case isUp(j.MemberState) && j.reboot != 0 && j.crashAffectsJobs():
 		ifAnswers = Fine // Its slurmd reports the reboot to Slurm.
-	case j.isResumeDue:
+	case j.isResumeDue && !(known.answers[j.Name].answers && known.histories[j.Member].isDaemonSilent):
 		ifAnswers, ifSilent = Resume, AwaitingSlurmd
 	case !j.MemberState.Removed() || j.drainedByRollcall() && !j.crashAffectsJobs():
 		return j.judgeDrain()
