@@ -207,7 +207,9 @@ func TestLatePassIsRepeatedImmediately(t *testing.T) {
 	s.expect(Failure{Path, s.Paths[0], true, "did not finish within 1s"})
 	must.Do(t, os.Link(s.Paths[0], s.path("stalled")))
 	must.Do(t, os.Rename(s.program("file", ""), s.Paths[0]))
-	must.Do(t, os.WriteFile(s.path("stalled"), nil, 0o600)) // This releases the blocked open.
+	writer, err := os.OpenFile(s.path("stalled"), os.O_RDWR, 0) // This releases the blocked open.
+	must.Do(t, err)
+	must.Do(t, writer.Close())
 	s.expect()
 }
 
