@@ -81,6 +81,10 @@ run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a cr
 run-mpi: bpffs mpi-tools build ## demo: restart an MPI job after a crash, and show it hanging without Rollcall (root; installs MPICH)
 	bin/rollcall-lab mpi
 
+.PHONY: run-degraded
+run-degraded: bpffs mpi-tools build ## demo: name a lossy link while an MPI job runs (root; installs MPICH)
+	bin/rollcall-lab degraded
+
 .PHONY: run-infiniband
 run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
@@ -97,6 +101,10 @@ bench-priority: vm-tools ## measure view changes under busy jobs with three poli
 .PHONY: bench-256
 bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
 	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
+
+.PHONY: bench-rapid
+bench-rapid: bpffs build ## run the three failure experiments of Rapid's paper on 100 daemons, in seven minutes (root)
+	bin/rollcall-lab rapid $(RAPIDFLAGS)
 
 .PHONY: torture
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
@@ -155,9 +163,18 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; in
 test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
 
+.PHONY: test-host-check
+test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
+
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
+
+.PHONY: test-degraded
+test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|IsNoFault|FindingOutlasts' -args -all-faults
+	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
 
 RELEASES := 79ca8ad a77cee4 06af87a 9159206a
 
@@ -168,7 +185,7 @@ test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to 
 		git archive $$release | tar -x -C $$source; \
 		go build -C $$source -buildvcs=false -o $(CURDIR)/bin/$$release/ ./cmd/rollcalld; \
 		rm -rf $$source; \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run TestMixedReleases -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
 	done
 
 .PHONY: test-fabrics
@@ -227,6 +244,10 @@ lint: vet ## check format, go.mod, vet and staticcheck
 .PHONY: soak
 soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
 	go run ./tests/soak -during $(SECONDS)s
+
+.PHONY: sim-degraded
+sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
+	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
 
 .PHONY: model
 model: model-tools ## check the model of elections, anchors and restarts exhaustively (installs Spin)

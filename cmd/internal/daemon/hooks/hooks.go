@@ -1,4 +1,4 @@
-// Package hooks runs the site's hook programs when the node's view changes.
+// Package hooks runs the site's hook programs when the node's view or the cluster's findings change.
 //
 // The protocol never waits for a hook. Changes are queued and delivered in order. If the hooks fall too far behind, the
 // newest changes are merged into one, which states how many it covers.
@@ -9,19 +9,14 @@ package hooks
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/trusted"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -33,19 +28,24 @@ const waitingMax = 64
 
 // These are the values of Change.Event.
 const (
-	eventView    = "view"    // The node installed a view.
-	eventValid   = "valid"   // The node's view became valid.
-	eventInvalid = "invalid" // The view became invalid, because the node is partitioned or was removed.
+	eventView     = "view"     // The node installed a view.
+	eventValid    = "valid"    // The node's view became valid.
+	eventInvalid  = "invalid"  // The view became invalid, because the node is partitioned or was removed.
+	eventFindings = "findings" // A finding appeared or cleared.
 )
 
 // Change is the JSON document that a hook receives on its standard input.
 type Change struct {
-	Event string `json:"event"` // "view", "valid" or "invalid"
+	Event string `json:"event"` // "view", "valid", "invalid" or "findings"
 	publish.DiffDocument
 	Node    string `json:"node"` // the node on which the hook runs
 	Leader  string `json:"leader"`
 	Valid   bool   `json:"valid"`
 	Changes int    `json:"changes"` // the number of merged changes; 1 unless the hooks are too slow
+
+	Findings []publish.Finding `json:"findings,omitempty"` // all findings after the change
+	Appeared []publish.Finding `json:"appeared,omitempty"`
+	Cleared  []publish.Finding `json:"cleared,omitempty"`
 }
 
 // Options configures Hooks.
@@ -72,10 +72,11 @@ type Hooks struct {
 	runner  runner
 }
 
-// viewState is the node's view and its validity at one point in time.
+// viewState is the node's view, its validity and the findings at one point in time.
 type viewState struct {
-	view  *view.ClusterView // nil before the first view
-	valid bool
+	view     *view.ClusterView // nil before the first view
+	valid    bool
+	findings []publish.Finding
 }
 
 // change is a transition between two states.
@@ -102,6 +103,11 @@ func (h *Hooks) View(v *view.ClusterView) {
 // Valid queues a change of the view's validity.
 func (h *Hooks) Valid(valid bool) {
 	h.enqueue(func(m *viewState) { m.valid = valid })
+}
+
+// Findings queues a change of the findings. The list must be sorted, as in snapshot.Findings.
+func (h *Hooks) Findings(findings []publish.Finding) {
+	h.enqueue(func(m *viewState) { m.findings = findings })
 }
 
 func (h *Hooks) enqueue(update func(*viewState)) {
@@ -180,11 +186,16 @@ func (h *Hooks) runAll(ctx context.Context, c *change) {
 
 func (h *Hooks) describe(c *change) *Change {
 	d := &Change{Event: eventView, Node: h.Node, Valid: c.to.valid, Changes: c.changes}
-	if c.from.view == c.to.view {
+	found := snapshot.CompareFindings(c.from.findings, c.to.findings)
+	d.Findings, d.Appeared, d.Cleared = c.to.findings, found.Appeared, found.Cleared
+	switch {
+	case c.from.view != c.to.view:
+	case c.from.valid == c.to.valid && len(d.Appeared)+len(d.Cleared) > 0:
+		d.Event = eventFindings
+	case d.Valid:
+		d.Event = eventValid
+	default:
 		d.Event = eventInvalid
-		if d.Valid {
-			d.Event = eventValid
-		}
 	}
 	from, to := view.Differing(c.from.view, c.to.view)
 	d.Leader = to.Leader
@@ -223,7 +234,10 @@ func (j *job) environment(members []string) []string {
 	for _, of := range []struct {
 		variable string
 		nodes    []string
-	}{{"ROLLCALL_NODES=", members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted}} {
+	}{
+		{"ROLLCALL_NODES=", members}, {"ROLLCALL_JOINED=", d.Joined}, {"ROLLCALL_REMOVED=", d.Removed}, {"ROLLCALL_RESTARTED=", d.Restarted},
+		{"ROLLCALL_DEGRADED=", publish.DegradedNodes(d.Findings)},
+	} {
 		if one := of.variable + hostlist.Fold(of.nodes); len(one) <= variableMax {
 			list = append(list, one)
 		}
@@ -231,49 +245,7 @@ func (j *job) environment(members []string) []string {
 	return list
 }
 
-// programsAt returns the program at path, or the programs in that directory sorted by name. It skips programs that
-// users other than the daemon's could modify or replace, and reports them in the error.
-func programsAt(path string) (programs []string, err error) {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && path == config.DefaultHooks:
-		return nil, nil
-	case err != nil:
-		return nil, fmt.Errorf("find hooks: %w", err)
-	case !info.IsDir():
-		if err := trusted.Path(path); err != nil {
-			return nil, err
-		}
-		return []string{path}, nil
-	}
-	if err := trusted.Path(path); err != nil {
-		return nil, err
-	}
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return nil, fmt.Errorf("find hooks: %w", err)
-	}
-	var refused []error
-	for _, e := range entries {
-		at := filepath.Join(path, e.Name())
-		info, err := os.Stat(at)
-		// The systemd service cannot see /home and has a private /tmp.
-		if err != nil && e.Type() == fs.ModeSymlink && !isLeftover(e.Name()) {
-			refused = append(refused, fmt.Errorf("follow the symbolic link: %w; point it at a file that the daemon can access", err))
-		}
-		if isLeftover(e.Name()) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
-			continue
-		}
-		if err := trusted.Path(at); err != nil {
-			refused = append(refused, err)
-			continue
-		}
-		programs = append(programs, at)
-	}
-	return programs, errors.Join(refused...)
-}
-
-// isLeftover reports whether name looks like a hidden file, or a backup made by an editor or a package manager.
-func isLeftover(name string) bool {
-	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, "~") || strings.Contains(name, ".dpkg-") || strings.Contains(name, ".rpm")
+// programsAt returns the hooks at path. Only the default directory may be missing.
+func programsAt(path string) ([]string, error) {
+	return trusted.Programs(path, path == config.DefaultHooks)
 }
