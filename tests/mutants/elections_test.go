@@ -109,12 +109,12 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a node that is expected to be down keeps its preference as a leader",
-		patches: []patch{{"internal/member/succession.go", "		p[name] = 3\n", "		p[name] += 3\n"}},
+		patches: []patch{{"internal/member/succession.go", "= RankDegraded + 1\n", "+= RankDegraded + 1\n"}},
 		check:   "../control/internal/hierarchy TestExpectedDownLeadLast", breaks: "ranks",
 	},
 	{
 		name:    "a degraded node keeps its preference as a leader",
-		patches: []patch{{"internal/member/succession.go", "		p[name] = 2\n", "		p[name] += 2\n"}},
+		patches: []patch{{"internal/member/succession.go", "= RankDegraded\n", "+= RankDegraded\n"}},
 		check:   "../control/internal/hierarchy TestDegradedNodesRankLast", breaks: "ranks",
 	},
 	{

@@ -207,6 +207,34 @@ func TestDegradedLeaderStepsDown(t *testing.T) {
 	}
 }
 
+// TestDegradedLeaderDoesNotYieldToOlderRelease marks a preferred leader as degraded while the other members run a
+// release without findings. Such a member would return the leadership, and the two would exchange it every minute.
+func TestDegradedLeaderDoesNotYieldToOlderRelease(t *testing.T) {
+	o := multiGroup(1, 3)
+	o.Prefer = []string{"g0n0"}
+	w := newScenario(t, o)
+	each(w.hosts, (*host).powerOn)
+	w.agree(w.hosts, 60*time.Second)
+	sick := w.hosts[0]
+	if !w.within(90*time.Second, func() bool { return w.leaderOf(0, 0) == sick }) {
+		t.Fatalf("%s does not lead\n%s", sick.name, w.Describe())
+	}
+	for _, h := range w.except(sick) {
+		h.daemon.missingHealth = control.HealthDisks
+		h.refreshHealth()
+	}
+	sick.daemon.Demote([]string{sick.name})
+	sick.daemon.stepRequested = true
+	sick.scheduleStep()
+	changes := 0
+	for leads := true; w.within(90*time.Second, func() bool { return (w.leaderOf(0, 0) == sick) != leads }) && changes < 6; leads = !leads {
+		changes++
+	}
+	if changes > 0 {
+		t.Errorf("the leadership moved %d times", changes)
+	}
+}
+
 // TestPreferredLeaderGetsSeatFirst runs more groups than there are seats. A free seat must go to the preferred node,
 // although its group has the highest number, because only a voter can become the root. That node must then lead its
 // group and the cluster.

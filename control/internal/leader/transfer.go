@@ -201,12 +201,18 @@ func (l *Leader) shouldYield(n *member.State) bool {
 
 // preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
 // kernel answers directly and reliably, and its daemon is running.
+//
+// A degraded leader excludes the releases that know no findings. Such a member would not report the fault, and would
+// return the leadership if the operator prefers this node.
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	own := n.Cfg.Preferences[n.Cfg.Self.Name]
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
 	healthy = healthy.Minus(lossy(n, healthy))
 	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own || l.states[s] != view.Alive || !l.proposer.heardRecently(n, s) {
+			healthy.Clear(s)
+		}
+		if own == member.RankDegraded && rules.DaemonVersion(n.Tally.Members[s].Health) <= rules.VersionSilent {
 			healthy.Clear(s)
 		}
 	}

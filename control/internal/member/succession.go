@@ -10,6 +10,9 @@ import (
 // Preferences ranks nodes by name for leadership. A lower rank is preferred, and unlisted nodes have rank 0.
 type Preferences map[string]int
 
+// RankDegraded is the rank of a degraded node.
+const RankDegraded = 2
+
 // NewPreferences ranks the preferred nodes first, then all unnamed nodes, then the nodes to avoid, then the
 // degraded nodes, and last the nodes that are expected to be down.
 func NewPreferences(prefer, avoid, degraded, down []string) Preferences {
@@ -25,10 +28,10 @@ func NewPreferences(prefer, avoid, degraded, down []string) Preferences {
 		p[name] = -1
 	}
 	for _, name := range degraded {
-		p[name] = 2
+		p[name] = RankDegraded
 	}
 	for _, name := range down {
-		p[name] = 3
+		p[name] = RankDegraded + 1
 	}
 	return p
 }
