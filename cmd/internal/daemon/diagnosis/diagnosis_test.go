@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -233,12 +234,67 @@ func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 		for slot := range uint16(2) {
 			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, AnswersPings: true, Keys: control.KeyIDs{0, testKey}})
 		}
-		s := &Service{Options: Options{State: state, Refresh: func(context.Context) error { change(state.Host()); return nil }}}
+		refresh := func(context.Context) error { change(state.Host()); return nil }
+		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}
 		peers, err := s.Targets(t.Context(), rpc.TargetQuery{Key: testKey})
 		must.Do(t, err)
 		if len(peers) != 2 || peers[0].Name != "a0" || peers[1].Name != "a1" {
 			t.Errorf("%s: got %v, want a0 and a1", name, peers)
 		}
+	}
+}
+
+// TestQueriesShareOneRefresh checks that a whole group's queries do not fill the queue of a slow event loop.
+func TestQueriesShareOneRefresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state := newState("a0")
+		state.Now = func() control.Time { return control.Time(time.Minute) }
+		var refreshes atomic.Int32
+		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: func(context.Context) error {
+			refreshes.Add(1)
+			time.Sleep(100 * time.Millisecond)
+			host := *state.Host()
+			host.At = state.Now()
+			state.SetHost(&host)
+			return nil
+		}}}
+		var queries sync.WaitGroup
+		for range control.Slots {
+			queries.Go(func() {
+				if _, err := s.Targets(t.Context(), rpc.TargetQuery{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if queries.Wait(); refreshes.Load() != 1 {
+			t.Errorf("the event loop was asked for %d snapshots, want 1", refreshes.Load())
+		}
+	})
+}
+
+// TestQueriesTakeTurns checks that the queries of one screen can share a connection to the leader, and that a query
+// that hangs does not hold up the others for long.
+func TestQueriesTakeTurns(t *testing.T) {
+	for duration, want := range map[time.Duration]int32{5 * time.Millisecond: 1, time.Minute: 6} {
+		synctest.Test(t, func(t *testing.T) {
+			var running, overlapped atomic.Int32
+			d := newDirectory(newState("a1"), func(context.Context, rpc.TargetQuery) ([]control.Peer, error) {
+				if running.Add(1) > 1 {
+					overlapped.Add(1)
+				}
+				defer running.Add(-1)
+				time.Sleep(duration)
+				return nil, nil
+			})
+			for _, name := range []string{"b0", "b1", "b2", "c0", "c1", "c2"} {
+				d.rails(t.Context(), member(name))
+			}
+			time.Sleep(2 * time.Second)
+			if got := overlapped.Load() + 1; got != want {
+				t.Errorf("queries that take %s needed %d connections, want %d", duration, got, want)
+			}
+			time.Sleep(time.Hour)
+		})
 	}
 }
 

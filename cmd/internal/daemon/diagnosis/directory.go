@@ -23,6 +23,9 @@ const (
 	retryMax = 5 * time.Minute
 	// queriesMax is the number of queries for pings that may run at the same time.
 	queriesMax = 8
+	// turnWait is how long a query waits for the previous ones. Each simultaneous query costs the leader a TLS
+	// handshake, and after a cluster has started, all its members have queries for every screen.
+	turnWait = time.Second
 )
 
 // expectation says whether a peer should answer pings.
@@ -62,6 +65,7 @@ type directory struct {
 	state *snapshot.State
 	own   uint16 // own is the number of this node's group.
 	query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
+	turn  chan struct{} // turn is full while a query for pings has its turn.
 
 	mu      sync.Mutex
 	targets map[view.Identity]*target
@@ -71,7 +75,7 @@ type directory struct {
 
 func newDirectory(state *snapshot.State, query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)) *directory {
 	return &directory{
-		state: state, own: state.Config.OwnGroup().ID, query: query,
+		state: state, own: state.Config.OwnGroup().ID, query: query, turn: make(chan struct{}, 1),
 		targets: map[view.Identity]*target{}, retries: map[subject]*retry{},
 	}
 }
@@ -205,6 +209,11 @@ func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool)
 	r.running, r.last, r.delay = true, time.Now(), min(max(2*r.delay, retryMin), retryMax)
 	d.running++
 	go func() {
+		select {
+		case d.turn <- struct{}{}:
+			defer func() { <-d.turn }()
+		case <-time.After(turnWait):
+		}
 		_ = d.fetch(ctx, s) // The entries keep their values, and a later ping repeats the query.
 		d.mu.Lock()
 		defer d.mu.Unlock()

@@ -66,6 +66,8 @@ type Service struct {
 	faults    atomic.Pointer[[]degraded.HostFault] // faults holds a result of the host check until a step takes it.
 	noticed   outline                              // noticed belongs to the caller of Notice.
 
+	refreshing chan struct{} // refreshing is full while a query waits for Refresh.
+
 	// The remaining fields belong to the goroutine of Run.
 	machine    *degraded.Machine
 	membership membership
@@ -77,6 +79,7 @@ type Service struct {
 func New(o Options) *Service {
 	cfg, register := o.State.Config, o.State.Register()
 	s := &Service{Options: o, inbox: make(chan *degraded.Message, inboxMax), changed: make(chan struct{}, 1)}
+	s.refreshing = make(chan struct{}, 1)
 	s.directory = newDirectory(o.State, s.Targets)
 	s.membership = membership{state: o.State, isAnnounced: o.IsAnnounced}
 	s.pinger = newPinger(o.State, s.directory, o.Plane)

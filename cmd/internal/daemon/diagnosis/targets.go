@@ -74,12 +74,8 @@ func (s *Service) nextHops(o *outline, group, own uint16) (next []*control.Entry
 
 // ownTargets answers a query about the group that this node leads.
 func (s *Service) ownTargets(ctx context.Context, q rpc.TargetQuery) ([]control.Peer, error) {
-	if s.State.Now().Since(s.State.Host().At) > snapshotAgeMax {
-		ctx, cancel := context.WithTimeout(ctx, hopTimeout)
-		defer cancel()
-		if err := s.Refresh(ctx); err != nil {
-			return nil, fmt.Errorf("query the members of group %d: %w", q.Group, err)
-		}
+	if err := s.refreshIfOld(ctx); err != nil {
+		return nil, fmt.Errorf("query the members of group %d: %w", q.Group, err)
 	}
 	host := s.State.Host()
 	group := &host.Status.Group
@@ -93,6 +89,23 @@ func (s *Service) ownTargets(ctx context.Context, q rpc.TargetQuery) ([]control.
 		}
 	}
 	return peers, nil
+}
+
+// refreshIfOld requests a snapshot if the last one is too old. Simultaneous queries share one request, so that they
+// cannot fill the event loop's queue.
+func (s *Service) refreshIfOld(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, hopTimeout)
+	defer cancel()
+	select {
+	case s.refreshing <- struct{}{}:
+		defer func() { <-s.refreshing }()
+	case <-ctx.Done():
+		return fmt.Errorf("the daemon is too busy: %w", ctx.Err())
+	}
+	if s.State.Now().Since(s.State.Host().At) <= snapshotAgeMax {
+		return nil
+	}
+	return s.Refresh(ctx)
 }
 
 // answersPings reports whether the member in a slot of a leader's group answers pings that are signed with a key.
