@@ -36,7 +36,7 @@ var degradedMutants = []mutant{
 	},
 	{
 		name:    "a node is blamed on its own claim",
-		patches: []patch{{degradedDir + "evidence.go", "(len(n.accusers) > 0 || e.stands(f))", "true"}},
+		patches: []patch{{degradedDir + "evidence.go", "isOneSided) || e.stands(f))", "isOneSided) || true)"}},
 		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
 	},
 	{

@@ -198,7 +198,12 @@ func (e *evidence) groupPaths(g *groupEvidence) (found []candidate) {
 // suffice too. One of them must be in the node's group, because a fault between the groups can hit single paths.
 func (e *evidence) link(n *nodeEvidence) []candidate {
 	f, g := Finding{Scope: ScopeNode, Nodes: []string{n.node.Name}}, e.byGroup[n.node.Group]
-	agreed := len(n.all) > 0 && (len(n.accusers) > 0 || e.stands(f))
+	// If the node accuses its accuser too, the path between the two explains the accusation.
+	isOneSided := func(a accusation) bool {
+		other := e.byNode[a.Node]
+		return other == nil || !slices.ContainsFunc(other.accusers, func(b accusation) bool { return b.Node == n.node.Name })
+	}
+	agreed := len(n.all) > 0 && (slices.ContainsFunc(n.accusers, isOneSided) || e.stands(f))
 	enough := accusersEnough
 	if len(e.roster.Groups) == 1 {
 		enough = min(enough, max(g.size-1, 2))

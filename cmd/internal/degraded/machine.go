@@ -35,13 +35,16 @@ type Machine struct {
 	heard          received        // heard is the message that brought the verdict. It is empty if none is known.
 	verdict        Verdict
 
+	// reports and summaries are kept until another node is known to be the leader or the root. Their senders do not
+	// notice if this node loses the role and is elected again.
+	reports, summaries inbox
+
 	leaderState
 	rootState
 }
 
 // leaderState is discarded when the node stops leading its group.
 type leaderState struct {
-	reports         inbox
 	summary         Message
 	summarySchedule schedule
 	summaryOutbox   outbox
@@ -49,7 +52,6 @@ type leaderState struct {
 
 // rootState is discarded when the node stops being the root.
 type rootState struct {
-	summaries       inbox
 	judge           judge
 	hasJudged       bool
 	nextJudgment    time.Time
@@ -142,7 +144,8 @@ func (m *Machine) expire() {
 	m.forgetOutages()
 	m.expireVerdict()
 	m.reports.prune(m.now, func(e received) bool { _, ok := r.member(r.self.Group, e.From); return ok })
-	m.summaries.prune(m.now, func(e received) bool { return r.group(e.Group) != nil })
+	// A group does not notice that it was briefly out of the view, so its summary must outlast that.
+	m.summaries.prune(m.now, func(received) bool { return r.own != nil })
 }
 
 func (m *Machine) setCluster(c Cluster, removed []string) {
@@ -178,6 +181,12 @@ func (m *Machine) changeRoles(old *roster) {
 	} else if was && !is {
 		m.leaderState = leaderState{}
 	}
+	if m.isAnotherElected(old.leader(), m.roster.leader()) {
+		m.reports = inbox{}
+	}
+	if m.isAnotherElected(old.Root, m.roster.Root) {
+		m.summaries = inbox{}
+	}
 	if is, was := m.roster.isRoot(), old.isRoot(); is && !was {
 		// The root waits a little longer than a leader that took over at the same time.
 		ready = ready.Add(changeGap)
@@ -185,6 +194,11 @@ func (m *Machine) changeRoles(old *roster) {
 	} else if was && !is {
 		m.rootState = rootState{}
 	}
+}
+
+// isAnotherElected reports whether a role has passed to a known node other than this one.
+func (m *Machine) isAnotherElected(before, now string) bool {
+	return now != before && now != "" && now != m.config.Self
 }
 
 // endObsoleteTrials ends the trials whose path no longer exists, so that a crash is never taken for loss.

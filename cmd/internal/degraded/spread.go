@@ -207,9 +207,14 @@ func (m *Machine) receive(msg *Message) {
 }
 
 // receiveVerdict installs a verdict unless this node knows a later one. A former root's verdict counts until the
-// current root has sent one, because a root that names itself hands over while its verdict is under way.
+// current root has sent one, because a root that names itself hands over while its verdict is under way. Sequence
+// numbers are compared only for messageLife, because they start lower if the root restarts with its clock set back.
 func (m *Machine) receiveVerdict(msg *Message) bool {
-	if last := m.heard; last.Message != nil && (msg.From == last.From && msg.Seq <= last.Seq || msg.From != last.From && msg.From != m.roster.Root) {
+	switch last := m.heard; {
+	case last.Message == nil:
+	case msg.From == last.From && msg.Seq <= last.Seq && m.now.Sub(last.at) <= messageLife:
+		return false
+	case msg.From != last.From && msg.From != m.roster.Root:
 		return false
 	}
 	m.out.Changed = m.out.Changed || !m.Known() || !isIdentical(&m.verdict, &msg.Verdict)
@@ -286,7 +291,9 @@ func (m *Machine) sendVerdict() {
 	if m.summaries.changed && m.isAllowed(m.nextJudgment) {
 		var summaries []*Message
 		for _, s := range m.summaries.entries {
-			summaries = append(summaries, s.Message)
+			if m.roster.group(s.Group) != nil {
+				summaries = append(summaries, s.Message)
+			}
 		}
 		if !m.hasJudged {
 			m.decided, m.hasJudged = m.verdict, true // A new root continues the verdict of its predecessor.

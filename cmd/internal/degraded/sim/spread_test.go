@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -64,6 +65,8 @@ func TestFindingsSurviveFailovers(t *testing.T) {
 		"the root's daemon restarts": func(w *world) { w.start(w.nodes[0], true) },
 		"a leader's daemon restarts": func(w *world) { w.start(w.nodes[8], true) },
 		"the lossy node restarts":    func(w *world) { w.start(w.nodes[6], true) },
+		"a leader is elected again":  func(w *world) { w.reelect(w.nodes[8]) },
+		"the root is elected again":  func(w *world) { w.reelect(w.nodes[0]) },
 		"a tenth of the RPCs fail":   func(w *world) { w.rpcLoss = 0.1 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -81,6 +84,52 @@ func TestFindingsSurviveFailovers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// reelect lets a leader lose its roles and regain them so quickly that no other node notices.
+func (w *world) reelect(n *node) {
+	c := degraded.Cluster{Root: w.cluster.Root, Groups: slices.Clone(w.cluster.Groups)}
+	if c.Groups[n.Group].Leader = ""; c.Root == n.Name {
+		c.Root = ""
+	}
+	w.step(n, degraded.Input{Cluster: &c})
+	w.after(viewJitter, func() { w.step(n, degraded.Input{Cluster: w.cluster}) })
+}
+
+// TestFindingsReturnWithTheirGroup stalls an uplink. The group keeps its leader, and never sees a view without itself.
+func TestFindingsReturnWithTheirGroup(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.failChecks(w.nodes[14], "disk")
+	w.expect(t, "D1", 2*second, "node n14 check_hung")
+	w.run(10 * second)
+	for _, c := range []*degraded.Cluster{{Root: w.cluster.Root, Groups: w.cluster.Groups[:3]}, w.cluster} {
+		w.run(2 * second)
+		for _, n := range w.nodes[:12] {
+			w.step(n, degraded.Input{Cluster: c})
+		}
+	}
+	w.expect(t, "D4", 3*second, "node n14 check_hung")
+}
+
+func TestRootReportsAfterItsClockWasSetBack(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.nodes[0].behind = time.Hour
+	w.start(w.nodes[0], true)
+	w.run(2 * time.Minute)
+	w.failChecks(w.nodes[6], "disk")
+	w.expect(t, "D1", 2*second, "node n6 check_hung")
+}
+
+// TestFindingLastsWithSlowHeartbeats uses the reply timeout for an interval of 1 s and five rounds.
+func TestFindingLastsWithSlowHeartbeats(t *testing.T) {
+	w := newWorld(small, 1)
+	w.timeout = 7 * second
+	for _, n := range w.nodes {
+		w.start(n, false)
+	}
+	w.faults = []fault{drop(0.05, atLink(2))}
+	w.expect(t, "D1", 2*time.Minute, "node n2 loss")
+	w.keeps(t, 3*time.Minute, "node n2 loss")
 }
 
 func TestFindingsExpireWithTheirSource(t *testing.T) {
@@ -143,6 +192,22 @@ func TestLinkIsNamedDuringAFaultBetweenGroups(t *testing.T) {
 	w.expect(t, "D1", time.Minute, "fabric loss")
 	w.faults = append(w.faults, drop(0.05, atLink(25)))
 	w.expect(t, "D1", time.Minute, "fabric loss", "node n25 loss")
+}
+
+// TestEndsOfACutAreNotBlamedForTheFabric adds a wide fault to a cut, so that both ends of the cut lose pings to
+// all peers and have an accuser.
+func TestEndsOfACutAreNotBlamedForTheFabric(t *testing.T) {
+	for _, delay := range []time.Duration{0, 8 * second, 16 * second, 24 * second} {
+		w := newWorld(racks, 1)
+		w.faults = []fault{cutNodes(1, 2)}
+		w.expect(t, "D1", time.Minute, "path n1 n2 unreachable")
+		w.run(delay)
+		w.faults = append(w.faults, drop(0.05, everywhere))
+		w.run(time.Minute)
+		if wrong := w.wrong([]string{"path n1 n2 unreachable", "fabric loss"}); wrong != nil {
+			t.Errorf("after %s: D2: wrong findings %q", delay, wrong)
+		}
+	}
 }
 
 // rates returns the pings, messages and steps per node and second during the given time.

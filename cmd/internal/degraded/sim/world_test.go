@@ -47,6 +47,7 @@ type node struct {
 	results []degraded.Result
 	losses  []loss
 	knows   *degraded.Cluster
+	behind  time.Duration // behind is how far the node's clock was set back. It may change only when the daemon starts.
 }
 
 // loss is a lost ping whose timeout has not passed yet.
@@ -71,8 +72,9 @@ type world struct {
 	byName  map[string]*node
 	cluster *degraded.Cluster
 	faults  []fault
-	noise   float64 // noise is the probability that a healthy path drops a packet.
-	rpcLoss float64 // rpcLoss is the probability that a message is lost for another reason.
+	noise   float64       // noise is the probability that a healthy path drops a packet.
+	timeout time.Duration // timeout is the reply timeout of the daemons that start from now on.
+	rpcLoss float64       // rpcLoss is the probability that a message is lost for another reason.
 
 	seen                   map[string]degraded.Finding // seen contains every finding that any node has shown.
 	pings, messages, steps int
@@ -86,7 +88,7 @@ func newWorld(s shape, seed uint64) *world {
 		n.Identity = view.Identity{Name: fmt.Sprintf("n%d", i), Group: uint16(i / s.size), Slot: uint16(i % s.size), Incarnation: 1}
 		w.nodes, w.byName[n.Name] = append(w.nodes, n), n
 	}
-	w.cluster = &degraded.Cluster{}
+	w.cluster, w.timeout = &degraded.Cluster{}, replyTimeout
 	w.publish()
 	for _, n := range w.nodes {
 		w.start(n, false)
@@ -146,7 +148,7 @@ func (w *world) until(limit time.Duration, done func() bool) (time.Duration, boo
 // start starts or restarts the daemon of n.
 func (w *world) start(n *node, resumed bool) {
 	n.machine = degraded.New(degraded.Config{
-		Self: n.Name, Rails: max(w.rails, 1), Grace: view.DefaultGracePeriod, ReplyTimeout: replyTimeout, Seed: w.random.Uint64(), Resumed: resumed,
+		Self: n.Name, Rails: max(w.rails, 1), Grace: view.DefaultGracePeriod, ReplyTimeout: w.timeout, Seed: w.random.Uint64(), Resumed: resumed,
 	})
 	n.results, n.losses, n.knows, n.wake = nil, nil, w.cluster, 0
 	w.step(n, degraded.Input{Cluster: w.cluster})
@@ -163,7 +165,7 @@ func (w *world) step(n *node, in degraded.Input) {
 	for len(n.losses) > 0 && n.losses[0].due <= w.now {
 		n.results, n.losses = append(n.results, degraded.Result{ID: n.losses[0].id, Outcome: degraded.Lost}), n.losses[1:]
 	}
-	epoch := time.Unix(1_800_000_000, 0)
+	epoch := time.Unix(1_800_000_000, 0).Add(-n.behind)
 	in.Now, in.Results = epoch.Add(w.now), n.results
 	out := n.machine.Step(in)
 	n.results = n.results[:0]
@@ -209,7 +211,7 @@ func (w *world) ping(n *node, p degraded.Ping) {
 	case w.random.Float64() < w.passes(packet{n, peer, int(p.Rail), int(p.Flow), p.Full}):
 		n.results = append(n.results, degraded.Result{ID: p.ID, Outcome: degraded.Answered})
 	default:
-		n.losses = append(n.losses, loss{p.ID, w.now + replyTimeout})
+		n.losses = append(n.losses, loss{p.ID, w.now + w.timeout})
 	}
 }
 
