@@ -121,7 +121,8 @@ var settingsOfSystemd239 = strings.Fields(`After AmbientCapabilities Before Capa
 	RequiresMountsFor Restart RestartSec RestrictAddressFamilies RestrictNamespaces RestrictRealtime RuntimeDirectory
 	RuntimeDirectoryMode RuntimeDirectoryPreserve StartLimitIntervalSec
 	SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStartSec TimeoutStopSec Type User WantedBy Wants
-	WatchdogSec Conflicts DefaultDependencies FileDescriptorStoreMax RemainAfterExit`)
+	WatchdogSec Conflicts DefaultDependencies FileDescriptorStoreMax RemainAfterExit CollectMode StandardInput
+	StandardOutput`)
 
 // The manual says what happens on systemd 239 to each setting that it may not know.
 func TestUnitsWorkWithSystemd239(t *testing.T) {
