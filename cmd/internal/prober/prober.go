@@ -138,7 +138,7 @@ func (p *Prober) Close() {
 // Send sends the pings without blocking. Collect later returns exactly one Result for each of them.
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
-		p.rails[i].mtu = 0
+		p.rails[i].mtu, p.rails[i].sent = 0, 0
 		if p.rails[i].refreshScope() {
 			p.Close()
 		}
@@ -245,8 +245,8 @@ func (p *Prober) Collect(results []Result) []Result {
 // drain reads replies until the socket is empty or none is missing. If some are missing, it updates the socket's drop
 // counter.
 func (p *Prober) drain(s *socket) {
-	for range 2 * PendingMax {
-		length, ok := s.receive(p.in[:])
+	for i := range 2 * PendingMax {
+		length, ok := s.receive(p.in[:], i)
 		if !ok {
 			s.drops = plane.SocketDrops(s.fd)
 			return

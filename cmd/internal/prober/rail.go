@@ -2,7 +2,6 @@ package prober
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -43,10 +42,10 @@ type socket struct {
 }
 
 // receive copies the next packet to buf, and returns the packet's full length. It returns false if no
-// packet is queued.
-func (s *socket) receive(buf []byte) (length int, ok bool) {
+// packet is queued. earlier is the number of packets that the caller has just read.
+func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
 	// unix.Recvfrom would make a second system call to decode the sender's address.
-	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC, 0, 0)
+	n, errno := call(earlier, unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC)
 	if errno != 0 {
 		return 0, errno != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
 	}
@@ -67,6 +66,9 @@ type rail struct {
 	usesUDP   bool
 	etherType uint16
 	mtu       int // mtu is the device's MTU in bytes, or 0 if it has not been read for the current batch.
+	index     int // index is the device's index as last read, or 0.
+	sent      int // sent counts the pings of the current batch.
+	message   message
 	// scope is the device's index if the rail's address is a link-local IPv6 address, and otherwise 0.
 	scope   uint32
 	sockets [socketCount]*socket // An entry is nil until it is needed.
@@ -148,17 +150,38 @@ func (r *rail) setUpEther(fd int) error {
 
 // protocol returns the EtherType in network byte order.
 func (r *rail) protocol() uint16 {
-	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, r.etherType))
+	return networkOrder(r.etherType)
 }
 
-// readDevice returns the result of SIOCGIFINDEX or SIOCGIFMTU for the rail's device. fd is any socket.
-func (r *rail) readDevice(fd int, request uint) (int, error) {
+// readIndex updates r.index. fd is any socket.
+//
+// A request for a missing name makes the kernel run modprobe and wait for it, which a raw system call must never do. The
+// name is therefore only looked up, with an ordinary call, if the known index no longer belongs to it.
+func (r *rail) readIndex(fd int) error {
+	var known unix.Ifreq
+	if known.SetUint32(uint32(r.index)); rawIoctl(fd, unix.SIOCGIFNAME, &known) == nil && known.Name() == r.Interface {
+		return nil
+	}
+	r.index = 0
 	req, err := unix.NewIfreq(r.Interface)
 	if err == nil {
-		err = unix.IoctlIfreq(fd, request, req)
+		err = unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, req)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read interface %s: %w", r.Interface, err)
+		return fmt.Errorf("read interface %s: %w", r.Interface, err)
+	}
+	r.index = int(req.Uint32())
+	return nil
+}
+
+// readMTU returns the MTU of the rail's device. fd is any socket.
+func (r *rail) readMTU(fd int) (int, error) {
+	if err := r.readIndex(fd); err != nil {
+		return 0, err
+	}
+	req, _ := unix.NewIfreq(r.Interface) // readIndex has accepted the name.
+	if err := rawIoctl(fd, unix.SIOCGIFMTU, req); err != nil {
+		return 0, fmt.Errorf("read the MTU of interface %s: %w", r.Interface, err)
 	}
 	return int(req.Uint32()), nil
 }
@@ -174,8 +197,8 @@ func (r *rail) refreshScope() (changed bool) {
 		return false
 	}
 	defer unix.Close(fd)
-	index, _ := r.readDevice(fd, unix.SIOCGIFINDEX) // Without a device, no socket can be opened.
-	changed, r.scope = r.scope != uint32(index), uint32(index)
+	_ = r.readIndex(fd) // Without a device, no socket can be opened.
+	changed, r.scope = r.scope != uint32(r.index), uint32(r.index)
 	return changed
 }
 
@@ -190,7 +213,7 @@ func (r *rail) sockaddr(a netip.AddrPort) unix.Sockaddr {
 // deviceMTU returns the MTU of the rail's device, which it reads once for each batch. fd is any socket.
 func (r *rail) deviceMTU(fd int) (mtu int, err error) {
 	if r.mtu == 0 {
-		r.mtu, err = r.readDevice(fd, unix.SIOCGIFMTU)
+		r.mtu, err = r.readMTU(fd)
 	}
 	return r.mtu, err
 }
@@ -203,7 +226,7 @@ func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
 		return 0, err
 	}
 	if !r.usesUDP {
-		return r.readDevice(s.fd, unix.SIOCGIFMTU)
+		return r.readMTU(s.fd)
 	}
 	if err := unix.Connect(s.fd, r.sockaddr(to.UDP)); err != nil {
 		return 0, err
@@ -216,16 +239,16 @@ func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
 
 // send sends the payload of a ping through the socket that socketFor returned.
 func (r *rail) send(s *socket, payload []byte, p *Ping) error {
+	r.sent++
 	if r.usesUDP {
-		return unix.Sendmsg(s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP), r.sockaddr(p.To.UDP), 0)
+		r.message.addressUDP(p.To.UDP, r.scope)
+		return r.message.send(r.sent-1, s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP))
 	}
-	index, err := r.readDevice(s.fd, unix.SIOCGIFINDEX)
-	if err != nil {
+	if err := r.readIndex(s.fd); err != nil {
 		return err
 	}
-	peer := &unix.SockaddrLinklayer{Protocol: r.protocol(), Ifindex: index, Halen: uint8(len(p.To.MAC))}
-	copy(peer.Addr[:], p.To.MAC[:])
-	if err := unix.Sendto(s.fd, payload, 0, peer); err != unix.ENOBUFS {
+	r.message.addressEther(p.To.MAC, r.index, r.protocol())
+	if err := r.message.send(r.sent-1, s.fd, payload, nil); err != unix.ENOBUFS {
 		return err
 	}
 	return nil // The device or its queue dropped the frame. That is loss, as it is for a UDP socket, which gets no error.
