@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/schedule/quiet"
 )
 
 // serviceVariable names the socket on which systemd starts a worker for each connection. Such a worker is outside the
@@ -63,12 +64,12 @@ func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHa
 	conn := w.conn
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	q.CPUs, q.LockFile = cpuset.Affinity().String(), w.lockFile
-	if err = json.NewEncoder(conn).Encode(q); err == nil {
+	if err = json.NewEncoder(quiet.Wrap(w.conn)).Encode(q); err == nil {
 		r, err = w.await(newDeadline(timeout))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		onHang()
-		if err = json.NewEncoder(conn).Encode(request{}); err == nil {
+		if err = json.NewEncoder(quiet.Wrap(w.conn)).Encode(request{}); err == nil {
 			r, err = w.receive(time.Time{})
 		}
 	}
@@ -142,7 +143,8 @@ const replyMax = 256 << 10
 
 // receive returns the next result of a check. A zero limit means that it waits indefinitely.
 func (w *worker) receive(limit time.Time) (reply, error) {
-	_ = w.conn.SetReadDeadline(limit) // If the connection is closed, Read fails too.
+	_ = w.conn.SetReadDeadline(limit)         // If the connection is closed, Read fails too.
+	defer w.conn.SetReadDeadline(time.Time{}) // A deadline that remained would wake the daemon for nothing.
 	for {
 		line, rest, complete := bytes.Cut(w.pending, []byte("\n"))
 		if complete {
@@ -158,7 +160,7 @@ func (w *worker) receive(limit time.Time) (reply, error) {
 			return reply{}, io.ErrShortBuffer
 		}
 		var chunk [512]byte
-		n, err := w.conn.Read(chunk[:])
+		n, err := quiet.Wrap(w.conn).Read(chunk[:])
 		if err != nil {
 			return reply{}, err
 		}

@@ -20,6 +20,8 @@ import (
 	"unicode"
 
 	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/schedule/quiet"
 )
 
 // Kind is the kind of a check.
@@ -110,9 +112,10 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 
 	w := &worker{lockFile: o.LockFile}
 	defer w.close()
+	timer := quiet.NewTimer(diskInterval)
+	defer timer.Close()
 	var warned string
 	for round := 0; ctx.Err() == nil; round++ {
-		next := time.Now().Add(diskInterval)
 		c.run(ctx, w, request{check: diskCheck}, diskTimeout)
 		if round%readsPerStart == 0 {
 			// The worker also lists the programs, because the daemon must not read a directory.
@@ -124,7 +127,11 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 				programs.set(ctx, r.Programs)
 			}
 		}
-		sleep(ctx, time.Until(next))
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+			timer.Reset(diskInterval)
+		}
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"rollcall/cmd/internal/degraded"
 	"rollcall/cmd/internal/hostcheck"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/schedule/quiet"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
@@ -128,8 +129,8 @@ func (s *Service) Run(ctx context.Context) {
 	if s.State.Config.HostCheck == config.On {
 		hostCheck.Go(func() { s.checkHost(ctx) })
 	}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
+	timer := quiet.NewTimer(0)
+	defer timer.Close()
 	for {
 		var message *degraded.Message
 		select {

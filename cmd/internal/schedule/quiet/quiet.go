@@ -1,0 +1,125 @@
+// Package quiet provides a timer and I/O that leave the Go runtime's monitor thread asleep.
+//
+// A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle again.
+// For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The monitor thread
+// also preempts goroutines, so work that uses this package must be short.
+package quiet
+
+import (
+	"io"
+	"os"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Wrap returns a reader and writer for a file or connection, whose descriptor must be nonblocking. Its deadlines still
+// apply. If it has no descriptor, Wrap returns it unchanged.
+func Wrap(rw io.ReadWriter) io.ReadWriter {
+	if c, ok := rw.(syscall.Conn); ok {
+		if raw, err := c.SyscallConn(); err == nil {
+			return stream{raw}
+		}
+	}
+	return rw
+}
+
+type stream struct{ conn syscall.RawConn }
+
+// Read implements io.Reader.
+func (s stream) Read(p []byte) (int, error) {
+	n, err := transfer(s.conn.Read, unix.SYS_READ, p)
+	if n == 0 && err == nil && len(p) > 0 {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+// Write implements io.Writer.
+func (s stream) Write(p []byte) (written int, err error) {
+	for written < len(p) && err == nil {
+		var n int
+		n, err = transfer(s.conn.Write, unix.SYS_WRITE, p[written:])
+		written += n
+	}
+	return written, err
+}
+
+// transfer reads or writes once, as soon as the descriptor is ready.
+func transfer(whenReady func(func(fd uintptr) bool) error, call uintptr, p []byte) (int, error) {
+	var n uintptr
+	var errno syscall.Errno
+	err := whenReady(func(fd uintptr) bool {
+		n, _, errno = unix.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))
+		return errno != unix.EAGAIN
+	})
+	if err != nil {
+		return 0, err
+	} else if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
+
+// Timer signals C when it expires. Unlike with time.Timer, Reset does not withdraw an expiry that has already happened.
+type Timer struct {
+	C chan struct{}
+
+	fd       int
+	file     *os.File    // file owns fd, which is a timerfd. It is nil if the kernel refused to create one.
+	fallback *time.Timer // fallback takes the place of a missing file.
+}
+
+// NewTimer returns a Timer that expires after d. The caller must close it.
+func NewTimer(d time.Duration) *Timer {
+	t := &Timer{C: make(chan struct{}, 1)}
+	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+	if err != nil {
+		t.fallback = time.AfterFunc(d, t.signal)
+		return t
+	}
+	t.fd, t.file = fd, os.NewFile(uintptr(fd), "timer")
+	t.Reset(d)
+	go t.forward()
+	return t
+}
+
+// forward signals C for each expiry, until the file is closed.
+func (t *Timer) forward() {
+	timer, count := Wrap(t.file), make([]byte, 8)
+	for {
+		if _, err := timer.Read(count); err != nil {
+			return
+		}
+		t.signal()
+	}
+}
+
+func (t *Timer) signal() {
+	select {
+	case t.C <- struct{}{}:
+	default:
+	}
+}
+
+// Reset makes the timer expire after d. It must not be called after Close.
+func (t *Timer) Reset(d time.Duration) {
+	if t.file == nil {
+		t.fallback.Reset(d)
+		return
+	}
+	after := unix.ItimerSpec{Value: unix.NsecToTimespec(max(d.Nanoseconds(), 1))} // Zero would disarm the timer.
+	// The call fails only for invalid arguments.
+	_, _, _ = unix.RawSyscall6(unix.SYS_TIMERFD_SETTIME, uintptr(t.fd), 0, uintptr(unsafe.Pointer(&after)), 0, 0, 0)
+}
+
+// Close releases the timer.
+func (t *Timer) Close() {
+	if t.file == nil {
+		t.fallback.Stop()
+		return
+	}
+	t.file.Close()
+}
