@@ -155,8 +155,8 @@ func (r *rail) protocol() uint16 {
 
 // readIndex updates r.index. fd is any socket.
 //
-// A request for a missing name makes the kernel run modprobe and wait for it, which a raw system call must never do. The
-// name is therefore only looked up, with an ordinary call, if the known index no longer belongs to it.
+// A request for a missing name makes the kernel run modprobe and wait for it, which a raw system call must never do.
+// The name is therefore only looked up, with an ordinary call, if the known index no longer belongs to it.
 func (r *rail) readIndex(fd int) error {
 	var known unix.Ifreq
 	if known.SetUint32(uint32(r.index)); rawIoctl(fd, unix.SIOCGIFNAME, &known) == nil && known.Name() == r.Interface {

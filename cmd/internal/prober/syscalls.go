@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rawCallsMax is the number of system calls in a series that bypass Go's scheduler. An ordinary call wakes the runtime's
-// monitor thread, whose polling would double the cost of a small batch. A long series needs that thread, so that other
-// goroutines can run meanwhile.
+// rawCallsMax is the number of system calls in a series that bypass Go's scheduler. An ordinary call wakes the
+// runtime's monitor thread, whose polling would double the cost of a small batch. A long series needs that thread, so
+// that other goroutines can run meanwhile.
 const rawCallsMax = 64
 
 // call makes a system call that never blocks. earlier is the number of calls that preceded it in its series.

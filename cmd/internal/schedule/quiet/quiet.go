@@ -1,8 +1,8 @@
 // Package quiet provides a timer and I/O that leave the Go runtime's monitor thread asleep.
 //
-// A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle again.
-// For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The monitor thread
-// also preempts goroutines, so work that uses this package must be short.
+// A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle
+// again. For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The
+// monitor thread also preempts goroutines, so work that uses this package must be short.
 package quiet
 
 import (
