@@ -227,6 +227,10 @@ func TestNewDaemonWaitsForHungWorker(t *testing.T) {
 	must.Do(t, err)
 	must.Do(t, worker.Signal(syscall.SIGSTOP))
 	defer worker.Kill()
+	s.until("the worker to stop", func() bool { // Until then, another thread could notice the disconnection and exit.
+		stat, _ := os.ReadFile("/proc/" + first + "/stat")
+		return strings.Contains(string(stat), ") T ")
+	})
 	s.stop()
 	s.start()
 	s.expect(Failure{Program, path, true, "did not finish within 200ms"})
