@@ -176,16 +176,18 @@ test-degraded: bpffs ## check that each kind of gray network fault is named in t
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|IsNoFault|FindingOutlasts' -args -all-faults
 	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
 
-RELEASES := 79ca8ad a77cee4 06af87a 9159206a
+# RELEASES lists each release as version:commit, because the repository has no tags.
+RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a
 
 .PHONY: test-upgrade
 test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
 	for release in $(RELEASES); do \
 		source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
-		git archive $$release | tar -x -C $$source; \
-		go build -C $$source -buildvcs=false -o $(CURDIR)/bin/$$release/ ./cmd/rollcalld; \
+		binaries=$(CURDIR)/bin/release-$${release%:*}; \
+		git archive $${release#*:} | tar -x -C $$source; \
+		go build -C $$source -buildvcs=false -o $$binaries/ ./cmd/rollcalld; \
 		rm -rf $$source; \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $(CURDIR)/bin/$$release/rollcalld; \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$binaries/rollcalld; \
 	done
 
 .PHONY: test-fabrics

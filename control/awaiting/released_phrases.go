@@ -3,13 +3,13 @@ package awaiting
 import "strings"
 
 // An RPC answer has one text field for a reason, and no field for its code. A field cannot be added, because released
-// daemons reject messages with unknown fields. Release 06af87a derives the code by searching the text for certain
-// phrases. Releases 79ca8ad and a77cee4 only display the text.
+// daemons reject messages with unknown fields. Release 0.3 derives the code by searching the text for certain
+// phrases. Releases 0.1 and 0.2 only display the text.
 //
 // A daemon therefore appends the phrase for the code in brackets, and the receiver removes it again. The phrases in
 // this file are part of the wire format and must never be reworded.
 
-// releasedPhrases lists the codes that can be sent in an RPC, each with the phrases by which release 06af87a recognizes
+// releasedPhrases lists the codes that can be sent in an RPC, each with the phrases by which release 0.3 recognizes
 // it. Encode sends the first phrase. If a text contains the phrases of several codes, the earliest code in the list
 // wins.
 var releasedPhrases = []struct {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// releasedCodes is a copy of the table with which release 06af87a derives a code from a text. The first match wins.
+// releasedCodes is a copy of the table with which release 0.3 derives a code from a text. The first match wins.
 var releasedCodes = []struct{ code, phrase string }{
 	{"uncalled", "other daemons cannot call this one"},
 	{"instance_not_over", "is not known to be over"},
@@ -69,7 +69,7 @@ func TestEncodePreservesCode(t *testing.T) {
 				t.Errorf("%s: encoded %d bytes, want at most %d", code, len(encoded), limit)
 			}
 			if got := codeInRelease(encoded); got != code {
-				t.Errorf("release 06af87a derives %q from %q, want %q", got, encoded, code)
+				t.Errorf("release 0.3 derives %q from %q, want %q", got, encoded, code)
 			}
 			if got := Decode(encoded); got.Code != code || got.IsZero() || !strings.HasPrefix(text, got.Text) {
 				t.Errorf("Decode(%q) = %+v, want code %q and the original text", encoded, got, code)
@@ -129,7 +129,7 @@ func TestDecodeUnderstandsReleasedDaemons(t *testing.T) {
 			t.Errorf("Decode(%q)\n got %+v\nwant %+v", tc.sent, got, tc.want)
 		}
 		if relayed, direct := codeInRelease(got.Encode(512)), codeInRelease(tc.sent); relayed != direct {
-			t.Errorf("release 06af87a derives %q from %q, but %q after relaying", direct, tc.sent, relayed)
+			t.Errorf("release 0.3 derives %q from %q, but %q after relaying", direct, tc.sent, relayed)
 		}
 	}
 }

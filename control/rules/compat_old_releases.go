@@ -4,7 +4,7 @@ package rules
 // No further feature bits are added.
 
 // HealthVirtual is the bit of Register.Health which means that the daemon accepts rosters that contain a table of
-// virtual clusters. Release 79ca8ad rejects them.
+// virtual clusters. Release 0.1 rejects them.
 const HealthVirtual uint16 = 0x0001
 
 // HealthGroupVirtual is the bit of Register.Health which means that the host does not lead a level 0 group with a
@@ -31,7 +31,7 @@ func featureBits(group Version) uint16 {
 }
 
 // limitByFeatures returns the version that a health word proves, given the number in it, which is 0 for a release.
-// Releases 06af87a and 9159206a set the same bits, so both count as VersionDisks.
+// Releases 0.3 and 0.4 set the same bits, so both count as VersionDisks.
 func limitByFeatures(announced Version, health, virtual, disks uint16) Version {
 	switch {
 	case health&virtual == 0:

@@ -115,7 +115,7 @@ type Reply struct {
 const HealthOrphaned uint16 = 0x8000
 
 // HealthStaysIn is the bit of Reply.Health which means that the register can vote for the next view without holding its
-// roster, provided that it remains a member (see Register.staysIn). Registers of release 79ca8ad cannot, and leave it
+// roster, provided that it remains a member (see Register.staysIn). Registers of release 0.1 cannot, and leave it
 // clear.
 const HealthStaysIn uint16 = 0x4000
 

@@ -8,10 +8,10 @@ type Version uint8
 // These are the versions, each named after what it added. The first four belong to the releases, which announce no
 // number (see compat_old_releases.go).
 const (
-	VersionFirst   Version = 1 // release 79ca8ad
-	VersionVirtual Version = 2 // release a77cee4: rosters with a VM table
-	VersionDisks   Version = 3 // release 06af87a: VM disks, live migration, and generations of the top level
-	VersionSilent  Version = 4 // release 9159206a, the last one that announces no number
+	VersionFirst   Version = 1 // release 0.1
+	VersionVirtual Version = 2 // release 0.2: rosters with a VM table
+	VersionDisks   Version = 3 // release 0.3: VM disks, live migration, and generations of the top level
+	VersionSilent  Version = 4 // release 0.4, the last one that announces no number
 	VersionLeavers Version = 5 // messages name the nodes that left gracefully, and can be forwarded
 
 	// ProtocolVersion is the version of this code. The health word has room for versions up to 15.

@@ -10,7 +10,7 @@ import (
 	"slices"
 )
 
-// The first byte of an encoded table is its format. Release a77cee4 reads only formatBase, so formatExtended is written
+// The first byte of an encoded table is its format. Release 0.2 reads only formatBase, so formatExtended is written
 // only if the table needs it.
 const (
 	formatBase     = 1

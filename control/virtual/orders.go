@@ -76,7 +76,7 @@ type Order struct {
 	Why     string `json:"why,omitempty"`
 
 	// New VMs get addresses from Network, which the node that applies the order fills in. They get none of the
-	// addresses in Taken, which hosts use on their bridges. Release a77cee4 rejects an order that contains Taken.
+	// addresses in Taken, which hosts use on their bridges. Release 0.2 rejects an order that contains Taken.
 	Network Network      `json:"-"`
 	Taken   []netip.Addr `json:"taken,omitempty"`
 }

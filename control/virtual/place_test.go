@@ -386,7 +386,7 @@ func TestCrowdsNamesTheLimit(t *testing.T) {
 }
 
 // TestBaseFormatIsUsedIfPossible checks that a table needs the extended format only once a disk is on another host, and
-// that AsPlain converts it back for release a77cee4.
+// that AsPlain converts it back for release 0.2.
 func TestBaseFormatIsUsedIfPossible(t *testing.T) {
 	hosts := hostsOf(3, 3, 2, 4<<30)
 	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 1)}).Place(hosts)

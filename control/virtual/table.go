@@ -157,7 +157,7 @@ func (t *Table) nextVersion() *Table {
 	return &n
 }
 
-// Plain reports whether release a77cee4 can read the table. That requires that no host is away or drained, no VM has a
+// Plain reports whether release 0.2 can read the table. That requires that no host is away or drained, no VM has a
 // Disk or is migrating, and no cluster waits for hosts.
 func (t *Table) Plain() bool {
 	return len(t.Away) == 0 && !t.Bound() && !slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
@@ -165,7 +165,7 @@ func (t *Table) Plain() bool {
 	})
 }
 
-// Bound reports whether the table contains state that release a77cee4 cannot read and that must not be dropped: a
+// Bound reports whether the table contains state that release 0.2 cannot read and that must not be dropped: a
 // cluster that waits for hosts, a drained host, or a migration in progress.
 func (t *Table) Bound() bool {
 	return t.Waits() || len(t.Drained) > 0 || slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
@@ -173,7 +173,7 @@ func (t *Table) Bound() bool {
 	})
 }
 
-// AsPlain returns a copy of the table without the fields that release a77cee4 cannot read. The table must not be Bound.
+// AsPlain returns a copy of the table without the fields that release 0.2 cannot read. The table must not be Bound.
 func (t *Table) AsPlain() *Table {
 	n := *t
 	n.Away = nil

@@ -16,7 +16,7 @@ import (
 
 // These are the names of the pins that keep an entry program attached. A TC entry program uses a tcx link if the kernel
 // supports it. Otherwise it uses a filter, whose program is pinned so that the filter can be identified later. The
-// attach record calls both modes TC, so that release 79ca8ad, which does not know tcx, can adopt the pins: it adds its
+// attach record calls both modes TC, so that release 0.1, which does not know tcx, can adopt the pins: it adds its
 // own filter after the link, and its detach removes the link by deleting the pin.
 const (
 	pinXDPLink  = "rc_xdp_link"

@@ -239,9 +239,9 @@ func unmount(t *testing.T, pinDir string) {
 	}
 }
 
-// attachLike79ca8ad attaches an entry program as release 79ca8ad does when it finds a tcx link, which it does not
+// attachLikeFirstRelease attaches an entry program as release 0.1 does when it finds a tcx link, which it does not
 // recognize.
-func attachLike79ca8ad(t *testing.T, k *Plane, mode attachMode) {
+func attachLikeFirstRelease(t *testing.T, k *Plane, mode attachMode) {
 	t.Helper()
 	dir, at := k.report.About.PinDir, k.rails[0].Link.Index
 	d := attachRecord{Ifindex: uint32(at), Attach: mode}
@@ -280,9 +280,9 @@ func (s *testNode) awaitReply(t *testing.T, slot int, round uint64) {
 	}
 }
 
-// TestRollbackTo79ca8adLeavesOneEntryProgram checks that a node that has two entry programs after a rollback to release
-// 79ca8ad answers each heartbeat once, and that the next daemon removes one of them.
-func TestRollbackTo79ca8adLeavesOneEntryProgram(t *testing.T) {
+// TestRollbackToFirstReleaseLeavesOneEntryProgram checks that a node that has two entry programs after a rollback to
+// release 0.1 answers each heartbeat once, and that the next daemon removes one of them.
+func TestRollbackToFirstReleaseLeavesOneEntryProgram(t *testing.T) {
 	for _, mode := range []attachMode{modeTC, modeNative} {
 		t.Run(mode.String(), func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
@@ -293,7 +293,7 @@ func TestRollbackTo79ca8adLeavesOneEntryProgram(t *testing.T) {
 			w.Enter(t, 0)
 			attachPassAll(t) // Otherwise native XDP replies are lost.
 			w.Enter(t, 1)
-			attachLike79ca8ad(t, member.Plane, mode)
+			attachLikeFirstRelease(t, member.Plane, mode)
 			w.Enter(t, 0)
 			const rounds = 5
 			for round := range uint64(rounds) {
@@ -367,7 +367,7 @@ func TestKernelLoadsOneHook(t *testing.T) {
 	if isInstalled(k, mapXDPProgs) || !isInstalled(k, mapTCProgs) {
 		t.Fatal("a daemon that uses TC must install the TC programs and not the XDP programs")
 	}
-	if err := k.openHook(hookXDP); err != nil { // Release 79ca8ad loads both hooks.
+	if err := k.openHook(hookXDP); err != nil { // Release 0.1 loads both hooks.
 		t.Fatal(err)
 	}
 	if !isInstalled(k, mapXDPProgs) || !isInstalled(k, mapXDPLogic) {
@@ -481,7 +481,7 @@ func hexOf(mac [6]byte) string {
 }
 
 // TestKernelAdoptsWithNewPortAndEtherType checks that a daemon with another port and EtherType adopts the pins and
-// updates the entry programs in every attach mode. This must also work after release 79ca8ad, which does not pin
+// updates the entry programs in every attach mode. This must also work after release 0.1, which does not pin
 // mapNumbers.
 func TestKernelAdoptsWithNewPortAndEtherType(t *testing.T) {
 	for _, c := range []struct {

@@ -156,7 +156,7 @@ func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 	}
 }
 
-// Release 79ca8ad leaves the entry program for Ethernet on devices that have no Ethernet header.
+// Release 0.1 leaves the entry program for Ethernet on devices that have no Ethernet header.
 func TestKernelReplacesEthernetEntryOnIPDevice(t *testing.T) {
 	for _, filters := range []bool{false, true} {
 		t.Run(fmt.Sprint("filters ", filters), func(t *testing.T) {

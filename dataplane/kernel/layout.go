@@ -204,8 +204,8 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 			r.fields[string(name)] = [2]uint32{row.Offset, row.Size}
 		}
 	}
-	if len(r.fields) == 0 && layout == layout79ca8ad {
-		r.fields = fields79ca8ad
+	if len(r.fields) == 0 && layout == firstReleaseLayout {
+		r.fields = firstReleaseFields
 	}
 	if len(r.fields) == 0 {
 		return r, fmt.Errorf("the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach` and rejoin as a new incarnation", MapGroup, layout)

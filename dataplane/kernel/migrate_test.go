@@ -101,35 +101,35 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	return openKernel(t, opt)
 }
 
-// TestLayout79ca8ad checks that this build's register fields equal fields79ca8ad exactly if its layout hash equals
-// layout79ca8ad.
-func TestLayout79ca8ad(t *testing.T) {
+// TestFirstReleaseLayout checks that this build's register fields equal firstReleaseFields exactly if its layout hash
+// equals firstReleaseLayout.
+func TestFirstReleaseLayout(t *testing.T) {
 	k := &Plane{}
 	spec, err := k.spec(false)
 	must.Do(t, err)
 	fields, err := fieldsOf(spec.Maps[MapGroup].Value)
 	must.Do(t, err)
-	if same := maps.Equal(fields, fields79ca8ad); same != (layoutOf(spec) == layout79ca8ad) {
-		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 79ca8ad has\n%v", layoutOf(spec), fields, uint64(layout79ca8ad), fields79ca8ad)
+	if same := maps.Equal(fields, firstReleaseFields); same != (layoutOf(spec) == firstReleaseLayout) {
+		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 0.1 has\n%v", layoutOf(spec), fields, uint64(firstReleaseLayout), firstReleaseFields)
 	}
 }
 
 // TestUnknownLayoutIsRejected checks that registers without a pinned layout are read only if they come from release
-// 79ca8ad.
+// 0.1.
 func TestUnknownLayoutIsRejected(t *testing.T) {
 	k := openTestKernel(t)
 	dir := planetest.PinDir(t)
 	must.Do(t, os.Mkdir(dir, 0o700))
 	m := k.coll.Maps[MapGroup]
-	if r, err := pinnedRegisters(dir, m, layout79ca8ad); err != nil || !maps.Equal(r.fields, fields79ca8ad) {
-		t.Errorf("layout of release 79ca8ad: %v, %v", r.fields, err)
+	if r, err := pinnedRegisters(dir, m, firstReleaseLayout); err != nil || !maps.Equal(r.fields, firstReleaseFields) {
+		t.Errorf("layout of release 0.1: %v, %v", r.fields, err)
 	}
-	if _, err := pinnedRegisters(dir, m, layout79ca8ad+1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
+	if _, err := pinnedRegisters(dir, m, firstReleaseLayout+1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
 		t.Errorf("another: %v", err)
 	}
 	some := plane.Layout{"state": {4, 4}, "cluster": {8, 8}}
 	must.Do(t, pinLayout(dir, registers{k.coll.Maps[mapTally], plane.Layout{"version": {0, 4}}}, registers{m, some}))
-	if r, err := pinnedRegisters(dir, m, layout79ca8ad+1); err != nil || !maps.Equal(r.fields, some) {
+	if r, err := pinnedRegisters(dir, m, firstReleaseLayout+1); err != nil || !maps.Equal(r.fields, some) {
 		t.Errorf("one of two pinned layouts: %v, %v", r.fields, err)
 	}
 }

@@ -13,11 +13,11 @@ import (
 
 // This file holds the code that exists only to adopt the pins and attachments of older releases.
 
-// layout79ca8ad is the layout hash of release 79ca8ad, which does not pin mapLayout. fields79ca8ad is the layout of its
-// registers.
-const layout79ca8ad = 0x9b50e641ccbaa19d
+// firstReleaseLayout is the layout hash of release 0.1, which does not pin mapLayout. firstReleaseFields is the layout
+// of its registers.
+const firstReleaseLayout = 0x9b50e641ccbaa19d
 
-var fields79ca8ad = plane.Layout{
+var firstReleaseFields = plane.Layout{
 	"version": {0, 4}, "state": {4, 4}, "cluster": {8, 8}, "incarnation": {16, 8}, "instance": {24, 4},
 	"group": {28, 2}, "slot": {30, 2}, "level": {32, 1}, "key": {33, 1}, "newest": {34, 1},
 	"keys": {40, 8}, "rosters": {48, 32}, "promised": {80, 8}, "accepted.ballot": {88, 8},
@@ -34,7 +34,7 @@ var fields79ca8ad = plane.Layout{
 }
 
 // removeDuplicateEntry leaves exactly one entry program on a rail, and upgrades a filter to tcx if it can. Release
-// 79ca8ad does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. Errors are
+// 0.1 does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. Errors are
 // ignored, because the duplicate is harmless.
 func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) {
 	if d.Attach != modeTC {
@@ -48,7 +48,7 @@ func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) 
 }
 
 // mayHaveEthernetEntry reports whether the rail's device has no Ethernet headers but may have the entry program for
-// Ethernet, which finds no frames there. Release 79ca8ad attaches that program to any device, and a bond can change its
+// Ethernet, which finds no frames there. Release 0.1 attaches that program to any device, and a bond can change its
 // type.
 func (r *railState) mayHaveEthernetEntry(dir string) bool {
 	if r.Link.Layer().Ethernet {
@@ -64,7 +64,7 @@ func (r *railState) mayHaveEthernetEntry(dir string) bool {
 }
 
 // widenRecord returns an attach record with room for all rails. It replaces and repins a record with a single entry,
-// which only builds from before release 79ca8ad create.
+// which only builds from before release 0.1 create.
 func widenRecord(m *ebpf.Map, dir string) (*ebpf.Map, error) {
 	if m.MaxEntries() == rules.RailsMax {
 		return m, nil

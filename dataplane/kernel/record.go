@@ -92,7 +92,7 @@ func writeRecord(m *ebpf.Map, rail int, d attachRecord) error {
 	return nil
 }
 
-// mapNumbers is a pinned map that records the frameNumbers of the attached entry programs. Release 79ca8ad does not
+// mapNumbers is a pinned map that records the frameNumbers of the attached entry programs. Release 0.1 does not
 // create it.
 const mapNumbers = "rc_numbers"
 

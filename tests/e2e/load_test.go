@@ -12,7 +12,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestSimulatedLoad loads real daemons with simulated nodes that behave like release 06af87a. The sizes are just above
+// TestSimulatedLoad loads real daemons with simulated nodes that behave like release 0.3. The sizes are just above
 // the limits of that release, which are 1,024 connections and 512 destinations. "make load" runs the full sizes and
 // checks the times.
 func TestSimulatedLoad(t *testing.T) {

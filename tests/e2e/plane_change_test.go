@@ -11,7 +11,7 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-var socketRelease = flag.String("socket-release", "", "rollcalld of release 06af87a, with which TestNodesChangePlaneInPlace starts and ends")
+var socketRelease = flag.String("socket-release", "", "rollcalld of release 0.3, with which TestNodesChangePlaneInPlace starts and ends")
 
 // Nodes on devices without Ethernet headers move from the socket to the kernel and back, one after the other, and keep
 // their incarnations. The timeout of 5 s leaves a daemon time to restart on a busy host.

@@ -7,7 +7,7 @@ import (
 
 // In a world with handovers, the destination of a migration reports the transfer, and the source keeps its paused copy
 // until the destination has taken or returned the guest. In other worlds the source reports the transfer, as the
-// rollcall-vmd of release 06af87a does.
+// rollcall-vmd of release 0.3 does.
 
 // handover is a host's state in such a migration.
 type handover struct {

@@ -18,7 +18,7 @@ type ColdStart struct {
 	NoNames    bool // NoNames sets Options.NoNames.
 	// Dead selects the hosts that stay off, by position in their group. Founders always boot.
 	Dead       func(position int) bool
-	OldRelease func(position int) bool // OldRelease selects the hosts that follow the rules of release 06af87a.
+	OldRelease func(position int) bool // OldRelease selects the hosts that follow the rules of release 0.3.
 }
 
 // ColdStarts are the cases of the table.
@@ -26,7 +26,7 @@ var ColdStarts = []ColdStart{
 	{Name: "first start, all nodes present"},
 	{Name: "power returns, founders boot 10 s late", PowerCycle: true, FoundersAfter: 10 * time.Second},
 	{Name: "first half of each group is dead", Dead: func(position int) bool { return position < 128 }},
-	{Name: "first 8 nodes of each group run 06af87a", OldRelease: func(position int) bool { return position > 0 && position <= 8 }},
+	{Name: "first 8 nodes of each group run release 0.3", OldRelease: func(position int) bool { return position > 0 && position <= 8 }},
 	{Name: "node names do not resolve", NoNames: true},
 }
 

@@ -52,7 +52,7 @@ func printVerbose(text string) {
 	}
 }
 
-// TestFoundersBootLast boots 1,100 nodes before the founders. By the rules of release 06af87a the waiting nodes take
+// TestFoundersBootLast boots 1,100 nodes before the founders. By the rules of release 0.3 the waiting nodes take
 // all connections of each founder, so the founders cannot reach each other.
 func TestFoundersBootLast(t *testing.T) {
 	o := Options{Shape: Shape{1, 5, 220}, Seed: *seed}
@@ -72,7 +72,7 @@ func TestFoundersBootLast(t *testing.T) {
 }
 
 // TestRejoinDespiteUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a
-// firewall. By the rules of release 06af87a the answers to those racks occupy all sending slots of the founders.
+// firewall. By the rules of release 0.3 the answers to those racks occupy all sending slots of the founders.
 func TestRejoinDespiteUnreachableNodes(t *testing.T) {
 	if took := rejoinDespiteFirewall(t, true); took >= 0 {
 		t.Errorf("released rules: the node rejoined after %v, want it to stay out", took)

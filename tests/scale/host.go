@@ -37,7 +37,7 @@ type host struct {
 	// watching holds the token of the timer that detects a silent leader for each register, or 0 if none is armed.
 	watching [control.Places]uint32
 
-	oldRelease bool // oldRelease makes the host follow the join and RPC rules of release 06af87a.
+	oldRelease bool // oldRelease makes the host follow the join and RPC rules of release 0.3.
 	firewalled bool // firewalled makes the host drop incoming TCP connections.
 
 	daemon    *control.Host                     // daemon is nil while the host is off.

@@ -36,7 +36,7 @@ const (
 	backoffMaxPeer  = 250 * time.Millisecond
 	backoffMaxOther = 2 * time.Second
 
-	// Release 06af87a shares a few sending slots among all destinations, and drops messages beyond these limits.
+	// Release 0.3 shares a few sending slots among all destinations, and drops messages beyond these limits.
 	releasedSlots    = 32
 	releasedOutboxes = 512
 	releasedQueueMax = 32

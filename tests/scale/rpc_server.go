@@ -16,7 +16,7 @@ const (
 	handshakeBurst   = 256
 	handshakeWaitMax = 500 * time.Millisecond
 
-	// Release 06af87a stops accepting at releasedConnections. Further connections wait in the kernel's backlog.
+	// Release 0.3 stops accepting at releasedConnections. Further connections wait in the kernel's backlog.
 	releasedConnections = 1024
 	backlogMax          = 4096
 )

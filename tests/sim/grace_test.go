@@ -209,7 +209,7 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 	}
 }
 
-// A daemon of release a77cee4 cannot read a table in which a VM waits for the host of its disk.
+// A daemon of release 0.2 cannot read a table in which a VM waits for the host of its disk.
 func TestNoGracePeriodWithADaemonThatLacksHealthDisks(t *testing.T) {
 	s := withLocalDisks(t, 1, testGrace)
 	old, gone := s.followers(2)[0], s.followers(2)[1]

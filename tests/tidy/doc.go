@@ -3,6 +3,7 @@
 //   - Each directory imports only what the table in imports.go allows.
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - Released packages stay compatible (released.go).
+//   - Releases are named by their version numbers, not by their commits (release_names.go).
 //   - Packages and exported names have comments, and comments fit the line width (comments.go).
 //   - Comments and Markdown avoid archaic wording (wording.go).
 //   - Files have meaningful names, and the top directory stays small (files.go).

@@ -15,7 +15,7 @@ import (
 
 var (
 	allFabrics = flag.Bool("all-fabrics", false, "run TestInfiniBand with every combination of kernel, mode, IP version and bond")
-	previous   = flag.String("previous", "", "rollcalld of release 06af87a; with it, TestInfiniBand also tests the upgrade")
+	previous   = flag.String("previous", "", "rollcalld of release 0.3; with it, TestInfiniBand also tests the upgrade")
 )
 
 // fabricCase is one guest in which the tests of package infiniband run.

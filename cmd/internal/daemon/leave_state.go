@@ -29,7 +29,7 @@ type leaveState struct {
 // leftDocument is the content of statedir.LeftFile.
 type leftDocument struct {
 	Since time.Time `json:"since"`
-	Node  string    `json:"node,omitempty"` // the node that left; 06af87a neither writes nor reads it
+	Node  string    `json:"node,omitempty"` // the node that left; release 0.3 neither writes nor reads it
 }
 
 // load reads the state from disk. An invalid file also keeps the node out, because an operator presumably created it

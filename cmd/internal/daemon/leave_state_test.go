@@ -19,7 +19,7 @@ func loadLeaveState(dir, node string) *leaveState {
 	return s
 }
 
-// The files of a node that left under 06af87a.
+// The files of a node that left under release 0.3.
 const (
 	releasedLeft   = `{"since":"2026-12-19T10:00:00Z"}` + "\n"
 	releasedEvents = `{"boot":"b","cluster":"lab","number":7,"kind":"left","at":"2026-12-19T10:00:00.4Z","node":"n04"}` + "\n"
@@ -28,7 +28,7 @@ const (
 func TestCloneOfNodeThatLeftJoins(t *testing.T) {
 	for name, leave := range map[string]func(dir string){
 		"this release": func(dir string) { loadLeaveState(dir, "n04").set(true) },
-		"06af87a": func(dir string) {
+		"release 0.3": func(dir string) {
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.LeftFile), []byte(releasedLeft), 0o600))
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.EventsFile), []byte(releasedEvents), 0o600))
 		},
@@ -60,10 +60,10 @@ func TestLeftFileIsCompatible(t *testing.T) {
 	s.set(true)
 	written, err := os.ReadFile(path)
 	must.Do(t, err)
-	var released struct { // 06af87a decodes into this type, and ignores unknown fields.
+	var released struct { // Release 0.3 decodes into this type, and ignores unknown fields.
 		Since time.Time `json:"since"`
 	}
 	if err := json.Unmarshal(written, &released); err != nil || !released.Since.Equal(want) {
-		t.Errorf("06af87a reads %s as %v: %v", written, released.Since, err)
+		t.Errorf("release 0.3 reads %s as %v: %v", written, released.Since, err)
 	}
 }

@@ -159,7 +159,7 @@ func TestDirectoryReportsPeersThatMayKeepRunning(t *testing.T) {
 	if _, err := joinDirectory(dir, "options", 0, 2); err == nil {
 		t.Error("a second wrapper on the node has joined")
 	}
-	check(t, l.mark("joined.1")) // A peer of release 9159206a leaves only this file.
+	check(t, l.mark("joined.1")) // A peer of release 0.4 leaves only this file.
 	check(t, l.markUnfenced())
 	for _, want := range [][]int{{0, 1}, {1}} {
 		snapshot, err := l.sync(t.Context(), &policy.Sync{Permit: len(want) == 2})

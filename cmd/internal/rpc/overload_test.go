@@ -42,7 +42,7 @@ func (r *rateLimit) exhaust() {
 	r.next = time.Now().Add(time.Hour)
 }
 
-// releasedClient behaves like the sender of 06af87a: it asks for no priority and keeps its connection.
+// releasedClient behaves like the sender of release 0.3: it asks for no priority and keeps its connection.
 func releasedClient(t *testing.T, id *Identity, from string) *http.Client {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	transport := &http.Transport{TLSClientConfig: id.clientTLS(), DialContext: d.DialContext}
@@ -149,7 +149,7 @@ func TestStalledHandshakesBlockNoCallerAndEnd(t *testing.T) {
 	t.Parallel()
 	k := key.Generate()
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-	for range 5 * poolMax[poolNew] { // more than the 1,024 connections at which 06af87a stops accepting
+	for range 5 * poolMax[poolNew] { // more than the 1,024 connections at which release 0.3 stops accepting
 		c, err := net.Dial("tcp", founder.address)
 		must.Do(t, err)
 		defer c.Close()
@@ -181,7 +181,7 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 	answer.Kind, answer.Answer = control.MessageAnswer, &control.Answer{Status: control.AnswerIdle}
 	leave := hello("cn001")
 	leave.Kind = control.MessageLeave
-	const members = 40 // more than the 32 calls that 06af87a runs at a time
+	const members = 40 // more than the 32 calls that release 0.3 runs at a time
 	hung := hungDaemons(t, members+replyOutboxesMax+20)
 	for i, l := range hung {
 		if i < members {

@@ -309,7 +309,7 @@ const AnnouncementsPath = "/rpc/v1/expected"
 const announcementsMax = 4 << 20
 
 // announcedHeader is set on every response. It holds the time of the newest announcement that the server knows, in Unix
-// milliseconds, or 0 if there is none. Release 79ca8ad does not send it.
+// milliseconds, or 0 if there is none. Release 0.1 does not send it.
 const announcedHeader = "Rollcall-Expected"
 
 // Announcements holds all maintenance announcements that a daemon knows.
@@ -317,7 +317,7 @@ type Announcements struct {
 	LastAnnounced time.Time      `json:"heard"` // the time of the newest announcement
 	Down          []Announcement `json:"said"`
 
-	// Outages are the announced network outages. They have a list of their own, because release 06af87a would interpret
+	// Outages are the announced network outages. They have a list of their own, because release 0.3 would interpret
 	// entries of Down as nodes that are down.
 	Outages []Announcement `json:"outages,omitempty"`
 }

@@ -180,7 +180,7 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	}
 }
 
-// Releases 79ca8ad and a77cee4 reject a record with unknown fields, so the sender retries in their format.
+// Releases 0.1 and 0.2 reject a record with unknown fields, so the sender retries in their format.
 func TestOlderDaemonGetsOldFormat(t *testing.T) {
 	k := key.Generate()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

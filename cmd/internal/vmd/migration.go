@@ -24,7 +24,7 @@ import (
 // From the end of step 2, only the cluster's VM table decides which copy continues (see handover.go in package
 // virtual). The source's kernel answers heartbeats for the paused guest meanwhile.
 //
-// If either host is of release 06af87a, the stream is not encoded and ends the connection. There is no step 3, and the
+// If either host is of release 0.3, the stream is not encoded and ends the connection. There is no step 3, and the
 // source reports the transfer to the cluster.
 //
 // This file has the messages. migration_send.go and migration_receive.go exchange them. migration_source.go and
@@ -58,7 +58,7 @@ type migrationOffer struct {
 	Ordered uint64 `json:"ordered"` // Ordered identifies the migration, as in publish.VirtualMachine.
 	qemu.Hardware
 	Processor string    `json:"processor"`
-	CPU       *guestCPU `json:"cpu,omitempty"`     // CPU is nil if the source runs release 06af87a.
+	CPU       *guestCPU `json:"cpu,omitempty"`     // CPU is nil if the source runs release 0.3.
 	Commits   bool      `json:"commits,omitempty"` // Commits is set if the source can send a migrationCommit.
 }
 

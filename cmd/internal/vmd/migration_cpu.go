@@ -36,7 +36,7 @@ func (o *migrationOffer) describeCPU(ctx context.Context, guest migratable) erro
 	o.CPU = &guestCPU{Model: qemu.CPUModel(), Features: features}
 	hides, err := reporter.HidesCPUFeatures()
 	if hides {
-		// A destination of release 06af87a would give the guest all its features, so it must see a different CPU.
+		// A destination of release 0.3 would give the guest all its features, so it must see a different CPU.
 		o.Processor += " with hidden features"
 	}
 	return err

@@ -18,7 +18,7 @@ type fakeCPU struct {
 func (fakeCPU) CPUFeatures(context.Context) ([]string, error) { return []string{"aes"}, nil }
 func (c fakeCPU) HidesCPUFeatures() (bool, error)             { return c.hides, nil }
 
-// TestCPUCheck checks which offers a KVM host accepts, from current sources and from those of release 06af87a.
+// TestCPUCheck checks which offers a KVM host accepts, from current sources and from those of release 0.3.
 func TestCPUCheck(t *testing.T) {
 	for name, c := range map[string]struct {
 		hides  bool

@@ -22,7 +22,7 @@ func (rec *reconciler) dialDestination(ctx context.Context, host string) (*tls.C
 	}
 	desired := rec.desired.Load()
 	addresses := desired.Destinations[host]
-	if len(addresses) == 0 { // A daemon of release 06af87a lists only the first rail.
+	if len(addresses) == 0 { // A daemon of release 0.3 lists only the first rail.
 		addresses = []string{desired.Ways[host]}
 	}
 	conn, err := dialAny(ctx, self, addresses)

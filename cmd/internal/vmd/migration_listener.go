@@ -41,7 +41,7 @@ func (p *migrationPort) update(ctx context.Context, desired *publish.HostedDocum
 	switch {
 	case !desired.Valid:
 		return
-	case len(addresses) == 0: // A daemon of release 06af87a lists no addresses.
+	case len(addresses) == 0: // A daemon of release 0.3 lists no addresses.
 		addresses = []string{":" + strconv.Itoa(p.number)}
 	}
 	obsolete := maps.Clone(p.listeners)

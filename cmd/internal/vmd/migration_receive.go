@@ -119,7 +119,7 @@ func (rec *reconciler) receiveGuest(ctx context.Context, in *incomingMigration, 
 	if err := receiveStream(ctx, in.guest, toQEMU, &streamReader{ctx, conn, stream}); err != nil {
 		return err
 	}
-	commit := migrationCommit{ConsoleUsed: true} // Release 06af87a does not say whether the console is private.
+	commit := migrationCommit{ConsoleUsed: true} // Release 0.3 does not say whether the console is private.
 	if in.Commits {
 		commit = migrationCommit{}
 		_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))

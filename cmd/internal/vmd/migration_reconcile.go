@@ -66,7 +66,7 @@ func (rec *reconciler) adoptVM(ctx context.Context, m *vm) error {
 	return nil
 }
 
-// detectUnrecordedMigration checks whether the rollcall-vmd of release 06af87a, which keeps no record, has sent an
+// detectUnrecordedMigration checks whether the rollcall-vmd of release 0.3, which keeps no record, has sent an
 // adopted guest.
 func (m *vm) detectUnrecordedMigration(ctx context.Context) {
 	guest, ok := m.guest.(migratable)

@@ -116,7 +116,7 @@ func (t *transfer) sendOffer(offer *migrationOffer) error {
 	return t.checkDestination(offer)
 }
 
-// checkDestination returns an error if the destination is of release 06af87a and would change the VM.
+// checkDestination returns an error if the destination is of release 0.3 and would change the VM.
 func (t *transfer) checkDestination(offer *migrationOffer) error {
 	harm := ""
 	switch {

@@ -63,7 +63,7 @@ func interruptedMigration(r migrationRecord) *outgoingMigration {
 // migration has ended.
 func (rec *reconciler) followOutgoing(ctx context.Context, p *pass, m *vm, a *assignment) error {
 	d := m.outgoing
-	if d.unattended { // Release 06af87a leaves no record.
+	if d.unattended { // Release 0.3 leaves no record.
 		last := &d.record.Migration
 		last.Ordered, last.To = cmp.Or(last.Ordered, a.spec.Ordered), cmp.Or(last.To, a.spec.Next)
 	}

@@ -321,7 +321,7 @@ func TestCanceledMigrationRestoresGuest(t *testing.T) {
 	}
 }
 
-// TestMigrationWithoutHandover checks the exchange of release 06af87a, in which the source reports the transfer.
+// TestMigrationWithoutHandover checks the exchange of release 0.3, in which the source reports the transfer.
 func TestMigrationWithoutHandover(t *testing.T) {
 	from, to := transferGuest(t, func(_, to *migrationHost) { to.oldDaemon = true })
 	if r := from.follow(transferring, "paused").Move; r == nil || r.Why != "" || r.Ordered != 5 {

@@ -19,7 +19,7 @@ import (
 // and opens no fence, and stops only those VMs whose shared disks another host has claimed.
 type pass struct {
 	desired *publish.HostedDocument
-	// token is the host's current fencing token. It is desired.Stay, or desired.Right if rollcalld is of release a77cee4.
+	// token is the host's current fencing token. It is desired.Stay, or desired.Right if rollcalld is of release 0.2.
 	token *publish.Right
 	// reconnected is set if rollcalld may have been restarted since the VM's previous step.
 	reconnected bool

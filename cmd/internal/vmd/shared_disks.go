@@ -130,7 +130,7 @@ func namesByID(names []string) map[uint64][]string {
 }
 
 // sweep removes the files of deleted VMs. It keeps those of VMs that this host has not heard of yet. It also records
-// the creation of each disk that has no such record, because release 06af87a creates disks without one.
+// the creation of each disk that has no such record, because release 0.3 creates disks without one.
 func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
 	names, listErr := listCurrent(d.dir)
 	recordNames, err := listCurrent(filepath.Join(d.dir, createdDir))

@@ -22,7 +22,7 @@ import (
 //
 //  1. A host that has never confirmed the storage creates its own file in hostsDir.
 //  2. It confirms the storage once it sees the file of another host, or a disk that another host has locked. The second
-//     proof is needed while the other hosts run release 06af87a. No other host can write to a bare mount point.
+//     proof is needed while the other hosts run release 0.3. No other host can write to a bare mount point.
 //  3. It then writes one random token to both its file in hostsDir and the local storageTokenFile.
 //  4. From then on, it accepts only storage that contains the token, even if all other hosts agree on another one.
 

@@ -179,7 +179,7 @@ func (d *sharedDisks) otherTesters() []string {
 }
 
 // seesLockOfRelease reports whether this is the first host to take part in the test, and sees the lock of a VM that
-// runs elsewhere. The other hosts then run a release up to 9159206a. The test continues, because a program on this host
+// runs elsewhere. The other hosts then run a release up to 0.4. The test continues, because a program on this host
 // could hold that lock.
 func (d *sharedDisks) seesLockOfRelease() bool {
 	if len(d.otherTesters()) > 0 {

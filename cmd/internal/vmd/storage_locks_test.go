@@ -220,7 +220,7 @@ func TestClaimStopsVMWhileDaemonHasNeverAnswered(t *testing.T) {
 }
 
 // TestUpgradeKeepsVMThatAReleaseStarted covers a rolling upgrade. The VM ran on an upgraded host, and then moved to
-// this host, whose release 9159206a did not record itself as the owner. A rollcalld that starts has no lease at first.
+// this host, whose release 0.4 did not record itself as the owner. A rollcalld that starts has no lease at first.
 func TestUpgradeKeepsVMThatAReleaseStarted(t *testing.T) {
 	mount := t.TempDir()
 	disks, _ := confirmedPair(t, "n1", mount, "n2", mount)

@@ -77,7 +77,7 @@ func TestOnlyHostRemembersStorageOnceItHasDisks(t *testing.T) {
 	expectVerdict(t, "without the mount", d, "is not the storage")
 }
 
-// TestStorageOfReleasedHostsIsAccepted covers the first host that is upgraded from release 06af87a.
+// TestStorageOfReleasedHostsIsAccepted covers the first host that is upgraded from release 0.3.
 func TestStorageOfReleasedHostsIsAccepted(t *testing.T) {
 	d := sharedAt(t, "n1", t.TempDir())
 	writeFile(t, d.path("db1.7"), "data")
@@ -128,7 +128,7 @@ func TestDiskIsCreatedOnlyOnce(t *testing.T) {
 	must.Do(t, os.Remove(n1.path("db1.7")))
 	expect("a deleted disk", n2, "db1.7", diskAssignment(image, "n1"), "is missing")
 
-	writeFile(t, n1.path("old1.10"), "created by release 06af87a")
+	writeFile(t, n1.path("old1.10"), "created by release 0.3")
 	must.Do(t, os.Chown(n1.path("old1.10"), int(userOf(10)), -1))
 	must.Do(t, n1.sweep(&publish.VirtualIDs{Last: 10, Are: [][2]uint64{{8, 10}}}))
 	must.Do(t, os.Remove(n1.path("old1.10")))

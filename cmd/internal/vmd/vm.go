@@ -33,7 +33,7 @@ type vm struct {
 	removed      bool               // removed is set if the latest step removed the VM from this host.
 	spaceRetry   spaceRetry
 	ownsDisk     bool // ownsDisk is set once recordOwnership has succeeded under the current fencing token.
-	// ownerIsStale is set for a running VM that a release up to 9159206a has started, until recordOwnership succeeds.
+	// ownerIsStale is set for a running VM that a release up to 0.4 has started, until recordOwnership succeeds.
 	// Those releases record no owner, so the record may still name the VM's previous host. The VM's directory gets
 	// its marker only then, so that the next process knows this too.
 	ownerIsStale bool

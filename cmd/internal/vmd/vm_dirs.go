@@ -79,7 +79,7 @@ func ownDirMode(path string) (mode fs.FileMode, own bool) {
 	return info.Mode().Perm(), true
 }
 
-// isVMDir reports whether rollcall-vmd has created the directory of a VM at path. Releases up to 9159206a write no
+// isVMDir reports whether rollcall-vmd has created the directory of a VM at path. Releases up to 0.4 write no
 // marker, so a directory without one is recognized by the VM that its seed names, or else by its mode and its files.
 func isVMDir(path string) bool {
 	mode, own := ownDirMode(path)

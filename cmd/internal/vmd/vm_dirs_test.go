@@ -118,9 +118,9 @@ func TestVMDoesNotUseForeignDirectoryOfItsName(t *testing.T) {
 func TestDirectoriesOfReleasesAreAdopted(t *testing.T) {
 	dir, d := t.TempDir(), &fakeDriver{runs: map[string]*fakeVM{}}
 	for i, files := range []string{
-		"initrd monitor qmp said process console disk.qcow2.new",              // a77cee4
-		"disk.qcow2 seed.iso anew used device console.0 disk.qcow2.new123456", // 06af87a
-		"seed.iso migration .migration.42 .process.7",                         // 9159206a
+		"initrd monitor qmp said process console disk.qcow2.new",              // release 0.2
+		"disk.qcow2 seed.iso anew used device console.0 disk.qcow2.new123456", // release 0.3
+		"seed.iso migration .migration.42 .process.7",                         // release 0.4
 		"disk.qcow2 disk.qcow2.backup snapshots/console",
 	} {
 		writeDir(t, vmDirPath(dir, "old1", uint64(i+1)), dirMode, strings.Fields(files)...)
@@ -178,7 +178,7 @@ func TestExistingSharedDirectoryKeepsItsMode(t *testing.T) {
 	}
 }
 
-// writeReleasedDir creates the directory that a release up to 9159206a leaves for the VM db1 with ID 1.
+// writeReleasedDir creates the directory that a release up to 0.4 leaves for the VM db1 with ID 1.
 func writeReleasedDir(t *testing.T, path string, mode fs.FileMode) {
 	t.Helper()
 	writeDir(t, path, mode, diskFile)

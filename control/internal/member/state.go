@@ -282,7 +282,7 @@ func (n *State) BuildView(instance uint32, generation uint16, seq uint64, member
 }
 
 // WithVoters adds the generation, the number and the voters of a decided view to a message. Founders of releases
-// 79ca8ad and a77cee4 also need the nodes that are about to join, which are taken from next.
+// 0.1 and 0.2 also need the nodes that are about to join, which are taken from next.
 func (n *State) WithVoters(m protocol.Message, generation uint16, epoch uint64, members, next rules.Bitmap) protocol.Message {
 	m.Instance, m.Version = n.Reg.Instance, uint64(generation)
 	m.Epoch, m.Voters, m.Joiners = epoch, members, next.Minus(members)

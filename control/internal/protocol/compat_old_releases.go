@@ -1,6 +1,6 @@
 package protocol
 
-// InFirstForm returns the message without the fields that releases 79ca8ad and a77cee4 do not know. It returns false
+// InFirstForm returns the message without the fields that releases 0.1 and 0.2 do not know. It returns false
 // if the message has no FoundState, and so needs no conversion, or if it proposes a generation after the first, for
 // which those releases cannot vote.
 func (m *Message) InFirstForm() (Message, bool) {

@@ -27,7 +27,7 @@ type Message struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Voters is the set of that view's members. Roster maps the slots to nodes.
 	Voters rules.Bitmap `json:"voters,omitzero"`
-	// Joiners is the set of slots that are being admitted. Only founders of releases 79ca8ad and a77cee4 need it.
+	// Joiners is the set of slots that are being admitted. Only founders of releases 0.1 and 0.2 need it.
 	Joiners rules.Bitmap `json:"joiners,omitzero"`
 	// Holds is set in a join request if the sender has a register but receives no heartbeats. A leader sets it in
 	// MessageHeld to tell a founder that the view Epoch is settled, so the founder's record no longer needs an anchor.

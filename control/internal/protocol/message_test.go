@@ -12,7 +12,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestReportUsesReleasedFields checks that release 79ca8ad, which rejects unknown fields, can decode a report.
+// TestReportUsesReleasedFields checks that release 0.1, which rejects unknown fields, can decode a report.
 func TestReportUsesReleasedFields(t *testing.T) {
 	m := Message{Kind: MessageJoin, From: fixture.Peer("a", 1)}
 	sent := GroupReport{RPC: m.From.RPC, Rank: 3, Waiting: 7, Complete: 9}

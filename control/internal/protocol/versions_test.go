@@ -7,7 +7,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestReleasesGetRecordsWithoutReserved checks the conversion for the releases 06af87a and 9159206a, which reject the
+// TestReleasesGetRecordsWithoutReserved checks the conversion for releases 0.3 and 0.4, which reject the
 // field reserved but need all other fields of a record.
 func TestReleasesGetRecordsWithoutReserved(t *testing.T) {
 	r := record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 9, Anchor: []record.Voter{{Name: "a"}}, Reserved: record.NewLifetime(1, 2)}

@@ -1,10 +1,10 @@
 package record
 
-// Releases 79ca8ad and a77cee4 reject a record with unknown fields, both in messages and on disk. They know neither
+// Releases 0.1 and 0.2 reject a record with unknown fields, both in messages and on disk. They know neither
 // generations nor anchors, and always recover by bootstrapping the next instance. A record that is meant for them must
 // therefore be converted.
 
-// InFirstForm returns the record in the form that releases 79ca8ad and a77cee4 accept. It omits the generation, the
+// InFirstForm returns the record in the form that releases 0.1 and 0.2 accept. It omits the generation, the
 // anchor, and all votes for generations after the first.
 func (r *InstanceRecord) InFirstForm() InstanceRecord {
 	first := *r

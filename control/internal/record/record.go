@@ -28,8 +28,8 @@ type InstanceRecord struct {
 	// leader will continue from an earlier view.
 	Anchor  []Voter `json:"anchor,omitempty"`
 	Settled bool    `json:"settled,omitempty"`
-	// Joiners lists the nodes that the next view may have admitted. It matters only under a leader of release 79ca8ad
-	// or a77cee4, because those releases have no anchor.
+	// Joiners lists the nodes that the next view may have admitted. It matters only under a leader of release 0.1
+	// or 0.2, because those releases have no anchor.
 	Joiners []Voter `json:"joiners,omitempty"`
 	// Closed is set if the instance was shut down, or if its last member left gracefully.
 	Closed bool `json:"closed"`
@@ -63,7 +63,7 @@ type Lifetime struct {
 	Generation uint16 `json:"generation"`
 }
 
-// NewLifetime returns a lifetime. It treats generation 0, which releases 79ca8ad and a77cee4 send and store, as
+// NewLifetime returns a lifetime. It treats generation 0, which releases 0.1 and 0.2 send and store, as
 // generation 1.
 func NewLifetime(instance uint32, generation uint16) Lifetime {
 	return Lifetime{instance, max(generation, 1)}
@@ -125,7 +125,7 @@ func Forbids(r *InstanceRecord, l Lifetime) bool {
 	return l.Before(Current(r)) || len(r.Votes) > 0 && l.Before(VotedFor(&r.Votes[len(r.Votes)-1]))
 }
 
-// compareViews orders two records of one instance by the age of their views. Releases 06af87a and 9159206a may begin a
+// compareViews orders two records of one instance by the age of their views. Releases 0.3 and 0.4 may begin a
 // generation below the epochs of the previous one, and the two releases before them report no generation.
 func compareViews(a, b *InstanceRecord) int {
 	if a.Generation != 0 && b.Generation != 0 && a.Generation != b.Generation {

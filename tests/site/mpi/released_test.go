@@ -7,7 +7,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestReleasedScriptsRestart runs the scripts for MPI from the manual of release 9159206a through a crash. The script
+// TestReleasedScriptsRestart runs the scripts for MPI from the manual of release 0.4 through a crash. The script
 // for ULFM is still in the manual, and those for PyTorch are in torchrun_test.go.
 func TestReleasedScriptsRestart(t *testing.T) {
 	t.Parallel()

@@ -121,10 +121,10 @@ func documentedScript(t testing.TB, heading string) string {
 	return string(match[1])
 }
 
-// releasedScript returns a job script from the manual of release 9159206a.
+// releasedScript returns a job script from the manual of release 0.4.
 func releasedScript(t testing.TB, name string) string {
 	t.Helper()
-	script, err := os.ReadFile("testdata/9159206a/" + name + ".sh")
+	script, err := os.ReadFile("testdata/release-0.4/" + name + ".sh")
 	must.Do(t, err)
 	return string(script)
 }

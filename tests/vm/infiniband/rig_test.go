@@ -24,7 +24,7 @@ var (
 	mode     = flag.String("mode", "datagram", "IPoIB mode: datagram or connected")
 	ipv6     = flag.Bool("ipv6", false, "send frames over IPv6")
 	bond     = flag.Bool("bond", false, "give each node a bond of two IPoIB devices")
-	previous = flag.String("previous", "", "rollcalld of release 06af87a, from which TestUpgrade starts")
+	previous = flag.String("previous", "", "rollcalld of release 0.3, from which TestUpgrade starts")
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 // reason explains why Rollcall set a node DOWN. Its text is stored in the node's Reason field in Slurm, and is the only
 // record of which nodes Rollcall may resume.
 //
-// The text is therefore a stored format. Releases a77cee4 and 06af87a write and parse it too, so it must not change.
+// The text is therefore a stored format. Releases 0.2 and 0.3 write and parse it too, so it must not change.
 // Only this file may format or parse a reason. The two forms are:
 //
 //	rollcall: CAUSE, gone since epoch N, TIME[ (confirmed)]

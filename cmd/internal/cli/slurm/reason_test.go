@@ -9,7 +9,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// releasedPattern is the pattern by which release 06af87a recognizes the nodes that it may resume.
+// releasedPattern is the pattern by which release 0.3 recognizes the nodes that it may resume.
 var releasedPattern = regexp.MustCompile(`^rollcall: (.+, gone since|gone by) epoch \d+, \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d( \(confirmed\))?$`)
 
 func isOurs(text string) bool {

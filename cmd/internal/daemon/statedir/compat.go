@@ -9,7 +9,7 @@ import (
 	"rollcall/control"
 )
 
-// The founder's record is stored twice. Releases 79ca8ad and a77cee4 read only RecordFile and reject unknown fields, so
+// The founder's record is stored twice. Releases 0.1 and 0.2 read only RecordFile and reject unknown fields, so
 // that file keeps their format, and WholeRecordFile holds the complete record. A host can therefore be downgraded to
 // those releases. After the next upgrade, LoadRecord merges whatever they wrote.
 
@@ -21,7 +21,7 @@ func encodeOldFormat(r *control.InstanceRecord) ([]byte, error) {
 }
 
 // saveReserved writes the field Reserved to ReservedFile if it is set, and returns the record without it. The field has
-// a file of its own because the releases 06af87a and 9159206a would reject it in WholeRecordFile.
+// a file of its own because releases 0.3 and 0.4 would reject it in WholeRecordFile.
 func saveReserved(dir string, r control.InstanceRecord) (control.InstanceRecord, error) {
 	if r.Reserved.Instance == 0 {
 		return r, nil

@@ -31,7 +31,7 @@ func fullRecord(instance uint32) control.InstanceRecord {
 	}
 }
 
-// oldRecord is the record type of releases 79ca8ad and a77cee4.
+// oldRecord is the record type of releases 0.1 and 0.2.
 type oldRecord struct {
 	Instance uint32          `json:"instance"`
 	Epoch    uint64          `json:"epoch"`
@@ -47,7 +47,7 @@ type oldRecord struct {
 	Virtual []byte `json:"virtual,omitempty"`
 }
 
-// The record survives a downgrade to release 79ca8ad or a77cee4, and the upgrade that follows.
+// The record survives a downgrade to release 0.1 or 0.2, and the upgrade that follows.
 func TestRecordSurvivesDowngrade(t *testing.T) {
 	dir := t.TempDir()
 	want := fullRecord(4)

@@ -62,7 +62,7 @@ func cancelOrders(t *virtual.Table, names []string, reports map[uint64]publish.M
 		}
 		r := reports[m.ID]
 		fromSource := r.Migration != nil && r.Migration.Ordered == m.Since && r.Migration.Phase != publish.MigrationResuming
-		// A host of release 06af87a reports no migration, and never takes part in a handover.
+		// A host of release 0.3 reports no migration, and never takes part in a handover.
 		fromOldHost := r.Migration == nil && r.Move == nil && r.Handover == nil && r.State == publish.MachineRuns
 		if fromSource || fromOldHost {
 			orders = append(orders, cancelOrder(c, m))

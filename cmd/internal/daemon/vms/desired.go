@@ -37,7 +37,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	if fenced && home != nil {
 		d.Stay = fencingToken(home)
 	}
-	// The rollcall-vmd of release a77cee4 reads Right instead of Stay, and expects it only if there are several hosts.
+	// The rollcall-vmd of release 0.2 reads Right instead of Stay, and expects it only if there are several hosts.
 	if several {
 		d.Right = d.Stay
 	}

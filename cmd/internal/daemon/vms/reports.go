@@ -109,7 +109,7 @@ func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish
 		}
 	}
 	orders = append(orders, migrationOrders(node, t, reports)...)
-	// This order comes last, because a leader of release a77cee4 rejects it.
+	// This order comes last, because a leader of release 0.2 rejects it.
 	if moved := takenOverVMs(t, node, reports); len(moved) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation})
 	}

@@ -221,7 +221,7 @@ func TestStepOnSubsetPollsEveryGuardThatCanRequeue(t *testing.T) {
 }
 
 // TestRestartWaitsForInnerWrappersWithoutGuard runs the launcher on a node that the job does not use. An inner wrapper
-// of release 9159206a ends its rank only after the grace period and Recovery.
+// of release 0.4 ends its rank only after the grace period and Recovery.
 func TestRestartWaitsForInnerWrappersWithoutGuard(t *testing.T) {
 	b := newBench(Launcher)
 	b.Restarts, b.Self = 1, 2

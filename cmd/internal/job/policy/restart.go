@@ -228,7 +228,7 @@ func (m *Machine) choosePlan() Plan {
 // isSafeToStart reports whether every node of the current plan has stopped or is fenced, and whether every node of the
 // next plan is ready for it.
 func (m *Machine) isSafeToStart(next Plan) bool {
-	// A node without a guard may have inner wrappers that watch the cluster themselves, as those of release 9159206a do.
+	// A node without a guard may have inner wrappers that watch the cluster themselves, as those of release 0.4 do.
 	// Only a command that has started no guard on the launcher's own node is known to have no inner wrappers.
 	hasInner := !m.isInPlan(m.Self) || m.anyNeeded(func(n *node) bool { return !n.unguarded })
 	isDone := func(n *node) bool { return n.stopped || n.unguarded && m.isReachable(n) }

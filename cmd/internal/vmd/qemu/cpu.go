@@ -14,7 +14,7 @@ import (
 // of QEMU, so this file asks QEMU for them.
 
 // CPUDescription describes the host's CPU. For an emulated guest it is the CPU model, whose time stamp counter the
-// guest uses. For a KVM guest it also contains the host's flags. Release 06af87a accepts a migration only if the
+// guest uses. For a KVM guest it also contains the host's flags. Release 0.3 accepts a migration only if the
 // descriptions of both hosts are equal, so the format must not change.
 func (a Accelerator) CPUDescription() string {
 	if a == Emulated {

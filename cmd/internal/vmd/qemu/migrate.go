@@ -21,7 +21,7 @@ import (
 type Hardware struct {
 	Type        string      `json:"type"` // Type is the exact QEMU machine type.
 	Accelerator Accelerator `json:"accelerator"`
-	// CPUs and MemoryBytes are 0 if the source is of release 06af87a. MemoryBytes includes any padding.
+	// CPUs and MemoryBytes are 0 if the source is of release 0.3. MemoryBytes includes any padding.
 	CPUs        int    `json:"cpus,omitempty"`
 	MemoryBytes uint64 `json:"memory,omitempty"`
 }
