@@ -185,6 +185,11 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestUndecidedFirstViewIsNotAdopted", breaks: "the heartbeats continue",
 	},
 	{
+		name:    "the root does not ask for its own group while its register is joining",
+		patches: []patch{{"internal/node/status.go", "return r.Serves() && n.Now.Since(", "return r.State == rules.RegisterMember && n.Now.Since("}},
+		check:   "sim TestGroupFormsAlthoughItsDaemonRestarts", breaks: "FAIL: TestGroupForms",
+	},
+	{
 		name:    "the register of a group keeps its host from voting for a new instance",
 		patches: []patch{{"internal/hierarchy/host.go", "top != nil && top.Founder().HasYielded()", "top != nil && false"}},
 		check:   "sim TestFoundersWithGroupsOutlastDeadProposer", breaks: "FAIL: TestFoundersWithGroups",

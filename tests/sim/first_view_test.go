@@ -50,3 +50,22 @@ func TestFirstViewSurvivesLongStall(t *testing.T) {
 	s.partition()
 	s.agree(s.hosts, o.FoundWait)
 }
+
+// TestGroupFormsAlthoughItsDaemonRestarts restarts the daemon of a host after it has proposed the first view of its
+// group, and before it knows the decision. The group must be formed again, also if that host is the root.
+func TestGroupFormsAlthoughItsDaemonRestarts(t *testing.T) {
+	for i := range 3 {
+		o := multiGroup(3, 1)
+		o.Kernel = true
+		s := newScenario(t, o)
+		each(s.hosts, (*host).powerOn)
+		h := s.hosts[i]
+		joining := func() bool { return h.kernel.Registers[control.SeatAt(0)].State == control.RegisterJoining }
+		if s.until(s.Now+time.Minute, joining); !joining() {
+			t.Fatalf("%s never began to form its group", h.name)
+		}
+		h.killDaemon()
+		h.startDaemon()
+		s.agree(s.hosts, time.Minute)
+	}
+}

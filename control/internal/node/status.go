@@ -82,5 +82,5 @@ func (n *Node) isLeaderless(r *rules.Register) bool {
 	if r.State == rules.RegisterVacant {
 		return n.Role == member.Absent
 	}
-	return r.State == rules.RegisterMember && n.Now.Since(max(r.BeatAt, n.Since)) > r.LostAfter()
+	return r.Serves() && n.Now.Since(max(r.BeatAt, n.Since)) > r.LostAfter()
 }
