@@ -306,7 +306,7 @@ func (h *host) Beat(level uint8) {
 }
 
 func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
-	for slot := to.First(); slot < control.Slots; slot = to.Next(slot + 1) {
+	for slot := range to.All() {
 		f.To = f.For(slot)
 		h.sendTo(slot, f)
 	}

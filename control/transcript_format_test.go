@@ -78,7 +78,7 @@ func (h *host) members(b control.Bitmap) string {
 }
 
 func (h *host) slots(b control.Bitmap) (names []string) {
-	for s := b.First(); s < control.Slots; s = b.Next(s + 1) {
+	for s := range b.All() {
 		if other := h.routes[s]; other != nil {
 			names = append(names, other.name)
 		} else {

@@ -1,6 +1,9 @@
 package rules
 
-import "math/bits"
+import (
+	"iter"
+	"math/bits"
+)
 
 // Slots is the maximum number of members in a group.
 const Slots = 256
@@ -64,9 +67,7 @@ func (b Bitmap) Minus(o Bitmap) Bitmap {
 // First returns the lowest slot in the set, or Slots for the empty set.
 func (b Bitmap) First() uint16 { return b.Next(0) }
 
-// Next returns the lowest slot in the set that is at least s, or Slots if there is none. To iterate over a set, write:
-//
-//	for s := b.First(); s < Slots; s = b.Next(s + 1) { … }
+// Next returns the lowest slot in the set that is at least s, or Slots if there is none.
 func (b Bitmap) Next(s uint16) uint16 {
 	for s < Slots {
 		if w := b[s/64] >> (s % 64); w != 0 {
@@ -75,4 +76,22 @@ func (b Bitmap) Next(s uint16) uint16 {
 		s = (s/64 + 1) * 64
 	}
 	return Slots
+}
+
+// All iterates over the slots in ascending order. It uses a copy of the set, so the loop may change the set.
+func (b Bitmap) All() iter.Seq[uint16] { return b.below(Slots) }
+
+// Groups is like All, but omits the seats. Above level 0, the remaining slots belong to the leaders of child groups.
+func (b Bitmap) Groups() iter.Seq[uint16] { return b.below(FirstSeat) }
+
+func (b Bitmap) below(limit uint16) iter.Seq[uint16] {
+	return func(yield func(uint16) bool) {
+		for i, word := range b {
+			for ; word != 0; word &= word - 1 {
+				if s := uint16(64*i + bits.TrailingZeros64(word)); s >= limit || !yield(s) {
+					return
+				}
+			}
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -72,4 +73,44 @@ func TestBitmapSetAlgebra(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestBitmapIterators(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := slotSets().Draw(t, "set")
+		var all, groups []uint16
+		for s := range uint16(Slots) {
+			if b.Has(s) {
+				all = append(all, s)
+			}
+			if b.Has(s) && s < FirstSeat {
+				groups = append(groups, s)
+			}
+		}
+		if got := slices.Collect(b.Groups()); !slices.Equal(got, groups) {
+			t.Fatalf("Groups yields %v, want %v", got, groups)
+		}
+		var got []uint16
+		for s := range b.All() {
+			got, b = append(got, s), Bitmap{} // The loop may change the set.
+		}
+		if !slices.Equal(got, all) {
+			t.Fatalf("All yields %v, want %v", got, all)
+		}
+	})
+}
+
+func TestBitmapIteratorsDoNotAllocate(t *testing.T) {
+	b, sum := Of(1, 70, FirstSeat), uint16(0)
+	allocations := testing.AllocsPerRun(1, func() {
+		sum = 0
+		for s := range b.All() {
+			for g := range b.Groups() {
+				sum += s + g
+			}
+		}
+	})
+	if want := uint16(2*(71+FirstSeat) + 3*71); allocations != 0 || sum != want {
+		t.Errorf("the loops allocate %v times and add up to %d, want 0 and %d", allocations, sum, want)
+	}
 }

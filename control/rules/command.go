@@ -127,7 +127,7 @@ func (t *Tally) apply(c *Command) {
 		t.Votes, t.Latest, t.Quorate, t.Proposed = Bitmap{}, 0, 0, 0
 	}
 	enter := c.New.Minus(t.New)
-	for s := enter.First(); s < Slots; s = enter.Next(s + 1) {
+	for s := range enter.All() {
 		t.Heard[s].Entered = t.Round
 	}
 	if c.Kind == CommandBeat && t.Beating == 0 { // Restarted heartbeats get k new rounds to reach a quorum.
@@ -151,12 +151,12 @@ func (t *Tally) apply(c *Command) {
 // Guarantees G4 and G5 depend on this check.
 func (t *Tally) disproves(c *Command) bool {
 	lease := time.Duration(c.Beats.LeaseUS) * time.Microsecond
-	for s := c.Silent.First(); s < Slots; s = c.Silent.Next(s + 1) {
+	for s := range c.Silent.All() {
 		if h := &t.Heard[s]; c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease) {
 			return true
 		}
 	}
-	for s := c.Stale.First(); s < Slots; s = c.Stale.Next(s + 1) {
+	for s := range c.Stale.All() {
 		if uint64(t.Heard[s].AgentAgeMS)*uint64(time.Millisecond) <= c.Beats.GraceNS {
 			return true
 		}

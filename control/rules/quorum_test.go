@@ -59,7 +59,7 @@ func TestQuorumsIntersect(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		of := slotSets().Draw(t, "of")
 		a, b := of, of
-		for s := of.First(); s < Slots; s = of.Next(s + 1) { // Shrink both sets to about half.
+		for s := range of.All() { // Shrink both sets to about half.
 			switch rapid.IntRange(0, 3).Draw(t, "removed from") {
 			case 0:
 				a.Clear(s)

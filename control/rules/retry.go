@@ -25,11 +25,11 @@ const (
 // returns.
 func (a *Asking) Retries(beat Frame) (retries []Frame) {
 	doubtful, helpers := rotation(a.Doubtful, beat.Round, maxRetriedPerRound), a.relaysFor(beat.Round)
-	for s := doubtful.First(); s < Slots; s = doubtful.Next(s + 1) {
+	for s := range doubtful.All() {
 		f := beat
 		f.To = s
 		retries = append(retries, f)
-		for v := helpers.First(); v < Slots; v = helpers.Next(v + 1) {
+		for v := range helpers.All() {
 			f.Flags, f.Via = beat.Flags|FlagRelay, v
 			retries = append(retries, f)
 		}
@@ -70,7 +70,7 @@ func rotation(all Bitmap, round uint64, limit int) (selected Bitmap) {
 		return all
 	}
 	rank := n - round*uint64(limit)%n // the position of the lowest slot, relative to the start of this round's turn
-	for s := all.First(); s < Slots; s = all.Next(s + 1) {
+	for s := range all.All() {
 		if rank%n < uint64(limit) {
 			selected.Set(s)
 		}

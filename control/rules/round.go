@@ -154,7 +154,7 @@ func (t *Tally) recordSent(now Time) {
 // echoedInTime returns the members that replied in time to the last round, and to the round before it.
 func (t *Tally) echoedInTime() (last, before Bitmap) {
 	all := t.New.Or(t.Old)
-	for s := all.First(); s < Slots; s = all.Next(s + 1) {
+	for s := range all.All() {
 		in := t.Heard[s].Aligned(t.Heard[s].InTime, t.Round)
 		if in&1 != 0 {
 			last.Set(s)
@@ -177,7 +177,7 @@ func (t *Tally) leasesToExtend(level uint8, last, before Bitmap) (heard1, heard2
 }
 
 func (t *Tally) staleMembers() (b Bitmap) {
-	for s := t.New.First(); s < Slots; s = t.New.Next(s + 1) {
+	for s := range t.New.All() {
 		if h := &t.Heard[s]; h.Answered != 0 && h.AgentAgeMS > t.StaleMS {
 			b.Set(s)
 		}

@@ -62,7 +62,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k
 	s.Witnessed = s.Over == 0 || t.decides(level, t.answeredAll(self, newestRounds(s.Over, max(k, 1))))
 	others := t.New.Minus(Of(self))
-	for m := others.First(); m < Slots; m = others.Next(m + 1) {
+	for m := range others.All() {
 		h, missed := &t.Heard[m], t.Missed(m, s.Accusing)
 		if t.Missed(m, s.Over) > 0 {
 			s.Doubtful.Set(m)
@@ -87,7 +87,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 // has promised a higher ballot, because that member replies but no longer follows this leader.
 func (t *Tally) answeredAll(self uint16, rounds uint64) Bitmap {
 	present, all := Of(self), t.New.Or(t.Old)
-	for m := all.First(); m < Slots; m = all.Next(m + 1) {
+	for m := range all.All() {
 		if h := &t.Heard[m]; h.Strayed == 0 && rounds&^h.Aligned(h.Answered, t.Round) == 0 {
 			present.Set(m)
 		}

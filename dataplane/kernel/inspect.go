@@ -95,7 +95,7 @@ func (p *Pinned) View() *view.View {
 		Cluster: p.Cluster, Instance: r.Instance, Group: r.Group,
 		Generation: r.Committed.Ballot.Generation(), Epoch: r.Committed.Seq, Leader: p.Name(r.Leader()),
 	}
-	for s := r.Committed.Members.First(); s < rules.Slots; s = r.Committed.Members.Next(s + 1) {
+	for s := range r.Committed.Members.All() {
 		v.Members = append(v.Members, view.Identity{
 			Name: p.Name(s), Group: r.Group, Slot: s, Incarnation: p.Members[s].Expected,
 		})

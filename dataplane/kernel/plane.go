@@ -109,7 +109,7 @@ func (k *Plane) Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of ru
 		return
 	}
 	snapshot((*tallyPage)(unsafe.Pointer(t)), &k.pages.tallies[level])
-	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+	for s := range of.All() {
 		snapshot(&t.Members[s], &k.pages.members[level][s])
 	}
 }

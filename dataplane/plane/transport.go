@@ -240,7 +240,7 @@ func Parcels(out *rules.Outgoing, own *[rules.Places]rules.Register, members *[r
 	if leaders := out.To.Minus(voters); !leaders.Empty() {
 		all = append(all, claim(out.Frame, leaders, rules.LeaderAt(level)))
 	}
-	for s := voters.First(); s < rules.Slots; s = voters.Next(s + 1) {
+	for s := range voters.All() {
 		f := out.Frame
 		f.To = f.For(s)
 		all = append(all, claim(f, rules.Of(s), rules.SeatAt(level)))

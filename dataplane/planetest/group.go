@@ -223,7 +223,7 @@ func Agree(t *testing.T, g *Group) {
 	collect := rules.Command{Kind: rules.CommandAsk, Preparing: 1, Ballot: g.Ballot, New: all, Old: all, WindowNS: uint64(Patience)}
 	must.Do(t, leader.Apply(collect))
 	g.Send(g.Ask(rules.KindPrepare, rules.Ask{}))
-	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
+	for s := range others.All() {
 		wake := g.ServeUntil(int(s), "the promise", func(r *rules.Register, _ *rules.Tally) bool { return r.Promised == g.Ballot })
 		if wake != 0 {
 			t.Errorf("a promise woke the daemon of slot %d for %b", s, wake)
@@ -234,7 +234,7 @@ func Agree(t *testing.T, g *Group) {
 	}
 
 	g.Beat(rules.Ask{Seq: 1, Digest: 0xd1})
-	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
+	for s := range others.All() {
 		wake := g.ServeUntil(int(s), "the proposal", func(r *rules.Register, _ *rules.Tally) bool { return r.Accepted.Seq == 1 })
 		if wake != 0 {
 			t.Errorf("a heartbeat woke the daemon of slot %d for %b", s, wake)

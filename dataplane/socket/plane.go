@@ -176,7 +176,7 @@ func (s *Plane) Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of ru
 	}
 	from := &s.tallies[p.Level()]
 	t.Asking, t.Heard = from.Asking, from.Heard
-	for m := of.First(); m < rules.Slots; m = of.Next(m + 1) {
+	for m := range of.All() {
 		t.Members[m] = from.Members[m]
 	}
 }

@@ -86,7 +86,7 @@ func (l *ledger) fail(guarantee, format string, args ...any) {
 // Above level 0, group leaders do not vote.
 func majority(level uint8, have, of control.Bitmap) bool {
 	in, out, lowest := 0, 0, uint16(control.Slots)
-	for s := of.First(); s < control.Slots; s = of.Next(s + 1) {
+	for s := range of.All() {
 		switch {
 		case level > 0 && s < control.FirstSeat:
 			continue

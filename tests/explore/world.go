@@ -358,7 +358,7 @@ func (a actor) ObserveRequest(o *control.Outgoing) {
 }
 
 func (a actor) SendFrame(f control.Frame, to control.Bitmap) {
-	for s := to.First(); s < control.Slots; s = to.Next(s + 1) {
+	for s := range to.All() {
 		if at := a.levels[f.Level].routes[index(s)]; at >= 0 {
 			f.To = f.For(s)
 			a.w.send(a.host, int(at), f)

@@ -59,7 +59,7 @@ func (g *group) tryIdle(leader *host) bool {
 	if g.number != leader.group.number {
 		return false
 	}
-	for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
+	for s := range t.New.All() {
 		if h := leader.lead.routes[0][s]; h != leader && !g.isSteadyFollower(h, s, t) {
 			return false
 		}
@@ -127,7 +127,7 @@ func (g *group) catchUpTally(n uint64, at time.Duration) {
 	for b := range min(more, uint64(len(t.SentAt))) {
 		t.SentAt[(t.Round-b)%uint64(len(t.SentAt))] = last - control.Time(b)*control.Time(g.w.Interval)
 	}
-	for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
+	for s := range t.New.All() {
 		m, h := &t.Members[s], &t.Heard[s]
 		h.Round, h.Answered, h.InTime = t.Round, fill(h.Answered), fill(h.InTime)
 		h.EchoAt, h.AgentAgeMS = last.Add(2*frameLatency), 0
@@ -180,7 +180,7 @@ func (g *group) account() {
 	if more := n - g.metered; g.idle && more > 0 {
 		g.metered = n
 		t := g.leader.lead.tallies[0]
-		for s := t.New.First(); s < control.Slots; s = t.New.Next(s + 1) {
+		for s := range t.New.All() {
 			if h := g.leader.lead.routes[0][s]; h != g.leader {
 				g.w.meter.frames(g.leader, h, more)
 				g.w.meter.frames(h, g.leader, more)

@@ -85,7 +85,7 @@ func (h *host) Beat(level uint8) {
 
 // deliverRequests delivers the requests of a batch and sends the replies.
 func (w *World) deliverRequests(b *batch) {
-	for slot := b.to.First(); slot < control.Slots; slot = b.to.Next(slot + 1) {
+	for slot := range b.to.All() {
 		to := b.routes[slot]
 		if to == nil {
 			continue

@@ -61,7 +61,7 @@ func namesOf(l []control.Voter) (names []string) {
 // memberNames returns the names that a decided view's roster lists for the given slots.
 func (l *ledger) memberNames(c *decision, members control.Bitmap) (names []string) {
 	r := l.rosters[c.proposal.Roster]
-	for s := members.First(); s < control.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		if e := r.At(s); e != nil {
 			names = append(names, e.Name)
 		}

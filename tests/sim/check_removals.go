@@ -174,7 +174,7 @@ func (h *host) checkProposal(c *control.Command) {
 	if c.Kind != control.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
 		return
 	}
-	for m := gone.First(); m < control.Slots; m = gone.Next(m + 1) {
+	for m := range gone.All() {
 		h.checkRemoval(c, m, c.New.Or(gone).Len() == 2)
 	}
 }
@@ -193,7 +193,7 @@ func (h *host) checkAccusations(f *control.Frame) {
 	if f.Ask.Committed != f.Ask.Seq {
 		voters = voters.Or(f.Ask.Old)
 	}
-	for m := accused.First(); m < control.Slots; m = accused.Next(m + 1) {
+	for m := range accused.All() {
 		if n, _ := h.led.missed(m, h.reg.Slot, voters.Len() == 2, h.Clock(), h.tally.Interval()); n < k {
 			h.w.fail("G5", "%s resigns and reports slot %d as failed after %d counted missed rounds, want %d", h.name, m, n, k)
 		}

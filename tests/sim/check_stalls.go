@@ -96,7 +96,7 @@ func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Prop
 		return
 	}
 	gone := last.proposal.New.Minus(p.New)
-	for slot := gone.First(); slot < control.Slots; slot = gone.Next(slot + 1) {
+	for slot := range gone.All() {
 		// The cluster's view may not contain the nodes yet. Their removal is harmless unless a later epoch does.
 		switch c := l.removableIn(last, slot); {
 		case len(c.incarnations) == 0:
@@ -114,7 +114,7 @@ func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Prop
 func (l *ledger) excuseOmissions(proposer *host, last *decision) {
 	w, members := l.w, last.proposal.New
 	reformsAll := w.Virtual && w.Top > 0 && l.anchorLacksQuorum(proposer, last)
-	for slot := members.First(); slot < control.Slots; slot = members.Next(slot + 1) {
+	for slot := range members.All() {
 		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && (reformsAll || w.reach.whyKeep(w, c) == "") {
 			w.reach.excuse(c)
 		}

@@ -298,14 +298,14 @@ func (h *host) snapshot() {
 	for level := range h.w.Top + 1 {
 		t, from, of := seen.tallies[level], h.kernel.Tallies[level], h.daemon.Watch(level)
 		t.Asking = from.Asking
-		for s := seen.named[level].First(); s < control.Slots; s = seen.named[level].Next(s + 1) {
+		for s := range seen.named[level].All() {
 			t.Heard[s] = from.Heard[s]
 		}
 		old := seen.members[level].Minus(of)
-		for s := old.First(); s < control.Slots; s = old.Next(s + 1) {
+		for s := range old.All() {
 			t.Members[s] = control.Member{}
 		}
-		for s := of.First(); s < control.Slots; s = of.Next(s + 1) {
+		for s := range of.All() {
 			t.Members[s] = from.Members[s]
 		}
 		seen.members[level] = of

@@ -257,7 +257,7 @@ func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
 		}
 		return
 	}
-	for s := to.First(); s < control.Slots; s = to.Next(s + 1) {
+	for s := range to.All() {
 		f.To = f.For(s)
 		if other := h.routes.To(f.Level, s); other != nil {
 			h.w.net.send(h, other, f)

@@ -67,7 +67,7 @@ func (w *World) Describe() string {
 
 func slots(b control.Bitmap) string {
 	var s []string
-	for i := b.First(); i < control.Slots; i = b.Next(i + 1) {
+	for i := range b.All() {
 		s = append(s, fmt.Sprint(i))
 	}
 	return "{" + strings.Join(s, " ") + "}"

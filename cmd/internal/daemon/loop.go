@@ -578,7 +578,7 @@ func (l *loop) updateSnapshot(now control.Time) {
 		l.nextRecheck = now.Add(suspectRecheck)
 	}
 	watch := l.host.Watch(0)
-	for slot := watch.First(); slot < control.Slots; slot = watch.Next(slot + 1) {
+	for slot := range watch.All() {
 		s.Members = append(s.Members, snapshot.MemberFromTally(slot, tally))
 	}
 	l.effects.publishSnapshot(s)

@@ -86,7 +86,7 @@ func (c *Candidate) PromisesFor(n *member.State, a *rules.Proposal) rules.Bitmap
 		return b
 	}
 	counted := n.Rosters[0].Roster
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+	for s := range b.All() {
 		if proposed, promised := r.At(s), counted.At(s); proposed != nil && (promised == nil || promised.Incarnation != proposed.Incarnation) {
 			b.Clear(s)
 		}
@@ -105,7 +105,7 @@ func (c *Candidate) NoteOutbid(n *member.State, b rules.Ballot) {
 
 // CollectRefusals records the ballots that the asked voters have promised instead of this campaign's.
 func (c *Candidate) CollectRefusals(n *member.State) {
-	for s := c.Asked.First(); s < rules.Slots; s = c.Asked.Next(s + 1) {
+	for s := range c.Asked.All() {
 		if n.Tally.Heard[s].Strayed != 0 {
 			c.NoteOutbid(n, n.Tally.Members[s].Promised)
 		}
@@ -121,7 +121,7 @@ func (c *Candidate) HasLostQuorum(r *rules.Register) bool {
 // knows that it is decided.
 func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bool) {
 	t := n.Tally
-	for s := t.Promises.First(); s < rules.Slots; s = t.Promises.Next(s + 1) {
+	for s := range t.Promises.All() {
 		m := &t.Members[s].Accepted
 		// The same proposal may be reported with two anchors. Prefer the copy that has become its own anchor, which is
 		// newer.
@@ -133,7 +133,7 @@ func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bo
 	// Ask only the proposal's members, because other nodes may have decided the same sequence number in an earlier
 	// generation.
 	members := a.New.Or(a.Old).And(t.Promises)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		m := &t.Members[s]
 		known = known || m.Committed >= a.Seq && m.Accepted.Ballot.Generation() == a.Ballot.Generation() && a.Seq != 0
 	}
@@ -144,7 +144,7 @@ func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bo
 // be decided.
 func (c *Candidate) KnownCommitted(n *member.State, a *rules.Proposal) (seq uint64) {
 	t := n.Tally
-	for s := t.Promises.First(); s < rules.Slots; s = t.Promises.Next(s + 1) {
+	for s := range t.Promises.All() {
 		if m := &t.Members[s]; m.Accepted.Ballot.Generation() == a.Ballot.Generation() {
 			seq = max(seq, m.Committed)
 		}
@@ -166,7 +166,7 @@ func (c *Candidate) RevivesRemoval(a *rules.Proposal) bool {
 // It must lead until then, because the other voters may not know this node and would not ask what it has accepted.
 func Acceptors(n *member.State, a *rules.Proposal, among rules.Bitmap) (b rules.Bitmap) {
 	among = rules.Voters(n.Cfg.Level, a.New).And(among)
-	for s := among.First(); s < rules.Slots; s = among.Next(s + 1) {
+	for s := range among.All() {
 		if m := &n.Tally.Members[s]; !m.Accepted.Less(a.Ballot, a.Seq) {
 			b.Set(s)
 		}
@@ -179,7 +179,7 @@ func Acceptors(n *member.State, a *rules.Proposal, among rules.Bitmap) (b rules.
 // lose every term for lack of a quorum. Its heartbeats would keep the founders from restarting the group.
 func StillVoting(n *member.State, a *rules.Proposal, decided bool, among rules.Bitmap) rules.Bitmap {
 	omitted := among.Minus(a.New)
-	for s := omitted.First(); s < rules.Slots; s = omitted.Next(s + 1) {
+	for s := range omitted.All() {
 		if m := &n.Tally.Members[s]; decided || m.Committed >= m.Accepted.Seq && !m.Accepted.New.Has(s) {
 			among.Clear(s)
 		}

@@ -74,7 +74,7 @@ func (f *Follower) probeIndirectly(n *member.State, others rules.Bitmap, probe r
 		return
 	}
 	a := rules.Asking{Doubtful: others}
-	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
+	for s := range others.All() {
 		if before.Before(n.Tally.Heard[s].AnswerAt) {
 			a.Doubtful.Clear(s)
 			a.Helpers.Set(s)
@@ -113,7 +113,7 @@ func (f *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
 func (f *Follower) Unanswered(n *member.State, slot uint16) int {
 	t, now, i := n.Tally, n.Now, n.Reg.Interval()
 	var latestAnswer rules.Time
-	for s := f.Probed.First(); s < rules.Slots; s = f.Probed.Next(s + 1) {
+	for s := range f.Probed.All() {
 		if s != slot && t.Heard[s].AnswerAt > latestAnswer {
 			latestAnswer = t.Heard[s].AnswerAt
 		}

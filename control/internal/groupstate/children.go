@@ -133,7 +133,7 @@ func (c *Children) AcceptEarlyIfUnknown(members rules.Bitmap, r *rules.Roster) {
 	if c.Decided != nil {
 		return
 	}
-	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+	for s := range members.Groups() {
 		if g, entry := c.Early[s].Group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
 			c.Offer(g)
 		}
@@ -206,7 +206,7 @@ func (c *Children) pruneEarly(members rules.Bitmap) {
 
 // DropSuperseded discards the states of groups that rejoin with a later generation.
 func (c *Children) DropSuperseded(joiners rules.Bitmap, r *rules.Roster) {
-	for s := joiners.First(); s < rules.FirstSeat; s = joiners.Next(s + 1) {
+	for s := range joiners.Groups() {
 		if g, entry := c.States[s], r.At(s); g != nil && entry != nil && g.Generation < entry.Below.Generation() {
 			c.States[s] = nil
 		}
@@ -241,7 +241,7 @@ func (c *Children) Compose(instance uint32, generation uint16, seq uint64, membe
 
 // Groups returns the child groups that a view of the given members would contain.
 func (c *Children) Groups(members rules.Bitmap) (l []*view.Group) {
-	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+	for s := range members.Groups() {
 		if g := c.At(s); g != nil {
 			l = append(l, g)
 		}
@@ -279,7 +279,7 @@ func (c *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
 	if c.Decided == nil {
 		return true, true
 	}
-	for s := members.First(); s < rules.FirstSeat; s = members.Next(s + 1) {
+	for s := range members.Groups() {
 		g := c.At(s)
 		if g == nil {
 			continue

@@ -29,7 +29,7 @@ func (h *Host) Callees() (all []string) {
 		case p == 0 && next:
 			all = append(all, h.cfg.Contacts[:min(len(h.cfg.Contacts), rules.SeatsMax)]...)
 		case p > 0 && next:
-			for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+			for s := range members.All() {
 				all = append(all, n.AddressAt(s))
 			}
 		case p > 0:

@@ -325,7 +325,7 @@ func (d *distributor) sendToMembers(h *hostState) {
 		d.lastSent[level], d.leaversSent[level] = d.current.Top, h.leavers.total
 		var to []string
 		members := n.Leader().Proposal().New
-		for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+		for s := range members.All() {
 			if entry := n.Leader().Roster().At(s); entry != nil {
 				// Above level 0 a host may have two slots, but needs only one message.
 				to = n.Config().AppendPeer(to, entry.RPC)
@@ -497,7 +497,7 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 	if v.AcceptEarly(n.Leader().Proposal().New, n.Leader().Roster()) {
 		h.wakeLeader(level)
 	}
-	for s := n.Leader().Proposal().New.First(); s < rules.FirstSeat; s = n.Leader().Proposal().New.Next(s + 1) {
+	for s := range n.Leader().Proposal().New.Groups() {
 		r, g := &t.Members[s].Below, v.States[s]
 		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
 			continue // The report is from the previous holder of the slot.

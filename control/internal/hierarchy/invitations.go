@@ -60,7 +60,7 @@ func (inv *invitations) invitees(h *hostState, level uint8, n *node.Handle, free
 	}
 	seats := l.SeatsGiven()
 	most, _ := seats.Largest()
-	for s := l.Proposal().New.First(); s < rules.FirstSeat; s = l.Proposal().New.Next(s + 1) {
+	for s := range l.Proposal().New.Groups() {
 		entry, g := l.Roster().At(s), h.children[level].At(s)
 		if entry != nil && g != nil && g.Len() > seats.ByGroup[s] && (free || seats.ByGroup[s]+2 <= most) {
 			invitees = append(invitees, entry)

@@ -295,7 +295,7 @@ func (l *leaderlessNodes) whySpent(h *hostState, n *node.Handle, slot uint16) st
 // sent.
 func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.Handle) (sent bool) {
 	t := h.tally(level)
-	for s := n.Leader().Proposal().New.First(); s < rules.FirstSeat; s = n.Leader().Proposal().New.Next(s + 1) {
+	for s := range n.Leader().Proposal().New.Groups() {
 		entry := n.Leader().Roster().At(s)
 		if entry == nil || entry.Below.Term() != 0 || t.Heard[s].Answered == 0 || t.Members[s].Below.Generation >= entry.Below.Generation() {
 			continue

@@ -213,7 +213,7 @@ func (gp *groupProber) probe(h *hostState) {
 			gp.probes[s] = nil
 		}
 	}
-	for s := silent.First(); s < rules.FirstSeat; s = silent.Next(s + 1) {
+	for s := range silent.Groups() {
 		if !n.Leader().SuccessorIsDue(s) {
 			if k := gp.at(h, s); k != nil {
 				k.advance(h, n, s, gp.addresses[s].known())

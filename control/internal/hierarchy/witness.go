@@ -77,7 +77,7 @@ func witnessesOutside(h *hostState) (addresses []string) {
 	for _, p := range []rules.Place{rules.LeaderAt(1), rules.SeatAt(1)} {
 		if n := h.nodes[p]; n != nil {
 			members := h.in.Registers[p].Committed.Members
-			for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+			for s := range members.All() {
 				add(n.AddressAt(s))
 			}
 		}

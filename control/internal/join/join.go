@@ -264,7 +264,7 @@ func (j *Joiner) AskToLeave(n *member.State) {
 		to = to.Or(n.Reg.Committed.Members)
 		to.Clear(n.Reg.Slot)
 	}
-	for s := to.First(); s < rules.Slots; s = to.Next(s + 1) {
+	for s := range to.All() {
 		n.SendMessage(n.AddressAt(s), protocol.Message{Kind: protocol.MessageLeave})
 	}
 }

@@ -377,7 +377,7 @@ func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 		if ad.proposer.tenures == nil {
 			ad.proposer.tenures = map[uint16]tenure{}
 		}
-		for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
+		for s := range ready.All() {
 			since := ad.proposer.view.Seq
 			if ad.proposer.previousMembers.Has(s) {
 				since = ad.proposer.slotHeldSince(s)
@@ -419,7 +419,7 @@ func (ad *admitter) pushRosters(n *member.State) {
 	awaited := rules.Voters(n.Cfg.Level, all).Or(all.And(b.joiners))
 	var sentTo []string // Above level 0 a host may have two slots, and one message serves both.
 	for _, some := range []rules.Bitmap{awaited, all.Minus(awaited)} {
-		for s := some.First(); s < rules.Slots; s = some.Next(s + 1) {
+		for s := range some.All() {
 			if entry := r.At(s); entry != nil && ad.lacksRoster(n, s, version) && !slices.Contains(sentTo, entry.RPC) && ad.mayPush(n, entry.RPC, version) {
 				sentTo = append(sentTo, entry.RPC)
 				n.SendMessage(entry.RPC, m)
@@ -480,7 +480,7 @@ func (ad *admitter) NewestRoster() (*rules.Roster, uint64) {
 func (ad *admitter) collectHolders(n *member.State) {
 	b := &ad.batch
 	all := ad.proposer.view.New.Or(b.joiners)
-	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
+	for s := range all.All() {
 		if n.Tally.Members[s].Roster == b.version && ad.proposer.heardRecently(n, s) {
 			b.noteHolder(s, n.Now)
 		}
@@ -502,7 +502,7 @@ func (ad *admitter) enoughHold(n *member.State, ready rules.Bitmap) bool {
 		return false
 	}
 	vote := b.holders
-	for s := ad.proposer.view.New.First(); s < rules.Slots; s = ad.proposer.view.New.Next(s + 1) {
+	for s := range ad.proposer.view.New.All() {
 		if n.Tally.Members[s].Health&rules.HealthStaysIn != 0 && ad.proposer.heardRecently(n, s) {
 			vote.Set(s)
 		}
@@ -530,7 +530,7 @@ func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 	if b.probeRounds == maxJoinerProbes {
 		since = min(since, b.probedAt)
 	}
-	for s := ready.First(); s < rules.Slots; s = ready.Next(s + 1) {
+	for s := range ready.All() {
 		if !max(n.Tally.Heard[s].AnswerAt, b.confirmedAt[s]).Before(since) {
 			alive.Set(s)
 		}

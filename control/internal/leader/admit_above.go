@@ -177,7 +177,7 @@ func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
 		return
 	}
 	ad.Abandon()
-	for s := ready.First(); s < rules.FirstSeat; s = ready.Next(s + 1) {
+	for s := range ready.Groups() {
 		ad.enqueue(n, applicant{Peer: r.At(s).Peer, slot: s, childBallot: r.At(s).Below})
 	}
 }

@@ -85,7 +85,7 @@ func (p *proposer) NoteRecorded(n *member.State, name string, epoch uint64) (set
 // leader will then continue from an earlier view.
 func (p *proposer) isAnchorSettled(n *member.State) bool {
 	informed := rules.Bitmap{}
-	for s := p.view.New.First(); s < rules.Slots; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.All() {
 		if a := &n.Tally.Members[s].Accepted; a.Ballot == p.ballot && a.Seq == p.view.Seq && n.SameVoters(a.New, a.Old) {
 			informed.Set(s)
 		}

@@ -72,7 +72,7 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 
 // releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
 func (l *Leader) releaseRetired(n *member.State) {
-	for s := l.failures.retired.First(); s < rules.Slots; s = l.failures.retired.Next(s + 1) {
+	for s := range l.failures.retired.All() {
 		if g := n.Children.At(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)

@@ -25,7 +25,7 @@ func (p *proposer) reassignedSlots(n *member.State) (b rules.Bitmap) {
 	if g := v.InEpoch; g != nil && g.Generation == p.ballot.Generation() {
 		known = g.Seq
 	}
-	for s := p.view.New.First(); s < rules.FirstSeat; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.Groups() {
 		if p.slotHeldSince(s) > known+1 {
 			b.Set(s)
 		}

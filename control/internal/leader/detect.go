@@ -24,7 +24,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	others.Clear(n.Reg.Slot)
 	// A leader without a witness cannot tell whether it or the only other member is cut off (see hierarchy/witness.go).
 	unwitnessed := n.LacksWitness && others.Len() == 1
-	for s := others.First(); s < rules.Slots; s = others.Next(s + 1) {
+	for s := range others.All() {
 		missed := l.missed(n, s)
 		h := &t.Heard[s]
 		if missed >= rules.SuspectAt(n.Cfg.Level, k) {
@@ -81,7 +81,7 @@ func (l *Leader) countEarlierProbes(n *member.State, c *election.Candidate) {
 	if age >= n.Reg.Calm() { // The probes date from before a stall.
 		return
 	}
-	for s := w.Probed.First(); s < rules.Slots; s = w.Probed.Next(s + 1) {
+	for s := range w.Probed.All() {
 		answered := n.Tally.Heard[s].EchoAt != 0
 		if s == n.Reg.Slot || !l.proposer.view.New.Has(s) || answered {
 			continue
@@ -114,7 +114,7 @@ func (l *Leader) failAccused(n *member.State, accused rules.Bitmap) {
 		return
 	}
 	l.failures.accused = n.SilentAmong(accused).And(l.proposer.view.New)
-	for s := l.failures.accused.First(); s < rules.Slots; s = l.failures.accused.Next(s + 1) {
+	for s := range l.failures.accused.All() {
 		l.failures.missedBefore[s] = uint8(n.Cfg.Rounds)
 		l.failures.suspects.Set(s)
 		l.declareFailed(n, s, "declared failed by the previous leader")

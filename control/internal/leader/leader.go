@@ -128,7 +128,7 @@ func (l *Leader) isIdle(n *member.State) bool {
 	if !l.proposer.decided || !l.proposer.hasCaughtUp(n) || n.Leaving || n.Reg.Newest != n.Reg.Key || l.admitter.isBusy() {
 		return false
 	}
-	for s := l.proposer.view.New.First(); s < rules.Slots; s = l.proposer.view.New.Next(s + 1) {
+	for s := range l.proposer.view.New.All() {
 		if l.failures.missedBefore[s] != 0 || n.Tally.Heard[s].Strayed != 0 {
 			return false
 		}

@@ -11,7 +11,7 @@ import (
 // progress. A node that fails its probation is dropped from the batch.
 func (ad *admitter) advanceProbations(n *member.State) (pending rules.Bitmap) {
 	b := &ad.batch
-	for s := b.joiners.First(); s < rules.Slots; s = b.joiners.Next(s + 1) {
+	for s := range b.joiners.All() {
 		r := ad.departures.RecentRemovals(n, b.roster.At(s).Name)
 		if r == nil || !r.HasFailedProbation() && ad.hasRebooted(b.roster.At(s)) {
 			continue

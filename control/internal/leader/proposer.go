@@ -116,7 +116,7 @@ func (p *proposer) withdrawProposal(n *member.State) {
 	if p.removedAsSilent.Or(p.removedAsStale).Empty() {
 		return
 	}
-	for s := p.removedAsSilent.First(); s < rules.Slots; s = p.removedAsSilent.Next(s + 1) {
+	for s := range p.removedAsSilent.All() {
 		if p.hasHeardFrom(n, s) && !p.failures.rebooted.Has(s) {
 			p.failures.clear(s)
 		}
@@ -180,7 +180,7 @@ func (p *proposer) hasCaughtUp(n *member.State) bool {
 		return true
 	}
 	t := n.Tally
-	for s := p.view.New.First(); s < rules.FirstSeat; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.Groups() {
 		entry := p.roster.At(s)
 		if entry == nil || t.Heard[s].Answered == 0 || t.Members[s].Below.Generation < entry.Below.Generation() {
 			return false
@@ -201,7 +201,7 @@ func (p *proposer) propose(n *member.State, members rules.Bitmap, r *rules.Roste
 	if !ok {
 		return
 	}
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		if !p.view.New.Has(s) {
 			p.failures.missedBefore[s] = 0
 		}
@@ -293,7 +293,7 @@ func (p *proposer) signingKey(n *member.State) uint8 {
 		all = all.Or(p.view.Old)
 	}
 	all.Clear(r.Slot)
-	for s := all.First(); s < rules.Slots; s = all.Next(s + 1) {
+	for s := range all.All() {
 		if n.Tally.Heard[s].Answered == 0 || n.Tally.Members[s].Keys[r.Newest%rules.KeySlots] != id {
 			return r.Key
 		}
@@ -316,7 +316,7 @@ const (
 // daemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
 // The limit is at its maximum while members of a bootstrapped view are starting.
 func (p *proposer) daemonTimeout(n *member.State) uint32 {
-	for s := p.view.New.First(); s < rules.Slots; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.All() {
 		if s != n.Reg.Slot && p.isStarting(n, s) {
 			return rules.RoundsMax
 		}

@@ -22,7 +22,7 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		return
 	}
 	gone := l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)
-	for s := gone.First(); s < rules.Slots; s = gone.Next(s + 1) {
+	for s := range gone.All() {
 		if l.admitter.hasSuccessor(s) {
 			continue
 		}
@@ -47,7 +47,7 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		return
 	}
 	e, displaced := protocol.Event{Missed: l.failures.firstMissedAt}, l.admitter.displaced()
-	for s := out.First(); s < rules.Slots; s = out.Next(s + 1) {
+	for s := range out.All() {
 		why := l.failures.reasons[s]
 		switch {
 		case l.failures.leaving.Has(s) && n.Cfg.Level > 0 && s < rules.FirstSeat:
@@ -92,7 +92,7 @@ func reasonsOf(evidence []protocol.Evidence) string {
 // crashed a moment ago is not a suspect yet. If the leader relied on its vote to let another member leave, the
 // remaining members might never reach a quorum.
 func (l *Leader) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+	for s := range b.All() {
 		if s != n.Reg.Slot && !l.proposer.heardRecently(n, s) {
 			b.Clear(s)
 		}

@@ -89,7 +89,7 @@ func (ad *admitter) SeatsGiven(n *member.State) *SeatCount {
 	r, _ := ad.NewestRoster()
 	s := new(SeatCount)
 	voters := rules.Voters(n.Cfg.Level, ad.proposer.InView().Or(ad.batch.joiners))
-	for v := voters.First(); v < rules.Slots; v = voters.Next(v + 1) {
+	for v := range voters.All() {
 		if e := r.At(v); e != nil {
 			s.add(n, ad.groupOf(n, e.Name), e.Name, v)
 		}
@@ -109,7 +109,7 @@ func (ad *admitter) FoundersAway(n *member.State) (away int) {
 
 // groupOf returns the slot of the child group that contains the named node, or rules.Slots if that is unknown.
 func (ad *admitter) groupOf(n *member.State, name string) uint16 {
-	for s := ad.proposer.view.New.First(); s < rules.FirstSeat; s = ad.proposer.view.New.Next(s + 1) {
+	for s := range ad.proposer.view.New.Groups() {
 		leader, g := ad.proposer.roster.At(s), n.Children.At(s)
 		if leader != nil && leader.Name == name || g != nil && groupstate.Contains(g, name) {
 			return s

@@ -66,7 +66,7 @@ func (l *Leader) checkBallot(n *member.State) Ending {
 		return l.transfer(n, accepted, "the next view does not include this node")
 	}
 	following, strayed := rules.Bitmap{}, false
-	for s := p.view.New.First(); s < rules.Slots; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.All() {
 		h := &t.Heard[s]
 		if h.Aligned(h.Answered, t.Round)&1 != 0 && h.Strayed == 0 {
 			following.Set(s)

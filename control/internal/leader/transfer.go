@@ -38,7 +38,7 @@ const lossyGaps = 3
 
 // lossy returns the members of a set to which the path loses frames or flaps.
 func lossy(n *member.State, of rules.Bitmap) (b rules.Bitmap) {
-	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+	for s := range of.All() {
 		if n.Tally.Gaps(s) >= lossyGaps {
 			b.Set(s)
 		}
@@ -104,7 +104,7 @@ func (l *Leader) childGroupsHaveOthers(n *member.State) bool {
 		return false
 	}
 	groups := l.proposer.view.New
-	for s := groups.First(); s < rules.FirstSeat; s = groups.Next(s + 1) {
+	for s := range groups.Groups() {
 		if g := n.Children.At(s); g != nil {
 			for m := range g.All() {
 				if m.Name != n.Cfg.Self.Name {
@@ -161,7 +161,7 @@ func transferred(n *member.State, to uint16, why string) string {
 
 // responsive returns the members of a set whose kernels answered recently and whose daemons are running.
 func (l *Leader) responsive(n *member.State, of rules.Bitmap) (awake rules.Bitmap) {
-	for s := of.First(); s < rules.Slots; s = of.Next(s + 1) {
+	for s := range of.All() {
 		if l.states[s] == view.Alive && l.proposer.heardRecently(n, s) {
 			awake.Set(s)
 		}
@@ -221,7 +221,7 @@ func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	own := n.Cfg.Preferences[n.Cfg.Self.Name]
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
 	healthy = healthy.Minus(lossy(n, healthy))
-	for s := healthy.First(); s < rules.Slots; s = healthy.Next(s + 1) {
+	for s := range healthy.All() {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own || l.states[s] != view.Alive || !l.proposer.heardRecently(n, s) {
 			healthy.Clear(s)
 		}

@@ -7,7 +7,7 @@ import (
 
 // answeringMembers returns the other members whose heartbeat replies have announced a protocol version.
 func (p *proposer) answeringMembers(n *member.State, t *rules.Tally) (b rules.Bitmap) {
-	for s := p.view.New.First(); s < rules.Slots; s = p.view.New.Next(s + 1) {
+	for s := range p.view.New.All() {
 		if s != n.Reg.Slot && t.Heard[s].Answered != 0 {
 			b.Set(s)
 		}
@@ -18,7 +18,7 @@ func (p *proposer) answeringMembers(n *member.State, t *rules.Tally) (b rules.Bi
 // LowestVersion returns the lowest protocol version that this daemon or any member is known to have.
 func (p *proposer) LowestVersion(n *member.State, t *rules.Tally) rules.Version {
 	lowest, members := rules.ProtocolVersion, p.answeringMembers(n, t)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		lowest = min(lowest, rules.DaemonVersion(t.Members[s].Health))
 	}
 	return lowest
@@ -28,7 +28,7 @@ func (p *proposer) LowestVersion(n *member.State, t *rules.Tally) rules.Version 
 // rules.DaemonVersion or rules.GroupVersion.
 func (p *proposer) MembersBelow(n *member.State, v rules.Version, read func(health uint16) rules.Version) (names []string) {
 	members := p.answeringMembers(n, n.Tally)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		if read(n.Tally.Members[s].Health) < v {
 			names = append(names, n.NameOf(s))
 		}

@@ -11,7 +11,7 @@ import (
 // to their kernels' last replies. It does not matter whether the process exists, because a daemon that has exited gets
 // the same time to restart.
 func (l *Leader) daemonsSilentFor(n *member.State, age time.Duration) (b rules.Bitmap) {
-	for s := l.proposer.view.New.First(); s < rules.Slots; s = l.proposer.view.New.Next(s + 1) {
+	for s := range l.proposer.view.New.All() {
 		m := &n.Tally.Members[s]
 		if n.Tally.Heard[s].Answered != 0 && time.Duration(m.AgentAgeMS)*time.Millisecond > age {
 			b.Set(s)
@@ -23,7 +23,7 @@ func (l *Leader) daemonsSilentFor(n *member.State, age time.Duration) (b rules.B
 // untilGraceExpires returns the time until the next daemon can have been silent for longer than Config.AgentGrace.
 func (l *Leader) untilGraceExpires(n *member.State) time.Duration {
 	oldest, grace := time.Duration(0), n.Cfg.AgentGrace
-	for s := l.proposer.view.New.First(); s < rules.Slots; s = l.proposer.view.New.Next(s + 1) {
+	for s := range l.proposer.view.New.All() {
 		if age := time.Duration(n.Tally.Members[s].AgentAgeMS) * time.Millisecond; n.Tally.Heard[s].Answered != 0 && age <= grace {
 			oldest = max(oldest, age)
 		}
@@ -56,7 +56,7 @@ func (l *Leader) withhold(n *member.State) {
 	if w.since == nil && !slots.Empty() {
 		w.since = map[uint16]rules.Time{}
 	}
-	for s := slots.First(); s < rules.Slots; s = slots.Next(s + 1) {
+	for s := range slots.All() {
 		switch {
 		case !w.from.Has(s) || !n.Tally.Withheld.Has(s):
 			w.since[s] = 0
@@ -77,7 +77,7 @@ func (l *Leader) withhold(n *member.State) {
 // requested is excluded, because it passes to that successor.
 func (l *Leader) leavers(n *member.State) rules.Bitmap {
 	b := l.failures.leaving.And(l.proposer.view.New)
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+	for s := range b.All() {
 		if isSeat(n, s) || l.admitter.hasSuccessor(s) {
 			b.Clear(s)
 		}
@@ -101,7 +101,7 @@ func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	if n.Cfg.RemoveStale || n.Probes == nil || len(l.proposer.roster.Virtual) > 0 {
 		return stale
 	}
-	for s := stale.First(); s < rules.FirstSeat; s = stale.Next(s + 1) {
+	for s := range stale.Groups() {
 		if !n.Probes.Result(s).Gone && !l.failures.wanted.Has(s) {
 			stale.Clear(s)
 		}
@@ -116,7 +116,7 @@ func (l *Leader) NoteWanted(slot uint16) { l.failures.wanted.Set(slot) }
 // it waits for them for at most one more lease length, so that one view removes nodes that leave together.
 func (l *Leader) withheldRemovable(n *member.State) (ended rules.Bitmap) {
 	w, overdue := &l.withheld, false
-	for s := w.from.First(); s < rules.Slots; s = w.from.Next(s + 1) {
+	for s := range w.from.All() {
 		if w.since[s] != 0 && l.proposer.hasLeaseEnded(n, w.since[s]) {
 			ended.Set(s)
 			overdue = overdue || l.proposer.hasLeaseEnded(n, w.since[s].Add(n.Cfg.LeaseLength()))

@@ -105,7 +105,7 @@ func (k *RecordKeeper) learnView(anchor []record.Voter) {
 func (k *RecordKeeper) votersIn(members rules.Bitmap) (l []record.Voter) {
 	r := cmp.Or(k.node.AcceptedRoster(), new(rules.Roster))
 	members = rules.Voters(k.node.Cfg.Level, members)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		entry := cmp.Or(r.At(s), new(rules.Entry))
 		l = append(l, record.Voter{Name: entry.Name, RPC: entry.RPC})
 	}

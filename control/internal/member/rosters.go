@@ -101,7 +101,7 @@ func (n *State) AddressAt(slot uint16) string { return n.peerIn(slot).RPC }
 // NamesOf returns the names of the nodes in a set of slots.
 func (n *State) NamesOf(b rules.Bitmap) []string {
 	var l []string
-	for s := b.First(); s < rules.Slots; s = b.Next(s + 1) {
+	for s := range b.All() {
 		l = append(l, n.NameOf(s))
 	}
 	return l

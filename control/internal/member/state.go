@@ -271,7 +271,7 @@ func (n *State) BuildView(instance uint32, generation uint16, seq uint64, member
 	_, table := n.VMTable(r)
 	v := &view.View{Virtual: table, Cluster: n.Cfg.Cluster, Instance: instance, Group: n.Cfg.Group, Generation: generation, Epoch: seq}
 	v.Members = make([]view.Identity, 0, members.Len())
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		entry := r.At(s)
 		if entry == nil {
 			return nil

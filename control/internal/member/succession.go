@@ -92,7 +92,7 @@ func (n *State) Successors() rules.Bitmap {
 // Rank returns the node's position in the line of succession. The leader's successor has rank 0.
 func (n *State) Rank() (r int) {
 	successors := n.Successors()
-	for s := successors.First(); s < rules.Slots; s = successors.Next(s + 1) {
+	for s := range successors.All() {
 		if n.succeedsBefore(s, n.Reg.Slot, n.Reg.Leader()) {
 			r++
 		}
@@ -102,7 +102,7 @@ func (n *State) Rank() (r int) {
 
 // SilentAmong returns those of the accused members that have not answered this candidate since the last heartbeat.
 func (n *State) SilentAmong(accused rules.Bitmap) (b rules.Bitmap) {
-	for s := accused.First(); s < rules.Slots; s = accused.Next(s + 1) {
+	for s := range accused.All() {
 		if h := &n.Tally.Heard[s]; h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt {
 			b.Set(s)
 		}

@@ -255,7 +255,7 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 // discoversRemoval reports whether a reply to this candidate shows a decided view that is newer than its own and omits
 // this node.
 func (n *Node) discoversRemoval() bool {
-	for s := n.candidate.Asked.First(); s < rules.Slots; s = n.candidate.Asked.Next(s + 1) {
+	for s := range n.candidate.Asked.All() {
 		m := &n.Tally.Members[s]
 		if n.Tally.Heard[s].EchoAt == 0 { // The entry is left over from an earlier ballot.
 			continue

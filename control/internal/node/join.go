@@ -269,7 +269,7 @@ func (n *Node) readmit(name string) {
 		return
 	}
 	members := n.Reg.Committed.Members
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		n.SendMessage(n.AddressAt(s), protocol.Message{Kind: protocol.MessageReadmit, Name: name})
 	}
 }

@@ -27,7 +27,7 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	s.SetReason(n.awaiting(now, r))
 	members := r.Committed.Members
 	s.Members = members
-	for m := members.First(); m < rules.Slots; m = members.Next(m + 1) {
+	for m := range members.All() {
 		switch {
 		case n.Leader.StateOf(m) != view.Unknown:
 			s.States[m] = n.Leader.StateOf(m)

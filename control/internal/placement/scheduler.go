@@ -477,7 +477,7 @@ func (l *Scheduler) confirmUnchanged(n *member.State) {
 func (l *Scheduler) quorumAnsweredAfter(n *member.State, round uint64) bool {
 	members := l.proposer.Proposal().New
 	following := rules.Of(n.Reg.Slot)
-	for s := members.First(); s < rules.Slots; s = members.Next(s + 1) {
+	for s := range members.All() {
 		if n.Tally.Heard[s].Round > round {
 			following.Set(s)
 		}
