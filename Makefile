@@ -9,7 +9,7 @@ export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-COMMANDS := rollcalld rollcall rollcall-vmd rollcall-lab
+COMMANDS := ./cmd/rollcalld ./cmd/rollcall ./cmd/rollcall-vmd
 # FUZZTIME counts inputs instead of seconds, because before Go 1.27 a fuzz test can fail when its time
 # runs out (https://go.dev/issue/75804).
 FUZZTIME ?= 50000x
@@ -31,17 +31,17 @@ ldflags  = -ldflags '$(STAMP)' $(if $(filter amd64 arm64,$1),-ldflags './cmd/rol
 
 .PHONY: build
 build: ## build the commands into bin/ (needs only Go)
-	go build -buildvcs=false $(call ldflags,$(shell go env GOARCH)) -o bin/ $(addprefix ./cmd/,$(COMMANDS))
+	go build -buildvcs=false $(call ldflags,$(shell go env GOARCH)) -o bin/ $(COMMANDS) ./tests/lab/rollcall-lab
 
 PREFIX ?= /usr/local
 
 .PHONY: manual
 manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
-	GOARCH= go build -tags manual -o bin/manual-writers/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
+	GOARCH= go build -tags manual -o bin/manual-writers/ $(COMMANDS)
 	rm -rf bin/manual; mkdir bin/manual
 	export SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || echo 0); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
-	cmd/internal/packaging/copyright.sh $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS))) >bin/manual/copyright
+	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
 
 .PHONY: install
 install: build manual ## install Rollcall below PREFIX (/usr/local), optionally inside DESTDIR
@@ -58,7 +58,7 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 .PHONY: packages-arm64
 packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
 	GOARCH=arm64 go build -buildvcs=false $(call ldflags,arm64) \
-		-o bin/arm64/ $(addprefix ./cmd/,$(filter-out rollcall-lab,$(COMMANDS)))
+		-o bin/arm64/ $(COMMANDS)
 	GOARCH=arm64 BINARIES=bin/arm64 cmd/internal/packaging/packages.sh
 
 .PHONY: test-arm64

@@ -7,11 +7,13 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/names"
 	"rollcall/cmd/internal/prober"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/statuspage"
-	"rollcall/cmd/internal/vmd/qemu"
+	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/vm/vmd/qemu"
 )
 
 // The types that tests use.
@@ -28,6 +30,7 @@ type (
 
 // The constants that tests use.
 const (
+	DefaultPriority   = config.DefaultPriority
 	DefaultQuarantine = config.DefaultQuarantine
 	PingAnswered      = prober.Answered
 	RecordFile        = statedir.RecordFile
@@ -62,6 +65,12 @@ var (
 	Nice       = schedule.Nice
 	ForkNormal = schedule.ForkNormal
 	Reap       = schedule.Reap
+)
+
+// The functions that the lab's command shares with the shipped commands.
+var (
+	SuggestName = names.Suggest
+	Version     = version.String
 )
 
 // The functions that start test VMs.

@@ -23,7 +23,7 @@ func TestSimulatedLoad(t *testing.T) {
 		t.Skip(setupErr)
 	}
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "rollcall/cmd/rollcall-lab").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "rollcall/tests/lab/rollcall-lab").CombinedOutput(); err != nil {
 		t.Fatalf("build the lab: %v\n%s", err, out)
 	}
 	options := func(pause time.Duration) load.Options {

@@ -68,14 +68,14 @@ var Layers = []Layer{
 	{Dir: "cmd/internal/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"github.com/cilium/ebpf", "golang.org/x/sys"}},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.
-	{Dir: "cmd/internal/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
+	{Dir: "cmd/internal/vm/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
 		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
 		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
 		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
 	}},
 	// The lab creates bridges and attaches a pass-through XDP program to their ports. Its emulated nodes use the
 	// daemon's RPC code.
-	{Dir: "cmd/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/internal", "tests/lab"}, Modules: []string{
+	{Dir: "tests/lab/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/testbridge", "tests/lab"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
 		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/sys", "golang.org/x/term",
 	}},

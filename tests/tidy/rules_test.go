@@ -61,7 +61,7 @@ func TestImportsRule(t *testing.T) {
 		{"dataplane/plane/raw.go", `"github.com/mdlayher/raw"`, ""},
 		{"cmd/rollcall/x.go", `"rollcall/dataplane"`, ""},
 		{"cmd/rollcall/x.go", `"github.com/cilium/ebpf"`, "not in the import table"},
-		{"cmd/rollcall-lab/x.go", `"github.com/cilium/ebpf"`, ""},
+		{"tests/lab/rollcall-lab/x.go", `"github.com/cilium/ebpf"`, ""},
 		{"cmd/rollcalld/x.go", `"example.org/unknown"`, "not in the import table"},
 		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/rpc"`, ""},
 		{"cmd/rollcalld/x.go", `"rollcall/tests/lab/netlab"`, "may not depend on it"},

@@ -17,7 +17,7 @@ import (
 func TestNFS(t *testing.T) {
 	kernel := kernelOf(t, "6.1").WithModules("nfsd", "nfsv4")
 	binary := filepath.Join(t.TempDir(), "vmd.test")
-	must.Do(t, machine.BuildTest(t.Context(), binary, "rollcall/cmd/internal/vmd"))
+	must.Do(t, machine.BuildTest(t.Context(), binary, "rollcall/cmd/internal/vm/vmd"))
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

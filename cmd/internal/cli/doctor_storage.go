@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/vmhost"
+	"rollcall/cmd/internal/vm/vmhost"
 )
 
 // storageTimeout is how long doctor waits for the shared storage or the image directory to answer.

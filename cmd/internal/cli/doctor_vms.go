@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/hypervisor"
-	"rollcall/cmd/internal/vmhost"
+	"rollcall/cmd/internal/vm/hypervisor"
+	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/dataplane"
 )
 

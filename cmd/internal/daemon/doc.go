@@ -16,7 +16,7 @@
 //   - snapshot: the state that the loop publishes
 //   - statedir: the files in state_dir
 //   - survey: queries that fan out to other daemons
-//   - vms: the daemon's part in virtual clusters
+//   - ../vm/vms: the daemon's part in virtual clusters
 //
 // Package rpc carries the messages between daemons. Code that exists only for older releases is in files named
 // compat.go.

@@ -63,7 +63,7 @@ func TestLogCallsHaveUniqueKeys(t *testing.T) {
 	calls, fset := 0, token.NewFileSet()
 	for _, path := range filesOfLoggingPackages(t, root) {
 		reserved := []string{zerolog.LevelFieldName, zerolog.TimestampFieldName, zerolog.MessageFieldName}
-		if !strings.HasPrefix(path, root+"/cmd/internal/vmd/") { // rollcall-vmd does not use withContext.
+		if !strings.HasPrefix(path, root+"/cmd/internal/vm/vmd/") { // rollcall-vmd does not use withContext.
 			reserved = append(reserved, "node")
 		}
 		file, err := parser.ParseFile(fset, path, nil, parser.SkipObjectResolution)

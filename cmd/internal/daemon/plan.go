@@ -8,9 +8,9 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/vm/vms"
 	"rollcall/control"
 	"rollcall/dataplane"
 )

@@ -15,7 +15,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon"
 	"rollcall/cmd/internal/manual"
-	"rollcall/cmd/internal/vmd"
+	"rollcall/cmd/internal/vm/vmd"
 	"rollcall/tests/must"
 )
 

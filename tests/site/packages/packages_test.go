@@ -85,7 +85,7 @@ func TestPackages(t *testing.T) {
 	if out := first.run("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
 		t.Errorf("unexpected state of rollcall-vmd: %q", out)
 	}
-	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vmd")
+	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vm/vmd")
 	confined := first.run("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
 		t.Errorf("VMs do not get their own systemd scopes:\n%s", confined)

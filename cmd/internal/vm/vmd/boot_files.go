@@ -1,0 +1,96 @@
+package vmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"path/filepath"
+
+	"github.com/cavaliergopher/cpio"
+
+	"rollcall/cmd/internal/vm/vmd/qemu"
+)
+
+// bootFiles holds what a VM boots from, independently of the driver. Relative paths refer to the VM's directory.
+type bootFiles struct {
+	kernel, initrd, command string // If kernel is empty, the disk's boot loader runs.
+	// disk is a qcow2 file and seed is an ISO 9660 image. Both are empty if the VM has no image.
+	disk, seed string
+}
+
+// These files are in the VM's directory.
+const (
+	initrdFile = "initrd"
+	diskFile   = "disk.qcow2"
+	seedFile   = "seed.iso"
+)
+
+// prepareBootFiles creates the files that a VM boots from. An existing disk, local or shared, is left unchanged. It
+// blocks if the storage hangs, so it must run in callStorage.
+func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network *siteNetwork, shared *sharedDisks) (*bootFiles, error) {
+	c, m := a.cluster, a.spec
+	addr, err := netip.ParsePrefix(m.Address)
+	if err != nil {
+		return nil, fmt.Errorf("address of %s: %w", m.Name, err)
+	}
+	files, err := guestFiles(c, m)
+	if err != nil {
+		return nil, err
+	}
+	p := &bootFiles{kernel: c.Kernel}
+	if c.Kernel != "" {
+		p.initrd, p.command = initrdFile, qemu.Address(m.Name, addr, network.gateway, network.nameservers...)+" "+c.Append
+		if err := writeInitramfs(filepath.Join(vmDir, p.initrd), c.Initrd, addHosts(files, network.hosts)); err != nil {
+			return nil, err
+		}
+	}
+	if c.Image == "" {
+		return p, nil
+	}
+	p.seed = seedFile
+	if p.disk, err = provideDisk(ctx, vmDir, a, shared); err != nil {
+		return nil, err
+	}
+	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
+		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, userData: c.UserData,
+	})
+}
+
+// writeInitramfs writes the user's initrd, if there is one, followed by a cpio archive of files. The kernel unpacks
+// concatenated archives in order, compressed or not, so these files replace any in the user's initrd.
+func writeInitramfs(to, userInitrd string, files []guestFile) (err error) {
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return fmt.Errorf("write initramfs: %w", err)
+	}
+	defer func() { err = errors.Join(err, out.Close()) }()
+	if userInitrd != "" {
+		in, err := os.Open(userInitrd)
+		if err != nil {
+			return fmt.Errorf("read initramfs: %w", err)
+		}
+		defer in.Close()
+		n, err := io.Copy(out, in)
+		if err != nil {
+			return fmt.Errorf("write initramfs: %w", err)
+		}
+		// Each archive must start at a multiple of 4 bytes.
+		if _, err := out.Write(make([]byte, -n&3)); err != nil {
+			return fmt.Errorf("write initramfs: %w", err)
+		}
+	}
+	archive := cpio.NewWriter(out)
+	for _, f := range files {
+		err := archive.WriteHeader(&cpio.Header{Name: f.path, Mode: f.mode, Size: int64(len(f.text))})
+		if err == nil && f.text != "" {
+			_, err = io.WriteString(archive, f.text)
+		}
+		if err != nil {
+			return fmt.Errorf("write %s into initramfs: %w", f.path, err)
+		}
+	}
+	return archive.Close()
+}

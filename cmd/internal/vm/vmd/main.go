@@ -1,0 +1,109 @@
+package vmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/cilium/ebpf/rlimit"
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/vm/vmhost"
+	"rollcall/view/publish"
+)
+
+// Main runs the command with the arguments of this process.
+func Main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	if err := command().ExecuteContext(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "rollcall-vmd: %v\n", err)
+		os.Exit(1)
+	}
+}
+
+func command() *cobra.Command {
+	path := ""
+	c := &cobra.Command{
+		Use:   "rollcall-vmd",
+		Short: "Run the virtual machines of this host",
+		Long: `Run the virtual machines (VMs) that the cluster has assigned to this host. rollcall-vmd gets its
+assignments from the local rollcalld, and requires a [virtual] section in the configuration file.
+VMs keep running if rollcall-vmd is stopped or restarted.
+
+Exit codes: 0 success, 1 error.`,
+		Example:       "  rollcall-vmd --config ./rollcall.toml",
+		Version:       version.String(),
+		Args:          cobra.NoArgs,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		RunE:          func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).run) },
+	}
+	c.AddCommand(&cobra.Command{
+		Use:   "end",
+		Short: "Power off all virtual machines on this host",
+		Long: `Power off all virtual machines on this host. Their disks are kept. Stop the rollcall-vmd service
+first. When the service is started again, it restarts the VMs that are still assigned to this host.`,
+		Example: "  systemctl stop rollcall-vmd && rollcall-vmd end",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
+	})
+	c.CompletionOptions.DisableDefaultCmd = true
+	c.SetHelpCommand(&cobra.Command{Hidden: true})
+	c.SetVersionTemplate("rollcall-vmd {{.Version}}\n")
+	c.PersistentFlags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`, which must be the one that rollcalld uses")
+	return c
+}
+
+// run builds a reconciler from the configuration file at path, locks the directory for VMs, and calls do.
+func run(ctx context.Context, path string, do func(*reconciler, context.Context) error) error {
+	cfg, err := config.Load(path, nil)
+	if err != nil {
+		return err
+	}
+	dir := cmp.Or(cfg.Virtual.Dir, config.VirtualDir)
+	// A node that is no longer a VM host keeps running until its remaining VMs are gone.
+	var exitErr error
+	if !cfg.VirtualHost() {
+		exitErr = errors.New(cfg.Node + " is not a VM host: add it to hosts in the [virtual] section of " + cfg.File + ", or stop this service")
+		if left, err := listVMDirs(dir); err != nil || len(left) == 0 {
+			return exitErr
+		}
+	}
+	held, err := lockDir(dir)
+	if err != nil {
+		return err
+	}
+	defer held.Close()
+	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
+	inherited := cpuset.Affinity()
+	if err := cpuset.Apply(cfg.CPUs, inherited); err != nil {
+		log.Warn().Err(err).Msg("failed to apply the key cpus")
+	}
+	// Before Linux 5.11, the fences count towards the limit on locked memory, which root shares with rollcalld.
+	if err := rlimit.RemoveMemlock(); err != nil {
+		log.Warn().Err(err).Msg("failed to raise the limit on locked memory; the kernel may refuse the fences of VMs")
+	}
+	disks := sharedDisksOf(cfg, dir)
+	driver := &qemuDriver{Config: cfg, log: log, disks: disks, vmCPUs: inherited}
+	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
+	rec := &reconciler{
+		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
+		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
+	}
+	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, vmhost.HeartbeatPath(cfg.Socket), rec.confirmAssignment
+	rec.retention.period = cfg.Virtual.RetainDisks
+	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
+		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)
+	}
+	return do(rec, ctx)
+}

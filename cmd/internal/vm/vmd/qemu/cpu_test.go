@@ -1,0 +1,44 @@
+package qemu
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"rollcall/cmd/internal/vm/hypervisor"
+	"rollcall/tests/must"
+)
+
+// TestGuestKeepsItsCPUFeatures starts real QEMU processes for a guest that comes from a host with the same, fewer and
+// more CPU features.
+func TestGuestKeepsItsCPUFeatures(t *testing.T) {
+	if _, err := hypervisor.Program(); err != nil || os.Geteuid() != 0 {
+		t.Skip("needs root and QEMU")
+	}
+	startWith := func(features []string) (seen []string, hides bool, err error) {
+		m, err := Start(t.Context(), t.TempDir(), Options{Name: "cpu", CPUs: 1, Megabytes: 32, Accelerator: Emulated, CPUFeatures: features}, nil)
+		if err != nil {
+			return nil, false, err
+		}
+		defer m.Kill()
+		hides, err = m.HidesCPUFeatures()
+		must.Do(t, err)
+		seen, err = m.CPUFeatures(t.Context())
+		return seen, hides, err
+	}
+	all, _, err := startWith(nil)
+	must.Do(t, err)
+	fewer := without(all, []string{"aes", "sse4.2"})
+	if len(fewer) != len(all)-2 {
+		t.Fatalf("the emulated CPU lacks aes or sse4.2: %v", all)
+	}
+	for _, want := range [][]string{all, fewer} {
+		if seen, hides, err := startWith(want); err != nil || !slices.Equal(seen, want) || hides != (len(want) < len(all)) {
+			t.Errorf("the guest gains %v and loses %v; features are hidden: %v; error: %v", without(seen, want), without(want, seen), hides, err)
+		}
+	}
+	if _, _, err := startWith(append(fewer, "future")); err == nil || !strings.HasSuffix(err.Error(), "lacks CPU features that the guest has: future") {
+		t.Errorf("with a feature that this host lacks: %v", err)
+	}
+}

@@ -1,0 +1,52 @@
+package qemu
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"rollcall/cmd/internal/vm/image"
+)
+
+// CreateDisk creates a copy-on-write qcow2 disk at path, backed by the image from and owned by user. The disk has the
+// given size, or that of the image if the image is larger. The file appears atomically. If another host creates it
+// first, that host's file is kept.
+func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32) error {
+	base, err := image.Inspect(from)
+	if err != nil {
+		return fmt.Errorf("create disk: %w", err)
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".new*")
+	if err != nil {
+		return fmt.Errorf("create disk: %w", err)
+	}
+	temp := f.Name()
+	defer os.Remove(temp)
+	defer f.Close()
+	c := exec.CommandContext(ctx, "qemu-img", "create", "-q", "-f", string(image.QCOW2), "-b", from, "-F", string(base.Format),
+		temp, strconv.FormatUint(max(size, base.Size), 10))
+	if output, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("create disk: %w: %s", err, bytes.TrimSpace(output))
+	}
+	// A power cut during an earlier start left an empty file.
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+		_ = os.Remove(path)
+	}
+	err = errors.Join(f.Chmod(0o600), f.Chown(int(user), int(user)), os.Link(temp, path))
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("create disk: %w", err)
+	}
+	return nil
+}
+
+// Locked reports whether a start failed because another QEMU process still holds the lock on the VM's disk.
+func Locked(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "Failed to get ") && strings.Contains(err.Error(), "\" lock")
+}

@@ -1,0 +1,31 @@
+package vmd
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"rollcall/cmd/internal/vm/vmd/qemu"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+// TestConfine checks that a restarted VM gets a new scope even if its previous scope still exists. tests/site/packages
+// runs this test on a host with systemd.
+func TestConfine(t *testing.T) {
+	if os.Getenv("ROLLCALL_SITE") != "1" {
+		t.Skip("needs a host with systemd: make test-site")
+	}
+	c := &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{CPUs: 2, Memory: 1 << 30}}
+	for range 2 {
+		process := exec.CommandContext(t.Context(), "sleep", "60")
+		must.Do(t, process.Start())
+		must.Do(t, confine(t.Context(), process.Process.Pid, c, &publish.VirtualMachine{Name: "mpi1", ID: 7}, qemu.Emulated))
+		group, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", process.Process.Pid))
+		if want := fmt.Sprintf("/rollcall.slice/rollcall-vm-mpi1-%d.scope\n", process.Process.Pid); err != nil || !strings.HasSuffix(string(group), want) {
+			t.Errorf("the cgroup is %q, error %v; want %q", group, err, want)
+		}
+	}
+}

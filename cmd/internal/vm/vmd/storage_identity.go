@@ -1,0 +1,155 @@
+package vmd
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/vm/vmhost"
+)
+
+// A mount point without its file system looks like empty storage, so a host must prove that it sees the storage of the
+// other hosts before it trusts the absence of a disk. The proof passes through the storage itself:
+//
+//  1. A host that has never confirmed the storage creates its own file in hostsDir.
+//  2. It confirms the storage once it sees the file of another host, or a disk that another host has locked. The second
+//     proof is needed while the other hosts run release 0.3. No other host can write to a bare mount point.
+//  3. It then writes one random token to both its file in hostsDir and the local storageTokenFile.
+//  4. From then on, it accepts only storage that contains the token, even if all other hosts agree on another one.
+
+// storageTokenFile, next to the directories of the VMs, identifies the storage that this host has confirmed.
+const storageTokenFile = "shared-storage"
+
+// storageError means that this host cannot use the shared storage at all.
+type storageError struct{ error }
+
+func (e *storageError) Unwrap() error { return e.error }
+
+// isStorageFault reports whether err is due to the state of this host's storage, and not to a particular VM.
+func isStorageFault(err error) bool {
+	var fault *storageError
+	return errors.Is(err, errStorageHangs) || errors.As(err, &fault)
+}
+
+// verify returns a storageError unless this host may use the disks on the storage. It may create disks only if
+// confirmed is set too. Storage that is not confirmed is usable if it already contains disks.
+func (d *sharedDisks) verify() (confirmed bool, _ error) {
+	d.verifyMu.Lock()
+	defer d.verifyMu.Unlock()
+	token, err := os.ReadFile(filepath.Join(d.local, storageTokenFile))
+	switch {
+	case err == nil:
+		confirmed, err = true, d.checkToken(token)
+	case errors.Is(err, fs.ErrNotExist):
+		confirmed, err = d.confirm()
+	}
+	if err == nil {
+		err = d.testLocks()
+	}
+	if err != nil {
+		return false, &storageError{err}
+	}
+	return confirmed, nil
+}
+
+// ownFile returns the path of this host's file in hostsDir.
+func (d *sharedDisks) ownFile() string { return filepath.Join(d.dir, hostsDir, d.node) }
+
+// checkToken returns an error unless the storage contains this host's token.
+func (d *sharedDisks) checkToken(token []byte) error {
+	revalidate(d.dir)
+	revalidate(filepath.Dir(d.ownFile()))
+	found, err := disk.ReadAtMost(d.ownFile(), 1024)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(found, token) {
+		return fmt.Errorf("%s is not the storage that this host used before: mount that storage, or delete %s if it was replaced",
+			filepath.Dir(d.dir), filepath.Join(d.local, storageTokenFile))
+	}
+	return err
+}
+
+// confirm looks for proof that other hosts see the storage, and stores a token if it finds any.
+func (d *sharedDisks) confirm() (confirmed bool, _ error) {
+	hosts, err := d.announce()
+	if err != nil {
+		return false, fmt.Errorf("failed to write to the shared storage: %w", err)
+	}
+	if slices.ContainsFunc(d.others, func(host string) bool { _, found := slices.BinarySearch(hosts, host); return found }) {
+		return true, d.storeToken()
+	}
+	disks, err := d.listDisks()
+	switch alone := len(d.others) == 0; {
+	case err != nil:
+		return false, err
+	case alone && len(disks) == 0: // The only host has nothing to lose yet, and the storage may still be mounted.
+		return true, nil
+	case alone || slices.ContainsFunc(disks, d.isLockedElsewhere):
+		return true, d.storeToken()
+	case len(disks) == 0:
+		return false, d.unconfirmedError()
+	}
+	return false, nil
+}
+
+// listDisks returns the file names of the disks on the storage.
+func (d *sharedDisks) listDisks() ([]string, error) {
+	names, err := listCurrent(d.dir)
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, diskSuffix) }), err
+}
+
+func (d *sharedDisks) unconfirmedError() error {
+	return fmt.Errorf("no other host is known to see %s: mount the shared storage there, and start rollcall-vmd on a second host", filepath.Dir(d.dir))
+}
+
+// announce creates this host's file in hostsDir, and returns the names of all files there.
+func (d *sharedDisks) announce() ([]string, error) {
+	dir := filepath.Dir(d.ownFile())
+	hosts, err := listCurrent(dir)
+	if err != nil || slices.Contains(hosts, d.node) {
+		return hosts, err
+	}
+	if err := errors.Join(makeDir(d.dir), os.MkdirAll(dir, 0o700)); err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(d.ownFile(), nil, 0o600); err != nil {
+		return nil, err
+	}
+	return listCurrent(dir) // Of two hosts that start simultaneously, at least one now sees the other.
+}
+
+// isLockedElsewhere reports whether a disk is locked although this host does not have its VM.
+func (d *sharedDisks) isLockedElsewhere(name string) bool {
+	if _, err := os.Stat(filepath.Join(d.local, strings.TrimSuffix(name, diskSuffix))); !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	f, err := os.Open(filepath.Join(d.dir, name))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	locked, _ := vmhost.IsLocked(f)
+	return locked
+}
+
+// storeToken writes a new token to the storage and then to this host.
+func (d *sharedDisks) storeToken() error {
+	token := []byte(rand.Text() + "\n")
+	for _, path := range []string{d.ownFile(), filepath.Join(d.local, storageTokenFile)} {
+		if err := disk.ReplaceDurably(path, token, 0o600); err != nil {
+			// The original message names a temporary file, so each attempt would be logged as a new problem.
+			if errno := unix.Errno(0); errors.As(err, &errno) {
+				err = errno
+			}
+			return fmt.Errorf("failed to write %s: %w", path, err)
+		}
+	}
+	return nil
+}
