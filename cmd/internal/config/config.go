@@ -116,6 +116,7 @@ type Config struct {
 	founders, prefer, avoid string // These are the unexpanded hostlists.
 	contacts                []string
 	rpc                     string
+	written                 map[string]string // written holds the text of each key that is set, for Changed.
 }
 
 // Group is one [[group]] table. All groups together are called the inventory.
@@ -366,21 +367,4 @@ func (c *Config) String() string {
 	fmt.Fprintf(&b, " of %d nodes, profile %s (%v x %d), interface %s, attach %s, transport %s",
 		len(g.Nodes), c.Profile, c.Interval, c.Rounds, strings.Join(c.Interfaces, ","), c.Attach, c.Transport)
 	return b.String()
-}
-
-// Changed returns the top-level keys whose values differ in other. Any difference between the groups is reported as
-// "group".
-func (c *Config) Changed(other *Config) (keys []string) {
-	for i := range Keys {
-		if k := &Keys[i]; k.show(c) != k.show(other) {
-			keys = append(keys, k.Name)
-		}
-	}
-	same := func(a, b Group) bool {
-		return a.ID == b.ID && a.Name == b.Name && a.Transport == b.Transport && slices.Equal(a.Nodes, b.Nodes)
-	}
-	if !slices.EqualFunc(c.Groups, other.Groups, same) {
-		keys = append(keys, "group")
-	}
-	return keys
 }

@@ -350,27 +350,6 @@ func TestDefaultsAreShown(t *testing.T) {
 	}
 }
 
-// TestChanged checks that Changed names the keys that differ. Another spelling of the same nodes is not a change.
-func TestChanged(t *testing.T) {
-	before, err := Parse("rollcall.toml", []byte(good), nil)
-	must.Do(t, err)
-	for change, want := range map[string]string{
-		"":                                 "",
-		"[[group]]=port = 7800\n[[group]]": "port",
-		"[[group]]=address = \"10.0.0.1\"\n[[group]]": "address",
-		"cn[001-064]=cn[001-063]":                     "group",
-		"cn[001-064]=cn001,cn[002-064]":               "",
-		"rack0=rack1":                                 "group",
-	} {
-		old, text, _ := strings.Cut(change, "=")
-		after, err := Parse("rollcall.toml", []byte(strings.Replace(good, old, text, 1)), nil)
-		must.Do(t, err)
-		if got := strings.Join(before.Changed(after), " "); got != want {
-			t.Errorf("%s: %q, want %q", change, got, want)
-		}
-	}
-}
-
 // TestNodeNamesMatchInventory checks that keys may spell a node's name differently from the inventory if the match is
 // unambiguous, and that the inventory's spelling is used.
 func TestNodeNamesMatchInventory(t *testing.T) {

@@ -131,6 +131,7 @@ func (p *problems) decode(c *Config, text []byte) {
 		p.found = append(p.found, fmt.Errorf("%s: %w", p.path, err))
 		return
 	}
+	c.written = writtenValues(doc, p.flags)
 	flags := maps.Clone(p.flags)
 	var keys []string
 	for i := range Keys {

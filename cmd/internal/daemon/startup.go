@@ -59,10 +59,15 @@ func (a *arguments) describeChanges(since *config.Config) string {
 	if err != nil {
 		return "the configuration has changed, and rollcalld could not start with it: " + brief(err)
 	}
-	if keys := since.Changed(now); len(keys) > 0 {
-		return fmt.Sprintf("the configuration has changed since this daemon read it (%s): restart rollcalld", strings.Join(keys, ", "))
+	keys := strings.Join(since.Changed(now), ", ")
+	if keys == "" {
+		return ""
 	}
-	return ""
+	services := "rollcalld"
+	if strings.Contains(keys, "virtual.") && (since.VirtualHost() || now.VirtualHost()) {
+		services += " and rollcall-vmd"
+	}
+	return fmt.Sprintf("the configuration has changed since this daemon read it (%s): restart %s", keys, services)
 }
 
 // shouldWait reports whether the daemon should wait for err to be resolved instead of exiting. It always waits for an

@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/key"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -229,4 +230,27 @@ func TestFoundersShareNoState(t *testing.T) {
 		t.Fatalf("after the first founder exited: %v", err)
 	}
 	next.Close()
+}
+
+func TestReloadNamesChangedKeysAndServices(t *testing.T) {
+	const original = `cluster = "tofu"
+interfaces = ["eth0"]
+founders = "n1"
+group = [{ id = 0, nodes = "n[1-2]" }]
+virtual = { hosts = "n1", bridge = "br0", addresses = "10.78.0.0/16", cpus = 4, memory = "1G" }
+`
+	for _, c := range []struct{ node, old, text, want string }{
+		{"n1", "", "", ""},
+		{"n1", "eth0", "eth1", "(interfaces): restart rollcalld"},
+		{"n1", "br0", "br1", "(virtual.bridge): restart rollcalld and rollcall-vmd"},
+		{"n2", "br0", "br1", "(virtual.bridge): restart rollcalld"},
+	} {
+		a := arguments{config: filepath.Join(t.TempDir(), "rollcall.toml"), flags: map[string]string{"node": c.node}}
+		loaded, err := config.Parse(a.config, []byte(original), a.flags)
+		must.Do(t, err)
+		must.Do(t, os.WriteFile(a.config, []byte(strings.Replace(original, c.old, c.text, 1)), 0o644))
+		if got := strings.TrimPrefix(a.describeChanges(loaded), "the configuration has changed since this daemon read it "); got != c.want {
+			t.Errorf("%+v: the warning is %q", c, got)
+		}
+	}
 }
