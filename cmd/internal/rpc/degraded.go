@@ -25,7 +25,7 @@ func (s *Sender) PostDegraded(ctx context.Context, to string, message []byte) er
 		return fmt.Errorf("RPC to %s: %w", to, err)
 	}
 	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
-	_, err = query[struct{}](s, r, errorTextMax)
+	_, err = roundTrip[none](s, r, errorTextMax)
 	return err
 }
 
@@ -40,7 +40,11 @@ func (s *Server) receiveDegraded(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	replyOrError(s.DeliverDegraded(m), w, struct{}{})
+	if err := s.DeliverDegraded(m); err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	reply(w, none{})
 }
 
 // TargetsPath is the path of the query for the members of a group that answer pings.
@@ -59,29 +63,34 @@ type TargetQuery struct {
 
 // QueryTargets returns the selected members that answer pings, with their addresses.
 func (s *Sender) QueryTargets(ctx context.Context, to string, q TargetQuery) ([]control.Peer, error) {
-	values := url.Values{"group": {fmt.Sprint(q.Group)}, "name": {q.Name}, "key": {fmt.Sprint(q.Key)}, "hops": {fmt.Sprint(q.Hops)}}
-	peers, err := get[[]control.Peer](ctx, s, to, TargetsPath+"?"+values.Encode(), targetsMax)
-	if err != nil {
-		return nil, err
-	}
-	for i := range *peers {
-		if err := (*peers)[i].Validate(); err != nil {
+	peers, err := elements(targetsQuery.send(ctx, s, to, q))
+	for i := range peers {
+		if err := peers[i].Validate(); err != nil {
 			return nil, fmt.Errorf("read the response from %s: %w", to, err)
 		}
 	}
-	return *peers, nil
+	return peers, err
 }
 
-// serveTargets handles TargetsPath.
-func (s *Server) serveTargets(w http.ResponseWriter, r *http.Request) {
+var targetsQuery = query[TargetQuery, []control.Peer]{
+	path: TargetsPath, responseMax: targetsMax, params: TargetQuery.params, parse: targetQueryOf,
+	answer: func(ctx context.Context, s *Server, q TargetQuery) (*[]control.Peer, error) {
+		peers, err := s.Targets(ctx, q)
+		return &peers, err
+	},
+}
+
+func (q TargetQuery) params() url.Values {
+	return url.Values{"group": {fmt.Sprint(q.Group)}, "name": {q.Name}, "key": {fmt.Sprint(q.Key)}, "hops": {fmt.Sprint(q.Hops)}}
+}
+
+func targetQueryOf(r *http.Request) (TargetQuery, error) {
 	values := r.URL.Query()
 	group, badGroup := strconv.ParseUint(values.Get("group"), 10, 16)
 	key, badKey := strconv.ParseUint(values.Get("key"), 10, 32)
 	hops, badHops := strconv.ParseUint(values.Get("hops"), 10, 8)
 	if errors.Join(badGroup, badKey, badHops) != nil {
-		http.Error(w, fmt.Sprintf("invalid query %.80q: want numbers for group, key and hops", r.URL.RawQuery), http.StatusBadRequest)
-		return
+		return TargetQuery{}, fmt.Errorf("invalid query %.80q: want numbers for group, key and hops", r.URL.RawQuery)
 	}
-	peers, err := s.Targets(r.Context(), TargetQuery{uint16(group), values.Get("name"), uint32(key), uint8(hops)})
-	replyOrError(err, w, peers)
+	return TargetQuery{uint16(group), values.Get("name"), uint32(key), uint8(hops)}, nil
 }

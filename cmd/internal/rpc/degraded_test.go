@@ -72,7 +72,8 @@ func TestTargetsQuery(t *testing.T) {
 	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{}); err == nil || IsNotFound(err) || !strings.Contains(err.Error(), "no route") {
 		t.Errorf("got %v, want the server's error", err)
 	}
-	if _, err := get[struct{}](t.Context(), sender, addr, "/rpc/v1/later", 1); !IsNotFound(err) {
+	later := query[none, none]{path: "/rpc/v1/later", responseMax: 1}
+	if _, err := later.send(t.Context(), sender, addr, none{}); !IsNotFound(err) {
 		t.Errorf("got %v for a path that the server lacks", err)
 	}
 	if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+TargetsPath+"?group=65536&key=1&hops=0", nil); err != nil || answer.StatusCode != http.StatusBadRequest {

@@ -1,11 +1,7 @@
 package rpc
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"fmt"
-	"net/http"
 
 	"rollcall/view/publish"
 )
@@ -21,33 +17,28 @@ const (
 
 // AskDisks asks a host for the disks that it retains.
 func (s *Sender) AskDisks(ctx context.Context, to string) (*publish.DisksDocument, error) {
-	return get[publish.DisksDocument](ctx, s, to, DisksPath, disksMax)
+	return disksQuery.send(ctx, s, to, none{})
 }
 
 // ChangeDisk asks a host to restore or delete a disk that it retains.
 func (s *Sender) ChangeDisk(ctx context.Context, to string, request publish.DiskRequest) error {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return fmt.Errorf("encode the request for a retained disk: %w", err)
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+DisksPath, bytes.NewReader(body))
-	if err != nil {
-		return fmt.Errorf("query %s: %w", to, err)
-	}
-	_, err = query[struct{}](s, r, diskRequestMax)
+	_, err := changeDiskQuery.send(ctx, s, to, &request)
 	return err
 }
 
-func (s *Server) serveDisks(w http.ResponseWriter, r *http.Request) {
-	d, err := s.Disks.RetainedDisks(r.Context())
-	replyOrError(err, w, d)
+var disksQuery = query[none, publish.DisksDocument]{
+	path: DisksPath, responseMax: disksMax,
+	answer: func(ctx context.Context, s *Server, _ none) (*publish.DisksDocument, error) {
+		d, err := s.Disks.RetainedDisks(ctx)
+		return &d, err
+	},
 }
 
-func (s *Server) serveChangeDisk(w http.ResponseWriter, r *http.Request) {
-	var request publish.DiskRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, diskRequestMax)).Decode(&request); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	replyOrError(s.Disks.ChangeDisk(r.Context(), request), w, struct{}{})
+var changeDiskQuery = query[*publish.DiskRequest, none]{
+	path: DisksPath, responseMax: diskRequestMax, bodyMax: diskRequestMax,
+	body:  func(r *publish.DiskRequest) any { return r },
+	parse: bodyOf[publish.DiskRequest],
+	answer: func(ctx context.Context, s *Server, r *publish.DiskRequest) (*none, error) {
+		return &none{}, s.Disks.ChangeDisk(ctx, *r)
+	},
 }

@@ -7,9 +7,10 @@
 // the message was accepted, except that it may carry the answer to a join request. Any other reply is a separate
 // message in the opposite direction.
 //
-// A query (queries.go) is a GET of one of the other paths, and changes nothing. Four other requests exist: a POST that
-// spreads maintenance announcements, a POST that restores or deletes a VM's retained disk (disks.go), a POST with
-// evidence or findings about degraded nodes (degraded.go), and a GET that is upgraded to a VM's console.
+// A query is a request with a JSON response. query.go implements both ends, and queries.go declares most queries. A
+// query is a GET that changes nothing, except for two POSTs, which spread maintenance announcements and restore or
+// delete a VM's retained disk (disks.go). Two other requests exist: a POST with evidence or findings about degraded
+// nodes (degraded.go), and a GET that is upgraded to a VM's console.
 //
 // Every response also carries the time of the newest maintenance announcement that the server knows, so a daemon that
 // was offline notices that it has missed one.

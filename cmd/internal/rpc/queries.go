@@ -3,7 +3,6 @@ package rpc
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,76 +16,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// get fetches a JSON document of at most max bytes from a peer.
-func get[D any](ctx context.Context, s *Sender, to, path string, max int64) (*D, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+path, nil)
-	if err != nil {
-		return nil, fmt.Errorf("query %s: %w", to, err)
-	}
-	return query[D](s, r, max)
-}
-
-// query sends r and decodes a JSON response of at most max bytes.
-func query[D any](s *Sender, r *http.Request, max int64) (*D, error) {
-	response, err := s.client.Do(r)
-	if err != nil {
-		return nil, err // The error already names the method and the address.
-	}
-	to := r.URL.Host
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-		return nil, &statusError{response.StatusCode, fmt.Sprintf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))}
-	}
-	d := new(D)
-	if err := json.NewDecoder(io.LimitReader(response.Body, max)).Decode(d); err != nil {
-		return nil, fmt.Errorf("read the response from %s: %w", to, err)
-	}
-	return d, nil
-}
-
-// statusError is a response to a query with a status other than 200.
-type statusError struct {
-	status int
-	text   string
-}
-
-func (e *statusError) Error() string { return e.text }
-
-// IsNotFound reports whether a peer answered a query with status 404, as a release does if it lacks the path.
-func IsNotFound(err error) bool {
-	var e *statusError
-	return errors.As(err, &e) && e.status == http.StatusNotFound
-}
-
-// authenticated wraps serve so that it rejects clients without a current cluster key.
-func (s *Server) authenticated(serve http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if _, err := s.Identity.peerName(r.TLS); err != nil {
-			w.Header().Set("Connection", "close")
-			http.Error(w, err.Error(), http.StatusForbidden)
-			return
-		}
-		serve(w, r)
-	}
-}
-
-// replyOrError responds with document, or with status 409 and the error's text if err is not nil.
-func replyOrError(err error, w http.ResponseWriter, document any) {
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusConflict)
-		return
-	}
-	reply(w, document)
-}
-
-func reply(w http.ResponseWriter, document any) {
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(document) // The client may have disconnected.
-}
-
 // Scope is the part of the cluster that a query covers.
 type Scope string
+
+func (s Scope) params() url.Values { return url.Values{"of": {string(s)}} }
 
 func scopeOf(r *http.Request) (scope Scope, err error) {
 	scope = Scope(r.URL.Query().Get("of"))
@@ -116,22 +49,18 @@ const (
 
 // QueryViews asks a peer which view each node in a scope holds.
 func (s *Sender) QueryViews(ctx context.Context, to string, scope Scope) (*publish.VerifyDocument, error) {
-	limit := int64(viewsMax)
+	q := viewsQuery
 	if scope == ScopeNode {
-		limit = oneViewMax
+		q.responseMax = oneViewMax
 	}
-	return get[publish.VerifyDocument](ctx, s, to, ViewsPath+"?of="+url.QueryEscape(string(scope)), limit)
+	return q.send(ctx, s, to, scope)
 }
 
-// serveViews handles ViewsPath.
-func (s *Server) serveViews(w http.ResponseWriter, r *http.Request) {
-	scope, err := scopeOf(r)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	d, err := s.Views(r.Context(), scope)
-	replyOrError(err, w, d)
+var viewsQuery = query[Scope, publish.VerifyDocument]{
+	path: ViewsPath, responseMax: viewsMax, params: Scope.params, parse: scopeOf,
+	answer: func(ctx context.Context, s *Server, of Scope) (*publish.VerifyDocument, error) {
+		return s.Views(ctx, of)
+	},
 }
 
 // ChangePath is the path of the query for the event that a leader recorded about one of its view changes.
@@ -149,29 +78,31 @@ type Change struct {
 
 // QueryChange asks a leader for its event about a view change.
 func (s *Sender) QueryChange(ctx context.Context, leader string, c Change) (*publish.EventDocument, error) {
-	q := url.Values{"instance": {strconv.FormatUint(uint64(c.Instance), 10)}, "to": {strconv.FormatUint(c.To, 10)}, "hash": {c.Hash}}
-	return get[publish.EventDocument](ctx, s, leader, ChangePath+"?"+q.Encode(), changeMax)
+	return changeQuery.send(ctx, s, leader, c)
 }
 
-// serveChange handles ChangePath.
-func (s *Server) serveChange(w http.ResponseWriter, r *http.Request) {
+var changeQuery = query[Change, publish.EventDocument]{
+	path: ChangePath, responseMax: changeMax, params: Change.params, parse: changeOf, errorStatus: http.StatusNotFound,
+	answer: func(ctx context.Context, s *Server, c Change) (*publish.EventDocument, error) {
+		return s.Change(ctx, c)
+	},
+}
+
+func (c Change) params() url.Values {
+	return url.Values{"instance": {fmt.Sprint(c.Instance)}, "to": {fmt.Sprint(c.To)}, "hash": {c.Hash}}
+}
+
+func changeOf(r *http.Request) (Change, error) {
 	q := r.URL.Query()
 	instance, err := strconv.ParseUint(q.Get("instance"), 10, 32)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("invalid instance=%.80q: want a number", q.Get("instance")), http.StatusBadRequest)
-		return
+		return Change{}, fmt.Errorf("invalid instance=%.80q: want a number", q.Get("instance"))
 	}
 	to, err := strconv.ParseUint(q.Get("to"), 10, 64)
 	if err != nil {
-		http.Error(w, fmt.Sprintf("invalid to=%.80q: want a view number", q.Get("to")), http.StatusBadRequest)
-		return
+		return Change{}, fmt.Errorf("invalid to=%.80q: want a view number", q.Get("to"))
 	}
-	d, err := s.Change(r.Context(), Change{Instance: uint32(instance), To: to, Hash: q.Get("hash")})
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusNotFound)
-		return
-	}
-	reply(w, d)
+	return Change{Instance: uint32(instance), To: to, Hash: q.Get("hash")}, nil
 }
 
 // StructurePath is the path of the query for the group leaders and the top-level voters.
@@ -182,13 +113,12 @@ const structureMax = 64 << 10
 
 // QueryStructure asks a peer for the group leaders and the top-level voters.
 func (s *Sender) QueryStructure(ctx context.Context, to string) (*publish.Structure, error) {
-	return get[publish.Structure](ctx, s, to, StructurePath, structureMax)
+	return structureQuery.send(ctx, s, to, none{})
 }
 
-// serveStructure handles StructurePath.
-func (s *Server) serveStructure(w http.ResponseWriter, _ *http.Request) {
-	d, err := s.Structure()
-	replyOrError(err, w, d)
+var structureQuery = query[none, publish.Structure]{
+	path: StructurePath, responseMax: structureMax,
+	answer: func(_ context.Context, s *Server, _ none) (*publish.Structure, error) { return s.Structure() },
 }
 
 // MemberTimesPath is the path of the query for the times at which nodes joined and left.
@@ -214,13 +144,12 @@ type Gone struct {
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.
 func (s *Sender) QueryMemberTimes(ctx context.Context, to string) (*MemberTimes, error) {
-	return get[MemberTimes](ctx, s, to, MemberTimesPath, memberTimesMax)
+	return memberTimesQuery.send(ctx, s, to, none{})
 }
 
-// serveMemberTimes handles MemberTimesPath.
-func (s *Server) serveMemberTimes(w http.ResponseWriter, _ *http.Request) {
-	d, err := s.MemberTimes()
-	replyOrError(err, w, d)
+var memberTimesQuery = query[none, MemberTimes]{
+	path: MemberTimesPath, responseMax: memberTimesMax,
+	answer: func(_ context.Context, s *Server, _ none) (*MemberTimes, error) { return s.MemberTimes() },
 }
 
 // VMsPath is the path of the query for the status of VMs.
@@ -232,21 +161,14 @@ const vmsMax = 16 << 20
 
 // QueryVMs asks a peer for the status of the VMs on the hosts in a scope.
 func (s *Sender) QueryVMs(ctx context.Context, to string, scope Scope) ([]publish.MachineReport, error) {
-	d, err := get[[]publish.MachineReport](ctx, s, to, VMsPath+"?of="+url.QueryEscape(string(scope)), vmsMax)
-	if err != nil {
-		return nil, err
-	}
-	return *d, nil
+	return elements(vmsQuery.send(ctx, s, to, scope))
 }
 
-// serveVMs handles VMsPath.
-func (s *Server) serveVMs(w http.ResponseWriter, r *http.Request) {
-	scope, err := scopeOf(r)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	reply(w, s.VMs(r.Context(), scope))
+var vmsQuery = query[Scope, []publish.MachineReport]{
+	path: VMsPath, responseMax: vmsMax, params: Scope.params, parse: scopeOf,
+	answer: func(ctx context.Context, s *Server, of Scope) (*[]publish.MachineReport, error) {
+		return new(s.VMs(ctx, of)), nil
+	},
 }
 
 // BridgePath is the path of the query for a VM host's own addresses on the VM bridge.
@@ -256,15 +178,13 @@ const bridgeMax = 64 << 10 // the size limit of a response, in bytes
 
 // QueryBridge asks a VM host for its own addresses on the VM bridge.
 func (s *Sender) QueryBridge(ctx context.Context, to string) ([]netip.Addr, error) {
-	d, err := get[[]netip.Addr](ctx, s, to, BridgePath, bridgeMax)
-	if err != nil {
-		return nil, err
-	}
-	return *d, nil
+	return elements(bridgeQuery.send(ctx, s, to, none{}))
 }
 
-// serveBridge handles BridgePath.
-func (s *Server) serveBridge(w http.ResponseWriter, _ *http.Request) { reply(w, s.Bridge()) }
+var bridgeQuery = query[none, []netip.Addr]{
+	path: BridgePath, responseMax: bridgeMax,
+	answer: func(_ context.Context, s *Server, _ none) (*[]netip.Addr, error) { return new(s.Bridge()), nil },
+}
 
 // ConsolePath is the path at which a host relays the console of one of its VMs. The daemon on the user's host has
 // already authorized the user.
@@ -332,41 +252,39 @@ type Announcement struct {
 
 // FetchAnnouncements returns all announcements that a peer knows.
 func (s *Sender) FetchAnnouncements(ctx context.Context, to string) (*Announcements, error) {
-	return get[Announcements](ctx, s, to, AnnouncementsPath, announcementsMax)
+	return announcementsQuery.send(ctx, s, to, none{})
 }
 
 // PushAnnouncements sends announcements to a peer, which forwards them to all nodes in a scope. The result lists the
 // nodes that were reached.
 func (s *Sender) PushAnnouncements(ctx context.Context, to string, scope Scope, all *Announcements) (*publish.VerifyDocument, error) {
-	body, err := json.Marshal(all)
-	if err != nil {
-		return nil, fmt.Errorf("encode announcements: %w", err)
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to+AnnouncementsPath+"?of="+url.QueryEscape(string(scope)), bytes.NewReader(body))
-	if err != nil {
-		return nil, fmt.Errorf("send announcements to %s: %w", to, err)
-	}
-	return query[publish.VerifyDocument](s, r, viewsMax)
+	return pushQuery.send(ctx, s, to, push{scope, all})
 }
 
-// serveAnnouncements handles a GET of AnnouncementsPath.
-func (s *Server) serveAnnouncements(w http.ResponseWriter, _ *http.Request) {
-	reply(w, s.Announcements())
+var announcementsQuery = query[none, Announcements]{
+	path: AnnouncementsPath, responseMax: announcementsMax,
+	answer: func(_ context.Context, s *Server, _ none) (*Announcements, error) { return s.Announcements(), nil },
 }
 
-// receiveAnnouncements handles a POST to AnnouncementsPath.
-func (s *Server) receiveAnnouncements(w http.ResponseWriter, r *http.Request) {
-	scope, err := scopeOf(r)
-	var all Announcements
-	if err == nil {
-		err = json.NewDecoder(http.MaxBytesReader(w, r.Body, announcementsMax)).Decode(&all)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	d, err := s.SpreadAnnouncements(r.Context(), scope, &all)
-	replyOrError(err, w, d)
+// push holds the arguments of PushAnnouncements.
+type push struct {
+	scope Scope
+	all   *Announcements
+}
+
+var pushQuery = query[push, publish.VerifyDocument]{
+	path: AnnouncementsPath, responseMax: viewsMax, bodyMax: announcementsMax,
+	params: func(p push) url.Values { return p.scope.params() },
+	body:   func(p push) any { return p.all },
+	parse: func(r *http.Request) (p push, err error) {
+		if p.scope, err = scopeOf(r); err == nil {
+			p.all, err = bodyOf[Announcements](r)
+		}
+		return p, err
+	},
+	answer: func(ctx context.Context, s *Server, p push) (*publish.VerifyDocument, error) {
+		return s.SpreadAnnouncements(ctx, p.scope, p.all)
+	},
 }
 
 // withAnnouncedHeader wraps h so that every response carries announcedHeader.
