@@ -1,6 +1,6 @@
 // Package survey queries other daemons for information that one node does not have: which view each node holds, and
 // which nodes lead. A query fans out along the hierarchy, first to the group leaders and from each leader to its
-// members.
+// members. fanout.go implements that for any type of answer.
 package survey
 
 import (
@@ -11,10 +11,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
@@ -28,18 +24,6 @@ type Survey struct {
 	*snapshot.State
 	QueryViews     func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
 	QueryStructure func(ctx context.Context, daemon string) (*publish.Structure, error)
-}
-
-// MaxParallel is the maximum number of daemons that one node queries at the same time.
-const MaxParallel = 32
-
-// Timeouts holds, for each scope, the time to wait for one daemon's answer and the time to wait for all of them. A
-// daemon that gathers answers gives up before its own client does, so one hung daemon cannot cause the other answers to
-// be lost.
-var Timeouts = map[rpc.Scope]struct{ One, All time.Duration }{
-	rpc.ScopeNode:    {One: time.Second, All: 2 * time.Second},
-	rpc.ScopeGroup:   {One: 2500 * time.Millisecond, All: 3500 * time.Millisecond},
-	rpc.ScopeCluster: {One: 4700 * time.Millisecond},
 }
 
 // request is an RPC that a daemon applies to a scope. It returns the views that the nodes of that scope hold, and may
@@ -75,8 +59,6 @@ func (s *Survey) Broadcast(ctx context.Context, call request) (publish.VerifyDoc
 	return *d, nil
 }
 
-var errNoGroup = errors.New("this node is not in a group yet; run `rollcall status` to see what it is waiting for")
-
 // Views returns the views that the nodes of a scope hold, including this node's.
 func (s *Survey) Views(ctx context.Context, of rpc.Scope) (*publish.VerifyDocument, error) {
 	return s.FanOut(ctx, of, s.QueryViews)
@@ -89,44 +71,27 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 		s.addOwn(d)
 		return Finalize(d), nil
 	}
-	host := s.Host()
-	if host == nil || host.Status.Group.Roster == nil {
-		return nil, errNoGroup
+	route, err := s.Route(of, committedMembers)
+	if err != nil {
+		return nil, err
 	}
-	if of == rpc.ScopeGroup || len(s.Config.Groups) == 1 {
-		s.gather(ctx, d, snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members), rpc.ScopeNode, call)
-		return Finalize(d), nil
+	ask := func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
+		return s.queryScope(ctx, daemon, route.Part, call)
 	}
-	at := host.UpperStatus()
-	if at == nil {
-		leader := host.Status.Group.Roster.Named(host.Status.Group.Leader)
-		if leader == nil || leader.Name == s.Config.Node {
-			return nil, errors.New("the leader of this group has not joined the top level yet")
-		}
-		return s.queryScope(ctx, leader.Peer, rpc.ScopeCluster, call)
+	if route.Part == rpc.ScopeCluster { // The group leader's answer is complete, and its error is this query's error.
+		return ask(ctx, route.Daemons[0].Peer)
 	}
-	leaders := slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), func(seat control.Entry) bool { return seat.Slot >= control.FirstSeat })
-	s.gather(ctx, d, leaders, rpc.ScopeGroup, call)
-	return Finalize(d), nil
-}
-
-// gather sends the request to each of the members, and merges their answers into d.
-func (s *Survey) gather(ctx context.Context, d *publish.VerifyDocument, members []control.Entry, part rpc.Scope, call request) {
-	ctx, cancel := context.WithTimeout(ctx, Timeouts[part].All)
-	defer cancel()
-	QueryAll(members, func(member control.Entry) *publish.VerifyDocument {
-		ctx, cancel := context.WithTimeout(ctx, Timeouts[part].One)
-		defer cancel()
-		got, _ := FirstAnswer(ctx, s.Delegates(member, part), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
-			return s.queryScope(ctx, daemon, part, call)
-		})
-		return got
-	}, func(member control.Entry, got *publish.VerifyDocument) {
+	Gather(ctx, s, route, Timeouts[route.Part], ask, func(member control.Entry, got *publish.VerifyDocument) {
 		if got == nil {
-			got = &publish.VerifyDocument{Silent: s.namesOf(member, part)}
+			got = &publish.VerifyDocument{Silent: s.namesOf(member, route.Part)}
 		}
 		Merge(d, got)
 	})
+	return Finalize(d), nil
+}
+
+func committedMembers(host *snapshot.Host) []control.Entry {
+	return snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members)
 }
 
 // namesOf returns the nodes to report as silent if peer does not answer for its scope.
@@ -249,43 +214,6 @@ func (s *Survey) LocalStructure() (*publish.Structure, error) {
 	return structure, nil
 }
 
-// fallbackMembersMax is the number of members that are tried by host name if their leader does not answer.
-const fallbackMembersMax = 3
-
-// FirstAnswer queries the daemons in order, and returns the first successful answer.
-func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(context.Context, control.Peer) (*D, error)) (*D, error) {
-	if len(daemons) == 0 {
-		return nil, errors.New("this node knows no daemon to query")
-	}
-	var errs []error
-	for _, daemon := range daemons {
-		d, err := ask(ctx, daemon)
-		if err == nil {
-			return d, nil
-		}
-		errs = append(errs, err)
-	}
-	return nil, errors.Join(errs...)
-}
-
-// QueryAll runs ask for all members, up to MaxParallel at a time. It passes each result to take, and never runs two
-// calls of take concurrently.
-func QueryAll[D any](members []control.Entry, ask func(control.Entry) D, take func(control.Entry, D)) {
-	var mu sync.Mutex
-	var asked errgroup.Group
-	asked.SetLimit(MaxParallel)
-	for _, member := range members {
-		asked.Go(func() error {
-			answer := ask(member)
-			mu.Lock()
-			defer mu.Unlock()
-			take(member, answer)
-			return nil
-		})
-	}
-	_ = asked.Wait()
-}
-
 // Upstream returns the daemons that may know more about the cluster than this node: first its group leader, then the
 // configured contacts. The contacts have no names.
 func (s *Survey) Upstream() (daemons []control.Peer) {
@@ -298,35 +226,6 @@ func (s *Survey) Upstream() (daemons []control.Peer) {
 		}
 	}
 	return daemons
-}
-
-// Delegates returns the daemons that can answer for a member's scope, starting with the member itself. For a group
-// leader it adds other members of that group: first the top-level voters, whose addresses are known, and then up to
-// fallbackMembersMax others by host name.
-func (s *Survey) Delegates(member control.Entry, part rpc.Scope) []control.Peer {
-	daemons := []control.Peer{member.Peer}
-	if part != rpc.ScopeGroup {
-		return daemons
-	}
-	in, at := s.Installed(), s.Host().UpperStatus()
-	if in == nil || at == nil || in.Cluster.Group(member.Slot) == nil {
-		return daemons
-	}
-	seated := map[string]control.Peer{}
-	for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
-		seated[seat.Name] = seat.Peer
-	}
-	var byName []control.Peer
-	for _, m := range in.Cluster.Group(member.Slot).Members {
-		switch peer, ok := seated[m.Name]; {
-		case m.Name == member.Name:
-		case ok:
-			daemons = append(daemons, peer)
-		case len(byName) < fallbackMembersMax:
-			byName = append(byName, control.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
-		}
-	}
-	return append(daemons, byName...)
 }
 
 // queryScope sends the request for a scope to one daemon. If the daemon must gather answers from other nodes, which can

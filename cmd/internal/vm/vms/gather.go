@@ -64,66 +64,43 @@ var gatherTimeouts = map[rpc.Scope]time.Duration{
 }
 
 // gatherReports collects the status of the VMs in a scope of the cluster, by ID. The queries follow the hierarchy of
-// groups, like those of package survey. The VMs of a host that does not answer are missing from the result.
+// groups. The VMs of a host that does not answer are missing from the result.
 func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64]publish.MachineReport {
+	route := s.routeOf(scope)
+	ask := func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
+		if daemon.Name == s.Config.Node {
+			return new(s.Machines(ctx, route.Part)), nil
+		}
+		machines, err := s.AskMachines(ctx, daemon.RPC, route.Part)
+		return &machines, err
+	}
 	reports := map[uint64]publish.MachineReport{}
-	peers, part := s.peersToAsk(scope)
-	ctx, cancel := context.WithTimeout(ctx, gatherTimeouts[part])
-	defer cancel()
-	survey.QueryAll(peers, func(peer control.Entry) []publish.MachineReport {
-		return s.askForReports(ctx, peer, part)
-	}, func(_ control.Entry, machines []publish.MachineReport) {
-		for _, m := range machines {
+	timeout := survey.Timeout{One: gatherTimeouts[route.Part], All: gatherTimeouts[route.Part]}
+	survey.Gather(ctx, s.Survey, route, timeout, ask, func(_ control.Entry, machines *[]publish.MachineReport) {
+		if machines == nil {
+			return
+		}
+		for _, m := range *machines {
 			reports[m.ID] = m
 		}
 	})
 	return reports
 }
 
-// peersToAsk returns the daemons to query about a scope, and the scope to request from each of them.
-func (s *Hosting) peersToAsk(scope rpc.Scope) (peers []control.Entry, part rpc.Scope) {
-	self := []control.Entry{{Peer: control.Peer{Name: s.Config.Node}}}
-	own := s.GroupStatus()
-	if scope == rpc.ScopeNode || own.Roster == nil {
-		return self, rpc.ScopeNode
-	}
-	if scope == rpc.ScopeGroup || len(s.Config.Groups) == 1 {
-		hosts := hostsOf(s.Table())
-		for _, entry := range own.Roster.Seats {
-			if hosts[entry.Name] {
-				peers = append(peers, entry)
-			}
+// routeOf returns the daemons to query about a scope. If this node cannot route the query, it asks only itself.
+func (s *Hosting) routeOf(scope rpc.Scope) survey.Route {
+	if scope != rpc.ScopeNode {
+		if route, err := s.Route(scope, s.hostsInGroup); err == nil {
+			return route
 		}
-		return peers, rpc.ScopeNode
 	}
-	if at := s.Host().UpperStatus(); at != nil {
-		for _, entry := range snapshot.EntriesIn(at.Roster, at.Members) {
-			if entry.Slot < control.FirstSeat {
-				peers = append(peers, entry)
-			}
-		}
-		return peers, rpc.ScopeGroup
-	}
-	if leader := own.Roster.Named(own.Leader); leader != nil && leader.Name != s.Config.Node {
-		return []control.Entry{*leader}, rpc.ScopeCluster
-	}
-	return self, rpc.ScopeNode
+	return survey.Route{Daemons: []control.Entry{{Peer: control.Peer{Name: s.Config.Node}}}, Part: rpc.ScopeNode}
 }
 
-// askForReports queries one peer. If the peer leads a group and does not answer, it tries other members of that group.
-func (s *Hosting) askForReports(ctx context.Context, peer control.Entry, part rpc.Scope) []publish.MachineReport {
-	machines, err := survey.FirstAnswer(ctx, s.Delegates(peer, part), func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
-		if daemon.Name == s.Config.Node {
-			here := s.Machines(ctx, part)
-			return &here, nil
-		}
-		machines, err := s.AskMachines(ctx, daemon.RPC, part)
-		return &machines, err
-	})
-	if err != nil {
-		return nil
-	}
-	return *machines
+// hostsInGroup returns the nodes of this node's group that have VMs assigned, even if they are out of the view.
+func (s *Hosting) hostsInGroup(own *snapshot.Host) []control.Entry {
+	hosts := hostsOf(s.Table())
+	return slices.DeleteFunc(slices.Clone(own.Status.Group.Roster.Seats), func(e control.Entry) bool { return !hosts[e.Name] })
 }
 
 // Machines returns the status of the VMs in a scope of the cluster. It serves the queries of other daemons.
