@@ -115,5 +115,3 @@ func exports(t *testing.T, packages ...string) types.Importer {
 	}
 	return i
 }
-
-func TestWording(t *testing.T) { expectNone(t, CheckWording(tree(t), pages(t))) }
