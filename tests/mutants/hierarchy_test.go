@@ -278,8 +278,13 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root appoints a node that it knows to have been removed",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "level == 0 && o.isRemoved(h)", "false"}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if level > 0 {", "if true {"}},
 		check:   "sim TestRemovedNodeDoesNotReformItsGroup", breaks: "G4",
+	},
+	{
+		name:    "a removed node whose group is dead never learns of its removal",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "= protocol.AnswerRemoved,", "= protocol.AnswerWaiting,"}},
+		check:   "sim TestLoneRemovedNodeGetsNewIncarnation", breaks: "do not agree",
 	},
 	{
 		name:    "a survivor is told to discard its register while its group is being re-formed",

@@ -171,3 +171,20 @@ func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
 		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
 	}
 }
+
+// TestLoneRemovedNodeGetsNewIncarnation reconnects a removed node after the rest of its group has lost power. Only the
+// root knows of the removal, and no other node can form the group.
+func TestLoneRemovedNodeGetsNewIncarnation(t *testing.T) {
+	s, g := startWithLargeGroup(t, 1, false)
+	old := without(g, s.leaderOf(0, 3))[0]
+	s.partition(old)
+	s.agree(s.except(old), time.Minute)
+	removed, dead := old.reg.Incarnation, without(g, old)
+	each(dead, (*host).powerOff)
+	s.agree(s.except(g...), time.Minute)
+	s.partition()
+	s.agree(s.except(dead...), time.Minute)
+	if old.reg.Incarnation == removed {
+		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
+	}
+}

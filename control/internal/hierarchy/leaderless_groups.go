@@ -81,8 +81,10 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			}
 			return true
 		}
-		why := l.whySpent(h, n, slot)
-		if why == "" {
+		status, why := protocol.AnswerWaiting, l.whySpent(h, n, slot)
+		if isRemoved(h, m, level) { // The group has no leader that could tell the node.
+			status, why = protocol.AnswerRemoved, "the group has removed this node"
+		} else if why == "" {
 			why = cmp.Or(n.Leader().WhyDelayed(h.tally(n.Config().Level)), "its group is about to be formed")
 			if at := n.Leader().ReformAt(slot); h.now.Before(at) {
 				why = fmt.Sprintf("its group has failed so often that it is re-formed only in %d minutes; check the group's uplink",
@@ -91,19 +93,20 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			l.add(h, m, level, group)
 		}
 		h.sendMessage(m.From.RPC, m.Level, m.Group, protocol.Message{
-			Kind: protocol.MessageAnswer, Instance: n.Register().Instance, Seat: m.Seat, Answer: &protocol.Answer{Status: protocol.AnswerWaiting, Why: why},
+			Kind: protocol.MessageAnswer, Instance: n.Register().Instance, Seat: m.Seat, Answer: &protocol.Answer{Status: status, Why: why},
 		})
 		return true
 	}
 	return false
 }
 
-// add records the sender of m as waiting for a group.
+// add records the sender of m as waiting for a group. It ignores a removed incarnation, which must not return by
+// forming the group (G4).
 func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, group uint16) {
-	o := leaderlessNode{level: level, group: group, peer: m.From, standing: *m.Standing, request: m, since: h.now, at: h.now}
-	if level == 0 && o.isRemoved(h) { // It must not form the group in place of the real survivors (G4).
-		o.standing.Ballot, o.tried = 0, true
+	if isRemoved(h, m, level) {
+		return
 	}
+	o := leaderlessNode{level: level, group: group, peer: m.From, standing: *m.Standing, request: m, since: h.now, at: h.now}
 	i, known := slices.BinarySearchFunc(l.list, o, leaderlessNode.compare)
 	if known {
 		o.since = l.list[i].since
@@ -114,15 +117,19 @@ func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, gr
 	}
 }
 
-// isRemoved reports whether the last state that the group has reported shows that the node's register is obsolete.
-func (ln *leaderlessNode) isRemoved(h *hostState) bool {
-	_, slot := rules.Parent(ln.group)
-	s, g := &ln.standing, h.children[1].States[slot]
+// isRemoved reports whether the sender of m holds a register at level 0 that its group's last reported state shows to
+// be obsolete.
+func isRemoved(h *hostState, m *protocol.Message, level uint8) bool {
+	if level > 0 {
+		return false
+	}
+	_, slot := rules.Parent(m.Group)
+	s, g := m.Standing, h.children[1].States[slot]
 	if s.Ballot == 0 || g == nil || cmp.Or(cmp.Compare(s.Ballot.Generation(), g.Generation), cmp.Compare(s.Seq, g.Seq)) > 0 {
 		return false
 	}
-	m := g.Member(s.Slot)
-	return m == nil || m.Incarnation != ln.peer.Incarnation
+	holder := g.Member(s.Slot)
+	return holder == nil || holder.Incarnation != m.From.Incarnation
 }
 
 func (ln leaderlessNode) compare(p leaderlessNode) int {
