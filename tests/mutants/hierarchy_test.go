@@ -263,12 +263,17 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
-		patches: []patch{{"internal/leader/transfer.go", "hasVolunteered(n) && l.inherited", "false"}},
+		patches: []patch{{"internal/leader/transfer.go", "2*longestElection(n)", "0"}},
 		check:   "sim TestUnheardGroupIsRemoved", breaks: "stays in the view",
 	},
 	{
+		name:    "a successor that the root does not hear keeps its role for an hour",
+		patches: []patch{{"internal/leader/transfer.go", "2*longestElection(n)", "unheardPause"}},
+		check:   "sim TestGroupReturnsUnderSuccessorWithoutRoute", breaks: "has no valid view",
+	},
+	{
 		name:    "a preferred node that the root does not hear gets the leadership back",
-		patches: []patch{{"internal/leader/transfer.go", " || hasVolunteered(n) {", " {"}},
+		patches: []patch{{"internal/leader/transfer.go", " || hasVolunteered(n, unheardPause) {", " {"}},
 		check:   "sim TestPreferredLeaderWithoutRouteStaysReplaced", breaks: "had no valid view",
 	},
 	{
@@ -333,7 +338,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root expects a group to have its own number of rounds",
-		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "timeout"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "childElectionTime(n, n.Cfg.Rounds-2)"}},
 		check:   "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
 	},
 	{

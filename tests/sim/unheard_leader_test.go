@@ -102,3 +102,20 @@ func TestSuccessorLosesItsRouteToo(t *testing.T) {
 	s.Run(time.Minute)
 	s.expectNoLiveRemoved("")
 }
+
+// TestGroupReturnsUnderSuccessorWithoutRoute is TestGroupReturnsUnderLeaderWithoutRoute with a leader that got its role
+// a minute earlier, because its predecessor lacked a route.
+func TestGroupReturnsUnderSuccessorWithoutRoute(t *testing.T) {
+	s, group := startWithSeatlessGroup(t)
+	s.cutFromOtherGroups(group[0])
+	s.Run(4 * time.Second)
+	s.partition()
+	s.Run(time.Minute)
+	s.partition(group...)
+	s.Run(20 * time.Second)
+	s.partition()
+	s.cutFromOtherGroups(s.leaderOf(0, group[0].group))
+	if !s.within(30*time.Second, group[4].hasValidView) {
+		t.Error("a healthy member has no valid view 30 s after the outage")
+	}
+}

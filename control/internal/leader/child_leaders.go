@@ -18,6 +18,12 @@ func childElectionTime(n *member.State, rounds int) time.Duration {
 	return time.Duration(2*rounds+4) * n.Cfg.Interval
 }
 
+// longestElection returns how long the root keeps a reachable group that has no leader. It allows for daemons that are
+// configured with more rounds than this one.
+func longestElection(n *member.State) time.Duration {
+	return max(protocol.GroupElectionTimeout, childElectionTime(n, rules.RoundsMax))
+}
+
 // KeepsSlot reports whether the slot of a child group's silent leader must be kept, because a successor has asked
 // for it or still may. Silent voters from that group are kept equally long, so that one view removes them all.
 func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
@@ -47,8 +53,7 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 	case k.Gone:
 		return false
 	case k.ElectableSince != 0 || k.Blind:
-		// The group's daemons may be configured with more rounds than this one.
-		since, timeout = max(since, k.ElectableSince), max(protocol.GroupElectionTimeout, childElectionTime(n, rules.RoundsMax))
+		since, timeout = max(since, k.ElectableSince), longestElection(n)
 	}
 	return n.Now.Since(since) < timeout
 }

@@ -132,9 +132,10 @@ func (l *Leader) OfferLeadership(n *member.State) {
 // OfferLeadershipTo asks a member to take over, because the root reaches that member and not this leader.
 //
 // If this leader was given the role for the same reason and never got a lease from above, the fault is not that of one
-// host. It then keeps the role, because the root would wait for each new leader and never remove the group.
+// host. It then keeps the role until the root has had time to remove the group, because the root waits for each new
+// leader.
 func (l *Leader) OfferLeadershipTo(n *member.State, p *rules.Peer) {
-	if hasVolunteered(n) && l.inherited && n.Upper.LeaseUntil == 0 {
+	if hasVolunteered(n, 2*longestElection(n)) && l.inherited && n.Upper.LeaseUntil == 0 {
 		return
 	}
 	if entry := l.proposer.roster.Held(p); entry != nil {
@@ -186,15 +187,16 @@ const (
 	unheardPause  = time.Hour
 )
 
-// hasVolunteered reports whether the node has recently offered to replace a leader that the root did not hear.
-func hasVolunteered(n *member.State) bool {
-	return n.VolunteeredAt != 0 && n.Now.Since(n.VolunteeredAt) < unheardPause
+// hasVolunteered reports whether the node has offered, within the given time, to replace a leader that the root did
+// not hear.
+func hasVolunteered(n *member.State, within time.Duration) bool {
+	return n.VolunteeredAt != 0 && n.Now.Since(n.VolunteeredAt) < within
 }
 
 // shouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
 // other change is in progress.
 func (l *Leader) shouldYield(n *member.State) bool {
-	if n.Cfg.Preferences == nil || hasVolunteered(n) {
+	if n.Cfg.Preferences == nil || hasVolunteered(n, unheardPause) {
 		return false
 	}
 	healthy := l.preferredMembers(n)
