@@ -174,7 +174,7 @@ func (l *ledger) removableNode(top electorate, last *decision, node *control.Ent
 }
 
 // removableGroup requires that a quorum of the seats could not reach a quorum of the group. If no member knows
-// that the last view was decided, an election also needs a quorum of the view before it.
+// that the last view was decided, an election also needs a quorum of the view before it in the same generation.
 func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	var incarnations []uint64
 	if v := l.w.reach.latest; v != nil && v.Group(of.group) != nil {
@@ -184,7 +184,8 @@ func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	}
 	last := l.last[of]
 	knows := func(h *host) bool { return h.group == of.group && h.reg.Committed.Seq >= last.seq }
-	hidden := last != nil && last.previous != nil && !slices.ContainsFunc(l.w.hosts, knows)
+	hidden := last != nil && last.previous != nil && last.previous.generation == last.generation &&
+		!slices.ContainsFunc(l.w.hosts, knows)
 	return removable{fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
 		side := top.quorumSide(p)
 		lacksQuorum := func(c *decision) bool { return side != l.electorateIn(of, c).quorumSide(p) }
