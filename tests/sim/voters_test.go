@@ -235,6 +235,31 @@ func TestDegradedLeaderDoesNotYieldToOlderRelease(t *testing.T) {
 	}
 }
 
+// TestSuccessorOfDegradedLeaderDoesNotYieldToOlderRelease lets an avoided node replace a degraded, preferred leader.
+// The third member runs a release without findings, and would return the leadership to the degraded node.
+func TestSuccessorOfDegradedLeaderDoesNotYieldToOlderRelease(t *testing.T) {
+	o := multiGroup(1, 3)
+	o.Prefer, o.Avoid = []string{"g0n0"}, []string{"g0n1"}
+	s := startCluster(t, o)
+	sick, avoided, old := s.hosts[0], s.hosts[1], s.hosts[2]
+	if s.leaderOf(0, 0) != sick {
+		t.Fatalf("the scenario needs %s as the leader", sick.name)
+	}
+	old.daemon.missingHealth = control.HealthDisks
+	old.refreshHealth()
+	for _, h := range s.except(old) {
+		h.daemon.Demote([]string{sick.name})
+		h.daemon.stepRequested = true
+		h.scheduleStep()
+	}
+	if !s.within(time.Minute, func() bool { return s.leaderOf(0, 0) == avoided }) {
+		t.Fatalf("%s does not replace the degraded leader", avoided.name)
+	}
+	if s.within(3*time.Minute, func() bool { return s.leaderOf(0, 0) == sick }) {
+		t.Errorf("the degraded node leads again at %v", s.Now)
+	}
+}
+
 // TestPreferredLeaderGetsSeatFirst runs more groups than there are seats. A free seat must go to the preferred node,
 // although its group has the highest number, because only a voter can become the root. That node must then lead its
 // group and the cluster.

@@ -217,19 +217,30 @@ func (l *Leader) shouldYield(n *member.State) bool {
 // preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
 // kernel answers directly and reliably, and its daemon is running.
 //
-// A degraded leader excludes the releases that know no findings. Such a member would not report the fault, and would
-// return the leadership if the operator prefers this node.
+// While a voter is degraded, the result excludes the releases that know no findings. Such a member would not report the
+// fault, and would give the leadership to that voter if the operator prefers it.
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
-	own := n.Cfg.Preferences[n.Cfg.Self.Name]
+	own, degraded := n.Cfg.Preferences[n.Cfg.Self.Name], l.hasDegradedVoter(n)
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
 	healthy = healthy.Minus(lossy(n, healthy))
 	for s := range healthy.All() {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own || l.states[s] != view.Alive || !l.proposer.heardRecently(n, s) {
 			healthy.Clear(s)
 		}
-		if own == member.RankDegraded && rules.DaemonVersion(n.Tally.Members[s].Health) <= rules.VersionSilent {
+		if degraded && rules.DaemonVersion(n.Tally.Members[s].Health) <= rules.VersionSilent {
 			healthy.Clear(s)
 		}
 	}
 	return healthy
+}
+
+// hasDegradedVoter reports whether this leader or another voter of its view is degraded.
+func (l *Leader) hasDegradedVoter(n *member.State) bool {
+	voters := rules.Voters(n.Cfg.Level, l.proposer.view.New)
+	for s := voters.First(); s < rules.Slots; s = voters.Next(s + 1) {
+		if n.Cfg.Preferences[n.NameOf(s)] == member.RankDegraded {
+			return true
+		}
+	}
+	return false
 }
