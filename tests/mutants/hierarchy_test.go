@@ -258,8 +258,18 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a leader that the root does not hear keeps leading",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.reportUnheard(h, n, slot, addresses)", ""}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.reportUnheard(h, n, slot, addresses)\n\t\tp.answered", "p.answered"}},
 		check:   "sim TestLeaderWithoutRouteTransfersLeadership", breaks: "do not agree",
+	},
+	{
+		name:    "an unheard leader keeps leading if the root reaches no quorum of its group",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.reportUnheard(h, n, slot, addresses)\n\t\t\th.wakeAt", "h.wakeAt"}},
+		check:   "sim TestGroupReturnsIfItsQuorumLacksRoutes", breaks: "epochs in 20 s",
+	},
+	{
+		name:    "a node that offered to replace a dead leader ignores the preferences",
+		patches: []patch{{"internal/leader/transfer.go", "|| l.inherited && hasVolunteered", "|| hasVolunteered"}},
+		check:   "sim TestSurvivorYieldsToPreferredNode", breaks: "does not lead",
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
@@ -273,7 +283,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a preferred node that the root does not hear gets the leadership back",
-		patches: []patch{{"internal/leader/transfer.go", " || hasVolunteered(n, unheardPause) {", " {"}},
+		patches: []patch{{"internal/leader/transfer.go", " || l.inherited && hasVolunteered(n, unheardPause) {", " {"}},
 		check:   "sim TestPreferredLeaderWithoutRouteStaysReplaced", breaks: "had no valid view",
 	},
 	{

@@ -119,3 +119,37 @@ func TestGroupReturnsUnderSuccessorWithoutRoute(t *testing.T) {
 		t.Error("a healthy member has no valid view 30 s after the outage")
 	}
 }
+
+// TestGroupReturnsIfItsQuorumLacksRoutes takes the routes from a quorum of a group, including its leader. The root
+// removes the group, and the leader gets the slot back through a member. Unless that member takes over, this repeats
+// without end.
+func TestGroupReturnsIfItsQuorumLacksRoutes(t *testing.T) {
+	for _, size := range []int{2, 5} {
+		o := multiGroup(9, size)
+		o.Kernel = true
+		o.setTiming(100*time.Millisecond, time.Millisecond)
+		s := startCluster(t, o)
+		group, before := s.hostsIn(8), s.Epochs
+		cut := group[:(size+1)/2]
+		if !slices.Contains(cut, s.leaderOf(0, 8)) {
+			t.Fatalf("the scenario needs %s without a route", s.leaderOf(0, 8).name)
+		}
+		each(cut, s.cutFromOtherGroups)
+		s.Run(20 * time.Second)
+		if epochs := s.Epochs - before; epochs > 5 || !s.agreed(s.hosts) {
+			t.Errorf("a group of %d caused %d epochs in 20 s; all nodes share a valid view: %v", size, epochs, s.agreed(s.hosts))
+		}
+	}
+}
+
+// TestSurvivorYieldsToPreferredNode crashes all members of a group but one. The survivor passes the root's notice on to
+// a dead leader. It has replaced no unheard leader, so it must yield when the preferred node is back.
+func TestSurvivorYieldsToPreferredNode(t *testing.T) {
+	s, group := startWithSeatlessGroup(t)
+	each(group[:4], (*host).powerOff)
+	s.agree(s.except(group[:4]...), time.Minute)
+	group[0].powerOn()
+	if !s.within(time.Minute, func() bool { return s.leaderOf(0, group[0].group) == group[0] }) {
+		t.Errorf("the preferred node %s does not lead a minute after its return", group[0].name)
+	}
+}

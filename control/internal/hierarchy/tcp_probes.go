@@ -307,6 +307,8 @@ func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresse
 		p.answered = rules.Bitmap{}
 	case p.heard:
 		if p.rounds++; p.rounds == p.limit {
+			// The leader may still have a quorum of members that the root does not reach.
+			p.reportUnheard(h, n, slot, addresses)
 			h.wakeAt(h.now) // to remove the group
 		}
 	case len(p.witnesses) > 0:

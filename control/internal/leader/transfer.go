@@ -196,7 +196,7 @@ func hasVolunteered(n *member.State, within time.Duration) bool {
 // shouldYield reports whether the leader should transfer leadership to a preferred member now. It does not while any
 // other change is in progress.
 func (l *Leader) shouldYield(n *member.State) bool {
-	if n.Cfg.Preferences == nil || hasVolunteered(n, unheardPause) {
+	if n.Cfg.Preferences == nil || l.inherited && hasVolunteered(n, unheardPause) {
 		return false
 	}
 	healthy := l.preferredMembers(n)
