@@ -253,7 +253,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root waits for an incarnation that a group's leader has discarded",
-		patches: []patch{{"internal/leader/admit_above.go", "\t\tad.NoteIncarnation(slot, m.From.Name, m.From.Incarnation)\n", ""}},
+		patches: []patch{{"internal/leader/admit_above.go", "\t\tad.AbandonOutdated(slot, m.From.Name, m.From.Incarnation)\n", ""}},
 		check:   "../control/internal/leader TestNewIncarnationReplacesAppointment", breaks: "still waits",
 	},
 	{

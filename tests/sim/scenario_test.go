@@ -82,18 +82,7 @@ func (s scenario) expectNoDecision(intervals float64) {
 }
 
 // except returns all hosts except the given ones.
-func (s scenario) except(gone ...*host) (rest []*host) {
-	for _, h := range s.hosts {
-		out := false
-		for _, g := range gone {
-			out = out || g == h
-		}
-		if !out {
-			rest = append(rest, h)
-		}
-	}
-	return rest
-}
+func (s scenario) except(gone ...*host) []*host { return without(s.hosts, gone...) }
 
 // followers returns n hosts that do not lead.
 func (s scenario) followers(n int) []*host { return s.except(s.leader())[:n] }

@@ -66,7 +66,7 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			switch {
 			case leader == nil:
 			case leader.RPC == m.From.RPC: // The sender itself has the slot, so it is about to lead.
-				if n.Leader().NoteIncarnation(slot, m.From.Name, m.Standing.Slots[level+1]) {
+				if n.Leader().AbandonOutdated(slot, m.From.Name, m.Standing.Slots[level+1]) {
 					l.add(h, m, level, group) // The sender must be appointed again.
 				}
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // This host is about to form the group.

@@ -26,7 +26,7 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		answer(protocol.AnswerRefused, "the join request does not name a group that the node leads")
 	default:
 		slot, ballot := m.Standing.Slot, m.Standing.Ballot
-		ad.NoteIncarnation(slot, m.From.Name, m.From.Incarnation)
+		ad.AbandonOutdated(slot, m.From.Name, m.From.Incarnation)
 		// A group that was cut off keeps its generation, unless the roster names a later one.
 		entry := ad.proposer.roster.At(slot)
 		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
@@ -72,9 +72,9 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 	}
 }
 
-// NoteIncarnation abandons the admission in progress if it gives a group's slot to another incarnation of the named
+// AbandonOutdated abandons the admission in progress if it gives a group's slot to another incarnation of the named
 // node, and reports whether it did. The node has discarded that register, so the admission could only time out.
-func (ad *admitter) NoteIncarnation(slot uint16, name string, incarnation uint64) bool {
+func (ad *admitter) AbandonOutdated(slot uint16, name string, incarnation uint64) bool {
 	if !ad.proposer.decided || !ad.batch.joiners.Has(slot) {
 		return false
 	}

@@ -236,8 +236,7 @@ func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 
 // hasDegradedVoter reports whether this leader or another voter of its view is degraded.
 func (l *Leader) hasDegradedVoter(n *member.State) bool {
-	voters := rules.Voters(n.Cfg.Level, l.proposer.view.New)
-	for s := voters.First(); s < rules.Slots; s = voters.Next(s + 1) {
+	for s := range rules.Voters(n.Cfg.Level, l.proposer.view.New).All() {
 		if n.Cfg.Preferences[n.NameOf(s)] == member.RankDegraded {
 			return true
 		}

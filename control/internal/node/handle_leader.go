@@ -68,10 +68,10 @@ func (l LeaderHandle) JoinWindow() time.Duration {
 	return l.node.Leader.JoinWindow(l.node.State)
 }
 
-// NoteIncarnation abandons an admission that gives a group's slot to another incarnation of the named node, and reports
+// AbandonOutdated abandons an admission that gives a group's slot to another incarnation of the named node, and reports
 // whether it did.
-func (l LeaderHandle) NoteIncarnation(slot uint16, name string, incarnation uint64) bool {
-	return l.node.Leader.NoteIncarnation(slot, name, incarnation)
+func (l LeaderHandle) AbandonOutdated(slot uint16, name string, incarnation uint64) bool {
+	return l.node.Leader.AbandonOutdated(slot, name, incarnation)
 }
 
 // SuccessorIsDue reports whether a child group's new leader has asked for the slot and should have it soon.
