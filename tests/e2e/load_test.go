@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/load"
 	"rollcall/tests/must"
 )
@@ -23,9 +23,7 @@ func TestSimulatedLoad(t *testing.T) {
 		t.Skip(setupErr)
 	}
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "rollcall/tests/lab/rollcall-lab").CombinedOutput(); err != nil {
-		t.Fatalf("build the lab: %v\n%s", err, out)
-	}
+	must.Do(t, cluster.Compile(program, "rollcall/tests/lab/rollcall-lab"))
 	options := func(pause time.Duration) load.Options {
 		return load.Options{Lab: newLabName(), Daemon: filepath.Join(binaries, "rollcalld"), Program: program, Direct: true, Pause: pause}
 	}

@@ -57,9 +57,8 @@ func runTests(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build the commands: %v\n%s", err, out)
+	if err := cluster.Compile(dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	binaries = dir

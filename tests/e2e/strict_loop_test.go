@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -18,9 +18,7 @@ import (
 // a disk or a name service. It covers both data planes and both transports.
 func TestLoopMakesNoBlockingCall(t *testing.T) {
 	strict := filepath.Join(t.TempDir(), "rollcalld")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-tags", "strictloop", "-o", strict, "rollcall/cmd/rollcalld").CombinedOutput(); err != nil {
-		t.Fatalf("build the daemon: %v\n%s", err, out)
-	}
+	must.Do(t, cluster.Compile(strict, "-tags", "strictloop", "rollcall/cmd/rollcalld"))
 	t.Run("elections, commands and restarts", func(t *testing.T) {
 		r := startStrict(t, strict, cluster.Options{Groups: 2, PerGroup: 3, EtherOf: []int{1}, AttachOf: map[string]string{"n06": "socket"}})
 		r.waitForSeats()

@@ -19,16 +19,6 @@ import (
 	"rollcall/tests/must"
 )
 
-// await returns when a condition holds.
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 func (in *inbound) size(p pool) int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -134,11 +124,11 @@ func TestIdleOutsidersAreEvictedAndPriorityConnectionsStay(t *testing.T) {
 		<-founder.taken
 	}
 	table := &founder.server.inbound
-	await(t, "all requests have ended", func() bool { return table.size(poolBusy) == 0 })
+	must.Await(t, time.Minute, "all requests have ended", func() bool { return table.size(poolBusy) == 0 })
 	if idle := table.size(poolIdle); idle != poolMax[poolIdle] {
 		t.Errorf("%d idle connections, want %d", idle, poolMax[poolIdle])
 	}
-	await(t, "evicted connections are closed", func() bool { return founder.open.Load() == int64(poolMax[poolIdle]+1) })
+	must.Await(t, time.Minute, "evicted connections are closed", func() bool { return founder.open.Load() == int64(poolMax[poolIdle]+1) })
 	must.Do(t, other.call(t.Context(), founder.address, &payload{message: hello("cn002")}))
 	if n := founder.accepted.Load(); n != int64(outsiders+1) {
 		t.Errorf("accepted %d connections, want %d: the persistent one was evicted", n, outsiders+1)
@@ -160,7 +150,7 @@ func TestStalledHandshakesBlockNoCallerAndEnd(t *testing.T) {
 	if n := founder.server.inbound.size(poolNew); n > poolMax[poolNew] {
 		t.Errorf("%d connections wait for a ClientHello, want at most %d", n, poolMax[poolNew])
 	}
-	await(t, "only the working connection is open", func() bool { return founder.open.Load() == 1 })
+	must.Await(t, time.Minute, "only the working connection is open", func() bool { return founder.open.Load() == 1 })
 }
 
 // hungDaemons returns listeners whose kernel accepts connections that nothing reads.
@@ -196,7 +186,7 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 	}
 	a.mu.Unlock()
 	a.Send(control.Envelope{To: b.address, Message: leave})
-	await(t, "the healthy daemon has its message", func() bool { return len(b.taken) > 0 })
+	must.Await(t, time.Minute, "the healthy daemon has its message", func() bool { return len(b.taken) > 0 })
 	if why, _ := a.LastError(hung[0].Addr().String()); why != "" {
 		t.Errorf("the message arrived only after a call to a hung daemon had ended: %s", why)
 	}
@@ -227,7 +217,7 @@ func TestHeardDestinationIsCalledImmediately(t *testing.T) {
 		t.Fatal("the message does not wait for the backoff")
 	}
 	a.ReceivedFrom(&control.Peer{RPC: b.address})
-	await(t, "the message has arrived", func() bool { return len(b.taken) > 0 })
+	must.Await(t, time.Minute, "the message has arrived", func() bool { return len(b.taken) > 0 })
 }
 
 func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {

@@ -106,9 +106,7 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
 	daemon := filepath.Join(t.TempDir(), "rollcalld")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", daemon, "rollcall/cmd/rollcalld").CombinedOutput(); err != nil {
-		t.Fatalf("build the daemon: %v\n%s", err, out)
-	}
+	must.Do(t, cluster.Compile(daemon, "rollcall/cmd/rollcalld"))
 	o.Lab, o.Daemon, o.DieWithParent, o.Extra = fmt.Sprintf("m%d", os.Getpid()), daemon, true, `http = ":7747"`
 	c, err := cluster.Up(o)
 	must.Do(t, err)

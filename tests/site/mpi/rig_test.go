@@ -39,9 +39,8 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(binaries)
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build the commands: %v\n%s", err, out)
+	if err := cluster.Compile(binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	if out, err := exec.Command("chmod", "-R", "a+rX", binaries).CombinedOutput(); err != nil {

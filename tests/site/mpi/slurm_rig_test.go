@@ -1,7 +1,6 @@
 package mpi
 
 import (
-	"crypto/rand"
 	"fmt"
 	"os"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/must"
+	"rollcall/tests/site/internal/slurmrig"
 )
 
 // controller is the node that runs slurmctld. Slurm runs the batch script on n01.
@@ -22,20 +22,10 @@ type slurm struct {
 	id    string // id is the ID of the job that was submitted last.
 }
 
-const slurmConf = `ClusterName=lab
-SlurmctldHost=%[1]s
-SlurmUser=root
-AuthInfo=socket=%[2]s/munge.socket
-SlurmctldPidFile=%[2]s/slurmctld.pid
-SlurmdPidFile=%[2]s/%%n.pid
-StateSaveLocation=%[2]s/state
-SlurmdSpoolDir=%[2]s/%%n
+const slurmSettings = `SlurmctldHost=%[1]s
 TmpFS=%[2]s/%%n
-ProctrackType=proctrack/linuxproc
-TaskPlugin=task/none
 SelectType=select/cons_tres
 MpiDefault=pmix
-ReturnToService=0
 SchedulerParameters=batch_sched_delay=0,bf_interval=1
 SelectTypeParameters=CR_CPU
 SlurmdParameters=config_overrides
@@ -60,20 +50,16 @@ func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string) *slurm {
 	r := startRig(t, runtime, shortGrace)
 	s := &slurm{rig: r, admin: newJob(t, r.site)}
 	a := s.admin
-	a.Env = []string{"SLURM_CONF=" + a.Path("slurm.conf")}
+	a.Env = []string{slurmrig.Env(a.Dir)}
 	r.Env, a.AsRoot = a.Env, true
 	must.Do(t, os.Chown(a.Dir, 0, 0))
 	must.Do(t, os.Chmod(a.Dir, 0o755))
-	must.Do(t, a.Write("slurm.conf", fmt.Sprintf(slurmConf, controller, a.Dir, prefix)))
-	must.Do(t, a.Write("cgroup.conf", "CgroupPlugin=cgroup/v1\n")) // This plugin needs nothing from the host.
-	must.Do(t, a.Write("slurm.toml", fmt.Sprintf("state_dir = %q\n", a.Dir)))
-	must.Do(t, os.WriteFile(a.Path("munge.key"), []byte(rand.Text()+rand.Text()), 0o600))
-	a.start(controller, "munged --foreground --force --key-file=munge.key --socket=$PWD/munge.socket --pid-file=munged.pid --seed-file=munged.seed")
-	a.until("munged listens", func() bool { _, err := os.Stat(a.Path("munge.socket")); return err == nil })
-	a.start(controller, "mkdir state && exec slurmctld -D")
-	for _, node := range r.site.Names() {
-		a.start(node, fmt.Sprintf("mkdir -m 1777 %[1]s && exec slurmd -D -N %[1]s", prefix+node[1:]))
+	daemons := slurmrig.Slurm{
+		Dir: a.Dir, Controller: controller, Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, prefix),
+		Name:   func(node string) string { return prefix + node[1:] },
+		Launch: func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
 	}
+	daemons.Start(t, r.site.Names())
 	s.awaitNodes("idle", prefix+"[01-04]")
 	return s
 }

@@ -3,7 +3,6 @@ package slurm
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +16,8 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
+	"rollcall/tests/site/internal/slurmrig"
 	"rollcall/view/hostlist"
 )
 
@@ -31,6 +32,7 @@ const slurmdTimeout = 10
 type rig struct {
 	*testing.T
 	*cluster.Cluster
+	slurm         *slurmrig.Slurm
 	binaries, dir string
 	slurmds       map[string]*service // slurmds is keyed by the node's name in the lab.
 	slurmctld     *service
@@ -52,10 +54,7 @@ func startRig(t *testing.T, o options) *rig {
 		t.Skip("requires third-party software; run: make test-site")
 	}
 	r := &rig{T: t, binaries: t.TempDir(), dir: t.TempDir(), slurmds: map[string]*service{}}
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the commands: %v\n%s", err, out)
-	}
+	must.Do(t, cluster.Compile(r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd"))
 	var err error
 	r.Cluster, err = cluster.Up(cluster.Options{
 		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond, Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
@@ -68,14 +67,8 @@ func startRig(t *testing.T, o options) *rig {
 		}
 		r.must(r.Down())
 	})
-	r.configure(o.slurm(r))
-	r.start("n01", "munged", "--foreground", "--force", "--key-file="+r.path("munge.key"), "--socket="+r.path("munge.socket"),
-		"--pid-file="+r.path("munged.pid"), "--log-file="+r.path("munged.log"), "--seed-file="+r.path("munged.seed"))
-	r.until("munged listens", func() bool { _, err := os.Stat(r.path("munge.socket")); return err == nil })
-	r.slurmctld = r.start("n01", "slurmctld", "-D")
-	for _, node := range r.Names() {
-		r.slurmd(node)
-	}
+	r.slurm = &slurmrig.Slurm{Dir: r.dir, Controller: "n01", Settings: r.settings() + o.slurm(r), Name: slurmName, Launch: r.launch}
+	r.slurm.Start(t, r.Names())
 	r.until("all nodes are idle", func() bool { return r.inState("idle") == hostlist.Fold(r.slurmNames()) })
 	return r
 }
@@ -90,35 +83,29 @@ func (r *rig) slurmNames() (names []string) {
 
 func (r *rig) path(name string) string { return filepath.Join(r.dir, name) }
 
-func (r *rig) configure(extra string) {
+// settings returns the lines of slurm.conf that all tests of this package share.
+func (r *rig) settings() string {
 	r.Helper()
 	host, err := os.Hostname()
 	r.must(err)
-	var nodes strings.Builder
+	var b strings.Builder
+	fmt.Fprintf(&b, "SlurmctldHost=%s(%s)\nSelectType=select/linear\nSlurmdTimeout=%d\n", host, r.Nodes()[0].IPv4, slurmdTimeout)
 	for _, n := range r.Nodes() {
-		fmt.Fprintf(&nodes, "NodeName=%s NodeHostname=%s NodeAddr=%s CPUs=1 State=UNKNOWN\n", slurmName(n.Name), n.Name, n.IPv4)
+		fmt.Fprintf(&b, "NodeName=%s NodeHostname=%s NodeAddr=%s CPUs=1 State=UNKNOWN\n", slurmName(n.Name), n.Name, n.IPv4)
 	}
-	r.write("slurm.conf", fmt.Sprintf(`ClusterName=lab
-SlurmctldHost=%s(%s)
-SlurmUser=root
-AuthInfo=socket=%s
-SlurmctldPidFile=%[4]s/slurmctld.pid
-SlurmdPidFile=%[4]s/%%n.pid
-StateSaveLocation=%[4]s/state
-SlurmdSpoolDir=%[4]s/%%n
-ProctrackType=proctrack/linuxproc
-TaskPlugin=task/none
-SelectType=select/linear
-ReturnToService=0
-SlurmdTimeout=%[5]d
-%[6]sPartitionName=all Nodes=%[8]s Default=YES
-%[7]s`, host, r.Nodes()[0].IPv4, r.path("munge.socket"), r.dir, slurmdTimeout, nodes.String(), extra, hostlist.Fold(r.slurmNames())))
-	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\n", r.dir))
-	r.write("cgroup.conf", "CgroupPlugin=cgroup/v1\n") // This plugin needs nothing from the host.
-	key := make([]byte, 128)
-	_, _ = rand.Read(key)
-	r.write("munge.key", string(key))
-	r.must(os.Mkdir(r.path("state"), 0o700))
+	fmt.Fprintf(&b, "PartitionName=all Nodes=%s Default=YES\n", hostlist.Fold(r.slurmNames()))
+	return b.String()
+}
+
+// launch starts one of Slurm's daemons, and records those that tests stop.
+func (r *rig) launch(node, program string, args ...string) {
+	r.Helper()
+	switch s := r.start(node, program, args...); program {
+	case "slurmctld":
+		r.slurmctld = s
+	case "slurmd":
+		r.slurmds[node] = s
+	}
 }
 
 func (r *rig) write(name, text string) {
@@ -128,8 +115,7 @@ func (r *rig) write(name, text string) {
 
 func (r *rig) slurmd(node string, more ...string) {
 	r.Helper()
-	r.must(os.MkdirAll(r.path(slurmName(node)), 0o700))
-	r.slurmds[node] = r.start(node, "slurmd", append([]string{"-D", "-N", slurmName(node)}, more...)...)
+	r.slurm.StartSlurmd(r.T, node, more...)
 }
 
 // crash disconnects a node and kills all its processes.
@@ -194,7 +180,7 @@ func (r *rig) command(ctx context.Context, node, name string, args ...string) *e
 		}
 	}
 	c := exec.CommandContext(ctx, name, args...)
-	c.Env = append(os.Environ(), "SLURM_CONF="+r.path("slurm.conf"), "ROLLCALL_SOCKET="+r.socket(node))
+	c.Env = append(os.Environ(), slurmrig.Env(r.dir), "ROLLCALL_SOCKET="+r.socket(node))
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return c
 }
@@ -271,11 +257,7 @@ func (r *rig) inState(state string) string {
 // until polls until ok returns true, and returns the current time.
 func (r *rig) until(what string, ok func() bool) time.Time {
 	r.Helper()
-	for began := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > waitTimeout {
-			r.Fatalf("timed out after %v waiting until %s", waitTimeout, what)
-		}
-	}
+	must.Await(r, waitTimeout, what, ok)
 	return time.Now()
 }
 

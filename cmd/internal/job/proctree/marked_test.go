@@ -10,9 +10,12 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/tests/must"
 )
 
 func isStopped(pid int) bool { return bytes.Contains(readProc(pid, "stat"), []byte(") T ")) }
@@ -25,17 +28,17 @@ func TestMarkedProcessesPauseAndEnd(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	defer m.SignalAll(syscall.SIGKILL)
-	await(t, "the orphan runs", func() bool { _, err := os.Stat("ready"); return err == nil })
+	must.Await(t, time.Minute, "the orphan runs", func() bool { _, err := os.Stat("ready"); return err == nil })
 	pids := m.SignalAll()
 	if other := (&Marked{Tag: m.Tag + 1}); len(pids) != 2 || m.IsEmpty() || !other.IsEmpty() {
 		t.Fatalf("the tag selects %v, and the next tag %v; want two processes and none", pids, other.SignalAll())
 	}
 	Pause(m.SignalAll)
-	await(t, "both are stopped", func() bool { return isStopped(pids[0]) && isStopped(pids[1]) })
+	must.Await(t, time.Minute, "both are stopped", func() bool { return isStopped(pids[0]) && isStopped(pids[1]) })
 	m.SignalAll(syscall.SIGCONT)
-	await(t, "both continue", func() bool { return !slices.ContainsFunc(pids, isStopped) })
+	must.Await(t, time.Minute, "both continue", func() bool { return !slices.ContainsFunc(pids, isStopped) })
 	m.SignalAll(syscall.SIGKILL)
-	await(t, "both have ended", m.IsEmpty)
+	must.Await(t, time.Minute, "both have ended", m.IsEmpty)
 }
 
 func TestOrphanOfSelectedRootStaysMarked(t *testing.T) {
@@ -46,7 +49,7 @@ func TestOrphanOfSelectedRootStaysMarked(t *testing.T) {
 	}
 	m := &Marked{Tag: 1<<62 + rand.Uint64N(1<<61), IsRoot: func(p Process) bool { return int(p) == root.Process.Pid }}
 	defer m.SignalAll(syscall.SIGKILL)
-	await(t, "the child runs", func() bool { _, err := os.Stat("ready"); return err == nil })
+	must.Await(t, time.Minute, "the child runs", func() bool { _, err := os.Stat("ready"); return err == nil })
 	m.SignalAll(syscall.SIGTERM)
 	if _ = root.Wait(); m.IsEmpty() {
 		t.Error("the child was forgotten")

@@ -8,16 +8,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+	"rollcall/tests/must"
+)
 
 func TestSignalAllEndsOrphansAndSparesInheritedChildren(t *testing.T) {
 	runtime.LockOSThread()
@@ -34,7 +27,7 @@ func TestSignalAllEndsOrphansAndSparesInheritedChildren(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, "only the orphan is left", func() bool {
+	must.Await(t, time.Minute, "only the orphan is left", func() bool {
 		tree.Reap()
 		_, err := os.Stat("ready")
 		return err == nil && tree.Exited
@@ -45,7 +38,7 @@ func TestSignalAllEndsOrphansAndSparesInheritedChildren(t *testing.T) {
 	if listed, scanned := tree.roots(childLister()), tree.roots(scanChildren()); len(listed) != 1 || !slices.Equal(listed, scanned) {
 		t.Errorf("the kernel lists the children %v and a scan finds %v, want the orphan in both", listed, scanned)
 	}
-	await(t, "all descendants are gone", func() bool {
+	must.Await(t, time.Minute, "all descendants are gone", func() bool {
 		tree.SignalAll(syscall.SIGKILL)
 		tree.Reap()
 		return tree.Empty

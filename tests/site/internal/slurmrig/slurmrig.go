@@ -1,0 +1,79 @@
+// Package slurmrig configures and starts Slurm on the nodes of a lab, with all its files in one directory.
+package slurmrig
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+)
+
+// Slurm describes a Slurm cluster. Its programs must run as root, with Env in their environment.
+type Slurm struct {
+	Dir        string // Dir is the directory for Slurm's files and for slurm.toml, the settings of rollcall slurm.
+	Controller string // Controller is the lab node that runs munged and slurmctld.
+
+	// Settings holds the test's lines of slurm.conf, which must define SlurmctldHost, the nodes and the partitions.
+	Settings string
+
+	// Name returns Slurm's name for a lab node.
+	Name func(node string) string
+
+	// Launch starts a program in the background on a lab node, and stops it when the test ends.
+	Launch func(node, program string, args ...string)
+}
+
+const commonSettings = `ClusterName=lab
+SlurmUser=root
+AuthInfo=socket=%[1]s/munge.socket
+SlurmctldPidFile=%[1]s/slurmctld.pid
+SlurmdPidFile=%[1]s/%%n.pid
+StateSaveLocation=%[1]s/state
+SlurmdSpoolDir=%[1]s/%%n
+ProctrackType=proctrack/linuxproc
+TaskPlugin=task/none
+ReturnToService=0
+`
+
+// mungeTimeout limits the wait for munged to start.
+const mungeTimeout = 3 * time.Minute
+
+// Env returns the environment variable with which Slurm's programs find the configuration in dir.
+func Env(dir string) string { return "SLURM_CONF=" + filepath.Join(dir, "slurm.conf") }
+
+func (s *Slurm) path(name string) string { return filepath.Join(s.Dir, name) }
+
+// Start writes the configuration, and starts the controller and a slurmd on each of the lab nodes. It does not wait
+// until the nodes have registered.
+func (s *Slurm) Start(t testing.TB, nodes []string) {
+	t.Helper()
+	for name, text := range map[string]string{
+		"slurm.conf":  fmt.Sprintf(commonSettings, s.Dir) + s.Settings,
+		"cgroup.conf": "CgroupPlugin=cgroup/v1\n", // This plugin needs nothing from the host.
+		"slurm.toml":  fmt.Sprintf("state_dir = %q\n", s.Dir),
+	} {
+		must.Do(t, os.WriteFile(s.path(name), []byte(text), 0o644))
+	}
+	must.Do(t, os.WriteFile(s.path("munge.key"), []byte(rand.Text()+rand.Text()), 0o600))
+	must.Do(t, os.Mkdir(s.path("state"), 0o700))
+	s.Launch(s.Controller, "munged", "--foreground", "--force", "--key-file="+s.path("munge.key"), "--socket="+s.path("munge.socket"),
+		"--pid-file="+s.path("munged.pid"), "--log-file="+s.path("munged.log"), "--seed-file="+s.path("munged.seed"))
+	must.Await(t, mungeTimeout, "munged listens", func() bool { _, err := os.Stat(s.path("munge.socket")); return err == nil })
+	s.Launch(s.Controller, "slurmctld", "-D")
+	for _, node := range nodes {
+		s.StartSlurmd(t, node)
+	}
+}
+
+// StartSlurmd starts slurmd on a lab node, with additional flags.
+func (s *Slurm) StartSlurmd(t testing.TB, node string, flags ...string) {
+	t.Helper()
+	spool := s.path(s.Name(node))
+	must.Do(t, os.MkdirAll(spool, 0o700))
+	must.Do(t, os.Chmod(spool, os.ModeSticky|0o777)) // A test may also use it as the TmpFS of unprivileged jobs.
+	s.Launch(node, "slurmd", append([]string{"-D", "-N", s.Name(node)}, flags...)...)
+}
