@@ -45,7 +45,7 @@ type socket struct {
 // packet is queued. earlier is the number of packets that the caller has just read.
 func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
 	// unix.Recvfrom would make a second system call to decode the sender's address.
-	n, errno := call(earlier, unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC)
+	n, errno := call(earlier < rawCallsMax, unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC)
 	if errno != 0 {
 		return 0, errno != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
 	}
@@ -54,8 +54,9 @@ func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
 
 // The indexes of rail.sockets that follow those of the flows.
 const (
-	etherSocket = Flows + iota // This socket sends raw Ethernet frames.
-	querySocket                // This socket sends nothing, and serves to look up routes and the device.
+	etherSocket  = Flows + iota // This socket sends raw Ethernet frames.
+	routeSocket                 // This socket sends nothing, and serves to look up routes.
+	deviceSocket                // This socket sends nothing, and serves to read the device.
 	socketCount
 )
 
@@ -65,13 +66,10 @@ type rail struct {
 	plane.Rail
 	usesUDP   bool
 	etherType uint16
-	mtu       int // mtu is the device's MTU in bytes, or 0 if it has not been read for the current batch.
-	index     int // index is the device's index as last read, or 0.
+	device    device
 	sent      int // sent counts the pings of the current batch.
 	message   message
-	// scope is the device's index if the rail's address is a link-local IPv6 address, and otherwise 0.
-	scope   uint32
-	sockets [socketCount]*socket // An entry is nil until it is needed.
+	sockets   [socketCount]*socket // An entry is nil until it is needed.
 }
 
 func (r *rail) isIPv4() bool { return r.Address.Unmap().Is4() }
@@ -96,12 +94,12 @@ func (r *rail) socket(index int) (*socket, error) {
 	switch {
 	case index == etherSocket:
 		family, headers, setUp = unix.AF_PACKET, 0, r.setUpEther
-	case !r.usesUDP:
+	case index == deviceSocket:
 		family, setUp = unix.AF_INET, func(int) error { return nil }
 	case r.isIPv4():
 		family, headers = unix.AF_INET, headersUDP4
 	}
-	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	fd, err := openSocket(family)
 	if err == nil {
 		if err = cmp.Or(enlargeBuffers(fd), setUp(fd)); err != nil {
 			unix.Close(fd)
@@ -153,53 +151,36 @@ func (r *rail) protocol() uint16 {
 	return networkOrder(r.etherType)
 }
 
-// readIndex updates r.index. fd is any socket.
-//
-// A request for a missing name makes the kernel run modprobe and wait for it, which a raw system call must never do.
-// The name is therefore only looked up, with an ordinary call, if the known index no longer belongs to it.
-func (r *rail) readIndex(fd int) error {
-	var known unix.Ifreq
-	if known.SetUint32(uint32(r.index)); rawIoctl(fd, unix.SIOCGIFNAME, &known) == nil && known.Name() == r.Interface {
-		return nil
+// device is the state of a rail's network device. It is zero if the device is missing or has not been read.
+type device struct {
+	index int
+	mtu   int // mtu is in bytes.
+}
+
+// readDevice returns the current state of the rail's device. Its requests can wait for a rename, or for modprobe if the
+// name is missing, so they must be ordinary system calls.
+func (r *rail) readDevice() device {
+	s, err := r.socket(deviceSocket)
+	if err != nil {
+		return device{}
 	}
-	r.index = 0
 	req, err := unix.NewIfreq(r.Interface)
-	if err == nil {
-		err = unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, req)
+	if err != nil || unix.IoctlIfreq(s.fd, unix.SIOCGIFINDEX, req) != nil {
+		return device{}
 	}
-	if err != nil {
-		return fmt.Errorf("read interface %s: %w", r.Interface, err)
+	index := int(req.Uint32())
+	if unix.IoctlIfreq(s.fd, unix.SIOCGIFMTU, req) != nil {
+		return device{}
 	}
-	r.index = int(req.Uint32())
-	return nil
+	return device{index: index, mtu: int(req.Uint32())}
 }
 
-// readMTU returns the MTU of the rail's device. fd is any socket.
-func (r *rail) readMTU(fd int) (int, error) {
-	if err := r.readIndex(fd); err != nil {
-		return 0, err
+// scope returns the device's index if the rail's address is a link-local IPv6 address, and otherwise 0.
+func (r *rail) scope() uint32 {
+	if r.usesUDP && !r.isIPv4() && r.Address.IsLinkLocalUnicast() {
+		return uint32(r.device.index)
 	}
-	req, _ := unix.NewIfreq(r.Interface) // readIndex has accepted the name.
-	if err := rawIoctl(fd, unix.SIOCGIFMTU, req); err != nil {
-		return 0, fmt.Errorf("read the MTU of interface %s: %w", r.Interface, err)
-	}
-	return int(req.Uint32()), nil
-}
-
-// refreshScope updates r.scope, and reports whether it has changed. A socket with a link-local address is tied to one
-// device, and receives nothing after that device has been created again.
-func (r *rail) refreshScope() (changed bool) {
-	if !r.usesUDP || r.isIPv4() || !r.Address.IsLinkLocalUnicast() {
-		return false
-	}
-	fd, err := plane.RequestSocket()
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd)
-	_ = r.readIndex(fd) // Without a device, no socket can be opened.
-	changed, r.scope = r.scope != uint32(r.index), uint32(r.index)
-	return changed
+	return 0
 }
 
 // sockaddr converts an address of the rail's family.
@@ -207,26 +188,18 @@ func (r *rail) sockaddr(a netip.AddrPort) unix.Sockaddr {
 	if r.isIPv4() {
 		return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}
 	}
-	return &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16(), ZoneId: r.scope}
-}
-
-// deviceMTU returns the MTU of the rail's device, which it reads once for each batch. fd is any socket.
-func (r *rail) deviceMTU(fd int) (mtu int, err error) {
-	if r.mtu == 0 {
-		r.mtu, err = r.readMTU(fd)
-	}
-	return r.mtu, err
+	return &unix.SockaddrInet6{Port: int(a.Port()), Addr: a.Addr().As16(), ZoneId: r.scope()}
 }
 
 // pathMTU returns the size of the largest packet that this host would send to a peer. Over UDP, that takes account of
 // the route's MTU and of the reports of routers.
 func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
-	s, err := r.socket(querySocket)
+	if !r.usesUDP {
+		return r.device.mtu, nil
+	}
+	s, err := r.socket(routeSocket)
 	if err != nil {
 		return 0, err
-	}
-	if !r.usesUDP {
-		return r.readMTU(s.fd)
 	}
 	if err := unix.Connect(s.fd, r.sockaddr(to.UDP)); err != nil {
 		return 0, err
@@ -241,13 +214,13 @@ func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
 func (r *rail) send(s *socket, payload []byte, p *Ping) error {
 	r.sent++
 	if r.usesUDP {
-		r.message.addressUDP(p.To.UDP, r.scope)
+		r.message.addressUDP(p.To.UDP, r.scope())
 		return r.message.send(r.sent-1, s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP))
 	}
-	if err := r.readIndex(s.fd); err != nil {
-		return err
+	if r.device.index == 0 {
+		return fmt.Errorf("send a ping on %s: %w", r.Interface, unix.ENODEV)
 	}
-	r.message.addressEther(p.To.MAC, r.index, r.protocol())
+	r.message.addressEther(p.To.MAC, r.device.index, r.protocol())
 	if err := r.message.send(r.sent-1, s.fd, payload, nil); err != unix.ENOBUFS {
 		return err
 	}

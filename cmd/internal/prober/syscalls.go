@@ -8,16 +8,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rawCallsMax is the number of system calls in a series that bypass Go's scheduler. An ordinary call wakes the
-// runtime's monitor thread, whose polling would double the cost of a small batch. A long series needs that thread, so
-// that other goroutines can run meanwhile.
-const rawCallsMax = 64
+// An ordinary system call wakes the Go runtime's monitor thread, whose polling would double the cost of a small batch.
+// A raw call bypasses the scheduler, but no other goroutine of the daemon runs until it returns. Only sending and
+// receiving on a nonblocking socket may therefore use raw calls, and only within these limits.
+const (
+	// rawCallsMax is the number of raw calls in a series. A longer series needs the monitor thread for preemption.
+	rawCallsMax = 64
+	// rawLengthMax is the length in bytes of the longest packet that a raw call sends. The kernel's buffer for such a
+	// packet fits into one page. A longer one needs contiguous pages, for which the call may wait for memory compaction.
+	rawLengthMax = 3 << 10
+)
 
-// call makes a system call that never blocks. earlier is the number of calls that preceded it in its series.
+// call makes a system call, which bypasses Go's scheduler if raw is true.
 //
 //go:uintptrescapes
-func call(earlier int, trap, a1, a2, a3, a4 uintptr) (result uintptr, errno unix.Errno) {
-	if earlier < rawCallsMax {
+func call(raw bool, trap, a1, a2, a3, a4 uintptr) (result uintptr, errno unix.Errno) {
+	if raw {
 		result, _, errno = unix.RawSyscall6(trap, a1, a2, a3, a4, 0, 0)
 	} else {
 		result, _, errno = unix.Syscall6(trap, a1, a2, a3, a4, 0, 0)
@@ -25,12 +31,14 @@ func call(earlier int, trap, a1, a2, a3, a4 uintptr) (result uintptr, errno unix
 	return result, errno
 }
 
-// rawIoctl makes a request about a device, and bypasses Go's scheduler.
-func rawIoctl(fd int, request uintptr, req *unix.Ifreq) error {
-	if _, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(unsafe.Pointer(req))); errno != 0 {
-		return errno
+// openSocket opens a nonblocking datagram socket. unix.Socket would make a raw call, although the kernel may have to
+// load the module of the address family.
+func openSocket(family int) (fd int, err error) {
+	result, errno := call(false, unix.SYS_SOCKET, uintptr(family), unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0, 0)
+	if errno != 0 {
+		return -1, errno
 	}
-	return nil
+	return int(result), nil
 }
 
 func networkOrder(v uint16) uint16 {
@@ -70,7 +78,8 @@ func (m *message) send(earlier, fd int, payload, control []byte) error {
 	m.payload.SetLen(len(payload))
 	m.header.SetIovlen(1)
 	m.header.SetControllen(len(control))
-	if _, errno := call(earlier, unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(&m.header)), 0, 0); errno != 0 {
+	raw := earlier < rawCallsMax && len(payload) <= rawLengthMax
+	if _, errno := call(raw, unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(&m.header)), 0, 0); errno != 0 {
 		return errno
 	}
 	return nil
