@@ -3,10 +3,13 @@
 // A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle
 // again. For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The
 // monitor thread also preempts goroutines, so work that uses this package must be short.
+//
+// No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block.
 package quiet
 
 import (
 	"io"
+	"net"
 	"os"
 	"syscall"
 	"time"
@@ -15,22 +18,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Wrap returns a reader and writer for a file or connection, whose descriptor must be nonblocking. Its deadlines still
-// apply. If it has no descriptor, Wrap returns it unchanged.
-func Wrap(rw io.ReadWriter) io.ReadWriter {
-	if c, ok := rw.(syscall.Conn); ok {
+// Wrap returns a reader and writer for a connection, whose deadlines still apply. If the connection is not a socket,
+// Wrap returns it unchanged.
+func Wrap(conn net.Conn) io.ReadWriter {
+	if c, ok := conn.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
 			return stream{raw}
 		}
 	}
-	return rw
+	return conn
 }
 
 type stream struct{ conn syscall.RawConn }
 
 // Read implements io.Reader.
 func (s stream) Read(p []byte) (int, error) {
-	n, err := transfer(s.conn.Read, unix.SYS_READ, p)
+	n, err := transfer(s.conn.Read, unix.SYS_RECVFROM, p)
 	if n == 0 && err == nil && len(p) > 0 {
 		return 0, io.EOF
 	}
@@ -41,18 +44,19 @@ func (s stream) Read(p []byte) (int, error) {
 func (s stream) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
 		var n int
-		n, err = transfer(s.conn.Write, unix.SYS_WRITE, p[written:])
+		n, err = transfer(s.conn.Write, unix.SYS_SENDTO, p[written:])
 		written += n
 	}
 	return written, err
 }
 
-// transfer reads or writes once, as soon as the descriptor is ready.
+// transfer reads or writes once, as soon as the descriptor is ready. MSG_DONTWAIT keeps a socket from blocking even if
+// another holder of its descriptor has cleared O_NONBLOCK. A plain read ignores the flags.
 func transfer(whenReady func(func(fd uintptr) bool) error, call uintptr, p []byte) (int, error) {
 	var n uintptr
 	var errno syscall.Errno
 	err := whenReady(func(fd uintptr) bool {
-		n, _, errno = unix.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))
+		n, _, errno = unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
 		return errno != unix.EAGAIN
 	})
 	if err != nil {
@@ -68,7 +72,7 @@ type Timer struct {
 	C chan struct{}
 
 	fd       int
-	file     *os.File    // file owns fd, which is a timerfd. It is nil if the kernel refused to create one.
+	file     *os.File    // file owns fd, which is a timerfd. It is nil if the kernel refused to create or poll one.
 	fallback *time.Timer // fallback takes the place of a missing file.
 }
 
@@ -76,11 +80,15 @@ type Timer struct {
 func NewTimer(d time.Duration) *Timer {
 	t := &Timer{C: make(chan struct{}, 1)}
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+	if err == nil {
+		t.fd, t.file = fd, os.NewFile(uintptr(fd), "timer")
+		err = t.file.SetReadDeadline(time.Time{}) // This fails if the runtime cannot poll the file.
+	}
 	if err != nil {
-		t.fallback = time.AfterFunc(d, t.signal)
+		t.file.Close() // A nil file only returns an error.
+		t.file, t.fallback = nil, time.AfterFunc(d, t.signal)
 		return t
 	}
-	t.fd, t.file = fd, os.NewFile(uintptr(fd), "timer")
 	t.Reset(d)
 	go t.forward()
 	return t
@@ -88,9 +96,9 @@ func NewTimer(d time.Duration) *Timer {
 
 // forward signals C for each expiry, until the file is closed.
 func (t *Timer) forward() {
-	timer, count := Wrap(t.file), make([]byte, 8)
-	for {
-		if _, err := timer.Read(count); err != nil {
+	timer, err := t.file.SyscallConn()
+	for count := make([]byte, 8); err == nil; {
+		if _, err = transfer(timer.Read, unix.SYS_READ, count); err != nil {
 			return
 		}
 		t.signal()

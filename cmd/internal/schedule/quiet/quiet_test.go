@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/tests/must"
 )
@@ -28,18 +31,40 @@ func TestTimerExpiresAfterEachReset(t *testing.T) {
 	}
 }
 
-func TestStreamObeysDeadlinesAndTransfersEverything(t *testing.T) {
-	r, w, err := os.Pipe()
+// blockingPair returns connected sockets whose descriptors lack O_NONBLOCK, as after a call of os.File.Fd. A call that
+// blocks on them gives up after blockLimit.
+func blockingPair(t *testing.T) (a, b net.Conn) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	must.Do(t, err)
-	defer r.Close()
-
-	must.Do(t, r.SetReadDeadline(time.Now().Add(time.Millisecond)))
-	if _, err := Wrap(r).Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("reading an empty pipe returned %v", err)
+	open := func(fd int) net.Conn {
+		file, limit := os.NewFile(uintptr(fd), "socket"), unix.NsecToTimeval(blockLimit.Nanoseconds())
+		defer file.Close()
+		conn, err := net.FileConn(file)
+		must.Do(t, errors.Join(err, unix.SetNonblock(fd, false),
+			unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit), unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &limit)))
+		t.Cleanup(func() { conn.Close() })
+		return conn
 	}
+	return open(fds[0]), open(fds[1])
+}
 
+const blockLimit = 20 * time.Second
+
+func TestStreamNeverBlocksItsThread(t *testing.T) {
+	for name, transfer := range map[string]func(io.ReadWriter, []byte) (int, error){"read": io.ReadWriter.Read, "write": io.ReadWriter.Write} {
+		conn, _ := blockingPair(t)
+		buffer, began := make([]byte, 8<<20), time.Now()
+		must.Do(t, conn.SetDeadline(began.Add(100*time.Millisecond)))
+		if _, err := transfer(Wrap(conn), buffer); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) >= blockLimit {
+			t.Errorf("%s returned %v after %v", name, err, time.Since(began))
+		}
+	}
+}
+
+func TestStreamTransfersEverything(t *testing.T) {
+	r, w := blockingPair(t)
 	must.Do(t, r.SetReadDeadline(time.Now().Add(time.Minute)))
-	sent := bytes.Repeat([]byte("1234567"), 1<<18) // This exceeds the pipe's capacity.
+	sent := bytes.Repeat([]byte("1234567"), 1<<18) // This exceeds the socket's capacity.
 	go func() {
 		_, _ = Wrap(w).Write(sent) // After an error, the reader gets too little.
 		w.Close()
