@@ -84,11 +84,18 @@ func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHa
 }
 
 // await waits for the result of a check until d has expired.
+//
+// A check can sleep because it depends on another task that waits for a CPU, such as a kernel thread that completes its
+// I/O. After a step in which the check slept, await therefore wakes the worker with a blank line. If tasks of normal
+// priority get no CPU, the worker then stays runnable, and the following steps do not count.
 func (w *worker) await(d *deadline) (reply, error) {
 	for {
 		r, err := w.receive(time.Now().Add(d.step))
 		if !errors.Is(err, os.ErrDeadlineExceeded) || d.expiresAfterStep(w.pid) {
 			return r, err
+		}
+		if d.slept {
+			_, _ = w.conn.Write([]byte("\n")) // If the worker has exited, receive fails too.
 		}
 	}
 }

@@ -28,6 +28,7 @@ type deadline struct {
 	starting   time.Duration // starting is how long the worker has been unknown.
 	cpu        time.Duration // cpu is the CPU time at the previous sample.
 	sampled    bool
+	slept      bool // slept is true if no thread was runnable at the previous sample.
 }
 
 func newDeadline(timeout time.Duration) *deadline {
@@ -42,7 +43,7 @@ func (d *deadline) expiresAfterStep(pid int) bool {
 	}
 	var u usage
 	u.add(strconv.Itoa(pid))
-	if !u.runnable {
+	if d.slept = !u.runnable; d.slept {
 		d.left -= d.step
 	} else if d.sampled {
 		d.left -= min(d.step, max(0, u.cpu-d.cpu))

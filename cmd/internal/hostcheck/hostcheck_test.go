@@ -293,22 +293,49 @@ func TestReadPathWorksWithoutDirectIO(t *testing.T) {
 	}
 }
 
-func TestDeadlineCountsOnlyBlockedTimeAndCPUTime(t *testing.T) {
-	t.Parallel()
-	const timeout, spin = 300 * time.Millisecond, "while :; do :; done"
+const spin = "while :; do :; done"
+
+// startOnOneCPU runs a script until the test ends, and returns its process ID. All scripts share one CPU.
+func startOnOneCPU(t *testing.T, script string, input *os.File) int {
 	var cpu cpuset.Set
 	for i := 0; cpu.Empty(); i++ {
 		if cpuset.Affinity().Has(i) {
 			cpu.Add(i)
 		}
 	}
-	start := func(script string) int {
-		c := exec.Command("taskset", "-c", cpu.String(), "sh", "-c", script)
-		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		must.Do(t, c.Start())
-		t.Cleanup(func() { _ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL); _ = c.Wait() })
-		return c.Process.Pid
+	c := exec.Command("taskset", "-c", cpu.String(), "sh", "-c", script)
+	c.Stdin, c.SysProcAttr = input, &syscall.SysProcAttr{Setpgid: true}
+	must.Do(t, c.Start())
+	t.Cleanup(func() { _ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL); _ = c.Wait() })
+	return c.Process.Pid
+}
+
+// The script stands for a worker whose check sleeps, and which gets almost no CPU time once it is woken.
+func TestSleepingCheckIsNotHungWhileCPUsAreTaken(t *testing.T) {
+	t.Parallel()
+	const timeout = 300 * time.Millisecond
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	must.Do(t, err)
+	ours, theirs := os.NewFile(uintptr(pair[0]), "worker"), os.NewFile(uintptr(pair[1]), "daemon")
+	defer ours.Close()
+	defer theirs.Close()
+	w := &worker{pid: startOnOneCPU(t, "echo >&0; read line; "+spin, theirs)}
+	_, err = ours.Read(make([]byte, 1))
+	must.Do(t, errors.Join(err, unix.SchedSetAttr(w.pid, &unix.SchedAttr{Policy: unix.SCHED_IDLE}, 0)))
+	startOnOneCPU(t, spin, os.Stdin)
+	w.conn, err = net.FileConn(ours)
+	must.Do(t, err)
+	defer w.close()
+	time.AfterFunc(5*timeout, func() { _, _ = theirs.WriteString("{}\n") })
+	if _, err := w.await(newDeadline(timeout)); err != nil {
+		t.Errorf("the check counts as hung: %v", err)
 	}
+}
+
+func TestDeadlineCountsOnlyBlockedTimeAndCPUTime(t *testing.T) {
+	t.Parallel()
+	const timeout = 300 * time.Millisecond
+	start := func(script string) int { return startOnOneCPU(t, script, os.Stdin) }
 	expires := func(pid, samples int) bool {
 		d := newDeadline(timeout)
 		for range samples {
