@@ -79,6 +79,9 @@ func (m *Machine) Known() bool { return m.heard.Message != nil }
 // Verdict returns the cluster's findings as this node knows them.
 func (m *Machine) Verdict() Verdict { return m.verdict }
 
+// FarPeers returns the nodes of other groups that this node screens. The caller must not modify the list.
+func (m *Machine) FarPeers() []view.Identity { return m.roster.farPeers() }
+
 // Step processes the input and returns its effects.
 func (m *Machine) Step(in Input) Output {
 	m.now, m.out = in.Now, Output{Pings: m.out.Pings[:0], Sends: m.out.Sends[:0]}

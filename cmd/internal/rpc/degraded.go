@@ -3,6 +3,7 @@ package rpc
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -56,9 +57,9 @@ const targetsMax = 256 << 10
 // TargetQuery selects members that answer pings. Only the leader of their group can answer it.
 type TargetQuery struct {
 	Group uint16
-	Name  string // Name selects one member. If it is empty, all members of the group are selected.
-	Key   uint32 // Key is the ID of the key that signs the pings.
-	Hops  uint8  // Hops is the number of daemons that have forwarded the query.
+	Slots control.Bitmap // Slots contains the slots of the selected members.
+	Key   uint32         // Key is the ID of the key that signs the pings.
+	Hops  uint8          // Hops is the number of daemons that have forwarded the query.
 }
 
 // QueryTargets returns the selected members that answer pings, with their addresses.
@@ -81,7 +82,8 @@ var targetsQuery = query[TargetQuery, []control.Peer]{
 }
 
 func (q TargetQuery) params() url.Values {
-	return url.Values{"group": {fmt.Sprint(q.Group)}, "name": {q.Name}, "key": {fmt.Sprint(q.Key)}, "hops": {fmt.Sprint(q.Hops)}}
+	slots, _ := json.Marshal(q.Slots) // Numbers can always be encoded.
+	return url.Values{"group": {fmt.Sprint(q.Group)}, "slots": {string(slots)}, "key": {fmt.Sprint(q.Key)}, "hops": {fmt.Sprint(q.Hops)}}
 }
 
 func targetQueryOf(r *http.Request) (TargetQuery, error) {
@@ -89,8 +91,9 @@ func targetQueryOf(r *http.Request) (TargetQuery, error) {
 	group, badGroup := strconv.ParseUint(values.Get("group"), 10, 16)
 	key, badKey := strconv.ParseUint(values.Get("key"), 10, 32)
 	hops, badHops := strconv.ParseUint(values.Get("hops"), 10, 8)
-	if errors.Join(badGroup, badKey, badHops) != nil {
-		return TargetQuery{}, fmt.Errorf("invalid query %.80q: want numbers for group, key and hops", r.URL.RawQuery)
+	var slots control.Bitmap
+	if errors.Join(badGroup, badKey, badHops, json.Unmarshal([]byte(values.Get("slots")), &slots)) != nil {
+		return TargetQuery{}, fmt.Errorf("invalid query %.80q: want numbers for group, slots, key and hops", r.URL.RawQuery)
 	}
-	return TargetQuery{uint16(group), values.Get("name"), uint32(key), uint8(hops)}, nil
+	return TargetQuery{uint16(group), slots, uint32(key), uint8(hops)}, nil
 }

@@ -48,12 +48,12 @@ func TestDegradedMessageIsDeliveredOnlyIfValid(t *testing.T) {
 func TestTargetsQuery(t *testing.T) {
 	k := key.Generate()
 	server, addr, _ := serve(t, k)
-	want := TargetQuery{Group: 247, Name: "cn007", Key: 1<<32 - 1, Hops: 2}
+	want := TargetQuery{Group: 247, Slots: control.Of(7, control.Slots-1), Key: 1<<32 - 1, Hops: 2}
 	server.Targets = func(_ context.Context, q TargetQuery) ([]control.Peer, error) {
 		switch {
 		case q == want:
 			return []control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, nil
-		case q.Name == "bad":
+		case q.Slots.Has(1):
 			return []control.Peer{{Name: "cn007"}}, nil
 		}
 		return nil, errors.New("no route")
@@ -66,7 +66,7 @@ func TestTargetsQuery(t *testing.T) {
 	if diff := cmp.Diff([]control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, peers); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Name: "bad"}); err == nil {
+	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Slots: control.Of(1)}); err == nil {
 		t.Error("a peer without an address was accepted")
 	}
 	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{}); err == nil || IsNotFound(err) || !strings.Contains(err.Error(), "no route") {
@@ -76,7 +76,7 @@ func TestTargetsQuery(t *testing.T) {
 	if _, err := later.send(t.Context(), sender, addr, none{}); !IsNotFound(err) {
 		t.Errorf("got %v for a path that the server lacks", err)
 	}
-	if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+TargetsPath+"?group=65536&key=1&hops=0", nil); err != nil || answer.StatusCode != http.StatusBadRequest {
+	if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+TargetsPath+"?group=65536&slots=[1]&key=1&hops=0", nil); err != nil || answer.StatusCode != http.StatusBadRequest {
 		t.Errorf("got %v, %v for a group that is out of range", answer, err)
 	}
 }

@@ -109,12 +109,14 @@ func ping(d *directory, name string, answered bool, span time.Duration) (sent, l
 	return sent, lost
 }
 
+func noFarPeers() []view.Identity { return nil }
+
 func forNearAndFarPeer(t *testing.T, test func(t *testing.T, d *directory, leaders *fakeLeaders, name string)) {
 	for _, name := range []string{"a2", "b2"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				leaders := &fakeLeaders{answering: []string{name}}
-				test(t, newDirectory(newState("a1"), leaders.query), leaders, name)
+				test(t, newDirectory(newState("a1"), leaders.query, noFarPeers), leaders, name)
 			})
 		})
 	}
@@ -126,6 +128,57 @@ func TestAnsweringPeerCostsOneQuery(t *testing.T) {
 			t.Errorf("sent %d pings and %d queries in an hour, want at least 3599 and 1", sent, leaders.queries)
 		}
 	})
+}
+
+// TestQueriesDoNotGrowWithTheCluster counts the queries of one of 10,000 nodes, in the hour after its start. If its
+// peers run a release without pings, the node must keep asking whether they were upgraded.
+func TestQueriesDoNotGrowWithTheCluster(t *testing.T) {
+	for answering, limit := range map[bool]int32{true: 13, false: 13 * 20} {
+		synctest.Test(t, func(t *testing.T) {
+			state, cluster := newLargeCluster(40, 250)
+			machine, now := degraded.New(degraded.Config{Self: "a1", Rails: 1}), time.Now()
+			var queries atomic.Int32
+			d := newDirectory(state, func(_ context.Context, q rpc.TargetQuery) (peers []control.Peer, _ error) {
+				queries.Add(1)
+				for _, id := range cluster.Groups[q.Group].Members {
+					if answering && q.Slots.Has(id.Slot) {
+						peers = append(peers, peer(id.Name))
+					}
+				}
+				return peers, nil
+			}, machine.FarPeers)
+			pinged := map[view.Identity]bool{}
+			for in := (degraded.Input{Now: now, Cluster: cluster}); in.Now.Sub(now) < time.Hour; in = (degraded.Input{Now: time.Now()}) {
+				out := machine.Step(in)
+				for _, p := range out.Pings {
+					if d.rails(t.Context(), p.Peer) != nil && p.Peer.Group != 0 {
+						pinged[p.Peer] = true
+					}
+				}
+				time.Sleep(time.Until(out.Wake))
+			}
+			t.Logf("answering %v: %d queries", answering, queries.Load())
+			if queries.Load() > limit || answering && len(pinged) != len(machine.FarPeers()) {
+				t.Errorf("answering %v: %d queries found %d far peers, want at most %d queries", answering, queries.Load(), len(pinged), limit)
+			}
+		})
+	}
+}
+
+// newLargeCluster returns the state of node a1 in a cluster of the given shape, and that cluster.
+func newLargeCluster(groups, size uint16) (*snapshot.State, *degraded.Cluster) {
+	var leaves []*view.Group
+	for number := range groups {
+		v := &view.View{Group: number}
+		for slot := range size {
+			v.Members = append(v.Members, view.Identity{Name: fmt.Sprintf("%c%d", 'a'+number, slot), Group: number, Slot: slot, Incarnation: 1})
+		}
+		leaves = append(leaves, view.Leaf(v))
+	}
+	state := newState("a1")
+	state.Install(snapshot.NewView(&view.ClusterView{Leader: "a0", Top: view.Compose("", 0, 1, 0, 0, 1, leaves)}))
+	cluster, _ := (&membership{state: state}).update(time.Now())
+	return state, cluster
 }
 
 func TestReleasedPeerLosesNoPingUntilItIsUpgraded(t *testing.T) {
@@ -167,7 +220,7 @@ func TestDirectoryForgetsFormerMembers(t *testing.T) {
 		ping(d, name, true, time.Minute)
 		install(d.state, name)
 		d.prune()
-		if d.targets[member(name)] != nil || d.retries[subject{1, name}] != nil {
+		if d.targets[member(name)] != nil {
 			t.Errorf("%s is still known", name)
 		}
 	})
@@ -236,7 +289,7 @@ func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 		}
 		refresh := func(context.Context) error { change(state.Host()); return nil }
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}
-		peers, err := s.Targets(t.Context(), rpc.TargetQuery{Key: testKey})
+		peers, err := s.Targets(t.Context(), rpc.TargetQuery{Slots: control.Of(0, 1, 2), Key: testKey})
 		must.Do(t, err)
 		if len(peers) != 2 || peers[0].Name != "a0" || peers[1].Name != "a1" {
 			t.Errorf("%s: got %v, want a0 and a1", name, peers)
@@ -275,7 +328,7 @@ func TestQueriesShareOneRefresh(t *testing.T) {
 // TestQueriesTakeTurns checks that the queries of one screen can share a connection to the leader, and that a query
 // that hangs does not hold up the others for long.
 func TestQueriesTakeTurns(t *testing.T) {
-	for duration, want := range map[time.Duration]int32{5 * time.Millisecond: 1, time.Minute: 6} {
+	for duration, want := range map[time.Duration]int32{5 * time.Millisecond: 1, time.Minute: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			var running, overlapped atomic.Int32
 			d := newDirectory(newState("a1"), func(context.Context, rpc.TargetQuery) ([]control.Peer, error) {
@@ -285,8 +338,8 @@ func TestQueriesTakeTurns(t *testing.T) {
 				defer running.Add(-1)
 				time.Sleep(duration)
 				return nil, nil
-			})
-			for _, name := range []string{"b0", "b1", "b2", "c0", "c1", "c2"} {
+			}, noFarPeers)
+			for _, name := range []string{"a2", "b0", "b1", "c0", "c1"} {
 				d.rails(t.Context(), member(name))
 			}
 			time.Sleep(2 * time.Second)

@@ -42,15 +42,10 @@ type target struct {
 	expectation
 	peer   control.Peer // peer is zero until the member's leader has listed the member.
 	silent int          // silent counts the pings that were lost since the last answer.
+	asked  bool         // asked is true once a query for pings has included the member.
 }
 
-// subject is the part of the cluster that one query covers. It is this node's whole group, or one member of another.
-type subject struct {
-	group uint16
-	name  string
-}
-
-// retry paces the queries about one subject.
+// retry paces the queries about one group.
 type retry struct {
 	running bool
 	last    time.Time
@@ -60,23 +55,28 @@ type retry struct {
 // directory knows the addresses of peers, and whether a lost ping to a peer is evidence. A node holds only the roster
 // of its own group, and silence from a release without pings looks like a cut. The directory therefore asks the peer's
 // leader, which has the roster and hears the peer's version in each heartbeat reply. It repeats no query while all
-// pings are answered.
+// pings are answered. One query covers all peers that the node screens in a group, so a node needs at most 13 of them
+// after its start, whatever the size of the cluster.
 type directory struct {
 	state *snapshot.State
 	own   uint16 // own is the number of this node's group.
-	query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
-	turn  chan struct{} // turn is full while a query for pings has its turn.
+	query queryFunc
+	far   func() []view.Identity // far returns the screened nodes of other groups. Only rails and noteLoss may call it.
+	turn  chan struct{}          // turn is full while a query for pings has its turn.
 
 	mu      sync.Mutex
 	targets map[view.Identity]*target
-	retries map[subject]*retry
+	retries map[uint16]*retry // retries is indexed by the number of the group.
 	running int
 }
 
-func newDirectory(state *snapshot.State, query func(context.Context, rpc.TargetQuery) ([]control.Peer, error)) *directory {
+// queryFunc returns the members that a query selects, if they answer pings.
+type queryFunc func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
+
+func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Identity) *directory {
 	return &directory{
-		state: state, own: state.Config.OwnGroup().ID, query: query, turn: make(chan struct{}, 1),
-		targets: map[view.Identity]*target{}, retries: map[subject]*retry{},
+		state: state, own: state.Config.OwnGroup().ID, query: query, far: far, turn: make(chan struct{}, 1),
+		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{},
 	}
 }
 
@@ -86,8 +86,8 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.target(id)
-	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.subjectOf(id)] == nil) {
-		d.ask(ctx, id, false)
+	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.own] == nil) {
+		d.ask(ctx, id, !t.asked && t.expectation == unconfirmed)
 	}
 	if t.expectation == ignores {
 		return nil
@@ -136,7 +136,7 @@ func (d *directory) find(ctx context.Context, name string) (*control.Peer, error
 	}
 	peer := d.peerOf(id)
 	if peer.RPC == "" {
-		if err := d.fetch(ctx, d.subjectOf(id)); err != nil {
+		if err := d.fetch(ctx, id.Group, control.Of(id.Slot)); err != nil {
 			return nil, fmt.Errorf("find %s: %w", name, err)
 		}
 		if peer = d.peerOf(id); peer.RPC == "" {
@@ -170,9 +170,6 @@ func (d *directory) prune() {
 	defer d.mu.Unlock()
 	maps.DeleteFunc(d.targets, func(id view.Identity, _ *target) bool {
 		_, member := installed.JoinedAt(id)
-		if !member && id.Group != d.own {
-			delete(d.retries, d.subjectOf(id))
-		}
 		return !member
 	})
 }
@@ -185,21 +182,36 @@ func (d *directory) target(id view.Identity) *target {
 	return d.targets[id]
 }
 
-func (d *directory) subjectOf(id view.Identity) subject {
+// selectWith returns the slots that a query about a member covers. They are this node's whole group, or the screened and
+// known nodes of another group. The caller must hold d.mu.
+func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 	if id.Group == d.own {
-		return subject{group: id.Group}
+		for slot := range uint16(control.Slots) {
+			slots.Set(slot)
+		}
+		return slots
 	}
-	return subject{id.Group, id.Name}
+	for _, peer := range d.far() {
+		if peer.Group == id.Group {
+			d.target(peer)
+		}
+	}
+	for peer, t := range d.targets {
+		if peer.Group == id.Group {
+			t.asked = true
+			slots.Set(peer.Slot)
+		}
+	}
+	return slots
 }
 
 // ask starts a query about a member, unless the last one is too recent. New evidence resets the delay between queries.
 // The caller must hold d.mu.
 func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool) {
-	s := d.subjectOf(id)
-	if d.retries[s] == nil {
-		d.retries[s] = &retry{}
+	if d.retries[id.Group] == nil {
+		d.retries[id.Group] = &retry{}
 	}
-	r := d.retries[s]
+	r := d.retries[id.Group]
 	if newEvidence {
 		r.delay = min(r.delay, retryMin)
 	}
@@ -208,13 +220,14 @@ func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool)
 	}
 	r.running, r.last, r.delay = true, time.Now(), min(max(2*r.delay, retryMin), retryMax)
 	d.running++
+	slots := d.selectWith(id)
 	go func() {
 		select {
 		case d.turn <- struct{}{}:
 			defer func() { <-d.turn }()
 		case <-time.After(turnWait):
 		}
-		_ = d.fetch(ctx, s) // The entries keep their values, and a later ping repeats the query.
+		_ = d.fetch(ctx, id.Group, slots) // The entries keep their values, and a later ping repeats the query.
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		r.running = false
@@ -222,20 +235,20 @@ func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool)
 	}()
 }
 
-// fetch asks the leader about a subject, and updates the entries of the members that the subject covers.
-func (d *directory) fetch(ctx context.Context, s subject) error {
+// fetch asks the leader of a group about the members in the given slots, and updates their entries.
+func (d *directory) fetch(ctx context.Context, group uint16, slots control.Bitmap) error {
 	v, register := outlineOf(d.state).view, d.state.Register()
-	if v == nil || v.Group(s.group) == nil {
-		return fmt.Errorf("group %d is not in this node's view", s.group)
+	if v == nil || v.Group(group) == nil {
+		return fmt.Errorf("group %d is not in this node's view", group)
 	}
-	peers, err := d.query(ctx, rpc.TargetQuery{Group: s.group, Name: s.name, Key: register.Keys[register.Key%control.KeySlots]})
+	peers, err := d.query(ctx, rpc.TargetQuery{Group: group, Slots: slots, Key: register.Keys[register.Key%control.KeySlots]})
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, id := range v.Group(s.group).Members {
-		if s.name != "" && id.Name != s.name {
+	for _, id := range v.Group(group).Members {
+		if !slots.Has(id.Slot) {
 			continue
 		}
 		t := d.target(id)

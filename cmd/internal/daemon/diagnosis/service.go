@@ -25,6 +25,7 @@ import (
 	"rollcall/cmd/internal/schedule/quiet"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -81,7 +82,7 @@ func New(o Options) *Service {
 	cfg, register := o.State.Config, o.State.Register()
 	s := &Service{Options: o, inbox: make(chan *degraded.Message, inboxMax), changed: make(chan struct{}, 1)}
 	s.refreshing = make(chan struct{}, 1)
-	s.directory = newDirectory(o.State, s.Targets)
+	s.directory = newDirectory(o.State, s.Targets, func() []view.Identity { return s.machine.FarPeers() })
 	s.membership = membership{state: o.State, isAnnounced: o.IsAnnounced}
 	s.pinger = newPinger(o.State, s.directory, o.Plane)
 	s.courier = &courier{transport: o.Transport, find: s.directory.find, log: o.Log}

@@ -83,8 +83,8 @@ func (s *Service) ownTargets(ctx context.Context, q rpc.TargetQuery) ([]control.
 		return nil, errors.New("this node no longer leads its group; try again")
 	}
 	var peers []control.Peer
-	for _, entry := range snapshot.EntriesIn(group.Roster, group.Members) {
-		if (q.Name == "" || entry.Name == q.Name) && answersPings(host, entry.Slot, q.Key) {
+	for _, entry := range snapshot.EntriesIn(group.Roster, group.Members.And(q.Slots)) {
+		if answersPings(host, entry.Slot, q.Key) {
 			peers = append(peers, entry.Peer)
 		}
 	}
