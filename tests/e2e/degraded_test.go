@@ -276,12 +276,19 @@ func TestFaultsAreNamed(t *testing.T) {
 func TestNodesThatFailTogetherAreNamed(t *testing.T) {
 	needAllFaults(t)
 	t.Parallel()
+	for outage, times := range map[time.Duration]int{view.DefaultGracePeriod + 2*time.Second: 3, 6 * time.Second: 6} {
+		t.Run(fmt.Sprintf("%d outages of %s", times, outage), func(t *testing.T) { testSharedOutages(t, outage, times) })
+	}
+}
+
+func testSharedOutages(t *testing.T, outage time.Duration, times int) {
+	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 8, Interval: defaultInterval})
 	pair := r.members(2)
-	for range 3 {
+	for range times {
 		r.must(r.Cut(netlab.ClosedIn, pair...))
 		r.agreed(r.without(pair...)...)
-		time.Sleep(view.DefaultGracePeriod + 2*time.Second) // Shorter outages end no job, and are not counted.
+		time.Sleep(outage)
 		r.must(r.Heal(pair...))
 		r.agreed(r.Names()...)
 	}

@@ -31,7 +31,7 @@ var degradedMutants = []mutant{
 	},
 	{
 		name:    "short outages make a node unsteady",
-		patches: []patch{{degradedDir + "outages.go", "m.now.Sub(o.changed) > m.grace() {\n\t\t\t\to.count", "true {\n\t\t\t\to.count"}},
+		patches: []patch{{degradedDir + "outages.go", "; length > grace {", "; true {"}},
 		check:   degradedSim + "TestDisturbancesCauseNoFinding", breaks: "D3",
 	},
 	{

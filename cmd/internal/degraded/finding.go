@@ -18,7 +18,7 @@ const (
 	CodeMTU         Code = "mtu"         // Full-size packets are lost, and small packets arrive.
 	CodeFlows       Code = "flows"       // Some flows lose every packet, as with a dead bond member or ECMP path.
 	CodeUnreachable Code = "unreachable" // Every ping is lost, although heartbeats arrive.
-	CodeUnstable    Code = "unsteady"    // The node was repeatedly out of the view for longer than the grace period.
+	CodeUnstable    Code = "unsteady"    // The node was repeatedly out of the view without an announcement.
 )
 
 // Scope identifies the part of the cluster that a finding blames.

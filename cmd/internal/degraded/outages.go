@@ -17,9 +17,11 @@ const (
 type outageCount struct {
 	node    string
 	count   int
-	out     bool      // out is true from an unannounced removal until the node's return.
-	changed time.Time // changed is the time of the last removal or return.
-	counted time.Time // counted is the end of the last outage that was counted.
+	brief   time.Duration // brief is the total length of the short shared outages that count does not include yet.
+	shared  bool          // shared is true if the last outage began together with that of another node.
+	out     bool          // out is true from an unannounced removal until the node's return.
+	changed time.Time     // changed is the time of the last removal or return.
+	counted time.Time     // counted is the end of the last outage that added to count or brief.
 }
 
 // noteRemovals starts an outage for each removed member of this group. It must be called before the roster changes.
@@ -29,25 +31,50 @@ func (m *Machine) noteRemovals(names []string) {
 			continue
 		}
 		if i := slices.IndexFunc(m.outages, func(o outageCount) bool { return o.node == name }); i >= 0 {
-			m.outages[i].out, m.outages[i].changed = true, m.now
+			m.outages[i].out, m.outages[i].shared, m.outages[i].changed = true, false, m.now
 		} else if len(m.outages) < outagesMax {
 			m.outages = append(m.outages, outageCount{node: name, out: true, changed: m.now})
 		}
 	}
+	m.markSharedOutages()
 }
 
-// noteReturns ends the outages of the nodes that are back. An outage counts only if it lasted longer than the grace
-// period. A node without a view cannot measure outages, so it discards those in progress.
+// markSharedOutages marks the outages in progress that began within the grace period, if there are several.
+func (m *Machine) markSharedOutages() {
+	var recent []*outageCount
+	for i := range m.outages {
+		if o := &m.outages[i]; o.out && m.now.Sub(o.changed) <= m.grace() {
+			recent = append(recent, o)
+		}
+	}
+	for _, o := range recent {
+		o.shared = o.shared || len(recent) > 1
+	}
+}
+
+// end ends the outage in progress, which counts if it lasted longer than the grace period. Quarantine stops a node that
+// has shorter outages on its own, but it excuses shared ones. Those therefore add up, and count once whenever their sum
+// exceeds the grace period.
+func (o *outageCount) end(now time.Time, grace time.Duration) {
+	if length := now.Sub(o.changed); length > grace {
+		o.count, o.counted = o.count+1, now
+	} else if o.shared {
+		if o.brief, o.counted = o.brief+length, now; o.brief > grace {
+			o.count, o.brief = o.count+1, 0
+		}
+	}
+	o.out, o.changed = false, now
+}
+
+// noteReturns ends the outages of the nodes that are back. A node without a view cannot measure outages, so it discards
+// those in progress.
 func (m *Machine) noteReturns() {
 	for i := range m.outages {
 		o := &m.outages[i]
 		if m.roster.own == nil {
 			o.out = false
 		} else if _, back := m.roster.member(m.roster.self.Group, o.node); back && o.out {
-			if m.now.Sub(o.changed) > m.grace() {
-				o.count, o.counted = o.count+1, m.now
-			}
-			o.out, o.changed = false, m.now
+			o.end(m.now, m.grace())
 		}
 	}
 }
@@ -58,7 +85,7 @@ func (m *Machine) forgetOutages() {
 		if o.out {
 			return m.now.Sub(o.changed) > outageMemory+m.grace()
 		}
-		return o.count == 0 || m.now.Sub(o.counted) > outageMemory
+		return m.now.Sub(o.counted) > outageMemory
 	})
 }
 
@@ -66,7 +93,7 @@ func (m *Machine) forgetOutages() {
 func (m *Machine) unstableClaims() (claims []claim) {
 	for _, o := range m.outages {
 		if o.count >= unstableAfter {
-			detail := fmt.Sprintf("removed %d times without notice, each time for more than %s", o.count, m.grace())
+			detail := fmt.Sprintf("removed repeatedly without notice, for more than %s in total", time.Duration(o.count)*m.grace())
 			claims = append(claims, claim{Symptom: Symptom{Code: CodeUnstable, Rail: NoRail, Detail: detail}, Extent: extentHost, Node: o.node, Count: 1})
 		}
 	}

@@ -186,6 +186,24 @@ func TestNodesThatFailTogetherAreUnsteady(t *testing.T) {
 	w.expect(t, "D4", 70*second)
 }
 
+// TestBriefSharedOutagesAddUp removes two nodes together for less than the grace period. Quarantine never stops them, so
+// they must be named if that continues. A few such stalls, or rare ones, are no fault.
+func TestBriefSharedOutagesAddUp(t *testing.T) {
+	w := newWorld(small, 1)
+	flap := func(times int, pause time.Duration) {
+		for range times {
+			w.disconnect(6*second, false, w.nodes[6], w.nodes[7])
+			w.run(6*second + pause)
+		}
+	}
+	flap(8, 11*time.Minute)
+	flap(5, 9*second)
+	w.expect(t, "D3", second)
+	flap(1, 0)
+	w.expect(t, "D1", 10*second, "node n6 unsteady", "node n7 unsteady")
+	w.expect(t, "D4", 11*time.Minute)
+}
+
 func TestLinkIsNamedDuringAFaultBetweenGroups(t *testing.T) {
 	w := newWorld(shape{3, 16, 1}, 1)
 	w.faults = []fault{drop(0.05, betweenGroups)}
