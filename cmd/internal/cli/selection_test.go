@@ -1,51 +1,59 @@
 package cli
 
 import (
+	"encoding/binary"
 	"fmt"
 	"runtime"
 	"testing"
-	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
-// TestSelectionIsLinear checks that selecting ten times as many nodes takes about ten times as long, not a hundred
-// times.
+// TestSelectionIsLinear checks that a selection reads a name only a few times. A search through a list for each node
+// would read the list's first name once per node.
 func TestSelectionIsLinear(t *testing.T) {
-	took := func(nodes int) time.Duration {
-		d := &publish.Document{}
-		of := selection{}
-		for i := range nodes {
-			name := fmt.Sprintf("cn%05d", i)
-			d.Members = append(d.Members, publish.Member{Name: name})
-			of.requested = append(of.requested, name)
-		}
-		began := threadTime(t)
-		if err := of.resolveIn(nil, d); err != nil {
-			t.Fatal(err)
-		}
+	const nodes, readsMax = 2_000, 200
+	d, of := &publish.Document{}, selection{}
+	for i := range nodes {
+		name := fmt.Sprintf("cn%05d", i)
+		d.Members = append(d.Members, publish.Member{Name: name})
+		of.requested = append(of.requested, name)
+	}
+	reads := countAccesses(t, unsafe.StringData(d.Members[0].Name), func() {
+		must.Do(t, of.resolveIn(nil, d))
 		if got := len(of.filter(*d).Members); got != nodes {
-			t.Fatalf("%d of %d nodes selected", got, nodes)
+			t.Errorf("%d of %d nodes selected", got, nodes)
 		}
-		return threadTime(t) - began
-	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	least := func(nodes int) time.Duration {
-		return min(took(nodes), took(nodes), took(nodes), took(nodes), took(nodes))
-	}
-	if few, many := least(6_000), least(60_000); many >= 40*few {
-		t.Errorf("%v of CPU time for 6,000 nodes, %v for 60,000", few, many)
+	})
+	if reads > readsMax {
+		t.Errorf("selecting %d nodes read the first name %d times, want at most %d", nodes, reads, readsMax)
 	}
 }
 
-// threadTime returns the CPU time of the calling thread, which does not grow while other processes run.
-func threadTime(t *testing.T) time.Duration {
-	var used unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
-		t.Fatal(err)
+// countAccesses calls f, and returns how often it accessed a byte. It counts with a hardware watchpoint.
+func countAccesses(t *testing.T, watched *byte, f func()) uint64 {
+	const readsAndWrites = 3 // This is HW_BREAKPOINT_RW.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	event := unix.PerfEventAttr{
+		Type: unix.PERF_TYPE_BREAKPOINT, Size: unix.PERF_ATTR_SIZE_VER1, Bits: unix.PerfBitExcludeKernel | unix.PerfBitExcludeHv,
+		Bp_type: readsAndWrites, Ext1: uint64(uintptr(unsafe.Pointer(watched))), Ext2: 1,
 	}
-	return time.Duration(used.Nano())
+	fd, err := unix.PerfEventOpen(&event, 0, -1, -1, unix.PERF_FLAG_FD_CLOEXEC)
+	if err != nil {
+		t.Skipf("needs a hardware watchpoint: %v", err)
+	}
+	defer unix.Close(fd)
+	f()
+	var count [8]byte
+	_, err = unix.Read(fd, count[:])
+	must.Do(t, err)
+	if count == [8]byte{} {
+		t.Skip("needs a hardware watchpoint: this CPU counted no access")
+	}
+	return binary.NativeEndian.Uint64(count[:])
 }
