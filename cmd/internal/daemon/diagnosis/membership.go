@@ -32,6 +32,14 @@ func outlineOf(state *snapshot.State) outline {
 	return o
 }
 
+// root returns the name of the cluster's root, or an empty string if it is unknown.
+func (o *outline) root() string {
+	if o.view == nil || o.view.Top.Level == 0 {
+		return o.leader
+	}
+	return o.view.Leader
+}
+
 // leaderOf returns the leader of a group as the top level lists it, or nil if this node does not know one.
 func (o *outline) leaderOf(group uint16) *control.Entry {
 	if o.upper == nil || group >= control.FirstSeat || !o.upperMembers.Has(group) {
@@ -72,9 +80,12 @@ func (m *membership) update(now time.Time) (_ *degraded.Cluster, removed []strin
 	return m.cluster(), m.failedNodes()
 }
 
+// isRoot reports whether this node was the root at the last update.
+func (m *membership) isRoot() bool { return m.last.root() == m.state.Config.Node }
+
 func (m *membership) cluster() *degraded.Cluster {
 	own := m.state.Config.OwnGroup().ID
-	c := &degraded.Cluster{Root: m.last.view.Leader}
+	c := &degraded.Cluster{Root: m.last.root()}
 	for _, g := range snapshot.Leaves(m.last.view.Top) {
 		group := degraded.Group{Number: g.Number, Members: g.Members}
 		if g.Number == own {
@@ -83,9 +94,6 @@ func (m *membership) cluster() *degraded.Cluster {
 			group.Leader = leader.Name
 		}
 		c.Groups = append(c.Groups, group)
-	}
-	if m.last.view.Top.Level == 0 {
-		c.Root = m.last.leader
 	}
 	return c
 }

@@ -154,6 +154,9 @@ func (s *Service) step(ctx context.Context, message *degraded.Message) time.Time
 	if faults := s.faults.Swap(nil); faults != nil {
 		in.Host, in.HostChecked = *faults, true
 	}
+	if s.membership.isRoot() {
+		quiet.AllowPreemption() // In a large cluster with many faults, a verdict takes tens of milliseconds.
+	}
 	out := s.machine.Step(in)
 	s.pinger.send(ctx, out.Pings)
 	s.courier.send(ctx, out.Sends)

@@ -2,7 +2,7 @@
 //
 // A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle
 // again. For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The
-// monitor thread also preempts goroutines, so work that uses this package must be short.
+// monitor thread also preempts goroutines, so work that uses this package must be short or call AllowPreemption.
 //
 // No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block.
 package quiet
@@ -17,6 +17,10 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// AllowPreemption wakes the monitor thread until the process is idle again, so that long work cannot keep other
+// goroutines from running.
+func AllowPreemption() { _, _, _ = unix.Syscall(unix.SYS_GETPID, 0, 0, 0) }
 
 // Wrap returns a reader and writer for a connection, whose deadlines still apply. If the connection is not a socket,
 // Wrap returns it unchanged.

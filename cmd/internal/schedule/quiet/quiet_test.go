@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +29,21 @@ func TestTimerExpiresAfterEachReset(t *testing.T) {
 		}
 		if took := time.Since(start); took < d {
 			t.Errorf("a timer of %v expired after %v", d, took)
+		}
+	}
+}
+
+func TestLongWorkCanBePreempted(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	timer := NewTimer(500 * time.Millisecond) // The monitor thread falls asleep meanwhile.
+	defer timer.Close()
+	<-timer.C
+	AllowPreemption()
+	var ran atomic.Bool
+	go ran.Store(true)
+	for began := time.Now(); !ran.Load(); {
+		if time.Since(began) > 10*time.Second {
+			t.Fatal("no other goroutine ran")
 		}
 	}
 }
