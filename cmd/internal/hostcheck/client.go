@@ -64,12 +64,12 @@ func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHa
 	conn := w.conn
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	q.CPUs, q.LockFile = cpuset.Affinity().String(), w.lockFile
-	if err = json.NewEncoder(quiet.Wrap(w.conn)).Encode(q); err == nil {
+	if err = json.NewEncoder(w.conn).Encode(q); err == nil {
 		r, err = w.await(newDeadline(timeout))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		onHang()
-		if err = json.NewEncoder(quiet.Wrap(w.conn)).Encode(request{}); err == nil {
+		if err = json.NewEncoder(w.conn).Encode(request{}); err == nil {
 			r, err = w.receive(time.Time{})
 		}
 	}
@@ -167,7 +167,7 @@ func (w *worker) receive(limit time.Time) (reply, error) {
 			return reply{}, io.ErrShortBuffer
 		}
 		var chunk [512]byte
-		n, err := quiet.Wrap(w.conn).Read(chunk[:])
+		n, err := quiet.Reader(w.conn).Read(chunk[:])
 		if err != nil {
 			return reply{}, err
 		}

@@ -95,8 +95,6 @@ type Prober struct {
 	sequence uint64
 	flights  []flight // flights is ordered by sequence.
 	pending  int      // pending counts the flights that have a socket.
-	// knowsDevices is false until the devices of the current rails have been read.
-	knowsDevices bool
 	// out holds the ping that is being sent. Its padding is always zero.
 	out [wire.PaddedLenMax]byte
 	in  [wire.PaddedLenMax]byte // in holds the packet that was received last.
@@ -119,7 +117,7 @@ func (p *Prober) Configure(opt Options) {
 	} else {
 		p.Close()
 		opt.Rails = slices.Clone(opt.Rails)
-		p.rails, p.knowsDevices = make([]rail, len(opt.Rails)), false
+		p.rails = make([]rail, len(opt.Rails))
 		for i := range p.rails {
 			p.rails[i] = rail{Rail: opt.Rails[i], etherType: opt.EtherType, usesUDP: opt.UsesUDP()}
 		}
@@ -138,40 +136,13 @@ func (p *Prober) Close() {
 }
 
 // Send sends the pings without waiting for replies. Collect later returns exactly one Result for each of them.
-//
-// Send reads the devices after the batch, because that wakes the Go runtime's monitor thread, which would otherwise poll
-// during the whole batch. If a device has changed, Send discards the batch and sends it again.
 func (p *Prober) Send(pings []Ping) {
-	first := len(p.flights)
-	if p.knowsDevices {
-		p.sendBatch(pings)
-	}
-	if changed := p.refreshDevices(); changed || !p.knowsDevices {
-		for i := range p.flights[first:] {
-			p.finish(&p.flights[first+i], Unknown)
-		}
-		p.flights, p.knowsDevices = p.flights[:first], true
-		p.sendBatch(pings)
-	}
-}
-
-// refreshDevices reads the device of each rail, and reports whether one has changed.
-func (p *Prober) refreshDevices() (changed bool) {
 	for i := range p.rails {
 		r := &p.rails[i]
-		before, scope := r.device, r.scope()
-		r.device = r.readDevice()
-		changed = changed || r.device != before
-		if r.scope() != scope {
+		scope := r.scope()
+		if r.device = r.readDevice(); r.scope() != scope {
 			p.Close() // A socket with a link-local address receives nothing after its device has been created again.
 		}
-	}
-	return changed
-}
-
-func (p *Prober) sendBatch(pings []Ping) {
-	for i := range p.rails {
-		p.rails[i].sent = 0
 	}
 	for _, ping := range pings {
 		p.sequence++

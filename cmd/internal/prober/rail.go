@@ -2,10 +2,10 @@ package prober
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -41,17 +41,6 @@ type socket struct {
 	drops   uint32 // drops is the kernel's count of dropped replies, as last read.
 }
 
-// receive copies the next packet to buf, and returns the packet's full length. It returns false if no
-// packet is queued. earlier is the number of packets that the caller has just read.
-func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
-	// unix.Recvfrom would make a second system call to decode the sender's address.
-	n, errno := call(earlier < rawCallsMax, unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), unix.MSG_TRUNC)
-	if errno != 0 {
-		return 0, errno != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
-	}
-	return int(n), true
-}
-
 // The indexes of rail.sockets that follow those of the flows.
 const (
 	etherSocket  = Flows + iota // This socket sends raw Ethernet frames.
@@ -66,9 +55,7 @@ type rail struct {
 	plane.Rail
 	usesUDP   bool
 	etherType uint16
-	device    device
-	sent      int // sent counts the pings of the current batch.
-	message   message
+	device    device               // device is read once for each batch.
 	sockets   [socketCount]*socket // An entry is nil until it is needed.
 }
 
@@ -148,7 +135,7 @@ func (r *rail) setUpEther(fd int) error {
 
 // protocol returns the EtherType in network byte order.
 func (r *rail) protocol() uint16 {
-	return networkOrder(r.etherType)
+	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, r.etherType))
 }
 
 // device is the state of a rail's network device. It is zero if the device is missing or has not been read.
@@ -212,16 +199,15 @@ func (r *rail) pathMTU(to rules.Endpoint) (int, error) {
 
 // send sends the payload of a ping through the socket that socketFor returned.
 func (r *rail) send(s *socket, payload []byte, p *Ping) error {
-	r.sent++
 	if r.usesUDP {
-		r.message.addressUDP(p.To.UDP, r.scope())
-		return r.message.send(r.sent-1, s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP))
+		return unix.Sendmsg(s.fd, payload, plane.DSCPMessage(r.isIPv4(), p.DSCP), r.sockaddr(p.To.UDP), 0)
 	}
 	if r.device.index == 0 {
 		return fmt.Errorf("send a ping on %s: %w", r.Interface, unix.ENODEV)
 	}
-	r.message.addressEther(p.To.MAC, r.device.index, r.protocol())
-	if err := r.message.send(r.sent-1, s.fd, payload, nil); err != unix.ENOBUFS {
+	to := &unix.SockaddrLinklayer{Protocol: r.protocol(), Ifindex: r.device.index, Halen: uint8(len(p.To.MAC))}
+	copy(to.Addr[:], p.To.MAC[:])
+	if err := unix.Sendmsg(s.fd, payload, nil, to, 0); err != unix.ENOBUFS {
 		return err
 	}
 	return nil // The device or its queue dropped the frame. That is loss, as it is for a UDP socket, which gets no error.

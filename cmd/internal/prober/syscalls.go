@@ -1,86 +1,42 @@
 package prober
 
 import (
-	"encoding/binary"
-	"net/netip"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// An ordinary system call wakes the Go runtime's monitor thread, whose polling would double the cost of a small batch.
-// A raw call bypasses the scheduler, but no other goroutine of the daemon runs until it returns. Only sending and
-// receiving on a nonblocking socket may therefore use raw calls, and only within these limits.
-const (
-	// rawCallsMax is the number of raw calls in a series. A longer series needs the monitor thread for preemption.
-	rawCallsMax = 64
-	// rawLengthMax is the length in bytes of the longest packet that a raw call sends. The kernel's buffer for such a
-	// packet fits into one page. A longer one needs contiguous pages, for which the call may wait for memory compaction.
-	rawLengthMax = 3 << 10
-)
+// A raw system call bypasses Go's scheduler, so it does not wake the runtime's monitor thread, whose polling costs CPU
+// time. No other goroutine of the daemon runs until a raw call returns, so only a call that can never wait may be raw.
+// Receiving is the only such call here. Even a nonblocking send waits if the kernel must reclaim memory for the packet.
 
-// call makes a system call, which bypasses Go's scheduler if raw is true.
-//
-//go:uintptrescapes
-func call(raw bool, trap, a1, a2, a3, a4 uintptr) (result uintptr, errno unix.Errno) {
-	if raw {
-		result, _, errno = unix.RawSyscall6(trap, a1, a2, a3, a4, 0, 0)
+// rawReceivesMax is the number of raw calls in a series. A longer series needs the monitor thread for preemption.
+const rawReceivesMax = 64
+
+// receive copies the next packet to buf, and returns the packet's full length. It returns false if no packet is queued.
+// earlier is the number of packets that the caller has just read.
+func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
+	// unix.Recvfrom would make a second system call to decode the sender's address.
+	const flags = unix.MSG_TRUNC | unix.MSG_DONTWAIT
+	var n uintptr
+	var errno unix.Errno
+	if earlier < rawReceivesMax {
+		n, _, errno = unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), flags, 0, 0)
 	} else {
-		result, _, errno = unix.Syscall6(trap, a1, a2, a3, a4, 0, 0)
+		n, _, errno = unix.Syscall6(unix.SYS_RECVFROM, uintptr(s.fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), flags, 0, 0)
 	}
-	return result, errno
+	if errno != 0 {
+		return 0, errno != unix.EAGAIN // A socket reports other errors once, and packets may be queued behind them.
+	}
+	return int(n), true
 }
 
 // openSocket opens a nonblocking datagram socket. unix.Socket would make a raw call, although the kernel may have to
 // load the module of the address family.
 func openSocket(family int) (fd int, err error) {
-	result, errno := call(false, unix.SYS_SOCKET, uintptr(family), unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0, 0)
+	result, _, errno := unix.Syscall(unix.SYS_SOCKET, uintptr(family), unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if errno != 0 {
 		return -1, errno
 	}
 	return int(result), nil
-}
-
-func networkOrder(v uint16) uint16 {
-	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, v))
-}
-
-// message holds the arguments of sendmsg. header points to one of the three addresses.
-type message struct {
-	header  unix.Msghdr
-	payload unix.Iovec
-	inet4   unix.RawSockaddrInet4
-	inet6   unix.RawSockaddrInet6
-	link    unix.RawSockaddrLinklayer
-}
-
-// addressUDP sets the destination. scope is the index of the device for a link-local IPv6 address.
-func (m *message) addressUDP(to netip.AddrPort, scope uint32) {
-	if port := networkOrder(to.Port()); to.Addr().Unmap().Is4() {
-		m.inet4 = unix.RawSockaddrInet4{Family: unix.AF_INET, Port: port, Addr: to.Addr().As4()}
-		m.header = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&m.inet4)), Namelen: unix.SizeofSockaddrInet4}
-	} else {
-		m.inet6 = unix.RawSockaddrInet6{Family: unix.AF_INET6, Port: port, Addr: to.Addr().As16(), Scope_id: scope}
-		m.header = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&m.inet6)), Namelen: unix.SizeofSockaddrInet6}
-	}
-}
-
-// addressEther sets the destination. protocol is the EtherType in network byte order.
-func (m *message) addressEther(to [6]byte, device int, protocol uint16) {
-	m.link = unix.RawSockaddrLinklayer{Family: unix.AF_PACKET, Protocol: protocol, Ifindex: int32(device), Halen: uint8(len(to))}
-	copy(m.link.Addr[:], to[:])
-	m.header = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&m.link)), Namelen: unix.SizeofSockaddrLinklayer}
-}
-
-// send sends a packet to the destination. earlier is the number of packets that preceded it in its batch.
-func (m *message) send(earlier, fd int, payload, control []byte) error {
-	m.payload.Base, m.header.Iov, m.header.Control = &payload[0], &m.payload, unsafe.SliceData(control)
-	m.payload.SetLen(len(payload))
-	m.header.SetIovlen(1)
-	m.header.SetControllen(len(control))
-	raw := earlier < rawCallsMax && len(payload) <= rawLengthMax
-	if _, errno := call(raw, unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(&m.header)), 0, 0); errno != 0 {
-		return errno
-	}
-	return nil
 }

@@ -15,7 +15,7 @@ import (
 func TestSlowCallsDoNotStopOtherGoroutines(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A collection would wait for a raw call forever.
-	for name, trap := range map[string]uint32{"socket": unix.SYS_SOCKET, "ioctl": unix.SYS_IOCTL, "sendmsg of a jumbo frame": unix.SYS_SENDMSG} {
+	for name, trap := range map[string]uint32{"socket": unix.SYS_SOCKET, "ioctl": unix.SYS_IOCTL, "sendmsg": unix.SYS_SENDMSG} {
 		t.Run(name, func(t *testing.T) {
 			n, _ := onLoopback(t)
 			before := goroutinesInCalls()
@@ -26,7 +26,7 @@ func TestSlowCallsDoNotStopOtherGoroutines(t *testing.T) {
 				fd := intercept(trap)
 				if listener <- fd; fd >= 0 {
 					n.Send(n.batch(1, true))
-					n.Send(n.batch(1, true))
+					n.Send(n.batch(1, false))
 				}
 			}()
 			fd := <-listener

@@ -1,10 +1,11 @@
-// Package quiet provides a timer and I/O that leave the Go runtime's monitor thread asleep.
+// Package quiet provides a timer and a reader that leave the Go runtime's monitor thread asleep.
 //
 // A Go timer or an ordinary system call wakes that thread, which then polls every 20 µs until the process is idle
 // again. For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The
 // monitor thread also preempts goroutines, so work that uses this package must be short or call AllowPreemption.
 //
-// No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block.
+// No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block. It
+// has no writer, because even a nonblocking write waits if the kernel must reclaim memory.
 package quiet
 
 import (
@@ -22,9 +23,9 @@ import (
 // goroutines from running.
 func AllowPreemption() { _, _, _ = unix.Syscall(unix.SYS_GETPID, 0, 0, 0) }
 
-// Wrap returns a reader and writer for a connection, whose deadlines still apply. If the connection is not a socket,
-// Wrap returns it unchanged.
-func Wrap(conn net.Conn) io.ReadWriter {
+// Reader returns a reader for a connection, whose deadlines still apply. If the connection is not a socket, Reader
+// returns it unchanged.
+func Reader(conn net.Conn) io.Reader {
 	if c, ok := conn.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
 			return stream{raw}
@@ -37,30 +38,20 @@ type stream struct{ conn syscall.RawConn }
 
 // Read implements io.Reader.
 func (s stream) Read(p []byte) (int, error) {
-	n, err := transfer(s.conn.Read, unix.SYS_RECVFROM, p)
+	n, err := read(s.conn, unix.SYS_RECVFROM, p)
 	if n == 0 && err == nil && len(p) > 0 {
 		return 0, io.EOF
 	}
 	return n, err
 }
 
-// Write implements io.Writer.
-func (s stream) Write(p []byte) (written int, err error) {
-	for written < len(p) && err == nil {
-		var n int
-		n, err = transfer(s.conn.Write, unix.SYS_SENDTO, p[written:])
-		written += n
-	}
-	return written, err
-}
-
-// transfer reads or writes once, as soon as the descriptor is ready. MSG_DONTWAIT keeps a socket from blocking even if
-// another holder of its descriptor has cleared O_NONBLOCK. A plain read ignores the flags.
-func transfer(whenReady func(func(fd uintptr) bool) error, call uintptr, p []byte) (int, error) {
+// read makes the system call recvfrom or read, as soon as the descriptor is ready. MSG_DONTWAIT keeps a socket from
+// blocking even if another holder of its descriptor has cleared O_NONBLOCK. The call read ignores that argument.
+func read(conn syscall.RawConn, call uintptr, p []byte) (int, error) {
 	var n uintptr
 	var errno syscall.Errno
-	err := whenReady(func(fd uintptr) bool {
-		n, _, errno = unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+	err := conn.Read(func(fd uintptr) bool {
+		n, _, errno = unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), unix.MSG_DONTWAIT, 0, 0)
 		return errno != unix.EAGAIN
 	})
 	if err != nil {
@@ -102,7 +93,7 @@ func NewTimer(d time.Duration) *Timer {
 func (t *Timer) forward() {
 	timer, err := t.file.SyscallConn()
 	for count := make([]byte, 8); err == nil; {
-		if _, err = transfer(timer.Read, unix.SYS_READ, count); err != nil {
+		if _, err = read(timer, unix.SYS_READ, count); err != nil {
 			return
 		}
 		t.signal()

@@ -48,7 +48,7 @@ func TestLongWorkCanBePreempted(t *testing.T) {
 	}
 }
 
-// blockingPair returns connected sockets whose descriptors lack O_NONBLOCK, as after a call of os.File.Fd. A call that
+// blockingPair returns connected sockets whose descriptors lack O_NONBLOCK, as after a call of os.File.Fd. A read that
 // blocks on them gives up after blockLimit.
 func blockingPair(t *testing.T) (a, b net.Conn) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -57,8 +57,7 @@ func blockingPair(t *testing.T) (a, b net.Conn) {
 		file, limit := os.NewFile(uintptr(fd), "socket"), unix.NsecToTimeval(blockLimit.Nanoseconds())
 		defer file.Close()
 		conn, err := net.FileConn(file)
-		must.Do(t, errors.Join(err, unix.SetNonblock(fd, false),
-			unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit), unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &limit)))
+		must.Do(t, errors.Join(err, unix.SetNonblock(fd, false), unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit)))
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
@@ -67,26 +66,24 @@ func blockingPair(t *testing.T) (a, b net.Conn) {
 
 const blockLimit = 20 * time.Second
 
-func TestStreamNeverBlocksItsThread(t *testing.T) {
-	for name, transfer := range map[string]func(io.ReadWriter, []byte) (int, error){"read": io.ReadWriter.Read, "write": io.ReadWriter.Write} {
-		conn, _ := blockingPair(t)
-		buffer, began := make([]byte, 8<<20), time.Now()
-		must.Do(t, conn.SetDeadline(began.Add(100*time.Millisecond)))
-		if _, err := transfer(Wrap(conn), buffer); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) >= blockLimit {
-			t.Errorf("%s returned %v after %v", name, err, time.Since(began))
-		}
+func TestReaderNeverBlocksItsThread(t *testing.T) {
+	conn, _ := blockingPair(t)
+	began := time.Now()
+	must.Do(t, conn.SetDeadline(began.Add(100*time.Millisecond)))
+	if _, err := Reader(conn).Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) >= blockLimit {
+		t.Errorf("reading an empty socket returned %v after %v", err, time.Since(began))
 	}
 }
 
-func TestStreamTransfersEverything(t *testing.T) {
+func TestReaderReadsEverything(t *testing.T) {
 	r, w := blockingPair(t)
 	must.Do(t, r.SetReadDeadline(time.Now().Add(time.Minute)))
 	sent := bytes.Repeat([]byte("1234567"), 1<<18) // This exceeds the socket's capacity.
 	go func() {
-		_, _ = Wrap(w).Write(sent) // After an error, the reader gets too little.
+		_, _ = w.Write(sent) // After an error, the reader gets too little.
 		w.Close()
 	}()
-	got, err := io.ReadAll(Wrap(r))
+	got, err := io.ReadAll(Reader(r))
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Errorf("read %d of %d bytes: %v", len(got), len(sent), err)
 	}
