@@ -74,12 +74,12 @@ type Timer struct {
 // NewTimer returns a Timer that expires after d. The caller must close it.
 func NewTimer(d time.Duration) *Timer {
 	t := &Timer{C: make(chan struct{}, 1)}
-	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
-	if err == nil {
-		t.fd, t.file = fd, os.NewFile(uintptr(fd), "timer")
-		err = t.file.SetReadDeadline(time.Time{}) // This fails if the runtime cannot poll the file.
+	// unix.TimerfdCreate would make a raw call, although it allocates memory in the kernel.
+	fd, _, errno := unix.Syscall(unix.SYS_TIMERFD_CREATE, unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK, 0)
+	if errno == 0 {
+		t.fd, t.file = int(fd), os.NewFile(fd, "timer")
 	}
-	if err != nil {
+	if errno != 0 || t.file.SetReadDeadline(time.Time{}) != nil { // A file that cannot be polled has no deadlines.
 		t.file.Close() // A nil file only returns an error.
 		t.file, t.fallback = nil, time.AfterFunc(d, t.signal)
 		return t
