@@ -8,7 +8,7 @@ SHELL       := bash
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
-VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION  := $(shell cmd/internal/version/describe.sh version)
 COMMANDS := ./cmd/rollcalld ./cmd/rollcall ./cmd/rollcall-vmd
 # FUZZTIME counts inputs instead of seconds, because before Go 1.27 a fuzz test can fail when its time
 # runs out (https://go.dev/issue/75804).
@@ -39,7 +39,7 @@ PREFIX ?= /usr/local
 manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
 	GOARCH= go build -tags manual -o bin/manual-writers/ $(COMMANDS)
 	rm -rf bin/manual; mkdir bin/manual
-	export SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || echo 0); \
+	export SOURCE_DATE_EPOCH=$$(cmd/internal/version/describe.sh time); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
 	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
 

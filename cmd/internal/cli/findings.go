@@ -33,7 +33,7 @@ node has no valid view or its daemon has not received the findings recently.`,
 func (a *app) findings(ctx context.Context) error {
 	d, err := a.client().Findings(ctx)
 	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		return errors.New("list findings: the running daemon's release has none; upgrade and restart rollcalld")
+		return errors.New("list findings: the running daemon is of release 0.4 or older, which has none; upgrade and restart rollcalld")
 	}
 	if err != nil {
 		return err

@@ -19,7 +19,11 @@ import (
 	"github.com/spf13/cobra/doc"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/version"
 )
+
+// source is the footer of every man page. packaging/install.sh recognizes the pages by it.
+const source = "Rollcall " + version.Number
 
 // Write writes the man pages of a command and its subcommands to the directory given on the command line, and exits.
 // SOURCE_DATE_EPOCH sets the date of the pages.
@@ -30,7 +34,7 @@ func Write(c *cobra.Command, section string) {
 	}
 	dir := os.Args[1]
 	c.DisableAutoGenTag = true
-	err := doc.GenManTree(c, &doc.GenManHeader{Section: section, Source: "Rollcall", Manual: "Rollcall"}, dir)
+	err := doc.GenManTree(c, &doc.GenManHeader{Section: section, Source: source, Manual: "Rollcall"}, dir)
 	if c.HasSubCommands() { // A command without subcommands is a service, which needs no completion.
 		to := filepath.Join(dir, c.Name())
 		err = errors.Join(err, c.GenBashCompletionFileV2(to+".bash", true), c.GenFishCompletionFile(to+".fish", true),
@@ -46,7 +50,7 @@ func Write(c *cobra.Command, section string) {
 // Configuration returns the man page rollcall.toml(5), which describes every key and ends with the given example.
 func Configuration(example string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH \"ROLLCALL.TOML\" \"5\" %q \"Rollcall\" \"Rollcall\"\n", date().Format("Jan 2006"))
+	fmt.Fprintf(&b, ".TH \"ROLLCALL.TOML\" \"5\" %q %q \"Rollcall\"\n", date().Format("Jan 2006"), source)
 	b.WriteString(".SH NAME\nrollcall.toml \\- the configuration of a Rollcall cluster\n.SH DESCRIPTION\n")
 	for _, text := range configurationIntro {
 		fmt.Fprintf(&b, ".PP\n%s\n", roffParagraph(text))

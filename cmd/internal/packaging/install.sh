@@ -68,7 +68,7 @@ remove() {
 	esac
 	for file; do
 		[[ -e $file ]] || continue
-		[[ $file != */man/* ]] || grep -q '^\.TH "ROLLCALL.*" "Rollcall" "Rollcall"$' "$file" || continue # Not our page.
+		[[ $file != */man/* ]] || grep -q '^\.TH "ROLLCALL.*" "Rollcall[ 0-9.]*" "Rollcall"$' "$file" || continue # Not our page.
 		if packaged "$file"; then
 			echo "$file belongs to a package; keeping it"
 		else

@@ -7,12 +7,8 @@ cd "$(dirname "$0")/../../.."
 
 nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 # The newest version that builds with Go 1.26.
 
-tag=$(git describe --tags --abbrev=0 2>/dev/null || echo v0.0.0)
-VERSION=${tag#v}
-# Between two tags, packages are ordered by the time of their commits.
-[[ $(git describe --tags --exact-match 2>/dev/null) = "$tag" ]] ||
-	VERSION+=+$(TZ=UTC git log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S)
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+VERSION=$(cmd/internal/version/describe.sh package)
+SOURCE_DATE_EPOCH=$(cmd/internal/version/describe.sh time)
 ARCH=$(go env GOARCH)
 MAINTAINER="${DEBFULLNAME:-Rollcall maintainers} <${DEBEMAIL:-rollcall@example.org}>"
 export VERSION SOURCE_DATE_EPOCH ARCH MAINTAINER
@@ -29,10 +25,18 @@ find $out/root -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 mv $out/root/usr/share/doc/rollcall $out/doc
 rmdir $out/root/usr/share/doc
 
-# The changelog lists the newest commits.
+# The changelog lists the newest commits, if the tree is a git checkout.
 {
-	TZ=UTC git log -1 --format="- semver: $VERSION%n  date: %cd%n  packager: $MAINTAINER%n  deb: { urgency: medium, distributions: [unstable] }%n  changes:" --date=format-local:%Y-%m-%dT%H:%M:%SZ
-	git log -30 -z --format='%w(74,0,4)%s' | sed -z 's/[\"]/\\&/g; s/\n/\\n/g; s/.*/    - note: "&"/' | tr '\0' '\n'
+	echo "- semver: $VERSION"
+	echo "  date: $(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)"
+	echo "  packager: $MAINTAINER"
+	echo "  deb: { urgency: medium, distributions: [unstable] }"
+	echo "  changes:"
+	if [[ -e .git ]]; then
+		git log -30 -z --format='%w(74,0,4)%s' | sed -z 's/[\"]/\\&/g; s/\n/\\n/g; s/.*/    - note: "&"/' | tr '\0' '\n'
+	else
+		echo "    - note: Build from a source archive."
+	fi
 } >$out/changelog.yaml
 
 # `rpm -qd` lists only files that are individually marked as documentation. `rpm -e` removes only directories that the

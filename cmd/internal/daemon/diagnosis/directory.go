@@ -140,7 +140,7 @@ func (d *directory) find(ctx context.Context, name string) (*control.Peer, error
 			return nil, fmt.Errorf("find %s: %w", name, err)
 		}
 		if peer = d.peerOf(id); peer.RPC == "" {
-			return nil, fmt.Errorf("find %s: its leader does not list it, so it may run an older release", name)
+			return nil, fmt.Errorf("find %s: its leader does not list it, so it may run release 0.4 or older", name)
 		}
 	}
 	return &peer, nil

@@ -131,7 +131,7 @@ func (t *transfer) checkDestination(offer *migrationOffer) error {
 	default:
 		return nil
 	}
-	return &migrationError{fmt.Errorf("the destination runs an older release that %s: upgrade it first", harm), publish.MigrationRefused}
+	return &migrationError{fmt.Errorf("the destination runs release 0.3, which %s: upgrade it first", harm), publish.MigrationRefused}
 }
 
 // sendStream sends the guest's state, and returns when the destination has confirmed that it has all of it.
