@@ -386,7 +386,7 @@ RC_ARRAY(rc_key, RC_KEYS, struct rc_key, 0);	      /* written by the daemon; nev
 RC_ARRAY(rc_host, RC_RAILS, struct rc_host, 0);       /* written by the daemon; by rail, without gaps */
 RC_ARRAY(rc_clock, 1, __u64, 0);		      /* the fake time, in tests */
 
-/* rc_view is the page in which the daemon publishes the view. The daemon sets its size at load time. */
+/* rc_view is unused, and the loader never creates it. The daemon publishes views in sealed memory instead. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);

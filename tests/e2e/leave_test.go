@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -110,6 +111,9 @@ func testNoGroupShowsALeaverAsGone(t T) {
 	r.until("the group has left", observers, shown("left", leavers...))
 	r.must(r.Kill(crashed))
 	r.until("the crashed node is gone", observers, shown("gone", crashed))
+	if lost := r.run(0, observers[0], "wait", "--any", strings.Join(r.Names(), ","), "gone", "-t", "10s"); lost != crashed {
+		t.Errorf("wait --any lists %s as gone, want only %s", lost, crashed)
+	}
 	if len(wrong) > 0 {
 		t.Errorf("%s showed a node that left as gone", <-wrong)
 	}

@@ -9,5 +9,5 @@
 // time.
 //
 // The invariant checkers share Vote, which adds votes up to a decision, and Life, which identifies one lifetime of the
-// cluster. Package machines checks which host runs which VM.
+// cluster. The subpackage vms checks which host runs which VM.
 package world

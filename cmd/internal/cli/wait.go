@@ -21,7 +21,8 @@ func (a *app) waitCommand() *cobra.Command {
 		Use:   "wait NODESET STATE",
 		Short: "Wait until nodes reach a state",
 		Long: `Wait until a valid view shows every node of the set in the given state. Nodes in quarantine or on
-probation also count as gone. An unknown node name is an immediate error.
+probation also count as gone, but a node that left gracefully does not. An unknown node name is an
+immediate error.
 
 With --any, one node in that state is enough, and standard output lists the nodes that are in it.
 

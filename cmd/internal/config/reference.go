@@ -88,13 +88,14 @@ var topDocs = map[string]KeyDoc{
 		load on the leaders.`},
 	"profile": {Limits: "`safe`, `fast` or `extreme`", Text: `A preset for interval and rounds. The leader sends a heartbeat
 		every 100 ms (safe), 10 ms (fast) or 1 ms (extreme), and removes a node that misses five in a row. A crashed node is
-		typically out of the view after about six intervals, and a crashed leader takes somewhat longer. These are not
-		upper bounds. A faster profile detects failures sooner, but also removes live nodes during shorter network stalls.`},
+		typically out of the view after about six intervals. With a short interval, a crashed leader takes longer.
+		These are not upper bounds. A faster profile detects failures sooner, but also removes live nodes during shorter
+		network stalls.`},
 	"interval": {Type: "duration", Default: "set by `profile`", Text: `The time between two heartbeats. It overrides the
 		profile. A shorter interval detects failures sooner and costs the leaders more CPU time. Below 5 ms, a group may
 		have at most 64 nodes. An interval is also rejected if the cluster leader could not send all its heartbeats in time.`},
-	"rounds": {Default: "set by `profile`", Text: `The number of consecutive heartbeats that a node may miss before it is
-		removed. It overrides the profile. More rounds tolerate more packet loss and longer stalls, but delay the detection
+	"rounds": {Default: "set by `profile`", Text: `A node is removed when it has missed this number of consecutive
+		heartbeats. It overrides the profile. More rounds tolerate more packet loss and longer stalls, but delay the detection
 		of every failure.`},
 	"attach": {Limits: "`auto`, `native`, `tc`, `generic` or `socket`", Text: `Where heartbeats are answered. The mode auto
 		uses TC (native XDP only on veth devices), and falls back to a socket with a warning. The mode native uses XDP in the

@@ -18,6 +18,6 @@
 //   - survey: queries that fan out to other daemons
 //   - ../vm/vms: the daemon's part in virtual clusters
 //
-// Package rpc carries the messages between daemons. Code that exists only for older releases is in files named
-// compat.go.
+// Package rpc carries the messages between daemons. Functions that exist only for releases 0.1 to 0.4 are in the
+// compat.go files of history, statedir and rpc. Other files contain only single fields and conditions for them.
 package daemon

@@ -140,6 +140,20 @@ func TestGuardExplainsHiddenThreads(t *testing.T) {
 	expect(t, g.Check(time.Now()), "SupplementaryGroups=27")
 }
 
+// TestPredictIncludesPermanentRisks covers `rollcall doctor`, which must report them without a daemon on any kernel.
+func TestPredictIncludesPermanentRisks(t *testing.T) {
+	for _, release := range []string{"6.1.0", "6.12.0"} {
+		g, h := newFake(config.KsoftirqdAuto)
+		h.write("sys/class/net/eth0/threaded", "1\n")
+		h.put(thread{id: 70, name: "napi/eth0-8193", kernel: true})
+		g.release, g.permanent = release, g.findPermanent()
+		expect(t, g.Predict(), "napi/eth0-*")
+		g.version = "#1 SMP PREEMPT_RT"
+		g.permanent = g.findPermanent()
+		expect(t, g.Predict(), "PREEMPT_RT", "napi/eth0-*")
+	}
+}
+
 func TestPermanentRisks(t *testing.T) {
 	g, h := newFake(config.KsoftirqdAuto)
 	napi := thread{id: 70, name: "napi/eth0-8193", kernel: true}
