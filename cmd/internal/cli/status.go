@@ -102,6 +102,8 @@ func (a *app) status(ctx context.Context) error {
 			[2]string{"realtime", yesNo(s.Realtime)},
 			[2]string{"locked", yesNo(s.Locked)},
 		)
+	} else {
+		lines = append(lines, [2]string{"version", s.Version})
 	}
 	return a.pairs(lines)
 }
