@@ -182,8 +182,8 @@ func (d *directory) target(id view.Identity) *target {
 	return d.targets[id]
 }
 
-// selectWith returns the slots that a query about a member covers. They are this node's whole group, or the screened and
-// known nodes of another group. The caller must hold d.mu.
+// selectWith returns the slots that a query about a member covers. They are this node's whole group, or the screened
+// and known nodes of another group. The caller must hold d.mu.
 func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 	if id.Group == d.own {
 		for slot := range uint16(control.Slots) {

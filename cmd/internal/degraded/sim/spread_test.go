@@ -186,8 +186,8 @@ func TestNodesThatFailTogetherAreUnsteady(t *testing.T) {
 	w.expect(t, "D4", 70*second)
 }
 
-// TestBriefSharedOutagesAddUp removes two nodes together for less than the grace period. Quarantine never stops them, so
-// they must be named if that continues. A few such stalls, or rare ones, are no fault.
+// TestBriefSharedOutagesAddUp removes two nodes together for less than the grace period. Quarantine never stops them,
+// so they must be named if that continues. A few such stalls, or rare ones, are no fault.
 func TestBriefSharedOutagesAddUp(t *testing.T) {
 	w := newWorld(small, 1)
 	flap := func(times int, pause time.Duration) {

@@ -4,8 +4,8 @@
 // again. For short periodic work at real-time priority, the polling costs about as much CPU time as the work. The
 // monitor thread also preempts goroutines, so work that uses this package must be short or call AllowPreemption.
 //
-// No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block. It
-// has no writer, because even a nonblocking write waits if the kernel must reclaim memory.
+// No other goroutine of the daemon runs during a raw system call, so this package makes only calls that cannot block.
+// It has no writer, because even a nonblocking write waits if the kernel must reclaim memory.
 package quiet
 
 import (
