@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,8 +23,9 @@ func (p *problems) check(c *Config) {
 	c.transport = c.Transport
 	p.checkIdentity(c)
 	p.checkTiming(c)
+	checkKeys(Keys, c, p.atKey)
 	p.checkDataPlane(c)
-	p.checkPaths(c)
+	p.checkSocket(c)
 	p.checkDegraded(&c.Degraded)
 	inventory := p.checkInventory(c)
 	if p.purpose == forGroups {
@@ -75,19 +75,11 @@ func (p *problems) checkTiming(c *Config) {
 	minimum := 2 * time.Duration(c.Rounds+1) * c.Interval // No live leader is silent for this long.
 	p.atLeast("found_wait", c.FoundWait, minimum)
 	p.atLeast("agent_grace", c.AgentGrace, minimum)
-	p.oneOf("on_stale", c.OnStale, "report", "remove")
-	p.oneOf("log_level", c.LogLevel, "debug", "info", "warn", "error")
 }
 
 func (p *problems) atLeast(key string, d, least time.Duration) {
 	if d < least {
 		p.atKey(key, "%v is too short for the configured interval and rounds; use at least %v", d, least)
-	}
-}
-
-func (p *problems) oneOf(key, value string, allowed ...string) {
-	if !slices.Contains(allowed, value) {
-		p.atKey(key, "invalid value %.80q; use one of %s", value, strings.Join(allowed, ", "))
 	}
 }
 
@@ -108,33 +100,18 @@ func (p *problems) checkDataPlane(c *Config) {
 			p.atKey("interfaces", "%v", err)
 		}
 	}
-	p.oneOf("attach", c.Attach, dataplane.AttachAuto, dataplane.AttachNative, dataplane.AttachTC, dataplane.AttachGeneric, dataplane.AttachSocket)
-	p.oneOf("pacer", c.Pacer, dataplane.PacerAuto, dataplane.PacerKernel, dataplane.PacerThread)
-	p.oneOf("ksoftirqd", c.Ksoftirqd, KsoftirqdAuto, KsoftirqdRaise, KsoftirqdLeave)
 	if c.Pacer == dataplane.PacerKernel && c.Attach == dataplane.AttachSocket {
 		p.atKey("pacer", "attach %q loads no BPF program, so the kernel cannot send heartbeats; set pacer to %q", c.Attach, dataplane.PacerAuto)
 	}
-	p.oneOf("transport", c.Transport, dataplane.TransportUDP, dataplane.TransportEther)
 	switch c.EtherType {
 	case 0x0800, 0x0806, 0x86dd, 0x8100, 0x88a8:
 		p.atKey("ethertype", "%#04x is used by IP, ARP or VLANs; the default %#04x is reserved for local use", c.EtherType, dataplane.DefaultEtherType)
 	}
 }
 
-func (p *problems) checkPaths(c *Config) {
-	for _, at := range []struct{ key, path string }{
-		{"key_file", c.KeyFile}, {"socket", c.Socket}, {"state_dir", c.StateDir}, {"pin_dir", c.PinDir}, {"hooks", c.Hooks},
-	} {
-		p.absolute(at.key, at.path)
-	}
+func (p *problems) checkSocket(c *Config) {
 	if len(c.Socket) > publish.SocketPathMax {
 		p.atKey("socket", "the path has %d bytes; a Unix socket allows at most %d", len(c.Socket), publish.SocketPathMax)
-	}
-}
-
-func (p *problems) absolute(key, path string) {
-	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
-		p.atKey(key, "%.80q is not an absolute path", path)
 	}
 }
 
@@ -166,9 +143,7 @@ func (p *problems) checkInventory(c *Config) map[string]int {
 				p.inGroup(i, "name", "bad name %.80q; use only letters, digits, '-', '.' and '_'", g.Name)
 			}
 		}
-		if g.Transport != "" && g.Transport != dataplane.TransportUDP && g.Transport != dataplane.TransportEther {
-			p.inGroup(i, "transport", "invalid value %.80q; use one of udp, ether", g.Transport)
-		}
+		checkKeys(groupKeys, g, func(key, format string, args ...any) { p.inGroup(i, key, format, args...) })
 		// Beyond this many names, a group is too large and has been reported. Expanding more could exhaust the memory.
 		if listed <= GroupsMax*GroupNodesMax {
 			listed += p.checkGroupNodes(c, i, owner)

@@ -4,8 +4,11 @@
 // Parsing is strict. All problems are reported together, each with its file, its line and a remedy, and a file with any
 // problem is rejected. An unknown key is a problem, so a misspelled key never silently falls back to its default.
 //
-// Start with Config in config.go. keys.go and virtual.go define the keys, decode.go reads them, check.go validates
-// them, and reference.go documents them for operators.
+// Start with Config in config.go. reference.go declares each key with its flag, default, limits and documentation, from
+// the parts in keys.go. decode.go reads the keys, and check.go applies the rules that involve several keys.
+//
+// To add a key, give it a field in Config, an entry in reference.go and a line in ../packaging/rollcall.toml. Then run
+// go test ./cmd/internal/manual -rewrite. A reload reports a change to any key, and the daemon must then be restarted.
 package config
 
 import (
@@ -22,9 +25,6 @@ import (
 
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/control"
-	"rollcall/dataplane"
-	"rollcall/view"
-	"rollcall/view/publish"
 )
 
 // DefaultPath is the configuration file that is used unless --config names another.
@@ -148,35 +148,7 @@ const DefaultQuarantine = 3
 
 // defaults returns the configuration of an empty file, which is not valid. A zero interval, zero rounds and empty lists
 // mean that the key is not set.
-func defaults() *Config {
-	return &Config{
-		Profile:     "safe",
-		Attach:      dataplane.AttachAuto,
-		Pacer:       dataplane.PacerAuto,
-		Transport:   dataplane.TransportUDP,
-		KeyFile:     "/etc/rollcall/cluster.key",
-		rpc:         fmt.Sprintf(":%d", dataplane.DefaultPort),
-		Socket:      publish.DefaultSocket,
-		StateDir:    "/var/lib/rollcall",
-		PinDir:      dataplane.DefaultPinDir,
-		AgentGrace:  30 * time.Second,
-		OnStale:     "report",
-		Quarantine:  DefaultQuarantine,
-		FoundWait:   10 * time.Second,
-		JoinWindow:  250 * time.Millisecond,
-		Hooks:       DefaultHooks,
-		HookTimeout: 30 * time.Second,
-		LogLevel:    "info",
-		EtherType:   dataplane.DefaultEtherType,
-		Port:        dataplane.DefaultPort,
-		DSCP:        dataplane.DefaultDSCP,
-		Priority:    DefaultPriority,
-		Ksoftirqd:   KsoftirqdAuto,
-
-		GracePeriod: view.DefaultGracePeriod,
-		Degraded:    degradedDefaults(),
-	}
-}
+func defaults() *Config { return defaultsOf(Keys) }
 
 // Load reads a file and applies flags, which maps key names to values. A flag separates list items with commas.
 //

@@ -205,9 +205,9 @@ func (p *problems) decodeGroups(c *Config, doc map[string]any) {
 func decodeTable[T any](table map[string]any, keys []key[T], to *T, report func(key, format string, args ...any)) {
 	var known []string
 	for _, k := range keys {
-		known = append(known, k.name)
-		value, given := table[k.name]
-		delete(table, k.name)
+		known = append(known, k.Name)
+		value, given := table[k.Name]
+		delete(table, k.Name)
 		if !given {
 			continue
 		}
@@ -216,7 +216,7 @@ func decodeTable[T any](table map[string]any, keys []key[T], to *T, report func(
 			err = k.set(to, s)
 		}
 		if err != nil {
-			report(k.name, "%v", err)
+			report(k.Name, "%v", err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(table)) {

@@ -25,23 +25,15 @@ type Degraded struct {
 	CheckTimeout  time.Duration // CheckTimeout is the time after which a program or a path counts as hung.
 }
 
-func degradedDefaults() Degraded {
-	return Degraded{
-		Probes: On, HostCheck: On,
-		CheckPrograms: hostcheck.DefaultPrograms, CheckInterval: hostcheck.DefaultInterval, CheckTimeout: hostcheck.DefaultTimeout,
-	}
-}
-
 func (p *problems) checkDegraded(d *Degraded) {
-	p.oneOf("probes", d.Probes, On, Off)
-	p.oneOf("host_check", d.HostCheck, On, Off)
-	p.absolute("check_programs", d.CheckPrograms)
 	if len(d.CheckPaths) > hostcheck.PathsMax {
 		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs", len(d.CheckPaths), hostcheck.PathsMax)
 		return
 	}
 	for i, path := range d.CheckPaths {
-		p.absolute("check_paths", path)
+		if err := checkAbsolute(path); err != nil {
+			p.atKey("check_paths", "%v", err)
+		}
 		if slices.Contains(d.CheckPaths[:i], path) {
 			p.atKey("check_paths", "%.80q is listed twice; remove one entry", path)
 		}

@@ -4,34 +4,81 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/view"
 )
 
-// Key describes a top-level key. rollcalld has a flag of the same name for each, with dashes for underscores. Usage is
-// the flag's help text, in which back quotes mark the placeholder for the value.
-type Key struct {
-	Name  string
+// key declares one key of the TOML table that is stored in a T. The declarations are in reference.go.
+type key[T any] struct {
+	Name string
+
+	// Usage is the help text of the key's flag, in which back quotes mark the placeholder for the value. Only
+	// top-level keys have flags.
 	Usage string
-	kind  kind
-	field[Config]
+
+	field[T]
+
+	// initial is the default. fmt.Sprint must print it in the syntax of the key. If it is nil, the field starts with its
+	// zero value.
+	initial any
+
+	// doc needs only its Text. Its other fields override what the reference derives from field and initial.
+	doc KeyDoc
 }
+
+// Key is a top-level key. rollcalld has a flag of the same name for each, with dashes for underscores.
+type Key = key[Config]
 
 // Default returns the key's default in the syntax of its flag. It is empty if there is no default, or if the default
 // depends on other keys or on the host.
-func (k *Key) Default() string { return k.show(defaults()) }
+func (k *key[T]) Default() string { return k.show(defaultsOf([]key[T]{*k})) }
+
+// Value returns the key's value in t, in the syntax of its flag.
+func (k *key[T]) Value(t *T) string { return k.show(t) }
+
+// defaultsOf returns a T in which the keys have their defaults. It panics if a key rejects its own default.
+func defaultsOf[T any](keys []key[T]) *T {
+	t := new(T)
+	for _, k := range keys {
+		if k.initial == nil {
+			continue
+		}
+		if err := k.set(t, fmt.Sprint(k.initial)); err != nil {
+			panic(fmt.Sprintf("set the default of key %s: %v", k.Name, err))
+		}
+	}
+	return t
+}
+
+// checkKeys calls report for each key whose value in t fails the check of its field.
+func checkKeys[T any](keys []key[T], t *T, report func(key, format string, args ...any)) {
+	for _, k := range keys {
+		if k.check == nil || k.show(t) == "" {
+			continue
+		}
+		if err := k.check(k.show(t)); err != nil {
+			report(k.Name, "%v", err)
+		}
+	}
+}
 
 // field parses and formats one setting of a T.
 type field[T any] struct {
+	kind kind
 	set  func(*T, string) error
 	show func(*T) string
 
-	// limits is the valid range of a number or duration, for the reference. It is empty for other types.
-	limits string
+	// check, if not nil, validates a value that is not empty. Unlike an error from set, its error does not prevent the
+	// validation of the other keys. Rules that involve several keys are in check.go.
+	check func(string) error
+
+	// typeName and limits describe the valid values in the reference. They are empty if kind says everything.
+	typeName, limits string
 }
 
 // kind is the TOML type of a key.
@@ -45,68 +92,6 @@ const (
 
 var kindNames = [...]string{"a string in quotes", "an integer", "an array of strings"}
 
-var etherType = integerField(func(c *Config) *uint16 { return &c.EtherType }, 0x600, 0xffff)
-
-// Keys lists the top-level keys in the order in which help and errors show them.
-var Keys = []Key{
-	{"cluster", "`NAME` of the cluster: 1 to 32 characters from a-z, 0-9 and -", text, stringField(func(c *Config) *string { return &c.Cluster })},
-	{"node", "`NAME` of this node (default: the node that matches the host name)", text, stringField(func(c *Config) *string { return &c.Node })},
-	{"interfaces", "comma-separated `LIST` of network interfaces, one for each rail", list, listField(func(c *Config) *[]string { return &c.Interfaces })},
-	{"profile", "timing `PROFILE`: safe, fast or extreme (a heartbeat every 100ms, 10ms or 1ms)", text, stringField(func(c *Config) *string { return &c.Profile })},
-	{"interval", "`DURATION` between heartbeats, 1ms to 10s; overrides the profile", text, durationField(func(c *Config) *time.Duration { return &c.Interval }, time.Millisecond, 10*time.Second)},
-	{"rounds", "`NUMBER` of missed heartbeats that removes a node, 4 to 32; overrides the profile", number, integerField(func(c *Config) *int { return &c.Rounds }, 4, 32)},
-	{"attach", "`MODE` of answering heartbeats: auto, native, tc, generic or socket", text, stringField(func(c *Config) *string { return &c.Attach })},
-	{"pacer", "`MODE` of sending a leader's heartbeats: auto, kernel or thread", text, stringField(func(c *Config) *string { return &c.Pacer })},
-	{"transport", "`PROTOCOL` that carries frames: udp or ether", text, stringField(func(c *Config) *string { return &c.Transport })},
-	{"key_file", "`FILE` that holds the cluster key", text, stringField(func(c *Config) *string { return &c.KeyFile })},
-	{"founders", "`NODESET` of the nodes that may bootstrap the cluster", text, stringField(func(c *Config) *string { return &c.founders })},
-	{"prefer", "`NODESET` of the nodes that should lead", text, stringField(func(c *Config) *string { return &c.prefer })},
-	{"avoid", "`NODESET` of the nodes that should lead only if no other node can", text, stringField(func(c *Config) *string { return &c.avoid })},
-	{"contacts", "comma-separated `HOST:PORT` addresses to contact first (default: the founders)", list, listField(func(c *Config) *[]string { return &c.contacts })},
-	{"rpc", "`[ADDRESS]:PORT` for RPCs between daemons; without an address, listen on each rail", text, stringField(func(c *Config) *string { return &c.rpc })},
-	{"socket", "`PATH` of the API's Unix socket", text, stringField(func(c *Config) *string { return &c.Socket })},
-	{"http", "`[ADDRESS]:PORT` of the read-only HTTP server (default: disabled)", text, stringField(func(c *Config) *string { return &c.HTTP })},
-	{"state_dir", "`DIRECTORY` for state that must survive a reboot", text, stringField(func(c *Config) *string { return &c.StateDir })},
-	{"pin_dir", "`DIRECTORY` on a BPF file system for pinned programs and maps", text, stringField(func(c *Config) *string { return &c.PinDir })},
-	{"agent_grace", "`DURATION` for which a daemon may be silent before on_stale applies", text, durationField(func(c *Config) *time.Duration { return &c.AgentGrace }, time.Second, time.Hour)},
-	{"on_stale", "`ACTION` for a node whose daemon is silent: report or remove", text, stringField(func(c *Config) *string { return &c.OnStale })},
-	{"grace_period", "`DURATION` that a node must be out of the view before its jobs are ended or its VMs start without their disks", text, durationField(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod)},
-	{"quarantine", "`NUMBER` of failures within ten minutes that temporarily excludes a node; 0 disables quarantine", number, integerField(func(c *Config) *int { return &c.Quarantine }, 0, 100)},
-	{"found_wait", "`DURATION` for which the founders wait for missing nodes before they bootstrap", text, durationField(func(c *Config) *time.Duration { return &c.FoundWait }, 0, time.Hour)},
-	{"join_window", "`DURATION` within which joining nodes are admitted in one view change", text, durationField(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second)},
-	{"hooks", "`PATH` of a program, or a directory of programs, to run when the view changes", text, stringField(func(c *Config) *string { return &c.Hooks })},
-	{"hook_timeout", "maximum `DURATION` of one hook", text, durationField(func(c *Config) *time.Duration { return &c.HookTimeout }, time.Second, time.Hour)},
-	{"probes", "`SWITCH` for the probes that find lossy links and cut paths: on or off", text, stringField(func(c *Config) *string { return &c.Probes })},
-	{"probe_dscp", "`DSCP` of those probes, which should be that of the jobs (default 0)", number, integerField(func(c *Config) *uint8 { return &c.ProbeDSCP }, 0, 63)},
-	{"host_check", "`SWITCH` for the check that the host can start programs and read its disk: on or off", text, stringField(func(c *Config) *string { return &c.HostCheck })},
-	{"check_programs", "`PATH` of a program, or a directory of programs, that checks the host", text, stringField(func(c *Config) *string { return &c.CheckPrograms })},
-	{"check_paths", "comma-separated `LIST` of paths that must be readable, such as mount points", list, listField(func(c *Config) *[]string { return &c.CheckPaths })},
-	{"check_interval", "`DURATION` between two checks of those programs and paths", text, durationField(func(c *Config) *time.Duration { return &c.CheckInterval }, time.Second, time.Hour)},
-	{"check_timeout", "`DURATION` after which one of those checks counts as hung", text, durationField(func(c *Config) *time.Duration { return &c.CheckTimeout }, time.Second, time.Hour)},
-	{"log_level", "log `LEVEL`: debug, info, warn or error", text, stringField(func(c *Config) *string { return &c.LogLevel })},
-	{"ethertype", "`ETHERTYPE` of frames with transport ether", number, field[Config]{set: etherType.set, show: func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }}},
-	{"port", "UDP `PORT` of frames with transport udp", number, integerField(func(c *Config) *uint16 { return &c.Port }, 1, 65535)},
-	{"dscp", "`DSCP` of frames with transport udp", number, integerField(func(c *Config) *uint8 { return &c.DSCP }, 0, 63)},
-	{"address", "comma-separated `LIST` of local addresses, one for each interface (default: a global address of each)", text, field[Config]{set: setAddresses, show: showAddresses}},
-	{"ksoftirqd", "`MODE` for the priority of the ksoftirqd threads: auto, raise or leave", text, stringField(func(c *Config) *string { return &c.Ksoftirqd })},
-	{"cpus", "`LIST` of the CPUs on which Rollcall may run, such as 0-1,64 (default: those outside nohz_full and isolcpus)", text, field[Config]{set: setCPUs, show: func(c *Config) string { return c.CPUs.String() }}},
-	{"priority", "real-time `PRIORITY` of the daemon; 0 leaves its scheduling unchanged", number, integerField(func(c *Config) *int { return &c.Priority }, 0, 99)},
-}
-
-// key describes a key of the [[group]] or [virtual] table.
-type key[T any] struct {
-	name string
-	kind kind
-	field[T]
-}
-
-var groupKeys = []key[Group]{
-	{"id", number, integerField(func(g *Group) *uint16 { return &g.ID }, 0, GroupsMax-1)},
-	{"name", text, stringField(func(g *Group) *string { return &g.Name })},
-	{"nodes", text, stringField(func(g *Group) *string { return &g.nodes })},
-	{"transport", text, stringField(func(g *Group) *string { return &g.Transport })},
-}
-
 func stringField[T any](at func(*T) *string) field[T] {
 	set := func(t *T, s string) error {
 		if s == "" {
@@ -118,6 +103,33 @@ func stringField[T any](at func(*T) *string) field[T] {
 	return field[T]{set: set, show: func(t *T) string { return *at(t) }}
 }
 
+// choiceField is a string that must be one of at least two allowed values.
+func choiceField[T any](at func(*T) *string, allowed ...string) field[T] {
+	f, last := stringField(at), len(allowed)-1
+	f.limits = "`" + strings.Join(allowed[:last], "`, `") + "` or `" + allowed[last] + "`"
+	f.check = func(value string) error {
+		if !slices.Contains(allowed, value) {
+			return fmt.Errorf("invalid value %.80q; use one of %s", value, strings.Join(allowed, ", "))
+		}
+		return nil
+	}
+	return f
+}
+
+// pathField is a string that must be an absolute path.
+func pathField[T any](at func(*T) *string) field[T] {
+	f := stringField(at)
+	f.typeName, f.check = "absolute path", checkAbsolute
+	return f
+}
+
+func checkAbsolute(path string) error {
+	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
+		return fmt.Errorf("%.80q is not an absolute path", path)
+	}
+	return nil
+}
+
 func listField(at func(*Config) *[]string) field[Config] {
 	set := func(c *Config, s string) error {
 		if s == "" {
@@ -126,7 +138,7 @@ func listField(at func(*Config) *[]string) field[Config] {
 		*at(c) = strings.Split(s, ",")
 		return nil
 	}
-	return field[Config]{set: set, show: func(c *Config) string { return strings.Join(*at(c), ",") }}
+	return field[Config]{kind: list, set: set, show: func(c *Config) string { return strings.Join(*at(c), ",") }}
 }
 
 func durationField[T any](at func(*T) *time.Duration, lo, hi time.Duration) field[T] {
@@ -144,7 +156,8 @@ func durationField[T any](at func(*T) *time.Duration, lo, hi time.Duration) fiel
 		*at(t) = d
 		return nil
 	}
-	return field[T]{set: set, show: func(t *T) string { return unlessZero(*at(t)) }, limits: formatDuration(lo) + " to " + formatDuration(hi)}
+	show := func(t *T) string { return unlessZero(*at(t)) }
+	return field[T]{set: set, show: show, typeName: "duration", limits: formatDuration(lo) + " to " + formatDuration(hi)}
 }
 
 func integerField[T any, N int | uint8 | uint16](at func(*T) *N, lo, hi int64) field[T] {
@@ -159,7 +172,14 @@ func integerField[T any, N int | uint8 | uint16](at func(*T) *N, lo, hi int64) f
 		*at(t) = N(n)
 		return nil
 	}
-	return field[T]{set: set, show: func(t *T) string { return unlessZero(*at(t)) }, limits: fmt.Sprintf("%d to %d", lo, hi)}
+	return field[T]{kind: number, set: set, show: func(t *T) string { return unlessZero(*at(t)) }, limits: fmt.Sprintf("%d to %d", lo, hi)}
+}
+
+// etherTypeField is an integer that is shown in hexadecimal.
+func etherTypeField() field[Config] {
+	f := integerField(func(c *Config) *uint16 { return &c.EtherType }, 0x600, 0xffff)
+	f.show = func(c *Config) string { return fmt.Sprintf("%#x", c.EtherType) }
+	return f
 }
 
 // unlessZero formats a number, or returns "" if it is zero and therefore unset.

@@ -67,30 +67,6 @@ const (
 	DriverLibvirt = "libvirt"
 )
 
-func virtualDefaults() Virtual {
-	return Virtual{Images: "/var/lib/rollcall-images", Dir: VirtualDir, Driver: DriverQEMU, Port: 7748, RetainDisks: DefaultRetainDisks}
-}
-
-var virtualKeys = []key[Virtual]{
-	{"hosts", text, stringField(func(v *Virtual) *string { return &v.hosts })},
-	{"bridge", text, stringField(func(v *Virtual) *string { return &v.Bridge })},
-	{"addresses", text, field[Virtual]{set: setPrefix, show: func(v *Virtual) string { return v.Addresses.String() }}},
-	{"reserved", text, field[Virtual]{set: setReserved, show: showReserved}},
-	{"gateway", text, field[Virtual]{set: setGateway, show: func(v *Virtual) string { return v.Gateway.String() }}},
-	{"nameservers", text, field[Virtual]{set: setNameservers, show: showNameservers}},
-	{"cpus", number, integerField(func(v *Virtual) *int { return &v.CPUs }, 1, 1<<16)},
-	{"memory", text, field[Virtual]{set: setMemory, show: func(v *Virtual) string { return strconv.FormatUint(v.Memory, 10) }}},
-	{"images", text, stringField(func(v *Virtual) *string { return &v.Images })},
-	{"dir", text, stringField(func(v *Virtual) *string { return &v.Dir })},
-	{"disks", text, stringField(func(v *Virtual) *string { return &v.Disks })},
-	{"driver", text, stringField(func(v *Virtual) *string { return &v.Driver })},
-	{"consoles", text, stringField(func(v *Virtual) *string { return &v.Consoles })},
-	{"port", number, integerField(func(v *Virtual) *int { return &v.Port }, 1, 1<<16-1)},
-	{"balance", text, durationField(func(v *Virtual) *time.Duration { return &v.Balance }, time.Second, 24*time.Hour)},
-	{"grace_period", text, field[Virtual]{set: setGrace, show: showGrace}},
-	{"retain_disks", text, field[Virtual]{set: setRetainDisks, show: showRetainDisks}},
-}
-
 func setGrace(v *Virtual, s string) error {
 	v.grace = new(time.Duration)
 	return durationField(func(v *Virtual) *time.Duration { return v.grace }, 0, view.MaxGracePeriod).set(v, s)
@@ -199,7 +175,7 @@ func (p *problems) decodeVirtual(c *Config, doc map[string]any) {
 	if !given {
 		return
 	}
-	c.Virtual = virtualDefaults()
+	c.Virtual = *defaultsOf(virtualKeys)
 	t, ok := section.(map[string]any)
 	if !ok {
 		p.add(p.findAnywhere("virtual"), "virtual", "must be written as [virtual]")
@@ -240,14 +216,7 @@ func (p *problems) checkVirtual(c *Config) {
 			p.inVirtual("reserved", "%s is not in %v", showSpan(r), v.Addresses)
 		}
 	}
-	for _, at := range []struct{ key, path string }{{"images", v.Images}, {"dir", v.Dir}, {"disks", v.Disks}} {
-		if at.path != "" && !filepath.IsAbs(at.path) || strings.ContainsRune(at.path, 0) {
-			p.inVirtual(at.key, "%.80q is not an absolute path", at.path)
-		}
-	}
-	if v.Driver != DriverQEMU && v.Driver != DriverLibvirt {
-		p.inVirtual("driver", "invalid value %.80q; use one of %s, %s", v.Driver, DriverQEMU, DriverLibvirt)
-	}
+	checkKeys(virtualKeys, v, p.inVirtual)
 	if len(v.Dir) > VirtualDirMax {
 		p.inVirtual("dir", "the path has %d bytes, but at most %d are allowed because it contains sockets", len(v.Dir), VirtualDirMax)
 	}

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/coreos/go-systemd/v22/unit"
-	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/tests/must"
@@ -25,26 +24,17 @@ func TestExampleConfigurationShowsDefaults(t *testing.T) {
 	as := map[string]string{"node": "cn001"}
 	plain, err := config.Parse("rollcall.toml", text, as)
 	must.Do(t, err)
-	commented := regexp.MustCompile(`(?m)^#(\w+ *= )`)
-	for _, k := range config.Keys {
-		if !regexp.MustCompile(`(?m)^#?` + k.Name + ` *= `).Match(text) {
-			t.Errorf("the example does not show %s", k.Name)
-		}
-	}
-	full, err := config.Parse("rollcall.toml", commented.ReplaceAll(text, []byte("$1")), as)
+	full, err := config.Parse("rollcall.toml", regexp.MustCompile(`(?m)^#(\w+ *= )`).ReplaceAll(text, []byte("$1")), as)
 	must.Do(t, err)
-	// These defaults depend on the host, the profile and the founders.
-	full.Addresses, full.Profile, full.Contacts = plain.Addresses, plain.Profile, plain.Contacts
-	if diff := cmp.Diff(show(plain), show(full)); diff != "" {
-		t.Errorf("the example shows a wrong default (-default +shown):\n%s", diff)
-	}
-}
-
-func show(c *config.Config) []string {
-	return []string{
-		c.String(), c.KeyFile, c.RPC.String(), strings.Join(c.Contacts, " "), c.Socket, c.StateDir, c.PinDir, c.AgentGrace.String(), c.OnStale,
-		c.JoinWindow.String(), c.FoundWait.String(), c.LogLevel, c.Hooks, c.HookTimeout.String(), c.Ksoftirqd, string(rune(c.EtherType)), string(rune(c.Port)), string(rune(c.DSCP)), string(rune(c.Priority)),
-		c.Probes, string(rune(c.ProbeDSCP)), c.HostCheck, c.CheckPrograms, c.CheckInterval.String(), c.CheckTimeout.String(),
+	full.Profile = plain.Profile // Setting interval or rounds changes it to custom.
+	for _, k := range config.Keys {
+		line := regexp.MustCompile(`(?m)^#?` + k.Name + ` *= .*`).FindString(string(text))
+		namesOtherDefault := strings.Contains(line, "default: ")
+		if line == "" {
+			t.Errorf("the example does not show %s", k.Name)
+		} else if !namesOtherDefault && k.Value(full) != k.Value(plain) {
+			t.Errorf("the example shows %s = %q, but the default is %q", k.Name, k.Value(full), k.Value(plain))
+		}
 	}
 }
 
