@@ -25,7 +25,7 @@ if the node and the cluster are healthy.
 Programs must use the code, because the text can change in any release. Codes never change, but a release may add new
 ones. If several reasons apply, the node reports the one that is most likely to need an operator.
 
-The [glossary](../glossary.md) defines the terms on this page.
+[Concepts](../concepts.md) defines the terms on this page.
 `
 
 func TestManualPageIsUpToDate(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 )
 
 // TestRestartAfterPermanentQuorumLoss follows the procedure "Restart a cluster of one group" in
-// docs/operations/recovery.md. The founders survive with their registers, but a majority of the nodes never returns.
+// docs/troubleshoot.md. The founders survive with their registers, but a majority of the nodes never returns.
 func TestRestartAfterPermanentQuorumLoss(t *testing.T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 7, Interval: 50 * time.Millisecond})

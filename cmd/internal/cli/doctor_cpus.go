@@ -38,13 +38,13 @@ func judgeReceivers(name string, r cpuset.Receivers, reserved, own cpuset.Set) f
 	switch steered, interrupted := r.Steered.And(reserved), r.Interrupts.And(reserved); {
 	case !steered.Empty():
 		return finding{check, verdictNote, fmt.Sprintf("RPS passes packets of %s to CPUs %v, so heartbeats may interrupt jobs", name, steered),
-			fmt.Sprintf("limit rps_cpus of its receive queues to CPUs %v; see operations/noise.md", own)}
+			fmt.Sprintf("limit rps_cpus of its receive queues to CPUs %v; see docs/hosts.md", own)}
 	case !interrupted.Empty():
 		return finding{check, verdictNote, fmt.Sprintf("%s interrupts CPUs %v, so heartbeats may interrupt jobs", name, interrupted),
-			fmt.Sprintf("move its interrupts to CPUs %v, unless a flow rule steers heartbeats there; see operations/noise.md", own)}
+			fmt.Sprintf("move its interrupts to CPUs %v, unless a flow rule steers heartbeats there; see docs/hosts.md", own)}
 	case r.Interrupts.Empty():
 		return finding{check, verdictNote, "found no interrupts of " + name + ", so it is unknown which CPUs receive heartbeats",
-			"check /proc/interrupts; see operations/noise.md"}
+			"check /proc/interrupts; see docs/hosts.md"}
 	}
 	return okFinding(check, fmt.Sprintf("%s interrupts only CPUs %v", name, r.Interrupts))
 }
@@ -74,5 +74,5 @@ func checkCPUController(c *config.Config, root fs.FS) []finding {
 		return nil
 	}
 	return []finding{{"cgroups", verdictNote, "this kernel has CONFIG_RT_GROUP_SCHED, so a real-time daemon and the cpu controller of cgroup v2 exclude each other",
-		"set priority = 0 if a service needs that controller; see operations/scheduling.md"}}
+		"set priority = 0 if a service needs that controller; see docs/hosts.md"}}
 }

@@ -149,7 +149,7 @@ members of the old instance join the new one.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
 fails while members report that they follow a leader of that instance, unless you give --force.
-See docs/operations/recovery.md.`,
+See docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall found --abandon 4",
 	}
 	c.Flags().Uint32Var(&abandon, "abandon", 0, "the lost `INSTANCE`; all earlier instances are abandoned too")
@@ -238,7 +238,7 @@ On a node that waits for a lost founder to withdraw its restart (code vote), the
 that node's vote instead.
 
 Warning: first make sure that the missing voters are really down. If they are only cut off, both
-sides may continue and disagree. See docs/operations/recovery.md.`,
+sides may continue and disagree. See docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall recover",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -126,7 +126,7 @@ var settingsOfSystemd239 = strings.Fields(`After AmbientCapabilities Before Capa
 
 // The manual says what happens on systemd 239 to each setting that it may not know.
 func TestUnitsWorkWithSystemd239(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/old-systems.md")
+	page, err := os.ReadFile("../../../docs/install.md")
 	must.Do(t, err)
 	units, _ := filepath.Glob("../packaging/*.service")
 	if len(units) == 0 {
@@ -139,7 +139,7 @@ func TestUnitsWorkWithSystemd239(t *testing.T) {
 		must.Do(t, err)
 		for _, o := range options {
 			if !slices.Contains(settingsOfSystemd239, o.Name) && !bytes.Contains(page, []byte("`"+o.Name+"=`")) {
-				t.Errorf("%s: %s= is neither in the list of old settings nor on the page about old systems", path, o.Name)
+				t.Errorf("%s: %s= is neither in the list of old settings nor in docs/install.md", path, o.Name)
 			}
 		}
 	}

@@ -110,7 +110,7 @@ func (s *scheduler) apply() {
 	warning := ""
 	if err := s.wanted.ApplyToProcess(); err != nil {
 		warning = fmt.Sprintf("the daemon runs at %v, so a busy CPU may delay it: %v; grant CAP_SYS_NICE and a real-time budget "+
-			"(see operations/scheduling.md), or set priority = 0", s.fallBack(), err)
+			"(see docs/hosts.md), or set priority = 0", s.fallBack(), err)
 	}
 	s.refused.Set(warning)
 }

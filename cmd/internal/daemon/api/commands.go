@@ -58,7 +58,7 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 		}
 		if len(s.Config.Groups) == 1 {
 			return control.HostInput{}, errors.New("this cluster has only one group, so it has no top-level voters to recover; " +
-				"see docs/operations/recovery.md for how to restart it")
+				"see docs/troubleshoot.md for how to restart it")
 		}
 		if host := s.Host(); host == nil || !host.IsVoter() {
 			return control.HostInput{}, errors.New("this node is not a top-level voter; run the command on a voter, such as a founder; `rollcall status` shows whether a node has a seat")
@@ -70,7 +70,7 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 			return control.HostInput{}, fmt.Errorf("this node is not a founder; run the command on one of %v", s.Config.Founders)
 		case role != "absent":
 			return control.HostInput{}, errors.New("this node still belongs to a cluster, so there is nothing to bootstrap; if that cluster has " +
-				"permanently lost its quorum, see docs/operations/recovery.md")
+				"permanently lost its quorum, see docs/troubleshoot.md")
 		}
 		return control.HostInput{Order: control.OrderAbandon, Abandon: o.Abandon, Force: o.Force}, nil
 	}
