@@ -34,7 +34,7 @@
  * Threads. A struct rollcall must be used by one thread at a time, even for queries. Each thread can open its own.
  *
  * Names that end in an underscore are private. The equivalent Go API is Reader in package rollcall/view/publish. See
- * docs/integrations/programs.md for more.
+ * docs/programs.md for more.
  */
 #ifndef ROLLCALL_H
 #define ROLLCALL_H

@@ -17,7 +17,7 @@ import (
 // manualProgram writes the manual's program in the given language to a file, and returns the file's path.
 func manualProgram(t *testing.T, language string) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../docs/integrations/programs.md")
+	manual, err := os.ReadFile("../../docs/programs.md")
 	must.Do(t, err)
 	_, rest, _ := strings.Cut(string(manual), "```"+language+"\n")
 	text, _, found := strings.Cut(rest, "```")

@@ -19,7 +19,7 @@ func readFile(t *testing.T, path string) string {
 // TestManualCompiles: programs that the manual shows are parts of the examples beside this test.
 func TestManualCompiles(t *testing.T) {
 	examples := readFile(t, "example_test.go")
-	shown := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readFile(t, "../../docs/integrations/programs.md"), -1)
+	shown := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readFile(t, "../../docs/programs.md"), -1)
 	if len(shown) == 0 {
 		t.Fatal("the manual shows no program")
 	}

@@ -42,7 +42,7 @@ func TestModuleFromOutside(t *testing.T) {
 		}
 		t.Skip(err)
 	}
-	manual, err := os.ReadFile("../../docs/integrations/programs.md")
+	manual, err := os.ReadFile("../../docs/programs.md")
 	must.Do(t, err)
 	ways := regexp.MustCompile(`(?m)^    (go mod edit -replace .*)$`).FindAllString(string(manual), -1)
 	get := regexp.MustCompile(`(?m)^    go get .*$`).FindString(string(manual))

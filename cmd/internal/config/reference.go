@@ -93,7 +93,7 @@ var topDocs = map[string]KeyDoc{
 	"interval": {Type: "duration", Default: "set by `profile`", Text: `The time between two heartbeats. It overrides the
 		profile. A shorter interval detects failures sooner and costs the leaders more CPU time. Below 5 ms, a group may
 		have at most 64 nodes. An interval is also rejected if the cluster leader could not send all its heartbeats in time.`},
-	"rounds": {Default: "set by `profile`", Text: `The number of consecutive heartbeats that a node may miss before it is
+	"rounds": {Default: "set by `profile`", Text: `The number of consecutive missed heartbeats at which a node is
 		removed. It overrides the profile. More rounds tolerate more packet loss and longer stalls, but delay the detection
 		of every failure.`},
 	"attach": {Limits: "`auto`, `native`, `tc`, `generic` or `socket`", Text: `Where heartbeats are answered. The mode auto

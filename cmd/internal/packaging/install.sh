@@ -30,20 +30,25 @@ changed() {
 	[[ $2 = "$DESTDIR"/etc/* && -e $2 ]] && ! cmp -s "$1" "$2" && echo "$2 was edited; keeping it"
 }
 
-# A directory that is copied as a whole gets a list of its files, so that removing them spares any others. If a release
-# has installed it without that list, the pages in docs/ are removed.
+# The manual is copied as a whole directory. It gets a list of its files, so that removing them spares any others.
 manifest=.installed
 
-# copied DIRECTORY prints the names in the directory's list.
-copied() { [[ ! -f $1$manifest ]] || cat "$1$manifest"; }
+# copied DIRECTORY prints the names in the directory's list. Version 0.4 wrote no list, so manual-0.4 replaces it.
+copied() {
+	if [[ -f $1$manifest ]]; then cat "$1$manifest"; else cat cmd/internal/packaging/manual-0.4; fi
+}
 
 put() {
 	local file
 	case $2:$3 in
 	*/:*/)
-		find "$2" -type f -printf '%P\n' | while read -r file; do install -D -m "$1" "$2$file" "$3$file"; done
-		{ copied "$3" && find "$2" -type f -printf '%P\n'; } | sort -u >"$3$manifest.new"
+		copied "$3" | while read -r file; do [[ -e $2$file ]] || delete "$3$file"; done
+		[[ ! -d $3 ]] || find "$3" -mindepth 1 -type d -empty -delete
+		# The list comes first, so that it also covers an installation that is interrupted.
+		install -d "$3"
+		find "$2" -type f -printf '%P\n' | sort >"$3$manifest.new"
 		chmod "$1" "$3$manifest.new" && mv "$3$manifest.new" "$3$manifest"
+		copied "$3" | while read -r file; do install -D -m "$1" "$2$file" "$3$file"; done
 		;;
 	*/) install -D -m "$1" -t "$3" $2 ;;
 	*) changed "$2" "$3" || install -D -m "$1" "$2" "$3" ;;
@@ -53,11 +58,11 @@ put() {
 }
 
 remove() {
-	local file files
+	local files
 	case $2:$3 in
 	*/:*/)
 		[[ -d $3 ]] || return 0
-		mapfile -t files < <(copied "$3"; [[ -f $3$manifest || ! -d docs ]] || find docs -type f -printf '%P\n')
+		mapfile -t files < <(copied "$3")
 		set -- "${files[@]/#/$3}" "$3$manifest"
 		;;
 	*/) set -- "$3"${2##*/} ;;
@@ -66,6 +71,12 @@ remove() {
 		set -- "$3"
 		;;
 	esac
+	delete "$@"
+}
+
+# delete FILE... removes the files, except for those of a package and other programs' man pages.
+delete() {
+	local file
 	for file; do
 		[[ -e $file ]] || continue
 		[[ $file != */man/* ]] || grep -q '^\.TH "ROLLCALL.*" "Rollcall" "Rollcall"$' "$file" || continue # Not our page.

@@ -112,7 +112,7 @@ func newJob(t testing.TB, site *jobs.Site) *rig {
 // documentedScript returns the first shell script below a heading of the manual's page about jobs.
 func documentedScript(t testing.TB, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/integrations/jobs.md")
+	page, err := os.ReadFile("../../../docs/jobs.md")
 	must.Do(t, err)
 	match := regexp.MustCompile("(?s)\n#+ " + regexp.QuoteMeta(heading) + "\n.*?```sh\n(.*?)```").FindSubmatch(page)
 	if match == nil {

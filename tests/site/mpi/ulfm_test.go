@@ -26,7 +26,7 @@ func startULFM(t *testing.T) (*rig, *jobs.Script) {
 		Commands: map[string]string{"mpirun": filepath.Join(prefix, "bin/mpirun")},
 		Env:      slices.Concat(jobs.OpenMPI.Env, []string{"PRTE_MCA_hwloc_default_binding_policy=none"}),
 	}, shortGrace)
-	source, err := os.ReadFile("../../../docs/integrations/ulfm-notify.c")
+	source, err := os.ReadFile("../../../docs/ulfm-notify.c")
 	must.Do(t, err)
 	must.Do(t, r.Write("ulfm-notify.c", string(source)))
 	r.expectExit(r.start("n01", "cc -Wall -Werror -o ulfm-notify ulfm-notify.c $(pkg-config --cflags --libs pmix)"), 0)

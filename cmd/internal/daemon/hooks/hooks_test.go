@@ -258,9 +258,9 @@ func TestWhichProgramsRun(t *testing.T) {
 	}
 }
 
-// TestManualHasVariables: the page beside this file has every variable, and no other.
+// TestManualHasVariables checks that the hook reference lists every variable, and no other.
 func TestManualHasVariables(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/integrations/hooks.md")
+	page, err := os.ReadFile("../../../../docs/reference/hooks.md")
 	must.Do(t, err)
 	documented := map[string]bool{}
 	for _, name := range regexp.MustCompile(`ROLLCALL_[A-Z]+`).FindAllString(string(page), -1) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Markdown formats the report as the tables of docs/benchmarks.md.
+// Markdown formats the report as tables, from which docs/benchmarks.md takes its figures.
 func (r *Report) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Measured on Linux %s with %d CPUs, in %v.\n", r.Kernel, r.CPUs, r.Took.Round(time.Second))

@@ -7,7 +7,23 @@
  *
  * The wrapper starts it again after each loss, with the remaining nodes in ROLLCALL_JOB_NODES. It exits when mpirun has
  * exited. After a loss mpirun never exits, so ulfm-notify then also exits when all remaining ranks have exited. In that
- * case its exit code is 1 if one of them has failed. jobs.md has the complete job script.
+ * case its exit code is 1 if one of them has failed. jobs.md has the complete job script. To compile:
+ *
+ *	cc -o ulfm-notify ulfm-notify.c $(pkg-config --cflags --libs pmix)
+ *
+ * The job script needs these settings:
+ *
+ *   - mpi_add_procs_cutoff must exceed the number of ranks. Otherwise a survivor can block while it asks the dead host
+ *     for an address.
+ *   - Without async_mpi_finalize, MPI_Finalize waits for the dead host.
+ *   - Without oob_tcp_keepalive_time, mpirun notices the dead host after eight minutes, and aborts the job.
+ *   - Both wrappers are needed. The one around each rank pauses the rank while its node is cut off, and ends it if the
+ *     node was removed or the host of mpirun is lost.
+ *
+ * The method has limits. If a lost node returns before the job ends, the exit codes of the ranks can be lost, and the
+ * script then prints a warning and exits with 0. ULFM does not work with Open MPI's UCX layer, and cannot recover from a
+ * loss during MPI_Init. On more than 64 hosts, Open MPI's daemons relay messages for each other, so a dead host can also
+ * cut off living ones.
  */
 #include <pmix_tool.h>
 #include <signal.h>
