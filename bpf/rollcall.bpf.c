@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-only OR BSD-2-Clause */
 /*
- * The BPF programs of the kernel data plane. docs/design/data-plane.md describes the design.
+ * The BPF programs of the kernel data plane. docs/internals/data-plane.md describes the design.
  *
  * A received frame passes through three programs, each of which has an XDP and a TC version:
  *  1. The entry program (rc_xdp_door, rc_tc_door, rc_tc_ip_door) stays attached to the device. It passes all other

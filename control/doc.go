@@ -5,9 +5,9 @@
 // or map iteration. A driver supplies the input and performs the output, so the daemon and the simulators run the same
 // code.
 //
-// docs/design/protocol.md describes the protocol, including the numbered lease rules and how a cluster restarts.
-// docs/design/guarantees.md defines the guarantees that comments and tests cite as G1 to G15 and V1 to V7.
-// docs/glossary.md defines the terms. In comments, k is the number of missed rounds that removes a member, and L is the
+// docs/internals/protocol.md describes the protocol, including the numbered lease rules and how a cluster restarts.
+// docs/guarantees.md defines the guarantees that comments and tests cite as G1 to G17 and V1 to V7.
+// docs/concepts.md defines the terms. In comments, k is the number of missed rounds that removes a member, and L is the
 // length of a lease.
 //
 // # Packages

@@ -50,6 +50,6 @@
 // The files register.go, tally.go, sweep.go, round.go, retry.go, relay.go, ping.go and command.go each have a header of
 // the same name below bpf/. If the comment of a struct names a C struct, the two have exactly the same memory layout.
 //
-// docs/design/protocol.md defines the numbered lease rules, and docs/design/guarantees.md defines the guarantees (G1,
+// docs/internals/protocol.md defines the numbered lease rules, and docs/guarantees.md defines the guarantees (G1,
 // G2 and so on).
 package rules

@@ -3,7 +3,7 @@ package rules
 import "time"
 
 // A register tracks two leases: its lease in its own group, and the upper lease that its leader passes down from the
-// levels above. docs/design/protocol.md defines the numbered lease rules.
+// levels above. docs/internals/protocol.md defines the numbered lease rules.
 
 // recordTiming records a heartbeat's timing parameters and status, extends the leases (lease rule 1), and records the
 // reply that is about to be sent.

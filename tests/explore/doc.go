@@ -1,5 +1,5 @@
 // Package explore is a model checker for the real code of package control. It searches for an order of events that
-// violates one of these guarantees, which docs/design/guarantees.md defines:
+// violates one of these guarantees, which docs/guarantees.md defines:
 //
 //   - Two views have the same number (G1), a node's view goes backward (G2), two sides of a partition both decide (G3),
 //     or a register forgets a promise (G9).

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Checks the model in protocol.pml with Spin. See docs/design/safety.md.
+# Checks the model in protocol.pml with Spin. See docs/internals/safety.md.
 #
 #   check.sh          runs the next two commands simultaneously
 #   check.sh top      searches all states of the top level with four slots

@@ -1,5 +1,5 @@
 // This is a Promela model of consensus in one group: elections, changes of the members, anchors, the founders' records,
-// lost registers and restarts. docs/design/safety.md explains what it proves and what it leaves out.
+// lost registers and restarts. docs/internals/safety.md explains what it proves and what it leaves out.
 //
 // The model plays the ballots one after another, and has no messages. That loses no behavior, because each register
 // serves ballots in ascending order, so the steps of any real run can be sorted by ballot. A lost message is a step

@@ -1,7 +1,7 @@
 // Package sim is a deterministic simulator that runs whole clusters of the real control code in one goroutine. A seed
 // determines everything, including the options of the run, so a run that violates a guarantee can be replayed exactly.
 // A cluster has one group or several (Options.Groups). Read run.go first, then world.go, host.go and daemon.go. The
-// guarantees (G1, V1 and so on) are defined in docs/design/guarantees.md, and ledger.go lists the checker for each.
+// guarantees (G1, V1 and so on) are defined in docs/guarantees.md, and ledger.go lists the checker for each.
 //
 // The comments use the word "life" for an instance of the cluster together with a generation of its top level
 // (world.Life).

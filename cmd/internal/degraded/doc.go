@@ -1,6 +1,6 @@
 // Package degraded finds and names the faults that leave a node alive: lossy links, paths that drop some packets, hosts
 // that fail their checks, and nodes that keep failing. It is outside consensus and never removes a node.
-// docs/design/degraded.md explains the rules and their limits.
+// docs/guarantees.md defines its guarantees, D1 to D6, and lists their limits.
 //
 // Every node runs one Machine. The package is pure: it uses no clock, socket, goroutine or global random source, so the
 // daemon and the simulator in the directory sim run the same code.
@@ -14,4 +14,28 @@
 //   - summary.go merges the claims of a group at its leader.
 //   - judge.go turns the claims of all groups into findings at the root.
 //   - spread.go carries claims to the root, and findings to every node.
+//
+// # Steady loss
+//
+// A trial lasts for the grace period, but at least 10 s, plus two windows of 2 s. It ends without a claim as soon as
+// the loss pauses for one window. A stall or burst that is shorter than the grace period always leaves a whole window
+// before or after it, so it causes no finding (D3).
+//
+// # Blame
+//
+// Every claim about the network has several possible causes, so no single claim names a fault (D2). evidence.go
+// requires these claims for each scope:
+//
+//   - node: the node loses pings to all peers, and a peer accuses it. If the node cannot report, three accusers
+//     suffice, one of which must be in its group.
+//   - path, group_path: two nodes, or two groups, accuse each other.
+//   - group: most members lose pings to all peers, and the other groups confirm that or see no wide loss.
+//   - uplink: two members lose pings to all other groups, and a healthy group accuses their group.
+//   - fabric: most groups see wide loss.
+//
+// A finding is omitted while a wider one explains the same loss, and for a while afterwards, because the claims of a
+// repaired fault expire one by one. Under a wide finding, only a few sentinels of each group keep testing (D6).
+//
+// A node that answers no pings, such as one with an older release, looks like a node behind a cut. The daemon therefore
+// asks each group's leader which members answer pings, and lost pings to other nodes are no evidence.
 package degraded

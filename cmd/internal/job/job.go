@@ -1,5 +1,5 @@
 // Package job implements `rollcall run`, a wrapper that ends or restarts a parallel job when one of its nodes is lost.
-// docs/design/jobs.md describes the design.
+// The comment of package policy describes the design.
 //
 // Package policy makes all decisions, and this package connects it to the outside. setup.go and identify.go work out
 // the job's nodes and the wrapper's role, and loop.go is the event loop of every role. The loop controls either a
@@ -7,6 +7,11 @@
 // and entrance.go. cluster.go reads the view, inquiry.go asks about missing nodes, and findings.go about degraded ones.
 // The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). scheduler.go connects
 // the wrapper to Slurm, and environment.go passes the job to the command.
+//
+// A waiting wrapper or guard sends nothing over the network, and a new view wakes it through the mapped view. It also
+// wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon
+// could not report that. A guard is not the parent of its ranks, so their signals and exit codes are those of a plain
+// job. It finds them in /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag).
 package job
 
 import (

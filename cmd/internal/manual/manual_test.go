@@ -43,9 +43,9 @@ func TestCopyDocsKeepsTree(t *testing.T) {
 	tree, dir := t.TempDir(), t.TempDir()
 	sources, want := fstest.MapFS{}, map[string]string{}
 	for _, file := range []struct{ name, text, installed string }{
-		{"docs/README.md", "[a](design/rpc.md) [b](../README.md#top)", "[a](design/rpc.md) b"},
-		{"docs/design/rpc.md", inside + " [`[virtual]`](../../cmd/x.go) [e](../..)", inside + " `[virtual]` e"},
-		{"docs/design/plot.svg", "[a](../../b)", "[a](../../b)"},
+		{"docs/README.md", "[a](internals/protocol.md) [b](../README.md#top)", "[a](internals/protocol.md) b"},
+		{"docs/internals/protocol.md", inside + " [`[virtual]`](../../cmd/x.go) [e](../..)", inside + " `[virtual]` e"},
+		{"docs/internals/plot.svg", "[a](../../b)", "[a](../../b)"},
 	} {
 		sources[file.name], want[file.name] = &fstest.MapFile{Data: []byte(file.text)}, file.installed
 	}

@@ -1,5 +1,5 @@
 // Package rpc is the transport between daemons. It uses HTTPS with mutual TLS 1.3, and also sends TCP probes. Read
-// sender.go and server.go first. docs/design/rpc.md describes priorities, queues and limits.
+// sender.go and server.go first.
 //
 // # Messages and queries
 //
@@ -24,6 +24,19 @@
 // During a key rotation, a node may hold two keys while its peer holds only one of them. The client therefore lists the
 // IDs of its keys in the TLS server name (SNI), and the server presents a certificate for one of them. In turn, the
 // server lists the authorities that it trusts, and the client presents a matching certificate.
+//
+// # Priorities and limits
+//
+// Only requests to join and requests for the cluster's view can come from every node at the same time. They have low
+// priority, unless the other daemon is a contact or is in a roster of this host (priority.go). The server accepts every
+// connection immediately, and classifies it by its address and its ClientHello before it spends CPU time on the
+// handshake. Neither is secret, so priorities protect against load but not against an attacker. Low-priority
+// handshakes are rate-limited, and the excess is reset and counted as calls_refused.
+//
+// Each destination has its own queue with one request in flight, and a new message replaces a queued one that it makes
+// obsolete (queue.go). No limit depends on the number of nodes, and none is configurable. The limits are next to their
+// code in inbound.go, handshake.go, outbox.go and queue.go. Together they allow messages at most 3,328 inbound and
+// 3,712 outbound sockets.
 //
 // # Connections
 //

@@ -10,4 +10,7 @@
 //   - tcp_probes.go: the root distinguishes a failed group leader from a failed group.
 //   - leaderless_groups.go: the root appoints a node to form or re-form a group that has no leader.
 //   - invitations.go: the root fills free seats.
+//
+// The root's heartbeats are the only source of the interval. A group's leader adopts that interval, because a lease
+// from level 1 would otherwise end before the leader could pass it on.
 package hierarchy

@@ -18,7 +18,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// recoveryTime is the timer R of docs/design/jobs.md at the heartbeat interval of startRig.
+// recoveryTime is policy.Timing.Recovery at the heartbeat interval of startRig.
 const recoveryTime = 2 * time.Second
 
 // TestShortOutageAndDaemonRestartEndNoRank disconnects the cluster's leader until another node has replaced it.

@@ -2,5 +2,5 @@
 // depends only on its seed. The network and the membership protocol are models, which world_test.go describes.
 //
 // The tests take a few seconds. With the flag -long, which `make sim-degraded` sets, they measure the figures in
-// docs/design/degraded.md.
+// docs/benchmarks.md.
 package sim

@@ -1,5 +1,6 @@
 // Package policy makes the decisions of `rollcall run`: when a node is lost, when processes must pause or end, and when
-// and on which nodes the command may start again. docs/design/jobs.md explains the rules and why they are safe.
+// and on which nodes the command may start again. docs/guarantees.md defines its guarantees, J1 to J5, and lists
+// their limits.
 //
 // Machine is a pure state machine. It uses no clock, file, process or goroutine, so the wrapper in package job and the
 // simulation in this package's tests run the same code. Start with machine.go. Each of the four rules has a file:
@@ -9,4 +10,37 @@
 //
 // Nodes are identified by their index in the job's list. A time is a duration since an arbitrary point on the local
 // monotonic clock.
+//
+// # Roles and the ledger
+//
+// Each job has a ledger, which records the current start (a Plan), any request to end that start, and the nodes whose
+// processes have ended. A Launcher keeps the ledger in memory, and serves it to the Guard on each node. Both prove that
+// they know a secret from the job's environment, but their connection is not encrypted. A job without a launcher has a
+// Peer on each node, and a shared directory as its ledger. Only one plan is stored for each restart (J1).
+//
+// # Why two starts never run together
+//
+// A guard or peer lets its processes run for one of three reasons, and otherwise sends SIGSTOP, which depends on
+// neither the daemon, the network nor a file system:
+//
+//   - A lease. The node is in a valid view, or was less than Grace ago. After a rejoin, the lease counts only once the
+//     ledger has confirmed that the start is still current.
+//   - A permit. The ledger grants it for Term, unless a wrapper has asked to stop. Permits keep a job running without
+//     a quorum, in quarantine, and without a daemon (J3).
+//   - An announced outage of the node.
+//
+// After a loss, a wrapper records a request to stop, so the ledger never confirms that start again. The job restarts
+// when each node has recorded that its processes have ended, has rebooted, or has had time for all three reasons to
+// expire (J2). That time is Fence after the node's removal, and also permitFence after the request if the node may have
+// a permit or an announced outage. Paused processes get only SIGKILL, so they never run again. If no restart becomes
+// safe in time, the job ends instead.
+//
+// # Requeuing
+//
+// A requeue is a restart too, so a wrapper gives a job up only under the same conditions. A launcher that is cut off
+// does not learn that its guards have lost it. It therefore confirms a start only while it has a mandate, and no permit
+// outlasts that mandate. A guard requeues the job permitFence after it has lost the launcher, but only if it is certain
+// that the mandate depended on its answers. Any other guard waits until the launcher's node has rebooted, or until the
+// scheduler has removed that node or ended the job. Guards and peers ask for a requeue only once, because a late
+// request could hit a later start.
 package policy
