@@ -21,9 +21,9 @@
  *     node was removed or the host of mpirun is lost.
  *
  * The method has limits. If a lost node returns before the job ends, the exit codes of the ranks can be lost, and the
- * script then prints a warning and exits with 0. ULFM does not work with Open MPI's UCX layer, and cannot recover from a
- * loss during MPI_Init. On more than 64 hosts, Open MPI's daemons relay messages for each other, so a dead host can also
- * cut off living ones.
+ * script then prints a warning and exits with 0. ULFM does not work with Open MPI's UCX layer, and cannot recover from
+ * a loss during MPI_Init. On more than 64 hosts, Open MPI's daemons relay messages for each other, so a dead host can
+ * also cut off living ones.
  */
 #include <pmix_tool.h>
 #include <signal.h>
