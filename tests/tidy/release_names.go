@@ -8,7 +8,7 @@ import (
 )
 
 // upgradePages lists the pages that may map versions to commits.
-var upgradePages = []string{"docs/upgrade.md", "docs/operations/upgrading.md"}
+var upgradePages = []string{"docs/upgrade.md"}
 
 var (
 	// releasesLine matches the line of the Makefile from which `make test-upgrade` takes the commits.
