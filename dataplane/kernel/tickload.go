@@ -13,7 +13,8 @@ import (
 // or leads before the load has finished, that call waits for it. To the protocol, this is a pause of the daemon.
 //
 // The loading thread keeps the daemon's priority. With a lower one, a job could stop it while it holds a lock of Go's
-// runtime, and so stop the whole daemon.
+// runtime, and so stop the whole daemon. In exchange, a real-time daemon that is confined to one CPU can wait for that
+// thread for one SCHED_RR time slice, which is 100 ms by default.
 
 // ErrCannotLead reports that the kernel has loaded the programs of a follower, but not the leader's program.
 var ErrCannotLead = errors.New("failed to load the leader's BPF program")

@@ -14,7 +14,8 @@ type multicastPlane interface {
 }
 
 // overhearer listens for heartbeats on behalf of a founder that belongs to no group, so that the founder can detect a
-// duplicate cluster before it bootstraps. A nil overhearer does nothing.
+// duplicate cluster before it bootstraps. It hears that cluster only if one of its groups has the same ID as the
+// founder's group, and is on the same Ethernet segment. A nil overhearer does nothing.
 type overhearer struct {
 	plane multicastPlane
 	group uint16

@@ -21,6 +21,9 @@ const warmCheck = time.Second
 // Heartbeats use only the paths between the leader and its members. If the leader crashed while jobs kept those threads
 // from running, the members could not reach each other to elect a new one. Each member's kernel answers the probes, so
 // they also resolve the path back.
+//
+// Two kinds of traffic can still wait for a path: a heartbeat that a member forwards to another member for the first
+// time, and the root's TCP probes to the members of another group.
 type pathWarmer struct {
 	probes func() []control.Outgoing // returns control.Host.ElectionProbes
 	send   func([]control.Outgoing) error

@@ -46,6 +46,9 @@ var block = sync.OnceValues(func() ([]byte, error) {
 // readPath reads the start of a file without the cache. For a directory, or if the file system lacks O_DIRECT, it reads
 // through the cache and also requests the file system's statistics, which a network file system gets from its server.
 //
+// The cache can therefore hide a hung disk below squashfs, compressed files on btrfs, ZFS before 2.3, or an overlay of
+// these, because they lack or ignore O_DIRECT.
+//
 // It does not evict the file from the cache instead, because POSIX_FADV_DONTNEED can interrupt the jobs on every CPU.
 func readPath(path string) error {
 	err := readStart(path, unix.O_DIRECT)

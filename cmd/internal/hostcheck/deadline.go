@@ -59,7 +59,8 @@ type usage struct {
 	threads  int
 }
 
-// add adds a process and its descendants. It skips processes that exit meanwhile.
+// add adds a process and its descendants. It skips processes that exit meanwhile. Without CONFIG_PROC_CHILDREN
+// it finds no descendants, so the time for which a site's program waits for a CPU counts against its limit.
 func (u *usage) add(pid string) {
 	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
 	_, cpu := parseStat(stat)

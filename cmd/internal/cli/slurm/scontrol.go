@@ -257,6 +257,9 @@ func (n *Node) flags() (u stateFlags) {
 
 // crashAffectsJobs reports whether a crash would affect jobs that the node has or that Slurm would start on it. It
 // ignores the reason, because some versions of Slurm keep that when they resume a node.
+//
+// A dead node that is draining, failing, waiting for a reboot or in a maintenance reservation is therefore set DOWN
+// only if it has jobs. A node that is rebooting, or powering up or down, is left alone.
 func (n *Node) crashAffectsJobs() bool {
 	u := n.flags()
 	return u&^(schedulable|hasJobs) == 0 || u&hasJobs != 0 && u&(down|poweredOff|otherState) == 0

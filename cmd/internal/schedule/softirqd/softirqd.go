@@ -4,6 +4,9 @@
 // Before Linux 6.5, all deferred interrupt work, including received packets, waits for ksoftirqd once that thread is
 // runnable. The thread has normal priority, so a real-time job that never sleeps starves it, and the node stops
 // answering heartbeats.
+//
+// Raised threads count as real-time threads. If jobs saturate a CPU, the kernel therefore pauses them for 50 ms in each
+// second (sched_rt_runtime_us), and may log "NOHZ tick-stop error".
 package softirqd
 
 import (

@@ -25,6 +25,9 @@ import (
 //     proof is needed while the other hosts run release 0.3. No other host can write to a bare mount point.
 //  3. It then writes one random token to both its file in hostsDir and the local storageTokenFile.
 //  4. From then on, it accepts only storage that contains the token, even if all other hosts agree on another one.
+//
+// The only host of a cluster has no such proof, and confirms whichever storage holds its first disk. A host whose
+// directory does not survive a reboot loses its token, and confirms the storage again.
 
 // storageTokenFile, next to the directories of the VMs, identifies the storage that this host has confirmed.
 const storageTokenFile = "shared-storage"
