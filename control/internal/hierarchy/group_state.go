@@ -511,12 +511,12 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 			continue
 		}
 		// This may be a successor, because heartbeats already go to the node that is about to get the slot.
-		sender := n.NameOf(s)
-		if level == 1 && g != nil && n.OfferGroupState(s, applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r), sender) {
+		sender := n.SenderOf(s, &t.Members[s])
+		if level == 1 && g != nil && sender != "" && n.OfferGroupState(s, applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r), sender) {
 			h.wakeLeader(level)
 			continue
 		}
-		if f := v.Early[s]; f.Sender == sender && f.Group != nil && f.Group.Digest == r.Digest {
+		if f := v.Early[s]; f.Sender == n.NameOf(s) && f.Group != nil && f.Group.Digest == r.Digest {
 			continue
 		}
 		d.requestChild(h, level, n, s)

@@ -420,3 +420,30 @@ func TestRootLearnsItsLastView(t *testing.T) {
 		}
 	}
 }
+
+// TestReportBelongsToItsSender covers a root that has abandoned the admission of a group's next leader, whose last
+// reply is still in the tally. The slot's holder may not know the state in that reply. If an epoch contained it, the
+// next root could take an older state from the holder (G2).
+func TestReportBelongsToItsSender(t *testing.T) {
+	old, next := fixture.Leaf(3, 1, 2, "a", "b", "c"), fixture.Leaf(3, 1, 3, "a", "b")
+	for sender, want := range map[string]*view.Group{"a": next, "b": old} {
+		h := newTopHost()
+		rosterWith := func(name string) *rules.Roster {
+			return h.root.Leader.Roster().With(rules.Entry{Slot: 3, Peer: fixture.Peer(name, 1), Below: rules.NewBallot(1, 1, 0)})
+		}
+		current, members := rosterWith("a"), rules.Of(3, rules.FirstSeat)
+		h.root.ResetLeader(leader.Term{Roster: current, Decided: true, View: rules.Proposal{New: members, Old: members}})
+		h.root.Reg.Instance = 2
+		h.root.HoldRoster(rosterWith("b"))
+		h.root.HoldRoster(current)
+		h.root.Children.Offer(old)
+		h.in.Tallies[1] = new(rules.Tally)
+		h.in.Tallies[1].Members[3] = rules.Member{
+			Roster: rosterWith(sender).Version(),
+			Below:  rules.Report{Generation: 1, Seq: next.Seq, Digest: next.Digest, Members: rules.Of(0, 1)},
+		}
+		if h.states.compareReports(h.hostState, 1, h.root.Handle()); h.root.Children.At(3).Seq != want.Seq {
+			t.Errorf("after a reply from %s, the root uses view %d, want %d", sender, h.root.Children.At(3).Seq, want.Seq)
+		}
+	}
+}

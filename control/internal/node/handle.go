@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"rollcall/control/internal/groupstate"
@@ -82,6 +83,16 @@ func (h *Handle) RosterFor(c *rules.Commit) *rules.Roster { return h.node.Roster
 
 // NameOf returns the name of the node in a slot, or "" if no roster names it.
 func (h *Handle) NameOf(slot uint16) string { return h.node.NameOf(slot) }
+
+// SenderOf returns the name of the node whose reply the tally holds for a slot, or "" if that is unknown. While a
+// group's slot changes hands, the sender need not be the node that gets the heartbeats now. A register holds only
+// rosters that name it, so the reply's own roster identifies the sender.
+func (h *Handle) SenderOf(slot uint16, reply *rules.Member) string {
+	if r := h.node.RosterWithHash(cmp.Or(reply.Accepted.Roster, reply.Roster)); r != nil && r.At(slot) != nil {
+		return r.At(slot).Name
+	}
+	return ""
+}
 
 // AddressAt returns the RPC address of the node in a slot, or "" if no roster names it.
 func (h *Handle) AddressAt(slot uint16) string { return h.node.AddressAt(slot) }
