@@ -247,9 +247,19 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/hierarchy TestFailedAppointmentTriesNextNode", breaks: "appointment 2 went to a",
 	},
 	{
+		name:    "the root appoints a node twice for one request",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
+		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",
+	},
+	{
+		name:    "the root takes a successor's report for that of the slot's holder",
+		patches: []patch{{"internal/hierarchy/group_state.go", "n.SenderOf(s, &t.Members[s])", "n.NameOf(s)"}},
+		check:   "../control/internal/hierarchy TestReportBelongsToItsSender", breaks: "from b, the root uses view 3",
+	},
+	{
 		name:    "the root appoints a host again with an incarnation that is gone",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "l.add(h, m, level, group) // The sender must be appointed again.", ""}},
-		check:   "../control/internal/hierarchy TestAppointmentUsesNewestIncarnation", breaks: "in incarnation 1",
+		check:   "../control/internal/hierarchy TestAppointmentUsesNewestIncarnation", breaks: "no node was appointed",
 	},
 	{
 		name:    "the root waits for an incarnation that a group's leader has discarded",

@@ -227,11 +227,13 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 		o := &candidates[i]
 		since = min(since, o.since)
 		hasSurvivor = hasSurvivor || o.standing.Ballot != 0
-		if best < 0 || o.leadsBefore(h, &candidates[best]) {
+		// A request leads to at most one appointment. Its sender may have failed, or may follow a leader by now, whose
+		// own request for the slot would have to wait for each further attempt.
+		if !o.tried && (best < 0 || o.leadsBefore(h, &candidates[best])) {
 			best = i
 		}
 	}
-	if n.Leader().IsRequested(slot) {
+	if best < 0 || n.Leader().IsRequested(slot) {
 		return
 	}
 	wait, existed := h.cfg.JoinWindow, n.Leader().NextGeneration(slot) > 1
@@ -256,13 +258,9 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	h.wakeAt(h.now.Add(n.Leader().JoinWindow()))
 }
 
-// leadsBefore reports whether o is a better choice than p for forming the group. A node that was appointed without
-// success comes last, because it may have failed. Otherwise the criteria are, in order: holding a register, the newer
-// view, the lower candidate rank, and the name.
+// leadsBefore reports whether o is a better choice than p for forming the group. The criteria are, in order: holding a
+// register, the newer view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
-	if ln.tried != p.tried {
-		return p.tried
-	}
 	a, b := &ln.standing, &p.standing
 	if held := a.Ballot != 0; held != (b.Ballot != 0) {
 		return held

@@ -70,6 +70,19 @@ func TestFailedAppointmentTriesNextNode(t *testing.T) {
 	}
 }
 
+// TestRequestLeadsToOneAppointment covers a node that has found a leader since its request. After one failed attempt,
+// the root must leave the slot free for that leader.
+func TestRequestLeadsToOneAppointment(t *testing.T) {
+	o := newTopHost()
+	o.ask("a", 1)
+	o.appointed(t)
+	o.root.Leader.Abandon()
+	o.now = o.now.Add(survivorWait)
+	if o.leaderless.process(o.hostState, &o.prober); o.root.Leader.IsRequested(3) {
+		t.Error("the node was appointed again without a new request")
+	}
+}
+
 // TestAppointmentPrefersHigherBallot covers a root that knows no state of the group. Node a proposed a view and was cut
 // off, and its successor may have removed it in a view with the same number.
 func TestAppointmentPrefersHigherBallot(t *testing.T) {
