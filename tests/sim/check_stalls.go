@@ -173,23 +173,26 @@ func (l *ledger) removableNode(top electorate, last *decision, node *control.Ent
 	}}
 }
 
-// removableGroup requires that a quorum of the seats could not reach a quorum of the group. If no member knows
-// that the last view was decided, an election also needs a quorum of the view before it in the same generation.
+// removableGroup requires that a quorum of the seats could not reach a quorum of the group. The root judges
+// the group by the view that the latest epoch contains, and an election needs a quorum of the last view that a member
+// knows. So the group must have a quorum of each view from the one in the epoch to its last.
 func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	var incarnations []uint64
+	last := l.last[of]
+	views := []*decision{last}
 	if v := l.w.reach.latest; v != nil && v.Group(of.group) != nil {
 		for m := range v.Group(of.group).All() {
 			incarnations = append(incarnations, m.Incarnation)
 		}
+		reported := v.Group(of.group)
+		for c := last; c != nil && c.generation == reported.Generation && c.seq > reported.Seq; c = c.previous {
+			views = append(views, c.previous)
+		}
 	}
-	last := l.last[of]
-	knows := func(h *host) bool { return h.group == of.group && h.reg.Committed.Seq >= last.seq }
-	hidden := last != nil && last.previous != nil && last.previous.generation == last.generation &&
-		!slices.ContainsFunc(l.w.hosts, knows)
 	return removable{fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
 		side := top.quorumSide(p)
 		lacksQuorum := func(c *decision) bool { return side != l.electorateIn(of, c).quorumSide(p) }
-		return side >= 0 && (lacksQuorum(last) || hidden && lacksQuorum(last.previous))
+		return side >= 0 && slices.ContainsFunc(views, lacksQuorum)
 	}}
 }
 

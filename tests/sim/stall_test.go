@@ -253,13 +253,14 @@ func TestSecondStallBeforeFounderIsBack(t *testing.T) {
 	}
 }
 
-// TestStallCheckerIgnoresViewOfEarlierGeneration gives a group a last view of one reachable host, which no member knows
-// to be decided. The view before it matters only in the same generation, because a first view has no anchor.
+// TestStallCheckerIgnoresViewOfEarlierGeneration gives a group a last view of one reachable host, which no epoch
+// contains. The view before it matters only in the same generation, because a first view has no anchor.
 func TestStallCheckerIgnoresViewOfEarlierGeneration(t *testing.T) {
 	s := startCluster(t, multiGroup(4, 3))
 	l, group := &s.ledger, s.hostsIn(3)
 	of := groupOf(group[0].reg)
 	top, previous := l.electorateOf(groupKey{of.instance, s.Top, 0}), l.last[of]
+	s.reach.latest = group[0].daemon.view
 	stall := &period{side: make([]int, len(s.hosts))}
 	stall.side[group[1].id], stall.side[group[2].id] = group[1].id, group[2].id
 	for later, want := range []bool{true, false} {
