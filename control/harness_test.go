@@ -161,7 +161,8 @@ func (h *host) crash() {
 func (h *host) start() {
 	c := control.Config{
 		Cluster: "story", ClusterID: cluster, Self: h.peer, Interval: interval, Rounds: 5,
-		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second, AgentGrace: h.s.agentGrace(), RemoveStale: h.s.grace != 0, Quarantine: h.s.quarantine,
+		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second,
+		AgentGrace: h.s.agentGrace(), RemoveStale: h.s.grace != 0, Quarantine: h.s.quarantine,
 		Prefer: h.s.prefer, Avoid: h.s.avoid, Founders: h.s.founders, Record: h.record, Rosters: h.rosters,
 		VirtualHosts: h.s.offers(), VirtualLocalDisks: h.s.diskGrace > 0, VirtualGrace: h.s.diskGrace,
 	}

@@ -31,7 +31,9 @@ func (h *host) submitVMCommand(d *datadriven.TestData) {
 	d.ScanArgs(h.s.t, "name", &name)
 	o := &virtual.Order{Kind: virtual.OrderDelete, Names: name}
 	if d.Cmd == "create" {
-		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: number(h.s.t, d, "count", 1), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}}
+		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+			Name: name, Count: number(h.s.t, d, "count", 1), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
+		}}
 	}
 	if d.HasArg("image") {
 		o.Spec.Image = "/disk.qcow2"
@@ -93,7 +95,9 @@ func (h *host) logVMs(out *control.HostOutput) {
 		h.logf("%s", what)
 	}
 	if len(moved) > 0 {
-		h.queueVMCommand(&virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: h.name, Version: out.Virtual.Home(h.name).Incarnation})
+		h.queueVMCommand(&virtual.Order{
+			Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: h.name, Version: out.Virtual.Home(h.name).Incarnation,
+		})
 	}
 }
 

@@ -142,7 +142,8 @@ func (h *host) intervals(t control.Time) float64 {
 func (h *host) logServed(f *control.Frame, before *control.Register, o control.Outcome) {
 	switch {
 	case f.Kind == control.KindPrepare && o.Reason == control.ReasonPromised && before.Promised != h.reg.Promised:
-		h.logf("promised %v; had accepted %v/%d, knows that view %d is decided", f.Ballot, h.reg.Accepted.Ballot, h.reg.Accepted.Seq, h.reg.Committed.Seq)
+		h.logf("promised %v; had accepted %v/%d, knows that view %d is decided",
+			f.Ballot, h.reg.Accepted.Ballot, h.reg.Accepted.Seq, h.reg.Committed.Seq)
 	case f.Kind == control.KindPrepare && o.Reason == control.ReasonRefused:
 		h.logOnce("refused %v because the last heartbeat is only %.2f intervals old", f.Ballot, h.intervals(h.reg.BeatAt))
 	case o.Reason == control.ReasonOldBallot && o.Reply:

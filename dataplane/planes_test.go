@@ -170,7 +170,9 @@ func newUpperGroup(t *testing.T, transport string, attach []string) *upperGroup 
 	u.roster.Seats = append(u.roster.Seats, seats...) // sorted by slot
 	for i, p := range u.planes {
 		for place, slot := range map[rules.Place]uint16{planetest.LeaderPlace: uint16(i), planetest.SeatPlace: rules.FirstSeat + uint16(i)} {
-			as := rules.Command{Level: 1, Seat: place.Seat(), Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: slot}
+			as := rules.Command{
+				Level: 1, Seat: place.Seat(), Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: slot,
+			}
 			planetest.Join(t, p, as, u.roster)
 		}
 	}
@@ -263,9 +265,11 @@ func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 				planetest.Tell(t, p, planetest.SeatPlace, u.roster)
 			}
 			former.Stamp(0)
-			for end := plane.Now().Add(planetest.Patience); r.Accepted.Digest != 77; successor.Snapshot(planetest.LeaderPlace, &r, nil, rules.Bitmap{}) {
+			end := plane.Now().Add(planetest.Patience)
+			for ; r.Accepted.Digest != 77; successor.Snapshot(planetest.LeaderPlace, &r, nil, rules.Bitmap{}) {
 				if plane.Now() > end {
-					t.Fatalf("the group's new leader received no heartbeat; counters %v and %v", planetest.Counted(former), planetest.Counted(successor))
+					t.Fatalf("the group's new leader received no heartbeat; counters %v and %v",
+						planetest.Counted(former), planetest.Counted(successor))
 				}
 				must.Do(t, errors.Join(former.Apply(u.beat()), former.Trouble()))
 				if _, err := successor.Wait(plane.Now().Add(5e6)); err != nil {
@@ -329,7 +333,9 @@ func TestPlanesFollowTheirDevice(t *testing.T) {
 			planetest.Change(t, "ens3", netlink.LinkSetUp)
 			planetest.DescribedAs(t, p, "a renamed device", planetest.Warns("rc0 was renamed to ens3"))
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkAddAltName(l, planetest.Interface) })
-			planetest.DescribedAs(t, p, "the old name as an alternative name", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Rails[0].Interface == "ens3" })
+			planetest.DescribedAs(t, p, "the old name as an alternative name", func(d *plane.Description) bool {
+				return len(d.Warnings) == 0 && d.Rails[0].Interface == "ens3"
+			})
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkDelAltName(l, planetest.Interface) })
 			planetest.Change(t, "ens3", netlink.LinkSetDown)
 			planetest.Change(t, "ens3", func(l netlink.Link) error { return netlink.LinkSetName(l, planetest.Interface) })

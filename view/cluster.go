@@ -58,7 +58,10 @@ func (g *Group) With(cluster string, instance uint32, table uint64) *Group {
 // hash computes the digest of g, which is the first 64 bits of a SHA-256 hash. At level 0 it equals View.Hash.
 func (g *Group) hash(cluster string, instance uint32) uint64 {
 	if g.Level == 0 {
-		v := View{Cluster: cluster, Instance: instance, Group: g.Number, Generation: g.Generation, Epoch: g.Seq, Members: g.Members, Virtual: g.Virtual}
+		v := View{
+			Cluster: cluster, Instance: instance, Group: g.Number,
+			Generation: g.Generation, Epoch: g.Seq, Members: g.Members, Virtual: g.Virtual,
+		}
 		return v.Hash()
 	}
 	var buf [512]byte // large enough for most groups, which avoids an allocation

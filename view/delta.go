@@ -94,7 +94,8 @@ func (c *Change) apply(cluster string, instance uint32, base *Group) (*Group, er
 	case c.Base == 0:
 		base = &Group{}
 	case base == nil || base.Digest != c.Base || base.Level != c.Level || base.Number != c.Number:
-		return nil, fmt.Errorf("view %d of group %d at level %d: the delta applies to a different base; fetch the complete state", c.Seq, c.Number, c.Level)
+		return nil, fmt.Errorf("view %d of group %d at level %d: the delta applies to a different base; fetch the complete state",
+			c.Seq, c.Number, c.Level)
 	}
 	if c.Level == 0 {
 		g.Members = c.applyToMembers(base.Members)
@@ -227,7 +228,8 @@ func ParseDelta(b []byte) (*Delta, error) {
 		return nil, errors.New("parse view delta: input is empty")
 	}
 	if b[0] != deltaPlain && b[0] != deltaVirtual {
-		return nil, fmt.Errorf("parse view delta: unsupported format %d (this program reads formats %d and %d); use the release that wrote the delta", b[0], deltaPlain, deltaVirtual)
+		return nil, fmt.Errorf("parse view delta: unsupported format %d (this program reads formats %d and %d); use the release that wrote the delta",
+			b[0], deltaPlain, deltaVirtual)
 	}
 	r := decoder{rest: b[1:]}
 	d := &Delta{Cluster: r.name(), Instance: r.uint32()}

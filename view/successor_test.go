@@ -21,7 +21,9 @@ func clusterWithout(seq uint64, groups, members int, without ...[2]int) *Group {
 				v.Epoch = 8
 				continue
 			}
-			v.Members = append(v.Members, Identity{Name: fmt.Sprintf("n%d-%d", g, s), Group: uint16(g), Slot: uint16(s), Incarnation: uint64(g*members + s + 1)})
+			v.Members = append(v.Members, Identity{
+				Name: fmt.Sprintf("n%d-%d", g, s), Group: uint16(g), Slot: uint16(s), Incarnation: uint64(g*members + s + 1),
+			})
 		}
 		if len(v.Members) > 0 {
 			below = append(below, Leaf(v))

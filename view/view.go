@@ -218,7 +218,8 @@ func Parse(b []byte) (*View, error) {
 		return nil, fmt.Errorf("parse view: got %d bytes, want at least %d", len(b), viewMin)
 	}
 	if b[0] != codecVersion {
-		return nil, fmt.Errorf("parse view: unsupported format %d (this program reads format %d); use the release that wrote the view", b[0], codecVersion)
+		return nil, fmt.Errorf("parse view: unsupported format %d (this program reads format %d); use the release that wrote the view",
+			b[0], codecVersion)
 	}
 	r := decoder{rest: b[1:]}
 	v := &View{

@@ -103,7 +103,8 @@ func TestDecodeUnderstandsReleasedDaemons(t *testing.T) {
 			InstanceNotOver.Reason("no cluster yet: 3 of 3 founders have answered; instance 1 may still be running: of its 7 voters, " +
 				"these have not answered: n[3-6]; if a majority of them is lost permanently, run `rollcall found --abandon 1`"),
 		},
-		{"an answer of d, which leads instance 3, followed by c", LeaderUnreachable.Reason("an answer from d, the leader of instance 3, followed by c")},
+		{"an answer of d, which leads instance 3, followed by c",
+			LeaderUnreachable.Reason("an answer from d, the leader of instance 3, followed by c")},
 		{"the group's leader: the group is full", Leader.Reason("admission by the group leader: the group is full")},
 		{
 			"the group's leader: its key file lacks key 00000021, which signs the group's frames",
@@ -120,7 +121,8 @@ func TestDecodeUnderstandsReleasedDaemons(t *testing.T) {
 		},
 		{
 			"n3 was removed 3 times within 10 minutes and is held in quarantine for 10 minutes: rollcall readmit n3 lets it back in sooner",
-			Quarantine.Reason("n3 was removed 3 times within 10 minutes and is quarantined for 10 minutes; `rollcall readmit n3` ends the quarantine early"),
+			Quarantine.Reason(
+				"n3 was removed 3 times within 10 minutes and is quarantined for 10 minutes; `rollcall readmit n3` ends the quarantine early"),
 		},
 		{"another leads that group", Reason{Text: "another node leads that group"}},
 	} {

@@ -72,7 +72,8 @@ func TestAskCommandResetsTally(t *testing.T) {
 		a, before := full(), full()
 		c.ask.Kind, c.ask.New, c.ask.Old, c.ask.WindowNS = CommandAsk, Of(8), Of(9), 20
 		Apply(&c.ask, &Register{}, a)
-		if a.Ballot != c.ask.Ballot || a.Seq != c.ask.Seq || a.Preparing != c.ask.Preparing || a.New != c.ask.New || a.Old != c.ask.Old || a.WindowNS != 20 {
+		if a.Ballot != c.ask.Ballot || a.Seq != c.ask.Seq || a.Preparing != c.ask.Preparing ||
+			a.New != c.ask.New || a.Old != c.ask.Old || a.WindowNS != 20 {
 			t.Errorf("%s: asks %+v", c.name, a.Asking)
 		}
 		if got := a.Votes.Empty() && a.Quorate == 0; got != c.forgetsVotes {
@@ -96,7 +97,8 @@ func TestAskCommandResetsTally(t *testing.T) {
 				a.QuorumAt != 0 || !a.Suspects.Empty() || !a.Fallen.Empty() {
 				t.Errorf("%s: remembers %+v", c.name, a.Asking)
 			}
-		} else if h != before.Heard[2] || a.Round != 40 || a.Outbid != before.Outbid || a.Promises != before.Promises || a.Counted != 7 || a.DueAt != 200 {
+		} else if h != before.Heard[2] || a.Round != 40 || a.Outbid != before.Outbid ||
+			a.Promises != before.Promises || a.Counted != 7 || a.DueAt != 200 {
 			t.Errorf("%s: the tally lost state: %+v in %+v", c.name, h, a.Asking)
 		}
 		if entered := a.Heard[8].Entered; entered != a.Round {

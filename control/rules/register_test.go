@@ -77,7 +77,8 @@ func TestRegisterNeverMovesBackward(t *testing.T) {
 		for range rapid.IntRange(1, 60).Draw(t, "frames") {
 			now += Time(rapid.Uint64Range(0, 4_000_000).Draw(t, "pause"))
 			kind := rapid.SampledFrom([]Kind{KindBeat, KindBeat, KindBeat, KindPrepare, KindProbe, KindHandOver}).Draw(t, "kind")
-			f := request(kind, NewBallot(1, rapid.Uint32Range(0, 4).Draw(t, "term"), rapid.Uint16Range(0, 2).Draw(t, "leader")), rapid.Uint64Range(1, 8).Draw(t, "round"))
+			f := request(kind, NewBallot(1, rapid.Uint32Range(0, 4).Draw(t, "term"), rapid.Uint16Range(0, 2).Draw(t, "leader")),
+				rapid.Uint64Range(1, 8).Draw(t, "round"))
 			f.Ask.Seq = rapid.Uint64Range(3, 9).Draw(t, "seq")
 			f.Ask.Committed = rapid.Uint64Range(2, 9).Draw(t, "committed")
 			f.Ask.Roster = rapid.SampledFrom([]uint64{9, 9, 9, 8}).Draw(t, "roster")
@@ -130,7 +131,8 @@ func TestRegisterNeverMovesBackward(t *testing.T) {
 			if f.To != sent.From || f.From != r.Slot || f.Ballot != sent.Ballot || f.Round != sent.Round || f.Sent != sent.Sent || f.Ask != (Ask{}) {
 				t.Fatalf("the reply to %+v is %+v", sent, *f)
 			}
-			if y.Promised != r.Promised || y.Accepted != r.Accepted || y.Committed != r.Committed.Seq || y.Incarnation != r.Incarnation || y.Roster != r.Rosters[0] {
+			if y.Promised != r.Promised || y.Accepted != r.Accepted || y.Committed != r.Committed.Seq ||
+				y.Incarnation != r.Incarnation || y.Roster != r.Rosters[0] {
 				t.Fatalf("the reply %+v does not match the register %+v", *y, *r)
 			}
 			if o.Reason == ReasonPromised && y.Promised != sent.Ballot {
@@ -214,7 +216,8 @@ func TestRegisterHandlesHeartbeats(t *testing.T) {
 			r.State, r.Committed = RegisterJoining, Commit{Ballot: NewBallot(1, 1, 0), Seq: 4, Members: Of(0, 2)}
 		},
 			nil, ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterMember }},
-		{"a joiner keeps waiting while the decided view excludes it", func(r *Register) { r.State, r.Accepted, r.Committed = RegisterJoining, Proposal{}, Commit{} },
+		{"a joiner keeps waiting while the decided view excludes it",
+			func(r *Register) { r.State, r.Accepted, r.Committed = RegisterJoining, Proposal{}, Commit{} },
 			func(f *Frame) { f.Ask.Old, f.Ask.Seq, f.Ask.Committed = Of(0, 2), 6, 5 },
 			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterJoining }},
 	} {
@@ -301,12 +304,14 @@ func TestLeaseStartsAtAcknowledgedReply(t *testing.T) {
 		{"no reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}}, 0},
 		{"last reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}}, 10*ms + length},
 		{"delayed heartbeat", []beat{{10 * ms, b, 1, false, false}, {13 * ms, b, 2, true, false}}, 10*ms + length},
-		{"second to last reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+		{"second to last reply acknowledged",
+			[]beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
 		{"both", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, true, true}}, 11*ms + length},
 		{"acknowledgment of an unanswered round", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, false}}, 0},
 		{"one missed heartbeat, earlier reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, true}}, 10*ms + length},
 		{"reply sent to another leader", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b + 1, 2, true, true}}, 0},
-		{"the lease is never shortened", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+		{"the lease is never shortened",
+			[]beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
 	} {
 		r := member()
 		for _, x := range c.beats {
@@ -490,7 +495,8 @@ func TestProbeChangesNothing(t *testing.T) {
 	}
 	before.Health = DaemonHealth(9, 7*time.Millisecond)
 	if before.silentMS(12_000_000) != 0 || before.silentMS(13_000_000) != 1 || before.health()&0xff != 9 {
-		t.Errorf("with a maximum sleep of 7 ms, the daemon is overdue by %d ms after 7 ms and by %d ms after 8 ms", before.silentMS(12_000_000), before.silentMS(13_000_000))
+		t.Errorf("with a maximum sleep of 7 ms, the daemon is overdue by %d ms after 7 ms and by %d ms after 8 ms",
+			before.silentMS(12_000_000), before.silentMS(13_000_000))
 	}
 	if f.Reply.AgentAgeMS != 7 || before.AgentAgeMS(4_000_000) != 0 || (&Register{}).AgentAgeMS(9) != NoAgent {
 		t.Errorf("daemon ages %d, %d, %d", f.Reply.AgentAgeMS, before.AgentAgeMS(4_000_000), (&Register{}).AgentAgeMS(9))

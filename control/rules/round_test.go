@@ -176,7 +176,8 @@ func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 		if !c.crashed {
 			accused = Bitmap{}
 		}
-		if last.Flags != FlagAway || last.Ask.Stale != accused || wake&(WakeRounds|WakeAway) != WakeRounds|WakeAway || r.Away != 1 || r.Accused != accused {
+		if last.Flags != FlagAway || last.Ask.Stale != accused ||
+			wake&(WakeRounds|WakeAway) != WakeRounds|WakeAway || r.Away != 1 || r.Accused != accused {
 			t.Errorf("%s: final heartbeat %+v, wake %b; the leader's register has Away %d, Accused %v", name, last, wake, r.Away, r.Accused)
 		}
 		beat := Command{Kind: CommandBeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, Now: 1, Beats: a.Beats}
@@ -330,7 +331,10 @@ func TestRestartedHeartbeatsGetKRounds(t *testing.T) {
 			t.Errorf("attempt %d: %d heartbeats without a quorum, want about %d", again, sent, a.Rounds)
 		}
 		r.AgentAt = now
-		a.apply(&Command{Kind: CommandBeat, Ballot: asking.Ballot, Seq: asking.Seq, New: asking.New, Old: asking.Old, WindowNS: asking.WindowNS, Now: 1, Beats: asking.Beats})
+		a.apply(&Command{
+			Kind: CommandBeat, Ballot: asking.Ballot, Seq: asking.Seq, New: asking.New,
+			Old: asking.Old, WindowNS: asking.WindowNS, Now: 1, Beats: asking.Beats,
+		})
 	}
 }
 

@@ -238,7 +238,8 @@ func TestTallyKeepsLatestReply(t *testing.T) {
 	f.Reply.Below = Report{Seq: 3}
 	a.Receive(10_000, f)
 	m, h := a.Members[2], a.Heard[2]
-	if h.EchoAt != 10_000 || h.AgentAgeMS != 12 || h.Strayed != 0 || m.Round != 50 || m.EchoAt != 10_000 || m.RTTNS != 500 || m.Committed != 5 || m.Roster != 9 || m.SilenceUS != 11 || m.AgentAgeMS != 12 || m.Health != 13 || m.Below.Seq != 3 {
+	if h.EchoAt != 10_000 || h.AgentAgeMS != 12 || h.Strayed != 0 || m.Round != 50 || m.EchoAt != 10_000 || m.RTTNS != 500 ||
+		m.Committed != 5 || m.Roster != 9 || m.SilenceUS != 11 || m.AgentAgeMS != 12 || m.Health != 13 || m.Below.Seq != 3 {
 		t.Errorf("noted %+v", m)
 	}
 	old := reply(KindEcho, 2, 48) // This reply was reordered, so its contents are outdated.

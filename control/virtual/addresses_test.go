@@ -65,7 +65,8 @@ func TestNewVMsGetFreeAddresses(t *testing.T) {
 		}
 	}
 	expect("keep", 6, "0.2", "0.3", "0.10", "0.11", "0.7", "0.9")
-	if next, _, err := applyCount(table, n, "one", 1, at("10.78.0.8")); err == nil || !strings.Contains(err.Error(), "no free address in 10.78.0.0/28") || next != table {
+	if next, _, err := applyCount(table, n, "one", 1, at("10.78.0.8")); err == nil ||
+		!strings.Contains(err.Error(), "no free address in 10.78.0.0/28") || next != table {
 		t.Errorf("with no free address: %v", err)
 	}
 	if _, err := Parse(table.Encode()); err != nil {

@@ -44,10 +44,13 @@ func TestBalancingConverges(t *testing.T) {
 			}
 			moving := mustApply(t, table, *o).Place(hosts)
 			if err := table.Unneeded(o, hosts); err != nil || moving.Unneeded(o, hosts) == nil || moves > 100 {
-				t.Fatalf("seed %d: after %d moves, Unneeded(%+v) is %v before the order and %v after it", seed, moves, o, err, moving.Unneeded(o, hosts))
+				t.Fatalf("seed %d: after %d moves, Unneeded(%+v) is %v before the order and %v after it",
+					seed, moves, o, err, moving.Unneeded(o, hosts))
 			}
 			_, m := moving.Machine(o.Names)
-			if table = mustApply(t, moving, Order{Kind: OrderMoved, Names: o.Names, Host: o.Host, Version: m.Since}).Place(hosts); withoutStandby() > before {
+			if table = mustApply(t, moving, Order{
+				Kind: OrderMoved, Names: o.Names, Host: o.Host, Version: m.Since,
+			}).Place(hosts); withoutStandby() > before {
 				t.Fatalf("seed %d: %+v cost %d VMs their standby host", seed, o, withoutStandby()-before)
 			}
 			if _, m := table.Machine(o.Names); m.Host != o.To {

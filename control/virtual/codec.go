@@ -151,7 +151,8 @@ func Parse(b []byte) (*Table, error) {
 		return nil, errors.New("parse table of virtual clusters: empty input")
 	}
 	if b[0] != formatBase && b[0] != formatExtended {
-		return nil, fmt.Errorf("parse table of virtual clusters: format %d is not supported, the highest is %d: use the release that wrote it", b[0], formatExtended)
+		return nil, fmt.Errorf("parse table of virtual clusters: format %d is not supported, the highest is %d: use the release that wrote it",
+			b[0], formatExtended)
 	}
 	r := reader{rest: b[1:]}
 	t := r.table()
@@ -304,7 +305,8 @@ func (t *Table) check() error {
 			case len(m.Failed.Why) > WhyMax || !printable(m.Failed.Why):
 				return fmt.Errorf("virtual cluster %s: the failure reason of VM %d must be one line of at most %d bytes", c.Name, m.Number, WhyMax)
 			case m.Next != "" && (m.Host == "" || m.Host == m.Next || m.Stopped):
-				return fmt.Errorf("virtual cluster %s: VM %d has a standby host, but is stopped, has no host, or already runs there", c.Name, m.Number)
+				return fmt.Errorf("virtual cluster %s: VM %d has a standby host, but is stopped, has no host, or already runs there",
+					c.Name, m.Number)
 			case m.Anew && (m.Disk == "" || m.Host != ""):
 				return fmt.Errorf("virtual cluster %s: VM %d is marked to start without its disk, but is not waiting for one", c.Name, m.Number)
 			case m.Moving && (m.Next == "" || m.Disk != ""):

@@ -49,7 +49,8 @@ func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 		{"stopped after the handover", apply(handedOver, Order{Kind: OrderStop, Names: "mpi1"}), DiscardCopy, DiscardCopy},
 		{"taken, or canceled too late", apply(handedOver, Order{Kind: OrderStay, Names: "mpi1", Host: to}), DiscardCopy, ResumeCopy},
 		{"returned", returned, ResumeCopy, DiscardCopy},
-		{"late handover", mustApply(t, returned, Order{Kind: OrderMoved, Names: "mpi1", Host: from, To: to, Version: migration}), ResumeCopy, DiscardCopy},
+		{"late handover", mustApply(t, returned, Order{Kind: OrderMoved, Names: "mpi1", Host: from, To: to, Version: migration}),
+			ResumeCopy, DiscardCopy},
 	} {
 		m := &c.table.Clusters[0].Machines[0]
 		got, want := []CopyAction{m.SourceAction(from, migration), m.DestinationAction(to, migration)}, []CopyAction{c.source, c.destination}

@@ -103,7 +103,9 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 			case m.Stopped:
 				return fmt.Errorf("%s is stopped, so there is nothing to move", name)
 			case m.Host == "" && m.Disk != "":
-				return fmt.Errorf("%s is not running, so it cannot be live-migrated: it waits for %s; run rollcall vc move %[1]s without a host to start it on any host", name, m.Disk)
+				return fmt.Errorf(
+					"%s is not running, so it cannot be live-migrated: it waits for %s; run rollcall vc move %[1]s without a host to start it on any host",
+					name, m.Disk)
 			case m.Host == "":
 				return fmt.Errorf("%s has no host yet", name)
 			case m.Disk != "":

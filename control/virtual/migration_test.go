@@ -40,7 +40,9 @@ func TestMigrationNeedsHandover(t *testing.T) {
 	if m := now(); m.Host != to || m.Moving || m.Disk != "" || !table.Follows(before, in) {
 		t.Errorf("after the handover: %+v, Follows = %v", m, table.Follows(before, in))
 	}
-	if taken := before.Place(slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool { return h.Name == from })); taken.Clusters[0].Machines[0].Host != to || taken.Follows(before, in) {
+	if taken := before.Place(slices.DeleteFunc(slices.Clone(hosts), func(h Host) bool {
+		return h.Name == from
+	})); taken.Clusters[0].Machines[0].Host != to || taken.Follows(before, in) {
 		t.Errorf("%s may take over the VM although %s may still run it: %+v", to, from, taken.Clusters[0].Machines[0])
 	}
 }

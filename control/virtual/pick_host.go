@@ -192,11 +192,14 @@ func (t *Table) Crowds(before *Table, hosts []Host) error {
 		loose := *t
 		loose.Clusters = slices.Clone(t.Clusters)
 		if loose.Clusters[i].MaxPerHost = 0; c.MaxPerHost > 0 && loose.Place(hosts).Waiting() < placed.Waiting() {
-			return fmt.Errorf("virtual cluster %s: %d of its VMs would have no host with at most %d per host: raise max-per-host, or request fewer VMs",
+			return fmt.Errorf(
+				"virtual cluster %s: %d of its VMs would have no host with at most %d per host: raise max-per-host, or request fewer VMs",
 				c.Name, more, c.MaxPerHost)
 		}
 		if loose.Clusters[i].Hosts = ""; c.Hosts != "" && loose.Place(hosts).Waiting() < placed.Waiting() {
-			return fmt.Errorf("virtual cluster %s: %d of its VMs would have no host because only %.80s may run them: list more hosts, or request fewer VMs", c.Name, more, c.Hosts)
+			return fmt.Errorf(
+				"virtual cluster %s: %d of its VMs would have no host because only %.80s may run them: list more hosts, or request fewer VMs",
+				c.Name, more, c.Hosts)
 		}
 	}
 	return fmt.Errorf("%d VMs would have no host with enough free CPUs and memory: request fewer or smaller VMs, or stop others", more)

@@ -62,7 +62,8 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 
 // equal reports whether two tables with the same clusters have the same placement.
 func (t *Table) equal(o *Table) bool {
-	return slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained) && slices.EqualFunc(t.Clusters, o.Clusters, func(a, b Cluster) bool { return slices.Equal(a.Machines, b.Machines) })
+	return slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained) &&
+		slices.EqualFunc(t.Clusters, o.Clusters, func(a, b Cluster) bool { return slices.Equal(a.Machines, b.Machines) })
 }
 
 // assignHosts assigns a host to each VM of c that should run and has none. It prefers the host that ran the VM last,

@@ -16,7 +16,10 @@ import (
 func hostsOf(count, perGroup, cpus int, memory uint64) []Host {
 	hosts := make([]Host, count)
 	for i := range hosts {
-		hosts[i] = Host{Home: Home{Name: fmt.Sprintf("cn%05d", i+1), Incarnation: uint64(i + 1), Generation: 1}, Group: uint16(i / perGroup), CPUs: cpus, Memory: memory}
+		hosts[i] = Host{
+			Home:  Home{Name: fmt.Sprintf("cn%05d", i+1), Incarnation: uint64(i + 1), Generation: 1},
+			Group: uint16(i / perGroup), CPUs: cpus, Memory: memory,
+		}
 	}
 	return hosts
 }
@@ -39,7 +42,10 @@ func anySpec(t *rapid.T, names ...string) *Spec {
 }
 
 func anyOrder(t *rapid.T) Order {
-	o := Order{Kind: rapid.SampledFrom([]OrderKind{OrderCreate, OrderApply, OrderScale, OrderStart, OrderStop, OrderDelete, OrderRelease, OrderRun, OrderMove, OrderMove, OrderMoved, OrderStay, OrderDrain, OrderUndrain}).Draw(t, "order")}
+	o := Order{Kind: rapid.SampledFrom([]OrderKind{
+		OrderCreate, OrderApply, OrderScale, OrderStart, OrderStop, OrderDelete, OrderRelease,
+		OrderRun, OrderMove, OrderMove, OrderMoved, OrderStay, OrderDrain, OrderUndrain,
+	}).Draw(t, "order")}
 	switch o.Kind {
 	case OrderCreate, OrderApply:
 		o.Spec = anySpec(t, "a", "b", "mpi")
@@ -48,7 +54,8 @@ func anyOrder(t *rapid.T) Order {
 	case OrderDrain, OrderUndrain:
 		o.Names = fmt.Sprintf("cn%05d", rapid.IntRange(1, 8).Draw(t, "host"))
 	case OrderMove:
-		o.Names, o.To = rapid.SampledFrom([]string{"a", "mpi"}).Draw(t, "names"), rapid.SampledFrom([]string{"", "cn00001", "cn00007", "cn00009"}).Draw(t, "to")
+		o.Names, o.To = rapid.SampledFrom([]string{"a", "mpi"}).Draw(t, "names"),
+			rapid.SampledFrom([]string{"", "cn00001", "cn00007", "cn00009"}).Draw(t, "to")
 	default:
 		o.Names = rapid.SampledFrom([]string{"a", "mpi", "a[1-3]", "b2,a5", "mpi[2-9]"}).Draw(t, "names")
 		host := rapid.IntRange(1, 8).Draw(t, "host")
@@ -446,7 +453,8 @@ func TestFailingVMTriesAnotherHost(t *testing.T) {
 	if m := now(); m.Stopped || m.Host != hosts[0].Name {
 		t.Errorf("without another host: %+v", m)
 	}
-	table = mustApply(t, table, Order{Kind: OrderFail, Names: "mpi1", Host: hosts[0].Name, Version: now().Since}, Order{Kind: OrderStop, Names: "mpi1"})
+	table = mustApply(t, table, Order{Kind: OrderFail, Names: "mpi1", Host: hosts[0].Name, Version: now().Since},
+		Order{Kind: OrderStop, Names: "mpi1"})
 	if m := now(); !m.Stopped || m.Failed.Hosts != 0 {
 		t.Errorf("after a stop command: %+v", m)
 	}
@@ -470,14 +478,16 @@ func TestVMsStayWhenGroupReforms(t *testing.T) {
 // TestHashIsStable pins the encoding and the placement, which must be identical on all architectures and in all
 // releases.
 func TestHashIsStable(t *testing.T) {
-	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 40)}, Order{Kind: OrderStop, Names: "mpi[7-9]"}).Place(hostsOf(30, 7, 8, 9<<30))
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 40)}, Order{Kind: OrderStop, Names: "mpi[7-9]"}).
+		Place(hostsOf(30, 7, 8, 9<<30))
 	if got := table.Hash(); got != 0xec53afecacfd4ccb {
 		t.Errorf("the hash changed to %#x, so daemons of different releases would disagree", got)
 	}
 }
 
 func FuzzParse(f *testing.F) {
-	table := mustApply(f, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 9)}, Order{Kind: OrderDelete, Names: "mpi4"}, Order{Kind: OrderCreate, Spec: spec("b", 1)})
+	table := mustApply(f, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 9)},
+		Order{Kind: OrderDelete, Names: "mpi4"}, Order{Kind: OrderCreate, Spec: spec("b", 1)})
 	f.Add(table.Encode())
 	f.Add(table.Place(hostsOf(5, 2, 4, 9<<30)).Encode())
 	f.Add(new(Table).Encode())

@@ -12,7 +12,8 @@ func TestSize(t *testing.T) {
 		}
 	}
 	s := Spec{Name: "mpi", CPUs: 64, Memory: 512 << 30}
-	if err := s.Fits([]Host{{CPUs: 4, Memory: 2 << 30}}); err == nil || !strings.HasSuffix(err.Error(), "no host offers both 64 CPUs and 512G of memory: the maximums are 4 and 2G") {
+	if err := s.Fits([]Host{{CPUs: 4, Memory: 2 << 30}}); err == nil ||
+		!strings.HasSuffix(err.Error(), "no host offers both 64 CPUs and 512G of memory: the maximums are 4 and 2G") {
 		t.Error(err)
 	}
 }

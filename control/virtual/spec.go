@@ -115,7 +115,8 @@ func ValidName(name string) error {
 	for i := range len(name) {
 		c := name[i]
 		if !(c >= 'a' && c <= 'z' || i > 0 && (c >= '0' && c <= '9' || c == '-')) {
-			return fmt.Errorf("invalid virtual cluster name %.80q: it must start with a letter and contain only lower-case letters, digits and '-'", name)
+			return fmt.Errorf("invalid virtual cluster name %.80q: it must start with a letter and contain only lower-case letters, digits and '-'",
+				name)
 		}
 	}
 	if last := name[len(name)-1]; last >= '0' && last <= '9' {

@@ -117,7 +117,8 @@ func pinRegister(t *testing.T, pinDir, cluster string) *ebpf.Map {
 	m, err := ebpf.NewMap(spec.Maps[kernel.MapGroup])
 	must.Do(t, err)
 	t.Cleanup(func() { m.Close() })
-	must.Do(t, errors.Join(os.MkdirAll(kernel.PinPath(pinDir, cluster), 0o750), m.Pin(filepath.Join(kernel.PinPath(pinDir, cluster), kernel.MapGroup))))
+	must.Do(t, errors.Join(os.MkdirAll(kernel.PinPath(pinDir, cluster), 0o750),
+		m.Pin(filepath.Join(kernel.PinPath(pinDir, cluster), kernel.MapGroup))))
 	return m
 }
 
@@ -161,7 +162,8 @@ func TestReplacedFenceKeepsCounters(t *testing.T) {
 	}{
 		// The kernel at the other end may also send IPv6 packets, which count as spoofed.
 		{Fence{MAC: vm.Attrs().HardwareAddr, Address: w.Addrs[1]}, func(c Counts) (uint64, uint64) { return c.Passed, c.Closed }},
-		{Fence{MAC: vm.Attrs().HardwareAddr, Address: w.Addrs[0]}, func(c Counts) (uint64, uint64) { return c.Strange, c.Passed - passed + c.Closed }},
+		{Fence{MAC: vm.Attrs().HardwareAddr, Address: w.Addrs[0]},
+			func(c Counts) (uint64, uint64) { return c.Strange, c.Passed - passed + c.Closed }},
 	} {
 		must.Do(t, c.fence.Hang(planetest.Interface))
 		if before, err := Count(planetest.Interface); err != nil || before.Passed < passed {

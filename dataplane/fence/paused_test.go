@@ -93,8 +93,10 @@ func TestStandInAnswers(t *testing.T) {
 	answered := 0
 	for range 2000 {
 		f := rules.Frame{
-			Kind: rules.Kind(1 + rng.IntN(7)), Flags: rules.Flags(rng.Uint32()), Cluster: rng.Uint64(), Instance: rng.Uint32(), Group: uint16(rng.Uint32()),
-			From: uint16(rng.IntN(256)), To: [...]uint16{slot, rules.ToAll, slot, rules.ToAll, 0}[rng.IntN(5)], Via: uint16(rng.IntN(256)), Key: uint8(rng.IntN(wire.KeySlots)),
+			Kind: rules.Kind(1 + rng.IntN(7)), Flags: rules.Flags(rng.Uint32()),
+			Cluster: rng.Uint64(), Instance: rng.Uint32(), Group: uint16(rng.Uint32()),
+			From: uint16(rng.IntN(256)), To: [...]uint16{slot, rules.ToAll, slot, rules.ToAll, 0}[rng.IntN(5)],
+			Via: uint16(rng.IntN(256)), Key: uint8(rng.IntN(wire.KeySlots)),
 			Ballot: rules.Ballot(rng.Uint64()), Round: rng.Uint64(), Sent: rules.Time(rng.Uint64()),
 		}
 		if wire.IsAsk(f.Kind) {

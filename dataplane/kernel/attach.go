@@ -349,9 +349,11 @@ func (k *Plane) maintainAttachment(now rules.Time, r *railState) {
 	err := k.attachRail(k.report.About.PinDir, r)
 	switch {
 	case err != nil:
-		err = fmt.Errorf("interface %s: %v, and reattaching failed: this node receives no heartbeats there, and may be removed: %w", r.Link.Name, lost, err)
+		err = fmt.Errorf("interface %s: %v, and reattaching failed: this node receives no heartbeats there, and may be removed: %w",
+			r.Link.Name, lost, err)
 	case state.backoff == 0:
-		err = fmt.Errorf("interface %s: %v; it was reattached: configure the other tool that manages this hook to leave it in place", r.Link.Name, lost)
+		err = fmt.Errorf("interface %s: %v; it was reattached: configure the other tool that manages this hook to leave it in place",
+			r.Link.Name, lost)
 	default:
 		err = fmt.Errorf("interface %s: %v, again after every reattachment: this node is missing heartbeats, and may be removed", r.Link.Name, lost)
 	}

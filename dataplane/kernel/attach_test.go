@@ -57,7 +57,9 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 		{"filter before filter", plane.AttachTC, true, func(t *testing.T, _ *Plane) { greedyFilter(t) }, false},
 		{"filter after tcx", plane.AttachTC, false, func(t *testing.T, _ *Plane) { greedyFilter(t) }, true},
 		{"tcx before tcx", plane.AttachTC, false, func(t *testing.T, k *Plane) {
-			l, err := link.AttachTCX(link.TCXOptions{Program: greedy(t), Interface: k.rails[0].Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head()})
+			l, err := link.AttachTCX(link.TCXOptions{
+				Program: greedy(t), Interface: k.rails[0].Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
+			})
 			if err != nil {
 				t.Skip(err)
 			}
@@ -162,7 +164,9 @@ func TestKernelWarnsOfLostVethReplies(t *testing.T) {
 		w.Enter(t, 1)
 		planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.LinkSetXdpFdWithFlags(l, c.fd, nl.XDP_FLAGS_DRV_MODE) })
 		w.Enter(t, 0)
-		planetest.DescribedAs(t, k, "the warning to follow the peer's program", func(d *plane.Description) bool { return planetest.Warns("replies from veth rc0")(d) == c.lost })
+		planetest.DescribedAs(t, k, "the warning to follow the peer's program", func(d *plane.Description) bool {
+			return planetest.Warns("replies from veth rc0")(d) == c.lost
+		})
 	}
 }
 
@@ -528,7 +532,8 @@ func TestKernelSurvivesRecreatedDevice(t *testing.T) {
 		attach, transport string
 		routed            bool
 	}{
-		{plane.AttachTC, plane.TransportUDP, false}, {plane.AttachNative, plane.TransportUDP, false}, {plane.AttachTC, plane.TransportEther, false}, {plane.AttachTC, plane.TransportEther, true},
+		{plane.AttachTC, plane.TransportUDP, false}, {plane.AttachNative, plane.TransportUDP, false},
+		{plane.AttachTC, plane.TransportEther, false}, {plane.AttachTC, plane.TransportEther, true},
 	} {
 		t.Run(fmt.Sprintf("%s/%s routed %v", c.attach, c.transport, c.routed), func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Transport, o.Routed = c.attach, c.transport, c.routed })

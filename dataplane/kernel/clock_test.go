@@ -263,7 +263,8 @@ func loseClockFrames(t *testing.T) (wasRestarted bool) {
 		return true
 	}
 	if silent := plane.Now().Since(last.BeatAt); err != nil || wakes[0]&rules.WakeSilent == 0 || silent < 3*interval {
-		t.Fatalf("woken by %v %v after the clock's last heartbeat, want %v after ceil(k/2) intervals: %v; pace %+v", wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
+		t.Fatalf("woken by %v %v after the clock's last heartbeat, want %v after ceil(k/2) intervals: %v; pace %+v",
+			wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
 	}
 	if r, _ := leader.state(rules.Bitmap{}); r.BeatRound == last.BeatRound {
 		t.Error("the thread sent no heartbeat while the clock was stopped")
@@ -312,7 +313,8 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 				}
 				time.Sleep(clockInterval)
 			}
-			if d := leader.Describe(); d.Pacing.Pacer != plane.PacerKernel || !d.Pacing.Ticking || d.Pacing.Interval != clockInterval || d.Pacing.CPU != cpu {
+			d := leader.Describe()
+			if d.Pacing.Pacer != plane.PacerKernel || !d.Pacing.Ticking || d.Pacing.Interval != clockInterval || d.Pacing.CPU != cpu {
 				t.Errorf("clock started on CPU %d: unexpected pacing %+v", cpu, d.Pacing)
 			}
 			if p := leader.clock.pace; p.Beats[0] == 0 || p.Unsent != 0 || p.Strange != 0 {
@@ -546,7 +548,8 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 			leader := pair[0]
 			silentEnd := silent.Rails[0]
 			must.Do(t, netlink.NeighSet(&netlink.Neigh{
-				LinkIndex: leader.rails[0].Link.Index, IP: silentEnd.UDP.Addr().AsSlice(), State: netlink.NUD_PERMANENT, HardwareAddr: silentEnd.MAC[:],
+				LinkIndex: leader.rails[0].Link.Index, IP: silentEnd.UDP.Addr().AsSlice(),
+				State: netlink.NUD_PERMANENT, HardwareAddr: silentEnd.MAC[:],
 			}))
 			var c rules.Command
 			helpers := rules.Of(1)

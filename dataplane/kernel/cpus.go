@@ -32,7 +32,9 @@ func (k *Plane) onAllowedCPU(start func()) {
 		err = restore()
 	}
 	if err != nil {
-		err = fmt.Errorf("heartbeat timers may interrupt jobs: failed to set a thread's CPU affinity: %w; set cpus to CPUs that are online and in the daemon's cpuset", err)
+		err = fmt.Errorf(
+			"heartbeat timers may interrupt jobs: failed to set a thread's CPU affinity: %w; set cpus to CPUs that are online and in the daemon's cpuset",
+			err)
 	}
 	k.report.Warn("cpus of the timers", err)
 }
@@ -67,7 +69,9 @@ func (k *Plane) runClock() (err error) {
 		k.clockMoves++
 		k.onAllowedCPU(func() { err = c.move(now) })
 	default:
-		misplaced = fmt.Errorf("the heartbeat clock ticks on CPU %d, which is not in cpus, and may interrupt jobs there; write 0 to /sys/class/net/%s/queues/rx-*/rps_cpus", cpu, c.tick)
+		misplaced = fmt.Errorf(
+			"the heartbeat clock ticks on CPU %d, which is not in cpus, and may interrupt jobs there; write 0 to /sys/class/net/%s/queues/rx-*/rps_cpus",
+			cpu, c.tick)
 	}
 	k.report.Warn("cpus of the clock", misplaced)
 	return err

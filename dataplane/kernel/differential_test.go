@@ -208,7 +208,8 @@ func (d *differential) daemon() {
 			d.toggleDaemon()
 		}
 	case 0:
-		own.AgentAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567), rules.DaemonHealth(uint16(d.rng.IntN(9)), time.Duration(d.rng.IntN(3))*time.Millisecond)
+		own.AgentAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567),
+			rules.DaemonHealth(uint16(d.rng.IntN(9)), time.Duration(d.rng.IntN(3))*time.Millisecond)
 		kernel.AgentAt, kernel.Health = own.AgentAt, own.Health
 	case 1:
 		listed := incarnationOf(int(slot))

@@ -41,13 +41,16 @@ func (k *Plane) evict(r *railState) error {
 			}
 			k.report.Change(func(d *plane.Description) { d.GaveUp = owner })
 		case owner != "":
-			return fmt.Errorf("interface %s already has a Rollcall program attached for cluster %s: run `rollcall detach --cluster %s`", r.Link.Name, owner, owner)
+			return fmt.Errorf("interface %s already has a Rollcall program attached for cluster %s: run `rollcall detach --cluster %s`",
+				r.Link.Name, owner, owner)
 		case !k.opt.Claimed:
-			return fmt.Errorf("interface %s already has a program of another rollcalld attached, %s: stop that daemon, and detach the program with %s",
+			return fmt.Errorf(
+				"interface %s already has a program of another rollcalld attached, %s: stop that daemon, and detach the program with %s",
 				r.Link.Name, programName(uint32(s.program)), s.detachCommand)
 		default:
 			if err := s.remove(); err != nil {
-				return fmt.Errorf("detach the program that a dead rollcalld left on interface %s: %w; detach it with %s", r.Link.Name, err, s.detachCommand)
+				return fmt.Errorf("detach the program that a dead rollcalld left on interface %s: %w; detach it with %s",
+					r.Link.Name, err, s.detachCommand)
 			}
 		}
 	}
@@ -63,7 +66,9 @@ func attachedPrograms(on plane.Link) (found []foundProgram, err error) {
 	}
 	if x := l.Attrs().Xdp; x != nil && x.Attached {
 		id, _ := xdpLink(on.Index, x.ProgId)
-		found = append(found, foundProgram{ebpf.ProgramID(x.ProgId), isEntryProgram(x.ProgId), linkDetachCommand(id), func() error { return detachLink(id) }})
+		found = append(found, foundProgram{
+			ebpf.ProgramID(x.ProgId), isEntryProgram(x.ProgId), linkDetachCommand(id), func() error { return detachLink(id) },
+		})
 	}
 	programs, err := tcxPrograms(on.Index)
 	if err != nil {

@@ -40,7 +40,8 @@ func TestHeartbeatsLeaveInRotatingOrder(t *testing.T) {
 	k.put("rc_host", 1, make([]byte, len(plane.BytesOf(&hosts[1])))) // one rail
 	var header peer
 	for slot := range uint16(rules.Slots) { // the port identifies the slot
-		header = udpPeer(1, hostMAC, peerMAC, netip.AddrPortFrom(netip.AddrFrom4(hostIP4), plane.DefaultPort), netip.AddrPortFrom(netip.AddrFrom4(peerIP4), firstPort+slot), 0)
+		header = udpPeer(1, hostMAC, peerMAC, netip.AddrPortFrom(netip.AddrFrom4(hostIP4), plane.DefaultPort),
+			netip.AddrPortFrom(netip.AddrFrom4(peerIP4), firstPort+slot), 0)
 		k.put(mapPeer, int(slot)*rules.RailsMax, header)
 	}
 	k.put(mapPeer, int(ownSlot)*rules.RailsMax, peer{}) // no broadcast

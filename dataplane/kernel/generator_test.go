@@ -191,7 +191,8 @@ func (g *generator) aReply(i int) rules.Frame {
 		f.Ballot = g.aBallot(t.Ballot, t.Outbid)
 	}
 	historyLen := 60 + uint64(g.rng.IntN(8)) // about the length of the 64-bit history
-	f.Round = pick(g.rng, t.Round, t.Round, h.Round+1, g.near(h.Round), g.near(t.Round), h.Round-uint64(g.rng.IntN(70)), h.Round-historyLen, h.Round+historyLen)
+	f.Round = pick(g.rng, t.Round, t.Round, h.Round+1, g.near(h.Round), g.near(t.Round),
+		h.Round-uint64(g.rng.IntN(70)), h.Round-historyLen, h.Round+historyLen)
 	f.Sent = g.now - rules.Time(g.near(pick(g.rng, t.WindowNS, uint64(g.rng.IntN(int(t.WindowNS)+2)))))
 	f.Reply = rules.Reply{
 		Incarnation: m.Expected, Promised: t.Ballot, Committed: g.near(t.Seq), Roster: g.rng.Uint64(), SilenceUS: g.rng.Uint32(),
@@ -199,7 +200,8 @@ func (g *generator) aReply(i int) rules.Frame {
 		AgentAgeMS: g.rng.Uint32(), Health: uint16(g.rng.Uint32()), WireMin: uint8(g.rng.IntN(3)), WireMax: uint8(g.rng.IntN(3)),
 		Accepted: rules.Proposal{Ballot: t.Ballot, Seq: t.Seq, Digest: g.rng.Uint64(), Roster: g.rng.Uint64(), New: t.New, Old: t.Old},
 		Below: rules.Report{
-			Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(rules.Slots), Generation: uint16(g.rng.Uint32()), Group: uint16(g.rng.Uint32()),
+			Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(rules.Slots),
+			Generation: uint16(g.rng.Uint32()), Group: uint16(g.rng.Uint32()),
 		},
 	}
 	if g.chance(90) {
@@ -356,18 +358,24 @@ func incarnationOf(slot int) uint64 { return 0x1000 + uint64(slot) }
 func (g *generator) aCommand(i int) rules.Command {
 	r, t := &g.registers[i], &g.tallies[i/2]
 	c := rules.Command{
-		Kind: pick(g.rng, rules.CommandAsk, rules.CommandBeat, rules.CommandBeat, rules.CommandHold, rules.CommandKeys, rules.CommandReport), Cluster: 0xc1, Instance: 3,
-		Incarnation: g.rng.Uint64(), Level: uint8(i / 2), Seat: uint8(i % 2), Group: uint16(i), Slot: g.slotFor(i), Preparing: uint32(g.rng.IntN(4) / 3),
+		Kind:    pick(g.rng, rules.CommandAsk, rules.CommandBeat, rules.CommandBeat, rules.CommandHold, rules.CommandKeys, rules.CommandReport),
+		Cluster: 0xc1, Instance: 3,
+		Incarnation: g.rng.Uint64(), Level: uint8(i / 2), Seat: uint8(i % 2),
+		Group: uint16(i), Slot: g.slotFor(i), Preparing: uint32(g.rng.IntN(4) / 3),
 		Key: uint8(g.rng.IntN(wire.KeySlots)), Newest: uint8(g.rng.IntN(wire.KeySlots)), Keys: rules.KeyIDs{g.rng.Uint32(), g.rng.Uint32()},
 		Seq: t.Seq + uint64(g.rng.IntN(2)), WindowNS: uint64(g.rng.IntN(5_000_000)), New: g.someMembers(r.Slot), Old: g.someMembers(r.Slot),
 		Rosters: [4]uint64{g.rng.Uint64(), r.Rosters[0], r.Rosters[1], r.Rosters[2]},
-		Below:   rules.Report{Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(r.Slot), Generation: uint16(g.rng.IntN(3)), Group: uint16(i)},
+		Below: rules.Report{
+			Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(r.Slot), Generation: uint16(g.rng.IntN(3)), Group: uint16(i),
+		},
 	}
 	c.Beats = rules.Beats{
 		Committed: c.Seq - uint64(g.rng.IntN(2)), Digest: g.rng.Uint64(), Roster: r.Rosters[0], Epoch: g.rng.Uint64(), EpochDigest: g.rng.Uint64(),
 		Upper: uint32(g.rng.IntN(2)), GraceNS: uint64(time.Second), Tell: g.near(t.Round), Parted: g.someMembers(rules.Slots),
-		Withheld: g.someMembers(rules.Slots), Kin: g.someMembers(r.Slot), Began: uint64(g.rng.IntN(2)), IntervalUS: uint32(pick(g.rng, 0, 1000, 1000, 3000)), LeaseUS: pick(g.rng, uint32(g.rng.IntN(10_000)), g.rng.Uint32()),
-		Rounds: uint32(g.rng.IntN(9)), StaleMS: g.rng.Uint32(), Patience: uint32(g.rng.IntN(4)), CalmUntil: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))), Key: uint8(g.rng.IntN(wire.KeySlots)),
+		Withheld: g.someMembers(rules.Slots), Kin: g.someMembers(r.Slot), Began: uint64(g.rng.IntN(2)),
+		IntervalUS: uint32(pick(g.rng, 0, 1000, 1000, 3000)), LeaseUS: pick(g.rng, uint32(g.rng.IntN(10_000)), g.rng.Uint32()),
+		Rounds: uint32(g.rng.IntN(9)), StaleMS: g.rng.Uint32(), Patience: uint32(g.rng.IntN(4)),
+		CalmUntil: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))), Key: uint8(g.rng.IntN(wire.KeySlots)),
 	}
 	c.Now = uint32(g.rng.IntN(2))
 	if g.chance(10) {

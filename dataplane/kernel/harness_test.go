@@ -27,7 +27,8 @@ var (
 	hostIP6   = [16]byte{0xfd, 0x52, 15: 3}
 	hosts     = [...]host{
 		{mac: hostMAC, groupMAC: hostGroup, transports: 7, ip4: hostIP4, ip6: hostIP6},
-		{mac: [6]byte{2, 0, 0, 0, 1, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 1}, transports: 7, ip4: [4]byte{10, 1, 2, 4}, ip6: [16]byte{0xfd, 0x52, 15: 4}},
+		{mac: [6]byte{2, 0, 0, 0, 1, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 1},
+			transports: 7, ip4: [4]byte{10, 1, 2, 4}, ip6: [16]byte{0xfd, 0x52, 15: 4}},
 	}
 	testKeys = wire.Keys{Slots: [wire.KeySlots][16]byte{{1, 2, 3}, {4, 5, 6, 15: 7}}}
 )

@@ -48,7 +48,9 @@ func TestInspectReadsPinnedMaps(t *testing.T) {
 	}
 	maps := pinInspectMaps(t, pinDir, "tofu")
 	// Slot 200 is a candidate, and slot 1 is the leader.
-	r := rules.Register{State: rules.RegisterMember, Instance: 3, Group: 4, Slot: 1, Promised: rules.NewBallot(6, 9, 200), BeatBallot: rules.NewBallot(5, 6, 1)}
+	r := rules.Register{
+		State: rules.RegisterMember, Instance: 3, Group: 4, Slot: 1, Promised: rules.NewBallot(6, 9, 200), BeatBallot: rules.NewBallot(5, 6, 1),
+	}
 	r.Committed = rules.Commit{Ballot: r.BeatBallot, Seq: 17, Members: rules.Of(1, 200)}
 	put(t, maps[MapGroup], 0, &r)
 	for slot, name := range map[uint32]string{1: "cn001", 200: "cn200"} {

@@ -208,7 +208,9 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 		r.fields = firstReleaseFields
 	}
 	if len(r.fields) == 0 {
-		return r, fmt.Errorf("the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach` and rejoin as a new incarnation", MapGroup, layout)
+		return r, fmt.Errorf(
+			"the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach` and rejoin as a new incarnation",
+			MapGroup, layout)
 	}
 	return r, nil
 }

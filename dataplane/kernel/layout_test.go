@@ -147,7 +147,8 @@ func TestWireLayout(t *testing.T) {
 		kind rules.Kind
 		of   func(f *rules.Frame) any
 	}{
-		{"rc_wire_header", 0, rules.KindPrepare, func(f *rules.Frame) any { head := *f; head.Ask, head.Reply = rules.Ask{}, rules.Reply{}; return head }},
+		{"rc_wire_header", 0, rules.KindPrepare,
+			func(f *rules.Frame) any { head := *f; head.Ask, head.Reply = rules.Ask{}, rules.Reply{}; return head }},
 		{"rc_wire_ask", 64, rules.KindBeat, func(f *rules.Frame) any { return f.Ask }},
 		{"rc_wire_ask", 64, rules.KindPrepare, func(f *rules.Frame) any { return f.Ask }},
 		{"rc_wire_reply", 64, rules.KindEcho, func(f *rules.Frame) any { return f.Reply }},

@@ -87,7 +87,8 @@ func explainLoadError(err error, release string, features, capabilities []string
 	switch {
 	case len(features) > 0:
 		refused.Reason = fmt.Sprintf("%s are missing in Linux %s", strings.Join(features, " and "), release)
-		refused.Remedy = "use Linux " + firstVersion("5.10", "6.0") + " or later with CONFIG_DEBUG_INFO_BTF and the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy
+		refused.Remedy = "use Linux " + firstVersion("5.10", "6.0") +
+			" or later with CONFIG_DEBUG_INFO_BTF and the BPF JIT enabled (net.core.bpf_jit_enable); until then " + socketOnlyRemedy
 	case forbidden && len(capabilities) > 0:
 		refused.Reason = "this process cannot load the BPF programs without " + strings.Join(capabilities, " and ")
 		refused.Remedy = "run it as root, or grant the missing capabilities"

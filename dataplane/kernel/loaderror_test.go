@@ -27,7 +27,8 @@ func TestExplainLoadError(t *testing.T) {
 		features, capabilities []string
 		want                   []string
 	}{
-		{"a missing feature", memlock, []string{"global functions"}, nil, []string{"global functions are missing in Linux 5.10.0", "CONFIG_DEBUG_INFO_BTF", `attach = "socket"`}},
+		{"a missing feature", memlock, []string{"global functions"}, nil,
+			[]string{"global functions are missing in Linux 5.10.0", "CONFIG_DEBUG_INFO_BTF", `attach = "socket"`}},
 		{"unprivileged user", memlock, nil, []string{"CAP_BPF", "CAP_NET_ADMIN"}, []string{"without CAP_BPF and CAP_NET_ADMIN", "root"}},
 		{"one capability missing", judged, nil, []string{"CAP_PERFMON"}, []string{"without CAP_PERFMON"}},
 		{"root under lockdown", memlock, nil, nil, []string{"lockdown"}},

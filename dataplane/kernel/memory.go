@@ -38,7 +38,8 @@ func openPages(maps map[string]*ebpf.Map) (*pages, error) {
 	}{
 		{MapGroup, unsafe.Sizeof(rules.Register{}), 0, func(b []byte) { p.registers = (*[rules.Places]rules.Register)(unsafe.Pointer(&b[0])) }},
 		{mapTally, unsafe.Sizeof(tallyPage{}), 0, func(b []byte) { p.tallies = (*[rules.Levels]tallyPage)(unsafe.Pointer(&b[0])) }},
-		{mapMember, unsafe.Sizeof(rules.Member{}), unix.PROT_WRITE, func(b []byte) { p.members = (*[rules.Levels][rules.Slots]rules.Member)(unsafe.Pointer(&b[0])) }},
+		{mapMember, unsafe.Sizeof(rules.Member{}), unix.PROT_WRITE,
+			func(b []byte) { p.members = (*[rules.Levels][rules.Slots]rules.Member)(unsafe.Pointer(&b[0])) }},
 	} {
 		b, err := mapPages(maps[m.name], m.value, m.write)
 		if err != nil {

@@ -110,7 +110,8 @@ func TestFirstReleaseLayout(t *testing.T) {
 	fields, err := fieldsOf(spec.Maps[MapGroup].Value)
 	must.Do(t, err)
 	if same := maps.Equal(fields, firstReleaseFields); same != (layoutOf(spec) == firstReleaseLayout) {
-		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 0.1 has\n%v", layoutOf(spec), fields, uint64(firstReleaseLayout), firstReleaseFields)
+		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 0.1 has\n%v",
+			layoutOf(spec), fields, uint64(firstReleaseLayout), firstReleaseFields)
 	}
 }
 

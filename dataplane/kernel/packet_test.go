@@ -120,14 +120,16 @@ var packetCases = []struct {
 	{name: "roster missing", change: reframe(func(f *rules.Frame) { f.Ask.Roster++ }), want: sent, reason: rules.ReasonRosterMissing},
 	{name: "probe", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindProbe }), want: sent, reason: rules.ReasonProbeAnswered},
 	{name: "prepare", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindPrepare }), want: sent, reason: rules.ReasonPromised},
-	{name: "leadership transfer to a joining node", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindHandOver }), want: dropped, reason: rules.ReasonOldBallot},
+	{name: "leadership transfer to a joining node", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindHandOver }),
+		want: dropped, reason: rules.ReasonOldBallot},
 	{name: "second key", change: func(_ []byte, t carrier) []byte {
 		f := goodBeat()
 		f.Key = 1
 		return packet(t, wire.AppendFrame(nil, &f, &testKeys))
 	}, want: sent, reason: rules.ReasonBeatTaken},
 	{name: "group address", only: []carrier{overEther}, change: overwrite(0, hostGroup[:]...), want: sent, reason: rules.ReasonBeatTaken},
-	{name: "trailing bytes after the datagram", only: []carrier{overUDP4, overUDP6}, change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonBeatTaken},
+	{name: "trailing bytes after the datagram", only: []carrier{overUDP4, overUDP6},
+		change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonBeatTaken},
 
 	{name: "another ethertype", only: []carrier{overEther}, change: overwrite(12, 0x88, 0xb6), want: passed},
 	{name: "another port", only: []carrier{overUDP4}, change: overwrite(36, 0x1e, 0x43), want: passed},
@@ -143,15 +145,18 @@ var packetCases = []struct {
 	{name: "one tag", change: vlan(1), want: passed, reason: rules.ReasonVLANTagged},
 	{name: "two tags", change: vlan(2), want: passed, reason: rules.ReasonVLANTagged},
 	{name: "a priority tag", change: prioritized, want: sent, reason: rules.ReasonBeatTaken},
-	{name: "a priority tag before a tag", change: func(b []byte, t carrier) []byte { return prioritized(vlan(1)(b, t), t) }, want: passed, reason: rules.ReasonVLANTagged},
+	{name: "a priority tag before a tag", change: func(b []byte, t carrier) []byte { return prioritized(vlan(1)(b, t), t) },
+		want: passed, reason: rules.ReasonVLANTagged},
 	{name: "to another MAC", change: overwrite(5, 2), want: passed, reason: rules.ReasonBadDestination},
 	{name: "broadcast", change: overwrite(0, 255, 255, 255, 255, 255, 255), want: passed, reason: rules.ReasonBadDestination},
-	{name: "group address", only: []carrier{overUDP4, overUDP6}, change: overwrite(0, hostGroup[:]...), want: passed, reason: rules.ReasonBadDestination},
+	{name: "group address", only: []carrier{overUDP4, overUDP6},
+		change: overwrite(0, hostGroup[:]...), want: passed, reason: rules.ReasonBadDestination},
 	{name: "to another address", only: []carrier{overUDP4}, change: overwrite(33, 4), want: passed, reason: rules.ReasonBadDestination},
 	{name: "to another address", only: []carrier{overUDP6}, change: overwrite(53, 4), want: passed, reason: rules.ReasonBadDestination},
 
 	{name: "short", change: func(b []byte, t carrier) []byte { return packet(t, b[t.at():len(b)-1]) }, want: dropped, reason: rules.ReasonBadLength},
-	{name: "long", change: func(b []byte, t carrier) []byte { return packet(t, append(b[t.at():], 0)) }, want: dropped, reason: rules.ReasonBadLength},
+	{name: "long", change: func(b []byte, t carrier) []byte { return packet(t, append(b[t.at():], 0)) },
+		want: dropped, reason: rules.ReasonBadLength},
 	{name: "empty", change: func(b []byte, t carrier) []byte { return packet(t, nil) }, want: dropped, reason: rules.ReasonBadLength},
 	{name: "truncated", change: func(b []byte, _ carrier) []byte { return b[:len(b)-1] }, want: dropped, reason: rules.ReasonBadLength},
 	{name: "lengths disagree", only: []carrier{overUDP4}, change: overwrite(16, 1, 0), want: dropped, reason: rules.ReasonBadLength},
@@ -173,15 +178,19 @@ var packetCases = []struct {
 	{name: "another slot", change: reframe(func(f *rules.Frame) { f.To = 6 }), want: dropped, reason: rules.ReasonBadSlot},
 	{name: "no such slot", change: reframe(func(f *rules.Frame) { f.To = 300 }), want: dropped, reason: rules.ReasonBadSlot},
 
-	{name: "echo", change: func(_ []byte, t carrier) []byte { return packet(t, signedFrame(goodEcho())) }, want: dropped, reason: rules.ReasonEchoTaken},
+	{name: "echo", change: func(_ []byte, t carrier) []byte { return packet(t, signedFrame(goodEcho())) },
+		want: dropped, reason: rules.ReasonEchoTaken},
 	{name: "unsolicited promise", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
 		f.Kind = rules.KindPromise
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonNotAsking},
-	{name: "relayed to this node", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = ownSlot, rules.FlagRelay, 1 }), want: sent, reason: rules.ReasonBeatTaken},
-	{name: "relayed by another member", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, 1 }), want: dropped, reason: rules.ReasonBadSlot},
-	{name: "relay request before any view", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, ownSlot }), want: dropped, reason: rules.ReasonBadSlot},
+	{name: "relayed to this node", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = ownSlot, rules.FlagRelay, 1 }),
+		want: sent, reason: rules.ReasonBeatTaken},
+	{name: "relayed by another member", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, 1 }),
+		want: dropped, reason: rules.ReasonBadSlot},
+	{name: "relay request before any view", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, ownSlot }),
+		want: dropped, reason: rules.ReasonBadSlot},
 
 	{name: "answer", change: func(_ []byte, t carrier) []byte {
 		f := goodEcho()
@@ -311,7 +320,8 @@ func checkHeaders(t *testing.T, tr carrier, b []byte) {
 			t.Errorf("UDP checksum %#x, want %#x", got, want)
 		}
 	}
-	if tr != overEther && (binary.BigEndian.Uint16(b[tr.at()-8:]) != plane.DefaultPort || binary.BigEndian.Uint16(b[tr.at()-6:]) != plane.DefaultPort) {
+	if tr != overEther &&
+		(binary.BigEndian.Uint16(b[tr.at()-8:]) != plane.DefaultPort || binary.BigEndian.Uint16(b[tr.at()-6:]) != plane.DefaultPort) {
 		t.Errorf("bad ports %x", b[tr.at()-8:tr.at()-4])
 	}
 }

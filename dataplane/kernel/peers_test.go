@@ -204,7 +204,8 @@ func TestKernelRoutesAroundStaleHeader(t *testing.T) {
 						break
 					}
 					if plane.Now() > end || tally.Beating == 0 {
-						t.Fatalf("quorum at round %d, failed members %v; %+v; member %v", tally.QuorumAt, tally.Fallen, *leader.clock.pace, planetest.Counted(pair[1]))
+						t.Fatalf("quorum at round %d, failed members %v; %+v; member %v",
+							tally.QuorumAt, tally.Fallen, *leader.clock.pace, planetest.Counted(pair[1]))
 					}
 					time.Sleep(clockInterval)
 				}

@@ -36,7 +36,8 @@ func checkPinPath(path string) error {
 			continue
 		}
 		if inside, _ := onBPFFS(filepath.Dir(at)); inside {
-			return fmt.Errorf("pin directory %s: the name %q contains a dot, which a BPF file system does not allow: choose a name without one", path, name)
+			return fmt.Errorf("pin directory %s: the name %q contains a dot, which a BPF file system does not allow: choose a name without one",
+				path, name)
 		}
 	}
 	return nil

@@ -330,7 +330,8 @@ func TestOpenErrorsGiveRemedies(t *testing.T) {
 		change func(o *plane.Options)
 		words  []string
 	}{
-		{"no interface", func(o *plane.Options) { o.Rails = []plane.Rail{{Interface: "none0"}} }, []string{"interface none0 does not exist", "ip link"}},
+		{"no interface", func(o *plane.Options) { o.Rails = []plane.Rail{{Interface: "none0"}} },
+			[]string{"interface none0 does not exist", "ip link"}},
 		{"no bpffs", func(o *plane.Options) { o.PinDir = filepath.Join(t.TempDir(), "a", "b") }, []string{"mount -t bpf bpf"}},
 		{"other address", func(o *plane.Options) { o.Rails[0].Address = (&planetest.Wire{}).Six(5) }, []string{"no address fd77::6"}},
 		{"no key", func(o *plane.Options) { o.Keys = &wire.Keys{} }, []string{"key"}},

@@ -131,8 +131,10 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 	done.Store(true)
 	reader.Wait()
 	n := k.counters()
-	t.Logf("%d replies counted, %d duplicates, %d copies; %d replies were missing from a copy that began after their time", n[rules.ReasonEchoTaken], n[rules.ReasonReplayed], copies, late)
-	if want := uint64(rounds * (rules.Slots - 1)); n[rules.ReasonEchoTaken] != want || n[rules.ReasonReplayed] != want || torn > 0 || k.tally(0).Votes != all {
+	t.Logf("%d replies counted, %d duplicates, %d copies; %d replies were missing from a copy that began after their time",
+		n[rules.ReasonEchoTaken], n[rules.ReasonReplayed], copies, late)
+	want := uint64(rounds * (rules.Slots - 1))
+	if n[rules.ReasonEchoTaken] != want || n[rules.ReasonReplayed] != want || torn > 0 || k.tally(0).Votes != all {
 		t.Errorf("want %d replies and as many duplicates; %d torn entries", want, torn)
 	}
 }

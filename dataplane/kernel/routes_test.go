@@ -38,7 +38,11 @@ func newRoutedGroup(t *testing.T) *routedGroup {
 	hosts := []struct {
 		in                     *planetest.Namespace
 		name, address, gateway string
-	}{{leader, "eth0", "10.77.1.1/24", "10.77.1.254"}, {members[0], "eth1", "10.77.2.2/24", "10.77.2.254"}, {members[1], "eth1", "10.77.2.3/24", "10.77.2.254"}}
+	}{
+		{leader, "eth0", "10.77.1.1/24", "10.77.1.254"},
+		{members[0], "eth1", "10.77.2.2/24", "10.77.2.254"},
+		{members[1], "eth1", "10.77.2.3/24", "10.77.2.254"},
+	}
 	g := planetest.NewGroup(t, len(hosts), func(i int) plane.Plane {
 		h, opt := hosts[i], planetest.Options(planetest.PinDir(t))
 		opt.Attach, opt.Pacer, opt.Rails[0].Interface = plane.AttachTC, plane.PacerKernel, h.name
@@ -116,7 +120,9 @@ func TestRouteChangeWakesDaemon(t *testing.T) {
 	leader := pair[0]
 	must.Do(t, errors.Join(planetest.AddVeth("other"), planetest.AddAddress("other", "10.78.0.1/24")))
 	own, other := leader.rails[0].Link.Index, linkOf(t, "other").Attrs().Index
-	far := rules.Entry{Slot: 200, Peer: rules.Peer{Name: "far", Incarnation: 5, Rails: []rules.Endpoint{{UDP: netip.MustParseAddrPort("10.99.0.7:7746")}}}}
+	far := rules.Entry{
+		Slot: 200, Peer: rules.Peer{Name: "far", Incarnation: 5, Rails: []rules.Endpoint{{UDP: netip.MustParseAddrPort("10.99.0.7:7746")}}},
+	}
 	must.Do(t, leader.Name(0, roster.With(far)))
 	known := [6]byte{2, 0, 0, 0, 0, 9}
 	must.Do(t, netlink.NeighSet(&netlink.Neigh{LinkIndex: own, IP: net.ParseIP("fe80::9"), State: netlink.NUD_PERMANENT, HardwareAddr: known[:]}))
@@ -139,7 +145,8 @@ func TestRouteChangeWakesDaemon(t *testing.T) {
 		must.Do(t, step.change(&step.route))
 		_, err := leader.Wait(leader.Now().Add(time.Millisecond))
 		must.Do(t, err)
-		if p := leader.peerEntry(t, 200); int(p.ifindex) != step.device || [6]byte(p.header[:6]) != step.mac || p.header[viaGatewayAt] != step.viaGateway {
+		p := leader.peerEntry(t, 200)
+		if int(p.ifindex) != step.device || [6]byte(p.header[:6]) != step.mac || p.header[viaGatewayAt] != step.viaGateway {
 			t.Errorf("%s: the header for device %d is % x", step.name, p.ifindex, p.header)
 		}
 	}

@@ -81,7 +81,9 @@ func (k *Plane) maintainForwarders() {
 		return // the last warning still applies
 	}
 	if err != nil {
-		err = fmt.Errorf("frames that arrive at another interface in the same subnet are lost, so this node may be removed: %w; set net.ipv4.conf.all.arp_ignore=1 and arp_announce=2", err)
+		err = fmt.Errorf(
+			"frames that arrive at another interface in the same subnet are lost, so this node may be removed: %w; set net.ipv4.conf.all.arp_ignore=1 and arp_announce=2",
+			err)
 	}
 	k.report.Warn("siblings", err)
 }

@@ -101,7 +101,9 @@ func TestTwoRailsInOneSubnet(t *testing.T) {
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
 			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
-			second := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "second", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, HardwareAddr: mac}}
+			second := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{
+				Name: "second", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, HardwareAddr: mac,
+			}}
 			must.Do(t, errors.Join(netlink.LinkAdd(second), planetest.LinkUp("second"), planetest.AddAddress("second", "10.77.0.102/24")))
 			opt := planetest.Options(planetest.PinDir(t))
 			opt.Attach, opt.Rails = plane.AttachTC, append(opt.Rails, plane.Rail{Interface: "second"})

@@ -114,7 +114,8 @@ func checkVethPeer(name string) error {
 		return fmt.Errorf("replies from veth %s may be lost: failed to inspect its other end: %w", name, err)
 	}
 	if x := peer.Attrs().Xdp; x == nil || !x.Attached || x.AttachMode != nl.XDP_ATTACHED_DRV {
-		return fmt.Errorf("replies from veth %s would be lost: attach any native XDP program, even one that only passes packets, to its other end %s", name, peer.Attrs().Name)
+		return fmt.Errorf("replies from veth %s would be lost: attach any native XDP program, even one that only passes packets, to its other end %s",
+			name, peer.Attrs().Name)
 	}
 	return nil
 }

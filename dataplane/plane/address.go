@@ -45,7 +45,9 @@ func checkRailsDistinct(opt *Options, all []rules.Endpoint) error {
 			case all[i].UDP.IsValid() && all[i].UDP == all[j].UDP:
 				return fmt.Errorf("interfaces %s and %s have the same address %s: each rail needs its own address", one, other, all[i].UDP.Addr())
 			case opt.Transport == TransportEther && all[i].MAC == all[j].MAC:
-				return fmt.Errorf("interfaces %s and %s have the same hardware address, but over Ethernet each rail needs its own: choose transport %q", one, other, TransportUDP)
+				return fmt.Errorf(
+					"interfaces %s and %s have the same hardware address, but over Ethernet each rail needs its own: choose transport %q",
+					one, other, TransportUDP)
 			}
 		}
 	}
@@ -109,7 +111,9 @@ func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 		return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no address %s, which the configuration requires", link.Name, want),
 			"add the address to the interface, or remove `address` if the file is shared by all nodes"}
 	}
-	return netip.Addr{}, &MissingError{fmt.Sprintf("interface %s has no global address", link.Name), "add one, or choose transport \"" + TransportEther + "\""}
+	return netip.Addr{}, &MissingError{
+		fmt.Sprintf("interface %s has no global address", link.Name), "add one, or choose transport \"" + TransportEther + "\"",
+	}
 }
 
 // findAddress returns want, or the best address of the family if want is not valid, together with its rank. The result

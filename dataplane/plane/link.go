@@ -104,7 +104,10 @@ const LookAgain = time.Second
 // Follow refreshes the bindings of all rails. It calls rebind for each rail whose device or address has changed, and
 // warn for every rail with its current problem or nil. It returns the time of the next check, or 0 if no check is
 // needed before the next netlink notification.
-func Follow(rails []Rail, bindingOf func(rail int) *Binding, rebind func(rail int, next Binding) error, warn func(cause string, err error)) (again rules.Time) {
+func Follow(
+	rails []Rail, bindingOf func(rail int) *Binding,
+	rebind func(rail int, next Binding) error, warn func(cause string, err error),
+) (again rules.Time) {
 	now := Now()
 	for rail := range rails {
 		current := bindingOf(rail)
@@ -158,7 +161,8 @@ func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 			return b, missing
 		}
 		b.Link = LinkOf(l)
-		return b, fmt.Errorf("interface %s was renamed to %s: the daemon still uses it, but will not find it after a restart; set interface to %s, or restore the old name: `ip link property add dev %[2]s altname %[1]s`",
+		return b, fmt.Errorf(
+			"interface %s was renamed to %s: the daemon still uses it, but will not find it after a restart; set interface to %s, or restore the old name: `ip link property add dev %[2]s altname %[1]s`",
 			name, b.Link.Name, b.Link.Name)
 	}
 	if err != nil {
@@ -201,15 +205,19 @@ func (b *Binding) refreshAddress(now rules.Time) error {
 		return nil
 	case current.IsValid() || best == b.home && best.IsValid(): // A better address is available.
 	case !best.IsValid():
-		return fmt.Errorf("interface %s has lost its address %s, and has no other: check the service that manages it (DHCP, NetworkManager, systemd-networkd)", b.Link.Name, b.Address)
+		return fmt.Errorf(
+			"interface %s has lost its address %s, and has no other: check the service that manages it (DHCP, NetworkManager, systemd-networkd)",
+			b.Link.Name, b.Address)
 	case bestRank == rankService && b.home.IsValid():
 		return fmt.Errorf("interface %s has lost its address %s: check the service that manages it (DHCP, NetworkManager, systemd-networkd). "+
-			"%s seems to belong to a service, so this node does not use it: if it is the node's own address, restart rollcalld", b.Link.Name, b.Address, best)
+			"%s seems to belong to a service, so this node does not use it: if it is the node's own address, restart rollcalld",
+			b.Link.Name, b.Address, best)
 	case b.lostAt == 0:
 		b.lostAt = now
 		fallthrough
 	case now.Since(b.lostAt) < addressGrace:
-		return fmt.Errorf("interface %s has lost its address %s: this node will switch to %s unless the address returns", b.Link.Name, b.Address, best)
+		return fmt.Errorf("interface %s has lost its address %s: this node will switch to %s unless the address returns",
+			b.Link.Name, b.Address, best)
 	}
 	b.Address, b.lostAt = best, 0
 	b.setHomeOnce(bestRank)

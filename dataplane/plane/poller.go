@@ -96,7 +96,8 @@ func (p *Poller) Wait(deadline rules.Time) (interrupted bool, err error) {
 		if deadline != rules.MaxTime {
 			at.Value = unix.NsecToTimespec(int64(min(deadline, math.MaxInt64)))
 		}
-		if _, _, err := unix.RawSyscall6(unix.SYS_TIMERFD_SETTIME, uintptr(p.timer), unix.TFD_TIMER_ABSTIME, uintptr(unsafe.Pointer(&at)), 0, 0, 0); err != 0 {
+		_, _, err := unix.RawSyscall6(unix.SYS_TIMERFD_SETTIME, uintptr(p.timer), unix.TFD_TIMER_ABSTIME, uintptr(unsafe.Pointer(&at)), 0, 0, 0)
+		if err != 0 {
 			return false, fmt.Errorf("set timer: %w", err)
 		}
 	}

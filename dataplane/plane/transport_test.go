@@ -166,10 +166,13 @@ func TestOpenRailsRejectsInvalidOptions(t *testing.T) {
 		opt        func() plane.Options
 	}{
 		{"a second daemon", "another rollcalld", func() plane.Options { return taken }},
-		{"a foreign address", "no interface of this host", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("192.0.2.1"); return o }},
+		{"a foreign address", "no interface of this host",
+			func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("192.0.2.1"); return o }},
 		{"no address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.Addr{}; return o }},
-		{"the unspecified address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.IPv4Unspecified(); return o }},
-		{"a multicast address", "not a unicast address", func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("224.0.0.1"); return o }},
+		{"the unspecified address", "not a unicast address",
+			func() plane.Options { o := good(); o.Rails[0].Address = netip.IPv4Unspecified(); return o }},
+		{"a multicast address", "not a unicast address",
+			func() plane.Options { o := good(); o.Rails[0].Address = netip.MustParseAddr("224.0.0.1"); return o }},
 		{"unknown transport", "transport", func() plane.Options { o := good(); o.Transport = "smoke"; return o }},
 		{"no key", "keygen", func() plane.Options { o := good(); o.Keys = nil; return o }},
 		{"an empty key", "keygen", func() plane.Options { o := good(); o.Keys = &wire.Keys{}; return o }},

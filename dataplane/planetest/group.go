@@ -179,14 +179,19 @@ func (l *Local) Wait(deadline rules.Time) (w plane.Wakes, err error) {
 func Options(pins string) plane.Options {
 	keys := &wire.Keys{}
 	keys.Slots[0] = [16]byte{1, 2, 3, 4}
-	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: Interface}}, Keys: keys, PinDir: pins, Pacer: plane.PacerThread, ViewSize: 64 << 10, DSCP: plane.DefaultDSCP, DeviceTimeout: Patience}
+	return plane.Options{
+		Cluster: "test", Rails: []plane.Rail{{Interface: Interface}}, Keys: keys, PinDir: pins,
+		Pacer: plane.PacerThread, ViewSize: 64 << 10, DSCP: plane.DefaultDSCP, DeviceTimeout: Patience,
+	}
 }
 
 // UDPOptions returns options for a node on the loopback interface. Tests share the addresses, but each gets its own
 // port.
 func UDPOptions(t testing.TB, address string) plane.Options {
 	t.Helper()
-	return plane.Options{Cluster: "test", Rails: []plane.Rail{{Interface: "lo", Address: netip.MustParseAddr(address)}}, Port: freePort(t), Keys: Keys()}
+	return plane.Options{
+		Cluster: "test", Rails: []plane.Rail{{Interface: "lo", Address: netip.MustParseAddr(address)}}, Port: freePort(t), Keys: Keys(),
+	}
 }
 
 // DescribedAs drives a data plane until its description satisfies ok, and returns that description.
@@ -229,7 +234,9 @@ func Agree(t *testing.T, g *Group) {
 			t.Errorf("a promise woke the daemon of slot %d for %b", s, wake)
 		}
 	}
-	if wake := g.ServeUntil(0, "the promises", func(_ *rules.Register, t *rules.Tally) bool { return t.Promises == all }); wake&rules.WakePromise == 0 {
+	if wake := g.ServeUntil(0, "the promises", func(_ *rules.Register, t *rules.Tally) bool {
+		return t.Promises == all
+	}); wake&rules.WakePromise == 0 {
 		t.Errorf("promises woke the candidate for %b", wake)
 	}
 

@@ -39,7 +39,8 @@ func TestRailReturnsToItsOwnAddress(t *testing.T) {
 			if c.usesService {
 				planetest.DescribedAs(t, p, "the loss of the host's address", usesAddress(serviceIP))
 			} else {
-				planetest.DescribedAs(t, p, "the loss of the host's address", planetest.Warns(c.service[:len(c.service)-3]+" seems to belong to a service"))
+				planetest.DescribedAs(t, p, "the loss of the host's address",
+					planetest.Warns(c.service[:len(c.service)-3]+" seems to belong to a service"))
 			}
 			planetest.Change(t, planetest.Interface, func(l netlink.Link) error { return netlink.AddrAdd(l, own) })
 			planetest.DescribedAs(t, p, "the return of the host's address", usesAddress(w.Addrs[0]))

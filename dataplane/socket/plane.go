@@ -63,7 +63,10 @@ func Open(opt plane.Options) (*Plane, error) {
 	}
 	s := &Plane{opt: opt, keys: opt.Keys, drops: map[int]dropWatch{}}
 	s.kernel = rules.KernelOf(&s.registers, &s.tallies, &s.relays)
-	s.report.About = plane.Description{Plane: "socket", Attach: plane.AttachSocket, Transport: opt.Transport, Pacing: plane.Pacing{Pacer: plane.PacerThread, Refused: "the socket data plane has no kernel clock"}}
+	s.report.About = plane.Description{
+		Plane: "socket", Attach: plane.AttachSocket, Transport: opt.Transport,
+		Pacing: plane.Pacing{Pacer: plane.PacerThread, Refused: "the socket data plane has no kernel clock"},
+	}
 	err = s.open(&s.opt)
 	if err == nil {
 		err = s.adopt()
@@ -85,7 +88,9 @@ func (s *Plane) InsteadOfKernel(detached string, refused error) {
 	s.report.About.GaveUp = detached
 	if refused != nil {
 		s.report.About.Refused = append(s.report.About.Refused, refused.Error())
-		s.report.Warn("plane", fmt.Errorf("the daemon answers heartbeats instead of the kernel, so this node may be removed while its CPUs are busy: %w; set attach to %q if this is intended", refused, plane.AttachSocket))
+		s.report.Warn("plane", fmt.Errorf(
+			"the daemon answers heartbeats instead of the kernel, so this node may be removed while its CPUs are busy: %w; set attach to %q if this is intended",
+			refused, plane.AttachSocket))
 	}
 }
 

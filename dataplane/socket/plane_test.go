@@ -180,7 +180,9 @@ func etherGroup(t *testing.T, n int) *planetest.Group {
 func openEtherPlane(t *testing.T, host *planetest.Namespace) (s plane.Plane) {
 	t.Helper()
 	host.Do(t, func() (err error) {
-		s, err = Open(plane.Options{Cluster: planetest.TestCluster, Rails: []plane.Rail{{Interface: "eth0"}}, Transport: plane.TransportEther, Keys: planetest.Keys()})
+		s, err = Open(plane.Options{
+			Cluster: planetest.TestCluster, Rails: []plane.Rail{{Interface: "eth0"}}, Transport: plane.TransportEther, Keys: planetest.Keys(),
+		})
 		return err
 	})
 	return &planetest.Local{Plane: s, Host: host, T: t}

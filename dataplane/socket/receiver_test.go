@@ -85,7 +85,8 @@ func TestSocketEtherDestinations(t *testing.T) {
 		{"to this host", own, 0, frame, served},
 		{"to the group", group, 0, frame, served},
 		{"to another host, flooded", other, 0, frame, rules.ReasonBadDestination},
-		{"to another group", plane.GroupMAC(wire.ClusterID(planetest.TestCluster), 0, planetest.TestGroup+1, 0), 0, frame, rules.ReasonBadDestination},
+		{"to another group", plane.GroupMAC(wire.ClusterID(planetest.TestCluster), 0, planetest.TestGroup+1, 0),
+			0, frame, rules.ReasonBadDestination},
 		{"broadcast", broadcast, 0, frame, rules.ReasonBadDestination},
 		{"in a VLAN", own, vlan7, frame, rules.ReasonVLANTagged},
 		{"in a VLAN, to the group", group, vlan7, frame, rules.ReasonVLANTagged},
@@ -149,7 +150,9 @@ func TestEtherBeatIsOneFrame(t *testing.T) {
 	g := planetest.NewGroup(t, 1, func(int) plane.Plane { return openEtherPlane(t, hosts[0]) })
 	var tr plane.Transport
 	hosts[1].Do(t, func() (err error) {
-		opt := plane.Options{Cluster: planetest.TestCluster, Rails: []plane.Rail{{Interface: "eth0"}}, Transport: plane.TransportEther, Keys: planetest.Keys()}
+		opt := plane.Options{
+			Cluster: planetest.TestCluster, Rails: []plane.Rail{{Interface: "eth0"}}, Transport: plane.TransportEther, Keys: planetest.Keys(),
+		}
 		if tr, err = planetest.OpenRails(opt); err != nil {
 			return err
 		}

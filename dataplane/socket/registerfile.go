@@ -34,7 +34,8 @@ func (s *Plane) adopt() error {
 		return err
 	}
 	if err != nil {
-		s.report.About.Refused = append(s.report.About.Refused, fmt.Sprintf("this node starts as a new incarnation because it cannot use the registers in %s: %v", s.opt.Registers, err))
+		s.report.About.Refused = append(s.report.About.Refused,
+			fmt.Sprintf("this node starts as a new incarnation because it cannot use the registers in %s: %v", s.opt.Registers, err))
 	}
 	for p := range s.registers {
 		if saved == nil {
@@ -72,7 +73,8 @@ func (s *Plane) saveAll() (outdated error) {
 
 // retrySaving warns about an error, and makes the worker repeat the step that has failed.
 func (s *Plane) retrySaving(err error, step func()) {
-	s.report.Warn("registers", fmt.Errorf("the next restart of the daemon counts as a reboot of this node, because its registers cannot be saved: %w", err))
+	s.report.Warn("registers",
+		fmt.Errorf("the next restart of the daemon counts as a reboot of this node, because its registers cannot be saved: %w", err))
 	s.worker.StartAt(plane.Now().Add(saveRetry), "registers", step)
 }
 

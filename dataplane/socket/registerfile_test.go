@@ -74,7 +74,8 @@ func TestSocketAdopts(t *testing.T) {
 		for range 2 {
 			s, got, about := mustOpen(t, opt)
 			if want.AgentAt = got.AgentAt; got != want || !about.Adopted || len(about.Refused)+len(about.Warnings) > 0 {
-				t.Errorf("plane %d: adopted %v, refused %v, warnings %v, got\n%+v, want\n%+v", i, about.Adopted, about.Refused, about.Warnings, got, want)
+				t.Errorf("plane %d: adopted %v, refused %v, warnings %v, got\n%+v, want\n%+v",
+					i, about.Adopted, about.Refused, about.Warnings, got, want)
 			}
 			if wakes, err := s.Wait(0); err != nil || wakes[0]&plane.Confirmable != plane.Confirmable || wakes[1] != 0 {
 				t.Errorf("woken for %b, %v", wakes, err)
@@ -227,7 +228,8 @@ func TestRegisterFileIsMigrated(t *testing.T) {
 	other.Fields["Promised"] = [2]uint32{other.Fields["Promised"][0], 4}
 	opt = afterKill(t, opt)
 	rewrite(t, opt, write)
-	if _, got, about := mustOpen(t, opt); about.Adopted || got.Incarnation == before.Incarnation || len(about.Refused) != 1 || !strings.Contains(about.Refused[0], "Promised had 4 bytes") {
+	if _, got, about := mustOpen(t, opt); about.Adopted || got.Incarnation == before.Incarnation ||
+		len(about.Refused) != 1 || !strings.Contains(about.Refused[0], "Promised had 4 bytes") {
 		t.Errorf("a Promised field of another size: adopted %v, refused %v", about.Adopted, about.Refused)
 	}
 }

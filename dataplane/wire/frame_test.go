@@ -109,7 +109,8 @@ func drawFrame(t *rapid.T) rules.Frame {
 		f.Ask = rules.Ask{
 			Seq: u64("seq"), Committed: u64("committed"), Digest: u64("digest"), Roster: u64("roster"), Epoch: u64("epoch"),
 			IntervalUS: u32("interval"), Rounds: u16("rounds"), LeaseUS: u32("lease"), UpperUS: u32("upper"),
-			New: drawBitmap(t, "new"), Old: drawBitmap(t, "old"), Heard1: drawBitmap(t, "heard1"), Heard2: drawBitmap(t, "heard2"), Stale: drawBitmap(t, "stale"),
+			New: drawBitmap(t, "new"), Old: drawBitmap(t, "old"), Heard1: drawBitmap(t, "heard1"),
+			Heard2: drawBitmap(t, "heard2"), Stale: drawBitmap(t, "stale"),
 		}
 		if f.Kind == rules.KindBeat {
 			f.Ask.EpochDigest = u64("epoch digest")
@@ -126,8 +127,11 @@ func drawFrame(t *rapid.T) rules.Frame {
 		},
 		Committed: u64("committed"), Roster: u64("roster"), SilenceUS: u32("silence"), AgentAgeMS: u32("age"), Health: u16("health"),
 		WireMin: u8("min"), WireMax: u8("max"),
-		Keys:  rules.KeyIDs{u32("key id"), u32("key id")},
-		Below: rules.Report{Seq: u64("below seq"), Digest: u64("below digest"), Members: drawBitmap(t, "below members"), Generation: u16("generation"), Group: u16("below group")},
+		Keys: rules.KeyIDs{u32("key id"), u32("key id")},
+		Below: rules.Report{
+			Seq: u64("below seq"), Digest: u64("below digest"), Members: drawBitmap(t, "below members"),
+			Generation: u16("generation"), Group: u16("below group"),
+		},
 	}
 	return f
 }

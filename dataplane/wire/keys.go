@@ -33,7 +33,8 @@ func NewKeys(secrets ...[]byte) (*Keys, error) {
 		id := KeyID(secret)
 		number := KeyNumber(id)
 		if k.Has(number) {
-			return nil, fmt.Errorf("keys %08x and %08x have the same number, %d: create the newer key with `rollcall key rotate`", k.IDs[number], id, number)
+			return nil, fmt.Errorf("keys %08x and %08x have the same number, %d: create the newer key with `rollcall key rotate`",
+				k.IDs[number], id, number)
 		}
 		k.Slots[number], k.IDs[number], k.Newest = deriveKey(secret), id, number
 		if i == 0 {
@@ -103,7 +104,8 @@ var ErrKeySigns = errors.New("the group signs its frames with key")
 type KeySignsError struct{ ID uint32 }
 
 func (e *KeySignsError) Error() string {
-	return fmt.Sprintf("%v %08x: keep it in the key file until `rollcall key status` on the leader shows that another key is signing", ErrKeySigns, e.ID)
+	return fmt.Sprintf("%v %08x: keep it in the key file until `rollcall key status` on the leader shows that another key is signing",
+		ErrKeySigns, e.ID)
 }
 
 func (e *KeySignsError) Unwrap() error { return ErrKeySigns }

@@ -26,7 +26,8 @@ func TestKeyDerivation(t *testing.T) {
 		t.Error("two different secrets produced the same key")
 	}
 	keys, err := wire.NewKeys(bytes.Repeat([]byte{0x0b}, 32))
-	if number := wire.KeyNumber(wire.KeyID(bytes.Repeat([]byte{0x0b}, 32))); err != nil || keys.Slots[number] != key || keys.First != number || keys.Has(1-number) {
+	number := wire.KeyNumber(wire.KeyID(bytes.Repeat([]byte{0x0b}, 32)))
+	if err != nil || keys.Slots[number] != key || keys.First != number || keys.Has(1-number) {
 		t.Errorf("new keys: %+v, %v", keys, err)
 	}
 }

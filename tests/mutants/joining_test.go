@@ -76,7 +76,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a readmitted node obeys an old notice of its removal",
-		patches: []patch{{"internal/node/join.go", " && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {", " {"}},
+		patches: []patch{{"internal/node/join.go", " &&\n\t\t\tn.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {", " {"}},
 		check:   "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
 	},
 	{

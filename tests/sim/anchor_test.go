@@ -85,7 +85,9 @@ func TestFounderKeepsItsVoteAcrossDaemonRestart(t *testing.T) {
 	each(rebooted, (*host).powerOff)
 	each(rebooted, (*host).powerOn)
 	s.until(s.Now+time.Minute, func() bool {
-		return slices.ContainsFunc(n[0].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageVote && m.From.Name == n[1].name })
+		return slices.ContainsFunc(n[0].daemon.inbox, func(m *control.Message) bool {
+			return m.Kind == control.MessageVote && m.From.Name == n[1].name
+		})
 	})
 	s.partition(rebooted...)
 	n[1].killDaemon()

@@ -68,7 +68,8 @@ func TestFounderCrashesWhileAnotherIsStopped(t *testing.T) {
 			victim.powerOff()
 			all := slices.DeleteFunc(w.except(victim), func(h *host) bool { return h == away })
 			if took := w.awaitRemoval(at, all); took > 28 {
-				t.Errorf("%d groups, leader of group %d stopped, leader of group %d crashed: the view arrived after %.1f intervals", groups, away.group, victim.group, took)
+				t.Errorf("%d groups, leader of group %d stopped, leader of group %d crashed: the view arrived after %.1f intervals",
+					groups, away.group, victim.group, took)
 			}
 			w.expectNoLiveRemoved("%d groups, leader of group %d stopped, leader of group %d crashed: ", groups, away.group, victim.group)
 		}
@@ -118,7 +119,8 @@ func TestRootResigns(t *testing.T) {
 		root.killDaemon()
 		w.Run(50 * w.Interval)
 		if above, below := w.leaderOf(1, 0), w.leaderOf(0, root.group); above == nil || below == nil || above == root || below == root {
-			t.Errorf("%d groups: another node leads the cluster: %v, another node leads the group: %v", groups, above != nil && above != root, below != nil && below != root)
+			t.Errorf("%d groups: another node leads the cluster: %v, another node leads the group: %v",
+				groups, above != nil && above != root, below != nil && below != root)
 		}
 		for _, h := range w.hosts {
 			if !h.hasValidView() && h != root {
@@ -250,7 +252,8 @@ func TestCrashRemovesNoLiveNode(t *testing.T) {
 			victim.powerOff()
 			w.agree(w.except(victim), 20*time.Second)
 			if w.failure != nil || len(w.ledger.epochs.liveRemoved) > 0 {
-				t.Fatalf("seed %d, %+v: %s crashed; live nodes were removed (count by epoch): %v", o.Seed, o, victim.name, w.ledger.epochs.liveRemoved)
+				t.Fatalf("seed %d, %+v: %s crashed; live nodes were removed (count by epoch): %v",
+					o.Seed, o, victim.name, w.ledger.epochs.liveRemoved)
 			}
 			victim.powerOn()
 			w.agree(w.hosts, 20*time.Second)

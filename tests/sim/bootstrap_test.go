@@ -338,7 +338,8 @@ func (s scenario) checkStartStatus() {
 	case seen == 0:
 		want = fmt.Sprintf("a founder: none of the %d founders answers: %s", len(missing), hostlist.Fold(missing))
 	case seen <= len(missing):
-		want = fmt.Sprintf("no cluster yet: %d of %d founders have answered, %d missing: %s", seen, seen+len(missing), len(missing), hostlist.Fold(missing)) + others
+		want = fmt.Sprintf("no cluster yet: %d of %d founders have answered, %d missing: %s",
+			seen, seen+len(missing), len(missing), hostlist.Fold(missing)) + others
 	default:
 		s.agree(up, time.Second)
 	}

@@ -248,7 +248,8 @@ func contains(v *view.ClusterView, incarnation uint64) bool {
 // published applies rule 2 to a view that a host has published.
 func (r *reach) published(w *World, v *view.ClusterView) {
 	last := r.latest
-	if w.Class != Stalls && w.Class != BadLinks || last != nil && (v.Instance < last.Instance || v.Instance == last.Instance && v.Epoch() <= last.Epoch()) {
+	if w.Class != Stalls && w.Class != BadLinks ||
+		last != nil && (v.Instance < last.Instance || v.Instance == last.Instance && v.Epoch() <= last.Epoch()) {
 		return
 	}
 	if r.latest = v; last == nil {

@@ -65,13 +65,15 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 		}},
 		{"a live member removed", "G5", "missed rounds", removeLiveMember()},
 		{"a member removed during its lease", "G4", "lease", removeLiveMember()},
-		{"a daemon in a busy loop", "contract", "stepped", func(h *host, _ *control.HostInput, _ *control.HostOutput) { h.daemon.stepRequested = true }},
+		{"a daemon in a busy loop", "contract", "stepped",
+			func(h *host, _ *control.HostInput, _ *control.HostOutput) { h.daemon.stepRequested = true }},
 		{"a message of an unknown kind", "contract", "not valid", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 			for i := range out.Messages {
 				out.Messages[i].Message.Kind = "gossip"
 			}
 		}},
-		{"a daemon that modifies its input", "contract", "wrote to the register", func(_ *host, in *control.HostInput, _ *control.HostOutput) { in.Registers[0].Promised++ }},
+		{"a daemon that modifies its input", "contract", "wrote to the register",
+			func(_ *host, in *control.HostInput, _ *control.HostOutput) { in.Registers[0].Promised++ }},
 	} {
 		v := runCorrupted(c.guarantee, c.corrupt)
 		if v == nil || v.Guarantee != c.guarantee || !strings.Contains(v.What, c.want) {
@@ -296,11 +298,12 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 			}
 		}, crashMember},
 		{"a second instance during the leases of the first", "G3", "has a valid view of {Instance:1 Generation:1}", nil, forgeShutdown},
-		{"two instances that decide", "G3", "while {Instance:2 Generation:1} is active", func(h *host, _ *control.HostInput, out *control.HostOutput) {
-			for i := range out.Commands {
-				out.Commands[i].Beats.LeaseUS = 0
-			}
-		}, forgeShutdown},
+		{"two instances that decide", "G3", "while {Instance:2 Generation:1} is active",
+			func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				for i := range out.Commands {
+					out.Commands[i].Beats.LeaseUS = 0
+				}
+			}, forgeShutdown},
 		{"leases that never expire", "G4", "its view is valid", nil, cutGroupWithLongLeases},
 	} {
 		o := multiGroup(5, 3)
@@ -471,7 +474,8 @@ func reformWithoutRoot(w scenario) {
 		done[h] = true
 		self := control.Of(r.Slot)
 		out.Commands = append(out.Commands, control.Command{
-			Kind: control.CommandBeat, Now: 1, Ballot: control.NewBallot(r.Promised.Generation()+1, 1, r.Slot), Seq: r.Accepted.Seq + 1, New: self, Old: self,
+			Kind: control.CommandBeat, Now: 1, Ballot: control.NewBallot(r.Promised.Generation()+1, 1, r.Slot),
+			Seq: r.Accepted.Seq + 1, New: self, Old: self,
 			Beats: control.Beats{
 				Committed: r.Accepted.Seq, Digest: uint64(h.id + 1), Roster: r.Accepted.Roster, GraceNS: uint64(time.Minute),
 				IntervalUS: r.IntervalUS, LeaseUS: r.LeaseUS, Rounds: r.Rounds, Upper: 1,

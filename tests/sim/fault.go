@@ -44,7 +44,8 @@ const (
 )
 
 var faultNames = [numFaults]string{
-	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate", "split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
+	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate",
+	"split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
 	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
 }
 

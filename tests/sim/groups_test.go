@@ -136,7 +136,8 @@ func TestBootstrapFillsSeats(t *testing.T) {
 	}
 	for _, h := range w.hosts {
 		if r := h.reg; r.Epoch != h.daemon.view.Epoch() || r.EpochDigest != h.daemon.view.Hash() {
-			t.Errorf("heartbeats to %s announce epoch %d, digest %x, but it publishes %d, %x", h.name, r.Epoch, r.EpochDigest, h.daemon.view.Epoch(), h.daemon.view.Hash())
+			t.Errorf("heartbeats to %s announce epoch %d, digest %x, but it publishes %d, %x",
+				h.name, r.Epoch, r.EpochDigest, h.daemon.view.Epoch(), h.daemon.view.Hash())
 		}
 	}
 	t.Logf("stable after %v: epoch %d, %d frames, %d messages", w.Now, w.hosts[0].daemon.view.Epoch(), w.Frames, w.Messages)
@@ -405,7 +406,8 @@ func TestGroupWithoutQuorumIsReformed(t *testing.T) {
 	left := slices.DeleteFunc(slices.Clone(group), func(h *host) bool { return slices.Contains(gone, h) })
 	before := incarnations(left)
 	intervals, epochs := w.crash(60*time.Second, gone...)
-	t.Logf("the view reached all nodes after %.2f intervals and %d epochs; live nodes missing from each epoch: %v", intervals, epochs, w.ledger.epochs.liveRemoved)
+	t.Logf("the view reached all nodes after %.2f intervals and %d epochs; live nodes missing from each epoch: %v",
+		intervals, epochs, w.ledger.epochs.liveRemoved)
 	// The epochs remove the group, admit the node that re-forms it, and add its members. Only the last contains all
 	// survivors.
 	if epochs != 3 || intervals > 50 || len(w.ledger.epochs.liveRemoved) != 2 {
@@ -630,7 +632,8 @@ func TestCallees(t *testing.T) {
 	var successors []string
 	for _, g := range w.Groups {
 		leader := w.leaderOf(0, g)
-		successors = append(successors, slices.MinFunc(slices.DeleteFunc(w.hostsIn(g), func(h *host) bool { return h == leader }), func(a, b *host) int {
+		followers := slices.DeleteFunc(w.hostsIn(g), func(h *host) bool { return h == leader })
+		successors = append(successors, slices.MinFunc(followers, func(a, b *host) int {
 			return int((a.reg.Slot-leader.reg.Slot)%control.Slots) - int((b.reg.Slot-leader.reg.Slot)%control.Slots)
 		}).peer.RPC)
 	}

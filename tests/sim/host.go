@@ -158,7 +158,8 @@ func (h *host) receive(fl *flight) {
 		h.w.traceFrame(h, fl, f.Kind, control.ReasonUnknownKey)
 		return
 	}
-	if ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver; ask && h.w.beforeRequest != nil {
+	ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver
+	if ask && h.w.beforeRequest != nil {
 		h.w.beforeRequest(h, f)
 	}
 	now, kind, level, from, round := h.Clock(), f.Kind, f.Level, f.From, f.Round // Serve turns a request into its reply.

@@ -29,7 +29,8 @@ func (s scenario) expectNewIncarnation(cut *host, rest []*host) {
 		if also != nil {
 			also(h, in, out)
 		}
-		if h != cut && out.Group != nil && slices.ContainsFunc(out.Group.Members, func(m view.Identity) bool { return m.Name == cut.name && m.Incarnation == removed }) {
+		if h != cut && out.Group != nil &&
+			slices.ContainsFunc(out.Group.Members, func(m view.Identity) bool { return m.Name == cut.name && m.Incarnation == removed }) {
 			s.t.Fatalf("G4: %s was removed, and epoch %d contains its incarnation %x again", cut.name, out.Group.Epoch, removed)
 		}
 	}

@@ -65,7 +65,8 @@ func TestLeaderWithLossyLinkRemovesNoMember(t *testing.T) {
 				s.Run(5 * time.Second)
 				for _, r := range removals() {
 					if gone := r.gone.Minus(control.Of(lead.reg.Slot)); !gone.Empty() {
-						t.Errorf("loss %g, inbound %v, seed %d: removed %s, although the faulty link belongs to slot %d", loss, inbound, seed, slots(gone), lead.reg.Slot)
+						t.Errorf("loss %g, inbound %v, seed %d: removed %s, although the faulty link belongs to slot %d",
+							loss, inbound, seed, slots(gone), lead.reg.Slot)
 					}
 				}
 			}
@@ -269,7 +270,8 @@ func TestCheckerSeparatesCampaignsWithOneBallot(t *testing.T) {
 	}
 	g.BeatBallot, g.BeatAt = second, 200
 	if r.campaign(own, &g); r.previous != second || r.lastBeatAt != 200 || !r.promised.Empty() {
-		t.Errorf("previous leader %v, last heartbeat at %d, promises from %s; want %v, 200 and none", r.previous, r.lastBeatAt, slots(r.promised), second)
+		t.Errorf("previous leader %v, last heartbeat at %d, promises from %s; want %v, 200 and none",
+			r.previous, r.lastBeatAt, slots(r.promised), second)
 	}
 }
 
@@ -288,7 +290,8 @@ func TestSlowDisk(t *testing.T) {
 		victim.powerOff()
 		s.expect("the crashed node is removed", func() bool { return len(removals()) > 0 })
 		if s.Now > bound {
-			t.Errorf("the removal came %v later than %d intervals after the crash of %s; the leader was writing: %v", s.Now-bound, s.Rounds+3, victim.name, writing)
+			t.Errorf("the removal came %v later than %d intervals after the crash of %s; the leader was writing: %v",
+				s.Now-bound, s.Rounds+3, victim.name, writing)
 		}
 	}
 	crash(victims[0])
@@ -333,7 +336,8 @@ func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
 		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
 		s.Run(time.Minute)
 		if after := steps(); after > 10*before {
-			t.Errorf("multicast %v: the idle leader took %d steps a minute before the outage, and %d a minute long after it", multicast, before, after)
+			t.Errorf("multicast %v: the idle leader took %d steps a minute before the outage, and %d a minute long after it",
+				multicast, before, after)
 		}
 	}
 }

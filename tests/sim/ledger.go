@@ -98,7 +98,8 @@ type removal struct {
 func (l *ledger) start(w *World) {
 	*l = ledger{
 		w: w, rosters: map[uint64]*control.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]control.Bitmap{},
-		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{}, published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{},
+		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{},
+		published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{},
 		last: map[groupKey]*decision{},
 	}
 	l.epochs.start()
@@ -160,7 +161,8 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 		l.began[k.life()] = l.w.Now
 	}
 	l.checkAnchor(c, v)
-	if top && (l.head == nil || l.head.instance < k.instance || l.head.instance == k.instance && l.head.seq < p.Seq && !k.life().Before(l.head.life())) {
+	if top && (l.head == nil || l.head.instance < k.instance ||
+		l.head.instance == k.instance && l.head.seq < p.Seq && !k.life().Before(l.head.life())) {
 		l.head = c
 	}
 	for i := 0; top && k.level > 0 && i < len(l.w.hosts); i++ {
@@ -331,7 +333,10 @@ type mark struct {
 }
 
 func markOf(r *control.Register) mark {
-	return mark{r.Incarnation, r.State, r.Promised, r.Accepted.Ballot, r.Accepted.Seq, r.Committed.Seq, r.Committed.Ballot.Generation(), r.LeaseUntil, r.UpperUntil}
+	return mark{
+		r.Incarnation, r.State, r.Promised, r.Accepted.Ballot, r.Accepted.Seq,
+		r.Committed.Seq, r.Committed.Ballot.Generation(), r.LeaseUntil, r.UpperUntil,
+	}
 }
 
 // marks returns the marks of a host's two registers at a level: the one for a group leader, then the one for a voter.
@@ -394,7 +399,8 @@ func (h *host) checkMonotonic(r *control.Register, before mark) {
 // open again only if the founder takes a slot in it, because members that missed the shutdown have continued.
 func (h *host) checkRecord(before, after *control.InstanceRecord) {
 	reopened := before.Closed && !after.Closed && !h.daemon.recordOfJoin
-	if after.Instance < before.Instance || after.Instance == before.Instance && (after.Epoch < before.Epoch || after.Epoch == before.Epoch && reopened) {
+	if after.Instance < before.Instance ||
+		after.Instance == before.Instance && (after.Epoch < before.Epoch || after.Epoch == before.Epoch && reopened) {
 		h.w.fail("G9", "the record of %s went back from %+v to %+v", h.name, *before, *after)
 	}
 }
@@ -448,8 +454,10 @@ func (l *ledger) checkGroupsForward(last, v *view.ClusterView) {
 		return
 	}
 	for _, group := range l.w.Groups {
-		if before, after := last.Group(group), v.Group(group); before != nil && after != nil && after.Generation == before.Generation && after.Seq < before.Seq {
-			l.w.fail("G2", "epoch %d contains view %d of group %d, but epoch %d contained view %d", v.Epoch(), after.Seq, group, last.Epoch(), before.Seq)
+		before, after := last.Group(group), v.Group(group)
+		if before != nil && after != nil && after.Generation == before.Generation && after.Seq < before.Seq {
+			l.w.fail("G2", "epoch %d contains view %d of group %d, but epoch %d contained view %d",
+				v.Epoch(), after.Seq, group, last.Epoch(), before.Seq)
 		}
 	}
 }

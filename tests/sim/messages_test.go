@@ -102,7 +102,8 @@ func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
 		}
 	}
 	if w.leaderOf(1, 0) != next || asked != 1 {
-		t.Errorf("%s leads, and %s was asked %d times for the slot; want the latter to lead and to be asked once", w.leaderOf(1, 0).name, next.name, asked)
+		t.Errorf("%s leads, and %s was asked %d times for the slot; want the latter to lead and to be asked once",
+			w.leaderOf(1, 0).name, next.name, asked)
 	}
 }
 

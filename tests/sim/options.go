@@ -317,10 +317,14 @@ func (o Options) String() string {
 	if len(o.Groups) > 0 {
 		several = fmt.Sprintf(" in groups %d of sizes %d, top level %d, prefer %v, avoid %v", o.Groups, o.Sizes, o.Top, o.Prefer, o.Avoid)
 	}
-	s := fmt.Sprintf("seed %d %s: %d hosts%s, %d founders, %d contacts, %v x %d, join window %v, found wait %v, drift %d ppm, multicast %v, rails %d, kernel %v, settle %v, no retries %v, VMs %v, pauses %v, remove stale %v after %v",
-		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait, o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.NoRetries, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)
-	s += fmt.Sprintf("; latency %v+%v, message delay %v, step delay %v, heartbeat delay %v, disk %v, loss %.2f, duplicate %.2f, late %.2f up to %v, message loss %.2f, preempt %.2f up to %v",
-		o.Latency, o.Jitter, o.MessageDelay, o.StepDelay, o.BeatDelay, o.Disk, o.Loss, o.Duplicate, o.Late, o.LateMax, o.MessageLoss, o.Preempt, o.PreemptMax)
+	s := fmt.Sprintf(
+		"seed %d %s: %d hosts%s, %d founders, %d contacts, %v x %d, join window %v, found wait %v, drift %d ppm, multicast %v, rails %d, kernel %v, settle %v, no retries %v, VMs %v, pauses %v, remove stale %v after %v",
+		o.Seed, o.Class, o.Hosts, several, o.Founders, o.Contacts, o.Interval, o.Rounds, o.JoinWindow, o.FoundWait,
+		o.Drift, o.Multicast, o.Rails, o.Kernel, o.Settle, o.NoRetries, o.Virtual, o.Pauses, o.OnStale, o.AgentGrace)
+	s += fmt.Sprintf(
+		"; latency %v+%v, message delay %v, step delay %v, heartbeat delay %v, disk %v, loss %.2f, duplicate %.2f, late %.2f up to %v, message loss %.2f, preempt %.2f up to %v",
+		o.Latency, o.Jitter, o.MessageDelay, o.StepDelay, o.BeatDelay, o.Disk, o.Loss,
+		o.Duplicate, o.Late, o.LateMax, o.MessageLoss, o.Preempt, o.PreemptMax)
 	if o.Age != (Age{}) {
 		s += fmt.Sprintf("; age %+v", o.Age)
 	}

@@ -150,7 +150,8 @@ func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
 			s.agree(s.hosts, time.Minute)
 			s.Run(2 * time.Minute)
 			if r, top := seat(promiser), seat(founders[2]); r.Serves() && r.Promised.Generation() > top.Promised.Generation() {
-				t.Errorf("%s still promises %v while the cluster runs under %v; its seat is in the view: %v", promiser.name, r.Promised, top.Promised, top.Committed.Members.Has(r.Slot))
+				t.Errorf("%s still promises %v while the cluster runs under %v; its seat is in the view: %v",
+					promiser.name, r.Promised, top.Promised, top.Committed.Members.Has(r.Slot))
 			}
 		})
 	}

@@ -93,7 +93,8 @@ func TestReformIgnoresNumberOfEarlierGeneration(t *testing.T) {
 			stale.startDaemon()
 			s.agree(s.except(rest[:4]...), time.Minute)
 			if stale.reg.Incarnation == removed {
-				t.Errorf("G4: the incarnation of %s from generation 1 is a member again, in generation %d", stale.name, stale.reg.Promised.Generation())
+				t.Errorf("G4: the incarnation of %s from generation 1 is a member again, in generation %d",
+					stale.name, stale.reg.Promised.Generation())
 			}
 		})
 	}

@@ -85,7 +85,8 @@ func drawCounters(seed uint64) Options {
 	}
 	for range 3 {
 		o.Plan = append(o.Plan, Injection{
-			At: time.Duration(r.IntN(o.Safety)) * o.Interval, Fault: faultTerms, A: r.IntN(o.Hosts), Number: pick[uint32](r, 1<<16-2, 1<<31-2, 1<<32-1<<20),
+			At: time.Duration(r.IntN(o.Safety)) * o.Interval, Fault: faultTerms,
+			A: r.IntN(o.Hosts), Number: pick[uint32](r, 1<<16-2, 1<<31-2, 1<<32-1<<20),
 		})
 	}
 	return o

@@ -441,7 +441,8 @@ func TestResignedBallotStaysSilent(t *testing.T) {
 	s.expectNoDecision(2)
 	for _, h := range others {
 		if h.reg.BeatBallot != given || h.reg.BeatRound != round || h.reg.Away == 0 || h.reg.Accused != gone {
-			t.Errorf("%s accepted round %d of %v after round %d of %v, and has the failed slots %s", h.name, h.reg.BeatRound, h.reg.BeatBallot, round, given, slots(h.reg.Accused))
+			t.Errorf("%s accepted round %d of %v after round %d of %v, and has the failed slots %s",
+				h.name, h.reg.BeatRound, h.reg.BeatBallot, round, given, slots(h.reg.Accused))
 		}
 	}
 	each(others, (*host).contDaemon)

@@ -139,8 +139,10 @@ func playSeeds(t *testing.T, draw drawFunc, fixed int) {
 		t.Errorf("%d of %d runs did not require progress, which is too many to test liveness", excused, sum.runs)
 	}
 	spent := time.Since(began).Seconds()
-	t.Logf("%d runs %v, %v simulated: %d steps, %d events, %d frames, %d views, %d removals, %d elections, %d unroutable frames; %.0f steps/s, %.0f events/s",
-		sum.runs, sum.ends, sum.simulated.Round(time.Second), sum.Steps, sum.Events, sum.Frames, sum.Views, sum.Removals, sum.Elections, sum.Unroutable,
+	t.Logf(
+		"%d runs %v, %v simulated: %d steps, %d events, %d frames, %d views, %d removals, %d elections, %d unroutable frames; %.0f steps/s, %.0f events/s",
+		sum.runs, sum.ends, sum.simulated.Round(time.Second), sum.Steps, sum.Events,
+		sum.Frames, sum.Views, sum.Removals, sum.Elections, sum.Unroutable,
 		float64(sum.Steps)/spent, float64(sum.Events)/spent)
 }
 

@@ -314,7 +314,8 @@ func TestIsolatedGroupLosesItsVMs(t *testing.T) {
 	w.agree(w.hosts, 30*time.Second)
 	w.Run(5 * time.Second)
 	for _, h := range cut {
-		if home := before.Home(h.name); home == nil || h.reg.Incarnation == home.Incarnation && h.daemon.view.Group(far).Generation == home.Generation {
+		home := before.Home(h.name)
+		if home == nil || h.reg.Incarnation == home.Incarnation && h.daemon.view.Group(far).Generation == home.Generation {
 			t.Errorf("%s returned with its old fencing token: %+v", h.name, home)
 		}
 		if n := len(h.machines.Running()); n > 0 {
@@ -365,7 +366,8 @@ func TestOldDaemonInGroupBlocksVMCommand(t *testing.T) {
 	w.vmChecker.Create(w.hosts[0].machines, "vc", 1, "")
 	w.Run(5 * time.Second)
 	leader := w.leaderOf(0, old.group).name
-	if reason := "a rollcalld in the group of " + leader + " is an older release that does not support virtual clusters; upgrade it first"; w.vmChecker.Refused != reason {
+	reason := "a rollcalld in the group of " + leader + " is an older release that does not support virtual clusters; upgrade it first"
+	if w.vmChecker.Refused != reason {
 		t.Errorf("got refusal %q, want %q", w.vmChecker.Refused, reason)
 	}
 	old.daemon.missingHealth = 0

@@ -497,7 +497,8 @@ func TestSuccessorGetsFreshTimeout(t *testing.T) {
 	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		for i := range out.Commands {
 			c := &out.Commands[i]
-			if h == root && c.Kind == control.CommandBeat && c.Level == 1 && c.Now != 0 && next.kernel.Registers[slot].State == control.RegisterJoining && !lost {
+			if h == root && c.Kind == control.CommandBeat && c.Level == 1 && c.Now != 0 &&
+				next.kernel.Registers[slot].State == control.RegisterJoining && !lost {
 				lost = true
 				w.mute(next, true)
 				w.After(2*w.Interval, func() { w.mute(next, false) })

@@ -45,7 +45,9 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	learned := false
 	s.until(s.Now+time.Second, func() bool {
 		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
-		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *control.Message) bool { return m.State != nil && m.State.Record.Generation == 3 })
+		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *control.Message) bool {
+			return m.State != nil && m.State.Record.Generation == 3
+		})
 		return learned && len(n[3].daemon.inbox) == 0
 	})
 	if !learned {
@@ -53,7 +55,9 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	}
 	s.partition(n[0], n[3])
 	s.until(s.Now+3*time.Millisecond, func() bool {
-		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster && m.Version == 3 })
+		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool {
+			return m.Kind == control.MessageRoster && m.Version == 3
+		})
 		return false
 	})
 	s.Run(time.Minute)

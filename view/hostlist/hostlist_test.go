@@ -222,7 +222,9 @@ func TestCompareIsATotalOrder(t *testing.T) {
 }
 
 func FuzzExpand(f *testing.F) {
-	for _, s := range []string{"n[01-03,05]", "r[1-2]n[01-02]-ib[0-3/2]", "a,b c", "n[0-10/5]", "n[", "[]", "n[99999999999999999999-100000000000000000001]"} {
+	for _, s := range []string{
+		"n[01-03,05]", "r[1-2]n[01-02]-ib[0-3/2]", "a,b c", "n[0-10/5]", "n[", "[]", "n[99999999999999999999-100000000000000000001]",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, list string) {

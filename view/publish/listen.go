@@ -32,7 +32,8 @@ const SocketPathMax = 107
 // are waiting, the user temporarily loses the permission to connect. Root and this process's user are exempt.
 func Listen(path string) (net.Listener, error) {
 	if len(path) > SocketPathMax {
-		return nil, fmt.Errorf("listen on %s: the path is %d bytes long, the limit is %d; configure a shorter socket path", path, len(path), SocketPathMax)
+		return nil, fmt.Errorf("listen on %s: the path is %d bytes long, the limit is %d; configure a shorter socket path",
+			path, len(path), SocketPathMax)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
@@ -153,7 +154,10 @@ func limitAPIConns(l net.Listener) *limitListener {
 }
 
 func newLimitListener(l net.Listener, maxTotal, maxPerUser int) *limitListener {
-	return &limitListener{Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser, rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}, budgets: map[uint32]*budget{}}
+	return &limitListener{
+		Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser,
+		rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}, budgets: map[uint32]*budget{},
+	}
 }
 
 // Limited returns a listener for use with Serve that admits at most the given number of concurrent connections from l.
@@ -206,7 +210,9 @@ func (l *limitListener) reject(c *peerConn) {
 	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.maxPerUser)
 	b, err := json.Marshal(ErrorDocument{Error: why})
 	if err == nil {
-		_, _ = fmt.Fprintf(c, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n", len(b)+1, b)
+		_, _ = fmt.Fprintf(c,
+			"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n",
+			len(b)+1, b)
 	}
 }
 

@@ -333,7 +333,7 @@ func TestOpenRejectsInvalidPages(t *testing.T) {
 		corrupt(h)
 		if r, err := Open(h.socket); err == nil {
 			t.Errorf("%s: opened, valid %v", name, r.Valid())
-		} else if reported := strings.Contains(err.Error(), "unsupported page layout: use a library version"); reported != strings.HasSuffix(name, " layout") {
+		} else if strings.Contains(err.Error(), "unsupported page layout: use a library version") != strings.HasSuffix(name, " layout") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -39,7 +39,8 @@ func TestClientDecodesServerResponses(t *testing.T) {
 	if _, err := c.Group(ctx, "nowhere"); !errors.As(err, &refused) || refused.Status != http.StatusNotFound {
 		t.Error(err)
 	}
-	if tree, err := c.Tree(ctx); err != nil || tree.State != Degraded || tree.Here != 2 || tree.Nodes != 3 || tree.Groups[0].Down[0].Name != "cn003" || tree.Groups[0].Leader != "cn001" {
+	if tree, err := c.Tree(ctx); err != nil || tree.State != Degraded || tree.Here != 2 ||
+		tree.Nodes != 3 || tree.Groups[0].Down[0].Name != "cn003" || tree.Groups[0].Leader != "cn001" {
 		t.Error(tree, err)
 	}
 	if d, err := c.Diff(ctx, 3, 5); err != nil || d.From != 3 || d.To != 5 {
@@ -81,7 +82,8 @@ func TestViewDocumentJSONIsStable(t *testing.T) {
 		`{"name":"cn001","group":0,"slot":0,"state":"alive","incarnation":"0000000000000001"},` +
 		`{"name":"cn002","group":0,"slot":1,"state":"alive","incarnation":"0000000000000002"},` +
 		`{"name":"cn003","group":0,"slot":2,"state":"gone"}],` +
-		`"counts":{"absent":0,"alive":2,"frozen":0,"gone":1,"joining":0,"left":0,"planned":0,"probation":0,"quarantined":0,"stale":0,"suspect":0,"unknown":0}}` + "\n"
+		`"counts":{"absent":0,"alive":2,"frozen":0,"gone":1,"joining":0,"left":0,"planned":0,"probation":0,"quarantined":0,"stale":0,"suspect":0,"unknown":0}}` +
+		"\n"
 	_, body, _ := strings.Cut(got, "\r\n\r\n")
 	if diff := cmp.Diff(want, body); diff != "" {
 		t.Error(diff)
@@ -338,7 +340,8 @@ func TestExcessConnectionGetsErrorDocument(t *testing.T) {
 	must.Do(t, err)
 	defer a.Body.Close()
 	var e ErrorDocument
-	if err := json.NewDecoder(a.Body).Decode(&e); err != nil || a.StatusCode != http.StatusServiceUnavailable || !strings.HasPrefix(e.Error, "the limit of 1 concurrent connections") {
+	if err := json.NewDecoder(a.Body).Decode(&e); err != nil || a.StatusCode != http.StatusServiceUnavailable ||
+		!strings.HasPrefix(e.Error, "the limit of 1 concurrent connections") {
 		t.Errorf("%s %q, %v", a.Status, e.Error, err)
 	}
 	cancel()
@@ -402,7 +405,9 @@ func FuzzRequests(f *testing.F) {
 
 // FuzzNode checks that /v1/node rejects every query that is not a single known name, and that the response stays short.
 func FuzzNode(f *testing.F) {
-	for _, q := range []string{"", "name=cn001", "name=cn009", "name=", "name=a&name=b", "name=%zz", "nome=cn001", "name=" + strings.Repeat("x", 4000)} {
+	for _, q := range []string{
+		"", "name=cn001", "name=cn009", "name=", "name=a&name=b", "name=%zz", "nome=cn001", "name=" + strings.Repeat("x", 4000),
+	} {
 		f.Add(q)
 	}
 	s := &Server{Source: &fakeSource{}}

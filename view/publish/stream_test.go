@@ -75,7 +75,10 @@ func TestChangeStreamSendsOnlyDifferences(t *testing.T) {
 func BenchmarkChanges(b *testing.B) {
 	members := make([]Member, 63488)
 	for i := range members {
-		members[i] = Member{Name: fmt.Sprintf("cn%05d", i), Group: uint16(i / 256), Slot: uint16(i % 256), State: view.Alive, Incarnation: Hex(uint64(i))}
+		members[i] = Member{
+			Name: fmt.Sprintf("cn%05d", i), Group: uint16(i / 256), Slot: uint16(i % 256),
+			State: view.Alive, Incarnation: Hex(uint64(i)),
+		}
 	}
 	before := slices.Clone(members)
 	members[len(members)-1].State = view.Stale

@@ -72,7 +72,8 @@ func TestConsolePermissionIsSeparate(t *testing.T) {
 	const daemonGroup = 1 // The group "daemon" has this ID on common Linux distributions.
 	member := Peer{UID: 1000, GID: 1000, Groups: []uint32{daemonGroup}}
 	s := &Server{Group: "daemon"}
-	if s.authorizeCommand(member) != nil || s.authorizeConsole(member) == nil || s.authorizeConsole(Peer{}) != nil || s.authorizeConsole(anonymous) == nil {
+	if s.authorizeCommand(member) != nil || s.authorizeConsole(member) == nil ||
+		s.authorizeConsole(Peer{}) != nil || s.authorizeConsole(anonymous) == nil {
 		t.Error("without a console group, only root must have access")
 	}
 	s = &Server{Group: "rollcall", ConsoleGroup: "daemon"}

@@ -352,7 +352,9 @@ func (f *Founder) stateOf(name string) *PeerState {
 
 // ReportState sends this node's FoundState to the sender of m.
 func (f *Founder) ReportState(n Node, m *protocol.Message) {
-	s := record.FoundState{Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quietTime(n), 0) / time.Millisecond), Left: n.Role() == member.Left}
+	s := record.FoundState{
+		Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quietTime(n), 0) / time.Millisecond), Left: n.Role() == member.Left,
+	}
 	if held := max(n.Register().Instance, n.Host().HostInstance); held != 0 {
 		s.Register, s.QuietMS = held, 0
 	}
@@ -500,7 +502,8 @@ func (f *Founder) askForVotes(n Node) {
 // learned nothing that the proposal does not account for. In addition, either enough of the nodes that were asked may
 // still vote, or no other proposal could get enough votes.
 func (f *Founder) shouldKeepProposal(n Node, maxAge time.Duration) bool {
-	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) || !f.hasWaitedEnough(n, f.quietTime(n)) {
+	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) ||
+		!f.hasWaitedEnough(n, f.quietTime(n)) {
 		return false
 	}
 	known := f.withoutOwnProposal(n, f.mergedRecord(n, maxAge))

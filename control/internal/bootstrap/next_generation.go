@@ -161,7 +161,8 @@ func (f *Founder) Promise(n Node, l record.Lifetime) bool {
 		return true
 	}
 	if n.Register().Promised.Generation() < l.Generation {
-		n.SendFrame(rules.Of(n.Register().Slot), rules.Frame{Kind: rules.KindPrepare, To: n.Register().Slot, Ballot: rules.NewBallot(l.Generation, 0, 0)})
+		n.SendFrame(rules.Of(n.Register().Slot),
+			rules.Frame{Kind: rules.KindPrepare, To: n.Register().Slot, Ballot: rules.NewBallot(l.Generation, 0, 0)})
 		n.WakeAt(n.Now())
 		return false
 	}

@@ -90,7 +90,9 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 	}
 	founders := n.Config().Founders
 	if !n.Config().IsFounder() {
-		return awaiting.Founders.Reasonf("a group member or a founder: the cluster has not started, or this node cannot reach it; the founders are %s", hostlist.Fold(founders))
+		return awaiting.Founders.Reasonf(
+			"a group member or a founder: the cluster has not started, or this node cannot reach it; the founders are %s",
+			hostlist.Fold(founders))
 	}
 	silent, left := f.missingFounders(n, founders)
 	r := awaiting.Founders.Reasonf("no cluster yet: %d of %d founders have answered", len(founders)-len(silent), len(founders))

@@ -228,7 +228,10 @@ func (c *Children) Learn(instance uint32, g *view.Group) {
 // Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
 // while any child's state may be older than in an earlier view. The last argument returns what a child's leader has
 // reported under the current ballot, or nil.
-func (c *Children) Compose(instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64, reportOf func(slot uint16) *rules.Report) (uint64, bool) {
+func (c *Children) Compose(
+	instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64,
+	reportOf func(slot uint16) *rules.Report,
+) (uint64, bool) {
 	for s := members.First(); s < rules.FirstSeat && c.Decided == nil; s = members.Next(s + 1) {
 		g := c.At(s)
 		if r := reportOf(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {

@@ -93,7 +93,9 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 		for p := range registers {
 			registers[p].Incarnation = uint64(1 + p)
 		}
-		ready := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("b", 9), State: &record.FoundState{QuietMS: 60_000}}
+		ready := &protocol.Message{
+			Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("b", 9), State: &record.FoundState{QuietMS: 60_000},
+		}
 		member := &protocol.Message{
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 3, From: fixture.Peer("m", 8),
 			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
@@ -105,7 +107,8 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 				messages = append(messages, member)
 			}
 			for _, m := range messages {
-				out := h.Step(rules.Time(time.Hour+since), protocol.HostInput{Registers: &registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
+				out := h.Step(rules.Time(time.Hour+since),
+					protocol.HostInput{Registers: &registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
 				for i := range out.Messages {
 					proposed = proposed || out.Messages[i].Message.Kind == protocol.MessagePropose
 				}
@@ -147,7 +150,8 @@ func TestStatusCountsWaitingNodes(t *testing.T) {
 				s := w.h.Status(now, &w.registers)
 				text := "no cluster yet: 1 of 3 founders have answered, 2 missing: b,c" + suffix
 				if s.Waiting != n || s.Group.Reason() != awaiting.Founders.Reason(text) {
-					t.Errorf("top level %d: %s reports %d waiting nodes and %q, want %d and %q", top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
+					t.Errorf("top level %d: %s reports %d waiting nodes and %q, want %d and %q",
+						top, w.h.cfg.Self.Name, s.Waiting, s.Group.Awaiting, n, text)
 				}
 			}
 		}
@@ -194,7 +198,8 @@ func (w *waitingHost) step(now rules.Time, m *protocol.Message) (messages []prot
 // must name that leader, and it must abandon the instance only if the operator forces it.
 func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	h := NewHost(protocol.HostConfig{Config: protocol.Config{
-		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
+		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond,
+		Rounds: 5, FoundWait: 2 * time.Second, Founders: []string{"a", "b"},
 	}})
 	registers := [rules.Places]rules.Register{{Incarnation: 5}}
 	now := rules.Time(time.Hour)
@@ -209,7 +214,9 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 		return refused
 	}
 	stateWithLeader := func(leader string) *protocol.Message {
-		m := &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3}}
+		m := &protocol.Message{
+			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3},
+		}
 		if leader != "" {
 			m.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 		}
@@ -224,14 +231,16 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	}
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) ||
 		h.nodes[0].ForTest().Founder.Abandoned != 0 {
-		t.Errorf("the founder abandoned instance %d with the refusal %q, want only a refusal that names the leader", h.nodes[0].ForTest().Founder.Abandoned, why)
+		t.Errorf("the founder abandoned instance %d with the refusal %q, want only a refusal that names the leader",
+			h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 	step(protocol.HostInput{Message: stateWithLeader("")}) // c has lost its leader
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
 		t.Errorf("the founder abandoned instance %d, want 2; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 	step(protocol.HostInput{Message: stateWithLeader("d")})
-	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3, Force: true}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 3 {
+	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3, Force: true}); why != "" ||
+		h.nodes[0].ForTest().Founder.Abandoned != 3 {
 		t.Errorf("the founder abandoned instance %d, want 3; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 }

@@ -62,7 +62,9 @@ func (h *Host) childSuccessors(seat *node.Handle) (all []string) {
 		_, slot := rules.Parent(g.Number)
 		slotOfSuccessor := h.prober.successors[slot].in(g, seat.NameOf(slot), seat.Config().Preferences)
 		addresses := h.prober.addresses[slot].known()
-		if i, found := slices.BinarySearchFunc(addresses, slotOfSuccessor, func(d probeAddress, s uint16) int { return int(d.slot) - int(s) }); found {
+		if i, found := slices.BinarySearchFunc(addresses, slotOfSuccessor, func(d probeAddress, s uint16) int {
+			return int(d.slot) - int(s)
+		}); found {
 			all = append(all, addresses[i].rpc)
 		}
 	}

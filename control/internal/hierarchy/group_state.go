@@ -130,7 +130,8 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	if !child && base != nil && base.Digest == delta.Digest {
 		d.root = m.Content.Root
 	}
-	if base != nil && (base.Digest == delta.Digest || base.Generation > delta.Generation || base.Generation == delta.Generation && base.Seq > delta.Seq) {
+	if base != nil && (base.Digest == delta.Digest ||
+		base.Generation > delta.Generation || base.Generation == delta.Generation && base.Seq > delta.Seq) {
 		return
 	}
 	g, err := h.cfg.Contents.Apply(delta, base)
@@ -457,7 +458,8 @@ func (d *distributor) postponesResend(h *hostState, level uint8, n *node.Handle)
 
 func (d *distributor) emitMismatch(h *hostState, g *view.Group) {
 	h.out.Events = append(h.out.Events, protocol.Event{
-		Kind: protocol.EventMismatch, At: h.now, Instance: h.instance(), Level: h.cfg.Top, Group: g.Number, To: g.Seq, Why: "the state of the epoch does not match its digest",
+		Kind: protocol.EventMismatch, At: h.now, Instance: h.instance(), Level: h.cfg.Top,
+		Group: g.Number, To: g.Seq, Why: "the state of the epoch does not match its digest",
 	})
 }
 

@@ -313,7 +313,8 @@ func TestTrustedEpochSurvivesRejoin(t *testing.T) {
 		}, 5, member.TrustedEpoch{Instance: 1, Epoch: 5}},
 		{"without a register", rules.Register{}, 0, member.TrustedEpoch{Instance: 1, Epoch: 5}},
 		{"rejoining", rules.Register{State: rules.RegisterJoining, Instance: 1, Epoch: 6}, 0, member.TrustedEpoch{Instance: 1, Epoch: 5}},
-		{"in the group's view, but not yet in an epoch", rules.Register{State: rules.RegisterMember, Instance: 1, Epoch: 6}, 0, member.TrustedEpoch{Instance: 1, Epoch: 5}},
+		{"in the group's view, but not yet in an epoch", rules.Register{State: rules.RegisterMember, Instance: 1, Epoch: 6},
+			0, member.TrustedEpoch{Instance: 1, Epoch: 5}},
 		{"in another instance", rules.Register{
 			State: rules.RegisterMember, Instance: 2, Epoch: 1, UpperUntil: 9,
 		}, 0, member.TrustedEpoch{Instance: 2, Epoch: 1}},
@@ -360,15 +361,18 @@ func TestEpochEventDescribesGroups(t *testing.T) {
 	}{
 		{branch(0, 7, own, group(5, 1, 4, "k", "l")), branch(0, 8, own, group(5, 1, 5, "k")), nil, []string{"l"}, "group 5 removed members"},
 		{branch(0, 7, own, group(5, 1, 4, "k")), branch(0, 8, own, group(5, 1, 5, "k", "l")), []string{"l"}, nil, "group 5 admitted members"},
-		{branch(0, 7, own, group(5, 1, 4, "k", "l")), branch(0, 8, own, group(5, 1, 5, "k", "", "m")), []string{"m"}, []string{"l"}, "group 5 removed members; group 5 admitted members"},
+		{branch(0, 7, own, group(5, 1, 4, "k", "l")), branch(0, 8, own, group(5, 1, 5, "k", "", "m")),
+			[]string{"m"}, []string{"l"}, "group 5 removed members; group 5 admitted members"},
 		{branch(0, 7, own, group(5, 1, 4, "k", "l")), branch(0, 8, own, group(5, 2, 6, "k")), nil, []string{"l"}, "group 5 re-formed"},
-		{branch(0, 7, own, group(5, 1, 4, "k"), group(6, 1, 4, "o"), group(8, 1, 4, "q")), branch(0, 8, own), nil, []string{"k", "o", "q"}, "group [5-6,8] out"},
+		{branch(0, 7, own, group(5, 1, 4, "k"), group(6, 1, 4, "o"), group(8, 1, 4, "q")),
+			branch(0, 8, own), nil, []string{"k", "o", "q"}, "group [5-6,8] out"},
 		{branch(0, 7, own), branch(0, 8, own, group(5, 1, 4, "k")), []string{"k"}, nil, "group 5 in"},
 		{branch(0, 7, own, group(5, 1, 4, "k")), branch(0, 8, own, group(6, 1, 4, "o")), []string{"o"}, []string{"k"}, "group 5 out; group 6 in"},
 		{branch(0, 7, own), branch(0, 8, own), nil, nil, ""},
 		{
 			top(7, branch(0, 3, own), branch(1, 3, group(uint16(far), 1, 4, "x", "y")), branch(2, 3, group(uint16(2*far), 1, 4, "z"))),
-			top(8, branch(0, 3, own), branch(1, 4, group(uint16(far), 1, 5, "x"))), nil, []string{"y", "z"}, "group 496 out; group 248 removed members",
+			top(8, branch(0, 3, own), branch(1, 4, group(uint16(far), 1, 5, "x"))),
+			nil, []string{"y", "z"}, "group 496 out; group 248 removed members",
 		},
 		{nil, branch(0, 8, own), []string{"a", "b"}, nil, ""},
 	} {

@@ -88,7 +88,9 @@ func TestMemberIgnoresClusterAnnouncement(t *testing.T) {
 		if in {
 			h.nodes[0].ForTest().Role = member.Follower
 		}
-		h.route(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("x", 9), State: &record.FoundState{Register: 1}})
+		h.route(&protocol.Message{
+			Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("x", 9), State: &record.FoundState{Register: 1},
+		})
 		if made := h.nodes[rules.SeatAt(1)] != nil; made == in {
 			t.Errorf("the host is in a group: %v; it created a top-level node: %v", in, made)
 		}

@@ -113,7 +113,9 @@ func TestAppointmentUsesNewestIncarnation(t *testing.T) {
 // and that the leader above emits one event.
 func TestSpentGroupIsReported(t *testing.T) {
 	ask := func(h *Host, node string) {
-		h.route(&protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: fixture.Peer(node, 7), Standing: &protocol.Standing{}})
+		h.route(&protocol.Message{
+			Kind: protocol.MessageJoin, Cluster: "story", Group: 3, From: fixture.Peer(node, 7), Standing: &protocol.Standing{},
+		})
 	}
 	branch := func(given uint16) *Host {
 		h := twoLevelHost("head")

@@ -51,7 +51,8 @@ func newSite(namesResolve bool, runs func(position int) bool) *site {
 
 func (s *site) start(group int, name string) *waitingHost {
 	h := &waitingHost{h: NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
-		Cluster: "story", Self: rules.Peer{Name: name, RPC: name + ".ib:7746"}, Group: uint16(group), Allowed: s.inventory[group], Inventory: s.inventory,
+		Cluster: "story", Self: rules.Peer{Name: name, RPC: name + ".ib:7746"},
+		Group: uint16(group), Allowed: s.inventory[group], Inventory: s.inventory,
 		Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second,
 		Founders: []string{"g0n00", "g1n00", "g2n00"}, Contacts: []string{"g0n00.ib:7746", "g1n00.ib:7746", "g2n00.ib:7746"},
 	}})}
@@ -215,12 +216,15 @@ func TestRelayPassesRequestsOn(t *testing.T) {
 func TestSeatRedirectsFallbackToGroup(t *testing.T) {
 	s := newSite(true, func(int) bool { return false })
 	founder := s.host("g0n00")
-	roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: fixture.Peer("leader", 5)}).With(rules.Entry{Slot: rules.FirstSeat, Peer: fixture.Peer("root", 6)})
+	roster := new(rules.Roster).
+		With(rules.Entry{Slot: 1, Peer: fixture.Peer("leader", 5)}).
+		With(rules.Entry{Slot: rules.FirstSeat, Peer: fixture.Peer("root", 6)})
 	seat := founder.h.nodes[rules.SeatAt(1)].ForTest()
 	seat.Role, seat.Rosters = member.Follower, []member.HeldRoster{member.NewHeldRoster(roster)}
 	founder.registers[rules.SeatAt(1)] = rules.Register{
 		State: rules.RegisterMember, Instance: 1, Level: 1, Slot: rules.FirstSeat + 1, Incarnation: 7, Rounds: 7, IntervalUS: 100_000,
-		BeatAt: s.now, BeatBallot: rules.NewBallot(1, 1, rules.FirstSeat), Committed: rules.Commit{Members: rules.Of(1).Or(rules.Of(rules.FirstSeat))},
+		BeatAt: s.now, BeatBallot: rules.NewBallot(1, 1, rules.FirstSeat),
+		Committed: rules.Commit{Members: rules.Of(1).Or(rules.Of(rules.FirstSeat))},
 	}
 	for waiting, want := range map[int]string{1: "leader:7746", 2: "root:7746"} {
 		m := &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Group: 1, From: fixture.Peer("g1n50", 8), Standing: &protocol.Standing{}}

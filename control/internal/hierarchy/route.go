@@ -215,7 +215,8 @@ func (h *Host) RouteVMRequest(m *protocol.Message) protocol.PlaceSet {
 	}
 	if leader := h.leaderAbove(); leader != "" && leader != m.From.RPC {
 		h.sendMessage(m.From.RPC, 0, m.Group, protocol.Message{
-			Kind: protocol.MessageOrdered, Instance: m.Instance, Version: m.Version, Answer: &protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader},
+			Kind: protocol.MessageOrdered, Instance: m.Instance, Version: m.Version,
+			Answer: &protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader},
 		})
 	}
 	return 0

@@ -42,7 +42,9 @@ func newSilentGroup() *silentGroup {
 	}
 	h.in.Registers[0].Heard = rules.Of(1)
 	h.nodes[0], h.nodes[rules.SeatAt(1)], h.children[1] = own.Handle(), root.Handle(), root.Children
-	return &silentGroup{hostState: h, root: root, groupProber: groupProber{addresses: map[uint16]*groupAddresses{silentSlot: {members: addressesIn(members)}}}}
+	return &silentGroup{
+		hostState: h, root: root, groupProber: groupProber{addresses: map[uint16]*groupAddresses{silentSlot: {members: addressesIn(members)}}},
+	}
 }
 
 // pass lets time pass in which a witness and the named members answer every probe.
@@ -101,7 +103,9 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 		t.Fatal("the group is given up for the requests by which its members once joined")
 	}
 	g.pass(requestsLagFor, "b", "c")
-	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: fixture.Peer("a", 100), Holds: true}, true); !g.kept() {
+	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{
+		Kind: protocol.MessageJoin, From: fixture.Peer("a", 100), Holds: true,
+	}, true); !g.kept() {
 		t.Fatal("the group is given up for a request from its last leader")
 	}
 	if g.asks(fixture.Peer("b", 101), true); g.kept() {
@@ -143,7 +147,9 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 		})
 		g.in.Tallies[1] = new(rules.Tally)
 		g.in.Tallies[1].Heard[silentSlot].Answered = 1
-		waiting := leaderlessNodes{list: []leaderlessNode{{group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old}}}}
+		waiting := leaderlessNodes{list: []leaderlessNode{{
+			group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old},
+		}}}
 		if superseded {
 			g.root.Leader.Admit(g.root.State, &protocol.Message{
 				Kind: protocol.MessageJoin, From: fixture.Peer("a", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
@@ -183,7 +189,9 @@ func TestEarlierGenerationGetsNoSlot(t *testing.T) {
 		h := &hostState{cfg: hostSettings{Settings: own.Cfg, Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
 		h.nodes[0], h.nodes[rules.LeaderAt(1)], h.in.Registers[rules.LeaderAt(1)] = own.Handle(), slot.Handle(), slot.Reg
 		new(representation).act(h, new(distributor), 0)
-		vacates := slices.ContainsFunc(h.out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate && c.Place() == rules.LeaderAt(1) })
+		vacates := slices.ContainsFunc(h.out.Commands, func(c rules.Command) bool {
+			return c.Kind == rules.CommandVacate && c.Place() == rules.LeaderAt(1)
+		})
 		if vacates == keeps {
 			t.Errorf("the leader of generation 1 keeps a slot for generation %d: %v", generation, !vacates)
 		}
@@ -196,7 +204,9 @@ func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 	g := newSilentGroup()
 	admitSuccessor(g.root, silentSlot)
 	g.root.Tally, g.root.Now = nil, g.root.Now.Add(protocol.JoinerTimeout)
-	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{Kind: protocol.MessageJoin, Group: 5, From: fixture.Peer("x", 9), Standing: &protocol.Standing{}})
+	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{
+		Kind: protocol.MessageJoin, Group: 5, From: fixture.Peer("x", 9), Standing: &protocol.Standing{},
+	})
 	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
 		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
 	}

@@ -86,7 +86,8 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reason("the group leader's configuration does not list this node")))
 		return
 	case m.Keys[n.Reg.Key%rules.KeySlots] != n.Reg.Keys[n.Reg.Key%rules.KeySlots]:
-		why := awaiting.Key.Reasonf("this node's key file does not contain key %08x, which signs the group's frames", n.Reg.Keys[n.Reg.Key%rules.KeySlots])
+		why := awaiting.Key.Reasonf("this node's key file does not contain key %08x, which signs the group's frames",
+			n.Reg.Keys[n.Reg.Key%rules.KeySlots])
 		answer(protocol.AnswerRefused, protocol.EncodeReason(why))
 		return
 	}
@@ -200,7 +201,8 @@ func (ad *admitter) enqueue(n *member.State, p applicant) {
 func (ad *admitter) allAsked(n *member.State) bool {
 	return len(n.Cfg.Allowed) > 0 && !slices.ContainsFunc(n.Cfg.Allowed, func(name string) bool {
 		e := ad.proposer.roster.Named(name)
-		return (e == nil || !ad.proposer.InView().Has(e.Slot)) && !slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return p.Name == name })
+		return (e == nil || !ad.proposer.InView().Has(e.Slot)) &&
+			!slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return p.Name == name })
 	})
 }
 
@@ -221,7 +223,8 @@ func (ad *admitter) advance(n *member.State) {
 		ad.pushRosters(n)
 		return
 	}
-	if b.roster == nil && (ad.scheduler.TableDue(n) || len(b.queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+	if b.roster == nil &&
+		(ad.scheduler.TableDue(n) || len(b.queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
 		ad.AssignSlots(n)
 	}
 	if b.roster != nil {
@@ -369,7 +372,9 @@ func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 	if ready.Empty() {
 		why = "virtual clusters changed"
 	}
-	if ad.proposer.propose(n, ad.proposer.view.New.Or(ready), b.roster, protocol.Event{Why: why}); ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {
+	if ad.proposer.propose(n, ad.proposer.view.New.Or(ready), b.roster, protocol.Event{
+		Why: why,
+	}); ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {
 		// A child group has not reported its state. It may have another leader by now, whose request is in the queue.
 		ad.Abandon()
 	} else if !ad.proposer.decided {
@@ -420,7 +425,8 @@ func (ad *admitter) pushRosters(n *member.State) {
 	var sentTo []string // Above level 0 a host may have two slots, and one message serves both.
 	for _, some := range []rules.Bitmap{awaited, all.Minus(awaited)} {
 		for s := range some.All() {
-			if entry := r.At(s); entry != nil && ad.lacksRoster(n, s, version) && !slices.Contains(sentTo, entry.RPC) && ad.mayPush(n, entry.RPC, version) {
+			if entry := r.At(s); entry != nil && ad.lacksRoster(n, s, version) &&
+				!slices.Contains(sentTo, entry.RPC) && ad.mayPush(n, entry.RPC, version) {
 				sentTo = append(sentTo, entry.RPC)
 				n.SendMessage(entry.RPC, m)
 			}

@@ -121,7 +121,8 @@ func (ad *admitter) supersede(n *member.State, p *rules.Peer, slot, generation u
 	}
 	ad.supersededBy[slot] = max(ad.supersededBy[slot], generation)
 	n.SendMessage(p.RPC, protocol.Message{
-		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance, Version: uint64(generation), Answer: &protocol.Answer{Status: protocol.AnswerSuperseded, Why: why},
+		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance, Version: uint64(generation),
+		Answer: &protocol.Answer{Status: protocol.AnswerSuperseded, Why: why},
 	})
 }
 
@@ -129,7 +130,8 @@ func (ad *admitter) supersede(n *member.State, p *rules.Peer, slot, generation u
 // even if the current holder leaves.
 func (ad *admitter) hasSuccessor(slot uint16) bool {
 	b := &ad.batch
-	return b.joiners.Has(slot) || slices.ContainsFunc(b.queue, func(p applicant) bool { return p.slot == slot && slot < rules.Slots && !ad.displaces(&p) })
+	return b.joiners.Has(slot) ||
+		slices.ContainsFunc(b.queue, func(p applicant) bool { return p.slot == slot && slot < rules.Slots && !ad.displaces(&p) })
 }
 
 // SuccessorIsDue reports whether a successor has asked for the slot and its admission is not overdue. An overdue

@@ -51,7 +51,8 @@ func TestGroupSlotRequests(t *testing.T) {
 		{"c", 102, rules.NewBallot(2, 6, 2), "", 1},
 	} {
 		if got := ask(c.name, c.incarnation, c.ballot); got != c.want || len(n.lead.admitter.batch.queue) != c.asked {
-			t.Errorf("%s with ballot %v: the answer is %q with %d nodes queued, want %q with %d", c.name, c.ballot, got, len(n.lead.admitter.batch.queue), c.want, c.asked)
+			t.Errorf("%s with ballot %v: the answer is %q with %d nodes queued, want %q with %d",
+				c.name, c.ballot, got, len(n.lead.admitter.batch.queue), c.want, c.asked)
 		}
 	}
 	n.lead.admitter.AssignSlots(n.State)
@@ -217,7 +218,8 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 			})
 			n.lead.admitter.AssignSlots(n.State)
 			if next := n.lead.admitter.NextGeneration(n.State, 3); next != given+1 || n.lead.admitter.batch.roster != nil {
-				t.Errorf("with ballot %v after generation %d, the next generation is %d and the host gets the slot: %v", ballot, given, next, n.lead.admitter.batch.roster != nil)
+				t.Errorf("with ballot %v after generation %d, the next generation is %d and the host gets the slot: %v",
+					ballot, given, next, n.lead.admitter.batch.roster != nil)
 			}
 		}
 	}
@@ -342,7 +344,8 @@ func TestParentGenerationsUseDisjointRanges(t *testing.T) {
 		}
 		n.lead.admitter.Appoint(n.State, fixture.Peer("b", 6), 3)
 		if last == 0 || len(n.lead.admitter.batch.queue) != 0 {
-			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue", own, last, n.lead.admitter.batch.queue)
+			t.Fatalf("parent generation %d ended at child generation %d with the queue %+v, want a used range and an empty queue",
+				own, last, n.lead.admitter.batch.queue)
 		}
 	}
 }

@@ -24,14 +24,16 @@ func TestRebootProof(t *testing.T) {
 		answers func(q, earlier protocol.Inquiry) protocol.Inquiry
 		want    bool
 	}{
-		"the node echoes the challenge":               {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, true},
-		"the node echoes no challenge":                {at(3), func(_, _ protocol.Inquiry) protocol.Inquiry { return protocol.Inquiry{} }, false},
-		"the challenge is about a predecessor":        {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
-		"the challenge has another time":              {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
-		"the challenge is from an earlier leader":     {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
-		"the node lost its register without a reboot": {fixture.Peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
-		"the node does not know its boot identity":    {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
-		"another node has the same name":              {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"the node echoes the challenge":           {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, true},
+		"the node echoes no challenge":            {at(3), func(_, _ protocol.Inquiry) protocol.Inquiry { return protocol.Inquiry{} }, false},
+		"the challenge is about a predecessor":    {at(3), func(_, earlier protocol.Inquiry) protocol.Inquiry { return earlier }, false},
+		"the challenge has another time":          {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.At++; return q }, false},
+		"the challenge is from an earlier leader": {at(3), func(q, _ protocol.Inquiry) protocol.Inquiry { q.Ballot--; return q }, false},
+		"the node lost its register without a reboot": {
+			fixture.Peer("a", rules.IncarnationOf(2, 8)), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false,
+		},
+		"the node does not know its boot identity": {at(0), func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
+		"another node has the same name":           {elsewhere, func(q, _ protocol.Inquiry) protocol.Inquiry { return q }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newVoter(protocol.Config{Self: rules.Peer{Name: "leader"}})

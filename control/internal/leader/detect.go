@@ -50,7 +50,9 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 	// A late reply to an earlier round clears a failure, until the removal is proposed.
 	l.failures.keepFailed(silent)
 	if l.failures.suspects.Minus(before) != (rules.Bitmap{}) {
-		n.Emit(protocol.Event{Kind: protocol.EventSuspect, From: l.proposer.view.Seq, Ballot: l.proposer.ballot, Removed: n.NamesOf(l.failures.suspects)})
+		n.Emit(protocol.Event{
+			Kind: protocol.EventSuspect, From: l.proposer.view.Seq, Ballot: l.proposer.ballot, Removed: n.NamesOf(l.failures.suspects),
+		})
 	}
 	return sweep
 }

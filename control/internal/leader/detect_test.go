@@ -28,11 +28,13 @@ func TestNewHolderInheritsNoMissedRounds(t *testing.T) {
 	n.Tally.Heard[3].Round, n.Tally.Heard[3].AnswerAt = 5, n.Now.Add(-10*time.Second)
 	n.lead.accusing = ^uint64(0)
 	if n.lead.missed(n.State, 3) != 15 || n.lead.mayStillElect(n.State, 3) {
-		t.Fatalf("bad test setup: missed %d rounds and mayStillElect is %v, want 15 and false", n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
+		t.Fatalf("bad test setup: missed %d rounds and mayStillElect is %v, want 15 and false",
+			n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
 	}
 	n.lead.proposer.tenures = map[uint16]tenure{3: {round: 18, at: n.Now.Add(-2 * shortInterval)}}
 	if n.lead.missed(n.State, 3) != 2 || !n.lead.mayStillElect(n.State, 3) {
-		t.Errorf("the new holder missed %d rounds and mayStillElect is %v, want 2 and true", n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
+		t.Errorf("the new holder missed %d rounds and mayStillElect is %v, want 2 and true",
+			n.lead.missed(n.State, 3), n.lead.mayStillElect(n.State, 3))
 	}
 }
 

@@ -148,13 +148,17 @@ func (l *Leader) UpdateHeartbeats(n *member.State) {
 		committed = 0
 	}
 	c := rules.Command{
-		Kind: rules.CommandBeat, Ballot: l.proposer.ballot, Seq: l.proposer.view.Seq, New: l.proposer.view.New, Old: l.proposer.view.Old, WindowNS: uint64(i),
+		Kind: rules.CommandBeat, Ballot: l.proposer.ballot, Seq: l.proposer.view.Seq,
+		New: l.proposer.view.New, Old: l.proposer.view.Old, WindowNS: uint64(i),
 		Silent: l.proposer.removedAsSilent, Stale: l.proposer.removedAsStale, Since: n.Now,
 		Beats: rules.Beats{
-			Committed: committed, Digest: l.proposer.view.Digest, Roster: l.proposer.view.Roster, Epoch: l.proposer.committed, EpochDigest: l.proposer.decidedDigest(),
-			Withheld: l.withheld.from.Or(l.proposer.reassignedSlots(n)), Key: l.proposer.signingKey(n), GraceNS: uint64(n.Cfg.AgentGrace), Tell: l.proposer.notifyUntil, Parted: l.proposer.recentlyRemoved,
+			Committed: committed, Digest: l.proposer.view.Digest, Roster: l.proposer.view.Roster,
+			Epoch: l.proposer.committed, EpochDigest: l.proposer.decidedDigest(),
+			Withheld: l.withheld.from.Or(l.proposer.reassignedSlots(n)), Key: l.proposer.signingKey(n),
+			GraceNS: uint64(n.Cfg.AgentGrace), Tell: l.proposer.notifyUntil, Parted: l.proposer.recentlyRemoved,
 			IntervalUS: uint32(i / time.Microsecond), LeaseUS: uint32(n.Cfg.LeaseLength() / time.Microsecond),
-			Rounds: l.proposer.announcedRounds(n), StaleMS: uint32(staleAfter / time.Millisecond), Kin: l.proposer.ownSlots(n), Began: l.proposer.firstSeq,
+			Rounds: l.proposer.announcedRounds(n), StaleMS: uint32(staleAfter / time.Millisecond),
+			Kin: l.proposer.ownSlots(n), Began: l.proposer.firstSeq,
 			Patience: l.proposer.daemonTimeout(n), CalmUntil: l.proposer.noRemovalUntil,
 		},
 	}

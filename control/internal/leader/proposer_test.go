@@ -106,7 +106,8 @@ func TestRootAnnouncesToAbsentContacts(t *testing.T) {
 	}
 	n.lead.proposer.view.New.Set(3)
 	if to := notified(time.Second); to != nil || n.NextStepAt != n.Now.Add(time.Hour) {
-		t.Errorf("with all contacts in the view, the root notified %v and wakes in %v, want no message and no early step", to, n.NextStepAt.Since(n.Now))
+		t.Errorf("with all contacts in the view, the root notified %v and wakes in %v, want no message and no early step",
+			to, n.NextStepAt.Since(n.Now))
 	}
 	n.lead.proposer.view.New.Clear(3)
 	n.Upper = new(rules.Register)
@@ -128,13 +129,16 @@ func TestSigningKeyRotatesOnceAllHoldIt(t *testing.T) {
 	}{
 		{"all members hold the key", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: both}, 1},
 		{"one member lacks the key", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: {old}, 3: both}, 0},
-		{"one member holds a different key with that number", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: {old, next + 2}, 3: both}, 0},
+		{"one member holds a different key with that number", rules.Register{Keys: both, Newest: 1},
+			map[uint16]rules.KeyIDs{1: both, 2: {old, next + 2}, 3: both}, 0},
 		{"one member has not answered", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: both}, 0},
 		{"the newest key is already in use", rules.Register{Keys: both, Newest: 1, Key: 1}, nil, 1},
-		{"the leader's newest key was withdrawn", rules.Register{Keys: rules.KeyIDs{old}, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: both}, 0},
+		{"the leader's newest key was withdrawn", rules.Register{Keys: rules.KeyIDs{old}, Newest: 1},
+			map[uint16]rules.KeyIDs{1: both, 2: both, 3: both}, 0},
 		{"the newest key has the lower number", rules.Register{Keys: both, Newest: 0, Key: 1}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: both}, 0},
 		{"the leader has no keys", rules.Register{}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: both}, 0},
-		{"the last view removed the member that lacks the key", rules.Register{Keys: both, Newest: 1}, map[uint16]rules.KeyIDs{1: both, 2: both, 3: {old}}, 1},
+		{"the last view removed the member that lacks the key", rules.Register{Keys: both, Newest: 1},
+			map[uint16]rules.KeyIDs{1: both, 2: both, 3: {old}}, 1},
 	} {
 		n := &testNode{State: &member.State{Reg: c.reg, Tally: &rules.Tally{}, Role: member.Leader}}
 		n.lead.proposer.view = rules.Proposal{New: rules.Of(0, 1, 2), Old: rules.Of(0, 1, 3)}

@@ -92,7 +92,8 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 		}
 		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: number, From: voter})
 		if n.Role != member.Leader || len(proposals) != int(number) {
-			t.Errorf("another founder answers: %v; the node leads after the vote for instance %d: %v; proposals per instance: %v", other, number, n.Role == member.Leader, proposals)
+			t.Errorf("another founder answers: %v; the node leads after the vote for instance %d: %v; proposals per instance: %v",
+				other, number, n.Role == member.Leader, proposals)
 		}
 	}
 }
@@ -160,7 +161,9 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 			}
 		}
 		for end := now.Add(time.Minute); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
-			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.FoundState{QuietMS: 60_000}})
+			step(&protocol.Message{
+				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.FoundState{QuietMS: 60_000},
+			})
 		}
 		if proposed := n.Founder.Proposed != (record.Lifetime{}) || n.Role == member.Leader; proposed == heard {
 			t.Errorf("the founder heard of another voter: %v; it proposed an instance: %v", heard, proposed)
@@ -179,7 +182,9 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 	for what, heard := range map[string]func(n *Node) *protocol.Message{
 		"nothing": func(*Node) *protocol.Message { return nil },
 		"a member": func(*Node) *protocol.Message {
-			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("x", 7), State: &record.FoundState{Register: 1}}
+			return &protocol.Message{
+				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("x", 7), State: &record.FoundState{Register: 1},
+			}
 		},
 		"other voters": func(*Node) *protocol.Message {
 			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: newer}
@@ -305,7 +310,8 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"a founder holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Register: 2}), c, join(0)}, 0},
 		{"a founder knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Record: open}), c, join(0)}, 0},
 		{"all answer, and the other founders lost their records of a closed instance", closed, []*protocol.Message{b, c}, 4},
-		{"a majority of a closed instance's voters may hold registers", closed, []*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
+		{"a majority of a closed instance's voters may hold registers", closed,
+			[]*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
 		{"all answer, and the last instance may be running", open, []*protocol.Message{b, c, join(0)}, 0},
 		{"the other voters continued after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: []record.Voter{voters[1], {Name: "c", RPC: "c:7746"}}},
@@ -315,7 +321,8 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		}), c, join(0)}, 4},
 	} {
 		n := New(protocol.Config{
-			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond,
+			Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}, Inventory: [][]string{{"a", "b"}, {"c", "m"}},
 		})
 		for _, m := range append([]*protocol.Message{nil}, test.heard...) {
@@ -362,9 +369,12 @@ func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 		}
 		now = now.Add(n.Cfg.LeaseLength() * 5 / 4)
 		out := step(&protocol.Message{
-			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5), Roster: fixture.Roster(test.with...), State: &record.FoundState{Record: test.record},
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5),
+			Roster: fixture.Roster(test.with...), State: &record.FoundState{Record: test.record},
 		})
-		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote }); votes != test.want {
+		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool {
+			return l.Message.Kind == protocol.MessageVote
+		}); votes != test.want {
 			t.Errorf("proposal with %s: the founder voted: %v, want %v", test.what, votes, test.want)
 		}
 	}
@@ -383,7 +393,8 @@ func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 		return slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageVote })
 	}
 	proposal := &protocol.Message{
-		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5), Roster: fixture.Roster("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5),
+		Roster: fixture.Roster("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
 	}
 	if voted(began, nil) || voted(began.Add(n.Cfg.LeaseLength()), proposal) {
 		t.Error("the node voted while the old lease may still run")
@@ -403,7 +414,8 @@ func TestProposalIsRepeatedEverySecond(t *testing.T) {
 	now, asked := rules.Time(time.Hour), 0
 	for since := time.Duration(0); since < 10*time.Second; since += 100 * time.Millisecond {
 		out := n.Step(now.Add(since), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: &protocol.Message{
-			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("b", 6), State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
+			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("b", 6),
+			State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
 		}})
 		for i := range out.Messages {
 			if m := &out.Messages[i].Message; m.Kind == protocol.MessagePropose && m.Instance == 1 {
@@ -412,7 +424,8 @@ func TestProposalIsRepeatedEverySecond(t *testing.T) {
 		}
 	}
 	if asked != 10 || n.Founder.Proposed.Instance != 1 {
-		t.Errorf("the proposer asked %d times in 10 s, and now proposes instance %d; want 10 times and instance 1", asked, n.Founder.Proposed.Instance)
+		t.Errorf("the proposer asked %d times in 10 s, and now proposes instance %d; want 10 times and instance 1",
+			asked, n.Founder.Proposed.Instance)
 	}
 }
 
@@ -421,7 +434,10 @@ func TestProposalIsRepeatedEverySecond(t *testing.T) {
 func TestFoundersThatLeftDoNotCount(t *testing.T) {
 	voted := record.InstanceRecord{
 		Tried: 1,
-		Votes: []record.FoundVote{{Instance: 1, Proposer: "d", Voters: []record.Voter{{Name: "d", RPC: "d:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "c", RPC: "c:7746"}}}},
+		Votes: []record.FoundVote{{
+			Instance: 1, Proposer: "d",
+			Voters: []record.Voter{{Name: "d", RPC: "d:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "c", RPC: "c:7746"}},
+		}},
 	}
 	for _, c := range []struct {
 		what     string
@@ -430,12 +446,16 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 		awaits   string
 		proposes bool
 	}{
-		{"no founder left", nil, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
+		{"no founder left", nil, record.InstanceRecord{},
+			"no cluster yet: 3 of 3 founders have answered; they will bootstrap it after detecting no other cluster for 2s", true},
 		{"one founder left", []string{"c"}, record.InstanceRecord{},
-			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
-		{"a majority left", []string{"b", "c"}, record.InstanceRecord{}, "no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s",
+			true},
+		{"a majority left", []string{"b", "c"}, record.InstanceRecord{},
+			"no cluster yet: 3 of 3 founders have answered, 2 left: run `rollcall join` on b,c", false},
 		{"a voter left", []string{"c"}, voted,
-			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s", true},
+			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s",
+			true},
 	} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,

@@ -36,7 +36,10 @@ func TestOldClaimsExpire(t *testing.T) {
 // root.
 func TestClaimIsRedirectedToNewRoot(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
+	roster := (&rules.Roster{}).
+		With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).
+		With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).
+		With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
 	n.Rosters = []member.HeldRoster{{Roster: roster}}
 	redirects := func(ballot rules.Ballot) (leaders []string) {
 		n.Reg.BeatBallot, n.Out = ballot, protocol.Output{}
@@ -110,7 +113,10 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 // TestClaimIsRedirectedToSuccessor checks that while the root is silent, a voter redirects a group's new leader to the
 // voter that is next in line.
 func TestClaimIsRedirectedToSuccessor(t *testing.T) {
-	roster := (&rules.Roster{}).With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
+	roster := (&rules.Roster{}).
+		With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).
+		With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).
+		With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
 	for _, c := range []struct {
 		asked  uint16
 		silent time.Duration

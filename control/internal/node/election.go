@@ -248,7 +248,9 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 	}
 	n.Role = member.Candidate
 	n.candidate.HoldCountingRoster(n.State)
-	n.Command(rules.Command{Kind: rules.CommandAsk, Ballot: n.candidate.Ballot, Preparing: 1, WindowNS: uint64(n.Reg.Rounds) * uint64(n.Reg.Interval())})
+	n.Command(rules.Command{
+		Kind: rules.CommandAsk, Ballot: n.candidate.Ballot, Preparing: 1, WindowNS: uint64(n.Reg.Rounds) * uint64(n.Reg.Interval()),
+	})
 	n.candidate.SendPrepares(n.State, n.candidate.Asked)
 }
 

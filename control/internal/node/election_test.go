@@ -93,7 +93,8 @@ func TestProbesAlignWithHeartbeatSchedule(t *testing.T) {
 		n.Now = n.Reg.BeatAt.Add(time.Duration(c.wakes * float64(interval)))
 		n.Follower.WatchLeader(n.State, interval)
 		if n.Follower.Rounds[0].StartedAt != n.Now || n.Follower.NextProbeAt != n.Reg.BeatAt.Add(time.Duration(c.next)*interval) {
-			t.Errorf("after %.1f intervals, the last probe is %v old and the next is due at %v", c.wakes, n.Now.Since(n.Follower.Rounds[0].StartedAt), n.Follower.NextProbeAt.Since(n.Reg.BeatAt))
+			t.Errorf("after %.1f intervals, the last probe is %v old and the next is due at %v",
+				c.wakes, n.Now.Since(n.Follower.Rounds[0].StartedAt), n.Follower.NextProbeAt.Since(n.Reg.BeatAt))
 		}
 	}
 }
@@ -189,7 +190,8 @@ func TestCandidateSwitchesToProposalsRoster(t *testing.T) {
 	}
 	promised(0, 1, 2)
 	if n.Role != member.Candidate || n.candidate.Ballot <= first || n.Out.Rosters[0] != later {
-		t.Fatalf("after a promise from the slot's previous holder, the node is a %s with ballot %v; its first ballot was %v", n.Role, n.candidate.Ballot, first)
+		t.Fatalf("after a promise from the slot's previous holder, the node is a %s with ballot %v; its first ballot was %v",
+			n.Role, n.candidate.Ballot, first)
 	}
 	promised(0, 2)
 	if n.Role != member.Leader || n.Leader.Proposal().Seq != 5 {

@@ -116,7 +116,8 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		}
 	// The answer is outdated if the node has got a new slot since it asked, or hears heartbeats again.
 	case protocol.AnswerRemoved:
-		if n.Role != member.Absent && m.Instance >= n.Reg.Instance && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
+		if n.Role != member.Absent && m.Instance >= n.Reg.Instance &&
+			n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
 			j.Hint(n.State, m.From.RPC)
 			n.handleRemoval("the group has removed this node")
 		}

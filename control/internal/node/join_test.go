@@ -53,7 +53,9 @@ func TestRedirectsAreLimited(t *testing.T) {
 // host. A roster that leaves the joining node's slot empty may be older than the one that assigned the slot, so it must
 // be ignored.
 func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
-	leads, seat, other := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("a", 8)}, rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("x", 9)}
+	leads, seat, other := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)},
+		rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("a", 8)},
+		rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("x", 9)}
 	elsewhere := rules.Entry{Slot: rules.FirstSeat + 2, Peer: fixture.Peer("a", 8)}
 	for _, c := range []struct {
 		what   string
@@ -121,7 +123,8 @@ func TestLateRemovalNoticeIsIgnored(t *testing.T) {
 			Promised: rules.NewBallot(1, 1, 1), BeatBallot: rules.NewBallot(1, 1, 1), BeatAt: now.Add(-silent),
 		}
 		out := n.Step(now, protocol.Input{Register: r, Tally: new(rules.Tally), Message: &protocol.Message{
-			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: fixture.Peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1,
+			From: fixture.Peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		}})
 		if stays := len(out.Commands) == 0; stays != (silent == 0) {
 			t.Errorf("the last heartbeat was %v ago; the node stays: %v", silent, stays)
@@ -184,7 +187,10 @@ func TestLeaveMessageMarksGracefulDeparture(t *testing.T) {
 		{"a message from another incarnation", true, 6, 0, view.Gone},
 	} {
 		n := &Node{
-			State: &member.State{Cfg: member.Settings{Config: protocol.Config{Quarantine: 1}}, Now: rules.Time(time.Hour), Rosters: []member.HeldRoster{member.NewHeldRoster(roster)}},
+			State: &member.State{
+				Cfg: member.Settings{Config: protocol.Config{Quarantine: 1}},
+				Now: rules.Time(time.Hour), Rosters: []member.HeldRoster{member.NewHeldRoster(roster)},
+			},
 		}
 		m := &protocol.Message{Kind: protocol.MessageLeave, From: rules.Peer{Name: "n1", Incarnation: c.incarnation}}
 		if c.before {
@@ -234,7 +240,9 @@ func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 	for generation, stays := range map[uint64]bool{1: false, 2: true} {
 		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0)})
 		n.Role, n.Reg = member.Absent, rules.Register{Incarnation: 100}
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: fixture.Peer("b", 101), Roster: fixture.Roster("a", "b")})
+		n.HandleRoster(&protocol.Message{
+			Kind: protocol.MessageRoster, Instance: 1, Version: generation, From: fixture.Peer("b", 101), Roster: fixture.Roster("a", "b"),
+		})
 		n.HandleAnswer(&protocol.Message{
 			Kind: protocol.MessageAnswer, Instance: 1, Version: 2,
 			Answer: &protocol.Answer{Status: protocol.AnswerSuperseded},

@@ -94,7 +94,9 @@ func (n *Node) finishRecovery() bool {
 	r := n.RosterWithHash(a.Roster)
 	if r == nil || !a.New.Has(n.Reg.Slot) {
 		n.candidate.RecoverUntil = 0
-		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "this node does not know the current members; run the command on another node that has a seat"})
+		n.Emit(protocol.Event{
+			Kind: protocol.EventRefused, Why: "this node does not know the current members; run the command on another node that has a seat",
+		})
 		return false
 	}
 	alive := t.Promises.Or(rules.Of(n.Reg.Slot))

@@ -22,7 +22,9 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 	n.HoldRoster(r)
 	old := rules.NewBallot(1, 7, 3)
 	n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = rules.RegisterMember, 2, 100
-	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{Ballot: old, Seq: 8, Roster: r.Version(), New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3)}
+	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{
+		Ballot: old, Seq: 8, Roster: r.Version(), New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3),
+	}
 	n.Role = member.Follower
 	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: fixture.Peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: fixture.Peer("c", 999)})
 	m := &protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 11, Roster: with}
@@ -201,7 +203,9 @@ func TestLaterInstanceWins(t *testing.T) {
 	} {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Role, n.Reg.Instance, n.Reg.State = c.role, 2, rules.RegisterMember
-		n.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("x", 9), State: &record.FoundState{Register: c.heard}})
+		n.HandleBootstrapState(&protocol.Message{
+			Kind: protocol.MessageState, From: fixture.Peer("x", 9), State: &record.FoundState{Register: c.heard},
+		})
 		gone := n.Role == member.Absent
 		replies := len(n.Out.Messages) == 1 && n.Out.Messages[0].To == "x:7746" && n.Out.Messages[0].Message.State.Register == 2
 		asks := slices.Equal(n.Joiner.Hints, []string{"x:7746"})

@@ -32,6 +32,8 @@ func (n *Node) HandleFetch(m *protocol.Message) {
 		r = n.Rosters[0].Roster
 	}
 	if r != nil {
-		n.SendMessage(m.From.RPC, n.WithVoters(protocol.Message{Kind: protocol.MessageRoster, Roster: r}, n.Reg.Accepted.Ballot.Generation(), c.Seq, c.Members, n.Reg.Accepted.New))
+		n.SendMessage(m.From.RPC, n.WithVoters(
+			protocol.Message{Kind: protocol.MessageRoster, Roster: r},
+			n.Reg.Accepted.Ballot.Generation(), c.Seq, c.Members, n.Reg.Accepted.New))
 	}
 }

@@ -36,10 +36,15 @@ func TestLeaderReplacesObsoleteRoster(t *testing.T) {
 	newest := new(rules.Roster).With(rules.Entry{Peer: rules.Peer{Name: "n0", Incarnation: 1}})
 	for role, want := range map[member.Role]*rules.Roster{member.Leader: newest, member.Follower: nil} {
 		n := &Node{
-			State: &member.State{Role: role, Reg: rules.Register{State: rules.RegisterMember, Instance: 1}, Rosters: []member.HeldRoster{member.NewHeldRoster(newest)}},
+			State: &member.State{
+				Role: role, Reg: rules.Register{State: rules.RegisterMember, Instance: 1},
+				Rosters: []member.HeldRoster{member.NewHeldRoster(newest)},
+			},
 		}
 		n.ResetLeader(leader.Term{Roster: newest, Decided: true})
-		n.HandleFetch(&protocol.Message{Kind: protocol.MessageFetch, Instance: 1, Version: newest.Version() + 1, From: rules.Peer{Name: "n1", RPC: "n1:1"}})
+		n.HandleFetch(&protocol.Message{
+			Kind: protocol.MessageFetch, Instance: 1, Version: newest.Version() + 1, From: rules.Peer{Name: "n1", RPC: "n1:1"},
+		})
 		var got *rules.Roster
 		if len(n.Out.Messages) == 1 {
 			got = n.Out.Messages[0].Message.Roster

@@ -70,7 +70,8 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 		r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return awaiting.Roster.Reason("the roster of its group's latest view")
 	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
-		return awaiting.HeartbeatReplies.Reason("its leader to count its heartbeat replies: they arrive too late, or the daemon was unresponsive for too long")
+		return awaiting.HeartbeatReplies.Reason(
+			"its leader to count its heartbeat replies: they arrive too late, or the daemon was unresponsive for too long")
 	case !r.Valid(now):
 		return awaiting.Heartbeats.Reason("heartbeats from a leader with a quorum")
 	}

@@ -34,7 +34,9 @@ func (n *Node) retryVMRequests() {
 		switch {
 		case o.Answered:
 		case !n.Now.Before(o.Deadline):
-			n.vmRequests.Answer(o.ID, fmt.Sprintf("the command was not confirmed within %v but may still take effect; repeat it to be sure", placement.RequestTimeout), 0)
+			n.vmRequests.Answer(o.ID, fmt.Sprintf(
+				"the command was not confirmed within %v but may still take effect; repeat it to be sure",
+				placement.RequestTimeout), 0)
 		case !n.Now.Before(o.RetryAt) || n.publishedEpoch() > o.SentEpoch:
 			o.RetryAt, o.Redirects, o.SentEpoch = n.Now.Add(placement.RetryInterval), 0, n.publishedEpoch()
 			n.forwardVMRequest(o, "")

@@ -76,7 +76,9 @@ const (
 )
 
 var eventNames = [EventKinds]string{
-	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded", "left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back", "probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed", "bug",
+	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded",
+	"left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back",
+	"probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed", "bug",
 }
 
 // String returns the name of the kind in logs and in the history.

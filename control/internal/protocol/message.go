@@ -160,13 +160,17 @@ func (m *Message) Validate() error {
 		return fmt.Errorf("message %q from %s: answer is too long", m.Kind, m.From.Name)
 	}
 	if a := m.Answer; a != nil && (a.Waiting < 0 || a.Waiting > 2*MaxWaiting) {
-		return fmt.Errorf("message %q from %s: the number of waiting nodes is %d, but must be between 0 and %d", m.Kind, m.From.Name, a.Waiting, 2*MaxWaiting)
+		return fmt.Errorf("message %q from %s: the number of waiting nodes is %d, but must be between 0 and %d",
+			m.Kind, m.From.Name, a.Waiting, 2*MaxWaiting)
 	}
 	if m.Level >= rules.Levels {
 		return fmt.Errorf("message %q from %s: level %d exceeds the maximum of %d", m.Kind, m.From.Name, m.Level, rules.Levels-1)
 	}
-	if c := m.Content; c != nil && (len(c.Body) > PartMax || c.Parts < 1 || c.Parts > PartsMax || c.Part < 0 || c.Part >= c.Parts || len(c.Root) > rules.NameMax || c.Table < 0 || c.Table > rules.VirtualMax) {
-		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)", m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
+	if c := m.Content; c != nil && (len(c.Body) > PartMax ||
+		c.Parts < 1 || c.Parts > PartsMax || c.Part < 0 || c.Part >= c.Parts ||
+		len(c.Root) > rules.NameMax || c.Table < 0 || c.Table > rules.VirtualMax) {
+		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)",
+			m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
 	}
 	if len(m.Left) > LeaversMax {
 		return fmt.Errorf("message %q from %s: %d nodes that left exceed the limit of %d", m.Kind, m.From.Name, len(m.Left), LeaversMax)

@@ -39,7 +39,9 @@ func goodMessage() *Message {
 	p := rules.Peer{Name: "cn001", Incarnation: 7, RPC: "cn001:7746"}
 	return &Message{
 		Kind: MessageRoster, Cluster: "tofu", From: p, Instance: 3, Version: 9,
-		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: p}, {Slot: 5, Peer: rules.Peer{Name: "cn002", Incarnation: 8, RPC: "cn002:7746"}}}},
+		Roster: &rules.Roster{Seats: []rules.Entry{
+			{Slot: 0, Peer: p}, {Slot: 5, Peer: rules.Peer{Name: "cn002", Incarnation: 8, RPC: "cn002:7746"}},
+		}},
 		Answer: &Answer{Status: AnswerWaiting},
 		State:  &record.FoundState{},
 	}

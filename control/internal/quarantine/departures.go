@@ -37,7 +37,9 @@ func (t *Tracker) NoteLeave(n *member.State, m *protocol.Message) {
 	if len(n.Rosters) == 0 || n.Rosters[0].Held(&m.From) == nil {
 		return
 	}
-	t.leaveNotices = slices.DeleteFunc(t.leaveNotices, func(g leaveNotice) bool { return g.name == m.From.Name || n.Now.Since(g.at) > leaveNoticeTTL })
+	t.leaveNotices = slices.DeleteFunc(t.leaveNotices, func(g leaveNotice) bool {
+		return g.name == m.From.Name || n.Now.Since(g.at) > leaveNoticeTTL
+	})
 	t.leaveNotices = append(t.leaveNotices, leaveNotice{m.From.Name, n.Now})
 	i := slices.IndexFunc(t.Former, func(p protocol.Past) bool { return p.Name == m.From.Name && p.State != view.Left })
 	if i < 0 {
@@ -94,7 +96,10 @@ func (t *Tracker) Departures() []protocol.Departure {
 func (t *Tracker) Restore(l []protocol.Departure) {
 	for _, o := range l {
 		if len(o.Removed) > 0 || o.Times > 0 {
-			t.histories = append(t.histories, removalHistory{Name: o.Name, counted: o.Removed, last: latest(o.Removed), quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times})
+			t.histories = append(t.histories, removalHistory{
+				Name: o.Name, counted: o.Removed, last: latest(o.Removed),
+				quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times,
+			})
 		}
 		if o.State != view.Alive {
 			t.Former = append(t.Former, protocol.Past{Name: o.Name, State: o.State})
@@ -220,7 +225,8 @@ func (t *Tracker) WhyQuarantined(n *member.State, name string) string {
 }
 
 func whyQuarantined(r *removalHistory) string {
-	return fmt.Sprintf("%s was removed %d times within %.0f minutes and is quarantined for %.0f minutes; `rollcall readmit %s` ends the quarantine early",
+	return fmt.Sprintf(
+		"%s was removed %d times within %.0f minutes and is quarantined for %.0f minutes; `rollcall readmit %s` ends the quarantine early",
 		r.Name, len(r.counted), quarantineWindow.Minutes(), r.length().Minutes(), r.Name)
 }
 

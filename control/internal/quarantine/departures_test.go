@@ -29,7 +29,8 @@ func TestQuarantineEnds(t *testing.T) {
 			n.Now = now.Add(at.after)
 			if held := n.tracker.WhyQuarantined(n.State, "n1") != ""; held != (at.state == view.Quarantined) ||
 				n.tracker.FormerMembers(n.State, n.Now)[0].State != at.state {
-				t.Errorf("%v into the quarantine: quarantined is %v, and the node is shown as %v", at.after, held, n.tracker.FormerMembers(n.State, n.Now)[0].State)
+				t.Errorf("%v into the quarantine: quarantined is %v, and the node is shown as %v",
+					at.after, held, n.tracker.FormerMembers(n.State, n.Now)[0].State)
 			}
 			if at.state == view.Quarantined {
 				n.Now = now
@@ -54,10 +55,14 @@ func TestDeparturesOutliveDaemons(t *testing.T) {
 	next := newTestNode(protocol.Config{Quarantine: 2, Departures: n.tracker.Departures()})
 	next.Now = n.Now
 	want := []protocol.Past{{Name: "left", State: view.Left}, {Name: "gone", State: view.Gone}, {Name: "flaps", State: view.Quarantined}}
-	if got := next.tracker.FormerMembers(next.State, n.Now); !slices.Equal(got, want) || !slices.Equal(n.tracker.FormerMembers(n.State, n.Now), want) {
+	if got := next.tracker.FormerMembers(next.State, n.Now); !slices.Equal(got, want) ||
+		!slices.Equal(n.tracker.FormerMembers(n.State, n.Now), want) {
 		t.Errorf("the former members are %v after the restart and %v before it, want %v", got, n.tracker.FormerMembers(n.State, n.Now), want)
 	}
-	if next.tracker.WhyQuarantined(next.State, "flaps") != n.tracker.WhyQuarantined(n.State, "flaps") || next.tracker.RecentRemovals(next.State, "back") == nil {
-		t.Errorf("the quarantine of flaps is %q after the restart and %q before it; the history of back is %+v", next.tracker.WhyQuarantined(next.State, "flaps"), n.tracker.WhyQuarantined(n.State, "flaps"), next.tracker.RecentRemovals(next.State, "back"))
+	if next.tracker.WhyQuarantined(next.State, "flaps") != n.tracker.WhyQuarantined(n.State, "flaps") ||
+		next.tracker.RecentRemovals(next.State, "back") == nil {
+		t.Errorf("the quarantine of flaps is %q after the restart and %q before it; the history of back is %+v",
+			next.tracker.WhyQuarantined(next.State, "flaps"),
+			n.tracker.WhyQuarantined(n.State, "flaps"), next.tracker.RecentRemovals(next.State, "back"))
 	}
 }

@@ -62,7 +62,8 @@ func TestReadmittedFromProbation(t *testing.T) {
 		t.Fatal("the node need not wait after a failed probation")
 	}
 	if !n.tracker.Readmit(n.State, "n1") || n.tracker.WhyProbationPaused(n.State, "n1") != "" || len(n.Out.Events) != 1 {
-		t.Errorf("after Readmit, the reason to wait is %q and there are %d events, want no reason and 1 event", n.tracker.WhyProbationPaused(n.State, "n1"), len(n.Out.Events))
+		t.Errorf("after Readmit, the reason to wait is %q and there are %d events, want no reason and 1 event",
+			n.tracker.WhyProbationPaused(n.State, "n1"), len(n.Out.Events))
 	}
 }
 
