@@ -16,8 +16,7 @@ FUZZTIME ?= 50000x
 SECONDS  ?= 60
 RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
-# Test one package at a time, because packages that run clusters would starve each other on a small machine.
-TESTFLAGS ?= -p 1 -timeout 20m
+TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .PHONY: help
@@ -127,30 +126,41 @@ ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the
 	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
 	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
 
-# Each layer of tests is defined by its arguments for go test. End-to-end results are never cached, because the cache
-# does not track the daemons that those tests build.
-unit          = $(shell go list ./... | grep -vE '/(dataplane|tests/(explore|mutants|sim|scale|e2e))(/|$$)')
-differential := ./dataplane/...
-end-to-end   := -count=1 ./tests/e2e
-explorer     := ./tests/explore/...
-mutants      := ./tests/mutants/...
-simulator    := ./tests/sim ./tests/scale
+# LONG matches the names of the long searches. `make test` skips these tests and `make test-long` runs only them, so every
+# test belongs to exactly one of the two targets. They must use simulated time, because they run at the lowest priority.
+LONG := Test(Seeds((Of|With)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|Table|CostsDoNotGrowWithGroups)
 
-# The layers in WAITING spend much of their time waiting for real clocks. Those in COMPUTING use simulated time, so they
-# run simultaneously at the lowest priority and take the idle CPU time. Their heaps are so small that they would spend a
-# fifth of their time in GC with the default GOGC.
-WAITING   := unit differential end-to-end
-COMPUTING := explorer mutants simulator
+SIMULATED := control|cmd/internal/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
+
+# Each layer of tests is defined by its arguments for go test. Unit tests mostly wait, so four packages run at a time.
+# Packages that run clusters would starve each other on a small machine, so they run one at a time. End-to-end results
+# are never cached, because the cache does not track the daemons that those tests build.
+short       = -skip '^$(LONG)$$'
+unit        = $(short) -p 4 $(shell go list ./... | grep -vE '^rollcall/($(SIMULATED)|dataplane|tests/e2e)(/|$$)')
+data-planes = $(short) -p 1 -v ./dataplane/...
+end-to-end  = $(short) -p 1 -v -count=1 ./tests/e2e
+simulated   = $(short) -p 1 $(shell go list ./... | grep -E '^rollcall/($(SIMULATED))(/|$$)')
+long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(LONG)\b' .)))
+
+# Tests with simulated time run at the lowest priority, and take the CPU time that the tests with real clocks leave idle.
+# Their heaps are so small that they would spend a fifth of their time in GC with the default GOGC.
+WHEN_IDLE := GOGC=600 nice -n 19
+IN_TURN   := --no-print-directory -j1 -k
 
 # The pipeline carries no data. It runs both commands in the foreground, so that Ctrl-C ends both.
 .PHONY: test
-test: vet bpffs-if-root ## run the tests, layer by layer; without root, some of them skip
-	@log=$$(mktemp); trap 'cat "$$log"; rm -f "$$log"' EXIT; \
-	GOGC=600 nice -n 19 $(MAKE) --no-print-directory -j1 -k $(addprefix layer-,$(COMPUTING)) >"$$log" 2>&1 | \
-		$(MAKE) --no-print-directory -j1 -k $(addprefix layer-,$(WAITING))
+test: bpffs-if-root ## run go vet and all tests except the long searches; without root, some tests skip
+	@{ $(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-simulated vet >&3 | \
+		$(MAKE) $(IN_TURN) layer-unit layer-data-planes layer-end-to-end; } 3>&1
 
+.PHONY: test-long
+test-long: bpffs-if-root ## run the long searches: random simulations, the explorer, mutants and random BPF frames
+	@$(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-long
+
+# The compiler and the linker get a low priority, so that they do not delay the tests that are already running. The
+# target vet includes the checks that -vet=off omits.
 layer-%:
-	@echo '== $*'; trap 'echo "== $* took $$SECONDS s"' EXIT; go test $(TESTFLAGS) $($*)
+	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
 # The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
 .PHONY: test-vm
