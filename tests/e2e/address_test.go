@@ -45,7 +45,9 @@ func startWithoutAddresses(t *testing.T, o cluster.Options) *rig {
 // change, rejoin by itself, and be reachable at its new address.
 func TestAddressesChange(t *testing.T) {
 	t.Parallel()
-	r := startWithoutAddresses(t, cluster.Options{Nodes: 5, AttachOf: map[string]string{"n05": "socket"}, Interval: 50 * time.Millisecond, Quarantine: 9})
+	r := startWithoutAddresses(t, cluster.Options{
+		Nodes: 5, AttachOf: map[string]string{"n05": "socket"}, Interval: 50 * time.Millisecond, Quarantine: 9,
+	})
 	for _, name := range []string{"n04", "n05", r.first.Leader} {
 		before := incarnations(r.watch.State(r.Names()[0]).View)[name]
 		n, err := r.Node(name)

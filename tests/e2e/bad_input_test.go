@@ -35,7 +35,8 @@ func TestBadInput(t *testing.T) {
 func (r *rig) checkViewUnchanged(t T) {
 	t.Helper()
 	if d := r.agreed(r.Names()...); d.Epoch != r.first.Epoch || d.Hash != r.first.Hash || d.Leader != r.first.Leader {
-		t.Errorf("the view changed from epoch %d (hash %s, leader %s) to epoch %d (hash %s, leader %s)", r.first.Epoch, r.first.Hash, r.first.Leader, d.Epoch, d.Hash, d.Leader)
+		t.Errorf("the view changed from epoch %d (hash %s, leader %s) to epoch %d (hash %s, leader %s)",
+			r.first.Epoch, r.first.Hash, r.first.Leader, d.Epoch, d.Hash, d.Leader)
 	}
 }
 

@@ -81,7 +81,8 @@ func testLeaderCrashTwoRounds(t T) {
 	old := r.first.Leader
 	removal := r.crashOne(old, 2)
 	if removal.Record.Leader == old || !isNextView(&removal.Record, r.first.Epoch) {
-		t.Errorf("%s leads epoch %d, which replaced %d; want a new leader in the successor of %d", removal.Record.Leader, removal.Record.To, removal.Record.From, r.first.Epoch)
+		t.Errorf("%s leads epoch %d, which replaced %d; want a new leader in the successor of %d",
+			removal.Record.Leader, removal.Record.To, removal.Record.From, r.first.Epoch)
 	}
 	r.reboot(old)
 }
@@ -188,7 +189,8 @@ func TestQuickRebootIsNoticed(t *testing.T) {
 			for _, why := range e.Evidence {
 				explanations++
 				if why.Why != "rebooted" || why.Missed >= r.Options().Rounds {
-					t.Errorf("%s: %s was removed because of %+v, want a reboot and fewer than %d rounds unanswered", name, victim, why, r.Options().Rounds)
+					t.Errorf("%s: %s was removed because of %+v, want a reboot and fewer than %d rounds unanswered",
+						name, victim, why, r.Options().Rounds)
 				}
 			}
 		}

@@ -73,7 +73,8 @@ func testStaleRemoved(t T) {
 	r.agreed(others...)
 	for _, name := range others {
 		for _, e := range installs(r.watch.State(name), 0) {
-			if len(e.Removed) > 0 && (!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon unresponsive for longer than agent_grace") {
+			if len(e.Removed) > 0 &&
+				(!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon unresponsive for longer than agent_grace") {
 				t.Errorf("%s removed %v: %s", name, e.Removed, e.Why)
 			}
 		}
@@ -190,7 +191,9 @@ func TestAgentRestartAdopts(t *testing.T) {
 				if victim != r.first.Leader {
 					r.waitForDaemonExit(r.first.Leader, victim)
 				}
-				r.until("the watch notices that the daemon has exited", []string{victim}, func(s cluster.NodeState) bool { return s.View == nil && s.Err != nil })
+				r.until("the watch notices that the daemon has exited", []string{victim}, func(s cluster.NodeState) bool {
+					return s.View == nil && s.Err != nil
+				})
 				r.must(r.Start(victim))
 				r.checkMembersUnchanged()
 				n, err := r.Node(victim)

@@ -66,12 +66,15 @@ func testGroupsLoseAndRegain(t T) {
 		if gone := slices.Sorted(slices.Values(removal.Epoch.Removed)); !slices.Equal(gone, victims) || len(removal.Epoch.Joined) > 0 {
 			t.Errorf("%s, %v: the epoch removed %v and admitted %v", tc.what, victims, gone, removal.Epoch.Joined)
 		}
-		if removal.Epoch.RoundsUsed > tc.topRounds || tc.groupRounds > 0 && removal.Record.RoundsUsed > tc.groupRounds || removal.Record.Top != (tc.groupRounds == 0) {
-			t.Errorf("%s: used %d rounds at the top level and %d in the group; events: %+v and %+v", tc.what, removal.Epoch.RoundsUsed, removal.Record.RoundsUsed, removal.Epoch, removal.Record)
+		if removal.Epoch.RoundsUsed > tc.topRounds || tc.groupRounds > 0 && removal.Record.RoundsUsed > tc.groupRounds ||
+			removal.Record.Top != (tc.groupRounds == 0) {
+			t.Errorf("%s: used %d rounds at the top level and %d in the group; events: %+v and %+v",
+				tc.what, removal.Epoch.RoundsUsed, removal.Record.RoundsUsed, removal.Epoch, removal.Record)
 		}
 		to := r.agreed(r.without(victims...)...).Epoch
 		output := strings.Fields(r.run(0, r.without(victims...)[0], "diff", strconv.FormatUint(from, 10), strconv.FormatUint(to, 10)))
-		if want := []string{"CHANGE", "NNODES", "NODELIST", "removed", strconv.Itoa(len(victims)), hostlist.Fold(victims)}; !slices.Equal(output, want) {
+		want := []string{"CHANGE", "NNODES", "NODELIST", "removed", strconv.Itoa(len(victims)), hostlist.Fold(victims)}
+		if !slices.Equal(output, want) {
 			t.Errorf("%s: rollcall diff %d %d printed %v, want %v", tc.what, from, to, output, want)
 		}
 		r.reboot(victims...)
@@ -103,7 +106,8 @@ func testGroupsLoseAndRegain(t T) {
 	lost := []string{leaders[n.Segment], leaders[(n.Segment+1)%len(leaders)]}
 	r.must(r.Signal(syscall.SIGSTOP, lost[0]))
 	r.must(r.Terminate(syscall.SIGKILL, lost[1]))
-	if v, err = n.Client().Verify(r.waitContext()); err != nil || !v.Agree || v.Asked != len(r.Names()) || !slices.Equal(v.Silent, slices.Sorted(slices.Values(lost))) {
+	v, err = n.Client().Verify(r.waitContext())
+	if err != nil || !v.Agree || v.Asked != len(r.Names()) || !slices.Equal(v.Silent, slices.Sorted(slices.Values(lost))) {
 		t.Errorf("verify without the daemons of %v returned %+v, %v", lost, v, err)
 	}
 }

@@ -57,7 +57,8 @@ func testOutagesQuarantineNobody(t T) {
 	t.Log("a daemon hangs, which the check of another group must report")
 	r.waitForSeats()
 	r.must(r.Signal(syscall.SIGSTOP, late))
-	if out, code := r.rollcall(r.named(victim), "check", "--warning", "5%", "--timeout", "30s"); code != 1 || !strings.Contains(out, "nodes silent: "+late) {
+	out, code := r.rollcall(r.named(victim), "check", "--warning", "5%", "--timeout", "30s")
+	if code != 1 || !strings.Contains(out, "nodes silent: "+late) {
 		t.Errorf("the daemon of %s hangs, but check exits with %d: %s", late, code, out)
 	}
 	r.must(r.Signal(syscall.SIGCONT, late))

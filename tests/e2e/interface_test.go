@@ -61,7 +61,9 @@ func (r *rig) useTunDevices() {
 		r.ip(n.Name, "link", "set", "eth0", "down")
 		r.ip(n.Name, "link", "set", "eth0", "name", "away0")
 		r.ip(n.Name, "address", "flush", "dev", "away0")
-		port := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
+		port := &netlink.Tuntap{
+			LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
+		}
 		if err := r.Network().Inside(n.Name, func() error { return netlink.LinkAdd(port) }); errors.Is(err, os.ErrNotExist) {
 			r.Skip("this kernel has no tun devices: ", err)
 		} else if err != nil {
@@ -158,7 +160,9 @@ func testEntryProgramReattached(t T) {
 	}
 	defer l.Close()
 	r.eventually(n, "the status names the program that was attached first", func(d *publish.StatusDocument) bool {
-		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "greedy") && strings.Contains(w, "was reattached") })
+		return d.Valid && slices.ContainsFunc(d.Warnings, func(w string) bool {
+			return strings.Contains(w, "greedy") && strings.Contains(w, "was reattached")
+		})
 	})
 	if now := r.agreed(r.Names()...); now.Epoch != r.first.Epoch {
 		t.Errorf("the epoch is %d, want it unchanged at %d: %+v", now.Epoch, r.first.Epoch, r.watch.State(r.first.Leader).Events)

@@ -130,7 +130,8 @@ func (r *jobRig) expectExit(code int, message string, wrappers ...*wrapper) {
 // expectOneCopy checks that no rank made a step after a rank of a later start did.
 func (r *jobRig) expectOneCopy() {
 	r.Helper()
-	if steps := r.read("steps"); !slices.IsSortedFunc(strings.Split(strings.TrimSpace(steps), "\n"), func(a, b string) int { return int(a[0]) - int(b[0]) }) {
+	steps := r.read("steps")
+	if !slices.IsSortedFunc(strings.Split(strings.TrimSpace(steps), "\n"), func(a, b string) int { return int(a[0]) - int(b[0]) }) {
 		r.Errorf("two copies of the job ran simultaneously:\n%s", steps)
 	}
 }
@@ -160,7 +161,8 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	r.expectExit(75, "", ranks[2])
 	// A late rank of the first start must not run.
 	r.expectExit(75, "", r.run("n02", "", rankScript, "ROLLCALL_JOB="+strings.TrimSpace(r.read("job.0"))))
-	if want := "n01 slots=2\nn02:4\nN04.example.org\nn04\n"; r.read("hosts.1") != want || !strings.Contains(r.read(launcher.log), "lost n03: it was removed from the view") {
+	want := "n01 slots=2\nn02:4\nN04.example.org\nn04\n"
+	if r.read("hosts.1") != want || !strings.Contains(r.read(launcher.log), "lost n03: it was removed from the view") {
 		t.Errorf("the host file of the restart is %q, want %q", r.read("hosts.1"), want)
 	}
 	if later := strings.TrimPrefix(r.read("steps"), steps); later != "" {

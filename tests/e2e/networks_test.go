@@ -17,7 +17,9 @@ func TestSecondInterfaceInSubnet(t *testing.T) { retryOnStall(testSecondInterfac
 
 func testSecondInterfaceInSubnet(t T) {
 	t.Parallel()
-	r := build(t, cluster.Options{Nodes: 4, Attach: "tc", AttachOf: map[string]string{"n03": "native", "n04": "socket"}, Interval: 100 * time.Millisecond})
+	r := build(t, cluster.Options{
+		Nodes: 4, Attach: "tc", AttachOf: map[string]string{"n03": "native", "n04": "socket"}, Interval: 100 * time.Millisecond,
+	})
 	t.Cleanup(r.cleanup)
 	for i, n := range r.Nodes() {
 		mac := net.HardwareAddr{2, 0x77, 9, 9, 9, byte(i)}.String()

@@ -59,7 +59,9 @@ func TestOutages(t *testing.T) {
 			}
 			random := rand.New(rand.NewPCG(*outageSeed, uint64(r.Options().Nodes)))
 			for range tc.random {
-				tc.cases = append(tc.cases, outageCase{fmt.Sprintf("random, -outages %d", *outageSeed), []string{scenarios.Random(random, r.Names()).String()}})
+				tc.cases = append(tc.cases, outageCase{
+					fmt.Sprintf("random, -outages %d", *outageSeed), []string{scenarios.Random(random, r.Names()).String()},
+				})
 			}
 			for _, s := range tc.cases {
 				began := time.Now()

@@ -58,7 +58,9 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 			if reader.Valid() {
 				t.Error("the reader still reports a valid view after the other nodes committed")
 			}
-			r.until("the node reports that its view is invalid", []string{victim}, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
+			r.until("the node reports that its view is invalid", []string{victim}, func(s cluster.NodeState) bool {
+				return s.View != nil && !s.View.Valid
+			})
 			if out, code := r.rollcall(n, "view"); code != 2 {
 				t.Errorf("view exited with code %d, want 2: %s", code, out)
 			}
@@ -67,7 +69,8 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 			r.must(r.Heal(victim))
 			d := r.agreed(r.Names()...)
 			if got := incarnations(d)[victim]; got == old || d.Instance != r.first.Instance {
-				t.Errorf("the node rejoined instance %d with incarnation %s; it had incarnation %s in instance %d", d.Instance, got, old, r.first.Instance)
+				t.Errorf("the node rejoined instance %d with incarnation %s; it had incarnation %s in instance %d",
+					d.Instance, got, old, r.first.Instance)
 			}
 			if _, code := r.rollcall(n, "view"); code != 0 {
 				t.Errorf("view exited with code %d after the node rejoined", code)

@@ -247,9 +247,10 @@ func (r *rig) waitForSeats() {
 	for _, name := range r.Names() {
 		newest = max(newest, r.status(name).Epoch)
 	}
-	r.must(r.watch.UntilAll(r.waitContext(), "all nodes have the epoch that assigns the seats", r.Names(), func(states map[string]cluster.NodeState) bool {
-		return cluster.Agree(states, r.Names()) && states[r.Names()[0]].View.Epoch >= newest
-	}))
+	r.must(r.watch.UntilAll(r.waitContext(), "all nodes have the epoch that assigns the seats", r.Names(),
+		func(states map[string]cluster.NodeState) bool {
+			return cluster.Agree(states, r.Names()) && states[r.Names()[0]].View.Epoch >= newest
+		}))
 }
 
 // until waits until a condition holds on each of the named nodes.
@@ -309,7 +310,8 @@ func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 		r.Errorf("times out of order: fault %d, then %+v", fault, *e)
 	}
 	for _, name := range r.without(victim) {
-		if own := installs(r.watch.State(name), fault)[0]; !slices.Equal(own.Evidence, e.Evidence) || own.RoundsUsed != rounds || own.CommitNS != e.CommitNS {
+		own := installs(r.watch.State(name), fault)[0]
+		if !slices.Equal(own.Evidence, e.Evidence) || own.RoundsUsed != rounds || own.CommitNS != e.CommitNS {
 			r.Errorf("the event of %s differs from the leader's:\n%+v\n%+v", name, own, *e)
 		}
 	}
@@ -348,7 +350,8 @@ func state(d *publish.Document, name string) string {
 // rollcall runs the CLI against a node's daemon and returns its output and exit code.
 func (r *rig) rollcall(n *cluster.Node, args ...string) (string, int) {
 	r.Helper()
-	out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...).Output()
+	out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"),
+		append([]string{"--socket", n.Socket()}, args...)...).Output()
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		r.Fatal(err)
 	} else if err != nil {

@@ -51,7 +51,9 @@ func TestLoopMakesNoBlockingCall(t *testing.T) {
 			address := n.IPv4.String() + "0"
 			r.ip(n.Name, "address", "del", n.IPv4.String()+"/16", "dev", "eth0")
 			r.ip(n.Name, "address", "add", address+"/16", "dev", "eth0")
-			r.eventually(n, "the node serves its new address", func(d *publish.StatusDocument) bool { return d.Valid && d.Address == address+":7746" })
+			r.eventually(n, "the node serves its new address", func(d *publish.StatusDocument) bool {
+				return d.Valid && d.Address == address+":7746"
+			})
 			r.agreed(r.Names()...)
 		}
 	})

@@ -153,9 +153,13 @@ func TestStructureFails(t *testing.T) {
 			})
 		}
 		rest := r.without(names...)
-		r.until("the isolated nodes know only the state of their own group", names, func(s cluster.NodeState) bool { return s.View != nil && unknown(s.View, rest) })
+		r.until("the isolated nodes know only the state of their own group", names, func(s cluster.NodeState) bool {
+			return s.View != nil && unknown(s.View, rest)
+		})
 		r.agreed(rest...)
-		r.until("the other nodes report the isolated nodes as unknown", rest, func(s cluster.NodeState) bool { return s.View != nil && unknown(s.View, names) })
+		r.until("the other nodes report the isolated nodes as unknown", rest, func(s cluster.NodeState) bool {
+			return s.View != nil && unknown(s.View, names)
+		})
 		if out, code := r.rollcall(n, "view"); code != 2 {
 			t.Errorf("view exited with code %d, want 2: %s", code, out)
 		}

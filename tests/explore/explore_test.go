@@ -28,7 +28,8 @@ func TestSearch(t *testing.T) {
 			t.Parallel()
 			began := time.Now()
 			r := q.Run()
-			t.Logf("%v: depth %d (exhausted: %v), %d states, %d events, %v", &q, r.Depth, r.Exhausted, r.States, r.Events, time.Since(began).Round(time.Millisecond))
+			t.Logf("%v: depth %d (exhausted: %v), %d states, %d events, %v",
+				&q, r.Depth, r.Exhausted, r.States, r.Events, time.Since(began).Round(time.Millisecond))
 			if r.Violation != nil {
 				t.Fatal(r.Trace)
 			}
@@ -57,7 +58,8 @@ func walk(t *testing.T, openings []*Opening, fixed uint64, check string) {
 	tried, r := Walks(openings, from, most, time.Duration(*flagSeconds*float64(time.Second)), "", nil)
 	t.Logf("%d walks from seed %d: %d events, %d views decided", tried, from, r.Events, r.Views)
 	if r.Violation != nil {
-		t.Fatalf("seed %d: %v\nreplay: go run ./tests/mutants/oracle -check %s -from %d -seeds 1 -trace", from+tried-1, r.Violation, check, from+tried-1)
+		t.Fatalf("seed %d: %v\nreplay: go run ./tests/mutants/oracle -check %s -from %d -seeds 1 -trace",
+			from+tried-1, r.Violation, check, from+tried-1)
 	}
 }
 
@@ -120,7 +122,9 @@ func TestDigestCoversHostState(t *testing.T) {
 		"record":     func(h *host) { h.record.Epoch++ },
 		"lease":      func(h *host) { h.reg(0).LeaseUntil++ },
 		"node": func(h *host) {
-			h.daemon.Step(h.clock, control.HostInput{Registers: &[control.Places]control.Register{*h.reg(0)}, Tallies: new([control.Levels]*control.Tally), Order: control.OrderLeave})
+			h.daemon.Step(h.clock, control.HostInput{
+				Registers: &[control.Places]control.Register{*h.reg(0)}, Tallies: new([control.Levels]*control.Tally), Order: control.OrderLeave,
+			})
 		},
 	} {
 		c := w.Clone()

@@ -168,7 +168,8 @@ func (l *ledger) checkGenerationStart(s *observation) {
 	for _, o := range l.generationStarts {
 		if o.group == start.group && o.instance == start.instance && o.generation == start.generation {
 			if o.host != start.host {
-				l.fail("generations", "generation %d of group %d was started twice, by n%d and n%d", start.generation, start.group, o.host, start.host)
+				l.fail("generations", "generation %d of group %d was started twice, by n%d and n%d",
+					start.generation, start.group, o.host, start.host)
 			}
 			return
 		}
@@ -179,7 +180,8 @@ func (l *ledger) checkGenerationStart(s *observation) {
 func (l *ledger) decide(p *proposal, roster *control.Roster) {
 	if d := l.find(p.viewID); d != nil {
 		if d.members != p.New || d.digest != p.Digest {
-			l.fail("G1", "%v was decided as %x with digest %x, and under %v as %x with digest %x", p.viewID, d.members, d.digest, p.Ballot, p.New, p.Digest)
+			l.fail("G1", "%v was decided as %x with digest %x, and under %v as %x with digest %x",
+				p.viewID, d.members, d.digest, p.Ballot, p.New, p.Digest)
 		}
 		return
 	}
@@ -203,7 +205,8 @@ func (l *ledger) decide(p *proposal, roster *control.Roster) {
 		appointed := appointment{p.instance, p.group*control.PerBranch + s.Slot, s.Below.Generation(), hostIndex(s.Name)}
 		for _, o := range l.appointed {
 			if o.instance == appointed.instance && o.group == appointed.group && o.generation == appointed.generation && o.host != appointed.host {
-				l.fail("generations", "generation %d of group %d is assigned to both n%d and n%d", appointed.generation, appointed.group, o.host, appointed.host)
+				l.fail("generations", "generation %d of group %d is assigned to both n%d and n%d",
+					appointed.generation, appointed.group, o.host, appointed.host)
 			}
 		}
 		if !slices.Contains(l.appointed, appointed) {
@@ -248,7 +251,8 @@ func (l *ledger) publish(to *[]published, s *observation) bool {
 // installed records and checks an epoch that a host publishes.
 func (l *ledger) installed(s *observation) {
 	if current := (epoch{instance: s.view.instance, number: s.view.seq}); current.before(s.before) {
-		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d", s.host, s.before.number, s.before.instance, current.number, current.instance)
+		l.fail("G2", "n%d goes from epoch %d of instance %d back to %d of %d",
+			s.host, s.before.number, s.before.instance, current.number, current.instance)
 	}
 	if s.placement != nil {
 		k := vms.Epoch{Instance: s.view.instance, Generation: s.view.generation, Seq: s.view.seq}
@@ -268,8 +272,10 @@ func (l *ledger) installed(s *observation) {
 		}
 		for i := range l.epochs {
 			o := &l.epochs[i]
-			if before := o.cluster.Top.Of(g.Number); o.instance == s.view.instance && before != nil && (o.seq < s.view.seq && before.Newer(g) || o.seq > s.view.seq && g.Newer(before)) {
-				l.fail("vectors", "group %d goes backward: epoch %d contains %d/%d, and epoch %d contains %d/%d", g.Number, s.view.seq, g.Generation, g.Seq, o.seq, before.Generation, before.Seq)
+			before := o.cluster.Top.Of(g.Number)
+			if o.instance == s.view.instance && before != nil && (o.seq < s.view.seq && before.Newer(g) || o.seq > s.view.seq && g.Newer(before)) {
+				l.fail("vectors", "group %d goes backward: epoch %d contains %d/%d, and epoch %d contains %d/%d",
+					g.Number, s.view.seq, g.Generation, g.Seq, o.seq, before.Generation, before.Seq)
 			}
 		}
 	}
@@ -293,17 +299,20 @@ func (w *World) checkFencing() {
 	}
 	for _, h := range w.hosts {
 		r := h.reg(0)
-		if !h.up || !r.Valid(h.clock) || h.publishedEpoch.number == 0 || h.publishedEpoch.instance != r.Instance || h.publishedEpoch.number < r.Epoch {
+		if !h.up || !r.Valid(h.clock) || h.publishedEpoch.number == 0 ||
+			h.publishedEpoch.instance != r.Instance || h.publishedEpoch.number < r.Epoch {
 			continue
 		}
 		if life := (world.Life{Instance: h.publishedEpoch.instance, Generation: h.publishedEpoch.generation}); life.Before(w.ledger.newest) {
-			w.ledger.fail("G3", "n%d has a valid view of epoch %d of %+v for another %v while %+v is active", h.id, h.publishedEpoch.number, life, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
+			w.ledger.fail("G3", "n%d has a valid view of epoch %d of %+v for another %v while %+v is active",
+				h.id, h.publishedEpoch.number, life, min(r.LeaseUntil, r.UpperUntil).Since(h.clock), w.ledger.newest)
 		}
 		if !h.publishedEpoch.before(epochOf(latest)) {
 			continue
 		}
 		if g := latest.Group(h.group); g == nil || g.Member(r.Slot) == nil || g.Member(r.Slot).Incarnation != r.Incarnation {
-			w.ledger.fail("G4", "n%d is not in epoch %d, but its view of epoch %d is valid for another %v", h.id, latest.Epoch(), h.publishedEpoch.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
+			w.ledger.fail("G4", "n%d is not in epoch %d, but its view of epoch %d is valid for another %v",
+				h.id, latest.Epoch(), h.publishedEpoch.number, min(r.LeaseUntil, r.UpperUntil).Since(h.clock))
 		}
 	}
 }
@@ -432,7 +441,8 @@ func (w *World) checkRegister(h *host, p control.Place, before *control.Register
 	}
 	if r.Committed != before.Committed {
 		if w.trace != nil {
-			w.tracef(h, "  level %d group %d: commits view %d of generation %d, members %x", r.Level, r.Group, r.Committed.Seq, g, r.Committed.Members)
+			w.tracef(h, "  level %d group %d: commits view %d of generation %d, members %x",
+				r.Level, r.Group, r.Committed.Seq, g, r.Committed.Members)
 		}
 		w.observe(observation{kind: observedCommit, host: h.id, view: viewIDOf(r, r.Committed.Ballot, r.Committed.Seq), members: r.Committed.Members})
 	}
@@ -454,7 +464,8 @@ func (w *World) checkReply(h *host, f *control.Frame, reason control.Reason) {
 	switch reason {
 	case control.ReasonEchoTaken, control.ReasonPromiseTaken, control.ReasonAnswerTaken:
 		if expected := h.levels[f.Level].members[index(f.From)].Expected; f.Reply.Incarnation != expected {
-			w.observe(violationOf(h, "votes", "n%d counts incarnation %x in slot %d, but its roster lists %x", h.id, f.Reply.Incarnation, f.From, expected))
+			w.observe(violationOf(h, "votes", "n%d counts incarnation %x in slot %d, but its roster lists %x",
+				h.id, f.Reply.Incarnation, f.From, expected))
 		}
 	}
 }

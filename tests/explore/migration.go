@@ -65,7 +65,9 @@ func (w *World) requestMigration(h *host) {
 	}
 	c := &h.runs.Clusters[0]
 	if m := &c.Machines[0]; m.Host != "" {
-		w.sendMigrationCommand(h, &virtual.Order{Kind: virtual.OrderMove, Names: c.MachineName(m), To: w.hosts[(hostIndex(m.Host)+1)%len(w.hosts)].peer.Name})
+		w.sendMigrationCommand(h, &virtual.Order{
+			Kind: virtual.OrderMove, Names: c.MachineName(m), To: w.hosts[(hostIndex(m.Host)+1)%len(w.hosts)].peer.Name,
+		})
 	}
 }
 

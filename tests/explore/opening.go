@@ -115,7 +115,8 @@ func (w *World) anchored() bool {
 // agreed reports whether the first n hosts publish the latest view, and that view has n members.
 func (w *World) agreed(n int) bool {
 	latest := w.ledger.latest
-	return latest != nil && latest.Top.Len() == n && !slices.ContainsFunc(w.hosts[:n], func(h *host) bool { return h.publishedEpoch != epochOf(latest) })
+	return latest != nil && latest.Top.Len() == n &&
+		!slices.ContainsFunc(w.hosts[:n], func(h *host) bool { return h.publishedEpoch != epochOf(latest) })
 }
 
 // leads reports whether a host leads its group.

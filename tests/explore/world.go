@@ -420,7 +420,8 @@ func (p packet) isMessage(k control.MessageKind) bool { return p.message != nil 
 // Accepts reports whether the host can receive a packet. A frame needs a register that is in use, and a message needs a
 // running daemon.
 func (h *host) Accepts(p packet) bool {
-	return p.frame != nil && h.up && h.reg(control.PlaceOf(p.frame.Level, p.frame.To)).State != control.RegisterVacant || p.message != nil && h.daemon != nil
+	return p.frame != nil && h.up && h.reg(control.PlaceOf(p.frame.Level, p.frame.To)).State != control.RegisterVacant ||
+		p.message != nil && h.daemon != nil
 }
 
 func (w *World) send(h *host, to int, f control.Frame) {

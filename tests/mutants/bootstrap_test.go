@@ -3,9 +3,11 @@ package mutants
 // bootstrapMutants disable the rules for bootstrapping an instance, which must never run next to another (G3).
 var bootstrapMutants = []mutant{
 	{
-		name:    "founders forget a waiting node before it asks again",
-		patches: []patch{{"internal/member/settings.go", "time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval", "2 * protocol.MaxJoinRetryInterval"}},
-		check:   "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
+		name: "founders forget a waiting node before it asks again",
+		patches: []patch{{"internal/member/settings.go",
+			"time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval",
+			"2 * protocol.MaxJoinRetryInterval"}},
+		check: "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
 		name: "the first view omits a founder whose vote was late",
@@ -22,14 +24,18 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
 	},
 	{
-		name:    "a bootstrap vote hides the previous instance",
-		patches: []patch{{"internal/record/record.go", "	if r.Instance > abandoned && !r.Closed {\n", "	if r.Instance > abandoned && !r.Closed && len(r.Votes) == 0 {\n"}},
-		check:   "../control/internal/node TestVotesMustDenyOldViewsAQuorum", breaks: "proposed \"abc\": the votes of ab suffice: true",
+		name: "a bootstrap vote hides the previous instance",
+		patches: []patch{{"internal/record/record.go",
+			"	if r.Instance > abandoned && !r.Closed {\n",
+			"	if r.Instance > abandoned && !r.Closed && len(r.Votes) == 0 {\n"}},
+		check: "../control/internal/node TestVotesMustDenyOldViewsAQuorum", breaks: "proposed \"abc\": the votes of ab suffice: true",
 	},
 	{
-		name:    "a leaving founder transfers the leadership of a view that no member knows",
-		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.JoinRetryInterval)", "t.ElectedAt.Add(0 * protocol.JoinRetryInterval)"}},
-		check:   "../control/internal/leader TestNewLeaderDelaysItsLeaving", breaks: "after the election",
+		name: "a leaving founder transfers the leadership of a view that no member knows",
+		patches: []patch{{"internal/leader/leader.go",
+			"t.ElectedAt.Add(2 * protocol.JoinRetryInterval)",
+			"t.ElectedAt.Add(0 * protocol.JoinRetryInterval)"}},
+		check: "../control/internal/leader TestNewLeaderDelaysItsLeaving", breaks: "after the election",
 	},
 	{
 		name:    "a daemon keeps leading an instance that its predecessor closed",
@@ -51,9 +57,11 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestProposerSkipsWaitIfAllAnswered", breaks: "the other voters continued after the shutdown",
 	},
 	{
-		name:    "bootstrap votes count although another register of the host has joined an instance",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "\theld := max(n.Register().Instance, n.Host().HostInstance)\n\tswitch {\n\tcase n.Role() == member.Leader ", "\theld := n.Register().Instance\n\tswitch {\n\tcase n.Role() == member.Leader "}},
-		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of its own host",
+		name: "bootstrap votes count although another register of the host has joined an instance",
+		patches: []patch{{"internal/bootstrap/next_generation.go",
+			"\theld := max(n.Register().Instance, n.Host().HostInstance)\n\tswitch {\n\tcase n.Role() == member.Leader ",
+			"\theld := n.Register().Instance\n\tswitch {\n\tcase n.Role() == member.Leader "}},
+		check: "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of its own host",
 	},
 	{
 		name:    "a leader does not announce its group to contacts outside its view",
@@ -66,9 +74,11 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
-		name:    "bootstrap votes count although a member was heard after they were requested",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise", "!f.MayTakePart(n, f.Proposed) || !f.Promise"}},
-		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of a member",
+		name: "bootstrap votes count although a member was heard after they were requested",
+		patches: []patch{{"internal/bootstrap/bootstrap.go",
+			"!f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise",
+			"!f.MayTakePart(n, f.Proposed) || !f.Promise"}},
+		check: "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of a member",
 	},
 	{
 		name:    "founders that all answer and know no instance do not wait for other nodes",
@@ -98,9 +108,11 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/member TestRecordIgnoresOlderViews", breaks: "after view 4 followed view 5, the record has view 4",
 	},
 	{
-		name:    "a founder that votes for another proposal keeps its own",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, f.PollInterval(n)))\n\t}\n", ""}},
-		check:   "../control/internal/node TestVotingWithdrawsOwnProposal", breaks: "votes [{Instance:1 Generation:1 Proposer:a",
+		name: "a founder that votes for another proposal keeps its own",
+		patches: []patch{{"internal/bootstrap/bootstrap.go",
+			"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, f.PollInterval(n)))\n\t}\n",
+			""}},
+		check: "../control/internal/node TestVotingWithdrawsOwnProposal", breaks: "votes [{Instance:1 Generation:1 Proposer:a",
 	},
 	{
 		name:    "a founder abandons a bootstrap proposal when its votes are late",
@@ -117,7 +129,9 @@ var bootstrapMutants = []mutant{
 	{
 		name: "a founder keeps its vote for its own failed proposal",
 		patches: []patch{
-			{"internal/bootstrap/bootstrap.go", "return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })", "return false"},
+			{"internal/bootstrap/bootstrap.go",
+				"return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })",
+				"return false"},
 			{"internal/bootstrap/bootstrap.go",
 				"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))",
 				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))"},
@@ -135,9 +149,11 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestFirstFounderStartsLast", breaks: "do not agree within",
 	},
 	{
-		name:    "the roster of a pending proposal is sent only once",
-		patches: []patch{{"internal/leader/admit.go", "\tif !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n", "\tif !ad.proposer.decided {\n"}},
-		check:   "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
+		name: "the roster of a pending proposal is sent only once",
+		patches: []patch{{"internal/leader/admit.go",
+			"\tif !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n",
+			"\tif !ad.proposer.decided {\n"}},
+		check: "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
 	},
 	{
 		name:    "a founder bootstraps next to a duplicate cluster",
@@ -175,9 +191,11 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestFirstViewSurvivesLongStall", breaks: "do not agree",
 	},
 	{
-		name:    "a later epoch of the same voters reopens a closed instance",
-		patches: []patch{{"internal/record/record.go", "sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)", "sameVoters := false"}},
-		check:   "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
+		name: "a later epoch of the same voters reopens a closed instance",
+		patches: []patch{{"internal/record/record.go",
+			"sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)",
+			"sameVoters := false"}},
+		check: "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
 	},
 	{
 		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",

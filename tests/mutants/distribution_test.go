@@ -56,9 +56,11 @@ var distributionMutants = []mutant{
 		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
 	{
-		name:    "registers of another instance count as evidence about epochs",
-		patches: []patch{{"internal/hierarchy/host_state.go", "r.State == rules.RegisterMember && r.Instance == instance {", "r.State == rules.RegisterMember {"}},
-		check:   "../control/internal/hierarchy TestEpochsOfOtherInstanceAreIgnored", breaks: "refuted: true",
+		name: "registers of another instance count as evidence about epochs",
+		patches: []patch{{"internal/hierarchy/host_state.go",
+			"r.State == rules.RegisterMember && r.Instance == instance {",
+			"r.State == rules.RegisterMember {"}},
+		check: "../control/internal/hierarchy TestEpochsOfOtherInstanceAreIgnored", breaks: "refuted: true",
 	},
 	{
 		name:    "optional group state is distributed while a group waits for its slot",
@@ -86,9 +88,11 @@ var distributionMutants = []mutant{
 		check:   "sim TestSuccessorMessageCount", breaks: "the messages were",
 	},
 	{
-		name:    "a successor is told to wait, which delays the roster behind that message",
-		patches: []patch{{"internal/leader/admit_above.go", "!ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot)", "true"}},
-		check:   "sim TestSuccessorMessageCount", breaks: "answer:3",
+		name: "a successor is told to wait, which delays the roster behind that message",
+		patches: []patch{{"internal/leader/admit_above.go",
+			"!ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot)",
+			"true"}},
+		check: "sim TestSuccessorMessageCount", breaks: "answer:3",
 	},
 	{
 		name:    "a node that was told to wait repeats its request when that peer becomes the root",
@@ -126,8 +130,10 @@ var distributionMutants = []mutant{
 		check:   "sim TestGroupSurvivesSuccessorWithoutPathToRoot", breaks: "removed",
 	},
 	{
-		name:    "every forwarded message opens the way back",
-		patches: []patch{{"internal/hierarchy/forwarding.go", "if f.Kind == protocol.MessageWant ||", "if true || f.Kind == protocol.MessageWant ||"}},
-		check:   "sim TestForwardingEndsAfterRepair", breaks: "after the repair",
+		name: "every forwarded message opens the way back",
+		patches: []patch{{"internal/hierarchy/forwarding.go",
+			"if f.Kind == protocol.MessageWant ||",
+			"if true || f.Kind == protocol.MessageWant ||"}},
+		check: "sim TestForwardingEndsAfterRepair", breaks: "after the repair",
 	},
 }

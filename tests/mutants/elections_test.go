@@ -80,7 +80,8 @@ var electionMutants = []mutant{
 	{
 		name:    "a candidate that a proposal removes withdraws although no other node knows the proposal",
 		patches: []patch{{"internal/node/election.go", " && (decided || !election.Acceptors(n.State, &a, n.Tally.Promises).Empty()) {", " {"}},
-		check:   "../control/internal/node TestOmittedCandidateLeadsOnlyIfNeeded", breaks: "another voter accepted the view: false; the candidate leads: false",
+		check:   "../control/internal/node TestOmittedCandidateLeadsOnlyIfNeeded",
+		breaks:  "another voter accepted the view: false; the candidate leads: false",
 	},
 	{
 		name:    "daemons that stop one after another pass the leadership on before leases are extended",

@@ -3,9 +3,11 @@ package mutants
 // joinMutants disable the rules for joining, leaving and distributing rosters.
 var joinMutants = []mutant{
 	{
-		name:    "a member requests a missing roster only from the leader",
-		patches: []patch{{"internal/join/fetch_roster.go", "if to := l[j.turn%len(l)]; to != leader {", "if to := l[j.turn%len(l)]; leader == \"\" {"}},
-		check:   "../control TestTranscripts/roster-of-dead-leader", breaks: "+n1: deputy, waiting for heartbeats from a leader",
+		name: "a member requests a missing roster only from the leader",
+		patches: []patch{{"internal/join/fetch_roster.go",
+			"if to := l[j.turn%len(l)]; to != leader {",
+			"if to := l[j.turn%len(l)]; leader == \"\" {"}},
+		check: "../control TestTranscripts/roster-of-dead-leader", breaks: "+n1: deputy, waiting for heartbeats from a leader",
 	},
 	{
 		name:    "only the exact roster of a decided view can supply the names of its members",
@@ -18,9 +20,11 @@ var joinMutants = []mutant{
 		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "has not rejoined after",
 	},
 	{
-		name:    "a leader admits joining nodes that may be gone",
-		patches: []patch{{"internal/leader/admit.go", "\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n", "\tcase true:\n\t\talive = ready\n"}},
-		check:   "../control/internal/leader TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
+		name: "a leader admits joining nodes that may be gone",
+		patches: []patch{{"internal/leader/admit.go",
+			"\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n",
+			"\tcase true:\n\t\talive = ready\n"}},
+		check: "../control/internal/leader TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
 	},
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
@@ -70,14 +74,18 @@ var joinMutants = []mutant{
 		check:   "../control/rules TestRemovedNodesGetHeartbeats", breaks: "addressed to the removed node = false, want true",
 	},
 	{
-		name:    "the last member leaves before it has notified the nodes that it removed",
-		patches: []patch{{"internal/leader/transfer.go", "case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():", "case false:"}},
-		check:   "sim TestLastMemberAnnouncesRemovalBeforeLeaving", breaks: "timed out waiting until both nodes have left",
+		name: "the last member leaves before it has notified the nodes that it removed",
+		patches: []patch{{"internal/leader/transfer.go",
+			"case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():",
+			"case false:"}},
+		check: "sim TestLastMemberAnnouncesRemovalBeforeLeaving", breaks: "timed out waiting until both nodes have left",
 	},
 	{
-		name:    "a readmitted node obeys an old notice of its removal",
-		patches: []patch{{"internal/node/join.go", " &&\n\t\t\tn.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {", " {"}},
-		check:   "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
+		name: "a readmitted node obeys an old notice of its removal",
+		patches: []patch{{"internal/node/join.go",
+			" &&\n\t\t\tn.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {",
+			" {"}},
+		check: "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
 	},
 	{
 		name:    "a node outside the group does not share its roster",

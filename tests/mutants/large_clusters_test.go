@@ -103,8 +103,10 @@ var largeClusterMutants = []mutant{
 		check:   "../control/internal/hierarchy TestFetchesBackOff", breaks: "the founder 1 times",
 	},
 	{
-		name:    "a failed candidate sleeps until its next turn",
-		patches: []patch{{"internal/node/election.go", "min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval))", "n.Follower.CampaignAt"}},
-		check:   "../control/internal/hierarchy TestFailedCandidateKeepsAsking", breaks: "sleeps for",
+		name: "a failed candidate sleeps until its next turn",
+		patches: []patch{{"internal/node/election.go",
+			"min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval))",
+			"n.Follower.CampaignAt"}},
+		check: "../control/internal/hierarchy TestFailedCandidateKeepsAsking", breaks: "sleeps for",
 	},
 }

@@ -74,9 +74,11 @@ var leaseMutants = []mutant{
 		check:   "../control/rules TestJoinSetsMinimumEpoch", breaks: "the register has epoch 0",
 	},
 	{
-		name:    "the last view before a removal is not recorded as having been valid",
-		patches: []patch{{"internal/hierarchy/group_state.go", "r.State != rules.RegisterMember && r.State != rules.RegisterOut", "r.State != rules.RegisterMember"}},
-		check:   "../control/internal/hierarchy TestTrustedEpochSurvivesRejoin", breaks: "removed as soon as",
+		name: "the last view before a removal is not recorded as having been valid",
+		patches: []patch{{"internal/hierarchy/group_state.go",
+			"r.State != rules.RegisterMember && r.State != rules.RegisterOut",
+			"r.State != rules.RegisterMember"}},
+		check: "../control/internal/hierarchy TestTrustedEpochSurvivesRejoin", breaks: "removed as soon as",
 	},
 	{
 		name:    "a new leader completes an inherited removal immediately after a leadership transfer",
@@ -84,9 +86,11 @@ var leaseMutants = []mutant{
 		check:   "../control/internal/node TestInheritedRemovalDelaysLeadership", breaks: "proposed: the candidate waits: false",
 	},
 	{
-		name:    "the kernel removes a member that has answered a heartbeat since the daemon decided",
-		patches: []patch{{"rules/command.go", "c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease)", "h.EchoAt == 1 && lease > 0"}},
-		check:   "stored", breaks: "G4", run: "reply-before-command.json",
+		name: "the kernel removes a member that has answered a heartbeat since the daemon decided",
+		patches: []patch{{"rules/command.go",
+			"c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease)",
+			"h.EchoAt == 1 && lease > 0"}},
+		check: "stored", breaks: "G4", run: "reply-before-command.json",
 	},
 	{
 		name:    "a heartbeat reply under a higher ballot extends leases",

@@ -18,9 +18,11 @@ var stallMutants = []mutant{
 		check:   "stored", breaks: "G12", run: "claim-without-election.json",
 	},
 	{
-		name:    "a reelected leader keeps its decision to release its slot",
-		patches: []patch{{"internal/hierarchy/representative.go", "case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:", "case false:"}},
-		check:   "sim TestReelectedLeaderKeepsItsGroup", breaks: "G12",
+		name: "a reelected leader keeps its decision to release its slot",
+		patches: []patch{{"internal/hierarchy/representative.go",
+			"case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:",
+			"case false:"}},
+		check: "sim TestReelectedLeaderKeepsItsGroup", breaks: "G12",
 	},
 	{
 		name:    "a deposed leader releases its slot while it is cut off",
@@ -98,9 +100,11 @@ var stallMutants = []mutant{
 		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "once joined",
 	},
 	{
-		name:    "a group is not probed while its successor is overdue",
-		patches: []patch{{"internal/leader/admit_above.go", " && n.Now.Since(max(ad.batch.since, ad.batch.startedAt)) < protocol.JoinerTimeout/4", ""}},
-		check:   "../control/internal/hierarchy TestOverdueSuccessorLeavesTheGroup", breaks: "although a quorum answers",
+		name: "a group is not probed while its successor is overdue",
+		patches: []patch{{"internal/leader/admit_above.go",
+			" && n.Now.Since(max(ad.batch.since, ad.batch.startedAt)) < protocol.JoinerTimeout/4",
+			""}},
+		check: "../control/internal/hierarchy TestOverdueSuccessorLeavesTheGroup", breaks: "although a quorum answers",
 	},
 	{
 		name:    "a leader needs a higher ballot to replace its own dead incarnation",
@@ -128,20 +132,27 @@ var stallMutants = []mutant{
 		check:   "../control/internal/node TestRosterOfEarlierGenerationIsIgnored", breaks: "outdates",
 	},
 	{
-		name:    "the root waits for a successor although the slot's holder leads again",
-		patches: []patch{{"internal/leader/admit_above.go", "if ad.proposer.decided && ad.batch.joiners.Has(slot) &&", "if false && ad.batch.joiners.Has(slot) &&"}},
-		check:   "sim TestReelectedLeaderEndsAdmissionOfSuccessor", breaks: "G12",
+		name: "the root waits for a successor although the slot's holder leads again",
+		patches: []patch{{"internal/leader/admit_above.go",
+			"if ad.proposer.decided && ad.batch.joiners.Has(slot) &&",
+			"if false && ad.batch.joiners.Has(slot) &&"}},
+		check: "sim TestReelectedLeaderEndsAdmissionOfSuccessor", breaks: "G12",
 	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants
 // therefore apply them too.
 var (
-	probesWithoutQuorum = patch{"internal/election/follower.go", "return n.IsQuorum(answered, n.Reg.Accepted.New) && n.IsQuorum(answered, n.Reg.Accepted.Old)", "return true"}
-	oldProbes           = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
+	probesWithoutQuorum = patch{
+		"internal/election/follower.go",
+		"return n.IsQuorum(answered, n.Reg.Accepted.New) && n.IsQuorum(answered, n.Reg.Accepted.Old)", "return true",
+	}
+	oldProbes = patch{"internal/leader/detect.go", "age := w.SinceQuorumAnswered(n)", "age := time.Duration(0)"}
 )
 
 var (
-	claimsPromisedBallot = patch{"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)"}
-	keepsAskingForSlot   = patch{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
+	claimsPromisedBallot = patch{
+		"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)",
+	}
+	keepsAskingForSlot = patch{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
 )

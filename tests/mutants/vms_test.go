@@ -3,9 +3,11 @@ package mutants
 // vmMutants disable the rules for virtual clusters (V1 to V7).
 var vmMutants = []mutant{
 	{
-		name:    "a leaving node is removed while its lease runs",
-		patches: []patch{{"internal/leader/remove.go", "l.failures.leaving.Has(s) && isSeat(n, s)", "l.failures.leaving.Has(s) && (n.Cfg.Level == 0 || isSeat(n, s))"}},
-		check:   "sim TestLeavingNodeGivesUpItsLease", breaks: "its own view is valid",
+		name: "a leaving node is removed while its lease runs",
+		patches: []patch{{"internal/leader/remove.go",
+			"l.failures.leaving.Has(s) && isSeat(n, s)",
+			"l.failures.leaving.Has(s) && (n.Cfg.Level == 0 || isSeat(n, s))"}},
+		check: "sim TestLeavingNodeGivesUpItsLease", breaks: "its own view is valid",
 	},
 	{
 		name:    "a VM's disk is forgotten when its host leaves, even if no other host ran the VM",
@@ -43,14 +45,18 @@ var vmMutants = []mutant{
 		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
 	},
 	{
-		name:    "a host that cannot run VMs gets more",
-		patches: []patch{{"internal/placement/hosts.go", "slices.BinarySearch(t.Away, m.Name); away {", "slices.BinarySearch(t.Away, m.Name); false && away {"}},
-		check:   "sim TestUnavailableHostsGetNoVMs", breaks: "timed out waiting until the other hosts run all VMs",
+		name: "a host that cannot run VMs gets more",
+		patches: []patch{{"internal/placement/hosts.go",
+			"slices.BinarySearch(t.Away, m.Name); away {",
+			"slices.BinarySearch(t.Away, m.Name); false && away {"}},
+		check: "sim TestUnavailableHostsGetNoVMs", breaks: "timed out waiting until the other hosts run all VMs",
 	},
 	{
-		name:    "a drained host gets more VMs",
-		patches: []patch{{"internal/placement/hosts.go", "slices.BinarySearch(t.Drained, m.Name); drained {", "slices.BinarySearch(t.Drained, m.Name); false && drained {"}},
-		check:   "sim TestDrainedHostGetsNoVMs", breaks: "a drained host got",
+		name: "a drained host gets more VMs",
+		patches: []patch{{"internal/placement/hosts.go",
+			"slices.BinarySearch(t.Drained, m.Name); drained {",
+			"slices.BinarySearch(t.Drained, m.Name); false && drained {"}},
+		check: "sim TestDrainedHostGetsNoVMs", breaks: "a drained host got",
 	},
 	{
 		name:    "a host's report of one migration counts for the next",
@@ -108,14 +114,18 @@ var vmMutants = []mutant{
 		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "failed by",
 	},
 	{
-		name:    "a VM may start elsewhere before the host on which it failed has stopped it",
-		patches: []patch{{"virtual/orders.go", "Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n", "Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n				m.Host = \"\"\n"}},
-		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "gave up",
+		name: "a VM may start elsewhere before the host on which it failed has stopped it",
+		patches: []patch{{"virtual/orders.go",
+			"Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n",
+			"Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n				m.Host = \"\"\n"}},
+		check: "../control/virtual TestFailingVMTriesAnotherHost", breaks: "gave up",
 	},
 	{
 		name: "every table places all VMs again",
 		patches: []patch{
-			{"virtual/place.go", "		if m.Host != \"\" || m.Stopped {\n			continue\n		}\n", "		if m.Stopped {\n			continue\n		}\n		m.Host = \"\"\n"},
+			{"virtual/place.go",
+				"		if m.Host != \"\" || m.Stopped {\n			continue\n		}\n",
+				"		if m.Stopped {\n			continue\n		}\n		m.Host = \"\"\n"},
 			{"virtual/place.go", "\t\tif host == none {\n\t\t\thost = p.pickOtherThan", "\t\tif host >= none {\n\t\t\thost = p.pickOtherThan"},
 			outdatedTable,
 		},
@@ -127,9 +137,11 @@ var vmMutants = []mutant{
 		check:   "search", breaks: "V2", opening: "3 nodes with VMs, removal during a command",
 	},
 	{
-		name:    "the capacity that a VM reserves on its standby host is given to other VMs",
-		patches: []patch{{"virtual/place.go", "\t\t\tm.Next = p.hosts[next].Name\n\t\t\tp.reserve(c, m.Next)\n", "			m.Next = p.hosts[next].Name\n"}},
-		check:   "../control/virtual TestStandbyCapacityIsReserved", breaks: "with room for one on the third",
+		name: "the capacity that a VM reserves on its standby host is given to other VMs",
+		patches: []patch{{"virtual/place.go",
+			"\t\t\tm.Next = p.hosts[next].Name\n\t\t\tp.reserve(c, m.Next)\n",
+			"			m.Next = p.hosts[next].Name\n"}},
+		check: "../control/virtual TestStandbyCapacityIsReserved", breaks: "with room for one on the third",
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
@@ -147,9 +159,11 @@ var vmMutants = []mutant{
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, late duplicate command", seeds: "100",
 	},
 	{
-		name:    "several commands for one virtual cluster are merged into one table",
-		patches: []patch{{"internal/placement/scheduler.go", "func(cluster string) bool { return slices.Contains(changed, cluster) }", "func(string) bool { return false }"}},
-		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000",
+		name: "several commands for one virtual cluster are merged into one table",
+		patches: []patch{{"internal/placement/scheduler.go",
+			"func(cluster string) bool { return slices.Contains(changed, cluster) }",
+			"func(string) bool { return false }"}},
+		check: "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000",
 	},
 	{
 		name:    "a leader that was frozen confirms a command from its outdated table",
@@ -204,4 +218,6 @@ var vmMutants = []mutant{
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
-var outdatedTable = patch{"internal/leader/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n"}
+var outdatedTable = patch{
+	"internal/leader/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n",
+}

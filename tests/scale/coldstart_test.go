@@ -108,7 +108,8 @@ func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
 	w.meter.start()
 	w.Run(10*time.Second, nil)
 	if most := 4 * len(unreachable); w.meter.outsideRequests > most {
-		t.Errorf("%d unreachable nodes sent %d requests to founders and the root in 10s, want at most %d", len(unreachable), w.meter.outsideRequests, most)
+		t.Errorf("%d unreachable nodes sent %d requests to founders and the root in 10s, want at most %d",
+			len(unreachable), w.meter.outsideRequests, most)
 	}
 	node.boot()
 	began, took := w.Now, time.Duration(-1)

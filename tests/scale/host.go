@@ -290,7 +290,8 @@ func (h *host) step() {
 	switch deadline := h.daemon.Deadline(); {
 	case len(h.inbox)+len(h.readmits) > 0 || h.wakes.Any():
 		h.stepSoon()
-	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember && now.Since(h.reg.BeatAt) <= 2*w.Interval && !deadline.Before(now.Add(time.Second)):
+	case h.group.idle && h.above == nil && h.reg.State == control.RegisterMember &&
+		now.Since(h.reg.BeatAt) <= 2*w.Interval && !deadline.Before(now.Add(time.Second)):
 		// Skip the housekeeping step, which would find nothing to do.
 	default:
 		h.schedule(max(h.until(deadline), w.Interval/1000))

@@ -259,7 +259,8 @@ func (c *call) begin() {
 
 func (c *call) isLowPriorityReply() bool {
 	h, m := c.from.host, c.m
-	return !h.oldRelease && m != nil && m.isDeferrable() && (m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.hasPriorityFor(c.to)
+	return !h.oldRelease && m != nil && m.isDeferrable() &&
+		(m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.hasPriorityFor(c.to)
 }
 
 // after continues the call when d has passed. The call times out instead if that is too late or the server crashes.

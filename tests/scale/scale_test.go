@@ -129,7 +129,8 @@ func TestCostsDoNotGrowWithGroups(t *testing.T) {
 			t.Errorf("steps per daemon during the start: %d nodes take %.1f, %d nodes take %.1f", few.Nodes(), base.steps, larger.Nodes(), w.steps)
 		}
 		if w.messages > 1.1*base.messages || w.bytes > 1.1*base.bytes {
-			t.Errorf("idle traffic per node and second: %d nodes send %.2f messages and %.0f bytes, %d nodes send %.2f and %.0f", few.Nodes(), base.messages, base.bytes, larger.Nodes(), w.messages, w.bytes)
+			t.Errorf("idle traffic per node and second: %d nodes send %.2f messages and %.0f bytes, %d nodes send %.2f and %.0f",
+				few.Nodes(), base.messages, base.bytes, larger.Nodes(), w.messages, w.bytes)
 		}
 		for i, took := range w.took {
 			// The heartbeats of different groups are not synchronized, so detection may vary by an interval. Each
@@ -139,7 +140,8 @@ func TestCostsDoNotGrowWithGroups(t *testing.T) {
 				most += 2 * w.interval * rounds
 			}
 			if took > most {
-				t.Errorf("%s: the view reached all nodes after %v with %d nodes, but after %v with %d nodes in %d levels", small()[i].Name, base.took[i], few.Nodes(), took, larger.Nodes(), larger.Top()+1)
+				t.Errorf("%s: the view reached all nodes after %v with %d nodes, but after %v with %d nodes in %d levels",
+					small()[i].Name, base.took[i], few.Nodes(), took, larger.Nodes(), larger.Top()+1)
 			}
 		}
 	}
@@ -202,7 +204,8 @@ func TestIdleModelMatchesSimulation(t *testing.T) {
 			}
 		}
 		if model.Idle.Steps >= beats.Idle.Steps {
-			t.Errorf("%d idle nodes: %d steps with computed heartbeats, want fewer than the %d with simulated ones", s.Nodes(), model.Idle.Steps, beats.Idle.Steps)
+			t.Errorf("%d idle nodes: %d steps with computed heartbeats, want fewer than the %d with simulated ones",
+				s.Nodes(), model.Idle.Steps, beats.Idle.Steps)
 		}
 	}
 }

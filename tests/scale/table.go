@@ -84,8 +84,10 @@ func (t *Table) idleRow() string {
 	if t.Branches > 1 {
 		shape = fmt.Sprintf("%d branches of %s", t.Branches, shape)
 	}
-	return fmt.Sprintf("| **%d nodes**, %s; idle; %.1f KB of memory per node, %.0f MB in total | | | | | | %.1f, %.1f per second | %.0f, %.0f |\n", t.Nodes(), shape,
-		float64(t.Memory)/1e3, float64(t.Memory)*float64(t.Nodes())/1e6, m, b/1000, float64(t.Idle.Largest.messages)/d, float64(t.Idle.Largest.bytes)/d/1000)
+	return fmt.Sprintf("| **%d nodes**, %s; idle; %.1f KB of memory per node, %.0f MB in total | | | | | | %.1f, %.1f per second | %.0f, %.0f |\n",
+		t.Nodes(), shape,
+		float64(t.Memory)/1e3, float64(t.Memory)*float64(t.Nodes())/1e6, m, b/1000,
+		float64(t.Idle.Largest.messages)/d, float64(t.Idle.Largest.bytes)/d/1000)
 }
 
 func (t *Table) row(r *Result) string {
@@ -124,7 +126,8 @@ func (t *Table) Cost() string {
 	}
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return fmt.Sprintf("%d nodes: peak memory %d MB, largest group state %d bytes, CPU time %v", t.Nodes(), m.Sys/1e6, t.LargestGroupState, total.Round(100*time.Millisecond))
+	return fmt.Sprintf("%d nodes: peak memory %d MB, largest group state %d bytes, CPU time %v",
+		t.Nodes(), m.Sys/1e6, t.LargestGroupState, total.Round(100*time.Millisecond))
 }
 
 // publishedResult is one result for three membership services with 1,000 or 2,000 processes, from Suresh et al.,
@@ -181,7 +184,9 @@ func (t *Table) Comparison() string {
 		return ""
 	}
 	var s strings.Builder
-	fmt.Fprintf(&s, "| measurement | Rollcall: %d nodes, interval %v | processes in the paper | Rapid | Memberlist | ZooKeeper |\n|---|---|---|---|---|---|\n", t.Nodes(), t.Interval)
+	fmt.Fprintf(&s,
+		"| measurement | Rollcall: %d nodes, interval %v | processes in the paper | Rapid | Memberlist | ZooKeeper |\n|---|---|---|---|---|---|\n",
+		t.Nodes(), t.Interval)
 	for _, p := range publishedResults {
 		fmt.Fprintf(&s, "| %s | %s | %d | %s | %s | %s |\n", p.what, p.ours(t), p.processes, p.rapid, p.memberlist, p.zookeeper)
 	}
@@ -266,7 +271,8 @@ func (w *World) awaitStable() {
 	}
 	for end := w.Now + convergeTimeout; !w.watch.converged || w.seats() < seats; w.Run(w.Interval, nil) {
 		if w.Now > end || w.failure != nil {
-			w.fail("the cluster is not stable: %d of %d seats are filled, %d of %d hosts agree\n%s", w.seats(), seats, w.watch.largestAgreement(), w.watch.wanted, w.describe())
+			w.fail("the cluster is not stable: %d of %d seats are filled, %d of %d hosts agree\n%s",
+				w.seats(), seats, w.watch.largestAgreement(), w.watch.wanted, w.describe())
 			return
 		}
 	}
@@ -326,7 +332,8 @@ func (w *World) describe() (s string) {
 			break
 		}
 		st := h.daemon.Status(h.Clock(), h.registers())
-		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, last heartbeat %v ago, idle %v, waiting for %q\n", h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,
+		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, last heartbeat %v ago, idle %v, waiting for %q\n",
+			h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,
 			h.Clock().Since(h.reg.BeatAt), h.group.idle, st.Group.Awaiting)
 	}
 	return s

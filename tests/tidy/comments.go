@@ -14,8 +14,10 @@ import (
 const WidthMax = 120
 
 // documented lists the packages in which every exported name must have a comment.
-var documented = append([]string{"view", "view/hostlist", "view/publish", "control", "control/rules", "control/virtual", "dataplane", "dataplane/fence", "dataplane/kernel",
-	"dataplane/plane", "dataplane/socket", "dataplane/wire"}, protocolDirs()...)
+var documented = append([]string{
+	"view", "view/hostlist", "view/publish", "control", "control/rules", "control/virtual",
+	"dataplane", "dataplane/fence", "dataplane/kernel", "dataplane/plane", "dataplane/socket", "dataplane/wire",
+}, protocolDirs()...)
 
 // CheckPackageComments requires a package comment in every package.
 func CheckPackageComments(t *Tree) []Finding {

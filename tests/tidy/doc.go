@@ -5,6 +5,7 @@
 //   - Released packages stay compatible (released.go).
 //   - Releases are named by their version numbers, not by their commits (release_names.go).
 //   - Packages and exported names have comments, and comments fit the line width (comments.go).
+//   - Go code fits a wider limit (code_width.go).
 //   - Files have meaningful names, and the top directory stays small (files.go).
 //   - C enums match their Go counterparts, C files have a license line, and BPF map names fit the kernel's limit
 //     (bpf.go).

@@ -97,7 +97,8 @@ const everyTest = "tests/must"
 
 // testModules lists the modules that every test may import.
 var testModules = []string{
-	"github.com/chromedp/cdproto", "github.com/chromedp/chromedp", "github.com/cockroachdb/datadriven", "github.com/google/go-cmp", "github.com/vishvananda/netlink",
+	"github.com/chromedp/cdproto", "github.com/chromedp/chromedp",
+	"github.com/cockroachdb/datadriven", "github.com/google/go-cmp", "github.com/vishvananda/netlink",
 	"github.com/vishvananda/netns", "pgregory.net/rapid",
 }
 
@@ -139,7 +140,8 @@ func importViolation(f *File, name string) string {
 		if below := testPackages[dir]; f.Test() && (dir == everyTest || below != "" && within(f.Dir(), below)) {
 			return ""
 		}
-		if dir == f.Dir() || command(dir) != "" && command(dir) == command(f.Dir()) || slices.ContainsFunc(l.Ours, func(o string) bool { return within(dir, o) }) {
+		if dir == f.Dir() || command(dir) != "" && command(dir) == command(f.Dir()) ||
+			slices.ContainsFunc(l.Ours, func(o string) bool { return within(dir, o) }) {
 			return ""
 		}
 		return l.Dir + " may not depend on it"

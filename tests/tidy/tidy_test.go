@@ -31,6 +31,7 @@ func TestImports(t *testing.T)         { expectNone(t, CheckImports(tree(t))) }
 func TestPackageComments(t *testing.T) { expectNone(t, CheckPackageComments(tree(t))) }
 func TestDocstrings(t *testing.T)      { expectNone(t, CheckDocstrings(tree(t))) }
 func TestWidth(t *testing.T)           { expectNone(t, CheckWidth(tree(t))) }
+func TestCodeWidth(t *testing.T)       { expectNone(t, CheckCodeWidth(tree(t))) }
 func TestNames(t *testing.T)           { expectNone(t, CheckNames(tree(t))) }
 func TestLicense(t *testing.T)         { expectNone(t, CheckLicense(tree(t))) }
 func TestMapNames(t *testing.T)        { expectNone(t, CheckMapNames(tree(t))) }

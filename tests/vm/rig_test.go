@@ -34,7 +34,8 @@ func buildAndRun(m *testing.M) int {
 		defer os.RemoveAll(dir)
 		binaries = dir
 		err = errors.Join(
-			machine.Build(context.Background(), dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog", "rollcall/tests/vm/kexec"),
+			machine.Build(context.Background(), dir, "rollcall/cmd/rollcalld",
+				"rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog", "rollcall/tests/vm/kexec"),
 			machine.BuildTest(context.Background(), dir+"/kernel.test", "rollcall/dataplane/kernel"),
 			machine.BuildTest(context.Background(), dir+"/fence.test", "rollcall/dataplane/fence"),
 			machine.BuildTest(context.Background(), dir+"/prober.test", "rollcall/cmd/internal/prober"),

@@ -48,7 +48,9 @@ func TestTimelineOrder(t *testing.T) {
 // TestClockWhenInvertsAt checks, for any rate, that When returns the first instant at which the clock shows a reading.
 func TestClockWhenInvertsAt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := Clock{Offset: rapid.Uint64Range(1, 1<<42).Draw(t, "offset"), Rate: rapid.Uint64Range(900_000, 1_100_000).Draw(t, "rate"), PausedAt: Never}
+		c := Clock{
+			Offset: rapid.Uint64Range(1, 1<<42).Draw(t, "offset"), Rate: rapid.Uint64Range(900_000, 1_100_000).Draw(t, "rate"), PausedAt: Never,
+		}
 		at := time.Duration(rapid.Int64Range(1, 1<<50).Draw(t, "at"))
 		read := c.At(at)
 		first := c.When(read)

@@ -30,17 +30,20 @@ func write(t *testing.T, name, text string) string {
 func TestConfigGenerate(t *testing.T) {
 	topology := write(t, "topology.conf", "SwitchName=s0 Nodes=cn[1-4]\nSwitchName=s1 Nodes=cn[5-8]\n")
 	made := invoke(t.Context(), "/nowhere", "config", "generate", "--from", "slurm-topology", topology, "--size", "4")
-	if made.code != exitOK || made.out != "[[group]]\nid    = 0\nname  = \"s0\"\nnodes = \"cn[1-4]\"\n\n[[group]]\nid    = 1\nname  = \"s1\"\nnodes = \"cn[5-8]\"\n" {
+	if made.code != exitOK ||
+		made.out != "[[group]]\nid    = 0\nname  = \"s0\"\nnodes = \"cn[1-4]\"\n\n[[group]]\nid    = 1\nname  = \"s1\"\nnodes = \"cn[5-8]\"\n" {
 		t.Fatalf("generate: %v", made)
 	}
 	file := write(t, "rollcall.toml", configHead+made.out)
 	good := invoke(t.Context(), "/nowhere", "config", "check", file)
-	if good.code != exitOK || !strings.Contains(good.errors, "8 nodes in 2 groups, founders cn[1,5]") || !strings.Contains(good.out, "0   s0    udp        4       cn[1-4]") {
+	if good.code != exitOK || !strings.Contains(good.errors, "8 nodes in 2 groups, founders cn[1,5]") ||
+		!strings.Contains(good.out, "0   s0    udp        4       cn[1-4]") {
 		t.Fatalf("check: %v", good)
 	}
 
 	keep := []string{"config", "generate", "--from", "hostlist", "--size", "4", "--keep", file, "--write", file}
-	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-9]")...); r.code != exitOK || r.out != "" || !strings.Contains(r.errors, "group 2: created with cn9") {
+	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-9]")...); r.code != exitOK ||
+		r.out != "" || !strings.Contains(r.errors, "group 2: created with cn9") {
 		t.Errorf("generate with --keep: %v", r)
 	}
 	want := configHead + made.out + "\n[[group]]\nid    = 2\nnodes = \"cn9\"\n"
@@ -48,7 +51,8 @@ func TestConfigGenerate(t *testing.T) {
 		t.Errorf("wrote, %v:\n%s", err, text)
 	}
 	// Removing a founder would make the file invalid, so the file must not change.
-	if r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-4,6-9]")...); r.code != exitError || !strings.Contains(r.errors, "cn5 is in no group") {
+	r := invoke(t.Context(), "/nowhere", append(keep, "cn[1-4,6-9]")...)
+	if r.code != exitError || !strings.Contains(r.errors, "cn5 is in no group") {
 		t.Errorf("generate without a founder: %v", r)
 	}
 	if text, err := os.ReadFile(file); err != nil || string(text) != want {
@@ -63,7 +67,8 @@ func TestConfigGenerateAllowsFutureFounders(t *testing.T) {
 	if r := invoke(t.Context(), "/nowhere", args...); r.code != exitOK {
 		t.Errorf("generate a second group: %v", r)
 	}
-	if r := invoke(t.Context(), "/nowhere", "config", "check", file); r.code != exitOK || !strings.Contains(r.errors, "8 nodes in 2 groups, founders cn[1,5]") {
+	r := invoke(t.Context(), "/nowhere", "config", "check", file)
+	if r.code != exitOK || !strings.Contains(r.errors, "8 nodes in 2 groups, founders cn[1,5]") {
 		t.Errorf("check what was written: %v", r)
 	}
 }
@@ -79,7 +84,8 @@ func TestConfigGenerateReadsSlurmsTopology(t *testing.T) {
 	if r := generate(dir); r.code != exitOK || !strings.Contains(r.out, `"old"`) || r.errors != "" {
 		t.Errorf("a topology.conf alone: %v", r)
 	}
-	const text = "# caf\xe9\n- topology: a\n  tree: {switches: [{switch: new, nodes: cn1}]}\n- topology: b\n  tree: {switches: [{switch: other, nodes: cn1}]}\n"
+	const text = "# caf\xe9\n- topology: a\n  tree: {switches: [{switch: new, nodes: cn1}]}\n- topology: b\n" +
+		"  tree: {switches: [{switch: other, nodes: cn1}]}\n"
 	must.Do(t, os.WriteFile(filepath.Join(dir, "topology.yaml"), []byte("\ufeff"+strings.ReplaceAll(text, "\n", "\r\n")), 0o600))
 	if r := generate(dir); r.code != exitOK || !strings.Contains(r.out, `"new"`) || r.errors != "" {
 		t.Errorf("both: %v", r)
@@ -93,7 +99,8 @@ func TestConfigGenerateReadsSlurmsTopology(t *testing.T) {
 }
 
 func TestConfigCommandsRejectBadInput(t *testing.T) {
-	file := write(t, "bad.toml", strings.Replace(configHead, "cn5", "cn2", 1)+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n[[group]]\nid = 1\nnodes = \"cn5\"\n")
+	file := write(t, "bad.toml",
+		strings.Replace(configHead, "cn5", "cn2", 1)+"[[group]]\nid = 0\nnodes = \"cn[1-4]\"\n[[group]]\nid = 1\nnodes = \"cn5\"\n")
 	for _, test := range []struct {
 		args []string
 		want string

@@ -188,7 +188,9 @@ func checkHost(c *config.Config) []finding {
 	case err != nil:
 		found = append(found, finding{"bpffs", verdictFail, err.Error(), ""})
 	case !on && c.Attach == dataplane.AttachAuto:
-		found = append(found, finding{"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, "run: mount -t bpf bpf /sys/fs/bpf"})
+		found = append(found, finding{
+			"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, "run: mount -t bpf bpf /sys/fs/bpf",
+		})
 	case !on:
 		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", "run: mount -t bpf bpf /sys/fs/bpf"})
 	default:
@@ -365,7 +367,10 @@ func checkInterface(c *config.Config, name string) finding {
 	case d.Door != "":
 		what += ", attached: " + d.Door
 	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC && d.XDP != "":
-		return finding{"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP, `set attach = "tc", which works next to it, or detach it with ` + d.XDPOff}
+		return finding{
+			"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP,
+			`set attach = "tc", which works next to it, or detach it with ` + d.XDPOff,
+		}
 	case c.Attach == dataplane.AttachNative && d.Fragile:
 		return finding{"interface", verdictNote, what + `, attach = "native" may interrupt all its traffic when the daemon first starts`,
 			`start the daemon before anything uses the network, or set attach = "tc"`}

@@ -73,6 +73,7 @@ func checkCPUController(c *config.Config, root fs.FS) []finding {
 	if c.Priority == 0 || notUnified != nil || !strings.Contains(string(options), "\nCONFIG_RT_GROUP_SCHED=y\n") {
 		return nil
 	}
-	return []finding{{"cgroups", verdictNote, "this kernel has CONFIG_RT_GROUP_SCHED, so a real-time daemon and the cpu controller of cgroup v2 exclude each other",
+	return []finding{{"cgroups", verdictNote,
+		"this kernel has CONFIG_RT_GROUP_SCHED, so a real-time daemon and the cpu controller of cgroup v2 exclude each other",
 		"set priority = 0 if a service needs that controller; see docs/hosts.md"}}
 }

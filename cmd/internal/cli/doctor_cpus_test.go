@@ -61,7 +61,8 @@ func TestDoctorReportsEachRiskOnce(t *testing.T) {
 	risk := softirqd.Risk{Problem: "eth0 uses threads", Remedy: "turn them off"}
 	found := judgeLoad(&config.Config{Attach: "socket"}, []softirqd.Risk{risk})
 	found = withoutRepeats(append(found, finding{"daemon", verdictNote, "eth0 uses threads; turn them off", ""}))
-	if len(found) != 2 || !strings.Contains(found[0].What, "the daemon answers heartbeats") || found[1] != (finding{"load", verdictNote, risk.Problem, risk.Remedy}) {
+	if len(found) != 2 || !strings.Contains(found[0].What, "the daemon answers heartbeats") ||
+		found[1] != (finding{"load", verdictNote, risk.Problem, risk.Remedy}) {
 		t.Errorf("the findings are %q", found)
 	}
 }

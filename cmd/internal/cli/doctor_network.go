@@ -96,14 +96,16 @@ func checkSiblings(name string, address netip.Addr) []finding {
 		return nil
 	}
 	if len(answering) == 0 {
-		return []finding{okFinding("subnet", fmt.Sprintf("%s shares its subnet with %s, but peers learn only its own hardware address", name, strings.Join(all, ", ")))}
+		return []finding{okFinding("subnet",
+			fmt.Sprintf("%s shares its subnet with %s, but peers learn only its own hardware address", name, strings.Join(all, ", ")))}
 	}
 	effect := "Rollcall answers such frames, but this node then depends on both links"
 	if !link.Layer().Ethernet {
 		effect = "such frames may be lost, and this node may be removed"
 	}
 	return []finding{{"subnet", verdictNote,
-		fmt.Sprintf("peers may send frames for %s (%s) to %s, because Linux answers ARP on every interface; %s", name, address, strings.Join(answering, ", "), effect),
+		fmt.Sprintf("peers may send frames for %s (%s) to %s, because Linux answers ARP on every interface; %s",
+			name, address, strings.Join(answering, ", "), effect),
 		"set net.ipv4.conf.all.arp_ignore=1 and net.ipv4.conf.all.arp_announce=2"}}
 }
 
@@ -157,12 +159,14 @@ func judgeContact(host string, own bool, addresses []netip.Addr, err error, list
 	case own && (err != nil || loopback || listening):
 		return nil // the daemon does not resolve its own name, and other hosts may resolve it differently
 	case own:
-		return []finding{{"names", verdictNote, fmt.Sprintf("this node's name %s resolves to %s, where its daemon does not listen", host, addresses[0]),
+		return []finding{{"names", verdictNote,
+			fmt.Sprintf("this node's name %s resolves to %s, where its daemon does not listen", host, addresses[0]),
 			"name the interface that has this address, or " + remedy}}
 	case err != nil:
 		return []finding{{"names", verdictNote, err.Error(), remedy}}
 	case loopback:
-		return []finding{{"names", verdictNote, fmt.Sprintf("the name of contact %s resolves to the loopback address %s", host, addresses[0]), remedy}}
+		return []finding{{"names", verdictNote,
+			fmt.Sprintf("the name of contact %s resolves to the loopback address %s", host, addresses[0]), remedy}}
 	}
 	return nil
 }

@@ -24,7 +24,10 @@ func checkInTime(dir string, check func() finding) finding {
 	case f := <-result:
 		return f
 	case <-time.After(storageTimeout):
-		return finding{"machines", verdictNote, fmt.Sprintf("%s did not answer within %v", dir, storageTimeout), "check the storage server and the network to it"}
+		return finding{
+			"machines", verdictNote, fmt.Sprintf("%s did not answer within %v", dir, storageTimeout),
+			"check the storage server and the network to it",
+		}
 	}
 }
 
@@ -44,7 +47,10 @@ func checkSharedDisks(disks string) (none finding) {
 	return checkInTime(disks, func() finding {
 		resolved, err := filepath.EvalSymlinks(disks)
 		if err != nil {
-			return finding{"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(), "mount it, or correct disks in the [virtual] table"}
+			return finding{
+				"machines", verdictNote, "cannot access the directory for shared disks: " + err.Error(),
+				"mount it, or correct disks in the [virtual] table",
+			}
 		}
 		mounts, _ := os.ReadFile("/proc/self/mounts")
 		return judgeLocks(resolved, string(mounts))
@@ -113,7 +119,8 @@ func judgeLocks(disks, mounts string) (none finding) {
 			return note(" is mounted with "+o+", so an outage of the server can corrupt VM disks", "mount it with hard")
 		}
 		if m.option("vers=2", "vers=3") != "" {
-			return note(" uses NFS 3 or older, which keeps the locks of a crashed host until that host boots, so its VMs start nowhere else", "mount it with vers=4.2")
+			return note(" uses NFS 3 or older, which keeps the locks of a crashed host until that host boots, so its VMs start nowhere else",
+				"mount it with vers=4.2")
 		}
 	}
 	return none

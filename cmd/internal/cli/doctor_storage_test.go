@@ -20,7 +20,8 @@ func TestDoctorWarnsOfUntrustedMounts(t *testing.T) {
 		"lustre rw":                              "without flock",
 		"ceph rw,name=admin":                     "",
 	} {
-		f := judgeLocks("/srv/vm disks/a", "/dev/vda1 / ext4 rw 0 0\nsystemd-1 /srv/vm\\040disks autofs rw 0 0\nstore:/x /srv/vm\\040disks "+mounted+" 0 0\n")
+		f := judgeLocks("/srv/vm disks/a",
+			"/dev/vda1 / ext4 rw 0 0\nsystemd-1 /srv/vm\\040disks autofs rw 0 0\nstore:/x /srv/vm\\040disks "+mounted+" 0 0\n")
 		if (f.Verdict == "") != (want == "") || !strings.Contains(f.What, want) {
 			t.Errorf("%s: %+v, want %q", mounted, f, want)
 		}

@@ -79,7 +79,8 @@ func TestDoctor(t *testing.T) {
 		}
 	}
 	f.paced = publish.Pacing{Pacer: dataplane.PacerThread, Refused: dataplane.ByConfiguration, CPU: -1}
-	if _, found = inspect(t, f.socket, configuration(key, "lo")); found["pacer"].Verdict != verdictNote || !strings.Contains(found["pacer"].Remedy, "auto") {
+	_, found = inspect(t, f.socket, configuration(key, "lo"))
+	if found["pacer"].Verdict != verdictNote || !strings.Contains(found["pacer"].Remedy, "auto") {
 		t.Errorf("with the thread pacer: %+v", found["pacer"])
 	}
 	must.Do(t, os.Chmod(key, 0o444))
@@ -189,9 +190,11 @@ func TestDoctorBeforeStart(t *testing.T) {
 	}
 	must.Do(t, err)
 	for name, c := range map[string]struct{ line, check, verdict, message string }{
-		"a port that is taken":                {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
-		"another node's RPC address":          {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
-		"another node's address":              {`address = "192.0.2.1"`, "address", verdictFail, "remove `address` if the file is shared by all nodes"},
+		"a port that is taken":       {"rpc = \"" + taken.Addr().String() + "\"", "ports", verdictFail, "address already in use"},
+		"another node's RPC address": {`rpc = "192.0.2.1:7746"`, "ports", verdictFail, `rpc = ":7746"`},
+		"another node's address": {
+			`address = "192.0.2.1"`, "address", verdictFail, "remove `address` if the file is shared by all nodes",
+		},
 		"a founder's read-only directory":     {fmt.Sprintf("state_dir = %q", others), "state", verdictFail, "cannot be written"},
 		"a directory that does not exist yet": {fmt.Sprintf("state_dir = %q", dir+"/state/of/it"), "state", verdictOK, ""},
 	} {

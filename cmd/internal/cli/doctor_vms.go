@@ -127,6 +127,7 @@ func judgeLabel(dir, label string) (none finding) {
 	if strings.Contains(label, ":"+writable+":") {
 		return none
 	}
-	return finding{"machines", verdictNote, fmt.Sprintf("SELinux denies libvirt's VMs access to %s, which has the label %q", dir, strings.TrimRight(label, "\x00")),
+	return finding{"machines", verdictNote,
+		fmt.Sprintf("SELinux denies libvirt's VMs access to %s, which has the label %q", dir, strings.TrimRight(label, "\x00")),
 		fmt.Sprintf("run: semanage fcontext -a -t %s '%s(/.*)?' && restorecon -R %s", writable, dir, dir)}
 }

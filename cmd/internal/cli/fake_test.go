@@ -235,7 +235,10 @@ func (f *fake) Diff(from, to uint64) (publish.DiffDocument, error) {
 		return publish.DiffDocument{}, fmt.Errorf("this node does not hold epoch %d: it has some of 5 to 7", from)
 	}
 	a, b := document(from), document(to)
-	d := publish.DiffDocument{Schema: publish.Schema, Cluster: a.Cluster, Instance: a.Instance, From: a.Epoch, To: b.Epoch, Joined: []string{}, Removed: []string{}, Restarted: []string{}}
+	d := publish.DiffDocument{
+		Schema: publish.Schema, Cluster: a.Cluster, Instance: a.Instance, From: a.Epoch,
+		To: b.Epoch, Joined: []string{}, Removed: []string{}, Restarted: []string{},
+	}
 	if from != to {
 		d.Removed, d.Restarted = []string{"cn004"}, []string{"cn002", "cn003"}
 	}
@@ -283,7 +286,9 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 }
 
 func (f *fake) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
-	d := publish.NodeDocument{Schema: publish.Schema, Cluster: "tofu", Role: "member", RPC: "10.0.0.3:7746", Wire: [2]int{1, 1}, Events: []publish.EventDocument{}}
+	d := publish.NodeDocument{
+		Schema: publish.Schema, Cluster: "tofu", Role: "member", RPC: "10.0.0.3:7746", Wire: [2]int{1, 1}, Events: []publish.EventDocument{},
+	}
 	g, _ := f.Group(ctx, "")
 	switch name {
 	case "", "cn001":
@@ -309,7 +314,8 @@ func (f *fake) Node(ctx context.Context, name string) (publish.NodeDocument, boo
 func (f *fake) Stats() publish.StatsDocument {
 	return publish.StatsDocument{
 		Schema: publish.Schema, Node: "cn001", Plane: "kernel", MonoNS: 99, Wakes: 10, Steps: 12, Sent: 4400, Views: 7, Taken: 51, Denied: 2,
-		Frames: map[string]uint64{"beat_taken": 4321, "bad_tag": 2, "stranger": 0}, MachineFrames: map[string]uint64{"passed": 910, "strange": 3, "closed": 0}, Voluntary: 31, UserUS: 1200, SystemUS: 3400,
+		Frames:        map[string]uint64{"beat_taken": 4321, "bad_tag": 2, "stranger": 0},
+		MachineFrames: map[string]uint64{"passed": 910, "strange": 3, "closed": 0}, Voluntary: 31, UserUS: 1200, SystemUS: 3400,
 	}
 }
 
@@ -408,14 +414,17 @@ func (f *fake) Virtual(context.Context) (publish.VirtualDocument, error) {
 	}
 	since := time.Date(2026, 11, 22, 10, 20, 30, 0, time.UTC)
 	machine := func(id int, name, host string, state publish.MachineState, why string) publish.VirtualMachine {
-		return publish.VirtualMachine{ID: uint64(id), Name: name, Address: fmt.Sprintf("10.78.0.%d/16", id), Host: host, State: state, Since: since, Starts: 1, Why: why}
+		return publish.VirtualMachine{
+			ID: uint64(id), Name: name, Address: fmt.Sprintf("10.78.0.%d/16", id), Host: host, State: state, Since: since, Starts: 1, Why: why,
+		}
 	}
 	return publish.VirtualDocument{Schema: publish.Schema, Hosts: f.hosts, Clusters: []publish.VirtualCluster{
 		{VirtualSpec: spec("mpi", 3), Machines: []publish.VirtualMachine{
 			machine(1, "mpi1", "cn001", publish.MachineRuns, ""), machine(2, "mpi2", "cn002", publish.MachineRuns, ""),
 			machine(3, "mpi3", "cn002", publish.MachineFailed, "it ended; its last words: \x1b[1mboot\r\nKernel panic - not syncing: no init\r\n"),
 		}, Views: []publish.Verdict{{Instance: 1, Epoch: 4, Hash: publish.Hex(7), Valid: true, Nodes: []string{"mpi1", "mpi2"}}}},
-		{VirtualSpec: spec("test", 1), Machines: []publish.VirtualMachine{{ID: 4, Name: "test1", Address: "10.78.0.4/16", Stopped: true, State: publish.MachineStopped}}},
+		{VirtualSpec: spec("test", 1),
+			Machines: []publish.VirtualMachine{{ID: 4, Name: "test1", Address: "10.78.0.4/16", Stopped: true, State: publish.MachineStopped}}},
 	}}, nil
 }
 

@@ -16,7 +16,10 @@ func TestCheckWarnsOfOtherFindingsOnlyWithThreshold(t *testing.T) {
 		about     string
 		threshold bool
 		want      health
-	}{{"none", true, healthOK}, {"uplink", true, healthWarning}, {"uplink", false, healthOK}, {"cn003", true, healthWarning}, {"cn003", false, healthOK}} {
+	}{
+		{"none", true, healthOK}, {"uplink", true, healthWarning},
+		{"uplink", false, healthOK}, {"cn003", true, healthWarning}, {"cn003", false, healthOK},
+	} {
 		f.set(func(d *publish.Document) {
 			d.Members[1].State = view.Alive
 			d.SetFindings(findingsAbout([]string{c.about}))

@@ -160,7 +160,8 @@ func TestWaitTimesOut(t *testing.T) {
 		}
 	}
 	f.set(func(d *publish.Document) { d.Valid = false })
-	if r := invoke(t.Context(), f.socket, "wait", "cn001", "alive", "-t", "300ms"); r.code != exitTimeout || !strings.Contains(r.errors, "not valid") {
+	if r := invoke(t.Context(), f.socket, "wait", "cn001", "alive", "-t", "300ms"); r.code != exitTimeout ||
+		!strings.Contains(r.errors, "not valid") {
 		t.Errorf("with an invalid view: %v", r)
 	}
 }
@@ -251,7 +252,8 @@ func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 	ended := make(chan int)
 	go func() {
 		defer w.Close()
-		ended <- run(ctx, environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return f.socket }}, []string{"watch", "-o", "json"})
+		ended <- run(ctx, environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return f.socket }},
+			[]string{"watch", "-o", "json"})
 	}()
 	lines := bufio.NewReader(r)
 	if _, err := lines.ReadString('\n'); err != nil {

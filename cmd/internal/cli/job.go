@@ -97,8 +97,10 @@ func (a *app) jobCommand() *cobra.Command {
 	flags.IntVar(&o.Restarts, "restart", 0, "start the command again after a loss, up to `N` times")
 	flags.IntVar(&o.MinNodes, "min-nodes", 0, "do not restart on fewer than `M` nodes (default: --max-nodes, or 1)")
 	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
-	flags.StringVar(&o.Dir, "job-dir", "", "agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
-	flags.BoolVar(&o.AvoidDegraded, "avoid-degraded", false, "also restart the job to leave out a degraded node, if enough other nodes remain; needs --restart")
+	flags.StringVar(&o.Dir, "job-dir", "",
+		"agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
+	flags.BoolVar(&o.AvoidDegraded, "avoid-degraded", false,
+		"also restart the job to leave out a degraded node, if enough other nodes remain; needs --restart")
 	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "print the command of the first start and of a restart, and run nothing")
 	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")

@@ -123,11 +123,14 @@ func (a *app) checkRetire(ctx context.Context, path string) error {
 	g, err := a.client().Group(ctx, "")
 	switch {
 	case errors.Is(err, publish.ErrUnreachable):
-		a.note("no daemon answers on this host; before you copy the file to a node, check with rollcall key status there that key %v no longer signs", r[0].ID())
+		a.note("no daemon answers on this host; before you copy the file to a node, check with rollcall key status there that key %v no longer signs",
+			r[0].ID())
 	case err != nil:
 		return fmt.Errorf("ask the daemon which key signs: %w", err)
 	case len(r) > 1 && g.Committed != 0 && g.Key == r[0].ID().String():
-		return fmt.Errorf("retire cluster key %s: %v still signs the frames of this node's group; run rollcall key status on the group's leader to see which nodes lack the next key", path, r[0].ID())
+		return fmt.Errorf(
+			"retire cluster key %s: %v still signs the frames of this node's group; run rollcall key status on the group's leader to see which nodes lack the next key",
+			path, r[0].ID())
 	}
 	return nil
 }

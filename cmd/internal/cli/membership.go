@@ -101,7 +101,8 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 	}
 	for _, err := range daemon.Watch(ctx) { // Watch yields after each change.
 		if errors.Is(err, publish.ErrTimeout) {
-			return fmt.Errorf("leave: %w after %v; the node is still leaving, and rollcall status shows what it is waiting for", publish.ErrTimeout, within)
+			return fmt.Errorf("leave: %w after %v; the node is still leaving, and rollcall status shows what it is waiting for",
+				publish.ErrTimeout, within)
 		}
 		if err != nil {
 			return err
@@ -115,9 +116,10 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 
 func (a *app) joinCommand() *cobra.Command {
 	return a.simpleCommand(publish.Join, &cobra.Command{
-		Use:     "join",
-		Short:   "Rejoin the cluster after rollcall leave",
-		Long:    "Make this node rejoin the cluster after rollcall leave or rollcall shutdown. A node that was\nremoved because it failed rejoins automatically.",
+		Use:   "join",
+		Short: "Rejoin the cluster after rollcall leave",
+		Long: "Make this node rejoin the cluster after rollcall leave or rollcall shutdown. A node that was\n" +
+			"removed because it failed rejoins automatically.",
 		Example: "  rollcall join && rollcall wait $(hostname -s) alive -t 10s",
 	}, "joining; rollcall status shows when this node is a member")
 }

@@ -146,7 +146,8 @@ func newPingRail(name string, path ping.Path, result *ping.Result) pingRail {
 	r := pingRail{
 		Interface: name, Peer: path.IP.String(), Transport: dataplane.TransportUDP, DaemonExited: result.DaemonExited,
 		Sent: result.Sent, Received: len(result.RoundTrips),
-		MinNS: int64(result.Percentile(0)), MedianNS: int64(result.Percentile(50)), P99NS: int64(result.Percentile(99)), MaxNS: int64(result.Percentile(100)),
+		MinNS: int64(result.Percentile(0)), MedianNS: int64(result.Percentile(50)),
+		P99NS: int64(result.Percentile(99)), MaxNS: int64(result.Percentile(100)),
 	}
 	r.LossPercent = 100 * float64(r.Sent-r.Received) / float64(max(r.Sent, 1))
 	if path.MAC != [6]byte{} {

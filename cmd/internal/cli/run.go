@@ -86,7 +86,8 @@ migrate VMs exit with 5 if a guest did not keep running.`,
 		PersistentPreRunE: func(*cobra.Command, []string) error { return a.checkGlobalFlags() },
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.socket, "socket", cmp.Or(a.getenv("ROLLCALL_SOCKET"), publish.DefaultSocket), "`PATH` of the daemon's socket; overrides ROLLCALL_SOCKET")
+	flags.StringVar(&a.socket, "socket", cmp.Or(a.getenv("ROLLCALL_SOCKET"), publish.DefaultSocket),
+		"`PATH` of the daemon's socket; overrides ROLLCALL_SOCKET")
 	flags.StringVarP(&a.output, "output", "o", outputTable, "output `FORMAT`: "+strings.Join(outputs, ", "))
 	flags.BoolVar(&a.noHeader, "no-header", false, "omit table headers")
 	flags.FuncP("timeout", "t", "give up after `DURATION`, such as 30s (default 5s for most commands; no limit for watch and wait)", a.setTimeout)

@@ -45,7 +45,9 @@ func TestInterruptedCommandFails(t *testing.T) {
 
 // TestTimeoutAcceptsSecondsAndUnits checks that --timeout accepts plain seconds as well as durations with a unit.
 func TestTimeoutAcceptsSecondsAndUnits(t *testing.T) {
-	for text, want := range map[string]time.Duration{"5": 5 * time.Second, "0.5": time.Second / 2, "1m30s": 90 * time.Second, "0": 0, "-3s": -1, "-3": -1, "soon": -1, "": -1} {
+	for text, want := range map[string]time.Duration{
+		"5": 5 * time.Second, "0.5": time.Second / 2, "1m30s": 90 * time.Second, "0": 0, "-3s": -1, "-3": -1, "soon": -1, "": -1,
+	} {
 		a := app{timeout: -1}
 		if err := a.setTimeout(text); a.timeout != want || (err == nil) != (want >= 0) {
 			t.Errorf("%q is %v, error %v; want %v", text, a.timeout, err, want)

@@ -215,7 +215,8 @@ func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	var rows [][]string
 	for _, k := range kinds {
 		rows = append(rows, []string{
-			strconv.Itoa(len(names[k])), hostlist.Fold(names[k]), k.State.String(), k.Slurm, k.Verdict.String(), dash(strings.Join(strings.Fields(k.Reason), " ")),
+			strconv.Itoa(len(names[k])), hostlist.Fold(names[k]), k.State.String(),
+			k.Slurm, k.Verdict.String(), dash(strings.Join(strings.Fields(k.Reason), " ")),
 		})
 	}
 	return a.rows([]string{"NNODES", "NODELIST", "ROLLCALL", "SLURM", "WHAT", "REASON"}, rows)

@@ -161,7 +161,8 @@ func TestSlurmDryRun(t *testing.T) {
 	f, s := start(t), startSlurm(t)
 	s.write(t, "node", node("cn004", s.silent, "IDLE")+node("cn003", s.silent, "IDLE+DRAIN\n   Reason=x"))
 	r := invoke(t.Context(), f.socket, "slurm", "sync", s.config(), "--dry-run", "-t", "2s")
-	if r.code != exitTimeout || !strings.HasPrefix(r.out, "scontrol update NodeName=cn004 State=DOWN 'Reason=rollcall: 5 rounds") || strings.Count(r.out, "\n") != 1 {
+	if r.code != exitTimeout || !strings.HasPrefix(r.out, "scontrol update NodeName=cn004 State=DOWN 'Reason=rollcall: 5 rounds") ||
+		strings.Count(r.out, "\n") != 1 {
 		t.Errorf("got %v", r)
 	}
 	if calls := s.calls(t); calls != "" {

@@ -63,7 +63,8 @@ func (a *app) status(ctx context.Context) error {
 	for i := range s.Places {
 		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
 	}
-	lines = append(lines, [2]string{"rounds", describeTiming(s)}, [2]string{"frames", describeDataPlane(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
+	lines = append(lines, [2]string{"rounds", describeTiming(s)},
+		[2]string{"frames", describeDataPlane(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
 	for _, l := range s.Pacing.Levels {
 		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
 	}
@@ -116,7 +117,9 @@ func describeUnreached(calls []publish.Call) (lines [][2]string) {
 		if i == unreachedShown {
 			return append(lines, [2]string{"unreached", fmt.Sprintf("and %d more", len(calls)-i)})
 		}
-		lines = append(lines, [2]string{"unreached", strings.TrimSpace(fmt.Sprintf("%s since %s: %s", cmp.Or(c.Node, c.Address), c.Since.Format(time.TimeOnly), c.Why))})
+		lines = append(lines, [2]string{
+			"unreached", strings.TrimSpace(fmt.Sprintf("%s since %s: %s", cmp.Or(c.Node, c.Address), c.Since.Format(time.TimeOnly), c.Why)),
+		})
 	}
 	return lines
 }

@@ -12,7 +12,10 @@ import (
 // TestUnreachedIsTruncated checks that a waiting node lists only the first few daemons that it failed to reach.
 func TestUnreachedIsTruncated(t *testing.T) {
 	since := time.Date(2026, 11, 22, 10, 20, 0, 0, time.UTC)
-	calls := []publish.Call{{Node: "cn004", Address: "10.0.0.4:7746", Why: "no route to host", Since: since}, {Address: "10.0.0.5:7746", Why: "i/o timeout", Since: since}}
+	calls := []publish.Call{
+		{Node: "cn004", Address: "10.0.0.4:7746", Why: "no route to host", Since: since},
+		{Address: "10.0.0.5:7746", Why: "i/o timeout", Since: since},
+	}
 	want := [][2]string{{"unreached", "cn004 since 10:20:00: no route to host"}, {"unreached", "10.0.0.5:7746 since 10:20:00: i/o timeout"}}
 	if got := describeUnreached(calls); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
@@ -30,7 +33,9 @@ func TestDoctorReportsUnreachedPeers(t *testing.T) {
 		t.Errorf("while not waiting: %+v", found)
 	}
 	s.Awaiting = "founders"
-	if found := checkUnreached(s); len(found) != 1 || found[0].Verdict != verdictNote || !strings.Contains(found[0].What, "cn004 since") || !strings.HasSuffix(found[0].What, "no such host") {
+	found := checkUnreached(s)
+	if len(found) != 1 || found[0].Verdict != verdictNote ||
+		!strings.Contains(found[0].What, "cn004 since") || !strings.HasSuffix(found[0].What, "no such host") {
 		t.Errorf("while waiting for founders: %+v", found)
 	}
 }

@@ -47,7 +47,8 @@ virtual cluster has the same name.`,
 			if spec.Wait, err = parseWait(wait); err != nil {
 				return fmt.Errorf("--wait-for-host: %w", err)
 			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "create", Spec: &spec}, "rollcall vc show "+spec.Name+" shows the state of its VMs")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "create", Spec: &spec},
+				"rollcall vc show "+spec.Name+" shows the state of its VMs")
 		},
 	}
 	f := c.Flags()
@@ -63,7 +64,8 @@ virtual cluster has the same name.`,
 	f.StringVar(&memory, "memory", defaultMemory, "`SIZE` of each VM's memory, such as 512M")
 	f.IntVar(&spec.MaxPerHost, "max-per-host", 0, "maximum `NUMBER` of this cluster's VMs on one host; 0 means no limit")
 	f.StringVar(&spec.Hosts, "hosts", "", "`NODESET` of the hosts that may run the VMs (default: all)")
-	f.StringVar(&wait, "wait-for-host", "0s", "`DURATION` (or forever) for which a VM with a local disk waits for its lost host\nbefore it restarts elsewhere from its image; the grace period always applies")
+	f.StringVar(&wait, "wait-for-host", "0s",
+		"`DURATION` (or forever) for which a VM with a local disk waits for its lost host\nbefore it restarts elsewhere from its image; the grace period always applies")
 	for _, file := range []string{"image", "user-data", "kernel", "initrd"} {
 		completeFlag(c, file, files)
 	}
@@ -97,7 +99,8 @@ deletes the VMs with the highest numbers.`,
 			if err != nil {
 				return fmt.Errorf("invalid count %.80q; give a number", args[1])
 			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "scale", Names: args[0], Count: count}, "rollcall vc show "+args[0]+" shows the state of its VMs")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "scale", Names: args[0], Count: count},
+				"rollcall vc show "+args[0]+" shows the state of its VMs")
 		},
 	}
 }
@@ -211,7 +214,8 @@ The keys are name and the flags of rollcall vc create, with underscores for dash
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "apply", Spec: spec}, "rollcall vc show "+spec.Name+" shows the state of its VMs")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "apply", Spec: spec},
+				"rollcall vc show "+spec.Name+" shows the state of its VMs")
 		},
 	}
 }
@@ -241,7 +245,10 @@ func readSpec(from io.Reader) (*publish.VirtualSpec, error) {
 		return nil, err
 	}
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		keys := []string{"name", "count", "image", "disk", "user_data", "kernel", "initrd", "append", "cpus", "memory", "max_per_host", "hosts", "wait_for_host"}
+		keys := []string{
+			"name", "count", "image", "disk", "user_data", "kernel", "initrd",
+			"append", "cpus", "memory", "max_per_host", "hosts", "wait_for_host",
+		}
 		return nil, fmt.Errorf("unknown key %.80s%s", unknown[0], names.Suggest(unknown[0].String(), keys))
 	}
 	if file.Name == "" {

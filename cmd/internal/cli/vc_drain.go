@@ -81,7 +81,9 @@ func (a *app) cancelDrain(ctx context.Context, w *migrationWatch, hosts, drained
 		return nil
 	}
 	list := hostlist.Fold(undrain)
-	if err := a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: list}, "the drain of "+list+" is canceled, so VMs may be placed there again"); err != nil {
+	err := a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: list},
+		"the drain of "+list+" is canceled, so VMs may be placed there again")
+	if err != nil {
 		return err
 	}
 	w.vms = slices.DeleteFunc(w.vms, func(v *watchedVM) bool { return v.verdict != vmLost && slices.Contains(keep, v.origin) })
@@ -97,7 +99,8 @@ func (a *app) vcUndrainCommand() *cobra.Command {
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "undrain", Names: args[0]}, "rollcall vc room shows the available capacity")
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "undrain", Names: args[0]},
+				"rollcall vc room shows the available capacity")
 		},
 	}
 }

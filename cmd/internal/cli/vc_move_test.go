@@ -79,15 +79,19 @@ func TestMoveReportsOutcome(t *testing.T) {
 		code   int
 		want   string
 	}{
-		"moved":                   {ending("cn002", publish.MigrationMoved, ""), exitOK, "db1 is on cn002, and its guest was not restarted"},
-		"moved by an older host":  {func(m *publish.VirtualMachine) { m.Host = "cn002" }, exitOK, "db1 is on cn002"},
-		"refused":                 {ending("cn001", publish.MigrationStayed, "no disk"), exitError, "db1 stays on cn001: no disk"},
-		"restarted at the target": {ending("cn002", publish.MigrationRestarted, "QEMU exited"), exitGuestLost, "db1 did not keep running: it is restarted on cn002: QEMU exited"},
-		"source crashed":          {func(m *publish.VirtualMachine) { m.Host, m.Anew = "cn002", "cn001 left" }, exitGuestLost, "it was restarted on cn002: cn001 left"},
-		"restarted at the source": {func(m *publish.VirtualMachine) { m.Starts, m.Anew = 2, "it exited" }, exitGuestLost, "it was restarted on cn001: it exited"},
-		"stopped":                 {func(m *publish.VirtualMachine) { m.Host, m.Stopped = "", true }, exitGuestLost, "it was stopped"},
-		"deleted and recreated":   {func(m *publish.VirtualMachine) { m.ID, m.Host = 2, "cn002" }, exitGuestLost, "it was deleted"},
-		"waiting for its host":    {func(m *publish.VirtualMachine) { m.Host, m.Why = "", "it waits" }, exitGuestLost, "cn001 no longer runs it: it waits"},
+		"moved":                  {ending("cn002", publish.MigrationMoved, ""), exitOK, "db1 is on cn002, and its guest was not restarted"},
+		"moved by an older host": {func(m *publish.VirtualMachine) { m.Host = "cn002" }, exitOK, "db1 is on cn002"},
+		"refused":                {ending("cn001", publish.MigrationStayed, "no disk"), exitError, "db1 stays on cn001: no disk"},
+		"restarted at the target": {ending("cn002", publish.MigrationRestarted, "QEMU exited"),
+			exitGuestLost, "db1 did not keep running: it is restarted on cn002: QEMU exited"},
+		"source crashed": {func(m *publish.VirtualMachine) { m.Host, m.Anew = "cn002", "cn001 left" },
+			exitGuestLost, "it was restarted on cn002: cn001 left"},
+		"restarted at the source": {func(m *publish.VirtualMachine) { m.Starts, m.Anew = 2, "it exited" },
+			exitGuestLost, "it was restarted on cn001: it exited"},
+		"stopped":               {func(m *publish.VirtualMachine) { m.Host, m.Stopped = "", true }, exitGuestLost, "it was stopped"},
+		"deleted and recreated": {func(m *publish.VirtualMachine) { m.ID, m.Host = 2, "cn002" }, exitGuestLost, "it was deleted"},
+		"waiting for its host": {func(m *publish.VirtualMachine) { m.Host, m.Why = "", "it waits" },
+			exitGuestLost, "cn001 no longer runs it: it waits"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -103,7 +107,8 @@ func TestMoveReportsOutcome(t *testing.T) {
 func TestMoveNamesLostDestination(t *testing.T) {
 	t.Parallel()
 	_, socket := startMigratingDaemon(t, nil)
-	if r := invoke(t.Context(), socket, "vc", "move", "db1", "cn003"); r.code != exitError || !strings.Contains(r.errors, "db1 stays on cn001: cn003 has left the view") {
+	r := invoke(t.Context(), socket, "vc", "move", "db1", "cn003")
+	if r.code != exitError || !strings.Contains(r.errors, "db1 stays on cn001: cn003 has left the view") {
 		t.Errorf("exit %d: %s", r.code, r.errors)
 	}
 }
@@ -132,13 +137,14 @@ func TestUnfinishedMigrationIsCanceled(t *testing.T) {
 		code           int
 		requests, want string
 	}{
-		"move, Ctrl-C":       {"move db1 cn002", true, stayed, exitError, "move cancel", "interrupted\ndb1 stays on cn001: it was canceled"},
-		"move, timeout":      {"move db1 cn002 -t 2s", false, stayed, exitTimeout, "move cancel", "db1 stays on cn001: it was canceled"},
-		"move, too late":     {"move db1 cn002", true, moved, exitOK, "move cancel", "db1 is on cn002"},
-		"drain, Ctrl-C":      {"drain cn001", true, stayed, exitError, "drain undrain cancel", "the drain of cn001 is canceled"},
-		"drain, timeout":     {"drain cn001 -t 2s", false, stayed, exitTimeout, "drain", "the drain of cn001 continues"},
-		"--cancel, too late": {"move --cancel db", false, moved, exitError, "cancel", "db1 stays on cn002: its migration from cn001 to that host is complete"},
-		"--cancel":           {"move --cancel db", false, stayed, exitOK, "cancel", "db1 is on cn001"},
+		"move, Ctrl-C":   {"move db1 cn002", true, stayed, exitError, "move cancel", "interrupted\ndb1 stays on cn001: it was canceled"},
+		"move, timeout":  {"move db1 cn002 -t 2s", false, stayed, exitTimeout, "move cancel", "db1 stays on cn001: it was canceled"},
+		"move, too late": {"move db1 cn002", true, moved, exitOK, "move cancel", "db1 is on cn002"},
+		"drain, Ctrl-C":  {"drain cn001", true, stayed, exitError, "drain undrain cancel", "the drain of cn001 is canceled"},
+		"drain, timeout": {"drain cn001 -t 2s", false, stayed, exitTimeout, "drain", "the drain of cn001 continues"},
+		"--cancel, too late": {"move --cancel db", false, moved, exitError, "cancel",
+			"db1 stays on cn002: its migration from cn001 to that host is complete"},
+		"--cancel": {"move --cancel db", false, stayed, exitOK, "cancel", "db1 is on cn001"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

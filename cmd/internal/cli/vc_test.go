@@ -62,7 +62,8 @@ wait_for_host = "10m"
 func TestReadSpec(t *testing.T) {
 	want := publish.VirtualSpec{
 		Name: "mpi", Count: 8, Image: "debian, 12.qcow2", Disk: 20 << 30, UserData: "mpi.yaml",
-		Kernel: "vmlinuz", Initrd: "node.img", Append: "root=/dev/vda1 quiet", CPUs: 2, Memory: 2 << 30, MaxPerHost: 2, Hosts: "cn[001-004]", Wait: 600,
+		Kernel: "vmlinuz", Initrd: "node.img", Append: "root=/dev/vda1 quiet",
+		CPUs: 2, Memory: 2 << 30, MaxPerHost: 2, Hosts: "cn[001-004]", Wait: 600,
 	}
 	for name, text := range map[string]string{
 		"clean":                   wholeSpec,
@@ -74,7 +75,8 @@ func TestReadSpec(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
-	if got, err := readSpec(strings.NewReader(`name = "mpi"`)); err != nil || *got != (publish.VirtualSpec{Name: "mpi", Count: 1, CPUs: 1, Memory: 1 << 30}) {
+	if got, err := readSpec(strings.NewReader(`name = "mpi"`)); err != nil ||
+		*got != (publish.VirtualSpec{Name: "mpi", Count: 1, CPUs: 1, Memory: 1 << 30}) {
 		t.Errorf("defaults: %+v, %v", got, err)
 	}
 	for text, why := range map[string]string{

@@ -28,7 +28,9 @@ With --any, one node in that state is enough, and standard output lists the node
 
 If --timeout expires first, the exit code is 4, and standard error lists the nodes that are in
 another state.`,
-		Example:           "  rollcall wait 'cn[001-064]' alive -t 30s\n  rollcall wait cn007 gone -t 5s && echo cn007 is out\n  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" gone)",
+		Example: "  rollcall wait 'cn[001-064]' alive -t 30s\n" +
+			"  rollcall wait cn007 gone -t 5s && echo cn007 is out\n" +
+			"  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" gone)",
 		Args:              exactly(2),
 		ValidArgsFunction: positional(a.completeNodes(), oneOf(stateNames()...)),
 		RunE: func(c *cobra.Command, args []string) error {

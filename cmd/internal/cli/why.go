@@ -107,7 +107,10 @@ func (a *app) printExplanation(x *explanation) error {
 	if !x.Since.IsZero() {
 		state += " since " + publish.When(x.Since)
 	}
-	lines := [][2]string{{"node", x.Node}, {"state", state}, {"expected", describeAnnouncement(x.Expected)}, {"expected", describeAnnouncement(x.Outage)}, {"answers", x.answers}}
+	lines := [][2]string{
+		{"node", x.Node}, {"state", state}, {"expected", describeAnnouncement(x.Expected)},
+		{"expected", describeAnnouncement(x.Outage)}, {"answers", x.answers},
+	}
 	if x.own != nil {
 		lines = append(lines, [2]string{"awaiting", x.own.Awaiting})
 		for _, w := range x.own.Warnings {

@@ -105,7 +105,8 @@ func (p *problems) checkDataPlane(c *Config) {
 	}
 	switch c.EtherType {
 	case 0x0800, 0x0806, 0x86dd, 0x8100, 0x88a8:
-		p.atKey("ethertype", "%#04x is used by IP, ARP or VLANs; the default %#04x is reserved for local use", c.EtherType, dataplane.DefaultEtherType)
+		p.atKey("ethertype", "%#04x is used by IP, ARP or VLANs; the default %#04x is reserved for local use",
+			c.EtherType, dataplane.DefaultEtherType)
 	}
 }
 
@@ -155,7 +156,8 @@ func (p *problems) checkInventory(c *Config) map[string]int {
 	}
 	p.checkNodeMatchesHost(c)
 	if own, ok := owner[c.Node]; !ok {
-		p.atKey("node", "%s is in no group; add it to the nodes of a [[group]], or set node to its name in the inventory%s", c.Node, p.suggestNode(c.Node))
+		p.atKey("node", "%s is in no group; add it to the nodes of a [[group]], or set node to its name in the inventory%s",
+			c.Node, p.suggestNode(c.Node))
 	} else if _, set := p.flags["transport"]; !set {
 		c.Transport = c.TransportOf(&c.Groups[own])
 	}
@@ -171,7 +173,9 @@ func (p *problems) checkNodeMatchesHost(c *Config) {
 	}
 	full, short := hostName()
 	if hostNode := cmp.Or(p.hosts.Find(full), p.hosts.Find(short)); hostNode != "" && hostNode != c.Node {
-		p.atKey("node", "this host is named %s, but would run as node %s; remove node from a file that all nodes share, or start rollcalld with --node if this is intended", hostNode, c.Node)
+		p.atKey("node",
+			"this host is named %s, but would run as node %s; remove node from a file that all nodes share, or start rollcalld with --node if this is intended",
+			hostNode, c.Node)
 	}
 }
 
@@ -193,7 +197,8 @@ func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) (list
 		p.inGroup(i, "nodes", "%d nodes, but at most %d are allowed; split the group", n, GroupNodesMax)
 		g.Nodes = g.Nodes[:min(n, GroupsMax*GroupNodesMax)]
 	case n > shortIntervalNodesMax && c.Interval < shortInterval:
-		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use profile fast", n, c.Interval, shortIntervalNodesMax)
+		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use profile fast",
+			n, c.Interval, shortIntervalNodesMax)
 	}
 	for _, name := range g.Nodes {
 		if j, taken := owner[name]; taken && j == i {

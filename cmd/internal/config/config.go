@@ -247,7 +247,9 @@ func parse(path string, text []byte, flags map[string]string, purpose purpose) (
 	p := &problems{path: path, lines: bytes.Split(text, []byte("\n")), flags: flags, purpose: purpose}
 	for i, l := range p.lines {
 		if len(l) > LineMax {
-			return c.partial(), fmt.Errorf("%s:%d: the line has %d bytes, but at most %d are allowed; fold node names into hostlists such as cn[001-064]", path, i+1, len(l), LineMax)
+			return c.partial(), fmt.Errorf(
+				"%s:%d: the line has %d bytes, but at most %d are allowed; fold node names into hostlists such as cn[001-064]",
+				path, i+1, len(l), LineMax)
 		}
 	}
 	p.decode(c, text)

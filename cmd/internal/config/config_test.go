@@ -99,11 +99,16 @@ group = [{id = 3, nodes = "a,b", transport = "ether"}]
 `
 	c, err := Parse("f", []byte(text), nil)
 	must.Do(t, err)
-	got := fmt.Sprint(c.Node, c.Interfaces, c.Profile, c.Interval, c.Rounds, c.Attach, c.Pacer, c.Transport, c.KeyFile, c.Founders, c.Prefer, c.Avoid, c.Contacts, c.RPC,
-		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait, c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority, c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTimeout, c.GracePeriod, c.CPUs, c.OwnGroup().ID)
-	want := fmt.Sprint("a", []string{"v0"}, "custom", 20*time.Millisecond, 7, "tc", "kernel", "ether", "/k", []string{"a"}, []string{"b"}, []string{"a"},
+	got := fmt.Sprint(c.Node, c.Interfaces, c.Profile, c.Interval, c.Rounds, c.Attach,
+		c.Pacer, c.Transport, c.KeyFile, c.Founders, c.Prefer, c.Avoid, c.Contacts, c.RPC,
+		c.Socket, c.StateDir, c.PinDir, c.AgentGrace, c.OnStale, c.Quarantine, c.FoundWait,
+		c.JoinWindow, c.LogLevel, c.EtherType, c.Port, c.DSCP, c.Addresses, c.Priority,
+		c.Ksoftirqd, c.HTTP, c.Hooks, c.HookTimeout, c.GracePeriod, c.CPUs, c.OwnGroup().ID)
+	want := fmt.Sprint("a", []string{"v0"}, "custom", 20*time.Millisecond, 7,
+		"tc", "kernel", "ether", "/k", []string{"a"}, []string{"b"}, []string{"a"},
 		[]string{"b:1", "10.0.0.1:2", "[fd00::1]:3"}, netip.MustParseAddrPort("10.0.0.9:7000"),
-		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10, []netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), " 0-1,64 ", 3)
+		"/s", "/st", "/p", 3*time.Second, "remove", 4, time.Second, time.Duration(0), "debug", 0x88b6, 7000, 10,
+		[]netip.Addr{netip.MustParseAddr("10.0.0.9")}, 0, "leave", "[fd00::1]:7747", "/h", 5*time.Second, time.Duration(0), " 0-1,64 ", 3)
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -122,87 +127,93 @@ func TestProblemsNameFileLineAndRemedy(t *testing.T) {
 	}
 	more := func(table string) string { return good + "\n" + table } // The new table starts on line 12.
 	for name, test := range map[string]struct{ text, want string }{
-		"unknown key":              {top(`wizard = "10ms"`), `f:1: wizard: unknown key; the keys are cluster, node,`},
-		"key in capitals":          {swap("cluster ", "Cluster "), `f:1: Cluster: unknown key`},
-		"unknown table":            {more("[wizard]\nx = 1"), `f:12: wizard: unknown key`},
-		"unknown group key":        {swap("name  =", "label ="), `f:9: group 0: label: unknown key; the keys are id,`},
-		"syntax":                   {swap(`"hsn0"]`, `"hsn0"`), `f:4: `},
-		"key twice":                {top(`cluster = "miso"`), `f:2: `},
-		"wrong type":               {swap(`"fast"`, `5`), `f:4: profile: must be a string in quotes`},
-		"wrong type in list":       {swap(`["hsn0"]`, `[1]`), `f:3: interfaces: must be an array of strings`},
-		"no list":                  {swap(`["hsn0"]`, `"hsn0"`), `f:3: interfaces: must be an array of strings`},
-		"empty":                    {swap(`"cn001"`, `""`), `f:2: node: empty; remove the key`},
-		"no cluster":               {strings.Replace(good, `cluster    = "tofu"`, "", 1), `f: cluster: missing`},
-		"cluster name":             {swap(`"tofu"`, `"Tofu"`), `f:1: cluster: bad name "Tofu"; use 1 to 32 characters from a-z`},
-		"cluster name long":        {swap(`"tofu"`, `"`+strings.Repeat("t", 33)+`"`), `f:1: cluster: bad name`},
-		"node name":                {swap(`"cn001"`, `"cn/1"`), `f:2: node: bad node name`},
-		"node in no group":         {swap(`"cn001"`, `"cn999"`), `f:2: node: cn999 is in no group; add it`},
-		"no interface":             {swap(`["hsn0"]`, `[]`), `f:3: interfaces: `},
-		"five interfaces":          {swap(`["hsn0"]`, `["a", "b", "c", "d", "e"]`), `f:3: interfaces: 5 interfaces; at most 4`},
-		"an interface twice":       {swap(`["hsn0"]`, `["a", "b", "a"]`), `f:3: interfaces: a is listed twice`},
-		"too few addresses":        {top(`address = "10.0.0.1,10.1.0.1"`), `f:1: address: 2 addresses for 1 interfaces; give one for each`},
-		"interface name":           {swap(`["hsn0"]`, `["a-name-of-16-char"]`), `f:3: interfaces: "a-name-of-16-char" is not a valid interface name`},
-		"profile":                  {swap(`"fast"`, `"quick"`), `f:4: profile: unknown profile "quick"; use safe, fast or extreme`},
-		"rounds low":               {top("rounds = 1"), `f:1: rounds: 1 is out of range; use 4 to 32`},
-		"rounds high":              {top("rounds = 33"), `f:1: rounds: 33 is out of range; use 4 to 32`},
-		"interval without unit":    {top(`interval = "10"`), `f:1: interval: bad duration "10"; write for example 10ms`},
-		"interval as integer":      {top("interval = 10"), `f:1: interval: must be a string in quotes`},
-		"interval low":             {top(`interval = "999us"`), `f:1: interval: 999µs is out of range; use 1ms to 10s`},
-		"interval zero":            {top(`interval = "0s"`), `f:1: interval: 0s is out of range`},
-		"interval negative":        {top(`interval = "-1s"`), `f:1: interval: -1s is out of range`},
-		"interval fraction":        {top(`interval = "1500001ns"`), `f:1: interval: 1.500001ms is not a whole number of microseconds`},
-		"found_wait short":         {top(`found_wait = "100ms"`), `f:1: found_wait: 100ms is too short for the configured interval and rounds; use at least 120ms`},
-		"agent_grace short":        {top(`agent_grace = "0s"`), `f:1: agent_grace: 0s is out of range`},
-		"join_window long":         {top(`join_window = "11s"`), `f:1: join_window: 11s is out of range`},
-		"on_stale":                 {top(`on_stale = "reboot"`), `f:1: on_stale: invalid value "reboot"; use one of report, remove`},
-		"attach":                   {top(`attach = "ebpf"`), `f:1: attach: invalid value "ebpf"; use one of auto, native`},
-		"pacer":                    {top(`pacer = "cron"`), `f:1: pacer: invalid value "cron"; use one of auto, kernel`},
-		"kernel pacer with socket": {top("attach = \"socket\"\npacer = \"kernel\""), `f:2: pacer: attach "socket" loads no BPF program, so the kernel cannot send heartbeats; set pacer to "auto"`},
-		"transport":                {top(`transport = "tcp"`), `f:1: transport: invalid value "tcp"`},
-		"log_level":                {top(`log_level = "loud"`), `f:1: log_level: invalid value`},
-		"ethertype of IP":          {top("ethertype = 0x0800"), `f:1: ethertype: 0x0800 is used by IP`},
-		"ethertype length":         {top("ethertype = 1500"), `f:1: ethertype: 1500 is out of range`},
-		"port":                     {top("port = 65536"), `f:1: port: 65536 is out of range; use 1 to 65535`},
-		"dscp":                     {top("dscp = 64"), `f:1: dscp: 64 is out of range`},
-		"address":                  {top(`address = "10.0.0.1/24"`), `f:1: address: bad address "10.0.0.1/24"; give an address`},
-		"priority":                 {top("priority = 100"), `f:1: priority: 100 is out of range; use 0 to 99`},
-		"relative path":            {top(`state_dir = "state"`), `f:1: state_dir: "state" is not an absolute path`},
-		"probes":                   {top(`probes = "no"`), `f:1: probes: invalid value "no"; use one of on, off`},
-		"host_check":               {top(`host_check = "no"`), `f:1: host_check: invalid value "no"; use one of on, off`},
-		"relative check":           {top(`check_programs = "nhc"`), `f:1: check_programs: "nhc" is not an absolute path`},
-		"relative checked path":    {top(`check_paths = ["/a", "b"]`), `f:1: check_paths: "b" is not an absolute path`},
-		"checked path twice":       {top(`check_paths = ["/a", "/a"]`), `f:1: check_paths: "/a" is listed twice`},
-		"too many checked paths":   {top(`check_paths = [` + strings.Repeat(`"/a", `, 9) + `]`), `f:1: check_paths: 9 paths; at most 8`},
-		"long socket":              {top(`socket = "/` + strings.Repeat("s", 107) + `"`), `f:1: socket: the path has 108 bytes`},
-		"rpc":                      {top(`rpc = "7746"`), `f:1: rpc: bad address "7746"; write HOST:PORT`},
-		"http":                     {top(`http = "7747"`), `f:1: http: bad address "7747"; give an IP address of this host and a port`},
-		"http name":                {top(`http = "cn001:7747"`), `f:1: http: bad address "cn001:7747"`},
-		"http zone":                {top(`http = "[fe80::1%eth0]:7747"`), `f:1: http: bad address`},
-		"http is rpc":              {top(`http = ":7746"`), `f:1: http: port 7746 is already used by rpc`},
-		"rpc port zero":            {top(`rpc = ":0"`), `f:1: rpc: bad address ":0"`},
-		"rpc name":                 {top(`rpc = "cn001:7746"`), `f:1: rpc: bad address "cn001"`},
-		"contact unknown":          {top(`contacts = ["cn065:7746"]`), `f:1: contacts: cn065:7746 is neither a node of any group nor an IP address`},
-		"contact without port":     {top(`contacts = ["cn001"]`), `f:1: contacts: bad address "cn001"`},
-		"no founders":              {strings.Replace(good, `founders   = "cn[001-003]"`, "", 1), `f: founders: missing`},
-		"founder unknown":          {swap("cn[001-003]", "cn[064-065]"), `f:5: founders: cn065 is in no group`},
-		"founders blank":           {swap("cn[001-003]", " "), `f:5: founders: the list contains no node`},
-		"nodes blank":              {swap("cn[001-064]", " "), `f:10: group 0: nodes: the list contains no node`},
-		"founders bad":             {swap("cn[001-003]", "cn[001-"), `f:5: founders: `},
-		"no groups":                {strings.Split(good, "\n[[group]]")[0], `f: group: none; add a [[group]] with id and nodes`},
-		"group as table":           {strings.Replace(good, "[[group]]", "[group]", 1), `f:7: group: must be written as [[group]]`},
-		"group without id":         {strings.Replace(good, "id    = 0\n", "", 1), `f:7: group: id: missing; give the group an id`},
-		"group id":                 {swap("id    = 0", "id = 248"), `f:8: group 248: id: 248 is out of range; use 0 to 247`},
-		"group without nodes":      {strings.Replace(good, `nodes = "cn[001-064]"`, "", 1), `f:7: group 0: nodes: missing`},
-		"hostlist":                 {swap("cn[001-064]", "cn[001-064"), `f:10: group 0: nodes: `},
-		"hostlist name":            {swap("cn[001-064]", "cn001,c/2"), `f:10: group 0: nodes: `},
-		"group too large":          {swap("cn[001-064]", "cn[001-257]"), `f:10: group 0: nodes: 257 nodes, but at most 256 are allowed; split the group`},
-		"group id twice":           {more("[[group]]\nid = 0\nnodes = \"x1\""), `f:13: group 0: id: 0 is already the id of another group`},
-		"group name twice":         {more("[[group]]\nid = 1\nname = \"rack0\"\nnodes = \"x1\""), `f:14: group 1: name: "rack0" is already the name of another group`},
-		"node in two groups":       {more("[[group]]\nid = 1\nnodes = \"cn064\""), `f:14: group 1: nodes: cn064 is already in group 0`},
-		"node twice":               {swap(`"cn[001-064]"`, `"cn001,cn002,cn003,cn002"`), `f:10: group 0: nodes: cn002 is listed twice`},
-		"group transport":          {more("[[group]]\nid = 1\nnodes = \"x1\"\ntransport = \"x\""), `f:15: group 1: transport: invalid value "x"`},
-		"extreme":                  {strings.Replace(swap("[001-064]", "[001-065]"), "fast", "extreme", 1), `f:10: group 0: nodes: 65 nodes, but an interval of 1ms allows at most 64`},
-		"founders in one group":    {more("[[group]]\nid = 1\nnodes = \"x1\""), `f:5: founders: cn001 and cn002 are both in group 0; choose founders from different groups`},
+		"unknown key":           {top(`wizard = "10ms"`), `f:1: wizard: unknown key; the keys are cluster, node,`},
+		"key in capitals":       {swap("cluster ", "Cluster "), `f:1: Cluster: unknown key`},
+		"unknown table":         {more("[wizard]\nx = 1"), `f:12: wizard: unknown key`},
+		"unknown group key":     {swap("name  =", "label ="), `f:9: group 0: label: unknown key; the keys are id,`},
+		"syntax":                {swap(`"hsn0"]`, `"hsn0"`), `f:4: `},
+		"key twice":             {top(`cluster = "miso"`), `f:2: `},
+		"wrong type":            {swap(`"fast"`, `5`), `f:4: profile: must be a string in quotes`},
+		"wrong type in list":    {swap(`["hsn0"]`, `[1]`), `f:3: interfaces: must be an array of strings`},
+		"no list":               {swap(`["hsn0"]`, `"hsn0"`), `f:3: interfaces: must be an array of strings`},
+		"empty":                 {swap(`"cn001"`, `""`), `f:2: node: empty; remove the key`},
+		"no cluster":            {strings.Replace(good, `cluster    = "tofu"`, "", 1), `f: cluster: missing`},
+		"cluster name":          {swap(`"tofu"`, `"Tofu"`), `f:1: cluster: bad name "Tofu"; use 1 to 32 characters from a-z`},
+		"cluster name long":     {swap(`"tofu"`, `"`+strings.Repeat("t", 33)+`"`), `f:1: cluster: bad name`},
+		"node name":             {swap(`"cn001"`, `"cn/1"`), `f:2: node: bad node name`},
+		"node in no group":      {swap(`"cn001"`, `"cn999"`), `f:2: node: cn999 is in no group; add it`},
+		"no interface":          {swap(`["hsn0"]`, `[]`), `f:3: interfaces: `},
+		"five interfaces":       {swap(`["hsn0"]`, `["a", "b", "c", "d", "e"]`), `f:3: interfaces: 5 interfaces; at most 4`},
+		"an interface twice":    {swap(`["hsn0"]`, `["a", "b", "a"]`), `f:3: interfaces: a is listed twice`},
+		"too few addresses":     {top(`address = "10.0.0.1,10.1.0.1"`), `f:1: address: 2 addresses for 1 interfaces; give one for each`},
+		"interface name":        {swap(`["hsn0"]`, `["a-name-of-16-char"]`), `f:3: interfaces: "a-name-of-16-char" is not a valid interface name`},
+		"profile":               {swap(`"fast"`, `"quick"`), `f:4: profile: unknown profile "quick"; use safe, fast or extreme`},
+		"rounds low":            {top("rounds = 1"), `f:1: rounds: 1 is out of range; use 4 to 32`},
+		"rounds high":           {top("rounds = 33"), `f:1: rounds: 33 is out of range; use 4 to 32`},
+		"interval without unit": {top(`interval = "10"`), `f:1: interval: bad duration "10"; write for example 10ms`},
+		"interval as integer":   {top("interval = 10"), `f:1: interval: must be a string in quotes`},
+		"interval low":          {top(`interval = "999us"`), `f:1: interval: 999µs is out of range; use 1ms to 10s`},
+		"interval zero":         {top(`interval = "0s"`), `f:1: interval: 0s is out of range`},
+		"interval negative":     {top(`interval = "-1s"`), `f:1: interval: -1s is out of range`},
+		"interval fraction":     {top(`interval = "1500001ns"`), `f:1: interval: 1.500001ms is not a whole number of microseconds`},
+		"found_wait short": {top(`found_wait = "100ms"`),
+			`f:1: found_wait: 100ms is too short for the configured interval and rounds; use at least 120ms`},
+		"agent_grace short": {top(`agent_grace = "0s"`), `f:1: agent_grace: 0s is out of range`},
+		"join_window long":  {top(`join_window = "11s"`), `f:1: join_window: 11s is out of range`},
+		"on_stale":          {top(`on_stale = "reboot"`), `f:1: on_stale: invalid value "reboot"; use one of report, remove`},
+		"attach":            {top(`attach = "ebpf"`), `f:1: attach: invalid value "ebpf"; use one of auto, native`},
+		"pacer":             {top(`pacer = "cron"`), `f:1: pacer: invalid value "cron"; use one of auto, kernel`},
+		"kernel pacer with socket": {top("attach = \"socket\"\npacer = \"kernel\""),
+			`f:2: pacer: attach "socket" loads no BPF program, so the kernel cannot send heartbeats; set pacer to "auto"`},
+		"transport":              {top(`transport = "tcp"`), `f:1: transport: invalid value "tcp"`},
+		"log_level":              {top(`log_level = "loud"`), `f:1: log_level: invalid value`},
+		"ethertype of IP":        {top("ethertype = 0x0800"), `f:1: ethertype: 0x0800 is used by IP`},
+		"ethertype length":       {top("ethertype = 1500"), `f:1: ethertype: 1500 is out of range`},
+		"port":                   {top("port = 65536"), `f:1: port: 65536 is out of range; use 1 to 65535`},
+		"dscp":                   {top("dscp = 64"), `f:1: dscp: 64 is out of range`},
+		"address":                {top(`address = "10.0.0.1/24"`), `f:1: address: bad address "10.0.0.1/24"; give an address`},
+		"priority":               {top("priority = 100"), `f:1: priority: 100 is out of range; use 0 to 99`},
+		"relative path":          {top(`state_dir = "state"`), `f:1: state_dir: "state" is not an absolute path`},
+		"probes":                 {top(`probes = "no"`), `f:1: probes: invalid value "no"; use one of on, off`},
+		"host_check":             {top(`host_check = "no"`), `f:1: host_check: invalid value "no"; use one of on, off`},
+		"relative check":         {top(`check_programs = "nhc"`), `f:1: check_programs: "nhc" is not an absolute path`},
+		"relative checked path":  {top(`check_paths = ["/a", "b"]`), `f:1: check_paths: "b" is not an absolute path`},
+		"checked path twice":     {top(`check_paths = ["/a", "/a"]`), `f:1: check_paths: "/a" is listed twice`},
+		"too many checked paths": {top(`check_paths = [` + strings.Repeat(`"/a", `, 9) + `]`), `f:1: check_paths: 9 paths; at most 8`},
+		"long socket":            {top(`socket = "/` + strings.Repeat("s", 107) + `"`), `f:1: socket: the path has 108 bytes`},
+		"rpc":                    {top(`rpc = "7746"`), `f:1: rpc: bad address "7746"; write HOST:PORT`},
+		"http":                   {top(`http = "7747"`), `f:1: http: bad address "7747"; give an IP address of this host and a port`},
+		"http name":              {top(`http = "cn001:7747"`), `f:1: http: bad address "cn001:7747"`},
+		"http zone":              {top(`http = "[fe80::1%eth0]:7747"`), `f:1: http: bad address`},
+		"http is rpc":            {top(`http = ":7746"`), `f:1: http: port 7746 is already used by rpc`},
+		"rpc port zero":          {top(`rpc = ":0"`), `f:1: rpc: bad address ":0"`},
+		"rpc name":               {top(`rpc = "cn001:7746"`), `f:1: rpc: bad address "cn001"`},
+		"contact unknown":        {top(`contacts = ["cn065:7746"]`), `f:1: contacts: cn065:7746 is neither a node of any group nor an IP address`},
+		"contact without port":   {top(`contacts = ["cn001"]`), `f:1: contacts: bad address "cn001"`},
+		"no founders":            {strings.Replace(good, `founders   = "cn[001-003]"`, "", 1), `f: founders: missing`},
+		"founder unknown":        {swap("cn[001-003]", "cn[064-065]"), `f:5: founders: cn065 is in no group`},
+		"founders blank":         {swap("cn[001-003]", " "), `f:5: founders: the list contains no node`},
+		"nodes blank":            {swap("cn[001-064]", " "), `f:10: group 0: nodes: the list contains no node`},
+		"founders bad":           {swap("cn[001-003]", "cn[001-"), `f:5: founders: `},
+		"no groups":              {strings.Split(good, "\n[[group]]")[0], `f: group: none; add a [[group]] with id and nodes`},
+		"group as table":         {strings.Replace(good, "[[group]]", "[group]", 1), `f:7: group: must be written as [[group]]`},
+		"group without id":       {strings.Replace(good, "id    = 0\n", "", 1), `f:7: group: id: missing; give the group an id`},
+		"group id":               {swap("id    = 0", "id = 248"), `f:8: group 248: id: 248 is out of range; use 0 to 247`},
+		"group without nodes":    {strings.Replace(good, `nodes = "cn[001-064]"`, "", 1), `f:7: group 0: nodes: missing`},
+		"hostlist":               {swap("cn[001-064]", "cn[001-064"), `f:10: group 0: nodes: `},
+		"hostlist name":          {swap("cn[001-064]", "cn001,c/2"), `f:10: group 0: nodes: `},
+		"group too large": {swap("cn[001-064]", "cn[001-257]"),
+			`f:10: group 0: nodes: 257 nodes, but at most 256 are allowed; split the group`},
+		"group id twice": {more("[[group]]\nid = 0\nnodes = \"x1\""), `f:13: group 0: id: 0 is already the id of another group`},
+		"group name twice": {more("[[group]]\nid = 1\nname = \"rack0\"\nnodes = \"x1\""),
+			`f:14: group 1: name: "rack0" is already the name of another group`},
+		"node in two groups": {more("[[group]]\nid = 1\nnodes = \"cn064\""), `f:14: group 1: nodes: cn064 is already in group 0`},
+		"node twice":         {swap(`"cn[001-064]"`, `"cn001,cn002,cn003,cn002"`), `f:10: group 0: nodes: cn002 is listed twice`},
+		"group transport":    {more("[[group]]\nid = 1\nnodes = \"x1\"\ntransport = \"x\""), `f:15: group 1: transport: invalid value "x"`},
+		"extreme": {strings.Replace(swap("[001-064]", "[001-065]"), "fast", "extreme", 1),
+			`f:10: group 0: nodes: 65 nodes, but an interval of 1ms allows at most 64`},
+		"founders in one group": {more("[[group]]\nid = 1\nnodes = \"x1\""),
+			`f:5: founders: cn001 and cn002 are both in group 0; choose founders from different groups`},
 		"more founders than seats": {strings.Replace(good, "cn[001-003]", "cn[001-008]", 1) + "[[group]]\nid = 1\nnodes = \"x1\"",
 			`f:5: founders: 8 nodes, but at most 7 are allowed; each founder takes one of the seats`},
 		"founder twice":    {swap("cn[001-003]", "cn001,cn001"), `f:5: founders: cn001 is listed twice`},
@@ -245,7 +256,8 @@ func TestFlagsOverrideKeys(t *testing.T) {
 		"node": "cn002", "interval": "1ms", "interfaces": "v0", "rounds": "9", "contacts": "cn003:1,10.0.0.1:2", "ethertype": "0x88b6",
 	})
 	must.Do(t, err)
-	if c.Node != "cn002" || c.Interval != time.Millisecond || c.Rounds != 9 || c.Interfaces[0] != "v0" || len(c.Contacts) != 2 || c.EtherType != 0x88b6 {
+	if c.Node != "cn002" || c.Interval != time.Millisecond || c.Rounds != 9 ||
+		c.Interfaces[0] != "v0" || len(c.Contacts) != 2 || c.EtherType != 0x88b6 {
 		t.Errorf("got %+v", c)
 	}
 	for _, test := range []struct{ key, value, want string }{
@@ -355,7 +367,8 @@ func TestNodeNamesMatchInventory(t *testing.T) {
 	} {
 		for _, form := range []string{"cn%", "Cn%.rack", "CN%.Rack.Example"} {
 			named := func(number string) string { return strings.ReplaceAll(form, "%", number) }
-			text := strings.NewReplacer(`"cn001"`, `"`+named("001")+`"`, `"cn[001-003]"`, `"`+named("[001-003]")+`"`, `"cn[001-064]"`, `"`+inventory+`"`).
+			text := strings.NewReplacer(
+				`"cn001"`, `"`+named("001")+`"`, `"cn[001-003]"`, `"`+named("[001-003]")+`"`, `"cn[001-064]"`, `"`+inventory+`"`).
 				Replace(good)
 			text = "prefer = \"" + named("002") + "\"\navoid = \"" + named("003") + "\"\ncontacts = [\"" + named("001") + ":7746\"]\n" + text
 			c, err := Parse("f", []byte(text), nil)
@@ -363,7 +376,8 @@ func TestNodeNamesMatchInventory(t *testing.T) {
 				t.Errorf("%s in %s: %v", form, inventory, err)
 				continue
 			}
-			if c.Node != nodes[0] || !slices.Equal(c.Founders, nodes) || !c.Founder() || !slices.Equal(c.Prefer, nodes[1:2]) || !slices.Equal(c.Avoid, nodes[2:]) {
+			if c.Node != nodes[0] || !slices.Equal(c.Founders, nodes) || !c.Founder() ||
+				!slices.Equal(c.Prefer, nodes[1:2]) || !slices.Equal(c.Avoid, nodes[2:]) {
 				t.Errorf("%s in %s: node %s, founders %v, prefer %v, avoid %v", form, inventory, c.Node, c.Founders, c.Prefer, c.Avoid)
 			}
 		}
@@ -427,7 +441,8 @@ func TestSharedFileMustNotSetNode(t *testing.T) {
 		"several daemons on a host": {text: "socket = \"/run/second\"\n" + text},
 	} {
 		_, err := Parse("f", []byte(test.text), test.flags)
-		if reported := err != nil && strings.Contains(err.Error(), "f:2: node: this host is named "+host+", but would run as"); reported != test.wrong || err != nil && !reported {
+		reported := err != nil && strings.Contains(err.Error(), "f:2: node: this host is named "+host+", but would run as")
+		if reported != test.wrong || err != nil && !reported {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := Check("f", []byte(test.text)); test.flags == nil && (err != nil) != test.wrong {
@@ -475,7 +490,8 @@ func TestUnknownKeySuggests(t *testing.T) {
 			t.Errorf("got:\n%v\nwant a line: %s", err, c.ends)
 		}
 	}
-	if _, err := Parse("f", []byte(good), map[string]string{"roundz": "9"}); err == nil || !strings.HasSuffix(err.Error(), `cannot set unknown key "roundz": did you mean "rounds"?`) {
+	_, err := Parse("f", []byte(good), map[string]string{"roundz": "9"})
+	if err == nil || !strings.HasSuffix(err.Error(), `cannot set unknown key "roundz": did you mean "rounds"?`) {
 		t.Errorf("unknown flag: %v", err)
 	}
 }
@@ -507,9 +523,11 @@ balance   = "10m"
 	must.Do(t, err)
 	want := Virtual{
 		Hosts: []string{"n1", "n2"}, Bridge: "br0", Addresses: netip.MustParsePrefix("10.78.0.0/16"),
-		Reserved: []virtual.Span{addresses("10.78.0.1", "10.78.0.20"), addresses("10.78.1.0", "10.78.1.255"), addresses("10.78.2.7", "10.78.2.7")},
-		Gateway:  netip.MustParseAddr("10.78.255.254"), Nameservers: []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.1.1.2")}, CPUs: 14, Memory: 48 << 30,
-		Images: "/var/lib/rollcall-images", Dir: "/var/lib/rollcall-vmd", Disks: "/srv/machines", Driver: DriverQEMU, Consoles: "vmadmins", Port: 7748,
+		Reserved:    []virtual.Span{addresses("10.78.0.1", "10.78.0.20"), addresses("10.78.1.0", "10.78.1.255"), addresses("10.78.2.7", "10.78.2.7")},
+		Gateway:     netip.MustParseAddr("10.78.255.254"),
+		Nameservers: []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.1.1.2")}, CPUs: 14, Memory: 48 << 30,
+		Images: "/var/lib/rollcall-images", Dir: "/var/lib/rollcall-vmd",
+		Disks: "/srv/machines", Driver: DriverQEMU, Consoles: "vmadmins", Port: 7748,
 		Balance: 10 * time.Minute, RetainDisks: DefaultRetainDisks,
 	}
 	if diff := cmp.Diff(want, c.Virtual, cmpopts.IgnoreUnexported(Virtual{}), cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})); diff != "" {

@@ -27,7 +27,8 @@ type Degraded struct {
 
 func (p *problems) checkDegraded(d *Degraded) {
 	if len(d.CheckPaths) > hostcheck.PathsMax {
-		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs", len(d.CheckPaths), hostcheck.PathsMax)
+		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs",
+			len(d.CheckPaths), hostcheck.PathsMax)
 		return
 	}
 	for i, path := range d.CheckPaths {

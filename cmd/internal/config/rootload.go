@@ -38,8 +38,9 @@ func (c *Config) upperFramesPerRound() int {
 func (p *problems) checkRootLoad(c *Config) {
 	shortest := time.Duration(min(c.FramesPerRound(), upperShare*c.upperFramesPerRound())) * frameTime
 	if c.Interval != 0 && c.Interval < shortest {
-		p.atKey("interval", "%v is too short for %d groups, because the cluster leader would send %d heartbeat frames in each interval, counting all interfaces; "+
-			"set interval to at least %v, or use fewer groups or interfaces",
+		p.atKey("interval",
+			"%v is too short for %d groups, because the cluster leader would send %d heartbeat frames in each interval, counting all interfaces; "+
+				"set interval to at least %v, or use fewer groups or interfaces",
 			c.Interval, len(c.Groups), c.FramesPerRound(), (shortest + time.Millisecond - 1).Truncate(time.Millisecond))
 	}
 }

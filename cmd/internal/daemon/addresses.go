@@ -93,7 +93,8 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 	if t.rpcChanged {
 		added = append(added, "RPC address "+own.RPC)
 	}
-	t.log.Warn().Str("was", t.known.RPC).Str("is", own.RPC).Strs("addresses", added).Bool("joins_anew", member).Msg("this node's addresses have changed")
+	t.log.Warn().Str("was", t.known.RPC).Str("is", own.RPC).Strs("addresses", added).Bool("joins_anew", member).
+		Msg("this node's addresses have changed")
 	if member {
 		if err := t.loop.leaveAll("its address changed to " + strings.Join(added, ", ")); err != nil {
 			return err

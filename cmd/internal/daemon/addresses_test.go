@@ -85,7 +85,8 @@ func TestPreviousIdentityIsDetected(t *testing.T) {
 			}
 			continue
 		}
-		if previous == nil || !strings.Contains(previous.why, c.why) || previous.Group != 4 || previous.Self.Name != "cn002" || previous.Self.RPC != "10.0.0.2:7746" {
+		if previous == nil || !strings.Contains(previous.why, c.why) || previous.Group != 4 ||
+			previous.Self.Name != "cn002" || previous.Self.RPC != "10.0.0.2:7746" {
 			t.Errorf("%s: %+v", c.name, previous)
 		}
 	}

@@ -72,7 +72,8 @@ line is invalid.`,
 		SilenceErrors: true,
 	}
 	c.Flags().SortFlags = false
-	c.Flags().StringVar(&path, "config", config.DefaultPath, "configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
+	c.Flags().StringVar(&path, "config", config.DefaultPath,
+		"configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration, print a summary and exit")
 	c.Flags().BoolVar(&reserve, "reserve-ports", false, "let systemd reserve the configured ports for root, and exit; used by rollcall-ports.service")
 	values := map[string]*string{}

@@ -136,7 +136,9 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	for _, run := range []func(context.Context){d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run} {
+	for _, run := range []func(context.Context){
+		d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run,
+	} {
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })
@@ -166,7 +168,8 @@ func (d *daemon) Health() api.Health {
 	description, n := d.plane.Describe(), &d.loop.counts
 	h := api.Health{
 		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
-		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0), LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(),
+		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0),
+		LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(),
 		Wakes: n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}
 	h.Accepted, h.Refused = d.server.Counts()

@@ -185,7 +185,8 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 	checkConnectsBack(t, p)
 
 	// A second daemon on the same interface fails with the PID of the first, and does not disturb it.
-	if err := run(t.Context(), p, zerolog.Nop()); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("another rollcalld (pid %d)", os.Getpid())) {
+	if err := run(t.Context(), p, zerolog.Nop()); err == nil ||
+		!strings.Contains(err.Error(), fmt.Sprintf("another rollcalld (pid %d)", os.Getpid())) {
 		t.Errorf("a second daemon: %v", err)
 	}
 	if !valid(client, done).Valid {
@@ -344,10 +345,14 @@ func TestVersion(t *testing.T) {
 func TestCommandFailsOnBusyLoop(t *testing.T) {
 	order := publish.Order{Verb: publish.Leave}
 	// The directory does not exist, because left.json may still be written after the test has ended.
-	d := &daemon{effectRunner: &effectRunner{viewPublisher: viewPublisher{state: &snapshot.State{}}, warnings: &warningSet{leave: leaveState{dir: filepath.Join(t.TempDir(), "none")}}}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
+	d := &daemon{effectRunner: &effectRunner{
+		viewPublisher: viewPublisher{state: &snapshot.State{}},
+		warnings:      &warningSet{leave: leaveState{dir: filepath.Join(t.TempDir(), "none")}},
+	}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := d.Order(ctx, order, control.HostInput{}); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "leave: the daemon is too busy") {
+	if err := d.Order(ctx, order, control.HostInput{}); !errors.Is(err, context.Canceled) ||
+		!strings.Contains(err.Error(), "leave: the daemon is too busy") {
 		t.Errorf("with a loop that never runs: %v", err)
 	}
 	for len(d.loop.inbox) < inboxMax {

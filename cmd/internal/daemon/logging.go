@@ -22,7 +22,9 @@ const logLines = 4096
 func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	zerolog.TimeFieldFormat = time.RFC3339Nano
 	// Hide f's Close method, because the diode would call it.
-	w := diode.NewWriter(struct{ io.Writer }{f}, logLines, 0, func(missed int) { fmt.Fprintf(f, "{\"level\":\"warn\",\"message\":\"%d log lines lost\"}\n", missed) })
+	w := diode.NewWriter(struct{ io.Writer }{f}, logLines, 0, func(missed int) {
+		fmt.Fprintf(f, "{\"level\":\"warn\",\"message\":\"%d log lines lost\"}\n", missed)
+	})
 	var out io.Writer = w
 	if term.IsTerminal(int(f.Fd())) {
 		out = zerolog.ConsoleWriter{Out: w, TimeFormat: time.TimeOnly}

@@ -268,7 +268,8 @@ func TestSendErrorIsReportedOnce(t *testing.T) {
 	}
 	turn(nil)
 	got := strings.Join(s.trace, ",")
-	want := "send 1,message to a,show,send 1,message to a,send error true,send 1,message to a,send 1,message to a,send 1,message to a,send error false"
+	want := "send 1,message to a,show,send 1,message to a,send error true," +
+		"send 1,message to a,send 1,message to a,send 1,message to a,send error false"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -147,7 +147,9 @@ func lockStateDir(dir string) (io.Closer, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		f.Close()
-		return nil, fmt.Errorf("state_dir %s is in use by another daemon, on this or another node; each founder needs its own directory on its own disk", dir)
+		return nil, fmt.Errorf(
+			"state_dir %s is in use by another daemon, on this or another node; each founder needs its own directory on its own disk",
+			dir)
 	}
 	return f, nil
 }

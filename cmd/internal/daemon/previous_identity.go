@@ -67,7 +67,9 @@ func (p *plan) checkNameConflict(plane dataplane.Plane) error {
 	}
 	for _, seat := range p.control.Held[0][0].Seats {
 		if seat.Name == self.Name && seat.RPC != self.RPC && seat.RPC != previous.Self.RPC {
-			return fmt.Errorf("the configuration names this node %s, but that is another member, at %s; this host is %s; omit `node` from a file that all nodes share. If the other member is permanently gone, run `rollcall detach --all` on this host", self.Name, seat.RPC, previous.Self.Name)
+			return fmt.Errorf(
+				"the configuration names this node %s, but that is another member, at %s; this host is %s; omit `node` from a file that all nodes share. If the other member is permanently gone, run `rollcall detach --all` on this host",
+				self.Name, seat.RPC, previous.Self.Name)
 		}
 	}
 	return nil

@@ -20,7 +20,9 @@ import (
 // Actions that depend on the record wait until it is on disk. Wake-ups from the data plane during that wait are not
 // lost.
 func TestLoopServesWhileDiskIsBusy(t *testing.T) {
-	s := &fakeNode{disk: make(chan struct{}), out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
+	s := &fakeNode{disk: make(chan struct{}), out: control.HostOutput{
+		Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}},
+	}}
 	l := newLoop(s, s, s)
 	s.wake[0] = control.WakeQuorum
 	must.Do(t, l.iterate())
@@ -57,7 +59,8 @@ func TestLoopDoesNotWaitForDisk(t *testing.T) {
 			return s.steps[len(s.steps)-1]
 		}
 		for i := range uint32(3) {
-			if in := turn(control.HostOutput{Record: &control.InstanceRecord{Instance: i}, Messages: []control.Envelope{{To: "a"}}}); in.Unsaved != (i > 0) {
+			in := turn(control.HostOutput{Record: &control.InstanceRecord{Instance: i}, Messages: []control.Envelope{{To: "a"}}})
+			if in.Unsaved != (i > 0) {
 				t.Errorf("step %d: unsaved %v", i, in.Unsaved)
 			}
 			synctest.Wait() // The first record is being written.

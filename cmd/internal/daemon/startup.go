@@ -123,7 +123,8 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 		}
 		watched, delay := []string{cfg.File, cfg.KeyFile}, reopenDelay
 		if p == nil { // With a plan, each attempt writes the record itself, so watching it would cause a wake-up.
-			watched, delay = append(watched, filepath.Join(cfg.StateDir, statedir.RecordFile), filepath.Join(cfg.StateDir, statedir.WholeRecordFile)), settleDelay
+			watched = append(watched, filepath.Join(cfg.StateDir, statedir.RecordFile), filepath.Join(cfg.StateDir, statedir.WholeRecordFile))
+			delay = settleDelay
 		}
 		if files.watch(watched...) {
 			continue
@@ -133,7 +134,9 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 		select {
 		case _, open := <-links:
 			if !open && ctx.Err() == nil {
-				return nil, runtimeError{fmt.Errorf("%w; the kernel no longer reports interface changes, so restart rollcalld once the problem is fixed", err)}
+				return nil, runtimeError{
+					fmt.Errorf("%w; the kernel no longer reports interface changes, so restart rollcalld once the problem is fixed", err),
+				}
 			}
 		case <-files.changed:
 		case <-hangups:

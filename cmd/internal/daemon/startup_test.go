@@ -32,7 +32,10 @@ type waitingDaemon struct {
 
 func startWaitingDaemon(t *testing.T, s arguments) *waitingDaemon {
 	t.Helper()
-	l := &waitingDaemon{T: t, manager: serviceManager(t), client: publish.NewClient(s.flags["socket"]), hangups: make(chan os.Signal, 2), plans: make(chan *plan, 1), failed: make(chan error, 1)}
+	l := &waitingDaemon{
+		T: t, manager: serviceManager(t), client: publish.NewClient(s.flags["socket"]),
+		hangups: make(chan os.Signal, 2), plans: make(chan *plan, 1), failed: make(chan error, 1),
+	}
 	t.Setenv("WATCHDOG_USEC", "3600000000")
 	go func() {
 		p, err := s.awaitPlan(t.Context(), l.hangups)
@@ -94,12 +97,15 @@ func TestDaemonWaitsForInterface(t *testing.T) {
 		return
 	}
 	path := singleNodeConfig(t)
-	l := startWaitingDaemon(t, arguments{config: path, flags: map[string]string{"interfaces": "ib0", "address": "192.0.2.1", "socket": filepath.Dir(path) + "/api"}})
+	l := startWaitingDaemon(t, arguments{
+		config: path, flags: map[string]string{"interfaces": "ib0", "address": "192.0.2.1", "socket": filepath.Dir(path) + "/api"},
+	})
 	l.expectWaiting("interface ib0 does not exist")
 	if d, err := l.client.View(t.Context()); err != nil || d.Valid || len(d.Members) != 2 {
 		t.Errorf("view %+v, %v", d, err)
 	}
-	if err := l.client.Do(t.Context(), publish.Order{Verb: publish.Leave}); os.Getuid() == 0 && (err == nil || !strings.Contains(err.Error(), "waiting to start: interface ib0")) {
+	if err := l.client.Do(t.Context(), publish.Order{Verb: publish.Leave}); os.Getuid() == 0 &&
+		(err == nil || !strings.Contains(err.Error(), "waiting to start: interface ib0")) {
 		t.Errorf("a command returned %v", err)
 	}
 

@@ -71,7 +71,10 @@ func (c *largeCluster) receive(t testing.TB, delta []byte) {
 	top, err := d.Apply(c.top)
 	must.Do(t, err)
 	changes := control.GroupChanges(c.top, top)
-	e := &control.Event{Kind: control.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq, Joined: changes.Joined, Removed: changes.Removed, Leader: "root"}
+	e := &control.Event{
+		Kind: control.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq,
+		Joined: changes.Joined, Removed: changes.Removed, Leader: "root",
+	}
 	v := &view.ClusterView{Cluster: "tofu", Top: top}
 	c.publish(v, nil)
 	must.Do(t, c.published[0].err)
@@ -93,7 +96,8 @@ func TestLostNodeAllocatesLittleInLargestCluster(t *testing.T) {
 			c.receive(t, delta)
 			runtime.ReadMemStats(&after)
 			if got := after.TotalAlloc - before.TotalAlloc; got > limit {
-				t.Errorf("with %d groups, the %s of one node allocated %d bytes, want at most %d", len(groups), []string{"loss", "return"}[i], got, limit)
+				t.Errorf("with %d groups, the %s of one node allocated %d bytes, want at most %d",
+					len(groups), []string{"loss", "return"}[i], got, limit)
 			}
 		}
 	}

@@ -41,7 +41,8 @@ type warningSet struct {
 func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log zerolog.Logger) *warningSet {
 	cfg := b.Config
 	s := &warningSet{
-		State: b, sender: sender, pacing: pacingLogger{log: log}, logger: warningLogger{log: log}, leave: leaveState{dir: cfg.StateDir, node: cfg.Node},
+		State: b, sender: sender, pacing: pacingLogger{log: log},
+		logger: warningLogger{log: log}, leave: leaveState{dir: cfg.StateDir, node: cfg.Node},
 		host: hostWatcher{scheduler: own, guard: softirqd.NewGuard(cfg, softirqd.Record), ticks: make(chan struct{}, 1)},
 	}
 	s.leave.load()
@@ -102,7 +103,8 @@ func (s *warningSet) unreachableMembers() (list []string) {
 				continue
 			}
 			if min(f.Last.Sub(f.Since), f.Last.Sub(s.aliveSince(&entry))) >= unreachableAfter {
-				list = append(list, fmt.Sprintf("the daemon of %s is running but unreachable, so its view may be out of date: %s", entry.Name, f.Describe(entry.Name)))
+				list = append(list, fmt.Sprintf("the daemon of %s is running but unreachable, so its view may be out of date: %s",
+					entry.Name, f.Describe(entry.Name)))
 			}
 		}
 	}
@@ -147,7 +149,8 @@ func (l *pacingLogger) update(description *dataplane.Description, attach string)
 	switch {
 	case thread == l.thread:
 	case thread:
-		l.log.Warn().Str("why", why).Msg("the kernel cannot pace heartbeats; while this node leads, a daemon thread sends them and uses CPU time in every round")
+		l.log.Warn().Str("why", why).
+			Msg("the kernel cannot pace heartbeats; while this node leads, a daemon thread sends them and uses CPU time in every round")
 	default:
 		l.log.Info().Msg("the kernel paces heartbeats again")
 	}

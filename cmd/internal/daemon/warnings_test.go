@@ -80,7 +80,8 @@ func TestUnreachableMemberCausesWarning(t *testing.T) {
 			{Address: "cn009:7746", Why: "no such host", Since: joined, Last: time.Now()},
 		}}
 		list := s.unreachableMembers()
-		if len(list) != c.want || c.want == 1 && !(strings.Contains(list[0], "cn002 is running but unreachable") && strings.Contains(list[0], "`rollcall ping cn002`")) {
+		if len(list) != c.want ||
+			c.want == 1 && !(strings.Contains(list[0], "cn002 is running but unreachable") && strings.Contains(list[0], "`rollcall ping cn002`")) {
 			t.Errorf("%s: %q", name, list)
 		}
 	}
@@ -97,7 +98,8 @@ func TestInboundFailureNamesThePeer(t *testing.T) {
 		t.Errorf("one old report causes the warning %q", got)
 	}
 	failures[0].Last = time.Now()
-	if got := s.inboundFailure(unreachableAfter); !strings.HasPrefix(got, "the daemon at 10.0.0.7 cannot connect") || !strings.Contains(got, "`rollcall ping 10.0.0.7`") {
+	got := s.inboundFailure(unreachableAfter)
+	if !strings.HasPrefix(got, "the daemon at 10.0.0.7 cannot connect") || !strings.Contains(got, "`rollcall ping 10.0.0.7`") {
 		t.Errorf("repeated reports cause the warning %q", got)
 	}
 }
@@ -105,7 +107,9 @@ func TestInboundFailureNamesThePeer(t *testing.T) {
 // A key or configuration file in a world-writable directory causes a warning.
 func TestUnsafePermissionsCauseWarning(t *testing.T) {
 	dir := t.TempDir()
-	s := &warningSet{State: &snapshot.State{Config: &config.Config{File: filepath.Join(dir, "rollcall.toml"), KeyFile: filepath.Join(dir, "none"), StateDir: dir}}}
+	s := &warningSet{State: &snapshot.State{Config: &config.Config{
+		File: filepath.Join(dir, "rollcall.toml"), KeyFile: filepath.Join(dir, "none"), StateDir: dir,
+	}}}
 	for mode, want := range map[os.FileMode]bool{0o777: true, 0o755: false} {
 		must.Do(t, os.Chmod(dir, mode))
 		s.checkPermissions()
@@ -208,7 +212,10 @@ func TestLeavingTopLevelIsNotLoggedAsRemoval(t *testing.T) {
 func TestStatusFollowsTheLease(t *testing.T) {
 	readers, err := publish.NewPublisher(make([]byte, 1<<16))
 	must.Do(t, err)
-	a := &viewPublisher{log: zerolog.Nop(), publisher: readers, state: &snapshot.State{}, notifier: newNotifier(), hooks: hooks.New(hooks.Options{}), summary: "epoch 7"}
+	a := &viewPublisher{
+		log: zerolog.Nop(), publisher: readers, state: &snapshot.State{},
+		notifier: newNotifier(), hooks: hooks.New(hooks.Options{}), summary: "epoch 7",
+	}
 	for _, step := range []struct {
 		valid bool
 		want  string

@@ -89,7 +89,8 @@ func newSender(p *plan, log zerolog.Logger) *rpc.Sender {
 
 // newHosting returns the daemon's part in running VMs.
 func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
-	h := vms.New(surveyor, func() bool { return d.plane.Describe().Plane == "kernel" }, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
+	usesKernel := func() bool { return d.plane.Describe().Plane == "kernel" }
+	h := vms.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
 	h.OnEvent = func(e *control.Event) {
 		e.At = d.state.Now()
 		d.event(e, 0)

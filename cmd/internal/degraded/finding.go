@@ -124,6 +124,7 @@ func (v *Verdict) find(f Finding) *Finding {
 // isIdentical reports whether two verdicts are equal, including their measurements.
 func isIdentical(a, b *Verdict) bool {
 	return a.Omitted == b.Omitted && slices.EqualFunc(a.Findings, b.Findings, func(f, g Finding) bool {
-		return Compare(f, g) == 0 && f.Symptom == g.Symptom && f.BetweenGroups == g.BetweenGroups && f.Reporters == g.Reporters && f.Since.Equal(g.Since)
+		return Compare(f, g) == 0 && f.Symptom == g.Symptom && f.BetweenGroups == g.BetweenGroups &&
+			f.Reporters == g.Reporters && f.Since.Equal(g.Since)
 	})
 }

@@ -62,7 +62,9 @@ func TestLargestMessageFits(t *testing.T) {
 	m := Message{Kind: kindSpread, From: name, RelayTo: name}
 	for i := range FindingsMax {
 		s := Symptom{Code: Code(text), Check: text, Detail: text, Loss: 1.0 / 3}
-		m.Findings = append(m.Findings, Finding{Symptom: s, Scope: ScopePair, Nodes: []string{name, fmt.Sprintf("%s%03d", name, i)}, Since: testStart})
+		m.Findings = append(m.Findings, Finding{
+			Symptom: s, Scope: ScopePair, Nodes: []string{name, fmt.Sprintf("%s%03d", name, i)}, Since: testStart,
+		})
 	}
 	if _, err := Decode(m.Encode()); err != nil {
 		t.Error(err)
@@ -89,7 +91,8 @@ func FuzzMessages(f *testing.F) {
 		`{"kind":"ask","from":"n5","group":1,"rail":1}` + "\n" + `{"kind":"ask","from":"n2","relay_to":"n7"}`,
 		`{"kind":"report","from":"n1","claims":[{"code":"mtu","loss":1,"extent":"all","node":"n1","count":1}]}` + "\n" +
 			`{"kind":"report","from":"n2","claims":[{"code":"mtu","loss":1,"extent":"peer","node":"n2","peer":"n1","count":1}]}`,
-		`{"kind":"summary","from":"n4","group":1,"omitted":9,"claims":[{"code":"loss","extent":"far","count":3},{"code":"x","rail":-1,"extent":"host"}]}` + "\n" +
+		`{"kind":"summary","from":"n4","group":1,"omitted":9,"claims":[{"code":"loss","extent":"far","count":3},{"code":"x","rail":-1,"extent":"host"}]}` +
+			"\n" +
 			`{"kind":"report","from":"n3","claims":[{"code":"loss","extent":"group","peer_group":1,"node":"n3","count":1}]}`,
 		`{"kind":"spread","from":"n0","seq":5,"findings":[{"code":"loss","scope":"uplink","groups":[1]},{"code":"loss","loss":1,"scope":"path","nodes":["n0","n4"]}]}`,
 	} {

@@ -94,7 +94,9 @@ func (m *Machine) unstableClaims() (claims []claim) {
 	for _, o := range m.outages {
 		if o.count >= unstableAfter {
 			detail := fmt.Sprintf("removed repeatedly without notice, for more than %s in total", time.Duration(o.count)*m.grace())
-			claims = append(claims, claim{Symptom: Symptom{Code: CodeUnstable, Rail: NoRail, Detail: detail}, Extent: extentHost, Node: o.node, Count: 1})
+			claims = append(claims, claim{
+				Symptom: Symptom{Code: CodeUnstable, Rail: NoRail, Detail: detail}, Extent: extentHost, Node: o.node, Count: 1,
+			})
 		}
 	}
 	return claims

@@ -31,11 +31,12 @@ func TestCheckReportsLimitsThatAreTooLow(t *testing.T) {
 		cluster *config.Config
 		want    string
 	}{
-		"one full group":     {linuxDefaults, clusterOf(1, 256, 1), ""},
-		"exactly enough":     {linuxDefaults, clusterOf(3, 256, 1), ""},
-		"rails count":        {Limits{NeighborsIPv6: 1024}, clusterOf(3, 256, 2), "net.ipv6.neigh.default.gc_thresh3=1792 "},
-		"unknown limits":     {Limits{}, clusterOf(248, 256, 4), ""},
-		"small TCP backlogs": {Limits{AcceptBacklog: 128, SYNBacklog: 128}, clusterOf(1, 256, 1), "net.core.somaxconn=256 net.ipv4.tcp_max_syn_backlog=256 "},
+		"one full group": {linuxDefaults, clusterOf(1, 256, 1), ""},
+		"exactly enough": {linuxDefaults, clusterOf(3, 256, 1), ""},
+		"rails count":    {Limits{NeighborsIPv6: 1024}, clusterOf(3, 256, 2), "net.ipv6.neigh.default.gc_thresh3=1792 "},
+		"unknown limits": {Limits{}, clusterOf(248, 256, 4), ""},
+		"small TCP backlogs": {Limits{AcceptBacklog: 128, SYNBacklog: 128},
+			clusterOf(1, 256, 1), "net.core.somaxconn=256 net.ipv4.tcp_max_syn_backlog=256 "},
 		"the largest cluster": {linuxDefaults, clusterOf(248, 256, 2),
 			"net.ipv4.neigh.default.gc_thresh3=127232 net.ipv6.neigh.default.gc_thresh3=127232 LimitNOFILE=12544 net.core.netdev_max_backlog=1020 "},
 	} {

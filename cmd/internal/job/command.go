@@ -68,11 +68,13 @@ func (s *setup) describeRestart() string {
 	case c.Restarts == 0 || s.cluster == nil:
 		return "the job does not restart after a loss"
 	case len(next.Nodes) < c.MinNodes:
-		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes", c.MinNodes)
+		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes",
+			c.MinNodes)
 	case s.unclear != nil:
 		return fmt.Sprintf("warning: after a loss, the command restarts unchanged: %v", s.unclear)
 	case s.line == nil:
-		return fmt.Sprintf("after a loss, %s restarts unchanged, and must take its nodes from ROLLCALL_JOB_NODES or ROLLCALL_JOB_HOSTFILE", s.Command[0])
+		return fmt.Sprintf("after a loss, %s restarts unchanged, and must take its nodes from ROLLCALL_JOB_NODES or ROLLCALL_JOB_HOSTFILE",
+			s.Command[0])
 	}
 	return fmt.Sprintf("if %s is lost, for example, the job restarts with: %s", s.hosts.Hosts[lost], launch.Quote(s.commandFor(&next, hostfileName)))
 }

@@ -51,7 +51,9 @@ func TestFindingIsReportedOnceAndWhenItClears(t *testing.T) {
 func TestYoungHostFindingIsReportedButNotAvoided(t *testing.T) {
 	for age, want := range map[time.Duration][]int{time.Minute: nil, 2 * time.Minute: {1}} {
 		var w findingsWatch
-		f := publish.Finding{Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"b"}, Check: "/lustre", Since: time.Now().Add(-age)}
+		f := publish.Finding{
+			Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"b"}, Check: "/lustre", Since: time.Now().Add(-age),
+		}
 		if got := show(&w, f); got != "degraded: b: host check /lustre hangs" || !slices.Equal(w.degraded, want) {
 			t.Errorf("after %v: got %q and the degraded nodes %v, want %v", age, got, w.degraded, want)
 		}

@@ -119,7 +119,9 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	l.work, l.ledger = g, launcher
 	go func() {
 		if !launcher.awaitContact(ctx, contactTimeout) {
-			cancel(fmt.Errorf("the guard on %s cannot reach the launcher at %v; check for packet loss with `rollcall ping`, and check the firewall of that host", name, g.job.Addresses))
+			cancel(fmt.Errorf(
+				"the guard on %s cannot reach the launcher at %v; check for packet loss with `rollcall ping`, and check the firewall of that host",
+				name, g.job.Addresses))
 		}
 	}()
 	defer g.resumeUnguarded(ctx)

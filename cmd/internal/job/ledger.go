@@ -60,7 +60,8 @@ func (l *directory) join(description string) error {
 		return err
 	}
 	if string(stored) != description {
-		return fmt.Errorf("it belongs to a job with %.200q; give all wrappers the same options, and each job a new directory", strings.TrimSpace(string(stored)))
+		return fmt.Errorf("it belongs to a job with %.200q; give all wrappers the same options, and each job a new directory",
+			strings.TrimSpace(string(stored)))
 	}
 	f, err := os.OpenFile(filepath.Join(l.dir, fmt.Sprintf("joined.%d", l.self)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {

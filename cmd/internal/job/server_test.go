@@ -44,7 +44,8 @@ func TestGuardStaysRegisteredWhileItReconnects(t *testing.T) {
 	for range 20 {
 		_, err := l.sync(t.Context(), &policy.Sync{Permit: true})
 		check(t, err)
-		if snapshot, _ := v.sync(t.Context(), &policy.Sync{}); !slices.Equal(snapshot.Unguarded, []int{0}) || !slices.Equal(snapshot.Permitted, []int{1}) {
+		snapshot, _ := v.sync(t.Context(), &policy.Sync{})
+		if !slices.Equal(snapshot.Unguarded, []int{0}) || !slices.Equal(snapshot.Permitted, []int{1}) {
 			t.Fatalf("got %+v, want a guard with a permit on b", snapshot)
 		}
 		l.mutex.Lock()

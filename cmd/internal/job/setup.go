@@ -218,7 +218,8 @@ func (s *setup) chooseRole() error {
 			return errors.New("srun has started several wrappers on each node; put rollcall run in front of srun, or use --ntasks-per-node=1")
 		}
 		s.hasDefaultDir = true
-		s.Dir = fmt.Sprintf(".rollcall-job-%s.%s.%s", s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
+		s.Dir = fmt.Sprintf(".rollcall-job-%s.%s.%s",
+			s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
 	}
 	isListed := c.Self >= 0 && c.Self < c.Candidates
 	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !s.isBatchScript() && s.line == nil

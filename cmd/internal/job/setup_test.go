@@ -196,7 +196,8 @@ func TestOnlyUnusableDefaultDirectoryLetsJobRun(t *testing.T) {
 func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4] SLURM_NTASKS=8 SLURM_TASKS_PER_NODE=2(x4) SLURMD_NODENAME=n1"
 	for line, want := range map[string]string{
-		"srun -l ./app":                "with: srun -l ./app\nif n4 is lost, for example, the job restarts with: srun -l '--nodelist=n[1-3]' --nodes=3 --ntasks=6 ./app\n",
+		"srun -l ./app": "with: srun -l ./app\n" +
+			"if n4 is lost, for example, the job restarts with: srun -l '--nodelist=n[1-3]' --nodes=3 --ntasks=6 ./app\n",
 		"srun --multi-prog table":      "it needs all of its 4 nodes",
 		"srun --strange x ./app":       "the option --strange is not known",
 		"torchrun --nnodes 4 train.py": "each node needs its own wrapper",

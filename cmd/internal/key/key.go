@@ -152,10 +152,12 @@ const (
 func Load(path string) (Ring, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("load cluster key: %w; copy the cluster's key file there, or create one for a new cluster: rollcall keygen %s", err, path)
+		return nil, fmt.Errorf("load cluster key: %w; copy the cluster's key file there, or create one for a new cluster: rollcall keygen %s",
+			err, path)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("load cluster key: %w; the file must belong to the user that reads it, so for the service run: chown root %s", err, path)
+		return nil, fmt.Errorf("load cluster key: %w; the file must belong to the user that reads it, so for the service run: chown root %s",
+			err, path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("load cluster key: %w", err)
@@ -213,7 +215,8 @@ func Rotate(path string) (Ring, error) {
 		return nil, err
 	}
 	if len(r) > 1 {
-		return nil, fmt.Errorf("rotate cluster key %s: the file already has a next key, %v; retire %v first: rollcall key retire %s", path, r[1].ID(), r[0].ID(), path)
+		return nil, fmt.Errorf("rotate cluster key %s: the file already has a next key, %v; retire %v first: rollcall key retire %s",
+			path, r[1].ID(), r[0].ID(), path)
 	}
 	r = append(r, r[0].next())
 	return r, replace(path, r)
@@ -226,7 +229,8 @@ func Retire(path string) (retired ID, err error) {
 		return 0, err
 	}
 	if len(r) < 2 {
-		return 0, fmt.Errorf("retire cluster key %s: the file has only one key, %v; add the next one first: rollcall key rotate %s", path, r[0].ID(), path)
+		return 0, fmt.Errorf("retire cluster key %s: the file has only one key, %v; add the next one first: rollcall key rotate %s",
+			path, r[0].ID(), path)
 	}
 	return r[0].ID(), replace(path, r[1:])
 }

@@ -66,7 +66,9 @@ func newRouted(t testing.TB, transport string, mtus [2]int) *network {
 		must.Do(t, err)
 		port, own, gateway := fmt.Sprint("port", end), fmt.Sprintf(format, end, 2), fmt.Sprintf(format, end, 1)
 		n.router.Do(t, func() error {
-			veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: port, MTU: mtus[end]}, PeerName: planetest.Interface, PeerNamespace: netlink.NsFd(host)}
+			veth := &netlink.Veth{
+				LinkAttrs: netlink.LinkAttrs{Name: port, MTU: mtus[end]}, PeerName: planetest.Interface, PeerNamespace: netlink.NsFd(host),
+			}
 			return errors.Join(os.WriteFile(forwarding, []byte("1"), 0), netlink.LinkAdd(veth), planetest.LinkUp(port),
 				planetest.AddAddress(port, gateway+prefix), planetest.AddAddress(port, "fe80::1/64"))
 		})

@@ -29,7 +29,9 @@ const jumbo = 9000
 func loadPass(t *testing.T) (*ebpf.Program, int) {
 	const xdpPass = 2
 	planetest.NeedBPF(t)
-	spec := &ebpf.ProgramSpec{Type: ebpf.XDP, Flags: unix.BPF_F_XDP_HAS_FRAGS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, xdpPass), asm.Return()}}
+	spec := &ebpf.ProgramSpec{
+		Type: ebpf.XDP, Flags: unix.BPF_F_XDP_HAS_FRAGS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, xdpPass), asm.Return()},
+	}
 	program, err := ebpf.NewProgram(spec)
 	mtu := jumbo
 	if err != nil {

@@ -74,7 +74,8 @@ func superviseCalls(listener int, done <-chan struct{}, during func()) {
 			continue
 		}
 		var notification [10]uint64 // This is struct seccomp_notif, which starts with its ID.
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&notification))); errno != 0 {
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener),
+			unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&notification))); errno != 0 {
 			continue // A signal has interrupted the call, which starts again.
 		}
 		during()
@@ -82,7 +83,8 @@ func superviseCalls(listener int, done <-chan struct{}, during func()) {
 			id, value    uint64
 			errno, flags uint32
 		}{id: notification[0], flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&response))); errno == unix.EINVAL {
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&response)))
+		if errno == unix.EINVAL {
 			return // Before Linux 5.5, a call cannot continue. It fails when the listener is closed.
 		}
 	}

@@ -76,7 +76,8 @@ func TestTargetsQuery(t *testing.T) {
 	if _, err := later.send(t.Context(), sender, addr, none{}); !IsNotFound(err) {
 		t.Errorf("got %v for a path that the server lacks", err)
 	}
-	if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+TargetsPath+"?group=65536&slots=[1]&key=1&hops=0", nil); err != nil || answer.StatusCode != http.StatusBadRequest {
+	url := "https://" + addr + TargetsPath + "?group=65536&slots=[1]&key=1&hops=0"
+	if answer, err := do(own.clientTLS(), http.MethodGet, url, nil); err != nil || answer.StatusCode != http.StatusBadRequest {
 		t.Errorf("got %v, %v for a group that is out of range", answer, err)
 	}
 }

@@ -131,7 +131,8 @@ func explain(err error) (explained error, needsOperator bool) {
 	case alert == alertCorrupted.Error():
 		return fmt.Errorf("%w; a link or switch probably corrupts packets", err), true
 	case alert == alertNoCommonKey.Error():
-		return errors.New("the peer has none of the keys in this node's key file; copy the cluster's current key file to this node, then run `rollcall key reload`"), true
+		return errors.New("the peer has none of the keys in this node's key file; " +
+			"copy the cluster's current key file to this node, then run `rollcall key reload`"), true
 	case alert != "" || errors.As(err, &verify):
 		return fmt.Errorf("%w; check that both nodes have the same cluster key and correct clocks", err), true
 	}

@@ -77,7 +77,8 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.SetContacts([]string{"127.0.0.3:7746"})
 	founder.SetRosters(control.PlaceRosters{Rosters: []*control.Roster{{Seats: []control.Entry{{Peer: control.Peer{
-		RPC: "127.0.0.4:7746", Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
+		RPC:   "127.0.0.4:7746",
+		Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
 	}}}}}})
 	founder.server.rate.exhaust()
 
@@ -225,7 +226,9 @@ func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
 		t.Run(fmt.Sprint("inline=", inline), func(t *testing.T) {
 			k := key.Generate()
 			founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-			founder.answers.Store(&control.Message{Kind: control.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &control.Answer{Why: "wait"}})
+			founder.answers.Store(&control.Message{
+				Kind: control.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &control.Answer{Why: "wait"},
+			})
 			want := int64(1) // a released node must be called back
 			if inline {
 				node.Deliver, want = node.server.Deliver, 0

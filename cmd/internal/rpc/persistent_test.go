@@ -60,7 +60,9 @@ func newTestPeer(t testing.TB, k key.Key, name string) *testPeer {
 	inner, err := Listen("127.0.0.1:0")
 	must.Do(t, err)
 	id, l, done := identity(t, k, "tofu", name), &countingListener{Listener: inner}, make(chan error)
-	e := &testPeer{Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1)}
+	e := &testPeer{
+		Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1),
+	}
 	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, ConnectBack: e.ConnectBack, Log: zerolog.Nop()}
 	s.Deliver = func(m control.Message, processed func()) error {
 		defer processed()

@@ -154,7 +154,8 @@ func (r *round) send(i int) error {
 	r.open++
 	switch err := unix.Connect(socket, to); err {
 	case nil, unix.EINPROGRESS:
-		return os.NewSyscallError("epoll_ctl", unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, socket, &unix.EpollEvent{Events: unix.EPOLLOUT, Fd: int32(i)}))
+		return os.NewSyscallError("epoll_ctl",
+			unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, socket, &unix.EpollEvent{Events: unix.EPOLLOUT, Fd: int32(i)}))
 	case unix.ECONNREFUSED:
 		r.answers = append(r.answers, k.address)
 		r.end(i)

@@ -47,7 +47,8 @@ func TestViewsQueryRequiresKey(t *testing.T) {
 	if _, err := outsider.QueryViews(t.Context(), addr, ScopeNode); err == nil {
 		t.Error("the server answered a client with a different key")
 	}
-	if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ViewsPath, nil); err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
+	answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+ViewsPath, nil)
+	if err != nil || answer.StatusCode != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %v, %v", answer, err)
 	}
 }
@@ -77,7 +78,8 @@ func TestChangeQueryRequiresKey(t *testing.T) {
 		t.Error("the server answered a client with a different key")
 	}
 	for _, query := range []string{"", "?instance=1", "?instance=-1&to=2", "?instance=4294967296&to=2", "?instance=1&to=x"} {
-		if answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+ChangePath+query, nil); err != nil || answer.StatusCode != http.StatusBadRequest {
+		answer, err := do(own.clientTLS(), http.MethodGet, "https://"+addr+ChangePath+query, nil)
+		if err != nil || answer.StatusCode != http.StatusBadRequest {
 			t.Errorf("%q: %v, %v", query, answer, err)
 		}
 	}
@@ -160,9 +162,10 @@ func TestNewerAnswerIsRead(t *testing.T) {
 		ChangePath:    `{"kind":"yawned","rounds_used":1,"later":1,"evidence":[{"name":"cn003","later":[]}]}`,
 		ViewsPath:     `{"asked":2,"later":1,"views":[{"epoch":7,"later":1}]}`,
 	}
-	newer := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.WriteString(w, answers[r.URL.Path])
-	})}
+	newer := &http.Server{
+		TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(),
+		Handler:   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, answers[r.URL.Path]) }),
+	}
 	served := make(chan error)
 	go func() { served <- newer.ServeTLS(l, "", "") }()
 	defer func() { newer.Close(); <-served }()
@@ -172,7 +175,8 @@ func TestNewerAnswerIsRead(t *testing.T) {
 	if d, err := sender.QueryStructure(t.Context(), addr); err != nil || d.Leaders[0] != "cn001" {
 		t.Errorf("structure: %+v, %v", d, err)
 	}
-	if d, err := sender.QueryChange(t.Context(), addr, Change{}); err != nil || d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
+	if d, err := sender.QueryChange(t.Context(), addr, Change{}); err != nil ||
+		d.RoundsUsed != 1 || len(d.Evidence) != 1 || d.Evidence[0].Name != "cn003" {
 		t.Errorf("change: %+v, %v", d, err)
 	}
 	if d, err := sender.QueryViews(t.Context(), addr, ScopeNode); err != nil || d.Asked != 2 || len(d.Views) != 1 || d.Views[0].Epoch != 7 {
@@ -186,15 +190,19 @@ func TestOlderDaemonGetsOldFormat(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must.Do(t, err)
 	taken := make(chan string, 4)
-	older := &http.Server{TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text, err := io.ReadAll(decompress(r.Body, r.Header.Get("Content-Encoding")))
-		if err != nil || bytes.Contains(text, []byte(`"settled"`)) || bytes.Contains(text, []byte(`"lost"`)) || bytes.Contains(text, []byte(`"generation"`)) {
-			http.Error(w, `not a message: json: unknown field "generation"`, http.StatusBadRequest)
-			return
-		}
-		taken <- string(text)
-		w.WriteHeader(http.StatusNoContent)
-	})}
+	older := &http.Server{
+		TLSConfig: identity(t, k, "tofu", "cn001").serverTLS(),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			text, err := io.ReadAll(decompress(r.Body, r.Header.Get("Content-Encoding")))
+			if err != nil || bytes.Contains(text, []byte(`"settled"`)) ||
+				bytes.Contains(text, []byte(`"lost"`)) || bytes.Contains(text, []byte(`"generation"`)) {
+				http.Error(w, `not a message: json: unknown field "generation"`, http.StatusBadRequest)
+				return
+			}
+			taken <- string(text)
+			w.WriteHeader(http.StatusNoContent)
+		}),
+	}
 	served := make(chan error)
 	go func() { served <- older.ServeTLS(l, "", "") }()
 	defer func() { older.Close(); <-served }()
@@ -221,7 +229,9 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 	k := key.Generate()
 	server, addr, taken := serve(t, k)
 	at := time.UnixMilli(1_766_000_000_123)
-	known := &Announcements{LastAnnounced: at, Down: []Announcement{{Nodes: "cn[001-004]", Expected: publish.Expected{Why: "DIMMs", Until: at.Add(time.Hour)}}}}
+	known := &Announcements{
+		LastAnnounced: at, Down: []Announcement{{Nodes: "cn[001-004]", Expected: publish.Expected{Why: "DIMMs", Until: at.Add(time.Hour)}}},
+	}
 	server.Announcements, server.LastAnnounced = func() *Announcements { return known }, func() time.Time { return at }
 	var received *Announcements
 	server.SpreadAnnouncements = func(_ context.Context, of Scope, all *Announcements) (*publish.VerifyDocument, error) {
@@ -259,7 +269,8 @@ func TestAnnouncementsArePushedAndFetched(t *testing.T) {
 		t.Error("the server accepted announcements from a client with a different key")
 	}
 	for _, body := range []any{"no", map[string]any{"said": strings.Repeat("x", announcementsMax)}} {
-		if answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+AnnouncementsPath+"?of=node", body); err != nil || answer.StatusCode != http.StatusBadRequest {
+		answer, err := do(identity(t, k, "tofu", "cn002").clientTLS(), http.MethodPost, "https://"+addr+AnnouncementsPath+"?of=node", body)
+		if err != nil || answer.StatusCode != http.StatusBadRequest {
 			t.Errorf("%.10v: %v, %v", body, answer, err)
 		}
 	}

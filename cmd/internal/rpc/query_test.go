@@ -59,7 +59,8 @@ func TestQueriesKeepTheirWireFormat(t *testing.T) {
 	expect("GET /rpc/v1/expected ", errorOf(s.FetchAnnouncements(ctx, to)))
 	expect(`POST /rpc/v1/expected?of=cluster {"heard":"0001-01-01T00:00:00Z","said":null}`,
 		errorOf(s.PushAnnouncements(ctx, to, ScopeCluster, &Announcements{})))
-	expect("GET /rpc/v1/targets?group=1&hops=3&key=2&slots=%5B8%2C0%2C0%2C0%5D ", errorOf(s.QueryTargets(ctx, to, TargetQuery{1, control.Of(3), 2, 3})))
+	expect("GET /rpc/v1/targets?group=1&hops=3&key=2&slots=%5B8%2C0%2C0%2C0%5D ",
+		errorOf(s.QueryTargets(ctx, to, TargetQuery{1, control.Of(3), 2, 3})))
 }
 
 // The answer for one node has a small size limit, because it may come from an untrusted VM.

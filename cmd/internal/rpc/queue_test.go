@@ -37,19 +37,23 @@ func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 		inFlight bool  // the first call begins before the second element of sent is queued
 		want     []int // indexes into sent
 	}{
-		"newer roster":           {sent: []messages{roster(0, 0, 1), command(1, 1), roster(0, 0, 2)}, want: []int{1, 2}},
-		"roster in flight":       {sent: []messages{roster(0, 0, 1), roster(0, 0, 2)}, inFlight: true, want: []int{0, 1}},
-		"other level or group":   {sent: []messages{roster(0, 0, 1), roster(1, 0, 1), roster(0, 1, 1)}, want: []int{0, 1, 2}},
-		"different VM commands":  {sent: []messages{command(1, 1), command(2, 1)}, want: []int{0, 1}},
-		"repeated VM command":    {sent: []messages{command(1, 1), command(2, 1), command(1, 1)}, want: []int{0, 1}},
-		"different readmissions": {sent: []messages{{{Kind: control.MessageReadmit, Name: "a"}}, {{Kind: control.MessageReadmit, Name: "b"}}}, want: []int{0, 1}},
-		"reply to an inquiry":    {sent: []messages{{{Kind: control.MessageJoin, Inquiry: control.Inquiry{At: 1}}}, {{Kind: control.MessageJoin}}}, want: []int{0, 1}},
-		"chain of deltas":        {sent: []messages{large(1), content(1, 2, 1, 10), content(1, 3, 1, 10)}, want: []int{0, 1, 2}},
-		"repeated delta":         {sent: []messages{content(1, 2, 1, 10), content(1, 2, 1, 10)}, want: []int{0}},
-		"newer full view":        {sent: []messages{large(1), large(2)}, want: []int{1}},
-		"repeated full view":     {sent: []messages{large(1), large(1)}, want: []int{0}},
-		"full view in flight":    {sent: []messages{large(1), large(1), large(2), large(3)}, inFlight: true, want: []int{0, 3}},
-		"view and group state":   {sent: []messages{large(1), content(0, 1, 2, compressMin)}, want: []int{0, 1}},
+		"newer roster":          {sent: []messages{roster(0, 0, 1), command(1, 1), roster(0, 0, 2)}, want: []int{1, 2}},
+		"roster in flight":      {sent: []messages{roster(0, 0, 1), roster(0, 0, 2)}, inFlight: true, want: []int{0, 1}},
+		"other level or group":  {sent: []messages{roster(0, 0, 1), roster(1, 0, 1), roster(0, 1, 1)}, want: []int{0, 1, 2}},
+		"different VM commands": {sent: []messages{command(1, 1), command(2, 1)}, want: []int{0, 1}},
+		"repeated VM command":   {sent: []messages{command(1, 1), command(2, 1), command(1, 1)}, want: []int{0, 1}},
+		"different readmissions": {
+			sent: []messages{{{Kind: control.MessageReadmit, Name: "a"}}, {{Kind: control.MessageReadmit, Name: "b"}}}, want: []int{0, 1},
+		},
+		"reply to an inquiry": {
+			sent: []messages{{{Kind: control.MessageJoin, Inquiry: control.Inquiry{At: 1}}}, {{Kind: control.MessageJoin}}}, want: []int{0, 1},
+		},
+		"chain of deltas":      {sent: []messages{large(1), content(1, 2, 1, 10), content(1, 3, 1, 10)}, want: []int{0, 1, 2}},
+		"repeated delta":       {sent: []messages{content(1, 2, 1, 10), content(1, 2, 1, 10)}, want: []int{0}},
+		"newer full view":      {sent: []messages{large(1), large(2)}, want: []int{1}},
+		"repeated full view":   {sent: []messages{large(1), large(1)}, want: []int{0}},
+		"full view in flight":  {sent: []messages{large(1), large(1), large(2), large(3)}, inFlight: true, want: []int{0, 3}},
+		"view and group state": {sent: []messages{large(1), content(0, 1, 2, compressMin)}, want: []int{0, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var q queue

@@ -32,7 +32,8 @@ func TestDialRestartsWhenPeerReturns(t *testing.T) {
 			return nil, unanswered
 		})
 		if tries != c.tries || !errors.Is(err, unanswered) || len(a.to) > 0 {
-			t.Errorf("message from %s after %v: got %d tries, error %v and %d pending attempts; want %d tries", c.caller, c.after, tries, err, len(a.to), c.tries)
+			t.Errorf("message from %s after %v: got %d tries, error %v and %d pending attempts; want %d tries",
+				c.caller, c.after, tries, err, len(a.to), c.tries)
 		}
 	}
 }

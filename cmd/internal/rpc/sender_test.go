@@ -49,7 +49,9 @@ func TestLargeMessagesAreCompressed(t *testing.T) {
 	m := hello("cn002")
 	m.Kind, m.Instance, m.Roster = control.MessageRoster, 1, &control.Roster{}
 	for slot := range uint16(control.Slots) {
-		m.Roster.Seats = append(m.Roster.Seats, control.Entry{Slot: slot, Peer: control.Peer{Name: fmt.Sprintf("cn%03d", slot), Incarnation: 1, RPC: "10.0.0.1:7746"}})
+		m.Roster.Seats = append(m.Roster.Seats, control.Entry{
+			Slot: slot, Peer: control.Peer{Name: fmt.Sprintf("cn%03d", slot), Incarnation: 1, RPC: "10.0.0.1:7746"},
+		})
 	}
 	sender.Send(control.Envelope{To: addr, Message: m})
 	if got := <-taken; got.Roster.Version() != m.Roster.Version() {

@@ -93,7 +93,8 @@ func Listen(addr string) (net.Listener, error) {
 		return nil, fmt.Errorf("listen for RPCs: %w; stop the program that uses the port (see ss -ltnp), or change the rpc setting", err)
 	}
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil, fmt.Errorf("listen for RPCs: %w; set rpc to an address of this host, or to just a port if all nodes share the configuration file", err)
+		return nil, fmt.Errorf("listen for RPCs: %w; set rpc to an address of this host, or to just a port if all nodes share the configuration file",
+			err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen for RPCs: %w", err)

@@ -355,7 +355,8 @@ func TestFailingAddresses(t *testing.T) {
 	sender.Send(control.Envelope{To: address, Message: hello("cn001")})
 	sender.done.Wait()
 	l := sender.Failing()
-	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || l[0].Cause != CauseRefused || !strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
+	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || l[0].Cause != CauseRefused ||
+		!strings.Contains(l[0].Why, "connection refused") || strings.Contains(l[0].Why, "https:") {
 		t.Fatalf("Failing() = %+v", l)
 	}
 	sender.failing.clear(address)
@@ -385,7 +386,8 @@ func TestInboundFailureIsReported(t *testing.T) {
 	defer sender.Close()
 	sender.Send(control.Envelope{To: address, Message: m})
 	sender.Flush()
-	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address || l[0].Why != "dial tcp: connection refused" || l[0].Cause != CauseRefused {
+	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address ||
+		l[0].Why != "dial tcp: connection refused" || l[0].Cause != CauseRefused {
 		t.Errorf("InboundFailures() = %+v", l)
 	}
 	why = ""

@@ -30,7 +30,8 @@ func TestPageIsSentOnce(t *testing.T) {
 		if first.StatusCode != http.StatusOK || !strings.Contains(first.Header.Get("Content-Type"), kind) {
 			t.Errorf("%s: %s, %s", path, first.Status, first.Header.Get("Content-Type"))
 		}
-		if policy := first.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
+		policy := first.Header.Get("Content-Security-Policy")
+		if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 			t.Errorf("%s: policy %q", path, policy)
 		}
 		if again := request(http.MethodGet, path, first.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {

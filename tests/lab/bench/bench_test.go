@@ -32,7 +32,8 @@ func TestFalselyRemovedNeedsHalfOfTheNodes(t *testing.T) {
 
 func TestCountElections(t *testing.T) {
 	events := []publish.EventDocument{
-		{Kind: "elected", AtNS: 5}, {Kind: "elected", AtNS: 12}, {Kind: "deposed", AtNS: 13}, {Kind: "elected", AtNS: 14, Level: 1}, {Kind: "elected", AtNS: 25},
+		{Kind: "elected", AtNS: 5}, {Kind: "elected", AtNS: 12}, {Kind: "deposed", AtNS: 13},
+		{Kind: "elected", AtNS: 14, Level: 1}, {Kind: "elected", AtNS: 25},
 	}
 	if got := countElections(events, 10, 20); got != 2 {
 		t.Errorf("got %d elections, want 2", got)

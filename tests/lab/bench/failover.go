@@ -49,7 +49,9 @@ func (b *benchmark) failover(ctx context.Context) (err error) {
 }
 
 // crashLeader crashes a leader once and reboots it.
-func crashLeader(ctx context.Context, s *rollcallService, groups *crashes.Groups, f crashes.GroupFault, recorder *stalls.Recorder) (report.LeaderCrash, error) {
+func crashLeader(
+	ctx context.Context, s *rollcallService, groups *crashes.Groups, f crashes.GroupFault, recorder *stalls.Recorder,
+) (report.LeaderCrash, error) {
 	ctx, cancel := withTimeout(ctx, trialTimeout)
 	defer cancel()
 	r, victims, before, err := groups.Crash(ctx, f)

@@ -73,12 +73,16 @@ func (g *groupResult) measure(ctx context.Context, groups *crashes.Groups, stall
 
 func printGroupResults(out io.Writer, o cluster.Options, results []*groupResult, floorTimes sample) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d groups of %d nodes, interval %v, %d rounds\tcrashes\tto commit, p50 / p90 / max\tto last node updated\trejoin, p50\tlongest stall\tfalse removals\t\n", o.Groups, o.PerGroup, o.Interval, o.Rounds)
+	fmt.Fprintf(w,
+		"%d groups of %d nodes, interval %v, %d rounds\tcrashes\tto commit, p50 / p90 / max\tto last node updated\trejoin, p50\tlongest stall\tfalse removals\t\n",
+		o.Groups, o.PerGroup, o.Interval, o.Rounds)
 	three := func(s sample) string {
 		return fmt.Sprintf("%s / %s / %s", milliseconds(s.quantile(0.5)), milliseconds(s.quantile(0.9)), milliseconds(s.quantile(1)))
 	}
 	for _, h := range results {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t\n", h.Name, len(h.last), three(h.committed), three(h.last), milliseconds(h.rejoin.quantile(0.5)), milliseconds(h.stalls.quantile(1)), h.others)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t\n",
+			h.Name, len(h.last), three(h.committed), three(h.last),
+			milliseconds(h.rejoin.quantile(0.5)), milliseconds(h.stalls.quantile(1)), h.others)
 	}
 	fmt.Fprintf(w, "floor: %d probes and replies\t\t%s\t\t\t\t\t\n", o.Groups*o.PerGroup-1, three(floorTimes))
 	if err := w.Flush(); err != nil {

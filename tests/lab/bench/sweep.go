@@ -129,7 +129,8 @@ func viewAfterIdle(ctx context.Context, out io.Writer, c *cluster.Cluster, w *cl
 	defer cancel()
 	d, err := w.Agreed(ctx, c.Names()...)
 	if err == nil && d.Hash != before.Hash {
-		_, err = fmt.Fprintf(out, "warning: the view changed from %d.%d to %d.%d while the cluster was idle\n\n", before.Instance, before.Epoch, d.Instance, d.Epoch)
+		_, err = fmt.Fprintf(out, "warning: the view changed from %d.%d to %d.%d while the cluster was idle\n\n",
+			before.Instance, before.Epoch, d.Instance, d.Epoch)
 	}
 	return d, err
 }
@@ -185,7 +186,8 @@ func (r *result) bound() time.Duration {
 
 func (r *result) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "%d nodes, interval %v, %d rounds, %d crashes\tp50\tp90\tmax\t\n", r.options.Nodes, r.options.Interval, r.options.Rounds, len(r.trials))
+	fmt.Fprintf(w, "%d nodes, interval %v, %d rounds, %d crashes\tp50\tp90\tmax\t\n",
+		r.options.Nodes, r.options.Interval, r.options.Rounds, len(r.trials))
 	for _, row := range []struct {
 		what string
 		of   sample
@@ -199,7 +201,8 @@ func (r *result) print(out io.Writer) error {
 		{"floor: the same, back to back", r.best},
 		{"timer delays on this host", r.stalls},
 	} {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", row.what, milliseconds(row.of.quantile(0.5)), milliseconds(row.of.quantile(0.9)), milliseconds(row.of.quantile(1)))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n",
+			row.what, milliseconds(row.of.quantile(0.5)), milliseconds(row.of.quantile(0.9)), milliseconds(row.of.quantile(1)))
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -41,7 +41,9 @@ func TestReportListsOutliers(t *testing.T) {
 		daemons: overhead{start: []cost.Usage{{CPU: 300 * time.Millisecond}}, idle: []cost.Usage{{CPU: time.Millisecond, Switches: 9}}},
 		peer: &peerResult{
 			program: "other", agreed: time.Second, detected: sample{600 * time.Millisecond},
-			overhead: overhead{start: []cost.Usage{{}, {}}, idle: []cost.Usage{{CPU: 20 * time.Millisecond, Switches: 600}, {CPU: 10 * time.Millisecond, Switches: 500}}},
+			overhead: overhead{start: []cost.Usage{{}, {}}, idle: []cost.Usage{
+				{CPU: 20 * time.Millisecond, Switches: 600}, {CPU: 10 * time.Millisecond, Switches: 500},
+			}},
 		},
 	}
 	var b bytes.Buffer

@@ -286,7 +286,8 @@ func TestDefaultInterval(t *testing.T) {
 			}
 			last = got
 			for _, i := range intervals {
-				if shorter := i < got; shorter && keepsUp(nodes, cpus, i) || i == got && !keepsUp(nodes, cpus, i) && got != intervals[len(intervals)-1] {
+				shorter := i < got
+				if shorter && keepsUp(nodes, cpus, i) || i == got && !keepsUp(nodes, cpus, i) && got != intervals[len(intervals)-1] {
 					t.Errorf("%d nodes on %d CPUs get %v, which is wrong given candidate %v", nodes, cpus, got, i)
 				}
 			}

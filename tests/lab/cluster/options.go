@@ -72,7 +72,10 @@ const foundersMax = 3
 const heartbeatsPerCPU = 1600
 
 // intervals lists the candidates for the default interval.
-var intervals = []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond}
+var intervals = []time.Duration{
+	10 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond,
+	100 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond,
+}
 
 // defaultInterval returns the shortest interval that the CPUs can sustain for the given number of nodes, or the longest
 // candidate if they can sustain none.
@@ -111,7 +114,8 @@ func (o *Options) resolveSize() error {
 		return nil
 	}
 	if o.Groups < 0 || o.Groups > netlab.MaxSegments || o.PerGroup < 1 || o.PerGroup > netlab.MaxSegmentSize {
-		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes", o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
+		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes",
+			o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
 	}
 	o.Nodes = o.Groups * o.PerGroup
 	return nil

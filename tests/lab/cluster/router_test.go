@@ -37,7 +37,8 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 			planes := make([]*dataplane.Kernel, 2)
 			for i, n := range nodes {
 				o := dataplane.Options{
-					Cluster: "test", Rails: []dataplane.Rail{{Interface: "eth0", Address: n.IPv4}}, Port: dataplane.DefaultPort, DSCP: dataplane.DefaultDSCP, Attach: dataplane.AttachNative, Pacer: dataplane.PacerThread, Keys: keys,
+					Cluster: "test", Rails: []dataplane.Rail{{Interface: "eth0", Address: n.IPv4}}, Port: dataplane.DefaultPort,
+					DSCP: dataplane.DefaultDSCP, Attach: dataplane.AttachNative, Pacer: dataplane.PacerThread, Keys: keys,
 					PinDir: filepath.Join(n.PinDir(), "test"),
 				}
 				if ipv6 {

@@ -26,7 +26,8 @@ func (c *Cluster) WaitForSeats(ctx context.Context) error {
 			for _, in := range last {
 				names, pending = append(names, in.names...), pending || in.pending
 			}
-			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t", control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), pending)
+			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t",
+				control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), pending)
 		}
 		last = groups
 		pause(ctx)

@@ -155,7 +155,9 @@ func TestRemovedCombinesEvents(t *testing.T) {
 	must.Do(t, err)
 	defer w.Stop()
 	installed := func(node string, at uint64, removed ...string) publish.EventDocument {
-		return publish.EventDocument{Kind: "installed", Node: node, Instance: 1, Top: true, From: 3, To: 4, Hash: "h", Removed: removed, InstallNS: at}
+		return publish.EventDocument{
+			Kind: "installed", Node: node, Instance: 1, Top: true, From: 3, To: 4, Hash: "h", Removed: removed, InstallNS: at,
+		}
 	}
 	decided := installed("a", 1500, "c")
 	decided.VerdictNS, decided.CommitNS, decided.RoundsUsed = 1300, 1400, 1
@@ -196,7 +198,9 @@ func TestWatchOutlivesADaemon(t *testing.T) {
 		must.Do(t, err)
 		end()
 		<-done
-		err = w.Until(t.Context(), "the daemon is unreachable", []string{"a"}, func(_ string, s NodeState) bool { return s.View == nil && s.Err != nil })
+		err = w.Until(t.Context(), "the daemon is unreachable", []string{"a"}, func(_ string, s NodeState) bool {
+			return s.View == nil && s.Err != nil
+		})
 		must.Do(t, err)
 	}
 }

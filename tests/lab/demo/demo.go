@@ -167,7 +167,8 @@ func (s *session) rejoin(ctx context.Context, names ...string) error {
 // runGroups crashes and reboots a member, a group leader, the cluster leader and a whole group, one after another.
 func runGroups(ctx context.Context, out io.Writer, o cluster.Options) error {
 	if o.Groups < 3 || o.PerGroup < 3 {
-		return fmt.Errorf("invalid --groups %d --per-group %d: both must be at least 3, so that a majority of voters survives each crash", o.Groups, o.PerGroup)
+		return fmt.Errorf("invalid --groups %d --per-group %d: both must be at least 3, so that a majority of voters survives each crash",
+			o.Groups, o.PerGroup)
 	}
 	return withSession(ctx, out, o, func(s *session) error {
 		groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
@@ -210,6 +211,7 @@ func (s *session) showGroupFault(ctx context.Context, groups *crashes.Groups, f 
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(s.out, "\nRebooted %s. All nodes agreed on epoch %d after %v.\n", hostlist.Fold(victims), d.Epoch, took.Round(time.Millisecond))
+	_, err = fmt.Fprintf(s.out, "\nRebooted %s. All nodes agreed on epoch %d after %v.\n",
+		hostlist.Fold(victims), d.Epoch, took.Round(time.Millisecond))
 	return err
 }

@@ -171,6 +171,7 @@ func showHang(ctx context.Context, out io.Writer, site *jobs.Site) error {
 	if !j.script.Running() || len(events.Of(jobs.Result)) > 0 {
 		return fmt.Errorf("the job did not hang; its output:\n%s", j.Printed())
 	}
-	j.add(dataplane.Now(), "job still hangs", "%d ranks wait for %s in step %d; the demo gives up", len(blocked), crashedNode, events.Of(jobs.Step).Last().Value)
+	j.add(dataplane.Now(), "job still hangs", "%d ranks wait for %s in step %d; the demo gives up",
+		len(blocked), crashedNode, events.Of(jobs.Step).Last().Value)
 	return j.print(out)
 }

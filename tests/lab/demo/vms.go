@@ -167,7 +167,9 @@ func (s *vmSession) disconnect(ctx context.Context, victim string) error {
 }
 
 // cutAndWait waits until the VMs answer pings, disconnects their host, and waits until other hosts have restarted them.
-func (s *vmSession) cutAndWait(ctx context.Context, victim string, lost []string, captured *lastFrame) (fault control.Time, r *cluster.Removal, starts []vmStart, err error) {
+func (s *vmSession) cutAndWait(
+	ctx context.Context, victim string, lost []string, captured *lastFrame,
+) (fault control.Time, r *cluster.Removal, starts []vmStart, err error) {
 	select {
 	case <-captured.steady:
 	case <-ctx.Done():

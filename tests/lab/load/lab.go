@@ -63,7 +63,8 @@ func (l *lab) addSimulatedGroups() error {
 	var groups []byte
 	for g := range groupsOf(l.simulated) {
 		first, last := g*control.Slots, min((g+1)*control.Slots, l.simulated)-1
-		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n", len(l.founders)+g, simulatedName(first)[1:], simulatedName(last)[1:])
+		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n",
+			len(l.founders)+g, simulatedName(first)[1:], simulatedName(last)[1:])
 	}
 	for _, n := range l.Nodes() {
 		text, err := os.ReadFile(n.Config())

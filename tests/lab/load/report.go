@@ -46,7 +46,8 @@ func (b *benchmark) report(ctx context.Context, w io.Writer, o Options) error {
 	for _, d := range r.Took {
 		fmt.Fprintf(w, " %.2f s", d.Seconds())
 	}
-	fmt.Fprintf(w, "\n  simulated nodes: %d requests to real daemons, %d answers in %.0f s\n", r.Traffic.Requests, r.Traffic.Answers, r.Traffic.During.Seconds())
+	fmt.Fprintf(w, "\n  simulated nodes: %d requests to real daemons, %d answers in %.0f s\n",
+		r.Traffic.Requests, r.Traffic.Answers, r.Traffic.During.Seconds())
 	fmt.Fprintf(w, "  busiest founder: %d requests, %.1f s of CPU, %d open files\n", r.Requests, r.CPU.Seconds(), r.Files)
 	if worst := slices.Max(r.Took); worst > b.limit {
 		return fmt.Errorf("the scenario took %.2f s, but the limit is %v; check that the host is otherwise idle", worst.Seconds(), b.limit)

@@ -54,7 +54,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("lab %s: invalid number of nodes %d: must be from 1 to %d", c.Lab, len(c.Nodes), MaxNodes)
 	}
 	if c.PerSegment < 0 || c.PerSegment > MaxSegmentSize || c.segments() > MaxSegments {
-		return fmt.Errorf("lab %s: cannot connect %d nodes with %d per bridge: the limits are %d nodes per bridge and %d bridges", c.Lab, len(c.Nodes), c.PerSegment, MaxSegmentSize, MaxSegments)
+		return fmt.Errorf("lab %s: cannot connect %d nodes with %d per bridge: the limits are %d nodes per bridge and %d bridges",
+			c.Lab, len(c.Nodes), c.PerSegment, MaxSegmentSize, MaxSegments)
 	}
 	if c.Rails < 0 || c.rails() > MaxRails {
 		return fmt.Errorf("lab %s: invalid number of rails %d: must be from 1 to %d", c.Lab, c.Rails, MaxRails)
@@ -63,7 +64,9 @@ func (c *Config) Validate() error {
 	seen := map[string]bool{"gates": true, routerName: true}
 	for _, n := range c.Nodes {
 		if !nodeName.MatchString(n) || seen[n] {
-			return fmt.Errorf("lab %s: invalid node name %q: must be unique, start with a lowercase letter, and contain only lowercase letters and digits", c.Lab, n)
+			return fmt.Errorf(
+				"lab %s: invalid node name %q: must be unique, start with a lowercase letter, and contain only lowercase letters and digits",
+				c.Lab, n)
 		}
 		seen[n] = true
 	}

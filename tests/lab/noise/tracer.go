@@ -34,7 +34,9 @@ func startTracer(cpu, pid int) (t *tracer, err error) {
 		return nil, err
 	}
 	const size = uint32(unsafe.Sizeof(causes{}))
-	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: "rclab_noise", Type: ebpf.Array, KeySize: 4, ValueSize: size, MaxEntries: 1, Flags: unix.BPF_F_MMAPABLE})
+	m, err := ebpf.NewMap(&ebpf.MapSpec{
+		Name: "rclab_noise", Type: ebpf.Array, KeySize: 4, ValueSize: size, MaxEntries: 1, Flags: unix.BPF_F_MMAPABLE,
+	})
 	if err != nil {
 		return nil, err
 	}

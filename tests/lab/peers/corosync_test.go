@@ -28,7 +28,9 @@ func TestParseMembership(t *testing.T) {
 		ringPrefix:                                             nil,
 		"Mar 02 00:00:00.015 notice  [QUORUM] Sync left[1]: 2": nil,
 		// This line was logged before midnight.
-		"Mar 01 23:59:59.990 notice  [TOTEM ] A new membership (1.9) was formed. Members left: 1": {{"n01", true, exampleBoot.Add(-30 * time.Millisecond)}},
+		"Mar 01 23:59:59.990 notice  [TOTEM ] A new membership (1.9) was formed. Members left: 1": {{
+			"n01", true, exampleBoot.Add(-30 * time.Millisecond),
+		}},
 	} {
 		if got := parseMembership(line, exampleNames, exampleWall, exampleBoot); !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", line, got, want)

@@ -50,22 +50,26 @@ func benchCommand() *cobra.Command {
 	}
 	const ms = time.Millisecond
 	f := c.Flags()
-	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartCompare, bench.PartFailover, bench.PartCost}, "`names` of the measurements to run, separated by commas")
+	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartCompare, bench.PartFailover, bench.PartCost},
+		"`names` of the measurements to run, separated by commas")
 	f.StringVar(&p.JSON, "json", "", "also write the results to this `file`, for the report command")
 	f.IntVar(&p.Size, "size", 16, "number of nodes in the parts compare and failover")
 	f.IntSliceVar(&p.CostNodes, "cost-nodes", []int{16, 64}, "numbers of nodes in the part cost, separated by commas")
 	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes in the sweep, separated by commas")
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
 	f.IntVar(&p.Groups, "groups", 4, "number of groups in the part failover and in the sweep's largest cluster; 0 skips both")
-	f.IntVar(&p.Trials, "trials", 20, fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
+	f.IntVar(&p.Trials, "trials", 20,
+		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
 	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load and of each measurement at rest")
 	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
-	f.StringVar(&p.Options.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket; the part cost uses tc or socket")
+	f.StringVar(&p.Options.Attach, "attach", "native",
+		"how the data plane is attached: native, tc, generic or socket; the part cost uses tc or socket")
 	f.StringVar(&p.Peer, "peer", "", "path and arguments of another membership service to measure, such as tests/memberlist")
 	f.DurationSliceVar(&p.Probes, "memberlist-probe", []time.Duration{10 * ms, 20 * ms, 30 * ms, 50 * ms, 100 * ms, 150 * ms, 300 * ms},
 		"probe `intervals` to try if --peer is lab-memberlist without arguments; the part compare finds the lowest stable one")
 	f.StringVar(&p.Corosync, "corosync", "", "`path` of corosync, to measure it too")
-	f.DurationSliceVar(&p.Tokens, "corosync-token", []time.Duration{35 * ms, 40 * ms, 50 * ms, 70 * ms, 100 * ms, 150 * ms, 250 * ms, 500 * ms, 1000 * ms},
+	f.DurationSliceVar(&p.Tokens, "corosync-token",
+		[]time.Duration{35 * ms, 40 * ms, 50 * ms, 70 * ms, 100 * ms, 150 * ms, 250 * ms, 500 * ms, 1000 * ms},
 		"token `timeouts` to try, separated by commas; the part compare finds the lowest stable one")
 	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
 	nameFlag(f, &p.Options.Lab, "bench")
@@ -132,5 +136,6 @@ func noiseCommand() *cobra.Command {
 }
 
 func describeNoise(i *noise.Interruptions) string {
-	return fmt.Sprintf("%.0f interruptions and %s lost per second; the longest took %s", i.CountPerSecond(), report.Duration(i.MeanLost()), report.Duration(i.Longest))
+	return fmt.Sprintf("%.0f interruptions and %s lost per second; the longest took %s",
+		i.CountPerSecond(), report.Duration(i.MeanLost()), report.Duration(i.Longest))
 }

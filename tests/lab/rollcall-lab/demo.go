@@ -14,8 +14,11 @@ func runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run",
 		Short: "Demonstrate how a cluster handles the crash of a member and of its leader",
-		Long:  "Start a cluster, crash a member and then the leader, and reboot both. For each crash, print a\ntimeline of the node's removal. The lab is removed at the end.\n\n" + "With --groups, crash and reboot a member, a group leader, the cluster leader and a whole group,\none after another.",
-		Args:  cobra.NoArgs,
+		Long: "Start a cluster, crash a member and then the leader, and reboot both. For each crash, print a\n" +
+			"timeline of the node's removal. The lab is removed at the end.\n\n" +
+			"With --groups, crash and reboot a member, a group leader, the cluster leader and a whole group,\n" +
+			"one after another.",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return demo.Run(c.Context(), c.OutOrStdout(), o)
 		},
@@ -31,14 +34,19 @@ func machinesCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "machines",
 		Short: "Demonstrate VM failover after a host crash and after a network failure",
-		Long:  "Run a virtual cluster of six VMs on three hosts, and demonstrate two failures:\n\n" + "  1. A host crashes, and the other hosts restart its VMs.\n" + "  2. A host is disconnected from the other hosts. Its VMs keep running, but the host blocks their\n     traffic before the other hosts restart them.\n\n" + "The VMs always use emulated CPUs, even if KVM is available.",
-		Args:  cobra.NoArgs,
+		Long: "Run a virtual cluster of six VMs on three hosts, and demonstrate two failures:\n\n" +
+			"  1. A host crashes, and the other hosts restart its VMs.\n" +
+			"  2. A host is disconnected from the other hosts. Its VMs keep running, but the host blocks their\n" +
+			"     traffic before the other hosts restart them.\n\n" +
+			"The VMs always use emulated CPUs, even if KVM is available.",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return demo.VMs(c.Context(), c.OutOrStdout(), o, images)
 		},
 	}
 	nameFlag(c.Flags(), &o.Lab, "machines")
-	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall-vmd must be in the same directory (default: next to this program, or in PATH)")
+	c.Flags().StringVar(&o.Daemon, "daemon", "",
+		"path of rollcalld; rollcall-vmd must be in the same directory (default: next to this program, or in PATH)")
 	c.Flags().StringVar(&images, "images", defaultImages(),
 		"`directory` with vmlinuz and node.img; the image must run rollcalld with http = \":7747\"")
 	return c
@@ -60,7 +68,8 @@ The demo needs mpicc.mpich and mpiexec.mpich, which Debian's packages mpich and 
 	}
 	nameFlag(c.Flags(), &o.Lab, "mpi")
 	c.Flags().DurationVar(&o.Interval, "interval", o.Interval, "time between heartbeats")
-	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
+	c.Flags().StringVar(&o.Daemon, "daemon", "",
+		"path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
 	return c
 }
 
@@ -79,6 +88,7 @@ The demo needs mpicc.mpich and mpiexec.mpich, which Debian's packages mpich and 
 		},
 	}
 	nameFlag(c.Flags(), &o.Lab, "degraded")
-	c.Flags().StringVar(&o.Daemon, "daemon", "", "path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
+	c.Flags().StringVar(&o.Daemon, "daemon", "",
+		"path of rollcalld; rollcall must be in the same directory (default: next to this program, or in PATH)")
 	return c
 }

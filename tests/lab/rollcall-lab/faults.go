@@ -46,12 +46,13 @@ func faultCommands() []*cobra.Command {
 	})
 	railFlag(heal, &healRail)
 	crash := false
-	restart := startCommand("restart", "Restart the daemons of nodes, or start them if they have exited", func(c *cluster.Cluster, names []string) error {
-		if crash {
-			return c.Respawn(syscall.SIGKILL, names...)
-		}
-		return c.Restart(names...)
-	})
+	restart := startCommand("restart", "Restart the daemons of nodes, or start them if they have exited",
+		func(c *cluster.Cluster, names []string) error {
+			if crash {
+				return c.Respawn(syscall.SIGKILL, names...)
+			}
+			return c.Restart(names...)
+		})
 	restart.Flags().BoolVar(&crash, "crash", false, "kill the daemons with SIGKILL instead of stopping them gracefully")
 	return []*cobra.Command{
 		faultCommand("kill", "Crash nodes and all their processes as if they had lost power",
@@ -124,8 +125,11 @@ func lossCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "loss NODES PERCENT",
 		Short: "Drop random frames on the links of nodes",
-		Long:  "Drop PERCENT percent of the frames to and from NODES at random, until you run \"heal\".\nNODES is a hostlist such as n[03-05].\n\nThe loss applies to each direction separately. For example, at 20 percent a heartbeat and its\nreply both arrive in 64 percent of the rounds.",
-		Args:  cobra.ExactArgs(2),
+		Long: "Drop PERCENT percent of the frames to and from NODES at random, until you run \"heal\".\n" +
+			"NODES is a hostlist such as n[03-05].\n\n" +
+			"The loss applies to each direction separately. For example, at 20 percent a heartbeat and its\n" +
+			"reply both arrive in 64 percent of the rounds.",
+		Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			percent, err := strconv.ParseFloat(args[1], 64)
 			if err != nil || percent < 0 || percent > 100 {
@@ -159,8 +163,9 @@ func flipCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "flip NODES PERIOD",
 		Short: "Make the links of nodes flap",
-		Long:  "Block the links of NODES for PERIOD, unblock them for PERIOD, and repeat until you run \"heal\".\nNODES is a hostlist such as n[03-05], and PERIOD is a duration such as 1s or 200ms.",
-		Args:  cobra.ExactArgs(2),
+		Long: "Block the links of NODES for PERIOD, unblock them for PERIOD, and repeat until you run \"heal\".\n" +
+			"NODES is a hostlist such as n[03-05], and PERIOD is a duration such as 1s or 200ms.",
+		Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			period, err := time.ParseDuration(args[1])
 			if err != nil || period <= 0 {
@@ -178,7 +183,10 @@ func partitionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "partition NODES [NODES …]",
 		Short: "Split the network into sides that cannot reach each other",
-		Long:  "Split the network into sides that cannot reach each other, until you run \"heal\". Each NODES\nargument is a hostlist such as n[03-05] and forms one side. The remaining nodes form another side.\n\nThe router stays with the remaining nodes, so nodes in different groups can reach each other\nonly on that side.",
+		Long: "Split the network into sides that cannot reach each other, until you run \"heal\". Each NODES\n" +
+			"argument is a hostlist such as n[03-05] and forms one side. The remaining nodes form another side.\n\n" +
+			"The router stays with the remaining nodes, so nodes in different groups can reach each other\n" +
+			"only on that side.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withNodes(lab, args, func(c *cluster.Cluster, _ []string) error {
 				sets := make([][]string, len(args))
@@ -224,8 +232,13 @@ func floodCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "flood NODE KIND",
 		Short: "Flood a node with invalid frames",
-		Long:  "Send invalid frames to NODE as fast as one CPU can, and print the node's frame counters for that\ntime. The counters include regular traffic. KIND is one of:\n\n" + "  garbage   random bytes\n  forged    the cluster's frames, signed with a different key\n" + "  foreign   frames of a different cluster that has the same key\n  replayed  frames that recently crossed the bridge",
-		Args:  cobra.ExactArgs(2),
+		Long: "Send invalid frames to NODE as fast as one CPU can, and print the node's frame counters for that\n" +
+			"time. The counters include regular traffic. KIND is one of:\n\n" +
+			"  garbage   random bytes\n" +
+			"  forged    the cluster's frames, signed with a different key\n" +
+			"  foreign   frames of a different cluster that has the same key\n" +
+			"  replayed  frames that recently crossed the bridge",
+		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
 				return fmt.Errorf("invalid --output %q: use table or json", output)
@@ -264,9 +277,14 @@ func hogCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "hog KIND",
 		Short: "Starve this host of CPU time",
-		Long:  fmt.Sprintf("Starve this host of CPU time, as a badly behaved job would. KIND selects the load on each of the\nfirst --cpus CPUs:\n\n"+"  busy    two busy threads\n  nice    two busy threads at nice -20\n"+"  fifo    one busy thread at SCHED_FIFO priority %d\n  timers  threads that timers wake constantly", hog.Priority),
-		Args:  cobra.ExactArgs(1),
-		RunE:  func(_ *cobra.Command, args []string) error { return hog.Run(args[0], cpus, during) },
+		Long: fmt.Sprintf("Starve this host of CPU time, as a badly behaved job would. KIND selects the load on each of the\n"+
+			"first --cpus CPUs:\n\n"+
+			"  busy    two busy threads\n"+
+			"  nice    two busy threads at nice -20\n"+
+			"  fifo    one busy thread at SCHED_FIFO priority %d\n"+
+			"  timers  threads that timers wake constantly", hog.Priority),
+		Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return hog.Run(args[0], cpus, during) },
 	}
 	c.ValidArgs = hog.Kinds()
 	c.Flags().DurationVar(&during, "for", during, "how long to run")

@@ -18,9 +18,11 @@ func TestInvalidArgumentsFail(t *testing.T) {
 	const lab = "wronguse"
 	for _, args := range []string{
 		"kill", "kill n01", "status", "status -o yaml", "cut n01 --one-way up", "loss n01 101", "loss n01 some", "flip n01 0s", "flip n01 often",
-		"partition", "partition n[01-03 n04", "down --all n01", "up --nodes 0", "up --groups 2", "up --groups 249 --per-group 1", "up --nodes 100000", "up --name Wrong-Use",
+		"partition", "partition n[01-03 n04", "down --all n01", "up --nodes 0", "up --groups 2",
+		"up --groups 249 --per-group 1", "up --nodes 100000", "up --name Wrong-Use",
 		"bench --parts all", "bench --size 3", "bench --cost-nodes 257", "bench --span 1ms", "bench --corosync /missing",
-		"bench --interval fast", "bench --trials 0", "bench --nodes 2 --trials 1", "run --nodes 2", "run --groups 2 --per-group 4", "switches --span 1ms",
+		"bench --interval fast", "bench --trials 0", "bench --nodes 2 --trials 1",
+		"run --nodes 2", "run --groups 2 --per-group 4", "switches --span 1ms",
 		"nosuchcommand", "hog idle", "hog busy --cpus 0", "flood n01 garbage", "flood n01", "torture --seconds 0", "torture --nodes 3",
 		"torture --scenario [", "torture --interval often",
 	} {

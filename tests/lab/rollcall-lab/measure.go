@@ -44,8 +44,11 @@ func loadCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "load",
 		Short: "Measure real founders and leaders while thousands of simulated nodes ask to join",
-		Long:  "Run real daemons while one process simulates thousands of other nodes with the daemon's own join\nlogic and RPC code. There are two scenarios, and the command fails if either takes too long:\n\n" + "  1. The simulated nodes boot before the founders, which must agree within 20 s.\n" + "  2. The simulated nodes drop all connections, and a real node that reboots must rejoin within 2 s.",
-		Args:  cobra.NoArgs,
+		Long: "Run real daemons while one process simulates thousands of other nodes with the daemon's own join\n" +
+			"logic and RPC code. There are two scenarios, and the command fails if either takes too long:\n\n" +
+			"  1. The simulated nodes boot before the founders, which must agree within 20 s.\n" +
+			"  2. The simulated nodes drop all connections, and a real node that reboots must rejoin within 2 s.",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if o.Pause < 0 || o.Pause > load.PauseMax {
 				return fmt.Errorf("--pause %v: the time must be from 0 to %v", o.Pause, load.PauseMax)

@@ -54,8 +54,9 @@ func separateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "separate NODES NODES",
 		Short: "Drop the IP packets between two sets of nodes, which still reach all other nodes",
-		Long:  "Drop the IP packets between two sets of nodes, until you run \"heal\" for both. Each NODES argument\nis one node or a range such as n[05-08]. Both sets still reach all other nodes.",
-		Args:  cobra.ExactArgs(2),
+		Long: "Drop the IP packets between two sets of nodes, until you run \"heal\" for both. Each NODES argument\n" +
+			"is one node or a range such as n[05-08]. Both sets still reach all other nodes.",
+		Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withNodes(lab, args, func(c *cluster.Cluster, _ []string) (err error) {
 				var sets [2][]string

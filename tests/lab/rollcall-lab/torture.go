@@ -51,11 +51,13 @@ func (t *tortureFlags) prepare() (undo func() error, err error) {
 	}
 	t.During = time.Duration(t.seconds * float64(time.Second))
 	if t.During < time.Second || t.Options.Nodes < torture.NodesMin {
-		return nil, fmt.Errorf("invalid --seconds %g or --nodes %d: the minimum is 1 second and %d nodes", t.seconds, t.Options.Nodes, torture.NodesMin)
+		return nil, fmt.Errorf("invalid --seconds %g or --nodes %d: the minimum is 1 second and %d nodes",
+			t.seconds, t.Options.Nodes, torture.NodesMin)
 	}
 	if g := t.Options.Groups; g > 1 {
 		if t.Options.PerGroup = t.Options.Nodes / g; g < 3 || t.Options.PerGroup < torture.PerGroupMin || t.Options.Nodes%g != 0 {
-			return nil, fmt.Errorf("invalid --groups %d for --nodes %d: there must be at least 3 equally sized groups of at least %d nodes", g, t.Options.Nodes, torture.PerGroupMin)
+			return nil, fmt.Errorf("invalid --groups %d for --nodes %d: there must be at least 3 equally sized groups of at least %d nodes",
+				g, t.Options.Nodes, torture.PerGroupMin)
 		}
 	}
 	t.Options.Extra = fmt.Sprintf("priority = %d", t.priority)
@@ -120,9 +122,11 @@ While it runs, this command sets the host-wide sysctl kernel.sched_rr_timeslice_
 	}
 	f := c.Flags()
 	o.register(f, "torture")
-	f.DurationSliceVar(&intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond}, "`time` between heartbeat rounds; separate several values with commas")
+	f.DurationSliceVar(&intervals, "interval", []time.Duration{10 * time.Millisecond, time.Millisecond},
+		"`time` between heartbeat rounds; separate several values with commas")
 	f.StringVar(&o.Options.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
-	f.Var(quarantineFlag{&o.Options}, "quarantine", "number of `removals` in ten minutes after which a node is quarantined until its scenario ends; 0 disables quarantine")
+	f.Var(quarantineFlag{&o.Options}, "quarantine",
+		"number of `removals` in ten minutes after which a node is quarantined until its scenario ends; 0 disables quarantine")
 	f.StringVar(&o.Upgrade, "upgrade", "", "path of a second build of rollcalld; restarted daemons alternate between the two builds")
 	f.BoolVar(&o.Lenient, "lenient", false, "exit with status 0 even if scenarios fail")
 	return c
@@ -134,8 +138,11 @@ func ladderCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ladder",
 		Short: "Compare the kernel data plane, the socket data plane and another service under faults",
-		Long:  "Run the scenarios of the torture command against three failure detectors: the kernel data plane,\nthe socket data plane, and another membership service that shares its nodes with the first.\n\n" + "The comparison goes to standard output as a Markdown table, and the details of each scenario go to\nstandard error. Removals of live nodes are reported but are not errors. Quarantine is disabled.",
-		Args:  cobra.NoArgs,
+		Long: "Run the scenarios of the torture command against three failure detectors: the kernel data plane,\n" +
+			"the socket data plane, and another membership service that shares its nodes with the first.\n\n" +
+			"The comparison goes to standard output as a Markdown table, and the details of each scenario go to\n" +
+			"standard error. Removals of live nodes are reported but are not errors. Quarantine is disabled.",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return o.run(func(r *stalls.Recorder) error {
 				return torture.Ladder(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), o.Plan, r)

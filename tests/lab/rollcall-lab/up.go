@@ -33,7 +33,8 @@ func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
 	f.StringVar(&o.Attach, "attach", "native", "how the data plane is attached: native, tc, generic or socket")
 	f.StringVar(&o.Transport, "transport", "udp", "transport for frames: udp or ether")
 	f.IntSliceVar(&o.EtherOf, "ether-of", nil, "`groups` that use the ether transport while the others use udp, counting from 0")
-	f.DurationVar(&o.FoundWait, "found-wait", 0, "`time` that founders wait for nodes that do not answer (default: depends on --interval and --nodes)")
+	f.DurationVar(&o.FoundWait, "found-wait", 0,
+		"`time` that founders wait for nodes that do not answer (default: depends on --interval and --nodes)")
 	f.IntVar(&o.Rails, "rails", 1, "number of network interfaces per node, each on its own bridge")
 	f.BoolVar(&o.IPv6, "ipv6", false, "send frames over IPv6")
 	f.StringVar(&o.Extra, "extra", "", "additional configuration `lines` for every node, such as 'prefer = \"n02\"'")
@@ -147,8 +148,11 @@ func downCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "down [NODES]",
 		Short: "Remove a lab, or shut nodes down gracefully",
-		Long:  "Without NODES, remove the lab selected by --name, even if the process that created it crashed.\nWith --all, remove every lab on this host, except those that a running process owns.\n\n" + "With NODES, a hostlist such as n[03-05], make those nodes leave the cluster and shut them down.\nUse \"boot\" to start them again.",
-		Args:  cobra.ArbitraryArgs,
+		Long: "Without NODES, remove the lab selected by --name, even if the process that created it crashed.\n" +
+			"With --all, remove every lab on this host, except those that a running process owns.\n\n" +
+			"With NODES, a hostlist such as n[03-05], make those nodes leave the cluster and shut them down.\n" +
+			"Use \"boot\" to start them again.",
+		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case all && (len(args) > 0 || c.Flags().Changed("name")):

@@ -193,7 +193,9 @@ func TestCheckFlood(t *testing.T) {
 }
 
 func TestRequiredRestarts(t *testing.T) {
-	for during, want := range map[time.Duration]int{time.Hour: 100, time.Minute: 100, 31500 * time.Millisecond: 50, 5 * time.Second: 3, time.Second: 1} {
+	for during, want := range map[time.Duration]int{
+		time.Hour: 100, time.Minute: 100, 31500 * time.Millisecond: 50, 5 * time.Second: 3, time.Second: 1,
+	} {
 		if got := requiredRestarts(during); got != want {
 			t.Errorf("requiredRestarts(%v) = %d, want %d", during, got, want)
 		}
@@ -246,7 +248,10 @@ func TestResultLine(t *testing.T) {
 	r.name, r.counters = "example", map[string]int{"restarts": 3}
 	var b strings.Builder
 	r.print(&b, true)
-	for _, want := range []string{"example", "9.0", "FAILED, 3 restarts; removal of n08 was 1.00 ms late (not checked at 1ms)", "n03 removed from view 1.3 by n01", "was committed after 9.0 intervals"} {
+	for _, want := range []string{
+		"example", "9.0", "FAILED, 3 restarts; removal of n08 was 1.00 ms late (not checked at 1ms)",
+		"n03 removed from view 1.3 by n01", "was committed after 9.0 intervals",
+	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
 		}
@@ -295,8 +300,10 @@ func TestQuarantines(t *testing.T) {
 		{"readmitted but never quarantined", []publish.EventDocument{event("readmitted", "n05")}, 0, 0, ""},
 		{"healthy node quarantined", []publish.EventDocument{event("quarantined", "n05")}, 0, 0, "n05 was quarantined"},
 	} {
-		list, violations := checkQuarantines(map[string][]publish.EventDocument{"n01": c.events, "n02": nil}, second, 3, removed(c.removals), []crash{{victim: "n08"}}, []string{"n04"})
-		if len(list) != c.flapped || (c.violations == "") != (len(violations) == 0) || !strings.Contains(strings.Join(violations, ";"), c.violations) {
+		list, violations := checkQuarantines(map[string][]publish.EventDocument{"n01": c.events, "n02": nil},
+			second, 3, removed(c.removals), []crash{{victim: "n08"}}, []string{"n04"})
+		if len(list) != c.flapped || (c.violations == "") != (len(violations) == 0) ||
+			!strings.Contains(strings.Join(violations, ";"), c.violations) {
 			t.Errorf("%s: quarantined %v, violations %q", c.what, list, violations)
 		}
 	}

@@ -27,7 +27,8 @@ func flooded(target func(*trial, context.Context) (string, error)) func(context.
 		floods := 0
 		for ctx.Err() == nil {
 			for _, kind := range flood.Kinds() {
-				out, err := f.runLabCommand(ctx, "flood", to, kind, "--from", from, "--name", f.cluster.Options().Lab, "--for", span.String(), "-o", "json")
+				out, err := f.runLabCommand(ctx, "flood", to, kind, "--from", from,
+					"--name", f.cluster.Options().Lab, "--for", span.String(), "-o", "json")
 				if ctx.Err() != nil {
 					break // The flood was killed before it could print its result.
 				}

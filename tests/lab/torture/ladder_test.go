@@ -11,7 +11,10 @@ func TestCells(t *testing.T) {
 	at := func(ms int) control.Time { return second.Add(time.Duration(ms) * time.Millisecond) }
 	r := &result{
 		findings: findings{live: make([]removal, 2), excused: make([]removal, 1)},
-		crashes:  []crash{{fault: at(0), removed: at(52), removedByPeers: at(2000), rebooted: at(9)}, {fault: at(0), removed: at(61), removedByPeers: at(0), rebooted: at(9)}},
+		crashes: []crash{
+			{fault: at(0), removed: at(52), removedByPeers: at(2000), rebooted: at(9)},
+			{fault: at(0), removed: at(61), removedByPeers: at(0), rebooted: at(9)},
+		},
 		counters: map[string]int{restartsDone: 17},
 		peers:    []string{"n01"},
 	}

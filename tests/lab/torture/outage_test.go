@@ -39,7 +39,9 @@ func TestOutagesExplain(t *testing.T) {
 // A stall does not excuse a removal that a leader decided on after the network was back, even if the evidence is older.
 func TestVerdictAfterStallIsNotExcused(t *testing.T) {
 	list := outages{{node: "n04", from: second, until: second.Add(time.Second)}}
-	for after, want := range map[time.Duration]bool{-time.Millisecond: false, 500 * time.Millisecond: true, 1050 * time.Millisecond: true, 3 * time.Second: false} {
+	for after, want := range map[time.Duration]bool{
+		-time.Millisecond: false, 500 * time.Millisecond: true, 1050 * time.Millisecond: true, 3 * time.Second: false,
+	} {
 		r := removal{node: "n04"}
 		r.VerdictNS = uint64(second.Add(after))
 		if got := list.lastUntilVerdict(&r, 100*time.Millisecond); got != want {

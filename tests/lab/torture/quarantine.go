@@ -98,7 +98,9 @@ func (f *findings) mayBeShared(r *removal, crashes []crash) bool {
 
 // checkQuarantines checks the quarantine events since the given time. Only nodes whose removal is justified may be
 // quarantined, and they may return only when an operator readmits them.
-func checkQuarantines(events map[string][]publish.EventDocument, from control.Time, limit int, a *findings, crashes []crash, excused []string) (list []quarantinedNode, violations []string) {
+func checkQuarantines(
+	events map[string][]publish.EventDocument, from control.Time, limit int, a *findings, crashes []crash, excused []string,
+) (list []quarantinedNode, violations []string) {
 	held, readmitted := map[string]bool{}, map[string]bool{}
 	for _, recorded := range events {
 		for _, e := range recorded {
@@ -127,7 +129,8 @@ func checkQuarantines(events map[string][]publish.EventDocument, from control.Ti
 		if n := own[name]; limit > 0 && n >= limit && !held[name] {
 			violations = append(violations, fmt.Sprintf("%s was removed %d times but was not quarantined", name, n))
 		} else if limit > 0 && n > limit && !readmitted[name] {
-			violations = append(violations, fmt.Sprintf("%s was removed %d times, although it should have been quarantined after %d removals", name, n, limit))
+			violations = append(violations, fmt.Sprintf("%s was removed %d times, although it should have been quarantined after %d removals",
+				name, n, limit))
 		}
 		if held[name] {
 			list = append(list, quarantinedNode{name, removals[name]})

@@ -78,7 +78,8 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 		if late <= 0 {
 			continue
 		}
-		line := fmt.Sprintf("removal of crashed node %s was committed after %.1f intervals; longest host stall %s", c.victim, c.intervals(r.options.Interval), milliseconds(stall))
+		line := fmt.Sprintf("removal of crashed node %s was committed after %.1f intervals; longest host stall %s",
+			c.victim, c.intervals(r.options.Interval), milliseconds(stall))
 		by, held := "a stall of "+milliseconds(stall), stall
 		if moves := r.findings.electedWithin(c.fault, c.removed); moves > 0 {
 			line += fmt.Sprintf("; the leader changed %d times", moves)
@@ -141,7 +142,8 @@ func printHeader(out io.Writer, p Plan) {
 		fmt.Fprintf(out, "%d groups of ", o.Groups)
 		o.Nodes = o.PerGroup
 	}
-	fmt.Fprintf(out, "%d nodes, interval %v, %d rounds, attach mode %s, %v per scenario, seed %d\n", o.Nodes, o.Interval, o.Rounds, o.Attach, p.During, p.Seed)
+	fmt.Fprintf(out, "%d nodes, interval %v, %d rounds, attach mode %s, %v per scenario, seed %d\n",
+		o.Nodes, o.Interval, o.Rounds, o.Attach, p.During, p.Seed)
 	fmt.Fprintf(out, columns, "", "false", "excused", "leader", "view", "crash to removal", "longest", "")
 	fmt.Fprintf(out, columns, "scenario", "removals", "removals", "changes", "changes", "(intervals)", "stall", "")
 }

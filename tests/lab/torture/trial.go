@@ -296,7 +296,8 @@ func (t *trial) diagnose(victim string) string {
 	}
 	for _, m := range g.Members {
 		if m.Name == victim {
-			return fmt.Sprintf("leader %s is in round %d of ballot %s with view %d; %s missed %d rounds and last replied %d ms ago; log:\n%s", leader, g.Round, g.Ballot, g.Committed, victim, m.Missed, m.EchoAgeMS, n.LogTail(4))
+			return fmt.Sprintf("leader %s is in round %d of ballot %s with view %d; %s missed %d rounds and last replied %d ms ago; log:\n%s",
+				leader, g.Round, g.Ballot, g.Committed, victim, m.Missed, m.EchoAgeMS, n.LogTail(4))
 		}
 	}
 	return leader + " does not list the node as a member"

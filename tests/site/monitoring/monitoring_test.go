@@ -67,7 +67,8 @@ func queries(t *testing.T, cluster, exported string) map[string][]string {
 	of := map[string][]string{}
 	for _, p := range d.Panels {
 		for _, target := range p.Targets {
-			of[p.Title] = append(of[p.Title], strings.NewReplacer("$cluster", cluster, "$exported_cluster", exported, "$__rate_interval", "30s").Replace(target.Expr))
+			of[p.Title] = append(of[p.Title],
+				strings.NewReplacer("$cluster", cluster, "$exported_cluster", exported, "$__rate_interval", "30s").Replace(target.Expr))
 		}
 	}
 	return of
@@ -95,7 +96,8 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 	for title, exprs := range queries(t, c.Options().Lab, "") {
 		for _, expr := range exprs {
 			answer := p.query(expr)
-			if rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines"); answer == "" && !rare {
+			rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines")
+			if answer == "" && !rare {
 				t.Errorf("panel %q has no data for\n%s", title, expr)
 			}
 		}
@@ -159,7 +161,8 @@ func (p *prometheus) start(site string) {
 	text := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\nrule_files: [%s]\n"+
 		"scrape_configs: [{job_name: rollcall, static_configs: [%s]}]\n", rules, strings.Join(targets, ", "))
 	must.Do(p, os.WriteFile(config, []byte(text), 0o600))
-	c := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address=127.0.0.1:9090", "--log.level=warn")
+	c := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"),
+		"--web.listen-address=127.0.0.1:9090", "--log.level=warn")
 	var output bytes.Buffer
 	c.Stdout, c.Stderr = &output, &output
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -42,7 +42,9 @@ func TestRackWithoutPower(t *testing.T) {
 	p.until(`sum(rollcall_members{state="left"})`, "1")
 	p.until(alerts(".*"), "0")
 	panels := queries(t, "site-a", c.Options().Lab)
-	for title, want := range map[string]string{"Nodes in the view": "5", "Not in the view": "0", "Without a valid view": "0", "Different views": "1"} {
+	for title, want := range map[string]string{
+		"Nodes in the view": "5", "Not in the view": "0", "Without a valid view": "0", "Different views": "1",
+	} {
 		p.until(panels[title][0], want)
 	}
 }

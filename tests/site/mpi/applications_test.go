@@ -42,7 +42,8 @@ func TestApplicationsReachTheUndisturbedResult(t *testing.T) {
 		t.Skip("requires GROMACS and LAMMPS; run: make test-applications")
 	}
 	for _, c := range []struct{ name, prepare, limit, command, checkpoint, result string }{
-		{"GROMACS", prepareWater, "--max-nodes 3", "gmx_mpi -quiet mdrun -deffnm md -cpi md.cpt -cpt 0.01 -reprod -dlb no -nstlist 10 -pin off", "md.cpt", "md.gro"},
+		{"GROMACS", prepareWater, "--max-nodes 3",
+			"gmx_mpi -quiet mdrun -deffnm md -cpi md.cpt -cpt 0.01 -reprod -dlb no -nstlist 10 -pin off", "md.cpt", "md.gro"},
 		{"LAMMPS", prepareLiquid, "--min-nodes 2", "lmp -log none < in.lj", "lj.restart", "result"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -120,7 +120,8 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	const header = "#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01-03] --no-kill\n"
 	const task = " --mpi=none env $clear sh -c 'echo >> started; while [ -e hold ]; do sleep 0.2; done'"
 	ignoring.enqueue(header + "rollcall run -- srun" + task + " | tee log\necho > finished")
-	handling.enqueue(header + "for clear in '' -i -i; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" + task + "; echo $? >> codes) & done; wait")
+	handling.enqueue(header + "for clear in '' -i -i; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" +
+		task + "; echo $? >> codes) & done; wait")
 	ignoring.until("both jobs run", func() bool { return len(ignoring.read("started")+handling.read("started")) == 6 })
 	ignoring.crash("n03")
 	handling.until("the step on n03 ends", func() bool { return handling.read("codes") != "" })

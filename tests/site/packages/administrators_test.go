@@ -19,14 +19,15 @@ func (h *host) checkTwoInstallations() {
 	}
 	view := h.view()
 	h.run("PREFIX=/usr/local DESTDIR= /mnt/cmd/internal/packaging/install.sh --remove")
-	if now := h.run("/usr/bin/rollcall wait " + h.name + " alive -t 60s; " + unit); !strings.HasSuffix(now, "/lib/systemd/system/rollcalld.service\n") || strings.Contains(now, "local") {
-		h.Errorf("%s: the service uses the wrong unit file: %s", h.name, now)
+	used := h.run("/usr/bin/rollcall wait " + h.name + " alive -t 60s; " + unit)
+	if !strings.HasSuffix(used, "/lib/systemd/system/rollcalld.service\n") || strings.Contains(used, "local") {
+		h.Errorf("%s: the service uses the wrong unit file: %s", h.name, used)
 	}
 	if now := h.view(); now != view {
 		h.Errorf("%s: uninstalling changed the view to %s from %s", h.name, now, view)
 	}
-	if changed := h.run("dpkg -V rollcall; find /usr/local -name '*rollcall*'; systemctl is-active rollcall-backup; systemctl is-enabled rollcalld"); changed !=
-		"/usr/local/share/man/man1/rollcall-backup.1\nactive\nenabled\n" {
+	changed := h.run("dpkg -V rollcall; find /usr/local -name '*rollcall*'; systemctl is-active rollcall-backup; systemctl is-enabled rollcalld")
+	if changed != "/usr/local/share/man/man1/rollcall-backup.1\nactive\nenabled\n" {
 		h.Errorf("%s: unexpected state after uninstalling:\n%s", h.name, changed)
 	}
 }
@@ -38,7 +39,8 @@ func (h *host) checkWaitsInsteadOfRestarting() {
 	h.run("cp -p /etc/rollcall/cluster.key /run/key")
 	for _, c := range []struct{ cause, message, fix string }{
 		{"chown nobody /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key"},
-		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key", "which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
+		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key",
+			"which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
 		{"systemctl stop rollcall-ports; systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
 			"address already in use", "systemctl stop squatter"},
 	} {

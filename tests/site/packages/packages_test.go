@@ -86,7 +86,8 @@ func TestPackages(t *testing.T) {
 		t.Errorf("unexpected state of rollcall-vmd: %q", out)
 	}
 	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vm/vmd")
-	confined := first.run("ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
+	confined := first.run(
+		"ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
 		t.Errorf("VMs do not get their own systemd scopes:\n%s", confined)
 	}
@@ -113,17 +114,20 @@ func TestPackages(t *testing.T) {
 	if mode := last.run("stat -c %a /etc/rollcall"); mode != "700\n" {
 		t.Errorf("the installation changed the mode of an existing /etc/rollcall to %s", mode)
 	}
-	last.run(fmt.Sprintf(`for protocol in udp tcp; do grep -q "protocol=\"$protocol\" port=\"%d\"" /usr/lib/firewalld/services/rollcall.xml; done`, dataplane.DefaultPort))
+	last.run(fmt.Sprintf(`for protocol in udp tcp; do grep -q "protocol=\"$protocol\" port=\"%d\"" /usr/lib/firewalld/services/rollcall.xml; done`,
+		dataplane.DefaultPort))
 	last.writeFile("/etc/rollcall/cluster.key", "0400", key)
 	last.writeFile("/etc/rollcall/rollcall.toml", "0644", configuration)
 	last.run("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")
 	last.upgrade("rpm --force-debian -U --nodeps --force /mnt/new/rollcall.rpm")
-	if out := last.run("rpm --force-debian -V --nodeps rollcall; rpm --force-debian -qd rollcall"); !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
+	out := last.run("rpm --force-debian -V --nodeps rollcall; rpm --force-debian -qd rollcall")
+	if !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
 		t.Errorf("rpm does not list the manual: %s", out)
 	}
 	last.run("rpm --force-debian -e rollcall")
 	first.run("rollcall wait n3 left -t 60s")
-	left := strings.Fields(last.run("cd /; find etc run sys/fs/bpf usr -xdev ! -path 'run/systemd/*' -path '*rollcall*' -o -path '*clustershell*' | sort"))
+	left := strings.Fields(last.run(
+		"cd /; find etc run sys/fs/bpf usr -xdev ! -path 'run/systemd/*' -path '*rollcall*' -o -path '*clustershell*' | sort"))
 	if diff := cmp.Diff([]string{"etc/rollcall", "etc/rollcall/cluster.key", "etc/rollcall/rollcall.toml"}, left); diff != "" {
 		t.Errorf("unexpected files after rpm -e (-want +got):\n%s", diff)
 	}

@@ -72,7 +72,8 @@ func TestPowerSaving(t *testing.T) {
 	r.run("sh", "-ec", "ip link add machines type bridge; ip link set machines up; ip address add 10.79.0.254/24 dev machines")
 	r.start("n01", filepath.Join(r.binaries, "rollcall-vmd"), "--config", r.Nodes()[0].Config())
 	r.run("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
-	if out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]"); err == nil || !strings.Contains(out, "no such VM or virtual cluster: mpi3; the command was applied to the others") {
+	out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]")
+	if err == nil || !strings.Contains(out, "no such VM or virtual cluster: mpi3; the command was applied to the others") {
 		t.Errorf("stopping a VM that does not exist returned %v: %s", err, out)
 	}
 	r.until("the VMs are stopped", func() bool { return r.vmStates() == "stopped stopped" })

@@ -26,7 +26,9 @@ func TestAdministratorReasonsAreKept(t *testing.T) {
 	r.until("the job runs", func() bool { return r.run("squeue", "--noheader", "--format=%T") == "RUNNING" })
 	r.run("scontrol", "update", "NodeName=c2", "State=DRAIN", "Reason=bad DIMM")
 	r.crash("n02")
-	r.until("Rollcall reports the crash to Slurm", func() bool { return strings.Contains(sync.output.String(), "NodeName=c2 State=DOWN Reason=bad DIMM") })
+	r.until("Rollcall reports the crash to Slurm", func() bool {
+		return strings.Contains(sync.output.String(), "NodeName=c2 State=DOWN Reason=bad DIMM")
+	})
 	r.until("the job is requeued", func() bool { return r.run("squeue", "--noheader", "--format=%T") == "PENDING" })
 	if now := shown("n02"); !strings.Contains(now, "State=DOWN+DRAIN") || !strings.Contains(now, "Reason=bad DIMM [") {
 		t.Errorf("unexpected state of the draining node:\n%s", now)

@@ -57,7 +57,8 @@ func startRig(t *testing.T, o options) *rig {
 	must.Do(t, cluster.Compile(r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd"))
 	var err error
 	r.Cluster, err = cluster.Up(cluster.Options{
-		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond, Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
+		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond,
+		Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
 		Extra: o.rollcall(r),
 	})
 	r.must(err)

@@ -10,7 +10,9 @@ import (
 // TestSync tests "rollcall slurm sync" while nodes crash and return, and while slurmctld and the service itself
 // restart.
 func TestSync(t *testing.T) {
-	r := startRig(t, options{nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" }})
+	r := startRig(t, options{
+		nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" },
+	})
 	reason := func(node string) string {
 		return r.run("sinfo", "--noheader", "--nodes="+slurmName(node), "--format=%E")
 	}

@@ -164,7 +164,9 @@ func (c *Cluster) Node(_ context.Context, name string) (publish.NodeDocument, bo
 	m := &d.Members[i]
 	n := publish.NodeDocument{
 		Schema: publish.Schema, Cluster: d.Cluster, Group: m.Group, Expected: m.Expected, Events: []publish.EventDocument{},
-		GroupEntry: publish.GroupEntry{Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, EchoAgeMS: -1, AgentAgeMS: -1},
+		GroupEntry: publish.GroupEntry{
+			Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, EchoAgeMS: -1, AgentAgeMS: -1,
+		},
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

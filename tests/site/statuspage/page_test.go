@@ -21,7 +21,9 @@ const selectedColor = `(() => {
 })()`
 
 func legendColor(state any) string {
-	return fmt.Sprintf(`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`, fmt.Sprint(" ", state))
+	return fmt.Sprintf(
+		`getComputedStyle([...document.querySelectorAll('#legend button')].find(b => b.innerText.endsWith(%q)), '::before').backgroundColor`,
+		fmt.Sprint(" ", state))
 }
 
 // TestPageShowsCrash checks that the page shows a crash, and shows its reason when the node is selected.

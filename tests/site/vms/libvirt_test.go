@@ -69,7 +69,8 @@ func (h *host) startLibvirt() *libvirt {
 		h.must(err)
 		h.must(os.WriteFile(root+"/"+list, append(text, line...), 0o644))
 	}
-	c := h.command(context.Background(), "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", root+"/places", root, root+"/daemons")
+	c := h.command(context.Background(), "unshare", "--mount", "--pid", "--fork",
+		"--kill-child", "--mount-proc", root+"/places", root, root+"/daemons")
 	stdin, err := c.StdinPipe()
 	h.must(err)
 	var output bytes.Buffer

@@ -44,7 +44,9 @@ func TestMigrationAndFailover(t *testing.T) {
 	h.rollcall("vc", "undrain", second)
 
 	h.must(h.lab.CutRail(0, netlab.Closed, first))
-	c := h.awaitCluster("the VM runs on the other host", "marks", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == second && hasViewOf(1)(c) })
+	c := h.awaitCluster("the VM runs on the other host", "marks", func(c *publish.VirtualCluster) bool {
+		return c.Machines[0].Host == second && hasViewOf(1)(c)
+	})
 	if c.Machines[0].Starts != 1 {
 		t.Errorf("the VM was started %d times on the other host, so its disk was new", c.Machines[0].Starts)
 	}
@@ -62,7 +64,8 @@ func TestMigrationAndFailover(t *testing.T) {
 	})
 	h.must(h.lab.Kill(second))
 	err := <-moved
-	if c = h.awaitCluster("the VM runs on the destination after the source crashed", "marks", hasViewOf(1)); c.Machines[0].Host != first || c.Machines[0].Starts != 1 {
+	c = h.awaitCluster("the VM runs on the destination after the source crashed", "marks", hasViewOf(1))
+	if c.Machines[0].Host != first || c.Machines[0].Starts != 1 {
 		t.Errorf("the VM has a new disk or is on the wrong host: %+v", c.Machines[0])
 	}
 	// The source may have crashed before or after the destination took the guest over.

@@ -65,7 +65,9 @@ func TestStorageFaults(t *testing.T) {
 	}
 	h.must(os.Rename(disk[0], disks+"/saved"))
 	h.rollcall("vc", "start", "db")
-	h.awaitCluster("the VM waits for its disk", "db", func(c *publish.VirtualCluster) bool { return strings.Contains(c.Machines[0].Why, "is missing") })
+	h.awaitCluster("the VM waits for its disk", "db", func(c *publish.VirtualCluster) bool {
+		return strings.Contains(c.Machines[0].Why, "is missing")
+	})
 	h.must(os.Rename(disks+"/saved", disk[0]))
 	h.awaitStart(4)
 }

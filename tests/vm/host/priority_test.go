@@ -89,14 +89,19 @@ func BenchmarkViewChange(b *testing.B) {
 	const limit = 5 * time.Second
 	nice := filepath.Join(b.TempDir(), "rollcalld")
 	must.Do(b, os.WriteFile(nice, []byte("#!/bin/sh\necho -20 >/proc/self/autogroup\nrenice -20 $$\nexec rollcalld \"$@\"\n"), 0o755))
-	for _, daemon := range []struct{ name, setting, path string }{{"nice-20", "priority = 0", nice}, {"rr50", "priority = 50", ""}, {"rr98", "", ""}} {
+	for _, daemon := range []struct{ name, setting, path string }{
+		{"nice-20", "priority = 0", nice}, {"rr50", "priority = 50", ""}, {"rr98", "", ""},
+	} {
 		b.Run(daemon.name, func(b *testing.B) {
 			r := start(b, 4, "tc", daemon.setting, daemon.path)
 			for _, job := range []struct {
 				name   string
 				policy testbridge.Policy
 				count  int
-			}{{"idle", testbridge.Nice(0), 0}, {"ordinary", testbridge.Nice(0), 4}, {"fifo10", testbridge.FIFO(10), 1}, {"fifo60", testbridge.FIFO(60), 1}} {
+			}{
+				{"idle", testbridge.Nice(0), 0}, {"ordinary", testbridge.Nice(0), 4},
+				{"fifo10", testbridge.FIFO(10), 1}, {"fifo60", testbridge.FIFO(60), 1},
+			} {
 				for _, victim := range []string{"member", "leader"} {
 					b.Run(fmt.Sprint(job.name, "/", victim), func(b *testing.B) {
 						var sum, undecided float64

@@ -35,7 +35,8 @@ func Monopolize(priority uint32, spin func()) error {
 }
 
 func setScheduler(policy, priority uint32) error {
-	return os.NewSyscallError("sched_setattr", unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: policy, Priority: priority}, 0))
+	return os.NewSyscallError("sched_setattr",
+		unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: policy, Priority: priority}, 0))
 }
 
 // Linux 6.12 refuses to change sched_rt_runtime_us once the fair server is off.

@@ -33,7 +33,8 @@ func FetchInfiniBand(ctx context.Context, cache, series string) (*Kernel, error)
 	module := filepath.Join(k.Root, fmt.Sprintf("softib-%.6x.ko", sha256.Sum256(softibSource)))
 	if _, err := os.Stat(module); err != nil {
 		if err := k.buildSoftib(ctx, module); err != nil {
-			return nil, fmt.Errorf("build the softib module for Linux %s: %w; if the headers of that release are gone, remove %s", k.Release, err, k.Root)
+			return nil, fmt.Errorf("build the softib module for Linux %s: %w; if the headers of that release are gone, remove %s",
+				k.Release, err, k.Root)
 		}
 	}
 	k.extraModules = []string{"ib_ipoib", "bonding", "bridge", "8021q", "ipip"}

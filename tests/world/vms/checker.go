@@ -104,7 +104,9 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 			// Some VMs are never reported as running, as if their host left before they started.
 			case m.Disk != "" && m.ID%3 != 0:
 				ck.record.addDisk(m.ID, h.Name)
-				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation})
+				ck.Order(h, c.Name, virtual.Order{
+					Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation,
+				})
 			}
 		}
 	}
@@ -200,10 +202,14 @@ func (ck *Checker) Fate(cluster string) Fate { return ck.record.Fate(cluster) }
 func (ck *Checker) OrderAny(r *rand.Rand) {
 	h := ck.hosts[r.IntN(len(ck.hosts))]
 	name := "vc" + strings.Repeat("x", r.IntN(ck.created+1))
-	o := virtual.Order{Kind: []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderScale, virtual.OrderDelete}[r.IntN(4)], Names: name, Count: r.IntN(5)}
+	o := virtual.Order{
+		Kind:  []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderScale, virtual.OrderDelete}[r.IntN(4)],
+		Names: name, Count: r.IntN(5),
+	}
 	if ck.created == 0 || ck.created < 12 && r.IntN(2) == 0 {
 		o = virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
-			Name: "vc" + strings.Repeat("x", ck.created), Count: 1 + r.IntN(4), Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
+			Name: "vc" + strings.Repeat("x", ck.created), Count: 1 + r.IntN(4),
+			Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
 		}}
 		name = o.Spec.Name
 		ck.created++
@@ -217,7 +223,9 @@ func (ck *Checker) OrderAny(r *rand.Rand) {
 
 // Create submits a command at the host that creates a cluster of small VMs.
 func (ck *Checker) Create(h *Host, name string, count int, hosts string) {
-	ck.Order(h, name, virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts}})
+	ck.Order(h, name, virtual.Order{
+		Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts},
+	})
 }
 
 // Order submits an order at the host, if its daemon is running.

@@ -115,7 +115,8 @@ func (r *Record) AddPlacement(k Epoch, groups []*view.Group, table *virtual.Tabl
 	for i := max(at, 1); i <= at+1 && i < len(r.shown); i++ {
 		last, next := &r.shown[i-1], &r.shown[i]
 		if last.Instance == next.Instance && last.Generation == next.Generation && !next.table.Follows(last.table, memberOf(next.groups)) {
-			return "V2", fmt.Sprintf("epoch %d moves a VM whose host is still a member: %s, previously %s", next.Seq, Describe(next.table), Describe(last.table))
+			return "V2", fmt.Sprintf("epoch %d moves a VM whose host is still a member: %s, previously %s",
+				next.Seq, Describe(next.table), Describe(last.table))
 		}
 	}
 	if newest {
@@ -148,7 +149,8 @@ func (r *Record) findLostDisk(table *virtual.Table) string {
 				continue
 			}
 			if first := slices.IndexFunc(r.disks, func(d disk) bool { return d.machine == m.ID }); first >= 0 {
-				return fmt.Sprintf("the table has the disk of %s on %s, which never ran it, instead of on %s", c.MachineName(m), at, r.disks[first].host)
+				return fmt.Sprintf("the table has the disk of %s on %s, which never ran it, instead of on %s",
+					c.MachineName(m), at, r.disks[first].host)
 			}
 			r.addDisk(m.ID, at)
 		}

@@ -31,7 +31,10 @@ func (u *User) Order(host int) (control.VirtualOrder, string) {
 	o := &virtual.Order{Kind: virtual.OrderDelete}
 	if !u.exists {
 		u.created++
-		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: u.cluster(host), Count: int(u.Count), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}}
+		o = &virtual.Order{
+			Kind: virtual.OrderCreate,
+			Spec: &virtual.Spec{Name: u.cluster(host), Count: int(u.Count), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30},
+		}
 		if u.Image {
 			o.Spec.Image = "/disk.qcow2"
 		}

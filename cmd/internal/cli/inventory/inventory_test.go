@@ -172,7 +172,8 @@ func FuzzReadSlurm(f *testing.F) {
 	f.Add("SwitchName=a Switches=b\nSwitchName=b Switches=a Nodes=n # ring\n")
 	f.Add("BlockName=b1 Nodes=x[1-2],\\\ny1\nBlockSizes=2\n")
 	f.Add("\ufeffswitchname = \"a\" NODES = \"b[1-2], c\" \\ # more\r\n LinkSpeed=1\rInclude d\n")
-	f.Add("---\n- topology: a\n  tree:\n    switches:\n    - switch: t\n      children: s[1-2]\n    - {switch: s1, nodes: [a, b]}\n    - switch: s2\n")
+	f.Add(
+		"---\n- topology: a\n  tree:\n    switches:\n    - switch: t\n      children: s[1-2]\n    - {switch: s1, nodes: [a, b]}\n    - switch: s2\n")
 	f.Add("- cluster_default: yes\r\n  block: &b\r\n    blocks: [{block: b, nodes: *b}]\r\n- ring: {rings: [{ring: r, nodes: n1}]}\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		racks, err := ReadSlurm(text, "")

@@ -207,7 +207,8 @@ func movedNodeNotes(g *config.Group, racks []Rack, rackOf map[string]int) (notes
 		}
 	}
 	for _, r := range order {
-		notes = append(notes, fmt.Sprintf("group %d: keeping %s, although the topology now places it on %s; to move it, edit the file", g.ID, hostlist.Fold(byRack[r]), racks[r].Name))
+		notes = append(notes, fmt.Sprintf("group %d: keeping %s, although the topology now places it on %s; to move it, edit the file",
+			g.ID, hostlist.Fold(byRack[r]), racks[r].Name))
 	}
 	return notes
 }
@@ -298,5 +299,7 @@ func tooManyGroupsError(size int) error {
 	if size < config.GroupNodesMax {
 		return fmt.Errorf("more than %d groups would be needed; use a --size larger than %d", config.GroupsMax, size)
 	}
-	return fmt.Errorf("more than %d groups of %d nodes would be needed, which is the most that a cluster can have; divide the nodes among several clusters", config.GroupsMax, size)
+	return fmt.Errorf(
+		"more than %d groups of %d nodes would be needed, which is the most that a cluster can have; divide the nodes among several clusters",
+		config.GroupsMax, size)
 }

@@ -66,7 +66,8 @@ func ReadSlurm(text, topology string) ([]Rack, error) {
 		p.claimNodes(l, owner)
 	}
 	if len(owner) == 0 && len(p) == 0 {
-		return nil, errors.New("the topology contains no node; expected a topology.conf with SwitchName= and Nodes=, or a topology.yaml with the keys switch and nodes")
+		return nil, errors.New(
+			"the topology contains no node; expected a topology.conf with SwitchName= and Nodes=, or a topology.yaml with the keys switch and nodes")
 	}
 	for i := range lines {
 		for _, name := range lines[i].switches {
@@ -267,8 +268,10 @@ var wrongFiles = []struct {
 }{
 	{regexp.MustCompile(`\x00`), "is not UTF-8 text; save it as UTF-8"},
 	{regexp.MustCompile("(?m)^[ \t]*(```|~~~)"), "contains a Markdown code fence; remove the lines that start with ``` or ~~~"},
-	{regexp.MustCompile(`(?im)^\s*\w+Name=\S+ (Level|BlockIndex)=`), "is the output of scontrol show topology, which may be truncated; use topology.conf itself"},
-	{regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`), "is a slurm.conf; use the topology.conf next to it, or list the nodes with --from hostlist"},
+	{regexp.MustCompile(`(?im)^\s*\w+Name=\S+ (Level|BlockIndex)=`),
+		"is the output of scontrol show topology, which may be truncated; use topology.conf itself"},
+	{regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`),
+		"is a slurm.conf; use the topology.conf next to it, or list the nodes with --from hostlist"},
 }
 
 // decode normalizes line endings and removes a byte order mark. It fails if the text is some other kind of file.

@@ -56,11 +56,13 @@ func TestIrreversibleActionsWaitForGracePeriodOrReboot(t *testing.T) {
 		want   Verdict
 	}
 	for name, steps := range map[string][]step{
-		"a short outage":           {{away(view.Gone, time.Second), silent, InGrace}, {alive(first), silent, Fine}},
-		"a crash":                  {{away(view.Gone, time.Minute), silent, SetDown}},
-		"an unknown removal time":  {{publish.Member{State: view.Gone}, silent, InGrace}},
-		"a second outage":          {{away(view.Gone, time.Minute), answers, SlurmdAnswers}, {alive(first), answers, Fine}, {away(view.Gone, 0), silent, InGrace}},
-		"an outage in quarantine":  {{away(view.Quarantined, time.Minute), answers, SlurmdAnswers}, {away(view.Quarantined, time.Minute), silent, InGrace}},
+		"a short outage":          {{away(view.Gone, time.Second), silent, InGrace}, {alive(first), silent, Fine}},
+		"a crash":                 {{away(view.Gone, time.Minute), silent, SetDown}},
+		"an unknown removal time": {{publish.Member{State: view.Gone}, silent, InGrace}},
+		"a second outage": {{away(view.Gone, time.Minute), answers, SlurmdAnswers},
+			{alive(first), answers, Fine}, {away(view.Gone, 0), silent, InGrace}},
+		"an outage in quarantine": {{away(view.Quarantined, time.Minute), answers, SlurmdAnswers},
+			{away(view.Quarantined, time.Minute), silent, InGrace}},
 		"a quick reboot":           {{away(view.Gone, time.Second), silent, InGrace}, {alive(second), silent, SetDown}},
 		"a reboot within one view": {{alive(second), silent, SetDown}},
 		"a reboot that Slurm sees": {{alive(second), answers, Fine}, {alive(second), silent, Fine}},

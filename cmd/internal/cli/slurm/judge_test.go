@@ -147,10 +147,13 @@ func TestResumeReplacesSlurmsReason(t *testing.T) {
 	crash := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
 	removed := removals{}
 	removed.add(&publish.EventDocument{
-		Top: true, Kind: "installed", At: crash, To: 4, Removed: []string{"n1"}, Evidence: []publish.Evidence{{Name: "n1", Why: "5 rounds unanswered"}},
+		Top: true, Kind: "installed", At: crash, To: 4, Removed: []string{"n1"},
+		Evidence: []publish.Evidence{{Name: "n1", Why: "5 rounds unanswered"}},
 	})
 	removed.add(&publish.EventDocument{Top: true, Kind: "installed", At: crash.Add(time.Minute), To: 5, Joined: []string{"n1"}})
-	assessment := decide([]Node{{Name: "n1", State: "DOWN", Reason: rebooted, Set: crash.Add(time.Minute)}, {Name: "n2", State: "DOWN", Reason: rollcallReason}},
+	assessment := decide([]Node{
+		{Name: "n1", State: "DOWN", Reason: rebooted, Set: crash.Add(time.Minute)}, {Name: "n2", State: "DOWN", Reason: rollcallReason},
+	},
 		document(true, map[string]view.State{"n1": view.Alive, "n2": view.Alive}),
 		facts{answers: map[string]probeResult{"n1": {answers: true}, "n2": {answers: true}}, removed: removed}, Limits{})
 	got := map[string]string{}

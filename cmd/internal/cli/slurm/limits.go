@@ -85,7 +85,8 @@ func (l *Limits) parse(text []byte) error {
 		return err
 	}
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		return fmt.Errorf("unknown key %.80q; the keys are most, within, grace_period, state_dir, drain_degraded, drain_delay and resume_delay", unknown[0].String())
+		return fmt.Errorf("unknown key %.80q; the keys are most, within, grace_period, state_dir, drain_degraded, drain_delay and resume_delay",
+			unknown[0].String())
 	}
 	if l.Window <= 0 || l.Window > 24*time.Hour {
 		return fmt.Errorf("within = %v: give a duration of up to a day, such as \"5m\"", l.Window)

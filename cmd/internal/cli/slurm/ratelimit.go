@@ -120,7 +120,9 @@ func (l ledger) save(path string) error {
 		err = disk.ReplaceDurably(path, text, 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("save the nodes that were set DOWN: %w; set state_dir in slurm.toml to a writable directory, or a restart will reset the rate limit", err)
+		return fmt.Errorf(
+			"save the nodes that were set DOWN: %w; set state_dir in slurm.toml to a writable directory, or a restart will reset the rate limit",
+			err)
 	}
 	return nil
 }

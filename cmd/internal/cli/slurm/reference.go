@@ -12,7 +12,8 @@ func Reference() config.Table {
 	return config.Table{
 		Title:  "The file slurm.toml",
 		Prefix: "slurm.toml: ",
-		Intro:  "`rollcall slurm` reads `" + LimitsPath + "`, or the file given with `--config`, when it starts. The file and all its keys are optional.",
+		Intro: "`rollcall slurm` reads `" + LimitsPath +
+			"`, or the file given with `--config`, when it starts. The file and all its keys are optional.",
 		Keys: []config.KeyDoc{{
 			Name: "most", Type: "integer or percentage", Default: fmt.Sprintf("`%d%%`", defaults.Max.percent),
 			Text: `The number of nodes that may be set DOWN or drained within the window without confirmation. A percentage refers to the

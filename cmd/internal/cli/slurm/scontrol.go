@@ -235,7 +235,8 @@ const (
 )
 
 var stateWords = map[string]stateFlags{
-	"IDLE": schedulable, "UNKNOWN": schedulable, "NOT_RESPONDING": schedulable, "RESERVED": schedulable, "PLANNED": schedulable, "BLOCKED": schedulable,
+	"IDLE": schedulable, "UNKNOWN": schedulable, "NOT_RESPONDING": schedulable,
+	"RESERVED": schedulable, "PLANNED": schedulable, "BLOCKED": schedulable,
 	"CLOUD": schedulable, "DYNAMIC_NORM": schedulable, "DYNAMIC_FUTURE": schedulable, "PERFCTRS": schedulable,
 	"ALLOCATED": hasJobs, "MIXED": hasJobs, "COMPLETING": hasJobs,
 	"MAINTENANCE": reserved, "MAINT": reserved,

@@ -162,7 +162,8 @@ func TestProbeAll(t *testing.T) {
 	port := func(a net.Addr) string { return strconv.Itoa(a.(*net.TCPAddr).Port) }
 	began := time.Now()
 	got := probeAll(t.Context(), []*JudgedNode{
-		{Node: Node{Name: "serving", Address: "127.0.0.1", Port: port(serving.Addr())}}, {Node: Node{Name: "hanging", Address: "127.0.0.1", Port: port(hanging.Addr())}},
+		{Node: Node{Name: "serving", Address: "127.0.0.1", Port: port(serving.Addr())}},
+		{Node: Node{Name: "hanging", Address: "127.0.0.1", Port: port(hanging.Addr())}},
 		{Node: Node{Name: "ended", Address: "127.0.0.1", Port: port(ended.LocalAddr())}}, {Node: Node{Name: "nowhere"}},
 	})
 	if took := time.Since(began); took > 2*closeTimeout {

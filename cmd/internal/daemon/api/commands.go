@@ -61,7 +61,8 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 				"see docs/troubleshoot.md for how to restart it")
 		}
 		if host := s.Host(); host == nil || !host.IsVoter() {
-			return control.HostInput{}, errors.New("this node is not a top-level voter; run the command on a voter, such as a founder; `rollcall status` shows whether a node has a seat")
+			return control.HostInput{}, errors.New(
+				"this node is not a top-level voter; run the command on a voter, such as a founder; `rollcall status` shows whether a node has a seat")
 		}
 		return control.HostInput{Order: control.OrderRecover}, nil
 	case publish.Found:

@@ -186,7 +186,8 @@ func TestExpectedNodesArePlanned(t *testing.T) {
 	if _, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005"}}); err != nil {
 		t.Error(err)
 	}
-	if got := s.Expected(); len(got) != 1 || !slices.Equal(got[0].Nodes, []string{"cn006"}) || !strings.HasSuffix(states(s.View()), "cn005:left cn006:planned") {
+	got := s.Expected()
+	if len(got) != 1 || !slices.Equal(got[0].Nodes, []string{"cn006"}) || !strings.HasSuffix(states(s.View()), "cn005:left cn006:planned") {
 		t.Errorf("after two were cleared: %+v, %s", got, states(s.View()))
 	}
 	for _, o := range []publish.Expectation{{Nodes: []string{"cn002"}}, {Nodes: []string{"cn009"}, For: time.Hour}} {
@@ -207,7 +208,9 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 	three.Install(snapshot.NewView(three.Epochs.View(7)).After(nil))
 	at := three.Host().Status.At(control.SeatAt(1))
 	at.Leader, at.Roster, at.Members = "a1", &control.Roster{}, control.Bitmap{}
-	for slot, name := range map[uint16]string{0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1"} {
+	for slot, name := range map[uint16]string{
+		0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1",
+	} {
 		at.Roster.Seats = append(at.Roster.Seats, control.Entry{Slot: slot, Peer: control.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
@@ -234,7 +237,8 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 		if err != nil {
 			got = "refused: " + err.Error()
 			o.Force = true
-			if forced, err := c.s.checkQuorum(t.Context(), &o); err != nil || !strings.Contains(strings.Join(forced, "\n"), "the cluster would lose its quorum") {
+			forced, err := c.s.checkQuorum(t.Context(), &o)
+			if err != nil || !strings.Contains(strings.Join(forced, "\n"), "the cluster would lose its quorum") {
 				t.Errorf("%s, forced: %v, %q", c.nodes, err, forced)
 			}
 		}

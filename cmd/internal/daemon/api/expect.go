@@ -70,9 +70,11 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	})
 	switch {
 	case err != nil:
-		warnings = append(warnings, fmt.Sprintf("only this node has the announcement so far; the others will get it when the daemons next communicate: %v", err))
+		warnings = append(warnings,
+			fmt.Sprintf("only this node has the announcement so far; the others will get it when the daemons next communicate: %v", err))
 	case len(reported.Silent) > 0:
-		warnings = append(warnings, fmt.Sprintf("%s could not be reached, and will get the announcement when the daemons next communicate", hostlist.Fold(reported.Silent)))
+		warnings = append(warnings, fmt.Sprintf("%s could not be reached, and will get the announcement when the daemons next communicate",
+			hostlist.Fold(reported.Silent)))
 	}
 	return warnings, nil
 }
@@ -157,7 +159,9 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 	}
 	structure := s.Structure(ctx)
 	if leaders := filter(slices.Collect(maps.Values(structure.Leaders)), isRequested); len(leaders) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s leads; leadership moves to a node that has been healthy for ten seconds; run `rollcall tree` to see the leaders", hostlist.Fold(leaders)))
+		warnings = append(warnings, fmt.Sprintf(
+			"%s leads; leadership moves to a node that has been healthy for ten seconds; run `rollcall tree` to see the leaders",
+			hostlist.Fold(leaders)))
 	}
 	var fatal []string
 	for _, g := range snapshot.Leaves(in.Cluster.Top) {
@@ -170,15 +174,18 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 		case len(s.Config.Groups) == 1:
 			fatal = append(fatal, fmt.Sprintf("%d of its %d nodes would be left", remaining, len(names)))
 		case remaining > 0:
-			warnings = append(warnings, fmt.Sprintf("group %s would lose its quorum if the nodes went down simultaneously: %d of its %d nodes would be left, and would be out of the view until the group is re-formed",
+			warnings = append(warnings, fmt.Sprintf(
+				"group %s would lose its quorum if the nodes went down simultaneously: %d of its %d nodes would be left, and would be out of the view until the group is re-formed",
 				s.label(g.Number), remaining, len(names)))
 		}
 	}
 	if losesMajority(structure.Seats) {
-		fatal = append(fatal, fmt.Sprintf("%s of its voters %s would be down", hostlist.Fold(filter(structure.Seats, down)), hostlist.Fold(structure.Seats)))
+		fatal = append(fatal, fmt.Sprintf("%s of its voters %s would be down",
+			hostlist.Fold(filter(structure.Seats, down)), hostlist.Fold(structure.Seats)))
 	}
 	if losesMajority(s.Config.Founders) {
-		warnings = append(warnings, fmt.Sprintf("founders would be down (%s); a cluster cannot bootstrap without a majority of the founders", hostlist.Fold(filter(s.Config.Founders, down))))
+		warnings = append(warnings, fmt.Sprintf("founders would be down (%s); a cluster cannot bootstrap without a majority of the founders",
+			hostlist.Fold(filter(s.Config.Founders, down))))
 	}
 	if len(fatal) == 0 {
 		return warnings, nil
@@ -187,7 +194,8 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 	if o.Force {
 		return append(warnings, what), nil
 	}
-	return nil, errors.New(what + "; take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
+	return nil, errors.New(
+		what + "; take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
 }
 
 func filter(names []string, keep func(string) bool) (list []string) {

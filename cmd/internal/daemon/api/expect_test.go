@@ -26,7 +26,8 @@ func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 	host.Status.Group.Past = nil
 	s.SetHost(&host)
 	in := s.Installed()
-	s.Install(in.WithHistory(in.Since(), []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4, Slot: 5}, At: time.Now().Add(-time.Hour)}}))
+	s.Install(in.WithHistory(in.Since(),
+		[]snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4, Slot: 5}, At: time.Now().Add(-time.Hour)}}))
 	removed := func() publish.Member { d := s.View(); return d.Members[len(d.Members)-1] }
 	if m := removed(); m.State != view.Gone || time.Since(m.Since) < time.Hour {
 		t.Fatalf("before the announcement: %+v", m)

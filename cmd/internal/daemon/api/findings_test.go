@@ -45,7 +45,8 @@ func TestOnlyFindingsAboutMembersDegradeThem(t *testing.T) {
 	if m := d.Members[0]; m.State != view.Alive || m.Degraded == nil || m.Degraded.Code != publish.CodeMTU || m.Degraded.NextCheck == "" {
 		t.Errorf("got %+v, want an alive member with its oldest finding", m)
 	}
-	if slices.ContainsFunc(d.Members[1:], func(m publish.Member) bool { return m.Degraded != nil }) || len(d.Findings) != 6 || d.FindingsOmitted != 2 {
+	if slices.ContainsFunc(d.Members[1:], func(m publish.Member) bool { return m.Degraded != nil }) ||
+		len(d.Findings) != 6 || d.FindingsOmitted != 2 {
 		t.Errorf("got %+v", d)
 	}
 	if n, _ := s.Node(t.Context(), "cn002"); len(n.Findings) != 2 || len(s.Status(t.Context()).Findings) != 3 {

@@ -48,7 +48,8 @@ func (s *Source) findGroup(nameOrNumber string) (*config.Group, error) {
 func (s *Source) ownGroup() publish.GroupDocument {
 	r := s.Register()
 	d := publish.GroupDocument{
-		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level, Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: "absent",
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level,
+		Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: "absent",
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
 		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
@@ -69,7 +70,10 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		if !r.Committed.Members.Has(seat.Slot) && !r.Accepted.New.Has(seat.Slot) {
 			continue
 		}
-		n := snapshot.Node{Name: seat.Name, Group: d.Group, InView: r.Committed.Members.Has(seat.Slot), Slot: seat.Slot, Seq: r.Committed.Seq, IsProposed: true}
+		n := snapshot.Node{
+			Name: seat.Name, Group: d.Group, InView: r.Committed.Members.Has(seat.Slot),
+			Slot: seat.Slot, Seq: r.Committed.Seq, IsProposed: true,
+		}
 		e := publish.GroupEntry{
 			Name: seat.Name, Slot: seat.Slot, State: o.StateOf(n), Incarnation: publish.Hex(seat.Incarnation),
 			Addresses: addresses(seat), EchoAgeMS: -1, AgentAgeMS: -1, Keys: []string{},
@@ -125,7 +129,8 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 		state := o.StateOf(nodeIn(inView, m))
 		members.Set(m.Slot)
 		d.Members = append(d.Members, publish.GroupEntry{
-			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, joinedAt), Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
+			Name: m.Name, Slot: m.Slot, State: state, Since: s.Host().Since(m.Name, state, joinedAt),
+			Incarnation: publish.Hex(m.Incarnation), Addresses: []string{}, EchoAgeMS: -1, AgentAgeMS: -1,
 		})
 	}
 	d.Ballot, d.Accepted, d.Committed, d.Quorum = fmt.Sprintf("%d.-.-", inView.Generation), inView.Seq, inView.Seq, quorum(members)
@@ -223,7 +228,8 @@ func (s *Source) eventsOf(name string) []publish.EventDocument {
 			continue
 		}
 		itself := name == s.Config.Node && e.Level == 0 && slices.Contains(selfEventKinds, e.Kind)
-		if itself || slices.Contains(e.Joined, name) || slices.Contains(e.Removed, name) || slices.Contains(e.Suspected, name) || slices.Contains(e.Nodes, name) {
+		if itself || slices.Contains(e.Joined, name) || slices.Contains(e.Removed, name) ||
+			slices.Contains(e.Suspected, name) || slices.Contains(e.Nodes, name) {
 			list = append(list, e)
 		}
 	}

@@ -51,7 +51,8 @@ func TestNodeDocument(t *testing.T) {
 		t.Errorf("refused %+v, want %+v", d.Denied, want)
 	}
 	d, _ = s.Node(t.Context(), "cn003")
-	if d.State != view.Suspect || d.Role != "member" || d.Own != nil || d.Denied != nil || d.Missed != 4 || len(d.Events) != 1 || d.Keys[0] != "00000010" || d.Wire != [2]int{1, 2} {
+	if d.State != view.Suspect || d.Role != "member" || d.Own != nil || d.Denied != nil ||
+		d.Missed != 4 || len(d.Events) != 1 || d.Keys[0] != "00000010" || d.Wire != [2]int{1, 2} {
 		t.Errorf("suspect %+v", d)
 	}
 	if d, _ = s.Node(t.Context(), "cn002"); len(d.Events) != nodeEventsMax || d.Events[nodeEventsMax-1].Number != 2+2*nodeEventsMax {

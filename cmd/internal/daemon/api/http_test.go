@@ -167,7 +167,8 @@ func TestAtMostRejectsExcessRequests(t *testing.T) {
 func checkRejection(t *testing.T, w *httptest.ResponseRecorder, want string) {
 	t.Helper()
 	var e publish.ErrorDocument
-	if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || !strings.Contains(e.Error, want) || w.Header().Get("Content-Type") != "application/json" {
+	err := json.Unmarshal(w.Body.Bytes(), &e)
+	if err != nil || !strings.Contains(e.Error, want) || w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("refused with %q, %v", w.Body, w.Header())
 	}
 }

@@ -226,8 +226,9 @@ func describe(kind prometheus.ValueType, name, help string, labels []string) met
 }
 
 var (
-	buildInfo     = gauge("build_info", "Always 1. The label holds the daemon's version.", "version")
-	nodeInfo      = gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.", "node", "group", "plane", "transport")
+	buildInfo = gauge("build_info", "Always 1. The label holds the daemon's version.", "version")
+	nodeInfo  = gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.",
+		"node", "group", "plane", "transport")
 	awaitingGauge = gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
 	leftGauge     = gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
 	virtualGauge  = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
@@ -243,27 +244,42 @@ var (
 	viewMembers   = gauge("view_members", "Number of nodes in the view, across all groups.")
 	viewInstalled = gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
 
-	members      = gauge("members", "Number of nodes in a group, by state. Reported by the group's leader, or by the cluster leader if the group has none.", "group", "state")
-	leader       = gauge("leader", "1 if this node is the leader at a level, otherwise 0. Level 0 is its own group, and level 1 is the group of all group leaders.", "level")
+	members = gauge("members",
+		"Number of nodes in a group, by state. Reported by the group's leader, or by the cluster leader if the group has none.", "group", "state")
+	leader = gauge("leader",
+		"1 if this node is the leader at a level, otherwise 0. Level 0 is its own group, and level 1 is the group of all group leaders.", "level")
 	memberState  = gauge("member_state", "1 for each node that is not alive. Reported by the same nodes as rollcall_members.", "node", "state")
-	expectedDown = gauge("expected_down", "1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.", "group", "node", "state")
-	roundTrip    = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
+	expectedDown = gauge("expected_down",
+		"1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.",
+		"group", "node", "state")
+	roundTrip = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
 	findingsGauge = gauge("findings", "Number of findings in the whole cluster. It is missing while the daemon does not know them.")
-	findingInfo   = gauge("finding_info", "1 for each finding. The labels give the symptom and the blamed part. Reported by the cluster leader.", findingLabels...)
-	findingLoss   = gauge("finding_loss_ratio", "Share of probes that were lost, for each finding with packet loss. Reported by the cluster leader.", findingLabels...)
+	findingInfo   = gauge("finding_info",
+		"1 for each finding. The labels give the symptom and the blamed part. Reported by the cluster leader.", findingLabels...)
+	findingLoss = gauge("finding_loss_ratio",
+		"Share of probes that were lost, for each finding with packet loss. Reported by the cluster leader.", findingLabels...)
 	findingLabels = []string{"code", "scope", "nodes", "groups", "interface", "check"}
 
-	railInfo          = gauge("rail_info", "Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
-	railLost          = gauge("rail_lost_members", "Number of members that are unreachable over this interface but reachable over another. Only a group's leader counts them.", "interface")
-	frames            = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
-	vmFrames          = counter("machine_frames_total", "Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
-	vmsGauge          = gauge("machines", "Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.", "virtual", "state")
+	railInfo = gauge("rail_info",
+		"Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
+	railLost = gauge("rail_lost_members",
+		"Number of members that are unreachable over this interface but reachable over another. Only a group's leader counts them.", "interface")
+	frames   = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
+	vmFrames = counter("machine_frames_total",
+		"Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
+	vmsGauge = gauge("machines",
+		"Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.",
+		"virtual", "state")
 	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
-	vmStorage         = gauge("machine_storage_usable", "1 if this host can use its image directory and any shared storage for VM disks, and 0 if either hangs, or if the storage is not the one that the other hosts use or has no working locks.")
-	vmCPUs            = gauge("machine_cpus_left", "Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
-	vmMemory          = gauge("machine_memory_left_bytes", "Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
-	rpcs              = counter("calls_total", "Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
+	vmStorage         = gauge("machine_storage_usable",
+		"1 if this host can use its image directory and any shared storage for VM disks, and 0 if either hangs, or if the storage is not the one that the other hosts use or has no working locks.")
+	vmCPUs = gauge("machine_cpus_left",
+		"Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
+	vmMemory = gauge("machine_memory_left_bytes",
+		"Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
+	rpcs = counter("calls_total",
+		"Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
 )
 
 // sink receives the samples of one scrape.

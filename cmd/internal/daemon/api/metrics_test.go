@@ -33,7 +33,8 @@ func vmHostSource(t *testing.T) *Source {
 	s, _, _ := newSource()
 	s.Config.Virtual = config.Virtual{Hosts: []string{"cn001", "cn002"}, Addresses: netip.MustParsePrefix("10.78.0.0/29")}
 	table, err := (&virtual.Table{}).Give(&virtual.Order{
-		Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "mpi", Count: 2, Kernel: "/vmlinuz", CPUs: 2, Memory: 1 << 30}, Network: virtual.Network{Addresses: s.Config.Virtual.Addresses},
+		Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "mpi", Count: 2, Kernel: "/vmlinuz", CPUs: 2, Memory: 1 << 30},
+		Network: virtual.Network{Addresses: s.Config.Virtual.Addresses},
 	})
 	must.Do(t, err)
 	for i, host := range s.Config.Virtual.Hosts {
@@ -111,7 +112,8 @@ func TestMetricsOfFollowerAndWaitingDaemon(t *testing.T) {
 		t.Errorf("metrics of a follower:\n%s", text)
 	}
 	waits := NewWaiting(s.Config, "an interface", "other", time.Now())
-	if text := scrape(t, waits.Source); !strings.Contains(text, `rollcall_view_valid{cluster="tofu"} 0`) || !strings.Contains(text, `rollcall_awaiting{cluster="tofu"} 1`) {
+	text := scrape(t, waits.Source)
+	if !strings.Contains(text, `rollcall_view_valid{cluster="tofu"} 0`) || !strings.Contains(text, `rollcall_awaiting{cluster="tofu"} 1`) {
 		t.Errorf("metrics of a waiting daemon:\n%s", text)
 	}
 	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a valid configuration", "other", time.Now()).Source)
@@ -123,7 +125,8 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 	s := sourceFor(snapshottest.TwoGroups())
 	snapshottest.MakeVoter(s.State)
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6", Nodes: []string{"en001", "en002", "en003"}})
-	snapshottest.SetGone(s.State, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}}, snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
+	snapshottest.SetGone(s.State, snapshot.Departed{Identity: view.Identity{Name: "en001", Group: 6}},
+		snapshot.Departed{Identity: view.Identity{Name: "en002", Group: 6}})
 	s.Maintenance = planned(s.Survey, "en002")
 	groups := func() string {
 		return strings.Join(regexp.MustCompile(`(?m)^rollcall_members\{.*group="(\w+)",state="alive"\}`).FindAllString(scrape(t, s), -1), "\n")

@@ -52,7 +52,10 @@ type nonMemberList struct {
 func newNonMemberList(observer *snapshot.Observer, flat *view.View, groups []config.Group) *nonMemberList {
 	members := cmp.Or(flat, &view.View{}).Members
 	missing := (&config.Config{Groups: groups}).Size() - len(members)
-	o := &nonMemberList{observer: observer, known: map[string]bool{}, configured: make(map[string]uint16, max(missing, 0)), departures: map[string]*snapshot.Departed{}}
+	o := &nonMemberList{
+		observer: observer, known: map[string]bool{},
+		configured: make(map[string]uint16, max(missing, 0)), departures: map[string]*snapshot.Departed{},
+	}
 	present := map[string]bool{}
 	for i := range groups {
 		g := &groups[i]

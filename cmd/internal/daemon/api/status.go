@@ -197,7 +197,8 @@ func labels(groups []*config.Group) string {
 func (s *Source) Stats() publish.StatsDocument {
 	h := s.Daemon.Health()
 	d := publish.StatsDocument{
-		Schema: publish.Schema, Node: s.Config.Node, Plane: h.Plane.Plane, MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, control.Reasons),
+		Schema: publish.Schema, Node: s.Config.Node, Plane: h.Plane.Plane,
+		MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, control.Reasons),
 		Wakes: h.Wakes, Steps: h.Steps, Sent: h.FramesSent, Letters: h.Messages, Views: h.Views,
 		Taken: h.Accepted, Denied: h.Refused, Failed: h.Failed,
 	}

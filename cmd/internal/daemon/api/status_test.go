@@ -155,7 +155,8 @@ func TestExclusionOutranksInboundFailure(t *testing.T) {
 func TestWaitingNodeMayBeCutOff(t *testing.T) {
 	s, _, _ := newSource()
 	for cause, want := range map[rpc.Cause]bool{rpc.CauseUnknown: true, rpc.CauseRefused: false} {
-		got := s.awaiting(t.Context(), awaiting.Founders.Reason("a founder"), &publish.StatusDocument{}, &Health{Failing: []rpc.Failing{{Cause: cause}}})
+		got := s.awaiting(t.Context(), awaiting.Founders.Reason("a founder"),
+			&publish.StatusDocument{}, &Health{Failing: []rpc.Failing{{Cause: cause}}})
 		if got.Code != awaiting.Founders || strings.Contains(got.Text, "`rollcall ping`") != want {
 			t.Errorf("cause %q: %+v", cause, got)
 		}

@@ -59,7 +59,9 @@ func sourceFor(b *snapshot.State) *Source {
 	hosting := vms.New(surveyor, func() bool { return true }, nil)
 	hosting.Local = idleVMHost{}
 	return &Source{
-		Survey: surveyor, Records: &history.Records{Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }},
+		Survey: surveyor, Records: &history.Records{
+			Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") },
+		},
 		Hosting: hosting, Maintenance: planned(surveyor), Instruments: NewInstruments(),
 		Daemon: &fakeDaemon{health: Health{
 			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
@@ -343,11 +345,13 @@ func TestTreeAndOtherGroups(t *testing.T) {
 	if _, err := s.Group(t.Context(), "rack2"); err == nil {
 		t.Error("the nonexistent group rack2 was found")
 	}
-	if tree := s.Tree(t.Context()); tree.State != publish.Degraded || tree.Here != 2 || tree.Nodes != 8 || tree.Groups[0].Group != 1 || tree.Groups[0].State != publish.Lost {
+	if tree := s.Tree(t.Context()); tree.State != publish.Degraded || tree.Here != 2 ||
+		tree.Nodes != 8 || tree.Groups[0].Group != 1 || tree.Groups[0].State != publish.Lost {
 		t.Errorf("tree %+v", tree)
 	}
 	top := view.Compose("tofu", 2, 1, 0, 0, 41, []*view.Group{view.Leaf(&view.View{
-		Cluster: "tofu", Instance: 2, Group: 1, Generation: 2, Epoch: 3, Members: []view.Identity{{Name: "dn001", Group: 1}, {Name: "dn002", Group: 1, Slot: 1}},
+		Cluster: "tofu", Instance: 2, Group: 1, Generation: 2, Epoch: 3,
+		Members: []view.Identity{{Name: "dn001", Group: 1}, {Name: "dn002", Group: 1, Slot: 1}},
 	})})
 	s.Install(snapshot.NewView(&view.ClusterView{Cluster: "tofu", Instance: 2, Top: top}).After(nil))
 	r.Epoch = 41
@@ -374,7 +378,10 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 		return &publish.EventDocument{To: c.To, CommitNS: 5, Evidence: []publish.Evidence{{Name: "b2", Left: true}, {Name: "c2"}}}, nil
 	}
 	in := snapshot.NewView(s.Epochs.View(8)).After(snapshot.NewView(s.Epochs.View(7)).After(nil))
-	s.Add(publish.EventDocument{Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1, Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"}})
+	s.Add(publish.EventDocument{
+		Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1,
+		Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"},
+	})
 	states := func() map[string]view.State {
 		of := map[string]view.State{}
 		for _, m := range s.nonMembers(&snapshot.Observer{Host: s.Host(), HasView: true}, in.Flat(), in.Gone(), s.Config.Groups) {
@@ -395,7 +402,8 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 // The view, group and node documents report the same state times.
 func TestDocumentsAgreeOnStateTimes(t *testing.T) {
 	s, _, _ := newSource()
-	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn005", Group: 4}, At: time.UnixMilli(3000)}})
+	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000},
+		[]snapshot.Departed{{Identity: view.Identity{Name: "cn005", Group: 4}, At: time.UnixMilli(3000)}})
 	host := *s.Host()
 	host.Status.Group.Members = control.Of(0, 1, 2)
 	host.Status.Group.States[0] = view.Alive
@@ -433,7 +441,8 @@ func TestDocumentsAgreeOnStateTimes(t *testing.T) {
 func TestMemberTimesAreFetchedFromPeers(t *testing.T) {
 	s, _, _ := newSource()
 	o, _, _ := newSource()
-	o.Install(o.Installed().WithHistory([]snapshot.Moment{1000, 2000, 3000}, []snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}))
+	o.Install(o.Installed().WithHistory([]snapshot.Moment{1000, 2000, 3000},
+		[]snapshot.Departed{{Identity: view.Identity{Name: "cn006", Group: 4}, At: time.UnixMilli(4000)}}))
 	s.Config.Contacts = []string{"cn002:1"}
 	s.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return o.MemberTimes() }
 	reported := s.Changed()
@@ -442,7 +451,8 @@ func TestMemberTimesAreFetchedFromPeers(t *testing.T) {
 	}
 	<-reported
 	d := s.View()
-	if got := states(d); !strings.HasSuffix(got, "cn006:gone") || !d.Members[5].Since.Equal(time.UnixMilli(4000)) || !d.Members[0].Since.Equal(time.UnixMilli(1000)) {
+	got := states(d)
+	if !strings.HasSuffix(got, "cn006:gone") || !d.Members[5].Since.Equal(time.UnixMilli(4000)) || !d.Members[0].Since.Equal(time.UnixMilli(1000)) {
 		t.Errorf("after the query: %s, %+v", got, d.Members)
 	}
 }

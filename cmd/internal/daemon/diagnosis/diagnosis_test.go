@@ -364,7 +364,8 @@ func TestCourierKeepsTheNewestMessages(t *testing.T) {
 		close(transport.release)
 		synctest.Wait()
 		if len(transport.calls) != sendersMax+lettersMax || !slices.Contains(transport.calls, fmt.Sprint(3*lettersMax-1)) || c.senders != 0 {
-			t.Errorf("sent %d messages and has %d goroutines, want the newest among %d, and none", len(transport.calls), c.senders, sendersMax+lettersMax)
+			t.Errorf("sent %d messages and has %d goroutines, want the newest among %d, and none",
+				len(transport.calls), c.senders, sendersMax+lettersMax)
 		}
 	})
 }

@@ -72,7 +72,8 @@ func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
 // FetchMemberTimes queries peers in the background if the join time of any member is unknown.
 func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 	seen := rs.Host()
-	if in == nil || !in.HasUnknownJoinTimes() || seen == nil || rs.timesFetched.Load() >= memberTimesTries || !rs.fetchingTimes.CompareAndSwap(false, true) {
+	if in == nil || !in.HasUnknownJoinTimes() || seen == nil ||
+		rs.timesFetched.Load() >= memberTimesTries || !rs.fetchingTimes.CompareAndSwap(false, true) {
 		return
 	}
 	rs.timesFetched.Add(1)

@@ -20,7 +20,9 @@ func installedBy(leader string, to uint64) publish.EventDocument {
 
 // record passes events through a recorder whose queries are answered by ask. It returns the published events and the
 // delay of each.
-func record(t *testing.T, events []publish.EventDocument, ask func(int, *publish.EventDocument) (*publish.EventDocument, error)) (shown []publish.EventDocument, at []time.Duration) {
+func record(
+	t *testing.T, events []publish.EventDocument, ask func(int, *publish.EventDocument) (*publish.EventDocument, error),
+) (shown []publish.EventDocument, at []time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()

@@ -37,7 +37,9 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 		}
 		v := &view.ClusterView{Cluster: "tofu", Instance: 2, Leader: leader, Top: view.Leaf(flat)}
 		s.InstallView(snapshot.NewView(v), nil)
-		s.Event(&control.Event{Kind: control.EventInstalled, At: clock, Install: clock, Instance: 2, From: from, To: epoch, Leader: "cn001", Joined: names}, v.Hash())
+		s.Event(&control.Event{
+			Kind: control.EventInstalled, At: clock, Install: clock, Instance: 2, From: from, To: epoch, Leader: "cn001", Joined: names,
+		}, v.Hash())
 		list := s.events.since(0)
 		return list[len(list)-1]
 	}
@@ -76,12 +78,14 @@ func TestEventDocument(t *testing.T) {
 	wall := time.Unix(1000, 0)
 	s := recording(&snapshot.State{Config: &config.Config{Node: "n", Groups: []config.Group{{ID: 0}, {ID: 3}}}})
 	e := &control.Event{
-		Kind: control.EventInstalled, At: 7e9, Instance: 1, Level: 1, From: 7, To: 8, Ballot: control.NewBallot(1, 2, 3), Leader: "a", Removed: []string{"b"},
+		Kind: control.EventInstalled, At: 7e9, Instance: 1, Level: 1, From: 7, To: 8,
+		Ballot: control.NewBallot(1, 2, 3), Leader: "a", Removed: []string{"b"},
 		Why: "silent", Rounds: 1, Missed: 4e9, Verdict: 5e9, Commit: 6e9, Install: 7e9,
 		Evidence: []control.Evidence{{Name: "b", Slot: 1, LastEcho: 3e9, Missed: 5, Why: "silent"}},
 	}
 	want := publish.EventDocument{
-		Kind: "installed", At: time.Unix(997, 0), AtNS: 7e9, Node: "n", Instance: 1, Level: 1, Top: true, From: 7, To: 8, Hash: publish.Hex(0xabc), Ballot: "1.2.3",
+		Kind: "installed", At: time.Unix(997, 0), AtNS: 7e9, Node: "n", Instance: 1,
+		Level: 1, Top: true, From: 7, To: 8, Hash: publish.Hex(0xabc), Ballot: "1.2.3",
 		Leader: "a", Removed: []string{"b"}, Why: "silent", RoundsUsed: 1, LastEvidenceNS: 4e9, VerdictNS: 5e9, CommitNS: 6e9, InstallNS: 7e9,
 		Evidence: []publish.Evidence{{Name: "b", Slot: 1, LastEchoNS: 3e9, Missed: 5, Why: "silent"}},
 	}
@@ -228,7 +232,8 @@ func TestRootAsksGroups(t *testing.T) {
 	s := recording(snapshottest.ThreeGroups("a1", true))
 	s.QueryChange = func(_ context.Context, leader string, c rpc.Change) (*publish.EventDocument, error) {
 		why := map[string]string{"b1:1": "5 rounds unanswered", "c1:1": "rebooted"}[leader]
-		if g := s.Epochs.View(8).Group(map[string]uint16{"b1:1": 1, "c1:1": 2}[leader]); why == "" || c.To != g.Seq || c.Hash != publish.Hex(g.Digest) {
+		g := s.Epochs.View(8).Group(map[string]uint16{"b1:1": 1, "c1:1": 2}[leader])
+		if why == "" || c.To != g.Seq || c.Hash != publish.Hex(g.Digest) {
 			t.Errorf("%s was asked for %+v", leader, c)
 		}
 		return &publish.EventDocument{Why: why, Evidence: []publish.Evidence{{Name: leader}}}, nil
@@ -268,7 +273,8 @@ func TestEventsAreExplained(t *testing.T) {
 		for range 4 {
 			s.Explain(t.Context(), 0)
 		}
-		if list := s.Events(0); list[2].Why != "seat given to b1: asked to join" || list[2].Number != 3 || list[1].Why != "" || asked != 1+explainTries {
+		list := s.Events(0)
+		if list[2].Why != "seat given to b1: asked to join" || list[2].Number != 3 || list[1].Why != "" || asked != 1+explainTries {
 			t.Errorf("%s: asked %d times, has %+v", c.node, asked, list)
 		}
 	}

@@ -224,7 +224,9 @@ func TestRunnerIsReplaced(t *testing.T) {
 
 func TestWhichProgramsRun(t *testing.T) {
 	s := newFixture(t, "")
-	for name, mode := range map[string]os.FileMode{"10-mail.sh": 0o755, "notes.txt": 0o644, ".hidden": 0o755, "00~": 0o755, "00.dpkg-old": 0o755, "open": 0o777} {
+	for name, mode := range map[string]os.FileMode{
+		"10-mail.sh": 0o755, "notes.txt": 0o644, ".hidden": 0o755, "00~": 0o755, "00.dpkg-old": 0o755, "open": 0o777,
+	} {
 		s.write(name, "", mode)
 	}
 	got, err := programsAt(s.Path)
@@ -245,7 +247,8 @@ func TestWhichProgramsRun(t *testing.T) {
 		t.Errorf("with a single world-writable program: %q, %v", got, err)
 	}
 	shared := filepath.Join(t.TempDir(), "shared")
-	must.Do(t, errors.Join(os.Mkdir(shared, 0o755), os.WriteFile(shared+"/run", nil, 0o755), os.Chmod(shared, 0o777), os.Symlink(shared+"/run", s.Path+"/20-link")))
+	must.Do(t, errors.Join(os.Mkdir(shared, 0o755), os.WriteFile(shared+"/run", nil, 0o755),
+		os.Chmod(shared, 0o777), os.Symlink(shared+"/run", s.Path+"/20-link")))
 	if got, err := programsAt(s.Path); len(got) != 2 || !strings.Contains(err.Error(), "chmod go-w "+shared) {
 		t.Errorf("with a link into a world-writable directory: %q, %v", got, err)
 	}

@@ -38,7 +38,10 @@ func TestRunnerKnowsAllNodesFromChangedGroups(t *testing.T) {
 			_, err := r.process.Process.Wait()
 			must.Do(t, err)
 		}
-		o := &job{Programs: []string{filepath.Join(s.Path, "00")}, Change: &Change{}, Timeout: time.Minute, top: view.Compose("", 0, 1, 0, 0, 1, step.groups)}
+		o := &job{
+			Programs: []string{filepath.Join(s.Path, "00")}, Change: &Change{},
+			Timeout: time.Minute, top: view.Compose("", 0, 1, 0, 0, 1, step.groups),
+		}
 		var got string
 		must.Do(t, r.run(t.Context(), o, func(r *report) { got = r.Output }))
 		if got != step.want || len(o.Groups) != step.sent {

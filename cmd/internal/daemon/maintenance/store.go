@@ -71,7 +71,9 @@ func (s *Store) Merge(all *rpc.Announcements) error {
 	if err != nil {
 		return err
 	}
-	next := &Snapshot{LastAnnounced: previous.LastAnnounced, Down: down, Outages: outages, Until: down.nextEnd(now, outages.nextEnd(now, time.Time{}))}
+	next := &Snapshot{
+		LastAnnounced: previous.LastAnnounced, Down: down, Outages: outages, Until: down.nextEnd(now, outages.nextEnd(now, time.Time{})),
+	}
 	if all.LastAnnounced.After(next.LastAnnounced) {
 		next.LastAnnounced = all.LastAnnounced
 	}

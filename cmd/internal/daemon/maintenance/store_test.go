@@ -30,7 +30,9 @@ func TestNewestAnnouncementWins(t *testing.T) {
 	began := time.Now().Add(-time.Minute).Truncate(time.Millisecond)
 	say := func(after time.Duration, nodes string, long, forget time.Duration) *rpc.Announcements {
 		at := began.Add(after)
-		return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{{Nodes: nodes, Expected: publish.Expected{At: at, Until: at.Add(long)}, Forget: at.Add(forget)}}}
+		return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{{
+			Nodes: nodes, Expected: publish.Expected{At: at, Until: at.Add(long)}, Forget: at.Add(forget),
+		}}}
 	}
 	announcements := []*rpc.Announcements{
 		say(1*time.Millisecond, "cn[1-4]", time.Hour, time.Hour),
@@ -80,7 +82,9 @@ func TestSyncFetchesOrPushes(t *testing.T) {
 	}
 	e.Fetch = func(_ context.Context, daemon string) (*rpc.Announcements, error) {
 		asked <- daemon
-		return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{{Nodes: "cn002", Expected: publish.Expected{At: at, Until: at.Add(time.Hour)}, Forget: at.Add(time.Hour)}}}, nil
+		return &rpc.Announcements{LastAnnounced: at, Down: []rpc.Announcement{{
+			Nodes: "cn002", Expected: publish.Expected{At: at, Until: at.Add(time.Hour)}, Forget: at.Add(time.Hour),
+		}}}, nil
 	}
 	merged := make(chan struct{})
 	e.changed = func(names, _ []string) { *down = names; close(merged) }

@@ -135,7 +135,8 @@ func (h *Host) TrackStates(before *Host, now Moment) {
 	if before != nil {
 		h.stateTimes = before.stateTimes
 		previous := &before.Status.Group
-		if own.States == previous.States && own.Members == previous.Members && own.Roster == previous.Roster && slices.Equal(own.Past, previous.Past) {
+		if own.States == previous.States && own.Members == previous.Members &&
+			own.Roster == previous.Roster && slices.Equal(own.Past, previous.Past) {
 			return
 		}
 	}

@@ -53,7 +53,8 @@ func TestDiffOfGroups(t *testing.T) {
 	}
 	at(5, group(0, view.Identity{Name: "an1", Incarnation: 1}, view.Identity{Name: "an2", Incarnation: 2}),
 		group(1, view.Identity{Name: "bn1", Incarnation: 3}, view.Identity{Name: "bn2", Incarnation: 4}))
-	at(6, group(0, view.Identity{Name: "an1", Incarnation: 1}, view.Identity{Name: "an2", Incarnation: 5}, view.Identity{Name: "an3", Incarnation: 6}))
+	at(6, group(0,
+		view.Identity{Name: "an1", Incarnation: 1}, view.Identity{Name: "an2", Incarnation: 5}, view.Identity{Name: "an3", Incarnation: 6}))
 	want := publish.DiffDocument{
 		Schema: publish.Schema, Cluster: "tofu", Instance: 2, From: 5, To: 6,
 		Joined: []string{"an3"}, Removed: []string{"bn1", "bn2"}, Restarted: []string{"an2"},

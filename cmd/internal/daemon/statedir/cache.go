@@ -135,7 +135,8 @@ func parseRosters(b []byte) (held [control.Places][]*control.Roster, err error) 
 	}
 	for _, p := range l {
 		if p.Place >= control.Places || held[p.Place] != nil || len(p.Rosters) > control.HeldRosters {
-			return held, fmt.Errorf("invalid entry with %d rosters for place %d: want at most %d rosters, and each of the %d places only once", len(p.Rosters), p.Place, control.HeldRosters, control.Places)
+			return held, fmt.Errorf("invalid entry with %d rosters for place %d: want at most %d rosters, and each of the %d places only once",
+				len(p.Rosters), p.Place, control.HeldRosters, control.Places)
 		}
 		for _, r := range p.Rosters {
 			if r == nil {

@@ -30,7 +30,9 @@ const (
 
 // RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.
 func RemoveAbandoned(dir string) {
-	for _, file := range []string{RecordFile, WholeRecordFile, ReservedFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile} {
+	for _, file := range []string{
+		RecordFile, WholeRecordFile, ReservedFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile,
+	} {
 		disk.RemoveAbandoned(filepath.Join(dir, file))
 	}
 }

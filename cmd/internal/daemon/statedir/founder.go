@@ -62,7 +62,8 @@ func loadRecordFile(dir, file string, into any, record *control.InstanceRecord) 
 		err = parseRecord(text, into, record)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load the founder's record: %w; restore %s, or remove it if the other founders still have their records", err, filepath.Join(dir, file))
+		return nil, fmt.Errorf("load the founder's record: %w; restore %s, or remove it if the other founders still have their records",
+			err, filepath.Join(dir, file))
 	}
 	return text, nil
 }

@@ -73,7 +73,8 @@ func TestRecordSurvivesDowngrade(t *testing.T) {
 	if later.Epoch != 12 || !later.Closed || later.Voters[0].Name != "cn003" || len(later.Anchor) != 0 || len(later.Votes) != 2 {
 		t.Errorf("after an older release updated the record: %+v", later)
 	}
-	if r := write(`{"instance":5,"epoch":1,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":false}`); r.Instance != 5 || r.Generation > 1 || len(r.Votes) != 0 {
+	r := write(`{"instance":5,"epoch":1,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":false}`)
+	if r.Instance != 5 || r.Generation > 1 || len(r.Votes) != 0 {
 		t.Errorf("after an older release bootstrapped the next instance: %+v", r)
 	}
 }
@@ -156,7 +157,8 @@ func TestRostersAreKept(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	for _, bad := range []string{
-		`[{"place":0,"rosters":[{"seats":[{"slot":9999}]}]}]`, `[{"place":8,"rosters":[]}]`, `[{"place":1,"rosters":[null]}]`, `[{"place":0,"rosters":[{},{},{},{},{}]}]`,
+		`[{"place":0,"rosters":[{"seats":[{"slot":9999}]}]}]`, `[{"place":8,"rosters":[]}]`,
+		`[{"place":1,"rosters":[null]}]`, `[{"place":0,"rosters":[{},{},{},{},{}]}]`,
 	} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, rostersFile), []byte(bad), 0o600))
 		if diff := cmp.Diff(none, loadRosters(dir)); diff != "" {
@@ -168,7 +170,9 @@ func TestRostersAreKept(t *testing.T) {
 // Departures survive a restart of the daemon, but not a reboot, which resets their clock.
 func TestDeparturesAreKept(t *testing.T) {
 	dir := t.TempDir()
-	want := []control.Departure{{Name: "cn001", State: view.Left}, {Name: "cn002", State: view.Quarantined, Removed: []control.Time{5, 6}, Held: 9, Times: 1}}
+	want := []control.Departure{
+		{Name: "cn001", State: view.Left}, {Name: "cn002", State: view.Quarantined, Removed: []control.Time{5, 6}, Held: 9, Times: 1},
+	}
 	must.Do(t, saveDepartures(dir, want))
 	if diff := cmp.Diff(want, loadDepartures(dir)); diff != "" {
 		t.Errorf("kept (-want +got):\n%s", diff)
@@ -189,7 +193,8 @@ func TestDeparturesAreKept(t *testing.T) {
 
 func FuzzState(f *testing.F) {
 	f.Add([]byte(`{"instance":1,"epoch":2,"voters":[{"name":"a","rpc":"b:1"}],"closed":true}`))
-	f.Add([]byte(`[{"place":3,"rosters":[{"seats":[{"slot":1,"name":"a","incarnation":1,"rpc":"b:1","rails":[{"udp":"10.0.0.1:1","mac":[1,2,3,4,5,6]}]}]}]}]`))
+	f.Add([]byte(
+		`[{"place":3,"rosters":[{"seats":[{"slot":1,"name":"a","incarnation":1,"rpc":"b:1","rails":[{"udp":"10.0.0.1:1","mac":[1,2,3,4,5,6]}]}]}]}]`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r control.InstanceRecord
 		if err := parseRecord(b, &r, &r); err == nil && len(r.Voters) > control.FoundersMax {
@@ -231,10 +236,13 @@ func TestCacheFallsBackToRunDirectory(t *testing.T) {
 	for i, dir := range []string{there, filepath.Join(there, "gone"), there} {
 		cfg.StateDir = dir
 		current := Cache{Departures: []control.Departure{{Name: "cn002", Times: i}}}
-		current.Held[0] = []*control.Roster{{Seats: []control.Entry{{Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+		current.Held[0] = []*control.Roster{{Seats: []control.Entry{{
+			Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"},
+		}}}}
 		must.Do(t, current.save(cfg))
 		next := LoadCache(cfg)
-		if len(next.Held[0]) != 1 || next.Held[0][0].Version() != current.Held[0][0].Version() || len(next.Departures) != 1 || next.Departures[0].Times != i {
+		if len(next.Held[0]) != 1 || next.Held[0][0].Version() != current.Held[0][0].Version() ||
+			len(next.Departures) != 1 || next.Departures[0].Times != i {
 			t.Errorf("after saving to %s, the next daemon loads %+v", dir, next)
 		}
 	}

@@ -146,7 +146,8 @@ func Finalize(d *publish.VerifyDocument) *publish.VerifyDocument {
 			}
 			return 1
 		}
-		return cmp.Or(cmp.Compare(b.Instance, a.Instance), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(a.Hash, b.Hash), cmp.Compare(valid(a), valid(b)))
+		return cmp.Or(cmp.Compare(b.Instance, a.Instance), cmp.Compare(b.Epoch, a.Epoch),
+			cmp.Compare(a.Hash, b.Hash), cmp.Compare(valid(a), valid(b)))
 	})
 	for i := range d.Views {
 		v := &d.Views[i]

@@ -42,9 +42,10 @@ func TestVerifyAsksTheGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := publish.VerifyDocument{Schema: publish.Schema, Cluster: "tofu", Asked: 3, Agree: true, Silent: []string{"cn003"}, Views: []publish.Verdict{
-		{Instance: 2, Epoch: 7, Hash: own, Valid: true, Nodes: []string{"cn001", "cn002"}},
-	}}
+	want := publish.VerifyDocument{
+		Schema: publish.Schema, Cluster: "tofu", Asked: 3, Agree: true, Silent: []string{"cn003"},
+		Views: []publish.Verdict{{Instance: 2, Epoch: 7, Hash: own, Valid: true, Nodes: []string{"cn001", "cn002"}}},
+	}
 	if diff := cmp.Diff(want, d); diff != "" {
 		t.Errorf("held (-want +got):\n%s", diff)
 	}
@@ -56,7 +57,9 @@ func TestVerifyAsksTheGroup(t *testing.T) {
 
 // daemons returns a fake QueryViews. The map at gives the node name at each reachable address, and parts gives the
 // answer for each address and scope.
-func daemons(t *testing.T, at map[string]string, parts map[string]*publish.VerifyDocument) func(context.Context, string, rpc.Scope) (*publish.VerifyDocument, error) {
+func daemons(
+	t *testing.T, at map[string]string, parts map[string]*publish.VerifyDocument,
+) func(context.Context, string, rpc.Scope) (*publish.VerifyDocument, error) {
 	return func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
 		name, ok := at[daemon]
 		if daemon == "never" {

@@ -269,7 +269,8 @@ func TestFabricFaultCausesNoStorm(t *testing.T) {
 			nodes := float64(len(w.nodes))
 			firstPings, firstMessages := float64(w.pings)/nodes, float64(w.messages)/nodes
 			pings, messages, _ := w.rates(2 * time.Minute)
-			report := fmt.Sprintf("%d nodes: named after %.0f s; per node %.0f pings and %.1f messages in the first 70 s, then %.1f pings and %.3f messages per second",
+			report := fmt.Sprintf(
+				"%d nodes: named after %.0f s; per node %.0f pings and %.1f messages in the first 70 s, then %.1f pings and %.3f messages per second",
 				len(w.nodes), took.Seconds(), firstPings, firstMessages, pings, messages)
 			t.Log(report)
 			// The limits are a megabyte per second at an MTU of 9,000 at first, and twice the pings at rest afterwards.

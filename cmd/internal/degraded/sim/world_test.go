@@ -264,7 +264,8 @@ func (n *node) labels() (labels []string) {
 }
 
 func (n *node) isDegradedFor(observer *node) bool {
-	return observer.machine != nil && slices.ContainsFunc(observer.machine.Verdict().Findings, func(f degraded.Finding) bool { return f.Degrades(n.Name) })
+	return observer.machine != nil &&
+		slices.ContainsFunc(observer.machine.Verdict().Findings, func(f degraded.Finding) bool { return f.Degrades(n.Name) })
 }
 
 func (w *world) observe(n *node) {

@@ -127,7 +127,10 @@ func TestFixedPyTorchNodesBelowSrunNeedSpares(t *testing.T) {
 }
 
 func TestOtherCommandsAreNoLaunchers(t *testing.T) {
-	for _, line := range []string{"./mpirun.sh -x", "bash ./mpirun.sh -x", "sh srun.sh", "sh -c srun $OPTIONS app", "torchrun train.py", "torchrun --nnodes=1 train.py", "torchrun --nnodes 2 --standalone train.py"} {
+	for _, line := range []string{
+		"./mpirun.sh -x", "bash ./mpirun.sh -x", "sh srun.sh", "sh -c srun $OPTIONS app",
+		"torchrun train.py", "torchrun --nnodes=1 train.py", "torchrun --nnodes 2 --standalone train.py",
+	} {
 		if l, err := Parse(strings.Fields(line), environment("")); l != nil || err != nil {
 			t.Errorf("%s: got %+v, %v", line, l, err)
 		}

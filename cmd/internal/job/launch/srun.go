@@ -79,7 +79,8 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 func (s *srun) checkNodes(list Size, isNamed bool, jobTasks int) error {
 	switch tasks := cmp.Or(s.tasks, jobTasks); {
 	case s.nodes > 0 && s.nodes < list.Nodes, s.tasks > 0 && s.tasks < list.Nodes:
-		return fmt.Errorf("it uses only some of %d nodes, which Slurm chooses; name them with --nodelist, or give the wrapper --max-nodes", list.Nodes)
+		return fmt.Errorf("it uses only some of %d nodes, which Slurm chooses; name them with --nodelist, or give the wrapper --max-nodes",
+			list.Nodes)
 	case isNamed && s.options.find("N", "nodes") == nil && tasks > max(list.Slots, s.perNode*list.Nodes):
 		return fmt.Errorf("its %d tasks may need more nodes than it names; add --nodes=%d", tasks, list.Nodes)
 	}

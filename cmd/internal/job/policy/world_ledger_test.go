@@ -43,7 +43,9 @@ func (w *world) deliver(x *wrapper, readAt time.Duration, snapshot *Ledger) {
 // deliverLater delays a snapshot, and loses none.
 func (w *world) deliverLater(x *wrapper, readAt time.Duration, snapshot Ledger) {
 	w.after(w.upTo(10*tick), func() {
-		w.when(func() bool { return x.gone || w.isConnected(x.host) || x.Role == Guard && w.reaches(x.host, 0) }, func() { w.deliver(x, readAt, &snapshot) })
+		w.when(func() bool { return x.gone || w.isConnected(x.host) || x.Role == Guard && w.reaches(x.host, 0) }, func() {
+			w.deliver(x, readAt, &snapshot)
+		})
 	})
 }
 

@@ -79,7 +79,8 @@ func (j *Job) StartHelpers(ctx context.Context, nodes []string, name string, arg
 
 // jobIdentity matches the variables of Slurm that say which job is meant. The others are mostly defaults for the
 // options of srun, such as the GPUs of each task or a container image.
-var jobIdentity = regexp.MustCompile(`^SLURM_(CONF|CONF_SERVER|CLUSTER_NAME|WORKING_CLUSTER|JWT|STEPMGR|HET_SIZE|RESTART_COUNT|JOB_?ID(_HET_GROUP_[0-9]+)?|ARRAY_(JOB|TASK)_ID)=`)
+var jobIdentity = regexp.MustCompile(
+	`^SLURM_(CONF|CONF_SERVER|CLUSTER_NAME|WORKING_CLUSTER|JWT|STEPMGR|HET_SIZE|RESTART_COUNT|JOB_?ID(_HET_GROUP_[0-9]+)?|ARRAY_(JOB|TASK)_ID)=`)
 
 func helperEnvironment() []string {
 	identity := slices.DeleteFunc(os.Environ(), func(entry string) bool { return !jobIdentity.MatchString(entry) })

@@ -77,7 +77,9 @@ func (g *Guard) findPermanent() (risks []Risk) {
 		// The kernel creates the threads with normal priority, so assume that if they are hidden.
 		if threads, err := kernelThreads(g.host.Root, "napi/"+name+"-"); err != nil || lowest(threads) == 0 {
 			risks = append(risks, Risk{
-				fmt.Sprintf("a busy CPU can silence this node and cause its removal: %s processes packets in normal-priority threads (napi/%[1]s-*)", name),
+				fmt.Sprintf(
+					"a busy CPU can silence this node and cause its removal: %s processes packets in normal-priority threads (napi/%[1]s-*)",
+					name),
 				fmt.Sprintf("write 0 to /sys/class/net/%s/threaded, or run those threads under SCHED_FIFO", name)})
 		}
 	}
@@ -180,7 +182,8 @@ func (g *Guard) searchBlocker(now time.Time) {
 }
 
 func blockedBy(job thread, ceiling int) Risk {
-	return Risk{fmt.Sprintf("%sthread %d (%q) ran at priority %d on CPU %d, where packets wait for ksoftirqd", silences, job.id, job.name, job.priority, job.cpu),
+	return Risk{fmt.Sprintf("%sthread %d (%q) ran at priority %d on CPU %d, where packets wait for ksoftirqd",
+		silences, job.id, job.name, job.priority, job.cpu),
 		fmt.Sprintf("keep jobs below priority %d, or use Linux 6.5 or later", ceiling)}
 }
 

@@ -19,7 +19,9 @@ func TestInspect(t *testing.T) {
 	}
 	sectors := strings.Repeat("\x00", 510) + "\x55\xaa" + strings.Repeat("\x00", 1024)
 	for text, want := range map[string]Image{
-		"QFI\xfb\x00\x00\x00\x03" + strings.Repeat("\x00", 16) + "\x00\x00\x00\x05\x00\x00\x00\x00" + strings.Repeat("\x00", 72): {QCOW2, 20 << 30, true},
+		"QFI\xfb\x00\x00\x00\x03" + strings.Repeat("\x00", 16) + "\x00\x00\x00\x05\x00\x00\x00\x00" + strings.Repeat("\x00", 72): {
+			QCOW2, 20 << 30, true,
+		},
 		sectors:       {Raw, 1536, true},
 		sectors[512:]: {Raw, 1024, false},
 	} {
@@ -64,7 +66,8 @@ func TestUserData(t *testing.T) {
 	}
 	for _, text := range []string{
 		"", "\n", "#cloud-config\n", "#cloud-config\r\nusers: []\r\n", "\n\n  #Cloud-Config\nusers: []\n", "#!/bin/sh\necho: - :\n", packed.String(),
-		"#cloud-config-archive\n- type: text/cloud-config\n  content: '{}'\n", "## template: jinja\n#cloud-config\n{% if v1 %}\n", "#include\nhttp://a/b\n",
+		"#cloud-config-archive\n- type: text/cloud-config\n  content: '{}'\n",
+		"## template: jinja\n#cloud-config\n{% if v1 %}\n", "#include\nhttp://a/b\n",
 		"Content-Type: multipart/mixed; boundary=\"=\"\nMIME-Version: 1.0\n\n--=\n",
 	} {
 		if got, err := read(text); err != nil || string(got) != text {

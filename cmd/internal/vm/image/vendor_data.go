@@ -23,7 +23,8 @@ func CheckVendorData(userData []byte) error {
 		return nil
 	}
 	if setting, isSet := config["vendor_data"]; isSet && skipsBootHook(setting) {
-		return errors.New("its key vendor_data disables the vendor data, through which the VM gets its Rollcall key and configuration: remove that key")
+		return errors.New(
+			"its key vendor_data disables the vendor data, through which the VM gets its Rollcall key and configuration: remove that key")
 	}
 	return nil
 }

@@ -47,8 +47,9 @@ func (rec *reconciler) claim(ctx context.Context, m *vm) error {
 // These errors delay the start of a VM with a shared disk.
 var (
 	errTestingLocks  = errors.New("its host is testing whether file locks on the shared storage reach other hosts")
-	errUntestedLocks = errors.New("its host could not test whether file locks on the shared storage reach other hosts: run rollcall-vmd on a second host")
-	errMayStillRun   = errors.New("it may still write to its disk on another host")
+	errUntestedLocks = errors.New(
+		"its host could not test whether file locks on the shared storage reach other hosts: run rollcall-vmd on a second host")
+	errMayStillRun = errors.New("it may still write to its disk on another host")
 )
 
 // checkExclusiveDisk returns an error if a start could make two hosts write to a VM's shared disk.
@@ -89,7 +90,8 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 	}
 	for _, host := range writers {
 		if !d.reliesOnLocksOf(host) {
-			return fmt.Errorf("%w, because file locks are not known to work between this host and %s: correct the mounts and run rollcall-vmd on both, or power %[2]s off and delete %s",
+			return fmt.Errorf(
+				"%w, because file locks are not known to work between this host and %s: correct the mounts and run rollcall-vmd on both, or power %[2]s off and delete %s",
 				errMayStillRun, host, d.lockFile(host))
 		}
 	}

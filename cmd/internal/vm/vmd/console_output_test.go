@@ -12,7 +12,8 @@ func TestLastOutputEndsWithPanicMessage(t *testing.T) {
 	trace := "\r\n[    7.1] Call Trace:\r\n" + strings.Repeat("[    7.1]  panic+0x11f/0x2ee\r\n", 100)
 	for output, want := range map[string]string{
 		"a\r\n\x1b[1mlogin: ": "a\nlogin:",
-		"VFS: no root\r\n[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs" + trace: "VFS: no root\n[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs",
+		"VFS: no root\r\n[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs" + trace: "VFS: no root\n" +
+			"[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs",
 		"": "",
 	} {
 		if got := lastOutput(output, exitOutputMax); got != want {

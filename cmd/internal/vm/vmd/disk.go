@@ -115,7 +115,8 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 		if proof, err := statCurrent(filepath.Join(d.dir, hostsDir, previous)); err != nil {
 			return &storageError{err}
 		} else if proof == nil {
-			return fmt.Errorf("its disk is not in %s, and its previous host %s has never used that storage: mount the same storage on both hosts", d.dir, previous)
+			return fmt.Errorf("its disk is not in %s, and its previous host %s has never used that storage: mount the same storage on both hosts",
+				d.dir, previous)
 		}
 	}
 	return nil

@@ -93,7 +93,8 @@ func TestInitramfsIsAppended(t *testing.T) {
 // TestAddHosts checks that a diskless VM gets the host's /etc/hosts entries, except those that are valid only on the
 // host.
 func TestAddHosts(t *testing.T) {
-	const known = "127.0.0.1\tlocalhost\n127.0.1.1 cn001\n::1 ip6-localhost\r\n\n# site\n10.9.9.9\tlicences lic  # one\nbroken\n0.0.0.0 nowhere\n10.9.9.8 home"
+	const known = "127.0.0.1\tlocalhost\n127.0.1.1 cn001\n::1 ip6-localhost\r\n\n# site\n" +
+		"10.9.9.9\tlicences lic  # one\nbroken\n0.0.0.0 nowhere\n10.9.9.8 home"
 	files := []guestFile{{"etc/hostname", 0o644, "mpi1\n"}, {hostsFile, 0o644, "10.78.0.1 mpi1\n"}}
 	got := addHosts(files, portableHosts(known))
 	if want := "10.78.0.1 mpi1\n10.9.9.9 licences lic\n10.9.9.8 home\n"; got[1].text != want || got[0].text != "mpi1\n" || files[1].text == want {
@@ -121,7 +122,8 @@ func TestVMsUseReachableNameServers(t *testing.T) {
 		search      []string
 	}{
 		{"the host's servers", "nameserver 10.1.1.2\r\nsearch .\n", gateway, nil, addrs("10.1.1.2"), []string{}},
-		{"behind a local stub resolver", "nameserver 127.0.0.53\nsearch site.example\n", gateway, nil, addrs("10.1.1.1", "10.78.0.9"), []string{"site.example"}},
+		{"behind a local stub resolver", "nameserver 127.0.0.53\nsearch site.example\n",
+			gateway, nil, addrs("10.1.1.1", "10.78.0.9"), []string{"site.example"}},
 		{"without a gateway", "", netip.Addr{}, nil, addrs("10.78.0.9"), []string{"site.example", "example"}},
 		{"configured", "nameserver 10.1.1.2\n", netip.Addr{}, addrs("10.5.5.5"), addrs("10.5.5.5"), []string{"site.example", "example"}},
 	} {

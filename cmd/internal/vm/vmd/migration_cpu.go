@@ -50,7 +50,8 @@ func (in *incomingMigration) checkCompatible(accel qemu.Accelerator) error {
 	case accel != in.Accelerator:
 		return fmt.Errorf("the destination uses the accelerator %s, but the VM runs with %s", accel, in.Accelerator)
 	case in.CPU == nil && in.Processor != accel.CPUDescription():
-		return errors.New("the destination has a different CPU model or different CPU flags; if it only has more flags, upgrade rollcall-vmd on the source from release 0.3")
+		return errors.New(
+			"the destination has a different CPU model or different CPU flags; if it only has more flags, upgrade rollcall-vmd on the source from release 0.3")
 	case in.CPU != nil && in.CPU.Model != qemu.CPUModel():
 		return fmt.Errorf("the destination has the CPU model %q, but the guest runs on %.100q", qemu.CPUModel(), in.CPU.Model)
 	}

@@ -62,5 +62,6 @@ func dialAny(ctx context.Context, self *rpc.Identity, addresses []string) (*tls.
 			reasons = append(reasons, err.Error())
 		}
 	}
-	return nil, fmt.Errorf("%s; check that it is running, that `rollcall ping` shows no packet loss, and that no firewall blocks its port", strings.Join(reasons, ", "))
+	return nil, fmt.Errorf("%s; check that it is running, that `rollcall ping` shows no packet loss, and that no firewall blocks its port",
+		strings.Join(reasons, ", "))
 }

@@ -142,5 +142,6 @@ func (g *migrationGate) authenticate(ctx context.Context, c net.Conn) (*tls.Conn
 
 func (g *migrationGate) reject(c net.Conn, why error) {
 	c.Close()
-	g.log.Warn().Err(why).Stringer("from", c.RemoteAddr()).Msg("rejected a connection on the live migration port; further rejections are not logged for a minute")
+	g.log.Warn().Err(why).Stringer("from", c.RemoteAddr()).
+		Msg("rejected a connection on the live migration port; further rejections are not logged for a minute")
 }

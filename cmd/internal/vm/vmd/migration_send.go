@@ -47,7 +47,8 @@ func (t *transfer) setProgress(p qemu.Progress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := &t.record.Migration
-	m.SentBytes, m.RemainingBytes, m.TotalBytes, m.Rounds, m.ThrottlePercent = p.SentBytes, p.RemainingBytes, p.TotalBytes, p.Rounds, p.ThrottlePercent
+	m.SentBytes, m.RemainingBytes, m.TotalBytes = p.SentBytes, p.RemainingBytes, p.TotalBytes
+	m.Rounds, m.ThrottlePercent = p.Rounds, p.ThrottlePercent
 	if t.record.Paused != p.Paused {
 		t.record.Paused = p.Paused
 		_ = t.record.save(t.vmDir, stageSending) // Only a restart of rollcall-vmd would need it.
@@ -175,7 +176,9 @@ func (t *transfer) sendCommit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
 	r := t.state()
-	commit := migrationCommit{Paused: r.Paused, Console: []byte(t.guest.ConsoleOutput(ctx)), ConsoleUsed: isConsoleUsed(t.vmDir), Progress: r.Migration}
+	commit := migrationCommit{
+		Paused: r.Paused, Console: []byte(t.guest.ConsoleOutput(ctx)), ConsoleUsed: isConsoleUsed(t.vmDir), Progress: r.Migration,
+	}
 	if err := writeMessage(t.conn, commit); err != nil {
 		return err
 	}

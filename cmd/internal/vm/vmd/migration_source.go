@@ -23,9 +23,11 @@ type outgoingMigration struct {
 
 // These errors end a migration on the source.
 var (
-	errCanceled    = &migrationError{errors.New("it was canceled, or the destination left the view or lost its capacity"), publish.MigrationCanceled}
-	errReturned    = &migrationError{errors.New("the destination could not resume the guest"), publish.MigrationDestinationFailed}
-	errMayHaveRun  = &migrationError{errors.New("the guest may have run on another host, so the source's copy was out of date"), publish.MigrationDestinationFailed}
+	errCanceled   = &migrationError{errors.New("it was canceled, or the destination left the view or lost its capacity"), publish.MigrationCanceled}
+	errReturned   = &migrationError{errors.New("the destination could not resume the guest"), publish.MigrationDestinationFailed}
+	errMayHaveRun = &migrationError{
+		errors.New("the guest may have run on another host, so the source's copy was out of date"), publish.MigrationDestinationFailed,
+	}
 	errGuestExited = errors.New("the guest exited")
 )
 

@@ -200,7 +200,9 @@ func transferGuest(t *testing.T, prepare func(from, to *migrationHost)) (from, t
 	must.Do(t, err)
 	defer l.Close()
 	newHost := func(name string) *migrationHost {
-		h := &migrationHost{T: t, fakeDriver: &fakeDriver{}, name: name, dir: t.TempDir(), keyFile: keyFile, ways: map[string]string{"n2": l.Addr().String()}}
+		h := &migrationHost{
+			T: t, fakeDriver: &fakeDriver{}, name: name, dir: t.TempDir(), keyFile: keyFile, ways: map[string]string{"n2": l.Addr().String()},
+		}
 		h.restart()
 		return h
 	}

@@ -122,7 +122,8 @@ func (rec *reconciler) tryResume(ctx context.Context, m *vm, guest diskFullPause
 	case free < freeSpaceMin:
 		return fmt.Sprintf("no space for its disk: %s has %d MiB free; the VM resumes when %d MiB are free", dir, free>>20, freeSpaceMin>>20)
 	case time.Since(m.spaceRetry.resumed) < m.spaceRetry.delay:
-		return fmt.Sprintf("no space for its disk, although %s reports free space: check its quotas and inodes; the VM is retried every %v", dir, m.spaceRetry.delay)
+		return fmt.Sprintf("no space for its disk, although %s reports free space: check its quotas and inodes; the VM is retried every %v",
+			dir, m.spaceRetry.delay)
 	}
 	m.spaceRetry.record()
 	if err := guest.Resume(ctx); err != nil {

@@ -213,7 +213,8 @@ func (e *qemuDriver) Fence(a *assignment) error {
 	}
 	err = f.Hang(deviceOf(a.spec.ID))
 	if f.Basic = true; err != nil && f.Right == nil && f.Hang(deviceOf(a.spec.ID)) == nil {
-		e.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("the kernel accepts only the basic fence, so this host will not answer heartbeats while the VM is paused")
+		e.log.Warn().Err(err).Str("machine", a.spec.Name).
+			Msg("the kernel accepts only the basic fence, so this host will not answer heartbeats while the VM is paused")
 		return nil
 	}
 	return err

@@ -86,7 +86,9 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 			h.reconciler = newTestReconciler(h.t, h.dir, h.fake)
 		},
 		"a live migration is canceled": func(h *diskHost) {
-			must.Do(h.t, h.discardIncoming(&incomingMigration{migrationOffer: migrationOffer{ID: 8}, vmDir: h.vms[8].dir, ownsDir: true, cancel: func(error) {}}))
+			must.Do(h.t, h.discardIncoming(&incomingMigration{
+				migrationOffer: migrationOffer{ID: 8}, vmDir: h.vms[8].dir, ownsDir: true, cancel: func(error) {},
+			}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -24,7 +24,8 @@ func TestConfine(t *testing.T) {
 		must.Do(t, process.Start())
 		must.Do(t, confine(t.Context(), process.Process.Pid, c, &publish.VirtualMachine{Name: "mpi1", ID: 7}, qemu.Emulated))
 		group, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", process.Process.Pid))
-		if want := fmt.Sprintf("/rollcall.slice/rollcall-vm-mpi1-%d.scope\n", process.Process.Pid); err != nil || !strings.HasSuffix(string(group), want) {
+		want := fmt.Sprintf("/rollcall.slice/rollcall-vm-mpi1-%d.scope\n", process.Process.Pid)
+		if err != nil || !strings.HasSuffix(string(group), want) {
 			t.Errorf("the cgroup is %q, error %v; want %q", group, err, want)
 		}
 	}

@@ -109,7 +109,8 @@ func (d *sharedDisks) listDisks() ([]string, error) {
 }
 
 func (d *sharedDisks) unconfirmedError() error {
-	return fmt.Errorf("no other host is known to see %s: mount the shared storage there, and start rollcall-vmd on a second host", filepath.Dir(d.dir))
+	return fmt.Errorf("no other host is known to see %s: mount the shared storage there, and start rollcall-vmd on a second host",
+		filepath.Dir(d.dir))
 }
 
 // announce creates this host's file in hostsDir, and returns the names of all files there.

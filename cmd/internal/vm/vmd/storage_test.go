@@ -83,7 +83,8 @@ func TestStorageOfReleasedHostsIsAccepted(t *testing.T) {
 	writeFile(t, d.path("db1.7"), "data")
 	expectVerdict(t, "the disk may be a stray one below the mount point", d, "usable")
 	must.Do(t, d.provide(t.Context(), filepath.Join(d.local, "db1.7"), diskAssignment("", "")))
-	if err := d.provide(t.Context(), filepath.Join(d.local, "db2.8"), diskAssignment("", "")); err == nil || !strings.Contains(err.Error(), "no other host") {
+	if err := d.provide(t.Context(), filepath.Join(d.local, "db2.8"), diskAssignment("", "")); err == nil ||
+		!strings.Contains(err.Error(), "no other host") {
 		t.Errorf("creating a disk on storage that is not confirmed gives %v", err)
 	}
 	disk, err := lockDisk(d.path("db1.7"))

@@ -18,7 +18,8 @@ import (
 func CheckDir(dir string) error {
 	if err := trusted.Path(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		problem, _, _ := strings.Cut(err.Error(), "; run: ")
-		return fmt.Errorf("%s cannot hold VMs, because %s: set dir in [virtual] to a directory that only root can change, as well as its parents", dir, problem)
+		return fmt.Errorf("%s cannot hold VMs, because %s: set dir in [virtual] to a directory that only root can change, as well as its parents",
+			dir, problem)
 	}
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
 		return fmt.Errorf("%s is not a directory: correct dir in [virtual]", dir)

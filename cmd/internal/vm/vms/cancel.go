@@ -92,7 +92,9 @@ func whyBlocked(host string, vmdRunning bool, r *publish.MachineReport) string {
 type blockedMigrations map[uint64]time.Time
 
 // cancelOrders updates b, and returns the orders that cancel the migrations that have been blocked for blockedLimit.
-func (b *blockedMigrations) cancelOrders(t *virtual.Table, node string, vmdRunning bool, reports map[uint64]publish.MachineReport, now time.Time) (orders []virtual.Order) {
+func (b *blockedMigrations) cancelOrders(
+	t *virtual.Table, node string, vmdRunning bool, reports map[uint64]publish.MachineReport, now time.Time,
+) (orders []virtual.Order) {
 	next := blockedMigrations{}
 	for c, m := range allVMs(t) {
 		since, isSource := (*b)[m.ID]

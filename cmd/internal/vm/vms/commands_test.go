@@ -51,7 +51,8 @@ func TestDescribeStoppedVM(t *testing.T) {
 	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
 	described := func() publish.VirtualMachine { return describeVMs(c, v.Addresses, reports)[1] }
 
-	if m := describeVMs(c, v.Addresses, nil)[1]; m.Name != "mpi2" || m.Address != "10.78.0.2/29" || m.Host != "cn1" || m.State != publish.MachineWaits {
+	if m := describeVMs(c, v.Addresses, nil)[1]; m.Name != "mpi2" ||
+		m.Address != "10.78.0.2/29" || m.Host != "cn1" || m.State != publish.MachineWaits {
 		t.Errorf("before the start: %+v", m)
 	}
 	if m := described(); m.State != publish.MachineRuns {
@@ -75,7 +76,9 @@ func TestDescribeStoppedVM(t *testing.T) {
 func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	v, in := testConfig(t)
 	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
-	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n"}}
+	reports := map[uint64]publish.MachineReport{1: {
+		ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n",
+	}}
 	described := func() publish.VirtualMachine { return describeVMs(table.Cluster("mpi"), v.Addresses, reports)[0] }
 	orders := func() []virtual.Order { return ordersFromReports("cn1", table, reports) }
 	if o := orders(); len(o) != 0 {

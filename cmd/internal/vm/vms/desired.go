@@ -65,7 +65,9 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 				coming = append(coming, m.Name)
 			}
 		}
-		hosted := publish.HostedCluster{VirtualSpec: publish.VirtualSpec(c.Spec), Key: c.Key, Machines: machines, Here: here, Unavailable: unavailable}
+		hosted := publish.HostedCluster{
+			VirtualSpec: publish.VirtualSpec(c.Spec), Key: c.Key, Machines: machines, Here: here, Unavailable: unavailable,
+		}
 		if len(here) > 0 {
 			d.Clusters = append(d.Clusters, hosted)
 		}

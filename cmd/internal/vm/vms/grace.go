@@ -42,7 +42,8 @@ func (s *Hosting) explainWaits(c *virtual.Cluster, described []publish.VirtualMa
 			d.WaitsFor = publish.WaitHost
 		case grace > 0:
 			d.WaitsFor = publish.WaitGracePeriod
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image", m.Disk, grace)
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image",
+				m.Disk, grace)
 		}
 	}
 }

@@ -36,11 +36,13 @@ func TestHungVMDLosesItsWaitingVMs(t *testing.T) {
 			t.Errorf("a short silence is reported: %s", s.VMDProblem())
 		}
 		time.Sleep(2 * time.Second)
-		if problems := strings.Join(s.Problems(), "; "); s.VMDProblem() == "" || !strings.Contains(problems, "mpi1: rollcall-vmd on cn001 does not respond") {
+		problems := strings.Join(s.Problems(), "; ")
+		if s.VMDProblem() == "" || !strings.Contains(problems, "mpi1: rollcall-vmd on cn001 does not respond") {
 			t.Errorf("the problems of the VMs are %q, and that of the host is %q", problems, s.VMDProblem())
 		}
 		o := <-orders
-		if took := time.Since(hung); o.Kind != virtual.OrderAway || o.Names != "mpi1" || took < vmdAbsentLimit || took > vmdAbsentLimit+2*hostCheckInterval {
+		took := time.Since(hung)
+		if o.Kind != virtual.OrderAway || o.Names != "mpi1" || took < vmdAbsentLimit || took > vmdAbsentLimit+2*hostCheckInterval {
 			t.Errorf("after %v, the host submits %+v", took, o)
 		}
 	})

@@ -39,7 +39,8 @@ func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Order) error
 			c = t.Cluster(name)
 		}
 		if c != nil && hasLocalDisks(v, c) && (m == nil || m.Host != o.To) {
-			return fmt.Errorf("%s cannot be live-migrated because it has a local disk: set disks in [virtual] to a directory that all hosts share", name)
+			return fmt.Errorf("%s cannot be live-migrated because it has a local disk: set disks in [virtual] to a directory that all hosts share",
+				name)
 		}
 	}
 	return nil

@@ -54,7 +54,8 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 			t.Errorf("the outcome of an earlier migration produced %+v", orders)
 		}
 	}
-	if described := describeVMs(&s.Table().Clusters[0], v.Addresses, map[uint64]publish.MachineReport{m.ID: {ID: m.ID, State: publish.MachineRuns}})[0]; described.State != publish.MachineMigrates {
+	described := describeVMs(&s.Table().Clusters[0], v.Addresses, map[uint64]publish.MachineReport{m.ID: {ID: m.ID, State: publish.MachineRuns}})[0]
+	if described.State != publish.MachineMigrates {
 		t.Errorf("during the migration, the VM is described as %+v", described)
 	}
 }
@@ -161,7 +162,9 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	expect("a minute later", "mpi2")
 	expect("during the migration", "")
 	_, m := b.table.Machine("mpi2")
-	reports[2] = publish.MachineReport{ID: 2, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Why: "no route to host", Over: now}}
+	reports[2] = publish.MachineReport{
+		ID: 2, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Why: "no route to host", Over: now},
+	}
 	give(virtual.Order{Kind: virtual.OrderStay, Names: "mpi2", Host: "cn001", Version: m.Since})
 	for _, name := range []string{"mpi3", "mpi4"} {
 		expect("after the migration of mpi2 failed", name)

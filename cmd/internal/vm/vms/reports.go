@@ -105,7 +105,9 @@ func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish
 	}
 	for c, m := range allVMs(t) {
 		if r := reports[m.ID]; r.GivenUp && r.Ordered == m.Since && !m.Stopped && m.Host == node {
-			orders = append(orders, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: node, Version: m.Since, Why: shortReason(r.Why)})
+			orders = append(orders, virtual.Order{
+				Kind: virtual.OrderFail, Names: c.MachineName(m), Host: node, Version: m.Since, Why: shortReason(r.Why),
+			})
 		}
 	}
 	orders = append(orders, migrationOrders(node, t, reports)...)

@@ -179,12 +179,14 @@ func (s *Hosting) capacities(t *virtual.Table, top *view.Group) (list []publish.
 	}
 	for _, h := range t.Left(hostsIn(v, top, t)) {
 		list = append(list, publish.VirtualHost{
-			Name: h.Name, Machines: runs[h.Name], Keeps: keeps[h.Name], CPUs: v.CPUs, Memory: v.Memory, CPUsLeft: max(0, h.CPUs), MemoryLeft: h.Memory,
+			Name: h.Name, Machines: runs[h.Name], Keeps: keeps[h.Name], CPUs: v.CPUs,
+			Memory: v.Memory, CPUsLeft: max(0, h.CPUs), MemoryLeft: h.Memory,
 			Drained: isDrained(t, h.Name),
 		})
 	}
 	for _, name := range t.Drained { // The placement omits a drained host once it has no VMs.
-		if slices.Contains(v.Hosts, name) && isMember(top, name) && !slices.ContainsFunc(list, func(h publish.VirtualHost) bool { return h.Name == name }) {
+		if slices.Contains(v.Hosts, name) && isMember(top, name) &&
+			!slices.ContainsFunc(list, func(h publish.VirtualHost) bool { return h.Name == name }) {
 			list = append(list, publish.VirtualHost{Name: name, CPUs: v.CPUs, Memory: v.Memory, Drained: true})
 		}
 	}

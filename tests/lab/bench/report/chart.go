@@ -55,13 +55,17 @@ func (r *Report) Chart() (string, error) {
 			return "", fmt.Errorf("draw the chart: the results of %v are invalid", s.Name)
 		}
 	}
-	services := slices.SortedFunc(slices.Values(r.Comparison), func(a, b Comparison) int { return cmp.Compare(a.Detection.Median, b.Detection.Median) })
+	services := slices.SortedFunc(slices.Values(r.Comparison), func(a, b Comparison) int {
+		return cmp.Compare(a.Detection.Median, b.Detection.Median)
+	})
 	c := newChart(services)
 	const title = "Detection time against false removals"
-	fmt.Fprintf(c, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img">`+"\n", chartWidth, chartHeight)
+	fmt.Fprintf(c, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img">`+"\n",
+		chartWidth, chartHeight)
 	fmt.Fprintf(c, "<title>%s</title>\n%s"+`<rect class="background" width="100%%" height="100%%" rx="6"/>`+"\n", title, chartStyle)
 	c.text(20, 30, `class="strong title"`, title)
-	c.text(20, 50, "", fmt.Sprintf("%d nodes. Markers show the median, and lines extend to the 90th percentile. Lower left is better.", services[0].Nodes))
+	c.text(20, 50, "", fmt.Sprintf("%d nodes. Markers show the median, and lines extend to the 90th percentile. Lower left is better.",
+		services[0].Nodes))
 	c.axes()
 	for _, s := range services {
 		c.marker(&s)
@@ -112,7 +116,8 @@ func (c *chart) axes() {
 		c.line(plotLeft, c.y(removals), plotRight, c.y(removals), `class="grid"`)
 		c.text(plotLeft-10, c.y(removals)+4, `text-anchor="end"`, fmt.Sprint(removals))
 	}
-	c.text((plotLeft+plotRight)/2, plotBottom+46, `text-anchor="middle"`, "Milliseconds from a crash until every survivor has removed the node (logarithmic)")
+	c.text((plotLeft+plotRight)/2, plotBottom+46, `text-anchor="middle"`,
+		"Milliseconds from a crash until every survivor has removed the node (logarithmic)")
 	c.text(20, plotTop-16, "", "Live nodes removed, over all loads")
 }
 

@@ -56,7 +56,10 @@ func (r *Report) fastestPeer() (fastest *Comparison) {
 }
 
 func (r *Report) detectionTable() table {
-	t := table{title: "Time to remove a crashed node", columns: []string{"Service", "Crashes", "Median", "p90", "Worst", "Median relative to the fastest peer"}}
+	t := table{
+		title:   "Time to remove a crashed node",
+		columns: []string{"Service", "Crashes", "Median", "p90", "Worst", "Median relative to the fastest peer"},
+	}
 	var reference time.Duration
 	if peer := r.fastestPeer(); peer != nil {
 		reference = peer.Detection.Median
@@ -96,7 +99,8 @@ func (r *Report) bootTable() table {
 
 func (r *Report) failoverTable() table {
 	t := table{title: "Time to replace a crashed leader", columns: []string{
-		"Crashed node", "Crashes", "Median", "p90", "Worst", "Stall during the worst", "Longest stall", "Leadership changes per crash", "False removals",
+		"Crashed node", "Crashes", "Median", "p90", "Worst", "Stall during the worst",
+		"Longest stall", "Leadership changes per crash", "False removals",
 	}}
 	for _, f := range r.Failover {
 		if len(f.Crashes) == 0 {
@@ -148,7 +152,10 @@ func (r *Report) referenceCost(nodes int) time.Duration {
 
 // noiseTable shows only the cluster size that was measured first.
 func (r *Report) noiseTable() table {
-	t := table{title: "Noise by the service (and by all causes)", columns: []string{"Service", "Node", "Interruptions per second", "Time lost per second", "Longest interruption"}}
+	t := table{
+		title:   "Noise by the service (and by all causes)",
+		columns: []string{"Service", "Node", "Interruptions per second", "Time lost per second", "Longest interruption"},
+	}
 	if r.Baseline == nil {
 		return t
 	}
@@ -156,7 +163,8 @@ func (r *Report) noiseTable() table {
 		if n.Nodes == 0 || n.Nodes == r.Rest[0].Nodes {
 			own, all := &n.Noise.Service, &n.Noise.All
 			t.add(n.String(), n.describe(), fmt.Sprintf("%.0f (%.0f)", own.CountPerSecond(), all.CountPerSecond()),
-				fmt.Sprintf("%s (%s)", Duration(own.MeanLost()), Duration(all.MeanLost())), fmt.Sprintf("%s (%s)", Duration(own.Longest), Duration(all.Longest)))
+				fmt.Sprintf("%s (%s)", Duration(own.MeanLost()), Duration(all.MeanLost())),
+				fmt.Sprintf("%s (%s)", Duration(own.Longest), Duration(all.Longest)))
 		}
 	}
 	return t

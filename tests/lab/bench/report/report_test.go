@@ -32,7 +32,9 @@ func noiseOf(perSecond time.Duration) *noise.Result {
 
 func example() *Report {
 	r := &Report{
-		Comparison: []Comparison{comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("slow", "a<b", 600*ms, 9), comparison("fast", "", 100*ms, 20)},
+		Comparison: []Comparison{
+			comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("slow", "a<b", 600*ms, 9), comparison("fast", "", 100*ms, 20),
+		},
 		Failover: []Failover{{
 			Victim: "the root", Setting: "1 ms x 5", Groups: 4, PerGroup: 4, Decided: Times{2, 9 * ms, 30 * ms, 30 * ms},
 			Crashes: []LeaderCrash{{9 * ms, 4 * ms, 2, 0}, {30 * ms, ms, 3, 1}},
@@ -120,7 +122,9 @@ func TestChartPlacesMarkersOnItsAxes(t *testing.T) {
 }
 
 func TestChartLabelsDoNotOverlap(t *testing.T) {
-	services := []Comparison{comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("one", "token 20 ms", 60*ms, 0), comparison("two", "token 30 ms", 70*ms, 0)}
+	services := []Comparison{
+		comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("one", "token 20 ms", 60*ms, 0), comparison("two", "token 30 ms", 70*ms, 0),
+	}
 	c := newChart(services)
 	for _, s := range services {
 		c.label(&s)

@@ -18,7 +18,8 @@ import (
 func OneGroup() (*snapshot.State, *control.Register, *control.Time) {
 	r := &control.Register{
 		Keys: control.KeyIDs{0x10, 0x21}, Key: 1, Newest: 0,
-		State: control.RegisterMember, Instance: 2, Incarnation: 0xabc, LeaseUntil: 1000 * control.Time(time.Millisecond), UpperUntil: control.MaxTime,
+		State: control.RegisterMember, Instance: 2, Incarnation: 0xabc,
+		LeaseUntil: 1000 * control.Time(time.Millisecond), UpperUntil: control.MaxTime,
 		Committed: control.Commit{Seq: 7, Members: control.Of(0, 1, 2)}, Accepted: control.Proposal{Seq: 8, New: control.Of(0, 1, 2, 3)},
 	}
 	now := control.Time(900 * time.Millisecond)
@@ -40,7 +41,10 @@ func OneGroup() (*snapshot.State, *control.Register, *control.Time) {
 	seen.Status.Group.States[1] = view.Stale
 	seen.Status.Group.States[2] = view.Suspect
 	seen.Asking.Round = 20
-	seen.Members = []snapshot.Member{{Slot: 2, Round: 15, Keys: control.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2}, EchoAt: 800 * control.Time(time.Millisecond), DaemonAgeMS: control.NoAgent}}
+	seen.Members = []snapshot.Member{{
+		Slot: 2, Round: 15, Keys: control.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2},
+		EchoAt: 800 * control.Time(time.Millisecond), DaemonAgeMS: control.NoAgent,
+	}}
 	b.SetHost(seen)
 	v := &view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Leader: "cn001"}
 	for slot, name := range []string{"cn001", "cn002", "cn003"} {
@@ -91,7 +95,10 @@ func MakeVoter(b *snapshot.State) {
 // ThreeGroups returns the state of a node in a cluster with three groups of two nodes, a1 to c2. Nodes b2 and c2 left
 // in epoch 8. If above is true, the node is a member of level 1.
 func ThreeGroups(node string, above bool) *snapshot.State {
-	b := &snapshot.State{Config: &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)}, Register: func() (r control.Register) { return r }}
+	b := &snapshot.State{
+		Config:   &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)},
+		Register: func() (r control.Register) { return r },
+	}
 	content := func(epoch uint64, names ...string) *view.ClusterView {
 		var below []*view.Group
 		for g, letter := range []string{"a", "b", "c"} {

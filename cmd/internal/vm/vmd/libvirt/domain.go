@@ -32,7 +32,9 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 		Devices: &xml.DomainDeviceList{
 			Controllers: []xml.DomainController{{Type: "usb", Model: "none"}},
 			MemBalloon:  &xml.DomainMemBalloon{Model: "none"},
-			RNGs:        []xml.DomainRNG{{Model: "virtio", Backend: &xml.DomainRNGBackend{Random: &xml.DomainRNGBackendRandom{Device: "/dev/urandom"}}}},
+			RNGs: []xml.DomainRNG{{
+				Model: "virtio", Backend: &xml.DomainRNGBackend{Random: &xml.DomainRNGBackendRandom{Device: "/dev/urandom"}},
+			}},
 			Serials: []xml.DomainSerial{{
 				// The pty serves virsh console as well as Machine.Console.
 				Source: &xml.DomainChardevSource{Pty: &xml.DomainChardevSourcePty{}},

@@ -28,7 +28,9 @@ func TestDomainXMLEscapesValues(t *testing.T) {
 	if s := d.Devices.Disks; len(s) != 2 || s[0].Source.File.File != special || s[1].Source.File.File != "/dir/mpi1.8/seed" || s[1].ReadOnly == nil {
 		t.Errorf("unexpected disks: %+v", s)
 	}
-	if i := d.Devices.Interfaces; len(i) != 1 || *i[0].Target != (xml.DomainInterfaceTarget{Dev: "vm8", Managed: "no"}) || i[0].MAC.Address != "02:76:0a:4e:00:01" || i[0].MTU.Size != 1450 {
+	i := d.Devices.Interfaces
+	if len(i) != 1 || *i[0].Target != (xml.DomainInterfaceTarget{Dev: "vm8", Managed: "no"}) ||
+		i[0].MAC.Address != "02:76:0a:4e:00:01" || i[0].MTU.Size != 1450 {
 		t.Errorf("unexpected network interfaces: %+v", i)
 	}
 	if l := d.SecLabel; len(l) != 1 || l[0].Label != "+7:+7" {

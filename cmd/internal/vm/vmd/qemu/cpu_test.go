@@ -38,7 +38,8 @@ func TestGuestKeepsItsCPUFeatures(t *testing.T) {
 			t.Errorf("the guest gains %v and loses %v; features are hidden: %v; error: %v", without(seen, want), without(want, seen), hides, err)
 		}
 	}
-	if _, _, err := startWith(append(fewer, "future")); err == nil || !strings.HasSuffix(err.Error(), "lacks CPU features that the guest has: future") {
+	if _, _, err := startWith(append(fewer, "future")); err == nil ||
+		!strings.HasSuffix(err.Error(), "lacks CPU features that the guest has: future") {
 		t.Errorf("with a feature that this host lacks: %v", err)
 	}
 }

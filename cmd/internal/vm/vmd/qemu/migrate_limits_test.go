@@ -23,7 +23,8 @@ func TestLimitsEndEveryMigration(t *testing.T) {
 	} {
 		l, elapsed := limits{began: time.Now()}, time.Duration(0)
 		check := func() error {
-			return l.check(l.began.Add(elapsed), &Progress{TotalBytes: 4 << 30, ThrottlePercent: c.throttle, Rounds: int(elapsed / c.round)}, c.switching)
+			return l.check(l.began.Add(elapsed),
+				&Progress{TotalBytes: 4 << 30, ThrottlePercent: c.throttle, Rounds: int(elapsed / c.round)}, c.switching)
 		}
 		for check() == nil && elapsed < time.Hour {
 			elapsed += time.Second
