@@ -259,6 +259,11 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/hierarchy TestFailedAppointmentTriesNextNode", breaks: "appointment 2 went to a",
 	},
 	{
+		name:    "a new root waits for a report from a group that gets no heartbeats",
+		patches: []patch{{"internal/leader/proposer.go", "members.And(p.view.New), table", "members, table"}},
+		check:   "../control/internal/leader TestReturningGroupDoesNotDelaySuccessor", breaks: "did not propose both",
+	},
+	{
 		name:    "the root appoints a node twice for one request",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
 		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",

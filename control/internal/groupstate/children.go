@@ -226,13 +226,14 @@ func (c *Children) Learn(instance uint32, g *view.Group) {
 }
 
 // Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
-// while any child's state may be older than in an earlier view. The last argument returns what a child's leader has
-// reported under the current ballot, or nil.
+// while the state of a child among kept, which are the members that stay from the last view, may be older than in that
+// view. The last argument returns what a child's leader has reported under the current ballot, or nil. A joining group
+// has no report, because it gets no heartbeats yet.
 func (c *Children) Compose(
-	instance uint32, generation uint16, seq uint64, members rules.Bitmap, table uint64,
+	instance uint32, generation uint16, seq uint64, members, kept rules.Bitmap, table uint64,
 	reportOf func(slot uint16) *rules.Report,
 ) (uint64, bool) {
-	for s := members.First(); s < rules.FirstSeat && c.Decided == nil; s = members.Next(s + 1) {
+	for s := kept.First(); s < rules.FirstSeat && c.Decided == nil; s = kept.Next(s + 1) {
 		g := c.At(s)
 		if r := reportOf(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
 			return 0, false

@@ -21,7 +21,7 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	v.Offer(fixture.Leaf(1, 1, 3, "b"))
 	v.Adopt(&rules.Proposal{Seq: 9, Digest: 0xbad, New: rules.Of(0, 1, 248)}, groups, true)
 	compose := func() bool {
-		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), 0, reportOf)
+		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), rules.Of(0, 1, 248), 0, reportOf)
 		return ok
 	}
 	if compose() {
@@ -66,7 +66,7 @@ func TestComposeContinuesFromKnownState(t *testing.T) {
 	if v.Decided != top {
 		t.Fatal("the decided state is not the adopted one")
 	}
-	if digest, ok := v.Compose(2, 1, 10, rules.Of(0), 0, noReport); !ok ||
+	if digest, ok := v.Compose(2, 1, 10, rules.Of(0), rules.Of(0), 0, noReport); !ok ||
 		digest != view.Compose("story", 2, 1, 0, 1, 10, []*view.Group{fixture.Leaf(0, 1, 5, "a")}).Digest {
 		t.Error("the view without group 1 does not consist of group 0")
 	}

@@ -385,7 +385,7 @@ func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
 	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
 	old, next := fixture.Leaf(3, 1, 2, "a", "b"), fixture.Leaf(3, 1, 3, "b")
 	n.lead.OfferGroupState(n.State, 3, old, "a")
-	v.Compose(2, 1, 1, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
+	v.Compose(2, 1, 1, l.Proposal().New, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
 	v.Decide(n.Now, l.Proposal().New)
 
 	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
@@ -412,6 +412,24 @@ func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
 	l.failures.failRebooted(4, 0)
 	if l.ProposeRemovals(n.State); l.Proposal().New != rules.Of(3, 248) {
 		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
+	}
+}
+
+// TestReturningGroupDoesNotDelaySuccessor covers a root that does not know the contents of the last epoch, and admits a
+// group's successor together with a group that was out of the view. The root cannot wait for a report from the second.
+func TestReturningGroupDoesNotDelaySuccessor(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("c", 7), slot: 4, childBallot: rules.NewBallot(1, 1, 0)})
+	l.AssignSlots(n.State)
+	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
+	l.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "b"), "b")
+	l.batch.noteHolder(3, n.Now)
+	l.batch.noteHolder(4, n.Now)
+	if l.proposeJoiners(n.State); l.Proposal().New != rules.Of(3, 4, 248) {
+		t.Errorf("the root did not propose both leaders: %v", l.Proposal().New)
 	}
 }
 

@@ -224,7 +224,7 @@ func (p *proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 		if p.gathersGroups(n) {
 			members = rules.Voters(n.Cfg.Level, members)
 		}
-		return n.Children.Compose(n.Reg.Instance, generation, seq, members, table, n.ChildReport)
+		return n.Children.Compose(n.Reg.Instance, generation, seq, members, members.And(p.view.New), table, n.ChildReport)
 	}
 	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
 	if v == nil {

@@ -96,7 +96,7 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 		for i, names := range [][]string{c.before, {"a", "b"}} {
 			seq := uint64(1 + i)
 			n.offerGroupState(3, fixture.Leaf(3, 1, seq, names...), "a")
-			v.Compose(2, 1, seq, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
+			v.Compose(2, 1, seq, l.Proposal().New, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
 			v.Decide(n.Now, l.Proposal().New)
 		}
 		n.offerGroupState(3, fixture.Leaf(3, 1, 3, "a"), "a")
