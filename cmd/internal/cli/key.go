@@ -234,8 +234,10 @@ func (d *keyDocument) summary(g *publish.GroupDocument) []string {
 	text := []string{fmt.Sprintf("key %s signs", dash(d.Signs))}
 	old := slices.IndexFunc(d.Keys, func(k keyHolder) bool { return k.Use == "old" })
 	switch {
+	case g.Role != "leader" && d.Leader == "":
+		text = append(text, "only a leader knows the keys of the other members, and this node follows none")
 	case g.Role != "leader":
-		text = append(text, fmt.Sprintf("only the leader, %s, knows the keys of the other members", dash(d.Leader)))
+		text = append(text, fmt.Sprintf("only the leader, %s, knows the keys of the other members", d.Leader))
 	case d.Next != "":
 		text = append(text, fmt.Sprintf("%s will sign once all members hold it, still missing on %s", d.Next, dash(d.Awaited)))
 	case old >= 0:

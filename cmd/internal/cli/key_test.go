@@ -63,3 +63,10 @@ func TestKeyStatusBeforeJoin(t *testing.T) {
 		t.Errorf("got the summary %q", text)
 	}
 }
+
+func TestKeyStatusWithoutLeader(t *testing.T) {
+	d := &keyDocument{Signs: "0a1b2c3d"}
+	if text := strings.Join(d.summary(&publish.GroupDocument{Role: "left"}), "; "); !strings.HasSuffix(text, "follows none") {
+		t.Errorf("got the summary %q", text)
+	}
+}

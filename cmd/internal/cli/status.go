@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -112,7 +113,15 @@ func (a *app) status(ctx context.Context) error {
 // unreachedShown limits the number of unreachable peers in text output. JSON output lists all of them.
 const unreachedShown = 4
 
+// describeUnreached names each peer once, although a daemon may call it both by its name and by its address.
 func describeUnreached(calls []publish.Call) (lines [][2]string) {
+	seen := map[string]bool{}
+	calls = slices.DeleteFunc(slices.Clone(calls), func(c publish.Call) bool {
+		peer := cmp.Or(c.Node, c.Address)
+		repeated := seen[peer]
+		seen[peer] = true
+		return repeated
+	})
 	for i, c := range calls {
 		if i == unreachedShown {
 			return append(lines, [2]string{"unreached", fmt.Sprintf("and %d more", len(calls)-i)})
