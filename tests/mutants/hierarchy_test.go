@@ -264,6 +264,11 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/leader TestReturningGroupDoesNotDelaySuccessor", breaks: "did not propose both",
 	},
 	{
+		name:    "a re-elected root keeps a successor's state from a lost proposal",
+		patches: []patch{{"internal/groupstate/children.go", "c.undoLostProposal(p.Digest)", ""}},
+		check:   "../control/internal/groupstate TestLostProposalLeavesNoSuccessorState", breaks: "knows only view 2",
+	},
+	{
 		name:    "the root appoints a node twice for one request",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
 		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",

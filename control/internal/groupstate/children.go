@@ -161,6 +161,7 @@ func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
 	if !c.IsTop {
 		c.States, c.Early, c.Decided = [rules.FirstSeat]*view.Group{}, nil, nil
 	}
+	c.undoLostProposal(0)
 	c.keep(members, r)
 	if c.Proposed = nil; c.Decided == nil {
 		c.Decided = &view.Group{Level: c.Level, Number: c.Number}
@@ -170,6 +171,7 @@ func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
 // Adopt continues from the proposal that a new leader takes over. The proposal's group state is known only if Learn
 // received it before.
 func (c *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
+	c.undoLostProposal(p.Digest)
 	c.keep(p.New, r)
 	c.Proposed = nil
 	if c.Decided != nil && c.Decided.Digest == p.Digest {
@@ -177,6 +179,26 @@ func (c *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
 	}
 	if c.Decided = nil; decided {
 		c.Decided = c.Proposed
+	}
+}
+
+// undoLostProposal returns to the states of the last known view if this node's last proposal is not the one with the
+// given digest. That proposal may have given a slot to a successor, whose state the slot's holder does not know. The
+// holders report their newer states again.
+func (c *Children) undoLostProposal(adopted uint64) {
+	if c.Proposed == nil || c.Proposed.Digest == adopted {
+		return
+	}
+	c.States = [rules.FirstSeat]*view.Group{}
+	if c.Decided != nil {
+		c.offerAll(c.Decided)
+	}
+}
+
+// offerAll offers the state of each child group of g.
+func (c *Children) offerAll(g *view.Group) {
+	for _, child := range g.Below {
+		c.Offer(child)
 	}
 }
 
@@ -220,9 +242,7 @@ func (c *Children) Learn(instance uint32, g *view.Group) {
 		return
 	}
 	c.Decided = g
-	for _, o := range g.Below {
-		c.Offer(o)
-	}
+	c.offerAll(g)
 }
 
 // Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
