@@ -104,7 +104,9 @@ func (s *scheduler) confine() {
 	s.badCPUs.Set(warning)
 }
 
-// apply gives all threads the wanted policy, or else the best one that the kernel allows.
+// apply gives all threads the wanted policy, or else the best one that the kernel allows. With
+// CONFIG_RT_GROUP_SCHED, the kernel refuses real-time priority in a CPU control group without a budget. systemd puts
+// services into such groups if any unit has Delegate=yes, as slurmd.service does.
 func (s *scheduler) apply() {
 	s.pausedUntil = time.Time{}
 	warning := ""
