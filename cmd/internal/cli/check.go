@@ -49,7 +49,8 @@ is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
 follows another cluster of the same name. It is a warning if the node is degraded, if it left at
 the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the shared
-storage for VM disks, or if VMs that should run here do not.
+storage for VM disks, if its rollcall-vmd hangs or cannot fence VMs, or if VMs that should run
+here do not.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -225,7 +226,7 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 }
 
 // silentAdvice lists the faults that make a daemon miss a query, and the command that distinguishes them.
-const silentAdvice = "their daemons are stopped or hung, or the path to them loses packets; run rollcall ping NODE"
+const silentAdvice = "their daemons are stopped or hung, or the path to them loses packets; run rollcall findings and rollcall ping NODE"
 
 // silentInOtherGroups lists the members of other groups whose daemons do not answer a query, except those that are
 // expected to be down. They are not necessarily stale, which only a node's own group can know.

@@ -24,7 +24,7 @@ func TestCheckReportsStaleNodes(t *testing.T) {
 		"in another group": {
 			func(m []publish.Member) { m[1].State, m[3].Group = view.Alive, 1 },
 			[]string{"--critical", "0"},
-			"WARNING: 1 of 4 nodes silent: cn004 (their daemons are stopped or hung, or the path to them loses packets; run rollcall ping NODE); cn001",
+			"WARNING: 1 of 4 nodes silent: cn004 (their daemons are stopped or hung, or the path to them loses packets; run rollcall findings and rollcall ping NODE); cn001",
 		},
 		"expected down in another group": {
 			func(m []publish.Member) {

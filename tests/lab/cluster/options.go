@@ -114,7 +114,7 @@ func (o *Options) resolveSize() error {
 		return nil
 	}
 	if o.Groups < 0 || o.Groups > netlab.MaxSegments || o.PerGroup < 1 || o.PerGroup > netlab.MaxSegmentSize {
-		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes",
+		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes (--per-group)",
 			o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
 	}
 	o.Nodes = o.Groups * o.PerGroup
