@@ -54,6 +54,29 @@ func TestFarPeersAreFewAndStable(t *testing.T) {
 	}
 }
 
+// TestEveryOtherGroupIsScreened uses the smallest groups whose members can divide all other groups among themselves.
+func TestEveryOtherGroupIsScreened(t *testing.T) {
+	for groups, size := range map[uint16]uint16{14: 2, 97: 8, 248: 21} {
+		var c Cluster
+		for g := range groups {
+			c.Groups = append(c.Groups, Group{Number: g})
+			for slot := range size {
+				c.Groups[g].Members = append(c.Groups[g].Members, view.Identity{Name: fmt.Sprintf("n%d-%d", g, slot), Group: g, Slot: slot})
+			}
+		}
+		screened := map[uint16]bool{}
+		for _, member := range c.Groups[7].Members {
+			r := newRoster(c, member.Name, 7)
+			for _, peer := range r.farPeers() {
+				screened[peer.Group] = true
+			}
+		}
+		if len(screened) != int(groups)-1 {
+			t.Errorf("D1: %d members screen %d of %d other groups", size, len(screened), groups-1)
+		}
+	}
+}
+
 // BenchmarkScreen measures one wake-up of a member at rest.
 func BenchmarkScreen(b *testing.B) {
 	m, in := testMachine("n5"), Input{Now: testStart.Add(time.Minute), Message: &Message{Kind: kindVerdict, From: "n0"}}

@@ -96,8 +96,7 @@ func (r *roster) farPeers() []view.Identity {
 	if r.far != nil || len(r.Groups) < 2 {
 		return r.far
 	}
-	others := slices.DeleteFunc(slices.Clone(r.Groups), func(g Group) bool { return g.Number == r.self.Group })
-	others = favorites(r.self, others, farMax/farPerGroup, func(g Group) uint64 { return uint64(g.Number) })
+	others := r.farGroups()
 	lists := make([][]view.Identity, len(others))
 	for i, g := range others {
 		lists[i] = r.favoritesIn(g.Number, farMax)
@@ -110,6 +109,19 @@ func (r *roster) farPeers() []view.Identity {
 		}
 	}
 	return r.far
+}
+
+// farGroups returns the other groups in which this node screens peers. The members with the lowest slots divide all
+// groups among themselves, so that no pair of groups is left out by chance.
+func (r *roster) farGroups() []Group {
+	const n = farMax / farPerGroup
+	others := slices.DeleteFunc(slices.Clone(r.Groups), func(g Group) bool { return g.Number == r.self.Group })
+	key := func(g Group) uint64 { return uint64(g.Number) }
+	if first := int(r.self.Slot) * n; len(others) > n && first < len(others) {
+		common := favorites(view.Identity{Group: r.self.Group}, others, first+n, key)
+		return common[len(common)-n:]
+	}
+	return favorites(r.self, others, n, key)
 }
 
 // favoritesIn returns the n members of a group that this node prefers to ping.
