@@ -16,6 +16,8 @@ const (
 	// compareAfter is the number of losses after which a trial also pings the controls. Most trials follow a stray loss
 	// and end before that.
 	compareAfter = 3
+	// cleanLosses is the number of losses that a cell would have had at the suspect's rate before its pings may end.
+	cleanLosses = 40
 	// lossMin is the smallest loss rate of round trips that is a fault.
 	lossMin = 0.004
 	// unevenFlows is the chi-squared statistic above which loss depends on the flow. Random loss gives about Flows.
@@ -69,11 +71,10 @@ func (t *trial) nextProbes() []probe {
 		active, small = cells, smallPings
 	}
 	probes := make([]probe, 0, n*active+small)
-	// The cells alternate, so that a queue that overflows during the batch affects all of them alike. A cell whose
-	// loss has paused can no longer be lossy, so it needs no further pings.
+	// The cells alternate, so that a queue that overflows during the batch affects all of them alike.
 	for i := range n {
 		for c := range active {
-			if peers := t.cells[c].peers; len(peers) > 0 && !t.cells[c].paused {
+			if peers := t.cells[c].peers; len(peers) > 0 && !t.isSettled(c) {
 				path := (t.turn + i) % len(peers)
 				probes = append(probes, probe{peer: &peers[path], rail: uint8(t.rail), cell: uint8(c), path: uint8(path), full: true})
 			}
@@ -84,6 +85,13 @@ func (t *trial) nextProbes() []probe {
 	}
 	t.turn += n
 	return probes
+}
+
+// isSettled reports whether a cell needs no further pings. A cell whose loss has paused can no longer be lossy. Light
+// loss also pauses by chance, so the cell must have had enough pings to show whether it is clean.
+func (t *trial) isSettled(index int) bool {
+	c := &t.cells[index]
+	return c.paused && float64(c.total.sent)*t.loss() >= cleanLosses
 }
 
 // add counts the outcomes of one tick.

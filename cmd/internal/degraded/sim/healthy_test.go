@@ -134,6 +134,21 @@ func TestRepeatedStallsCauseNoFinding(t *testing.T) {
 	}
 }
 
+// TestLightLossEverywhereBlamesNoNode lets every path lose about as much as the smallest fault, so that the loss to a
+// control often pauses by chance.
+func TestLightLossEverywhereBlamesNoNode(t *testing.T) {
+	for seed := range uint64(3) {
+		w := newWorld(racks, seed)
+		w.noise = 0.0022
+		w.run(10 * time.Minute)
+		for l, f := range w.seen {
+			if f.Nodes != nil {
+				t.Errorf("seed %d: D2: wrong finding %q", seed, l)
+			}
+		}
+	}
+}
+
 // TestPausedDaemonsJoinNoStalls lets all daemons run only during the stalls, so that they never see a pause.
 func TestPausedDaemonsJoinNoStalls(t *testing.T) {
 	w := newWorld(small, 1)
