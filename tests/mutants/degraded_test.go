@@ -36,7 +36,7 @@ var degradedMutants = []mutant{
 	},
 	{
 		name:    "a node is blamed on its own claim",
-		patches: []patch{{degradedDir + "evidence.go", "isOneSided) || e.stands(f))", "isOneSided) || true)"}},
+		patches: []patch{{degradedDir + "evidence.go", "isOneSided) || e.stands(f))", "isOneSided) || e.stands(f) || true)"}},
 		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
 	},
 	{
@@ -60,13 +60,28 @@ var degradedMutants = []mutant{
 		check:   degradedUnit + "TestRemainsOfAFaultAreNotNamed", breaks: "D2",
 	},
 	{
+		name:    "many cuts have no common cause",
+		patches: []patch{{degradedDir + "scatter.go", "len(used) < 2*enough", "true"}},
+		check:   degradedSim + "TestScatteredFaultIsOneFinding/one_of_8_paths_within_a_group", breaks: "D6",
+	},
+	{
+		name:    "a control is clean after its first pause",
+		patches: []patch{{degradedDir + "trial.go", ">= cleanLosses", ">= 0"}},
+		check:   degradedSim + "TestLightLossEverywhereBlamesNoNode", breaks: "D2",
+	},
+	{
+		name:    "chance selects the groups that a group screens",
+		patches: []patch{{degradedDir + "roster.go", "len(others) > n &&", "false &&"}},
+		check:   degradedUnit + "TestEveryOtherGroupIsScreened", breaks: "D1",
+	},
+	{
 		name:    "no message avoids a cut",
 		patches: []patch{{degradedDir + "spread.go", "if !m.isCutFrom(to) {", "if true {"}},
 		check:   degradedSim + "TestFaultsAreNamed/cut_between_the_root.s_group_and_another", breaks: "D1",
 	},
 	{
 		name:    "a node that cannot report is not blamed",
-		patches: []patch{{degradedDir + "evidence.go", "agreed || len(n.accusers) >= enough", "agreed || false && len(n.accusers) >= enough"}},
+		patches: []patch{{degradedDir + "evidence.go", "agreed || len(accusers) >= enough", "agreed || false && len(accusers) >= enough"}},
 		check:   degradedSim + "TestFaultsAreNamed/link_passes_only_heartbeats", breaks: "D1",
 	},
 	{

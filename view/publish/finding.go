@@ -124,7 +124,9 @@ func (f Finding) Symptom() string {
 	case CodeMTU:
 		text = "full-size packets are lost"
 	case CodeFlows:
-		text = "some flows are lost (" + loss + " of packets)"
+		if text = "some flows are lost"; loss != "100%" { // Total loss was measured only on the affected paths.
+			text += " (" + loss + " of packets)"
+		}
 	case CodeUnreachable:
 		text = "all probes are lost"
 	case CodeUnsteady:

@@ -45,6 +45,9 @@ func (c *claim) isValid() bool {
 	return c.Extent == extentHost && c.Rail == NoRail && c.Peer == ""
 }
 
+// isRemote reports whether c is about the paths to one or all other groups.
+func (c *claim) isRemote() bool { return c.Extent == extentGroup || c.Extent == extentFar }
+
 // covers reports whether c, a claim of self, accounts for loss on the path to peer.
 func (c *claim) covers(rail int, self, peer view.Identity) bool {
 	if c.Rail != rail {

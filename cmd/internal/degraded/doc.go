@@ -27,11 +27,13 @@
 // requires these claims for each scope:
 //
 //   - node: the node loses pings to all peers, and a peer accuses it. If the node cannot report, three accusers
-//     suffice, one of which must be in its group.
+//     suffice, one of which must be in its group. A node that loses pings only to other groups needs an accuser there.
 //   - path, group_path: two nodes, or two groups, accuse each other.
 //   - group: most members lose pings to all peers, and the other groups confirm that or see no wide loss.
 //   - uplink: two members lose pings to all other groups, and a healthy group accuses their group.
 //   - fabric: most groups see wide loss.
+//
+// Many lossy paths without a common node have one cause, so scatter.go blames the smallest part that contains them.
 //
 // A finding is omitted while a wider one explains the same loss, and for a while afterwards, because the claims of a
 // repaired fault expire one by one. Under a wide finding, only a few sentinels of each group keep testing (D6).

@@ -16,6 +16,7 @@ type evidence struct {
 	nodes    []*nodeEvidence
 	byGroup  map[uint16]*groupEvidence
 	byNode   map[string]*nodeEvidence
+	scatter  []candidate // scatter lists the parts that contain many lossy paths.
 }
 
 // groupEvidence contains the claims by and about one group.
@@ -32,6 +33,7 @@ type groupEvidence struct {
 type nodeEvidence struct {
 	node     view.Identity
 	all      []claim      // all is the node's claim that it loses pings to all peers.
+	remote   []claim      // remote lists the node's claims that it loses pings to one or all other groups.
 	accusers []accusation // accusers are the claims of other nodes that they lose pings to this one.
 }
 
@@ -40,6 +42,9 @@ type accusation struct {
 	claim
 	from uint16
 }
+
+// accuser returns the name and group of the node that makes the claim.
+func (a *accusation) accuser() view.Identity { return view.Identity{Name: a.Node, Group: a.from} }
 
 func newEvidence(r *roster, rail int, summaries []*Message, standing *Verdict) *evidence {
 	e := &evidence{roster: r, rail: rail, standing: standing, byGroup: map[uint16]*groupEvidence{}, byNode: map[string]*nodeEvidence{}}
@@ -57,6 +62,10 @@ func newEvidence(r *roster, rail int, summaries []*Message, standing *Verdict) *
 func (e *evidence) add(from uint16, c claim) {
 	g := e.group(from)
 	switch {
+	case c.isRemote() && c.Node != "":
+		if n := e.node(from, c.Node); n != nil {
+			n.remote = append(n.remote, c)
+		}
 	case c.Extent == extentFar:
 		g.far = append(g.far, c)
 	case c.Extent == extentAll && c.Node == "":
@@ -102,12 +111,20 @@ func (e *evidence) stands(f Finding) bool {
 }
 
 func (e *evidence) candidates() []candidate {
-	found := e.fabric()
+	paths, oneSided := e.lossyPaths()
+	unexplained := e.withoutDegraded(paths)
+	e.scatter = append(newScatteredFaults(unexplained), e.lastingScatteredFaults(append(unexplained, e.withoutDegraded(oneSided)...))...)
+	found := slices.Concat(e.scatter, e.fabric())
 	for _, g := range e.groups {
 		found = append(found, slices.Concat(e.groupSwitch(g), e.uplink(g), e.groupPaths(g))...)
 	}
 	for _, n := range e.nodes {
-		found = append(found, slices.Concat(e.link(n), e.paths(n))...)
+		found = append(found, slices.Concat(e.link(n), e.route(n))...)
+	}
+	for _, p := range paths {
+		c := newCandidate(Finding{Scope: ScopePair, Nodes: []string{p.ends[0].Name, p.ends[1].Name}}, p.claims)
+		c.ends, c.tentative = p.ends, true
+		found = append(found, c)
 	}
 	return found
 }
@@ -194,42 +211,70 @@ func (e *evidence) groupPaths(g *groupEvidence) (found []candidate) {
 	return found
 }
 
-// link blames the link of a node if the node and one peer agree. The node may be unable to report, so several peers
-// suffice too. One of them must be in the node's group, because a fault between the groups can hit single paths.
+// link returns a candidate if the claims blame the link of n.
 func (e *evidence) link(n *nodeEvidence) []candidate {
-	f, g := Finding{Scope: ScopeNode, Nodes: []string{n.node.Name}}, e.byGroup[n.node.Group]
-	// If the node accuses its accuser too, the path between the two explains the accusation.
-	isOneSided := func(a accusation) bool {
-		other := e.byNode[a.Node]
-		return other == nil || !slices.ContainsFunc(other.accusers, func(b accusation) bool { return b.Node == n.node.Name })
+	if !e.isLinkLossy(n, n.accusers) {
+		return nil
 	}
-	agreed := len(n.all) > 0 && (slices.ContainsFunc(n.accusers, isOneSided) || e.stands(f))
+	c := newCandidate(nodeFinding(n.node.Name), n.all, claimsOf(n.accusers))
+	c.tentative, c.scattered = e.mayBeScattered(e.byGroup[n.node.Group]), !e.isLinkLossy(n, e.unexplainedAccusers(n))
+	return []candidate{c}
+}
+
+// isLinkLossy reports whether n and one of the accusers agree. The node may be unable to report, so several accusers
+// suffice too. One of them must be in the node's group, because a fault between the groups can hit single paths.
+func (e *evidence) isLinkLossy(n *nodeEvidence, accusers []accusation) bool {
+	f, g := nodeFinding(n.node.Name), e.byGroup[n.node.Group]
+	isOneSided := func(a accusation) bool { return e.accusationBy(n, a.Node) == nil }
+	agreed := len(n.all) > 0 && (slices.ContainsFunc(accusers, isOneSided) || e.stands(f))
 	enough := accusersEnough
 	if len(e.roster.Groups) == 1 {
 		enough = min(enough, max(g.size-1, 2))
 	}
-	hasNeighbor := g.size == 1 || slices.ContainsFunc(n.accusers, func(a accusation) bool { return a.from == g.number })
-	if agreed || len(n.accusers) >= enough && hasNeighbor {
-		return []candidate{newCandidate(f, n.all, claimsOf(n.accusers))}
+	hasNeighbor := g.size == 1 || slices.ContainsFunc(accusers, func(a accusation) bool { return a.from == g.number })
+	return agreed || len(accusers) >= enough && hasNeighbor
+}
+
+// route blames a node that loses pings to one or all other groups, if a member of such a group loses pings to this node
+// alone. The node may have a wrong route, for example. No other claim or finding may put either group in doubt.
+func (e *evidence) route(n *nodeEvidence) []candidate {
+	own := n.node.Group
+	confirms := func(a accusation) bool {
+		return e.accusationBy(n, a.Node) == nil &&
+			slices.ContainsFunc(n.remote, func(c claim) bool { return c.covers(e.rail, n.node, a.accuser()) }) &&
+			!slices.ContainsFunc(e.byGroup[a.from].accusers, func(b accusation) bool { return b.from != own }) &&
+			!slices.ContainsFunc(e.standing.Findings, func(f Finding) bool { return f.isWide() && f.covers(e.rail, n.node, a.accuser()) })
+	}
+	if len(n.remote) == 0 || len(e.byGroup[own].accusers) > 0 || !slices.ContainsFunc(e.unexplainedAccusers(n), confirms) {
+		return nil
+	}
+	c := newCandidate(nodeFinding(n.node.Name), n.remote, claimsOf(n.accusers))
+	c.Detail, c.tentative = "only paths to other groups are lossy, so check the node's routes", true
+	return []candidate{c}
+}
+
+// unexplainedAccusers returns the accusations against n that no scattered fault explains. A degraded node keeps all.
+func (e *evidence) unexplainedAccusers(n *nodeEvidence) []accusation {
+	if len(e.scatter) == 0 || e.stands(nodeFinding(n.node.Name)) {
+		return n.accusers
+	}
+	return slices.DeleteFunc(slices.Clone(n.accusers), func(a accusation) bool {
+		return slices.ContainsFunc(e.scatter, func(c candidate) bool { return c.covers(e.rail, n.node, a.accuser()) })
+	})
+}
+
+// accusationBy returns the claim of n that it loses pings to the named peer, or nil. If two nodes accuse each other,
+// the path between them explains both claims.
+func (e *evidence) accusationBy(n *nodeEvidence, peer string) *accusation {
+	if other := e.byNode[peer]; other != nil {
+		if i := slices.IndexFunc(other.accusers, func(a accusation) bool { return a.Node == n.node.Name }); i >= 0 {
+			return &other.accusers[i]
+		}
 	}
 	return nil
 }
 
-// paths blames the path between n and each node with a later name if the two accuse each other.
-func (e *evidence) paths(n *nodeEvidence) (found []candidate) {
-	for _, a := range n.accusers {
-		other := e.byNode[a.Node]
-		if other == nil || a.Node <= n.node.Name {
-			continue
-		}
-		if i := slices.IndexFunc(other.accusers, func(b accusation) bool { return b.Node == n.node.Name }); i >= 0 {
-			c := newCandidate(Finding{Scope: ScopePair, Nodes: []string{n.node.Name, a.Node}}, []claim{a.claim, other.accusers[i].claim})
-			c.ends, c.tentative = [2]view.Identity{n.node, other.node}, true
-			found = append(found, c)
-		}
-	}
-	return found
-}
+func nodeFinding(name string) Finding { return Finding{Scope: ScopeNode, Nodes: []string{name}} }
 
 func claimsOf(accusations []accusation) []claim {
 	claims := make([]claim, len(accusations))

@@ -17,6 +17,7 @@ type candidate struct {
 	Finding
 	ends      [2]view.Identity // ends are the ends of an affected path, as far as the scope determines them.
 	tentative bool             // tentative is true if the candidate must last for tentativeDelay.
+	scattered bool             // scattered is true if the candidate relies on claims that a scattered fault explains.
 	appeared  time.Time        // appeared is the time since which the claims have supported the candidate.
 	notBefore time.Time        // notBefore is the time at which the claims of a wider finding have expired.
 }
@@ -39,20 +40,24 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return Compare(a.Finding, b.Finding) })
 	candidates = slices.CompactFunc(candidates, func(a, b candidate) bool { return Compare(a.Finding, b.Finding) == 0 })
 	var v Verdict
+	var delayed []Finding // delayed lists the wide candidates that may soon explain narrower ones.
 	for i := range candidates {
 		c := &candidates[i]
 		c.appeared, c.Since = now, now.UTC()
 		if old := j.previous(c); old != nil {
 			c.appeared, c.notBefore = old.appeared, old.notBefore
 		}
-		if slices.ContainsFunc(v.Findings, c.isExplainedBy) {
+		if c.scattered || slices.ContainsFunc(v.Findings, c.isExplainedBy) {
 			// When the wider fault ends, its claims expire one by one. The last of them must not be named as a new fault.
 			c.notBefore = now.Add(claimLife + 2*screenInterval)
 			continue
 		}
 		if f := standing.find(c.Finding); f != nil {
 			c.Since = f.Since
-		} else if c.isDelayed(now) || now.Before(c.notBefore) {
+		} else if c.isDelayed(now) || now.Before(c.notBefore) || slices.ContainsFunc(delayed, c.isExplainedBy) {
+			if c.isDelayed(now) && c.isWide() {
+				delayed = append(delayed, c.Finding)
+			}
 			continue
 		}
 		if len(v.Findings) < FindingsMax {

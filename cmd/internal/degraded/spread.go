@@ -162,7 +162,9 @@ func (m *Machine) isCutFrom(peer view.Identity) bool {
 	}
 	return slices.ContainsFunc(m.trials, func(t *trial) bool { return t.peer == peer && t.loss() > heavy }) ||
 		slices.ContainsFunc(m.held, func(h *heldClaim) bool { return isCut(h.claim) }) || slices.ContainsFunc(m.summary.Claims, isCut) ||
-		slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return f.isPath() && f.Loss > heavy && f.covers(f.Rail, self, peer) })
+		slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool {
+			return (f.isPath() || f.Detail == scatterDetail) && f.Loss > heavy && f.covers(f.Rail, self, peer)
+		})
 }
 
 // receive handles a message. It ignores the messages of nodes that are not in the view.

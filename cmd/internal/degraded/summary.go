@@ -8,7 +8,7 @@ import (
 const (
 	// accusersEnough is the number of nodes whose claims against a peer suffice without that peer's own claim.
 	accusersEnough = 3
-	// listedHosts is the number of nodes with the same host fault that are always listed by name.
+	// listedHosts is the number of nodes with the same fault that are always listed by name.
 	listedHosts = 8
 )
 
@@ -27,6 +27,9 @@ func summarize(claims []claim, size int) (summary []claim, omitted int) {
 			named = append(named, same...)
 		default:
 			merged = append(merged, merge(same))
+		}
+		if same[0].isRemote() && len(same) <= listedHosts {
+			named = append(named, same...) // The fault may be that of these nodes, so the root also needs their names.
 		}
 	}
 	summary = append(merged, named...)

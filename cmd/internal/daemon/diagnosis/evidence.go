@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -38,7 +39,7 @@ func evidenceOf(f *degraded.Finding) string {
 		return strings.TrimSuffix(reporters+"; one of them: "+f.Detail, "; one of them: ")
 	}
 	parts := []string{fmt.Sprintf("%.1f%% of full-size probes got no reply, as %s", 100*f.Loss, reporters)}
-	if pattern := patterns[f.Code]; pattern != "" {
+	if pattern := cmp.Or(f.Detail, patterns[f.Code]); pattern != "" {
 		parts = append(parts, pattern)
 	}
 	parts = append(parts, extents[f.Scope])

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"strings"
 	"testing"
 
 	"rollcall/cmd/internal/config"
@@ -23,5 +24,14 @@ func TestPublicFindingsContainEvidence(t *testing.T) {
 		if got := publicFindings(&config.Config{}, []degraded.Finding{f})[0].Evidence; got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
+	}
+}
+
+// TestScatteredFaultIsNotDescribedAsTotalLoss uses a finding whose loss was measured only between the affected nodes.
+func TestScatteredFaultIsNotDescribedAsTotalLoss(t *testing.T) {
+	scattered := degraded.Symptom{Code: degraded.CodeFlows, Loss: 1, Detail: "only some pairs"}
+	f := publicFindings(&config.Config{Interfaces: []string{"eth0"}}, []degraded.Finding{{Symptom: scattered, Scope: degraded.ScopeCluster}})[0]
+	if f.Symptom() != "some flows are lost on eth0" || !strings.Contains(f.Evidence, scattered.Detail) {
+		t.Errorf("the symptom is %q, and the evidence is %q", f.Symptom(), f.Evidence)
 	}
 }
