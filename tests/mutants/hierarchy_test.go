@@ -269,6 +269,11 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/groupstate TestLostProposalLeavesNoSuccessorState", breaks: "knows only view 2",
 	},
 	{
+		name:    "a host that does not lead asks for the slot of its group",
+		patches: []patch{{"internal/node/join.go", "Ask(n.State, !n.LeadsBelow)", "Ask(n.State, false)"}},
+		check:   "../control/internal/node TestOnlyLeaderAsksForItsGroupsSlot", breaks: "the host leads: false",
+	},
+	{
 		name:    "the root appoints a node twice for one request",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
 		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",

@@ -213,6 +213,7 @@ func (h *Host) briefNode(p rules.Place) {
 	h.states.noteStateInEpoch(h.hostState, n)
 	leaderIsLocal := p.Level() > 0 && above != nil && above != n
 	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: first.MemberHeardAt()}
+	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:
 		b.Cluster = h.states.clusterInfo(h.hostState)

@@ -19,6 +19,8 @@ type Briefing struct {
 	HeardBelowAt rules.Time
 	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.
 	LeaderIsLocal bool
+	// LeadsBelow is set above level 0 if this host leads its group at the level below.
+	LeadsBelow bool
 	// TopVoters lists the voters of the top level, as recorded by this host's node there.
 	TopVoters []record.Voter
 	// Cluster describes the rest of the cluster. It is set only at level 0.

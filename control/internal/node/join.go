@@ -21,7 +21,9 @@ func (n *Node) checkMembership() {
 			n.WakeAt(since.Add(protocol.JoinRetryInterval))
 			return
 		}
-		n.Joiner.Ask(n.State, false)
+		// Only the leader of the group below asks for the slot. Any other host asks whether its register still counts,
+		// because the root could take it for the leader whose ballot it names.
+		n.Joiner.Ask(n.State, !n.LeadsBelow)
 		return
 	}
 	if silent := n.Now.Since(since); silent < n.MembershipDoubtAfter() {

@@ -264,6 +264,19 @@ func TestJoinerIgnoresHeartbeatsToItsPredecessor(t *testing.T) {
 	}
 }
 
+// TestOnlyLeaderAsksForItsGroupsSlot covers a host that has received an appointment which the root abandoned during a
+// stall. If the root gave it the slot, the group's real leader would have to wait until it has released the slot.
+func TestOnlyLeaderAsksForItsGroupsSlot(t *testing.T) {
+	for _, leads := range []bool{true, false} {
+		n := newVoter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
+		n.Since, n.LeadsBelow = n.Now.Add(-time.Second), leads
+		n.Reg = rules.Register{State: rules.RegisterJoining, Slot: 3, IntervalUS: 100_000, Rounds: 7}
+		if n.checkMembership(); len(n.Out.Messages) != 1 || n.Out.Messages[0].Message.Holds == leads {
+			t.Errorf("the host leads: %v, but sends %+v", leads, n.Out.Messages)
+		}
+	}
+}
+
 // TestRosterOfEarlierGenerationIsIgnored checks that a member of a re-formed group does not take a delayed message of
 // the old group for news, although that group's views had higher numbers.
 func TestRosterOfEarlierGenerationIsIgnored(t *testing.T) {
