@@ -17,7 +17,8 @@ const (
 	// and end before that.
 	compareAfter = 3
 	// cleanLosses is the number of losses that a cell would have had at the suspect's rate before its pings may end.
-	cleanLosses = 40
+	// A cell that has lost nothing needs only flawlessLosses.
+	cleanLosses, flawlessLosses = 40, 16
 	// lossMin is the smallest loss rate of round trips that is a fault.
 	lossMin = 0.004
 	// unevenFlows is the chi-squared statistic above which loss depends on the flow. Random loss gives about Flows.
@@ -91,7 +92,8 @@ func (t *trial) nextProbes() []probe {
 // loss also pauses by chance, so the cell must have had enough pings to show whether it is clean.
 func (t *trial) isSettled(index int) bool {
 	c := &t.cells[index]
-	return c.paused && float64(c.total.sent)*t.loss() >= cleanLosses
+	expected := float64(c.total.sent) * t.loss()
+	return c.paused && (expected >= cleanLosses || c.total.lost == 0 && expected >= flawlessLosses)
 }
 
 // add counts the outcomes of one tick.
