@@ -270,7 +270,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a host that does not lead asks for the slot of its group",
-		patches: []patch{{"internal/node/join.go", "Ask(n.State, !n.LeadsBelow)", "Ask(n.State, false)"}},
+		patches: []patch{asksWithoutLeading},
 		check:   "../control/internal/node TestOnlyLeaderAsksForItsGroupsSlot", breaks: "the host leads: false",
 	},
 	{

@@ -14,7 +14,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a deposed leader keeps claiming its group's slot under the ballot of a failed candidacy",
-		patches: []patch{claimsPromisedBallot, keepsAskingForSlot},
+		patches: []patch{claimsPromisedBallot, keepsAskingForSlot, asksWithoutLeading},
 		check:   "stored", breaks: "G12", run: "claim-without-election.json",
 	},
 	{
@@ -155,4 +155,5 @@ var (
 		"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)",
 	}
 	keepsAskingForSlot = patch{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
+	asksWithoutLeading = patch{"internal/node/join.go", "Ask(n.State, !n.LeadsBelow)", "Ask(n.State, false)"}
 )

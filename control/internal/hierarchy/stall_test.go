@@ -164,18 +164,6 @@ func TestSupersededMembersDoNotCarryOver(t *testing.T) {
 	}
 }
 
-// TestFailedCandidacyClaimsNoSlot covers a deposed leader that still waits for its group's slot and has stood for
-// election again. Its request must not outrank the leader that the other members have elected meanwhile.
-func TestFailedCandidacyClaimsNoSlot(t *testing.T) {
-	led, elected, failed := rules.NewBallot(1, 2, 5), rules.NewBallot(1, 3, 0), rules.NewBallot(1, 3, 5)
-	h := &hostState{cfg: hostSettings{Top: 1}, in: &protocol.HostInput{Registers: new([rules.Places]rules.Register)}}
-	h.in.Registers[0] = rules.Register{State: rules.RegisterMember, Slot: 5, Promised: failed, Accepted: rules.Proposal{Ballot: led}}
-	h.in.Registers[rules.LeaderAt(1)].State = rules.RegisterJoining
-	if claimed := h.claim(rules.LeaderAt(1)).Ballot; claimed >= elected {
-		t.Errorf("the host claims the slot under ballot %v, which outranks %v", claimed, elected)
-	}
-}
-
 // TestEarlierGenerationGetsNoSlot covers a host that is appointed to form its group again while it still leads the
 // earlier generation. If it kept the slot, it would pass a lease down to nodes that are out of the view.
 func TestEarlierGenerationGetsNoSlot(t *testing.T) {
