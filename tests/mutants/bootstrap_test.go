@@ -203,6 +203,16 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestUndecidedFirstViewIsNotAdopted", breaks: "the heartbeats continue",
 	},
 	{
+		name:    "a founder does not tell the leader of an ended generation",
+		patches: []patch{{"internal/node/bootstrap.go", "m.State.Register == own.Instance &&", "false &&"}},
+		check:   "../control/internal/node TestLeaderLearnsOfRestart", breaks: "still leads",
+	},
+	{
+		name:    "a leader ignores that a later generation has begun",
+		patches: []patch{{"internal/node/bootstrap.go", " && !n.leadsEndedGeneration(m)", ""}},
+		check:   "../control/internal/node TestLeaderLearnsOfRestart", breaks: "still leads",
+	},
+	{
 		name:    "the root does not ask for its own group while its register is joining",
 		patches: []patch{{"internal/node/status.go", "return r.Serves() && n.Now.Since(", "return r.State == rules.RegisterMember && n.Now.Since("}},
 		check:   "sim TestGroupFormsAlthoughItsDaemonRestarts", breaks: "FAIL: TestGroupForms",

@@ -45,12 +45,16 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	f := &n.Founder
 	if !m.State.Lost && m.Answer == nil {
 		f.NoteAnnouncement(n.ForBootstrap(), m)
+		// A leader that waits for the founders to record its view queries no node, so it must be told of a restart.
+		if own := &n.Record.InstanceRecord; m.State.Register == own.Instance && record.Current(&m.State.Record).Before(record.Current(own)) {
+			f.ReportState(n.ForBootstrap(), m)
+		}
 	}
 	if n.Role != member.Left && n.Reg.Serves() && record.LatestInstance(m.State) > n.Reg.Instance {
 		n.Joiner.Hint(n.State, m.From.RPC)
 		n.handleRemoval("a later instance of the cluster is running")
 	}
-	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) {
+	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) && !n.leadsEndedGeneration(m) {
 		n.handleInstanceReport(m)
 		return
 	}
@@ -99,6 +103,11 @@ func (n *Node) DiscardUnlistedRegister(evidence *record.InstanceRecord) bool {
 func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
 	return m.Answer != nil && m.Standing != nil && n.AwaitsNextGeneration() && n.HearsNoLeader() &&
 		m.Standing.Ballot.Generation() < n.Reg.Promised.Generation()
+}
+
+// leadsEndedGeneration reports whether this node leads, although the sender of m knows that a later lifetime has begun.
+func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
+	return n.Role == member.Leader && record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.

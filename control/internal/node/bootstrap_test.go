@@ -539,3 +539,24 @@ func TestStatusShowsRefusalBetweenRetries(t *testing.T) {
 		t.Errorf("a minute after the last refusal, the status still shows it: %s", status)
 	}
 }
+
+// TestLeaderLearnsOfRestart covers a leader whose other voters have left, and that waits for the founders to record its
+// view. They have restarted the cluster without it, and would take its announcements for a running cluster forever.
+func TestLeaderLearnsOfRestart(t *testing.T) {
+	founder := newVoter(protocol.Config{Self: fixture.Peer("a", 1), Founders: []string{"a"}})
+	founder.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 2, Epoch: 1001, Voters: []record.Voter{{Name: "a"}}}
+	old := newVoter(protocol.Config{Self: fixture.Peer("c", 3), Founders: []string{"a"}})
+	view := rules.Proposal{Ballot: rules.NewBallot(1, 2, 2), Seq: 4, New: rules.Of(2), Old: rules.Of(1, 2)}
+	old.Role, old.Reg = member.Leader, rules.Register{State: rules.RegisterMember, Instance: 1, Slot: 2, Promised: view.Ballot, Accepted: view}
+	old.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 4, Voters: []record.Voter{{Name: "c"}}}
+
+	founder.HandleBootstrapState(&protocol.Message{
+		Kind: protocol.MessageState, Instance: 1, From: old.Cfg.Self, State: &record.FoundState{Register: 1, Record: old.Record.InstanceRecord},
+	})
+	for _, sent := range founder.Out.Messages {
+		old.HandleBootstrapState(&sent.Message)
+	}
+	if old.Role == member.Leader {
+		t.Error("the leader of the ended generation still leads")
+	}
+}
