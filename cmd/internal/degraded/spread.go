@@ -15,8 +15,9 @@ const (
 	refreshGap  = 30 * time.Second  // refreshGap is the time between further repetitions.
 	messageLife = 100 * time.Second // messageLife is the time for which a receiver keeps the last version.
 	// copies is how often each message between a leader and the root is sent, one changeGap apart. These messages are
-	// few, each matters to a whole group, and they must cross the paths whose faults they report.
-	copies = 3
+	// few, each matters to a whole group, and they must cross the paths whose faults they report. One dead path of four
+	// loses almost half of them.
+	copies = 5
 	// takeoverDelay is how long a new leader or root waits for the reports before it replaces the previous one's result.
 	takeoverDelay = repeatAfter + 2*changeGap
 	// gapPerFinding slows down the changes of a long verdict, which every node must receive.
