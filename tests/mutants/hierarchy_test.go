@@ -274,6 +274,11 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/node TestOnlyLeaderAsksForItsGroupsSlot", breaks: "the host leads: false",
 	},
 	{
+		name:    "a new root waits for a report from a successor that has given up",
+		patches: []patch{{"internal/leader/admit_above.go", "|| missing.Empty() &&", "|| (missing.Empty() || true) &&"}},
+		check:   "../control/internal/leader TestMissingSuccessorDelaysNoOther", breaks: "still waits",
+	},
+	{
 		name:    "the root appoints a node twice for one request",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
 		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",

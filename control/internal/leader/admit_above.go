@@ -169,13 +169,15 @@ func (ad *admitter) awaited(n *member.State) rules.Bitmap {
 
 // gatherSuccessors restarts an admission that could not be proposed because this leader does not know the group states
 // of the last view. The leader then needs a report from every child group, and successors in the queue may be the only
-// nodes that can send one. They must therefore join under the same roster as the nodes that are ready.
+// nodes that can send one. They must therefore join under the same roster as the nodes that are ready. That roster must
+// not name a successor that is not ready either, because it would divert the heartbeats from the slot's holder.
 func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
 	r := ad.batch.roster
 	succeeds := func(p applicant) bool {
 		return p.slot < rules.Slots && ad.proposer.InView().Has(p.slot) && !ad.displaces(&p)
 	}
-	if r == nil || n.Children.Decided != nil || !slices.ContainsFunc(ad.batch.queue, succeeds) {
+	missing := ad.batch.joiners.And(ad.proposer.view.New).Minus(ready)
+	if r == nil || n.Children.Decided != nil || missing.Empty() && !slices.ContainsFunc(ad.batch.queue, succeeds) {
 		return
 	}
 	ad.Abandon()

@@ -433,6 +433,22 @@ func TestReturningGroupDoesNotDelaySuccessor(t *testing.T) {
 	}
 }
 
+// TestMissingSuccessorDelaysNoOther covers a root that does not know the contents of the last epoch, and admits two
+// successors, of which one has given up. Only the holder of that slot can report the state of its group.
+func TestMissingSuccessorDelaysNoOther(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.Proposal().New, l.Proposal().Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("c", 7), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
+	l.AssignSlots(n.State)
+	n.Now = n.Now.Add(protocol.JoinerTimeout)
+	l.batch.noteHolder(4, n.Now)
+	if l.proposeJoiners(n.State); l.InProgress() || l.IsRequested(3) || !l.IsRequested(4) {
+		t.Errorf("the root still waits for the missing successor: %+v", l.batch)
+	}
+}
+
 // TestAbandonedRosterDirectsNoHeartbeats abandons an admission that would have given a group's slot to another host.
 // If the heartbeats kept going there, that host would answer for the slot, and its real holder would get no lease.
 func TestAbandonedRosterDirectsNoHeartbeats(t *testing.T) {
