@@ -136,7 +136,7 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/leader/admit_above.go",
 			"if ad.proposer.decided && ad.batch.joiners.Has(slot) &&",
 			"if false && ad.batch.joiners.Has(slot) &&"}},
-		check: "sim TestReelectedLeaderEndsAdmissionOfSuccessor", breaks: "G12",
+		check: "../control/internal/leader TestReelectedHolderEndsAdmissionAtOnce", breaks: "still admits",
 	},
 }
 

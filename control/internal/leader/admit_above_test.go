@@ -449,6 +449,22 @@ func TestMissingSuccessorDelaysNoOther(t *testing.T) {
 	}
 }
 
+// TestReelectedHolderEndsAdmissionAtOnce checks that the root does not wait for a successor's timeout when the slot's
+// holder asks again under a higher ballot.
+func TestReelectedHolderEndsAdmissionAtOnce(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
+	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.AssignSlots(n.State)
+	l.admitter.Admit(n.State, &protocol.Message{
+		Kind: protocol.MessageJoin, From: fixture.Peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 3, 0)},
+	})
+	if l.InProgress() {
+		t.Error("the root still admits the successor")
+	}
+}
+
 // TestAbandonedRosterDirectsNoHeartbeats abandons an admission that would have given a group's slot to another host.
 // If the heartbeats kept going there, that host would answer for the slot, and its real holder would get no lease.
 func TestAbandonedRosterDirectsNoHeartbeats(t *testing.T) {
