@@ -245,10 +245,10 @@ func (c *Children) Learn(instance uint32, g *view.Group) {
 	c.offerAll(g)
 }
 
-// Compose builds and stores the state for a view of the given members and VM table, and returns its digest. It fails
-// while the state of a child among kept, which are the members that stay from the last view, may be older than in that
-// view. The last argument returns what a child's leader has reported under the current ballot, or nil. A joining group
-// has no report, because it gets no heartbeats yet.
+// Compose builds and stores the state for a view of the given members and VM table, and returns its digest. The set
+// kept contains the members that stay from the last view. Compose fails while the state of any of them may be older
+// than in that view. The last argument returns what a child's leader has reported under the current ballot, or nil. A
+// joining group has no report, because it gets no heartbeats yet.
 func (c *Children) Compose(
 	instance uint32, generation uint16, seq uint64, members, kept rules.Bitmap, table uint64,
 	reportOf func(slot uint16) *rules.Report,

@@ -258,7 +258,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	h.wakeAt(h.now.Add(n.Leader().JoinWindow()))
 }
 
-// leadsBefore reports whether o is a better choice than p for forming the group. The criteria are, in order: holding a
+// leadsBefore reports whether ln is a better choice than p for forming the group. The criteria are, in order: holding a
 // register, the newer view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	a, b := &ln.standing, &p.standing

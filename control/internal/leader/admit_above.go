@@ -169,8 +169,8 @@ func (ad *admitter) awaited(n *member.State) rules.Bitmap {
 
 // gatherSuccessors restarts an admission that could not be proposed because this leader does not know the group states
 // of the last view. The leader then needs a report from every child group, and successors in the queue may be the only
-// nodes that can send one. They must therefore join under the same roster as the nodes that are ready. That roster must
-// not name a successor that is not ready either, because it would divert the heartbeats from the slot's holder.
+// nodes that can send one. They must therefore join under the same roster as the nodes that are ready. The new
+// roster omits successors that are not ready, so that the holders of their slots get heartbeats and can report.
 func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
 	r := ad.batch.roster
 	succeeds := func(p applicant) bool {
