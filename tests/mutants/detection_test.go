@@ -143,4 +143,9 @@ var detectionMutants = []mutant{
 		patches: []patch{{"rules/sweep.go", "s.Witnessed || quorate &&", "s.Witnessed || false &&"}},
 		check:   "../control/rules TestLongSilenceNeedsNoWitnesses", breaks: "after 64 rounds",
 	},
+	{
+		name:    "a removal does not tell the tally which members are stale",
+		patches: []patch{{"internal/leader/remove.go", "removedAsStale = out.And(stale)", "removedAsStale = out.Minus(stale)"}},
+		check:   "../control/internal/leader TestRemovalNamesStaleMembers", breaks: "want slot 3 removed as stale",
+	},
 }

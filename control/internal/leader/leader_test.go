@@ -132,3 +132,22 @@ func TestLeavingLeaderOutlastsSilentSuccessor(t *testing.T) {
 		t.Errorf("no other voter answers, and the leader's decision is %+v", e)
 	}
 }
+
+// TestRemovalNamesStaleMembers checks that the tally is told which members are removed for their daemons' silence. It
+// can then refuse the removal if such a daemon has returned in the meantime (G5).
+func TestRemovalNamesStaleMembers(t *testing.T) {
+	n := leaderAfterRemoval()
+	n.Cfg.RemoveStale, n.Cfg.AgentGrace = true, time.Second
+	n.Tally.Withheld, n.Tally.Members[3].AgentAgeMS = rules.Of(3), 2000
+	for range 3 {
+		for s := range uint16(4) {
+			n.Tally.Heard[s].Answered, n.Tally.Heard[s].EchoAt = 1, n.Now
+		}
+		n.lead.withhold(n.State)
+		n.lead.ProposeRemovals(n.State)
+		n.Now = n.Now.Add(time.Minute)
+	}
+	if p := &n.lead.proposer; p.view.New != rules.Of(0, 1, 2) || p.removedAsStale != rules.Of(3) {
+		t.Errorf("the proposal has the members %v, and names %v as stale; want slot 3 removed as stale", p.view.New, p.removedAsStale)
+	}
+}
