@@ -24,6 +24,11 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
 	},
 	{
+		name:    "the vote of a founder that has left since the proposal does not count",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "!s.state.Left || slices.Contains(f.Votes, name))", "!s.state.Left)"}},
+		check:   "../control/internal/node TestVoteOfFounderThatLeftCounts", breaks: "a and b suffice: false",
+	},
+	{
 		name: "a bootstrap vote hides the previous instance",
 		patches: []patch{{"internal/record/record.go",
 			"	if r.Instance > abandoned && !r.Closed {\n",

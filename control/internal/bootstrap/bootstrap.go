@@ -168,7 +168,6 @@ func (f *Founder) propose(n Node, pollInterval time.Duration) bool {
 	}
 	f.Evidence = known
 	f.pausedUntil = n.Now().Add(f.voteTimeout(n, pollInterval))
-	f.Votes = nil
 	if f.Restarts {
 		f.Proposed, f.Roster = f.nextGeneration(n, &known, 4*pollInterval), f.rosterOfAnswers(n, ready, 4*pollInterval)
 	} else {
@@ -290,13 +289,15 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
 }
 
-// Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders, not
-// counting those that left. In every view from which an earlier lifetime may continue, the remaining voters must be
-// no quorum.
+// Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders. In
+// every view from which an earlier lifetime may continue, the remaining voters must be no quorum.
+//
+// No proposal relies on a founder that has left, but a vote that has arrived always counts. Other voters may have
+// promised the new generation, and they cannot return to the old one.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
 	founders := 0
 	for _, name := range n.Config().Founders {
-		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left) {
+		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || slices.Contains(f.Votes, name)) {
 			founders++
 		}
 	}
@@ -648,7 +649,7 @@ func (f *Founder) oldLeaseMayRun(n Node, known *record.InstanceRecord) bool {
 // WithdrawProposal cancels this node's own proposals, which no other node can complete, and reports whether there
 // were any.
 func (f *Founder) WithdrawProposal(n Node) bool {
-	f.Proposed = record.Lifetime{}
+	f.Proposed, f.Votes = record.Lifetime{}, nil
 	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })
 }
 

@@ -126,6 +126,20 @@ func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 	}
 }
 
+// TestVoteOfFounderThatLeftCounts checks that a founder does not expect a vote from a founder that has left, but counts
+// that vote once it has arrived.
+func TestVoteOfFounderThatLeftCounts(t *testing.T) {
+	n := afterRemovalOfE("a", 0)
+	n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Left: true}})
+	for _, arrived := range [][]string{{"a"}, {"a", "b"}} {
+		n.Founder.Votes = arrived
+		got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" })
+		if got != (len(arrived) == 2) {
+			t.Errorf("founder b has left and the votes of %v have arrived; a and b suffice: %v", arrived, got)
+		}
+	}
+}
+
 // TestRegisterGivesUpOldGeneration checks that a node with a register takes part in the next generation only after it
 // has lost its leader and its register has promised that generation. From then on it must not campaign in the old one.
 func TestRegisterGivesUpOldGeneration(t *testing.T) {
