@@ -265,7 +265,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a re-elected root keeps a successor's state from a lost proposal",
-		patches: []patch{{"internal/groupstate/children.go", "c.undoLostProposal(p.Digest)", ""}},
+		patches: []patch{{"internal/groupstate/children.go", "c.restore(p.New, r)", "c.keep(p.New, r)"}},
 		check:   "../control/internal/groupstate TestLostProposalLeavesNoSuccessorState", breaks: "knows only view 2",
 	},
 	{

@@ -42,6 +42,8 @@ type Children struct {
 	Gone rules.Bitmap
 	// Decided is the state in the last decided view, or nil if that is unknown.
 	Decided *view.Group
+	// lastKnown is the state in the newest decided view that is known, or nil if there is none.
+	lastKnown *view.Group
 	// InEpoch is this group's state in the latest epoch that heartbeats announce, or nil if that is unknown. It is
 	// unused at the top level.
 	InEpoch *view.Group
@@ -152,17 +154,16 @@ func (c *Children) EnterInstance(instance uint32) {
 // Reset discards all states.
 func (c *Children) Reset() {
 	c.States, c.Early, c.Gone = [rules.FirstSeat]*view.Group{}, nil, rules.Bitmap{}
-	c.Decided, c.Proposed, c.InEpoch, c.DecidedAt = nil, nil, nil, 0
+	c.Decided, c.lastKnown, c.Proposed, c.InEpoch, c.DecidedAt = nil, nil, nil, nil, 0
 }
 
 // Begin prepares the first view of a new generation. Below the top level it discards all states, because voters
 // there do not learn what other leaders decided, so their states may be older than the last view.
 func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
 	if !c.IsTop {
-		c.States, c.Early, c.Decided = [rules.FirstSeat]*view.Group{}, nil, nil
+		c.Early, c.Decided, c.lastKnown = nil, nil, nil
 	}
-	c.undoLostProposal(0)
-	c.keep(members, r)
+	c.restore(members, r)
 	if c.Proposed = nil; c.Decided == nil {
 		c.Decided = &view.Group{Level: c.Level, Number: c.Number}
 	}
@@ -171,8 +172,7 @@ func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
 // Adopt continues from the proposal that a new leader takes over. The proposal's group state is known only if Learn
 // received it before.
 func (c *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
-	c.undoLostProposal(p.Digest)
-	c.keep(p.New, r)
+	c.restore(p.New, r)
 	c.Proposed = nil
 	if c.Decided != nil && c.Decided.Digest == p.Digest {
 		c.Proposed = c.Decided
@@ -182,17 +182,14 @@ func (c *Children) Adopt(p *rules.Proposal, r *rules.Roster, decided bool) {
 	}
 }
 
-// undoLostProposal returns to the states of the last known view if this node's last proposal is not the one with the
-// given digest. That proposal may have given a slot to a successor, whose state the slot's holder does not know. The
-// holders report their newer states again.
-func (c *Children) undoLostProposal(adopted uint64) {
-	if c.Proposed == nil || c.Proposed.Digest == adopted {
-		return
-	}
+// restore begins a term with the states of the last known view. A newer state may come from a successor that a lost
+// proposal gave the slot, so the slot's holder may not know it. The holders report their newer states again.
+func (c *Children) restore(members rules.Bitmap, r *rules.Roster) {
 	c.States = [rules.FirstSeat]*view.Group{}
-	if c.Decided != nil {
-		c.offerAll(c.Decided)
+	if c.lastKnown != nil {
+		c.offerAll(c.lastKnown)
 	}
+	c.keep(members, r)
 }
 
 // offerAll offers the state of each child group of g.
@@ -241,7 +238,9 @@ func (c *Children) Learn(instance uint32, g *view.Group) {
 	if g == nil || g.Level != c.Level || g.Number != c.Number || !g.Newer(c.Decided) {
 		return
 	}
-	c.Decided = g
+	if c.Decided = g; g.Newer(c.lastKnown) {
+		c.lastKnown = g
+	}
 	c.offerAll(g)
 }
 
@@ -287,7 +286,7 @@ func (c *Children) Decide(now rules.Time, members rules.Bitmap) {
 	c.Shrank = c.Decided == nil || c.Proposed == nil || LostMembers(c.Proposed, c.Decided)
 	c.Decided, c.Proposed, c.DecidedAt, c.Pace = c.Proposed, nil, now, time.Second
 	if c.Decided != nil {
-		c.Pace = PaceAfter(c.Decided.Len())
+		c.lastKnown, c.Pace = c.Decided, PaceAfter(c.Decided.Len())
 	}
 	c.pruneEarly(members)
 	for s := range c.States {

@@ -17,9 +17,9 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	reports := map[uint16]*rules.Report{}
 	reportOf := func(slot uint16) *rules.Report { return reports[slot] }
 	v := &Children{Cluster: "story", Level: 1}
+	v.Adopt(&rules.Proposal{Seq: 9, Digest: 0xbad, New: rules.Of(0, 1, 248)}, groups, true)
 	v.Offer(fixture.Leaf(0, 1, 5, "a"))
 	v.Offer(fixture.Leaf(1, 1, 3, "b"))
-	v.Adopt(&rules.Proposal{Seq: 9, Digest: 0xbad, New: rules.Of(0, 1, 248)}, groups, true)
 	compose := func() bool {
 		_, ok := v.Compose(2, 1, 10, rules.Of(0, 1, 248), rules.Of(0, 1, 248), 0, reportOf)
 		return ok
