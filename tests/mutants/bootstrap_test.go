@@ -29,6 +29,16 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestVoteOfFounderThatLeftCounts", breaks: "a and b suffice: false",
 	},
 	{
+		name:    "a founder's outdated record removes a leader that has a lease",
+		patches: []patch{{"internal/node/bootstrap.go", " && !n.Reg.Leased(n.Now) &&\n\t\trecord", " &&\n\t\trecord"}},
+		check:   "sim TestOutdatedFounderRemovesNoLeader", breaks: "the healthy leader has given up its register",
+	},
+	{
+		name:    "the leader of an ended instance delays the next one",
+		patches: []patch{{"internal/node/bootstrap.go", " && m.State.Register >= n.Record.Instance {", " {"}},
+		check:   "sim TestLeaderOfEndedInstanceRejoins", breaks: "agree",
+	},
+	{
 		name: "a bootstrap vote hides the previous instance",
 		patches: []patch{{"internal/record/record.go",
 			"	if r.Instance > abandoned && !r.Closed {\n",
@@ -214,7 +224,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader ignores that a later generation has begun",
-		patches: []patch{{"internal/node/bootstrap.go", " && !n.leadsEndedGeneration(m)", ""}},
+		patches: []patch{{"internal/node/bootstrap.go", "if n.leadsEndedGeneration(m) {", "if false {"}},
 		check:   "../control/internal/node TestLeaderLearnsOfRestart", breaks: "still leads",
 	},
 	{

@@ -54,12 +54,15 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		n.Joiner.Hint(n.State, m.From.RPC)
 		n.handleRemoval("a later instance of the cluster is running")
 	}
-	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) && !n.leadsEndedGeneration(m) {
+	if n.leadsEndedGeneration(m) {
+		n.handleRemoval("a later generation of the cluster has begun")
+	}
+	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) {
 		n.handleInstanceReport(m)
 		return
 	}
 	if m.State.Register != 0 {
-		if !m.State.Lost {
+		if !m.State.Lost && m.State.Register >= n.Record.Instance { // An instance that has ended delays no bootstrap.
 			f.NoteMember(n.ForBootstrap(), m.State.Register)
 		}
 		if m.State.Register > f.Abandoned {
@@ -106,8 +109,10 @@ func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
 }
 
 // leadsEndedGeneration reports whether this node leads, although the sender of m knows that a later lifetime has begun.
+// A leader with a lease has a quorum, so the sender's record must then belong to an earlier cluster of the same name.
 func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
-	return n.Role == member.Leader && record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
+	return n.Role == member.Leader && !n.Reg.Leased(n.Now) &&
+		record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
