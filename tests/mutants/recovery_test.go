@@ -303,7 +303,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a seat keeps a failed promise while its host has a leader",
-		patches: []patch{{"internal/node/bootstrap.go", " && !n.isPromiseOvertaken(m) &&", " &&"}},
+		patches: []patch{{"internal/node/bootstrap.go", " && !n.isPromiseOvertaken(m) {", " {"}},
 		check:   "sim TestSeatGivesUpPromiseOfFailedRestart", breaks: "still promises",
 	},
 	{
