@@ -44,6 +44,11 @@ func (m *Machine) isUnderWideFinding(rail int, peer view.Identity) bool {
 	return slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return f.isWide() && f.covers(rail, m.roster.self, peer) })
 }
 
+// isLeftToSentinels reports whether this node must neither start nor continue a trial of the path to peer.
+func (m *Machine) isLeftToSentinels(rail int, peer view.Identity) bool {
+	return !m.isSentinel() && m.isUnderWideFinding(rail, peer)
+}
+
 // isBlamed reports whether a finding blames peer or its group, without blaming this node or its group.
 func (m *Machine) isBlamed(rail int, peer view.Identity) bool {
 	return slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool {
@@ -57,7 +62,7 @@ func (m *Machine) needsTrial(rail int, peer view.Identity) bool {
 	if rail >= m.config.Rails || peer.Name == self.Name || m.roster.own == nil || !m.roster.contains(peer) {
 		return false
 	}
-	if m.isUnderWideFinding(rail, peer) && !m.isSentinel() {
+	if m.isLeftToSentinels(rail, peer) {
 		return false
 	}
 	return !slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return f.Rail == rail && f.Degrades(peer.Name) }) &&
@@ -143,7 +148,7 @@ func (m *Machine) trialTicks() int {
 
 // evaluateTrial acts on the evidence that t has so far.
 func (m *Machine) evaluateTrial(t *trial) {
-	if t.isRefuted() {
+	if t.isRefuted() || m.hasSpread(t) || m.isLeftToSentinels(t.rail, t.peer) {
 		t.ended = true
 		return
 	}
@@ -161,6 +166,19 @@ func (m *Machine) evaluateTrial(t *trial) {
 		complete = true
 	}
 	t.ended = complete
+}
+
+// hasSpread reports whether the loss that t tests now reaches further than t can see. A trial stops pinging its clean
+// controls, so only another trial can show that they have begun to lose pings too.
+func (m *Machine) hasSpread(t *trial) bool {
+	c, ok := t.claim()
+	return ok && t.hasSettledCell() && slices.ContainsFunc(m.trials, func(other *trial) bool {
+		if other.ended || c.covers(other.rail, t.self, other.peer) {
+			return false
+		}
+		wider, ok := other.claim()
+		return ok && wider.covers(t.rail, t.self, t.peer) && wider.Loss >= c.Loss/similarRatio
+	})
 }
 
 // hold adds or renews a claim.
@@ -189,7 +207,7 @@ func (m *Machine) reviewClaims() {
 		if m.now.Sub(h.confirmed) < renewAfter || running || queued {
 			continue
 		}
-		if peer, ok := m.renewalPeer(h); ok && (m.isSentinel() || !m.isUnderWideFinding(h.Rail, peer)) {
+		if peer, ok := m.renewalPeer(h); ok && !m.isLeftToSentinels(h.Rail, peer) {
 			m.suspect(suspicion{rail: h.Rail, peer: peer, expected: h.Loss, renews: h})
 		}
 	}

@@ -8,7 +8,8 @@ import (
 )
 
 // Reports, summaries and the verdict are soft state. Each is sent in full when it changes, once more in case that
-// message was lost, and then regularly unless it is empty. The receiver forgets it if the repetitions stop.
+// message was lost, and then regularly. The receiver forgets it if the repetitions stop. An empty version is
+// repeated only while the receiver may still keep an earlier one.
 const (
 	changeGap   = time.Second       // changeGap is the shortest time between two versions.
 	repeatAfter = 5 * time.Second   // repeatAfter is the time until the first repetition.
@@ -32,6 +33,7 @@ type schedule struct {
 	repeat    bool      // repeat is true if the first repetition is outstanding.
 	sent      time.Time // sent is the time of the last message.
 	notBefore time.Time
+	expires   time.Time // expires is the time at which the receiver forgets the last version that was not empty.
 }
 
 // next returns the time of the next message. The result is false if none is needed.
@@ -45,7 +47,7 @@ func (s *schedule) next(empty bool) (time.Time, bool) {
 	if at.Before(s.notBefore) {
 		at = s.notBefore
 	}
-	return at, s.changed || s.repeat || !empty
+	return at, s.changed || s.repeat || !empty || at.Before(s.expires)
 }
 
 // isDue reports whether a message must be sent now, and if so records it as sent. It also requests the next wake-up.
@@ -53,7 +55,10 @@ func (m *Machine) isDue(s *schedule, empty bool, gap time.Duration) bool {
 	at, needed := s.next(empty)
 	due := needed && !m.now.Before(at)
 	if due {
-		*s = schedule{repeat: s.changed, sent: m.now, notBefore: m.now.Add(gap)}
+		*s = schedule{repeat: s.changed, sent: m.now, notBefore: m.now.Add(gap), expires: s.expires}
+		if !empty {
+			s.expires = m.now.Add(messageLife)
+		}
 		at, needed = s.next(empty)
 	}
 	if needed {
@@ -233,10 +238,11 @@ func (m *Machine) expireVerdict() {
 }
 
 // askForVerdict sends hellos while this node does not know the verdict. Without them, a node could not distinguish a
-// healthy cluster from a verdict that it has missed. A root whose daemon has restarted asks any other node.
+// healthy cluster from a verdict that it has missed. A root asks any other node, because it must withdraw the findings
+// of its predecessor.
 func (m *Machine) askForVerdict() {
 	r := &m.roster
-	if m.Known() || r.leader() == "" || r.isRoot() && !m.config.Resumed || !m.isDue(&m.hello, false, changeGap) {
+	if m.Known() || r.leader() == "" || !m.isDue(&m.hello, false, changeGap) {
 		return
 	}
 	hello := m.newMessage(Message{Kind: kindHello})

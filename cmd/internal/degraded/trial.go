@@ -19,6 +19,8 @@ const (
 	// cleanLosses is the number of losses that a cell would have had at the suspect's rate before its pings may end.
 	// A cell that has lost nothing needs only flawlessLosses.
 	cleanLosses, flawlessLosses = 40, 16
+	// similarRatio is the largest factor by which another path may lose less than the suspect's and share its fault.
+	similarRatio = 4
 	// lossMin is the smallest loss rate of round trips that is a fault.
 	lossMin = 0.004
 	// unevenFlows is the chi-squared statistic above which loss depends on the flow. Random loss gives about Flows.
@@ -94,6 +96,11 @@ func (t *trial) isSettled(index int) bool {
 	c := &t.cells[index]
 	expected := float64(c.total.sent) * t.loss()
 	return c.paused && (expected >= cleanLosses || c.total.lost == 0 && expected >= flawlessLosses)
+}
+
+// hasSettledCell reports whether the trial has stopped pinging some of its controls.
+func (t *trial) hasSettledCell() bool {
+	return t.isSettled(cellNear) || t.isSettled(cellNeighbors) || t.isSettled(cellFar)
 }
 
 // add counts the outcomes of one tick.
@@ -219,7 +226,7 @@ func (t *trial) grade(index int, code Code) grade {
 	if len(c.peers) == 0 {
 		return empty
 	}
-	threshold := t.loss() / 4
+	threshold := t.loss() / similarRatio
 	if code == CodeFlows {
 		threshold /= 2
 	}

@@ -159,6 +159,32 @@ func TestRepairWithARestartClearsTheFinding(t *testing.T) {
 	w.expect(t, "D4", 15*second)
 }
 
+// TestLostWithdrawalIsRepeated loses the report of a repair, and its first repetition.
+func TestLostWithdrawalIsRepeated(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.failChecks(w.nodes[6], "disk")
+	w.expect(t, "D1", 2*second, "node n6 check_hung")
+	w.rpcLoss = 1
+	w.failChecks(w.nodes[6])
+	w.run(10 * second)
+	w.rpcLoss = 0
+	clear(w.seen)
+	w.expect(t, "D4", 30*second)
+}
+
+// TestRebootedRootClearsItsPredecessorsFinding makes a node the root before it has learned the verdict.
+func TestRebootedRootClearsItsPredecessorsFinding(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.failChecks(w.nodes[6], "disk")
+	w.expect(t, "D1", 2*second, "node n6 check_hung")
+	w.start(w.nodes[0], false)
+	w.failChecks(w.nodes[6])
+	w.run(15 * second)
+	if !w.shows(nil, anyNode) {
+		t.Errorf("D4: 15 s after the repair, n15 shows %q", w.nodes[15].labels())
+	}
+}
+
 func TestRestartedDaemonLearnsTheVerdict(t *testing.T) {
 	w := newWorld(racks, 1)
 	for _, i := range []int{5, 8} {
@@ -224,6 +250,24 @@ func TestEndsOfACutAreNotBlamedForTheFabric(t *testing.T) {
 		w.run(time.Minute)
 		if wrong := w.wrong([]string{"path n1 n2 unreachable", "fabric loss"}); wrong != nil {
 			t.Errorf("after %s: D2: wrong findings %q", delay, wrong)
+		}
+	}
+}
+
+// TestSpreadingLossBlamesNoNode lets congestion begin at one link, and reach the whole fabric within the grace period.
+// By then, the first trials have stopped pinging their controls.
+func TestSpreadingLossBlamesNoNode(t *testing.T) {
+	for _, share := range []float64{0.05, 0.2} {
+		for seed := range uint64(10) {
+			w := newWorld(racks, seed)
+			w.run(w.between(0, 5*second))
+			w.faults = []fault{drop(share, atLink(2))}
+			w.run(9 * second)
+			w.faults = []fault{drop(share, everywhere)}
+			w.run(45 * second)
+			if wrong := w.wrong([]string{"fabric loss"}); wrong != nil {
+				t.Errorf("loss %g, seed %d: D2: wrong findings %q", share, seed, wrong)
+			}
 		}
 	}
 }
