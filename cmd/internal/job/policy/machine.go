@@ -222,7 +222,7 @@ func (m *Machine) mustStop() bool {
 	case l.next != nil:
 		m.logf("the job was restarted on other nodes; ending it here")
 	case l.stopping && m.avoidance.isReady:
-		m.logf("ending the job to restart it without the degraded %s", m.foldDegraded())
+		m.logf("stopping the job to restart it without the degraded %s", m.foldDegraded())
 	case l.stopping:
 		m.logf("the job was ended on another node; ending it here too")
 	case m.isLauncherGone():
@@ -300,8 +300,19 @@ func (m *Machine) reportLosses() {
 			}
 			return n.loss == why
 		})
-		m.logf("lost %s: %s; ending the job", hostlist.Fold(names), why)
+		m.logf("lost %s: %s; %s", hostlist.Fold(names), why, m.describeStop())
 	}
+}
+
+// describeStop returns what the wrapper does about a lost node. A guard does not know whether a restart follows.
+func (m *Machine) describeStop() string {
+	switch {
+	case m.Role == Guard:
+		return "stopping the job's processes here"
+	case m.plan.Restarts < m.Restarts:
+		return "stopping the job to restart it if possible"
+	}
+	return "ending the job"
 }
 
 func (m *Machine) fold(nodes []int) string {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -89,6 +90,25 @@ func TestExcusedNodeIsLostOnlyAfterItsExcuseEnds(t *testing.T) {
 		b.finding = Silent
 		if b.run(b.Grace-b.Recheck()).Terminate || !b.run(b.Recheck()+time.Second).Terminate {
 			t.Errorf("finding %d: the job did not end about one grace period later", excuse)
+		}
+	}
+}
+
+func TestLossMessageSaysWhetherARestartMayFollow(t *testing.T) {
+	for _, c := range []struct {
+		role     Role
+		restarts int
+		want     string
+	}{
+		{Launcher, 0, "; ending the job"},
+		{Launcher, 1, "; stopping the job to restart it if possible"},
+		{Guard, 0, "; stopping the job's processes here"},
+	} {
+		b := newBench(c.role)
+		b.Restarts = c.restarts
+		b.in.Allocation = &Allocation{Removed: []int{1}}
+		if got := b.Step(b.in).Messages; len(got) != 1 || !strings.HasSuffix(got[0], c.want) {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }
