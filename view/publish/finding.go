@@ -90,6 +90,15 @@ func (f Finding) Concerns(node string, group uint16) bool {
 // String describes the finding in one line for people, such as "cn007: 5% packet loss on eth0".
 func (f Finding) String() string { return f.Subject() + ": " + f.Symptom() }
 
+// Label returns the word that introduces the finding in output for people. It is "degraded" only if the finding makes a
+// node degraded.
+func (f Finding) Label() string {
+	if f.Scope == ScopeNode {
+		return "degraded"
+	}
+	return "finding"
+}
+
 // Subject names the blamed part for people, such as "cn007" or "uplink of rack2".
 func (f Finding) Subject() string {
 	switch f.Scope {

@@ -57,10 +57,10 @@ const findingsShown = 10
 func writeFindings(b *bytes.Buffer, d *Document) {
 	shown := d.Findings[:min(len(d.Findings), findingsShown)]
 	for _, f := range shown {
-		fmt.Fprintf(b, "degraded: %v, since %s\n", f, When(f.Since))
+		fmt.Fprintf(b, "%s: %v, since %s\n", f.Label(), f, When(f.Since))
 	}
 	if more := len(d.Findings) - len(shown) + d.FindingsOmitted; more > 0 {
-		fmt.Fprintf(b, "degraded: and %d more; run rollcall findings\n", more)
+		fmt.Fprintf(b, "findings: %d more; run rollcall findings\n", more)
 	}
 }
 

@@ -193,9 +193,9 @@ func (f *checkResult) judgeFindings(d *publish.Document, self string, others hea
 		default:
 			h = max(h, others)
 		}
-		texts = slices.Insert(texts, at, finding.String())
+		texts = slices.Insert(texts, at, finding.Label()+": "+finding.String())
 	}
-	f.add(h, "degraded: %s", truncateList(strings.Join(texts, ", ")))
+	f.add(h, "%s", truncateList(strings.Join(texts, ", ")))
 }
 
 // judgeNode checks the node on which the command runs.

@@ -170,10 +170,25 @@ func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Exp
 		return nil, err
 	}
 	warnings, err := a.client().Expect(ctx, o)
+	if err == nil {
+		a.note("%s", confirmation(o))
+	}
 	for _, w := range warnings {
 		a.note("%s", w)
 	}
 	return o.Nodes, err
+}
+
+// confirmation describes an announcement that the daemon has accepted.
+func confirmation(o publish.Expectation) string {
+	kind := "downtime"
+	if o.Outage {
+		kind = "network outage"
+	}
+	if o.For == 0 {
+		return fmt.Sprintf("ended the announced %s of %.300s", kind, hostlist.Fold(o.Nodes))
+	}
+	return fmt.Sprintf("announced the %s of %.300s for %v", kind, hostlist.Fold(o.Nodes), o.For)
 }
 
 // announcedNodes returns the nodes that a command line selects, by a node set or by --all.

@@ -11,6 +11,9 @@ import (
 	"rollcall/view/publish"
 )
 
+// errNoFindings means that the view is valid, but the daemon has no current list of findings.
+var errNoFindings = errors.New("the cluster's findings are unknown")
+
 func (a *app) findingsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:        "findings",
@@ -47,7 +50,7 @@ func (a *app) findings(ctx context.Context) error {
 	case !d.Valid:
 		return fmt.Errorf("%w: the findings may be out of date; rollcall status shows why", errNoView)
 	case d.Findings == nil:
-		return fmt.Errorf("%w of the findings: this daemon has not received them recently; try again in a minute, or ask another node", errNoView)
+		return fmt.Errorf("%w: this daemon has not received them recently; try again in a minute, or ask another node", errNoFindings)
 	}
 	return nil
 }
@@ -74,7 +77,7 @@ func (a *app) printFindings(d *publish.FindingsDocument) error {
 // summarizeFindings returns one line for each finding.
 func summarizeFindings(findings []publish.Finding) (lines [][2]string) {
 	for _, f := range findings {
-		lines = append(lines, [2]string{"degraded", fmt.Sprintf("%v, since %s", f, publish.When(f.Since))})
+		lines = append(lines, [2]string{f.Label(), fmt.Sprintf("%v, since %s", f, publish.When(f.Since))})
 	}
 	return lines
 }

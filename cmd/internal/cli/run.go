@@ -191,7 +191,7 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.Is(err, errGuestLost):
 		return exitGuestLost
-	case errors.Is(err, errNoView):
+	case errors.Is(err, errNoView), errors.Is(err, errNoFindings):
 		return exitNoView
 	case errors.Is(err, publish.ErrTimeout), errors.Is(err, context.DeadlineExceeded), errors.Is(err, errNoReply):
 		return exitTimeout

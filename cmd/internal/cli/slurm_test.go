@@ -207,7 +207,7 @@ func TestSlurmRateLimitRemembersResumedNodes(t *testing.T) {
 		d.Members[2].State, d.Members[2].Since = view.Gone, second(5)
 	})
 	s.write(t, "node", node("cn003", s.silent, "ALLOCATED")+node("cn004", s.answers, "IDLE"))
-	s.syncUntil(t, f.socket, "cn003: held")
+	s.syncUntil(t, f.socket, "cn003: held by the rate limit (1 set DOWN within 5m0s, 1 held, at most 1). If it has failed,")
 	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); !strings.Contains(r.errors, "1 set DOWN within 5m0s, 1 held") {
 		t.Errorf("status: %v", r)
 	}

@@ -31,7 +31,8 @@ lines, which appear only if they apply, are:
   pacer      the component that sends heartbeats while this node leads
   beats      the number of heartbeats sent as a leader
   refused    why a preferred way of attaching to the interface was not used
-  degraded   a finding about this node, its group or the whole network
+  degraded   a finding that blames this node
+  finding    a finding about a path of this node, its group or the whole network
   vm error   a VM that should be running but is not`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),

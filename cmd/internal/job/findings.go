@@ -138,7 +138,7 @@ func (w *findingsWatch) report(p *policy.Plan, speaks bool) (messages []string) 
 		messages = append(messages, "cleared: "+f.String())
 	}
 	for _, f := range merge(added) {
-		messages = append(messages, "warning: degraded: "+f.String()+"; this can slow or stop the job; rollcall findings shows the evidence")
+		messages = append(messages, "warning: "+f.Label()+": "+f.String()+"; this can slow or stop the job; rollcall findings shows the evidence")
 	}
 	return messages
 }

@@ -35,7 +35,7 @@ func TestFindingIsReportedOnceAndWhenItClears(t *testing.T) {
 		{[]publish.Finding{lossOn(0.05, "b", "other")}, "degraded: b: 5% packet loss", []int{1}},
 		{[]publish.Finding{lossOn(0.07, "b")}, "", []int{1}},
 		{[]publish.Finding{lossOn(0.07, "a", "b", "c")}, "degraded: a: 7% packet loss", []int{0, 1, 2}},
-		{[]publish.Finding{{Code: publish.CodeLoss, Scope: publish.ScopeFabric, Loss: 0.07}}, "degraded: most nodes: 7% packet loss", nil},
+		{[]publish.Finding{{Code: publish.CodeLoss, Scope: publish.ScopeFabric, Loss: 0.07}}, "finding: most nodes: 7% packet loss", nil},
 		{nil, "cleared: most nodes: 7% packet loss\ncleared: a: 7% packet loss\ncleared: b: 5% packet loss", nil},
 		{[]publish.Finding{lossOn(0.01, "a", "b")}, "degraded: a,b: 1% packet loss", []int{0, 1}},
 		{nil, "cleared: a,b: 1% packet loss", nil},

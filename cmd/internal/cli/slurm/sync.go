@@ -153,12 +153,15 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 			s.logOnce(v.code(), "")
 			continue
 		}
-		description := v.String()
+		description, pronoun, subject := v.String(), "them", "they have"
+		if len(nodes) == 1 {
+			pronoun, subject = "it", "it has"
+		}
 		switch v {
 		case Held:
-			description += fmt.Sprintf(" (%v). If they have failed, run rollcall slurm confirm", assessment.RateLimit)
+			description += fmt.Sprintf(" (%v). If %s failed, run rollcall slurm confirm", assessment.RateLimit, subject)
 		case HeldDrain:
-			description += fmt.Sprintf(" (%v). To drain them, run rollcall slurm confirm", assessment.RateLimit)
+			description += fmt.Sprintf(" (%v). To drain %s, run rollcall slurm confirm", assessment.RateLimit, pronoun)
 		case Unprobed:
 			description += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
