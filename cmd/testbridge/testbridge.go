@@ -49,6 +49,9 @@ var (
 	ReplaceFile   = disk.Replace
 )
 
+// GroupNodesMaxAt tells the benchmark which intervals it may try.
+var GroupNodesMaxAt = config.GroupNodesMaxAt
+
 // The functions that let a test act as a daemon on the network.
 var (
 	ListenRPC         = rpc.Listen

@@ -148,4 +148,9 @@ var detectionMutants = []mutant{
 		patches: []patch{{"internal/leader/remove.go", "removedAsStale = out.And(stale)", "removedAsStale = out.Minus(stale)"}},
 		check:   "../control/internal/leader TestRemovalNamesStaleMembers", breaks: "want slot 3 removed as stale",
 	},
+	{
+		name:    "the kernel waits less for the daemon at the shortest interval",
+		patches: []patch{{"internal/leader/proposer.go", "maxDaemonRounds = 50", "maxDaemonRounds = 32"}},
+		check:   "../control/internal/leader TestKernelWaitsForDaemonAtEveryInterval", breaks: "waits only 6.4ms",
+	},
 }

@@ -1,6 +1,9 @@
 package sim
 
-import "time"
+import (
+	"math/rand/v2"
+	"time"
+)
 
 // Kind is a family of random runs. Changing how a kind draws its options changes the run of every seed, and mutants
 // depend on particular seeds. A new class of fault therefore gets a new kind.
@@ -23,6 +26,7 @@ var Kinds = []Kind{
 	{"counters", "TestSeedsWithHighCounters", drawCounters},
 	{"profiles", "TestSeedsWithMixedProfiles", drawProfiles},
 	{"bad-links", "TestSeedsWithBadLinks", drawBadLinks},
+	{"short", "TestSeedsWithShortIntervals", drawShortIntervals},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and
@@ -44,5 +48,21 @@ func drawLocalDisks(seed uint64) Options {
 	}
 	o.Virtual, o.Pauses = o.Class != Calm, false
 	o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval
+	return o
+}
+
+// drawShortIntervals returns the options of a run with an interval below a millisecond. Messages, disks and stalls do
+// not get faster with the interval, so they take many rounds. Few runs have groups, because those are slow to simulate.
+func drawShortIntervals(seed uint64) Options {
+	o := drawAt(seed, 200*time.Microsecond, 333*time.Microsecond, 500*time.Microsecond)
+	if seed%16 == 0 {
+		o = drawGroupsAt(seed, 200*time.Microsecond, 500*time.Microsecond)
+	}
+	o.FoundWait = time.Second
+	if o.Class != Calm {
+		r := rand.New(rand.NewPCG(seed, 0x73686f7274))
+		upto := func(most time.Duration) time.Duration { return time.Duration(1 + r.Int64N(int64(most))) }
+		o.MessageDelay, o.Disk, o.PreemptMax = upto(3*time.Millisecond), upto(20*time.Millisecond), upto(20*time.Millisecond)
+	}
 	return o
 }

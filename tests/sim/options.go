@@ -174,6 +174,11 @@ func (o *Options) setTiming(interval, rpc time.Duration) {
 // Draw returns the options of the random single-group run for a seed. Each kind of fault is enabled in only about half
 // of the runs (swarm testing), because a subset of faults can expose bugs that all of them together would hide.
 func Draw(seed uint64) Options {
+	return drawAt(seed, time.Millisecond, 10*time.Millisecond, 10*time.Millisecond, 100*time.Millisecond)
+}
+
+// drawAt is like Draw, but chooses among the given intervals.
+func drawAt(seed uint64, intervals ...time.Duration) Options {
 	r := rand.New(rand.NewPCG(seed, 0x6f7074696f6e73))
 	coin := func() bool { return r.IntN(2) == 0 }
 	upto := func(most float64) float64 {
@@ -183,7 +188,7 @@ func Draw(seed uint64) Options {
 		return r.Float64() * most
 	}
 	o := defaults(seed)
-	o.Interval = []time.Duration{time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond, 100 * time.Millisecond}[r.IntN(4)]
+	o.Interval = intervals[r.IntN(len(intervals))]
 	i := o.Interval
 	o.Hosts = 2 + r.IntN(8)
 	if r.IntN(10) == 0 {
@@ -258,6 +263,11 @@ func Draw(seed uint64) Options {
 // DrawGroups returns the options of the random multi-group run for a seed. One in five of these clusters has three
 // levels.
 func DrawGroups(seed uint64) Options {
+	return drawGroupsAt(seed, 10*time.Millisecond, 100*time.Millisecond)
+}
+
+// drawGroupsAt is like DrawGroups, but chooses among the given intervals.
+func drawGroupsAt(seed uint64, intervals ...time.Duration) Options {
 	r := rand.New(rand.NewPCG(seed, 0x67726f757073))
 	coin := func() bool { return r.IntN(2) == 0 }
 	upto := func(most float64) float64 {
@@ -270,7 +280,7 @@ func DrawGroups(seed uint64) Options {
 	o.Seed = seed
 	o.Founders = 1 + r.IntN(len(o.Groups))
 	o.Contacts = o.Founders
-	i := []time.Duration{10 * time.Millisecond, 100 * time.Millisecond}[r.IntN(2)]
+	i := intervals[r.IntN(len(intervals))]
 	o.setTiming(i, time.Duration(1+r.IntN(int(i/2))))
 	o.Jitter, o.BeatDelay = time.Duration(r.IntN(int(i/10))), time.Duration(r.IntN(int(i/10)))
 	o.Loss, o.Duplicate, o.Late, o.MessageLoss = upto(0.2), upto(0.1), upto(0.1), upto(0.2)

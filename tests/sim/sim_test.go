@@ -90,6 +90,9 @@ func TestSeedsWithMixedProfiles(t *testing.T) { playSeeds(t, drawProfiles, 100) 
 // TestSeedsWithBadLinks plays random runs in which a leader's link loses packets or flaps.
 func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 25) }
 
+// TestSeedsWithShortIntervals plays random runs in which the interval is shorter than a message or a stall.
+func TestSeedsWithShortIntervals(t *testing.T) { playSeeds(t, drawShortIntervals, 32) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)

@@ -26,7 +26,7 @@ type Document struct {
 	Hash     string    `json:"hash"` // the hash of the agreed part, as 16 hex digits
 	Leader   string    `json:"leader"`
 	Valid    bool      `json:"valid"`    // whether the node may act on the view, because it holds a lease
-	LeaseMS  int64     `json:"lease_ms"` // the remaining lease in milliseconds; 0 if it has expired
+	LeaseMS  int64     `json:"lease_ms"` // the remaining lease in whole milliseconds; it can be 0 while Valid is true
 	At       time.Time `json:"at"`       // when this node installed the view, by its wall clock
 	MonoNS   uint64    `json:"mono_ns"`  // when this node installed the view, by CLOCK_MONOTONIC
 	Members  []Member  `json:"members"`  // the members of the view, followed by all other known nodes

@@ -147,6 +147,8 @@ func describeView(s *publish.StatusDocument) string {
 		return "none"
 	case !s.Valid:
 		return fmt.Sprintf("instance %d, epoch %d, not valid: its lease has expired", s.Instance, s.Epoch)
+	case s.LeaseMS == 0:
+		return fmt.Sprintf("instance %d, epoch %d, valid for less than 1 ms", s.Instance, s.Epoch)
 	}
 	return fmt.Sprintf("instance %d, epoch %d, valid for %d ms", s.Instance, s.Epoch, s.LeaseMS)
 }

@@ -196,9 +196,9 @@ func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) (list
 	case n > GroupNodesMax:
 		p.inGroup(i, "nodes", "%d nodes, but at most %d are allowed; split the group", n, GroupNodesMax)
 		g.Nodes = g.Nodes[:min(n, GroupsMax*GroupNodesMax)]
-	case n > shortIntervalNodesMax && c.Interval < shortInterval:
-		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use profile fast",
-			n, c.Interval, shortIntervalNodesMax)
+	case n > GroupNodesMaxAt(c.Interval):
+		p.inGroup(i, "nodes", "%d nodes, but an interval of %v allows at most %d; split the group or use a longer interval",
+			n, c.Interval, GroupNodesMaxAt(c.Interval))
 	}
 	for _, name := range g.Nodes {
 		if j, taken := owner[name]; taken && j == i {

@@ -49,9 +49,8 @@ const (
 	LineMax       = 8 << 10
 	GroupsMax     = control.PerBranch
 	GroupNodesMax = control.Slots
-	// shortIntervalNodesMax is the maximum size of a group if the interval is below shortInterval.
-	shortIntervalNodesMax = 64
-	shortInterval         = 5 * time.Millisecond
+	// IntervalMin is the shortest heartbeat interval.
+	IntervalMin = 200 * time.Microsecond
 )
 
 // The values of the key ksoftirqd. The daemon gives the ksoftirqd threads a real-time priority only on kernels that

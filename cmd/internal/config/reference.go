@@ -113,11 +113,13 @@ var Keys = []Key{{
 		network stalls.`},
 }, {
 	Name:  "interval",
-	Usage: "`DURATION` between heartbeats, 1ms to 10s; overrides the profile",
-	field: durationField(func(c *Config) *time.Duration { return &c.Interval }, time.Millisecond, 10*time.Second),
+	Usage: "`DURATION` between heartbeats, 200us to 10s; overrides the profile",
+	field: durationField(func(c *Config) *time.Duration { return &c.Interval }, IntervalMin, 10*time.Second),
 	doc: KeyDoc{Default: "set by `profile`", Text: `The time between two heartbeats. It overrides the
 		profile. A shorter interval detects failures sooner and costs the leaders more CPU time. Below 5 ms, a group may
-		have at most 64 nodes. An interval is also rejected if the cluster leader could not send all its heartbeats in time.`},
+		have at most 64 nodes, and below 1 ms that limit shrinks in proportion, to 12 nodes at 200us. An interval is also
+		rejected if the cluster leader could not send all its heartbeats in time. ` + "`rollcall doctor`" + ` measures which
+		interval a host can sustain.`},
 }, {
 	Name:  "rounds",
 	Usage: "`NUMBER` of missed heartbeats that removes a node, 4 to 32; overrides the profile",
@@ -427,7 +429,7 @@ var groupKeys = []key[Group]{{
 }, {
 	Name:  "nodes",
 	field: stringField(func(g *Group) *string { return &g.nodes }),
-	doc: KeyDoc{Type: "hostlist", Default: Required, Limits: "1 to 256 nodes, or 1 to 64 if `interval` is below 5ms", Text: `The
+	doc: KeyDoc{Type: "hostlist", Default: Required, Limits: "1 to 256 nodes, or fewer if `interval` is below 5ms", Text: `The
 		nodes of the group. Larger groups put more load on each group's leader, and more groups put more load on the cluster
 		leader.`},
 }, {

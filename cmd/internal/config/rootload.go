@@ -16,6 +16,15 @@ const (
 	upperShare = 4
 )
 
+// GroupNodesMaxAt returns the maximum size of a group at an interval. Up to 1 ms, that is the number of members to
+// which a leader can send one frame on every rail.
+func GroupNodesMaxAt(interval time.Duration) int {
+	if interval < IntervalMin || interval >= 5*time.Millisecond { // An invalid interval has its own error.
+		return GroupNodesMax
+	}
+	return int(min(interval, time.Millisecond) / (frameTime * control.RailsMax))
+}
+
 // FramesPerRound returns the number of heartbeat frames that the busiest node sends in each interval, on all rails. In
 // the worst case, the root also leads the largest group.
 func (c *Config) FramesPerRound() int {
@@ -38,9 +47,13 @@ func (c *Config) upperFramesPerRound() int {
 func (p *problems) checkRootLoad(c *Config) {
 	shortest := time.Duration(min(c.FramesPerRound(), upperShare*c.upperFramesPerRound())) * frameTime
 	if c.Interval != 0 && c.Interval < shortest {
+		step := time.Millisecond
+		if shortest < step {
+			step /= 10
+		}
 		p.atKey("interval",
 			"%v is too short for %d groups, because the cluster leader would send %d heartbeat frames in each interval, counting all interfaces; "+
 				"set interval to at least %v, or use fewer groups or interfaces",
-			c.Interval, len(c.Groups), c.FramesPerRound(), (shortest + time.Millisecond - 1).Truncate(time.Millisecond))
+			c.Interval, len(c.Groups), c.FramesPerRound(), (shortest + step - 1).Truncate(step))
 	}
 }

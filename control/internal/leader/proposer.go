@@ -311,22 +311,27 @@ const (
 	// shorter timeout leadership would keep moving between hosts that are short of CPU time.
 	initialDaemonTimeout = 3 * minDaemonTimeout
 	newLeaderPeriod      = 250 * time.Millisecond
+
+	// maxDaemonRounds is minDaemonTimeout at the shortest interval. The tally remembers only 64 rounds, and some of
+	// them may not count.
+	maxDaemonRounds = 50
 )
 
 // daemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
-// The limit is at its maximum while members of a bootstrapped view are starting.
+// The limit is higher while members of a bootstrapped view are starting.
 func (p *proposer) daemonTimeout(n *member.State) uint32 {
-	for s := range p.view.New.All() {
-		if s != n.Reg.Slot && p.isStarting(n, s) {
-			return rules.RoundsMax
-		}
-	}
 	timeout, i := minDaemonTimeout, n.Cfg.Interval
 	if settled := p.electedAt.Add(newLeaderPeriod); n.Now.Before(settled) && i < initialDaemonTimeout {
 		timeout = initialDaemonTimeout
 		n.WakeAt(settled)
 	}
-	return uint32(min((timeout+i-1)/i, rules.RoundsMax))
+	rounds := uint32(min((timeout+i-1)/i, maxDaemonRounds))
+	for s := range p.view.New.All() {
+		if s != n.Reg.Slot && p.isStarting(n, s) {
+			return max(rounds, rules.RoundsMax)
+		}
+	}
+	return rounds
 }
 
 // announcedRounds returns the value of k for the heartbeats, from which the members derive their election hold-off.

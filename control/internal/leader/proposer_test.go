@@ -161,3 +161,15 @@ func TestBrokenInvariantIsReported(t *testing.T) {
 		t.Errorf("the view was proposed: %v; the events are %+v", !n.lead.decided, e)
 	}
 }
+
+// TestKernelWaitsForDaemonAtEveryInterval checks that a short interval does not shorten the time for which the leader's
+// daemon may be without a CPU.
+func TestKernelWaitsForDaemonAtEveryInterval(t *testing.T) {
+	for _, interval := range []time.Duration{200 * time.Microsecond, 300 * time.Microsecond, time.Millisecond, time.Second} {
+		n := leaderAfterRemoval()
+		n.Cfg.Interval = interval
+		if wait := time.Duration(n.lead.proposer.daemonTimeout(n.State)) * interval; wait < minDaemonTimeout {
+			t.Errorf("at an interval of %v, the kernel waits only %v for the daemon", interval, wait)
+		}
+	}
+}
