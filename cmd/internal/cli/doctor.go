@@ -72,6 +72,9 @@ func (a *app) doctorCommand() *cobra.Command {
 		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the network,
 the host's limits and the daemon, and suggest a fix for each problem. Run it as root.
 
+The check "interval" measures the host's stalls for a second, and says which heartbeat interval the
+host can sustain. Stalls depend on the load, so run it while typical jobs are running.
+
 The verdict "fail" means that the daemon cannot run, and makes the exit code 1. The verdict "note"
 reports a risk or a slowdown that does not prevent the daemon from running.`,
 		Example: "  rollcall doctor\n  rollcall doctor --config ./rollcall.toml -o json",
@@ -96,6 +99,7 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 				found = append(found, checkCPUs(conf, cpuset.Local)...)
 				found = append(found, judgeLoad(conf, softirqd.NewGuard(conf, softirqd.Record).Predict())...)
 				found = append(found, checkCPUController(conf, cpuset.Local.Root)...)
+				found = append(found, judgeInterval(conf, measureStalls(conf, stallSpan)))
 			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
@@ -228,6 +232,9 @@ func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []f
 	}
 	for _, w := range s.Warnings {
 		found = append(found, finding{"daemon", verdictNote, w, ""})
+	}
+	for _, f := range s.Findings {
+		found = append(found, finding{f.Label(), verdictNote, f.String(), f.NextCheck})
 	}
 	return append(found, checkUnreached(s)...)
 }
