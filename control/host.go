@@ -55,7 +55,7 @@ func (h *Host) ExpectOutage(nodes []string) { h.host.ExpectOutage(nodes) }
 // register of place 0 is vacant.
 func (h *Host) Overhear(now Time, count uint64) { h.host.Overhear(now, count) }
 
-// Callees returns the RPC addresses of the daemons with which this host exchanges messages as soon as a leader fails.
+// Callees returns the RPC addresses of the daemons with which this host exchanges messages as soon as a node fails.
 // The driver should keep connections to them open.
 func (h *Host) Callees() []string { return h.host.Callees() }
 

@@ -618,7 +618,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 }
 
-// TestCallees checks that a daemon lists the peers that it would have to contact if a leader failed, and that daemons
+// TestCallees checks that a daemon lists the peers that it would have to contact if a node failed, and that daemons
 // without such a role list none.
 func TestCallees(t *testing.T) {
 	w := startCluster(t, multiGroup(3, 5))
@@ -639,14 +639,20 @@ func TestCallees(t *testing.T) {
 	}
 	quiet := 0
 	for _, h := range w.hosts {
+		var own []string
+		for _, member := range w.hostsIn(h.reg.Group) {
+			own = append(own, member.peer.RPC)
+		}
 		callees := h.daemon.Callees()
 		self := h.name + ":7746"
 		lacks := func(rpc string) bool { return rpc != self && !slices.Contains(callees, rpc) }
 		switch {
 		case h == root && slices.ContainsFunc(above, lacks):
 			t.Errorf("the root %s lists %v, want all other members of %v", h.name, callees, above)
-		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, successors), rpc) }):
-			t.Errorf("the root %s lists %v, want only %v and %v", h.name, callees, above, successors)
+		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, successors, own), rpc) }):
+			t.Errorf("the root %s lists %v, want only %v, %v and %v", h.name, callees, above, successors, own)
+		case (h == w.leaderOf(0, h.reg.Group) || slices.Contains(successors, self)) && slices.ContainsFunc(own, lacks):
+			t.Errorf("%s leads its group or is next in line, and lists %v; want it to include %v", h.name, callees, own)
 		case slices.Contains(w.voters(), h) && slices.ContainsFunc(successors, lacks):
 			t.Errorf("the voter %s lists %v, want it to include the successors of the group leaders, %v", h.name, callees, successors)
 		case h != root && slices.Contains(above, self) && !slices.Contains(callees, root.peer.RPC):

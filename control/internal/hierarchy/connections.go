@@ -10,12 +10,13 @@ import (
 	"rollcall/view"
 )
 
-// Callees returns the addresses of the daemons with which this host would exchange messages if a leader failed. The
-// driver keeps connections to them open, because a TLS handshake would delay the failover.
+// Callees returns the addresses of the daemons with which this host would exchange messages if a node failed. The
+// driver keeps connections to them open, because the TLS handshakes would delay the next epoch.
 //
-// The leader of a group and its successor list the contacts, which a new leader asks for the group's slot. It may be
-// redirected to any seat, whose address it does not know yet, so each seat lists the successors of all groups. Above
-// level 0, the leader and its successor list all members, and every other member lists the leader.
+// At every level, the leader and its successor list all members, to which the leader sends each epoch. Above level 0,
+// every other member lists the leader. A group's leader and its successor also list the contacts, which a new leader
+// asks for the group's slot. It may be redirected to any seat, whose address it does not know yet, so each seat lists
+// the successors of all groups.
 func (h *Host) Callees() (all []string) {
 	if h.cfg.Top == 0 {
 		return nil
@@ -25,10 +26,11 @@ func (h *Host) Callees() (all []string) {
 			continue
 		}
 		next := rules.Place(p).Votes() && (n.Role() == member.Leader || n.Rank() == 0)
-		switch members := n.Register().Committed.Members; {
-		case p == 0 && next:
+		if p == 0 && next {
 			all = append(all, h.cfg.Contacts[:min(len(h.cfg.Contacts), rules.SeatsMax)]...)
-		case p > 0 && next:
+		}
+		switch members := n.Register().Committed.Members; {
+		case next:
 			for s := range members.All() {
 				all = append(all, n.AddressAt(s))
 			}
