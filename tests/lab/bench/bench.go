@@ -24,7 +24,7 @@ import (
 // The parts of the benchmark, in the order in which they run.
 const (
 	PartCompare  = "compare"  // PartCompare measures the detection times and false removals of each service.
-	PartFailover = "failover" // PartFailover measures crashes of leaders in a cluster with several groups.
+	PartFailover = "failover" // PartFailover compares crashes of members and leaders in a cluster with several groups.
 	PartCost     = "cost"     // PartCost measures the CPU cost and the noise of each service at rest.
 	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
 )
@@ -34,9 +34,12 @@ var parts = []string{PartCompare, PartFailover, PartCost, PartSweep}
 // Plan describes a benchmark.
 type Plan struct {
 	Parts []string
-	// Intervals lists Rollcall's heartbeat intervals. PartFailover uses only the shortest, and PartCost the longest.
+	// Intervals lists Rollcall's heartbeat intervals. PartCost uses only the longest in clusters above Size.
 	Intervals []time.Duration
-	Trials    int // Trials is the number of crashes of each kind. Other services get a third as many.
+	// Shorter lists further intervals, of which the benchmark uses the lowest that is stable. It may be empty.
+	Shorter []time.Duration
+	Runs    int // Runs is how often PartCompare searches for each service's fastest stable setting.
+	Trials  int // Trials is the number of crashes of each kind. Other services and repeated searches get a third as many.
 	// Size is the number of nodes in PartCompare and PartFailover, and the size for which other services are tuned.
 	Size int
 	// Groups is the number of groups in PartFailover and in PartSweep's largest cluster. Values below 3 skip both.
@@ -72,6 +75,8 @@ func (p *Plan) validate() error {
 	switch {
 	case p.Trials < 1:
 		return fmt.Errorf("invalid --trials %d: must be at least 1", p.Trials)
+	case p.Runs < 1:
+		return fmt.Errorf("invalid --runs %d: must be at least 1", p.Runs)
 	case p.Span < time.Second || p.Span > noise.SpanMax:
 		return fmt.Errorf("invalid --span %v: must be from 1s to %v", p.Span, noise.SpanMax)
 	case len(p.Intervals) == 0 || len(p.Probes) == 0 || len(p.Tokens) == 0:
@@ -85,7 +90,7 @@ type benchmark struct {
 	Plan
 	out    io.Writer
 	report report.Report
-	peers  []*tunable
+	tuned  []*tunable // tuned lists the services whose fastest stable setting is searched for.
 }
 
 // Run runs the benchmark, and prints its progress and then the report as Markdown. If a measurement fails, Run
@@ -98,13 +103,16 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	if err != nil {
 		return err
 	}
-	b := &benchmark{Plan: p, out: out, peers: others, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
+	b := &benchmark{Plan: p, out: out, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
+	b.tuned = append(p.tunableRollcall(), others...)
 	began := time.Now()
 	if slices.Contains(p.Parts, PartCompare) {
 		b.compare(ctx)
 	}
 	if slices.Contains(p.Parts, PartFailover) && p.Groups >= 3 {
-		b.step(ctx, "crashes of leaders", b.failover)
+		for _, i := range p.Intervals {
+			b.step(ctx, "crashes in groups at "+report.Duration(i), func(ctx context.Context) error { return b.failover(ctx, i) })
+		}
 	}
 	if slices.Contains(p.Parts, PartCost) {
 		b.cost(ctx)

@@ -69,3 +69,18 @@ func TestFailedStepIsReported(t *testing.T) {
 		t.Errorf("saved %+v", r)
 	}
 }
+
+func TestSearchTriesOnlyAllowedIntervals(t *testing.T) {
+	const us, ms = time.Microsecond, time.Millisecond
+	b := &benchmark{Plan: Plan{Size: 16, Intervals: []time.Duration{10 * ms, ms}, Shorter: []time.Duration{200 * us, 250 * us, 2 * ms}}}
+	b.tuned = b.tunableRollcall()
+	if got := b.tuned[0].timers; !slices.Equal(got, []time.Duration{250 * us, ms}) {
+		t.Errorf("the search tries %v", got)
+	}
+	b.tuned[0].stable = 250 * us
+	for nodes, want := range map[int][]time.Duration{16: {10 * ms, ms, 250 * us}, 64: {10 * ms}, 256: {100 * ms}} {
+		if got := b.intervalsAt(nodes); !slices.Equal(got, want) || len(b.peersAt(nodes)) > 0 {
+			t.Errorf("the cost of %d nodes is measured at %v, want %v and no peer", nodes, got, want)
+		}
+	}
+}

@@ -15,36 +15,60 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// compare measures the detection time and the false removals of each service, one service after another.
+// compare measures the detection time and the false removals of each service, one service after another. The fastest
+// stable setting varies from run to run, so compare repeats that search, without the loads.
 func (b *benchmark) compare(ctx context.Context) {
 	for _, interval := range b.Intervals {
 		c := rollcall(b.Options, interval)
-		b.step(ctx, c.String(), func(ctx context.Context) error { return b.compareOne(ctx, c, b.Trials, false) })
+		b.step(ctx, c.String(), func(ctx context.Context) error {
+			row, err := b.compareOne(ctx, c, b.Trials, false, loads)
+			if err == nil {
+				b.report.Comparison = append(b.report.Comparison, row)
+			}
+			return err
+		})
 	}
-	for _, t := range b.peers {
-		b.step(ctx, t.service, func(ctx context.Context) error { return b.tune(ctx, t) })
+	for run := range b.Runs {
+		for _, t := range b.tuned {
+			name := fmt.Sprintf("the fastest stable setting of %s, run %d", t.service, run+1)
+			b.step(ctx, name, func(ctx context.Context) error { return b.tune(ctx, t, run == 0) })
+		}
 	}
 }
 
-// tune measures a peer with the lowest timer at which it is stable without load. It tolerates false removals with the
-// last timer, because no slower setting remains.
-func (b *benchmark) tune(ctx context.Context, t *tunable) error {
-	timers := slices.Sorted(slices.Values(t.timers))
+// tune measures a service with the lowest timer at which it is stable without load. It tolerates false removals with
+// the last timer, because no slower setting remains. Only the first run applies the loads and enters the comparison.
+func (b *benchmark) tune(ctx context.Context, t *tunable, first bool) error {
+	timers, trials := slices.Sorted(slices.Values(t.timers)), (b.Trials+2)/3
+	var applied []load
+	if first {
+		applied = loads
+	}
 	for i, timer := range timers {
 		c := t.with(timer)
-		err := b.compareOne(ctx, c, (b.Trials+2)/3, i < len(timers)-1)
-		if !errors.Is(err, errUnstable) {
-			t.stable = timer
+		row, err := b.compareOne(ctx, c, trials, i < len(timers)-1, applied)
+		if errors.Is(err, errUnstable) {
+			b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("%v was %v", c, err))
+			continue
+		}
+		if err != nil {
 			return err
 		}
-		b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("%v was %v", c, err))
+		b.report.Searches = append(b.report.Searches, report.Search{Name: c.Name, Timer: timer, Detection: row.Detection})
+		if first {
+			t.stable = timer
+		}
+		if first && !slices.ContainsFunc(b.report.Comparison, func(other report.Comparison) bool { return other.Name == c.Name }) {
+			b.report.Comparison = append(b.report.Comparison, row)
+		}
+		return nil
 	}
 	return errors.New("no setting was stable; add a slower one")
 }
 
-// compareOne adds the row of one service to the report. If mustBeStable is set, it returns errUnstable as soon as the
-// service removes a live node without load.
-func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mustBeStable bool) (err error) {
+// compareOne measures one service. If mustBeStable is set, it returns errUnstable as soon as the service removes a live
+// node without load.
+func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mustBeStable bool, loads []load) (row report.Comparison, err error) {
 	limit := time.Duration(math.MaxInt64)
 	if mustBeStable {
 		limit = tuningTimeout
@@ -55,10 +79,10 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 		return err
 	})
 	if err != nil {
-		return err
+		return row, err
 	}
 	defer func() { err = errors.Join(err, s.stop()) }()
-	row := report.Comparison{Name: c.Name, Nodes: b.Size}
+	row = report.Comparison{Name: c.Name, Nodes: b.Size}
 	var detections, boots sample
 	calm := report.FalseRemovals{Load: "No load"}
 	for i := range trials {
@@ -69,10 +93,10 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 			return err
 		})
 		if err != nil {
-			return err
+			return row, err
 		}
 		if mustBeStable && len(removed) > 0 {
-			return fmt.Errorf("%w: it removed %s without load", errUnstable, hostlist.Fold(removed))
+			return row, fmt.Errorf("%w: it removed %s without load", errUnstable, hostlist.Fold(removed))
 		}
 		detections, calm.Nodes = append(detections, detection), calm.Nodes+len(removed)
 		if boot != 0 {
@@ -83,15 +107,14 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 	for _, l := range loads {
 		removed, err := l.measure(ctx, s, b.Span)
 		if err != nil {
-			return fmt.Errorf("%s: %v", l.name, err) // Instability under load must not reject a setting.
+			return row, fmt.Errorf("%s: %v", l.name, err) // Instability under load must not reject a setting.
 		}
 		row.FalseRemovals = append(row.FalseRemovals, report.FalseRemovals{Load: l.name, Nodes: removed})
 	}
-	b.report.Comparison = append(b.report.Comparison, row)
-	return nil
+	return row, nil
 }
 
-// tuningTimeout is how long a peer may take to start, or to remove and readmit a node, before its setting is rejected.
+// tuningTimeout is how long a service may take to start, or to replace a node, before its setting is rejected.
 const tuningTimeout = 6 * time.Second
 
 // within runs f, and returns errUnstable if it fails because it exceeded the limit.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"time"
 
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -15,10 +15,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// failover measures crashes of a group's leader and of the root.
-func (b *benchmark) failover(ctx context.Context) (err error) {
+// failover measures crashes of a member, of a group's leader and of the root.
+func (b *benchmark) failover(ctx context.Context, interval time.Duration) (err error) {
 	o := b.Options
-	o.Groups, o.PerGroup, o.Interval = b.Groups, b.Size/b.Groups, slices.Min(b.Intervals)
+	o.Groups, o.PerGroup, o.Interval = b.Groups, b.Size/b.Groups, interval
 	if o.PerGroup < 3 {
 		return fmt.Errorf("groups of %d nodes would lose their quorum in a crash; raise --size or lower --groups", o.PerGroup)
 	}
@@ -30,16 +30,16 @@ func (b *benchmark) failover(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.stop()) }()
 	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
-	for _, f := range []crashes.GroupFault{groups.LeaderFault(), groups.RootFault()} {
+	for _, f := range []crashes.GroupFault{groups.MemberFault(), groups.LeaderFault(), groups.RootFault()} {
 		row := report.Failover{Victim: f.Name, Setting: rollcall(o, o.Interval).Setting, Groups: o.Groups, PerGroup: o.PerGroup}
-		var decided sample
+		var decided, last sample
 		for len(decided) < b.Trials && err == nil {
 			var crash report.LeaderCrash
-			if crash, err = crashLeader(ctx, s, groups, f, recorder); err == nil {
-				row.Crashes, decided = append(row.Crashes, crash), append(decided, crash.Decided)
+			if crash, err = crashInGroups(ctx, s, groups, f, recorder); err == nil {
+				row.Crashes, decided, last = append(row.Crashes, crash), append(decided, crash.Decided), append(last, crash.Last)
 			}
 		}
-		row.Decided = decided.summary()
+		row.Decided, row.Last = decided.summary(), last.summary()
 		b.report.Failover = append(b.report.Failover, row)
 		if err != nil {
 			return fmt.Errorf("crash %d of %s: %w", len(decided)+1, f.Name, err)
@@ -48,8 +48,8 @@ func (b *benchmark) failover(ctx context.Context) (err error) {
 	return nil
 }
 
-// crashLeader crashes a leader once and reboots it.
-func crashLeader(
+// crashInGroups crashes a node once and reboots it.
+func crashInGroups(
 	ctx context.Context, s *rollcallService, groups *crashes.Groups, f crashes.GroupFault, recorder *stalls.Recorder,
 ) (report.LeaderCrash, error) {
 	ctx, cancel := withTimeout(ctx, trialTimeout)
@@ -66,7 +66,7 @@ func crashLeader(
 	if _, _, err := groups.Rejoin(ctx, before, victims); err != nil {
 		return report.LeaderCrash{}, err
 	}
-	crash := report.LeaderCrash{Decided: r.Decided(), Stall: recorder.Worst(r.Fault, control.Time(r.Epoch.CommitNS))}
+	crash := report.LeaderCrash{Decided: r.Decided(), Last: r.Since(r.Last().At), Stall: recorder.Worst(r.Fault, control.Time(r.Epoch.CommitNS))}
 	for _, name := range cluster.Without(s.cluster.Names(), victims...) {
 		crash.Elections += countElections(s.watch.State(name).Events, r.Fault, end)
 	}

@@ -44,23 +44,39 @@ func (b *benchmark) cost(ctx context.Context) {
 	if o.Attach != "socket" {
 		o.Attach = "tc" // Native XDP on veth always runs on the sender's CPU.
 	}
-	interval := slices.Max(b.Intervals)
 	for _, nodes := range b.CostNodes {
-		ours := rollcall(o, interval)
-		if nodes > fastNodesMax {
-			ours = rollcall(o, max(interval, slowInterval))
+		var ours []contender
+		for _, interval := range b.intervalsAt(nodes) {
+			ours = append(ours, rollcall(o, interval))
 		}
-		for _, c := range append([]contender{ours}, b.peersAt(nodes)...) {
+		for _, c := range append(ours, b.peersAt(nodes)...) {
 			b.step(ctx, fmt.Sprintf("%d nodes of %v at rest", nodes, c), func(ctx context.Context) error { return t.measureRoles(ctx, c, nodes) })
 		}
 	}
 }
 
+// intervalsAt returns Rollcall's intervals for a cluster size. Up to Plan.Size, those are all that were compared.
+func (b *benchmark) intervalsAt(nodes int) []time.Duration {
+	switch longest := slices.Max(b.Intervals); {
+	case nodes > fastNodesMax:
+		return []time.Duration{max(longest, slowInterval)}
+	case nodes > b.Size:
+		return []time.Duration{longest}
+	}
+	all := slices.Clone(b.Intervals)
+	for _, t := range b.tuned {
+		if t.service == report.Rollcall && t.stable != 0 && !slices.Contains(all, t.stable) {
+			all = append(all, t.stable)
+		}
+	}
+	return all
+}
+
 // peersAt returns the other services for a cluster size. Each runs with its usual timer. It also runs with its lowest
 // stable timer, unless the cluster is larger than the one for which that was tuned.
 func (b *benchmark) peersAt(nodes int) (list []contender) {
-	for _, t := range b.peers {
-		if nodes > t.nodesMax {
+	for _, t := range b.tuned {
+		if t.service == report.Rollcall || nodes > t.nodesMax {
 			continue
 		}
 		if t.stable != 0 && t.stable != t.usual && nodes <= b.Size {

@@ -4,24 +4,38 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
+	"rollcall/cmd/testbridge"
 	"rollcall/control"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/peers"
 )
 
-// tunable is a peer whose detection time depends on one timer.
+// tunable is a service whose detection time depends on one timer.
 type tunable struct {
 	service string
 	timers  []time.Duration // timers lists the values to try.
 	with    func(timer time.Duration) contender
-	// usual is the timer's default value, with which the cost is measured too.
+	// usual is a peer's default value of the timer, with which the cost is measured too.
 	usual time.Duration
 	// nodesMax is the size of the largest cluster whose cost is measured. A larger one would overload the lab.
 	nodesMax int
 	stable   time.Duration // stable is the lowest stable value, or 0 if it is not known.
+}
+
+// tunableRollcall returns Rollcall with those of Plan.Shorter that its configuration allows, if there are any. The
+// shortest of Plan.Intervals ends the search.
+func (p *Plan) tunableRollcall() []*tunable {
+	last := slices.Min(p.Intervals)
+	timers := slices.DeleteFunc(slices.Clone(p.Shorter), func(i time.Duration) bool { return i >= last || p.Size > testbridge.GroupNodesMaxAt(i) })
+	if len(timers) == 0 {
+		return nil
+	}
+	with := func(interval time.Duration) contender { return rollcall(p.Options, interval) }
+	return []*tunable{{service: report.Rollcall, timers: append(timers, last), with: with}}
 }
 
 // findPeers returns the other services that the plan names.

@@ -31,12 +31,15 @@ type Groups struct {
 // Faults returns the kinds of crash for a cluster with several groups.
 func (g *Groups) Faults() []GroupFault {
 	return []GroupFault{
-		{"a member", 1, 1, g.member},
+		g.MemberFault(),
 		g.LeaderFault(),
 		g.RootFault(),
 		{"a whole group", 0, 1, g.group},
 	}
 }
+
+// MemberFault returns the crash of a node that leads nothing.
+func (g *Groups) MemberFault() GroupFault { return GroupFault{"a member", 1, 1, g.member} }
 
 // LeaderFault returns the crash of a group leader that is not the cluster leader.
 func (g *Groups) LeaderFault() GroupFault { return GroupFault{"a group leader", 2, 1, g.groupLeader} }

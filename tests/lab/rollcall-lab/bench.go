@@ -19,9 +19,9 @@ import (
 const benchHelp = `Measure Rollcall, and compare it with other membership services. The host must be otherwise idle.
 --parts selects from these measurements:
 
-  compare   detection time and false removals of each service, and Rollcall's time to rejoin
-  failover  crashes of a group's leader and of the root, at the shortest interval
-  cost      CPU cost, memory and noise of one node of each service, at the longest interval
+  compare   detection time and false removals of each service, also at its fastest stable setting
+  failover  crashes of a member, of a group's leader and of the root, at each interval
+  cost      CPU cost, memory and noise of one node of each service, at each compared setting
   sweep     details for each combination of --nodes and --interval; takes over ten minutes
 
 Without --parts, any of the flags --nodes, --interval, --groups and --trials selects the sweep.`
@@ -48,7 +48,7 @@ func benchCommand() *cobra.Command {
 			return bench.Run(c.Context(), c.OutOrStdout(), p)
 		},
 	}
-	const ms = time.Millisecond
+	const us, ms = time.Microsecond, time.Millisecond
 	f := c.Flags()
 	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartCompare, bench.PartFailover, bench.PartCost},
 		"`names` of the measurements to run, separated by commas")
@@ -57,6 +57,9 @@ func benchCommand() *cobra.Command {
 	f.IntSliceVar(&p.CostNodes, "cost-nodes", []int{16, 64}, "numbers of nodes in the part cost, separated by commas")
 	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes in the sweep, separated by commas")
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
+	f.DurationSliceVar(&p.Shorter, "shorter", []time.Duration{200 * us, 250 * us, 300 * us, 400 * us, 500 * us, 700 * us},
+		"further `intervals` to try, separated by commas; the part compare finds the lowest stable one")
+	f.IntVar(&p.Runs, "runs", 3, "number of searches for the fastest stable setting of each service")
 	f.IntVar(&p.Groups, "groups", 4, "number of groups in the part failover and in the sweep's largest cluster; 0 skips both")
 	f.IntVar(&p.Trials, "trials", 20,
 		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))

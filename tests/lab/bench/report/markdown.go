@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,7 +13,9 @@ import (
 func (r *Report) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Measured on Linux %s with %d CPUs, in %v.\n", r.Kernel, r.CPUs, r.Took.Round(time.Second))
-	for _, t := range []table{r.detectionTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(), r.costTable(), r.noiseTable()} {
+	for _, t := range []table{
+		r.detectionTable(), r.searchTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(), r.costTable(), r.noiseTable(),
+	} {
 		t.write(&b)
 	}
 	writeList(&b, "Rejected settings", r.Rejected)
@@ -70,6 +73,34 @@ func (r *Report) detectionTable() table {
 	return t
 }
 
+// searchTable shows the range of each service's results over all searches.
+func (r *Report) searchTable() table {
+	t := table{title: "Fastest stable setting in each run", columns: []string{"Service", "Runs", "Settings", "Medians"}}
+	var services []string
+	found := map[string][]Search{}
+	for _, s := range r.Searches {
+		if found[s.Service] = append(found[s.Service], s); len(found[s.Service]) == 1 {
+			services = append(services, s.Service)
+		}
+	}
+	for _, service := range services {
+		runs := found[service]
+		slices.SortFunc(runs, func(a, b Search) int { return cmp.Compare(a.Timer, b.Timer) })
+		settings := span(runs[0].Setting, runs[len(runs)-1].Setting)
+		slices.SortFunc(runs, func(a, b Search) int { return cmp.Compare(a.Detection.Median, b.Detection.Median) })
+		t.add(service, strconv.Itoa(len(runs)), settings, span(Duration(runs[0].Detection.Median), Duration(runs[len(runs)-1].Detection.Median)))
+	}
+	return t
+}
+
+// span formats a range, or a single value if both ends are equal.
+func span(from, to string) string {
+	if from == to {
+		return from
+	}
+	return from + " to " + to
+}
+
 func (r *Report) falseRemovalTable() table {
 	t := table{title: "False removals under load", columns: []string{"Load"}}
 	if len(r.Comparison) == 0 {
@@ -98,11 +129,15 @@ func (r *Report) bootTable() table {
 }
 
 func (r *Report) failoverTable() table {
-	t := table{title: "Time to replace a crashed leader", columns: []string{
-		"Crashed node", "Crashes", "Median", "p90", "Worst", "Stall during the worst",
-		"Longest stall", "Leadership changes per crash", "False removals",
+	t := table{title: "Time to decide on a crash in a cluster with groups", columns: []string{
+		"Crashed node", "Crashes", "Median", "p90", "Worst", "Median relative to a member", "Median until the last survivor",
+		"Stall during the worst", "Longest stall", "Leadership changes per crash", "False removals",
 	}}
+	var member Failover
 	for _, f := range r.Failover {
+		if f.Setting != member.Setting {
+			member = f
+		}
 		if len(f.Crashes) == 0 {
 			continue
 		}
@@ -114,12 +149,11 @@ func (r *Report) failoverTable() table {
 			}
 			stall, fewest, most, removed = max(stall, c.Stall), min(fewest, c.Elections), max(most, c.Elections), removed+c.FalseRemovals
 		}
-		changes := strconv.Itoa(fewest)
-		if most > fewest {
-			changes += fmt.Sprintf(" to %d", most)
-		}
 		name := fmt.Sprintf("%s (%d groups of %d, %s)", capitalize(f.Victim), f.Groups, f.PerGroup, f.Setting)
-		t.add(slices.Concat([]string{name}, f.Decided.cells(), []string{Duration(worst.Stall), Duration(stall), changes, strconv.Itoa(removed)})...)
+		t.add(slices.Concat([]string{name}, f.Decided.cells(), []string{
+			ratio(f.Decided.Median, member.Decided.Median), Duration(f.Last.Median),
+			Duration(worst.Stall), Duration(stall), span(strconv.Itoa(fewest), strconv.Itoa(most)), strconv.Itoa(removed),
+		})...)
 	}
 	return t
 }

@@ -20,6 +20,7 @@ type Report struct {
 	Span   time.Duration `json:"span_ns"` // Span is the length of each load and of each measurement at rest.
 
 	Comparison []Comparison  `json:"comparison,omitempty"`
+	Searches   []Search      `json:"searches,omitempty"`
 	Rejected   []string      `json:"rejected,omitempty"` // Rejected explains why faster settings were not used.
 	Failover   []Failover    `json:"failover,omitempty"`
 	Baseline   *noise.Result `json:"baseline,omitempty"` // Baseline is the noise without any service.
@@ -62,6 +63,13 @@ type Comparison struct {
 	FalseRemovals []FalseRemovals `json:"false_removals"`
 }
 
+// Search is the result of one search for a service's fastest stable setting.
+type Search struct {
+	Name
+	Timer     time.Duration `json:"timer_ns"` // Timer is the value that the search varies.
+	Detection Times         `json:"detection"`
+}
+
 // FalseRemovals is the number of live nodes that a service removed under one load.
 type FalseRemovals struct {
 	Load  string `json:"load"`
@@ -75,19 +83,21 @@ func (c *Comparison) totalFalseRemovals() (total int) {
 	return total
 }
 
-// Failover holds the crashes of one kind of leader.
+// Failover holds the crashes of one kind of node in a cluster with groups. The first of each setting is a member.
 type Failover struct {
 	Victim   string        `json:"victim"`
 	Setting  string        `json:"setting"`
 	Groups   int           `json:"groups"`
 	PerGroup int           `json:"per_group"`
 	Decided  Times         `json:"decided"`
+	Last     Times         `json:"last"`
 	Crashes  []LeaderCrash `json:"crashes"`
 }
 
-// LeaderCrash describes one crash of a leader.
+// LeaderCrash describes one crash in a cluster with groups.
 type LeaderCrash struct {
-	Decided time.Duration `json:"decided_ns"` // Decided is the time until the epoch without the leader was decided.
+	Decided time.Duration `json:"decided_ns"` // Decided is the time until the epoch without the node was decided.
+	Last    time.Duration `json:"last_ns"`    // Last is the time until the last survivor had that epoch.
 	Stall   time.Duration `json:"stall_ns"`   // Stall is the host's longest stall during that time.
 	// Elections counts the leadership changes at all levels.
 	Elections     int `json:"elections"`

@@ -35,9 +35,9 @@ func example() *Report {
 		Comparison: []Comparison{
 			comparison(Rollcall, "10 ms x 5", 50*ms, 0), comparison("slow", "a<b", 600*ms, 9), comparison("fast", "", 100*ms, 20),
 		},
-		Failover: []Failover{{
+		Failover: []Failover{{Victim: "a member", Setting: "1 ms x 5", Decided: Times{Median: 6 * ms}}, {
 			Victim: "the root", Setting: "1 ms x 5", Groups: 4, PerGroup: 4, Decided: Times{2, 9 * ms, 30 * ms, 30 * ms},
-			Crashes: []LeaderCrash{{9 * ms, 4 * ms, 2, 0}, {30 * ms, ms, 3, 1}},
+			Last: Times{Median: 12 * ms}, Crashes: []LeaderCrash{{9 * ms, 12 * ms, 4 * ms, 2, 0}, {30 * ms, 33 * ms, ms, 3, 1}},
 		}},
 		Baseline: noiseOf(0),
 	}
@@ -55,7 +55,7 @@ func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
 		"| Rollcall, 10 ms x 5 | 20 | 50 ms | 55 ms | 100 ms | 0.50 |",
 		"| slow, a<b | 20 | 600 ms | 660 ms | 1200 ms | 6.00 |",
 		"| Busy | 0 | 9 | 20 |",
-		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
+		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1.50 | 12 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
 		"| Rollcall, 10 ms x 5 | Member of 16 | 2 ms | 0.05 | 0 ms | 0.5 ms | 24 MB | 8 |",
 		"| Leader of 64 (unreliable: the cluster was not at rest) | 8 ms | - |",
 		"| fast | Member of 16 | 100 (1000) | 40 ms (50 ms) | 0.1 ms (3 ms) |",
@@ -135,5 +135,18 @@ func TestChartLabelsDoNotOverlap(t *testing.T) {
 				t.Errorf("the labels at %v and %v overlap", a, b)
 			}
 		}
+	}
+}
+
+func TestSearchTableShowsRanges(t *testing.T) {
+	r := Report{Searches: []Search{
+		{Name{"memberlist", "probe 30 ms"}, 30 * ms, Times{Median: 90 * ms}},
+		{Name{Rollcall, "0.5 ms x 5"}, ms / 2, Times{Median: 3 * ms}},
+		{Name{"memberlist", "probe 10 ms"}, 10 * ms, Times{Median: 150 * ms}},
+		{Name{"memberlist", "probe 20 ms"}, 20 * ms, Times{Median: 40 * ms}},
+	}}
+	want := "| memberlist | 3 | probe 10 ms to probe 30 ms | 40 ms to 150 ms |\n| Rollcall | 1 | 0.5 ms x 5 | 3 ms |\n"
+	if got := r.Markdown(); !strings.Contains(got, want) {
+		t.Errorf("got\n%s\nwant it to contain\n%s", got, want)
 	}
 }
