@@ -110,15 +110,15 @@ func (p *peers) reroute() error { return p.resolve(func(*peerPath) bool { return
 // resolve looks up the routes of the slots for which needed returns true, and updates the map. It skips the other
 // slots, because each lookup is a netlink request that a leader has to wait for.
 func (p *peers) resolve(needed func(*peerPath) bool) error {
-	found := false
+	var found []*peerPath
 	for slot := range p.slots {
 		if s := &p.slots[slot]; s.inRoster && needed(s) {
 			p.route(s, p.usesEthernet(slot))
-			s.routed, found = true, true
+			s.routed, found = true, append(found, s)
 		}
 	}
-	if found {
-		if err := p.readNeighbors(); err != nil {
+	if len(found) > 0 {
+		if err := p.readNeighbors(found); err != nil {
 			return err
 		}
 		p.resolveMissing()
@@ -185,61 +185,6 @@ func (p *peers) lookUp(s *peerPath, ether bool) {
 		return
 	}
 	s.out = plane.LinkOf(l)
-}
-
-// readNeighbors copies the hardware addresses from the kernel's neighbor table.
-func (p *peers) readNeighbors() error {
-	if !p.opt.UsesUDP() {
-		return nil
-	}
-	list, err := netlink.NeighList(0, netlink.FAMILY_ALL) // an IPv4 route may have an IPv6 gateway
-	if err != nil {
-		return fmt.Errorf("list neighbors: %w", err)
-	}
-	type neighbor struct {
-		link int
-		addr netip.Addr
-	}
-	known := make(map[neighbor][6]byte, len(list))
-	for i := range list {
-		if addr, mac, ok := neighborAddresses(&list[i]); ok {
-			known[neighbor{list[i].LinkIndex, addr}] = mac
-		}
-	}
-	for slot := range p.slots {
-		s := &p.slots[slot]
-		if mac, ok := known[neighbor{s.out.Index, s.hop}]; ok {
-			s.mac = mac
-		}
-	}
-	return nil
-}
-
-// neighborAddresses returns a neighbor's IP and hardware addresses, or false if the entry is unresolved.
-func neighborAddresses(n *netlink.Neigh) (netip.Addr, [6]byte, bool) {
-	const known = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE | netlink.NUD_PERMANENT
-	addr, ok := netip.AddrFromSlice(n.IP)
-	if !ok || n.State&known == 0 || len(n.HardwareAddr) != 6 {
-		return netip.Addr{}, [6]byte{}, false
-	}
-	return addr.Unmap(), [6]byte(n.HardwareAddr), true
-}
-
-// resolveMissing makes the kernel resolve the unknown hardware addresses. The results arrive as neighbor notifications.
-func (p *peers) resolveMissing() {
-	p.missing = false
-	for slot := range p.slots {
-		if s := &p.slots[slot]; s.hop.IsValid() && s.err == nil && s.mac == [6]byte{} && s.out.Layer().Ethernet {
-			p.missing = true
-			resolveNeighbor(s.out.Index, s.hop)
-		}
-	}
-}
-
-// resolveNeighbor makes the kernel resolve a neighbor. It ignores the error that occurs if resolution is already in
-// progress.
-func resolveNeighbor(link int, neighbor netip.Addr) {
-	netlink.NeighSet(&netlink.Neigh{LinkIndex: link, IP: neighbor.AsSlice(), State: netlink.NUD_NONE, Flags: netlink.NTF_USE})
 }
 
 // follow applies the neighbor and route changes since the last call. A later call retries anything that fails.
