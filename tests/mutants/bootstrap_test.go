@@ -24,9 +24,9 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
 	},
 	{
-		name:    "the vote of a founder that has left since the proposal does not count",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "!s.state.Left || slices.Contains(f.Votes, name))", "!s.state.Left)"}},
-		check:   "../control/internal/node TestVoteOfFounderThatLeftCounts", breaks: "a and b suffice: false",
+		name:    "a founder that has left does not help a restart",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "!s.state.Left || f.Restarts && !s.state.Record.Closed)", "!s.state.Left)"}},
+		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",
 	},
 	{
 		name:    "a founder's outdated record removes a leader that has a lease",

@@ -150,7 +150,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "the kernel waits less for the daemon at the shortest interval",
-		patches: []patch{{"internal/leader/proposer.go", "maxDaemonRounds = 50", "maxDaemonRounds = 32"}},
+		patches: []patch{{"internal/leader/proposer.go", "/i, maxDaemonRounds))", "/i, rules.RoundsMax))"}},
 		check:   "../control/internal/leader TestKernelWaitsForDaemonAtEveryInterval", breaks: "waits only 6.4ms",
 	},
 }

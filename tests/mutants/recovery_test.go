@@ -266,7 +266,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart keeps a register that a later view has removed",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "case f.wasRemoved(s.From.Name):", "case false:"}},
+		patches: []patch{{"internal/bootstrap/next_generation.go", "case f.isOmitted(s.From.Name):", "case false:"}},
 		check:   "sim TestRestartReadmitsNoRemovedNonFounder", breaks: "G4",
 	},
 	{
@@ -276,7 +276,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart gives a removed founder a free slot",
-		patches: []patch{{"internal/bootstrap/next_generation.go", " || f.wasRemoved(p.Name)", ""}},
+		patches: []patch{{"internal/bootstrap/next_generation.go", " || f.isOmitted(p.Name)", ""}},
 		check:   "sim TestRestartReadmitsNoRemovedIncarnation", breaks: "G4",
 	},
 	{
@@ -293,7 +293,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart does not ask a removed founder for its vote",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.wasRemoved(p.Name) {", "false {"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.isOmitted(p.Name) {", "false {"}},
 		check:   "sim TestRestartNeedsRemovedFounder", breaks: "first proposals failed",
 	},
 	{

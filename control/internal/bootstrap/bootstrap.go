@@ -292,12 +292,12 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 // Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders. In
 // every view from which an earlier lifetime may continue, the remaining voters must be no quorum.
 //
-// No proposal relies on a founder that has left, but a vote that has arrived always counts. Other voters may have
-// promised the new generation, and they cannot return to the old one.
+// A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
+// an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
 	founders := 0
 	for _, name := range n.Config().Founders {
-		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || slices.Contains(f.Votes, name)) {
+		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !s.state.Record.Closed) {
 			founders++
 		}
 	}
@@ -470,8 +470,8 @@ func (f *Founder) voteTimeout(n Node, pollInterval time.Duration) time.Duration 
 	return max(n.Config().FoundWait/2, 4*pollInterval)
 }
 
-// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the removed
-// registers and the voters of the views that may still be running.
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the nodes that
+// the roster omits and the voters of the views that may still be running.
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
@@ -488,7 +488,7 @@ func (f *Founder) askForVotes(n Node) {
 		ask(f.Roster.Seats[i].Name, f.Roster.Seats[i].RPC)
 	}
 	for i := range f.States {
-		if p := &f.States[i].From; f.wasRemoved(p.Name) {
+		if p := &f.States[i].From; f.isOmitted(p.Name) {
 			ask(p.Name, p.RPC)
 		}
 	}
@@ -513,10 +513,10 @@ func (f *Founder) shouldKeepProposal(n Node, maxAge time.Duration) bool {
 		return false
 	}
 	mayVote := func(name string) bool { return f.mayVote(n, name, maxAge) }
-	// A founder was asked only if the proposed roster has its current incarnation, or omits it as removed.
+	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose.
 	asked := func(name string) bool {
 		s := f.freshState(n, name, maxAge)
-		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil || f.wasRemoved(name))
+		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
 		!f.Suffices(n, &known, mayVote)

@@ -100,8 +100,8 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	var others []rules.Peer
 	for i := range f.States {
 		switch s := &f.States[i]; {
-		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Left || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
-		case f.wasRemoved(s.From.Name):
+		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
+		case f.isOmitted(s.From.Name):
 		case s.Holds != nil:
 			hold(s.From, s.Holds)
 		default:
@@ -113,7 +113,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	}
 	voters := f.Evidence.Voters
 	for _, p := range slices.Concat(founders, others) {
-		if r.Named(p.Name) != nil || f.wasRemoved(p.Name) || !slices.Contains(n.Config().Founders, p.Name) &&
+		if r.Named(p.Name) != nil || f.isOmitted(p.Name) || !slices.Contains(n.Config().Founders, p.Name) &&
 			!slices.ContainsFunc(voters, func(v record.Voter) bool { return v.Name == p.Name }) {
 			continue
 		}
@@ -124,10 +124,11 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	return r
 }
 
-// wasRemoved reports whether the evidence shows that the register of a node that answered has been removed.
-func (f *Founder) wasRemoved(name string) bool {
+// isOmitted reports whether a node that answered may vote, but gets no slot in the next generation. That is the case if
+// it has left, or if the evidence shows that its register has been removed.
+func (f *Founder) isOmitted(name string) bool {
 	s := f.stateOf(name)
-	return s != nil && s.Holds != nil && record.ShowsRemoval(&f.Evidence, name, s.Holds.Seq)
+	return s != nil && (s.state.Left || s.Holds != nil && record.ShowsRemoval(&f.Evidence, name, s.Holds.Seq))
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.

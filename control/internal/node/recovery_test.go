@@ -126,16 +126,16 @@ func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 	}
 }
 
-// TestVoteOfFounderThatLeftCounts checks that a founder does not expect a vote from a founder that has left, but counts
-// that vote once it has arrived.
-func TestVoteOfFounderThatLeftCounts(t *testing.T) {
-	n := afterRemovalOfE("a", 0)
-	n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Left: true}})
-	for _, arrived := range [][]string{{"a"}, {"a", "b"}} {
-		n.Founder.Votes = arrived
-		got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" })
-		if got != (len(arrived) == 2) {
-			t.Errorf("founder b has left and the votes of %v have arrived; a and b suffice: %v", arrived, got)
+// TestFounderThatLeftVotesOnlyForRestart checks that a founder that has left helps a running cluster to restart, but
+// helps neither to begin an instance nor to undo a shutdown.
+func TestFounderThatLeftVotesOnlyForRestart(t *testing.T) {
+	for _, c := range []struct{ restarts, closed, counts bool }{{true, false, true}, {false, false, false}, {true, true, false}} {
+		n := afterRemovalOfE("a", 0)
+		left := record.FoundState{Left: true, Record: record.InstanceRecord{Closed: c.closed}}
+		n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &left})
+		n.Founder.Restarts = c.restarts
+		if got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" }); got != c.counts {
+			t.Errorf("%+v: founder b has left, and the votes of a and b suffice: %v", c, got)
 		}
 	}
 }
