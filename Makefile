@@ -89,7 +89,7 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
 
 .PHONY: bench
-bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in five minutes (root; installs corosync)
+bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in eight minutes (root; installs corosync)
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
 .PHONY: bench-priority
