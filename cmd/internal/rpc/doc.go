@@ -36,8 +36,8 @@
 //
 // Each destination has its own queue with one request in flight, and a new message replaces a queued one that it makes
 // obsolete (queue.go). No limit depends on the number of nodes, and none is configurable. The limits are next to their
-// code in inbound.go, handshake.go, outbox.go and queue.go. Together they allow messages at most 3,328 inbound and
-// 3,712 outbound sockets.
+// code in inbound.go, handshake.go, outbox.go, persistent.go and queue.go. Together they allow messages at most 3,328
+// inbound and 3,968 outbound sockets.
 //
 // # Connections
 //

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +19,9 @@ const (
 	persistentFor  = 3 * keepAliveEvery // persistentFor is how long a connection stays open after its last use.
 	// keepAliveBatch is the maximum number of keep-alives that one call of KeepConnections sends.
 	keepAliveBatch = 16
+	// persistentMax is the maximum number of idle persistent connections. The root needs the most: to its own group, to
+	// the level above it, and to the successor in every group.
+	persistentMax = 3 * control.Slots
 )
 
 // keepHeader holds the client's RPC address in a keep-alive request. It asks the server to open a connection in the
@@ -51,18 +55,22 @@ func (s *Sender) ConnectBack(to string) {
 	}
 }
 
-// due replaces the set of wanted peers, and returns the peers that need a keep-alive now.
+// due replaces the set of wanted peers, and returns the peers that need a keep-alive now. If more peers need one
+// than fit into a batch, it chooses those that have waited longest.
 func (p *persistentPeers) due(addresses []string, now time.Time) (due []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.wanted
 	p.wanted = make(map[string]time.Time, len(addresses))
 	for _, to := range addresses {
-		at := before[to]
-		if now.Sub(at) >= keepAliveEvery && len(due) < keepAliveBatch {
-			due, at = append(due, to), now
+		if p.wanted[to] = before[to]; now.Sub(before[to]) >= keepAliveEvery {
+			due = append(due, to)
 		}
-		p.wanted[to] = at
+	}
+	slices.SortStableFunc(due, func(a, b string) int { return before[a].Compare(before[b]) })
+	due = due[:min(len(due), keepAliveBatch)]
+	for _, to := range due {
+		p.wanted[to] = now
 	}
 	return due
 }

@@ -153,3 +153,48 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 		t.Errorf("after keepAliveEvery, sent keep-alives to %v", due)
 	}
 }
+
+// rootCallees is the number of persistent peers of a root that also leads its group, in the largest cluster: the other
+// members of its group, and the leader and the successor of every other group.
+const rootCallees = control.Slots - 1 + 2*(control.PerBranch-1)
+
+// A daemon at rest calls KeepConnections only once per maximum sleep, which must suffice to keep every connection open.
+func TestEveryPeerGetsKeepAlivesAtRest(t *testing.T) {
+	var k persistentPeers
+	now := time.Now()
+	var all []string
+	last := map[string]time.Time{}
+	for i := range rootCallees {
+		all = append(all, fmt.Sprint("a", i))
+		last[all[i]] = now
+	}
+	for end := now.Add(3 * persistentFor); now.Before(end); now = now.Add(control.Nap(time.Hour)) {
+		for _, to := range all {
+			if now.Sub(last[to]) >= persistentFor {
+				t.Fatalf("peer %s of %d got no keep-alive for %v", to, len(all), persistentFor)
+			}
+		}
+		for _, to := range k.due(all, now) {
+			last[to] = now
+		}
+	}
+}
+
+func TestRootOfLargestClusterKeepsAllConnections(t *testing.T) {
+	k := key.Generate()
+	root := newTestPeer(t, k, "cn001")
+	var all []*testPeer
+	for range rootCallees {
+		all = append(all, newTestPeer(t, k, "cn002"))
+	}
+	for range 2 {
+		for _, p := range all {
+			root.sendKeepAlive(p.address, http.Header{})
+			root.Flush()
+		}
+	}
+	reopened := slices.DeleteFunc(all, func(p *testPeer) bool { return p.accepted.Load() == 1 })
+	if len(reopened) > 0 {
+		t.Errorf("%d of %d peers did not keep their first connection", len(reopened), rootCallees)
+	}
+}

@@ -74,7 +74,7 @@ func NewSender(id *Identity, log zerolog.Logger) *Sender {
 		log:      log.Sample(&zerolog.LevelSampler{WarnSampler: &zerolog.BurstSampler{Burst: 5, Period: time.Minute}}),
 		joins:    map[string]*openJoin{},
 	}
-	s.client, s.persistentClient = s.newClient(idleClientTimeout, idleMax), s.newClient(persistentFor, idleMax)
+	s.client, s.persistentClient = s.newClient(idleClientTimeout, idleMax), s.newClient(persistentFor, persistentMax)
 	s.replyClient = s.newClient(idleClientTimeout, replyIdleMax)
 	return s
 }
