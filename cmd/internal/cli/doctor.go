@@ -71,6 +71,7 @@ func (a *app) doctorCommand() *cobra.Command {
 		Short: "Check whether this host is ready to run the daemon",
 		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the network,
 the host's limits and the daemon, and suggest a fix for each problem. Run it as root.
+It also lists the cluster's findings that concern this node, such as a lossy link.
 
 The check "interval" measures the host's stalls for a second, and says which heartbeat interval the
 host can sustain. Stalls depend on the load, so run it while typical jobs are running.
@@ -233,10 +234,15 @@ func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []f
 	for _, w := range s.Warnings {
 		found = append(found, finding{"daemon", verdictNote, w, ""})
 	}
+	return slices.Concat(found, checkDegraded(s), checkUnreached(s))
+}
+
+// checkDegraded reports the cluster's findings that concern this node.
+func checkDegraded(s *publish.StatusDocument) (found []finding) {
 	for _, f := range s.Findings {
 		found = append(found, finding{f.Label(), verdictNote, f.String(), f.NextCheck})
 	}
-	return append(found, checkUnreached(s)...)
+	return found
 }
 
 // checkUnreached reports the daemons that a waiting daemon failed to reach.

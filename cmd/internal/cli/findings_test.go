@@ -46,3 +46,11 @@ func TestWhyShowsClearedFinding(t *testing.T) {
 		t.Errorf("got %q, %v", out.String(), err)
 	}
 }
+
+func TestDoctorListsFindings(t *testing.T) {
+	link := publish.Finding{Scope: publish.ScopeNode, Nodes: []string{"cn003"}, NextCheck: "the cable"}
+	found := checkDegraded(&publish.StatusDocument{Findings: []publish.Finding{link}})
+	if want := (finding{"degraded", verdictNote, link.String(), "the cable"}); len(found) != 1 || found[0] != want {
+		t.Errorf("got %+v, want %+v", found, want)
+	}
+}
