@@ -24,5 +24,6 @@ func (t *Tally) waitedTooLong(s *Sweep, agentAt Time) bool {
 	}
 	waitedRounds := bits.OnesCount64(s.Over & LastRounds(t.Round-t.Attended))
 	doubtful := s.Suspects.Minus(s.Accused)
-	return waitedRounds > int(t.Patience) && (doubtful.Empty() || waitedRounds > SuspectAfter(int(t.Rounds)))
+	overdue := waitedRounds > int(t.Patience) || t.Round-t.Attended >= history // Uneven rounds may not count.
+	return overdue && (doubtful.Empty() || waitedRounds > SuspectAfter(int(t.Rounds)))
 }

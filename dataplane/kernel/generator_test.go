@@ -374,7 +374,7 @@ func (g *generator) aCommand(i int) rules.Command {
 		Upper: uint32(g.rng.IntN(2)), GraceNS: uint64(time.Second), Tell: g.near(t.Round), Parted: g.someMembers(rules.Slots),
 		Withheld: g.someMembers(rules.Slots), Kin: g.someMembers(r.Slot), Began: uint64(g.rng.IntN(2)),
 		IntervalUS: uint32(pick(g.rng, 0, 1000, 1000, 3000)), LeaseUS: pick(g.rng, uint32(g.rng.IntN(10_000)), g.rng.Uint32()),
-		Rounds: uint32(g.rng.IntN(9)), StaleMS: g.rng.Uint32(), Patience: uint32(g.rng.IntN(4)),
+		Rounds: uint32(g.rng.IntN(9)), StaleMS: g.rng.Uint32(), Patience: [...]uint32{0, 1, 2, 3, 64}[g.rng.IntN(5)],
 		CalmUntil: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))), Key: uint8(g.rng.IntN(wire.KeySlots)),
 	}
 	c.Now = uint32(g.rng.IntN(2))

@@ -25,18 +25,33 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder that has left does not help a restart",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "!s.state.Left || f.Restarts && !s.state.Record.Closed)", "!s.state.Left)"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.Restarts && !closed)", "false && !closed)"}},
 		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",
 	},
 	{
 		name:    "a founder's outdated record removes a leader that has a lease",
-		patches: []patch{{"internal/node/bootstrap.go", " && !n.Reg.Leased(n.Now) &&\n\t\trecord", " &&\n\t\trecord"}},
+		patches: []patch{{"internal/node/bootstrap.go", "(!n.Reg.Leased(n.Now) || m.Instance == n.Reg.Instance)", "true"}},
 		check:   "sim TestOutdatedFounderRemovesNoLeader", breaks: "the healthy leader has given up its register",
 	},
 	{
 		name:    "the leader of an ended instance delays the next one",
 		patches: []patch{{"internal/node/bootstrap.go", " && m.State.Register >= n.Record.Instance {", " {"}},
 		check:   "sim TestLeaderOfEndedInstanceRejoins", breaks: "agree",
+	},
+	{
+		name:    "a leader with a lease ignores a member of a later generation",
+		patches: []patch{{"internal/node/bootstrap.go", " || m.Instance == n.Reg.Instance) &&", ") &&"}},
+		check:   "sim TestSidesMergeAfterMistakenRecovery", breaks: "two generations have valid views",
+	},
+	{
+		name:    "a founder that has left helps to undo a shutdown",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "s.state.Record.Closed && s.state.Record.Instance == known.Instance", "false"}},
+		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
+	},
+	{
+		name:    "a founder that has left never learns of a withdrawal",
+		patches: []patch{{"internal/node/node.go", "if len(n.Record.Votes) > 0 { //", "if false { //"}},
+		check:   "sim TestFounderThatLeftVotesAgainAfterWithdrawal", breaks: "agree",
 	},
 	{
 		name: "a bootstrap vote hides the previous instance",

@@ -153,4 +153,9 @@ var detectionMutants = []mutant{
 		patches: []patch{{"internal/leader/proposer.go", "/i, maxDaemonRounds))", "/i, rules.RoundsMax))"}},
 		check:   "../control/internal/leader TestKernelWaitsForDaemonAtEveryInterval", breaks: "waits only 6.4ms",
 	},
+	{
+		name:    "the kernel does not resign while rounds are uneven",
+		patches: []patch{{"rules/resign.go", " || t.Round-t.Attended >= history", ""}},
+		check:   "sim TestLeaderResignsDespiteUnevenRounds", breaks: "does not resign",
+	},
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -64,5 +65,35 @@ func TestOutdatedFounderRemovesNoLeader(t *testing.T) {
 	n[2].powerOn()
 	if s.Run(10 * time.Second); n[3].reg.Incarnation != incarnation {
 		t.Errorf("the healthy leader has given up its register:\n%s", s.Describe())
+	}
+}
+
+// TestSidesMergeAfterMistakenRecovery forces a recovery on a minority whose peers are only cut off. G3 does not hold
+// during the partition, but only one side may continue after it.
+func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
+	o := defaults(1)
+	o.Kernel = true
+	s := startGroupWith(t, o)
+	n := s.hosts
+	minority, majority := n[:2], n[2:]
+	run := func(d time.Duration) {
+		for end := s.Now + d; s.Now < end; {
+			s.Run(end - s.Now)
+			s.takeViolation() // The checkers report the two generations.
+		}
+	}
+	s.partition(minority...)
+	run(5 * time.Second)
+	n[0].command(control.OrderRecover, 0)
+	run(10 * time.Second)
+	if !n[0].hasValidView() || !n[2].hasValidView() {
+		t.Fatalf("the scenario needs two valid views:\n%s", s.Describe())
+	}
+	s.partition()
+	run(time.Minute)
+	if slices.ContainsFunc(majority, func(h *host) bool {
+		return h.hasValidView() && n[0].hasValidView() && h.reg.Promised.Generation() != n[0].reg.Promised.Generation()
+	}) {
+		t.Errorf("two generations have valid views a minute after the partition:\n%s", s.Describe())
 	}
 }

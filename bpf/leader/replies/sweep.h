@@ -237,7 +237,7 @@ static __always_inline __u64 rc_daemon_away(struct rc_tally *t, const struct rc_
 	since = (t->round - t->attended) & -(waits & (rc_less(t->sent_at[t->round & 63], agent_at) ^ 1));
 	t->attended = t->round - since;
 	unseen = rc_popcount(s->over & rc_last_rounds(since));
-	return rc_less(t->beats.patience, unseen) &
+	return (rc_less(t->beats.patience, unseen) | rc_nonzero(since >> 6)) &
 	       ((rc_nonzero(doubtful) ^ 1) | rc_less((t->beats.rounds + 1) / 2, unseen));
 }
 

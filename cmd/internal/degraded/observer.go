@@ -148,7 +148,7 @@ func (m *Machine) trialTicks() int {
 
 // evaluateTrial acts on the evidence that t has so far.
 func (m *Machine) evaluateTrial(t *trial) {
-	if t.isRefuted() || m.hasSpread(t) || m.isLeftToSentinels(t.rail, t.peer) {
+	if t.isRefuted() || m.isLeftToSentinels(t.rail, t.peer) {
 		t.ended = true
 		return
 	}
@@ -160,9 +160,15 @@ func (m *Machine) evaluateTrial(t *trial) {
 	if !complete && (t.renews == nil || t.ticks() < renewalTicks) {
 		return
 	}
+	if slices.ContainsFunc(m.trials, func(other *trial) bool { return hasSpread(t, other) }) {
+		return // The wider loss may be only a burst, so t waits for the outcome of the other trial.
+	}
 	c, ok := t.claim()
 	if ok && (complete || compareSubjects(c, t.renews.claim) == 0) {
 		m.hold(c, t.peer)
+		for _, narrower := range m.trials {
+			narrower.ended = narrower.ended || hasSpread(narrower, t)
+		}
 		complete = true
 	}
 	t.ended = complete
@@ -170,15 +176,13 @@ func (m *Machine) evaluateTrial(t *trial) {
 
 // hasSpread reports whether the loss that t tests now reaches further than t can see. A trial stops pinging its clean
 // controls, so only another trial can show that they have begun to lose pings too.
-func (m *Machine) hasSpread(t *trial) bool {
+func hasSpread(t, other *trial) bool {
 	c, ok := t.claim()
-	return ok && t.hasSettledCell() && slices.ContainsFunc(m.trials, func(other *trial) bool {
-		if other.ended || c.covers(other.rail, t.self, other.peer) {
-			return false
-		}
-		wider, ok := other.claim()
-		return ok && wider.covers(t.rail, t.self, t.peer) && wider.Loss >= c.Loss/similarRatio
-	})
+	if !ok || !t.hasSettledCell() || other.ended || c.covers(other.rail, t.self, other.peer) {
+		return false
+	}
+	wider, ok := other.claim()
+	return ok && wider.covers(t.rail, t.self, t.peer) && wider.Loss >= c.Loss/similarRatio
 }
 
 // hold adds or renews a claim.

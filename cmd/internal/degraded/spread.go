@@ -306,6 +306,9 @@ func (m *Machine) sendVerdict() {
 		}
 		if !m.hasJudged {
 			m.decided, m.hasJudged = m.verdict, true // A new root continues the verdict of its predecessor.
+			if len(m.verdict.Findings) > 0 {
+				m.verdictSchedule.expires = m.now.Add(messageLife)
+			}
 		}
 		m.decided = m.judge.decide(m.now, &m.roster, summaries, &m.decided)
 		m.verdictSchedule.changed = m.verdictSchedule.changed ||

@@ -110,7 +110,7 @@ func (f *Founder) Poll(n Node) bool {
 		}
 	}
 	n.WakeAt(f.nextQueryAt)
-	if !n.Config().IsFounder() {
+	if !n.Config().IsFounder() || n.Role() == member.Left {
 		return false
 	}
 	if n.Now().Before(f.pausedUntil) {
@@ -295,9 +295,12 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
+	closed := slices.ContainsFunc(f.States, func(s PeerState) bool {
+		return s.state.Record.Closed && s.state.Record.Instance == known.Instance
+	})
 	founders := 0
 	for _, name := range n.Config().Founders {
-		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !s.state.Record.Closed) {
+		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {
 			founders++
 		}
 	}

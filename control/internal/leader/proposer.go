@@ -312,8 +312,8 @@ const (
 	initialDaemonTimeout = 3 * minDaemonTimeout
 	newLeaderPeriod      = 250 * time.Millisecond
 
-	// maxDaemonRounds is minDaemonTimeout at the shortest interval. The tally remembers only 64 rounds, and some of
-	// them may not count.
+	// maxDaemonRounds is minDaemonTimeout at the shortest interval. The tally remembers only 64 rounds, so a new
+	// leader does not get all of initialDaemonTimeout there.
 	maxDaemonRounds = 50
 )
 

@@ -43,6 +43,7 @@ func (n *Node) tryBootstrap() {
 // HandleBootstrapState processes the state that a founder or voter reports, or that a leader announces.
 func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	f := &n.Founder
+	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
 	if !m.State.Lost && m.Answer == nil {
 		f.NoteAnnouncement(n.ForBootstrap(), m)
 		// A leader that waits for the founders to record its view queries no node, so it must be told of a restart.
@@ -69,7 +70,6 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 			n.Joiner.Hint(n.State, m.From.RPC)
 		}
 	}
-	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
 	n.Record.Merge(&m.State.Record)
 	if n.isPromiseOvertaken(m) {
 		n.handleRemoval("the other members continued in the previous generation")
@@ -109,9 +109,10 @@ func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
 }
 
 // leadsEndedGeneration reports whether this node leads, although the sender of m knows that a later lifetime has begun.
-// A leader with a lease has a quorum, so the sender's record must then belong to an earlier cluster of the same name.
+// A leader with a lease believes only a member of its instance, because a record alone may come from an earlier cluster
+// of the same name. Such a member exists only after a forced recovery.
 func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
-	return n.Role == member.Leader && !n.Reg.Leased(n.Now) &&
+	return n.Role == member.Leader && (!n.Reg.Leased(n.Now) || m.Instance == n.Reg.Instance) &&
 		record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }
 

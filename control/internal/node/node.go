@@ -101,6 +101,10 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	switch n.Role {
 	case member.Absent:
 		n.seekGroup()
+	case member.Left:
+		if len(n.Record.Votes) > 0 { // The node must learn whether the proposer has withdrawn.
+			n.tryBootstrap()
+		}
 	case member.Follower:
 		n.follow()
 	case member.Candidate:
