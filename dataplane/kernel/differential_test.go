@@ -156,6 +156,10 @@ func (d *differential) beat() {
 		r.AgentAt = d.now
 		d.register(i).AgentAt = d.now
 	}
+	if d.chance(10) { // No run of heartbeats is long enough to reach the end of the history.
+		t.Attended = t.Round - uint64(62+d.rng.IntN(4))
+		d.tally(i / 2).Attended = t.Attended
+	}
 	if due := t.Due(); due > d.now && due < d.now+1<<40 && d.chance(80) {
 		d.now = due + rules.Time(d.rng.IntN(100_000)) - 50_000
 		d.setTime(d.now)
