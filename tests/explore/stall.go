@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/view"
 )
 
 // A stall walk checks G12, which depends on time. All clocks therefore advance together, and only when nothing else
@@ -61,8 +62,11 @@ type stallWalk struct {
 	*World
 	rng     *rand.Rand
 	stall   *stall
-	delayed []packet // messages that TCP will retransmit
-	members []string // names in the latest epoch
+	delayed []packet        // messages that TCP will retransmit
+	members []view.Identity // the members of the latest epoch
+	// removed lists the victims that their own groups removed during a stall. The epoch that shows this comes later if
+	// the top level must first elect a root.
+	removed []view.Identity
 }
 
 // StallOpenings returns the openings of stall walks. Each has three groups, so any two of them hold a quorum of the
@@ -119,6 +123,9 @@ func (w *stallWalk) runStall(s *stall) error {
 	if err := w.run(2*interval, s.victims); err != nil {
 		return err
 	}
+	w.removed = slices.DeleteFunc(slices.Clone(w.members), func(m view.Identity) bool {
+		return !slices.Contains(s.victims, hostIndex(m.Name)) || !w.isOutOfGroup(m)
+	})
 	for range 20 {
 		n := min(w.rng.IntN(len(w.delayed)/4+2), len(w.delayed))
 		w.packets, w.delayed = append(w.packets, w.delayed[:n]...), w.delayed[n:]
@@ -150,17 +157,24 @@ func (w *stallWalk) run(d time.Duration, victims []int) error {
 }
 
 func (w *stallWalk) checkMembers(victims []int) error {
-	var members []string
-	for m := range w.ledger.latest.Top.All() {
-		members = append(members, m.Name)
-	}
-	for _, name := range w.members {
-		if !slices.Contains(members, name) && !slices.Contains(victims, hostIndex(name)) {
-			return fmt.Errorf("G12: epoch %d lacks %s, which a quorum could reach", w.ledger.latest.Epoch(), name)
+	members := slices.Collect(w.ledger.latest.Top.All())
+	for _, m := range w.members {
+		stays := slices.ContainsFunc(members, func(other view.Identity) bool { return other.Name == m.Name })
+		if !stays && !slices.Contains(victims, hostIndex(m.Name)) && !slices.Contains(w.removed, m) {
+			return fmt.Errorf("G12: epoch %d lacks %s, which a quorum could reach", w.ledger.latest.Epoch(), m.Name)
 		}
 	}
 	w.members = members
 	return nil
+}
+
+// isOutOfGroup reports whether a member of the epoch has lost its place in its own group.
+func (w *stallWalk) isOutOfGroup(m view.Identity) bool {
+	h := w.hosts[hostIndex(m.Name)]
+	return h.reg(0).Incarnation != m.Incarnation || slices.ContainsFunc(w.hostsIn(h.group), func(other *host) bool {
+		r := other.reg(0)
+		return r.State == control.RegisterMember && r.Committed.Seq > h.reg(0).Committed.Seq && !r.Committed.Members.Has(m.Slot)
+	})
 }
 
 // nextEvent lets one random event of this instant happen, and reports whether there was one.

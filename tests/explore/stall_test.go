@@ -17,3 +17,11 @@ func TestStallWalks(t *testing.T) {
 		}
 	}
 }
+
+// TestEpochShowsRemovalAfterStall plays a walk in which a group removes the root during a stall, so that the epoch
+// without it must wait for an election.
+func TestEpochShowsRemovalAfterStall(t *testing.T) {
+	if err := WalkStalls(StallOpenings(), 260110945455259, nil); err != nil {
+		t.Error(err)
+	}
+}
