@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -56,7 +57,7 @@ func startRig(t *testing.T, o options) *rig {
 	r := &rig{T: t, binaries: t.TempDir(), dir: t.TempDir(), slurmds: map[string]*service{}}
 	must.Do(t, cluster.Compile(r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd"))
 	var err error
-	r.Cluster, err = cluster.Up(cluster.Options{
+	r.Cluster, _, err = cluster.Launch(t.Context(), io.Discard, cluster.Options{
 		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond,
 		Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
 		Extra: o.rollcall(r),
