@@ -49,7 +49,7 @@ var (
 	ReplaceFile   = disk.Replace
 )
 
-// GroupNodesMaxAt tells the benchmark which intervals it may try.
+// GroupNodesMaxAt limits the intervals that the benchmark tries.
 var GroupNodesMaxAt = config.GroupNodesMaxAt
 
 // The functions that let a test act as a daemon on the network.

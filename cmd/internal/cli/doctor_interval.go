@@ -52,12 +52,18 @@ func oversleep(d time.Duration) time.Duration {
 	return dataplane.Now().Since(due) // The result is negative if a signal has ended the sleep.
 }
 
-// sustainableInterval returns the shortest round interval at which a view stays valid during a stall. A lease is two
-// intervals old when the next heartbeat extends it, so a stall may last for the rest of its length.
+// toleratedStall returns the longest stall during which a view stays valid. A lease is two intervals old when the next
+// heartbeat extends it, so a stall may last for the rest of its length.
+func toleratedStall(interval time.Duration, rounds int) time.Duration {
+	return rules.LeaseLength(interval, rounds) - 2*interval
+}
+
+// sustainableInterval returns the shortest interval in the series 200 us, 500 us, 1 ms, 2 ms and so on that tolerates
+// a stall.
 func sustainableInterval(stall time.Duration, rounds int) time.Duration {
 	for decade := 100 * time.Microsecond; ; decade *= 10 {
 		for _, factor := range []time.Duration{1, 2, 5} {
-			if i := factor * decade; i >= config.IntervalMin && rules.LeaseLength(i, rounds)-2*i >= stall {
+			if i := factor * decade; i >= config.IntervalMin && toleratedStall(i, rounds) >= stall {
 				return i
 			}
 		}
@@ -72,7 +78,7 @@ func judgeInterval(c *config.Config, s stalls) finding {
 	if !s.realtime {
 		what += " (measured without real-time priority)"
 	}
-	if rules.LeaseLength(c.Interval, c.Rounds)-2*c.Interval >= s.longest {
+	if toleratedStall(c.Interval, c.Rounds) >= s.longest {
 		return okFinding("interval", what)
 	}
 	risk := fmt.Sprintf("at %v, such a stall makes the view invalid for a moment, and a longer one removes this node", c.Interval)
