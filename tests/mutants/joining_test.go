@@ -117,4 +117,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/leader/admit.go", "case !ad.batch.isPending(&m.From) && !ad.isRecent(m):", "case false:"}},
 		check:   "../control/internal/leader TestRemovedIncarnationDoesNotReturn", breaks: "G4",
 	},
+	{
+		name:    "a removed member mistakes heartbeats that it cannot accept for a sign that the leader knows it",
+		patches: []patch{{"internal/member/state.go", "cmp.Or(n.UnacceptedSince, n.Reg.BeatAt)", "cmp.Or(n.Reg.BeatAt)"}},
+		check:   "../control/internal/node TestMemberThatCannotAcceptAsksWhetherItWasRemoved", breaks: "the node asked after 0s",
+	},
 }

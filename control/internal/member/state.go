@@ -46,6 +46,8 @@ type State struct {
 	Role Role
 	// Since is when the node last gained or lost its register.
 	Since rules.Time
+	// UnacceptedSince is when the register began to hear a leader none of whose proposals it can accept, or zero.
+	UnacceptedSince rules.Time
 	// Leaving is set while the node is leaving its group gracefully.
 	Leaving bool
 
@@ -289,17 +291,27 @@ func (n *State) WithVoters(m protocol.Message, generation uint16, epoch uint64, 
 	return m
 }
 
+// WatchAcceptance updates UnacceptedSince. The data plane wakes the node for each proposal whose roster it lacks.
+func (n *State) WatchAcceptance() {
+	if n.Reg.Accepted.Ballot >= n.Reg.BeatBallot {
+		n.UnacceptedSince = 0
+	} else if n.UnacceptedSince == 0 {
+		n.UnacceptedSince = n.Reg.BeatAt
+	}
+}
+
 // LastAcknowledgedAt returns when a heartbeat last showed that the leader knows this node, or zero if none did.
 // Heartbeats prove nothing for a joining node: at level 0 it hears those to the whole group, and above level 0 it
-// may hear those for an earlier incarnation until it has accepted a view.
+// may hear those for an earlier incarnation until it has accepted a view. Nor do they for a member that cannot accept
+// their proposal: it may have been removed, and its outdated roster may not tell it whom to ask for the new one.
 func (n *State) LastAcknowledgedAt() rules.Time {
 	if n.Reg.State == rules.RegisterJoining && (n.Cfg.Level == 0 || n.Reg.Accepted.Seq == 0) {
 		return 0
 	}
-	return n.Reg.BeatAt
+	return cmp.Or(n.UnacceptedSince, n.Reg.BeatAt)
 }
 
-// MembershipDoubtAfter returns how long a member may hear no heartbeat before it asks whether it is still a member.
+// MembershipDoubtAfter returns how long a member may go unacknowledged before it asks whether it is still a member.
 // A group's representative asks as soon as an election would be over, because its group has no valid view meanwhile
 // and the next leader may not know the view that gave it its slot.
 func (n *State) MembershipDoubtAfter() time.Duration {

@@ -44,8 +44,8 @@ func heartbeatLooksForeign(n *member.State) bool {
 	switch {
 	case n.Role == member.Leader || r.BeatAt == 0 || n.Now.Since(r.BeatAt) >= r.SilentAfter():
 		return false
-	case r.Leader() == r.Slot:
-		return n.Tally.Beating == 0
+	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns when it asks.
+		return n.Tally.Beating == 0 && n.Now.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter()
 	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
 	}

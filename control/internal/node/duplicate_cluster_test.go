@@ -38,3 +38,20 @@ func TestForeignHeartbeatsAreDetected(t *testing.T) {
 		}
 	}
 }
+
+// TestReassignedSlotIsNoDuplicateCluster covers a removed node whose slot now belongs to the leader. However long the
+// interval is, the node must have time to learn of its removal before it blames another cluster.
+func TestReassignedSlotIsNoDuplicateCluster(t *testing.T) {
+	start := rules.Time(time.Hour)
+	n := &member.State{Role: member.Follower, Tally: new(rules.Tally), UnacceptedSince: start, Reg: rules.Register{
+		State: rules.RegisterMember, Slot: 1, IntervalUS: 1_000_000, Rounds: 5, BeatBallot: rules.NewBallot(2, 1, 1),
+	}}
+	var f foreignHeartbeats
+	for n.Now = start; !f.detected && n.Now.Since(start) < time.Minute; n.Now = n.Now.Add(time.Second) {
+		n.Reg.BeatAt = n.Now
+		f.watch(n)
+	}
+	if got, want := n.Reg.BeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; got != want {
+		t.Errorf("the node blames another cluster after %v, want %v", got, want)
+	}
+}

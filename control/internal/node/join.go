@@ -10,7 +10,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// checkMembership sends join requests for a node that has a register but has heard no heartbeat for a long time,
+// checkMembership sends join requests for a node that has a register but has been unacknowledged for a long time,
 // because the group may have removed it. The node keeps its register until a leader says so, however long that
 // takes, because a proposed view may need its vote.
 func (n *Node) checkMembership() {

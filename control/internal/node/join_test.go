@@ -289,3 +289,30 @@ func TestRosterOfEarlierGenerationIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+// TestMemberThatCannotAcceptAsksWhetherItWasRemoved covers a member that hears the multicast heartbeats of a new leader
+// in its own slot. If it cannot accept them, it must ask the contacts, and believe their notice of its removal.
+func TestMemberThatCannotAcceptAsksWhetherItWasRemoved(t *testing.T) {
+	for _, accepts := range []bool{true, false} {
+		n := afterRemovalOfE("d", 3)
+		reg, start, askedAfter := n.Reg, n.Now, time.Duration(0)
+		reg.Promised, reg.BeatBallot = rules.NewBallot(2, 1, 3), rules.NewBallot(2, 1, 3)
+		if accepts {
+			reg.Accepted.Ballot = reg.BeatBallot
+		}
+		input := protocol.Input{Register: &reg, Tally: new(rules.Tally)}
+		for reg.BeatAt = start; askedAfter == 0 && reg.BeatAt.Since(start) < time.Minute; reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
+			if n.Step(reg.BeatAt, input); n.Joiner.Attempts > 0 {
+				askedAfter = reg.BeatAt.Since(start)
+			}
+		}
+		input.Message = &protocol.Message{
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: fixture.Peer("f", 5),
+			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+		}
+		n.Step(reg.BeatAt, input)
+		if accepts && (askedAfter != 0 || n.Role != member.Follower) || !accepts && (askedAfter != reg.LostAfter() || n.Role != member.Absent) {
+			t.Errorf("the register accepts the heartbeats: %v; the node asked after %v, and is %s", accepts, askedAfter, n.Role)
+		}
+	}
+}

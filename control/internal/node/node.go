@@ -73,6 +73,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	}
 	n.Record.FollowRegister()
 	n.syncRole()
+	n.WatchAcceptance()
 	n.dropUnsentVotes()
 	if n.FollowedLeader() != "" { // An operator abandons an instance only for the present outage (G3).
 		n.Founder.Abandoned = 0
