@@ -19,6 +19,8 @@ func TestIntervalMustLeaveRootTimeForAllFrames(t *testing.T) {
 		interval            string
 		shortest            string // empty if the configuration is accepted
 	}{
+		{1, 12, 4, "200us", ""},
+		{64, 12, 1, "200us", "400µs"},
 		{1, 64, 4, "1ms", ""},
 		{8, 64, 4, "1ms", ""},
 		{128, 64, 1, "1ms", ""},
