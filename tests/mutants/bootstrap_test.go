@@ -30,7 +30,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder's outdated record removes a leader that has a lease",
-		patches: []patch{{"internal/node/bootstrap.go", "(!n.Reg.Leased(n.Now) || m.Instance == n.Reg.Instance)", "true"}},
+		patches: []patch{{"internal/node/bootstrap.go", "(!n.Reg.Leased(n.Now) || fromMember)", "(fromMember || true)"}},
 		check:   "sim TestOutdatedFounderRemovesNoLeader", breaks: "the healthy leader has given up its register",
 	},
 	{
@@ -40,12 +40,12 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader with a lease ignores a member of a later generation",
-		patches: []patch{{"internal/node/bootstrap.go", " || m.Instance == n.Reg.Instance) &&", ") &&"}},
+		patches: []patch{{"internal/node/bootstrap.go", " || fromMember) &&", " || fromMember && false) &&"}},
 		check:   "sim TestSidesMergeAfterMistakenRecovery", breaks: "two generations have valid views",
 	},
 	{
 		name:    "a founder that has left helps to undo a shutdown",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "s.state.Record.Closed && s.state.Record.Instance == known.Instance", "false"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "newest.Closed && newest.Instance == known.Instance", "false"}},
 		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
 	},
 	{

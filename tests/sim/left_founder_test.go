@@ -51,3 +51,42 @@ func TestFounderThatLeftVotesAgainAfterWithdrawal(t *testing.T) {
 	n[0].startDaemon()
 	s.agree(s.except(n[1], n[2]), 2*time.Minute)
 }
+
+// TestFounderThatLeftUndoesNoShutdownThatProposerRecorded shuts a cluster down while one member's daemon is down. Of
+// the nodes that answer afterwards, only the proposer has a record of the shutdown.
+func TestFounderThatLeftUndoesNoShutdownThatProposerRecorded(t *testing.T) {
+	s := startWithLeftFounders(t, 1)
+	n := s.hosts
+	n[3].killDaemon()
+	n[0].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	if !n[0].record().Closed {
+		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
+	}
+	each([]*host{n[2], n[4]}, (*host).powerOff)
+	n[0].killDaemon()
+	each([]*host{n[0], n[3]}, (*host).startDaemon)
+	if s.Until(time.Minute, n[3].hasValidView) {
+		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}
+
+// TestFounderThatLeftHelpsRestartAfterMissedShutdown lets a majority miss a shutdown and continue. The nodes that did
+// shut down keep their outdated records, which must not prevent a later restart.
+func TestFounderThatLeftHelpsRestartAfterMissedShutdown(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 6, true, 20*time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+	n[1].command(control.OrderLeave, 0)
+	s.Run(3 * time.Second)
+	rest := s.except(n[1], n[5])
+	s.partition(n[5])
+	n[5].command(control.OrderShutdown, 0)
+	s.Run(time.Minute)
+	s.partition()
+	s.agree(rest, time.Minute)
+	each(n[2:5], (*host).powerOff)
+	each(n[3:5], (*host).powerOn)
+	s.agree(without(rest, n[2]), 2*time.Minute)
+}

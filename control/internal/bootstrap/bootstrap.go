@@ -295,9 +295,11 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
-	closed := slices.ContainsFunc(f.States, func(s PeerState) bool {
-		return s.state.Record.Closed && s.state.Record.Instance == known.Instance
-	})
+	newest := n.Record().InstanceRecord // The caller may have cleared known.Closed.
+	for i := range f.States {
+		newest.Learn(&f.States[i].state.Record)
+	}
+	closed := newest.Closed && newest.Instance == known.Instance
 	founders := 0
 	for _, name := range n.Config().Founders {
 		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {

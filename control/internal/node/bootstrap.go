@@ -58,6 +58,9 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	if n.leadsEndedGeneration(m) {
 		n.handleRemoval("a later generation of the cluster has begun")
 	}
+	if n.Role == member.Left && len(n.Record.Votes) > 0 { // The node polls until its record shows the outcome.
+		n.Record.Merge(&m.State.Record)
+	}
 	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) {
 		n.handleInstanceReport(m)
 		return
@@ -109,10 +112,11 @@ func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
 }
 
 // leadsEndedGeneration reports whether this node leads, although the sender of m knows that a later lifetime has begun.
-// A leader with a lease believes only a member of its instance, because a record alone may come from an earlier cluster
-// of the same name. Such a member exists only after a forced recovery.
+// A leader with a lease believes only a member of that generation, because a record alone may come from an earlier
+// cluster of the same name. Such a member exists only after a forced recovery. A leader's announcement has no Standing.
 func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
-	return n.Role == member.Leader && (!n.Reg.Leased(n.Now) || m.Instance == n.Reg.Instance) &&
+	fromMember := m.Instance == n.Reg.Instance && (m.Standing == nil || m.Standing.Seq >= record.FirstEpoch(m.State.Record.Generation))
+	return n.Role == member.Leader && (!n.Reg.Leased(n.Now) || fromMember) &&
 		record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }
 

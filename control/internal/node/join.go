@@ -118,7 +118,7 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		}
 	// The answer is outdated if the node has got a new slot since it asked, or hears heartbeats again.
 	case protocol.AnswerRemoved:
-		if n.Role != member.Absent && m.Instance >= n.Reg.Instance &&
+		if n.Role != member.Absent && m.Instance >= n.Reg.Instance && !n.knowsLaterView(m) &&
 			n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
 			j.Hint(n.State, m.From.RPC)
 			n.handleRemoval("the group has removed this node")
@@ -127,6 +127,12 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Leader: m.From.Name, Why: why.Text})
 		j.RefusedAt, j.NextAt = n.Now, n.Now.Add(protocol.RefusedRetryInterval)
 	}
+}
+
+// knowsLaterView reports whether m names a decided view that precedes this node's own in the same generation.
+func (n *Node) knowsLaterView(m *protocol.Message) bool {
+	c := &n.Reg.Committed
+	return m.Instance == n.Reg.Instance && m.Version == uint64(c.Ballot.Generation()) && m.Epoch != 0 && m.Epoch < c.Seq
 }
 
 // HandleRoster stores a roster. If the roster gives this node a slot, the node takes it.

@@ -316,3 +316,24 @@ func TestMemberThatCannotAcceptAsksWhetherItWasRemoved(t *testing.T) {
 		}
 	}
 }
+
+// TestOutdatedNoticeRemovesNoMember covers a member of view 6 that lacks the roster of a new leader. A notice of
+// removal from before that view was meant for an earlier incarnation, or comes from a leader that has been replaced.
+func TestOutdatedNoticeRemovesNoMember(t *testing.T) {
+	for epoch, want := range map[uint64]member.Role{4: member.Follower, 7: member.Absent} {
+		n := afterRemovalOfE("d", 3)
+		reg, start := n.Reg, n.Now
+		reg.Promised, reg.BeatBallot = rules.NewBallot(1, 2, 1), rules.NewBallot(1, 2, 1)
+		input := protocol.Input{Register: &reg, Tally: new(rules.Tally)}
+		for ; reg.BeatAt.Since(start) < reg.LostAfter(); reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
+			n.Step(reg.BeatAt, input)
+		}
+		input.Message = &protocol.Message{
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, Version: 1, Epoch: epoch, From: fixture.Peer("a", 0),
+			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+		}
+		if n.Step(reg.BeatAt, input); n.Role != want {
+			t.Errorf("after a notice from view %d, the node is %s, want %s", epoch, n.Role, want)
+		}
+	}
+}
