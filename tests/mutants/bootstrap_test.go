@@ -100,7 +100,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder does not record the voters that another founder reports",
-		patches: []patch{{"internal/node/bootstrap.go", "\tn.Record.Merge(&m.State.Record)\n", ""}},
+		patches: []patch{{"internal/node/bootstrap.go", "}\n\tn.Record.Merge(&m.State.Record)\n", "}\n"}},
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
@@ -271,6 +271,16 @@ var bootstrapMutants = []mutant{
 		name:    "an operator can abandon an instance that has not begun",
 		patches: []patch{{"internal/hierarchy/host.go", "case h.in.Abandon > latest:", "case false:"}},
 		check:   "sim TestAbandonOfFutureInstance", breaks: "G3",
+	},
+	{
+		name:    "a leader with a lease believes a member that has only copied a later record",
+		patches: []patch{{"internal/node/bootstrap.go", "(m.Standing == nil || ", "(true || "}},
+		check:   "../control/internal/node TestCopyOfOutdatedRecordRemovesNoLeader", breaks: "the healthy leader is absent",
+	},
+	{
+		name:    "a node that has left never learns the outcome of its vote",
+		patches: []patch{{"internal/node/bootstrap.go", "n.Role == member.Left && len(n.Record.Votes) > 0 {", "false {"}},
+		check:   "../control/internal/node TestNodeThatLeftStopsPollingOnceProposalHasStarted", breaks: "the node still sends",
 	},
 }
 

@@ -122,4 +122,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/member/state.go", "cmp.Or(n.UnacceptedSince, n.Reg.BeatAt)", "cmp.Or(n.Reg.BeatAt)"}},
 		check:   "../control/internal/node TestMemberThatCannotAcceptAsksWhetherItWasRemoved", breaks: "the node asked after 0s",
 	},
+	{
+		name:    "a member believes a notice of removal from before its own view",
+		patches: []patch{{"internal/node/join.go", " && !n.knowsLaterView(m) &&", " &&"}},
+		check:   "../control/internal/node TestOutdatedNoticeRemovesNoMember", breaks: "after a notice from view 4",
+	},
 }
