@@ -97,3 +97,35 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 		t.Errorf("two generations have valid views a minute after the partition:\n%s", s.Describe())
 	}
 }
+
+// TestSurvivorJoinsReplacedFounders replaces the disks of all founders while the only other member is cut off. The
+// founders use the same instance number again, with lower epochs than the survivor knows.
+func TestSurvivorJoinsReplacedFounders(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
+	s := newScenario(t, o)
+	n := s.hosts
+	each(n, (*host).powerOn)
+	s.agree(n, time.Minute)
+	for range 3 {
+		n[3].command(control.OrderLeave, 0)
+		s.Run(3 * time.Second)
+		n[3].command(control.OrderJoin, 0)
+		s.agree(n, time.Minute)
+	}
+	s.Only = "liveness" // The other checkers would report the repeated numbers.
+	s.partition(n[4])
+	each(n[:4], (*host).powerOff)
+	for _, h := range n[:3] {
+		h.disk = nil
+		h.powerOn()
+	}
+	s.Run(30 * time.Second)
+	if !n[0].hasValidView() || n[0].reg.Instance != n[4].reg.Instance {
+		t.Fatalf("the scenario needs a repeated instance:\n%s", s.Describe())
+	}
+	s.partition()
+	if s.Run(2 * time.Minute); !n[4].hasValidView() {
+		t.Errorf("the survivor has not joined:\n%s", s.Describe())
+	}
+}

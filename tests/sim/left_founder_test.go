@@ -90,3 +90,24 @@ func TestFounderThatLeftHelpsRestartAfterMissedShutdown(t *testing.T) {
 	each(n[3:5], (*host).powerOn)
 	s.agree(without(rest, n[2]), 2*time.Minute)
 }
+
+// TestFounderThatLeftUndoesNoShutdownAfterDaemonRestarts shuts a cluster down while one founder's daemon is down. The
+// nodes that report the shutdown afterwards are no founders, and have lost their records in a restart of their daemons.
+func TestFounderThatLeftUndoesNoShutdownAfterDaemonRestarts(t *testing.T) {
+	s := startWithLeftFounders(t, 1)
+	n := s.hosts
+	each(n[3:], (*host).killDaemon)
+	each(n[3:], (*host).startDaemon)
+	s.Run(5 * time.Second)
+	n[0].killDaemon()
+	n[2].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	if !s.vacant(n[1:]) || !n[2].record().Closed {
+		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
+	}
+	n[2].powerOff()
+	n[0].startDaemon()
+	if s.Until(time.Minute, n[0].hasValidView) {
+		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}

@@ -296,10 +296,14 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
 	newest := n.Record().InstanceRecord // The caller may have cleared known.Closed.
+	closed := false
 	for i := range f.States {
-		newest.Learn(&f.States[i].state.Record)
+		r := &f.States[i].state.Record
+		newest.Learn(r)
+		// A record without voters does not show in which view the instance was closed, so no view supersedes it.
+		closed = closed || r.Closed && r.Instance == known.Instance && len(r.Voters) == 0
 	}
-	closed := newest.Closed && newest.Instance == known.Instance
+	closed = closed || newest.Closed && newest.Instance == known.Instance
 	founders := 0
 	for _, name := range n.Config().Founders {
 		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {

@@ -115,7 +115,9 @@ func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
 // A leader with a lease believes only a member of that generation, because a record alone may come from an earlier
 // cluster of the same name. Such a member exists only after a forced recovery. A leader's announcement has no Standing.
 func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
-	fromMember := m.Instance == n.Reg.Instance && (m.Standing == nil || m.Standing.Seq >= record.FirstEpoch(m.State.Record.Generation))
+	// Releases 0.3 and 0.4 begin a generation below its first epoch, so the recorded epoch counts too.
+	began := min(record.FirstEpoch(m.State.Record.Generation), m.State.Record.Epoch)
+	fromMember := m.Instance == n.Reg.Instance && (m.Standing == nil || m.Standing.Seq >= began)
 	return n.Role == member.Leader && (!n.Reg.Leased(n.Now) || fromMember) &&
 		record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }

@@ -129,10 +129,12 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 	}
 }
 
-// knowsLaterView reports whether m names a decided view that precedes this node's own in the same generation.
+// knowsLaterView reports whether m names a decided view that precedes this node's own in the same generation. It
+// reports false once heartbeats have stopped, because founders that have lost their records may reuse the numbers.
 func (n *Node) knowsLaterView(m *protocol.Message) bool {
 	c := &n.Reg.Committed
-	return m.Instance == n.Reg.Instance && m.Version == uint64(c.Ballot.Generation()) && m.Epoch != 0 && m.Epoch < c.Seq
+	return n.Now.Since(n.Reg.BeatAt) < n.MembershipDoubtAfter() &&
+		m.Instance == n.Reg.Instance && m.Version == uint64(c.Ballot.Generation()) && m.Epoch != 0 && m.Epoch < c.Seq
 }
 
 // HandleRoster stores a roster. If the roster gives this node a slot, the node takes it.

@@ -61,3 +61,25 @@ func TestNodeThatLeftStopsPollingOnceProposalHasStarted(t *testing.T) {
 		t.Errorf("an hour later, the node still sends %d messages in each round", len(out.Messages))
 	}
 }
+
+// TestLeaderYieldsToRecoveryByRelease04 covers a mistaken recovery on a node of release 0.4, which begins the next
+// generation only a million epochs later. A member of that generation replies to the old leader's announcement.
+func TestLeaderYieldsToRecoveryByRelease04(t *testing.T) {
+	const epoch = 1_000_006
+	b := afterRemovalOfE("b", 1)
+	b.Reg.Promised, b.Reg.Accepted.Seq, b.Reg.Committed.Seq = rules.NewBallot(2, 1, 2), epoch, epoch
+	b.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 2, Epoch: epoch, Voters: []record.Voter{{Name: "b"}, {Name: "c"}}}
+	b.HandleBootstrapState(stateFrom(fixture.Peer("a", 0), record.FoundState{
+		Register: 1, Record: record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 7},
+	}))
+	a := afterRemovalOfE("a", 0)
+	a.Role, a.Reg.LeaseUntil = member.Leader, a.Now.Add(time.Second)
+	for _, e := range b.Out.Messages {
+		if e.Message.Kind == protocol.MessageState {
+			a.HandleBootstrapState(&e.Message)
+		}
+	}
+	if a.Role == member.Leader {
+		t.Errorf("after %d replies, the leader of the earlier generation still leads", len(b.Out.Messages))
+	}
+}
