@@ -45,7 +45,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder that has left helps to undo a shutdown",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "newest.Closed && newest.Instance == known.Instance", "false"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.wasShutDown(n, known.Instance)", "false"}},
 		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
 	},
 	{

@@ -111,3 +111,26 @@ func TestFounderThatLeftUndoesNoShutdownAfterDaemonRestarts(t *testing.T) {
 		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
 	}
 }
+
+// TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls is like the previous test, but the nodes that report the
+// shutdown have outdated records, because their daemons were stopped while the voters changed.
+func TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls(t *testing.T) {
+	s := startWithLeftFounders(t)
+	n := s.hosts
+	each(n[3:], (*host).stopDaemon)
+	n[1].command(control.OrderLeave, 0)
+	s.Run(3 * time.Second)
+	each(n[3:], (*host).contDaemon)
+	s.Run(5 * time.Second)
+	n[0].killDaemon()
+	n[2].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	if !s.vacant(n[1:]) || !n[2].record().Closed {
+		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
+	}
+	n[2].powerOff()
+	n[0].startDaemon()
+	if s.Until(time.Minute, n[0].hasValidView) {
+		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}

@@ -295,15 +295,7 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
-	newest := n.Record().InstanceRecord // The caller may have cleared known.Closed.
-	closed := false
-	for i := range f.States {
-		r := &f.States[i].state.Record
-		newest.Learn(r)
-		// A record without voters does not show in which view the instance was closed, so no view supersedes it.
-		closed = closed || r.Closed && r.Instance == known.Instance && len(r.Voters) == 0
-	}
-	closed = closed || newest.Closed && newest.Instance == known.Instance
+	closed := f.wasShutDown(n, known.Instance)
 	founders := 0
 	for _, name := range n.Config().Founders {
 		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {
@@ -313,6 +305,20 @@ func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name
 	return 2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
 		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
 	})
+}
+
+// wasShutDown reports whether a node has closed the instance, and the other members have not continued without that
+// node. A node that is no founder may have closed it with an empty or outdated record, so the merged record alone can
+// miss a shutdown.
+func (f *Founder) wasShutDown(n Node, instance uint32) bool {
+	newest := n.Record().InstanceRecord
+	for i := range f.States {
+		newest.Learn(&f.States[i].state.Record)
+	}
+	return newest.Instance == instance && (newest.Closed || slices.ContainsFunc(newest.Voters, func(v record.Voter) bool {
+		s := f.stateOf(v.Name)
+		return s != nil && s.state.Record.Closed && s.state.Record.Instance == instance
+	}))
 }
 
 // validVotes returns the votes whose proposals are not known to be withdrawn. The proposer may be this node.
