@@ -282,6 +282,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go", "n.Role == member.Left && len(n.Record.Votes) > 0 {", "false {"}},
 		check:   "../control/internal/node TestNodeThatLeftStopsPollingOnceProposalHasStarted", breaks: "the node still sends",
 	},
+	{
+		name:    "a shutdown counts only if the node that reports it has the newest record",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "return s != nil && s.state.Record.Closed &&", "return s != nil && false &&"}},
+		check:   "sim TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls", breaks: "valid view after its shutdown",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.
