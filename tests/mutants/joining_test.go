@@ -105,7 +105,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a joining node mistakes multicast heartbeats for a sign that the leader knows it",
 		patches: []patch{{"internal/member/state.go", "(n.Cfg.Level == 0 || n.Reg.Accepted.Seq == 0)", "n.Cfg.Level > 0 && n.Reg.Accepted.Seq == 0"}},
-		check:   "sim TestLeaderCrashesDuringJoin", breaks: "do not agree within 4s",
+		check:   "../control/internal/node TestJoiningNodeAsksAgainDespiteHeartbeats", breaks: "has not asked again",
 	},
 	{
 		name:    "a duplicate notice of removal makes a node give up its next slot too",

@@ -337,3 +337,17 @@ func TestOutdatedNoticeRemovesNoMember(t *testing.T) {
 		}
 	}
 }
+
+// TestJoiningNodeAsksAgainDespiteHeartbeats covers a joining node that holds the roster of the group's heartbeats, and
+// so accepts their view. That view omits the node, and the present leader may never have seen its request.
+func TestJoiningNodeAsksAgainDespiteHeartbeats(t *testing.T) {
+	n := afterRemovalOfE("e", 4)
+	reg, start := n.Reg, n.Now
+	reg.State = rules.RegisterJoining
+	for ; reg.BeatAt.Since(start) <= reg.LostAfter(); reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
+		n.Step(reg.BeatAt, protocol.Input{Register: &reg, Tally: new(rules.Tally)})
+	}
+	if n.Joiner.Attempts == 0 {
+		t.Errorf("the node has not asked again after %v", reg.LostAfter())
+	}
+}
