@@ -57,7 +57,8 @@ func TestMutants(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			run.Env = append(os.Environ(), "MUTANT="+strconv.Itoa(i+1))
+			// A property test would otherwise save the mutant's counterexample in the checkout.
+			run.Env = append(os.Environ(), "MUTANT="+strconv.Itoa(i+1), "RAPID_NOFAILFILE=true")
 			out, err := run.CombinedOutput()
 			t.Logf("%s", out)
 			var exit *exec.ExitError
