@@ -41,7 +41,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is not probed until all of its addresses are known",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "len(d.known()) == 0", "d == nil || !d.covers(g)"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tif g == nil {\n\t\treturn k", "\tif g == nil || d == nil || !d.covers(g) {\n\t\treturn k"}},
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "a quorum answers",
 	},
 	{

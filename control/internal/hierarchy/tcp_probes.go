@@ -259,15 +259,15 @@ func liveWitnesses(h *hostState, n *node.Handle) (l []string) {
 	return l
 }
 
-// at returns the probes to a silent group and starts them if necessary. It returns nil if no address is known. If only
-// some addresses are known, the probes can show that the group is there, but not that it is gone.
+// at returns the probes to a silent group and starts them if necessary. It returns nil if the group's state is unknown.
+// If only some addresses are known, the probes can show that the group is there, but not that it is gone.
 func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
 	k := gp.probes.at(slot)
 	if k != nil && k.complete {
 		return k
 	}
 	g, d := h.children[1].At(slot), gp.addresses[slot]
-	if g == nil || len(d.known()) == 0 {
+	if g == nil {
 		return k
 	}
 	if gp.probes == nil {
@@ -280,7 +280,7 @@ func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
 		}
 		gp.probes[slot] = k
 	}
-	if k.complete = d.covers(g); k.complete {
+	if k.complete = d != nil && d.covers(g); k.complete {
 		k.rounds, k.heard = 0, false // Earlier rounds did not reach all members.
 	}
 	return k
@@ -361,5 +361,5 @@ func (t *probeTable) Result(slot uint16) member.ProbeResult {
 	if g == nil {
 		return member.ProbeResult{}
 	}
-	return member.ProbeResult{Gone: g.gone(), Blind: g.blind, ElectableSince: g.electableSince}
+	return member.ProbeResult{Gone: g.gone(), Blind: g.blind || !g.complete, ElectableSince: g.electableSince}
 }
