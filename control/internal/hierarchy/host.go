@@ -139,8 +139,8 @@ func (h *Host) checkAbandon() {
 }
 
 // syncNodes creates a node for each register that is in use. It also keeps all of the host's registers in one instance.
-// If any register has seen a later instance, all registers of earlier instances are discarded. So are all
-// registers if the host is about to vote for a new instance.
+// If any register or the founder's record has seen a later instance, all registers of earlier instances are discarded.
+// So are all registers if the host is about to vote for a new instance.
 func (h *Host) syncNodes() {
 	for p := rules.Place(1); p < rules.Places && h.cfg.Top > 0; p++ {
 		if h.in.Registers[p].State != rules.RegisterVacant && p.Level() <= h.cfg.Top {
@@ -153,11 +153,20 @@ func (h *Host) syncNodes() {
 		return
 	}
 	// Another node of this host may have joined a later instance.
-	for p, latest := 0, h.instance(); p < len(h.in.Registers); p++ {
+	for p, latest := 0, max(h.instance(), h.recordedInstance()); p < len(h.in.Registers); p++ {
 		if h.in.Registers[p].Instance < latest {
 			h.in.Wakes[p] |= rules.WakeInstance
 		}
 	}
+}
+
+// recordedInstance returns the instance in the record of this host's founder, or 0 if the cluster has one group or the
+// host is no founder.
+func (h *Host) recordedInstance() uint32 {
+	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil && h.cfg.Top > 0 {
+		return top.Founder().RecordedInstance()
+	}
+	return 0
 }
 
 // stepNode steps the node at p and merges its output into the host's.

@@ -19,6 +19,10 @@ func (h *Host) route(m *protocol.Message) protocol.PlaceSet {
 	switch kind, known := protocol.Describe(m.Kind); {
 	case !known:
 		return 0
+	case m.Kind == protocol.MessageAnswer && m.Instance != 0 && m.Instance < h.recordedInstance():
+		// The sender's group has missed a whole instance, and would delay the next one. The founder's state ends it.
+		h.inbox = append(h.inbox, &protocol.Message{Kind: protocol.MessageAsk, Cluster: m.Cluster, Level: h.cfg.Top, From: m.From})
+		return 0
 	case h.cfg.Top > 0:
 		return kind.Route(h, m)
 	case kind.NeedsHierarchy:

@@ -19,6 +19,15 @@ func (f FounderHandle) Overhear(now rules.Time, count uint64) {
 // HasYielded reports whether the node's last step gave up the host's registers for a new instance.
 func (f FounderHandle) HasYielded() bool { return f.node.yielded }
 
+// RecordedInstance returns the instance in the founder's record, which has ended all earlier ones. It returns 0 if the
+// node is no founder.
+func (f FounderHandle) RecordedInstance() uint32 {
+	if !f.node.Cfg.IsFounder() {
+		return 0
+	}
+	return f.node.Record.Instance
+}
+
 // DetectsDuplicate reports whether another cluster with the same name and key prevents bootstrapping.
 func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {
 	return f.node.Founder.Duplicate.IsDetected(now)
