@@ -287,6 +287,21 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/bootstrap.go", "return s != nil && s.state.Record.Closed &&", "return s != nil && false &&"}},
 		check:   "sim TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls", breaks: "valid view after its shutdown",
 	},
+	{
+		name:    "a founder waits for a group of an instance that has ended",
+		patches: []patch{{"internal/hierarchy/route.go", "m.Instance != 0 && m.Instance < h.recordedInstance()", "false"}},
+		check:   "../control/internal/hierarchy TestFounderEndsGroupOfEarlierInstance", breaks: "tells the group of instance 3: false",
+	},
+	{
+		name:    "a founder keeps a register of an instance that has ended",
+		patches: []patch{{"internal/hierarchy/host.go", "max(h.instance(), h.recordedInstance())", "h.instance()"}},
+		check:   "../control/internal/hierarchy TestFounderEndsGroupOfEarlierInstance", breaks: "gives up its register: false",
+	},
+	{
+		name:    "the record of an earlier cluster ends a running instance",
+		patches: []patch{{"internal/node/handle_founder.go", ` || f.DescribeRunningInstance(now) != "" {`, " {"}},
+		check:   "sim TestOutdatedFounderEndsNoRunningGroups", breaks: "has given up its register",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

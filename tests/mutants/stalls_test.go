@@ -41,7 +41,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group is not probed until all of its addresses are known",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tif g == nil {\n\t\treturn k", "\tif g == nil || d == nil || !d.covers(g) {\n\t\treturn k"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "g == nil {\n\t\treturn k", "g == nil || d == nil || !d.covers(g) {\n\t\treturn k"}},
 		check:   "../control/internal/hierarchy TestOutdatedAddressesCanKeepAGroup", breaks: "a quorum answers",
 	},
 	{
@@ -137,6 +137,11 @@ var stallMutants = []mutant{
 			"if ad.proposer.decided && ad.batch.joiners.Has(slot) &&",
 			"if false && ad.batch.joiners.Has(slot) &&"}},
 		check: "../control/internal/leader TestReelectedHolderEndsAdmissionAtOnce", breaks: "still admits",
+	},
+	{
+		name:    "a group that the root cannot probe gets no time to elect a leader",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "g.blind || !g.complete", "g.blind && g.complete"}},
+		check:   "../control/internal/hierarchy TestGroupWithoutAddressesGetsTimeToElect", breaks: "although it was never probed",
 	},
 }
 

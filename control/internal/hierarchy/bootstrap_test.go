@@ -120,6 +120,34 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 	}
 }
 
+// TestFounderEndsGroupOfEarlierInstance covers a group whose daemons were down for all of instance 3. If the founder
+// stayed in that group, it could neither restart instance 3 nor begin another.
+func TestFounderEndsGroupOfEarlierInstance(t *testing.T) {
+	for held, want := range map[uint32]bool{2: true, 3: false} {
+		h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
+			Cluster: "story", Self: fixture.Peer("a", 0), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b", "c"}, Record: record.InstanceRecord{Instance: 3, Generation: 1, Epoch: 5},
+		}})
+		registers := [rules.Places]rules.Register{{State: rules.RegisterJoining, Instance: held, Incarnation: 1}}
+		step := func(after time.Duration, m *protocol.Message) protocol.HostOutput {
+			in := protocol.HostInput{Registers: &registers, Tallies: new([rules.Levels]*rules.Tally), Message: m}
+			return h.Step(rules.Time(time.Hour+after), in)
+		}
+		step(0, nil)
+		out := step(h.cfg.FoundWait, &protocol.Message{
+			Kind: protocol.MessageAnswer, Cluster: "story", Instance: held, From: fixture.Peer("m", 8),
+			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
+		})
+		vacates := slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate })
+		tells := slices.ContainsFunc(step(h.cfg.FoundWait, nil).Messages, func(e protocol.Envelope) bool {
+			return e.To == "m:7746" && e.Message.Kind == protocol.MessageState && e.Message.State.Record.Instance == 3
+		})
+		if vacates != want || tells != want {
+			t.Errorf("in instance %d, the founder gives up its register: %v, and tells the group of instance 3: %v", held, vacates, tells)
+		}
+	}
+}
+
 // TestStatusCountsWaitingNodes checks that a founder without a cluster counts each waiting node once, until the node
 // stops asking. A node that the founder answers shows the same count. Missing founders are listed by name instead.
 func TestStatusCountsWaitingNodes(t *testing.T) {

@@ -160,11 +160,11 @@ func (h *Host) syncNodes() {
 	}
 }
 
-// recordedInstance returns the instance in the record of this host's founder, or 0 if the cluster has one group or the
-// host is no founder.
+// recordedInstance returns the instance in the record of this host's founder, or 0 if there is none to trust. With
+// one group, the founder's own node applies its record.
 func (h *Host) recordedInstance() uint32 {
 	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil && h.cfg.Top > 0 {
-		return top.Founder().RecordedInstance()
+		return top.Founder().RecordedInstance(h.now)
 	}
 	return 0
 }

@@ -137,6 +137,19 @@ func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
 	}
 }
 
+// TestGroupWithoutAddressesGetsTimeToElect covers a new root that has not received the group's roster yet. It cannot
+// know when a stall of the group ends.
+func TestGroupWithoutAddressesGetsTimeToElect(t *testing.T) {
+	g := newSilentGroup()
+	delete(g.addresses, silentSlot)
+	if g.pass(protocol.GroupElectionTimeout - time.Second); !g.kept() {
+		t.Fatal("the group is given up although it was never probed")
+	}
+	if g.pass(time.Second); g.kept() {
+		t.Error("the group is kept forever")
+	}
+}
+
 // TestSupersededMembersDoNotCarryOver covers a member that asked for its group while it still held a register. If the
 // root has since told the group that its generation has ended, the member may have discarded that register.
 func TestSupersededMembersDoNotCarryOver(t *testing.T) {

@@ -20,9 +20,10 @@ func (f FounderHandle) Overhear(now rules.Time, count uint64) {
 func (f FounderHandle) HasYielded() bool { return f.node.yielded }
 
 // RecordedInstance returns the instance in the founder's record, which has ended all earlier ones. It returns 0 if the
-// node is no founder.
-func (f FounderHandle) RecordedInstance() uint32 {
-	if !f.node.Cfg.IsFounder() {
+// node is no founder. It also does until FoundWait has shown that no instance is running, because the record may come
+// from an earlier cluster of the same name.
+func (f FounderHandle) RecordedInstance(now rules.Time) uint32 {
+	if n := f.node; !n.Cfg.IsFounder() || now.Since(n.Since) < n.Cfg.FoundWait || f.DescribeRunningInstance(now) != "" {
 		return 0
 	}
 	return f.node.Record.Instance

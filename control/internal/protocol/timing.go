@@ -11,7 +11,7 @@ const (
 	// result. It does not depend on the heartbeat interval, because messages do not get faster with it.
 	LeaderlessGroupTimeout = 2 * time.Second
 	// GroupElectionTimeout is how long a child group without a leader is kept if enough members answer to elect one, or
-	// if this host cannot send probes to find out.
+	// if this host cannot probe all members to find out.
 	GroupElectionTimeout = 10 * time.Second
 )
 
