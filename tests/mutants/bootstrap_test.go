@@ -302,6 +302,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/node/handle_founder.go", ` || f.DescribeRunningInstance(now) != "" {`, " {"}},
 		check:   "sim TestOutdatedFounderEndsNoRunningGroups", breaks: "has given up its register",
 	},
+	{
+		name:    "the first view names an incarnation that has rebooted before its vote",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "e != nil && !m.Holds &&", "e != nil && false &&"}},
+		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "lacks incarnation 7",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

@@ -213,6 +213,26 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 	}
 }
 
+// TestFirstViewNamesIncarnationThatVoted covers a founder that reboots between its answer and its vote.
+func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
+	answered, voted := fixture.Peer("b", 6), fixture.Peer("b", 7)
+	for holds, want := range map[bool]rules.Peer{false: voted, true: answered} {
+		n := New(protocol.Config{
+			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
+			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
+		})
+		reg := &rules.Register{Incarnation: 5}
+		step := func(now rules.Time, m *protocol.Message) {
+			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+		}
+		now := stepUntilProposed(t, n, answered, step)
+		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: voted, Holds: holds})
+		if n.Role != member.Leader || n.Rosters[0].Held(&want) == nil {
+			t.Errorf("the voter has a register: %v; the first view lacks incarnation %d", holds, want.Incarnation)
+		}
+	}
+}
+
 // TestVotingWithdrawsOwnProposal checks that a founder withdraws its own proposal when it votes for another, so that
 // late votes for its own start no instance.
 func TestVotingWithdrawsOwnProposal(t *testing.T) {
