@@ -307,6 +307,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/bootstrap.go", "e != nil && !m.Holds &&", "e != nil && false &&"}},
 		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "lacks incarnation 7",
 	},
+	{
+		name:    "the first leader does not wait for a voter that has rebooted since its answer",
+		patches: []patch{{"internal/bootstrap/next_generation.go", " || s.From.Incarnation != e.Incarnation", ""}},
+		check:   "sim TestRestartWaitsForVoterThatRebooted", breaks: "removes the incarnation that voted",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.
