@@ -167,7 +167,7 @@ func (h *host) checkProposal(c *control.Command) {
 	if c.Level > 0 {
 		return
 	}
-	gone := h.w.ledger.removedBy(viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}, &control.Proposal{New: c.New, Old: c.Old})
+	gone := h.w.ledger.removedBy(viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}, &control.Proposal{Ballot: c.Ballot, New: c.New, Old: c.Old})
 	if t := h.tally; t.Away != 0 || t.Ballot != c.Ballot || t.Seq != c.Seq || t.New != c.New {
 		return // The tally refused the command.
 	}

@@ -180,12 +180,13 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 	l.checkFencingOfAll(c)
 }
 
-// removedBy returns the members of the previous view that a proposal lacks.
+// removedBy returns the members of the previous view that a proposal lacks. A view that was decided under a higher
+// ballot is no predecessor: the proposal then comes from a replaced leader that does not know that view.
 func (l *ledger) removedBy(k viewKey, p *control.Proposal) control.Bitmap {
 	// A leader may skip one sequence number when it changes the anchor.
 	for before := k; before.seq+3 > k.seq && before.seq > 0; {
 		before.seq--
-		if last := l.decisions[before]; last != nil {
+		if last := l.decisions[before]; last != nil && last.proposal.Ballot <= p.Ballot {
 			return last.proposal.New.Minus(p.New)
 		}
 	}
