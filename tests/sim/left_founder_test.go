@@ -99,17 +99,7 @@ func TestFounderThatLeftUndoesNoShutdownAfterDaemonRestarts(t *testing.T) {
 	each(n[3:], (*host).killDaemon)
 	each(n[3:], (*host).startDaemon)
 	s.Run(5 * time.Second)
-	n[0].killDaemon()
-	n[2].command(control.OrderShutdown, 0)
-	s.Run(time.Second)
-	if !s.vacant(n[1:]) || !n[2].record().Closed {
-		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
-	}
-	n[2].powerOff()
-	n[0].startDaemon()
-	if s.Until(time.Minute, n[0].hasValidView) {
-		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
-	}
+	expectMissedShutdownToLast(t, s)
 }
 
 // TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls is like the previous test, but the nodes that report the
@@ -122,6 +112,14 @@ func TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls(t *testing.T) {
 	s.Run(3 * time.Second)
 	each(n[3:], (*host).contDaemon)
 	s.Run(5 * time.Second)
+	expectMissedShutdownToLast(t, s)
+}
+
+// expectMissedShutdownToLast shuts the cluster down while the first founder's daemon is down, and then powers off the
+// founder that recorded the shutdown. The first founder must not restart the instance when its daemon returns.
+func expectMissedShutdownToLast(t *testing.T, s scenario) {
+	t.Helper()
+	n := s.hosts
 	n[0].killDaemon()
 	n[2].command(control.OrderShutdown, 0)
 	s.Run(time.Second)
