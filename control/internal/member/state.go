@@ -302,8 +302,8 @@ func (n *State) WatchAcceptance() {
 
 // LastAcknowledgedAt returns when a heartbeat last showed that the leader knows this node, or zero if none did.
 // Heartbeats prove nothing for a joining node: at level 0 it hears those to the whole group, and above level 0 it
-// may hear those for an earlier incarnation until it has accepted a view. Nor do they for a member that cannot accept
-// their proposal: it may have been removed, and its outdated roster may not tell it whom to ask for the new one.
+// may hear those for an earlier incarnation until it has accepted a view. They also prove nothing for a member that
+// cannot accept their proposal. It may have been removed, and its outdated roster may lack the leader's address.
 func (n *State) LastAcknowledgedAt() rules.Time {
 	if n.Reg.State == rules.RegisterJoining && (n.Cfg.Level == 0 || n.Reg.Accepted.Seq == 0) {
 		return 0

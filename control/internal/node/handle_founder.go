@@ -20,8 +20,8 @@ func (f FounderHandle) Overhear(now rules.Time, count uint64) {
 func (f FounderHandle) HasYielded() bool { return f.node.yielded }
 
 // RecordedInstance returns the instance in the founder's record, which has ended all earlier ones. It returns 0 if the
-// node is no founder. It also does until FoundWait has shown that no instance is running, because the record may come
-// from an earlier cluster of the same name.
+// node is no founder. The record may come from an earlier cluster of the same name, so the result is also 0 during the
+// node's first FoundWait, and while another node reports a leader.
 func (f FounderHandle) RecordedInstance(now rules.Time) uint32 {
 	if n := f.node; !n.Cfg.IsFounder() || now.Since(n.Since) < n.Cfg.FoundWait || f.DescribeRunningInstance(now) != "" {
 		return 0
