@@ -141,7 +141,17 @@ var stallMutants = []mutant{
 	{
 		name:    "a group that the root cannot probe gets no time to elect a leader",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "g.blind || !g.complete", "g.blind && g.complete"}},
-		check:   "../control/internal/hierarchy TestGroupWithoutAddressesGetsTimeToElect", breaks: "although it was never probed",
+		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its addresses",
+	},
+	{
+		name:    "a group whose state the root lacks gets no time to elect a leader",
+		patches: []patch{{"internal/leader/child_leaders.go", "k.Blind || lacksState(n, slot)", "k.Blind"}},
+		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
+	},
+	{
+		name:    "a group whose state the root lacks is removed when its representative retires",
+		patches: []patch{{"internal/leader/child_leaders.go", "g.Len() > 1 || lacksState(n, s)", "g.Len() > 1"}},
+		check:   "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
 }
 

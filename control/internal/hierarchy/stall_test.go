@@ -137,16 +137,31 @@ func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
 	}
 }
 
-// TestGroupWithoutAddressesGetsTimeToElect covers a new root that has not received the group's roster yet. It cannot
-// know when a stall of the group ends.
-func TestGroupWithoutAddressesGetsTimeToElect(t *testing.T) {
-	g := newSilentGroup()
-	delete(g.addresses, silentSlot)
-	if g.pass(protocol.GroupElectionTimeout - time.Second); !g.kept() {
-		t.Fatal("the group is given up although it was never probed")
+// TestUnprobedGroupGetsTimeToElect covers a new root that has not received the group's roster, or the last epoch. It
+// cannot know when a stall of the group ends.
+func TestUnprobedGroupGetsTimeToElect(t *testing.T) {
+	for lacking, forget := range map[string]func(*silentGroup){
+		"addresses": func(g *silentGroup) { delete(g.addresses, silentSlot) },
+		"state":     func(g *silentGroup) { g.root.Children.States[silentSlot], g.root.Children.Decided = nil, nil },
+	} {
+		g := newSilentGroup()
+		forget(g)
+		if g.pass(protocol.GroupElectionTimeout - time.Second); !g.kept() {
+			t.Errorf("without its %s, the group is given up although it was never probed", lacking)
+		}
+		if g.pass(time.Second); g.kept() {
+			t.Errorf("without its %s, the group is kept forever", lacking)
+		}
 	}
-	if g.pass(time.Second); g.kept() {
-		t.Error("the group is kept forever")
+}
+
+// TestGroupOutsideTheEpochIsGivenUpSoon covers an appointed host that fails before it has formed its group. Its removal
+// removes no node, and another host is waiting to be appointed.
+func TestGroupOutsideTheEpochIsGivenUpSoon(t *testing.T) {
+	g := newSilentGroup()
+	g.root.Children.States[silentSlot], g.root.Children.Decided = nil, &view.Group{Level: 1}
+	if g.pass(protocol.LeaderlessGroupTimeout); g.kept() {
+		t.Error("the slot is kept for a group that has no members")
 	}
 }
 

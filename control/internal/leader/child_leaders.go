@@ -52,10 +52,16 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 	switch {
 	case k.Gone:
 		return false
-	case k.ElectableSince != 0 || k.Blind:
+	case k.ElectableSince != 0 || k.Blind || lacksState(n, slot):
 		since, timeout = max(since, k.ElectableSince), longestElection(n)
 	}
 	return n.Now.Since(since) < timeout
+}
+
+// lacksState reports whether the last view may contain a child group whose state this leader does not know. It can then
+// neither probe that group's members nor tell how many there are.
+func lacksState(n *member.State, slot uint16) bool {
+	return n.Children.Decided == nil && n.Children.At(slot) == nil
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
@@ -78,7 +84,9 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 // releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := range l.failures.retired.All() {
-		if g := n.Children.At(s); g == nil || g.Len() <= 1 || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
+		g := n.Children.At(s)
+		mayHaveSuccessor := g != nil && g.Len() > 1 || lacksState(n, s)
+		if !mayHaveSuccessor || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)
 		}

@@ -8,12 +8,14 @@ import (
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
+	"rollcall/view"
 )
 
 // TestOldAnswerIsNoLongSilence covers a voter that last probed a group's leader during an earlier election. When that
 // voter is elected, the group must get the full time to elect a new leader.
 func TestOldAnswerIsNoLongSilence(t *testing.T) {
 	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	n.Children.Decided = new(view.Group) // A root that does not know the last view waits longer.
 	n.lead.proposer.electedAt, n.Tally.Heard[3].AnswerAt = n.Now, n.Now.Add(-time.Minute)
 	if !n.lead.KeepsSlot(n.State, 3) {
 		t.Error("the group is removed immediately")
@@ -66,5 +68,18 @@ func TestLeavingGroupLeaderLosesItsLeaseFirst(t *testing.T) {
 	}
 	if l.view.New == all {
 		t.Error("the slot stays although its lease has ended")
+	}
+}
+
+// TestRetiredSlotIsKeptWhileStateIsUnknown covers a new root that has not learned the last epoch. The group of a
+// representative that retires may have other members, which are electing a leader.
+func TestRetiredSlotIsKeptWhileStateIsUnknown(t *testing.T) {
+	for _, last := range []*view.Group{nil, {Level: 1}} {
+		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+		n.Children.Decided = last
+		n.lead.noteRetired(n.State, 3)
+		if n.lead.releaseRetired(n.State); n.lead.failures.retired.Has(3) != (last == nil) {
+			t.Errorf("the root knows the last epoch: %v; it keeps the slot: %v", last != nil, n.lead.failures.retired.Has(3))
+		}
 	}
 }
