@@ -304,7 +304,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the first view names an incarnation that has rebooted before its vote",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "e != nil && !m.Holds &&", "e != nil && false &&"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "e != nil && m.Vacant &&", "e != nil && false &&"}},
 		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "lacks incarnation 7",
 	},
 	{

@@ -428,7 +428,7 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 			return
 		}
 	}
-	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version, Holds: n.Register().Serves()}
+	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version, Vacant: !n.Register().Serves()}
 	// The proposer has asked again, so the vote was delayed or lost.
 	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) {
 		if f.Promise(n, l) {
@@ -462,8 +462,8 @@ func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
 	}
 	f.Votes = append(f.Votes, m.From.Name)
 	// The voter may have rebooted since it answered. Its previous incarnation could never accept the first view. An
-	// incarnation with a register takes no slot this way, because it may have been removed (G4).
-	if e := f.Roster.Named(m.From.Name); e != nil && !m.Holds && m.From.Incarnation != 0 && m.From.Incarnation != e.Incarnation {
+	// incarnation that may have a register takes no slot this way, because it may have been removed (G4).
+	if e := f.Roster.Named(m.From.Name); e != nil && m.Vacant && m.From.Incarnation != 0 && m.From.Incarnation != e.Incarnation {
 		f.Roster = f.Roster.With(rules.Entry{Slot: e.Slot, Peer: m.From})
 	}
 	return f.votesSuffice(n)

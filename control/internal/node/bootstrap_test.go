@@ -216,7 +216,7 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 // TestFirstViewNamesIncarnationThatVoted covers a founder that reboots between its answer and its vote.
 func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
 	answered, voted := fixture.Peer("b", 6), fixture.Peer("b", 7)
-	for holds, want := range map[bool]rules.Peer{false: voted, true: answered} {
+	for vacant, want := range map[bool]rules.Peer{true: voted, false: answered} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
 			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
@@ -226,9 +226,9 @@ func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
 			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 		}
 		now := stepUntilProposed(t, n, answered, step)
-		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: voted, Holds: holds})
+		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: voted, Vacant: vacant})
 		if n.Role != member.Leader || n.Rosters[0].Held(&want) == nil {
-			t.Errorf("the voter has a register: %v; the first view lacks incarnation %d", holds, want.Incarnation)
+			t.Errorf("the vote says that there is no register: %v; the first view lacks incarnation %d", vacant, want.Incarnation)
 		}
 	}
 }
