@@ -5,8 +5,8 @@ var bootstrapMutants = []mutant{
 	{
 		name: "founders forget a waiting node before it asks again",
 		patches: []patch{{"internal/member/settings.go",
-			"time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval",
-			"2 * protocol.MaxJoinRetryInterval"}},
+			"time.Duration(2+len(s.Contacts)) * protocol.MaxRetryInterval",
+			"2 * protocol.MaxRetryInterval"}},
 		check: "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
@@ -63,8 +63,8 @@ var bootstrapMutants = []mutant{
 	{
 		name: "a leaving founder transfers the leadership of a view that no member knows",
 		patches: []patch{{"internal/leader/leader.go",
-			"t.ElectedAt.Add(2 * protocol.JoinRetryInterval)",
-			"t.ElectedAt.Add(0 * protocol.JoinRetryInterval)"}},
+			"t.ElectedAt.Add(2 * protocol.RetryInterval)",
+			"t.ElectedAt.Add(0 * protocol.RetryInterval)"}},
 		check: "../control/internal/leader TestNewLeaderDelaysItsLeaving", breaks: "after the election",
 	},
 	{

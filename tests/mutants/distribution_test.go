@@ -96,7 +96,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a node that was told to wait repeats its request when that peer becomes the root",
-		patches: []patch{{"internal/join/join.go", "[]string{rpc}, protocol.JoinRetryInterval", "[]string{rpc}, answerWithin"}},
+		patches: []patch{{"internal/join/join.go", "[]string{rpc}, protocol.RetryInterval", "[]string{rpc}, answerWithin"}},
 		check:   "../control/internal/join TestRedirectToKeeperIsNotFollowed", breaks: "asked 2 times",
 	},
 	{

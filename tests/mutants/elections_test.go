@@ -74,7 +74,7 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a node that is elected while it leaves transfers the leadership immediately",
-		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.JoinRetryInterval)", "t.ElectedAt"}},
+		patches: []patch{{"internal/leader/leader.go", "t.ElectedAt.Add(2 * protocol.RetryInterval)", "t.ElectedAt"}},
 		check:   "../control TestTranscripts/all-leave", breaks: "+n3: follower, waiting for heartbeats from a leader with a quorum",
 	},
 	{

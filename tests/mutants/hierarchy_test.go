@@ -108,7 +108,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the holder of a slot in an undecided view waits for seconds before it asks again",
-		patches: []patch{{"internal/member/state.go", "return n.Reg.Calm() + protocol.JoinRetryInterval", "return n.Reg.LostAfter()"}},
+		patches: []patch{{"internal/member/state.go", "return n.Reg.Calm() + protocol.RetryInterval", "return n.Reg.LostAfter()"}},
 		check:   "../control/internal/node TestRepresentativeAsksAfterElection", breaks: "the node sent 0 messages",
 	},
 	{
@@ -147,8 +147,8 @@ var hierarchyMutants = []mutant{
 	{
 		name: "a new root ignores the requests for slots that it received before its election",
 		patches: []patch{{"internal/node/child_groups.go",
-			"n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds",
-			"n.Now.Since(c.ReceivedAt) < 0*claimTTL"}},
+			"n.Now.Since(c.ReceivedAt) < protocol.RequestTTL && !c.Message.Holds",
+			"n.Now.Since(c.ReceivedAt) < 0*protocol.RequestTTL"}},
 		check: "../control/internal/node TestNewRootAdmitsStoredClaims", breaks: "is not queued for admission",
 	},
 	{

@@ -53,7 +53,7 @@ func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
 	if m.Kind != protocol.MessageJoin || m.Level != 1 || m.Seat || h.leads(0) == nil || !h.awaitsSlot() {
 		return ""
 	}
-	n, turn := h.leads(0), int(h.now.Since(0)/protocol.GroupSlotRetryInterval)+int(h.cfg.Group)
+	n, turn := h.leads(0), int(h.now.Since(0)/protocol.PromptRetryInterval)+int(h.cfg.Group)
 	if contacts := h.cfg.Contacts; turn%2 == 1 && len(contacts) > 0 {
 		return contacts[protocol.Spread(turn/2, len(contacts))]
 	}
@@ -64,7 +64,7 @@ func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
 // has missed its removal still holds the slot's register, and must be told so.
 func (h *hostState) awaitsSlot() bool {
 	n := h.nodes[rules.LeaderAt(1)]
-	return n != nil && h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.GroupSlotRetryInterval
+	return n != nil && h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.PromptRetryInterval
 }
 
 // RouteForward passes a message on to its destination, or queues it if that is this host. A message takes only one

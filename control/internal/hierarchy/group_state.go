@@ -171,7 +171,7 @@ func (d *distributor) assemble(h *hostState, m *protocol.Message) []byte {
 	bodies := make([][]byte, len(d.parts))
 	for i, part := range d.parts {
 		if part == nil || part.Seq != received.Seq {
-			d.requests.postpone(h, requestPause) // The missing parts are probably in transit.
+			d.requests.postpone(h, protocol.RetryInterval) // The missing parts are probably in transit.
 			return nil
 		}
 		bodies[i] = part.Body

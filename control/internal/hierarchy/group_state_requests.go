@@ -25,9 +25,6 @@ type requestPacer struct {
 const (
 	// firstRequestDelay is the wait before the first request, because a message may be in transit.
 	firstRequestDelay = 100 * time.Millisecond
-	// requestPause is the first pause between requests, and maxRequestPause is the longest.
-	requestPause    = 250 * time.Millisecond
-	maxRequestPause = 4 * time.Second
 	// requestPausePerNode lengthens the first pause in a crowded cluster, because a larger view takes longer to send.
 	requestPausePerNode = 16 * time.Microsecond
 	// bypassLeaderAfter is the number of unanswered requests after which the leader's daemon may be down.
@@ -38,12 +35,12 @@ const (
 
 // pause counts a request and returns how long to wait for its answer.
 func (p *requestPacer) pause(h *hostState) time.Duration {
-	n, first := h.nodes[0], requestPause
+	n, first := h.nodes[0], protocol.RetryInterval
 	if n.IsCrowded() {
 		first += time.Duration(h.cfg.NodeCount()) * requestPausePerNode
 	}
 	p.sent++
-	return n.RetryPause(first, maxRequestPause, p.sent-1)
+	return n.RetryPause(first, protocol.MaxRetryInterval, p.sent-1)
 }
 
 // postpone delays the next periodic request until at least d from now.
@@ -118,16 +115,16 @@ func (d *distributor) catchUp(h *hostState) {
 func (d *distributor) requestChild(h *hostState, level uint8, n *node.Handle, slot uint16) {
 	r := &h.children[level].Requests[slot]
 	switch since := h.now.Since(r.At); {
-	case r.At == 0 || since >= 2*requestPause:
+	case r.At == 0 || since >= 2*protocol.RetryInterval:
 		r.Repeats = 0
-	case since < requestPause:
-		h.wakeAt(r.At.Add(requestPause))
+	case since < protocol.RetryInterval:
+		h.wakeAt(r.At.Add(protocol.RetryInterval))
 		return
 	default:
 		r.Repeats++
 	}
 	r.At = h.now
-	h.wakeAt(h.now.Add(requestPause))
+	h.wakeAt(h.now.Add(protocol.RetryInterval))
 	if r.Repeats >= bypassRootAfter {
 		h.forwardThrough(n.AddressAt(memberAt(n.Leader().Proposal().New, int(r.Repeats)+int(slot))), n.AddressAt(slot))
 	}

@@ -76,7 +76,7 @@ func TestLargestStateIsSplit(t *testing.T) {
 	if len(follower.out.Messages) != 0 {
 		t.Error("the follower requested parts that may still be in transit")
 	}
-	follower.now = follower.now.Add(requestPause)
+	follower.now = follower.now.Add(protocol.RetryInterval)
 	follower.states.catchUp(follower.hostState)
 	if len(follower.out.Messages) != 1 || follower.out.Messages[0].Message.Kind != protocol.MessageWant {
 		t.Fatalf("the follower sent %+v, want one request", follower.out.Messages)
@@ -281,7 +281,7 @@ func TestDamagedStateIsRequestedAgain(t *testing.T) {
 		if follower.states.current != nil {
 			t.Fatalf("bit %d of part %d: the damaged state was installed", bit, damaged)
 		}
-		follower.now = follower.now.Add(requestPause)
+		follower.now = follower.now.Add(protocol.RetryInterval)
 		follower.states.update(follower.hostState)
 		if m := follower.out.Messages; len(m) == 0 || m[len(m)-1].Message.Kind != protocol.MessageWant || m[len(m)-1].Message.Version != 0 {
 			t.Fatalf("bit %d of part %d: the follower sent %+v, want a request for the full state", bit, damaged, m)

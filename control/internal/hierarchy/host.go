@@ -106,7 +106,7 @@ func (h *Host) superviseChildren() {
 			continue
 		}
 		if h.leaderless.sendReformRequests(h.hostState, level, n) || h.invitations.send(h.hostState, level, n) {
-			h.resendAt = h.now.Add(protocol.RosterResendInterval)
+			h.resendAt = h.now.Add(protocol.RetryInterval)
 			h.wakeAt(h.resendAt)
 		}
 	}

@@ -39,8 +39,7 @@ type leaderlessNode struct {
 }
 
 const (
-	leaderlessExpiry = 5 * time.Second // leaderlessExpiry is how long a request is kept if it is not repeated.
-	maxLeaderless    = 4096
+	maxLeaderless = 4096
 	// processInterval batches the work, because thousands of nodes ask simultaneously while a cluster boots.
 	processInterval = 10 * time.Millisecond
 	// survivorWait is how long the other survivors of a group get to ask before the group is re-formed.
@@ -157,7 +156,7 @@ func (l *leaderlessNodes) process(h *hostState, gp *groupProber) {
 		default:
 			h.redirect(o.peer.RPC, o.level, o.group, leader)
 		}
-		return leader != "" || h.now.Since(o.at) > leaderlessExpiry
+		return leader != "" || h.now.Since(o.at) > protocol.RequestTTL
 	})
 	for rest := l.list; len(rest) > 0; {
 		n := 1
@@ -186,7 +185,7 @@ func (l *leaderlessNodes) activeLeader(h *hostState, level uint8, group uint16) 
 }
 
 // addOwn submits a request for each of this host's own nodes that has no leader. It does so at most once per
-// JoinRetryInterval, because each answer is queued in the inbox and delays other messages.
+// RetryInterval, because each answer is queued in the inbox and delays other messages.
 func (l *leaderlessNodes) addOwn(h *hostState, gp *groupProber) {
 	waits := h.now.Before(l.askSelfAt)
 	for level := range h.cfg.Top {
@@ -207,7 +206,7 @@ func (l *leaderlessNodes) addOwn(h *hostState, gp *groupProber) {
 			self := h.cfg.Self
 			self.Incarnation = r.Incarnation
 			if l.answer(h, gp, &protocol.Message{Level: level, Group: h.groupAt(level), From: self, Standing: claim}) {
-				l.askSelfAt = h.now.Add(protocol.JoinRetryInterval)
+				l.askSelfAt = h.now.Add(protocol.RetryInterval)
 			}
 		}
 	}
@@ -245,7 +244,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	}
 	until := max(since.Add(wait), n.Leader().ReformAt(slot))
 	if existed { // The group's leader may be alive and still searching for this newly elected leader.
-		until = max(until, n.Leader().ElectedAt().Add(2*protocol.GroupSlotRetryInterval))
+		until = max(until, n.Leader().ElectedAt().Add(2*protocol.PromptRetryInterval))
 	}
 	if h.now.Before(until) {
 		h.wakeAt(until)

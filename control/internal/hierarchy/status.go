@@ -55,7 +55,7 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 		return top.Append(alsoWaiting(s.Waiting))
 	case n.Role() == member.Absent && founderAnswered:
 		return h.founder.why.Append(alsoWaiting(s.Waiting)).Or(awaiting.Other)
-	case n.Role() == member.Absent && now.Since(n.MemberHeardAt()) >= 2*protocol.MaxJoinRetryInterval:
+	case n.Role() == member.Absent && now.Since(n.MemberHeardAt()) >= 2*protocol.MaxRetryInterval:
 		return awaiting.Founders.Reasonf("a founder: none of the %d founders answers: %s", len(h.cfg.Founders), hostlist.Fold(h.cfg.Founders))
 	case n.Role() == member.Absent:
 		return awaiting.Group.Reason("its group to be formed: the cluster leader forms it when it receives this node's join request")

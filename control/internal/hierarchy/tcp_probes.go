@@ -294,7 +294,7 @@ func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresse
 		if p.electableSince == 0 || p.rounds >= rules.SuspectAfter(p.limit) {
 			p.electableSince = h.now
 		}
-		p.rounds, next = 0, p.at.Add(protocol.GroupSlotRetryInterval)
+		p.rounds, next = 0, p.at.Add(protocol.PromptRetryInterval)
 	}
 	if p.at != 0 && h.now.Before(next) {
 		h.wakeAt(next)

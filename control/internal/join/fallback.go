@@ -23,9 +23,9 @@ type fallback struct {
 const (
 	// FallbackAfter is the least time that peers get to answer.
 	FallbackAfter    = 500 * time.Millisecond
-	fallbackPerNode  = time.Millisecond                  // so the contacts get about 1,000 fallbacks a second at most
-	maxFallbackPause = 2 * protocol.MaxJoinRetryInterval // limits the backoff after futile fallbacks
-	fallbackTries    = 3                                 // contacts that one fallback asks, if their answers lead nowhere
+	fallbackPerNode  = time.Millisecond              // so the contacts get about 1,000 fallbacks a second at most
+	maxFallbackPause = 2 * protocol.MaxRetryInterval // limits the backoff after futile fallbacks
+	fallbackTries    = 3                             // contacts that one fallback asks, if their answers lead nowhere
 	// CheckInPerRank is multiplied by a node's rank to give the pause between its fallbacks while its relay answers but
 	// makes no progress.
 	CheckInPerRank = 30 * time.Second
@@ -42,7 +42,7 @@ func (r *relaying) fallbackDue(n *member.State) rules.Time {
 	period := time.Duration(n.Cfg.NodeCount()) * fallbackPerNode
 	alone := n.Since
 	if r.Keeper.at != 0 {
-		alone = r.Keeper.at.Add(keptFor)
+		alone = r.Keeper.at.Add(protocol.RequestTTL)
 	}
 	due := alone.Add(FallbackAfter + period*rank/time.Duration(len(r.ranking)))
 	if f.endedAt != 0 {

@@ -7,11 +7,8 @@ import (
 	"rollcall/control/internal/protocol"
 )
 
-// The first and the longest pause between requests for a missing roster.
-const (
-	firstFetchPause = 200 * time.Millisecond
-	maxFetchPause   = time.Second
-)
+// firstFetchPause is the first pause between requests for a missing roster.
+const firstFetchPause = 200 * time.Millisecond
 
 // FetchRoster requests a missing roster from the leader. Because the leader may be gone, it also asks the other
 // known daemons in turn.
@@ -20,7 +17,7 @@ func (j *Joiner) FetchRoster(n *member.State, version uint64) {
 		n.WakeAt(j.fetchAt)
 		return
 	}
-	j.fetchAt = n.Now.Add(n.RetryPause(firstFetchPause, maxFetchPause, j.Fetches))
+	j.fetchAt = n.Now.Add(n.RetryPause(firstFetchPause, protocol.PromptRetryInterval, j.Fetches))
 	j.Fetches++
 	n.WakeAt(j.fetchAt)
 	m := protocol.Message{Kind: protocol.MessageFetch, Instance: n.Reg.Instance, Version: version}

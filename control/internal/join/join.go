@@ -49,9 +49,9 @@ type Joiner struct {
 // that the size is unknown. The pause gives the contacts a millisecond for each node.
 func MaxRetryInterval(nodes int) time.Duration {
 	if nodes == 0 {
-		return protocol.MaxJoinRetryInterval
+		return protocol.MaxRetryInterval
 	}
-	return min(max(time.Duration(nodes)*time.Millisecond, 2*protocol.JoinRetryInterval), protocol.MaxJoinRetryInterval)
+	return min(max(time.Duration(nodes)*time.Millisecond, 2*protocol.RetryInterval), protocol.MaxRetryInterval)
 }
 
 // answerWithin is how long an unanswered request is assumed to be in transit.
@@ -80,7 +80,7 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 		j.hops = 0
 	}
 	j.askedAt = n.Now
-	pause := protocol.Backoff(protocol.JoinRetryInterval, j.LongestPause(n, holds), j.Attempts)
+	pause := protocol.Backoff(protocol.RetryInterval, j.LongestPause(n, holds), j.Attempts)
 	if n.IsCrowded() {
 		pause = n.Jitter(pause)
 	}
@@ -103,13 +103,13 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 }
 
 // LongestPause returns the limit of the pause between two requests. In a large cluster only a node that has never been
-// a member, and that no daemon answers, reaches MaxJoinRetryInterval: each of its requests costs the site a name
+// a member, and that no daemon answers, reaches protocol.MaxRetryInterval: each of its requests costs the site a name
 // lookup.
 func (j *Joiner) LongestPause(n *member.State, holds bool) time.Duration {
-	limit := max(n.Cfg.AskMost, protocol.JoinRetryInterval)
+	limit := max(n.Cfg.AskMost, protocol.RetryInterval)
 	switch {
 	case !n.Place.Votes():
-		return min(limit, protocol.GroupSlotRetryInterval)
+		return min(limit, protocol.PromptRetryInterval)
 	case n.Cfg.UsesRelays && (holds || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
 		return min(limit, protocol.PromptRetryInterval)
 	case n.Cfg.AskMost == 0 && n.Cfg.Level == 0 && n.IsCrowded():
@@ -147,7 +147,7 @@ func (j *Joiner) NoteAnswer(rpc string, status protocol.AnswerStatus) {
 	if status != protocol.AnswerWaiting {
 		j.pending = slices.DeleteFunc(j.pending, func(other string) bool { return other == rpc })
 	} else if slices.Contains(j.pending, rpc) {
-		j.pending, j.pendingFor = []string{rpc}, protocol.JoinRetryInterval
+		j.pending, j.pendingFor = []string{rpc}, protocol.RetryInterval
 	}
 }
 
@@ -257,7 +257,7 @@ func (j *Joiner) AskToLeave(n *member.State) {
 		n.WakeAt(j.nextLeaveAt)
 		return
 	}
-	j.nextLeaveAt = n.Now.Add(protocol.JoinRetryInterval)
+	j.nextLeaveAt = n.Now.Add(protocol.RetryInterval)
 	n.WakeAt(j.nextLeaveAt)
 	to := rules.Of(n.Reg.Leader())
 	if n.Cfg.Level == 0 {

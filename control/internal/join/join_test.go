@@ -69,8 +69,8 @@ func TestSmallGroupKeepsItsPace(t *testing.T) {
 		n.Now = max(n.Now, n.join.NextAt)
 		n.join.Ask(n.State, true)
 	}
-	if pause := n.join.NextAt.Since(n.Now); pause != protocol.JoinRetryInterval {
-		t.Errorf("the pause is %v, want %v", pause, protocol.JoinRetryInterval)
+	if pause := n.join.NextAt.Since(n.Now); pause != protocol.RetryInterval {
+		t.Errorf("the pause is %v, want %v", pause, protocol.RetryInterval)
 	}
 }
 

@@ -45,7 +45,6 @@ const (
 	notRelay          = -1
 
 	relayPollEvery = 2 * time.Second // between a waiting node's requests to its relay
-	keptFor        = 5 * time.Second // how long a relay keeps a request, and how long a node relies on that
 )
 
 // OwnRank returns this node's rank. The ranking follows the root's choice of a leader, so the relay usually becomes
@@ -106,7 +105,7 @@ func (r *relaying) nextPeers(n *member.State, j *Joiner) (to []string) {
 
 // isKept reports whether a daemon has recently said that it has this node's request.
 func (r *relaying) isKept(n *member.State) bool {
-	return r.Keeper.at != 0 && n.Now.Since(r.Keeper.at) < keptFor
+	return r.Keeper.at != 0 && n.Now.Since(r.Keeper.at) < protocol.RequestTTL
 }
 
 // IsKeptInGroup reports whether a relay or the leader of the node's own group has recently said that it keeps this
@@ -160,7 +159,7 @@ func (r *relaying) Keep(n *member.State, m *protocol.Message) {
 
 // CurrentWaiters drops the requests that were not repeated in time, and returns the others.
 func (r *relaying) CurrentWaiters(n *member.State) []protocol.PendingJoin {
-	r.Waiters = slices.DeleteFunc(r.Waiters, func(w protocol.PendingJoin) bool { return n.Now.Since(w.ReceivedAt) >= keptFor })
+	r.Waiters = slices.DeleteFunc(r.Waiters, func(w protocol.PendingJoin) bool { return n.Now.Since(w.ReceivedAt) >= protocol.RequestTTL })
 	return r.Waiters
 }
 

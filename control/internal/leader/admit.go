@@ -412,7 +412,7 @@ func (ad *admitter) pushRosters(n *member.State) {
 	if n.Now.Before(b.pushAt) {
 		return
 	}
-	b.pushAt = n.Now.Add(protocol.RosterResendInterval)
+	b.pushAt = n.Now.Add(protocol.RetryInterval)
 	r, version := ad.NewestRoster()
 	m := ad.RosterMessage(n, r)
 	all := ad.proposer.view.New

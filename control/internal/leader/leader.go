@@ -64,7 +64,7 @@ type Term struct {
 // Reset discards the state of the previous term and starts t. The other arguments belong to the node and outlive the
 // term.
 func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placement.LocalRequests) {
-	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.JoinRetryInterval)}
+	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval)}
 	l.proposer = proposer{
 		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
 		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures,

@@ -154,7 +154,7 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 // gathersGroups reports whether the top level has just restarted, under this root or its predecessor. The epochs then
 // contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
-	due := p.electedAt.Add(protocol.GroupSlotRetryInterval * 3 / 2)
+	due := p.electedAt.Add(protocol.PromptRetryInterval * 3 / 2)
 	if !n.Children.IsTop || !p.afterRestart || !n.Now.Before(due) {
 		return false
 	}

@@ -24,7 +24,7 @@ type rosterPush struct {
 
 // The first and the longest pause between two copies of a roster for one receiver in a crowded cluster.
 const (
-	minResendPause = 2 * protocol.RosterResendInterval
+	minResendPause = 2 * protocol.RetryInterval
 	maxResendPause = 2 * time.Second
 )
 

@@ -50,7 +50,7 @@ func (s *Settings) Place() rules.Place {
 
 // ContactCycle returns the longest time that a waiting node needs to ask all of its contacts.
 func (s *Settings) ContactCycle() time.Duration {
-	return time.Duration(2+len(s.Contacts)) * protocol.MaxJoinRetryInterval
+	return time.Duration(2+len(s.Contacts)) * protocol.MaxRetryInterval
 }
 
 // IsClusterFounder reports whether the named node is a founder of the cluster.

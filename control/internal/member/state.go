@@ -318,7 +318,7 @@ func (n *State) MembershipDoubtAfter() time.Duration {
 	if n.Place.Votes() {
 		return n.Reg.LostAfter()
 	}
-	return n.Reg.Calm() + protocol.JoinRetryInterval
+	return n.Reg.Calm() + protocol.RetryInterval
 }
 
 // AnswerJoin replies to a join request.
@@ -329,7 +329,7 @@ func (n *State) AnswerJoin(m *protocol.Message, a protocol.Answer, q protocol.In
 // RepliesReportRosterInTime reports whether the next heartbeat reply tells the leader soon enough which roster this
 // node holds, so that no message is needed. The limit is tighter for voters, because the leader waits for them.
 func (n *State) RepliesReportRosterInTime() bool {
-	within := protocol.RosterResendInterval / 2
+	within := protocol.RetryInterval / 2
 	if n.Place.Votes() {
 		within = protocol.MessageLatency
 	}

@@ -262,7 +262,7 @@ func (n *Node) reportRecordedView() {
 		*t = recordReport{epoch: a.Seq, leader: n.Reg.Leader()}
 	}
 	if !n.Now.Before(t.retryAt) {
-		t.retryAt = n.Now.Add(protocol.Backoff(protocol.JoinRetryInterval, protocol.MaxStepInterval, t.attempts))
+		t.retryAt = n.Now.Add(protocol.Backoff(protocol.RetryInterval, protocol.MaxStepInterval, t.attempts))
 		t.attempts++
 		switch {
 		case n.Role == member.Leader:

@@ -2,7 +2,6 @@ package node
 
 import (
 	"slices"
-	"time"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -10,10 +9,9 @@ import (
 	"rollcall/view"
 )
 
-// claimTTL is how long a voter keeps a claim. A claim is the request of a group's new leader for that group's slot at
-// level 1. The root may fail together with a group's leader. The group then elects a new leader before level 1 does,
-// and the next root must not conclude that the group has failed.
-const claimTTL = 5 * time.Second
+// A claim is the request of a group's new leader for that group's slot at level 1. The root may fail together with a
+// group's leader. The group then elects a new leader before level 1 does, and the next root must not conclude that the
+// group has failed. Every voter therefore keeps the claims that it receives.
 
 // rememberClaim stores a claim, in case this voter becomes the next root. It keeps the claim with the highest ballot
 // for each slot.
@@ -32,7 +30,7 @@ func (n *Node) rememberClaim(m *protocol.Message) {
 	if n.Reg.Below.Seq < report.Seq || n.Reg.Below.Group != report.Group {
 		n.Command(rules.Command{Kind: rules.CommandReport, Below: report})
 	}
-	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= claimTTL })
+	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= protocol.RequestTTL })
 	for i := range n.claims {
 		if c := &n.claims[i]; c.Message.Standing.Slot == m.Standing.Slot {
 			if c.Message.Standing.Ballot <= m.Standing.Ballot {
@@ -67,7 +65,7 @@ func (n *Node) redirectAnswer(m *protocol.Message) protocol.Answer {
 func (n *Node) redirectClaims() {
 	leader := n.AddressAt(n.Reg.Leader())
 	for i := range n.claims {
-		if c := &n.claims[i]; c.LeaderBallot != n.Reg.BeatBallot && leader != "" && n.Now.Since(c.ReceivedAt) < claimTTL {
+		if c := &n.claims[i]; c.LeaderBallot != n.Reg.BeatBallot && leader != "" && n.Now.Since(c.ReceivedAt) < protocol.RequestTTL {
 			if c.LeaderBallot = n.Reg.BeatBallot; !n.isClaimGranted(c.Message) {
 				n.AnswerJoin(c.Message, protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader}, protocol.Inquiry{})
 			}
@@ -85,7 +83,7 @@ func (n *Node) isClaimGranted(claim *protocol.Message) bool {
 // admitStoredClaims handles the claims that a new leader stored while it was a follower.
 func (n *Node) admitStoredClaims() {
 	for _, c := range n.claims {
-		if n.Now.Since(c.ReceivedAt) < claimTTL && !c.Message.Holds {
+		if n.Now.Since(c.ReceivedAt) < protocol.RequestTTL && !c.Message.Holds {
 			n.Leader.AdmitAbove(n.State, c.Message, func(protocol.AnswerStatus, string) {})
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// TestOldClaimsExpire checks that a new claim evicts those older than claimTTL, and that the newest claim for a slot is
+// TestOldClaimsExpire checks that a new claim evicts expired ones, and that the newest claim for a slot is
 // kept.
 func TestOldClaimsExpire(t *testing.T) {
 	n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Level: 1})
@@ -21,8 +21,8 @@ func TestOldClaimsExpire(t *testing.T) {
 	}
 	ask(0, 1, 1)
 	ask(0, 2, 1)
-	ask(claimTTL/2, 2, 2)
-	ask(claimTTL, 3, 1)
+	ask(protocol.RequestTTL/2, 2, 2)
+	ask(protocol.RequestTTL, 3, 1)
 	var slots []uint16
 	for _, c := range n.claims {
 		slots = append(slots, c.Message.Standing.Slot)
@@ -162,7 +162,7 @@ func TestNewRootAdmitsStoredClaims(t *testing.T) {
 		Kind: protocol.MessageJoin, From: fixture.Peer("a", 5),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 4, 2)},
 	})
-	n.Now += rules.Time(claimTTL / 2)
+	n.Now += rules.Time(protocol.RequestTTL / 2)
 	if n.admitStoredClaims(); !n.Leader.IsRequested(3) {
 		t.Error("the node that sent the claim is not queued for admission")
 	}

@@ -17,8 +17,8 @@ func (n *Node) checkMembership() {
 	since := max(n.LastAcknowledgedAt(), n.Since)
 	// The leader that assigned the slot may have been replaced, so ask again soon.
 	if n.Reg.State == rules.RegisterJoining && !n.Place.Votes() {
-		if n.Now.Since(since) < protocol.JoinRetryInterval {
-			n.WakeAt(since.Add(protocol.JoinRetryInterval))
+		if n.Now.Since(since) < protocol.RetryInterval {
+			n.WakeAt(since.Add(protocol.RetryInterval))
 			return
 		}
 		// Only the leader of the group below asks for the slot. Any other host asks whether its register still counts,

@@ -43,7 +43,7 @@ func TestRedirectsAreLimited(t *testing.T) {
 	if n := followRedirects(); n != protocol.MaxRedirects {
 		t.Errorf("the node followed %d redirects in a row, want %d", n, protocol.MaxRedirects)
 	}
-	now = now.Add(protocol.JoinRetryInterval)
+	now = now.Add(protocol.RetryInterval)
 	if n := followRedirects(); n < 1 || n > 1+protocol.MaxRedirects {
 		t.Errorf("after the retry interval the node followed %d redirects, want 1 to %d", n, 1+protocol.MaxRedirects)
 	}

@@ -31,7 +31,7 @@ type Config struct {
 	Rounds int
 	// JoinWindow is how long a leader collects join requests, so that they share one roster and one view.
 	JoinWindow time.Duration
-	// AskMost is the longest pause between two join requests. Zero selects JoinRetryInterval, or join.MaxRetryInterval
+	// AskMost is the longest pause between two join requests. Zero selects RetryInterval, or join.MaxRetryInterval
 	// if the cluster has several groups.
 	AskMost time.Duration
 	// RelayAbove is the number of nodes above which a cluster of several groups joins through relays. Zero means 256.

@@ -15,18 +15,19 @@ const (
 	GroupElectionTimeout = 10 * time.Second
 )
 
-// A node asks every JoinRetryInterval at first. The pause doubles with each request, up to the limit that
-// join.Joiner.LongestPause returns. If that limit is JoinRetryInterval itself, the node does not back off.
+// Messages may be lost, so a daemon repeats a request until it has its effect. If many daemons may ask at once, the
+// pause doubles with each request.
 const (
-	// JoinRetryInterval is the first pause between two join requests.
-	JoinRetryInterval = 250 * time.Millisecond
-	// MaxJoinRetryInterval is the longest pause between two join requests.
-	MaxJoinRetryInterval = 4 * time.Second
-	// PromptRetryInterval is the longest pause of a node that must notice quickly that the network is back.
+	// RetryInterval is the first pause between two copies of a request, a roster or an invitation.
+	RetryInterval = 250 * time.Millisecond
+	// MaxRetryInterval is the longest pause between two requests.
+	MaxRetryInterval = 4 * time.Second
+	// PromptRetryInterval is the longest pause of a node that must notice quickly that the network is back. An example
+	// is a leader that asks for its group's slot, because the group is out of the view meanwhile.
 	PromptRetryInterval = time.Second
-	// GroupSlotRetryInterval is the longest pause of a group leader that asks for its group's slot. The group is out of
-	// the view until its leader has the slot.
-	GroupSlotRetryInterval = time.Second
+	// RequestTTL is how long a daemon keeps a request that it cannot act on yet. It exceeds MaxRetryInterval, so the
+	// request of a node that still waits does not expire.
+	RequestTTL = 5 * time.Second
 	// SeatRetryInterval is the pause while all seats are taken. It lets a founder ask again before other nodes are
 	// invited.
 	SeatRetryInterval = InviteDelay - time.Second
@@ -39,8 +40,6 @@ const (
 const MaxRedirects = 4
 
 const (
-	// RosterResendInterval is the pause before a leader resends a roster to daemons that have not confirmed it.
-	RosterResendInterval = 250 * time.Millisecond
 	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without
 	// them.
 	JoinerTimeout = 2 * time.Second

@@ -32,7 +32,7 @@ const (
 	probationPause    = 10 * time.Second
 	maxPauseDoublings = 5 // maxPauseDoublings limits how often the pause doubles.
 	// probationShownFor is how long after its last join request a node is still shown as on probation.
-	probationShownFor = 2 * protocol.MaxJoinRetryInterval
+	probationShownFor = 2 * protocol.MaxRetryInterval
 )
 
 // The outage that removed a node may return and make it fail its probation, and a few probes cannot tell that from a
