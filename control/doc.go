@@ -49,7 +49,7 @@
 //  2. The receiving host routes the request to its node for that group, or redirects it (hierarchy.Host.RouteJoin).
 //  3. A follower redirects the request to its leader (node.Node.HandleJoin).
 //  4. The leader decides on the request and queues the node (leader.Leader.Admit).
-//  5. The leader assigns a slot and distributes the new roster (internal/leader/admit.go).
+//  5. The leader assigns a slot and distributes the new roster (internal/leader/batch.go).
 //  6. The joining node takes its slot and confirms the roster (node.Node.HandleRoster).
 //  7. Once a quorum holds the roster, the leader proposes the next view (internal/leader/proposer.go).
 //  8. Every member installs the view when a heartbeat reports that it is decided (internal/node/install.go).

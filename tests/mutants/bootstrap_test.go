@@ -18,14 +18,14 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name: "a founder proposes an instance that the reachable founders cannot bootstrap",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
-			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, maxAge) })",
+		patches: []patch{{"internal/bootstrap/propose.go",
+			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })",
 			""}},
 		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
 	},
 	{
 		name:    "a founder that has left does not help a restart",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.Restarts && !closed)", "false && !closed)"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !closed)", "false && !closed)"}},
 		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",
 	},
 	{
@@ -45,7 +45,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder that has left helps to undo a shutdown",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.wasShutDown(n, known.Instance)", "false"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "f.wasShutDown(n, known.Instance)", "false"}},
 		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
 	},
 	{
@@ -105,29 +105,29 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name: "bootstrap votes count although a member was heard after they were requested",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
+		patches: []patch{{"internal/bootstrap/votes.go",
 			"!f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise",
 			"!f.MayTakePart(n, f.Proposed) || !f.Promise"}},
 		check: "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of a member",
 	},
 	{
 		name:    "founders that all answer and know no instance do not wait for other nodes",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "return f.allNodesWait(n)", "return true"}},
+		patches: []patch{{"internal/bootstrap/wait.go", "return f.allNodesWait(n)", "return true"}},
 		check:   "sim TestReinstalledFoundersJoinRunningCluster", breaks: "G1",
 	},
 	{
 		name:    "founders that were all told to shut down do not wait for other nodes",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "return 2*gone <= len(old.Voters)", "return false"}},
+		patches: []patch{{"internal/bootstrap/wait.go", "return 2*gone <= len(old.Voters)", "return false"}},
 		check:   "sim TestMinorityShutdownStartsNoSecondInstance", breaks: "G3",
 	},
 	{
 		name:    "bootstrap votes count although other voters became known after they were requested",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "|| !record.Covers(&f.Evidence, &known) {", "|| known.Epoch == 1 {"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "|| !record.Covers(&f.Evidence, &known) {", "|| known.Epoch == 1 {"}},
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
 		name: "founders repeat a bootstrap proposal immediately",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
+		patches: []patch{{"internal/bootstrap/propose.go",
 			"return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max",
 			"return 0 * max"}},
 		check: "../control/internal/node TestVoterDelaysOwnProposal", breaks: "proposed an instance",
@@ -139,19 +139,19 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name: "a founder that votes for another proposal keeps its own",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
-			"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, f.PollInterval(n)))\n\t}\n",
+		patches: []patch{{"internal/bootstrap/votes.go",
+			"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))\n\t}\n",
 			""}},
 		check: "../control/internal/node TestVotingWithdrawsOwnProposal", breaks: "votes [{Instance:1 Generation:1 Proposer:a",
 	},
 	{
 		name:    "a founder abandons a bootstrap proposal when its votes are late",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif f.shouldKeepProposal(n, 4*pollInterval) {\n", "	if false {\n"}},
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif f.shouldKeepProposal(n) {\n", "	if false {\n"}},
 		check:   "../control/internal/node TestProposerWaitsForLateVotes", breaks: "proposals per instance",
 	},
 	{
 		name: "a founder waits for an absent node although enough other nodes can vote",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
+		patches: []patch{{"internal/bootstrap/propose.go",
 			"\t\t!f.Suffices(n, &known, mayVote)\n",
 			"\t\t!f.Suffices(n, &known, mayVote) || n.Now() != 0\n"}},
 		check: "../control/internal/node TestProposerWaitsForLateVotes", breaks: "proposals per instance",
@@ -159,12 +159,12 @@ var bootstrapMutants = []mutant{
 	{
 		name: "a founder keeps its vote for its own failed proposal",
 		patches: []patch{
-			{"internal/bootstrap/bootstrap.go",
+			{"internal/bootstrap/propose.go",
 				"return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })",
 				"return false"},
 			{"internal/bootstrap/bootstrap.go",
-				"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))",
-				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n, pollInterval))"},
+				"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))",
+				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))"},
 		},
 		check: "../control TestTranscripts/unused-bootstrap-votes", breaks: "no agreement within",
 	},
@@ -180,7 +180,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name: "the roster of a pending proposal is sent only once",
-		patches: []patch{{"internal/leader/admit.go",
+		patches: []patch{{"internal/leader/batch.go",
 			"\tif !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n",
 			"\tif !ad.proposer.decided {\n"}},
 		check: "sim TestLostFirstRosterIsResent", breaks: "instances were bootstrapped, want 1",
@@ -212,7 +212,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder keeps a register that blocks its own proposal",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "n.YieldRegisters(&known) //", "//"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "n.YieldRegisters(&known) //", "//"}},
 		check:   "sim TestInstanceBeginsAlthoughItsProposerDies", breaks: "do not agree",
 	},
 	{
@@ -284,7 +284,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a shutdown counts only if the node that reports it has the newest record",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "return s != nil && s.state.Record.Closed &&", "return s != nil && false &&"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "return s != nil && s.state.Record.Closed &&", "return s != nil && false &&"}},
 		check:   "sim TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls", breaks: "valid view after its shutdown",
 	},
 	{
@@ -304,7 +304,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the first view names an incarnation that has rebooted before its vote",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "e != nil && m.Vacant &&", "e != nil && false &&"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "e != nil && m.Vacant &&", "e != nil && false &&"}},
 		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "lacks incarnation 7",
 	},
 	{

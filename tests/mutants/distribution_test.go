@@ -50,7 +50,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name: "a restarted daemon publishes an older epoch than its kernel knows",
-		patches: []patch{{"internal/hierarchy/group_state.go",
+		patches: []patch{{"internal/hierarchy/group_state_publish.go",
 			"if d.published == nil && d.current.Epoch() < d.known {",
 			"if false {"}},
 		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
@@ -111,7 +111,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leader does not learn from heartbeat replies which nodes hold a roster",
-		patches: []patch{{"internal/leader/admit.go", "\tad.collectHolders(n)\n", ""}},
+		patches: []patch{{"internal/leader/batch.go", "\tad.collectHolders(n)\n", ""}},
 		check:   "sim TestSuccessorMessageCount", breaks: "do not agree",
 	},
 	{

@@ -53,7 +53,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group leader that cannot be admitted blocks later requests for its slot",
-		patches: []patch{{"internal/leader/admit.go", "ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {", "false {"}},
+		patches: []patch{{"internal/leader/batch.go", "ad.proposer.decided && n.Now.Since(b.startedAt) >= protocol.AdmissionTimeout {", "false {"}},
 		check:   "../control/internal/leader TestStuckAdmissionYieldsToQueue", breaks: "after 10s the root still waits: true",
 	},
 	{
@@ -88,7 +88,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
-		patches: []patch{{"internal/leader/admit.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
+		patches: []patch{{"internal/leader/batch.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
 		check:   "../control/internal/leader TestSuccessorsJoinTogether", breaks: "want 3 and 4",
 	},
 	{
@@ -285,7 +285,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root takes a successor's report for that of the slot's holder",
-		patches: []patch{{"internal/hierarchy/group_state.go", "n.SenderOf(s, &t.Members[s])", "n.NameOf(s)"}},
+		patches: []patch{{"internal/hierarchy/group_state_reports.go", "n.SenderOf(s, &t.Members[s])", "n.NameOf(s)"}},
 		check:   "../control/internal/hierarchy TestReportBelongsToItsSender", breaks: "from b, the root uses view 3",
 	},
 	{
@@ -352,7 +352,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
-		patches: []patch{{"internal/leader/admit.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
+		patches: []patch{{"internal/leader/batch.go", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tcontinue", "ad.answerNoSlot(n, &p.Peer)\n\t\t\tbreak"}},
 		check:   "../control/internal/leader TestLackOfSeatsDoesNotBlockGroup", breaks: "the group did not get its slot",
 	},
 	{
@@ -387,7 +387,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name: "a leader keeps sending heartbeats by the roster of an abandoned admission",
-		patches: []patch{{"internal/leader/admit.go",
+		patches: []patch{{"internal/leader/batch.go",
 			"if n.Cfg.Level > 0 && b.roster == nil && n.Reg.Rosters[0] != ad.proposer.view.Roster {",
 			"if false {"}},
 		check: "../control/internal/leader TestAbandonedRosterDirectsNoHeartbeats", breaks: "abandoned roster",

@@ -21,14 +21,14 @@ var joinMutants = []mutant{
 	},
 	{
 		name: "a leader admits joining nodes that may be gone",
-		patches: []patch{{"internal/leader/admit.go",
+		patches: []patch{{"internal/leader/batch.go",
 			"\tcase alive == ready, b.probeRounds == maxJoinerProbes && over:\n",
 			"\tcase true:\n\t\talive = ready\n"}},
 		check: "../control/internal/leader TestDeadJoinersAreLeftOut", breaks: "after 8s the leader proposes",
 	},
 	{
 		name:    "old answers of joining nodes count while other joining nodes are checked",
-		patches: []patch{{"internal/leader/admit.go", "\t\tsince = min(since, b.probedAt)\n", "\t\tsince = 0\n"}},
+		patches: []patch{{"internal/leader/batch.go", "\t\tsince = min(since, b.probedAt)\n", "\t\tsince = 0\n"}},
 		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
@@ -38,7 +38,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a single check of the joining nodes counts regardless of its age",
-		patches: []patch{{"internal/leader/admit.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
+		patches: []patch{{"internal/leader/batch.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
 		check:   "../control TestTranscripts/joiners-reboot-after-probe", breaks: "lost: no quorum answered",
 	},
 	{
@@ -51,7 +51,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "all nodes get the roster again when one node repeats its request",
-		patches: []patch{{"internal/leader/admit.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.batch.pushAt = r, n.Now\n"}},
+		patches: []patch{{"internal/leader/rosters.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.batch.pushAt = r, n.Now\n"}},
 		check:   "../control/internal/leader TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
 	},
 	{
@@ -99,7 +99,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
-		patches: []patch{{"internal/leader/admit.go", "case ad.proposer.before.Seq == 0 &&", "case false &&"}},
+		patches: []patch{{"internal/leader/rosters.go", "case ad.proposer.before.Seq == 0 &&", "case false &&"}},
 		check:   "../control/internal/node TestRosterMessageNamesVotersOfItsEpoch", breaks: "the message names voters",
 	},
 	{

@@ -75,7 +75,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name: "the last view before a removal is not recorded as having been valid",
-		patches: []patch{{"internal/hierarchy/group_state.go",
+		patches: []patch{{"internal/hierarchy/group_state_publish.go",
 			"r.State != rules.RegisterMember && r.State != rules.RegisterOut",
 			"r.State != rules.RegisterMember"}},
 		check: "../control/internal/hierarchy TestTrustedEpochSurvivesRejoin", breaks: "removed as soon as",

@@ -35,12 +35,12 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders do not wait for late answers",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "!f.allVotersAnswered(n, known, 4*pollInterval) && ", "false && "}},
+		patches: []patch{{"internal/bootstrap/propose.go", "!f.allVotersAnswered(n, known) && ", "false && "}},
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
 		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "if !record.MayBeRunning(known) || n.Register()", "if true || n.Register()"}},
+		patches: []patch{{"internal/bootstrap/wait.go", "if !record.MayBeRunning(known) || n.Register()", "if true || n.Register()"}},
 		check:   "../control/internal/node TestRebootedVoterWaitsForOldLease", breaks: "voted while the old lease may still run",
 	},
 	{
@@ -113,7 +113,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name: "a new generation starts although a quorum of the last view may still run",
-		patches: []patch{{"internal/bootstrap/bootstrap.go",
+		patches: []patch{{"internal/bootstrap/votes.go",
 			"2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned)",
 			"2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, known.Instance)"}},
 		check: "blackouts", breaks: "G3", seeds: "200",
@@ -148,7 +148,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a slot of the anchor is reassigned",
-		patches: []patch{{"internal/leader/admit.go", "busy := ad.proposer.InView().Or(ad.proposer.view.Old)", "busy := ad.proposer.InView()"}},
+		patches: []patch{{"internal/leader/batch.go", "busy := ad.proposer.InView().Or(ad.proposer.view.Old)", "busy := ad.proposer.InView()"}},
 		check:   "../control/internal/leader TestAnchorKeepsItsSlots", breaks: "e gets slot 4",
 	},
 	{
@@ -293,7 +293,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart does not ask a removed founder for its vote",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.isOmitted(p.Name) {", "false {"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "f.isOmitted(p.Name) {", "false {"}},
 		check:   "sim TestRestartNeedsRemovedFounder", breaks: "first proposals failed",
 	},
 	{

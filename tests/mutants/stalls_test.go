@@ -123,7 +123,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a VM command that needs the removed founders keeps them from rejoining",
-		patches: []patch{{"internal/leader/admit.go", "case !ad.isDurable(n, ad.proposer.view.New):", "case false:"}},
+		patches: []patch{{"internal/leader/batch.go", "case !ad.isDurable(n, ad.proposer.view.New):", "case false:"}},
 		check:   "../control/internal/leader TestVMRequestDoesNotBlockFounders", breaks: "still waits",
 	},
 	{

@@ -145,7 +145,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is confirmed before a majority of the founders has it on disk",
-		patches: []patch{{"internal/leader/admit.go", " || !ad.isDurable(n, b.holders)", ""}},
+		patches: []patch{{"internal/leader/batch.go", " || !ad.isDurable(n, b.holders)", ""}},
 		check:   "sim TestVMCommandWaitsForFounders", breaks: "decided seq",
 	},
 	{
@@ -192,7 +192,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/leader/admit.go", " && !(b.table && ad.awaitsLeader())", ""}},
+		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.awaitsLeader())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
@@ -219,5 +219,5 @@ var vmMutants = []mutant{
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
 var outdatedTable = patch{
-	"internal/leader/admit.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n",
+	"internal/leader/batch.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n",
 }

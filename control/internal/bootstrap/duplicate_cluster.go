@@ -76,7 +76,7 @@ func (f *Founder) heldBackByDuplicate(n Node) bool {
 // all nodes give their registers up at almost the same time.
 func (f *Founder) knowsOfMember(n Node) bool {
 	recent := func(at rules.Time) bool {
-		return at.Since(n.Since()) > f.PollInterval(n) && n.Now().Since(at) < protocol.FreshFor
+		return at.Since(n.Since()) > PollInterval(n) && n.Now().Since(at) < protocol.FreshFor
 	}
 	return n.Register().State != rules.RegisterVacant || n.Host().HostInstance != 0 || recent(f.Duplicate.memberAskedAt) ||
 		slices.ContainsFunc(f.States, func(s PeerState) bool { return s.state.Register != 0 && recent(s.at) })

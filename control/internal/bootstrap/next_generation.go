@@ -2,7 +2,6 @@ package bootstrap
 
 import (
 	"slices"
-	"time"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -24,20 +23,20 @@ import (
 
 // registersSurvive reports whether some node holds a register of the last instance, that instance is not abandoned, and
 // no node has voted for a later one.
-func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
 	if known.Instance == 0 || known.Instance <= f.Abandoned ||
 		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
-		return s.state.Register == known.Instance && n.Now().Since(s.at) <= maxAge
+		return s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n)
 	})
 }
 
 // canElectLeader reports whether the voters that hold registers are a quorum in every view that may still be running,
 // so that a normal election can succeed. A register that has promised a later generation does not count. One of the
 // registers must know a view, because a node that is still joining does not campaign.
-func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 	if n.Register().State != rules.RegisterMember &&
 		!slices.ContainsFunc(f.States, func(s PeerState) bool { return s.Holds != nil && s.Holds.Seq != 0 }) {
 		return false
@@ -45,7 +44,7 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge ti
 	holds := func(name string) bool {
 		promised := n.Register().Promised
 		if name != n.Config().Self.Name {
-			s := f.freshState(n, name, maxAge)
+			s := f.freshState(n, name, answerTTL(n))
 			if s == nil || s.Holds == nil || s.state.Register != known.Instance {
 				return false
 			}
@@ -61,13 +60,13 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord, maxAge ti
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
 // to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
 // answers. Otherwise a long stall would use it up, and the top level would restart when the network returns.
-func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, maxAge time.Duration) bool {
+func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 	e := &f.election
-	if !f.Restarts || !f.canElectLeader(n, known, maxAge) {
+	if !f.Restarts || !f.canElectLeader(n, known) {
 		e.since = 0
 		return false
 	}
-	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > maxAge {
+	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > answerTTL(n) {
 		e.since = n.Now()
 	}
 	e.checkedAt = n.Now()
@@ -76,10 +75,10 @@ func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord, maxAge ti
 
 // nextGeneration returns the generation after all those that are known to have been started, voted for, promised or
 // reserved.
-func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord, maxAge time.Duration) record.Lifetime {
+func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord) record.Lifetime {
 	last := n.Register().Promised.Generation()
 	for i := range f.States {
-		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= maxAge {
+		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n) {
 			last = max(last, s.Holds.Ballot.Generation())
 		}
 	}
@@ -90,7 +89,7 @@ func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord, maxAge ti
 // rebooted founders and voters get free slots. If two registers claim one slot, the one with the newer view wins,
 // because the other must have been removed. A register that was removed gets no slot (G4). The proposer always keeps
 // its slot, because it must lead from it.
-func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Duration) *rules.Roster {
+func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 	r, seqs := new(rules.Roster), map[uint16]uint64{}
 	hold := func(p rules.Peer, s *protocol.Standing) {
 		if before := r.At(s.Slot); rules.PlaceOf(n.Config().Level, s.Slot) == n.Config().Place() && (before == nil || seqs[s.Slot] < s.Seq) {
@@ -100,7 +99,7 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer, maxAge time.Dur
 	var others []rules.Peer
 	for i := range f.States {
 		switch s := &f.States[i]; {
-		case !f.mayVote(n, s.From.Name, maxAge) || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
+		case !f.mayVote(n, s.From.Name, answerTTL(n)) || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
 		case f.isOmitted(s.From.Name):
 		case s.Holds != nil:
 			hold(s.From, s.Holds)

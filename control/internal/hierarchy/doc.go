@@ -7,6 +7,7 @@
 //   - representative.go: a group's leader takes the group's slot in the level above, and reports the group's state
 //     there.
 //   - group_state.go: group states travel up to the root, and epochs travel down to all hosts.
+//   - group_state_publish.go: a host publishes the newest epoch that contains it.
 //   - tcp_probes.go: the root distinguishes a failed group leader from a failed group.
 //   - leaderless_groups.go: the root appoints a node to form or re-form a group that has no leader.
 //   - invitations.go: the root fills free seats.

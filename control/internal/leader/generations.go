@@ -87,3 +87,13 @@ func (ad *admitter) displaced() (b rules.Bitmap) {
 	}
 	return b
 }
+
+// MarkSpent records that a child group has used up its generations, and reports whether that is new.
+func (ad *admitter) MarkSpent(slot uint16) bool {
+	known := ad.spent.Has(slot)
+	ad.spent.Set(slot)
+	return !known
+}
+
+// OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
+func (ad *admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -14,12 +15,18 @@ import (
 	"rollcall/control/rules"
 )
 
+// newFounder returns a node without a register, with the cluster name and the timing that these tests share.
+func newFounder(c protocol.Config) *Node {
+	c.Cluster, c.Interval, c.Rounds, c.FoundWait = "story", 100*time.Millisecond, 5, 2*time.Second
+	return New(c)
+}
+
 // stepUntilProposed gives a founder answers from another founder that may vote, until it proposes an instance. It
 // returns the time after that.
 func stepUntilProposed(t *testing.T, n *Node, other rules.Peer, step func(now rules.Time, m *protocol.Message)) rules.Time {
 	t.Helper()
 	now := rules.Time(time.Hour)
-	for ; n.Founder.Proposed == (record.Lifetime{}); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+	for ; n.Founder.Proposed == (record.Lifetime{}); now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 		if now > rules.Time(2*time.Hour) {
 			t.Fatal("the founder made no proposal within an hour")
 		}
@@ -30,10 +37,7 @@ func stepUntilProposed(t *testing.T, n *Node, other rules.Peer, step func(now ru
 
 // TestBootstrapStateIsDiscarded checks that a founder keeps no bootstrap state once its instance has started.
 func TestBootstrapStateIsDiscarded(t *testing.T) {
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}})
 	reg := &rules.Register{Incarnation: 5}
 	step := func(now rules.Time, m *protocol.Message) {
 		n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
@@ -55,10 +59,7 @@ func TestBootstrapStateIsDiscarded(t *testing.T) {
 // instance instead.
 func TestProposerWaitsForLateVotes(t *testing.T) {
 	for _, other := range []bool{false, true} {
-		n := New(protocol.Config{
-			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
-		})
+		n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}})
 		reg := &rules.Register{Incarnation: 5}
 		proposals := map[uint32]int{}
 		step := func(now rules.Time, m *protocol.Message) {
@@ -74,7 +75,7 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 		}
 		b, c := fixture.Peer("b", 6), fixture.Peer("c", 7)
 		now := stepUntilProposed(t, n, b, step)
-		for end := now.Add(30 * time.Second); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+		for end := now.Add(30 * time.Second); now.Before(end); now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 			// Founder b is still writing its vote to disk.
 			if other {
 				step(now, ready(c))
@@ -101,10 +102,7 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 // TestVoteIsRepeated checks that a founder repeats a vote on request, because the vote may have been lost, unless it
 // has since voted for a later instance.
 func TestVoteIsRepeated(t *testing.T) {
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("b", 6), Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"}})
 	reg, now := &rules.Register{Incarnation: 6}, rules.Time(time.Hour)
 	votes := func(from rules.Peer, instance uint32, known record.InstanceRecord) (votes int) {
 		m := &protocol.Message{
@@ -160,7 +158,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 				t.Fatalf("the founder recorded %+v, want epoch 9 with voter x", kept)
 			}
 		}
-		for end := now.Add(time.Minute); now.Before(end); now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+		for end := now.Add(time.Minute); now.Before(end); now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 			step(&protocol.Message{
 				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.FoundState{QuietMS: 60_000},
 			})
@@ -194,10 +192,7 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 			return nil
 		},
 	} {
-		n := New(protocol.Config{
-			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Record: last,
-		})
+		n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}, Record: last})
 		reg, b := &rules.Register{Incarnation: 5}, fixture.Peer("b", 6)
 		step := func(now rules.Time, m *protocol.Message) {
 			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
@@ -217,10 +212,7 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
 	answered, voted := fixture.Peer("b", 6), fixture.Peer("b", 7)
 	for vacant, want := range map[bool]rules.Peer{true: voted, false: answered} {
-		n := New(protocol.Config{
-			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-			Founders: []string{"a", "b"}, Contacts: []string{"b:7746"},
-		})
+		n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}})
 		reg := &rules.Register{Incarnation: 5}
 		step := func(now rules.Time, m *protocol.Message) {
 			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
@@ -236,10 +228,7 @@ func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
 // TestVotingWithdrawsOwnProposal checks that a founder withdraws its own proposal when it votes for another, so that
 // late votes for its own start no instance.
 func TestVotingWithdrawsOwnProposal(t *testing.T) {
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}})
 	reg := &rules.Register{Incarnation: 5}
 	var votes []uint32
 	step := func(now rules.Time, m *protocol.Message) {
@@ -272,10 +261,7 @@ func TestVotingWithdrawsOwnProposal(t *testing.T) {
 // TestVoterDelaysOwnProposal checks that a founder makes no proposal for a while after it has voted for another.
 // Otherwise founders could outbid each other forever.
 func TestVoterDelaysOwnProposal(t *testing.T) {
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("b", 6), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("b", 6), Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746", "c:7746"}})
 	now := rules.Time(time.Hour)
 	step := func(m *protocol.Message) {
 		n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally), Message: m})
@@ -477,12 +463,9 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 			"no cluster yet: 3 of 3 founders have answered, 1 left: run `rollcall join` on c; they will bootstrap it after detecting no other cluster for 2s",
 			true},
 	} {
-		n := New(protocol.Config{
-			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"},
-		})
+		n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}})
 		reg, now, proposes := &rules.Register{Incarnation: 5}, rules.Time(time.Hour), false
-		for end := now.Add(time.Minute); now.Before(end) && !proposes; now = now.Add(n.Founder.PollInterval(n.ForBootstrap())) {
+		for end := now.Add(time.Minute); now.Before(end) && !proposes; now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 			for i, name := range []string{"b", "c"} {
 				s := &record.FoundState{QuietMS: 60_000, Record: c.record}
 				for _, l := range c.left {
@@ -506,10 +489,7 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 // TestStateReportsThatNodeLeft checks that a node's answer to a founder shows whether it has left at the operator's
 // request.
 func TestStateReportsThatNodeLeft(t *testing.T) {
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}})
 	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderJoin} {
 		n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Order: order})
 		out := n.Step(rules.Time(time.Hour), protocol.Input{
@@ -527,10 +507,7 @@ func TestStateReportsThatNodeLeft(t *testing.T) {
 // its requests, but not after the leader has stopped answering.
 func TestStatusShowsRefusalBetweenRetries(t *testing.T) {
 	const why = "the group leader's configuration does not list this node"
-	n := New(protocol.Config{
-		Cluster: "story", Self: fixture.Peer("d", 5), Interval: 100 * time.Millisecond, Rounds: 5, FoundWait: 2 * time.Second,
-		Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"},
-	})
+	n := newFounder(protocol.Config{Self: fixture.Peer("d", 5), Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"}})
 	now := rules.Time(time.Hour)
 	step := func(m *protocol.Message) (asks bool) {
 		for _, l := range n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m}).Messages {

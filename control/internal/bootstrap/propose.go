@@ -1,0 +1,215 @@
+package bootstrap
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// slowAnswerTime is how long an answer can take if its sender must first reconnect, because this node was down.
+const slowAnswerTime = 2 * time.Second
+
+// propose proposes the next lifetime if the rules allow it and it is this founder's turn. It reports whether it did.
+func (f *Founder) propose(n Node) bool {
+	known := f.mergedRecord(n, answerTTL(n))
+	f.everyoneAnswered = f.allAnswered(n, &known)
+	// If the instance was closed, some members missed the shutdown.
+	if f.Restarts = f.registersSurvive(n, &known); f.Restarts {
+		known.Closed = false
+	}
+	f.votesProveEnd = record.MayBeRunning(&known)
+	switch {
+	case !f.isProposalViable(n, &known):
+		f.viableSince = 0
+		return false
+	case f.viableSince == 0:
+		f.viableSince = n.Now()
+	}
+	ready, first := f.readyFounders(n)
+	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known, first) {
+		return false
+	}
+	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) != 0 {
+		n.YieldRegisters(&known) // MayTakePart would reject the proposal.
+		return false
+	}
+	if n.DiscardUnlistedRegister(&known) {
+		return false
+	}
+	f.Evidence = known
+	f.pausedUntil = n.Now().Add(f.voteTimeout(n))
+	if f.Restarts {
+		f.Proposed, f.Roster = f.nextGeneration(n, &known), f.rosterOfAnswers(n, ready)
+	} else {
+		f.Proposed, f.Roster = record.Lifetime{Instance: max(known.Instance, known.Tried) + 1, Generation: 1}, f.rosterOfFounders(n, ready)
+	}
+	f.Roster.Virtual = known.Virtual
+	n.Record().VoteFor(f.Proposed, n.Config().Self.Name, f.Roster)
+	f.Promise(n, f.Proposed)
+	f.Votes = append(f.Votes, n.Config().Self.Name)
+	f.askForVotes(n)
+	return true
+}
+
+// isProposalViable reports whether the founder has waited long enough, and the votes of the nodes that answer would
+// suffice. This keeps a founder from using up instance or generation numbers on proposals that must fail.
+func (f *Founder) isProposalViable(n Node, known *record.InstanceRecord) bool {
+	quiet := f.quietTime(n)
+	if f.awaitsElection(n, known) {
+		return false
+	}
+	if !f.hasWaitedEnough(n, quiet) {
+		n.WakeAt(n.Now().Add(n.Config().FoundWait - quiet))
+		return false
+	}
+	return len(known.Votes) <= record.MaxVotes && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })
+}
+
+// shouldWaitForOthers reports whether the founder should delay its proposal, either for missing answers or for another
+// founder. The first eligible founder in the list proposes first, and the others only after it has had its chance.
+func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord, first bool) bool {
+	turn := time.Duration(0)
+	if !first {
+		turn = f.turnDelay(n)
+	}
+	// A voter that has not answered yet may hold a register, and would lose its slot if the proposal omitted it.
+	if until := f.viableSince.Add(slowAnswerTime + turn); !f.allVotersAnswered(n, known) && n.Now().Before(until) {
+		n.WakeAt(until)
+		return true
+	}
+	return !first && f.quietTime(n) < n.Config().FoundWait+turn
+}
+
+// turnDelay returns how long this founder lets other founders propose. The delay grows with the position in the list,
+// so that two founders do not keep outbidding each other.
+func (f *Founder) turnDelay(n Node) time.Duration {
+	return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max(n.Config().FoundWait/2, 8*PollInterval(n))
+}
+
+// readyFounders returns the founders that may vote, starting with this one. It also reports whether this founder comes
+// before all of them in the configured list.
+func (f *Founder) readyFounders(n Node) (ready []rules.Peer, first bool) {
+	ready, first = []rules.Peer{n.Self()}, true
+	for i, name := range n.Config().Founders {
+		if name == n.Config().Self.Name || !f.mayVote(n, name, answerTTL(n)) {
+			continue
+		}
+		first = first && i > slices.Index(n.Config().Founders, n.Config().Self.Name)
+		ready = append(ready, f.freshState(n, name, answerTTL(n)).From)
+	}
+	return ready, first
+}
+
+// allVotersAnswered reports whether every voter of every view that may still be running has answered recently.
+func (f *Founder) allVotersAnswered(n Node, known *record.InstanceRecord) bool {
+	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
+		return slices.ContainsFunc(old.Voters, func(v record.Voter) bool {
+			return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil
+		})
+	})
+}
+
+// rosterOfFounders returns the first roster of a new instance. It assigns slots to the ready founders in the order of
+// the configured list.
+func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
+	r := new(rules.Roster)
+	for _, name := range n.Config().Founders {
+		for _, p := range ready {
+			if p.Name == name && len(r.Seats) < rules.Slots-int(n.Config().FirstVoterSlot()) {
+				r.Seats = append(r.Seats, rules.Entry{Slot: n.Config().FirstVoterSlot() + uint16(len(r.Seats)), Peer: p})
+			}
+		}
+	}
+	return r
+}
+
+// Proposer returns the address of the founder that should propose the first instance. It returns "" if that is this
+// node, or if that founder is silent.
+func (f *Founder) Proposer(n Node) string {
+	if first := n.Config().Founders[0]; first != n.Config().Self.Name {
+		if s := f.freshState(n, first, protocol.FreshFor); s != nil && s.state.Register == 0 {
+			return s.From.RPC
+		}
+	}
+	return ""
+}
+
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the nodes that
+// the roster omits and the voters of the views that may still be running.
+func (f *Founder) askForVotes(n Node) {
+	m := protocol.Message{
+		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
+		Roster: f.Roster, State: &record.FoundState{Record: f.Evidence},
+	}
+	asked := map[string]bool{}
+	ask := func(name, rpc string) {
+		if !asked[rpc] && !slices.Contains(f.Votes, name) {
+			asked[rpc] = true
+			n.SendMessage(rpc, m)
+		}
+	}
+	for i := range f.Roster.Seats {
+		ask(f.Roster.Seats[i].Name, f.Roster.Seats[i].RPC)
+	}
+	for i := range f.States {
+		if p := &f.States[i].From; f.isOmitted(p.Name) {
+			ask(p.Name, p.RPC)
+		}
+	}
+	for _, old := range record.PossiblyRunning(&f.Evidence, f.Abandoned) {
+		for _, v := range old.Voters {
+			ask(v.Name, v.RPC)
+		}
+	}
+}
+
+// voteTimeout returns how long a proposer waits for votes before it asks again. The timeout is short if the proposer
+// has skipped FoundWait. Founders of older releases ignore proposals until their own FoundWait has passed, and must be
+// asked again soon after that.
+func (f *Founder) voteTimeout(n Node) time.Duration {
+	if f.everyoneAnswered {
+		return PollInterval(n)
+	}
+	return max(n.Config().FoundWait/2, 4*PollInterval(n))
+}
+
+// shouldKeepProposal reports whether a proposal that still lacks votes remains the best option. The founder must have
+// learned nothing that the proposal does not account for. In addition, either enough of the nodes that were asked may
+// still vote, or no other proposal could get enough votes.
+func (f *Founder) shouldKeepProposal(n Node) bool {
+	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) ||
+		!f.hasWaitedEnough(n, f.quietTime(n)) {
+		return false
+	}
+	known := f.withoutOwnProposal(n, f.mergedRecord(n, answerTTL(n)))
+	known.Closed = known.Closed && !f.Restarts
+	if !record.Covers(&f.Evidence, &known) || f.registersSurvive(n, &known) != f.Restarts || !f.MayTakePart(n, f.Proposed) {
+		return false
+	}
+	mayVote := func(name string) bool { return f.mayVote(n, name, answerTTL(n)) }
+	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose.
+	asked := func(name string) bool {
+		s := f.freshState(n, name, answerTTL(n))
+		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
+	}
+	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
+		!f.Suffices(n, &known, mayVote)
+}
+
+// withoutOwnProposal returns known without the vote for this node's current proposal.
+func (f *Founder) withoutOwnProposal(n Node, known record.InstanceRecord) record.InstanceRecord {
+	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool {
+		return record.VotedFor(&v) == f.Proposed && v.Proposer == n.Config().Self.Name
+	})
+	return known
+}
+
+// WithdrawProposal cancels this node's own proposals, which no other node can complete, and reports whether there
+// were any.
+func (f *Founder) WithdrawProposal(n Node) bool {
+	f.Proposed, f.Votes = record.Lifetime{}, nil
+	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })
+}

@@ -1,0 +1,127 @@
+package bootstrap
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// Vote votes for a proposed lifetime, unless anything that this node knows forbids it.
+func (f *Founder) Vote(n Node, m *protocol.Message) {
+	l := record.NewLifetime(m.Instance, uint16(m.Version))
+	if !record.Current(&n.Record().InstanceRecord).Before(l) || !f.MayTakePart(n, l) {
+		return
+	}
+	if f.oldLeaseMayRun(n, &m.State.Record) {
+		f.DeferredProposal = m
+		return
+	}
+	if n.Config().IsFounder() && !record.MayBeRunning(&m.State.Record) && f.quietTime(n) < n.Config().FoundWait && !f.includesAllFounders(n, m) {
+		return
+	}
+	for i := range n.Record().Votes {
+		if v := &n.Record().Votes[i]; l.Before(record.VotedFor(v)) || record.VotedFor(v) == l && v.Proposer != m.From.Name {
+			return
+		}
+	}
+	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version, Vacant: !n.Register().Serves()}
+	// The proposer has asked again, so the vote was delayed or lost.
+	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) {
+		if f.Promise(n, l) {
+			n.SendMessage(m.From.RPC, vote)
+		} else {
+			f.DeferredProposal = m
+		}
+		return
+	}
+	if f.WithdrawProposal(n) {
+		f.pausedUntil = n.Now().Add(f.turnDelay(n))
+	}
+	own := n.Record().InstanceRecord
+	own.Closed = own.Closed && own.Instance != l.Instance
+	if !record.Covers(&m.State.Record, &own) {
+		return // The proposer is unaware of an instance that may be running, or of its current voters.
+	}
+	f.pausedUntil = n.Now().Add(f.turnDelay(n))
+	n.Record().VoteFor(l, m.From.Name, m.Roster)
+	if f.Promise(n, l) {
+		n.SendMessage(m.From.RPC, vote)
+	} else {
+		f.DeferredProposal = m
+	}
+}
+
+// CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.
+func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
+	if f.Proposed == (record.Lifetime{}) || record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
+		return false
+	}
+	f.Votes = append(f.Votes, m.From.Name)
+	// The voter may have rebooted since it answered. Its previous incarnation could never accept the first view. An
+	// incarnation that may have a register takes no slot this way, because it may have been removed (G4).
+	if e := f.Roster.Named(m.From.Name); e != nil && m.Vacant && m.From.Incarnation != 0 && m.From.Incarnation != e.Incarnation {
+		f.Roster = f.Roster.With(rules.Entry{Slot: e.Slot, Peer: m.From})
+	}
+	return f.votesSuffice(n)
+}
+
+// votesSuffice reports whether the proposal has enough votes, and this node has learned nothing since that invalidates
+// it.
+func (f *Founder) votesSuffice(n Node) bool {
+	known := f.withoutOwnProposal(n, n.Record().InstanceRecord)
+	known.Closed = known.Closed && !f.Restarts
+	if !f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise(n, f.Proposed) || !record.Covers(&f.Evidence, &known) {
+		return false
+	}
+	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) })
+}
+
+// Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders. In
+// every view from which an earlier lifetime may continue, the remaining voters must be no quorum.
+//
+// A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
+// an instance, nor to undo a shutdown.
+func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
+	closed := f.wasShutDown(n, known.Instance)
+	founders := 0
+	for _, name := range n.Config().Founders {
+		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {
+			founders++
+		}
+	}
+	return 2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
+		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
+	})
+}
+
+// wasShutDown reports whether a node has closed the instance, and the other members have not continued without that
+// node. A node that is no founder may have closed it with an empty or outdated record, so the merged record alone can
+// miss a shutdown.
+func (f *Founder) wasShutDown(n Node, instance uint32) bool {
+	newest := n.Record().InstanceRecord
+	for i := range f.States {
+		newest.Learn(&f.States[i].state.Record)
+	}
+	return newest.Instance == instance && (newest.Closed || slices.ContainsFunc(newest.Voters, func(v record.Voter) bool {
+		s := f.stateOf(v.Name)
+		return s != nil && s.state.Record.Closed && s.state.Record.Instance == instance
+	}))
+}
+
+// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an
+// incarnation, and must either have no register or have lost its leader. A founder without a register must also have
+// waited long enough.
+func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
+	if name == n.Config().Self.Name {
+		return true
+	}
+	s := f.freshState(n, name, maxAge)
+	if s == nil || s.From.Incarnation == 0 || s.state.Register != 0 && !s.state.Lost {
+		return false
+	}
+	return f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||
+		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
+}

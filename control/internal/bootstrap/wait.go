@@ -1,0 +1,115 @@
+package bootstrap
+
+import (
+	"slices"
+	"time"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+	"rollcall/control/rules"
+)
+
+// quietTime returns how long this node has heard from no member of any instance. For a restart of the top level it
+// ignores the members of the groups below, because those groups keep running without a top level.
+func (f *Founder) quietTime(n Node) time.Duration {
+	heard := max(f.MemberHeardAt, n.Since())
+	if !f.Restarts {
+		heard = max(heard, n.Host().HeardBelowAt)
+	}
+	return n.Now().Since(heard)
+}
+
+// NoteMember records that a member of the given instance has just been heard, unless that instance is abandoned.
+func (f *Founder) NoteMember(n Node, instance uint32) {
+	if instance > f.Abandoned {
+		f.MemberHeardAt = n.Now()
+	}
+}
+
+// hasWaitedEnough reports whether a founder that has heard from no member for the given time may stop waiting.
+//
+// FoundWait protects against nodes that do not answer. An instance may be running among them, and the wait gives its
+// leader time to announce itself to the founders (see package leader). The wait is unnecessary if every node
+// that could know of such an instance has answered. It shrinks to two rounds of queries if the votes will prove that
+// the last instance has ended. In every case, any old lease must have ended too (see oldLeaseMayRun).
+func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
+	return !f.oldLeaseMayRun(n, &n.Record().InstanceRecord) &&
+		(quiet >= n.Config().FoundWait || f.everyoneAnswered && f.hasHeardNoMember(n) || f.votesProveEnd && quiet >= 2*PollInterval(n))
+}
+
+// hasHeardNoMember reports whether this node has heard from no member of any instance since it started or lost its
+// register.
+func (f *Founder) hasHeardNoMember(n Node) bool {
+	return max(f.MemberHeardAt, n.Host().HeardBelowAt) <= n.Since()
+}
+
+// allAnswered reports whether the answers show that no instance is running, so that FoundWait can be skipped. All
+// founders must have answered that they hold no register, and one of these cases must apply:
+//   - No founder knows of any instance, and all other nodes of the inventory are waiting without a register. The
+//     founders' records alone prove nothing, because all their disks may have been replaced while other nodes kept
+//     running.
+//   - The last instance was closed, and a majority of its voters holds no register. The record alone proves nothing,
+//     because members that missed the shutdown could continue if they had a quorum.
+func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
+	if !f.hasHeardNoMember(n) || len(known.Votes) > 0 {
+		return false
+	}
+	vacant := func(name string) bool {
+		s := f.freshState(n, name, answerTTL(n))
+		return name == n.Config().Self.Name || s != nil && s.state.Register == 0 && s.From.Incarnation != 0
+	}
+	if slices.ContainsFunc(n.Config().Founders, func(name string) bool { return !vacant(name) }) {
+		return false
+	}
+	if known.Instance == 0 {
+		return f.allNodesWait(n)
+	}
+	last := *known
+	last.Closed = false
+	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), func(old record.FoundVote) bool {
+		gone := 0
+		for _, v := range old.Voters {
+			if vacant(v.Name) {
+				gone++
+			}
+		}
+		return 2*gone <= len(old.Voters)
+	})
+}
+
+// NoteJoinRequest records whether the sender of a join request holds a register.
+func (f *Founder) NoteJoinRequest(m *protocol.Message) {
+	if m.Instance != 0 {
+		f.joinerHasRegister, f.Duplicate.memberAskedAt = true, f.Duplicate.polledAt
+	}
+}
+
+// allNodesWait reports whether all nodes of the inventory except the founders have recently asked to join, and none of
+// them holds a register.
+func (f *Founder) allNodesWait(n Node) bool {
+	w, nodes := &f.Waiting, n.Config().NodeCount()
+	if f.joinerHasRegister || nodes == 0 || f.WaitingAt(n, n.Now())+len(n.Config().Founders) < nodes {
+		return false
+	}
+	return !slices.ContainsFunc(n.Config().Inventory, func(group []string) bool { return !w.WholeGroupWaits(n, group) })
+}
+
+// includesAllFounders reports whether a proposal rests on the answers of all founders in this node's configuration, and
+// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait.
+func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
+	known := &m.State.Record
+	return f.hasHeardNoMember(n) && len(known.Votes) == 0 && (known.Instance == 0 || known.Closed) &&
+		!slices.ContainsFunc(n.Config().Founders, func(name string) bool { return m.Roster.Named(name) == nil })
+}
+
+// oldLeaseMayRun reports whether a leader of the last instance may still hold a lease that this node's previous
+// register helped to extend. A host can reboot within the length of a lease, and its vote does not end that lease, so
+// it must wait 1.25 lease lengths. If the wait is not over, oldLeaseMayRun requests a step at its end.
+func (f *Founder) oldLeaseMayRun(n Node, known *record.InstanceRecord) bool {
+	leaseEnd := n.Since().Add(n.Config().LeaseLength() * 5 / 4)
+	if !record.MayBeRunning(known) || n.Register().State != rules.RegisterVacant || !n.Now().Before(leaseEnd) {
+		return false
+	}
+	n.WakeAt(leaseEnd)
+	return true
+}

@@ -1,0 +1,62 @@
+package hierarchy
+
+import (
+	"rollcall/control/internal/node"
+	"rollcall/control/rules"
+	"rollcall/view"
+)
+
+// compareReports compares the known state of each child group with the report in its leader's heartbeat replies. If the
+// report is newer, a message was lost or is late. The state is then derived from the report if possible, and otherwise
+// requested.
+func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) {
+	v, t := h.children[level], h.tally(level)
+	if v.AcceptEarly(n.Leader().Proposal().New, n.Leader().Roster()) {
+		h.wakeLeader(level)
+	}
+	for s := range n.Leader().Proposal().New.Groups() {
+		r, g := &t.Members[s].Below, v.States[s]
+		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
+			continue // The report is from the previous holder of the slot.
+		}
+		if r.Seq == 0 || g != nil && !v.Gone.Has(s) && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq) {
+			continue
+		}
+		if g != nil && g.Digest == r.Digest { // The group has returned with the same state.
+			v.Gone.Clear(s)
+			h.wakeLeader(level)
+			continue
+		}
+		// This may be a successor, because heartbeats already go to the node that is about to get the slot.
+		sender := n.SenderOf(s, &t.Members[s])
+		if level == 1 && g != nil && sender != "" && n.OfferGroupState(s, applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r), sender) {
+			h.wakeLeader(level)
+			continue
+		}
+		if f := v.Early[s]; f.Sender == n.NameOf(s) && f.Group != nil && f.Group.Digest == r.Digest {
+			continue
+		}
+		d.requestChild(h, level, n, s)
+	}
+}
+
+// applyRemovals derives a group's new state from its old state g and its leader's report, so that a removal need not
+// wait for a message. It returns g if the report reflects any change other than removals.
+func applyRemovals(cluster string, instance uint32, g *view.Group, r *rules.Report) *view.Group {
+	if r.Members.Len() > len(g.Members) {
+		return g
+	}
+	v := &view.View{Cluster: cluster, Instance: instance, Group: g.Number, Generation: r.Generation, Epoch: r.Seq}
+	for _, m := range g.Members {
+		if r.Members.Has(m.Slot) {
+			v.Members = append(v.Members, m)
+		}
+	}
+	if len(v.Members) != r.Members.Len() {
+		return g
+	}
+	if made := view.Leaf(v); made.Digest == r.Digest {
+		return made
+	}
+	return g
+}
