@@ -357,7 +357,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group is removed although the root could not send its TCP probes",
-		patches: []patch{{"internal/leader/child_leaders.go", "k.ElectableSince != 0 || k.Blind", "k.ElectableSince != 0"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "if n.Cfg.Level > 1 ||", "if k.ElectableSince == 0 ||"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{

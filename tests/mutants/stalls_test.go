@@ -140,17 +140,17 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group that the root cannot probe gets no time to elect a leader",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "g.blind || !g.complete", "g.blind && g.complete"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.complete && p.rounds >= p.limit", "p.rounds >= p.limit"}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its addresses",
 	},
 	{
 		name:    "a group whose state the root lacks gets no time to elect a leader",
-		patches: []patch{{"internal/leader/child_leaders.go", "k.Blind || lacksState(n, slot)", "k.Blind"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "n.Children.Decided != nil && n.Children.At(slot)", "n.Children.At(slot)"}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{
 		name:    "a group whose state the root lacks is removed when its representative retires",
-		patches: []patch{{"internal/leader/child_leaders.go", "g.Len() > 1 || lacksState(n, s)", "g.Len() > 1"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "g.Len() > 1 || n.Children.Decided == nil", "g.Len() > 1"}},
 		check:   "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
 }

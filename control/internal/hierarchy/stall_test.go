@@ -227,3 +227,24 @@ func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 		t.Errorf("the root sent %+v, want an answer that names the roster", sent)
 	}
 }
+
+// TestLateKnowledgeIsNoEvidence gives the root a group's state or addresses after LeaderlessGroupTimeout. The root must
+// probe the group before it gives the group up.
+func TestLateKnowledgeIsNoEvidence(t *testing.T) {
+	for _, lacking := range []string{"state", "addresses"} {
+		g := newSilentGroup()
+		state, addresses := g.root.Children.States[silentSlot], g.addresses[silentSlot]
+		if g.root.Children.Decided = nil; lacking == "state" {
+			g.root.Children.States[silentSlot] = nil
+		} else {
+			delete(g.addresses, silentSlot)
+		}
+		if g.pass(protocol.LeaderlessGroupTimeout+time.Second, "b", "c"); !g.kept() {
+			t.Fatalf("without its %s, the group is given up", lacking)
+		}
+		g.root.Children.States[silentSlot], g.addresses[silentSlot] = state, addresses
+		if g.pass(time.Nanosecond); !g.kept() {
+			t.Errorf("once the root has its %s, the group is given up before the first probe can be answered", lacking)
+		}
+	}
+}

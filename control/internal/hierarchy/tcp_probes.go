@@ -65,7 +65,6 @@ type groupProbe struct {
 	at        rules.Time   // when the last round was sent
 	witnesses []string     // the witnesses of the last round
 	heard     bool         // a witness answered the last round
-	blind     bool         // no witness answered some round, so this host may be unable to send probes
 	complete  bool         // the addresses of all members are known, so silence is evidence
 	hopeless  bool         // the members' own requests show that they cannot elect a leader
 
@@ -311,8 +310,6 @@ func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresse
 			p.reportUnheard(h, n, slot, addresses)
 			h.wakeAt(h.now) // to remove the group
 		}
-	case len(p.witnesses) > 0:
-		p.blind = true
 	}
 	p.at, p.heard, p.witnesses = h.now, false, liveWitnesses(h, n)
 	for _, d := range addresses {
@@ -361,5 +358,5 @@ func (t *probeTable) Result(slot uint16) member.ProbeResult {
 	if g == nil {
 		return member.ProbeResult{}
 	}
-	return member.ProbeResult{Gone: g.gone(), Blind: g.blind || !g.complete, ElectableSince: g.electableSince}
+	return member.ProbeResult{Gone: g.gone(), ElectableSince: g.electableSince}
 }

@@ -18,8 +18,8 @@ func childElectionTime(n *member.State, rounds int) time.Duration {
 	return time.Duration(2*rounds+4) * n.Cfg.Interval
 }
 
-// longestElection returns how long the root keeps a reachable group that has no leader. It allows for daemons that are
-// configured with more rounds than this one.
+// longestElection returns how long the root keeps a group without a leader that may be reachable. It allows for daemons
+// that are configured with more rounds than this one.
 func longestElection(n *member.State) time.Duration {
 	return max(protocol.GroupElectionTimeout, childElectionTime(n, rules.RoundsMax))
 }
@@ -41,27 +41,20 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 	return l.admitter.hasSuccessor(slot) || l.mayStillElect(n, slot)
 }
 
-// awaitsElection reports whether a group that has had no known leader since the given time still stays in the view. The
-// time for an election runs only while TCP probes reach a quorum of the group.
+// awaitsElection reports whether a group that has had no known leader since the given time still stays in the view.
+// Only TCP probes can show that the group is gone. Otherwise it gets the time for an election, which starts again
+// whenever a quorum of the group becomes reachable.
 func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) bool {
-	timeout := max(protocol.LeaderlessGroupTimeout, childElectionTime(n, n.Cfg.Rounds-2)) // See rules.RoundsAt.
 	var k member.ProbeResult
 	if n.Probes != nil {
 		k = n.Probes.Result(slot)
 	}
-	switch {
-	case k.Gone:
-		return false
-	case k.ElectableSince != 0 || k.Blind || lacksState(n, slot):
-		since, timeout = max(since, k.ElectableSince), longestElection(n)
+	timeout := longestElection(n)
+	// Only level 1 sends probes, and a group that is known to be out of the last view has no node to lose.
+	if n.Cfg.Level > 1 || n.Children.Decided != nil && n.Children.At(slot) == nil {
+		timeout = max(protocol.LeaderlessGroupTimeout, childElectionTime(n, n.Cfg.Rounds-2)) // See rules.RoundsAt.
 	}
-	return n.Now.Since(since) < timeout
-}
-
-// lacksState reports whether the last view may contain a child group whose state this leader does not know. It can then
-// neither probe that group's members nor tell how many there are.
-func lacksState(n *member.State, slot uint16) bool {
-	return n.Children.Decided == nil && n.Children.At(slot) == nil
+	return !k.Gone && n.Now.Since(max(since, k.ElectableSince)) < timeout
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
@@ -85,7 +78,7 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := range l.failures.retired.All() {
 		g := n.Children.At(s)
-		mayHaveSuccessor := g != nil && g.Len() > 1 || lacksState(n, s)
+		mayHaveSuccessor := g != nil && g.Len() > 1 || n.Children.Decided == nil // The known state may be outdated.
 		if !mayHaveSuccessor || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)

@@ -72,14 +72,18 @@ func TestLeavingGroupLeaderLosesItsLeaseFirst(t *testing.T) {
 }
 
 // TestRetiredSlotIsKeptWhileStateIsUnknown covers a new root that has not learned the last epoch. The group of a
-// representative that retires may have other members, which are electing a leader.
+// representative that retires may have other members, even if it had none in an earlier epoch.
 func TestRetiredSlotIsKeptWhileStateIsUnknown(t *testing.T) {
-	for _, last := range []*view.Group{nil, {Level: 1}} {
-		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-		n.Children.Decided = last
-		n.lead.noteRetired(n.State, 3)
-		if n.lead.releaseRetired(n.State); n.lead.failures.retired.Has(3) != (last == nil) {
-			t.Errorf("the root knows the last epoch: %v; it keeps the slot: %v", last != nil, n.lead.failures.retired.Has(3))
+	alone := &view.Group{Number: 3, Generation: 1, Members: []view.Identity{{Name: "a", Incarnation: 5}}}
+	for _, state := range []*view.Group{nil, alone} {
+		for _, last := range []*view.Group{nil, {Level: 1}} {
+			n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+			n.Children.Decided, n.Children.States[3] = last, state
+			n.lead.noteRetired(n.State, 3)
+			n.lead.releaseRetired(n.State)
+			if kept := n.lead.failures.retired.Has(3); kept != (last == nil) {
+				t.Errorf("the root knows the last epoch: %v, and a state: %v; it keeps the slot: %v", last != nil, state != nil, kept)
+			}
 		}
 	}
 }

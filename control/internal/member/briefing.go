@@ -42,8 +42,6 @@ type GroupProbes interface {
 type ProbeResult struct {
 	// Gone is set if the group cannot elect a leader.
 	Gone bool
-	// Blind is set if this host may be unable to probe the group: it lacks addresses, or no witness answered some round.
-	Blind bool
 	// ElectableSince is the time since which a quorum of the group has been reachable, or zero if none has answered.
 	ElectableSince rules.Time
 }

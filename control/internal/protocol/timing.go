@@ -7,11 +7,11 @@ import (
 
 // Pauses and timeouts on which several parts of the protocol must agree.
 const (
-	// LeaderlessGroupTimeout is the least time for which a child group without a leader is kept while probes have no
-	// result. It does not depend on the heartbeat interval, because messages do not get faster with it.
+	// LeaderlessGroupTimeout is the least time for which the slot of a silent leader is kept if there are no nodes to
+	// probe. It does not depend on the heartbeat interval, because messages do not get faster with it.
 	LeaderlessGroupTimeout = 2 * time.Second
-	// GroupElectionTimeout is how long a child group without a leader is kept if enough members answer to elect one, or
-	// if this host cannot probe all members to find out.
+	// GroupElectionTimeout is how long a child group without a leader is kept, unless probes show that it cannot elect
+	// one.
 	GroupElectionTimeout = 10 * time.Second
 )
 
@@ -20,7 +20,7 @@ const (
 const (
 	// RetryInterval is the first pause between two copies of a request, a roster or an invitation.
 	RetryInterval = 250 * time.Millisecond
-	// MaxRetryInterval is the longest pause between two requests.
+	// MaxRetryInterval is the limit up to which that pause doubles.
 	MaxRetryInterval = 4 * time.Second
 	// PromptRetryInterval is the longest pause of a node that must notice quickly that the network is back. An example
 	// is a leader that asks for its group's slot, because the group is out of the view meanwhile.
