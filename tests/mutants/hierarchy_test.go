@@ -121,8 +121,8 @@ var hierarchyMutants = []mutant{
 	{
 		name: "a group with a silent leader gets only the time for a message, not for an election",
 		patches: []patch{{"internal/leader/child_leaders.go",
-			"n.Now.Since(since) < timeout",
-			"n.Now.Since(since) < min(timeout, 200*time.Millisecond)"}},
+			"k.ElectableSince)) < timeout",
+			"k.ElectableSince)) < min(timeout, 200*time.Millisecond)"}},
 		check: "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{

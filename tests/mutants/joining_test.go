@@ -127,4 +127,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", " && !n.knowsLaterView(m) &&", " &&"}},
 		check:   "../control/internal/node TestOutdatedNoticeRemovesNoMember", breaks: "after a notice from view 4",
 	},
+	{
+		name:    "a voter of the anchor never gets the roster that it needs to vote",
+		patches: []patch{{"internal/leader/rosters.go", ".Or(ad.proposer.anchorVoters(n))", ""}},
+		check:   "../control/internal/leader TestAnchorVoterGetsRoster", breaks: "the roster is sent: false",
+	},
 }

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -128,6 +129,22 @@ func TestRemovedIncarnationDoesNotReturn(t *testing.T) {
 		n.lead.admitter.Admit(n.State, &m)
 		if got := len(n.lead.admitter.batch.queue) > 0; got != c.want {
 			t.Errorf("G4: %s is accepted: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// TestAnchorVoterGetsRoster covers a node that was removed before it learned of its admission. It does not fetch
+// rosters, but it still answers heartbeats, and a view may need its vote in the anchor.
+func TestAnchorVoterGetsRoster(t *testing.T) {
+	const removed = 4
+	for _, c := range []struct{ answers, decided, want bool }{{true, false, true}, {false, false, false}, {true, true, false}} {
+		n := leaderAfterRemoval()
+		if n.lead.decided = c.decided; c.answers {
+			n.Tally.Heard[removed].EchoAt = n.Now
+		}
+		n.lead.pushRosters(n.State)
+		if sent := slices.ContainsFunc(n.Out.Messages, func(e protocol.Envelope) bool { return e.To == "e:7746" }); sent != c.want {
+			t.Errorf("the node answers: %v; the view is decided: %v; the roster is sent: %v", c.answers, c.decided, sent)
 		}
 	}
 }

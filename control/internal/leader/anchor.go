@@ -47,6 +47,15 @@ func (p *proposer) nextAnchor(n *member.State) (seq uint64, members rules.Bitmap
 	return v.Seq + 2, v.Old
 }
 
+// anchorVoters returns the voters of the anchor while a view is under vote. Those that the view omits need its roster
+// too, because it may be impossible to decide without them.
+func (p *proposer) anchorVoters(n *member.State) rules.Bitmap {
+	if p.decided {
+		return rules.Bitmap{}
+	}
+	return rules.Voters(n.Cfg.Level, p.view.Old)
+}
+
 // awaitsFounders reports whether the founders must record the last view before a view of the given members may
 // follow it. That is the case if those members are no quorum of the anchor.
 func (p *proposer) awaitsFounders(n *member.State, members rules.Bitmap) bool {

@@ -56,7 +56,7 @@ func (ad *admitter) pushRosters(n *member.State) {
 	b.pushAt = n.Now.Add(protocol.RetryInterval)
 	r, version := ad.NewestRoster()
 	m := ad.RosterMessage(n, r)
-	all := ad.proposer.view.New
+	all := ad.proposer.view.New.Or(ad.proposer.anchorVoters(n))
 	// Joining nodes get only the batch's roster, because an older one assigns their slots to other nodes.
 	if version == b.version {
 		all = all.Or(b.joiners)
@@ -80,6 +80,8 @@ func (ad *admitter) lacksRoster(n *member.State, slot uint16, version uint64) bo
 	switch b := &ad.batch; {
 	case ad.proposer.view.New.Has(slot) && ad.failures.suspects.Has(slot) && !b.joiners.Has(slot):
 		return false // The member is probably down.
+	case !ad.proposer.view.New.Or(b.joiners).Has(slot): // It votes only in the anchor, and may be down too.
+		return ad.proposer.heardRecently(n, slot) && n.Tally.Members[slot].Roster != version
 	// The batch needs a confirmation of its own, even if an abandoned batch had the same roster.
 	case b.roster != nil && version == b.version:
 		return !b.holders.Has(slot)
