@@ -118,6 +118,7 @@ func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
 func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 	g := newSilentGroup()
 	admitSuccessor(g.root, silentSlot)
+	g.pass(protocol.GroupElectionTimeout - time.Second) // The group's network has stalled.
 	g.pass(protocol.JoinerTimeout, "b", "c")
 	if g.root.Leader.Abandon(); !g.kept() {
 		t.Error("the group is given up although a quorum answers")
@@ -129,7 +130,7 @@ func TestOverdueSuccessorLeavesTheGroup(t *testing.T) {
 func TestOutdatedAddressesCanKeepAGroup(t *testing.T) {
 	g := newSilentGroup()
 	g.addresses[silentSlot].members[0].incarnation++
-	if g.pass(time.Second); !g.kept() {
+	if g.pass(protocol.GroupElectionTimeout - time.Second); !g.kept() {
 		t.Fatal("the group is given up although not all of its members were probed")
 	}
 	if g.pass(protocol.LeaderlessGroupTimeout, "b", "c"); !g.kept() {
