@@ -304,13 +304,14 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the first view names an incarnation that has rebooted before its vote",
-		patches: []patch{{"internal/bootstrap/votes.go", "e != nil && m.Vacant &&", "e != nil && false &&"}},
-		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "lacks incarnation 7",
+		patches: []patch{{"internal/bootstrap/votes.go", "e != nil && e.Incarnation != m.From.Incarnation", "e != nil && false"}},
+		check:   "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "was not proposed",
 	},
 	{
-		name:    "the first leader does not wait for a voter that has rebooted since its answer",
-		patches: []patch{{"internal/bootstrap/next_generation.go", " || s.From.Incarnation != e.Incarnation", ""}},
-		check:   "sim TestRestartWaitsForVoterThatRebooted", breaks: "removes the incarnation that voted",
+		name: "a voter that has rebooted takes the slot of its proposed incarnation",
+		patches: []patch{{"internal/bootstrap/votes.go",
+			"e != nil && e.Incarnation != m.From.Incarnation {", "e != nil {\n\t\te.Peer = m.From\n\t} else if false {"}},
+		check: "sim TestRebootedVoterRevivesNoOvertakenRestart", breaks: "G3",
 	},
 }
 

@@ -130,11 +130,10 @@ func (f *Founder) isOmitted(name string) bool {
 	return s != nil && (s.state.Left || s.Holds != nil && record.ShowsRemoval(&f.Evidence, name, s.Holds.Seq))
 }
 
-// Newcomers returns the slots of a roster whose nodes have no register yet. An answer from another incarnation says
-// nothing about a node's register.
+// Newcomers returns the slots of a roster whose nodes have no register yet.
 func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
 	for _, e := range r.Seats {
-		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Holds == nil || s.From.Incarnation != e.Incarnation) {
+		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Holds == nil) {
 			b.Set(e.Slot)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
-	"rollcall/control/rules"
 )
 
 // Vote votes for a proposed lifetime, unless anything that this node knows forbids it.
@@ -27,7 +26,7 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 			return
 		}
 	}
-	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version, Vacant: !n.Register().Serves()}
+	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version}
 	// The proposer has asked again, so the vote was delayed or lost.
 	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) {
 		if f.Promise(n, l) {
@@ -59,12 +58,14 @@ func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
 	if f.Proposed == (record.Lifetime{}) || record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
 		return false
 	}
-	f.Votes = append(f.Votes, m.From.Name)
-	// The voter may have rebooted since it answered. Its previous incarnation could never accept the first view. An
-	// incarnation that may have a register takes no slot this way, because it may have been removed (G4).
-	if e := f.Roster.Named(m.From.Name); e != nil && m.Vacant && m.From.Incarnation != 0 && m.From.Incarnation != e.Incarnation {
-		f.Roster = f.Roster.With(rules.Entry{Slot: e.Slot, Peer: m.From})
+	// The first view would name an incarnation that no longer exists. The new one must not take its place, because it
+	// may have forgotten a vote for a later lifetime (G3). The founder therefore queries again for another proposal.
+	if e := f.Roster.Named(m.From.Name); e != nil && e.Incarnation != m.From.Incarnation {
+		f.WithdrawProposal(n)
+		f.nextQueryAt, f.pausedUntil = n.Now(), n.Now().Add(PollInterval(n))
+		return false
 	}
+	f.Votes = append(f.Votes, m.From.Name)
 	return f.votesSuffice(n)
 }
 

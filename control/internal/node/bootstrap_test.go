@@ -208,20 +208,24 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 	}
 }
 
-// TestFirstViewNamesIncarnationThatVoted covers a founder that reboots between its answer and its vote.
+// TestFirstViewNamesIncarnationThatVoted covers a founder that reboots between its answer and its vote. The proposer
+// must withdraw, and soon propose the next instance with the new incarnation.
 func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
-	answered, voted := fixture.Peer("b", 6), fixture.Peer("b", 7)
-	for vacant, want := range map[bool]rules.Peer{true: voted, false: answered} {
-		n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}})
-		reg := &rules.Register{Incarnation: 5}
-		step := func(now rules.Time, m *protocol.Message) {
-			n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
-		}
-		now := stepUntilProposed(t, n, answered, step)
-		step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: voted, Vacant: vacant})
-		if n.Role != member.Leader || n.Rosters[0].Held(&want) == nil {
-			t.Errorf("the vote says that there is no register: %v; the first view lacks incarnation %d", vacant, want.Incarnation)
-		}
+	answered, rebooted := fixture.Peer("b", 6), fixture.Peer("b", 7)
+	n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}, Contacts: []string{"b:7746"}})
+	reg := &rules.Register{Incarnation: 5}
+	step := func(now rules.Time, m *protocol.Message) {
+		n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
+	}
+	now := stepUntilProposed(t, n, answered, step)
+	if step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 1, From: rebooted}); n.Role == member.Leader {
+		t.Fatal("the instance begins with the vote of an incarnation that was not proposed")
+	}
+	now = now.Add(bootstrap.PollInterval(n.ForBootstrap()))
+	step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: rebooted, State: &record.FoundState{QuietMS: 60_000}})
+	step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 2, From: rebooted})
+	if n.Role != member.Leader || n.Rosters[0].Held(&rebooted) == nil {
+		t.Error("the next instance does not begin with the new incarnation")
 	}
 }
 

@@ -31,10 +31,8 @@ type Message struct {
 	Joiners rules.Bitmap `json:"joiners,omitzero"`
 	// Holds is set in a join request if the sender has a register but receives no heartbeats. A leader sets it in
 	// MessageHeld to tell a founder that the view Epoch is settled, so the founder's record no longer needs an anchor.
-	Holds bool `json:"holds,omitempty"`
-	// Vacant is set in MessageVote if the voter has no register. Daemons before rules.VersionLeavers never set it.
-	Vacant bool         `json:"vacant,omitempty"`
-	Keys   rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
+	Holds bool         `json:"holds,omitempty"`
+	Keys  rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
 	// Inquiry, in an answer, asks the receiver to repeat its join request with this value. In a join request it is the
 	// value that is being returned.
 	Inquiry Inquiry `json:"inquiry,omitzero"`

@@ -22,11 +22,3 @@ func TestReleasesGetRecordsWithoutReserved(t *testing.T) {
 		}
 	}
 }
-
-// TestReleasesGetVotesWithoutVacant covers a proposer of 0.4, which would reject a vote with that field.
-func TestReleasesGetVotesWithoutVacant(t *testing.T) {
-	m := Message{Kind: MessageVote, Instance: 1, Version: 1, Vacant: true}
-	if m.ForVersion(rules.VersionSilent).Vacant || !m.ForVersion(rules.VersionLeavers).Vacant {
-		t.Error("the field does not go to exactly the versions that know it")
-	}
-}
