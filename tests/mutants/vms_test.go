@@ -215,6 +215,11 @@ var vmMutants = []mutant{
 		patches: []patch{{"rules/frozen.go", "		t.Frozen.Set(f.From)\n", "		t.Frozen.Set(f.From)\n		t.Votes.Set(f.From)\n"}},
 		check:   "../control/rules TestFrozenHasNoVote", breaks: "got votes",
 	},
+	{
+		name:    "a founder confirms a VM command after it has voted for a restart",
+		patches: []patch{{"internal/node/join.go", "case n.Cfg.IsFounder() && record.Forbids(", "case false && record.Forbids("}},
+		check:   "../control/internal/node TestFounderThatHasVotedConfirmsNoRoster", breaks: "has voted: true",
+	},
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.

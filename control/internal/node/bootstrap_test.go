@@ -561,3 +561,19 @@ func TestLeaderLearnsOfRestart(t *testing.T) {
 		t.Error("the leader of the ended generation still leads")
 	}
 }
+
+// TestFounderThatHasVotedConfirmsNoRoster covers a generation that continues without a founder that has voted for the
+// next one. That restart may still succeed, and would lose a VM command in the roster.
+func TestFounderThatHasVotedConfirmsNoRoster(t *testing.T) {
+	for _, voted := range []bool{false, true} {
+		n := afterRemovalOfE("b", 1)
+		if voted {
+			n.Record.Votes = []record.FoundVote{{Instance: 1, Generation: 2, Proposer: "c"}}
+		}
+		next := fixture.Roster("a", "b", "c", "d", "f")
+		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: 1, From: fixture.Peer("a", 100), Roster: next})
+		if holds := n.RosterWithHash(next.Version()) != nil; holds == voted {
+			t.Errorf("the founder has voted: %v; it holds the roster: %v", voted, holds)
+		}
+	}
+}

@@ -146,8 +146,8 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	self := n.Self()
 	entry := m.Roster.Held(&self)
 	mine := entry != nil && rules.PlaceOf(n.Cfg.Level, entry.Slot) == n.Place && n.Reg.Incarnation != 0
+	l := record.LifetimeOfRoster(&n.Record.InstanceRecord, m.Instance, uint16(m.Version))
 	if n.Reg.State == rules.RegisterVacant {
-		l := record.LifetimeOfRoster(&n.Record.InstanceRecord, m.Instance, uint16(m.Version))
 		if !mine || record.Forbids(&n.Record.InstanceRecord, l) || m.Instance < n.HostInstance {
 			return
 		}
@@ -178,6 +178,9 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 		if n.isOutdatedBy(m) { // A view without this node has been decided.
 			n.handleRemoval("this node's slot was given to another node")
 		}
+		return
+	// The leader relies on what a founder confirms, but a lifetime that it has voted for would begin without it (V3).
+	case n.Cfg.IsFounder() && record.Forbids(&n.Record.InstanceRecord, l):
 		return
 	case n.Record.IsUnsaved():
 		n.Joiner.DeferredRoster = m
