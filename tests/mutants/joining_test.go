@@ -83,8 +83,8 @@ var joinMutants = []mutant{
 	{
 		name: "a readmitted node obeys an old notice of its removal",
 		patches: []patch{{"internal/node/join.go",
-			" &&\n\t\t\tn.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {",
-			" {"}},
+			" && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()",
+			""}},
 		check: "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
 	},
 	{
@@ -124,7 +124,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a member believes a notice of removal from before its own view",
-		patches: []patch{{"internal/node/join.go", " && !n.knowsLaterView(m) &&", " &&"}},
+		patches: []patch{{"internal/node/join.go", "!n.knowsLaterView(m) && ", ""}},
 		check:   "../control/internal/node TestOutdatedNoticeRemovesNoMember", breaks: "after a notice from view 4",
 	},
 	{

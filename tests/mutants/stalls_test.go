@@ -153,6 +153,11 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/leader/child_leaders.go", "g.Len() > 1 || n.Children.Decided == nil", "g.Len() > 1"}},
 		check:   "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
+	{
+		name:    "a node obeys a notice of removal for its previous incarnation",
+		patches: []patch{{"internal/node/join.go", " || m.Removed != 0 && m.Removed != n.Reg.Incarnation", ""}},
+		check:   "sim TestDelayedNoticeRemovesNoLaterIncarnation", breaks: "was removed after a stall",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

@@ -114,7 +114,7 @@ func (ad *admitter) newInquiry(n *member.State) protocol.Inquiry {
 func (ad *admitter) answerRemoved(n *member.State, m *protocol.Message) {
 	r, _ := ad.NewestRoster()
 	n.SendMessage(m.From.RPC, ad.withDecided(n, protocol.Message{
-		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r,
+		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r, Removed: m.From.Incarnation,
 		Answer: &protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group has removed this node"},
 	}))
 }

@@ -116,10 +116,8 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		if changed {
 			n.Emit(protocol.Event{Kind: protocol.EventRefused, Leader: m.From.Name, Why: why.Text})
 		}
-	// The answer is outdated if the node has got a new slot since it asked, or hears heartbeats again.
 	case protocol.AnswerRemoved:
-		if n.Role != member.Absent && m.Instance >= n.Reg.Instance && !n.knowsLaterView(m) &&
-			n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter() {
+		if n.believesRemoval(m) {
 			j.Hint(n.State, m.From.RPC)
 			n.handleRemoval("the group has removed this node")
 		}
@@ -127,6 +125,15 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Leader: m.From.Name, Why: why.Text})
 		j.RefusedAt, j.NextAt = n.Now, n.Now.Add(protocol.RefusedRetryInterval)
 	}
+}
+
+// believesRemoval reports whether a notice of removal applies to the node's present membership. The notice is outdated
+// if the node has got a new incarnation or slot since it asked, or hears heartbeats again.
+func (n *Node) believesRemoval(m *protocol.Message) bool {
+	if n.Role == member.Absent || m.Instance < n.Reg.Instance || m.Removed != 0 && m.Removed != n.Reg.Incarnation {
+		return false
+	}
+	return !n.knowsLaterView(m) && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()
 }
 
 // knowsLaterView reports whether m names a decided view that precedes this node's own in the same generation. It

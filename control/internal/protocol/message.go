@@ -31,8 +31,10 @@ type Message struct {
 	Joiners rules.Bitmap `json:"joiners,omitzero"`
 	// Holds is set in a join request if the sender has a register but receives no heartbeats. A leader sets it in
 	// MessageHeld to tell a founder that the view Epoch is settled, so the founder's record no longer needs an anchor.
-	Holds bool         `json:"holds,omitempty"`
-	Keys  rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
+	Holds bool `json:"holds,omitempty"`
+	// Removed is the incarnation that AnswerRemoved refers to. If it is zero, the answer refers to any incarnation.
+	Removed uint64       `json:"removed,omitempty"`
+	Keys    rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
 	// Inquiry, in an answer, asks the receiver to repeat its join request with this value. In a join request it is the
 	// value that is being returned.
 	Inquiry Inquiry `json:"inquiry,omitzero"`

@@ -19,7 +19,7 @@ func (m *Message) IsKnownIn(v rules.Version) bool {
 func (m *Message) ForVersion(v rules.Version) Message {
 	older := *m
 	if v < rules.VersionLeavers {
-		older.Left = nil
+		older.Left, older.Removed = nil, 0
 		if m.State != nil {
 			state := *m.State
 			state.Record.Reserved, older.State = record.Lifetime{}, &state

@@ -22,3 +22,11 @@ func TestReleasesGetRecordsWithoutReserved(t *testing.T) {
 		}
 	}
 }
+
+// TestReleasesGetNoticesWithoutIncarnation covers a removed node of a release, which would reject that field.
+func TestReleasesGetNoticesWithoutIncarnation(t *testing.T) {
+	m := Message{Kind: MessageAnswer, Answer: &Answer{Status: AnswerRemoved}, Removed: 7}
+	if m.ForVersion(rules.VersionSilent).Removed != 0 || m.ForVersion(rules.VersionLeavers).Removed != 7 {
+		t.Error("the field does not go to exactly the versions that know it")
+	}
+}
