@@ -313,6 +313,11 @@ var bootstrapMutants = []mutant{
 			"e != nil && e.Incarnation != m.From.Incarnation {", "e != nil {\n\t\te.Peer = m.From\n\t} else if false {"}},
 		check: "sim TestRebootedVoterRevivesNoOvertakenRestart", breaks: "G3",
 	},
+	{
+		name:    "a vote is sent although the record has no room for it",
+		patches: []patch{{"internal/bootstrap/votes.go", "return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name)", "return true"}},
+		check:   "../control/internal/node TestVoteIsSentOnlyIfStored", breaks: "is sent: true",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

@@ -26,31 +26,30 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 			return
 		}
 	}
-	vote := protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version}
-	// The proposer has asked again, so the vote was delayed or lost.
-	if record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) {
-		if f.Promise(n, l) {
-			n.SendMessage(m.From.RPC, vote)
-		} else {
-			f.DeferredProposal = m
-		}
+	// If the vote is already stored, the proposer has asked again, because the vote was delayed or lost.
+	if !record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) && !f.storeVote(n, m, l) {
 		return
 	}
+	if f.Promise(n, l) {
+		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version})
+	} else {
+		f.DeferredProposal = m
+	}
+}
+
+// storeVote stores a vote for the proposal m of l in place of this node's own proposal, and reports whether it did.
+func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool {
 	if f.WithdrawProposal(n) {
 		f.pausedUntil = n.Now().Add(f.turnDelay(n))
 	}
 	own := n.Record().InstanceRecord
 	own.Closed = own.Closed && own.Instance != l.Instance
 	if !record.Covers(&m.State.Record, &own) {
-		return // The proposer is unaware of an instance that may be running, or of its current voters.
+		return false // The proposer is unaware of an instance that may be running, or of its current voters.
 	}
 	f.pausedUntil = n.Now().Add(f.turnDelay(n))
 	n.Record().VoteFor(l, m.From.Name, m.Roster)
-	if f.Promise(n, l) {
-		n.SendMessage(m.From.RPC, vote)
-	} else {
-		f.DeferredProposal = m
-	}
+	return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) // The record may be full.
 }
 
 // CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.

@@ -577,3 +577,25 @@ func TestFounderThatHasVotedConfirmsNoRoster(t *testing.T) {
 		}
 	}
 }
+
+// TestVoteIsSentOnlyIfStored covers a founder whose record has no room for another vote.
+func TestVoteIsSentOnlyIfStored(t *testing.T) {
+	for _, stored := range []int{record.MaxVotes - 1, record.MaxVotes} {
+		var known record.InstanceRecord
+		for i := range stored {
+			known.Votes = append(known.Votes, record.FoundVote{Instance: uint32(i + 1), Proposer: "c"})
+		}
+		n := newFounder(protocol.Config{Self: fixture.Peer("b", 6), Founders: []string{"a", "b", "c"}, Record: known})
+		in := protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally)}
+		n.Step(rules.Time(time.Hour), in)
+		in.Message = &protocol.Message{
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: 99, From: fixture.Peer("a", 5),
+			State: &record.FoundState{Record: known}, Roster: fixture.Roster("a", "b"),
+		}
+		out := n.Step(rules.Time(2*time.Hour), in)
+		sent := slices.ContainsFunc(out.Messages, func(e protocol.Envelope) bool { return e.Message.Kind == protocol.MessageVote })
+		if sent != (stored < record.MaxVotes) {
+			t.Errorf("the record holds %d votes; another vote is sent: %v", stored, sent)
+		}
+	}
+}
