@@ -80,9 +80,9 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			}
 			return true
 		}
-		status, why, removed := protocol.AnswerWaiting, l.whySpent(h, n, slot), uint64(0)
+		status, why := protocol.AnswerWaiting, l.whySpent(h, n, slot)
 		if isRemoved(h, m, level) { // The group has no leader that could tell the node.
-			status, why, removed = protocol.AnswerRemoved, "the group has removed this node", m.From.Incarnation
+			status, why = protocol.AnswerRemoved, "the group has removed this node"
 		} else if why == "" {
 			why = cmp.Or(n.Leader().WhyDelayed(h.tally(n.Config().Level)), "its group is about to be formed")
 			if at := n.Leader().ReformAt(slot); h.now.Before(at) {
@@ -91,10 +91,7 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			}
 			l.add(h, m, level, group)
 		}
-		h.sendMessage(m.From.RPC, m.Level, m.Group, protocol.Message{
-			Kind: protocol.MessageAnswer, Instance: n.Register().Instance, Seat: m.Seat, Removed: removed,
-			Answer: &protocol.Answer{Status: status, Why: why},
-		})
+		h.sendMessage(m.From.RPC, m.Level, m.Group, m.AnswerWith(n.Register().Instance, protocol.Answer{Status: status, Why: why}))
 		return true
 	}
 	return false

@@ -181,9 +181,7 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	if a.Leader != "" {
 		a.Status = protocol.AnswerRedirect
 	}
-	h.sendMessage(m.From.RPC, m.Level, m.Group, protocol.Message{
-		Kind: protocol.MessageAnswer, Instance: h.in.Registers[0].Instance, Seat: m.Seat, Answer: &a,
-	})
+	h.sendMessage(m.From.RPC, m.Level, m.Group, m.AnswerWith(h.in.Registers[0].Instance, a))
 	return 0
 }
 

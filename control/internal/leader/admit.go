@@ -112,11 +112,9 @@ func (ad *admitter) newInquiry(n *member.State) protocol.Inquiry {
 
 // answerRemoved notifies a node that still holds a register that the group has removed it.
 func (ad *admitter) answerRemoved(n *member.State, m *protocol.Message) {
-	r, _ := ad.NewestRoster()
-	n.SendMessage(m.From.RPC, ad.withDecided(n, protocol.Message{
-		Kind: protocol.MessageAnswer, Seat: m.Seat, Roster: r, Removed: m.From.Incarnation,
-		Answer: &protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group has removed this node"},
-	}))
+	reply := m.AnswerWith(n.Reg.Instance, protocol.Answer{Status: protocol.AnswerRemoved, Why: "the group has removed this node"})
+	reply.Roster, _ = ad.NewestRoster()
+	n.SendMessage(m.From.RPC, ad.withDecided(n, reply))
 }
 
 // IsAllowed reports whether the configuration lets the named node join this group.

@@ -323,7 +323,9 @@ func (n *State) MembershipDoubtAfter() time.Duration {
 
 // AnswerJoin replies to a join request.
 func (n *State) AnswerJoin(m *protocol.Message, a protocol.Answer, q protocol.Inquiry) {
-	n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAnswer, Instance: n.Reg.Instance, Seat: m.Seat, Answer: &a, Inquiry: q})
+	reply := m.AnswerWith(n.Reg.Instance, a)
+	reply.Inquiry = q
+	n.SendMessage(m.From.RPC, reply)
 }
 
 // RepliesReportRosterInTime reports whether the next heartbeat reply tells the leader soon enough which roster this

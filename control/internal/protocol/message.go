@@ -68,6 +68,15 @@ func (m *Message) Original() *Message {
 	return &original
 }
 
+// AnswerWith returns the message that answers the join request m in an instance.
+func (m *Message) AnswerWith(instance uint32, a Answer) Message {
+	reply := Message{Kind: MessageAnswer, Instance: instance, Seat: m.Seat, Answer: &a}
+	if a.Status == AnswerRemoved {
+		reply.Removed = m.From.Incarnation
+	}
+	return reply
+}
+
 // Standing describes the position of a join request's sender in the group that it asks about. Above level 0 it
 // describes the sender's position in the child group that it leads.
 type Standing struct {
