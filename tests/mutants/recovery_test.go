@@ -316,4 +316,9 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/node/bootstrap.go", "if e.Slot < n.Cfg.FirstVoterSlot() {", "if false {"}},
 		check:   "sim TestRestartKeepsGenerationsOfGroups", breaks: "is a member again",
 	},
+	{
+		name:    "a founder keeps an unsent vote until it has a lease, for which it needs a roster",
+		patches: []patch{{"internal/node/bootstrap.go", "r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm()", "r.Leased(n.Now)"}},
+		check:   "sim TestUnsentVoteBlocksNoRoster", breaks: "agree",
+	},
 }

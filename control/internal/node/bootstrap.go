@@ -145,11 +145,11 @@ func (n *Node) YieldRegisters(evidence *record.InstanceRecord) bool {
 	return true
 }
 
-// dropUnsentVotes ends this node's part in a restart that an election has overtaken. A register with a lease has not
-// promised the proposed generation, so the node has neither sent nor counted its vote. If the vote stayed, the node
-// would confirm no anchor, and the voters for its own proposal could not rejoin.
+// dropUnsentVotes ends this node's part in a restart that an election has overtaken. A register that hears a leader
+// refuses to promise the proposed generation, so the node has neither sent nor counted its vote. If the vote stayed,
+// the node would confirm no roster and no anchor, and the voters for its own proposal could not rejoin.
 func (n *Node) dropUnsentVotes() {
-	if len(n.Record.Votes) > 0 && n.Reg.Leased(n.Now) {
+	if r := &n.Reg; len(n.Record.Votes) > 0 && r.Serves() && r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm() {
 		n.Founder.Proposed = record.Lifetime{}
 		n.Record.DropVotes(func(v *record.FoundVote) bool {
 			return v.Instance == n.Reg.Instance && v.Generation > n.Reg.Promised.Generation()
