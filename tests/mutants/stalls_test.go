@@ -145,12 +145,12 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group whose state the root lacks gets no time to elect a leader",
-		patches: []patch{{"internal/leader/child_leaders.go", "n.Children.Decided != nil && n.Children.At(slot)", "n.Children.At(slot)"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "return n.Children.Decided == nil || ", "return "}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{
 		name:    "a group whose state the root lacks is removed when its representative retires",
-		patches: []patch{{"internal/leader/child_leaders.go", "g.Len() > 1 || n.Children.Decided == nil", "g.Len() > 1"}},
+		patches: []patch{{"internal/leader/child_leaders.go", "if !mayHaveSuccessor(n, s) ||", "if g := n.Children.At(s); g == nil || g.Len() <= 1 ||"}},
 		check:   "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
 	{

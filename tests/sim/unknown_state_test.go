@@ -71,3 +71,12 @@ func TestLateEpochRemovesNoGroup(t *testing.T) {
 		})
 	}
 }
+
+// TestRootWithoutWitnessRemovesGroupOfOne crashes one of two hosts that each form a group. No witness remains, but the
+// group has no other member that could be elected.
+func TestRootWithoutWitnessRemovesGroupOfOne(t *testing.T) {
+	o := layout(1, 1)
+	o.Kernel = true
+	s := startCluster(t, o)
+	s.crash(3*time.Second, s.hosts[1])
+}

@@ -50,11 +50,17 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 		k = n.Probes.Result(slot)
 	}
 	timeout := longestElection(n)
-	// Only level 1 sends probes, and a group that is known to be out of the last view has no node to lose.
-	if n.Cfg.Level > 1 || n.Children.Decided != nil && n.Children.At(slot) == nil {
+	if n.Cfg.Level > 1 || !mayHaveSuccessor(n, slot) { // Only level 1 sends probes.
 		timeout = max(protocol.LeaderlessGroupTimeout, childElectionTime(n, n.Cfg.Rounds-2)) // See rules.RoundsAt.
 	}
 	return !k.Gone && n.Now.Since(max(since, k.ElectableSince)) < timeout
+}
+
+// mayHaveSuccessor reports whether the last view may contain other nodes of a child group than its leader. While that
+// view is unknown, the group's state may be missing or outdated.
+func mayHaveSuccessor(n *member.State, slot uint16) bool {
+	g := n.Children.At(slot)
+	return n.Children.Decided == nil || g != nil && g.Len() > 1
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
@@ -77,9 +83,7 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 // releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := range l.failures.retired.All() {
-		g := n.Children.At(s)
-		mayHaveSuccessor := g != nil && g.Len() > 1 || n.Children.Decided == nil // The known state may be outdated.
-		if !mayHaveSuccessor || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
+		if !mayHaveSuccessor(n, s) || !l.awaitsElection(n, s, l.failures.retiredAt[s]) {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)
 		}

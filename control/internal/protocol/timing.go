@@ -7,8 +7,8 @@ import (
 
 // Pauses and timeouts on which several parts of the protocol must agree.
 const (
-	// LeaderlessGroupTimeout is the least time for which the slot of a silent leader is kept if there are no nodes to
-	// probe. It does not depend on the heartbeat interval, because messages do not get faster with it.
+	// LeaderlessGroupTimeout is the least time for which the slot of a silent leader is kept if there are no other
+	// nodes to probe. It does not depend on the heartbeat interval, because messages do not get faster with it.
 	LeaderlessGroupTimeout = 2 * time.Second
 	// GroupElectionTimeout is how long a child group without a leader is kept, unless probes show that it cannot elect
 	// one.
