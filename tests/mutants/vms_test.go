@@ -220,6 +220,11 @@ var vmMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", "case n.Cfg.IsFounder() && record.Forbids(", "case false && record.Forbids("}},
 		check:   "../control/internal/node TestFounderThatHasVotedConfirmsNoRoster", breaks: "has voted: true",
 	},
+	{
+		name:    "a root confirms a command from a table that it has only inherited",
+		patches: []patch{{"internal/placement/scheduler.go", "return !l.State.ownsTable &&", "return false &&"}},
+		check:   "sim TestInheritedTableOutranksAbandonedTable", breaks: "V3",
+	},
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.

@@ -59,6 +59,8 @@ type schedulerState struct {
 	// bound is the view with which this term began.
 	forgottenUpTo uint64
 	version       uint64 // version is the version of the last table that this root built.
+	// ownsTable is set once a table of this root is decided, and a majority of the founders has stored it.
+	ownsTable bool
 	// placed is the sequence number of the last view for whose hosts the placement was computed. Zero forces a new
 	// placement.
 	placed uint64
@@ -206,7 +208,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 			t = next
 		}
 	}
-	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last {
+	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last && (len(applied) == 0 || !l.inheritsTable()) {
 		l.confirmUnchanged(n)
 		return nil
 	}
@@ -438,6 +440,7 @@ func (l *Scheduler) ConfirmDecided(n *member.State) {
 		if w.InVersion == 0 || w.InVersion > t.Version {
 			return false
 		}
+		v.ownsTable = true
 		v.noteChanged(w.about, l.proposer.Proposal().Seq)
 		l.reply(n, w.from, w.id, "")
 		return true
@@ -458,6 +461,13 @@ func (v *schedulerState) noteChanged(clusters []string, seq uint64) {
 	}
 }
 
+// inheritsTable reports whether the table may still be only that of an earlier root. Too few founders may have stored
+// it, and one of them may have an abandoned table of a higher ballot, which would win after a power failure. Even a
+// request that changes nothing then needs a new table (V3).
+func (l *Scheduler) inheritsTable() bool {
+	return !l.State.ownsTable && len(l.proposer.Roster().Virtual) > 0
+}
+
 // confirmUnchanged confirms the requests that needed no change to the table. A root that has stalled may not know that
 // another root has changed the table since. Each request is therefore confirmed only after a quorum has answered a
 // later round, as with Raft's ReadIndex.
@@ -473,16 +483,15 @@ func (l *Scheduler) confirmUnchanged(n *member.State) {
 	})
 }
 
-// quorumAnsweredAfter reports whether a quorum has answered a heartbeat round later than the given one.
+// quorumAnsweredAfter reports whether a joint quorum has followed this root in a round later than the given one.
 func (l *Scheduler) quorumAnsweredAfter(n *member.State, round uint64) bool {
-	members := l.proposer.Proposal().New
-	following := rules.Of(n.Reg.Slot)
-	for s := range members.All() {
-		if n.Tally.Heard[s].Round > round {
+	p, following := l.proposer.Proposal(), rules.Of(n.Reg.Slot)
+	for s := range p.New.All() {
+		if h := &n.Tally.Heard[s]; h.Round > round && h.Strayed == 0 {
 			following.Set(s)
 		}
 	}
-	return n.IsQuorum(following, members)
+	return n.IsQuorum(following, p.New) && n.IsQuorum(following, p.Old)
 }
 
 // reply sends the outcome of a request to the node that submitted it. An empty reason means success.
