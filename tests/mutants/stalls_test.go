@@ -149,9 +149,10 @@ var stallMutants = []mutant{
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{
-		name:    "a group whose state the root lacks is removed when its representative retires",
-		patches: []patch{{"internal/leader/child_leaders.go", "if !mayHaveSuccessor(n, s) ||", "if g := n.Children.At(s); g == nil || g.Len() <= 1 ||"}},
-		check:   "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
+		name: "a group whose state the root lacks is removed when its representative retires",
+		patches: []patch{{"internal/leader/child_leaders.go",
+			"if !mayHaveSuccessor(n, s) ||", "if g := n.Children.At(s); g == nil || g.Len() <= 1 ||"}},
+		check: "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
 	{
 		name:    "a node obeys a notice of removal for its previous incarnation",
