@@ -222,8 +222,13 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a root confirms a command from a table that it has only inherited",
-		patches: []patch{{"internal/placement/scheduler.go", "return !l.State.ownsTable &&", "return false &&"}},
+		patches: []patch{{"internal/placement/scheduler.go", "v.version != 0 && v.durable", "v.durable"}},
 		check:   "sim TestInheritedTableOutranksAbandonedTable", breaks: "V3",
+	},
+	{
+		name:    "a root confirms a command from a table that precedes one that it has abandoned",
+		patches: []patch{{"internal/placement/scheduler.go", "v.durable == v.version", "v.durable != 0"}},
+		check:   "sim TestUnchangedCommandOutranksAbandonedTable", breaks: "V3",
 	},
 }
 

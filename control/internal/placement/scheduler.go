@@ -59,8 +59,7 @@ type schedulerState struct {
 	// bound is the view with which this term began.
 	forgottenUpTo uint64
 	version       uint64 // version is the version of the last table that this root built.
-	// ownsTable is set once a table of this root is decided, and a majority of the founders has stored it.
-	ownsTable bool
+	durable       uint64 // durable is the version of the last table with which it confirmed a request.
 	// placed is the sequence number of the last view for whose hosts the placement was computed. Zero forces a new
 	// placement.
 	placed uint64
@@ -175,13 +174,13 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		last = l.tableNow(n)
 	}
 	t := last
-	durable := n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
+	hasFounders := n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes
 	for _, w := range v.Pending {
 		switch {
 		case l.isOutdated(&w): // Drop the request. Its sender repeats it if it is still needed.
-		case !durable:
+		case !hasFounders:
 			l.reply(n, w.from, w.id, tooFewFounders)
 		case slices.ContainsFunc(w.about, func(cluster string) bool { return slices.Contains(changed, cluster) }):
 			// Apply only one request per cluster in each table. Either one may be a delayed duplicate of a request that
@@ -208,7 +207,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 			t = next
 		}
 	}
-	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last && (len(applied) == 0 || !l.inheritsTable()) {
+	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last && (len(applied) == 0 || v.isTableDurable()) {
 		l.confirmUnchanged(n)
 		return nil
 	}
@@ -440,7 +439,7 @@ func (l *Scheduler) ConfirmDecided(n *member.State) {
 		if w.InVersion == 0 || w.InVersion > t.Version {
 			return false
 		}
-		v.ownsTable = true
+		v.durable = t.Version
 		v.noteChanged(w.about, l.proposer.Proposal().Seq)
 		l.reply(n, w.from, w.id, "")
 		return true
@@ -461,12 +460,10 @@ func (v *schedulerState) noteChanged(clusters []string, seq uint64) {
 	}
 }
 
-// inheritsTable reports whether the table may still be only that of an earlier root. Too few founders may have stored
-// it, and one of them may have an abandoned table of a higher ballot, which would win after a power failure. Even a
-// request that changes nothing then needs a new table (V3).
-func (l *Scheduler) inheritsTable() bool {
-	return !l.State.ownsTable && len(l.proposer.Roster().Virtual) > 0
-}
+// isTableDurable reports whether the decided table would win after a power failure. Otherwise too few founders may have
+// stored it, or one may have a later table that this root or an earlier one has abandoned. Even a request that changes
+// nothing then needs a new table (V3).
+func (v *schedulerState) isTableDurable() bool { return v.version != 0 && v.durable == v.version }
 
 // confirmUnchanged confirms the requests that needed no change to the table. A root that has stalled may not know that
 // another root has changed the table since. Each request is therefore confirmed only after a quorum has answered a
