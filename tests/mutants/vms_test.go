@@ -192,7 +192,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.awaitsLeader())", ""}},
+		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.queueOutranksTable())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
@@ -229,6 +229,11 @@ var vmMutants = []mutant{
 		name:    "a root confirms a command from a table that precedes one that it has abandoned",
 		patches: []patch{{"internal/placement/scheduler.go", "v.durable == v.version", "v.durable != 0"}},
 		check:   "sim TestUnchangedCommandOutranksAbandonedTable", breaks: "V3",
+	},
+	{
+		name:    "a command that the founders do not store keeps all nodes from joining",
+		patches: []patch{{"internal/leader/batch.go", " || ad.tableStalled && len(ad.batch.queue) > 0", ""}},
+		check:   "sim TestStalledCommandBlocksNoJoin", breaks: "has not joined",
 	},
 }
 
