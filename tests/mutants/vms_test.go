@@ -192,7 +192,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.queueOutranksTable())", ""}},
+		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.awaitsLeader())", ""}},
 		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
 	},
 	{
@@ -231,9 +231,14 @@ var vmMutants = []mutant{
 		check:   "sim TestUnchangedCommandOutranksAbandonedTable", breaks: "V3",
 	},
 	{
-		name:    "a command that the founders do not store keeps all nodes from joining",
-		patches: []patch{{"internal/leader/batch.go", " || ad.tableStalled && len(ad.batch.queue) > 0", ""}},
-		check:   "sim TestStalledCommandBlocksNoJoin", breaks: "has not joined",
+		name:    "a command that the founders do not store goes into every later table",
+		patches: []patch{{"internal/leader/batch.go", "ad.scheduler.PauseRequests(n)", "_ = n"}},
+		check:   "sim TestUnchangedRequestBlocksNoFailover", breaks: "a host is free",
+	},
+	{
+		name:    "commands that the founders do not store go into the very next roster again",
+		patches: []patch{{"internal/placement/scheduler.go", " || n.Now.Before(v.pausedUntil)", ""}},
+		check:   "../control/internal/leader TestRequestsPauseAfterTheirTableTimedOut", breaks: "after 0s",
 	},
 }
 

@@ -22,8 +22,6 @@ type admitter struct {
 	batch  batch
 	delay  delay
 	pushes rosterPushes
-	// tableStalled is set if a roster with a new VM table has timed out, and no such roster was decided since.
-	tableStalled bool
 	// inquiries holds, by slot, the challenges that ask whether a member's host has rebooted.
 	inquiries map[uint16]rebootChallenge
 

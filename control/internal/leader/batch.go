@@ -130,7 +130,6 @@ func (ad *admitter) AssignSlots(n *member.State) {
 	busy := ad.proposer.InView().Or(ad.proposer.view.Old)
 	r := ad.proposer.roster
 	b.urgent = ad.awaitsLeader()
-	skipTable := ad.queueOutranksTable()
 	var later []applicant
 	for _, p := range b.queue {
 		slot := p.slot
@@ -158,7 +157,7 @@ func (ad *admitter) AssignSlots(n *member.State) {
 		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.childBallot})
 	}
 	b.queue = later
-	if !skipTable {
+	if !b.urgent { // A new table must not delay a group that waits for its leader.
 		if table, urgent := ad.scheduler.NextTable(n, r, ad.proposer.view.New.Or(b.joiners)); table != nil {
 			r, b.table, b.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
 		}
@@ -169,12 +168,6 @@ func (ad *admitter) AssignSlots(n *member.State) {
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
 	b.holders = rules.Bitmap{}
 	n.Record.StoreRoster(r)
-}
-
-// queueOutranksTable reports whether a new VM table must not delay the nodes in the queue. That is the case if a group
-// waits for its leader, or if too few daemons have stored the last table.
-func (ad *admitter) queueOutranksTable() bool {
-	return ad.awaitsLeader() || ad.tableStalled && len(ad.batch.queue) > 0
 }
 
 // answerNoSlot answers a node for which no slot is free. Above level 0 the node asked for a seat, and the anchor may
@@ -217,10 +210,12 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		ad.Abandon()
 		return
 	case !ad.enoughHold(n, ready) || !ad.isDurable(n, b.holders):
-		if waited < protocol.AdmissionTimeout && !(b.table && ad.queueOutranksTable()) {
+		if waited < protocol.AdmissionTimeout && !(b.table && ad.awaitsLeader()) {
 			return
 		}
-		ad.tableStalled = ad.tableStalled || b.table && waited >= protocol.AdmissionTimeout
+		if b.table && waited >= protocol.AdmissionTimeout {
+			ad.scheduler.PauseRequests(n)
+		}
 		ad.Abandon()
 		return
 	case !ad.awaited(n).Minus(ready).Empty() && waited < timeout:
@@ -339,7 +334,6 @@ func (ad *admitter) Abandon() {
 // finish ends the admission if its view has been decided.
 func (ad *admitter) finish() {
 	if b := &ad.batch; b.roster != nil && b.version == ad.proposer.view.Roster {
-		ad.tableStalled = ad.tableStalled && !b.table
 		ad.batch, ad.delay = batch{queue: b.queue, since: b.since}, delay{}
 	}
 }
