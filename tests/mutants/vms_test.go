@@ -232,13 +232,13 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that the founders do not store goes into every later table",
-		patches: []patch{{"internal/leader/batch.go", "ad.scheduler.PauseRequests(n)", "_ = n"}},
+		patches: []patch{{"internal/leader/batch.go", "&& ad.scheduler.DropRequests()", "&& false"}},
 		check:   "sim TestUnchangedRequestBlocksNoFailover", breaks: "a host is free",
 	},
 	{
 		name:    "commands that the founders do not store go into the very next roster again",
-		patches: []patch{{"internal/placement/scheduler.go", " || n.Now.Before(v.pausedUntil)", ""}},
-		check:   "../control/internal/leader TestRequestsPauseAfterTheirTableTimedOut", breaks: "after 0s",
+		patches: []patch{{"internal/leader/batch.go", "ad.restartBatch(n, ready)", "ad.Abandon()"}},
+		check:   "sim TestStalledCommandsDelayJoinBriefly", breaks: "joined",
 	},
 }
 

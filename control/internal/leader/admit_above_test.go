@@ -13,7 +13,6 @@ import (
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
-	"rollcall/control/virtual"
 	"rollcall/view"
 )
 
@@ -374,20 +373,6 @@ func TestVMRequestDoesNotBlockFounders(t *testing.T) {
 	n.lead.admitter.batch = batch{roster: n.lead.proposer.roster, table: true, startedAt: n.Now}
 	if n.lead.admitter.proposeJoiners(n.State); n.lead.admitter.batch.roster != nil {
 		t.Error("the leader still waits for the founders that it removed")
-	}
-}
-
-// TestRequestsPauseAfterTheirTableTimedOut repeats a request whose table the founders have not stored. If the root took
-// it at once, the next roster would wait for them again, together with the nodes that have queued meanwhile.
-func TestRequestsPauseAfterTheirTableTimedOut(t *testing.T) {
-	n := newRoot(rules.Entry{})
-	n.lead.scheduler.PauseRequests(n.State)
-	for _, wait := range []time.Duration{0, protocol.RequestTTL} {
-		n.Now, n.Out = n.Now.Add(wait), protocol.Output{}
-		n.lead.SubmitVMRequest(n.State, fixture.Peer("a", 5), 1, 0, &virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
-		if handled := len(n.lead.scheduler.State.Pending)+len(n.Out.Messages) > 0; handled != (wait > 0) {
-			t.Errorf("after %v, the root handles the request: %v", wait, handled)
-		}
 	}
 }
 

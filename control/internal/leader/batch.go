@@ -213,8 +213,9 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		if waited < protocol.AdmissionTimeout && !(b.table && ad.awaitsLeader()) {
 			return
 		}
-		if b.table && waited >= protocol.AdmissionTimeout {
-			ad.scheduler.PauseRequests(n)
+		if waited >= protocol.AdmissionTimeout && ad.scheduler.DropRequests() {
+			ad.restartBatch(n, ready)
+			return
 		}
 		ad.Abandon()
 		return
@@ -323,6 +324,26 @@ func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 func (ad *admitter) isDurable(n *member.State, holders rules.Bitmap) bool {
 	b := &ad.batch
 	return (!b.table || ad.scheduler.RequestsDurable(n, holders)) && ad.isReserved(n, record.OwnerOfGenerations(b.roster), holders)
+}
+
+// restartBatch draws up the next roster at once, for the ready nodes of the present one and for the queue. A roster
+// with VM requests waits for the founders. If that fails, joining nodes and VMs without hosts must get a turn before
+// the requests are repeated.
+func (ad *admitter) restartBatch(n *member.State, ready rules.Bitmap) {
+	r, queue := ad.batch.roster, ad.batch.queue
+	ad.batch.queue = nil
+	ad.Abandon()
+	for s := range ready.All() { // They go first, so that they keep their slots.
+		p := applicant{Peer: r.At(s).Peer, slot: s, childBallot: r.At(s).Below}
+		if n.Cfg.Level == 0 || isSeat(n, s) {
+			p.slot = rules.Slots
+		}
+		ad.enqueue(n, p)
+	}
+	for _, p := range queue {
+		ad.enqueue(n, p)
+	}
+	ad.AssignSlots(n)
 }
 
 // Abandon discards the roster in progress. Nodes that have asked since it was drawn up stay in the queue.

@@ -52,8 +52,6 @@ func NewScheduler(p Proposer, local *LocalRequests) Scheduler {
 // it.
 type schedulerState struct {
 	Pending []PendingRequest
-	// pausedUntil is the time before which the root accepts no requests.
-	pausedUntil rules.Time
 	// changedIn holds, by virtual cluster, the sequence number of the last view in which a request changed that
 	// cluster.
 	changedIn map[string]uint64
@@ -317,7 +315,7 @@ func (l *Scheduler) Submit(n *member.State, from rules.Peer, id, epoch uint64, o
 	within.Network = n.Cfg.VirtualNetwork
 	o = &within
 	w := PendingRequest{Order: o, from: from, id: id, epoch: epoch, round: n.Tally.Round, about: o.About()}
-	if l.isOutdated(&w) || n.Now.Before(v.pausedUntil) {
+	if l.isOutdated(&w) {
 		return
 	}
 	if why := l.whyRefused(n, o); why != "" {
@@ -519,11 +517,11 @@ func (l *Scheduler) NextTable(n *member.State, r *rules.Roster, members rules.Bi
 // DiscardTable notes that the next roster was abandoned, so that the table must be drawn up again.
 func (l *Scheduler) DiscardTable() { l.State.placed = 0 }
 
-// PauseRequests drops all requests for a while, because too few daemons have stored their table in time. A roster with
-// requests waits for the founders, so joining nodes and VMs without hosts must get their turn. Senders that still wait
-// repeat their requests.
-func (l *Scheduler) PauseRequests(n *member.State) {
-	l.State.Pending, l.State.pausedUntil = nil, n.Now.Add(protocol.RequestTTL)
+// DropRequests discards the pending requests, and reports whether there were any. Senders that still wait repeat them.
+func (l *Scheduler) DropRequests() bool {
+	had := len(l.State.Pending) > 0
+	l.State.Pending = nil
+	return had
 }
 
 // RequestsDurable reports whether the requests in the next table survive a power failure once holders have stored it.
