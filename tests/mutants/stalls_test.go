@@ -145,7 +145,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group whose state the root lacks gets no time to elect a leader",
-		patches: []patch{{"internal/leader/child_leaders.go", "return n.Children.Decided == nil || ", "return "}},
+		patches: []patch{{"internal/leader/child_leaders.go", "n.Children.IsTop && n.Children.Decided == nil || ", ""}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{

@@ -56,11 +56,12 @@ func (l *Leader) awaitsElection(n *member.State, slot uint16, since rules.Time) 
 	return !k.Gone && n.Now.Since(max(since, k.ElectableSince)) < timeout
 }
 
-// mayHaveSuccessor reports whether the last view may contain other nodes of a child group than its leader. While that
-// view is unknown, the group's state may be missing or outdated.
+// mayHaveSuccessor reports whether the last view may contain other nodes of a child group than its leader. While the
+// root does not know that view, the group's state may be missing or outdated. A new leader below the top level never
+// knows it, and would always wait for a failed group.
 func mayHaveSuccessor(n *member.State, slot uint16) bool {
 	g := n.Children.At(slot)
-	return n.Children.Decided == nil || g != nil && g.Len() > 1
+	return n.Children.IsTop && n.Children.Decided == nil || g != nil && g.Len() > 1
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
