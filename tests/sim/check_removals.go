@@ -144,6 +144,21 @@ func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interv
 	return n + r.missedProbes(m), false
 }
 
+// answeredLast returns the slots that have replied in each of the last k rounds that count and are old enough.
+func (r *ballotRecord) answeredLast(k int, now control.Time, interval time.Duration) control.Bitmap {
+	all := r.rounds[r.lastRound%roundsKept].asked
+	for i := r.lastRound; k > 0; i-- {
+		x := &r.rounds[i%roundsKept]
+		if i == 0 || x.number != i {
+			return control.Bitmap{}
+		}
+		if x.counted && now.Since(x.sent) >= minRoundAge(interval) {
+			all, k = all.And(x.heard), k-1
+		}
+	}
+	return all
+}
+
 // missedProbes returns the number of probe rounds since the previous leader fell silent that m left unanswered while
 // another member answered.
 func (r *ballotRecord) missedProbes(m uint16) (n int) {
@@ -174,6 +189,7 @@ func (h *host) checkProposal(c *control.Command) {
 	if c.Kind != control.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
 		return
 	}
+	h.noteChance(c.New.Or(gone), gone)
 	for m := range gone.All() {
 		h.checkRemoval(c, m, c.New.Or(gone).Len() == 2)
 	}
