@@ -333,7 +333,7 @@ func (ad *admitter) restartBatch(n *member.State, ready rules.Bitmap) {
 	r, queue := ad.batch.roster, ad.batch.queue
 	ad.batch.queue = nil
 	ad.Abandon()
-	for s := range ready.All() { // They go first, so that they keep their slots.
+	for s := range ready.All() { // They go first, so that they usually keep their slots.
 		p := applicant{Peer: r.At(s).Peer, slot: s, childBallot: r.At(s).Below}
 		if n.Cfg.Level == 0 || isSeat(n, s) {
 			p.slot = rules.Slots
