@@ -72,16 +72,8 @@ func TestUnchangedCommandOutranksAbandonedTable(t *testing.T) {
 // TestUnchangedDeleteOutranksEarlierRootsTable lets the first root store the very first table and fail. Its successor
 // has no table, and confirms the deletion of the virtual cluster. The deletion must survive a power failure.
 func TestUnchangedDeleteOutranksEarlierRootsTable(t *testing.T) {
-	o := defaults(1)
-	o.Kernel, o.Disk, o.Virtual = true, time.Millisecond, true
-	s := startGroupWith(t, o)
+	s := startWithUndecidedTable(t)
 	n := s.hosts
-	s.partition(n[0])
-	s.vmChecker.Create(n[0].machines, "vc", 1, "n03,n04")
-	s.Run(s.Interval)
-	if len(n[0].record().Virtual) == 0 {
-		t.Fatal("the scenario needs a table on the disk of n00")
-	}
 	n[0].powerOff()
 	s.partition()
 	s.agree(n[1:], time.Minute)

@@ -7,6 +7,17 @@ import (
 	"rollcall/control"
 )
 
+// deliverAfterStall stalls the whole network for ten seconds, and then delivers a notice to h.
+func (s scenario) deliverAfterStall(h *host, notice *control.Message) {
+	for _, other := range s.hosts {
+		s.isolate(other.id, true)
+	}
+	s.Run(10 * time.Second)
+	s.partition()
+	h.daemon.inbox = append(h.daemon.inbox, notice)
+	h.scheduleStep()
+}
+
 // TestDelayedNoticeRemovesNoLaterIncarnation delivers a copy of a notice of removal after its receiver has rejoined,
 // at the end of a stall of the whole network.
 func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
@@ -29,13 +40,7 @@ func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
 		t.Fatal("the scenario needs a notice of removal")
 	}
 	incarnation, rejoined := h.reg.Incarnation, s.Now
-	for _, other := range s.hosts {
-		s.isolate(other.id, true)
-	}
-	s.Run(10 * time.Second)
-	s.partition()
-	h.daemon.inbox = append(h.daemon.inbox, notice)
-	h.scheduleStep()
+	s.deliverAfterStall(h, notice)
 	s.Run(5 * time.Second)
 	if h.reg.Incarnation != incarnation {
 		t.Errorf("%s, which rejoined at %v, was removed after a stall of the whole network", h.name, rejoined)
@@ -73,13 +78,7 @@ func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
 	if before.State != control.RegisterMember {
 		t.Fatal("the scenario needs the node to have rejoined level 1")
 	}
-	for _, other := range s.hosts {
-		s.isolate(other.id, true)
-	}
-	s.Run(10 * time.Second)
-	s.partition()
-	h.daemon.inbox = append(h.daemon.inbox, notice)
-	h.scheduleStep()
+	s.deliverAfterStall(h, notice)
 	s.Run(s.Interval / 10)
 	if h.kernel.Registers[place].Incarnation != before.Incarnation {
 		t.Errorf("%s gave up its register of instance %d because of a notice for the previous instance", h.name, before.Instance)

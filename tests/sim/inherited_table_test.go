@@ -68,10 +68,9 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 	s.vmChecker.CheckConfirmed(n[0].machines)
 }
 
-// TestRepeatedCommandWaitsForFounders restarts the top level with a table that only its proposer has stored. The
-// command in that table is then repeated, and needs no change. If it is confirmed, it must survive a power failure
-// after which the proposer boots late.
-func TestRepeatedCommandWaitsForFounders(t *testing.T) {
+// startWithUndecidedTable returns a group whose leader n00 is cut off. Only that leader has stored a table that creates
+// the virtual cluster vc.
+func startWithUndecidedTable(t *testing.T) scenario {
 	o := defaults(1)
 	o.Kernel, o.Disk, o.Virtual = true, time.Millisecond, true
 	s := startGroupWith(t, o)
@@ -82,6 +81,15 @@ func TestRepeatedCommandWaitsForFounders(t *testing.T) {
 	if len(n[0].record().Virtual) == 0 {
 		t.Fatal("the scenario needs a table on the disk of n00")
 	}
+	return s
+}
+
+// TestRepeatedCommandWaitsForFounders restarts the top level with a table that only its proposer has stored. The
+// command in that table is then repeated, and needs no change. If it is confirmed, it must survive a power failure
+// after which the proposer boots late.
+func TestRepeatedCommandWaitsForFounders(t *testing.T) {
+	s := startWithUndecidedTable(t)
+	n := s.hosts
 	each(n[:3], (*host).powerOff)
 	s.partition()
 	each(n[:2], (*host).powerOn)
