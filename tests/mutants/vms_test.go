@@ -171,6 +171,11 @@ var vmMutants = []mutant{
 		check:   "sim TestDeposedLeaderConfirmsNoVMCommand", breaks: "a deposed leader confirmed",
 	},
 	{
+		name:    "a leader confirms an unchanged command without a quorum of the anchor",
+		patches: []patch{{"internal/placement/scheduler.go", "n.IsQuorum(following, p.Old)", "true"}},
+		check:   "sim TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand", breaks: "without a quorum of its anchor confirmed",
+	},
+	{
 		name:    "the next view confirms a command that its table does not contain",
 		patches: []patch{{"internal/placement/scheduler.go", "w.InVersion == 0 || w.InVersion > t.Version", "false"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "1000",
