@@ -65,7 +65,12 @@ func (n *Node) answerJoinRequest(m *protocol.Message) {
 // HandleAnswer reacts to the answer to a join request.
 func (n *Node) HandleAnswer(m *protocol.Message) {
 	if m.Answer.Status == protocol.AnswerSuperseded {
-		if ended := n.Reg.Promised.Generation() < uint16(m.Version) || !n.Place.Votes(); ended && m.Instance >= n.Reg.Instance {
+		// The notice ends only earlier generations. A representative's generation is that of the group below.
+		generation := n.Reg.Promised.Generation()
+		if !n.Place.Votes() {
+			generation = n.Reg.Below.Generation
+		}
+		if generation < uint16(m.Version) && m.Instance >= n.Reg.Instance {
 			n.handleRemoval(m.Answer.Why)
 		}
 		return
