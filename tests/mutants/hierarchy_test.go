@@ -361,6 +361,16 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{
+		name:    "the root waits for an election among nodes that have all left",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "h.leavers.includesAll(h.children[1].At(slot))", "false"}},
+		check:   "sim TestGroupThatLeavesAsAWholeIsRemovedPromptly", breaks: "was out of the view after",
+	},
+	{
+		name:    "a late notice of an ended generation evicts the representative of the next",
+		patches: []patch{{"internal/node/join.go", "generation = n.Reg.Below.Generation", "generation = 0"}},
+		check:   "sim TestLateNoticeOfEndedGenerationSparesRepresentative", breaks: "gave up its slot: true",
+	},
+	{
 		name:    "a round of TCP probes counts although no witness answered",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tcase p.heard:\n", "\tcase p.at != 0:\n"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
