@@ -189,7 +189,7 @@ func (h *host) checkProposal(c *control.Command) {
 	if c.Kind != control.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
 		return
 	}
-	h.noteChance(c.New.Or(gone), gone)
+	h.noteChance(c, gone)
 	for m := range gone.All() {
 		h.checkRemoval(c, m, c.New.Or(gone).Len() == 2)
 	}

@@ -40,7 +40,6 @@ type host struct {
 
 	link         BadLink // link is the zero value while the host's port works.
 	hadBadLink   bool    // hadBadLink is set if the port has ever been bad.
-	unlucky      uint64  // unlucky is the incarnation whose removal noteChance has excused, or 0.
 	pause        pause
 	dropMessages bool // dropMessages makes the network drop all messages that the host sends.
 	cannotProbe  bool // cannotProbe prevents the host's TCP probes from being sent.

@@ -27,6 +27,7 @@ type World struct {
 	reach     reach
 	vmChecker *vms.Checker
 	accused   map[resignedLeader]control.Bitmap
+	byChance  []chanceRemoval
 	trace     func(line string)
 	seen      snapshot
 	// before holds the marks of the level that a kernel is currently serving, from before the change.
