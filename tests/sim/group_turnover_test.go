@@ -1,0 +1,76 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// TestGroupStaysWhenAllMembersKnownToRootLeave lets three nodes join a group of two whose leader's states do not reach
+// the root. The two old members then leave, and the successor's request for the slot is late. The root must wait for
+// that request, because the successor's state has shown that the group continues (G11).
+func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
+	for seed := range uint64(10) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			o := multiGroup(4, 5)
+			o.Kernel, o.Seed = true, seed
+			s := startCluster(t, o)
+			leader := s.leaderOf(0, 3)
+			joiners := without(s.hostsIn(3), leader)[1:]
+			old := without(s.hostsIn(3), joiners...)
+			each(joiners, func(h *host) { h.command(control.OrderLeave, 0) })
+			s.agree(s.except(joiners...), time.Minute)
+			s.Run(2 * time.Second)
+
+			removed, lostUntil := false, s.Now+time.Hour
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				removed = removed || out.View != nil && out.View.Group(3) == nil
+				out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+					m := &e.Message
+					return h == leader && m.Kind == control.MessageContent && m.Level == 0 ||
+						h.group == 3 && m.Kind == control.MessageJoin && m.Level == 1 && s.Now < lostUntil
+				})
+			}
+			each(joiners, func(h *host) { h.command(control.OrderJoin, 0) })
+			s.expect("the nodes have joined their group", func() bool {
+				return !slices.ContainsFunc(joiners, func(h *host) bool { return h.reg.State != control.RegisterMember })
+			})
+			s.Run(2 * s.Interval)
+			each(old, func(h *host) { h.command(control.OrderLeave, 0) })
+			lostUntil = s.Now + 4*time.Second
+			s.agree(s.except(old...), time.Minute)
+			if removed {
+				t.Error("the root removed a group with three healthy members")
+			}
+		})
+	}
+}
+
+// TestGroupOfAllContactsLeavesPromptly lets the root's group leave, which also contains the only contact. The group's
+// last member may then know no host that follows the next root.
+func TestGroupOfAllContactsLeavesPromptly(t *testing.T) {
+	for _, gap := range []time.Duration{20 * time.Millisecond, 300 * time.Millisecond} {
+		for seed := range uint64(4) {
+			t.Run(fmt.Sprint(gap, " apart, seed ", seed), func(t *testing.T) {
+				o := multiGroup(4, 16)
+				o.Kernel, o.Seed, o.Founders, o.Contacts = true, seed, 1, 1
+				s := startCluster(t, o)
+				group := s.hostsIn(s.root().group)
+				rest := s.except(group...)
+				leavers, w := leaversFor(group...), s.watchLeavers()
+				for _, h := range group {
+					h.command(control.OrderLeave, 0)
+					s.Run(gap)
+				}
+				if !s.within(5*time.Second, func() bool { return allShowSize(rest, len(rest)) }) {
+					t.Error("the group is still in the view 5s after its last member asked to leave")
+				}
+				s.agree(rest, time.Minute)
+				w.expectKnown(rest, leavers)
+			})
+		}
+	}
+}
