@@ -367,7 +367,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a late notice of an ended generation evicts the representative of the next",
-		patches: []patch{{"internal/node/join.go", "generation = n.Reg.Below.Generation", "generation = 0"}},
+		patches: []patch{{"internal/node/join.go", "generation = n.Claim.Ballot.Generation()", "generation = 0"}},
 		check:   "sim TestLateNoticeOfEndedGenerationSparesRepresentative", breaks: "gave up its slot: true",
 	},
 	{

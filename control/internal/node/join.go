@@ -65,10 +65,13 @@ func (n *Node) answerJoinRequest(m *protocol.Message) {
 // HandleAnswer reacts to the answer to a join request.
 func (n *Node) HandleAnswer(m *protocol.Message) {
 	if m.Answer.Status == protocol.AnswerSuperseded {
-		// The notice ends only earlier generations. A representative's generation is that of the group below.
-		generation := n.Reg.Promised.Generation()
-		if !n.Place.Votes() {
-			generation = n.Reg.Below.Generation
+		// The notice ends only earlier generations. A representative's generation is the one that its join requests
+		// name now, so it obeys every notice that the leader above would repeat.
+		var generation uint16
+		if n.Place.Votes() {
+			generation = n.Reg.Promised.Generation()
+		} else if n.Claim != nil {
+			generation = n.Claim.Ballot.Generation()
 		}
 		if generation < uint16(m.Version) && m.Instance >= n.Reg.Instance {
 			n.handleRemoval(m.Answer.Why)
