@@ -361,11 +361,6 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{
-		name:    "the root waits for an election among nodes that have all left",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "h.leavers.includesAll(h.children[1].At(slot))", "false"}},
-		check:   "sim TestGroupThatLeavesAsAWholeIsRemovedPromptly", breaks: "was out of the view after",
-	},
-	{
 		name:    "a late notice of an ended generation evicts the representative of the next",
 		patches: []patch{{"internal/node/join.go", "generation = n.Claim.Ballot.Generation()", "generation = 0"}},
 		check:   "sim TestLateNoticeOfEndedGenerationSparesRepresentative", breaks: "gave up its slot: true",

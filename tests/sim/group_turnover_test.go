@@ -48,29 +48,3 @@ func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
 		})
 	}
 }
-
-// TestGroupOfAllContactsLeavesPromptly lets the root's group leave, which also contains the only contact. The group's
-// last member may then know no host that follows the next root.
-func TestGroupOfAllContactsLeavesPromptly(t *testing.T) {
-	for _, gap := range []time.Duration{20 * time.Millisecond, 300 * time.Millisecond} {
-		for seed := range uint64(4) {
-			t.Run(fmt.Sprint(gap, " apart, seed ", seed), func(t *testing.T) {
-				o := multiGroup(4, 16)
-				o.Kernel, o.Seed, o.Founders, o.Contacts = true, seed, 1, 1
-				s := startCluster(t, o)
-				group := s.hostsIn(s.root().group)
-				rest := s.except(group...)
-				leavers, w := leaversFor(group...), s.watchLeavers()
-				for _, h := range group {
-					h.command(control.OrderLeave, 0)
-					s.Run(gap)
-				}
-				if !s.within(5*time.Second, func() bool { return allShowSize(rest, len(rest)) }) {
-					t.Error("the group is still in the view 5s after its last member asked to leave")
-				}
-				s.agree(rest, time.Minute)
-				w.expectKnown(rest, leavers)
-			})
-		}
-	}
-}

@@ -13,7 +13,7 @@ import (
 //
 // Only a node's own group receives its MessageLeave, and an epoch does not say why a node is missing. The leavers
 // therefore travel in the same messages as the group states: up to the root with the state that lacks them, and down to
-// all nodes with the epoch. They are not agreed, so safety must not depend on them.
+// all nodes with the epoch. They are not agreed, and no decision depends on them.
 type leaverLog struct {
 	known map[protocol.Leaver]bool // known holds the entries of pending and settled.
 	// pending holds the leavers that the current epoch still contains, and settled holds the others. Both lists start
@@ -40,13 +40,6 @@ func (l *leaverLog) add(leavers []protocol.Leaver) (added bool) {
 	}
 	l.pending = l.trim(l.pending)
 	return added
-}
-
-// includesAll reports whether every member of a group has left. The group may be nil.
-func (l *leaverLog) includesAll(g *view.Group) bool {
-	return g != nil && !slices.ContainsFunc(g.Members, func(m view.Identity) bool {
-		return !l.known[protocol.Leaver{Group: g.Number, Slot: m.Slot, Incarnation: m.Incarnation}]
-	})
 }
 
 // trim forgets the oldest entries of a list that is too long.

@@ -288,10 +288,6 @@ func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
 // advance continues the probes to one group. A series of rounds ends when a quorum has answered, and the next series
 // starts a second later.
 func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresses []probeAddress) {
-	if !p.hopeless && h.leavers.includesAll(h.children[1].At(slot)) { // Hosts that have left still answer probes.
-		p.hopeless = true
-		h.wakeAt(h.now)
-	}
 	next := p.at.Add(rules.MissedAfter(h.cfg.Interval))
 	if p.electable() {
 		if p.electableSince == 0 || p.rounds >= rules.SuspectAfter(p.limit) {
