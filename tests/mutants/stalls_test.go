@@ -46,7 +46,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a late notice about the previous generation removes a node from the next",
-		patches: []patch{{"internal/node/join.go", "generation := n.Reg.Promised.Generation()", "generation := n.Reg.Accepted.Ballot.Generation()"}},
+		patches: []patch{{"internal/node/join.go", "generation = n.Reg.Promised.Generation()", "generation = n.Reg.Accepted.Ballot.Generation()"}},
 		check:   "../control/internal/node TestLateNoticeSparesTheNextGeneration", breaks: "generation 2: false",
 	},
 	{
