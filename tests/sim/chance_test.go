@@ -29,6 +29,12 @@ func startPartOfGroup(t *testing.T, n int) scenario {
 func (s scenario) expectCollateral(h *host) {
 	s.t.Helper()
 	s.isolate(h.id, true)
+	s.expectReportedRemoval(h)
+}
+
+// expectReportedRemoval expects the checker to report the removal of a host within five seconds.
+func (s scenario) expectReportedRemoval(h *host) {
+	s.t.Helper()
 	s.Run(5 * time.Second)
 	if v := s.takeViolation(); v == nil || v.Guarantee != "G11" || !strings.Contains(v.What, h.name) {
 		s.t.Errorf("the removal of %s gave %v, want a violation of G11", h.name, v)
@@ -54,16 +60,17 @@ func TestChanceNeedsLossyLeaderOfSmallGroup(t *testing.T) {
 	}
 }
 
-// TestChanceExcusesNoRebootedMember reboots a member so quickly that it misses fewer than k rounds.
+// TestChanceExcusesNoRebootedMember lets a member lose its register. It sends no replies that chance could lose,
+// whether it asks to rejoin immediately or stays silent for k rounds.
 func TestChanceExcusesNoRebootedMember(t *testing.T) {
-	s := startPartOfGroup(t, 4)
-	s.leader().link = barelyLossy
-	h := s.followers(1)[0]
-	h.powerOff()
-	h.powerOn()
-	s.Run(5 * time.Second)
-	if v := s.takeViolation(); v == nil || v.Guarantee != "G11" {
-		t.Errorf("the removal of %s gave %v, want a violation of G11", h.name, v)
+	for _, silent := range []bool{false, true} {
+		s := startPartOfGroup(t, 4)
+		s.leader().link = barelyLossy
+		h := s.hosts[3]
+		h.powerOff()
+		h.powerOn()
+		h.dropMessages = silent
+		s.expectReportedRemoval(h)
 	}
 }
 

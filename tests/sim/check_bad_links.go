@@ -33,6 +33,10 @@ func (h *host) noteChance(c *control.Command, gone control.Bitmap) {
 	}
 	key := viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}
 	for m := range gone.All() {
+		// A node that has discarded its register sends no replies, so chance cannot have lost them.
+		if other := h.routes.To(0, m); other == nil || other.reg.Incarnation != h.tally.Members[m].Expected {
+			continue
+		}
 		if n, _ := h.led.missed(m, h.reg.Slot, false, h.Clock(), h.tally.Interval()); n >= h.w.Rounds {
 			h.w.byChance = append(h.w.byChance, chanceRemoval{key, c.New, h.tally.Members[m].Expected})
 		}
