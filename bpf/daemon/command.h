@@ -9,6 +9,7 @@
 #define RC_COMMAND_H
 
 #include "daemon/operation.h"
+#include "leader/replies/sweep.h"
 #include "packet/serve.h"
 
 /*
@@ -75,12 +76,17 @@ static __always_inline void rc_reset_tally(struct rc_tally *t, bool same_ballot)
 	}
 }
 
-/* rc_admit_new_members records that members that are new in the view entered it after the last round. */
+/*
+ * rc_admit_new_members records that members that are new in the view entered it after the last round. All members of a
+ * first view are new until it is committed, because the earlier rounds may have had no quorum.
+ */
 static __always_inline void rc_admit_new_members(struct rc_tally *t, const struct rc_command *c)
 {
+	__u64 established = rc_starting(t) - 1;
+
 #pragma nounroll
 	for (__u32 word = 0; word < RC_WORDS_OF_SLOTS; word++) {
-		__u64 entering = c->new_members.word[word] & ~t->new_members.word[word];
+		__u64 entering = c->new_members.word[word] & ~(t->new_members.word[word] & established);
 		struct rc_heard *h = &t->heard[word * 64];
 
 		for (__u32 b = 0; b < 64; b++, h++) {

@@ -127,6 +127,9 @@ func (t *Tally) apply(c *Command) {
 		t.Votes, t.Latest, t.Quorate, t.Proposed = Bitmap{}, 0, 0, 0
 	}
 	enter := c.New.Minus(t.New)
+	if t.starting() { // The rounds before a first view is decided may have had no quorum, so they are no evidence.
+		enter = c.New
+	}
 	for s := range enter.All() {
 		t.Heard[s].Entered = t.Round
 	}

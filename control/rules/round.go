@@ -33,6 +33,9 @@ func (b *Beats) Interval() time.Duration { return time.Duration(b.IntervalUS) * 
 // decided reports whether the daemon has declared the proposed view to be decided.
 func (t *Tally) decided() bool { return t.Committed == t.Seq }
 
+// starting reports whether the proposed view is the group's first, and is not decided yet.
+func (t *Tally) starting() bool { return t.Seq == t.Began && !t.decided() }
+
 // Due returns the time at which the next heartbeat should be sent. It returns 0 if the daemon has requested an
 // immediate heartbeat, and MaxTime if heartbeats are stopped.
 func (t *Tally) Due() Time { return t.Asking.Due() }

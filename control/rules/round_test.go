@@ -369,3 +369,30 @@ func TestLateFirstViewKeepsItsLeader(t *testing.T) {
 		t.Error("the leader gives up instead of announcing the decision")
 	}
 }
+
+// TestLateFirstViewGivesMembersKRounds decides a first view after a stall that is longer than the tally's history. A
+// member that is still silent fails only when it has missed k further rounds.
+func TestLateFirstViewGivesMembersKRounds(t *testing.T) {
+	r, a := newLeader(3)
+	a.Began, a.Committed = a.Seq, 0
+	now := Time(1e9)
+	beat := func(repliers ...uint16) {
+		f, _, _, _ := a.Beat(now, r, nil)
+		replyFrom(a, &f, time.Microsecond, repliers...)
+		now = now.Add(testInterval)
+		r.AgentAt = now
+	}
+	for range history + 1 {
+		beat()
+	}
+	beat(1)
+	decision := Command{Kind: CommandBeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, WindowNS: a.WindowNS, Beats: a.Beats}
+	decision.Beats.Committed = a.Seq
+	a.apply(&decision)
+	for missed := range a.Rounds + 1 {
+		if failed := a.Sweep(now, 0, 0).Fallen.Has(2); failed != (missed == a.Rounds) {
+			t.Errorf("after %d missed rounds since the decision, the silent member has failed: %v", missed, failed)
+		}
+		beat(1)
+	}
+}

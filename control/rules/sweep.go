@@ -56,7 +56,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 		s.QuorumAt = t.Round - uint64(bits.TrailingZeros64(s.Over))
 	}
 	s.Accusing = s.Over &^ LastRounds(t.Round-s.QuorumAt)
-	if t.Seq == t.Began && !t.decided() { // The members of a first view get unlimited time to start.
+	if t.starting() { // The members of a first view get unlimited time to start.
 		s.QuorumAt, s.Accusing = t.Round, 0
 	}
 	s.Lost = s.Over != 0 && t.WithoutQuorum(&s) >= k

@@ -211,6 +211,11 @@ var bootstrapMutants = []mutant{
 		check:   "../control/rules TestLateFirstViewKeepsItsLeader", breaks: "the leader gives up",
 	},
 	{
+		name:    "the rounds before a first view is decided count against its members",
+		patches: []patch{{"rules/command.go", "if t.starting() {", "if false {"}},
+		check:   "../control/rules TestLateFirstViewGivesMembersKRounds", breaks: "the silent member has failed: true",
+	},
+	{
 		name:    "a founder keeps a register that blocks its own proposal",
 		patches: []patch{{"internal/bootstrap/propose.go", "n.YieldRegisters(&known) //", "//"}},
 		check:   "sim TestInstanceBeginsAlthoughItsProposerDies", breaks: "do not agree",

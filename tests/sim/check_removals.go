@@ -258,8 +258,7 @@ func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
 		}
 		return
 	}
-	// A member also fails if it has answered none of the last 64 rounds, and a quorum answered the last.
-	if n < k && (ever || n == 0 || h.led.lastRound < 64) {
+	if n < k {
 		guarantee := "G5"
 		if h.tally.Frozen.Has(m) {
 			guarantee = "V4"

@@ -68,6 +68,12 @@ static __always_inline __u64 rc_decided(const struct rc_tally *t)
 	return rc_nonzero(t->beats.committed ^ t->seq) ^ 1;
 }
 
+/* rc_starting returns 1 if the current proposal is the group's first view and is not committed, and 0 otherwise. */
+static __always_inline __u64 rc_starting(const struct rc_tally *t)
+{
+	return (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t)) ^ 1;
+}
+
 _Static_assert(RC_FOLLOWS(struct rc_sweep, last, responders) && RC_FOLLOWS(struct rc_sweep, responders, witnesses),
 	       "rc_find_quorums indexes these bitmaps as an array");
 
@@ -265,7 +271,7 @@ static __always_inline void rc_weigh_evidence(struct rc_tally *t, __u32 level, s
 	quorate = rc_nonzero(s->over) & quorums >> RC_QUORUM_OF_RESPONDERS;
 	t->quorum_at += (t->round - s->newest - t->quorum_at) * quorate;
 	/* The members of a first view get unlimited time to start. */
-	starting = (rc_nonzero(t->seq ^ t->beats.began) | rc_decided(t)) ^ 1;
+	starting = rc_starting(t);
 	t->quorum_at += (t->round - t->quorum_at) * starting;
 	s->witnessed = (rc_nonzero(s->over) ^ 1) | (quorums >> RC_QUORUM_OF_WITNESSES & 1);
 	accusing = s->over & ~rc_last_rounds(t->round - t->quorum_at) & (starting - 1);
