@@ -18,6 +18,7 @@ type round struct {
 	// counted is false for an extra heartbeat that only announces a decision between two regular rounds.
 	counted bool
 	pair    bool // pair is set if the group had only two members then.
+	early   bool // early is set if the group's first view was not decided yet.
 	asked   control.Bitmap
 	heard   control.Bitmap
 	vouched control.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
@@ -74,7 +75,7 @@ func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Regi
 		}
 		if f.Round > r.lastRound {
 			x := round{number: f.Round, sent: now, asked: to, counted: r.lastCountedAt == 0 || now.Since(r.lastCountedAt) >= interval-interval/4}
-			x.pair = f.Ask.New.Len() == 2
+			x.pair, x.early = f.Ask.New.Len() == 2, f.Ask.Committed == 0
 			if x.counted {
 				r.lastCountedAt = now
 			}
@@ -142,6 +143,18 @@ func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interv
 		return n, true
 	}
 	return n + r.missedProbes(m), false
+}
+
+// missedHistory reports whether slot m has answered none of the last 64 rounds, all of which followed the decision of
+// the group's first view.
+func (r *ballotRecord) missedHistory(m uint16) bool {
+	for age := range uint64(64) {
+		x := &r.rounds[(r.lastRound-age)%roundsKept]
+		if age >= r.lastRound || x.early || !x.asked.Has(m) || x.heard.Or(x.vouched).Has(m) {
+			return false
+		}
+	}
+	return true
 }
 
 // answeredLast returns the slots that have replied in each of the last k rounds that count and are old enough.
@@ -258,7 +271,8 @@ func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
 		}
 		return
 	}
-	if n < k {
+	// A member also fails if it has answered none of the last 64 rounds, and a quorum answered the last.
+	if n < k && (n == 0 || !h.led.missedHistory(m)) {
 		guarantee := "G5"
 		if h.tally.Frozen.Has(m) {
 			guarantee = "V4"
