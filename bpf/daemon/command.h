@@ -78,11 +78,11 @@ static __always_inline void rc_reset_tally(struct rc_tally *t, bool same_ballot)
 
 /*
  * rc_admit_new_members records that members that are new in the view entered it after the last round. All members of a
- * first view are new until it is committed, because the earlier rounds may have had no quorum.
+ * first view enter it when it is committed, because the earlier rounds may have had no quorum.
  */
 static __always_inline void rc_admit_new_members(struct rc_tally *t, const struct rc_command *c)
 {
-	__u64 established = rc_starting(t) - 1;
+	__u64 established = (rc_starting(t) & (rc_nonzero(c->beats.committed ^ t->seq) ^ 1)) - 1;
 
 #pragma nounroll
 	for (__u32 word = 0; word < RC_WORDS_OF_SLOTS; word++) {

@@ -127,7 +127,8 @@ func (t *Tally) apply(c *Command) {
 		t.Votes, t.Latest, t.Quorate, t.Proposed = Bitmap{}, 0, 0, 0
 	}
 	enter := c.New.Minus(t.New)
-	if t.starting() { // The rounds before a first view is decided may have had no quorum, so they are no evidence.
+	// The rounds before a first view is decided may have had no quorum, so they are no evidence.
+	if t.starting() && c.Beats.Committed == t.Seq {
 		enter = c.New
 	}
 	for s := range enter.All() {

@@ -212,8 +212,13 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the rounds before a first view is decided count against its members",
-		patches: []patch{{"rules/command.go", "if t.starting() {", "if false {"}},
+		patches: []patch{{"rules/command.go", "if t.starting() &&", "if false &&"}},
 		check:   "../control/rules TestLateFirstViewGivesMembersKRounds", breaks: "the silent member has failed: true",
+	},
+	{
+		name:    "a dead rail counts as working when a first view is decided",
+		patches: []patch{{"internal/node/rails.go", "!n.rails.last()[rail].Has(slot)", "true"}},
+		check:   "sim TestLateFirstViewRestoresNoDeadRail", breaks: "works again",
 	},
 	{
 		name:    "a founder keeps a register that blocks its own proposal",
