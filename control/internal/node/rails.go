@@ -91,7 +91,7 @@ func (w *railWatch) last() (lost [rules.RailsMax]rules.Bitmap) {
 
 // addLost marks slot in lost for each rail that has been silent for k rounds while other rails delivered frames. It
 // checks only the rails that both ends have. The array last holds the last round heard on each rail, and rounds before
-// since do not count. A lost rail stays lost until it delivers a frame, even if since advances.
+// since do not count. A rail that is already lost stays lost if since advances.
 func (n *Node) addLost(lost *[rules.RailsMax]rules.Bitmap, slot uint16, other []rules.Endpoint, last *[rules.RailsMax]uint64, since, newest uint64) {
 	for rail := range min(len(n.Cfg.Self.Rails), len(other)) {
 		from := last[rail]
