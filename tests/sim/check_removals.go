@@ -146,15 +146,17 @@ func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interv
 }
 
 // missedHistory reports whether slot m has answered none of the last 64 rounds, all of which followed the decision of
-// the group's first view.
-func (r *ballotRecord) missedHistory(m uint16) bool {
+// the group's first view, and a quorum has answered one of the last k. Rounds continue while the daemon decides, so
+// that need not be the very last.
+func (r *ballotRecord) missedHistory(m, self uint16, k int) (quorate bool) {
 	for age := range uint64(64) {
 		x := &r.rounds[(r.lastRound-age)%roundsKept]
 		if age >= r.lastRound || x.early || !x.asked.Has(m) || x.heard.Or(x.vouched).Has(m) {
 			return false
 		}
+		quorate = quorate || age < uint64(k) && control.Quorum(x.heard.Or(control.Of(self)), x.asked.Or(control.Of(self)))
 	}
-	return true
+	return quorate
 }
 
 // answeredLast returns the slots that have replied in each of the last k rounds that count and are old enough.
@@ -272,7 +274,7 @@ func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
 		return
 	}
 	// A member also fails if it has answered none of the last 64 rounds, and a quorum answered the last.
-	if n < k && (n == 0 || !h.led.missedHistory(m)) {
+	if n < k && !h.led.missedHistory(m, h.reg.Slot, k) {
 		guarantee := "G5"
 		if h.tally.Frozen.Has(m) {
 			guarantee = "V4"
