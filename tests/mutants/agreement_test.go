@@ -121,4 +121,9 @@ var agreementMutants = []mutant{
 		patches: []patch{{"internal/member/rosters.go", "a.Seq > c.Seq+1 || a.Ballot.Generation() != c.Ballot.Generation() {", "false {"}},
 		check:   "../control/internal/member TestDecidedViewWithoutDigest", breaks: "G1",
 	},
+	{
+		name:    "a leaving node is released although the remaining members have no quorum that answers",
+		patches: []patch{{"internal/leader/remove.go", " || !n.IsQuorum(available.And(remaining), remaining)", ""}},
+		check:   "sim TestLeaverStaysWhileOnlyItKnowsTheView", breaks: "the leaving node was released",
+	},
 }

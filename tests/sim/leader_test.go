@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,7 +14,10 @@ import (
 // member answers. Otherwise the node that knows the next view would not be in it, and the node that is in it could not
 // ask for it.
 func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
-	s := startGroup(t, 4, 3)
+	o := defaults(1)
+	o.Hosts, o.Founders, o.Contacts = 4, 3, 3
+	o.Rounds = 32 // The remaining member must stay in the view while it is cut off.
+	s := startGroupWith(t, o)
 	first := s.leader()
 	first.command(control.OrderLeave, 0)
 	s.expect("another node leads", func() bool { return s.agreed(s.except(first)) })
@@ -26,18 +30,26 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s.expect("the crashed node is removed", func() bool { return s.agreed(s.except(knows)) })
 	knows.powerOn()
 	s.Run(2 * s.Interval) // The node has asked to join, but no roster lists it yet.
-	s.isolate(stays.id, true)
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return strings.HasPrefix(e.To, stays.name) })
+	}
 	s.expect("the node has joined", func() bool { return leader.reg.Committed.Members.Len() == 4 })
 	leaver := s.except(leader, stays, knows)[0]
 	slot := leaver.reg.Slot
 	leaver.command(control.OrderLeave, 0)
 	s.until(s.Now+s.timeout(), func() bool { return !leader.reg.Committed.Members.Has(slot) })
 	knows.command(control.OrderLeave, 0)
-	s.Run(10 * s.Interval)
+	s.Run(20 * s.Interval)
+	s.isolate(stays.id, true)
+	s.Run(25 * s.Interval) // The leaving node's lease ends meanwhile.
+	if !leader.reg.Accepted.New.Has(stays.reg.Slot) {
+		t.Fatal("invalid test setup: the remaining member was removed")
+	}
 	if !leader.reg.Accepted.New.Has(knows.reg.Slot) {
 		t.Fatal("the leaving node was released before the remaining member answered")
 	}
 	leader.powerOff()
+	s.afterStep = nil
 	s.isolate(stays.id, false)
 	s.Run(20 * s.Interval)
 	leader.powerOn() // One founder out of three cannot continue alone.
