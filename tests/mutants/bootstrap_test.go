@@ -221,6 +221,11 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestLateFirstViewRestoresNoDeadRail", breaks: "works again",
 	},
 	{
+		name:    "a leader answers its own reply to a founder's report",
+		patches: []patch{{"internal/node/join.go", "m.Holds || n.Role != member.Leader", "n.Role != member.Leader"}},
+		check:   "sim TestLeaderIgnoresItsOwnReply", breaks: "times within an interval",
+	},
+	{
 		name:    "a founder keeps a register that blocks its own proposal",
 		patches: []patch{{"internal/bootstrap/propose.go", "n.YieldRegisters(&known) //", "//"}},
 		check:   "sim TestInstanceBeginsAlthoughItsProposerDies", breaks: "do not agree",

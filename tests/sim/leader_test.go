@@ -353,3 +353,18 @@ func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderIgnoresItsOwnReply delivers a founder's report to its sender, which has become the root since. The root
+// replies to itself. If it took that reply for another report, the simulator would find its daemon spinning.
+func TestLeaderIgnoresItsOwnReply(t *testing.T) {
+	s := startCluster(t, multiGroup(3, 3))
+	s.Run(5 * time.Second)
+	root := s.root()
+	seat := root.kernel.Registers[control.SeatAt(1)]
+	root.daemon.inbox = append(root.daemon.inbox, &control.Message{
+		Kind: control.MessageHeld, Cluster: "sim", Level: 1, Seat: true, From: root.peer,
+		Instance: seat.Instance, Version: 1, Epoch: seat.Committed.Seq,
+	})
+	root.scheduleStep()
+	s.expectValidFor(time.Second, s.hosts)
+}

@@ -281,7 +281,8 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	if m.Holds && n.Role != member.Leader && m.From.Name == n.NameOf(n.Reg.Leader()) {
 		n.Record.Settle(m.Epoch)
 	}
-	if n.Role != member.Leader {
+	// A leader's reply is no report. Answering it would start an endless exchange, even with this node itself.
+	if m.Holds || n.Role != member.Leader {
 		return
 	}
 	if n.Leader.NoteRecorded(n.State, m.From.Name, m.Epoch) {
