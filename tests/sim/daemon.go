@@ -35,6 +35,7 @@ type daemon struct {
 	stepRequested bool              // stepRequested forces a step even if there is no input.
 	wakes         control.Wakes     // wakes holds the kernel's wake-ups since the last step.
 	inbox         []*control.Message
+	chains        chains
 	order         control.Order
 	out           control.HostOutput // out is the part of the last output that has not been executed yet.
 	part          part               // part is the part of out whose execution started last.
@@ -99,8 +100,8 @@ func (h *host) config() control.HostConfig {
 	for _, h := range w.ranked[:w.Founders] {
 		c.Founders = append(c.Founders, h.name)
 	}
-	for _, h := range w.ranked[:w.Contacts] {
-		c.Contacts = append(c.Contacts, h.peer.RPC)
+	for _, contact := range w.ranked[:w.Contacts] {
+		c.Contacts = append(c.Contacts, h.contactAddress(contact))
 	}
 	if h.disk != nil {
 		if err := json.Unmarshal(h.disk, &c.Record); err != nil {
@@ -256,6 +257,7 @@ func (h *host) step() {
 	h.w.Steps++
 	a.steps++
 	out := a.Step(now, in)
+	h.checkChain(now, in.Message)
 	if h.w.afterStep != nil {
 		h.w.afterStep(h, &in, &out)
 	}

@@ -27,6 +27,7 @@ var Kinds = []Kind{
 	{"profiles", "TestSeedsWithMixedProfiles", drawProfiles},
 	{"bad-links", "TestSeedsWithBadLinks", drawBadLinks},
 	{"short", "TestSeedsWithShortIntervals", drawShortIntervals},
+	{"aliases", "TestSeedsWithAliases", drawAliases},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

@@ -31,7 +31,8 @@ type flight struct {
 
 // message is a message in transit. It is encoded, so that the receiver gets only what the wire carries.
 type message struct {
-	body []byte
+	body  []byte
+	chain int // chain is the length of the chain of messages that ends with this one (see maxChain).
 }
 
 // network connects the hosts.
@@ -116,15 +117,16 @@ func (h *host) SendMessage(l *control.Envelope) {
 		w.fail("contract", "%s sends a message to the unknown address %q", h.name, l.To)
 		return
 	}
+	sent := message{body, h.daemon.chains.current + 1}
 	there, back := w.net.path(h.id, to.id)
-	if there == nil || h.dropMessages || w.chance(w.MessageLoss) || w.net.delays(h, to, message{body}) {
+	if there == nil || h.dropMessages || w.chance(w.MessageLoss) || w.net.delays(h, to, sent) {
 		return
 	}
 	at := max(w.Now, there.cloggedUntil, back.cloggedUntil) + w.Latency + w.upto(w.MessageDelay) + w.retransmissionDelay(h, to)
 	if w.chance(w.Held) {
 		at += w.upto(w.HeldMax)
 	}
-	to.schedule(at, eventMessage, w.messages.Put(message{body}))
+	to.schedule(at, eventMessage, w.messages.Put(sent))
 }
 
 // ProbeTCP sends a TCP probe. The target's kernel answers it even if no daemon runs there.
@@ -167,6 +169,7 @@ func (h *host) deliver(l *message) {
 		return
 	}
 	a.inbox = append(a.inbox, m)
+	a.chains.receive(m, l.chain)
 	h.scheduleStep()
 }
 

@@ -99,7 +99,8 @@ type Options struct {
 	Grace  time.Duration `json:",omitzero"`
 	Pauses bool          // Pauses treats the hosts themselves as VMs, and pauses them at random.
 
-	Age Age `json:",omitzero"`
+	Aliases Aliases `json:",omitzero"`
+	Age     Age     `json:",omitzero"`
 	// Steady is the time for which the hosts must agree without interruption at the end of the liveness phase.
 	Steady time.Duration `json:",omitzero"`
 

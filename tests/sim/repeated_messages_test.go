@@ -21,7 +21,7 @@ func repeatMessages(o *Options) {
 			}
 			body, _ := json.Marshal(&out.Messages[i].Message)
 			delay := w.PreemptMax + time.Duration(r.Float64()*float64(pick(r, 10, 60, 300))*float64(w.Interval))
-			w.After(delay, func() { w.inSafetyPhase(func() { to.deliver(&message{body}) }) })
+			w.After(delay, func() { w.inSafetyPhase(func() { to.deliver(&message{body: body}) }) })
 		}
 	}
 }

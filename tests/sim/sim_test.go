@@ -93,6 +93,9 @@ func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 25) }
 // TestSeedsWithShortIntervals plays random runs in which the interval is shorter than a message or a stall.
 func TestSeedsWithShortIntervals(t *testing.T) { playSeeds(t, drawShortIntervals, 32) }
 
+// TestSeedsWithAliases plays random runs in which the configuration lists other addresses than the daemons announce.
+func TestSeedsWithAliases(t *testing.T) { playSeeds(t, drawAliases, 40) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
