@@ -217,7 +217,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a dead rail counts as working when a first view is decided",
-		patches: []patch{{"internal/node/rails.go", "!n.rails.last()[rail].Has(slot)", "true"}},
+		patches: []patch{{"internal/node/rails.go", "newest < last[rail]+k", "newest < last[rail]+k || newest < since+k"}},
 		check:   "sim TestLateFirstViewRestoresNoDeadRail", breaks: "works again",
 	},
 	{

@@ -158,4 +158,14 @@ var detectionMutants = []mutant{
 		patches: []patch{{"rules/resign.go", " || t.Round-t.Attended >= history", ""}},
 		check:   "sim TestLeaderResignsDespiteUnevenRounds", breaks: "does not resign",
 	},
+	{
+		name:    "a new member inherits the lost rail of its slot",
+		patches: []patch{{"internal/node/rails.go", " || e.Incarnation != w.roster.At(s).Incarnation", ""}},
+		check:   "../control/internal/node TestNewMemberInheritsNoLostRail", breaks: "inherits a lost rail",
+	},
+	{
+		name:    "a dead rail counts as working under a new ballot",
+		patches: []patch{{"internal/node/rails.go", "last[rail] >= n.rails.firstRound && ", ""}},
+		check:   "../control/internal/node TestNewBallotRestoresNoDeadRail", breaks: "the dead rail causes events",
+	},
 }

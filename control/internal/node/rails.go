@@ -15,8 +15,13 @@ const railCheckInterval = time.Second
 // railWatch holds the result of the last check for lost rails.
 type railWatch struct {
 	lost      [rules.RailsMax]rules.Bitmap // lost holds, for each rail, the members that this node no longer hears on it.
+	roster    *rules.Roster                // roster names those members.
 	asLeader  bool                         // asLeader is set if the node was the leader at that check.
 	checkedAt rules.Time
+	// firstRound is the round of the first check under ballot. A new ballot resets the last round of each rail, so an
+	// earlier round does not prove that a frame has arrived.
+	firstRound uint64
+	ballot     rules.Ballot
 }
 
 // watchRails emits an event when a rail is lost or restored. A leader checks the rails of all members by their
@@ -26,22 +31,37 @@ func (n *Node) watchRails() {
 	if n.Cfg.Level > 0 || len(n.Cfg.Self.Rails) < 2 || !leads && n.Role != member.Follower {
 		return
 	}
-	w := n.rails
-	if w == nil || w.asLeader != leads {
-		w = &railWatch{asLeader: leads}
-	} else if n.Now.Since(w.checkedAt) < railCheckInterval {
+	if n.rails == nil || n.rails.asLeader != leads {
+		n.rails = &railWatch{asLeader: leads}
+	} else if n.Now.Since(n.rails.checkedAt) < railCheckInterval {
 		return
 	}
-	lost, checked := n.lostByHeartbeats()
+	w, findLost := n.rails, n.lostByHeartbeats
 	if leads {
-		lost, checked = n.lostByReplies()
+		findLost = n.lostByReplies
 	}
+	if w.ballot != n.Reg.BeatBallot {
+		w.ballot, w.firstRound = n.Reg.BeatBallot, n.Reg.BeatRound
+	}
+	lost, checked := findLost()
 	for rail := range lost {
 		before := w.lost[rail].And(checked) // Report nothing about former members.
 		n.emitRailEvent(protocol.EventRailLost, rail, lost[rail].Minus(before))
 		n.emitRailEvent(protocol.EventRailBack, rail, before.Minus(lost[rail]))
 	}
-	n.rails = &railWatch{lost: lost, asLeader: leads, checkedAt: n.Now}
+	w.lost, w.checkedAt = lost, n.Now
+}
+
+// useRoster forgets the lost rails of incarnations that no longer have their slots in r.
+func (w *railWatch) useRoster(r *rules.Roster) {
+	for rail, lost := range w.lost {
+		for s := range lost.All() {
+			if e := r.At(s); e == nil || e.Incarnation != w.roster.At(s).Incarnation {
+				w.lost[rail].Clear(s)
+			}
+		}
+	}
+	w.roster = r
 }
 
 func (n *Node) emitRailEvent(kind protocol.EventKind, rail int, slots rules.Bitmap) {
@@ -57,6 +77,7 @@ func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules
 	if t.Ballot != l.Ballot() || t.Preparing != 0 {
 		return n.rails.last(), l.Proposal().New
 	}
+	n.rails.useRoster(l.Roster())
 	for _, s := range l.Roster().Seats {
 		if s.Slot == n.Reg.Slot || !l.Proposal().New.Has(s.Slot) {
 			continue
@@ -75,6 +96,7 @@ func (n *Node) lostByHeartbeats() (lost [rules.RailsMax]rules.Bitmap, checked ru
 	if r == nil || n.Reg.State != rules.RegisterMember {
 		return n.rails.last(), rules.Of(n.Reg.Leader())
 	}
+	n.rails.useRoster(r)
 	if leader := r.At(n.Reg.Leader()); leader != nil {
 		n.addLost(&lost, leader.Slot, leader.Rails, &n.Reg.BeatRails, 0, n.Reg.BeatRound)
 	}
@@ -91,14 +113,12 @@ func (w *railWatch) last() (lost [rules.RailsMax]rules.Bitmap) {
 
 // addLost marks slot in lost for each rail that has been silent for k rounds while other rails delivered frames. It
 // checks only the rails that both ends have. The array last holds the last round heard on each rail, and rounds before
-// since do not count. A rail that is already lost stays lost if since advances.
+// since do not count. A rail that is already lost stays lost until it has delivered one of the last k rounds.
 func (n *Node) addLost(lost *[rules.RailsMax]rules.Bitmap, slot uint16, other []rules.Endpoint, last *[rules.RailsMax]uint64, since, newest uint64) {
+	k := uint64(n.Cfg.Rounds)
 	for rail := range min(len(n.Cfg.Self.Rails), len(other)) {
-		from := last[rail]
-		if !n.rails.last()[rail].Has(slot) {
-			from = max(from, since)
-		}
-		if newest >= from+uint64(n.Cfg.Rounds) {
+		works := last[rail] >= n.rails.firstRound && newest < last[rail]+k
+		if newest >= max(last[rail], since)+k || n.rails.lost[rail].Has(slot) && !works {
 			lost[rail].Set(slot)
 		}
 	}

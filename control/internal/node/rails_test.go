@@ -79,11 +79,11 @@ func TestFollowerReportsLostRails(t *testing.T) {
 	if e := n.railEventsAt(10 * time.Second); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
 		t.Fatalf("wrong events after five rounds without rail 1: %+v", e)
 	}
-	n.Reg.BeatRails = [rules.RailsMax]uint64{30, 29}
+	n.Reg.BeatRound, n.Reg.BeatRails = 50, [rules.RailsMax]uint64{50, 49}
 	if e := n.railEventsAt(12 * time.Second); !isRailEvent(e, protocol.EventRailBack, 1, "b") {
 		t.Fatalf("wrong events after rail 1 returned: %+v", e)
 	}
-	n.Reg.BeatBallot, n.Reg.BeatRails = rules.NewBallot(1, 2, 2), [rules.RailsMax]uint64{30, 0}
+	n.Reg.BeatBallot, n.Reg.BeatRails = rules.NewBallot(1, 2, 2), [rules.RailsMax]uint64{50, 0}
 	if e := n.railEventsAt(14 * time.Second); e != nil {
 		t.Fatalf("unexpected events under a leader that has no rail 1: %+v", e)
 	}
@@ -91,5 +91,48 @@ func TestFollowerReportsLostRails(t *testing.T) {
 	one.Role = member.Follower
 	if e := one.railEventsAt(10 * time.Second); e != nil || one.rails != nil {
 		t.Fatalf("unexpected events or state on a node with one rail: %+v, %+v", e, one.rails)
+	}
+}
+
+// TestNewMemberInheritsNoLostRail gives the slot of a member with a lost rail to another node between two checks.
+func TestNewMemberInheritsNoLostRail(t *testing.T) {
+	n := newNodeWithRails(2)
+	n.Role = member.Leader
+	n.Tally.Heard[1] = rules.Heard{Round: 30, Rails: [rules.RailsMax]uint64{30, 10}}
+	if e := n.railEventsAt(10 * time.Second); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
+		t.Fatalf("wrong events after 20 rounds without rail 1: %+v", e)
+	}
+	next := *n.Leader.Roster().At(1)
+	next.Name, next.Incarnation = "d", 9
+	n.ResetLeader(leader.Term{Ballot: n.Leader.Ballot(), Roster: n.Leader.Roster().With(next), View: *n.Leader.Proposal()})
+	n.Tally.Heard[1].Entered = 40
+	if e := n.railEventsAt(12 * time.Second); e != nil || !n.rails.lost[1].Empty() {
+		t.Errorf("the new member inherits a lost rail; events: %+v", e)
+	}
+}
+
+// TestNewBallotRestoresNoDeadRail reelects a leader, which resets the rounds in its tally and in all registers.
+func TestNewBallotRestoresNoDeadRail(t *testing.T) {
+	// A register counts from the round before its first heartbeat of a ballot, which here is round 3.
+	for role, reset := range map[member.Role]uint64{member.Leader: 0, member.Follower: 2} {
+		n := newNodeWithRails(2)
+		n.Role = role
+		check := func(round, onSecondRail uint64) []protocol.Event {
+			n.Reg.BeatRound, n.Reg.BeatRails = round, [rules.RailsMax]uint64{round, onSecondRail}
+			n.Tally.Heard[1] = rules.Heard{Round: round, Rails: n.Reg.BeatRails}
+			return n.railEventsAt(n.Now.Since(0) + railCheckInterval)
+		}
+		if e := check(30, 10); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
+			t.Fatalf("%v: wrong events after 20 rounds without rail 1: %+v", role, e)
+		}
+		n.Reg.BeatBallot = rules.NewBallot(1, 2, 1)
+		for round := uint64(3); round < 10; round++ {
+			if e := check(round, reset); e != nil {
+				t.Fatalf("%v: the dead rail causes events in round %d: %+v", role, round, e)
+			}
+		}
+		if e := check(10, 10); !isRailEvent(e, protocol.EventRailBack, 1, "b") {
+			t.Errorf("%v: wrong events after rail 1 returned: %+v", role, e)
+		}
 	}
 }
