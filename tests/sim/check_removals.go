@@ -121,9 +121,9 @@ func (r *ballotRecord) received(reason control.Reason, from uint16, number uint6
 func minRoundAge(interval time.Duration) time.Duration { return interval - interval/8 }
 
 // missed returns the number of rounds that count against slot m since its last reply, and whether m ever replied under
-// this ballot. A round counts if it addressed m, is old enough, and was answered by another member. The last condition
-// is waived if the group has two members, or had two in that round. If m never replied, the probes that it missed
-// before the election count too.
+// this ballot. A round counts if it followed the decision of the group's first view, addressed m, is old enough, and
+// was answered by another member. The last condition is waived if the group has two members, or had two in that round.
+// If m never replied, the probes that it missed before the election count too.
 func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interval time.Duration) (n int, ever bool) {
 	for i := r.lastRound; i > 0 && r.lastRound-i < roundsKept; i-- {
 		x := &r.rounds[i%roundsKept]
@@ -135,7 +135,7 @@ func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interv
 		}
 		others := x.heard
 		others.Clear(self)
-		if x.counted && x.asked.Has(m) && now.Since(x.sent) >= minRoundAge(interval) && (two || x.pair || !others.Empty()) {
+		if x.counted && !x.early && x.asked.Has(m) && now.Since(x.sent) >= minRoundAge(interval) && (two || x.pair || !others.Empty()) {
 			n++
 		}
 	}
