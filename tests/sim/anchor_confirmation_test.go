@@ -34,24 +34,32 @@ func TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand(t *testing.T) {
 	rebooted := without(founders, old)
 	frozen := s.except(rebooted...)
 	s.partition(frozen...)
-	for _, h := range frozen {
-		h.pauseFor(time.Hour, 0)
-		h.clock.PausedAt = world.Never // Unlike the clock of a paused VM, this clock keeps running.
-	}
+	each(frozen, (*host).freeze)
 	s.Disk = time.Millisecond
 	each(rebooted, (*host).powerOff)
 	each(rebooted, (*host).powerOn)
 	s.agree(rebooted, time.Minute)
-	s.vmChecker.Order(rebooted[0].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
-	s.expect("the virtual cluster is deleted", func() bool { return s.vmChecker.Fate("vc") == vms.Deleted })
+	if s.confirmsFromOutdatedTable(old, rebooted[0], frozen) {
+		t.Error("a leader without a quorum of its anchor confirmed the command")
+	}
+}
 
+// freeze stops a host. Unlike the clock of a paused VM, its clock keeps running.
+func (h *host) freeze() {
+	h.pauseFor(time.Hour, 0)
+	h.clock.PausedAt = world.Never
+}
+
+// confirmsFromOutdatedTable deletes the virtual cluster "vc" through a running host, and resumes the frozen hosts. It
+// reports whether their old leader then confirms a command that creates "vc".
+func (s scenario) confirmsFromOutdatedTable(old, running *host, frozen []*host) bool {
+	s.vmChecker.Order(running.machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.expect("the virtual cluster is deleted", func() bool { return s.vmChecker.Fate("vc") == vms.Deleted })
 	for _, h := range frozen {
 		h.pause.since = s.Now
 		h.unpause()
 	}
 	s.vmChecker.Create(old.machines, "vc", 1, "")
 	s.expectNoDecision(20)
-	if s.vmChecker.Fate("vc") != vms.Unclear {
-		t.Error("a leader without a quorum of its anchor confirmed the command")
-	}
+	return s.vmChecker.Fate("vc") != vms.Unclear
 }

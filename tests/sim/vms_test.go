@@ -167,16 +167,9 @@ func TestDeposedLeaderConfirmsNoVMCommand(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
 	old := s.leader()
 	s.isolate(old.id, true)
-	old.pauseFor(time.Hour, 0)
-	old.clock.PausedAt = world.Never // Unlike the clock of a paused VM, this clock keeps running.
+	old.freeze()
 	s.expect("the other nodes have a new leader", func() bool { return s.agreed(s.except(old)) })
-	s.vmChecker.Order(s.except(old)[0].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
-	s.expect("the virtual cluster is deleted", func() bool { return s.vmChecker.Fate("vc") == vms.Deleted })
-	old.pause.since = s.Now
-	old.unpause()
-	s.vmChecker.Create(old.machines, "vc", 1, "")
-	s.expectNoDecision(3)
-	if s.vmChecker.Fate("vc") != vms.Unclear {
+	if s.confirmsFromOutdatedTable(old, s.except(old)[0], []*host{old}) {
 		t.Error("a deposed leader confirmed the command")
 	}
 	s.isolate(old.id, false)
