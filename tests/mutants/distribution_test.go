@@ -136,4 +136,19 @@ var distributionMutants = []mutant{
 			"if true || f.Kind == protocol.MessageWant ||"}},
 		check: "sim TestForwardingEndsAfterRepair", breaks: "after the repair",
 	},
+	{
+		name:    "a host with a damaged epoch keeps requesting deltas",
+		patches: []patch{{"internal/hierarchy/group_state.go", "delta.Base == base.Digest:", "false:"}},
+		check:   "../control/internal/hierarchy TestDamagedBaseIsReplaced", breaks: "form a loop",
+	},
+	{
+		name:    "a forwarded invitation is forwarded again",
+		patches: []patch{{"internal/hierarchy/invitations.go", " || m.Version != 0", ""}},
+		check:   "../control/internal/hierarchy TestInvitationIsForwardedOnce", breaks: "form a loop",
+	},
+	{
+		name:    "a host forwards its own message",
+		patches: []patch{{"internal/hierarchy/forwarding.go", "f.From.RPC == h.cfg.Self.RPC", "false"}},
+		check:   "../control/internal/hierarchy TestForwardedMessageEndsAtItsSender", breaks: "form a loop",
+	},
 }

@@ -3,7 +3,7 @@ package sim
 import "rollcall/control"
 
 // maxChain is the longest allowed chain of messages in which each one causes the next without a pause. A longer chain
-// is a loop. It keeps daemons with real-time priority busy, although every view may be correct.
+// is a loop (G15). It keeps daemons with real-time priority busy, although every view may be correct.
 const maxChain = 64
 
 // chains tracks the lengths of the message chains that reach one daemon.
@@ -31,6 +31,6 @@ func (h *host) checkChain(now control.Time, m *control.Message) {
 	}
 	c.continues = h.daemon.Deadline() <= now
 	if m != nil && c.current > maxChain {
-		h.w.fail("contract", "%s receives %s from %s in a loop of more than %d messages", h.name, describeMessage(m), m.From.Name, maxChain)
+		h.w.fail("G15", "%s receives %s from %s in a loop of more than %d messages", h.name, describeMessage(m), m.From.Name, maxChain)
 	}
 }

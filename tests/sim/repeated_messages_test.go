@@ -43,3 +43,17 @@ func TestRepeatedMessagesBreakNoGuarantee(t *testing.T) {
 		})
 	}
 }
+
+// TestCheckerDetectsMessageLoop makes the daemons answer their first messages, and then each such answer.
+func TestCheckerDetectsMessageLoop(t *testing.T) {
+	o := defaults(1)
+	o.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		if m := in.Message; m != nil && (h.daemon.steps < 10 || m.Kind == control.MessageReadmit) {
+			reply := control.Message{Kind: control.MessageReadmit, Cluster: m.Cluster, From: h.peer, Name: h.name}
+			out.Messages = append(out.Messages, control.Envelope{To: m.From.RPC, Message: reply})
+		}
+	}
+	if v := Run(o, nil).Violation; v == nil || v.Guarantee != "G15" {
+		t.Errorf("an endless exchange gave %v, want a violation of G15", v)
+	}
+}

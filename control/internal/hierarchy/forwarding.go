@@ -71,6 +71,9 @@ func (h *hostState) awaitsSlot() bool {
 // extra hop, so it cannot circle. That also covers a contact that is configured under another address than its own.
 func (h *Host) RouteForward(m *protocol.Message) protocol.PlaceSet {
 	f := m.Forward
+	if f.From.RPC == h.cfg.Self.RPC { // The message has returned through another address of this host.
+		return 0
+	}
 	if f.To != h.cfg.Self.RPC && f.From.RPC == m.From.RPC {
 		h.sendMessage(f.To, m.Level, m.Group, *m)
 		return 0

@@ -141,6 +141,9 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	// The full state is corrupt. catchUp or compareReports requests it again after a pause.
 	case err != nil && delta.Base == 0:
 	case err != nil && !child && !d.requests.mayAskSender(h): // the answer to an earlier request may be on its way
+	// The delta has the right base, so one of the two is corrupt. Another delta would fail in the same way.
+	case err != nil && base != nil && delta.Base == base.Digest:
+		d.request(h, m.From.RPC, m.Level, m.Group, nil)
 	case err != nil:
 		d.request(h, m.From.RPC, m.Level, m.Group, base)
 	case child:

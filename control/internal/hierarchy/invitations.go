@@ -76,17 +76,19 @@ func (inv *invitations) invitees(h *hostState, level uint8, n *node.Handle, free
 }
 
 // forward passes an invitation to a member of a group that this host leads, because the host already has a seat. It
-// rotates through the members, because the previous choice may be down.
+// rotates through the members, because the previous choice may be down. An invitation is forwarded only once, because
+// two hosts may both believe that they lead the group.
 func (inv *invitations) forward(h *hostState, m *protocol.Message) {
 	var others []*rules.Entry
 	for level := m.Level; level > 0 && len(others) == 0; level-- {
 		others = unseated(h, h.leads(level-1), rules.SeatAt(m.Level))
 	}
-	if len(others) == 0 {
+	if len(others) == 0 || m.Version != 0 {
 		return
 	}
 	slices.SortStableFunc(others, func(a, b *rules.Entry) int { return cmp.Compare(h.candidateRank(a.Name), h.candidateRank(b.Name)) })
-	h.sendMessage(others[inv.forwarded%len(others)].RPC, m.Level, m.Group, protocol.Message{Kind: protocol.MessageInvite, Instance: m.Instance})
+	to := others[inv.forwarded%len(others)].RPC
+	h.sendMessage(to, m.Level, m.Group, protocol.Message{Kind: protocol.MessageInvite, Instance: m.Instance, Version: 1})
 	inv.forwarded++
 }
 

@@ -44,7 +44,7 @@ const (
 	MessageDecree MessageKind = "decree"
 	// MessageReadmit ends the quarantine of the node called Name.
 	MessageReadmit MessageKind = "readmit"
-	// MessageInvite asks the receiver to become a voter at Level.
+	// MessageInvite asks the receiver to become a voter at Level. Version is 1 if a group's leader has forwarded it.
 	MessageInvite MessageKind = "invite"
 	// MessageContent carries a part of the state that the group Level, Group has decided.
 	MessageContent MessageKind = "content"
