@@ -40,7 +40,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
-		patches: []patch{{"internal/bootstrap/wait.go", "if !record.MayBeRunning(known) || n.Register()", "if true || n.Register()"}},
+		patches: []patch{{"internal/bootstrap/wait.go", "return record.MayBeRunning(known) &&", "return false &&"}},
 		check:   "../control/internal/node TestRebootedVoterWaitsForOldLease", breaks: "voted while the old lease may still run",
 	},
 	{

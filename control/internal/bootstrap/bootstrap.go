@@ -87,18 +87,14 @@ func (f *Founder) Poll(n Node) bool {
 	if n.Host().HostLeader != "" {
 		f.NoteMember(n, n.Host().HostInstance)
 	}
-	if f.nextQueryAt == 0 || !n.Now().Before(f.nextQueryAt) {
+	if !n.Now().Before(f.nextQueryAt) {
 		f.nextQueryAt = n.Now().Add(PollInterval(n))
 		for _, to := range f.queryTargets(n, n.KnownDaemons()) {
 			n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
 		}
 	}
 	n.WakeAt(f.nextQueryAt)
-	if !n.Config().IsFounder() || n.Role() == member.Left {
-		return false
-	}
-	if n.Now().Before(f.pausedUntil) {
-		n.WakeAt(f.pausedUntil)
+	if !n.Config().IsFounder() || n.Role() == member.Left || n.WaitsUntil(f.pausedUntil) {
 		return false
 	}
 	if f.shouldKeepProposal(n) {

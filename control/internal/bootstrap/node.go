@@ -45,4 +45,5 @@ type Node interface {
 	SendFrame(to rules.Bitmap, f rules.Frame)
 	Emit(e protocol.Event)
 	WakeAt(t rules.Time)
+	WaitsUntil(t rules.Time) bool
 }

@@ -76,8 +76,7 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord, firs
 		turn = f.turnDelay(n)
 	}
 	// A voter that has not answered yet may hold a register, and would lose its slot if the proposal omitted it.
-	if until := f.viableSince.Add(slowAnswerTime + turn); !f.allVotersAnswered(n, known) && n.Now().Before(until) {
-		n.WakeAt(until)
+	if !f.allVotersAnswered(n, known) && n.WaitsUntil(f.viableSince.Add(slowAnswerTime+turn)) {
 		return true
 	}
 	return !first && f.quietTime(n) < n.Config().FoundWait+turn

@@ -107,9 +107,5 @@ func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
 // it must wait 1.25 lease lengths. If the wait is not over, oldLeaseMayRun requests a step at its end.
 func (f *Founder) oldLeaseMayRun(n Node, known *record.InstanceRecord) bool {
 	leaseEnd := n.Since().Add(n.Config().LeaseLength() * 5 / 4)
-	if !record.MayBeRunning(known) || n.Register().State != rules.RegisterVacant || !n.Now().Before(leaseEnd) {
-		return false
-	}
-	n.WakeAt(leaseEnd)
-	return true
+	return record.MayBeRunning(known) && n.Register().State == rules.RegisterVacant && n.WaitsUntil(leaseEnd)
 }

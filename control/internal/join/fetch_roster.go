@@ -13,8 +13,7 @@ const firstFetchPause = 200 * time.Millisecond
 // FetchRoster requests a missing roster from the leader. Because the leader may be gone, it also asks the other
 // known daemons in turn.
 func (j *Joiner) FetchRoster(n *member.State, version uint64) {
-	if j.fetchAt != 0 && n.Now.Before(j.fetchAt) {
-		n.WakeAt(j.fetchAt)
+	if n.WaitsUntil(j.fetchAt) {
 		return
 	}
 	j.fetchAt = n.Now.Add(n.RetryPause(firstFetchPause, protocol.PromptRetryInterval, j.Fetches))

@@ -72,8 +72,7 @@ func (j *Joiner) ShouldAsk(n *member.State) bool {
 // Ask sends a join request to the next daemons if one is due. The argument holds says that the node still has a
 // register.
 func (j *Joiner) Ask(n *member.State, holds bool) {
-	if j.NextAt != 0 && n.Now.Before(j.NextAt) {
-		n.WakeAt(j.NextAt)
+	if n.WaitsUntil(j.NextAt) {
 		return
 	}
 	if j.NextAt != j.redirectedAt { // This request follows a pause.
@@ -253,8 +252,7 @@ func (j *Joiner) WaitForRelay(n *member.State, rpc string) {
 // AskToLeave asks the leader to remove this node. At level 0 it tells all members, so that no future leader counts
 // the departure as a failure.
 func (j *Joiner) AskToLeave(n *member.State) {
-	if j.nextLeaveAt != 0 && n.Now.Before(j.nextLeaveAt) {
-		n.WakeAt(j.nextLeaveAt)
+	if n.WaitsUntil(j.nextLeaveAt) {
 		return
 	}
 	j.nextLeaveAt = n.Now.Add(protocol.RetryInterval)

@@ -110,8 +110,7 @@ func (p *proposer) announce(n *member.State) {
 	if n.Upper != nil || !p.decided || n.Reg.Committed.Seq != p.view.Seq {
 		return
 	}
-	if n.Now.Before(p.announceAt) {
-		n.WakeAt(p.announceAt)
+	if n.WaitsUntil(p.announceAt) {
 		return
 	}
 	p.announceAt = 0

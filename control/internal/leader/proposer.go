@@ -155,22 +155,13 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 // contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
 	due := p.electedAt.Add(protocol.PromptRetryInterval * 3 / 2)
-	if !n.Children.IsTop || !p.afterRestart || !n.Now.Before(due) {
-		return false
-	}
-	n.WakeAt(due)
-	return true
+	return n.Children.IsTop && p.afterRestart && n.WaitsUntil(due)
 }
 
 // hasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
 // for that moment.
 func (p *proposer) hasPaused(n *member.State, pace time.Duration) bool {
-	due := n.Children.DecidedAt.Add(pace)
-	if n.Children.DecidedAt == 0 || !n.Now.Before(due) {
-		return true
-	}
-	n.WakeAt(due)
-	return false
+	return n.Children.DecidedAt == 0 || !n.WaitsUntil(n.Children.DecidedAt.Add(pace))
 }
 
 // hasCaughtUp reports whether nothing is left to learn about the child groups: their leaders have answered under
@@ -321,9 +312,8 @@ const (
 // The limit is higher while members of a bootstrapped view are starting.
 func (p *proposer) daemonTimeout(n *member.State) uint32 {
 	timeout, i := minDaemonTimeout, n.Cfg.Interval
-	if settled := p.electedAt.Add(newLeaderPeriod); n.Now.Before(settled) && i < initialDaemonTimeout {
+	if i < initialDaemonTimeout && n.WaitsUntil(p.electedAt.Add(newLeaderPeriod)) {
 		timeout = initialDaemonTimeout
-		n.WakeAt(settled)
 	}
 	rounds := uint32(min((timeout+i-1)/i, maxDaemonRounds))
 	for s := range p.view.New.All() {
@@ -339,10 +329,9 @@ func (p *proposer) daemonTimeout(n *member.State) uint32 {
 // raised until the leases of that leader have ended.
 func (p *proposer) announcedRounds(n *member.State) uint32 {
 	inherited := int((p.noRemovalUntil.Since(p.electedAt) - 1) / n.Cfg.Interval)
-	if inherited <= n.Cfg.Rounds || !n.Now.Before(p.noRemovalUntil) {
+	if inherited <= n.Cfg.Rounds || !n.WaitsUntil(p.noRemovalUntil) {
 		return uint32(n.Cfg.Rounds)
 	}
-	n.WakeAt(p.noRemovalUntil)
 	return uint32(inherited)
 }
 

@@ -200,18 +200,15 @@ func (l *Leader) shouldYield(n *member.State) bool {
 		return false
 	}
 	healthy := l.preferredMembers(n)
-	switch both := l.preferred.And(healthy); {
-	case both.Empty():
+	if l.preferred = l.preferred.And(healthy); l.preferred.Empty() {
 		l.preferred, l.preferredSince = healthy, n.Now
 		return false
-	default:
-		l.preferred = both
 	}
-	if due := l.preferredSince.Add(yieldAfter); n.Now.Before(due) {
-		n.WakeAt(due)
+	if n.WaitsUntil(l.preferredSince.Add(yieldAfter)) {
+		return false
 	}
 	busy := !l.proposer.decided || n.Leaving || l.admitter.isBusy() || !l.failures.all().And(l.proposer.view.New).Empty()
-	return !busy && n.Now.Since(l.preferredSince) >= yieldAfter && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldInterval)
+	return !busy && (n.YieldedAt == 0 || n.Now.Since(n.YieldedAt) >= yieldInterval)
 }
 
 // preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its

@@ -164,6 +164,15 @@ func (n *State) WakeAt(t rules.Time) {
 	}
 }
 
+// WaitsUntil reports whether t is still in the future. If so, it requests a step no later than t.
+func (n *State) WaitsUntil(t rules.Time) bool {
+	if !n.Now.Before(t) {
+		return false
+	}
+	n.WakeAt(t)
+	return true
+}
+
 // WantedInterval returns the interval with which this node should lead. Only the root uses its configuration. The
 // leader of a group follows the root, because a lease from above would otherwise end before the next heartbeat passes
 // it on. The interval is never so short that a heartbeat could not announce the current election hold-off.

@@ -86,11 +86,9 @@ func (n *Node) campaign() {
 	case t == nil || t.Ballot != c.Ballot || t.Preparing == 0:
 		// The tally does not collect promises for this ballot yet. The operation that starts it was queued in this
 		// step, or has failed.
-		if !n.Now.Before(c.RetryAt) {
+		if !n.WaitsUntil(c.RetryAt) {
 			n.StandDown()
-			return
 		}
-		n.WakeAt(c.RetryAt)
 		return
 	case n.Reg.Promised > c.Ballot, !n.mayBeCandidate():
 		n.StandDown()
@@ -127,11 +125,10 @@ func (n *Node) campaign() {
 		if !decided && c.RevivesRemoval(&a) {
 			leadAt = c.StartedAt.Add(n.Reg.Calm())
 		}
-		if !n.Now.Before(leadAt) {
+		if !n.WaitsUntil(leadAt) {
 			n.becomeLeader(a, decided)
 			return
 		}
-		n.WakeAt(leadAt)
 	}
 	if n.finishRecovery() {
 		return
@@ -142,10 +139,9 @@ func (n *Node) campaign() {
 		c.ReportedLoss = true
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
 	}
-	if !n.Now.Before(c.RetryAt) {
+	if !n.WaitsUntil(c.RetryAt) {
 		c.SendPrepares(n.State, c.Asked.Minus(t.Promises))
 	}
-	n.WakeAt(c.RetryAt)
 	n.checkMembership()
 }
 
@@ -183,8 +179,7 @@ func (n *Node) mayCampaign(turn rules.Time) bool {
 	n.Follower.DeferAfterDelay(n.State, turn)
 	turn = max(turn, n.Follower.CampaignAt)
 	switch {
-	case n.Now.Before(turn):
-		n.WakeAt(turn)
+	case n.WaitsUntil(turn):
 	case n.AcceptedRoster() == nil:
 		n.Joiner.FetchRoster(n.State, n.Reg.Accepted.Roster)
 	default:

@@ -83,11 +83,7 @@ func (n *Node) startRecovery() {
 // It reports whether it did.
 func (n *Node) finishRecovery() bool {
 	t := n.Tally
-	if !n.Now.Before(n.candidate.RecoverUntil) {
-		return false
-	}
-	if deadline := n.candidate.StartedAt.Add(n.Reg.Interval()); n.Now.Before(deadline) {
-		n.WakeAt(deadline)
+	if !n.Now.Before(n.candidate.RecoverUntil) || n.WaitsUntil(n.candidate.StartedAt.Add(n.Reg.Interval())) {
 		return false
 	}
 	a, _ := n.candidate.HighestAccepted(n.State)
