@@ -45,7 +45,6 @@ func (t *Tracker) NoteLeave(n *member.State, m *protocol.Message) {
 	if i < 0 {
 		return
 	}
-	t.Former = slices.Clone(t.Former) // Readers may still hold the old slice.
 	t.Former[i].State = view.Left
 	t.Changed = true
 	t.uncount(n, m.From.Name, "it left gracefully")
@@ -84,10 +83,7 @@ func (t *Tracker) Departures() []protocol.Departure {
 			at = len(l)
 			l = append(l, protocol.Departure{Name: r.Name, State: view.Alive})
 		}
-		l[at].Removed, l[at].Times = slices.Clone(r.counted), r.quarantines
-		if r.quarantined {
-			l[at].Held = r.quarantinedUntil
-		}
+		l[at].Removed, l[at].Times, l[at].Held = slices.Clone(r.counted), r.quarantines, r.quarantinedUntil
 	}
 	return l
 }
@@ -98,7 +94,7 @@ func (t *Tracker) Restore(l []protocol.Departure) {
 		if len(o.Removed) > 0 || o.Times > 0 {
 			t.histories = append(t.histories, removalHistory{
 				Name: o.Name, counted: o.Removed, last: latest(o.Removed),
-				quarantined: o.Held != 0, quarantinedUntil: o.Held, quarantines: o.Times,
+				quarantinedUntil: o.Held, quarantines: o.Times,
 			})
 		}
 		if o.State != view.Alive {
@@ -129,9 +125,8 @@ type removalHistory struct {
 	Name             string
 	counted          []rules.Time // the removals that count towards quarantine
 	last             rules.Time   // the latest removal, whether it counts or not
-	quarantined      bool
-	quarantinedUntil rules.Time // when the quarantine ends
-	quarantines      int        // how often the node has been quarantined
+	quarantinedUntil rules.Time   // when the quarantine ends or expired; zero if there is none, or it was cleared
+	quarantines      int          // how often the node has been quarantined
 
 	// Probations is the leader's history of the node's probations.
 	Probations ProbationHistory
@@ -161,6 +156,9 @@ func latest(times []rules.Time) rules.Time {
 	return times[len(times)-1]
 }
 
+// hasQuarantine reports whether the history contains a quarantine, which may have expired.
+func (r *removalHistory) hasQuarantine() bool { return r.quarantinedUntil != 0 }
+
 // lastCounts reports whether the latest removal counts towards quarantine.
 func (r *removalHistory) lastCounts() bool { return len(r.counted) > 0 && latest(r.counted) == r.last }
 
@@ -181,17 +179,17 @@ func (t *Tracker) noteRemoval(n *member.State, name string) *removalHistory {
 // countRemoval records that a node was removed for its own failure, and returns the state in which it is shown.
 func (t *Tracker) countRemoval(n *member.State, name string) view.State {
 	r := t.noteRemoval(n, name)
-	if r.quarantined && !n.Now.Before(r.quarantinedUntil) {
-		r.quarantined, r.counted = false, nil
+	if r.hasQuarantine() && !n.Now.Before(r.quarantinedUntil) {
+		r.quarantinedUntil, r.counted = 0, nil
 	}
 	r.counted = slices.DeleteFunc(r.counted, func(at rules.Time) bool { return n.Now.Since(at) > quarantineWindow })
 	r.counted = append(r.counted, n.Now)
-	if !r.quarantined && len(r.counted) >= n.Cfg.Quarantine {
-		r.quarantined, r.quarantines = true, r.quarantines+1
+	if !r.hasQuarantine() && len(r.counted) >= n.Cfg.Quarantine {
+		r.quarantines++
 		r.quarantinedUntil = n.Now.Add(r.length())
 		n.Emit(protocol.Event{Kind: protocol.EventQuarantined, Nodes: []string{name}, Why: whyQuarantined(r)})
 	}
-	if r.quarantined {
+	if r.hasQuarantine() {
 		return view.Quarantined
 	}
 	return view.Gone
@@ -205,8 +203,8 @@ func (t *Tracker) uncount(n *member.State, name, because string) {
 	}
 	t.Changed = true
 	r.counted = r.counted[:len(r.counted)-1]
-	if r.quarantined && len(r.counted) < n.Cfg.Quarantine {
-		r.quarantined, r.quarantines = false, r.quarantines-1
+	if r.hasQuarantine() && len(r.counted) < n.Cfg.Quarantine {
+		r.quarantinedUntil, r.quarantines = 0, r.quarantines-1
 		t.release(n, name, name+" may rejoin, because "+because)
 	}
 }
@@ -218,7 +216,7 @@ func (r *removalHistory) length() time.Duration {
 
 // WhyQuarantined explains why a node is in quarantine, or returns "" if it is not.
 func (t *Tracker) WhyQuarantined(n *member.State, name string) string {
-	if r := t.historyOf(name); r != nil && r.quarantined && n.Now.Before(r.quarantinedUntil) {
+	if r := t.historyOf(name); r != nil && n.Now.Before(r.quarantinedUntil) {
 		return whyQuarantined(r)
 	}
 	return ""
@@ -233,7 +231,7 @@ func whyQuarantined(r *removalHistory) string {
 // Readmit ends a node's quarantine or failed probation and discards its removals. It reports whether there was
 // anything to end.
 func (t *Tracker) Readmit(n *member.State, name string) bool {
-	i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name && (r.quarantined || r.HasFailedProbation()) })
+	i := slices.IndexFunc(t.histories, func(r removalHistory) bool { return r.Name == name && (r.hasQuarantine() || r.HasFailedProbation()) })
 	if i < 0 {
 		return false
 	}
@@ -247,8 +245,7 @@ func (t *Tracker) release(n *member.State, name, why string) {
 	t.Changed = true
 	for i := range t.Former {
 		if p := &t.Former[i]; p.Name == name && p.State == view.Quarantined {
-			t.Former = slices.Clone(t.Former) // Readers may still hold the old slice.
-			t.Former[i].State = view.Gone
+			p.State = view.Gone
 		}
 	}
 	n.Emit(protocol.Event{Kind: protocol.EventReadmitted, Nodes: []string{name}, Why: why})
@@ -304,12 +301,7 @@ type ProbationHistory struct {
 func (t *Tracker) NoteView(n *member.State, joined, gone []string) {
 	t.Changed = t.Changed || len(joined)+len(gone) > 0
 	drop := func(name string) {
-		for i := range t.Former {
-			if t.Former[i].Name == name {
-				t.Former = append(t.Former[:i:i], t.Former[i+1:]...)
-				return
-			}
-		}
+		t.Former = slices.DeleteFunc(t.Former, func(p protocol.Past) bool { return p.Name == name })
 	}
 	together := t.failedTogether(n, gone)
 	for _, name := range gone {
