@@ -111,12 +111,12 @@ func Withdrew(s *FoundState, v *FoundVote) bool {
 
 // HasVote reports whether r contains a vote for the proposer's proposal of l.
 func HasVote(r *InstanceRecord, l Lifetime, proposer string) bool {
-	for i := range r.Votes {
-		if v := &r.Votes[i]; VotedFor(v) == l && v.Proposer == proposer {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Votes, func(v FoundVote) bool { return VotedFor(&v) == l && v.Proposer == proposer })
+}
+
+// lacksVote reports whether v is a vote for a later lifetime that r does not contain.
+func (r *InstanceRecord) lacksVote(v FoundVote) bool {
+	return Current(r).Before(VotedFor(&v)) && !HasVote(r, VotedFor(&v), v.Proposer)
 }
 
 // Forbids reports whether the owner of r must not take part in lifetime l, because it knows of a later lifetime or
@@ -177,10 +177,10 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	if !Current(r).Before(r.Reserved) {
 		r.Reserved = Lifetime{}
 	}
-	votes := append(append([]FoundVote(nil), r.Votes...), o.Votes...)
+	votes := slices.Concat(r.Votes, o.Votes)
 	r.Votes = nil
 	for _, v := range votes {
-		if Current(r).Before(VotedFor(&v)) && !HasVote(r, VotedFor(&v), v.Proposer) {
+		if r.lacksVote(v) {
 			r.Votes = append(r.Votes, v)
 		}
 	}
@@ -204,12 +204,7 @@ func Covers(r *InstanceRecord, o *InstanceRecord) bool {
 		(o.Closed && !r.Closed || len(o.Joiners) > len(r.Joiners) || len(o.Anchor) > len(r.Anchor) && !r.Settled) {
 		return false
 	}
-	for _, v := range o.Votes {
-		if Current(r).Before(VotedFor(&v)) && !HasVote(r, VotedFor(&v), v.Proposer) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(o.Votes, r.lacksVote)
 }
 
 // ShowsRemoval reports whether r omits the named voter, although its view is at least as new as the view with number
