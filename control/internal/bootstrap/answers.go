@@ -34,14 +34,18 @@ func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 // be running.
 func (f *Founder) queryTargets(n Node, targets []string) []string {
 	known := f.mergedRecord(n, answerTTL(n))
-	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
-		for _, v := range old.Voters {
-			if v.RPC != n.Config().Self.RPC && !slices.Contains(targets, v.RPC) {
-				targets = append(targets, v.RPC)
-			}
-		}
+	for _, v := range f.possibleVoters(&known) {
+		targets = n.Config().AppendPeer(targets, v.RPC)
 	}
 	return targets
+}
+
+// possibleVoters returns the voters of every view that may still be running. A voter appears once for each such view.
+func (f *Founder) possibleVoters(known *record.InstanceRecord) (voters []record.Voter) {
+	for _, old := range record.PossiblyRunning(known, f.Abandoned) {
+		voters = append(voters, old.Voters...)
+	}
+	return voters
 }
 
 // ReportState sends this node's FoundState to the sender of m.
@@ -77,13 +81,9 @@ func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
 		heard.leader = m.Answer.Why
 	}
-	for i := range f.States {
-		if f.States[i].From.Name == m.From.Name {
-			f.States[i] = heard
-			return
-		}
-	}
-	if len(f.States) < 2*rules.Slots {
+	if s := f.stateOf(m.From.Name); s != nil {
+		*s = heard
+	} else if len(f.States) < 2*rules.Slots {
 		f.States = append(f.States, heard)
 	}
 }
@@ -115,29 +115,17 @@ func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceReco
 			known.Learn(&s.state.Record)
 		}
 	}
-	known.Votes = f.validVotes(n, known.Votes, maxAge)
+	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool { return f.isWithdrawn(n, &v, maxAge) })
 	return known
 }
 
-// validVotes returns the votes whose proposals are not known to be withdrawn. The proposer may be this node.
-func (f *Founder) validVotes(n Node, votes []record.FoundVote, maxAge time.Duration) (l []record.FoundVote) {
-	own := record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}
-	for i := range votes {
-		v := &votes[i]
-		state := &own
-		if v.Proposer != n.Config().Self.Name {
-			s := f.freshState(n, v.Proposer, maxAge)
-			if s == nil {
-				l = append(l, *v)
-				continue
-			}
-			state = &s.state
-		}
-		if !record.Withdrew(state, v) {
-			l = append(l, *v)
-		}
+// isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node.
+func (f *Founder) isWithdrawn(n Node, v *record.FoundVote, maxAge time.Duration) bool {
+	if v.Proposer == n.Config().Self.Name {
+		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
 	}
-	return l
+	s := f.freshState(n, v.Proposer, maxAge)
+	return s != nil && record.Withdrew(&s.state, v)
 }
 
 // NoteAnnouncement records the voters that a leader has announced, if this node is a founder but not a member. The

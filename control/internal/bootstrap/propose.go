@@ -104,10 +104,8 @@ func (f *Founder) readyFounders(n Node) (ready []rules.Peer, first bool) {
 
 // allVotersAnswered reports whether every voter of every view that may still be running has answered recently.
 func (f *Founder) allVotersAnswered(n Node, known *record.InstanceRecord) bool {
-	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
-		return slices.ContainsFunc(old.Voters, func(v record.Voter) bool {
-			return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil
-		})
+	return !slices.ContainsFunc(f.possibleVoters(known), func(v record.Voter) bool {
+		return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil
 	})
 }
 
@@ -158,10 +156,8 @@ func (f *Founder) askForVotes(n Node) {
 			ask(p.Name, p.RPC)
 		}
 	}
-	for _, old := range record.PossiblyRunning(&f.Evidence, f.Abandoned) {
-		for _, v := range old.Voters {
-			ask(v.Name, v.RPC)
-		}
+	for _, v := range f.possibleVoters(&f.Evidence) {
+		ask(v.Name, v.RPC)
 	}
 }
 
@@ -183,8 +179,7 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 		!f.hasWaitedEnough(n, f.quietTime(n)) {
 		return false
 	}
-	known := f.withoutOwnProposal(n, f.mergedRecord(n, answerTTL(n)))
-	known.Closed = known.Closed && !f.Restarts
+	known := f.asEvidence(n, f.mergedRecord(n, answerTTL(n)))
 	if !record.Covers(&f.Evidence, &known) || f.registersSurvive(n, &known) != f.Restarts || !f.MayTakePart(n, f.Proposed) {
 		return false
 	}
@@ -198,8 +193,10 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 		!f.Suffices(n, &known, mayVote)
 }
 
-// withoutOwnProposal returns known without the vote for this node's current proposal.
-func (f *Founder) withoutOwnProposal(n Node, known record.InstanceRecord) record.InstanceRecord {
+// asEvidence returns known in the form in which it can be compared with Evidence. It omits the vote for this node's
+// current proposal, and a restart ignores that the instance was closed.
+func (f *Founder) asEvidence(n Node, known record.InstanceRecord) record.InstanceRecord {
+	known.Closed = known.Closed && !f.Restarts
 	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool {
 		return record.VotedFor(&v) == f.Proposed && v.Proposer == n.Config().Self.Name
 	})

@@ -71,8 +71,7 @@ func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
 // votesSuffice reports whether the proposal has enough votes, and this node has learned nothing since that invalidates
 // it.
 func (f *Founder) votesSuffice(n Node) bool {
-	known := f.withoutOwnProposal(n, n.Record().InstanceRecord)
-	known.Closed = known.Closed && !f.Restarts
+	known := f.asEvidence(n, n.Record().InstanceRecord)
 	if !f.hasWaitedEnough(n, f.quietTime(n)) || !f.MayTakePart(n, f.Proposed) || !f.Promise(n, f.Proposed) || !record.Covers(&f.Evidence, &known) {
 		return false
 	}

@@ -98,7 +98,7 @@ func (f *Founder) allNodesWait(n Node) bool {
 // nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait.
 func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
 	known := &m.State.Record
-	return f.hasHeardNoMember(n) && len(known.Votes) == 0 && (known.Instance == 0 || known.Closed) &&
+	return f.hasHeardNoMember(n) && len(known.Votes) == 0 && !record.MayBeRunning(known) &&
 		!slices.ContainsFunc(n.Config().Founders, func(name string) bool { return m.Roster.Named(name) == nil })
 }
 
