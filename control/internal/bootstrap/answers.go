@@ -60,7 +60,7 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	if leader := n.FollowedLeader(); leader != "" {
 		reply.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 	}
-	s.Lost = s.Register != 0 && reply.Answer == nil && n.HasLostLeader()
+	s.Lost = s.Register != 0 && n.HasLostLeader()
 	if n.Register().Serves() {
 		reply.Standing = &protocol.Standing{
 			Slot: n.Register().Slot, Ballot: n.Register().Promised,

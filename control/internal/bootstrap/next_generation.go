@@ -24,8 +24,7 @@ import (
 // registersSurvive reports whether some node holds a register of the last instance, that instance is not abandoned, and
 // no node has voted for a later one.
 func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
-	if known.Instance == 0 || known.Instance <= f.Abandoned ||
-		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
+	if known.Instance <= f.Abandoned || slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {

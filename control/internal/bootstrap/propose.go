@@ -175,8 +175,7 @@ func (f *Founder) voteTimeout(n Node) time.Duration {
 // learned nothing that the proposal does not account for. In addition, either enough of the nodes that were asked may
 // still vote, or no other proposal could get enough votes.
 func (f *Founder) shouldKeepProposal(n Node) bool {
-	if f.Proposed == (record.Lifetime{}) || !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) ||
-		!f.hasWaitedEnough(n, f.quietTime(n)) {
+	if !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) || !f.hasWaitedEnough(n, f.quietTime(n)) {
 		return false
 	}
 	known := f.asEvidence(n, f.mergedRecord(n, answerTTL(n)))

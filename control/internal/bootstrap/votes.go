@@ -54,7 +54,7 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 
 // CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.
 func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
-	if f.Proposed == (record.Lifetime{}) || record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
+	if record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
 		return false
 	}
 	// The first view would name an incarnation that no longer exists. The new one must not take its place, because it
