@@ -94,7 +94,7 @@ var largeClusterMutants = []mutant{
 	},
 	{
 		name:    "a roster is sent again on every request",
-		patches: []patch{{"internal/leader/rosters.go", "last.times > 0 && n.Now.Before(last.next)", "false"}},
+		patches: []patch{{"internal/leader/rosters.go", "n.Now.Before(last.next)", "false"}},
 		check:   "../control/internal/leader TestRosterRepeatsBackOff", breaks: "copies of the roster",
 	},
 	{

@@ -131,7 +131,7 @@ func (ad *admitter) supersede(n *member.State, p *rules.Peer, slot, generation u
 func (ad *admitter) hasSuccessor(slot uint16) bool {
 	b := &ad.batch
 	return b.joiners.Has(slot) ||
-		slices.ContainsFunc(b.queue, func(p applicant) bool { return p.slot == slot && slot < rules.Slots && !ad.displaces(&p) })
+		slices.ContainsFunc(b.queue, func(p applicant) bool { return p.slot == slot && !ad.displaces(&p) })
 }
 
 // SuccessorIsDue reports whether a successor has asked for the slot and its admission is not overdue. An overdue
@@ -174,7 +174,7 @@ func (ad *admitter) awaited(n *member.State) rules.Bitmap {
 func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
 	r := ad.batch.roster
 	succeeds := func(p applicant) bool {
-		return p.slot < rules.Slots && ad.proposer.InView().Has(p.slot) && !ad.displaces(&p)
+		return ad.proposer.InView().Has(p.slot) && !ad.displaces(&p)
 	}
 	missing := ad.batch.joiners.And(ad.proposer.view.New).Minus(ready)
 	if r == nil || n.Children.Decided != nil || missing.Empty() && !slices.ContainsFunc(ad.batch.queue, succeeds) {

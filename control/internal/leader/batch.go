@@ -59,9 +59,9 @@ func (ad *admitter) enqueue(n *member.State, p applicant) {
 	}
 	for i := range b.queue {
 		switch o := &b.queue[i]; {
-		case o.slot != p.slot && (o.slot < rules.Slots || p.slot < rules.Slots): // The requests do not compete.
+		case o.slot != p.slot: // The requests do not compete.
 		// A node with a higher ballot has already asked for this group's slot.
-		case p.slot < rules.Slots && o.childBallot > p.childBallot:
+		case o.childBallot > p.childBallot:
 			return
 		case p.slot < rules.Slots || o.Name == p.Name:
 			*o = p
@@ -166,7 +166,6 @@ func (ad *admitter) AssignSlots(n *member.State) {
 		return
 	}
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
-	b.holders = rules.Bitmap{}
 	n.Record.StoreRoster(r)
 }
 

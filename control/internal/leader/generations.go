@@ -71,7 +71,7 @@ func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitm
 // happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
 // before the applicant gets the slot.
 func (ad *admitter) displaces(p *applicant) bool {
-	if p.slot >= rules.Slots || !ad.proposer.InView().Has(p.slot) {
+	if !ad.proposer.InView().Has(p.slot) {
 		return false
 	}
 	entry := ad.proposer.roster.At(p.slot)

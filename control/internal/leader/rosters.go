@@ -39,7 +39,7 @@ func (ad *admitter) mayPush(n *member.State, to string, version uint64) bool {
 		*p = rosterPushes{version: version, started: ad.batch.startedAt, sent: map[string]rosterPush{}}
 	}
 	last := p.sent[to]
-	if last.times > 0 && n.Now.Before(last.next) {
+	if n.Now.Before(last.next) {
 		return false
 	}
 	p.sent[to] = rosterPush{times: last.times + 1, next: n.Now.Add(n.RetryPause(minResendPause, maxResendPause, last.times))}
@@ -98,8 +98,7 @@ func (ad *admitter) pushAgain(n *member.State, to string) {
 }
 
 // SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its members.
-func (ad *admitter) SendFirstRoster(n *member.State, ownSlot uint16) {
-	ad.batch.holders.Set(ownSlot)
+func (ad *admitter) SendFirstRoster(n *member.State) {
 	r := ad.proposer.roster
 	m := ad.RosterMessage(n, r)
 	for i := range r.Seats {

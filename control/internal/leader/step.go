@@ -39,12 +39,12 @@ func (l *Leader) Step(n *member.State) Ending {
 	// The node became the leader in this step, so the tally is not up to date yet.
 	case p.heartbeatChanged:
 		return Ending{}
-	case t.Ballot != p.ballot || t.Preparing != 0 || t.Seq != p.view.Seq:
+	case t.Ballot != p.ballot || t.Preparing != 0:
 		p.withdrawProposal(n)
-		if t.Ballot != p.ballot || t.Preparing != 0 {
-			l.ProposeRemovals(n)
-			return Ending{}
-		}
+		l.ProposeRemovals(n)
+		return Ending{}
+	case t.Seq != p.view.Seq:
+		p.withdrawProposal(n)
 	}
 	p.removedAsSilent, p.removedAsStale = rules.Bitmap{}, rules.Bitmap{}
 	for _, stage := range [...]func(*Leader, *member.State) Ending{(*Leader).checkBallot, (*Leader).countVotes, (*Leader).considerTransfer} {

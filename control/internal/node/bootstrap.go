@@ -188,7 +188,7 @@ func (n *Node) startLifetime() {
 	n.Record.StoreRoster(roster)
 	n.Rosters = nil
 	n.leadFirstView(l.Generation, seq, members, newcomers, complete, why)
-	n.Leader.SendFirstRoster(n.State, entry.Slot)
+	n.Leader.SendFirstRoster(n.State)
 	n.admitWaitingNodes(requests)
 }
 
