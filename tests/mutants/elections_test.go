@@ -130,7 +130,7 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "a preferred node with a lossy link gets the leadership back",
-		patches: []patch{{"internal/leader/transfer.go", "\thealthy = healthy.Minus(lossy(n, healthy))\n", ""}},
+		patches: []patch{{"internal/leader/transfer.go", "healthy.Minus(lossy(n, healthy))", "healthy"}},
 		check:   "../control/internal/leader TestLeaderYieldsToPreferredMember", breaks: "whose successor loses frames",
 	},
 	{

@@ -180,7 +180,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its successor",
-		patches: []patch{{"internal/leader/admit_above.go", "case !ad.ownsBallot(n, &m.From, slot, ballot):", "case false:"}},
+		patches: []patch{{"internal/leader/admit_above.go", "!ad.ownsBallot(n, &m.From, slot, ballot):", "false:"}},
 		check:   "../control/internal/leader TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
 	},
 	{

@@ -55,9 +55,8 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 			answer(protocol.AnswerWaiting, "another node is about to take that group's slot")
 		case m.Holds: // Heartbeats go to the slot's current holder, so they cannot notify this node of its removal.
 			ad.answerRemoved(n, m)
-		case entry != nil && ballot <= entry.Below && ad.proposer.InView().Has(slot) && !ad.reclaims(slot, ballot):
-			answer(protocol.AnswerWaiting, "another node leads that group")
-		case !ad.ownsBallot(n, &m.From, slot, ballot):
+		case entry != nil && ballot <= entry.Below && ad.proposer.InView().Has(slot) && !ad.reclaims(slot, ballot),
+			!ad.ownsBallot(n, &m.From, slot, ballot):
 			answer(protocol.AnswerWaiting, "another node leads that group")
 		case ballot.Generation() == 0: // Only an appointed host may form the group.
 			answer(protocol.AnswerWaiting, "its group is about to be formed")

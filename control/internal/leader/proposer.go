@@ -192,10 +192,8 @@ func (p *proposer) propose(n *member.State, members rules.Bitmap, r *rules.Roste
 	if !ok {
 		return
 	}
-	for s := range members.All() {
-		if !p.view.New.Has(s) {
-			p.failures.missedBefore[s] = 0
-		}
+	for s := range members.Minus(p.view.New).All() {
+		p.failures.missedBefore[s] = 0
 	}
 	p.before, p.previousMembers = p.view, p.view.New
 	p.view = rules.Proposal{Ballot: p.ballot, Seq: seq, Digest: digest, Roster: r.Version(), New: members, Old: anchor}

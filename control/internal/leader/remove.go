@@ -13,15 +13,14 @@ import (
 // the suspects is over.
 func (l *Leader) ProposeRemovals(n *member.State) {
 	withheld := l.withheldRemovable(n)
-	out := withheld
-	if !l.proposer.decided || l.failures.failed.Or(l.failures.leaving).Or(out).And(l.proposer.view.New).Empty() {
+	out, gone := withheld, l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)
+	if !l.proposer.decided || gone.Or(out).Empty() {
 		return
 	}
 	doubtful := l.failures.suspects.And(l.proposer.view.New).Minus(l.failures.failed)
 	if !l.failures.failed.Minus(l.failures.rebooted).Empty() && !doubtful.Empty() && n.Now.Before(l.failures.removeBy) {
 		return
 	}
-	gone := l.failures.failed.Or(l.failures.leaving).And(l.proposer.view.New)
 	for s := range gone.All() {
 		if l.admitter.hasSuccessor(s) {
 			continue
@@ -48,17 +47,19 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 	}
 	e, displaced := protocol.Event{Missed: l.failures.firstMissedAt}, l.admitter.displaced()
 	for s := range out.All() {
-		why := l.failures.reasons[s]
+		var why string
 		switch {
 		case l.failures.leaving.Has(s) && n.Cfg.Level > 0 && s < rules.FirstSeat:
 			why = "no longer leads its group"
 		case l.failures.leaving.Has(s):
 			why = "left gracefully"
-		case l.admitter.surplus.Has(s) && !l.failures.failed.Has(s):
+		case l.failures.failed.Has(s):
+			why = l.failures.reasons[s]
+		case l.admitter.surplus.Has(s):
 			why = "its seat went to another node"
-		case !l.failures.failed.Has(s) && displaced.Has(s):
+		case displaced.Has(s):
 			why = "replaced by a later generation of its group"
-		case !l.failures.failed.Has(s):
+		default:
 			why = "daemon unresponsive for longer than agent_grace"
 		}
 		e.Evidence = append(e.Evidence, l.evidence(n, s, why))

@@ -153,8 +153,7 @@ func (ad *admitter) NoteHeld(n *member.State, m *protocol.Message) {
 // may be lost. This is safe for founders, whose kernels get a roster only after it is on disk.
 func (ad *admitter) collectHolders(n *member.State) {
 	b := &ad.batch
-	all := ad.proposer.view.New.Or(b.joiners)
-	for s := range all.All() {
+	for s := range ad.proposer.view.New.Or(b.joiners).All() {
 		if n.Tally.Members[s].Roster == b.version && ad.proposer.heardRecently(n, s) {
 			b.noteHolder(s, n.Now)
 		}

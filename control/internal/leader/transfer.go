@@ -103,13 +103,10 @@ func (l *Leader) childGroupsHaveOthers(n *member.State) bool {
 	if n.Children == nil {
 		return false
 	}
-	groups := l.proposer.view.New
-	for s := range groups.Groups() {
-		if g := n.Children.At(s); g != nil {
-			for m := range g.All() {
-				if m.Name != n.Cfg.Self.Name {
-					return true
-				}
+	for _, g := range n.Children.Groups(l.proposer.view.New) {
+		for m := range g.All() {
+			if m.Name != n.Cfg.Self.Name {
+				return true
 			}
 		}
 	}
@@ -219,9 +216,9 @@ func (l *Leader) shouldYield(n *member.State) bool {
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
 	own, degraded := n.Cfg.Preferences[n.Cfg.Self.Name], l.hasDegradedVoter(n)
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
-	healthy = healthy.Minus(lossy(n, healthy))
+	healthy = l.responsive(n, healthy.Minus(lossy(n, healthy)))
 	for s := range healthy.All() {
-		if n.Cfg.Preferences[n.NameOf(s)] >= own || l.states[s] != view.Alive || !l.proposer.heardRecently(n, s) {
+		if n.Cfg.Preferences[n.NameOf(s)] >= own {
 			healthy.Clear(s)
 		}
 		if degraded && rules.DaemonVersion(n.Tally.Members[s].Health) <= rules.VersionSilent {

@@ -27,8 +27,7 @@ func (p *proposer) LowestVersion(n *member.State, t *rules.Tally) rules.Version 
 // MembersBelow returns the names of the members that announce a version below v. The argument read is
 // rules.DaemonVersion or rules.GroupVersion.
 func (p *proposer) MembersBelow(n *member.State, v rules.Version, read func(health uint16) rules.Version) (names []string) {
-	members := p.answeringMembers(n, n.Tally)
-	for s := range members.All() {
+	for s := range p.answeringMembers(n, n.Tally).All() {
 		if read(n.Tally.Members[s].Health) < v {
 			names = append(names, n.NameOf(s))
 		}
