@@ -31,16 +31,13 @@ func (n *Node) rememberClaim(m *protocol.Message) {
 		n.Command(rules.Command{Kind: rules.CommandReport, Below: report})
 	}
 	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= protocol.RequestTTL })
-	for i := range n.claims {
-		if c := &n.claims[i]; c.Message.Standing.Slot == m.Standing.Slot {
-			if c.Message.Standing.Ballot <= m.Standing.Ballot {
-				*c = protocol.PendingJoin{ReceivedAt: n.Now, Message: m, LeaderBallot: n.Reg.BeatBallot}
-			}
-			return
+	pending := protocol.PendingJoin{ReceivedAt: n.Now, Message: m, LeaderBallot: n.Reg.BeatBallot}
+	if i := slices.IndexFunc(n.claims, func(c protocol.PendingJoin) bool { return c.Message.Standing.Slot == claim.Slot }); i >= 0 {
+		if n.claims[i].Message.Standing.Ballot <= claim.Ballot {
+			n.claims[i] = pending
 		}
-	}
-	if len(n.claims) < rules.FirstSeat {
-		n.claims = append(n.claims, protocol.PendingJoin{ReceivedAt: n.Now, Message: m, LeaderBallot: n.Reg.BeatBallot})
+	} else if len(n.claims) < rules.FirstSeat {
+		n.claims = append(n.claims, pending)
 	}
 }
 
@@ -92,19 +89,15 @@ func (n *Node) admitStoredClaims() {
 
 // knowsGeneration reports whether a current or pending roster gives the slot to that generation of its child group.
 func (n *Node) knowsGeneration(slot, generation uint16) bool {
-	var known []*rules.Roster
+	names := func(r *rules.Roster) bool {
+		entry := r.At(slot)
+		return entry != nil && entry.Below.Generation() == generation
+	}
 	if n.Role == member.Leader {
 		next, _ := n.Leader.NewestRoster()
-		known = []*rules.Roster{n.Leader.Roster(), next}
-	} else if len(n.Rosters) > 0 {
-		known = []*rules.Roster{n.Rosters[0].Roster}
+		return names(n.Leader.Roster()) || names(next)
 	}
-	for _, r := range known {
-		if entry := r.At(slot); entry != nil && entry.Below.Generation() == generation {
-			return true
-		}
-	}
-	return false
+	return len(n.Rosters) > 0 && names(n.Rosters[0].Roster)
 }
 
 // offerGroupState accepts the state of a child group from the named node, and reports whether the next view must

@@ -83,7 +83,7 @@ func (n *Node) campaign() {
 		}
 	}
 	switch {
-	case t == nil || t.Ballot != c.Ballot || t.Preparing == 0:
+	case t.Ballot != c.Ballot || t.Preparing == 0:
 		// The tally does not collect promises for this ballot yet. The operation that starts it was queued in this
 		// step, or has failed.
 		if !n.WaitsUntil(c.RetryAt) {

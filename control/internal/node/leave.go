@@ -40,9 +40,8 @@ func (n *Node) becomeAbsent() {
 	n.Founder.MemberHeardAt = n.Now
 	n.Role = member.Absent
 	if n.Leaving {
-		n.Role, n.Leaving = member.Left, false
-		n.Founder.WithdrawProposal(n.ForBootstrap())
-		n.Emit(protocol.Event{Kind: protocol.EventLeft})
+		n.Leaving = false
+		n.becomeLeft()
 	}
 	n.WakeAt(n.Now)
 }
@@ -50,19 +49,22 @@ func (n *Node) becomeAbsent() {
 // leave makes the node leave its group gracefully. A follower announces its departure, a leader transfers leadership
 // first, and the last voter closes the instance.
 func (n *Node) leave() {
-	switch {
-	case n.Role == member.Absent:
-		n.Role = member.Left
-		n.Founder.WithdrawProposal(n.ForBootstrap())
-		n.Emit(protocol.Event{Kind: protocol.EventLeft})
-		return
-	case n.Role == member.Left:
-		return
-	}
-	n.Leaving = true
-	if n.Role == member.Leader {
+	switch n.Role {
+	case member.Absent:
+		n.becomeLeft()
+	case member.Follower, member.Candidate:
+		n.Leaving = true
+	case member.Leader:
+		n.Leaving = true
 		n.endTerm(n.Leader.LeaveNow(n.State))
 	}
+}
+
+// becomeLeft completes the departure of a node that holds no register.
+func (n *Node) becomeLeft() {
+	n.Role = member.Left
+	n.Founder.WithdrawProposal(n.ForBootstrap())
+	n.Emit(protocol.Event{Kind: protocol.EventLeft})
 }
 
 // shutdown sends the shutdown command to every node in the newest roster, and then leaves the instance.

@@ -145,14 +145,12 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 	switch in.Order {
 	case protocol.OrderLeave:
 		// The host repeats the command in every step, and that must not cut short the wait for other leaving members.
-		if n.Leaving && n.Role == member.Leader {
-			break
+		if !n.Leaving || n.Role != member.Leader {
+			n.leave()
 		}
-		n.leave()
 	case protocol.OrderJoin:
 		n.Leaving, n.rejoinInstance = false, n.Reg.Instance
 		if n.Role == member.Left {
-			n.Role = member.Absent
 			n.becomeAbsent()
 		}
 	case protocol.OrderShutdown:

@@ -62,20 +62,16 @@ const recoveryTimeout = 10 * time.Second
 // This is unsafe if the missing voters are alive and have a quorum. There are then two clusters until they can reach
 // each other again.
 func (n *Node) startRecovery() {
-	why := ""
 	switch {
 	case n.Reg.State != rules.RegisterMember || !n.Place.Votes():
-		why = "this node is not a voter; run the command on a node that has a seat"
+		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "this node is not a voter; run the command on a node that has a seat"})
 	case n.Role == member.Leader || n.Now.Since(n.Reg.BeatAt) < n.Reg.Calm():
-		why = "there is nothing to recover, because the group has a leader"
-	}
-	if why != "" {
-		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: why})
-		return
-	}
-	n.candidate.RecoverUntil = n.Now.Add(recoveryTimeout)
-	if n.Role == member.Follower {
-		n.startCampaign(0, "an operator requested recovery")
+		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "there is nothing to recover, because the group has a leader"})
+	default:
+		n.candidate.RecoverUntil = n.Now.Add(recoveryTimeout)
+		if n.Role == member.Follower {
+			n.startCampaign(0, "an operator requested recovery")
+		}
 	}
 }
 
@@ -86,10 +82,10 @@ func (n *Node) finishRecovery() bool {
 	if !n.Now.Before(n.candidate.RecoverUntil) || n.WaitsUntil(n.candidate.StartedAt.Add(n.Reg.Interval())) {
 		return false
 	}
+	n.candidate.RecoverUntil = 0
 	a, _ := n.candidate.HighestAccepted(n.State)
 	r := n.RosterWithHash(a.Roster)
 	if r == nil || !a.New.Has(n.Reg.Slot) {
-		n.candidate.RecoverUntil = 0
 		n.Emit(protocol.Event{
 			Kind: protocol.EventRefused, Why: "this node does not know the current members; run the command on another node that has a seat",
 		})
@@ -102,7 +98,6 @@ func (n *Node) finishRecovery() bool {
 	if len(r.Virtual) > 0 {
 		members = rules.Voters(n.Cfg.Level, members)
 	}
-	n.candidate.RecoverUntil = 0
 	generation := record.NextGeneration(&n.Record.InstanceRecord, max(n.Reg.Promised, t.Outbid).Generation())
 	n.leadFirstView(generation, record.FirstEpoch(generation), members, rules.Bitmap{}, r, "recovered at the operator's request")
 	return true

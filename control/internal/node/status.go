@@ -25,9 +25,8 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 		s.Leader, s.LeaderRPC = n.NameOf(r.Leader()), n.AddressAt(r.Leader())
 	}
 	s.SetReason(n.awaiting(now, r))
-	members := r.Committed.Members
-	s.Members = members
-	for m := range members.All() {
+	s.Members = r.Committed.Members
+	for m := range s.Members.All() {
 		switch {
 		case n.Leader.StateOf(m) != view.Unknown:
 			s.States[m] = n.Leader.StateOf(m)
