@@ -45,7 +45,7 @@ var joinMutants = []mutant{
 		name: "a founder that is the only contact does not ask the nodes that its seat knows",
 		patches: []patch{
 			{"internal/hierarchy/leaderless_groups.go", "if to := h.leaderAbove(); to != \"\" {", "if to := h.leaderAbove(); to == \".\" {"},
-			{"internal/join/join.go", "\tfor _, v := range n.TopVoters {\n\t\tadd(v.RPC)\n\t}\n", ""},
+			{"internal/join/join.go", "n.Record.Voters, n.TopVoters", "n.Record.Voters"},
 		},
 		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
 	},

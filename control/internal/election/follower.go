@@ -114,8 +114,8 @@ func (f *Follower) Unanswered(n *member.State, slot uint16) int {
 	t, now, i := n.Tally, n.Now, n.Reg.Interval()
 	var latestAnswer rules.Time
 	for s := range f.Probed.All() {
-		if s != slot && t.Heard[s].AnswerAt > latestAnswer {
-			latestAnswer = t.Heard[s].AnswerAt
+		if s != slot {
+			latestAnswer = max(latestAnswer, t.Heard[s].AnswerAt)
 		}
 	}
 	missed := 0

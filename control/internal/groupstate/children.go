@@ -119,7 +119,7 @@ func (c *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
 
 // AcceptEarly accepts the early states of the leaders to which r gives the slots, and reports whether any was new.
 func (c *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bool) {
-	for s := slots.First(); s < rules.FirstSeat && len(c.Early) > 0; s = slots.Next(s + 1) {
+	for s := range slots.Groups() {
 		f, entry := c.Early[s], r.At(s)
 		if f.Group != nil && entry != nil && entry.Name == f.Sender && entry.Below.Generation() == f.Group.Generation {
 			accepted = c.Offer(f.Group) || accepted

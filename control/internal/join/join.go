@@ -184,12 +184,8 @@ func (j *Joiner) NearDaemons(n *member.State) (l []string) {
 // upwardDaemons lists the daemons that may know the root: those from NearDaemons, and the recorded voters.
 func (j *Joiner) upwardDaemons(n *member.State) []string {
 	l := j.NearDaemons(n)
-	add := func(a string) { l = n.Cfg.AppendPeer(l, a) }
-	for _, v := range n.Record.Voters {
-		add(v.RPC)
-	}
-	for _, v := range n.TopVoters {
-		add(v.RPC)
+	for _, v := range slices.Concat(n.Record.Voters, n.TopVoters) {
+		l = n.Cfg.AppendPeer(l, v.RPC)
 	}
 	return l
 }

@@ -72,14 +72,12 @@ func (n *State) HoldRoster(r *rules.Roster) {
 	keep(false)
 	n.Rosters = kept
 	c := rules.Command{Kind: rules.CommandHold}
+	n.Out.Rosters = nil
 	for i, o := range kept {
 		c.Rosters[i] = o.Hash
-	}
-	n.Command(c)
-	n.Out.Rosters = nil
-	for _, o := range kept {
 		n.Out.Rosters = append(n.Out.Rosters, o.Roster)
 	}
+	n.Command(c)
 }
 
 // peerIn returns the node in a slot according to the newest roster that assigns the slot, or the zero Peer.

@@ -40,7 +40,7 @@ func NewPreferences(prefer, avoid, degraded, down []string) Preferences {
 // is empty.
 func (n *State) FirstSuccessor(candidates rules.Bitmap, leader uint16) uint16 {
 	first := candidates.First()
-	for s := first; s < rules.Slots; s = candidates.Next(s + 1) {
+	for s := range candidates.All() {
 		if n.succeedsBefore(s, first, leader) {
 			first = s
 		}
@@ -91,8 +91,7 @@ func (n *State) Successors() rules.Bitmap {
 
 // Rank returns the node's position in the line of succession. The leader's successor has rank 0.
 func (n *State) Rank() (r int) {
-	successors := n.Successors()
-	for s := range successors.All() {
+	for s := range n.Successors().All() {
 		if n.succeedsBefore(s, n.Reg.Slot, n.Reg.Leader()) {
 			r++
 		}
