@@ -135,8 +135,8 @@ var hierarchyMutants = []mutant{
 	{
 		name: "a former group leader releases its slot immediately",
 		patches: []patch{{"internal/hierarchy/representative.go",
-			"\tcase h.now.Since(since) < timeout:\n",
-			"\tcase h.now.Since(since) < timeout && reg.State != rules.RegisterMember:\n"}},
+			"\tcase h.waitsUntil(since.Add(timeout)):\n",
+			"\tcase reg.State != rules.RegisterMember && h.waitsUntil(since.Add(timeout)):\n"}},
 		check: "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{

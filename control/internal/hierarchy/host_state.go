@@ -200,6 +200,15 @@ func (h *hostState) wakeAt(t rules.Time) {
 	}
 }
 
+// waitsUntil reports whether t is still in the future. If so, it requests a step no later than t.
+func (h *hostState) waitsUntil(t rules.Time) bool {
+	if !h.now.Before(t) {
+		return false
+	}
+	h.wakeAt(t)
+	return true
+}
+
 // candidateRank ranks the candidates for leading a group. The lowest rank wins: preferred nodes come first, then
 // founders, then other nodes, and avoided nodes last. A founder therefore forms its group if it asks within the join
 // window.

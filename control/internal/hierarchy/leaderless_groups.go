@@ -137,11 +137,7 @@ func (ln leaderlessNode) compare(p leaderlessNode) int {
 // remaining group when that is due.
 func (l *leaderlessNodes) process(h *hostState, gp *groupProber) {
 	l.addOwn(h, gp)
-	if len(l.list) == 0 {
-		return
-	}
-	if h.now.Before(l.next) {
-		h.wakeAt(l.next)
+	if len(l.list) == 0 || h.waitsUntil(l.next) {
 		return
 	}
 	l.next = h.now.Add(processInterval)
@@ -244,8 +240,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	if existed { // The group's leader may be alive and still searching for this newly elected leader.
 		until = max(until, n.Leader().ElectedAt().Add(2*protocol.PromptRetryInterval))
 	}
-	if h.now.Before(until) {
-		h.wakeAt(until)
+	if h.waitsUntil(until) {
 		return
 	}
 	candidates[best].tried = true

@@ -162,8 +162,7 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 			below.AskAgainNow()
 			h.wakeAt(h.now)
 		}
-	case h.now.Since(since) < timeout:
-		h.wakeAt(since.Add(timeout))
+	case h.waitsUntil(since.Add(timeout)):
 	case joining:
 		r.askAgain(h, p)
 	case !n.IsLeaving():

@@ -107,10 +107,7 @@ func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 		gp.addresses = map[uint16]*groupAddresses{}
 	}
 	gp.learnOwnAddresses(h)
-	if c.Top == gp.checkedEpoch && (gp.recheckAt == 0 || h.now.Before(gp.recheckAt)) {
-		if gp.recheckAt != 0 {
-			h.wakeAt(gp.recheckAt)
-		}
+	if c.Top == gp.checkedEpoch && (gp.recheckAt == 0 || h.waitsUntil(gp.recheckAt)) {
 		return
 	}
 	var complete *view.Group // an epoch for which all addresses are known
@@ -295,8 +292,7 @@ func (p *groupProbe) advance(h *hostState, n *node.Handle, slot uint16, addresse
 		}
 		p.rounds, next = 0, p.at.Add(protocol.PromptRetryInterval)
 	}
-	if p.at != 0 && h.now.Before(next) {
-		h.wakeAt(next)
+	if p.at != 0 && h.waitsUntil(next) {
 		return
 	}
 	switch {
