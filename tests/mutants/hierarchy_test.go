@@ -63,7 +63,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root ignores its own host's request for a slot",
-		patches: []patch{{"internal/hierarchy/host.go", "leaderIsLocal := p.Level() > 0 &&", "leaderIsLocal := false &&"}},
+		patches: []patch{{"internal/hierarchy/host.go", "leaderIsLocal := above != nil &&", "leaderIsLocal := false &&"}},
 		check:   "groups", breaks: "liveness", seeds: "100",
 	},
 	{

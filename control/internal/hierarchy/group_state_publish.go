@@ -96,8 +96,7 @@ func (d *distributor) noteTrusted(h *hostState) member.TrustedEpoch {
 	}
 	// The previous daemon may have published any epoch that these registers know.
 	for p := rules.Place(1); p < rules.Places; p++ {
-		epoch := h.epochAt(r.Instance, p)
-		t.Epoch = max(t.Epoch, epoch)
+		t.Epoch = max(t.Epoch, h.epochAt(r.Instance, p))
 	}
 	return *t
 }

@@ -190,6 +190,7 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 		h.out.Virtual, h.out.Outcomes = out.Virtual, out.Outcomes
 		h.checkGroupVersion(t)
 		h.noteOwnLeavers(out.Left)
+		h.out.Departures = n.TakeDepartures()
 	}
 	if out.Record != nil {
 		h.out.Record = out.Record
@@ -197,9 +198,6 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	h.out.RecordFirst = h.out.RecordFirst || out.RecordFirst
 	if len(out.Rosters) > 0 {
 		h.out.Rosters = append(h.out.Rosters, protocol.PlaceRosters{Place: p, Rosters: out.Rosters})
-	}
-	if p == 0 {
-		h.out.Departures = n.TakeDepartures()
 	}
 	h.out.Commands = append(h.out.Commands, out.Commands...)
 	h.out.Frames = append(h.out.Frames, out.Frames...)
@@ -220,7 +218,7 @@ func (h *Host) briefNode(p rules.Place) {
 	n, first := h.nodes[p], h.nodes[0]
 	above := h.leads(p.Level())
 	h.states.noteStateInEpoch(h.hostState, n)
-	leaderIsLocal := p.Level() > 0 && above != nil && above != n
+	leaderIsLocal := above != nil && above != n
 	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: first.MemberHeardAt()}
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {

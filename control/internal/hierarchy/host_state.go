@@ -50,14 +50,11 @@ func (h *hostState) newNode(p rules.Place) *node.Handle {
 	c.Represents = !p.Votes()
 	c.Rounds = rules.RoundsAt(level, c.Rounds)
 	if level > 0 {
-		c.Allowed, c.Quarantine = nil, 0
+		c.Allowed, c.Quarantine, c.Departures = nil, 0, nil
 	}
 	if p == 0 && h.cfg.Top > 0 {
 		c.AskMost = cmp.Or(c.AskMost, join.MaxRetryInterval(c.NodeCount()))
 		c.UsesRelays = h.cfg.usesRelays()
-	}
-	if p != 0 {
-		c.Departures = nil
 	}
 	if p != rules.SeatAt(h.cfg.Top) {
 		c.Founders, c.Record = nil, record.InstanceRecord{}

@@ -254,17 +254,12 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 // register, the newer view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	a, b := &ln.standing, &p.standing
-	if held := a.Ballot != 0; held != (b.Ballot != 0) {
-		return held
-	}
 	// As in an election, the higher ballot has the newer view. The other node may have missed a removal, even its own.
+	// A node without a register has ballot 0.
 	if newer := cmp.Or(cmp.Compare(a.Ballot, b.Ballot), cmp.Compare(a.Seq, b.Seq)); newer != 0 {
 		return newer > 0
 	}
-	if ra, rb := h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name); ra != rb {
-		return ra < rb
-	}
-	return ln.peer.Name < p.peer.Name
+	return cmp.Or(cmp.Compare(h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name)), cmp.Compare(ln.peer.Name, p.peer.Name)) < 0
 }
 
 // whySpent returns an explanation if a child group has used up its generations, and otherwise "". It also emits

@@ -33,7 +33,7 @@ func (h *Host) relayAwaits() (why string, waiting int) {
 	case f != nil:
 		f.Founder().CountGroup(h.now, n.GroupReport())
 		why, waiting = f.Founder().Awaiting(h.now)
-	case h.founder.at != 0 && h.now.Since(h.founder.at) < h.cfg.ContactCycle():
+	case h.hasFounderAnswered(h.now):
 		why, waiting = protocol.EncodeReason(h.founder.why), h.founder.waiting
 	}
 	return why, waiting

@@ -44,8 +44,7 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 	if !top.IsZero() && r[seat].State != rules.RegisterVacant || top.Code == awaiting.Vote {
 		inSeat = top.Prepend("as a top-level voter: ")
 	}
-	// The node asks the contacts in turn, so a founder's answer stays valid for a whole cycle.
-	founderAnswered := now.Since(h.founder.at) < h.cfg.ContactCycle() && h.founder.at != 0
+	founderAnswered := h.hasFounderAnswered(now)
 	switch g, n := &r[0], h.nodes[0]; {
 	case h.cfg.Top == 0 && (n.Role() != member.Absent || n.Config().IsFounder() || !founderAnswered):
 		return own.Append(alsoWaiting(s.Waiting))
@@ -87,7 +86,7 @@ func (h *Host) waiting(now rules.Time) int {
 		return 0
 	case f != nil && f.Config().IsFounder():
 		return f.Founder().Waiting(now)
-	case h.founder.at != 0 && now.Since(h.founder.at) < h.cfg.ContactCycle():
+	case h.hasFounderAnswered(now):
 		return h.founder.waiting
 	}
 	return 0
@@ -98,6 +97,12 @@ type founderStatus struct {
 	why     awaiting.Reason
 	waiting int // Answer.Waiting
 	at      rules.Time
+}
+
+// hasFounderAnswered reports whether the last answer from a founder is still valid. The node asks the contacts in turn,
+// so an answer stays valid for a whole cycle.
+func (h *Host) hasFounderAnswered(now rules.Time) bool {
+	return h.founder.at != 0 && now.Since(h.founder.at) < h.cfg.ContactCycle()
 }
 
 // noteFounderStatus records what a founder without a cluster is waiting for, because this host is then waiting for the

@@ -245,9 +245,7 @@ func (gp *groupProber) takeAnswers(h *hostState) {
 func liveWitnesses(h *hostState, n *node.Handle) (l []string) {
 	add := func(of rules.Bitmap, n *node.Handle) {
 		for s := of.First(); s < rules.Slots && len(l) < protocol.Witnesses; s = of.Next(s + 1) {
-			if rpc := n.AddressAt(s); rpc != "" && rpc != h.cfg.Self.RPC && !slices.Contains(l, rpc) {
-				l = append(l, rpc)
-			}
+			l = h.cfg.AppendPeer(l, n.AddressAt(s))
 		}
 	}
 	add(n.Leader().Proposal().New.Minus(n.Leader().Suspects()).Minus(h.tally(1).Doubtful), n)
@@ -326,7 +324,7 @@ func (p *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
 	}
 }
 
-// leaderless notes that a member of a group whose leader is silent asks to be admitted.
+// noteJoinRequest notes that a member of a group whose leader is silent asks to be admitted.
 //
 // If the request comes from a new incarnation, the member has lost its register. Its host answers probes, but it cannot
 // vote. If the member still has its register, it has heard no leader for a long time. That shows that the group cannot
