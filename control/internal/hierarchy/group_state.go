@@ -347,8 +347,7 @@ func (d *distributor) postponesResend(h *hostState, level uint8, n *node.Handle)
 	case *at == 0:
 		*at = h.now.Add(resendDelay)
 	}
-	if h.now.Before(*at) {
-		h.wakeAt(*at)
+	if h.waitsUntil(*at) {
 		return true
 	}
 	*at = 0

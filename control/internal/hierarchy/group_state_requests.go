@@ -91,8 +91,7 @@ func (d *distributor) catchUp(h *hostState) {
 		w.behind = true
 		w.postpone(h, firstRequestDelay)
 	}
-	if h.now.Before(w.next) {
-		h.wakeAt(w.next)
+	if h.waitsUntil(w.next) {
 		return
 	}
 	w.next = h.now.Add(w.pause(h))

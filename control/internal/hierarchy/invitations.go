@@ -40,9 +40,8 @@ func (inv *invitations) send(h *hostState, level uint8, n *node.Handle) bool {
 		return false
 	}
 	invitees := inv.invitees(h, level, n, free > 0)
-	if quietAt := n.Children().DecidedAt.Add(resendDelay); len(invitees) > 0 && n.Children().Shrank && h.now.Before(quietAt) {
-		h.wakeAt(quietAt) // Do not delay the distribution of a removal.
-		return false
+	if len(invitees) > 0 && n.Children().Shrank && h.waitsUntil(n.Children().DecidedAt.Add(resendDelay)) {
+		return false // Do not delay the distribution of a removal.
 	}
 	for _, leader := range invitees[:min(max(free, 1), len(invitees))] {
 		h.sendMessage(leader.RPC, level, n.Config().Group, protocol.Message{Kind: protocol.MessageInvite, Instance: n.Register().Instance})
