@@ -85,6 +85,7 @@ func TestMessageValidate(t *testing.T) {
 		{"reason too long", "too long", func(m *Message) { m.Answer.Why = strings.Repeat("why", 1000) }},
 		{"redirect address too long", "too long", func(m *Message) { m.Answer.Leader = strings.Repeat("h", rules.RPCMax+1) }},
 		{"too many voters", "voters", func(m *Message) { m.State.Record.Voters = make([]record.Voter, record.FoundersMax+1) }},
+		{"anchor too large", "voters", func(m *Message) { m.State.Record.Anchor = make([]record.Voter, record.FoundersMax+1) }},
 		{"slots in descending order", "ascend", func(m *Message) { m.Roster.Seats[0].Slot = 6 }},
 		{"duplicate slot", "ascend", func(m *Message) { m.Roster.Seats[1].Slot = 0 }},
 		{"slot out of range", "below", func(m *Message) { m.Roster.Seats[1].Slot = rules.Slots }},

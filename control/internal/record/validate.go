@@ -12,8 +12,8 @@ func (r *InstanceRecord) Validate() error {
 	if len(r.Votes) > MaxVotes {
 		return fmt.Errorf("record has %d votes, at most %d are allowed", len(r.Votes), MaxVotes)
 	}
-	if len(r.Voters) > FoundersMax {
-		return fmt.Errorf("record has %d voters, at most %d are allowed", len(r.Voters), FoundersMax)
+	if n := max(len(r.Voters), len(r.Anchor)); n > FoundersMax {
+		return fmt.Errorf("record has %d voters, at most %d are allowed", n, FoundersMax)
 	}
 	if len(r.Joiners) > FoundersMax {
 		return fmt.Errorf("record has %d joiners, at most %d are allowed", len(r.Joiners), FoundersMax)
