@@ -471,6 +471,9 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 		if h.w.trace != nil {
 			h.w.tracef(h.id, "event", "%s", describeEvent(&out.Events[i]))
 		}
+		if out.Events[i].At == 0 {
+			h.w.fail("contract", "%s emits an event without a time: %s", h.name, describeEvent(&out.Events[i]))
+		}
 		h.w.ledger.observeEvent(h, &out.Events[i])
 	}
 	for _, o := range out.Outcomes {

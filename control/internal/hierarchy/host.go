@@ -134,7 +134,7 @@ func (h *Host) checkAbandon() {
 	}
 	if why != "" {
 		h.in.Order = protocol.OrderNone
-		h.out.Events = append(h.out.Events, protocol.Event{Kind: protocol.EventRefused, Why: why})
+		h.out.Events = append(h.out.Events, protocol.Event{Kind: protocol.EventRefused, At: h.now, Why: why})
 	}
 }
 
