@@ -93,7 +93,7 @@ func (t *Tracker) Restore(l []protocol.Departure) {
 	for _, o := range l {
 		if len(o.Removed) > 0 || o.Times > 0 {
 			t.histories = append(t.histories, removalHistory{
-				Name: o.Name, counted: o.Removed, last: latest(o.Removed),
+				Name: o.Name, counted: slices.Clone(o.Removed), last: latest(o.Removed),
 				quarantinedUntil: o.Held, quarantines: o.Times,
 			})
 		}
