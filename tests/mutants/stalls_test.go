@@ -70,6 +70,11 @@ var stallMutants = []mutant{
 		check:   "sim TestPairWaitsForALatePort", breaks: "a node was removed",
 	},
 	{
+		name:    "the leader of a pair takes any contact as its witness",
+		patches: []patch{{"internal/hierarchy/witness.go", "own.Hints()", "h.cfg.Contacts"}},
+		check:   "sim TestLeaderOfPairIsNotItsOwnWitness", breaks: "a node was removed",
+	},
+	{
 		name:    "the leader of a pair has no witness except the root",
 		patches: []patch{{"internal/hierarchy/witness.go", "	h.out.Knocks = append(h.out.Knocks, c.asked...)\n", ""}},
 		check:   "sim TestPairRemovesAsFastAsLargerGroups", breaks: "the partner was the root: true",

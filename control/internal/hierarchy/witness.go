@@ -65,7 +65,8 @@ func (c *witnessCheck) startRound(h *hostState) {
 }
 
 // witnessesOutside returns the addresses of a few hosts in other groups: members of the level above if this host knows
-// them, otherwise contacts.
+// them, otherwise daemons that it has heard of. Only an address that a daemon has announced identifies its host. A
+// contact's configured address may lead to this host itself, which answers without a network.
 func witnessesOutside(h *hostState) (addresses []string) {
 	own := h.nodes[0]
 	add := func(rpc string) {
@@ -82,7 +83,7 @@ func witnessesOutside(h *hostState) (addresses []string) {
 			}
 		}
 	}
-	for _, rpc := range own.NearDaemons() {
+	for _, rpc := range own.Hints() {
 		add(rpc)
 	}
 	return addresses

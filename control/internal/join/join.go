@@ -130,7 +130,7 @@ func (j *Joiner) targets(n *member.State, holds bool) []string {
 	// The whole group is waiting for this slot, so ask every daemon that may lead the level above.
 	case !n.Place.Votes() && !holds:
 		// The first request goes only to daemons to which a connection is already open.
-		if near := j.NearDaemons(n); j.Attempts == 1 && len(near) > 1 {
+		if near := j.nearDaemons(n); j.Attempts == 1 && len(near) > 1 {
 			l = near
 		}
 		return l[:min(len(l), rules.SeatsMax)]
@@ -173,17 +173,17 @@ func (j *Joiner) Request(n *member.State) protocol.Message {
 	return protocol.Message{Kind: protocol.MessageJoin, Instance: max(n.Reg.Instance, n.HostInstance), Keys: n.Reg.Keys, Standing: n.Claim}
 }
 
-// NearDaemons returns the addresses that the node asks first: the hints, then the contacts.
-func (j *Joiner) NearDaemons(n *member.State) (l []string) {
+// nearDaemons returns the addresses that the node asks first: the hints, then the contacts.
+func (j *Joiner) nearDaemons(n *member.State) (l []string) {
 	for _, a := range slices.Concat(j.Hints, n.Cfg.Contacts) {
 		l = n.Cfg.AppendPeer(l, a)
 	}
 	return l
 }
 
-// upwardDaemons lists the daemons that may know the root: those from NearDaemons, and the recorded voters.
+// upwardDaemons lists the daemons that may know the root: those from nearDaemons, and the recorded voters.
 func (j *Joiner) upwardDaemons(n *member.State) []string {
-	l := j.NearDaemons(n)
+	l := j.nearDaemons(n)
 	for _, v := range slices.Concat(n.Record.Voters, n.TopVoters) {
 		l = n.Cfg.AppendPeer(l, v.RPC)
 	}

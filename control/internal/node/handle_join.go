@@ -13,9 +13,6 @@ func (h *Handle) Hint(rpc string) { h.node.Joiner.Hint(h.node.State, rpc) }
 // Hints returns the addresses of daemons that probably know the node's group, newest first.
 func (h *Handle) Hints() []string { return h.node.Joiner.Hints }
 
-// NearDaemons returns the addresses that the node asks first: its hints, then the contacts.
-func (h *Handle) NearDaemons() []string { return h.node.Joiner.NearDaemons(h.node.State) }
-
 // AskAgainNow resets the backoff of the node's join requests.
 func (h *Handle) AskAgainNow() { h.node.Joiner.Attempts, h.node.Joiner.NextAt = 0, 0 }
 
