@@ -10,12 +10,18 @@ type Aliases uint8
 const (
 	NoAliases   Aliases = iota // NoAliases makes each daemon announce the address that the configuration lists.
 	PeerAliases                // PeerAliases makes each daemon announce its IP address.
-	OwnAliases                 // OwnAliases also keeps a contact from recognizing its own entry among the contacts.
+	OwnAliases                 // OwnAliases also lists each contact under a name that not even that contact knows.
 )
+
+// aliasPrefix turns the name of a host into the name of one of its interfaces.
+const aliasPrefix = "ib-"
 
 // contactAddress returns the address under which the host's configuration lists a contact.
 func (h *host) contactAddress(contact *host) string {
-	if contact == h && h.w.Aliases != OwnAliases {
+	switch {
+	case h.w.Aliases == OwnAliases:
+		return aliasPrefix + contact.namedRPC
+	case contact == h:
 		return h.peer.RPC
 	}
 	return contact.namedRPC

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"net/netip"
+	"strings"
 	"time"
 
 	"rollcall/control"
@@ -90,6 +91,7 @@ func (w *World) hostNamed(name string) *host {
 
 // hostOf returns the host with the given RPC address, or nil.
 func (w *World) hostOf(rpc string) *host {
+	rpc = strings.TrimPrefix(rpc, aliasPrefix)
 	for _, h := range w.hosts {
 		if h.peer.RPC == rpc || h.namedRPC == rpc {
 			return h
