@@ -113,8 +113,13 @@ var agreementMutants = []mutant{
 	},
 	{
 		name:    "a new leader drops a set of voters before a quorum has accepted its view",
-		patches: []patch{{"internal/leader/leader.go", "p.decided && (!n.HasFounders() ||", "p.decided && (true ||"}},
+		patches: []patch{dropsVotersEarly},
 		check:   "sim TestMovedAnchorLeavesOneValidSide", breaks: "G4",
+	},
+	{
+		name:    "a new leader drops a set of voters while the partition changes at random",
+		patches: []patch{dropsVotersEarly},
+		check:   "partitions", breaks: "G4", seeds: "1500",
 	},
 	{
 		name:    "a later roster names the members of an earlier view",
@@ -127,3 +132,5 @@ var agreementMutants = []mutant{
 		check:   "sim TestLeaverStaysWhileOnlyItKnowsTheView", breaks: "the leaving node was released",
 	},
 }
+
+var dropsVotersEarly = patch{"internal/leader/leader.go", "p.decided && (!n.HasFounders() ||", "p.decided && (true ||"}

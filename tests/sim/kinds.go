@@ -28,6 +28,7 @@ var Kinds = []Kind{
 	{"bad-links", "TestSeedsWithBadLinks", drawBadLinks},
 	{"short", "TestSeedsWithShortIntervals", drawShortIntervals},
 	{"aliases", "TestSeedsWithAliases", drawAliases},
+	{"partitions", "TestSeedsOfPartitions", drawPartitions},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

@@ -96,6 +96,9 @@ func TestSeedsWithShortIntervals(t *testing.T) { playSeeds(t, drawShortIntervals
 // TestSeedsWithAliases plays random runs in which the configuration lists other addresses than the daemons announce.
 func TestSeedsWithAliases(t *testing.T) { playSeeds(t, drawAliases, 40) }
 
+// TestSeedsOfPartitions plays random runs in which the partition changes several times during a change of the voters.
+func TestSeedsOfPartitions(t *testing.T) { playSeeds(t, drawPartitions, 100) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
