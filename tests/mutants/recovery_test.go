@@ -189,8 +189,19 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart assigns generations that a group has already used",
-		patches: []patch{{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}},
+		patches: []patch{ignoresReservedRanges},
 		check:   "../control/internal/record TestNextGenerationSkipsEveryKnownNumber", breaks: "want 8",
+	},
+	{
+		name:    "a group is formed twice in one generation after random power failures",
+		patches: []patch{ignoresReservedRanges},
+		check:   "uplinks", breaks: "G1", seeds: "700",
+	},
+	{
+		name: "a restarted root admits a group unchanged if the group's generation is not below the root's range",
+		patches: []patch{ignoresReservedRanges, {"internal/leader/child_slots.go", "&& ballot.Term() != 0",
+			"&& ballot.Term() != 0 && (r.At(slot) != nil || int(ballot.Generation()) <= 64*(int(p.ballot.Generation())-1))"}},
+		check: "uplinks", breaks: "V1", seeds: "1200",
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
@@ -322,3 +333,5 @@ var recoveryMutants = []mutant{
 		check:   "sim TestUnsentVoteBlocksNoRoster", breaks: "agree",
 	},
 }
+
+var ignoresReservedRanges = patch{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}

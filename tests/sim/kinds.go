@@ -29,6 +29,7 @@ var Kinds = []Kind{
 	{"short", "TestSeedsWithShortIntervals", drawShortIntervals},
 	{"aliases", "TestSeedsWithAliases", drawAliases},
 	{"partitions", "TestSeedsOfPartitions", drawPartitions},
+	{"uplinks", "TestSeedsOfUplinks", drawUplinks},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

@@ -68,6 +68,8 @@ type Age struct {
 	// Outages is how often the uplink of the last group fails before the safety phase. With VMs, each outage uses up
 	// one of the group's generations.
 	Outages int `json:",omitempty"`
+	// Generation is the generation to which that group skips during its first outage. Zero means that it skips none.
+	Generation uint16 `json:",omitempty"`
 }
 
 // drawCounters returns the options of a run whose clocks, instances, generations and terms are high, often just below a
@@ -120,7 +122,9 @@ func (w *World) playOutages() bool {
 			return false
 		}
 		w.partition()
-		if !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }) {
+		stop := w.overstateGeneration(w.hosts[first].group)
+		returned := w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) })
+		if stop(); !returned {
 			return false
 		}
 	}

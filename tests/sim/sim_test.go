@@ -99,6 +99,9 @@ func TestSeedsWithAliases(t *testing.T) { playSeeds(t, drawAliases, 40) }
 // TestSeedsOfPartitions plays random runs in which the partition changes several times during a change of the voters.
 func TestSeedsOfPartitions(t *testing.T) { playSeeds(t, drawPartitions, 100) }
 
+// TestSeedsOfUplinks plays random runs with VMs in which a group that has used many generations is cut off.
+func TestSeedsOfUplinks(t *testing.T) { playSeeds(t, drawUplinks, 40) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
