@@ -168,4 +168,9 @@ var detectionMutants = []mutant{
 		patches: []patch{{"internal/node/rails.go", "last[rail] >= n.rails.firstRound && ", ""}},
 		check:   "../control/internal/node TestNewBallotRestoresNoDeadRail", breaks: "the dead rail causes events",
 	},
+	{
+		name:    "a node keeps its lost rails when its membership ends",
+		patches: []patch{{"internal/node/leave.go", "n.rails = nil, nil, nil", "n.rails = nil, nil, n.rails"}},
+		check:   "sim TestRailIsRestoredInNextInstance", breaks: "still reported as lost",
+	},
 }

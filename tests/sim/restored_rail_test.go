@@ -1,0 +1,36 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// TestRailIsRestoredInNextInstance shuts a cluster down and bootstraps it between two checks of the rails. The
+// new instance reuses the ballot of the previous one, but counts its rounds from 1.
+func TestRailIsRestoredInNextInstance(t *testing.T) {
+	o := defaults(1)
+	o.Rails = 2
+	s := startGroupWith(t, o)
+	s.Run(time.Minute)
+	follower := s.hosts[4]
+	follower.killDaemon()
+	follower.startDaemon() // Its first check of the rails sees a high round.
+	s.Run(100 * time.Millisecond)
+	ballot := follower.reg.BeatBallot
+
+	s.leader().command(control.OrderShutdown, 0)
+	s.Run(200 * time.Millisecond)
+	command(control.OrderJoin, s.hosts...)
+	s.agree(s.hosts, time.Minute)
+	if follower.reg.Instance != 2 || follower.reg.BeatBallot != ballot {
+		t.Fatalf("the scenario needs a new instance with the same ballot:\n%s", s.Describe())
+	}
+	s.cutRail(1, follower, true)
+	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
+	s.cutRail(1, follower, false)
+	if !s.Until(20*time.Second, func() bool { return follower.lostRails()[1].Empty() }) {
+		t.Error("the rail is still reported as lost 20 s after its repair")
+	}
+}
