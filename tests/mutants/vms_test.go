@@ -245,6 +245,11 @@ var vmMutants = []mutant{
 		patches: []patch{{"internal/leader/batch.go", "ad.restartBatch(n, ready)", "ad.Abandon()"}},
 		check:   "sim TestStalledCommandsDelayJoinBriefly", breaks: "joined",
 	},
+	{
+		name:    "a command whose confirmation is lost is executed again",
+		patches: []patch{{"internal/placement/scheduler.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}},
+		check:   "sim TestRepeatedVMCommandUndoesNoLaterOne", breaks: "runs again",
+	},
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.

@@ -52,6 +52,8 @@ func NewScheduler(p Proposer, local *LocalRequests) Scheduler {
 // it.
 type schedulerState struct {
 	Pending []PendingRequest
+	// confirmed lists the requests that this root has confirmed most recently, oldest first.
+	confirmed []requestKey
 	// changedIn holds, by virtual cluster, the sequence number of the last view in which a request changed that
 	// cluster.
 	changedIn map[string]uint64
@@ -304,11 +306,32 @@ type PendingRequest struct {
 	InVersion uint64
 }
 
+// requestKey identifies a request by its sender's name and its ID.
+type requestKey struct {
+	from string
+	id   uint64
+}
+
+// maxConfirmed is the number of confirmed requests that a root remembers.
+const maxConfirmed = 16 * MaxLocalRequests
+
+// confirm reports the success of a request, and remembers it. If the reply is lost, the sender repeats the request with
+// a newer epoch, and that copy must not undo a later request.
+func (l *Scheduler) confirm(n *member.State, w *PendingRequest) {
+	v := &l.State
+	v.confirmed = append(v.confirmed[max(0, len(v.confirmed)+1-maxConfirmed):], requestKey{w.from.Name, w.id})
+	l.reply(n, w.from, w.id, "")
+}
+
 // Submit accepts a request from a node, which may be this one. The epoch is the one that the sender had installed.
 func (l *Scheduler) Submit(n *member.State, from rules.Peer, id, epoch uint64, o *virtual.Order) {
 	v := &l.State
 	if i := slices.IndexFunc(v.Pending, func(w PendingRequest) bool { return w.id == id && w.from.Name == from.Name }); i >= 0 {
 		v.Pending[i].epoch = max(v.Pending[i].epoch, epoch)
+		return
+	}
+	if slices.Contains(v.confirmed, requestKey{from.Name, id}) {
+		l.reply(n, from, id, "")
 		return
 	}
 	within := *o
@@ -441,7 +464,7 @@ func (l *Scheduler) ConfirmDecided(n *member.State) {
 		}
 		v.durable = t.Version
 		v.noteChanged(w.about, l.proposer.Proposal().Seq)
-		l.reply(n, w.from, w.id, "")
+		l.confirm(n, &w)
 		return true
 	})
 }
@@ -475,7 +498,7 @@ func (l *Scheduler) confirmUnchanged(n *member.State) {
 			n.WakeAt(l.proposer.NextRoundEnd(n))
 			return false
 		}
-		l.reply(n, w.from, w.id, "")
+		l.confirm(n, &w)
 		return true
 	})
 }
