@@ -155,7 +155,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command is executed each time that it arrives",
-		patches: []patch{{"internal/placement/scheduler.go", "return w.epoch < last", "return false && w.epoch < last"}},
+		patches: []patch{{"internal/placement/requests.go", "return w.epoch < last", "return false && w.epoch < last"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, late duplicate command", seeds: "100",
 	},
 	{
@@ -167,17 +167,17 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a leader that was frozen confirms a command from its outdated table",
-		patches: []patch{{"internal/placement/scheduler.go", "!l.quorumAnsweredAfter(n, w.round)", "false"}},
+		patches: []patch{{"internal/placement/requests.go", "!l.quorumAnsweredAfter(n, w.round)", "false"}},
 		check:   "sim TestDeposedLeaderConfirmsNoVMCommand", breaks: "a deposed leader confirmed",
 	},
 	{
 		name:    "a leader confirms an unchanged command without a quorum of the anchor",
-		patches: []patch{{"internal/placement/scheduler.go", "n.IsQuorum(following, p.Old)", "true"}},
+		patches: []patch{{"internal/placement/requests.go", "n.IsQuorum(following, p.Old)", "true"}},
 		check:   "sim TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand", breaks: "without a quorum of its anchor confirmed",
 	},
 	{
 		name:    "the next view confirms a command that its table does not contain",
-		patches: []patch{{"internal/placement/scheduler.go", "w.InVersion == 0 || w.InVersion > t.Version", "false"}},
+		patches: []patch{{"internal/placement/requests.go", "w.InVersion == 0 || w.InVersion > t.Version", "false"}},
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "1000",
 	},
 	{
@@ -207,7 +207,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "the root does not check that all daemons of a group can read a table",
-		patches: []patch{{"internal/placement/scheduler.go", "n.Children != nil && len(old) > 0", "false"}},
+		patches: []patch{{"internal/placement/requests.go", "n.Children != nil && len(old) > 0", "false"}},
 		check:   "sim TestOldDaemonInGroupBlocksVMCommand", breaks: "got refusal",
 	},
 	{
@@ -227,12 +227,12 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a root confirms a command from a table that it has only inherited",
-		patches: []patch{{"internal/placement/scheduler.go", "v.version != 0 && v.durable", "v.durable"}},
+		patches: []patch{{"internal/placement/requests.go", "v.version != 0 && v.durable", "v.durable"}},
 		check:   "sim TestInheritedTableOutranksAbandonedTable", breaks: "V3",
 	},
 	{
 		name:    "a root confirms a command from a table that precedes one that it has abandoned",
-		patches: []patch{{"internal/placement/scheduler.go", "v.durable == v.version", "v.durable != 0"}},
+		patches: []patch{{"internal/placement/requests.go", "v.durable == v.version", "v.durable != 0"}},
 		check:   "sim TestUnchangedCommandOutranksAbandonedTable", breaks: "V3",
 	},
 	{
@@ -247,7 +247,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command whose confirmation is lost is executed again",
-		patches: []patch{{"internal/placement/scheduler.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}},
+		patches: []patch{{"internal/placement/requests.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}},
 		check:   "sim TestRepeatedVMCommandUndoesNoLaterOne", breaks: "runs again",
 	},
 }
