@@ -333,6 +333,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/votes.go", "return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name)", "return true"}},
 		check:   "../control/internal/node TestVoteIsSentOnlyIfStored", breaks: "is sent: true",
 	},
+	{
+		name:    "a leader announces its cluster to a voter's second rail",
+		patches: []patch{{"internal/leader/contacts.go", "at.Port() == own.Port()", "false && at.Port() == own.Port()"}},
+		check:   "sim TestLeaderRecognizesContactsAsVoters", breaks: "messages in an idle cluster",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

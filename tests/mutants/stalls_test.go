@@ -72,7 +72,7 @@ var stallMutants = []mutant{
 	{
 		name:    "the leader of a pair takes any contact as its witness",
 		patches: []patch{{"internal/hierarchy/witness.go", "own.Hints()", "h.cfg.Contacts"}},
-		check:   "sim TestLeaderOfPairIsNotItsOwnWitness", breaks: "a node was removed",
+		check:   "sim TestLeaderOfPairIsNotItsOwnWitness", breaks: "G12",
 	},
 	{
 		name:    "the leader of a pair has no witness except the root",

@@ -1,8 +1,7 @@
 package sim
 
 import (
-	"net/netip"
-	"strings"
+	"slices"
 	"time"
 
 	"rollcall/control"
@@ -45,7 +44,7 @@ type host struct {
 	dropMessages bool // dropMessages makes the network drop all messages that the host sends.
 	cannotProbe  bool // cannotProbe prevents the host's TCP probes from being sent.
 
-	namedRPC string // namedRPC is the RPC address that contains the host's name (see Aliases).
+	aliases [RailAliases + 1]string // aliases holds the daemon's address as a contact, for each value of Aliases.
 
 	machines *vms.Host // machines tracks the VMs that the host runs, independently of its daemon.
 
@@ -61,16 +60,13 @@ func newHost(w *World, id int) *host {
 	h := &host{w: w, id: id, kernel: control.NewKernel(int(w.Top) + 1)}
 	h.rank, h.group, h.name = w.identify(id)
 	h.reg, h.tally = h.kernel.Registers[0], h.kernel.Tallies[0]
-	h.namedRPC = h.name + ":7746"
-	h.peer = control.Peer{Name: h.name, RPC: h.namedRPC}
+	h.peer = control.Peer{Name: h.name}
+	h.assignAddresses()
 	for rail := range byte(w.Rails) {
 		h.peer.Rails = append(h.peer.Rails, control.Endpoint{
-			UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, rail, byte(id >> 8), byte(id)}), 7746),
+			UDP: railAddress(rail, id),
 			MAC: [6]byte{2, 0, 0, rail, byte(id >> 8), byte(id)},
 		})
-	}
-	if w.Aliases != NoAliases {
-		h.peer.RPC = h.peer.Rails[0].UDP.String()
 	}
 	h.clock = world.Clock{Offset: uint64(w.rng.Int64N(int64(time.Hour))) + 1 + uint64(w.Age.Uptime), Rate: world.ExactRate, PausedAt: world.Never}
 	if w.Drift > 0 {
@@ -91,9 +87,8 @@ func (w *World) hostNamed(name string) *host {
 
 // hostOf returns the host with the given RPC address, or nil.
 func (w *World) hostOf(rpc string) *host {
-	rpc = strings.TrimPrefix(rpc, aliasPrefix)
 	for _, h := range w.hosts {
-		if h.peer.RPC == rpc || h.namedRPC == rpc {
+		if h.peer.RPC == rpc || w.Aliases != NoAliases && slices.Contains(h.aliases[:], rpc) {
 			return h
 		}
 	}

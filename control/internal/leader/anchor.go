@@ -2,7 +2,6 @@ package leader
 
 import (
 	"slices"
-	"strings"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -116,7 +115,7 @@ func (p *proposer) announce(n *member.State) {
 	p.announceAt = 0
 	voters := rules.Voters(n.Cfg.Level, p.view.New)
 	for _, to := range n.Cfg.Contacts[:min(len(n.Cfg.Contacts), rules.Slots)] {
-		if slices.ContainsFunc(p.roster.Seats, func(s rules.Entry) bool { return isContact(&s.Peer, to) && voters.Has(s.Slot) }) {
+		if slices.ContainsFunc(p.roster.Seats, func(s rules.Entry) bool { return voters.Has(s.Slot) && isContact(&s.Peer, to, n.Cfg.Founders) }) {
 			continue
 		}
 		n.SendMessage(to, protocol.Message{
@@ -126,10 +125,4 @@ func (p *proposer) announce(n *member.State) {
 		p.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
 		n.WakeAt(p.announceAt)
 	}
-}
-
-// isContact reports whether a contact refers to p, by address or by name.
-func isContact(p *rules.Peer, contact string) bool {
-	name, _, _ := strings.Cut(contact, ":")
-	return p.RPC == contact || p.Name == name
 }
