@@ -132,4 +132,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/leader/rosters.go", ".Or(ad.proposer.anchorVoters(n))", ""}},
 		check:   "../control/internal/leader TestAnchorVoterGetsRoster", breaks: "the roster is sent: false",
 	},
+	{
+		name:    "a leader asks only the first seven addresses for its slot",
+		patches: []patch{{"internal/join/join.go", "others > 0 &&", "false &&"}},
+		check:   "../control/internal/join TestLeaderAsksEveryContactForItsSlot", breaks: "never asks",
+	},
 }

@@ -133,6 +133,10 @@ func (j *Joiner) targets(n *member.State, holds bool) []string {
 		if near := j.nearDaemons(n); j.Attempts == 1 && len(near) > 1 {
 			l = near
 		}
+		// The first daemons may all be down, so each repeated request also goes to one of the others.
+		if others := len(l) - rules.SeatsMax; others > 0 && j.Attempts > 1 {
+			return append(l[:rules.SeatsMax], l[rules.SeatsMax+(j.Attempts-2)%others])
+		}
 		return l[:min(len(l), rules.SeatsMax)]
 	case len(l) > 0:
 		j.turn++

@@ -89,3 +89,23 @@ func TestRedirectToKeeperIsNotFollowed(t *testing.T) {
 		t.Errorf("the daemon was asked %d times, want once", asked)
 	}
 }
+
+// TestLeaderAsksEveryContactForItsSlot lists three founders with four rails each. The hints and the first founder, which
+// may all be down, fill the seven addresses that a group's leader asks simultaneously.
+func TestLeaderAsksEveryContactForItsSlot(t *testing.T) {
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: crowdNames(12)})
+	n.join.Hints = []string{"b:7746", "c:7746", "d:7746"}
+	missing := crowdNames(12)
+	for range 9 {
+		n.Out, n.Now = protocol.Output{}, max(n.Now, n.join.NextAt)
+		if n.join.Ask(n.State, false); len(n.Out.Messages) > rules.SeatsMax+1 {
+			t.Errorf("one request goes to %d daemons", len(n.Out.Messages))
+		}
+		for _, e := range n.Out.Messages {
+			missing = slices.DeleteFunc(missing, func(contact string) bool { return contact == e.To })
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("the leader never asks %v", missing)
+	}
+}
