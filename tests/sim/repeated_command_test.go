@@ -48,3 +48,23 @@ func TestRepeatedVMCommandUndoesNoLaterOne(t *testing.T) {
 		t.Error("the deleted virtual cluster runs again")
 	}
 }
+
+// TestRememberedVMCommandIsDurable cuts all power when the root answers a repeated command from its memory (V3).
+func TestRememberedVMCommandIsDurable(t *testing.T) {
+	s, senders := startWithUnansweredSenders(t)
+	root, drop, replies := s.root(), s.afterStep, 0
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		for _, e := range out.Messages {
+			if h == root && e.Message.Kind == control.MessageOrdered {
+				replies++
+			}
+		}
+		drop(h, in, out)
+	}
+	s.vmChecker.Create(senders[0].machines, "vc", 2, "")
+	s.expect("the root answers again", func() bool { return replies > 1 })
+	s.afterStep = nil
+	each(s.hosts, (*host).powerOff)
+	each(s.hosts, (*host).powerOn)
+	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, 2) })
+}
