@@ -71,7 +71,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "the leader of a pair takes any contact as its witness",
-		patches: []patch{{"internal/hierarchy/witness.go", "own.Hints()", "h.cfg.Contacts"}},
+		patches: []patch{{"internal/hierarchy/witness.go", "n.Hints()", "h.cfg.Contacts"}},
 		check:   "sim TestLeaderOfPairIsNotItsOwnWitness", breaks: "G12",
 	},
 	{
@@ -163,6 +163,11 @@ var stallMutants = []mutant{
 		name:    "a node obeys a notice of removal for its previous incarnation",
 		patches: []patch{{"internal/node/join.go", " || m.Removed != 0 && m.Removed != n.Reg.Incarnation", ""}},
 		check:   "sim TestDelayedNoticeRemovesNoLaterIncarnation", breaks: "was removed after a stall",
+	},
+	{
+		name:    "the leader of a pair ignores the daemons that it knows from level 1",
+		patches: []patch{{"internal/hierarchy/witness.go", "n.Hints()", "own.Hints()"}},
+		check:   "sim TestReturningPairRemovesPartnerPromptly", breaks: "the removal took",
 	},
 }
 

@@ -83,8 +83,12 @@ func witnessesOutside(h *hostState) (addresses []string) {
 			}
 		}
 	}
-	for _, rpc := range own.Hints() {
-		add(rpc)
+	for _, n := range h.nodes {
+		if n != nil {
+			for _, rpc := range n.Hints() {
+				add(rpc)
+			}
+		}
 	}
 	return addresses
 }
