@@ -169,8 +169,8 @@ var detectionMutants = []mutant{
 		check:   "../control/internal/node TestNewBallotRestoresNoDeadRail", breaks: "the dead rail causes events",
 	},
 	{
-		name:    "a node keeps its lost rails when its membership ends",
-		patches: []patch{{"internal/node/leave.go", "n.rails = nil, nil, nil", "n.rails = nil, nil, n.rails"}},
+		name:    "a node judges its rails by the rounds of an earlier instance",
+		patches: []patch{{"internal/node/rails.go", " || n.Reg.BeatRound < w.firstRound", ""}},
 		check:   "sim TestRailIsRestoredInNextInstance", breaks: "still reported as lost",
 	},
 }

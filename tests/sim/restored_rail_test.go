@@ -34,3 +34,24 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 		t.Error("the rail is still reported as lost 20 s after its repair")
 	}
 }
+
+// TestRejoinedNodeReportsRestoredRail cuts a follower's rails one after the other, and then repairs both. The follower
+// has named its leader in an event about a lost rail, so it must also report the repair.
+func TestRejoinedNodeReportsRestoredRail(t *testing.T) {
+	o := defaults(1)
+	o.Rails = 2
+	s := startGroupWith(t, o)
+	follower, restored := s.followers(1)[0], false
+	s.cutRail(1, follower, true)
+	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
+	s.cutRail(0, follower, true)
+	s.agree(s.except(follower), time.Minute)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		restored = restored || h == follower && hasEvent(out, control.EventRailBack)
+	}
+	s.net.heal()
+	s.agree(s.hosts, time.Minute)
+	if s.Run(20 * time.Second); !restored {
+		t.Error("the follower never reports that the rail works again")
+	}
+}

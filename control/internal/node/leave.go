@@ -32,7 +32,7 @@ func (n *Node) vacate() {
 func (n *Node) becomeAbsent() {
 	n.ResetLeader(leader.Term{})
 	n.candidate, n.Follower = election.Candidate{}, election.Follower{}
-	n.current, n.claims, n.rails = nil, nil, nil
+	n.current, n.claims = nil, nil
 	if n.Children != nil {
 		n.Children.Reset()
 	}

@@ -40,7 +40,7 @@ func (n *Node) watchRails() {
 	if leads {
 		findLost = n.lostByReplies
 	}
-	if w.ballot != n.Reg.BeatBallot {
+	if w.ballot != n.Reg.BeatBallot || n.Reg.BeatRound < w.firstRound { // A new instance may reuse the ballot.
 		w.ballot, w.firstRound = n.Reg.BeatBallot, n.Reg.BeatRound
 	}
 	lost, checked := findLost()
