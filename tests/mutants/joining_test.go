@@ -137,4 +137,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/join/join.go", "others > 0 &&", "false &&"}},
 		check:   "../control/internal/join TestLeaderAsksEveryContactForItsSlot", breaks: "never asks",
 	},
+	{
+		name:    "each redirect restarts a leader's search for the root",
+		patches: []patch{{"internal/join/join.go", "j.broadcasts++", "j.broadcasts = j.Attempts"}},
+		check:   "../control/internal/join TestRedirectedLeaderAsksEveryContact", breaks: "never asks",
+	},
 }

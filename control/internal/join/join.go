@@ -21,6 +21,7 @@ type Joiner struct {
 	pendingFor   time.Duration // pendingFor is how long after askedAt the node relies on pending.
 	hops         int           // hops counts the redirects that were followed immediately since the last pause.
 	redirectedAt rules.Time    // redirectedAt is when the last of them arrived.
+	broadcasts   int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
 	turn         int           // turn selects the daemon to ask next.
 	next         string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
@@ -129,13 +130,14 @@ func (j *Joiner) targets(n *member.State, holds bool) []string {
 		return []string{j.next}
 	// The whole group is waiting for this slot, so ask every daemon that may lead the level above.
 	case !n.Place.Votes() && !holds:
+		j.broadcasts++
 		// The first request goes only to daemons to which a connection is already open.
-		if near := j.nearDaemons(n); j.Attempts == 1 && len(near) > 1 {
+		if near := j.nearDaemons(n); j.Attempts == 1 && j.broadcasts == 1 && len(near) > 1 {
 			l = near
 		}
 		// The first daemons may all be down, so each repeated request also goes to one of the others.
-		if others := len(l) - rules.SeatsMax; others > 0 && j.Attempts > 1 {
-			return append(l[:rules.SeatsMax], l[rules.SeatsMax+(j.Attempts-2)%others])
+		if others := len(l) - rules.SeatsMax; others > 0 && j.broadcasts > 1 {
+			return append(l[:rules.SeatsMax], l[rules.SeatsMax+(j.broadcasts-2)%others])
 		}
 		return l[:min(len(l), rules.SeatsMax)]
 	case len(l) > 0:

@@ -90,8 +90,8 @@ func TestRedirectToKeeperIsNotFollowed(t *testing.T) {
 	}
 }
 
-// TestLeaderAsksEveryContactForItsSlot lists three founders with four rails each. The hints and the first founder, which
-// may all be down, fill the seven addresses that a group's leader asks simultaneously.
+// TestLeaderAsksEveryContactForItsSlot lists three founders with four rails each. The hints and the first founder,
+// which may all be down, fill the seven addresses that a group's leader asks simultaneously.
 func TestLeaderAsksEveryContactForItsSlot(t *testing.T) {
 	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: crowdNames(12)})
 	n.join.Hints = []string{"b:7746", "c:7746", "d:7746"}
