@@ -60,7 +60,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a host's report of one migration counts for the next",
-		patches: []patch{{"virtual/migration.go", " || m.Since != o.Version:", ":"}},
+		patches: []patch{forgetsConfirmed, {"virtual/migration.go", " || m.Since != o.Version:", ":"}},
 		check:   "group-walks", breaks: "V1", opening: "3 groups of 1 with VMs, late report of an earlier migration", seeds: "200",
 	},
 	{
@@ -159,8 +159,18 @@ var vmMutants = []mutant{
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, late duplicate command", seeds: "100",
 	},
 	{
+		name:    "a root that has forgotten a command receives its duplicate",
+		patches: []patch{forgetsConfirmed},
+		check:   "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000", harmless: true,
+	},
+	{
+		name:    "a root that has forgotten a host's report receives its duplicate",
+		patches: []patch{forgetsConfirmed},
+		check:   "group-walks", breaks: "V1", opening: "3 groups of 1 with VMs, late report of an earlier migration", seeds: "200", harmless: true,
+	},
+	{
 		name: "several commands for one virtual cluster are merged into one table",
-		patches: []patch{{"internal/placement/scheduler.go",
+		patches: []patch{forgetsConfirmed, {"internal/placement/scheduler.go",
 			"func(cluster string) bool { return slices.Contains(changed, cluster) }",
 			"func(string) bool { return false }"}},
 		check: "walks", breaks: "V3", opening: "3 nodes with VMs, duplicate command with the next command", seeds: "1000",
@@ -247,7 +257,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command whose confirmation is lost is executed again",
-		patches: []patch{{"internal/placement/requests.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}},
+		patches: []patch{forgetsConfirmed},
 		check:   "sim TestRepeatedVMCommandUndoesNoLaterOne", breaks: "runs again",
 	},
 }
@@ -256,3 +266,7 @@ var vmMutants = []mutant{
 var outdatedTable = patch{
 	"internal/leader/batch.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n",
 }
+
+// forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.
+// Only the other rules against delayed duplicates then protect the table.
+var forgetsConfirmed = patch{"internal/placement/requests.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}
