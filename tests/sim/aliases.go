@@ -14,7 +14,7 @@ const (
 	NoAliases     Aliases = iota // NoAliases makes each daemon announce the address that the configuration lists.
 	NameAliases                  // NameAliases lists the contacts by their names.
 	DomainAliases                // DomainAliases lists the contacts by their names with a domain.
-	RailAliases                  // RailAliases lists the contacts by their addresses on a second rail, even if it is unused.
+	RailAliases                  // RailAliases lists their addresses on a second rail, even if that rail is unused.
 )
 
 // assignAddresses sets the address that the host's daemon announces, and its aliases.
