@@ -170,7 +170,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a node judges its rails by the rounds of an earlier instance",
-		patches: []patch{{"internal/node/rails.go", " || n.Reg.BeatRound < w.firstRound", ""}},
+		patches: []patch{{"internal/node/leave.go", "n.rails.forgetRounds()", ""}},
 		check:   "sim TestRailIsRestoredInNextInstance", breaks: "still reported as lost",
 	},
 }

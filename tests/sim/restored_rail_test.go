@@ -55,3 +55,44 @@ func TestRejoinedNodeReportsRestoredRail(t *testing.T) {
 		t.Error("the follower never reports that the rail works again")
 	}
 }
+
+// TestRejoinRestoresNoDeadRail lets a follower with a dead rail leave and rejoin under the same leader. The rail stays
+// dead, so the follower must not report a repair.
+func TestRejoinRestoresNoDeadRail(t *testing.T) {
+	for away := 100 * time.Millisecond; away < 1500*time.Millisecond; away += 100 * time.Millisecond {
+		o := defaults(1)
+		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+		o.Rails = 2
+		s := startGroupWith(t, o)
+		follower := s.followers(1)[0]
+		s.cutRail(1, follower, true)
+		s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
+		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			if h == follower && hasEvent(out, control.EventRailBack) {
+				t.Errorf("away for %v: the follower reports the dead rail as restored at %v", away, s.Now)
+			}
+		}
+		command(control.OrderLeave, follower)
+		s.Run(away)
+		command(control.OrderJoin, follower)
+		s.agree(s.hosts, time.Minute)
+		s.Run(5 * time.Second)
+	}
+}
+
+// TestNodeThatLeftShowsNoLostRail repairs a rail after its node has left. That node no longer checks its rails, so its
+// status must not keep the last result.
+func TestNodeThatLeftShowsNoLostRail(t *testing.T) {
+	o := defaults(1)
+	o.Rails = 2
+	s := startGroupWith(t, o)
+	follower := s.followers(1)[0]
+	s.cutRail(1, follower, true)
+	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
+	command(control.OrderLeave, follower)
+	s.Run(3 * time.Second)
+	s.cutRail(1, follower, false)
+	if s.Run(time.Minute); !follower.lostRails()[1].Empty() {
+		t.Error("the rail is still reported as lost a minute after its repair")
+	}
+}

@@ -40,7 +40,7 @@ func (n *Node) watchRails() {
 	if leads {
 		findLost = n.lostByReplies
 	}
-	if w.ballot != n.Reg.BeatBallot || n.Reg.BeatRound < w.firstRound { // A new instance may reuse the ballot.
+	if w.ballot != n.Reg.BeatBallot {
 		w.ballot, w.firstRound = n.Reg.BeatBallot, n.Reg.BeatRound
 	}
 	lost, checked := findLost()
@@ -109,6 +109,14 @@ func (w *railWatch) last() (lost [rules.RailsMax]rules.Bitmap) {
 		lost = w.lost
 	}
 	return lost
+}
+
+// forgetRounds is called when the register is discarded. The next register resets the last round of each rail, even
+// under the same ballot. The receiver may be nil.
+func (w *railWatch) forgetRounds() {
+	if w != nil {
+		w.ballot = 0
+	}
 }
 
 // addLost marks slot in lost for each rail that has been silent for k rounds while other rails delivered frames. It

@@ -13,7 +13,7 @@ import (
 func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	s := protocol.Status{
 		Role: n.Role.String(), Instance: r.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: r.Slot,
-		Ballot: r.Promised, Past: n.Departures.FormerMembers(n.State, now), LostRails: n.rails.last(),
+		Ballot: r.Promised, Past: n.Departures.FormerMembers(n.State, now),
 	}
 	if n.Role == member.Follower && n.Follower.Active {
 		s.Role = "deputy"
@@ -23,6 +23,7 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	}
 	if r.State == rules.RegisterMember && r.BeatBallot != 0 {
 		s.Leader, s.LeaderRPC = n.NameOf(r.Leader()), n.AddressAt(r.Leader())
+		s.LostRails = n.rails.last()
 	}
 	s.SetReason(n.awaiting(now, r))
 	s.Members = r.Committed.Members
