@@ -217,7 +217,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "the root does not check that all daemons of a group can read a table",
-		patches: []patch{{"internal/placement/requests.go", "n.Children != nil && len(old) > 0", "false"}},
+		patches: []patch{{"internal/placement/compat_old_releases.go", "n.Children != nil && len(old) > 0", "false"}},
 		check:   "sim TestOldDaemonInGroupBlocksVMCommand", breaks: "got refusal",
 	},
 	{

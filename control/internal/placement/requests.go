@@ -10,7 +10,6 @@ import (
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
-	"rollcall/view/hostlist"
 )
 
 // The root confirms a request once a view is decided whose table contains it. By then a quorum holds that table, and a
@@ -131,33 +130,6 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	}
 	if size := len(next.Place(hosts).Encode()); size > rules.VirtualMax {
 		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", size, rules.VirtualMax)
-	}
-	return ""
-}
-
-// describeOutdated returns the start of a sentence that names the daemons below a protocol version, or "" if there are
-// none.
-func (l *Scheduler) describeOutdated(n *member.State, v rules.Version) string {
-	if old := l.proposer.MembersBelow(n, v, rules.DaemonVersion); len(old) > 0 {
-		return fmt.Sprintf("rollcalld on %.200s is an older release that ", hostlist.Fold(old))
-	}
-	if old := l.proposer.MembersBelow(n, v, rules.GroupVersion); n.Children != nil && len(old) > 0 {
-		return fmt.Sprintf("a rollcalld in the group of %.200s is an older release that ", hostlist.Fold(old))
-	}
-	return ""
-}
-
-// missingFeature describes why a daemon that reads only plain tables cannot handle a request, or returns "" if it can.
-func missingFeature(o *virtual.Order) string {
-	switch {
-	case o.Kind == virtual.OrderAway: // A plain table cannot record this, so the host would get new VMs.
-		return "cannot mark hosts as away"
-	case o.Spec != nil && o.Spec.Wait != 0:
-		return "cannot make VMs wait for their hosts"
-	case o.Kind == virtual.OrderRestore:
-		return "cannot restore retained disks"
-	case o.Kind == virtual.OrderDrain, o.Kind == virtual.OrderMove && o.To+o.Host != "":
-		return "does not support live migration"
 	}
 	return ""
 }

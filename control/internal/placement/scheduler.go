@@ -251,16 +251,6 @@ func (l *Scheduler) overdueVMs(n *member.State) string {
 	return strings.Join(names, ",")
 }
 
-// compatibleTable converts t to the plain format if a daemon is below rules.VersionDisks, because such a daemon
-// cannot read any other. In that format, a VM loses its disk as soon as it is assigned to another host, even if it
-// never starts there.
-func (l *Scheduler) compatibleTable(n *member.State, t *virtual.Table) *virtual.Table {
-	if !t.Plain() && !t.Bound() && l.describeOutdated(n, rules.VersionDisks) != "" {
-		return t.AsPlain()
-	}
-	return t
-}
-
 // MayFollow reports whether a view of the given members under r may directly follow the decided view. It may not if
 // a VM would move between two live hosts, which can happen if a host was removed after r was drawn up.
 func (l *Scheduler) MayFollow(n *member.State, members rules.Bitmap, r *rules.Roster) bool {
