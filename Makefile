@@ -128,7 +128,7 @@ ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the
 
 # LONG matches the names of the long searches. `make test` skips these tests and `make test-long` runs only them, so every
 # test belongs to exactly one of the two targets. They must use simulated time, because they run at the lowest priority.
-LONG := Test(Seeds((Of|With)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|Table|CostsDoNotGrowWithGroups)
+LONG := Test(Seeds((Of|With)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|Table|CostsDoNotGrowWithGroups|DaemonsDoNotGrow)
 
 SIMULATED := control|cmd/internal/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
 

@@ -164,6 +164,22 @@ func TestTermsLastAYear(t *testing.T) {
 	}
 }
 
+// TestClusterRestartsAfterTheLastTerm crashes the leader when the members have promised the highest term. No ballot of
+// that generation is left for an election, so the founders must start the next generation.
+func TestClusterRestartsAfterTheLastTerm(t *testing.T) {
+	o := defaults(1)
+	o.Kernel, o.FoundWait = true, 10*time.Second
+	s := startGroupWith(t, o)
+	leader := s.leader()
+	leader.powerOff()
+	for _, h := range s.except(leader) {
+		h.reg.Promised |= math.MaxUint32 << 16
+	}
+	if s.agree(s.except(leader), 40*time.Second); s.ledger.head.generation != 2 {
+		t.Errorf("the cluster is in generation %d, want 2", s.ledger.head.generation)
+	}
+}
+
 // TestRegisterOfEndedInstanceIsDiscarded cuts a founder off while the others lose power, begin instance 2 and lose
 // power again. Only their records then tell the founder that its instance has ended.
 func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
