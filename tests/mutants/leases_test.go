@@ -134,8 +134,13 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a faster leader waits only for its own hold-off after a transfer",
-		patches: []patch{{"internal/leader/leader.go", "n.Now.Add(n.Reg.Calm())", "n.Now.Add(time.Duration(n.Cfg.Rounds+1)*n.Cfg.Interval)"}},
+		patches: []patch{waitsOwnHoldOff},
 		check:   "sim TestFasterLeaderWaitsForOldLeases", breaks: "G4",
+	},
+	{
+		name:    "a faster leader removes too early in a random change of the profile",
+		patches: []patch{waitsOwnHoldOff},
+		check:   "profiles", breaks: "G4", seeds: "1000",
 	},
 	{
 		name:    "a faster leader announces its own hold-off while older leases run",
@@ -162,3 +167,5 @@ var oneMissedRound = []patch{
 	{"rules/sweep.go", "if missed >= SuspectAt(level, k) {", "if missed >= 1 {"},
 	{"rules/sweep.go", "if missed >= k &&", "if missed >= min(1, k) &&"},
 }
+
+var waitsOwnHoldOff = patch{"internal/leader/leader.go", "n.Now.Add(n.Reg.Calm())", "n.Now.Add(time.Duration(n.Cfg.Rounds+1)*n.Cfg.Interval)"}

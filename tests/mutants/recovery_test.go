@@ -157,11 +157,14 @@ var recoveryMutants = []mutant{
 		check:   "sim", breaks: "G3", seeds: "100",
 	},
 	{
-		name: "two generations begin with the same epoch",
-		patches: []patch{{"internal/record/numbers.go",
-			"uint64(generation-1)*EpochsPerGeneration",
-			"uint64(min(generation-1, 1))*EpochsPerGeneration"}},
-		check: "sim TestTwoRestartsUseDifferentEpochs", breaks: "G1",
+		name:    "two generations begin with the same epoch",
+		patches: []patch{reusesFirstEpoch},
+		check:   "sim TestTwoRestartsUseDifferentEpochs", breaks: "G1",
+	},
+	{
+		name:    "two generations share epochs after random power failures",
+		patches: []patch{reusesFirstEpoch},
+		check:   "restarts", breaks: "G1", seeds: "1000",
 	},
 	{
 		name:    "a register keeps the anchor with which the view was proposed",
@@ -335,3 +338,7 @@ var recoveryMutants = []mutant{
 }
 
 var ignoresReservedRanges = patch{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}
+
+var reusesFirstEpoch = patch{"internal/record/numbers.go",
+	"uint64(generation-1)*EpochsPerGeneration",
+	"uint64(min(generation-1, 1))*EpochsPerGeneration"}

@@ -3,11 +3,14 @@ package mutants
 // vmMutants disable the rules for virtual clusters (V1 to V7).
 var vmMutants = []mutant{
 	{
-		name: "a leaving node is removed while its lease runs",
-		patches: []patch{{"internal/leader/remove.go",
-			"l.failures.leaving.Has(s) && isSeat(n, s)",
-			"l.failures.leaving.Has(s) && (n.Cfg.Level == 0 || isSeat(n, s))"}},
-		check: "sim TestLeavingNodeGivesUpItsLease", breaks: "its own view is valid",
+		name:    "a leaving node is removed while its lease runs",
+		patches: []patch{ignoresLeaseOfLeaver},
+		check:   "sim TestLeavingNodeGivesUpItsLease", breaks: "its own view is valid",
+	},
+	{
+		name:    "a leaving node keeps its lease under random faults",
+		patches: []patch{ignoresLeaseOfLeaver},
+		check:   "sim", breaks: "G4", seeds: "1000",
 	},
 	{
 		name:    "a VM's disk is forgotten when its host leaves, even if no other host ran the VM",
@@ -270,3 +273,7 @@ var outdatedTable = patch{
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.
 // Only the other rules against delayed duplicates then protect the table.
 var forgetsConfirmed = patch{"internal/placement/requests.go", "slices.Contains(v.confirmed, requestKey{from.Name, id})", "false"}
+
+var ignoresLeaseOfLeaver = patch{"internal/leader/remove.go",
+	"l.failures.leaving.Has(s) && isSeat(n, s)",
+	"l.failures.leaving.Has(s) && (n.Cfg.Level == 0 || isSeat(n, s))"}
