@@ -175,7 +175,8 @@ func (l *ledger) removableNode(top electorate, last *decision, node *control.Ent
 
 // removableGroup requires that a quorum of the seats could not reach a quorum of the group. The root judges
 // the group by the view that the latest epoch contains, and an election needs a quorum of the last view that a member
-// knows. So the group must have a quorum of each view from the one in the epoch to its last.
+// has accepted. So the group must have a quorum of each view from the one in the epoch to its last, and of a later view
+// that the reachable members cannot rule out.
 func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	var incarnations []uint64
 	last := l.last[of]
@@ -192,8 +193,22 @@ func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	return removable{fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
 		side := top.quorumSide(p)
 		lacksQuorum := func(c *decision) bool { return side != l.electorateIn(of, c).quorumSide(p) }
-		return side >= 0 && slices.ContainsFunc(views, lacksQuorum)
+		return side >= 0 && (slices.ContainsFunc(views, lacksQuorum) || lacksQuorum(l.highestAccepted(last, p, side)))
 	}}
+}
+
+// highestAccepted returns the view from which an election on one side must continue. That is the group's last decided
+// view, unless a register on that side has accepted a later one.
+func (l *ledger) highestAccepted(last *decision, p *period, side int) *decision {
+	highest := last
+	for _, h := range l.w.hosts {
+		r := h.kernel.Registers[0]
+		if a := r.Accepted; p.side[h.id] == side && r.Serves() && groupOf(r) == last.groupKey &&
+			a.Ballot.Generation() == last.generation && highest.proposal.Less(a.Ballot, a.Seq) {
+			highest = &decision{proposal: a}
+		}
+	}
+	return highest
 }
 
 // excuse allows the nodes to leave the cluster's view.
