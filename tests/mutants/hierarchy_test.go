@@ -93,7 +93,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
-		patches: []patch{{"internal/leader/remove.go", "\t\tn.Children.AcceptEarlyIfUnknown(remaining, l.proposer.roster)\n", ""}},
+		patches: []patch{{"internal/leader/proposer.go", "removesGroup && n.Children", "false && removesGroup && n.Children"}},
 		check:   "../control/internal/leader TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{

@@ -19,7 +19,7 @@ import (
 //
 // This argument requires that the holder of a child's slot in a view knows the state that the view contains for that
 // child. A state that comes from the holder's successor is therefore kept in Early until a view gives the successor the
-// slot. AcceptEarlyIfUnknown is the only exception.
+// slot.
 type Children struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -128,18 +128,20 @@ func (c *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bo
 	return accepted
 }
 
-// AcceptEarlyIfUnknown accepts early states although their senders have no slots yet, if the state in the last view
-// is unknown. Otherwise the removal of a dead group and the admission of other groups' new leaders would wait for
-// each other.
-func (c *Children) AcceptEarlyIfUnknown(members rules.Bitmap, r *rules.Roster) {
-	if c.Decided != nil {
-		return
-	}
-	for s := range members.Groups() {
-		if g, entry := c.Early[s].Group, r.At(s); g != nil && entry != nil && entry.Below.Generation() == g.Generation {
-			c.Offer(g)
+// AwaitsOnlySlots reports whether Compose would succeed for the kept members if the senders of the early states had
+// their slots.
+func (c *Children) AwaitsOnlySlots(kept rules.Bitmap, reportOf func(slot uint16) *rules.Report) bool {
+	for s := range kept.Groups() {
+		if r := reportOf(s); !covers(c.At(s), r) && !covers(c.Early[s].Group, r) {
+			return false
 		}
 	}
+	return true
+}
+
+// covers reports whether a state and a report are both known, and the state is at least as new.
+func covers(g *view.Group, r *rules.Report) bool {
+	return g != nil && r != nil && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq)
 }
 
 // EnterInstance discards everything that belongs to another instance, because sequence numbers repeat across
@@ -253,8 +255,7 @@ func (c *Children) Compose(
 	reportOf func(slot uint16) *rules.Report,
 ) (uint64, bool) {
 	for s := kept.First(); s < rules.FirstSeat && c.Decided == nil; s = kept.Next(s + 1) {
-		g := c.At(s)
-		if r := reportOf(s); r == nil || g == nil || g.Generation < r.Generation || g.Generation == r.Generation && g.Seq < r.Seq {
+		if !covers(c.At(s), reportOf(s)) {
 			return 0, false
 		}
 	}

@@ -413,6 +413,9 @@ func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
 	if l.ProposeRemovals(n.State); l.Proposal().New != rules.Of(3, 248) {
 		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
 	}
+	if n.Children.Proposed != nil || n.Children.At(3) != nil {
+		t.Error("the root would publish the successor's state, which the holder of the slot does not know")
+	}
 }
 
 // TestReturningGroupDoesNotDelaySuccessor covers a root that does not know the contents of the last epoch, and admits a

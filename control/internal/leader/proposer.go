@@ -207,20 +207,33 @@ func (p *proposer) propose(n *member.State, members rules.Bitmap, r *rules.Roste
 // digest returns the digest of a view that is about to be proposed, or false if it cannot be computed yet. At level 0
 // the digest is the hash of the view (see package view), and every member compares it with the view that it installs.
 func (p *proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
-	generation := p.ballot.Generation()
 	if n.Children != nil {
-		_, table := n.VMTable(r)
-		if p.gathersGroups(n) {
-			members = rules.Voters(n.Cfg.Level, members)
-		}
-		return n.Children.Compose(n.Reg.Instance, generation, seq, members, members.And(p.view.New), table, n.ChildReport)
+		return p.digestOfChildren(n, seq, members, r)
 	}
-	v := n.BuildView(n.Reg.Instance, generation, seq, members, r)
+	v := n.BuildView(n.Reg.Instance, p.ballot.Generation(), seq, members, r)
 	if v == nil {
 		n.ReportBug("cannot propose view %d: its roster lacks a member", seq)
 		return 0, false
 	}
 	return v.Hash(), true
+}
+
+// digestOfChildren is digest above level 0.
+//
+// While the state of the last view is unknown, a group's successor cannot get its slot until all dead groups are
+// removed, and no view may contain the successor's state before (G2). The removal then gets a digest that matches no
+// state. Like the last view, it is decided but never published.
+func (p *proposer) digestOfChildren(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
+	_, table := n.VMTable(r)
+	if p.gathersGroups(n) {
+		members = rules.Voters(n.Cfg.Level, members)
+	}
+	kept := members.And(p.view.New)
+	if digest, ok := n.Children.Compose(n.Reg.Instance, p.ballot.Generation(), seq, members, kept, table, n.ChildReport); ok {
+		return digest, true
+	}
+	removesGroup := p.view.New.Minus(members).First() < rules.FirstSeat
+	return p.view.Digest + 1, removesGroup && n.Children.AwaitsOnlySlots(kept, n.ChildReport)
 }
 
 // decide records that the proposal has a quorum, and announces that in an immediate heartbeat. Removed members keep

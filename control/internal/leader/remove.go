@@ -65,9 +65,6 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		e.Evidence = append(e.Evidence, l.evidence(n, s, why))
 	}
 	e.Why = reasonsOf(e.Evidence)
-	if n.Children != nil && out.First() < rules.FirstSeat {
-		n.Children.AcceptEarlyIfUnknown(remaining, l.proposer.roster)
-	}
 	stale := withheld.And(l.daemonsSilentFor(n, n.Cfg.AgentGrace)) // The rest of withheld is removed in any case.
 	if l.proposer.propose(n, remaining, l.proposer.roster, e); !l.proposer.decided {
 		l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
