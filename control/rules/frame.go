@@ -149,9 +149,16 @@ type Report struct {
 	Digest     uint64
 	Members    Bitmap
 	Generation uint16
-	Group      uint16
+	Group      uint16 // the group's number, or Provisional
 	_          uint32
 }
+
+// Provisional marks the report of a node that may have been replaced as its group's leader before it got the group's
+// slot. An epoch may then contain a later view. No receiver needs Report.Group, because the slot identifies the group.
+const Provisional = 0xffff
+
+// IsBinding reports whether r describes a view and is not provisional.
+func (r *Report) IsBinding() bool { return r.Seq != 0 && r.Group != Provisional }
 
 // Same reports whether r and o describe the same view.
 func (r *Report) Same(o *Report) bool {

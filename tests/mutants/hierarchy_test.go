@@ -93,7 +93,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the removal of a dead group and the admission of another group's successor wait for each other",
-		patches: []patch{{"internal/leader/proposer.go", "removesGroup && n.Children", "false && removesGroup && n.Children"}},
+		patches: []patch{{"internal/leader/child_states.go", "!members.Has(s) || holder", "holder"}},
 		check:   "../control/internal/leader TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{
@@ -260,7 +260,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a new root waits for a report from a group that gets no heartbeats",
-		patches: []patch{{"internal/leader/proposer.go", "members.And(p.view.New), table", "members, table"}},
+		patches: []patch{{"internal/leader/child_states.go", "kept := members.And(p.view.New)", "kept := members"}},
 		check:   "../control/internal/leader TestReturningGroupDoesNotDelaySuccessor", breaks: "did not propose both",
 	},
 	{
@@ -433,5 +433,25 @@ var hierarchyMutants = []mutant{
 			"cmp.Compare(a.Ballot, b.Ballot)",
 			"cmp.Compare(a.Ballot.Generation(), b.Ballot.Generation())"}},
 		check: "../control/internal/hierarchy TestAppointmentPrefersHigherBallot", breaks: "went to a",
+	},
+	{
+		name:    "a new root relies on a provisional report",
+		patches: []patch{{"internal/groupstate/children.go", " || !r.IsBinding()", ""}},
+		check:   "../control/internal/groupstate TestComposeWaitsForAllReports", breaks: "provisional report",
+	},
+	{
+		name:    "a former leader that gets its group's slot sends a binding report",
+		patches: []patch{{"internal/hierarchy/representative.go", "if r.isProvisional(h, level) {", "if false {"}},
+		check:   "sim TestFormerLeaderWithSlotMisleadsNoRoot", breaks: "G2",
+	},
+	{
+		name:    "an old reply shows that a quorum still follows a leader",
+		patches: []patch{{"internal/leader/proposer.go", " && !t.SentTime(h.Round).Before(at)", ""}},
+		check:   "../control/internal/leader TestLeaderIsFollowedOnlyByFreshReplies", breaks: "is followed since",
+	},
+	{
+		name:    "a root that does not know the last epoch admits no successor",
+		patches: []patch{{"internal/leader/child_states.go", "r.Held(&holder.Peer) == nil", "false"}},
+		check:   "../control/internal/leader TestReturningGroupDoesNotDelaySuccessor", breaks: "did not propose both",
 	},
 }

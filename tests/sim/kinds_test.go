@@ -69,3 +69,9 @@ func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
 		playSeed(t, DrawStalls, seed, nil)
 	}
 }
+
+// TestFormerLeaderWithSlotMisleadsNoRoot replays a run in which a new root acts on the stored request of a former
+// leader, after an epoch has included a later view of its group.
+func TestFormerLeaderWithSlotMisleadsNoRoot(t *testing.T) {
+	playSeed(t, drawProfiles, 219302943940907, nil)
+}

@@ -450,8 +450,8 @@ func (l *ledger) checkEpoch(h *host, before, v *view.ClusterView) {
 }
 
 // checkHoldersKnow checks that the holder of a group's slot reports no older view than the epoch contains. A root that
-// does not know the epoch would trust that report. This finds the cause of a G2 violation without the rare changes of
-// root that expose it.
+// does not know the epoch would trust that report, unless it is provisional. This finds the cause of a G2 violation
+// without the rare changes of root that expose it.
 func (l *ledger) checkHoldersKnow(c *decision, v *view.ClusterView) {
 	if c == nil {
 		return
@@ -459,7 +459,7 @@ func (l *ledger) checkHoldersKnow(c *decision, v *view.ClusterView) {
 	for _, g := range v.Top.Below {
 		holder := l.rosters[c.proposal.Roster].At(g.Number)
 		r := l.w.hostNamed(holder.Name).kernel.Registers[control.LeaderAt(l.w.Top)]
-		if b := &r.Below; r.Incarnation == holder.Incarnation && b.Generation == g.Generation && b.Seq != 0 && b.Seq < g.Seq {
+		if b := &r.Below; r.Incarnation == holder.Incarnation && b.Generation == g.Generation && b.IsBinding() && b.Seq < g.Seq {
 			l.w.fail("G2", "epoch %d contains view %d of group %d, but %s has the group's slot and reports view %d",
 				v.Epoch(), g.Seq, g.Number, holder.Name, b.Seq)
 		}

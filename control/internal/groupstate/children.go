@@ -18,8 +18,11 @@ import (
 // leaders report only decided states, so their reports are at least as new as any earlier view.
 //
 // This argument requires that the holder of a child's slot in a view knows the state that the view contains for that
-// child. A state that comes from the holder's successor is therefore kept in Early until a view gives the successor the
-// slot.
+// child. Two rules ensure that:
+//
+//   - A state that comes from the holder's successor is kept in Early until a view gives the successor the slot.
+//   - A delayed request may give the slot to a former leader. A new holder's reports are therefore provisional until a
+//     quorum of its group has followed it since it got the slot, and Compose does not rely on them.
 type Children struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -128,19 +131,19 @@ func (c *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bo
 	return accepted
 }
 
-// AwaitsOnlySlots reports whether Compose would succeed for the kept members if the senders of the early states had
-// their slots.
+// AwaitsOnlySlots reports whether Compose would succeed for the kept members if the senders of the early states and of
+// the provisional reports had their slots.
 func (c *Children) AwaitsOnlySlots(kept rules.Bitmap, reportOf func(slot uint16) *rules.Report) bool {
 	for s := range kept.Groups() {
-		if r := reportOf(s); !covers(c.At(s), r) && !covers(c.Early[s].Group, r) {
+		if r := reportOf(s); !Covers(c.At(s), r) && !Covers(c.Early[s].Group, r) {
 			return false
 		}
 	}
 	return true
 }
 
-// covers reports whether a state and a report are both known, and the state is at least as new.
-func covers(g *view.Group, r *rules.Report) bool {
+// Covers reports whether a state and a report are both known, and the state is at least as new.
+func Covers(g *view.Group, r *rules.Report) bool {
 	return g != nil && r != nil && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq)
 }
 
@@ -255,7 +258,7 @@ func (c *Children) Compose(
 	reportOf func(slot uint16) *rules.Report,
 ) (uint64, bool) {
 	for s := kept.First(); s < rules.FirstSeat && c.Decided == nil; s = kept.Next(s + 1) {
-		if !covers(c.At(s), reportOf(s)) {
+		if r := reportOf(s); !Covers(c.At(s), r) || !r.IsBinding() {
 			return 0, false
 		}
 	}

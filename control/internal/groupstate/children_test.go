@@ -35,7 +35,10 @@ func TestComposeWaitsForAllReports(t *testing.T) {
 	if !v.Offer(fixture.Leaf(1, 1, 4, "b", "c")) || v.Offer(fixture.Leaf(1, 1, 3, "b")) {
 		t.Error("Offer rejected the newer state or accepted the older one")
 	}
-	if !compose() {
+	if reports[1].Group = rules.Provisional; compose() {
+		t.Error("Compose relied on a provisional report")
+	}
+	if reports[1].Group = 1; !compose() {
 		t.Error("Compose failed although all states are known")
 	}
 	if changed, less := v.Changed(rules.Of(0, 1)); !changed || !less {

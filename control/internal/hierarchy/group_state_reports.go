@@ -1,6 +1,7 @@
 package hierarchy
 
 import (
+	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/node"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -19,7 +20,7 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
 			continue // The report is from the previous holder of the slot.
 		}
-		if r.Seq == 0 || g != nil && !v.Gone.Has(s) && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq) {
+		if r.Seq == 0 || groupstate.Covers(v.At(s), r) {
 			continue
 		}
 		if g != nil && g.Digest == r.Digest { // The group has returned with the same state.

@@ -22,6 +22,9 @@ type representation struct {
 	notLeadingSince rules.Time  // notLeadingSince is when the wait for a successor began. It is 0 while this host leads.
 	stateOf         *view.View  // stateOf is the view of level 0 from which state was built.
 	state           *view.Group // state is the group's last decided state.
+	// holder is the incarnation under which this host last had the slot, and holdsSince is when this daemon noticed.
+	holder     uint64
+	holdsSince rules.Time
 	// reported is the last state that was reported, and reportedTo is the address of its receiver.
 	reported   *view.Group
 	reportedTo string
@@ -180,11 +183,14 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		r.reportEarly(h, c, level, g)
 	}
 	report := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation, Group: g.Number}
+	if r.isProvisional(h, level) {
+		report.Group = rules.Provisional
+	}
 	hasLeavers := level == 0 && h.leavers.withholdsMembers(h)
 	if hasLeavers {
 		report.Members = rules.Bitmap{}
 	}
-	if reg.State != rules.RegisterVacant && (!reg.Below.Same(&report) || reg.Below.Members != report.Members) {
+	if reg.State != rules.RegisterVacant && reg.Below != report {
 		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: report})
 	}
 	if above := h.leads(level + 1); above != nil {
@@ -209,6 +215,23 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		return
 	}
 	c.send(h, base, g, leaversOf(h.cfg.Group, h.leavers.pending), to)
+}
+
+// isProvisional reports whether an epoch may contain a later state of the group than this leader knows. That is
+// possible until the leader has the slot, and a quorum of its group has followed it since.
+func (r *representation) isProvisional(h *hostState, level uint8) bool {
+	reg, n := &h.in.Registers[rules.LeaderAt(level+1)], h.leads(level)
+	if reg.State != rules.RegisterMember {
+		return true
+	}
+	if r.holder != reg.Incarnation {
+		r.holder, r.holdsSince = reg.Incarnation, h.now
+	}
+	if reg.Below.IsBinding() || n.Leader().IsFollowedSince(h.tally(level), r.holdsSince) {
+		return false
+	}
+	h.wakeAt(h.now.Add(n.Config().Interval / 2))
+	return true
 }
 
 // reportEarly sends g to the presumed leader above while this host is still waiting to take over the group's slot. A

@@ -128,59 +128,6 @@ func (p *proposer) withdrawProposal(n *member.State) {
 	}
 }
 
-// ProposeChildStates proposes the next view if the state of a child group has changed.
-func (p *proposer) ProposeChildStates(n *member.State) {
-	if n.Children == nil || !p.decided || p.gathersGroups(n) {
-		return
-	}
-	changed, shrinks := n.Children.Changed(p.view.New)
-	if !changed {
-		return
-	}
-	pace := n.Children.Pace
-	switch {
-	case shrinks && n.Children.Shrank:
-		pace = n.Cfg.Interval
-	case shrinks:
-		pace = 0
-	case n.Children.IsEmpty():
-		pace = min(pace, 2*n.Cfg.JoinWindow)
-	}
-	if p.hasPaused(n, pace) {
-		p.propose(n, p.view.New, p.roster, protocol.Event{})
-	}
-}
-
-// gathersGroups reports whether the top level has just restarted, under this root or its predecessor. The epochs then
-// contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
-func (p *proposer) gathersGroups(n *member.State) bool {
-	due := p.electedAt.Add(protocol.PromptRetryInterval * 3 / 2)
-	return n.Children.IsTop && p.afterRestart && n.WaitsUntil(due)
-}
-
-// hasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
-// for that moment.
-func (p *proposer) hasPaused(n *member.State, pace time.Duration) bool {
-	return n.Children.DecidedAt == 0 || !n.WaitsUntil(n.Children.DecidedAt.Add(pace))
-}
-
-// hasCaughtUp reports whether nothing is left to learn about the child groups: their leaders have answered under
-// this ballot with the expected generations, and the last view contains their newest states.
-func (p *proposer) hasCaughtUp(n *member.State) bool {
-	if n.Children == nil {
-		return true
-	}
-	t := n.Tally
-	for s := range p.view.New.Groups() {
-		entry := p.roster.At(s)
-		if entry == nil || t.Heard[s].Answered == 0 || t.Members[s].Below.Generation < entry.Below.Generation() {
-			return false
-		}
-	}
-	changed, _ := n.Children.Changed(p.view.New)
-	return !changed
-}
-
 // propose puts a view to the vote with the next heartbeat. It does nothing if the founders must first record the
 // last view, or if the view's digest cannot be computed yet.
 func (p *proposer) propose(n *member.State, members rules.Bitmap, r *rules.Roster, why protocol.Event) {
@@ -216,24 +163,6 @@ func (p *proposer) digest(n *member.State, seq uint64, members rules.Bitmap, r *
 		return 0, false
 	}
 	return v.Hash(), true
-}
-
-// digestOfChildren is digest above level 0.
-//
-// While the state of the last view is unknown, a group's successor cannot get its slot until all dead groups are
-// removed, and no view may contain the successor's state before (G2). The removal then gets a digest that matches no
-// state. Like the last view, it is decided but never published.
-func (p *proposer) digestOfChildren(n *member.State, seq uint64, members rules.Bitmap, r *rules.Roster) (uint64, bool) {
-	_, table := n.VMTable(r)
-	if p.gathersGroups(n) {
-		members = rules.Voters(n.Cfg.Level, members)
-	}
-	kept := members.And(p.view.New)
-	if digest, ok := n.Children.Compose(n.Reg.Instance, p.ballot.Generation(), seq, members, kept, table, n.ChildReport); ok {
-		return digest, true
-	}
-	removesGroup := p.view.New.Minus(members).First() < rules.FirstSeat
-	return p.view.Digest + 1, removesGroup && n.Children.AwaitsOnlySlots(kept, n.ChildReport)
 }
 
 // decide records that the proposal has a quorum, and announces that in an immediate heartbeat. Removed members keep
@@ -371,6 +300,18 @@ func (p *proposer) NextRoundEnd(n *member.State) rules.Time {
 func (p *proposer) heardRecently(n *member.State, slot uint16) bool {
 	at := n.Tally.Heard[slot].EchoAt
 	return at != 0 && n.Now.Since(at) < 2*n.Cfg.Interval
+}
+
+// IsFollowedSince reports whether a quorum has answered a heartbeat that was sent at or after the given time. No later
+// leader can have decided a view before then.
+func (p *proposer) IsFollowedSince(t *rules.Tally, level uint8, at rules.Time) bool {
+	following := rules.Of(p.ballot.Slot())
+	for s := range p.view.New.All() {
+		if h := &t.Heard[s]; h.Aligned(h.Answered&1, t.Round) != 0 && h.Strayed == 0 && !t.SentTime(h.Round).Before(at) {
+			following.Set(s)
+		}
+	}
+	return t.Ballot == p.ballot && rules.Decides(level, following, p.view.New)
 }
 
 // isStarting reports whether a member of a bootstrapped view may still be setting up its register. Such a member has

@@ -173,3 +173,23 @@ func TestKernelWaitsForDaemonAtEveryInterval(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderIsFollowedOnlyByFreshReplies gives a leader of three members one reply. Round i was sent at time i.
+func TestLeaderIsFollowedOnlyByFreshReplies(t *testing.T) {
+	p := proposer{ballot: rules.NewBallot(1, 2, 0), view: rules.Proposal{New: rules.Of(0, 1, 2)}}
+	tally := rules.Tally{Asking: rules.Asking{Ballot: p.ballot, Round: 100}}
+	for round := range 101 {
+		tally.SentAt[round%64] = rules.Time(round)
+	}
+	for reply, want := range map[rules.Heard]bool{
+		{Round: 99, Answered: 1}:             true,
+		{Round: 98, Answered: 1}:             false,
+		{Round: 99 - 64, Answered: 1}:        false,
+		{Round: 99, Answered: 1, Strayed: 1}: false,
+		{}:                                   false,
+	} {
+		if tally.Heard[1] = reply; p.IsFollowedSince(&tally, 0, 99) != want {
+			t.Errorf("with the reply %+v, the leader is followed since round 99: %v", reply, !want)
+		}
+	}
+}

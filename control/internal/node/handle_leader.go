@@ -45,6 +45,11 @@ func (l LeaderHandle) LowestVersion(t *rules.Tally) rules.Version {
 	return l.node.Leader.LowestVersion(l.node.State, t)
 }
 
+// IsFollowedSince reports whether a quorum has answered a heartbeat that was sent at or after the given time.
+func (l LeaderHandle) IsFollowedSince(t *rules.Tally, at rules.Time) bool {
+	return l.node.Leader.IsFollowedSince(t, l.node.Cfg.Level, at)
+}
+
 // Suspects returns the members that have missed several heartbeats.
 func (l LeaderHandle) Suspects() rules.Bitmap { return l.node.Leader.Suspects() }
 
