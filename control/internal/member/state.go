@@ -255,7 +255,7 @@ func (p *OwnProposal) ChangeOf(digest uint64) protocol.Event {
 // ChildReport returns what the leader of a child group has reported under the current ballot, or nil.
 func (n *State) ChildReport(slot uint16) *rules.Report {
 	if m := &n.Tally.Members[slot]; n.Tally.Heard[slot].Answered != 0 && m.Below.Seq != 0 {
-		return &m.Below
+		return reportIn(m)
 	}
 	return nil
 }
