@@ -28,7 +28,9 @@ type reach struct {
 // period is a span of time in which no port changed and no group decided a view. It ends when the next period starts.
 type period struct {
 	from time.Duration
-	side []int // by host: hosts that can exchange traffic in both directions have the same number
+	// underVote lists the views that had been proposed and not decided at any time in the period.
+	underVote []viewKey
+	side      []int // by host: hosts that can exchange traffic in both directions have the same number
 }
 
 // record starts a period with the current state of the network.
@@ -37,8 +39,18 @@ func (r *reach) record(w *World) {
 	for id, h := range w.hosts {
 		p.side[id] = slices.IndexFunc(w.hosts, func(other *host) bool { return !w.net.stalls.separates(h, other) })
 	}
+	if n := len(r.periods); n > 0 {
+		p.underVote = slices.DeleteFunc(slices.Clone(r.periods[n-1].underVote), func(k viewKey) bool { return w.ledger.decisions[k] != nil })
+	}
 	w.tracef(-1, "sides", "%v", p.side)
 	r.periods = append(r.periods, p)
+}
+
+// noteProposal records that a view is under vote from the current period on.
+func (r *reach) noteProposal(k viewKey) {
+	if n := len(r.periods); n > 0 {
+		r.periods[n-1].underVote = append(r.periods[n-1].underVote, k)
+	}
 }
 
 // electorate is a decided view of a group at any level, with the hosts that hold its slots.
@@ -204,6 +216,7 @@ func (l *ledger) highestAccepted(last *decision, p *period, side int) *decision 
 	for _, h := range l.w.hosts {
 		r := h.kernel.Registers[0]
 		if a := r.Accepted; p.side[h.id] == side && r.Serves() && groupOf(r) == last.groupKey &&
+			slices.Contains(p.underVote, viewKey{last.groupKey, a.Ballot.Generation(), a.Seq}) &&
 			a.Ballot.Generation() == last.generation && highest.proposal.Less(a.Ballot, a.Seq) {
 			highest = &decision{proposal: a}
 		}

@@ -119,6 +119,7 @@ func (l *ledger) accepted(h *host, r *control.Register) {
 		l.votes[key] = v
 		vk := viewKey{key.groupKey, a.Ballot.Generation(), a.Seq}
 		l.checkStallRemovals(h, key.groupKey, a, slices.Contains(l.proposed[vk], a.New))
+		l.w.reach.noteProposal(vk)
 		l.proposed[vk] = append(l.proposed[vk], a.New)
 		l.w.tracef(h.id, "proposal", "%s%v/%d new %s old %s", key.prefix(), a.Ballot, a.Seq, slots(a.New), slots(a.Old))
 	}
