@@ -43,7 +43,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a root builds an epoch from its outdated memory of the groups",
-		patches: []patch{{"internal/groupstate/children.go", "s < rules.FirstSeat && c.Decided == nil;", "false;"}},
+		patches: []patch{{"internal/groupstate/children.go", "if c.MayBeOutdated(s, reportOf(s)) {", "if false {"}},
 		check:   "group-walks", breaks: "G4", seeds: "4000",
 	},
 	{
@@ -453,5 +453,22 @@ var hierarchyMutants = []mutant{
 		name:    "a root that does not know the last epoch admits no successor",
 		patches: []patch{{"internal/leader/child_states.go", "r.Held(&holder.Peer) == nil", "false"}},
 		check:   "../control/internal/leader TestReturningGroupDoesNotDelaySuccessor", breaks: "did not propose both",
+	},
+	{
+		name:    "a group without daemons blocks a root that does not know the last epoch",
+		patches: []patch{{"internal/leader/withhold.go", ":= overdue &&", ":= false && overdue &&"}},
+		check:   "sim TestStoppedGroupWithNewHolderBlocksNoRoot", breaks: "no node of the cluster has a valid view",
+	},
+	{
+		name: "a leaving leader does not report its views",
+		patches: []patch{{"internal/hierarchy/representative.go",
+			"r.decided(h, level); g != nil {", "r.decided(h, level); g != nil && !n.IsLeaving() {"}},
+		check: "sim TestLeavingLeaderReportsStateThatItSends", breaks: "G2",
+	},
+	{
+		name: "a new root forgets the view of a removed group",
+		patches: []patch{{"internal/groupstate/children.go",
+			"} else if !members.Has(uint16(s)) {", "} else if !members.Has(uint16(s)) {\nc.States[s] = nil"}},
+		check: "../control/internal/leader TestReturningGroupBringsNoOlderView", breaks: "contained view 4",
 	},
 }

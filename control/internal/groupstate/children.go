@@ -204,16 +204,18 @@ func (c *Children) offerAll(g *view.Group) {
 	}
 }
 
-// keep discards the states of groups that have no slot among members, or whose slot now belongs to another generation.
-// Those states became obsolete while another node led the parent group.
+// keep catches up with the views of other leaders. It discards the states of earlier generations. The state of a group
+// without a slot among members no longer counts, but it keeps that group from returning with an older one.
 func (c *Children) keep(members rules.Bitmap, r *rules.Roster) {
 	c.pruneEarly(members)
 	for s, g := range c.States {
 		if g == nil {
 			continue
 		}
-		if entry := r.At(uint16(s)); !members.Has(uint16(s)) || entry == nil || entry.Below.Generation() != g.Generation {
+		if entry := r.At(uint16(s)); entry == nil || entry.Below.Generation() != g.Generation {
 			c.States[s] = nil
+		} else if !members.Has(uint16(s)) {
+			c.Gone.Set(uint16(s))
 		}
 	}
 }
@@ -257,13 +259,19 @@ func (c *Children) Compose(
 	instance uint32, generation uint16, seq uint64, members, kept rules.Bitmap, table uint64,
 	reportOf func(slot uint16) *rules.Report,
 ) (uint64, bool) {
-	for s := kept.First(); s < rules.FirstSeat && c.Decided == nil; s = kept.Next(s + 1) {
-		if r := reportOf(s); !Covers(c.At(s), r) || !r.IsBinding() {
+	for s := range kept.Groups() {
+		if c.MayBeOutdated(s, reportOf(s)) {
 			return 0, false
 		}
 	}
 	c.Proposed = view.Compose(c.Cluster, instance, c.Level, c.Number, generation, seq, c.Groups(members)).With(c.Cluster, instance, table)
 	return c.Proposed.Digest, true
+}
+
+// MayBeOutdated reports whether the last view may contain a later state of a child group than the known one. The
+// argument r is what the group's leader has reported under the current ballot, or nil.
+func (c *Children) MayBeOutdated(slot uint16, r *rules.Report) bool {
+	return c.Decided == nil && (!Covers(c.At(slot), r) || !r.IsBinding())
 }
 
 // Groups returns the child groups that a view of the given members would contain.

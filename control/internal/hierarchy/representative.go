@@ -76,12 +76,10 @@ func (r *representation) act(h *hostState, c *distributor, level uint8) {
 	case r.appointedBeyond(h, level):
 		// The earlier generation is out of the cluster's view, so it must not get a lease through this slot (G4, V1).
 		r.askAgain(h, p)
-	// Wait until the slot is released, and then start again with a new node.
-	case n.Role() == member.Left || n.IsLeaving():
-		if reg.State == rules.RegisterVacant {
-			h.nodes[p] = nil
-			h.wakeAt(h.now)
-		}
+	// Once the slot is released, start again with a new node. Until then, the root relies on this host's reports.
+	case (n.Role() == member.Left || n.IsLeaving()) && reg.State == rules.RegisterVacant:
+		h.nodes[p] = nil
+		h.wakeAt(h.now)
 	default:
 		if g := r.decided(h, level); g != nil {
 			r.report(h, c, level, g)
@@ -220,14 +218,15 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 // isProvisional reports whether an epoch may contain a later state of the group than this leader knows. That is
 // possible until the leader has the slot, and a quorum of its group has followed it since.
 func (r *representation) isProvisional(h *hostState, level uint8) bool {
-	reg, n := &h.in.Registers[rules.LeaderAt(level+1)], h.leads(level)
+	reg, n, t := &h.in.Registers[rules.LeaderAt(level+1)], h.leads(level), h.tally(level)
 	if reg.State != rules.RegisterMember {
 		return true
 	}
 	if r.holder != reg.Incarnation {
-		r.holder, r.holdsSince = reg.Incarnation, h.now
+		// The kernel may have sent further rounds since the daemon read its clock.
+		r.holder, r.holdsSince = reg.Incarnation, max(h.now, t.SentTime(t.Round)+1)
 	}
-	if reg.Below.IsBinding() || n.Leader().IsFollowedSince(h.tally(level), r.holdsSince) {
+	if reg.Below.IsBinding() || n.Leader().IsFollowedSince(t, r.holdsSince) {
 		return false
 	}
 	h.wakeAt(h.now.Add(n.Config().Interval / 2))

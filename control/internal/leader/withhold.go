@@ -88,8 +88,8 @@ func (l *Leader) leavers(n *member.State) rules.Bitmap {
 // staleToRemove returns the members that must be removed because their daemons have been silent for longer than
 // Config.AgentGrace. If on_stale is "report", these are only seats, because voting needs a running daemon. A group
 // whose leader is stale counts as leaderless instead, and stays for as long as TCP probes reach a quorum of it. It does
-// not stay if that would do harm: its VMs could not start elsewhere, and a node that waits to join it would get no
-// view.
+// not stay if that would do harm: its VMs could not start elsewhere, a node that waits to join it would get no view, or
+// the next epoch needs a state that only its daemons could supply.
 func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	if !n.Cfg.RemoveStale && (n.Cfg.Level == 0 || n.Cfg.AgentGrace == 0) {
 		return rules.Bitmap{}
@@ -101,8 +101,11 @@ func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 	if n.Cfg.RemoveStale || n.Probes == nil || len(l.proposer.roster.Virtual) > 0 {
 		return stale
 	}
+	// A new root first waits for another node to supply the last epoch.
+	overdue := n.Now.Since(l.proposer.electedAt) >= longestElection(n)
 	for s := range stale.Groups() {
-		if !n.Probes.Result(s).Gone && !l.failures.wanted.Has(s) {
+		blocksEpochs := overdue && n.Children.MayBeOutdated(s, n.ChildReport(s))
+		if !n.Probes.Result(s).Gone && !l.failures.wanted.Has(s) && !blocksEpochs {
 			stale.Clear(s)
 		}
 	}
