@@ -153,3 +153,18 @@ func TestSurvivorYieldsToPreferredNode(t *testing.T) {
 		t.Errorf("the preferred node %s does not lead a minute after its return", group[0].name)
 	}
 }
+
+// TestGroupReturnsToNewRootUnderLeaderWithoutRoute is TestGroupReturnsUnderLeaderWithoutRoute with a root that was
+// elected during the outage.
+func TestGroupReturnsToNewRootUnderLeaderWithoutRoute(t *testing.T) {
+	s, group := startWithSeatlessGroup(t)
+	s.partition(group...)
+	s.Run(10 * time.Second)
+	s.leaderOf(1, 0).powerOff()
+	s.Run(10 * time.Second)
+	s.partition()
+	s.cutFromOtherGroups(group[0])
+	if !s.within(30*time.Second, group[4].hasValidView) {
+		t.Error("a healthy member has no valid view 30 s after the outage")
+	}
+}

@@ -15,8 +15,9 @@ import (
 
 // forwarder is the daemon through which another daemon is reached.
 type forwarder struct {
-	to, via string     // to and via are the addresses of the destination and of the forwarder.
-	until   rules.Time // until is when the forwarder is forgotten, unless it is needed again.
+	to, via  string     // to and via are the addresses of the destination and of the forwarder.
+	until    rules.Time // until is when the forwarder is forgotten, unless it is needed again.
+	notified bool       // notified is set once the forwarder has been told that the destination is unheard.
 }
 
 // forwardThrough makes the next messages to a daemon also go through another one.
@@ -25,7 +26,7 @@ func (h *hostState) forwardThrough(via, to string) {
 		return
 	}
 	h.stopForwarding(to)
-	h.forwarders = append(h.forwarders, forwarder{to, via, h.now.Add(protocol.GroupElectionTimeout)})
+	h.forwarders = append(h.forwarders, forwarder{to: to, via: via, until: h.now.Add(protocol.GroupElectionTimeout)})
 }
 
 // stopForwarding forgets the forwarder for a daemon, and all forwarders that have expired.

@@ -17,9 +17,24 @@ func (p *groupProbe) reportUnheard(h *hostState, n *node.Handle, slot uint16, ad
 	p.reports++
 	for _, d := range addresses {
 		if d.slot == memberAt(p.answered, p.reports) && d.rpc != n.AddressAt(slot) {
-			h.sendMessage(d.rpc, 0, n.Config().Group*rules.PerBranch+slot, protocol.Message{
-				Kind: protocol.MessageUnheard, Instance: n.Register().Instance, Name: n.NameOf(slot),
-			})
+			h.sendUnheard(n, slot, d.rpc)
 		}
 	}
+}
+
+// reportUnheardToForwarder is reportUnheard for a returning group, whose members the root does not know yet. It sends
+// one notice to the daemon that forwarded the leader's request for the slot.
+func (h *hostState) reportUnheardToForwarder(n *node.Handle, slot uint16) {
+	for i := range h.forwarders {
+		if f := &h.forwarders[i]; f.to == n.AddressAt(slot) && !f.notified {
+			f.notified = true
+			h.sendUnheard(n, slot, f.via)
+		}
+	}
+}
+
+func (h *hostState) sendUnheard(n *node.Handle, slot uint16, to string) {
+	h.sendMessage(to, 0, n.Config().Group*rules.PerBranch+slot, protocol.Message{
+		Kind: protocol.MessageUnheard, Instance: n.Register().Instance, Name: n.NameOf(slot),
+	})
 }
