@@ -90,6 +90,7 @@ func (l *Leader) leave(n *member.State) Ending {
 	case !stay.Empty():
 		return l.transfer(n, l.bestConnected(n, stay), "this node is leaving")
 	case !others.Empty(): // All other voters are leaving too or are silent, and the leader removes them first.
+	case !l.proposer.decided: // Their removal is still under vote.
 	// Keep sending heartbeats, because no other node is left to notify the removed members.
 	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
 	case !l.childGroupsHaveOthers(n): // Otherwise the leader stays until one of those members has a seat.
