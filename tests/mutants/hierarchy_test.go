@@ -43,7 +43,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a root builds an epoch from its outdated memory of the groups",
-		patches: []patch{{"internal/groupstate/children.go", "if c.MayBeOutdated(s, reportOf(s)) {", "if false {"}},
+		patches: []patch{{"internal/groupstate/children.go", "if c.MayBeOutdated(", "if false && c.MayBeOutdated("}},
 		check:   "group-walks", breaks: "G4", seeds: "4000",
 	},
 	{
@@ -470,5 +470,25 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/groupstate/children.go",
 			"} else if !members.Has(uint16(s)) {", "} else if !members.Has(uint16(s)) {\nc.States[s] = nil"}},
 		check: "../control/internal/leader TestReturningGroupBringsNoOlderView", breaks: "contained view 4",
+	},
+	{
+		name:    "a group returns with the state that it had before its removal",
+		patches: []patch{{"internal/hierarchy/group_state_reports.go", "derived != g && ", ""}},
+		check:   "sim TestReturningGroupShowsNoDeadNode", breaks: "the dead node",
+	},
+	{
+		name:    "a group returns on a report from before its removal",
+		patches: []patch{{"internal/hierarchy/group_state_reports.go", "if v.Gone.Has(s) && (", "if false && ("}},
+		check:   "sim TestReturningGroupShowsNoDeadNode", breaks: "the dead node",
+	},
+	{
+		name:    "a leaving leader closes its group while a removal is under vote",
+		patches: []patch{{"internal/leader/transfer.go", "case !l.proposer.decided:", "case false:"}},
+		check:   "sim TestLeaderAndMembersLeaveGracefully", breaks: "4_members",
+	},
+	{
+		name:    "a returning group keeps a leader that has no route",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "h.reportUnheardToForwarder(n, s)", ""}},
+		check:   "sim TestGroupReturnsToNewRootUnderLeaderWithoutRoute", breaks: "has no valid view",
 	},
 }

@@ -47,10 +47,10 @@ func (s scenario) expectValidView(limit time.Duration) {
 	}
 }
 
-// TestStoppedGroupWithNewHolderBlocksNoRoot stops the daemons of a group just after its slot has changed hands. A
-// minute later, a new root does not know the last epoch. The other groups must still get a view.
+// TestStoppedGroupWithNewHolderBlocksNoRoot stops the daemons of a group just after its slot has changed hands.
+// Later, a new root does not know the last epoch. The other groups must get a view soon after AgentGrace.
 func TestStoppedGroupWithNewHolderBlocksNoRoot(t *testing.T) {
-	for _, after := range []time.Duration{0, time.Millisecond, 10 * time.Millisecond, time.Second} {
+	for _, after := range []time.Duration{2 * time.Second, time.Minute} {
 		t.Run(fmt.Sprint("after ", after), func(t *testing.T) {
 			o := multiGroup(9, 5)
 			o.Kernel = true
@@ -61,11 +61,10 @@ func TestStoppedGroupWithNewHolderBlocksNoRoot(t *testing.T) {
 					return h.up && h.kernel.Registers[control.LeaderAt(1)].State == control.RegisterMember
 				})
 			})
-			s.Run(after)
 			each(s.hostsIn(8), (*host).killDaemon)
-			s.Run(time.Minute)
+			s.Run(after)
 			s.loseLastEpoch(without(s.hostsIn(7), s.leaderOf(0, 7))[0])
-			s.expectValidView(15 * time.Second)
+			s.expectValidView(max(s.AgentGrace-after, 0) + 15*time.Second)
 		})
 	}
 }

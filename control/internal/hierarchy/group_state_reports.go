@@ -20,6 +20,9 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
 			continue // The report is from the previous holder of the slot.
 		}
+		if v.Gone.Has(s) && (!t.New.Has(s) || t.Heard[s].Round <= t.Heard[s].Entered) {
+			continue // The report is from before the removal of the group.
+		}
 		if r.Seq == 0 || groupstate.Covers(v.At(s), r) {
 			continue
 		}
@@ -30,9 +33,12 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		}
 		// This may be a successor, because heartbeats already go to the node that is about to get the slot.
 		sender := n.SenderOf(s, &t.Members[s])
-		if level == 1 && g != nil && sender != "" && n.OfferGroupState(s, applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r), sender) {
-			h.wakeLeader(level)
-			continue
+		if level == 1 && g != nil && sender != "" {
+			// Offering g itself would bring a removed group back with its old members.
+			if derived := applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r); derived != g && n.OfferGroupState(s, derived, sender) {
+				h.wakeLeader(level)
+				continue
+			}
 		}
 		if f := v.Early[s]; f.Sender == n.NameOf(s) && f.Group != nil && f.Group.Digest == r.Digest {
 			continue
