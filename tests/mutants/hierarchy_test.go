@@ -477,11 +477,6 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestReturningGroupShowsNoDeadNode", breaks: "the dead node",
 	},
 	{
-		name:    "a group returns on a report from before its removal",
-		patches: []patch{{"internal/hierarchy/group_state_reports.go", "if v.Gone.Has(s) && (", "if false && ("}},
-		check:   "sim TestReturningGroupShowsNoDeadNode", breaks: "the dead node",
-	},
-	{
 		name:    "a leaving leader closes its group while a removal is under vote",
 		patches: []patch{{"internal/leader/transfer.go", "case !l.proposer.decided:", "case false:"}},
 		check:   "sim TestLeaderAndMembersLeaveGracefully", breaks: "4_members",

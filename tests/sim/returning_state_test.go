@@ -10,61 +10,55 @@ import (
 )
 
 // TestReturningGroupShowsNoDeadNode cuts a group off until the root removes it. One member has joined just before,
-// and another crashes meanwhile. The group must return without the crashed node, which it has long removed.
+// and another crashes meanwhile. A new root must not bring the group back with a view that it never saw reported.
 func TestReturningGroupShowsNoDeadNode(t *testing.T) {
-	for _, newRoot := range []bool{false, true} {
-		for _, delay := range []time.Duration{0, 5 * time.Second} {
-			t.Run(fmt.Sprint("new root ", newRoot, ", states lost for ", delay), func(t *testing.T) {
-				o := multiGroup(9, 5)
-				o.Kernel = true
-				s := startCluster(t, o)
-				group, root, head := s.hostsIn(8), s.leaderOf(1, 0), s.ledger.head
-				rest := without(group, s.leaderOf(0, 8))
-				dead := rest[0].reg.Slot
-				s.crash(time.Minute, rest[1])
-				s.Run(5 * time.Second)
-				s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-					if h.group == 8 && !slices.Contains(rest, h) {
-						out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return s.hostOf(e.To).group != 8 })
-					}
+	for _, delay := range []time.Duration{0, 5 * time.Second} {
+		t.Run(fmt.Sprint("states lost for ", delay), func(t *testing.T) {
+			o := multiGroup(9, 5)
+			o.Kernel = true
+			s := startCluster(t, o)
+			group, root, head := s.hostsIn(8), s.leaderOf(1, 0), s.ledger.head
+			rest := without(group, s.leaderOf(0, 8))
+			dead := rest[0].reg.Slot
+			s.crash(time.Minute, rest[1])
+			s.Run(5 * time.Second)
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				if h.group == 8 && !slices.Contains(rest, h) {
+					out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return s.hostOf(e.To).group != 8 })
 				}
-				rest[1].powerOn()
-				s.expect("the group has admitted the node", func() bool { return rest[0].reg.Committed.Members.Len() == 5 })
-				s.afterStep = nil
-				s.partition(group...)
-				if newRoot {
-					s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-						if h == root && !h.kernel.Registers[control.SeatAt(1)].Accepted.New.Has(8) {
-							out.Messages = nil
-						}
-					}
+			}
+			rest[1].powerOn()
+			s.expect("the group has admitted the node", func() bool { return rest[0].reg.Committed.Members.Len() == 5 })
+			s.afterStep = nil
+			s.partition(group...)
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				if h == root && !h.kernel.Registers[control.SeatAt(1)].Accepted.New.Has(8) {
+					out.Messages = nil
 				}
-				s.expect("the group is removed", func() bool { return s.ledger.head != head && !s.ledger.head.proposal.New.Has(8) })
-				if newRoot {
-					root.powerOff()
+			}
+			s.expect("the group is removed", func() bool { return s.ledger.head != head && !s.ledger.head.proposal.New.Has(8) })
+			root.powerOff()
+			rest[0].powerOff()
+			s.Run(15 * time.Second)
+			leader := s.leaderOf(0, 8)
+			if leader == nil || leader.reg.Committed.Members.Len() != 4 || s.ledger.epochs.latest.Group(8) != nil {
+				t.Fatal("invalid test setup: the group has not changed while it was out of the view")
+			}
+			seq := leader.reg.Committed.Seq
+			s.net.heal()
+			until := s.Now + delay
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				if h.group == 8 && s.Now < until {
+					out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+						return e.Message.Kind == control.MessageContent
+					})
 				}
-				rest[0].powerOff()
-				s.Run(15 * time.Second)
-				leader := s.leaderOf(0, 8)
-				if leader == nil || leader.reg.Committed.Members.Len() != 4 || s.ledger.epochs.latest.Group(8) != nil {
-					t.Fatal("invalid test setup: the group has not changed while it was out of the view")
-				}
-				seq := leader.reg.Committed.Seq
-				s.net.heal()
-				until := s.Now + delay
-				s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-					if h.group == 8 && s.Now < until {
-						out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-							return e.Message.Kind == control.MessageContent
-						})
-					}
-				}
-				s.expect("the group is back", func() bool { return s.ledger.epochs.latest.Group(8) != nil })
-				if g := s.ledger.epochs.latest.Group(8); g.Member(dead) != nil && g.Member(dead).Name == rest[0].name {
-					t.Errorf("the group returns with view %d and the dead node %s, but its leader reports view %d", g.Seq, rest[0].name, seq)
-				}
-			})
-		}
+			}
+			s.expect("the group is back", func() bool { return s.ledger.epochs.latest.Group(8) != nil })
+			if g := s.ledger.epochs.latest.Group(8); g.Member(dead) != nil && g.Member(dead).Name == rest[0].name {
+				t.Errorf("the group returns with view %d and the dead node %s, but its leader reports view %d", g.Seq, rest[0].name, seq)
+			}
+		})
 	}
 }
 

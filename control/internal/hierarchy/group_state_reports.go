@@ -20,9 +20,6 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		if entry := n.Leader().Roster().At(s); entry == nil || r.Generation < entry.Below.Generation() {
 			continue // The report is from the previous holder of the slot.
 		}
-		if v.Gone.Has(s) && (!t.New.Has(s) || t.Heard[s].Round <= t.Heard[s].Entered) {
-			continue // The report is from before the removal of the group.
-		}
 		if r.Seq == 0 || groupstate.Covers(v.At(s), r) {
 			continue
 		}

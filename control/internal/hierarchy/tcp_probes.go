@@ -262,7 +262,8 @@ func (gp *groupProber) at(h *hostState, slot uint16) *groupProbe {
 	if k != nil && k.complete {
 		return k
 	}
-	g, d := h.children[1].At(slot), gp.addresses[slot]
+	// A returning group is probed by its last known state, because its leader may be unable to report.
+	g, d := h.children[1].States[slot], gp.addresses[slot]
 	if g == nil {
 		return k
 	}

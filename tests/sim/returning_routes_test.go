@@ -1,0 +1,68 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// TestGroupReturnsDespiteSecondFault ends the outage of a group while another fault begins. The group must return
+// promptly and then keep its leader.
+func TestGroupReturnsDespiteSecondFault(t *testing.T) {
+	for name, fault := range map[string]func(s scenario, leader *host, rest []*host){
+		"none":     func(scenario, *host, []*host) {},
+		"no route": func(s scenario, l *host, _ []*host) { s.cutFromOtherGroups(l) },
+		"one route": func(s scenario, l *host, rest []*host) {
+			s.cutFromOtherGroups(l)
+			each(rest[1:], s.cutFromOtherGroups)
+		},
+		"cut from root": func(s scenario, l *host, _ []*host) { s.cut(l.id, s.leaderOf(1, 0).id, true) },
+		"all cut from root": func(s scenario, l *host, _ []*host) {
+			each(s.hostsIn(l.group), func(h *host) { s.cut(h.id, s.leaderOf(1, 0).id, true) })
+		},
+		"frames dropped": func(s scenario, l *host, _ []*host) {
+			for _, other := range s.except(s.hostsIn(l.group)...) {
+				s.net.link(0, l.id, other.id).loss = 1
+			}
+		},
+	} {
+		for _, c := range []struct {
+			interval time.Duration
+			size     int
+		}{{20 * time.Millisecond, 3}, {100 * time.Millisecond, 2}, {100 * time.Millisecond, 5}, {time.Second, 5}} {
+			for _, newRoot := range []bool{false, true} {
+				if newRoot && name == "frames dropped" {
+					continue // docs/guarantees.md lists this limit.
+				}
+				t.Run(fmt.Sprint(name, " ", c.interval, " size ", c.size, " new root ", newRoot), func(t *testing.T) {
+					o := multiGroup(9, c.size)
+					o.Kernel = true
+					o.setTiming(c.interval, time.Millisecond)
+					s := startCluster(t, o)
+					group := s.hostsIn(8)
+					s.partition(group...)
+					s.Run(s.intervals(100))
+					if newRoot {
+						s.leaderOf(1, 0).powerOff()
+					}
+					s.Run(s.intervals(100))
+					s.partition()
+					leader, start := s.leaderOf(0, 8), s.Now
+					rest := without(group, leader)
+					fault(s, leader, rest)
+					back := s.within(max(30*time.Second, s.intervals(120)), rest[0].hasValidView)
+					if !back {
+						t.Fatal("the group stays out")
+					}
+					if name == "cut from root" && s.Now-start > 8*time.Second {
+						t.Error("the return takes more than 8 s")
+					}
+					leader = s.leaderOf(0, 8)
+					if s.within(s.intervals(100), func() bool { return leader != s.leaderOf(0, 8) }) {
+						t.Error("the leader changes after the return")
+					}
+				})
+			}
+		}
+	}
+}
