@@ -173,4 +173,9 @@ var detectionMutants = []mutant{
 		patches: []patch{{"internal/node/leave.go", "n.rails.forgetRounds()", ""}},
 		check:   "sim TestRailIsRestoredInNextInstance", breaks: "still reported as lost",
 	},
+	{
+		name:    "a decided view ends the time in which a founder may set up its register",
+		patches: []patch{{"internal/leader/proposer.go", "p.newcomers.And(p.view.New)", "p.newcomers.Minus(p.view.New)"}},
+		check:   "sim TestFounderJoinsAfterRivalProposalIsWithdrawn", breaks: "G11",
+	},
 }

@@ -75,3 +75,9 @@ func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
 func TestFormerLeaderWithSlotMisleadsNoRoot(t *testing.T) {
 	playSeed(t, drawProfiles, 219302943940907, nil)
 }
+
+// TestFounderJoinsAfterRivalProposalIsWithdrawn replays a bootstrap in which a founder votes for two proposals. It can
+// join the first only when the second is withdrawn, and the leader has admitted other nodes by then.
+func TestFounderJoinsAfterRivalProposalIsWithdrawn(t *testing.T) {
+	playSeed(t, drawBadLinks, 197177074219946, nil)
+}

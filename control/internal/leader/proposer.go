@@ -196,6 +196,7 @@ func (p *proposer) decide(n *member.State) {
 		p.recentlyRemoved = rules.Bitmap{}
 	}
 	p.notifyUntil, p.recentlyRemoved = t.Round+uint64(n.Cfg.Rounds), p.recentlyRemoved.Or(p.previousMembers).Minus(p.view.New)
+	p.newcomers = p.newcomers.And(p.view.New)
 	p.failures.keepMembers(p.view.New)
 }
 
@@ -315,9 +316,9 @@ func (p *proposer) IsFollowedSince(t *rules.Tally, level uint8, at rules.Time) b
 }
 
 // isStarting reports whether a member of a bootstrapped view may still be setting up its register. Such a member has
-// voted by message, and its kernel has not been heard yet.
+// voted by message, and its kernel has not been heard yet. Later views do not shorten its time.
 func (p *proposer) isStarting(n *member.State, slot uint16) bool {
-	return p.newcomers.Has(slot) && p.firstSeq == p.view.Seq && !p.hasHeardFrom(n, slot) && n.Now.Since(p.electedAt) < protocol.AdmissionTimeout
+	return p.newcomers.Has(slot) && !p.hasHeardFrom(n, slot) && n.Now.Since(p.electedAt) < protocol.AdmissionTimeout
 }
 
 // ownSlots returns this host's slots in the group. Above level 0 the host may also have the slot of a child group.
