@@ -124,6 +124,12 @@ func (l *Scheduler) TableDue(n *member.State) bool {
 	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.Proposal().Seq && l.overdueVMs(n) == "" {
 		return false
 	}
+	return l.mayPlace(n)
+}
+
+// mayPlace reports whether the root may draw up a table. It must know the members of the newest view, because they
+// determine which VMs have passed to their standby hosts (V1, V2).
+func (l *Scheduler) mayPlace(n *member.State) bool {
 	_, known := l.groupsNow(n)
 	return known && !l.awaitsHosts(n)
 }
@@ -161,7 +167,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 	last, _ := n.VMTable(l.proposer.Roster())
 	unapplied := l.hasUnappliedRequests(n)
 	groups, known := l.groupsOf(n, members, r)
-	if last == nil && !unapplied || !known || l.awaitsHosts(n) {
+	if last == nil && !unapplied || !known || !l.mayPlace(n) {
 		return nil
 	}
 	v.placed = l.proposer.Proposal().Seq
