@@ -169,6 +169,11 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/witness.go", "n.Hints()", "own.Hints()"}},
 		check:   "sim TestReturningPairRemovesPartnerPromptly", breaks: "the removal took",
 	},
+	{
+		name:    "the leader of a pair overlooks a stall that has just ended",
+		patches: []patch{{"internal/hierarchy/witness.go", "c.missing = firstRounds(h)", "c.missing = 1"}},
+		check:   "sim TestPairNoticesStallThatHasJustEnded", breaks: "G12",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

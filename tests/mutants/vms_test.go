@@ -263,6 +263,11 @@ var vmMutants = []mutant{
 		patches: []patch{forgetsConfirmed},
 		check:   "sim TestRepeatedVMCommandUndoesNoLaterOne", breaks: "runs again",
 	},
+	{
+		name:    "a root that does not know the last epoch draws up a table",
+		patches: []patch{{"internal/placement/scheduler.go", "|| !l.mayPlace(n)", "|| l.awaitsHosts(n)"}},
+		check:   "sim TestRootWithoutLastEpochMovesNoVM", breaks: "V2",
+	},
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.

@@ -81,3 +81,15 @@ func TestFormerLeaderWithSlotMisleadsNoRoot(t *testing.T) {
 func TestFounderJoinsAfterRivalProposalIsWithdrawn(t *testing.T) {
 	playSeed(t, drawBadLinks, 197177074219946, nil)
 }
+
+// TestRootWithoutLastEpochMovesNoVM replays a run in which a root assigns a seat before it knows the last epoch, in
+// which a VM has passed to its standby host.
+func TestRootWithoutLastEpochMovesNoVM(t *testing.T) {
+	playSeed(t, drawMoments, 124149264807753, nil)
+}
+
+// TestPairNoticesStallThatHasJustEnded replays a stall that ends for the leader of a pair just before it suspects its
+// partner, and for the partner a moment later.
+func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
+	playSeed(t, DrawStalls, 124149264807140, nil)
+}

@@ -2,6 +2,7 @@ package hierarchy
 
 import (
 	"slices"
+	"time"
 
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -26,8 +27,8 @@ type witnessCheck struct {
 // passed reports whether the leader may blame its partner for the silence.
 func (c *witnessCheck) passed() bool { return c.answered && c.missing == 0 }
 
-// run starts, continues or ends the check. One answered round is enough unless a round has failed. In that case the
-// network has stalled, and the partner gets k new rounds because its port may return later than the leader's.
+// run starts, continues or ends the check. If a round fails, the network has stalled. The partner then gets k new
+// rounds, because its port may return later than the leader's.
 func (c *witnessCheck) run(h *hostState) {
 	n := h.leads(0)
 	if n == nil || n.Leader().OtherVoters().Len() != 1 || n.Leader().Suspects().Empty() {
@@ -35,7 +36,7 @@ func (c *witnessCheck) run(h *hostState) {
 		return
 	}
 	if c.roundEnds == 0 {
-		c.missing = 1
+		c.missing = firstRounds(h)
 	} else if !c.answered && c.heardWitness(h) {
 		c.answered, c.missing = true, max(c.missing-1, 0)
 		h.wakeAt(h.now)
@@ -47,6 +48,17 @@ func (c *witnessCheck) run(h *hostState) {
 		c.startRound(h)
 	}
 	h.wakeAt(c.roundEnds)
+}
+
+// firstRounds returns how many rounds a new check needs. One is enough if the lease from above was extended while the
+// partner was silent. Otherwise a stall that has just ended may explain the rounds that the partner has missed so far.
+func firstRounds(h *hostState) int {
+	above := &h.in.Registers[rules.LeaderAt(1)]
+	// A lease counts from the reply before the last heartbeat, which is normally at most two intervals old.
+	if h.now.Add(time.Duration(above.LeaseUS)*time.Microsecond - above.Interval()*9/4).Before(above.LeaseUntil) {
+		return 1
+	}
+	return rules.SuspectAfter(h.cfg.Rounds)
 }
 
 // heardWitness reports whether a probe was answered or the lease from above was extended in the current round. The
