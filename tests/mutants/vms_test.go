@@ -266,7 +266,7 @@ var vmMutants = []mutant{
 	{
 		name:    "a root that does not know the last epoch draws up a table",
 		patches: []patch{{"internal/placement/scheduler.go", "|| !l.mayPlace(n)", "|| l.awaitsHosts(n)"}},
-		check:   "sim TestRootWithoutLastEpochMovesNoVM", breaks: "V2",
+		check:   "sim TestRootWithoutLastEpochMovesNoVM", breaks: "has drawn up a table",
 	},
 }
 

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -113,4 +114,36 @@ func TestLeavingLeaderReportsStateThatItSends(t *testing.T) {
 	}) {
 		t.Errorf("the epoch contains a later view than %d, which the holder reports", report.Seq)
 	}
+}
+
+// TestRootWithoutLastEpochMovesNoVM restarts all daemons, so that no node knows the last epoch. The root assigns a seat
+// while one group's daemons are still down, and must not take the VMs from that group's hosts.
+func TestRootWithoutLastEpochMovesNoVM(t *testing.T) {
+	o := multiGroup(3, 3)
+	o.Kernel, o.Virtual = true, true
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 9, "")
+	s.awaitVMs(9, s.hosts...)
+	joiner, late := s.hostsIn(1)[0], s.hostsIn(2)
+	s.crash(time.Minute, joiner)
+	s.Run(5 * time.Second)
+	each(s.except(joiner), (*host).killDaemon)
+	each(without(s.except(late...), joiner), (*host).startDaemon)
+	table := s.ledger.rosters[s.ledger.head.proposal.Roster].Virtual
+	known := maps.Clone(s.ledger.rosters)
+	joiner.powerOn()
+	s.Run(5 * time.Second)
+	drawn := 0
+	for version, r := range s.ledger.rosters {
+		if known[version] == nil && len(r.Virtual) > 0 {
+			if drawn++; !slices.Equal(r.Virtual, table) {
+				t.Fatal("the root has drawn up a table without knowing the last epoch")
+			}
+		}
+	}
+	if drawn == 0 {
+		t.Fatal("invalid test setup: the root has assigned no seat")
+	}
+	each(late, (*host).startDaemon)
+	s.agree(s.hosts, time.Minute)
 }

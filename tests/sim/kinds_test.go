@@ -13,7 +13,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		"aliases":     {64297347809437},
 		"local-disks": {62082757186992},
 		"profiles":    {181892613597503, 193861876024156, 65411912238492, 257917288516194, 164461717572355, 233522548291373},
-		"moments":     {99732879305584, 17112007628517, 220734169256667, 220734169256914, 220734169257110, 233522548291267},
+		"moments":     {99732879305584, 17112007628517, 220734169256667, 220734169256914, 220734169257110, 233522548291267, 124149264807753},
 		"sim":         {3121576811820, 164375671192974, 230282752661837, 48350917931226, 77700477623862},
 		"short":       {88216150125485},
 		"restarts":    {3121576810605, 116126511881032, 117678569020310},
@@ -80,12 +80,6 @@ func TestFormerLeaderWithSlotMisleadsNoRoot(t *testing.T) {
 // join the first only when the second is withdrawn, and the leader has admitted other nodes by then.
 func TestFounderJoinsAfterRivalProposalIsWithdrawn(t *testing.T) {
 	playSeed(t, drawBadLinks, 197177074219946, nil)
-}
-
-// TestRootWithoutLastEpochMovesNoVM replays a run in which a root assigns a seat before it knows the last epoch, in
-// which a VM has passed to its standby host.
-func TestRootWithoutLastEpochMovesNoVM(t *testing.T) {
-	playSeed(t, drawMoments, 124149264807753, nil)
 }
 
 // TestPairNoticesStallThatHasJustEnded replays a stall that ends for the leader of a pair just before it suspects its
