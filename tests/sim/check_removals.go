@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/world"
 )
 
 // roundsKept is the number of a leader's rounds that the removal checker keeps.
@@ -301,7 +302,7 @@ func (w *World) runCalm() Outcome {
 		victims := w.rng.Perm(len(w.hosts))[:1+w.rng.IntN(maxVictims)]
 		lead, withLeader := w.leader(), false
 		var rest []*host
-		before := len(w.ledger.removals)
+		before, elections := len(w.ledger.removals), w.Elections
 		hit := make([]bool, len(w.hosts))
 		for _, id := range victims {
 			hit[id] = true
@@ -320,6 +321,9 @@ func (w *World) runCalm() Outcome {
 		if !w.Until(w.timeout(), func() bool { return w.agreed(rest) }) {
 			return w.failToAgree(fmt.Sprintf("the survivors did not agree after the crash of %v", victims))
 		}
+		if withLeader && w.Elections > elections+1 && w.turnsMayOverlap() {
+			w.ledger.removals[before].rounds = 0 // G6 does not count the rounds of a contested election.
+		}
 		if w.checkRemovalViews(w.ledger.removals[before:], len(victims), withLeader); w.failure != nil {
 			return Safety
 		}
@@ -334,6 +338,13 @@ func (w *World) runCalm() Outcome {
 		return Safety
 	}
 	return Passed
+}
+
+// turnsMayOverlap reports whether the clocks can differ so much that a leader's second successor campaigns before the
+// first has won. Their turns are one interval apart, and the second comes after about k+2 intervals.
+func (w *World) turnsMayOverlap() bool {
+	drift := time.Duration(w.Rounds+2) * w.Interval * time.Duration(2*w.Drift) / world.ExactRate
+	return drift+2*(w.Latency+w.Jitter) >= w.Interval
 }
 
 // allHoldRoster reports whether every host can vote for any next view. A founder installs a view at once, but holds its

@@ -87,3 +87,8 @@ func TestFounderJoinsAfterRivalProposalIsWithdrawn(t *testing.T) {
 func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
 	playSeed(t, DrawStalls, 124149264807140, nil)
 }
+
+// TestContestedElectionIsRepeated replays a run in which a slow and a fast clock make two successors campaign at once.
+func TestContestedElectionIsRepeated(t *testing.T) {
+	playSeed(t, drawShortIntervals, 205279720948402, nil)
+}
