@@ -213,9 +213,8 @@ func (gp *groupProber) probe(h *hostState) {
 		if !n.Leader().SuccessorIsDue(s) {
 			if k := gp.at(h, s); k != nil {
 				k.advance(h, n, s, gp.addresses[s].known())
-			} else {
-				h.reportUnheardToForwarder(n, s)
 			}
+			h.reportUnheardToForwarder(n, s)
 		}
 	}
 	// Witnesses go last, so that their answers imply that the members have had time to answer.

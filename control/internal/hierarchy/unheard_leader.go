@@ -22,7 +22,7 @@ func (p *groupProbe) reportUnheard(h *hostState, n *node.Handle, slot uint16, ad
 	}
 }
 
-// reportUnheardToForwarder is reportUnheard for a returning group, whose members the root does not know yet. It sends
+// reportUnheardToForwarder is reportUnheard for a returning group, whose members the root may not know yet. It sends
 // one notice to the daemon that forwarded the leader's request for the slot.
 func (h *hostState) reportUnheardToForwarder(n *node.Handle, slot uint16) {
 	for i := range h.forwarders {
