@@ -67,10 +67,7 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 	switch {
 	case isMember && entry.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
-		if !m.Holds && ad.proposer.isStarting(n, entry.Slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {
-			// The node is in the bootstrapped view but has not received the roster.
-			n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.roster))
-		}
+		ad.pushToNewcomer(n, m, entry.Slot)
 	case isMember && ad.provesReboot(entry, m):
 		ad.failures.failRebooted(entry.Slot, ad.proposer.removalDeadline(n))
 		answer(protocol.AnswerWaiting, "the node's previous incarnation is being removed")

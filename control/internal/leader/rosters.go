@@ -97,6 +97,13 @@ func (ad *admitter) pushAgain(n *member.State, to string) {
 	}
 }
 
+// pushToNewcomer resends the roster if a join request shows that a member of the bootstrapped view lacks it.
+func (ad *admitter) pushToNewcomer(n *member.State, m *protocol.Message, slot uint16) {
+	if !m.Holds && ad.proposer.isStarting(n, slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {
+		n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.roster))
+	}
+}
+
 // SendFirstRoster sends the roster of a newly bootstrapped cluster to all of its members.
 func (ad *admitter) SendFirstRoster(n *member.State) {
 	r := ad.proposer.roster

@@ -24,7 +24,9 @@ func (ad *admitter) admitSeat(n *member.State, m *protocol.Message, answer func(
 	switch {
 	case isMember && seat.Incarnation == m.From.Incarnation:
 		answer(protocol.AnswerMember, "")
+		ad.pushToNewcomer(n, m, seat.Slot)
 	case isMember:
+		ad.proposer.newcomers.Clear(seat.Slot) // The previous incarnation will set up no register.
 		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
 	case ad.batch.admits(&m.From):
 		ad.pushAgain(n, m.From.RPC)
