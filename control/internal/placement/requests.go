@@ -59,6 +59,9 @@ func (l *Scheduler) Submit(n *member.State, from rules.Peer, id, epoch uint64, o
 		l.reply(n, from, id, "")
 		return
 	}
+	if _, known := l.groupsNow(n); !known {
+		return // The request cannot be checked without the hosts. Its sender repeats it.
+	}
 	within := *o
 	within.Network = n.Cfg.VirtualNetwork
 	o = &within
