@@ -338,6 +338,21 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/leader/contacts.go", "at.Port() == own.Port()", "false && at.Port() == own.Port()"}},
 		check:   "sim TestLeaderRecognizesContactsAsVoters", breaks: "messages in an idle cluster",
 	},
+	{
+		name:    "a founder that missed the roster of the seats does not get it again",
+		patches: []patch{{"internal/leader/seats.go", "ad.pushToNewcomer(n, m, seat.Slot)", ""}},
+		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
+	},
+	{
+		name:    "the root waits for the register of a founder that has rebooted",
+		patches: []patch{{"internal/leader/seats.go", "ad.proposer.newcomers.Clear(seat.Slot)", ""}},
+		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
+	},
+	{
+		name:    "a dead founder raises the daemon timeout in later views",
+		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq == p.view.Seq && p.isStarting(n, s)", "p.isStarting(n, s)"}},
+		check:   "sim TestDeadFounderDelaysNoOtherRemoval", breaks: "the removal took",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

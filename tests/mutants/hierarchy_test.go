@@ -486,4 +486,9 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "h.reportUnheardToForwarder(n, s)", ""}},
 		check:   "sim TestGroupReturnsToNewRootUnderLeaderWithoutRoute", breaks: "has no valid view",
 	},
+	{
+		name:    "the root notifies no forwarder of a group that it can probe",
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "s, gp.addresses[s].known())", "s, gp.addresses[s].known()); continue"}},
+		check:   "sim TestChangedGroupReturnsWithoutLeaderRoute", breaks: "still out",
+	},
 }

@@ -268,6 +268,11 @@ var vmMutants = []mutant{
 		patches: []patch{{"internal/placement/scheduler.go", "|| !l.mayPlace(n)", "|| l.awaitsHosts(n)"}},
 		check:   "sim TestRootWithoutLastEpochMovesNoVM", breaks: "has drawn up a table",
 	},
+	{
+		name:    "a root checks a command before it knows the hosts",
+		patches: []patch{{"internal/placement/requests.go", "l.groupsNow(n); !known {", "l.groupsNow(n); !known && false {"}},
+		check:   "sim TestRestartedRootRefusesNoValidCommand", breaks: "refuses the command",
+	},
 }
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.

@@ -168,6 +168,11 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 			})
 			lost = before - len(out.Messages)
 		}
+		if founded == 1 && w.Epochs == 0 { // A request for a seat would also make the founder send the roster.
+			out.Messages = slices.DeleteFunc(out.Messages, func(l control.Envelope) bool {
+				return l.Message.Kind == control.MessageJoin && l.Message.Level == 1
+			})
+		}
 	}
 	each(w.hosts, (*host).powerOn)
 	w.agree(w.hosts, 60*time.Second)

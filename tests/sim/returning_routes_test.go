@@ -66,3 +66,37 @@ func TestGroupReturnsDespiteSecondFault(t *testing.T) {
 		}
 	}
 }
+
+// TestChangedGroupReturnsWithoutLeaderRoute ends the outage of a group whose members differ from those that the root
+// knows. Its leader has no route to other groups, so a member must take over.
+func TestChangedGroupReturnsWithoutLeaderRoute(t *testing.T) {
+	for _, change := range []string{"grown", "shrunk"} {
+		t.Run(change, func(t *testing.T) {
+			o := layout(2, 2, 2, 2, 2, 2, 2, 7)
+			o.Kernel = true
+			s := startCluster(t, o)
+			group, leader := s.hostsIn(7), s.leaderOf(0, 7)
+			rest := without(group, leader)
+			crash := func(h *host) {
+				h.powerOff()
+				s.Run(2 * time.Second)
+			}
+			if change == "grown" {
+				each(rest, crash)
+				each(rest, (*host).powerOn)
+				s.until(s.Now+time.Minute, func() bool { return leader.tally.New.Len() > 2 })
+			}
+			s.partition(group...)
+			s.Run(15 * time.Second)
+			if change == "shrunk" {
+				each(rest[2:], crash)
+				rest[1].stopDaemon()
+			}
+			s.partition()
+			s.cutFromOtherGroups(leader)
+			if before := s.Epochs; !s.Until(3*time.Minute, rest[0].hasValidView) {
+				t.Errorf("the group is still out after three minutes and %d epochs", s.Epochs-before)
+			}
+		})
+	}
+}

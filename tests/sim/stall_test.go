@@ -154,8 +154,8 @@ func TestPairWaitsForALatePort(t *testing.T) {
 	})
 }
 
-// TestPairRemovesAsFastAsLargerGroups checks that the search for a witness delays no removal, even if the crashed
-// partner was the root.
+// TestPairRemovesAsFastAsLargerGroups checks that the search for a witness runs while the partner misses its rounds,
+// even if the crashed partner was the root.
 func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	for _, root := range []bool{false, true} {
 		w := startCluster(t, layout(2, 2, 2))
@@ -172,6 +172,38 @@ func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 		w.Run(2 * time.Second)
 		if got := removals(); len(got) != 1 || got[0].at-began > w.intervals(float64(w.Rounds+1)) {
 			t.Errorf("the partner was the root: %v; crash at %v, removals %+v, want one within k+1 intervals", root, began, got)
+		}
+	}
+}
+
+// TestPairNoticesOutboundStall drops the frames that the leader of a pair sends, with k = 3. The partner's port stalls
+// too, and returns a quarter of an interval later.
+func TestPairNoticesOutboundStall(t *testing.T) {
+	o := layout(2, 2, 2)
+	o.Seed, o.Kernel, o.Rounds, o.Class = 0, true, 3, Stalls
+	s := startCluster(t, o)
+	leader := s.leaderOf(0, 1)
+	s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.95))
+	s.stall(leader, Stall{Scope: ScopeLink, Direction: Outbound, Length: s.intervals(2)})
+	s.stallLinks(s.intervals(2.25), without(s.hostsIn(1), leader)...)
+	s.Run(2 * time.Second)
+}
+
+// TestPairRemovesRootInEveryPhase crashes a partner that is the root at five points of an interval. A dead root extends
+// no lease, so its crash looks like a stall at first.
+func TestPairRemovesRootInEveryPhase(t *testing.T) {
+	for phase := range 5 {
+		o := layout(2, 2, 2)
+		o.Kernel = true
+		s := startCluster(t, o)
+		victim := s.hostsIn(1)[1]
+		s.root().transferRootTo(victim)
+		s.Run(2*time.Second + s.intervals(float64(phase)/5))
+		removals, at := s.removals(), s.Now
+		victim.powerOff()
+		s.expect("the partner is removed", func() bool { return len(removals()) > 0 })
+		if took := removals()[0].at - at; took > s.intervals(float64(s.Rounds+2)) {
+			t.Errorf("phase %d: the removal took %v, want at most k+2 intervals", phase, took)
 		}
 	}
 }

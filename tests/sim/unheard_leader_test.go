@@ -136,7 +136,7 @@ func TestGroupReturnsIfItsQuorumLacksRoutes(t *testing.T) {
 		}
 		each(cut, s.cutFromOtherGroups)
 		s.Run(20 * time.Second)
-		if epochs := s.Epochs - before; epochs > 5 || !s.agreed(s.hosts) {
+		if epochs := s.Epochs - before; epochs > 3 || !s.agreed(s.hosts) {
 			t.Errorf("a group of %d caused %d epochs in 20 s; all nodes share a valid view: %v", size, epochs, s.agreed(s.hosts))
 		}
 	}

@@ -80,3 +80,25 @@ func TestRootWithoutWitnessRemovesGroupOfOne(t *testing.T) {
 	s := startCluster(t, o)
 	s.crash(3*time.Second, s.hosts[1])
 }
+
+// TestRestartedRootRefusesNoValidCommand submits a command before the root's new daemon knows the last epoch.
+func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
+	o := multiGroup(3, 4)
+	o.Kernel, o.Virtual = true, true
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 6, "")
+	s.awaitVMs(6, s.hosts...)
+	s.Run(2 * time.Second)
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, e := range out.Messages {
+			if e.Message.Kind == control.MessageOrdered && e.Message.Answer.Why != "" {
+				t.Fatal("the root refuses the command: ", e.Message.Answer.Why)
+			}
+		}
+	}
+	root := s.root()
+	root.killDaemon()
+	root.startDaemon()
+	s.vmChecker.Create(s.hostsIn(1)[2].machines, "more", 2, "")
+	s.awaitVMs(8, s.hosts...)
+}

@@ -12,7 +12,7 @@ import (
 // off. A leader whose own link has stalled could remove its healthy partner, and that removal would reach the cluster's
 // view once the network is back. If the cluster has other groups, the leader therefore removes its partner only while
 // it can reach a witness, which is a host of another group. It sends TCP probes to the witnesses as soon as it suspects
-// the partner, so the check does not delay the removal.
+// the partner, so the check delays the removal only if the root has failed too.
 
 // witnessCheck tracks whether the leader of a group of two can reach other hosts while its partner is silent. The zero
 // value means that no check is running.
