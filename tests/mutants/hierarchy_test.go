@@ -244,11 +244,6 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestGroupCrash", breaks: "the view reached all nodes after",
 	},
 	{
-		name:    "a node that is taking a group's slot gives up when a roster lists its predecessor",
-		patches: []patch{{"internal/node/join.go", "other.Below < own.Below", "other.Below < own.Below && false"}},
-		check:   "../control/internal/node TestJoinerIgnoresRosterWithPredecessor", breaks: "is still joining: false, want true",
-	},
-	{
 		name:    "a member that hears its group's next generation stays in the earlier one",
 		patches: []patch{{"internal/node/join.go", "heard > c.Ballot.Generation() &&", "heard > c.Ballot.Generation() && false &&"}},
 		check:   "../control/internal/node TestMemberYieldsToReformedGroup", breaks: "of generation 2 the role is follower",

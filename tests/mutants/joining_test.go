@@ -32,8 +32,8 @@ var joinMutants = []mutant{
 		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
-		name:    "a joining voter gives up because of a roster in which its slot is empty",
-		patches: []patch{{"internal/node/join.go", "|| !mine && m.Roster.At(n.Reg.Slot) != nil):", "|| !mine):"}},
+		name:    "a joining voter gives up because of a roster from an earlier view",
+		patches: []patch{{"internal/node/join.go", "!n.precedesAssignment(m)", "true"}},
 		check:   "../control/internal/node TestJoinerGivesUpOnlyIfSlotIsReassigned", breaks: "is still joining: false, want true",
 	},
 	{
@@ -141,5 +141,10 @@ var joinMutants = []mutant{
 		name:    "each redirect restarts a leader's search for the root",
 		patches: []patch{{"internal/join/join.go", "j.broadcasts++", "j.broadcasts = j.Attempts"}},
 		check:   "../control/internal/join TestRedirectedLeaderAsksEveryContact", breaks: "never asks",
+	},
+	{
+		name:    "a roster without the joining node cancels its admission",
+		patches: []patch{{"internal/node/join.go", "RegisterJoining && !mine:", "RegisterJoining && !mine: n.handleRemoval(\"\")"}},
+		check:   "sim TestLateRosterCancelsNoAdmission", breaks: "G12",
 	},
 }

@@ -92,3 +92,9 @@ func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
 func TestContestedElectionIsRepeated(t *testing.T) {
 	playSeed(t, drawShortIntervals, 205279720948402, nil)
 }
+
+// TestLateRosterCancelsNoAdmission replays a run in which a member answers a request from before a stall. Its roster
+// still lists the previous incarnation of a node that has just been given the same slot.
+func TestLateRosterCancelsNoAdmission(t *testing.T) {
+	playSeed(t, drawRelays, 5345584990436, nil)
+}

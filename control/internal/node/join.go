@@ -180,14 +180,13 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	}
 	n.Record.StoreRoster(m.Roster)
 	switch {
-	case n.Reg.State == rules.RegisterJoining && n.precedesAssignment(m):
-		return
-	case n.Reg.State == rules.RegisterJoining && (mine && entry.Slot != n.Reg.Slot || !mine && m.Roster.At(n.Reg.Slot) != nil):
-		n.handleRemoval("this node's slot was reassigned before it was admitted")
-		return
 	case n.Reg.State == rules.RegisterJoining && !mine:
-		// The roster may be meant for another node of this host, and be older than the one that assigned this node's
-		// slot.
+		// Rosters have no order, so this one may precede the assignment. The leader's answer tells (checkMembership).
+		return
+	case n.Reg.State == rules.RegisterJoining && entry.Slot != n.Reg.Slot:
+		if !n.precedesAssignment(m) {
+			n.handleRemoval("this node's slot was reassigned before it was admitted")
+		}
 		return
 	case n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster):
 		if n.isOutdatedBy(m) { // A view without this node has been decided.
@@ -230,20 +229,9 @@ func (n *Node) takeSlot(l record.Lifetime, slot uint16) {
 	}
 }
 
-// precedesAssignment reports whether m gives this node's slot to another node, in an older roster than the one under
-// which this node is joining. Such a roster cancels nothing. The message may have been delayed. Above level 0, it may
-// also name an earlier leader of this node's group, and be meant for another node of this host.
+// precedesAssignment reports whether m was sent in an earlier view than the roster under which this node is joining.
 func (n *Node) precedesAssignment(m *protocol.Message) bool {
-	switch {
-	case !n.isSlotReassigned(m.Roster):
-		return false
-	case cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0:
-		return true
-	case len(n.Rosters) == 0:
-		return false
-	}
-	other, own := m.Roster.At(n.Reg.Slot), n.Rosters[0].At(n.Reg.Slot)
-	return own != nil && other.Below < own.Below
+	return cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0
 }
 
 // isOutdatedBy reports whether m describes a later view than this node knows. Sequence numbers alone do not show that,

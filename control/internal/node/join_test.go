@@ -50,8 +50,8 @@ func TestRedirectsAreLimited(t *testing.T) {
 }
 
 // TestJoinerGivesUpOnlyIfSlotIsReassigned covers a joining node that receives rosters meant for another node of its
-// host. A roster that leaves the joining node's slot empty may be older than the one that assigned the slot, so it must
-// be ignored.
+// host. A roster that does not name the joining node may be older than the one that assigned the slot, so it must be
+// ignored. So must a roster from an earlier view.
 func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
 	leads, seat, other := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)},
 		rules.Entry{Slot: rules.FirstSeat + 1, Peer: fixture.Peer("a", 8)},
@@ -60,39 +60,26 @@ func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		roster *rules.Roster
+		epoch  uint64
 		joins  bool
 	}{
-		{"names only its host's other slot", new(rules.Roster).With(leads), true},
-		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: fixture.Peer("b", 6)}), true},
-		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), false},
-		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), false},
+		{"names only its host's other slot", new(rules.Roster).With(leads), 8, true},
+		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: fixture.Peer("b", 6)}), 8, true},
+		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), 8, true},
+		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), 8, false},
+		{"gave it another slot earlier", new(rules.Roster).With(leads).With(elsewhere), 7, true},
 	} {
 		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1})
-		n.Place, n.Role = rules.SeatAt(1), member.Follower
+		n.Place, n.Role, n.Joiner.Epoch = rules.SeatAt(1), member.Follower, 8
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: seat.Slot, Incarnation: 8}
+		n.Reg.Promised = rules.NewBallot(1, 0, 0)
 		joining := new(rules.Roster).With(leads).With(seat)
 		n.HoldRoster(joining)
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: c.roster})
+		n.HandleRoster(&protocol.Message{
+			Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: c.epoch, Roster: c.roster,
+		})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != c.joins {
 			t.Errorf("after a roster that %s, the node is still joining: %v, want %v", c.what, joins, c.joins)
-		}
-	}
-}
-
-// TestJoinerIgnoresRosterWithPredecessor covers a host that has a seat and is about to get its group's slot. The seat
-// receives the last view's roster, which names the group's previous leader. That must not cancel the join, but a roster
-// that names another leader with the same or a later ballot must.
-func TestJoinerIgnoresRosterWithPredecessor(t *testing.T) {
-	own := rules.Entry{Slot: 1, Peer: fixture.Peer("a", 8), Below: rules.NewBallot(2, 0, 0)}
-	for below, want := range map[rules.Ballot]bool{rules.NewBallot(1, 5, 0): true, own.Below: false, rules.NewBallot(2, 1, 0): false} {
-		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1, Represents: true})
-		n.Role, n.Reg = member.Follower, rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: own.Slot, Incarnation: 8}
-		joining := new(rules.Roster).With(own)
-		n.HoldRoster(joining)
-		other := new(rules.Roster).With(rules.Entry{Slot: own.Slot, Peer: fixture.Peer("x", 9), Below: below})
-		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: other})
-		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != want {
-			t.Errorf("another node has the slot with ballot %v; the node is still joining: %v, want %v", below, joins, want)
 		}
 	}
 }
