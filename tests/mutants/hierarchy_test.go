@@ -404,7 +404,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a joining node rejects a roster that names it under an older ballot",
-		patches: []patch{{"internal/node/join.go", "case !n.isSlotReassigned(m.Roster):", "case m.Roster.At(n.Reg.Slot) == nil:"}},
+		patches: []patch{{"internal/node/join.go", "Joining && !mine:", "Joining && (!mine || entry.Below < n.Rosters[0].At(entry.Slot).Below):"}},
 		check:   "../control/internal/node TestJoinerHoldsEveryRosterThatNamesIt", breaks: "does not hold the second roster",
 	},
 	{
