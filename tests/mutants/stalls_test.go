@@ -174,11 +174,6 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/witness.go", "c.missing = firstRounds(h)", "c.missing = 1"}},
 		check:   "sim TestPairNoticesStallThatHasJustEnded", breaks: "G12",
 	},
-	{
-		name:    "a pair trusts a lease from before the partner's silence",
-		patches: []patch{{"internal/hierarchy/witness.go", "min(above.Interval()*9/4, silence)", "max(above.Interval()*9/4, silence)"}},
-		check:   "sim TestPairNoticesOutboundStall", breaks: "G12",
-	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

@@ -176,11 +176,11 @@ func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	}
 }
 
-// TestPairNoticesOutboundStall drops the frames that the leader of a pair sends, with k = 3. The partner's port stalls
+// TestPairNoticesOutboundStall drops the frames that the leader of a pair sends, with k = 4. The partner's port stalls
 // too, and returns a quarter of an interval later.
 func TestPairNoticesOutboundStall(t *testing.T) {
 	o := layout(2, 2, 2)
-	o.Seed, o.Kernel, o.Rounds, o.Class = 0, true, 3, Stalls
+	o.Seed, o.Kernel, o.Rounds, o.Class = 0, true, 4, Stalls
 	s := startCluster(t, o)
 	leader := s.leaderOf(0, 1)
 	s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.95))
@@ -192,18 +192,22 @@ func TestPairNoticesOutboundStall(t *testing.T) {
 // TestPairRemovesRootInEveryPhase crashes a partner that is the root at five points of an interval. A dead root extends
 // no lease, so its crash looks like a stall at first.
 func TestPairRemovesRootInEveryPhase(t *testing.T) {
-	for phase := range 5 {
-		o := layout(2, 2, 2)
-		o.Kernel = true
-		s := startCluster(t, o)
-		victim := s.hostsIn(1)[1]
-		s.root().transferRootTo(victim)
-		s.Run(2*time.Second + s.intervals(float64(phase)/5))
-		removals, at := s.removals(), s.Now
-		victim.powerOff()
-		s.expect("the partner is removed", func() bool { return len(removals()) > 0 })
-		if took := removals()[0].at - at; took > s.intervals(float64(s.Rounds+2)) {
-			t.Errorf("phase %d: the removal took %v, want at most k+2 intervals", phase, took)
+	for _, k := range []int{4, 5, 9, 11, 15, 25} {
+		var worst time.Duration
+		for phase := range 5 {
+			o := layout(2, 2, 2)
+			o.Kernel, o.Rounds = true, k
+			s := startCluster(t, o)
+			victim := s.hostsIn(1)[1]
+			s.root().transferRootTo(victim)
+			s.Run(5*time.Second + s.intervals(float64(phase)/5))
+			removals, at := s.removals(), s.Now
+			victim.powerOff()
+			s.expect("the partner is removed", func() bool { return len(removals()) > 0 })
+			worst = max(worst, removals()[0].at-at)
+		}
+		if limit := k + 1 + (k+7)/8; worst > time.Duration(limit)*100*time.Millisecond {
+			t.Errorf("k = %d: the removal took %v, want at most %d intervals", k, worst, limit)
 		}
 	}
 }

@@ -55,9 +55,7 @@ func (c *witnessCheck) run(h *hostState) {
 func firstRounds(h *hostState) int {
 	above := &h.in.Registers[rules.LeaderAt(1)]
 	// A lease counts from the reply before the last heartbeat, which is normally at most two intervals old.
-	// With a small k, a reply of that age may precede the partner's silence.
-	silence := time.Duration(rules.SuspectAfter(h.cfg.Rounds)-1)*above.Interval() + rules.MissedAfter(above.Interval())
-	if h.now.Add(time.Duration(above.LeaseUS)*time.Microsecond - min(above.Interval()*9/4, silence)).Before(above.LeaseUntil) {
+	if h.now.Add(time.Duration(above.LeaseUS)*time.Microsecond - above.Interval()*9/4).Before(above.LeaseUntil) {
 		return 1
 	}
 	return rules.SuspectAfter(h.cfg.Rounds)
