@@ -349,9 +349,9 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
 	},
 	{
-		name:    "a dead founder raises the daemon timeout in later views",
-		patches: []patch{{"internal/leader/proposer.go", "p.firstSeq == p.view.Seq && p.isStarting(n, s)", "p.isStarting(n, s)"}},
-		check:   "sim TestDeadFounderDelaysNoOtherRemoval", breaks: "the removal took",
+		name:    "a busy leader resigns in a later view while a founder is starting",
+		patches: []patch{{"internal/leader/proposer.go", "Slot && p.isStarting(n, s)", "Slot && p.firstSeq == p.view.Seq && p.isStarting(n, s)"}},
+		check:   "sim TestBusyLeaderWaitsForStartingFounder", breaks: "the leader was",
 	},
 }
 

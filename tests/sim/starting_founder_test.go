@@ -53,18 +53,21 @@ func TestStartingFounderGetsItsSeat(t *testing.T) {
 	}
 }
 
-// TestDeadFounderDelaysNoOtherRemoval crashes a founder after its vote. Four seconds later, the leader's daemon stops
-// and another node crashes.
-func TestDeadFounderDelaysNoOtherRemoval(t *testing.T) {
-	s, founder := bootstrapWithoutRoster(t, 0, 6)
-	founder.powerOff()
-	s.Run(4 * time.Second)
-	victim, at := s.ranked[1], s.Now
-	incarnation := victim.reg.Incarnation
-	s.leader().stopDaemon()
-	victim.powerOff()
-	s.within(time.Minute, func() bool { return !contains(s.ranked[4].daemon.view, incarnation) })
-	if took := s.Now - at; took > s.intervals(12) {
-		t.Errorf("the removal took %v", took)
+// TestBusyLeaderWaitsForStartingFounder starves the leader's daemon briefly in a later view, while a healthy founder
+// still waits for the first roster.
+func TestBusyLeaderWaitsForStartingFounder(t *testing.T) {
+	for _, sizes := range [][]int{{6}, {2, 2, 2}} {
+		for _, busy := range []float64{0, 3, 8} {
+			t.Run(fmt.Sprint(sizes, busy), func(t *testing.T) {
+				s, _ := bootstrapWithoutRoster(t, 6*time.Second, sizes...)
+				s.Run(4 * time.Second)
+				root, removals := s.root(), s.removals()
+				root.starve(s.intervals(busy))
+				s.Run(10 * time.Second)
+				if s.root() != root || len(removals()) > 0 {
+					t.Errorf("the leader was %s and is %s, after %d removals", root.name, s.root().name, len(removals()))
+				}
+			})
+		}
 	}
 }

@@ -250,7 +250,7 @@ const (
 )
 
 // daemonTimeout returns how many rounds the kernel may wait for this leader's daemon before it gives up leadership.
-// The limit is higher in a bootstrapped view while its members are starting.
+// The limit is higher while members of a bootstrapped view are starting.
 func (p *proposer) daemonTimeout(n *member.State) uint32 {
 	timeout, i := minDaemonTimeout, n.Cfg.Interval
 	if i < initialDaemonTimeout && n.WaitsUntil(p.electedAt.Add(newLeaderPeriod)) {
@@ -258,7 +258,7 @@ func (p *proposer) daemonTimeout(n *member.State) uint32 {
 	}
 	rounds := uint32(min((timeout+i-1)/i, maxDaemonRounds))
 	for s := range p.view.New.All() {
-		if s != n.Reg.Slot && p.firstSeq == p.view.Seq && p.isStarting(n, s) {
+		if s != n.Reg.Slot && p.isStarting(n, s) {
 			return max(rounds, rules.RoundsMax)
 		}
 	}
