@@ -321,8 +321,8 @@ func (w *World) runCalm() Outcome {
 		if !w.Until(w.timeout(), func() bool { return w.agreed(rest) }) {
 			return w.failToAgree(fmt.Sprintf("the survivors did not agree after the crash of %v", victims))
 		}
-		if withLeader && w.Elections > elections+1 && w.turnsMayOverlap() {
-			w.ledger.removals[before].rounds = 0 // G6 does not count the rounds of a contested election.
+		if withLeader && w.Elections > elections+1 && w.turnsMayOverlap() && w.ledger.removals[before].rounds == 1 {
+			w.ledger.removals[before].rounds = 0 // The last winner does not count the rounds of earlier terms.
 		}
 		if w.checkRemovalViews(w.ledger.removals[before:], len(victims), withLeader); w.failure != nil {
 			return Safety
