@@ -486,4 +486,14 @@ var hierarchyMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "s, gp.addresses[s].known())", "s, gp.addresses[s].known()); continue"}},
 		check:   "sim TestChangedGroupReturnsWithoutLeaderRoute", breaks: "still out",
 	},
+	{
+		name:    "a stall replaces a returning leader that has replied",
+		patches: []patch{{"internal/hierarchy/unheard_leader.go", "&& !heardSince", "&& (!heardSince || true)"}},
+		check:   "sim TestReturningGroupKeepsHealthyLeader", breaks: "the leader changed",
+	},
+	{
+		name:    "a former appointee is superseded although its group has kept it",
+		patches: []patch{{"internal/leader/admit_above.go", "isSurvivor(n, entry, m.From.Name)", "false"}},
+		check:   "sim TestJoinerReturnsAfterLosingItsSlot", breaks: "discarded its incarnation",
+	},
 }

@@ -100,3 +100,36 @@ func TestChangedGroupReturnsWithoutLeaderRoute(t *testing.T) {
 		})
 	}
 }
+
+// TestReturningGroupKeepsHealthyLeader stalls a group's uplink 2 s or 15 s after its leader's request was forwarded.
+func TestReturningGroupKeepsHealthyLeader(t *testing.T) {
+	for _, cut := range []bool{false, true} {
+		for _, stall := range []float64{0, 4} {
+			var moved []uint64
+			for seed := range uint64(16) {
+				o := layout(2, 2, 2, 3)
+				o.Kernel, o.Seed = true, seed%8
+				s := startCluster(t, o)
+				group, leader := s.hostsIn(3), s.leaderOf(0, 3)
+				s.partition(group...)
+				s.Run(5*time.Second + s.intervals(2.5*float64(seed%8)))
+				s.partition()
+				if cut {
+					s.cutBoth(leader, s.root())
+				}
+				s.agree(s.hosts, time.Minute)
+				s.Run(time.Duration(2+seed/8*13) * time.Second)
+				if stall > 0 {
+					s.stall(leader, Stall{Scope: ScopeUplink, Length: s.intervals(stall)})
+				}
+				s.Run(5 * time.Second)
+				if s.leaderOf(0, 3) != leader {
+					moved = append(moved, seed)
+				}
+			}
+			if len(moved) > 0 {
+				t.Errorf("cut %v, stall of %v intervals: the leader changed in seeds %v", cut, stall, moved)
+			}
+		}
+	}
+}

@@ -23,10 +23,13 @@ func (p *groupProbe) reportUnheard(h *hostState, n *node.Handle, slot uint16, ad
 }
 
 // reportUnheardToForwarder is reportUnheard for a returning group, whose members the root may not know yet. It sends
-// one notice to the daemon that forwarded the leader's request for the slot.
+// one notice to the daemon that forwarded the leader's request for the slot. A leader that has replied since that
+// request has a route, so its silence may be a stall.
 func (h *hostState) reportUnheardToForwarder(n *node.Handle, slot uint16) {
 	for i := range h.forwarders {
-		if f := &h.forwarders[i]; f.to == n.AddressAt(slot) && !f.notified {
+		f := &h.forwarders[i]
+		heardSince := f.until.Before(h.tally(1).Heard[slot].EchoAt.Add(protocol.GroupElectionTimeout))
+		if f.to == n.AddressAt(slot) && !f.notified && !heardSince {
 			f.notified = true
 			h.sendUnheard(n, slot, f.via)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -44,6 +45,9 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		// The new generation may keep the sender as a survivor, so the sender must not discard its register yet.
 		case ad.isBeingFormed(n, slot) && entry.Name != m.From.Name && ballot.Generation() < entry.Below.Generation():
 			answer(protocol.AnswerWaiting, "its group is about to be formed")
+		// The new generation has kept the sender, so only its register for the slot is obsolete.
+		case m.Holds && entry != nil && ballot.Generation() < entry.Below.Generation() && isSurvivor(n, entry, m.From.Name):
+			ad.answerRemoved(n, m)
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
 			// Admitting the node under this ballot would erase the highest assigned generation from the roster (see
 			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
@@ -92,6 +96,12 @@ func (ad *admitter) isBeingFormed(n *member.State, slot uint16) bool {
 	}
 	g := n.Children.At(slot)
 	return g == nil || g.Generation < ad.proposer.roster.At(slot).Below.Generation()
+}
+
+// isSurvivor reports whether the generation that the holder of a group's slot leads contains the named node.
+func isSurvivor(n *member.State, holder *rules.Entry, name string) bool {
+	g := n.Children.At(holder.Slot)
+	return g != nil && g.Generation == holder.Below.Generation() && groupstate.Contains(g, name)
 }
 
 // reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is
