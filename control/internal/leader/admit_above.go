@@ -98,7 +98,7 @@ func (ad *admitter) isBeingFormed(n *member.State, slot uint16) bool {
 	return g == nil || g.Generation < ad.proposer.roster.At(slot).Below.Generation()
 }
 
-// isSurvivor reports whether the generation that the holder of a group's slot leads contains the named node.
+// isSurvivor reports whether a re-formed group has kept the named node. The holder is that group's representative.
 func isSurvivor(n *member.State, holder *rules.Entry, name string) bool {
 	g := n.Children.At(holder.Slot)
 	return g != nil && g.Generation == holder.Below.Generation() && groupstate.Contains(g, name)

@@ -181,7 +181,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 	n.Record.StoreRoster(m.Roster)
 	switch {
 	case n.Reg.State == rules.RegisterJoining && !mine:
-		// Rosters have no order, so this one may precede the assignment. The leader's answer tells (checkMembership).
+		// This roster may be older than the assignment. If the node has lost its slot, checkMembership finds that out.
 		return
 	case n.Reg.State == rules.RegisterJoining && entry.Slot != n.Reg.Slot:
 		if !n.precedesAssignment(m) {
