@@ -28,6 +28,8 @@ type Joiner struct {
 	Hints []string
 	// LastReason is the reason in the last answer.
 	LastReason awaiting.Reason
+	// AnsweredAt is when a request was last answered.
+	AnsweredAt rules.Time
 	// RefusedAt is when a request was last refused.
 	RefusedAt rules.Time
 	// ReportedMismatch is the sequence number of the last view whose digest was reported not to match.

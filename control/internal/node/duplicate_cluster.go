@@ -22,11 +22,12 @@ type foreignHeartbeats struct {
 // foreignFor is how long heartbeats must look foreign. They can look so for a moment when the leadership moves.
 const foreignFor = 3 * time.Second
 
-// watch checks the latest heartbeat. A member of level 0 calls it in every step.
-func (f *foreignHeartbeats) watch(n *member.State) {
+// watch checks the latest heartbeat. A member of level 0 calls it in every step, with the time of the last answer
+// to its join requests.
+func (f *foreignHeartbeats) watch(n *member.State, answeredAt rules.Time) {
 	r := &n.Reg
 	switch {
-	case !heartbeatLooksForeign(n):
+	case !heartbeatLooksForeign(n, answeredAt):
 		*f = foreignHeartbeats{}
 	case f.since == 0 || f.ballot != r.BeatBallot || f.seq != r.Committed.Seq:
 		*f = foreignHeartbeats{since: r.BeatAt, ballot: r.BeatBallot, seq: r.Committed.Seq}
@@ -39,13 +40,13 @@ func (f *foreignHeartbeats) watch(n *member.State) {
 // heartbeatLooksForeign reports whether no leader of this node's own group can have sent the latest heartbeat. Either
 // the heartbeat comes from this node's own slot although the node sends none, or it announces another view than the
 // one that the node knows to be decided.
-func heartbeatLooksForeign(n *member.State) bool {
+func heartbeatLooksForeign(n *member.State, answeredAt rules.Time) bool {
 	r, c := &n.Reg, &n.Reg.Committed
 	switch {
 	case n.Role == member.Leader || r.BeatAt == 0 || n.Now.Since(r.BeatAt) >= r.SilentAfter():
 		return false
-	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns when it asks.
-		return n.Tally.Beating == 0 && n.Now.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter()
+	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns only if its requests get through.
+		return n.Tally.Beating == 0 && (n.UnacceptedSince == 0 || answeredAt.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter())
 	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
 	}

@@ -31,7 +31,7 @@ func TestForeignHeartbeatsAreDetected(t *testing.T) {
 		for passed := time.Duration(0); passed <= c.lasts; passed += time.Second {
 			n.Now = rules.Time(time.Hour + passed)
 			n.Reg.BeatAt = n.Now
-			f.watch(n)
+			f.watch(n, 0)
 		}
 		if f.detected != c.want || (len(n.Out.Events) == 1) != c.want {
 			t.Errorf("heartbeats of %s: detected is %v, want %v; events: %v", name, f.detected, c.want, n.Out.Events)
@@ -49,7 +49,7 @@ func TestReassignedSlotIsNoDuplicateCluster(t *testing.T) {
 	var f foreignHeartbeats
 	for n.Now = start; !f.detected && n.Now.Since(start) < time.Minute; n.Now = n.Now.Add(time.Second) {
 		n.Reg.BeatAt = n.Now
-		f.watch(n)
+		f.watch(n, n.Now)
 	}
 	if got, want := n.Reg.BeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; got != want {
 		t.Errorf("the node blames another cluster after %v, want %v", got, want)

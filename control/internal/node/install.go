@@ -17,7 +17,7 @@ func (n *Node) install() {
 		return
 	}
 	n.Departures.WatchHeartbeats(n.State)
-	n.foreign.watch(n.State)
+	n.foreign.watch(n.State, n.Joiner.AnsweredAt)
 	leader := n.NameOf(n.Reg.Leader())
 	if n.current != nil && n.current.Instance == n.Reg.Instance && n.current.Epoch == c.Seq && n.current.Generation == c.Ballot.Generation() {
 		// If a proposal is pending, the next view will name the new leader.

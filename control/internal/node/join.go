@@ -82,6 +82,7 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		return
 	}
 	a, j := m.Answer, &n.Joiner
+	j.AnsweredAt = n.Now
 	kept := n.Cfg.UsesRelays && j.Relay.NoteAnswer(n.State, m)
 	if a.Status == protocol.AnswerRelayed {
 		if kept && n.Role == member.Absent {
