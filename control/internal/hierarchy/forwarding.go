@@ -16,8 +16,12 @@ import (
 // forwarder is the daemon through which another daemon is reached.
 type forwarder struct {
 	to, via  string     // to and via are the addresses of the destination and of the forwarder.
-	until    rules.Time // until is when the forwarder is forgotten, unless it is needed again.
+	neededAt rules.Time // neededAt is when the forwarder was last needed.
 	notified bool       // notified is set once the forwarder has been told that the destination is unheard.
+}
+
+func (f forwarder) hasExpired(now rules.Time) bool {
+	return now.Since(f.neededAt) >= protocol.GroupElectionTimeout
 }
 
 // forwardThrough makes the next messages to a daemon also go through another one.
@@ -26,12 +30,12 @@ func (h *hostState) forwardThrough(via, to string) {
 		return
 	}
 	h.stopForwarding(to)
-	h.forwarders = append(h.forwarders, forwarder{to: to, via: via, until: h.now.Add(protocol.GroupElectionTimeout)})
+	h.forwarders = append(h.forwarders, forwarder{to: to, via: via, neededAt: h.now})
 }
 
 // stopForwarding forgets the forwarder for a daemon, and all forwarders that have expired.
 func (h *hostState) stopForwarding(to string) {
-	h.forwarders = slices.DeleteFunc(h.forwarders, func(f forwarder) bool { return f.to == to || f.until.Before(h.now) })
+	h.forwarders = slices.DeleteFunc(h.forwarders, func(f forwarder) bool { return f.to == to || f.hasExpired(h.now) })
 }
 
 // forwardCopy sends a copy of a message through the forwarder for its destination, if there is one.
@@ -48,7 +52,7 @@ func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
 	if m.Forward != nil {
 		return ""
 	}
-	if i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && h.now.Before(f.until) }); i >= 0 {
+	if i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && !f.hasExpired(h.now) }); i >= 0 {
 		return h.forwarders[i].via
 	}
 	if m.Kind != protocol.MessageJoin || m.Level != 1 || m.Seat || h.leads(0) == nil || !h.awaitsSlot() {
