@@ -174,6 +174,21 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/witness.go", "c.missing = firstRounds(h)", "c.missing = 1"}},
 		check:   "sim TestPairNoticesStallThatHasJustEnded", breaks: "G12",
 	},
+	{
+		name:    "a replaced root keeps the epoch that it proposed to itself",
+		patches: []patch{{"internal/hierarchy/interrupted_epoch.go", "== g && !leads {", "== g && false {"}},
+		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: "no valid view",
+	},
+	{
+		name:    "a root forgets the epoch that it proposed when its term ends",
+		patches: []patch{{"internal/hierarchy/group_state.go", "d.completeProposal(h)", ""}},
+		check:   "sim TestInterruptedEpochReachesNextRoot", breaks: "G12",
+	},
+	{
+		name:    "a node that cannot send blames a duplicate cluster",
+		patches: []patch{{"internal/node/duplicate_cluster.go", "answeredAt.Since(", "n.Now.Since("}},
+		check:   "sim TestNodeThatCannotSendBlamesNoOtherCluster", breaks: "G1",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

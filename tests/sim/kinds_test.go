@@ -98,3 +98,14 @@ func TestContestedElectionIsRepeated(t *testing.T) {
 func TestLateRosterCancelsNoAdmission(t *testing.T) {
 	playSeed(t, drawRelays, 5345584990436, nil)
 }
+
+// TestNodeThatCannotSendBlamesNoOtherCluster replays a long outbound stall. The node's group is re-formed meanwhile, and
+// the new leader gets the node's slot number.
+func TestNodeThatCannotSendBlamesNoOtherCluster(t *testing.T) {
+	playSeed(t, DrawStalls, 37353851074805, nil)
+}
+
+// TestInterruptedEpochReachesNextRoot replays a stall during a vote, while a group's slot has a holder that cannot report.
+func TestInterruptedEpochReachesNextRoot(t *testing.T) {
+	playSeed(t, DrawStalls, 37353851073740, nil)
+}
