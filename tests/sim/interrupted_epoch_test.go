@@ -10,18 +10,22 @@ import (
 
 // TestStallDuringVoteLosesNoEpoch stalls the network before the votes for an epoch reach the root.
 // The daemons of one group are stopped and its leader fails, so the next root cannot collect a report from every group.
+// The first root is no contact, so the next one does not ask it for the epoch.
 func TestStallDuringVoteLosesNoEpoch(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			o := multiGroup(9, 3)
 			o.Kernel, o.Seed = true, seed
 			s := startCluster(t, o)
+			root := without(s.voters(), s.ranked[:3]...)[0]
+			s.root().transferRootTo(root)
+			s.Run(time.Second)
 			silent, victim := s.hostsIn(8), without(s.hostsIn(7), s.leaderOf(0, 7))[1]
-			leader, root := s.leaderOf(0, 8), s.root()
+			leader := s.leaderOf(0, 8)
 			each(silent, (*host).killDaemon)
 			victim.powerOff()
 			for r, end := root.kernel.Registers[control.SeatAt(1)], s.Now+time.Second; r.Accepted.Seq == r.Committed.Seq; {
-				if s.Run(5 * time.Microsecond); s.Now > end {
+				if s.Run(5 * time.Microsecond); s.Now > end || s.root() != root {
 					t.Fatal("invalid test setup: the root proposes no epoch")
 				}
 			}
