@@ -20,12 +20,13 @@ func TestStallDuringVoteLosesNoEpoch(t *testing.T) {
 			root := without(s.voters(), s.ranked[:3]...)[0]
 			s.root().transferRootTo(root)
 			s.Run(time.Second)
+			s.expect("the transfer ends", func() bool { return s.root() == root })
 			silent, victim := s.hostsIn(8), without(s.hostsIn(7), s.leaderOf(0, 7))[1]
 			leader := s.leaderOf(0, 8)
 			each(silent, (*host).killDaemon)
 			victim.powerOff()
 			for r, end := root.kernel.Registers[control.SeatAt(1)], s.Now+time.Second; r.Accepted.Seq == r.Committed.Seq; {
-				if s.Run(5 * time.Microsecond); s.Now > end || s.root() != root {
+				if s.Run(5 * time.Microsecond); s.Now > end {
 					t.Fatal("invalid test setup: the root proposes no epoch")
 				}
 			}

@@ -90,7 +90,14 @@ func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
 
 // TestContestedElectionIsRepeated replays a run in which a slow and a fast clock make two successors campaign at once.
 func TestContestedElectionIsRepeated(t *testing.T) {
-	playSeed(t, drawShortIntervals, 205279720948402, nil)
+	contested, repeated := false, false
+	playSeed(t, drawShortIntervals, 205279720948402, func(line string) {
+		contested = contested || strings.Contains(line, "other members promised ballot")
+		repeated = repeated || contested && strings.Contains(line, "elected")
+	})
+	if !repeated {
+		t.Error("invalid test setup: the run repeats no contested election")
+	}
 }
 
 // TestLateRosterCancelsNoAdmission replays a run in which a member answers a request from before a stall. Its roster
@@ -99,13 +106,13 @@ func TestLateRosterCancelsNoAdmission(t *testing.T) {
 	playSeed(t, drawRelays, 5345584990436, nil)
 }
 
-// TestNodeThatCannotSendBlamesNoOtherCluster replays a long outbound stall. The node's group is re-formed meanwhile, and
-// the new leader gets the node's slot number.
+// TestNodeThatCannotSendBlamesNoOtherCluster replays a long outbound stall. The node's group is re-formed meanwhile,
+// and the new leader gets the node's slot number.
 func TestNodeThatCannotSendBlamesNoOtherCluster(t *testing.T) {
 	playSeed(t, DrawStalls, 37353851074805, nil)
 }
 
-// TestInterruptedEpochReachesNextRoot replays a stall during a vote, while a group's slot has a holder that cannot report.
+// TestInterruptedEpochReachesNextRoot replays a stall during a vote, while the holder of a slot cannot report.
 func TestInterruptedEpochReachesNextRoot(t *testing.T) {
 	playSeed(t, DrawStalls, 37353851073740, nil)
 }

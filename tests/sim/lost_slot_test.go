@@ -21,7 +21,8 @@ func TestJoinerReturnsAfterLosingItsSlot(t *testing.T) {
 	}
 }
 
-func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
+// startForSlot starts a cluster. It returns the place of the given kind of slot, and the hosts whose failure frees one.
+func startForSlot(t *testing.T, kind string, interval time.Duration, seed uint64) (scenario, control.Place, []*host) {
 	o, place := layout(3, 3, 3, 5), control.LeaderAt(1)
 	if kind == "node" {
 		o, place = layout(6), control.SeatAt(0)
@@ -42,6 +43,11 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 	case "appointed":
 		down = s.hostsIn(3)[:3]
 	}
+	return s, place, down
+}
+
+func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
+	s, place, down := startForSlot(t, kind, interval, seed)
 	former := down[0].kernel.Registers[place].Incarnation
 	each(down, (*host).powerOff)
 	if kind == "node" {

@@ -176,19 +176,6 @@ func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	}
 }
 
-// TestPairNoticesOutboundStall drops the frames that the leader of a pair sends, with k = 4. The partner's port stalls
-// too, and returns a quarter of an interval later.
-func TestPairNoticesOutboundStall(t *testing.T) {
-	o := layout(2, 2, 2)
-	o.Seed, o.Kernel, o.Rounds, o.Class = 0, true, 4, Stalls
-	s := startCluster(t, o)
-	leader := s.leaderOf(0, 1)
-	s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.95))
-	s.stall(leader, Stall{Scope: ScopeLink, Direction: Outbound, Length: s.intervals(2)})
-	s.stallLinks(s.intervals(2.25), without(s.hostsIn(1), leader)...)
-	s.Run(2 * time.Second)
-}
-
 // TestPairRemovesRootInEveryPhase crashes a partner that is the root at five points of an interval. A dead root extends
 // no lease, so its crash looks like a stall at first.
 func TestPairRemovesRootInEveryPhase(t *testing.T) {

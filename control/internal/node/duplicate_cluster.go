@@ -45,7 +45,7 @@ func heartbeatLooksForeign(n *member.State, answeredAt rules.Time) bool {
 	switch {
 	case n.Role == member.Leader || r.BeatAt == 0 || n.Now.Since(r.BeatAt) >= r.SilentAfter():
 		return false
-	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns only if its requests get through.
+	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns only from an answer.
 		return n.Tally.Beating == 0 && (n.UnacceptedSince == 0 || answeredAt.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter())
 	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
