@@ -102,7 +102,13 @@ func (d *distributor) catchUp(h *hostState) {
 	}
 	w.unanswered++
 	contact, neighbor := w.otherSources(h)
-	for _, to := range []string{contact, neighbor, w.otherLeader(h), stateSource(h)} {
+	sources := []string{contact, neighbor, w.otherLeader(h), stateSource(h)}
+	if n := h.leads(h.cfg.Top); n != nil { // The former root is a voter, and may be the only host that knows the epoch.
+		for s := range rules.Voters(h.cfg.Top, n.Leader().Proposal().New).All() {
+			sources = h.cfg.AppendPeer(sources, n.AddressAt(s))
+		}
+	}
+	for _, to := range sources {
 		if to != "" && to != h.cfg.Self.RPC {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
