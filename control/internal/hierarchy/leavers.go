@@ -19,8 +19,9 @@ type leaverLog struct {
 	// pending holds the leavers that the current epoch still contains, and settled holds the others. Both lists start
 	// with the oldest entry.
 	pending, settled []protocol.Leaver
-	total            int        // total counts the leavers that were ever settled. It is the position after the last one.
-	ownAt            rules.Time // ownAt is when this host's group last removed a leaver.
+	total            int          // total counts the leavers that were ever settled. It is the position after the last one.
+	ownAt            rules.Time   // ownAt is when leaverWait last began.
+	ballot           rules.Ballot // ballot is the root's ballot at that time.
 }
 
 // leaverWait is how long a group's leader prevents the root from deriving a state without a leaver from heartbeat
@@ -86,8 +87,15 @@ func (l *leaverLog) missedBy(base, current *view.Group, position int) (list []pr
 // replies. The root could otherwise derive the new state from that set (see applyRemovals), and decide an epoch before
 // it knows that a node left gracefully.
 func (l *leaverLog) withholdsMembers(h *hostState) bool {
+	if len(leaversOf(h.cfg.Group, l.pending)) == 0 {
+		return false
+	}
+	// The next root needs the message too, so the wait starts again with its first heartbeat.
+	if r := &h.in.Registers[rules.LeaderAt(1)]; r.BeatBallot != l.ballot || h.now.Since(r.BeatAt) >= r.SilentAfter() {
+		l.ownAt, l.ballot = h.now, r.BeatBallot
+	}
 	until := l.ownAt.Add(leaverWait)
-	if !h.now.Before(until) || len(leaversOf(h.cfg.Group, l.pending)) == 0 {
+	if !h.now.Before(until) {
 		return false
 	}
 	h.wakeAt(until)
