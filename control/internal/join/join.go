@@ -92,6 +92,9 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 	m.Holds = holds
 	j.pending, j.pendingFor = j.targets(n, holds), answerWithin
 	j.next = ""
+	if holds && len(j.pending) == 0 { // The node knows no other daemon, so no answer is missing.
+		j.AnsweredAt = n.Now
+	}
 	if n.Cfg.UsesRelays && !holds {
 		j.Relay.Report(n).AddTo(&m)
 		if due := j.Relay.fallbackDue(n); n.Now.Before(due) && !j.Relay.speaksForGroup(n) {

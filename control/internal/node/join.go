@@ -82,7 +82,9 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		return
 	}
 	a, j := m.Answer, &n.Joiner
-	j.AnsweredAt = n.Now
+	if a.Status != protocol.AnswerRedirect || a.Leader == n.Cfg.Self.RPC { // Otherwise only that leader knows the answer.
+		j.AnsweredAt = n.Now
+	}
 	kept := n.Cfg.UsesRelays && j.Relay.NoteAnswer(n.State, m)
 	if a.Status == protocol.AnswerRelayed {
 		if kept && n.Role == member.Absent {
