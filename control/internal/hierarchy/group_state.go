@@ -207,7 +207,7 @@ func (d *distributor) answerRequest(h *hostState, m *protocol.Message, decided *
 		return
 	}
 	if decided != nil && decided.Number == m.Group {
-		d.send(h, nil, decided, leaversOf(h.cfg.Group, h.leavers.pending), m.From.RPC)
+		d.send(h, nil, decided, h.leavers.reportedWith(decided), m.From.RPC)
 	}
 }
 

@@ -212,7 +212,7 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		// or will request it.
 		return
 	}
-	c.send(h, base, g, leaversOf(h.cfg.Group, h.leavers.pending), to)
+	c.send(h, base, g, h.leavers.reportedWith(g), to)
 }
 
 // isProvisional reports whether an epoch may contain a later state of the group than this leader knows. That is
@@ -248,6 +248,6 @@ func (r *representation) reportEarly(h *hostState, c *distributor, level uint8, 
 	}
 	if hints := h.nodes[rules.LeaderAt(level+1)].Hints(); len(hints) > 0 && !slices.Contains(r.earlyTo, hints[0]) {
 		r.earlyTo = append(r.earlyTo, hints[0])
-		c.send(h, known, g, leaversOf(h.cfg.Group, h.leavers.pending), hints[0])
+		c.send(h, known, g, h.leavers.reportedWith(g), hints[0])
 	}
 }
