@@ -102,13 +102,7 @@ func (d *distributor) catchUp(h *hostState) {
 	}
 	w.unanswered++
 	contact, neighbor := w.otherSources(h)
-	sources := []string{contact, neighbor, w.otherLeader(h), stateSource(h)}
-	if n := h.leads(h.cfg.Top); n != nil { // The former root is a voter, and may be the only host that knows the epoch.
-		for s := range rules.Voters(h.cfg.Top, n.Leader().Proposal().New).All() {
-			sources = h.cfg.AppendPeer(sources, n.AddressAt(s))
-		}
-	}
-	for _, to := range sources {
+	for _, to := range []string{contact, neighbor, w.otherLeader(h), w.otherVoter(h), stateSource(h)} {
 		if to != "" && to != h.cfg.Self.RPC {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
@@ -198,6 +192,16 @@ func (p *requestPacer) otherLeader(h *hostState) string {
 		slot = leaders.Next(slot + 1)
 	}
 	return h.nodes[place].AddressAt(slot)
+}
+
+// otherVoter returns the voter that the root asks, or "" on any other host. The voters take turns, because the former
+// root may be the only one that knows the epoch.
+func (p *requestPacer) otherVoter(h *hostState) string {
+	n := h.leads(h.cfg.Top)
+	if n == nil {
+		return ""
+	}
+	return n.AddressAt(memberAt(rules.Voters(h.cfg.Top, n.Leader().InView()), p.unanswered))
 }
 
 // memberAt returns the slot whose turn it is in a round. Consecutive rounds choose slots that are far apart.

@@ -19,7 +19,7 @@ type leaverLog struct {
 	// pending holds the leavers that the current epoch still contains, and settled holds the others. Both lists start
 	// with the oldest entry.
 	pending, settled []protocol.Leaver
-	total            int          // total counts the leavers that were ever settled. It is the position after the last one.
+	total            int          // total counts the leavers that were ever settled, and is the next position.
 	ownAt            rules.Time   // ownAt is when leaverWait last began.
 	ballot           rules.Ballot // ballot is the root's ballot at that time.
 }

@@ -28,7 +28,7 @@ type Joiner struct {
 	Hints []string
 	// LastReason is the reason in the last answer.
 	LastReason awaiting.Reason
-	// AnsweredAt is when a request was last answered.
+	// AnsweredAt is when a request last got a final answer, or had no daemon to go to.
 	AnsweredAt rules.Time
 	// RefusedAt is when a request was last refused.
 	RefusedAt rules.Time
