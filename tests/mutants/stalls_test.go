@@ -189,6 +189,31 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/node/duplicate_cluster.go", "answeredAt.Since(", "n.Now.Since("}},
 		check:   "sim TestNodeThatCannotSendBlamesNoOtherCluster", breaks: "G1",
 	},
+	{
+		name:    "a root asks no voter for an interrupted epoch",
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", " w.otherVoter(h),", ""}},
+		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: "no valid view",
+	},
+	{
+		name:    "the wait for a leaver's message expires in a stall",
+		patches: []patch{{"internal/hierarchy/leavers.go", "l.ownAt, l.ballot = h.now, r.BeatBallot", ""}},
+		check:   "sim TestLeaverOutlastsStall", breaks: " left",
+	},
+	{
+		name:    "a branch reports the leavers of only one group",
+		patches: []patch{{"internal/hierarchy/leavers.go", "if g.Level > 0 {", "if false {"}},
+		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: " left",
+	},
+	{
+		name:    "a redirected node blames a duplicate cluster",
+		patches: []patch{{"internal/node/join.go", "|| a.Leader == n.Cfg.Self.RPC {", "|| true {"}},
+		check:   "sim TestRedirectedNodeBlamesNoOtherCluster", breaks: "G1",
+	},
+	{
+		name:    "a lone node never names a duplicate cluster",
+		patches: []patch{{"internal/join/join.go", "holds && len(j.pending) == 0", "false"}},
+		check:   "sim TestFormerLeaderNamesDuplicate", breaks: "no duplicate is named",
+	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants

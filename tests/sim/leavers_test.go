@@ -198,3 +198,31 @@ func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
 		t.Errorf("%s is still a member %v after it asked to leave", first.name, s.Now-began)
 	}
 }
+
+// TestLeaverOutlastsStall stalls the network just as the root proposes the epoch without a leaver (G17).
+func TestLeaverOutlastsStall(t *testing.T) {
+	for _, stall := range []time.Duration{2 * time.Second, 5 * time.Second} {
+		for _, lost := range []bool{false, true} {
+			for seed := range uint64(2) {
+				t.Run(fmt.Sprint(stall, " lost ", lost, " ", seed), func(t *testing.T) {
+					o := multiGroup(9, 3)
+					o.Kernel, o.Seed = true, seed
+					s := startCluster(t, o)
+					root, leaver := s.root(), without(s.hostsIn(7), s.leaderOf(0, 7))[1]
+					leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
+					leaver.command(control.OrderLeave, 0)
+					r := root.kernel.Registers[control.SeatAt(1)]
+					s.until(s.Now+5*time.Second, func() bool { return r.Accepted.Seq != r.Committed.Seq })
+					if !lost { // The proposal reaches the voters.
+						s.stall(root, Stall{Scope: ScopeLink, Direction: Inbound, Length: time.Second})
+						s.Run(time.Millisecond)
+					}
+					s.stallLinks(stall, s.hosts...)
+					s.agree(s.except(leaver), time.Minute)
+					s.Run(5 * time.Second)
+					w.expectKnown(s.except(leaver), leavers)
+				})
+			}
+		}
+	}
+}

@@ -133,3 +133,47 @@ func TestReturningGroupKeepsHealthyLeader(t *testing.T) {
 		}
 	}
 }
+
+// TestReturningLeaderLosesRouteAfterReply cuts a returning leader off from other groups soon after its first reply.
+func TestReturningLeaderLosesRouteAfterReply(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		for _, after := range []time.Duration{0, 300 * time.Millisecond, 2 * time.Second} {
+			for seed := range uint64(2) {
+				t.Run(fmt.Sprint(restart, " ", after, " ", seed), func(t *testing.T) {
+					o := multiGroup(9, 3)
+					o.Kernel, o.Seed = true, seed
+					s := startCluster(t, o)
+					group := s.hostsIn(8)
+					s.partition(group...)
+					if s.Run(5 * time.Second); restart { // The root forgets the group's addresses.
+						voters := without(s.voters(), group...)
+						for _, h := range voters {
+							h.killDaemon()
+							h.startDaemon()
+							s.Run(time.Second)
+						}
+					}
+					s.Run(5*time.Second + s.intervals(5*float64(seed)))
+					s.partition()
+					leader := s.leaderOf(0, 8)
+					member := without(group, leader)[0]
+					s.cutBoth(leader, s.root())
+					if !s.within(time.Minute, member.hasValidView) {
+						t.Fatal("the group stays out")
+					}
+					s.Run(after)
+					s.cutFromOtherGroups(leader)
+					start, removed := s.Now, false
+					s.Run(time.Second)
+					s.within(time.Minute, func() bool {
+						removed = removed || s.root().daemon.view.Group(8) == nil
+						return member.hasValidView()
+					})
+					if d := s.Now - start; d > 6*time.Second || removed {
+						t.Errorf("no valid view for %v; group removed: %v", d, removed)
+					}
+				})
+			}
+		}
+	}
+}
