@@ -147,7 +147,7 @@ func (p *Proposal) Less(ballot Ballot, seq uint64) bool {
 type Report struct {
 	Seq        uint64
 	Digest     uint64
-	Members    Bitmap
+	Members    Bitmap // inverted until an epoch omits the members that have left gracefully
 	Generation uint16
 	Group      uint16 // the group's number, or Provisional
 	_          uint32

@@ -9,7 +9,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leaver hides removals from the root until a message arrives",
-		patches: []patch{{"internal/hierarchy/leavers.go", "l.ownAt.Add(leaverWait)", "l.ownAt.Add(time.Hour)"}},
+		patches: []patch{{"internal/hierarchy/leavers.go", ">= leaverWait", ">= time.Hour"}},
 		check:   "sim TestLeaverDoesNotHideRemovalsFromRoot", breaks: "has not learned of the removal",
 	},
 	{

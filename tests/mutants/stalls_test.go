@@ -195,8 +195,8 @@ var stallMutants = []mutant{
 		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: "no valid view",
 	},
 	{
-		name:    "the wait for a leaver's message expires in a stall",
-		patches: []patch{{"internal/hierarchy/leavers.go", "l.ownAt, l.ballot = h.now, r.BeatBallot", ""}},
+		name:    "a new root does not wait for a leaver's message",
+		patches: []patch{{"internal/hierarchy/group_state_reports.go", " || !h.hasAwaitedLeavers(slot)", ""}},
 		check:   "sim TestLeaverOutlastsStall", breaks: " left",
 	},
 	{

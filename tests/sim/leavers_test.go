@@ -226,3 +226,29 @@ func TestLeaverOutlastsStall(t *testing.T) {
 		}
 	}
 }
+
+// TestStoppedLeaderHidesNoRemoval lets one node leave and another crash while the root is silent. Their leader removes
+// both, and then can no longer send a message. The next root must still learn of the removals.
+func TestStoppedLeaderHidesNoRemoval(t *testing.T) {
+	for name, fault := range map[string]func(leader *host, group []*host){
+		"stopped leader": func(leader *host, _ []*host) { leader.stopDaemon() },
+		"lost messages":  func(leader *host, _ []*host) { leader.dropMessages = true },
+		"no daemons":     func(_ *host, group []*host) { each(group, (*host).killDaemon) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := multiGroup(9, 5)
+			o.Kernel = true
+			s := startCluster(t, o)
+			group, leader := s.hostsIn(8), s.leaderOf(0, 8)
+			members, rest := without(group, leader), s.except(group...)
+			s.stallLinks(4*time.Second, rest...)
+			members[2].command(control.OrderLeave, 0)
+			members[3].powerOff()
+			s.Run(3 * time.Second)
+			fault(leader, group)
+			if !s.within(5*time.Second, func() bool { return allShowSize(rest, len(s.hosts)-2) }) {
+				t.Error("the other groups still show the removed nodes 4 s after the stall")
+			}
+		})
+	}
+}

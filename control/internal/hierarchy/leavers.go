@@ -19,13 +19,11 @@ type leaverLog struct {
 	// pending holds the leavers that the current epoch still contains, and settled holds the others. Both lists start
 	// with the oldest entry.
 	pending, settled []protocol.Leaver
-	total            int          // total counts the leavers that were ever settled, and is the next position.
-	ownAt            rules.Time   // ownAt is when leaverWait last began.
-	ballot           rules.Ballot // ballot is the root's ballot at that time.
+	total            int // total counts the leavers that were ever settled, and is the next position.
 }
 
-// leaverWait is how long a group's leader prevents the root from deriving a state without a leaver from heartbeat
-// replies. After that the message that names the leaver is probably lost, and removals must not wait for it.
+// leaverWait is how long the root waits for the message that names a leaver. After that the message is probably lost,
+// and removals must not wait for it.
 const leaverWait = time.Second
 
 // add records leavers, and reports whether any of them was new.
@@ -83,23 +81,21 @@ func (l *leaverLog) missedBy(base, current *view.Group, position int) (list []pr
 	return append(list, recent...)
 }
 
-// withholdsMembers reports whether the leader of this host's group must omit the set of members from its heartbeat
-// replies. The root could otherwise derive the new state from that set (see applyRemovals), and decide an epoch before
-// it knows that a node left gracefully.
-func (l *leaverLog) withholdsMembers(h *hostState) bool {
-	if len(leaversOf(h.cfg.Group, l.pending)) == 0 {
-		return false
+// inverted returns the slots that are not in members. While a group has pending leavers, its leader's heartbeat replies
+// list the members in this form. The root would otherwise derive the new state from a reply (see applyRemovals), and
+// decide an epoch before it knows that a node left gracefully. The digest shows which form a reply uses.
+func inverted(members rules.Bitmap) rules.Bitmap {
+	for i := range members {
+		members[i] = ^members[i]
 	}
-	// The next root needs the message too, so the wait starts again with its first heartbeat.
-	if r := &h.in.Registers[rules.LeaderAt(1)]; r.BeatBallot != l.ballot || h.now.Since(r.BeatAt) >= r.SilentAfter() {
-		l.ownAt, l.ballot = h.now, r.BeatBallot
-	}
-	until := l.ownAt.Add(leaverWait)
-	if !h.now.Before(until) {
-		return false
-	}
-	h.wakeAt(until)
-	return true
+	return members
+}
+
+// hasAwaitedLeavers reports whether this host has been requesting the state of the group in a slot for leaverWait. The
+// root keeps this time, because each root needs the message, and because the leader's daemon may have stopped.
+func (h *hostState) hasAwaitedLeavers(slot uint16) bool {
+	r := &h.children[1].Requests[slot]
+	return h.now.Since(r.At) < 2*protocol.RetryInterval && time.Duration(r.Repeats)*protocol.RetryInterval >= leaverWait
 }
 
 // leaversOf returns the newest leavers of one group, at most as many as the group has slots.
@@ -139,7 +135,6 @@ func (h *Host) noteOwnLeavers(leavers []protocol.Leaver) {
 	}
 	log := &h.leavers
 	log.add(leavers)
-	log.ownAt = h.now
 	if self := &h.in.Registers[0]; !slices.Contains(leavers, protocol.Leaver{Group: h.cfg.Group, Slot: self.Slot, Incarnation: self.Incarnation}) {
 		return
 	}

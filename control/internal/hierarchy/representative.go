@@ -184,9 +184,9 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 	if r.isProvisional(h, level) {
 		report.Group = rules.Provisional
 	}
-	hasLeavers := level == 0 && h.leavers.withholdsMembers(h)
+	hasLeavers := level == 0 && len(h.leavers.reportedWith(g)) > 0
 	if hasLeavers {
-		report.Members = rules.Bitmap{}
+		report.Members = inverted(report.Members)
 	}
 	if reg.State != rules.RegisterVacant && reg.Below != report {
 		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: report})
