@@ -353,6 +353,11 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/leader/proposer.go", "Slot && p.isStarting(n, s)", "Slot && p.firstSeq == p.view.Seq && p.isStarting(n, s)"}},
 		check:   "sim TestBusyLeaderWaitsForStartingFounder", breaks: "the leader was",
 	},
+	{
+		name:    "a founder that has left does not say so to waiting nodes",
+		patches: []patch{{"internal/bootstrap/waiting_nodes.go", "n.Role() == member.Left:", "n.Role() == member.Left && false:"}},
+		check:   "sim TestLastFounderLeavesDuringRestart", breaks: "want the founder that left",
+	},
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.

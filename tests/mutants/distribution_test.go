@@ -4,7 +4,7 @@ package mutants
 var distributionMutants = []mutant{
 	{
 		name:    "the root derives a state without a leaver from heartbeat replies",
-		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = rules.Bitmap{}", ""}},
+		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = inverted(report.Members)", ""}},
 		check:   "sim TestEveryGroupLearnsOfLeaversWithTheEpoch", breaks: "before it knew that the node left",
 	},
 	{

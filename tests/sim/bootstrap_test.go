@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/awaiting"
 	"rollcall/view/hostlist"
 )
 
@@ -386,4 +387,23 @@ func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
 			t.Errorf("no view; %s has recorded epoch %d, closed %v", h.name, h.record().Epoch, h.record().Closed)
 		}
 	}
+}
+
+// TestLastFounderLeavesDuringRestart lets the only founder leave after the survivors have voted for its restart. A node
+// that waits must name the remedy, and the remedy must work.
+func TestLastFounderLeavesDuringRestart(t *testing.T) {
+	s := startGroup(t, 5, 1)
+	founder, rebooted, survivor := s.ranked[0], s.ranked[:3], s.ranked[4]
+	each(rebooted, (*host).powerOff)
+	each(rebooted, (*host).powerOn)
+	each(s.ranked[1:3], func(h *host) { s.isolate(h.id, true) })
+	s.until(s.Now+time.Minute, func() bool { return survivor.reg.Promised.Generation() > 1 })
+	founder.command(control.OrderLeave, 0)
+	s.partition()
+	s.Run(30 * time.Second)
+	if got := s.ranked[1].status(); got.AwaitingCode != awaiting.FounderLeft {
+		t.Errorf("a node awaits %q, want the founder that left", got.Awaiting)
+	}
+	founder.command(control.OrderJoin, 0)
+	s.agree(s.hosts, time.Minute)
 }

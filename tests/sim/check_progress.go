@@ -179,6 +179,7 @@ func (w *World) quorate(gone []bool) bool {
 	var voters control.Bitmap
 	found := false
 	highest := c.proposal
+	foundersLeft := !slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return !h.leaving })
 	for id, h := range w.hosts {
 		r := h.reg
 		// Every leader announces itself to the contacts.
@@ -186,7 +187,9 @@ func (w *World) quorate(gone []bool) bool {
 		if gone[id] || !h.up || r.State == control.RegisterVacant || r.Instance != c.instance || w.ledger.replaced(h, c) {
 			continue
 		}
-		if !h.leaving { // A leaving node may be gone before its vote is needed.
+		// A register that has voted for a restart votes in no election, and only a founder can complete the restart.
+		stranded := foundersLeft && r.Promised.Term() == 0 && r.Promised.Generation() > c.proposal.Ballot.Generation()
+		if !h.leaving && !stranded { // A leaving node may be gone before its vote is needed.
 			voters.Set(r.Slot)
 		}
 		if a := &r.Accepted; highest.Less(a.Ballot, a.Seq) || a.Ballot == highest.Ballot && a.Seq == highest.Seq && a.New == a.Old {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
@@ -136,6 +137,8 @@ func (f *Founder) DescribeRunningInstance(now rules.Time) string {
 func (f *Founder) missingFounders(n Node, names []string) (silent, left []string) {
 	for _, name := range names {
 		switch s := f.freshState(n, name, protocol.FreshFor); {
+		case name == n.Config().Self.Name && n.Role() == member.Left:
+			left = append(left, name)
 		case name == n.Config().Self.Name:
 		case s == nil:
 			silent = append(silent, name)
