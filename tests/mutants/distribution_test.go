@@ -151,4 +151,9 @@ var distributionMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/forwarding.go", "f.From.RPC == h.cfg.Self.RPC", "false"}},
 		check:   "../control/internal/hierarchy TestForwardedMessageEndsAtItsSender", breaks: "form a loop",
 	},
+	{
+		name:    "answered requests count towards the wait for a leaver",
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", "= known, ballot, 0", "= known, ballot, r.Unanswered"}},
+		check:   "sim TestLeaverWaitRestartsForEachLeaver", breaks: "before it knew",
+	},
 }

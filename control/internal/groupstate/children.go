@@ -333,4 +333,8 @@ func (c *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
 type Request struct {
 	At      rules.Time // At is when the request was sent, or 0 if none was.
 	Repeats uint32     // Repeats counts the requests that came immediately before it.
+	// Unanswered counts the earlier requests that were sent with the same Known and Ballot.
+	Unanswered uint32
+	Known      *view.Group  // Known is the group's state that the sender had.
+	Ballot     rules.Ballot // Ballot is the sender's ballot.
 }

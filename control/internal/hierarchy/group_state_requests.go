@@ -122,6 +122,10 @@ func (d *distributor) requestChild(h *hostState, level uint8, n *node.Handle, sl
 	default:
 		r.Repeats++
 	}
+	r.Unanswered++
+	if known, ballot := h.children[level].States[slot], n.Register().Promised; r.Known != known || r.Ballot != ballot {
+		r.Known, r.Ballot, r.Unanswered = known, ballot, 0
+	}
 	r.At = h.now
 	h.wakeAt(h.now.Add(protocol.RetryInterval))
 	if r.Repeats >= bypassRootAfter {

@@ -95,7 +95,8 @@ func inverted(members rules.Bitmap) rules.Bitmap {
 // root keeps this time, because each root needs the message, and because the leader's daemon may have stopped.
 func (h *hostState) hasAwaitedLeavers(slot uint16) bool {
 	r := &h.children[1].Requests[slot]
-	return h.now.Since(r.At) < 2*protocol.RetryInterval && time.Duration(r.Repeats)*protocol.RetryInterval >= leaverWait
+	return r.Known == h.children[1].States[slot] && r.Ballot == h.leads(1).Register().Promised &&
+		time.Duration(r.Unanswered)*protocol.RetryInterval >= leaverWait
 }
 
 // leaversOf returns the newest leavers of one group, at most as many as the group has slots.

@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// TestLeaverWaitRestartsForEachLeaver lets the nodes of one group leave in turn, without any fault (G17).
+func TestLeaverWaitRestartsForEachLeaver(t *testing.T) {
+	for _, interval := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+		for _, gap := range []time.Duration{300 * time.Millisecond, 400 * time.Millisecond} {
+			t.Run(fmt.Sprint(interval, " ", gap), func(t *testing.T) {
+				o := multiGroup(3, 16)
+				o.setTiming(interval, 5*time.Millisecond)
+				s := startCluster(t, o)
+				nodes := without(s.hostsIn(2), s.leaderOf(0, 2))[3:]
+				leavers, w := leaversFor(nodes...), s.watchLeavers(nodes...)
+				for _, h := range nodes {
+					h.command(control.OrderLeave, 0)
+					s.Run(gap)
+				}
+				s.agree(s.except(nodes...), 10*time.Second)
+				w.expectKnown(s.except(nodes...), leavers)
+			})
+		}
+	}
+}
+
+// TestLeaverWaitIgnoresAnsweredRequests lets a node leave just after the root has obtained a state with several
+// requests. The leader's messages are then lost for much less than a second (G17).
+func TestLeaverWaitIgnoresAnsweredRequests(t *testing.T) {
+	o := multiGroup(9, 5)
+	o.JoinWindow = 50 * time.Millisecond
+	s := startCluster(t, o)
+	leader := s.leaderOf(0, 8)
+	members := without(s.hostsIn(8), leader)
+	leavers, w := leaversFor(members[2:]...), s.watchLeavers(members[2:]...)
+	for i, loss := range []time.Duration{900 * time.Millisecond, 400 * time.Millisecond} {
+		members[2+i].command(control.OrderLeave, 0)
+		seq := leader.reg.Committed.Seq
+		leader.dropMessages = true
+		s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+		s.Run(loss)
+		leader.dropMessages = false
+		s.until(s.Now+time.Second, func() bool { return allShowSize([]*host{s.root()}, len(s.hosts)-1-i) })
+	}
+	s.Run(5 * time.Second)
+	w.expectKnown(s.except(members[2:]...), leavers)
+}
+
+// TestLeaverWaitOutlastsStall stalls the network after the root has the heartbeat reply, but before the message.
+func TestLeaverWaitOutlastsStall(t *testing.T) {
+	for _, ms := range []time.Duration{400, 700, 1000, 1500, 3000} {
+		t.Run(fmt.Sprint(ms*time.Millisecond), func(t *testing.T) {
+			s := startCluster(t, multiGroup(9, 5))
+			leader := s.leaderOf(0, 8)
+			leaver := without(s.hostsIn(8), leader)[3]
+			leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
+			seq := leader.reg.Committed.Seq
+			leader.dropMessages = true
+			leaver.command(control.OrderLeave, 0)
+			s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+			s.Run(150 * time.Millisecond)
+			leader.dropMessages = false
+			s.stallLinks(ms*time.Millisecond, s.hosts...)
+			s.Run(15 * time.Second)
+			w.expectKnown(s.except(leaver), leavers)
+		})
+	}
+}
+
+// TestLeaverWaitEndsDuringSteadyLeaves checks that further leavers do not hide a crash while all messages are lost.
+func TestLeaverWaitEndsDuringSteadyLeaves(t *testing.T) {
+	s := startCluster(t, multiGroup(3, 16))
+	leader := s.leaderOf(0, 2)
+	nodes := without(s.hostsIn(2), leader)[3:]
+	leader.dropMessages = true
+	nodes[0].powerOff()
+	for _, h := range nodes[1:7] {
+		h.command(control.OrderLeave, 0)
+		s.Run(400 * time.Millisecond)
+	}
+	if allShowSize([]*host{s.root()}, len(s.hosts)) {
+		t.Error("the root has not learned of any removal")
+	}
+}
+
+// TestLeaverWaitEndsUnderBusyRoot lets the root's daemon run only every 750 ms while a leader's messages are lost.
+func TestLeaverWaitEndsUnderBusyRoot(t *testing.T) {
+	o := multiGroup(9, 5)
+	o.Kernel = true
+	s := startCluster(t, o)
+	root, leader := s.root(), s.leaderOf(0, 8)
+	members := without(s.hostsIn(8), leader)
+	leader.dropMessages = true
+	members[2].command(control.OrderLeave, 0)
+	members[3].powerOff()
+	for range 15 {
+		root.stopDaemon()
+		s.Run(700 * time.Millisecond)
+		root.contDaemon()
+		s.Run(50 * time.Millisecond)
+	}
+	if allShowSize([]*host{root}, len(s.hosts)) {
+		t.Error("the root has not learned of any removal after 11 s")
+	}
+}
