@@ -9,7 +9,7 @@ var distributionMutants = []mutant{
 	},
 	{
 		name:    "a leaver hides removals from the root until a message arrives",
-		patches: []patch{{"internal/hierarchy/leavers.go", ">= leaverWait", ">= time.Hour"}},
+		patches: []patch{{"internal/hierarchy/leavers.go", "> leaverWait", "> time.Hour"}},
 		check:   "sim TestLeaverDoesNotHideRemovalsFromRoot", breaks: "has not learned of the removal",
 	},
 	{
@@ -155,5 +155,10 @@ var distributionMutants = []mutant{
 		name:    "answered requests count towards the wait for a leaver",
 		patches: []patch{{"internal/hierarchy/group_state_requests.go", "= known, ballot, 0", "= known, ballot, r.Unanswered"}},
 		check:   "sim TestLeaverWaitRestartsForEachLeaver", breaks: "before it knew",
+	},
+	{
+		name:    "the root does not await the answer to its last request for a leaver",
+		patches: []patch{{"internal/hierarchy/leavers.go", "> leaverWait", ">= leaverWait"}},
+		check:   "sim TestLeaverWaitLastsOneSecond", breaks: "before it knew",
 	},
 }

@@ -8,6 +8,35 @@ import (
 	"rollcall/control"
 )
 
+// leaveUntilRemoved lets nodes leave, and returns when their leader has decided the next view.
+func (s scenario) leaveUntilRemoved(leader *host, nodes ...*host) {
+	seq := leader.reg.Committed.Seq
+	each(nodes, func(h *host) { h.command(control.OrderLeave, 0) })
+	s.until(s.Now+2*time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+}
+
+// TestLeaverWaitLastsOneSecond loses a leader's messages for less than a second after the removal (G17).
+func TestLeaverWaitLastsOneSecond(t *testing.T) {
+	for _, interval := range []time.Duration{time.Millisecond, 10 * time.Millisecond, 100 * time.Millisecond} {
+		for _, ms := range []time.Duration{700, 800, 950} {
+			t.Run(fmt.Sprint(interval, " ", ms*time.Millisecond), func(t *testing.T) {
+				o := multiGroup(3, 6)
+				o.setTiming(interval, 5*time.Millisecond)
+				s := startCluster(t, o)
+				leader := s.leaderOf(0, 2)
+				leaver := without(s.hostsIn(2), leader)[4]
+				leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
+				leader.dropMessages = true
+				s.leaveUntilRemoved(leader, leaver)
+				s.Run(ms * time.Millisecond)
+				leader.dropMessages = false
+				s.Run(2 * time.Second)
+				w.expectKnown(s.except(leaver), leavers)
+			})
+		}
+	}
+}
+
 // TestLeaverWaitRestartsForEachLeaver lets the nodes of one group leave in turn, without any fault (G17).
 func TestLeaverWaitRestartsForEachLeaver(t *testing.T) {
 	for _, interval := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
@@ -59,10 +88,8 @@ func TestLeaverWaitOutlastsStall(t *testing.T) {
 			leader := s.leaderOf(0, 8)
 			leaver := without(s.hostsIn(8), leader)[3]
 			leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
-			seq := leader.reg.Committed.Seq
 			leader.dropMessages = true
-			leaver.command(control.OrderLeave, 0)
-			s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+			s.leaveUntilRemoved(leader, leaver)
 			s.Run(150 * time.Millisecond)
 			leader.dropMessages = false
 			s.stallLinks(ms*time.Millisecond, s.hosts...)
@@ -78,6 +105,7 @@ func TestLeaverWaitEndsDuringSteadyLeaves(t *testing.T) {
 	leader := s.leaderOf(0, 2)
 	nodes := without(s.hostsIn(2), leader)[3:]
 	leader.dropMessages = true
+	s.leaveUntilRemoved(leader, nodes[7]) // Otherwise the root derives the crash before any wait begins.
 	nodes[0].powerOff()
 	for _, h := range nodes[1:7] {
 		h.command(control.OrderLeave, 0)
@@ -107,4 +135,20 @@ func TestLeaverWaitEndsUnderBusyRoot(t *testing.T) {
 	if allShowSize([]*host{root}, len(s.hosts)) {
 		t.Error("the root has not learned of any removal after 11 s")
 	}
+}
+
+// TestLeaverBypassesCut cuts only the path between the root and the leaver's leader (G16, G17).
+func TestLeaverBypassesCut(t *testing.T) {
+	o := multiGroup(4, 5)
+	o.Seed = 0
+	o.setTiming(time.Millisecond, 5*time.Millisecond)
+	s := startCluster(t, o)
+	leader := s.leaderOf(0, 2)
+	leaver := without(s.hostsIn(2), leader)[3]
+	leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
+	s.cutBoth(s.root(), leader)
+	s.Run(time.Second)
+	s.leaveUntilRemoved(leader, leaver)
+	s.Run(3 * time.Second)
+	w.expectKnown(s.except(leaver), leavers)
 }

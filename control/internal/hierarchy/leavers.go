@@ -91,12 +91,14 @@ func inverted(members rules.Bitmap) rules.Bitmap {
 	return members
 }
 
-// hasAwaitedLeavers reports whether this host has been requesting the state of the group in a slot for leaverWait. The
-// root keeps this time, because each root needs the message, and because the leader's daemon may have stopped.
+// hasAwaitedLeavers reports whether this host has been requesting the state of the group in a slot for longer than
+// leaverWait, so that the request at the end of that time has gone unanswered too. The root keeps this time, because
+// each root needs the message, and because the leader's daemon may have stopped. A further leaver does not extend the
+// wait, or steady departures could hide a crash.
 func (h *hostState) hasAwaitedLeavers(slot uint16) bool {
 	r := &h.children[1].Requests[slot]
 	return r.Known == h.children[1].States[slot] && r.Ballot == h.leads(1).Register().Promised &&
-		time.Duration(r.Unanswered)*protocol.RetryInterval >= leaverWait
+		time.Duration(r.Unanswered)*protocol.RetryInterval > leaverWait
 }
 
 // leaversOf returns the newest leavers of one group, at most as many as the group has slots.
