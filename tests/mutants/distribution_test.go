@@ -161,4 +161,14 @@ var distributionMutants = []mutant{
 		patches: []patch{{"internal/hierarchy/leavers.go", "> leaverWait", ">= leaverWait"}},
 		check:   "sim TestLeaverWaitLastsOneSecond", breaks: "before it knew",
 	},
+	{
+		name:    "requests under an earlier ballot end the wait for a leaver",
+		patches: []patch{{"internal/hierarchy/leavers.go", " && r.Ballot == h.leads(1).Register().Promised", ""}},
+		check:   "sim TestLeaverWaitRestartsForEachBallot", breaks: "did not wait again",
+	},
+	{
+		name:    "the wait for a leaver never ends under a new ballot",
+		patches: []patch{{"internal/hierarchy/group_state_requests.go", " || r.Ballot != ballot", ""}},
+		check:   "sim TestLeaverWaitRestartsForEachBallot", breaks: "has not learned of the removal",
+	},
 }

@@ -152,3 +152,27 @@ func TestLeaverBypassesCut(t *testing.T) {
 	s.Run(3 * time.Second)
 	w.expectKnown(s.except(leaver), leavers)
 }
+
+// TestLeaverWaitRestartsForEachBallot lets the root lose its leadership at the end of the wait, and then regain it. The
+// root must wait again (G17), and that wait must end although all of the leader's messages are lost.
+func TestLeaverWaitRestartsForEachBallot(t *testing.T) {
+	s := startCluster(t, multiGroup(3, 6))
+	root, leader := s.root(), s.leaderOf(0, 2)
+	leaver := without(s.hostsIn(2), leader)[4]
+	isRemoved := func() bool { return allShowSize([]*host{root}, len(s.hosts)-1) }
+	leader.dropMessages = true
+	s.leaveUntilRemoved(leader, leaver)
+	s.Run(1400 * time.Millisecond) // The root has sent its last request, and would give up in its next step.
+	for _, next := range []*host{without(s.voters(), root, leader, leaver)[0], root} {
+		s.root().transferRootTo(next)
+		if isRemoved() || !s.within(time.Second, func() bool { return s.root() == next }) {
+			t.Fatalf("invalid test setup: %s did not become the root during the wait", next.name)
+		}
+	}
+	if s.within(time.Second, isRemoved) {
+		t.Error("the root did not wait again under its new ballot")
+	}
+	if !s.within(time.Second, isRemoved) {
+		t.Error("the root has not learned of the removal")
+	}
+}
