@@ -8,11 +8,11 @@ import (
 	"rollcall/control"
 )
 
-// leaveUntilRemoved lets nodes leave, and returns when their leader has decided the next view.
-func (s scenario) leaveUntilRemoved(leader *host, nodes ...*host) {
+// leaveUntilRemoved lets a node leave, and returns when its leader has decided the next view.
+func (s scenario) leaveUntilRemoved(leader, leaver *host) {
 	seq := leader.reg.Committed.Seq
-	each(nodes, func(h *host) { h.command(control.OrderLeave, 0) })
-	s.until(s.Now+2*time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+	leaver.command(control.OrderLeave, 0)
+	s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
 }
 
 // TestLeaverWaitLastsOneSecond loses a leader's messages for less than a second after the removal (G17).
@@ -68,10 +68,8 @@ func TestLeaverWaitIgnoresAnsweredRequests(t *testing.T) {
 	members := without(s.hostsIn(8), leader)
 	leavers, w := leaversFor(members[2:]...), s.watchLeavers(members[2:]...)
 	for i, loss := range []time.Duration{900 * time.Millisecond, 400 * time.Millisecond} {
-		members[2+i].command(control.OrderLeave, 0)
-		seq := leader.reg.Committed.Seq
 		leader.dropMessages = true
-		s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
+		s.leaveUntilRemoved(leader, members[2+i])
 		s.Run(loss)
 		leader.dropMessages = false
 		s.until(s.Now+time.Second, func() bool { return allShowSize([]*host{s.root()}, len(s.hosts)-1-i) })
