@@ -9,8 +9,8 @@ import (
 	"rollcall/tests/lab/flood"
 )
 
-// TestFloodIsOnlyCounted floods a member and the leader with invalid and replayed frames. Every frame must be counted
-// under the right reason, and the view must not change.
+// TestFloodIsOnlyCounted floods a member and the leader with invalid and replayed frames. Every frame that arrives
+// must be counted under the right reason, and the view must not change.
 func TestFloodIsOnlyCounted(t *testing.T) { retryOnStall(testFloodIsOnlyCounted)(t) }
 
 func testFloodIsOnlyCounted(t T) {
@@ -22,17 +22,12 @@ func testFloodIsOnlyCounted(t T) {
 		for _, kind := range flood.Kinds() {
 			result, err := flood.Send(r.waitContext(), r.Cluster, kind, from, to, 150*time.Millisecond)
 			r.must(err)
-			t.Logf("%s to %s: %d sent, counted %v", kind, to, result.Sent, result.Counted)
-			refused := result.Refused()
-			// A replayed heartbeat of the current round is answered again, which is harmless.
-			if kind == "replayed" {
-				refused += result.Counted[control.ReasonBeatRepeated.String()]
+			t.Logf("%s to %s: %d sent, %d dropped, counted %v", kind, to, result.Sent, result.Dropped, result.Counted)
+			if 2*result.Dropped >= result.Sent {
+				t.Errorf("%s to %s: too few frames reached the node: %+v", kind, to, result)
 			}
-			if result.Sent == 0 || refused < result.Sent {
-				t.Errorf("%s to %s: %d sent, %d refused: %v", kind, to, result.Sent, refused, result.Counted)
-			}
-			if why := map[string]string{"forged": "bad_tag", "foreign": "bad_cluster"}[kind]; why != "" && result.Counted[why] < result.Sent {
-				t.Errorf("%s to %s: %d sent, but fewer counted as %s: %v", kind, to, result.Sent, why, result.Counted)
+			if n := result.Missing(); n > 0 {
+				t.Errorf("%s to %s: %d frames were not counted under the right reason: %+v", kind, to, n, result)
 			}
 			if accepted(result) == 0 {
 				t.Errorf("%s to %s: no regular frames were accepted during the flood: %v", kind, to, result.Counted)

@@ -28,26 +28,6 @@ import (
 //   - replayed: heartbeats and replies that recently crossed the bridge
 func Kinds() []string { return []string{"garbage", "forged", "foreign", "replayed"} }
 
-// Result is the outcome of a flood.
-type Result struct {
-	Sent uint64 `json:"sent"`
-	// Packets is the number of distinct packets, which were sent in rotation.
-	Packets int           `json:"packets"`
-	Took    time.Duration `json:"took_ns"`
-	// Counted holds the increase of the target's frame counters by reason, including regular traffic.
-	Counted map[string]uint64 `json:"counted"`
-}
-
-// Refused returns the number of frames that the target rejected.
-func (r *Result) Refused() (n uint64) {
-	for reason := range control.Reasons {
-		if reason.Refuses() {
-			n += r.Counted[reason.String()]
-		}
-	}
-	return n
-}
-
 const (
 	// captureTime, plus ten rounds, is how long to capture frames to forge or replay.
 	captureTime = 200 * time.Millisecond
@@ -70,33 +50,41 @@ func Send(ctx context.Context, c *cluster.Cluster, kind, from, to string, during
 		return nil, fmt.Errorf("flood %s: %w", to, err)
 	}
 	defer unix.Close(fd)
-	before, err := target.Client().Stats(ctx)
+	read := func() (counters, error) { return readCounters(ctx, c, from, target) }
+	before, err := read()
 	if err != nil {
 		return nil, err
 	}
-	r := &Result{Packets: len(packets), Counted: map[string]uint64{}}
-	began := time.Now()
-	runtime.LockOSThread()
-	for ctx.Err() == nil && r.Took < during {
-		for range burst {
-			// ECONNREFUSED reports an ICMP error for an earlier packet, so it is not a failure of this one.
-			if _, err := unix.Write(fd, packets[r.Sent%uint64(len(packets))]); err == nil || errors.Is(err, unix.ECONNREFUSED) {
-				r.Sent++
-			}
-		}
-		r.Took = time.Since(began)
-	}
-	runtime.UnlockOSThread()
-	after, err := target.Client().Stats(ctx)
-	if err != nil {
+	r := &Result{Kind: kind, Packets: len(packets)}
+	r.Sent, r.Took = write(ctx, fd, packets, during)
+	if err := r.collect(before, read); err != nil {
 		return nil, err
-	}
-	for reason, n := range after.Frames {
-		if n > before.Frames[reason] {
-			r.Counted[reason] = n - before.Frames[reason]
-		}
 	}
 	return r, nil
+}
+
+// write sends the packets in rotation for the given time.
+func write(ctx context.Context, fd int, packets [][]byte, during time.Duration) (sent uint64, took time.Duration) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for began := time.Now(); ctx.Err() == nil && took < during; took = time.Since(began) {
+		for range burst {
+			// A write that reports an ICMP error for an earlier packet sends nothing.
+			if _, err := unix.Write(fd, packets[sent%uint64(len(packets))]); err == nil {
+				sent++
+			}
+		}
+	}
+	return sent, took
+}
+
+func readCounters(ctx context.Context, c *cluster.Cluster, from string, target *cluster.Node) (counters, error) {
+	stats, err := target.Client().Stats(ctx)
+	if err != nil {
+		return counters{}, err
+	}
+	dropped, err := c.Network().Dropped(from, target.Name)
+	return counters{frames: stats.Frames, dropped: dropped}, err
 }
 
 // packets builds the packets for a kind of flood.

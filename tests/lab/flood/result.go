@@ -1,0 +1,75 @@
+package flood
+
+import (
+	"time"
+
+	"rollcall/control"
+)
+
+// drainTimeout limits the wait for frames that are still queued when a flood ends.
+const drainTimeout = 200 * time.Millisecond
+
+// Result is the outcome of a flood.
+type Result struct {
+	Kind string `json:"kind"`
+	Sent uint64 `json:"sent"`
+	// Dropped is the number of frames that the lab's links lost on the way to the target, including regular traffic.
+	Dropped uint64 `json:"dropped"`
+	// Packets is the number of distinct packets, which were sent in rotation.
+	Packets int           `json:"packets"`
+	Took    time.Duration `json:"took_ns"`
+	// Counted holds the increase of the target's frame counters by reason, including regular traffic.
+	Counted map[string]uint64 `json:"counted"`
+}
+
+// Refused returns the number of frames that the target rejected.
+func (r *Result) Refused() (n uint64) {
+	for reason := range control.Reasons {
+		if reason.Refuses() {
+			n += r.Counted[reason.String()]
+		}
+	}
+	return n
+}
+
+// Missing returns the number of sent frames that no link dropped and the target did not count under the right reason.
+func (r *Result) Missing() uint64 {
+	counted := r.Refused()
+	switch r.Kind {
+	case "forged":
+		counted = r.Counted[control.ReasonBadTag.String()]
+	case "foreign":
+		counted = r.Counted[control.ReasonBadCluster.String()]
+	case "replayed":
+		// A replayed heartbeat of the current round is answered again, which is harmless.
+		counted += r.Counted[control.ReasonBeatRepeated.String()]
+	}
+	return r.Sent - min(r.Sent, counted+r.Dropped)
+}
+
+// counters holds the target's frame counters by reason, and the number of frames that the links to it have dropped.
+type counters struct {
+	frames  map[string]uint64
+	dropped uint64
+}
+
+// collect records the increase of the counters. It reads them until no frame is missing or drainTimeout has passed.
+func (r *Result) collect(before counters, read func() (counters, error)) error {
+	for deadline := time.Now().Add(drainTimeout); ; time.Sleep(time.Millisecond) {
+		expired := time.Now().After(deadline)
+		after, err := read()
+		if err != nil {
+			return err
+		}
+		r.Dropped = after.dropped - min(after.dropped, before.dropped)
+		r.Counted = map[string]uint64{}
+		for reason, n := range after.frames {
+			if n > before.frames[reason] {
+				r.Counted[reason] = n - before.frames[reason]
+			}
+		}
+		if r.Missing() == 0 || expired {
+			return nil
+		}
+	}
+}
