@@ -12,7 +12,7 @@ import (
 
 // Print writes a summary of the flood and a table of the target's counters.
 func (r *Result) Print(out io.Writer, target string) error {
-	fmt.Fprintf(out, "Sent %d frames (%d distinct) in %v, or %.0f per second. The links dropped %d. %s counted:\n\n",
+	fmt.Fprintf(out, "Sent %d frames (%d distinct) in %v, or %.0f per second. The veth driver dropped %d. %s counted:\n\n",
 		r.Sent, r.Packets, r.Took.Round(time.Millisecond), float64(r.Sent)/r.Took.Seconds(), r.Dropped, target)
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "REASON\tFRAMES")

@@ -11,9 +11,10 @@ const drainTimeout = 200 * time.Millisecond
 
 // Result is the outcome of a flood.
 type Result struct {
+	// Kind is one of Kinds.
 	Kind string `json:"kind"`
 	Sent uint64 `json:"sent"`
-	// Dropped is the number of frames that the lab's links lost on the way to the target, including regular traffic.
+	// Dropped is the number of frames that the veth driver dropped on the way to the target, including regular traffic.
 	Dropped uint64 `json:"dropped"`
 	// Packets is the number of distinct packets, which were sent in rotation.
 	Packets int           `json:"packets"`
@@ -32,17 +33,21 @@ func (r *Result) Refused() (n uint64) {
 	return n
 }
 
-// Missing returns the number of sent frames that no link dropped and the target did not count under the right reason.
+// Missing returns the number of sent frames that the veth driver did not drop and that the target did not count under
+// the right reason. It assumes one group and one rail. With more groups, foreign frames can count as not_member. With
+// two rails, regular heartbeats count as repeated and hide missing replays.
 func (r *Result) Missing() uint64 {
-	counted := r.Refused()
+	var counted uint64
 	switch r.Kind {
+	case "garbage":
+		counted = r.Refused()
 	case "forged":
 		counted = r.Counted[control.ReasonBadTag.String()]
 	case "foreign":
 		counted = r.Counted[control.ReasonBadCluster.String()]
 	case "replayed":
 		// A replayed heartbeat of the current round is answered again, which is harmless.
-		counted += r.Counted[control.ReasonBeatRepeated.String()]
+		counted = r.Refused() + r.Counted[control.ReasonBeatRepeated.String()]
 	}
 	return r.Sent - min(r.Sent, counted+r.Dropped)
 }

@@ -13,6 +13,7 @@ func TestCollect(t *testing.T) {
 		missing                uint64
 	}{
 		{"all counted", "garbage", "bad_length", 100, 0, 0, 0},
+		{"no kind", "", "bad_length", 100, 0, 0, 100},
 		{"still queued", "forged", "bad_tag", 60, 40, 0, 0},
 		{"dropped by a link", "foreign", "bad_cluster", 60, 10, 30, 0},
 		{"one not counted", "forged", "bad_tag", 69, 0, 30, 1},

@@ -7,9 +7,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Dropped returns the number of frames that the veth driver has dropped between one node and its bridge, plus those
-// between the other node's bridge and that node. It covers the first rail, and excludes frames that gates or a node's
-// programs dropped.
+// Dropped returns the number of frames that the veth driver has dropped on the way out of the node named from, plus
+// those on the way into the node named to. It covers the first rail. It excludes the router's links, and frames that
+// gates or a node's programs dropped.
 //
 // A veth with an XDP program queues at most 256 frames (VETH_RING_SIZE in Linux). If the CPU that serves the queue
 // stalls, a sender on another CPU can fill it within two milliseconds. The sending end counts the frames that are lost.

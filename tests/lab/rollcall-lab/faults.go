@@ -233,7 +233,7 @@ func floodCommand() *cobra.Command {
 		Use:   "flood NODE KIND",
 		Short: "Flood a node with invalid frames",
 		Long: "Send invalid frames to NODE as fast as one CPU can, and print the node's frame counters for that\n" +
-			"time. The counters include regular traffic. KIND is one of:\n\n" +
+			"time and up to 200 ms after it. The counters include regular traffic. KIND is one of:\n\n" +
 			"  garbage   random bytes\n" +
 			"  forged    the cluster's frames, signed with a different key\n" +
 			"  foreign   frames of a different cluster that has the same key\n" +
