@@ -190,7 +190,7 @@ int rc_control(struct __sk_buff *skb)
 	if (skb->ifindex != RC_LOOPBACK)
 		return TC_ACT_SHOT;
 	rc_pull(skb, sizeof(struct rc_op_header) + sizeof(struct rc_command));
-	return rc_execute_control((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+	return rc_finish_operation(skb, rc_execute_control((void *)(long)skb->data, (void *)(long)skb->data_end), 0);
 }
 
 /*
@@ -204,7 +204,7 @@ int rc_watch(struct __sk_buff *skb)
 
 	if ((void *)(header + 1) > (void *)(long)skb->data_end || header->op != RC_OP_WATCH || header->level >= RC_LEVELS)
 		return -1;
-	return rc_start_silence_timer(header->level * 2 + (header->seat & 1)) ? 0 : -1;
+	return rc_finish_operation(skb, rc_start_silence_timer(header->level * 2 + (header->seat & 1)), 0);
 }
 
 /* rc_route sends the packet to a peer through the kernel's routing. See rc_send_routed. */
@@ -227,10 +227,11 @@ static __always_inline int rc_serve_daemon(struct __sk_buff *skb, const struct r
 
 	if (number > RC_CLOCK_FRAMES) {
 		rc_pull(skb, sizeof(struct rc_op_header) + 2 * RC_FRAME_LEN);
-		return rc_execute_request((void *)(long)skb->data, (void *)(long)skb->data_end) ? 0 : -1;
+		return rc_finish_operation(skb, rc_execute_request((void *)(long)skb->data, (void *)(long)skb->data_end),
+					   RC_FRAME_LEN);
 	}
-	skb->mark = RC_CLOCK_MARK + number;
-	if (skb->mark == RC_IMMEDIATE_MARK)
+	rc_set_mark(skb, RC_CLOCK_MARK + number);
+	if (RC_CLOCK_MARK + number == RC_IMMEDIATE_MARK)
 		return bpf_clone_redirect(skb, pace->tick, BPF_F_INGRESS);
 	return bpf_clone_redirect(skb, pace->clock, 0);
 }
@@ -243,8 +244,8 @@ static __always_inline int rc_serve_daemon(struct __sk_buff *skb, const struct r
 SEC("tc")
 int rc_tick(struct __sk_buff *skb)
 {
-	__u32 number = skb->mark - RC_CLOCK_MARK, index = skb->mark - RC_ROUTE_MARK;
-	bool immediate = skb->mark == RC_IMMEDIATE_MARK, leads;
+	__u32 mark = rc_mark(skb), number = mark - RC_CLOCK_MARK, index = mark - RC_ROUTE_MARK;
+	bool immediate = mark == RC_IMMEDIATE_MARK, leads;
 	struct rc_pace *pace = rc_pace_at(0);
 	__u64 now = rc_now();
 
@@ -255,7 +256,7 @@ int rc_tick(struct __sk_buff *skb)
 	if (index < RC_LEVELS * RC_SLOTS * RC_RAILS)
 		return rc_route(skb, index);
 	if (number >= RC_CLOCK_FRAMES && !immediate) {
-		pace->strange++;
+		rc_count(&pace->strange);
 		return TC_ACT_SHOT;
 	}
 	if (!immediate && rc_tick_too_early(pace, now))
@@ -272,6 +273,6 @@ int rc_tick(struct __sk_buff *skb)
 		pace->frame_at[number & (RC_CLOCK_FRAMES - 1)] = 0;
 		return TC_ACT_SHOT;
 	}
-	skb->mark = RC_CLOCK_MARK + number;
+	rc_set_mark(skb, mark);
 	return bpf_redirect(pace->clock, 0);
 }

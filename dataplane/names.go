@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -94,8 +95,14 @@ var (
 // Now returns the time of CLOCK_BOOTTIME, which registers, tallies and frames use. See plane.Now.
 func Now() rules.Time { return plane.Now() }
 
+// ReadRegister makes a consistent copy of a register in shared memory. See plane.ReadRegister.
+func ReadRegister(to, from *rules.Register) { plane.ReadRegister(to, from) }
+
 // FindLink returns the properties of a network interface. See plane.FindLink.
 func FindLink(name string) (Link, error) { return plane.FindLink(name) }
+
+// FirstEndpoint returns the endpoint of the first rail that is not absent, given the result of LocalEndpoints.
+func FirstEndpoint(all []rules.Endpoint) rules.Endpoint { return cmp.Or(all...) }
 
 // LocalEndpoints returns the endpoint at which peers reach this node on each rail. See plane.LocalEndpoints.
 func LocalEndpoints(opt Options) ([]rules.Endpoint, error) { return plane.LocalEndpoints(opt) }

@@ -8,9 +8,11 @@
 #ifndef RC_PACE_H
 #define RC_PACE_H
 
+#include <linux/if_ether.h>
+
 #include "state/primitives.h"
 
-/* Clock frame n has the mark RC_CLOCK_MARK + n. The mark never leaves the veth pair. */
+/* Every packet on the veth pair has a mark that states its purpose. Clock frame n has the mark RC_CLOCK_MARK + n. */
 #define RC_CLOCK_MARK 0x52434c00
 #define RC_CLOCK_FRAMES 2
 
@@ -22,6 +24,42 @@
 
 /* A frame that must go through the kernel's routing has the mark RC_ROUTE_MARK + its recipient's index in rc_peer. */
 #define RC_ROUTE_MARK 0x52430000
+
+/*
+ * rc_marked_header is the Ethernet header of a packet on the veth pair. The mark is stored in the source address,
+ * because a veth may clear a packet's metadata. RHEL 8 clears skb->mark even within one network namespace. The address
+ * never reaches a network, because every packet gets a new Ethernet header before it is sent.
+ */
+struct rc_marked_header {
+	__u8 dest[ETH_ALEN];
+	__u16 prefix; /* RC_MARK_PREFIX */
+	__u32 mark;
+};
+
+/* RC_MARK_PREFIX starts a multicast address, so no packet that the stack sends appears to have a mark. */
+#define RC_MARK_PREFIX 0x5353
+
+/* rc_set_mark stores the mark in the packet, and in skb->mark for a rollback to release 0.5 while the clock runs. */
+static __always_inline void rc_set_mark(struct __sk_buff *skb, __u32 mark)
+{
+	struct rc_marked_header *h = (void *)(long)skb->data;
+
+	skb->mark = mark;
+	if ((void *)(h + 1) <= (void *)(long)skb->data_end) {
+		h->prefix = RC_MARK_PREFIX;
+		h->mark = mark;
+	}
+}
+
+/* rc_mark returns a packet's mark. The daemon's packets and the frames of release 0.5 have it only in skb->mark. */
+static __always_inline __u32 rc_mark(const struct __sk_buff *skb)
+{
+	const struct rc_marked_header *h = (void *)(long)skb->data;
+	__u32 mark = skb->mark;
+
+	barrier_var(mark); /* The verifier rejects one load instruction for both the context and the packet. */
+	return (void *)(h + 1) <= (void *)(long)skb->data_end && h->prefix == RC_MARK_PREFIX ? h->mark : mark;
+}
 
 /*
  * rc_pace holds the settings and statistics of the clock, which serves all levels that this node leads. The daemon
@@ -48,6 +86,12 @@ struct rc_pace {
 };
 
 RC_ARRAY(rc_pace, 1, struct rc_pace, RC_MMAPABLE);
+
+/* rc_count increments a counter of rc_pace. An immediate tick can run on another CPU during a regular one. */
+static __always_inline void rc_count(__u64 *counter)
+{
+	__sync_fetch_and_add(counter, 1);
+}
 
 /*
  * rc_tick_too_early reports whether a clock frame follows right behind the previous one. Such frames were usually

@@ -115,7 +115,7 @@ __attribute__((noinline)) int rc_send_due(struct __sk_buff *skb, __u32 level)
 	if (!f)
 		return false;
 	if (rc_make_beat(rc_voter(level), f, &scratch->frame, &scratch->out)) {
-		pace->beats[rc_index(level, RC_LEVELS)]++;
+		rc_count(&pace->beats[rc_index(level, RC_LEVELS)]);
 		rc_send_beat(skb, level);
 	}
 	if (scratch->out.wake)

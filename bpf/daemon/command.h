@@ -210,8 +210,10 @@ static __always_inline void rc_store_keys(struct rc_group *r, const struct rc_co
 
 static __always_inline void rc_command_register(struct rc_lock *lock, struct rc_group *r, const struct rc_command *c)
 {
+	__u32 *version = rc_version_for(r, c->kind == RC_COMMAND_VACATE || c->kind == RC_COMMAND_JOIN);
+
 	bpf_spin_lock(&lock->lock);
-	rc_step_version(&r->version);
+	rc_step_version(version);
 	if (c->kind == RC_COMMAND_VACATE) {
 		rc_vacate(r, c->incarnation);
 	} else if (c->kind == RC_COMMAND_JOIN) {
@@ -224,7 +226,7 @@ static __always_inline void rc_command_register(struct rc_lock *lock, struct rc_
 	} else if (c->kind == RC_COMMAND_REPORT) {
 		r->below = c->below;
 	}
-	rc_step_version(&r->version);
+	rc_step_version(version);
 	bpf_spin_unlock(&lock->lock);
 }
 

@@ -52,7 +52,7 @@ struct rc_command {
 /*
  * To execute an operation, the daemon runs a program with BPF_PROG_TEST_RUN on a packet that starts with struct
  * rc_op_header. rc_control executes RC_OP_COMMAND, rc_watch executes RC_OP_WATCH, and rc_tick executes the other two.
- * The program returns 0 on success and -1 on failure, and writes its results into the packet.
+ * The program writes its results into the packet, and returns with rc_finish_operation.
  */
 enum rc_op {
 	/* Applies the struct rc_command that follows the header (rules.Apply). */
@@ -86,5 +86,31 @@ struct rc_op_header {
 	__u32 sent;            /* output: 1 if there is a heartbeat to send */
 	struct rc_bitmap to;   /* output: the recipients, including this node */
 };
+
+/*
+ * rc_result holds the result of the last operation that succeeded, for the daemon to read through mmap. The system
+ * call may not return it: if a signal is pending, some kernels run the program and then return only EINTR.
+ */
+struct rc_result {
+	__u64 operations; /* the number of operations that have succeeded */
+	struct rc_op_header header;
+	struct rc_frame frame;
+};
+
+RC_ARRAY(rc_result, 1, struct rc_result, RC_MMAPABLE);
+
+/*
+ * rc_finish_operation returns the program's result, which is 0 on success and -1 on failure. On success, it saves the
+ * header and the given number of bytes of the frame in rc_result.
+ */
+static __always_inline int rc_finish_operation(struct __sk_buff *skb, bool succeeded, __u32 frame_length)
+{
+	struct rc_result *result = rc_result_at(0);
+
+	if (!succeeded || !result || bpf_skb_load_bytes(skb, 0, &result->header, sizeof(result->header) + frame_length))
+		return -1;
+	result->operations++;
+	return 0;
+}
 
 #endif

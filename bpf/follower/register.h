@@ -52,6 +52,21 @@ static __always_inline bool rc_has_roster(const struct rc_group *r, __u64 roster
 _Static_assert(RC_ECHO == RC_BEAT + 1 && RC_PROMISE == RC_PREPARE + 1 && RC_ANSWER == RC_PROBE + 1,
 	       "the kind of a reply follows the kind of its request");
 
+/* rc_generation implements rules.Ballot.Generation. */
+static __always_inline __u16 rc_generation(__u64 ballot)
+{
+	return ballot >> 48;
+}
+
+/*
+ * rc_decided_seq returns the number of the last committed view in the generation of the accepted proposal, or 0 if the
+ * register knows none. Each generation numbers its own views, so only this number may be compared with accepted.seq.
+ */
+static __always_inline __u64 rc_decided_seq(const struct rc_group *r)
+{
+	return r->committed.seq & (rc_nonzero(rc_generation(r->committed.ballot ^ r->accepted.ballot)) - 1);
+}
+
 /* rc_make_reply rewrites a request in place into a reply that carries the register's state. */
 static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_frame *f, __u64 now)
 {
@@ -73,7 +88,7 @@ static __always_inline void rc_make_reply(const struct rc_group *r, struct rc_fr
 	y->accepted_roster = bpf_cpu_to_be64(r->accepted.roster);
 	rc_write_bitmap(y->accepted_new, &r->accepted.new_members);
 	rc_write_bitmap(y->accepted_old, &r->accepted.old_members);
-	y->committed = bpf_cpu_to_be64(r->committed.seq);
+	y->committed = bpf_cpu_to_be64(rc_decided_seq(r));
 	y->roster = bpf_cpu_to_be64(r->rosters[0]);
 	y->silence_us = bpf_htonl(r->silence_us);
 	y->agent_age_ms = bpf_htonl(rc_daemon_silence_ms(r, now));
@@ -115,12 +130,6 @@ static __always_inline bool rc_is_for_register(const struct rc_group *r, const s
 		return true;
 	}
 	return false;
-}
-
-/* rc_generation implements rules.Ballot.Generation. */
-static __always_inline __u16 rc_generation(__u64 ballot)
-{
-	return ballot >> 48;
 }
 
 /*
@@ -272,7 +281,7 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 	const struct rc_wire_ask *a = &f->ask;
 	__u32 upper_us = bpf_ntohl(a->upper_us);
 	__u64 epoch = bpf_be64_to_cpu(a->epoch);
-	__u64 voting = rc_nonzero(r->accepted.seq ^ r->committed.seq), heard = rc_nonzero(r->beat_at);
+	__u64 voting = rc_nonzero(r->accepted.seq ^ rc_decided_seq(r)), heard = rc_nonzero(r->beat_at);
 	__u64 was_valid = rc_upper_lease_valid(r, r->beat_at);
 	__u64 changed = (__u16)(ballot ^ r->beat_ballot) & (voting - 1);
 	bool behind;
@@ -429,8 +438,23 @@ static __always_inline void rc_handle_transfer(const struct rc_group *r, const s
 }
 
 /*
+ * rc_is_major returns 1 if passing a request to the register may be a major write (see rc_version_for). It returns 0
+ * for all requests while the view stays the same.
+ */
+static __always_inline __u64 rc_is_major(const struct rc_group *r, const struct rc_frame *f)
+{
+	__u64 news = (bpf_be64_to_cpu(f->h.ballot) ^ r->committed.ballot) >> 48; /* the generations */
+
+	news |= bpf_be64_to_cpu(f->ask.committed) ^ r->committed.seq;
+	news |= bpf_be64_to_cpu(f->ask.epoch) ^ r->epoch;
+	news |= bpf_be64_to_cpu(f->ask.epoch_digest) ^ r->epoch_digest;
+	return rc_nonzero(news) & (rc_nonzero(f->h.kind ^ RC_BEAT) ^ 1);
+}
+
+/*
  * rc_register_receive implements rules.Register.Receive for a frame that rc_is_for_register has accepted. o->reply must
- * be false on entry. The reply is built in one place, because each inlined copy would add to the verifier's time.
+ * be false on entry. The reply is built in one place, because each inlined copy would add to the verifier's time. The
+ * caller must hold the sequence lock that rc_is_major selects.
  */
 static __always_inline void rc_register_receive(struct rc_group *r, struct rc_frame *f, __u64 now, __u32 rail,
 						struct rc_outcome *o)

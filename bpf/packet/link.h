@@ -75,6 +75,9 @@ static __always_inline bool rc_resize_link_header(struct __sk_buff *skb, __u64 l
 {
 	__u8 moved[RC_LINK_HEADER_MAX - ETH_HLEN] = {}; /* Older verifiers do not see that the helper fills it. */
 	__u64 excess = length - ETH_HLEN - 1;
+	/* These take the length in 64 bits, because the verifier of RHEL 8 forgets a lower bound in a 32-bit move. */
+	long (*load)(const void *, __u32, void *, __u64) = (void *)bpf_skb_load_bytes;
+	long (*store)(void *, __u32, const void *, __u64, __u64) = (void *)bpf_skb_store_bytes;
 
 	if (length <= ETH_HLEN)
 		return length == ETH_HLEN || !bpf_skb_change_head(skb, ETH_HLEN - length, 0);
@@ -84,7 +87,7 @@ static __always_inline bool rc_resize_link_header(struct __sk_buff *skb, __u64 l
 		return false;
 	barrier_var(excess);
 	excess++;
-	return !bpf_skb_load_bytes(skb, length, moved, excess) && !bpf_skb_store_bytes(skb, ETH_HLEN, moved, excess, 0) &&
+	return !load(skb, length, moved, excess) && !store(skb, ETH_HLEN, moved, excess, 0) &&
 	       !bpf_skb_adjust_room(skb, -(int)excess, BPF_ADJ_ROOM_MAC, 0);
 }
 

@@ -42,6 +42,7 @@ static __attribute__((noinline)) void rc_wake_daemon(struct rc_event *event)
 /* rc_level_state points to all state of a level that a frame can affect. It is looked up before the lock is taken. */
 struct rc_level_state {
 	struct rc_lock *lock;
+	__u64 *latest;
 	struct rc_group *group;
 	struct rc_tally *tally;
 	struct rc_member *member; /* the sender of a reply, or null if the slot is out of range */
@@ -53,10 +54,29 @@ static __always_inline bool rc_look_up(__u32 level, bool seat, __u32 slot, struc
 	if (level >= RC_LEVELS)
 		return false;
 	ls->lock = rc_lock_at(level);
+	ls->latest = rc_latest_at(level);
 	ls->tally = rc_tally_at(level);
 	ls->group = rc_group_at(level * 2 + seat);
 	ls->member = slot < RC_SLOTS ? rc_member_at(level * RC_SLOTS + slot) : 0;
-	return ls->lock && ls->tally && ls->group;
+	return ls->lock && ls->latest && ls->tally && ls->group;
+}
+
+/*
+ * rc_lock_level takes the level's lock, and returns the time that the rules must use, which never goes backward.
+ *
+ * The verifier allows no call under the lock, so the caller has read now earlier, and other CPUs may have overtaken it.
+ * An outdated time would move a member's last reply into the past, so that the member is removed while its lease runs.
+ * It would also overstate what remains of an upper lease. The last holder's time is then correct for this caller too,
+ * because it lies between the caller's reading and the present.
+ */
+static __always_inline __u64 rc_lock_level(const struct rc_level_state *ls, __u64 now)
+{
+	__u64 ahead;
+
+	bpf_spin_lock(&ls->lock->lock);
+	ahead = now - *ls->latest;
+	*ls->latest += ahead & ~rc_negative_mask(ahead);
+	return *ls->latest;
 }
 
 static __always_inline void rc_set_daemon_exited(__u32 orphaned)
@@ -120,7 +140,7 @@ static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, 
 		o->reason = RC_NOT_MEMBER;
 		return;
 	}
-	bpf_spin_lock(&ls.lock->lock);
+	now = rc_lock_level(&ls, now);
 	ls.group->orphaned = orphaned;
 	if (!rc_is_for_register(ls.group, f, o)) {
 		event.seq = ls.group->committed.seq;
@@ -134,10 +154,12 @@ static __always_inline void rc_apply(struct rc_frame *f, __u64 now, __u32 rail, 
 			rc_step_version(&ls.member->version);
 		rc_step_version(&ls.tally->version);
 	} else {
-		rc_step_version(&ls.group->version);
+		__u32 *version = rc_version_for(ls.group, rc_is_major(ls.group, f));
+
+		rc_step_version(version);
 		rc_register_receive(ls.group, f, now, rail, o);
 		event.seq = ls.group->committed.seq;
-		rc_step_version(&ls.group->version);
+		rc_step_version(version);
 	}
 	bpf_spin_unlock(&ls.lock->lock);
 	event.wake = o->wake;

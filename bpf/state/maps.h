@@ -18,6 +18,8 @@
  * A struct that starts with `version` is protected by a sequence lock. The BPF programs write it under rc_lock[level],
  * and version is odd during the write. A reader that uses mmap copies the struct, and retries if version was odd or has
  * changed. Fields marked "written by the daemon" are each updated with a single store that does not change version.
+ *
+ * A register has a second sequence lock, the minor version, and each write takes one of the two (see rc_version_for).
  */
 #ifndef RC_MAPS_H
 #define RC_MAPS_H
@@ -157,7 +159,7 @@ struct rc_group {
 	__u8 level;
 	__u8 key;            /* the number of the key that signs requests */
 	__u8 newest;         /* the number of the newest key that this host holds */
-	__u8 zero[5];
+	__u8 zero[5];        /* The last four bytes are the minor version. Naming them would change the layout hash. */
 	__u32 keys[RC_KEYS]; /* the IDs of the keys that this host holds, or 0 */
 	__u64 rosters[RC_HELD_ROSTERS];
 
@@ -380,6 +382,7 @@ RC_ARRAY(rc_group, RC_REGISTERS, struct rc_group, RC_MMAPABLE);
 RC_ARRAY(rc_tally, RC_LEVELS, struct rc_tally, RC_MMAPABLE);
 RC_ARRAY(rc_member, RC_LEVELS *RC_SLOTS, struct rc_member, RC_MMAPABLE); /* indexed by level * 256 + slot */
 RC_ARRAY(rc_lock, RC_LEVELS, struct rc_lock, 0);
+RC_ARRAY(rc_latest, RC_LEVELS, __u64, 0);	      /* the time of each lock's last holder; see rc_lock_level */
 RC_ARRAY(rc_timer, RC_REGISTERS, struct rc_timer, 0); /* pinned, so that timers outlive the daemon */
 RC_ARRAY(rc_stats, RC_REASONS, __u64, 0);	      /* frame counts, by enum rc_reason */
 RC_ARRAY(rc_key, RC_KEYS, struct rc_key, 0);	      /* written by the daemon; never pinned */

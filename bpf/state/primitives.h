@@ -53,6 +53,22 @@ static __always_inline void rc_step_version(__u32 *version)
 	rc_add_with_barrier(version, 1);
 }
 
+/*
+ * rc_version_for returns the sequence lock for a write to a register. A write is major if it may change the state, the
+ * incarnation, the instance, the committed view or the epoch. major must be 1 or 0.
+ *
+ * Readers of the mapped view know only version, and some call their view invalid if it is odd for a few microseconds.
+ * All other writes therefore take the minor version. Those readers need no lock for the times of the leases, because
+ * each is meaningful on its own. A reader that copies the whole register checks both locks (plane.ReadRegister).
+ */
+static __always_inline __u32 *rc_version_for(struct rc_group *r, __u64 major)
+{
+	__u64 minor = major ^ 1;
+
+	rc_opaque(minor);
+	return (void *)r + (minor & 1) * __builtin_offsetof(struct rc_group, zero[1]);
+}
+
 /* rc_read_bitmap converts a bitmap from wire format. It copies words, because a byte loop is expensive to verify. */
 static __always_inline void rc_read_bitmap(struct rc_bitmap *to, const __be64 from[4])
 {

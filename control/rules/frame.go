@@ -99,7 +99,7 @@ type Reply struct {
 	Incarnation uint64
 	Promised    Ballot
 	Accepted    Proposal
-	Committed   uint64
+	Committed   uint64 // the last decided view in the generation of Accepted, or 0 if the register knows none
 	Roster      uint64 // the latest roster version that the register holds
 	SilenceUS   uint32 // the gap between the last two heartbeats received, in microseconds
 	AgentAgeMS  uint32 // how long the daemon's liveness stamp is overdue, in milliseconds; see NoAgent
@@ -147,15 +147,29 @@ func (p *Proposal) Less(ballot Ballot, seq uint64) bool {
 type Report struct {
 	Seq        uint64
 	Digest     uint64
-	Members    Bitmap // inverted until an epoch omits the members that have left gracefully
+	Members    Bitmap // empty until an epoch omits the members that have left gracefully
 	Generation uint16
-	Group      uint16 // the group's number, or Provisional
+	Group      uint16 // Provisional, or the result of ConfirmedUnder; older releases send the group's number
 	_          uint32
 }
 
 // Provisional marks the report of a node that may have been replaced as its group's leader before it got the group's
 // slot. An epoch may then contain a later view. No receiver needs Report.Group, because the slot identifies the group.
 const Provisional = 0xffff
+
+// ConfirmedUnder returns the mark for a report whose sender heard the given ballot of the level above, and was followed
+// by a quorum of its own group afterward. The report then covers every view that the group had decided when that
+// ballot's owner was elected. A mark is higher than any group's number. It repeats after 4,095 terms, and each
+// restart of the level above skips 509 of them.
+func ConfirmedUnder(b Ballot) uint16 {
+	return confirmed | uint16(((uint64(b.Generation())*509+uint64(b.Term()))*8+uint64(b.Slot()%8))%(4095*8))
+}
+
+// confirmed is the bit that distinguishes the results of ConfirmedUnder from the numbers of groups.
+const confirmed = 1 << 15
+
+// IsStale reports whether r was confirmed under another ballot than b.
+func (r *Report) IsStale(b Ballot) bool { return r.Group >= confirmed && r.Group != ConfirmedUnder(b) }
 
 // IsBinding reports whether r describes a view and is not provisional.
 func (r *Report) IsBinding() bool { return r.Seq != 0 && r.Group != Provisional }

@@ -313,7 +313,7 @@ func (r *Register) reply(now Time, f *Frame, kind Kind) {
 		Incarnation: r.Incarnation,
 		Promised:    r.Promised,
 		Accepted:    r.Accepted,
-		Committed:   r.Committed.Seq,
+		Committed:   r.decidedSeq(),
 		Roster:      r.Rosters[0],
 		SilenceUS:   r.SilenceUS,
 		AgentAgeMS:  r.silentMS(now),
@@ -323,6 +323,15 @@ func (r *Register) reply(now Time, f *Frame, kind Kind) {
 		Below:       r.Below,
 		Keys:        r.Keys,
 	}
+}
+
+// decidedSeq returns the number of the last decided view in the generation of Accepted, or 0 if the register knows
+// none. Each generation numbers its own views, so only this number may be compared with Accepted.Seq (G1).
+func (r *Register) decidedSeq() uint64 {
+	if r.Committed.Ballot.Generation() != r.Accepted.Ballot.Generation() {
+		return 0
+	}
+	return r.Committed.Seq
 }
 
 func (r *Register) health() uint16 {

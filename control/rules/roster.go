@@ -95,20 +95,9 @@ func (r *Roster) Held(p *Peer) *Entry {
 
 // With returns a copy of the roster that contains entry, which replaces any other entry for its slot.
 func (r *Roster) With(entry Entry) *Roster {
-	n := &Roster{Seats: make([]Entry, 0, len(r.Seats)+1), Virtual: r.Virtual}
-	put := false
-	for _, s := range r.Seats {
-		if !put && s.Slot >= entry.Slot {
-			n.Seats = append(n.Seats, entry)
-			put = true
-		}
-		if s.Slot != entry.Slot {
-			n.Seats = append(n.Seats, s)
-		}
-	}
-	if !put {
-		n.Seats = append(n.Seats, entry)
-	}
+	n := r.Without(entry.Slot)
+	i, _ := slices.BinarySearchFunc(n.Seats, entry.Slot, func(e Entry, slot uint16) int { return int(e.Slot) - int(slot) })
+	n.Seats = slices.Insert(n.Seats, i, entry)
 	return n
 }
 

@@ -19,7 +19,7 @@ func (r *Register) statusChanged(before heartbeatStatus) bool {
 		return false
 	}
 	after.beatAt = before.beatAt
-	if r.Accepted.Seq != r.Committed.Seq {
+	if r.Accepted.Seq != r.decidedSeq() {
 		after.leader = before.leader
 	}
 	return after != before

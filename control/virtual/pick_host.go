@@ -176,9 +176,12 @@ func (p *placement) compare(a, b int) int {
 	return p.load[a] - p.load[b]
 }
 
-// Crowds returns an error if more VMs would be without a host under this table than under before. The error names the
-// limit that is in the way.
+// Crowds returns an error if more VMs would be without a host under this table than under before, or if VMs would
+// outgrow the hosts that they have. The error names the limit that is in the way.
 func (t *Table) Crowds(before *Table, hosts []Host) error {
+	if err := t.checkGrowth(before, hosts); err != nil {
+		return err
+	}
 	placed := t.Place(hosts)
 	more := placed.Waiting() - before.Place(hosts).Waiting()
 	if more <= 0 {

@@ -38,6 +38,9 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 		}
 	}
 	for i := range n.Clusters {
+		p.returnToDisks(&n.Clusters[i])
+	}
+	for i := range n.Clusters {
 		p.assignHosts(&n.Clusters[i], t.Clusters[i].Machines)
 	}
 	for _, moving := range []bool{true, false} {
@@ -64,6 +67,21 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 func (t *Table) equal(o *Table) bool {
 	return slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained) &&
 		slices.EqualFunc(t.Clusters, o.Clusters, func(a, b Cluster) bool { return slices.Equal(a.Machines, b.Machines) })
+}
+
+// returnToDisks assigns each VM of c that needs a host to the host that has its disk, if it fits there. This precedes
+// all other assignments, because a VM that can run anywhere must not cost another VM its data.
+func (p *placement) returnToDisks(c *Cluster) {
+	mayReturn := func(m Machine) bool { return m.Host == "" && !m.Stopped && m.Disk != "" }
+	if c.Image == "" || !slices.ContainsFunc(c.Machines, mayReturn) {
+		return
+	}
+	p.beginCluster(c, false)
+	for i, m := range c.Machines {
+		if host := p.pickFirstOf("", m.Disk); mayReturn(m) && host != none {
+			p.assign(&c.Machines[i], host)
+		}
+	}
 }
 
 // assignHosts assigns a host to each VM of c that should run and has none. It prefers the host that ran the VM last,

@@ -547,3 +547,43 @@ func BenchmarkHostLost(b *testing.B) {
 		})
 	}
 }
+
+// A VM that can run anywhere must not take the capacity that a VM which starts with it needs to return to its disk.
+// That VM would start from its image instead, without its data.
+func TestVMWithDiskIsPlacedFirst(t *testing.T) {
+	hosts := hostsOf(2, 2, 2, 2<<30) // Each host has capacity for one VM.
+	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("db", 1)}).Place(hosts)
+	home := table.Clusters[0].Machines[0].Host
+	table = mustApply(t, table, Order{Kind: OrderStop, Names: "db"})
+	table = mustApply(t, table,
+		Order{Kind: OrderRelease, Names: "db", Host: home, Version: table.Version},
+		Order{Kind: OrderCreate, Spec: spec("app", 1)}, Order{Kind: OrderStop, Names: "app"}).Place(hosts)
+	table = mustApply(t, table, Order{Kind: OrderStart, Names: "app,db"}).Place(hosts)
+	if _, db := table.Machine("db1"); db.Host != home || table.Waiting() > 0 {
+		t.Errorf("db1 has its disk on %s, and is placed on %q; %d VMs wait", home, db.Host, table.Waiting())
+	}
+}
+
+// A running VM keeps its host, and gets its new size there when its guest reboots.
+func TestRunningVMsCannotOutgrowTheirHost(t *testing.T) {
+	hosts := hostsOf(2, 2, 8, 16<<30)
+	before := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 4)}).Place(hosts)
+	smaller := hostsOf(2, 2, 8, 3<<30)
+	for _, c := range []struct {
+		cpus    int
+		memory  uint64
+		hosts   []Host
+		refused bool
+	}{
+		{4, 8 << 30, hosts, false},
+		{5, 2 << 30, hosts, true},
+		{2, 9 << 30, hosts, true},
+		{3, 2 << 30, smaller, false}, // The hosts already lack memory, but not because of this order.
+	} {
+		s := spec("mpi", 4)
+		s.CPUs, s.Memory = c.cpus, c.memory
+		if err := mustApply(t, before, Order{Kind: OrderApply, Spec: s}).Crowds(before, c.hosts); (err != nil) != c.refused {
+			t.Errorf("%d CPUs and %v: got the error %v, want a refusal: %v", c.cpus, size(c.memory), err, c.refused)
+		}
+	}
+}

@@ -66,6 +66,9 @@ func (k *Plane) attach(dir string) error {
 // attachRail attaches a rail's entry program in the first allowed mode that works. It leaves an existing attachment in
 // place, because reattaching resets the queues of many devices.
 func (k *Plane) attachRail(dir string, r *railState) error {
+	if r.IsAbsent() {
+		return nil
+	}
 	d, err := readRecord(k.record, r.number)
 	if err != nil {
 		return err
@@ -109,7 +112,7 @@ func (k *Plane) attachRail(dir string, r *railState) error {
 func (k *Plane) reportAttachMode(r *railState, mode attachMode) {
 	k.report.Change(func(about *plane.Description) {
 		about.Rails[r.number].Attach = mode.String()
-		about.Attach = about.Rails[0].Attach
+		about.Attach = about.Rails[k.firstRail().number].Attach
 		about.Refused = nil
 		for _, r := range k.rails {
 			about.Refused = append(about.Refused, r.refused...)

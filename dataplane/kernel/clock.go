@@ -295,7 +295,10 @@ func (c *clock) seed(i int) error { return c.inject(i, c.frame) }
 // socket and its network namespace alive for as long as it circulates. A positive result is a NET_XMIT code from
 // linux/netdevice.h and is not an error: the queue may be full of frames that busy CPUs have delayed.
 func (c *clock) inject(i int, packet []byte) error {
-	ret, err := runOnce(c.program, packet, nil, &skb{mark: uint32(seedMark + i)})
+	ret, err := runOnce(c.program, packet, &skb{mark: uint32(seedMark + i)})
+	if errors.Is(err, unix.EINTR) { // The program has run. If it lost the frame, run injects another one.
+		return nil
+	}
 	if code := int32(ret); err == nil && code < 0 {
 		err = unix.Errno(-code)
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -75,6 +77,82 @@ func TestClockTicksOncePerInterval(t *testing.T) {
 	}
 	if !c.ticking(c.pace.TickAt) {
 		t.Errorf("pace: %+v", *c.pace)
+	}
+}
+
+// interceptTicks runs code on every packet that arrives at the clock's device, before rc_tick. R1 holds the context.
+func (c *clock) interceptTicks(t *testing.T, code ...asm.Instruction) {
+	t.Helper()
+	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{
+		Type: ebpf.SchedCLS, License: "Dual BSD/GPL", Instructions: append(code, asm.Mov.Imm(asm.R0, -1), asm.Return()),
+	})
+	must.Do(t, err)
+	defer p.Close()
+	// Among the filters of one priority, the newest runs first.
+	must.Do(t, ReplaceFilter(linkOf(t, c.tick).Attrs().Index, netlink.HANDLE_MIN_INGRESS, clockFilter+1, p, "test"))
+}
+
+// clearMetadata makes the clock's veth clear the mark, the priority and the control block of every packet.
+func (c *clock) clearMetadata(t *testing.T) {
+	t.Helper()
+	code := []asm.Instruction{asm.Mov.Imm(asm.R0, 0)}
+	for _, offset := range []int16{8, 32, 48, 52, 56, 60, 64} { // in struct __sk_buff
+		code = append(code, asm.StoreMem(asm.R1, offset, asm.R0, asm.Word))
+	}
+	c.interceptTicks(t, code...)
+}
+
+// checkKeepsTicking checks that both frames keep circulating without any help from the daemon.
+func (c *clock) checkKeepsTicking(t *testing.T) {
+	t.Helper()
+	began, strange := plane.Now(), c.pace.Strange
+	for from := c.pace.Ticks; c.pace.Ticks < from+20; time.Sleep(clockInterval) {
+		if c.pace.Strange != strange || plane.Now().Since(began) > testTimeout {
+			t.Fatalf("the clock lost a frame after %d ticks: %+v", c.pace.Ticks-from, *c.pace)
+		}
+	}
+}
+
+// TestClockNeedsNoMetadata checks that regular and immediate ticks work if the veth clears metadata, as in RHEL 8.
+func TestClockNeedsNoMetadata(t *testing.T) {
+	leader, c := newTestClock(t)
+	c.awaitTicks(t, 3)
+	c.clearMetadata(t)
+	must.Do(t, c.seed(immediateFrame))
+	c.checkKeepsTicking(t)
+	if c.pace.Strange != 0 || leader.clock.pace.Beats[0] == 0 {
+		t.Errorf("pace: %+v", *c.pace)
+	}
+}
+
+// TestClockFramesSuitRelease05 checks that the clock keeps ticking on skb->mark alone, which is all that release 0.5
+// reads and writes. An upgrade or a rollback then loses no frame.
+func TestClockFramesSuitRelease05(t *testing.T) {
+	_, c := newTestClock(t)
+	c.awaitTicks(t, 3)
+	if strings.Contains(kernelRelease(), ".el8") || strings.HasPrefix(kernelRelease(), "4.") {
+		t.Skip("release 0.5 has no clock on this kernel")
+	}
+	c.interceptTicks(t, // Erase the source address.
+		asm.StoreImm(asm.RFP, -8, 0, asm.Word), asm.StoreImm(asm.RFP, -4, 0, asm.Word),
+		asm.Mov.Imm(asm.R2, 6), asm.Mov.Reg(asm.R3, asm.RFP), asm.Add.Imm(asm.R3, -8), asm.Mov.Imm(asm.R4, 6), asm.Mov.Imm(asm.R5, 0),
+		asm.FnSkbStoreBytes.Call())
+	c.checkKeepsTicking(t)
+}
+
+// TestThreadPacerRemovesOldClock restarts a leader with pacer thread. The old clock must cover the restart, and must
+// then be removed, because it holds the old program and keys.
+func TestThreadPacerRemovesOldClock(t *testing.T) {
+	leader, c := newTestClock(t)
+	c.awaitTicks(t, 3)
+	opt := leader.opt
+	must.Do(t, leader.Close())
+	opt.Pacer = plane.PacerThread
+	leader.Plane = openKernel(t, opt)
+	linkOf(t, c.tick)
+	leader.Stamp(0)
+	if _, err := netlink.LinkByName(c.tick); !errors.As(err, &netlink.LinkNotFoundError{}) {
+		t.Errorf("looking up the old clock %s: got error %v, want that it does not exist", c.tick, err)
 	}
 }
 
@@ -300,6 +378,7 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 			c := beatCommand(roster, both)
 			c.Beats.Committed = 1
 			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(time.Second)
+			must.Do(t, leader.awaitTick()) // A slow verifier would otherwise use up the grace period.
 			leader.Stamp(0)
 			must.Do(t, leader.Apply(c))
 			at := func() (uint64, uint64) {
@@ -351,7 +430,9 @@ func (s *testNode) requestBeatByClock(t *testing.T, c rules.Command) {
 			return
 		}
 	}
-	t.Error("the thread sent every requested heartbeat")
+	if !*vendorKernel { // RHEL 8 runs the extra tick only after the system call, so beatNow falls back to the thread.
+		t.Error("the thread sent every requested heartbeat")
+	}
 }
 
 // pinToCPU pins this thread to one of its allowed CPUs, selected by turn, and returns that CPU. The clock ticks on the
@@ -561,6 +642,7 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 				helpers.Set(slotAbove(planetest.SeatPlace, 1))
 			}
 			leader.awaitNextHop(t, int(level)*rules.Slots+int(silent.Slot), silentEnd.MAC)
+			leader.clock.clearMetadata(t) // Retries over UDP pass through the clock's device.
 			tap := startCapture(t)
 			c.Beats.Committed, c.Beats.Rounds = 1, 60 // Allow many rounds, because the test may be starved of CPU.
 			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(testTimeout)

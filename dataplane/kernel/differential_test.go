@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/dataplane/planetest"
 	"rollcall/dataplane/wire"
 )
@@ -62,9 +63,10 @@ type differential struct {
 	entryIndex int
 	frames     int
 	beats      int
-	ownVotes   int        // the heartbeats to which the leader's own reply was counted
-	woken      rules.Wake // every wake reason seen so far
-	input      any        // the current input, for failure messages
+	ownVotes   int                          // the heartbeats to which the leader's own reply was counted
+	woken      rules.Wake                   // every wake reason seen so far
+	previous   [rules.Places]rules.Register // the kernel's registers after the previous step
+	input      any                          // the current input, for failure messages
 }
 
 func newDifferential(k *testKernel, entryIndex int, seed uint64) *differential {
@@ -161,7 +163,7 @@ func (d *differential) beat() {
 		d.tally(i / 2).Attended = t.Attended
 	}
 	if due := t.Due(); due > d.now && due < d.now+1<<40 && d.chance(80) {
-		d.now = due + rules.Time(d.rng.IntN(100_000)) - 50_000
+		d.now = max(due, 50_000) + rules.Time(d.rng.IntN(100_000)) - 50_000
 		d.setTime(d.now)
 	}
 	d.input = "beat"
@@ -231,7 +233,7 @@ func (d *differential) daemon() {
 		} else if d.chance(30) {
 			d.thawed[i], own.State = own.State, rules.RegisterFrozen
 		}
-		kernel.State = own.State
+		kernel.State, d.previous[i].State = own.State, own.State
 	}
 }
 
@@ -261,9 +263,25 @@ func same[T any](d *differential, what string, index int, want, got *T) {
 	}
 }
 
+// checkLocks checks that the last step took a register's major lock if it changed which view is valid, and one of the
+// locks if it accepted a heartbeat.
+func (d *differential) checkLocks(i int, r *rules.Register) {
+	old := &d.previous[i]
+	isMajor := old.State != r.State || old.Incarnation != r.Incarnation || old.Instance != r.Instance ||
+		old.Committed != r.Committed || old.Epoch != r.Epoch || old.EpochDigest != r.EpochDigest
+	isMinor := old.BeatRound != r.BeatRound || old.LeaseUntil != r.LeaseUntil || old.Promised != r.Promised || old.Rosters != r.Rosters
+	if minor := *plane.MinorVersion(r); minor%2 != 0 || old.Version == r.Version && (isMajor || isMinor && minor == *plane.MinorVersion(old)) {
+		d.fatalf("register %d was written without the right lock, or has an odd minor version (%d):\n%+v\n%+v", i, minor, *old, *r)
+	}
+	*old = *r
+}
+
 func (d *differential) compare() {
 	for i := range d.registers {
-		same(d, "register", i, &d.registers[i], d.register(i))
+		got := *d.register(i)
+		d.checkLocks(i, &got)
+		*plane.MinorVersion(&got) = 0
+		same(d, "register", i, &d.registers[i], &got)
 	}
 	for i := range d.tallies {
 		same(d, "asking", i, &d.tallies[i].Asking, &d.tally(i).Asking)

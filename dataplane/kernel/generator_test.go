@@ -39,7 +39,7 @@ func (g *generator) advanceTime() {
 	case n < 990:
 		g.now += rules.Time(g.rng.IntN(200_000_000))
 	case n < 998:
-		g.now -= rules.Time(g.rng.IntN(5_000_000))
+		g.now -= min(g.now, rules.Time(g.rng.IntN(5_000_000))) // No host's clock reads less than zero.
 	default:
 		g.now += rules.Time(g.rng.Int64N(1 << 44))
 	}

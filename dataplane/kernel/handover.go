@@ -35,7 +35,7 @@ func (k *Plane) fillRegister(p rules.Place) error {
 		return k.ops.apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()})
 	}
 	r := k.predecessor.Registers[p]
-	r.Version = 0 // An odd version would make readers wait for a write to end.
+	r.Version, *plane.MinorVersion(&r) = 0, 0 // An odd version would make readers wait for a write to end.
 	if err := k.opt.Keys.MayReplace(&r); err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ type testKernel struct {
 	relayMap  []byte
 	statsMap  []byte
 	clockMap  []byte
+	latestMap []byte
 	ring      *ringbuf.Reader
 	record    ringbuf.Record
 	out       []byte
@@ -70,7 +71,7 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 	planetest.NeedBPF(t)
 	spec := builtIn(t)
 	must.Do(t, spec.Variables["rc_test_clock"].Set(testClock))
-	for _, name := range []string{"rc_stats", "rc_clock", "rc_relays"} {
+	for _, name := range []string{"rc_stats", "rc_clock", "rc_relays", "rc_latest"} {
 		spec.Maps[name].Flags |= unix.BPF_F_MMAPABLE
 	}
 	coll, err := ebpf.NewCollection(spec)
@@ -81,7 +82,7 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 	k := &testKernel{TB: t, coll: coll, out: make([]byte, 4096)}
 	k.groupMap, k.tallyMap, k.memberMap = k.mapped("rc_group"), k.mapped("rc_tally"), k.mapped("rc_member")
 	k.statsMap, k.clockMap = k.mapped("rc_stats"), k.mapped("rc_clock")
-	k.relayMap = k.mapped("rc_relays")
+	k.relayMap, k.latestMap = k.mapped("rc_relays"), k.mapped("rc_latest")
 	if k.ring, err = ringbuf.NewReader(coll.Maps["rc_events"]); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +151,14 @@ func (k *testKernel) member(level, slot int) *rules.Member {
 	return entry[rules.Member](k.memberMap, level*rules.Slots+slot)
 }
 
-func (k *testKernel) setTime(now rules.Time) { *entry[rules.Time](k.clockMap, 0) = now }
+// setTime sets the test clock, and makes the programs forget any later time.
+func (k *testKernel) setTime(now rules.Time) {
+	clear(k.latestMap)
+	k.readClockAt(now)
+}
+
+// readClockAt makes the next programs run on a CPU that read the clock at the given time, and has stalled since.
+func (k *testKernel) readClockAt(then rules.Time) { *entry[rules.Time](k.clockMap, 0) = then }
 
 // run runs a program on a packet. The returned bytes are valid until the next call.
 func (k *testKernel) run(program string, packet []byte) (uint32, []byte) {

@@ -20,7 +20,7 @@ func (c *opRunner) beat(p rules.Place) ([]byte, opHeader, error) {
 	if err != nil {
 		return nil, opHeader{}, fmt.Errorf("build a heartbeat: %w", err)
 	}
-	return c.out[opHeaderLen : opHeaderLen+wire.FrameLen], back, nil
+	return c.result.frame[:], back, nil
 }
 
 // due returns when this thread must next send a heartbeat at any level.
@@ -111,7 +111,7 @@ func (k *Plane) openPacer() error {
 	}
 	err := k.checkSameIPVersion()
 	if err == nil {
-		k.clock, err = newClock(k.coll, k.report.About.PinDir, k.rails[0].host.transports, k.opt.EtherType, k.opt.Interval)
+		k.clock, err = newClock(k.coll, k.report.About.PinDir, k.firstRail().host.transports, k.opt.EtherType, k.opt.Interval)
 	}
 	k.reportClockError(err)
 	if err != nil && k.opt.Pacer == plane.PacerKernel {
@@ -177,6 +177,7 @@ func (k *Plane) beatInterval(level int) time.Duration {
 // fails, Wait sends the heartbeats, and the next call retries the clock.
 func (k *Plane) maintainClock() {
 	if k.clock == nil {
+		k.removeUnusedClock()
 		return
 	}
 	var shortest time.Duration
@@ -195,4 +196,15 @@ func (k *Plane) maintainClock() {
 	if err != nil || k.clock.ticking(plane.Now()) {
 		k.reportClockError(err)
 	}
+}
+
+// removeUnusedClock removes the clock of an earlier daemon, which would keep sending heartbeats with that daemon's
+// program and keys. Open leaves the clock running, because the thread sends no heartbeats before the first Wait.
+func (k *Plane) removeUnusedClock() {
+	if k.clockRemoved {
+		return
+	}
+	err := removeClock(k.report.About.PinDir)
+	k.clockRemoved = err == nil
+	k.report.Warn("unused clock", err)
 }

@@ -142,7 +142,13 @@ func readVersioned[T any](m *ebpf.Map, key uint32, to *T) error {
 	words := func() []uint64 { return make([]uint64, unsafe.Sizeof(*to)/8) }
 	first, second := words(), words()
 	raw := func(w []uint64) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(&w[0])), len(w)*8) }
-	version := func(w []uint64) uint32 { return *(*uint32)(unsafe.Pointer(&w[0])) }
+	versions := func(w []uint64) (both [2]uint32) {
+		both[0] = *(*uint32)(unsafe.Pointer(&w[0]))
+		if r, ok := any((*T)(unsafe.Pointer(&w[0]))).(*rules.Register); ok {
+			both[1] = *plane.MinorVersion(r)
+		}
+		return both
+	}
 	for range readTries {
 		if err := m.Lookup(key, raw(first)); err != nil {
 			return fmt.Errorf("entry %d: %w", key, err)
@@ -150,7 +156,7 @@ func readVersioned[T any](m *ebpf.Map, key uint32, to *T) error {
 		if err := m.Lookup(key, raw(second)); err != nil {
 			return fmt.Errorf("entry %d: %w", key, err)
 		}
-		if version(first)&1 == 0 && version(first) == version(second) {
+		if v := versions(first); (v[0]|v[1])&1 == 0 && v == versions(second) {
 			*to = *(*T)(unsafe.Pointer(&first[0]))
 			return nil
 		}
@@ -209,7 +215,7 @@ func InspectDevice(name string) (*Device, error) {
 
 // isLocalBridge reports whether a link is a bridge whose ports are all veth or tap devices.
 func isLocalBridge(bridge netlink.Link) bool {
-	links, err := netlink.LinkList()
+	links, err := plane.Dump(netlink.LinkList)
 	return bridge.Type() == "bridge" && err == nil && !slices.ContainsFunc(links, func(l netlink.Link) bool {
 		return l.Attrs().MasterIndex == bridge.Attrs().Index && l.Type() != "veth" && l.Type() != "tuntap"
 	})

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"regexp"
@@ -33,12 +34,16 @@ const (
 	staticStepsBudget = stepsLimit / 3
 )
 
+var vendorKernel = flag.Bool("vendor-kernel", false, "allow more verifier steps, and requested heartbeats that the thread sends")
+
 // TestProgramsLoad loads each program into the running kernel, and checks the cost of verifying it. It needs only BPF,
 // so that it can also run as a compiled test in a small VM.
 func TestProgramsLoad(t *testing.T) {
 	planetest.NeedBPF(t)
 	budget := stepsBudget
-	if errors.Is(probePointerArguments(), ErrMissing) {
+	if *vendorKernel {
+		budget = stepsLimit
+	} else if errors.Is(probePointerArguments(), ErrMissing) {
 		budget = staticStepsBudget
 	}
 	for _, name := range sortedPrograms(builtIn(t)) {

@@ -72,6 +72,10 @@ func (p *pages) close() {
 // snapshot copies a value that starts with a sequence lock, which is odd during a write. The retry loop is short,
 // because the kernel writes with interrupts disabled.
 func snapshot[T any](to, from *T) {
+	if r, ok := any(from).(*rules.Register); ok { // A register has two locks.
+		plane.ReadRegister(any(to).(*rules.Register), r)
+		return
+	}
 	version := (*uint32)(unsafe.Pointer(from))
 	for {
 		before := atomic.LoadUint32(version)

@@ -8,6 +8,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"rollcall/dataplane/plane"
 )
 
 // neighbor identifies an entry of the kernel's neighbor table.
@@ -28,7 +30,8 @@ func (p *peers) readNeighbors(paths []*peerPath) error {
 		}
 		entries, err := hop.get()
 		if err != nil {
-			if entries, err = netlink.NeighList(0, netlink.FAMILY_ALL); err != nil { // An IPv4 route may have an IPv6 gateway.
+			// An IPv4 route may have an IPv6 gateway.
+			if entries, err = plane.Dump(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, netlink.FAMILY_ALL) }); err != nil {
 				return fmt.Errorf("list neighbors: %w", err)
 			}
 			noteNeighbors(known, entries)

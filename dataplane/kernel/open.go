@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 )
 
 // Open opens the kernel data plane. It adopts the state that an earlier daemon of the cluster pinned, or creates new
@@ -232,7 +233,7 @@ func (k *Plane) openHandles() (err error) {
 		return err
 	}
 	for _, r := range k.rails {
-		t, err := plane.DeafSockets(r.Link, &k.opt, r.number).Open(&k.opt)
+		t, err := plane.DeafSockets(r.Link, &k.opt, r.number).OpenRail(&k.opt, &r.Binding)
 		if err != nil {
 			return err
 		}
@@ -324,7 +325,9 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 	if k.coll, err = loadPrograms(withPrograms(spec, programs...), keep); err != nil {
 		return err
 	}
-	k.ops.control, k.ops.watch = k.coll.Programs[progControl], k.coll.Programs[progWatch]
+	if err := k.ops.open(k.coll); err != nil {
+		return err
+	}
 	if keep != nil || k.predecessor != nil {
 		if k.ops.tick, err = loadTick(spec, k.coll.Maps); err != nil {
 			return err
@@ -333,6 +336,9 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 	}
 	k.registers.Map = k.coll.Maps[MapGroup]
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {
+		return err
+	}
+	if err := PutKeys(k.coll.Maps[MapKey], &wire.Keys{}, false); err != nil {
 		return err
 	}
 	if k.predecessor == nil { // Otherwise takeOver adds the keys.

@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"errors"
 	"fmt"
 	"unsafe"
 
@@ -33,27 +34,60 @@ const (
 	opHeaderLen = int(unsafe.Sizeof(opHeader{}))
 )
 
+// opResult has the layout of struct rc_result in bpf/daemon/operation.h.
+type opResult struct {
+	operations uint64 // the number of operations that have succeeded
+	header     opHeader
+	frame      [wire.FrameLen]byte
+}
+
+// maxOpAttempts limits how often an operation is started while signals interrupt it.
+const maxOpAttempts = 100
+
 // opRunner executes operations by running a BPF program. This is how the daemon changes registers and tallies under the
 // same lock as the frame logic.
 type opRunner struct {
 	control *ebpf.Program // rc_control, which executes opCommand
 	watch   *ebpf.Program // rc_watch, which executes opWatch; nil if the kernel has no BPF timers
 	tick    *ebpf.Program // rc_tick, which executes opDeliver and opBeat; nil until awaitTick has succeeded
-	in, out [opHeaderLen + 2*wire.FrameLen]byte
+	in      [opHeaderLen + 2*wire.FrameLen]byte
+	result  *opResult // the mapped value of rc_result
+	mapped  []byte
+	runOnce func(*ebpf.Program, []byte, *skb) (uint32, error) // the function runOnce, except in tests
 }
 
-// run executes an operation on a place. Its body is the n bytes that follow the header in c.in. It returns the
-// resulting header, and leaves the resulting body in c.out.
+// open prepares the runner for the programs of a collection.
+func (c *opRunner) open(coll *ebpf.Collection) (err error) {
+	if c.mapped, err = mapPages(coll.Maps[mapResult], unsafe.Sizeof(opResult{}), 0); err != nil {
+		return fmt.Errorf("mmap %s: %w", mapResult, err)
+	}
+	c.result = (*opResult)(unsafe.Pointer(&c.mapped[0]))
+	c.control, c.watch, c.runOnce = coll.Programs[progControl], coll.Programs[progWatch], runOnce
+	return nil
+}
+
+// close releases the mapped result. Later operations fail.
+func (c *opRunner) close() {
+	unix.Munmap(c.mapped)
+	c.result, c.mapped = &opResult{}, nil
+}
+
+// run executes an operation on a place exactly once. Its body is the n bytes that follow the header in c.in. It returns
+// the resulting header, and leaves the resulting frame in c.result.
 func (c *opRunner) run(program *ebpf.Program, op uint32, p rules.Place, n int) (opHeader, error) {
 	*(*opHeader)(unsafe.Pointer(&c.in)) = opHeader{op: op, level: uint32(p.Level()), seat: uint32(p.Seat())}
-	ret, err := runOnce(program, c.in[:opHeaderLen+n], c.out[:], nil)
-	if err != nil {
-		return opHeader{}, err
+	before := c.result.operations
+	for attempt := 1; ; attempt++ {
+		_, err := c.runOnce(program, c.in[:opHeaderLen+n], nil)
+		switch {
+		case c.result.operations != before:
+			return c.result.header, nil
+		case err == nil:
+			return opHeader{}, fmt.Errorf("the BPF program failed to execute operation %d", op)
+		case !errors.Is(err, unix.EINTR) || attempt == maxOpAttempts:
+			return opHeader{}, err
+		}
 	}
-	if ret != 0 {
-		return opHeader{}, fmt.Errorf("the BPF program failed to execute operation %d", op)
-	}
-	return *(*opHeader)(unsafe.Pointer(&c.out)), nil
 }
 
 // apply executes a command.
@@ -74,7 +108,7 @@ func (c *opRunner) deliver(p rules.Place, f *rules.Frame, keys *wire.Keys) ([]by
 	if err != nil {
 		return nil, 0, fmt.Errorf("deliver a request to the local register: %w", err)
 	}
-	return c.out[opHeaderLen : opHeaderLen+wire.FrameLen], rules.Wake(back.wake), nil
+	return c.result.frame[:], rules.Wake(back.wake), nil
 }
 
 // startSilenceTimer starts or restarts the silence timer, with the callback of this daemon's program.
@@ -103,17 +137,16 @@ type testRun struct {
 	flags, cpu, batch, _        uint32
 }
 
-// runOnce runs a program on a packet, and returns the program's result. It copies the resulting packet to out, if out
-// is large enough.
+// runOnce runs a program on a packet, and returns the program's result. In kernels without commit 607b9cc92bd7, a
+// pending signal replaces the result with EINTR although the program has run.
 //
 // Unlike ebpf.Program.Run, it does not notify Go's scheduler of the system call, which takes only microseconds.
 // Notifying it would wake the runtime's monitor thread, which costs as much as everything else that an idle daemon
 // does.
-func runOnce(program *ebpf.Program, packet, out []byte, context *skb) (uint32, error) {
+func runOnce(program *ebpf.Program, packet []byte, context *skb) (uint32, error) {
 	run := testRun{
 		program:    uint32(program.FD()),
 		packetSize: uint32(len(packet)), packet: unsafe.Pointer(unsafe.SliceData(packet)),
-		outSize: uint32(len(out)), out: unsafe.Pointer(unsafe.SliceData(out)),
 	}
 	if context != nil {
 		run.contextSize, run.context = uint32(unsafe.Sizeof(*context)), unsafe.Pointer(context)

@@ -148,6 +148,10 @@ func (p *peers) route(s *peerPath, ether bool) {
 // lookUp asks the kernel for a slot's outgoing device and next hop.
 func (p *peers) lookUp(s *peerPath, ether bool) {
 	s.self, s.hop, s.out, s.err = false, netip.Addr{}, p.link, nil
+	if p.link.Index == 0 { // The rail is absent.
+		s.err = plane.ErrNoAddress
+		return
+	}
 	if ether {
 		s.self, s.mac = s.at.MAC == p.link.MAC, s.at.MAC
 		return

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -29,6 +30,7 @@ const (
 	mapHost     = "rc_host"
 	mapPeer     = "rc_peer"
 	mapPace     = "rc_pace"
+	mapResult   = "rc_result"
 	mapXDPProgs = "rc_xdp_progs"
 	mapTCProgs  = "rc_tc_progs"
 	mapXDPLogic = "rc_xdp_logic"
@@ -80,6 +82,8 @@ type Plane struct {
 	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
 	clockMoves  int                         // the number of consecutive attempts to move the clock to Options.CPUs
 	closed      bool
+
+	clockRemoved bool // true once removeUnusedClock has succeeded
 
 	forwarders forwarders
 
@@ -171,6 +175,7 @@ func (k *Plane) Close() error {
 	if k.pages != nil {
 		k.pages.close()
 	}
+	k.ops.close()
 	if k.view != nil {
 		errs = append(errs, k.view.Close())
 	}
@@ -366,8 +371,8 @@ func (k *Plane) Name(level uint8, r *rules.Roster) error {
 
 // Stamp implements Plane.
 func (k *Plane) Stamp(health uint16) {
-	// This fails only if the data plane is closed.
-	runOnce(k.stamper.program, k.stamper.packet[:], nil, &skb{mark: rules.DaemonHealth(health, k.opt.Nap)})
+	// The program runs unless the data plane is closed.
+	runOnce(k.stamper.program, k.stamper.packet[:], &skb{mark: rules.DaemonHealth(health, k.opt.Nap)})
 	k.startPendingTimers()
 	k.startUpkeep("upkeep", k.upkeep)
 }
@@ -397,6 +402,9 @@ func (k *Plane) SetKeys(keys *wire.Keys) error {
 
 // PutKeys updates a key map. If present is true, it writes the keys that k has. Otherwise it clears the slots that k
 // leaves empty.
+//
+// A program may read an entry while it is written, and so combine the old flag with the new bytes or the reverse. An
+// empty slot therefore holds random bytes. With zeros, a frame that is signed with a key of zeros could be accepted.
 func PutKeys(in *ebpf.Map, k *wire.Keys, present bool) error {
 	for slot, secret := range k.Slots {
 		if k.Has(uint8(slot)) != present {
@@ -405,8 +413,10 @@ func PutKeys(in *ebpf.Map, k *wire.Keys, present bool) error {
 		var e key
 		if present {
 			e.present = 1
-			e.k0, e.k1 = wire.KeyWords(secret)
+		} else {
+			rand.Read(secret[:])
 		}
+		e.k0, e.k1 = wire.KeyWords(secret)
 		if err := in.Put(uint32(slot), plane.BytesOf(&e)); err != nil {
 			return fmt.Errorf("write key %d to the BPF map: %w", slot, err)
 		}

@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
@@ -23,20 +24,24 @@ type railState struct {
 
 // findRails binds each configured rail to its device and address.
 func (k *Plane) findRails() error {
-	for number := range k.opt.Rails {
-		own := &k.opt.Rails[number]
-		b, err := own.Bind(k.opt.UsesUDP())
-		if err != nil {
+	bindings, err := plane.BindRails(&k.opt)
+	if err != nil {
+		return err
+	}
+	for number, b := range bindings {
+		if _, err := attachModesFor(&b.Link, &k.opt); err != nil && !b.IsAbsent() {
 			return err
 		}
-		if _, err := attachModesFor(&b.Link, &k.opt); err != nil {
-			return err
-		}
-		own.Address = b.Address
+		k.opt.Rails[number].Address = b.Address
 		k.rails = append(k.rails, &railState{Binding: b, number: number})
 		k.report.About.Rails = append(k.report.About.Rails, plane.DescribeRail(&k.opt, number, b.Link))
 	}
 	return nil
+}
+
+// firstRail returns the first rail that is not absent.
+func (k *Plane) firstRail() *railState {
+	return k.rails[slices.IndexFunc(k.rails, func(r *railState) bool { return !r.IsAbsent() })]
 }
 
 // describeError formats an error of this rail. It omits the interface name for rail 0, which is usually the only rail.
@@ -51,7 +56,7 @@ func (r *railState) describeError(err error) string {
 // which has room for only one kind of header.
 func (k *Plane) checkSameIPVersion() error {
 	for _, r := range k.rails {
-		if k.opt.UsesUDP() && r.host.transports != k.rails[0].host.transports {
+		if k.opt.UsesUDP() && !r.IsAbsent() && r.host.transports != k.firstRail().host.transports {
 			return errors.New("the interfaces use different IP versions, but the kernel's clock supports only one at a time")
 		}
 	}

@@ -14,21 +14,16 @@ import (
 
 // LocalEndpoints returns the endpoint at which peers reach this node on each rail. Its address is the configured one,
 // or the best global address of the interface, with IPv4 before IPv6. The address may be missing if no level uses UDP.
-// The error is a MissingError if an interface or an address may still appear.
+// The endpoint of an absent rail is zero. If all rails are absent, the error is a MissingError.
 func LocalEndpoints(opt Options) ([]rules.Endpoint, error) {
-	all := make([]rules.Endpoint, len(opt.Rails))
-	for i, r := range opt.Rails {
-		link, err := FindLink(r.Interface)
-		if err != nil {
-			return nil, err
-		}
-		all[i].MAC = link.MAC
-		addr, err := localAddress(link, r.Address, r.Known)
-		switch {
-		case err == nil:
-			all[i].UDP = netip.AddrPortFrom(addr, opt.Port)
-		case opt.UsesUDP() || r.Address.IsValid():
-			return nil, err
+	bindings, err := BindRails(&opt)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]rules.Endpoint, len(bindings))
+	for i, b := range bindings {
+		if all[i].MAC = b.Link.MAC; b.Address.IsValid() {
+			all[i].UDP = netip.AddrPortFrom(b.Address, opt.Port)
 		}
 	}
 	return all, checkRailsDistinct(&opt, all)
@@ -44,7 +39,7 @@ func checkRailsDistinct(opt *Options, all []rules.Endpoint) error {
 				return fmt.Errorf("interface %s is listed twice: each rail needs its own interface", one)
 			case all[i].UDP.IsValid() && all[i].UDP == all[j].UDP:
 				return fmt.Errorf("interfaces %s and %s have the same address %s: each rail needs its own address", one, other, all[i].UDP.Addr())
-			case opt.Transport == TransportEther && all[i].MAC == all[j].MAC:
+			case opt.Transport == TransportEther && all[i].MAC == all[j].MAC && all[i] != rules.Endpoint{}:
 				return fmt.Errorf(
 					"interfaces %s and %s have the same hardware address, but over Ethernet each rail needs its own: choose transport %q",
 					one, other, TransportUDP)

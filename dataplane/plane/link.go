@@ -96,6 +96,34 @@ type Binding struct {
 	home       netip.Addr
 	configured bool       // configured is true if the options specify the address, so that no substitute is allowed.
 	lostAt     rules.Time // lostAt is when the device lost the address, or 0 if the device has it.
+
+	// awaited is set while the rail is absent. It tries to create the rail's first binding.
+	awaited func() (Binding, error)
+}
+
+// IsAbsent reports whether the rail has had no device or no address since the data plane was opened. Such a binding
+// holds only the name of the interface.
+func (b *Binding) IsAbsent() bool { return b.awaited != nil }
+
+// BindRails creates the initial binding of each rail. A rail whose device or address may still appear is absent. If all
+// rails are, the error is the first one's MissingError.
+func BindRails(opt *Options) ([]Binding, error) {
+	bindings := make([]Binding, len(opt.Rails))
+	var absences []error
+	for i, r := range opt.Rails {
+		bind := func() (Binding, error) { return r.Bind(opt.UsesUDP()) }
+		b, err := bind()
+		if missing := (*MissingError)(nil); errors.As(err, &missing) {
+			b, absences = Binding{Link: Link{Name: r.Interface}, awaited: bind}, append(absences, err)
+		} else if err != nil {
+			return nil, err
+		}
+		bindings[i] = b
+	}
+	if len(absences) > 0 && len(absences) == len(bindings) {
+		return nil, absences[0]
+	}
+	return bindings, nil
 }
 
 // LookAgain is how often a rail with a problem is checked, in addition to checks after netlink notifications.
@@ -117,7 +145,10 @@ func Follow(
 		} else if err := rebind(rail, next); err != nil {
 			problem = err
 		}
-		if problem != nil {
+		// A host may lack a rail permanently. That causes no warning, and only a notification causes the next check.
+		if next.IsAbsent() && errors.As(problem, new(*MissingError)) {
+			problem = nil
+		} else if problem != nil {
 			again = now.Add(LookAgain)
 		}
 		warn(fmt.Sprintf("rail %d", rail), problem)
@@ -154,6 +185,13 @@ func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 // refresh returns the binding that matches the host's current state. The error describes a problem with the device, and
 // its remedy. In that case the binding changes as little as possible, because the lost device or address may return.
 func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
+	if b.IsAbsent() {
+		next, err := b.awaited()
+		if err != nil {
+			return b, err
+		}
+		return next, nil
+	}
 	link, err := FindLink(name)
 	if missing := (*MissingError)(nil); errors.As(err, &missing) {
 		l, lookupErr := netlink.LinkByIndex(b.Link.Index)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -84,13 +85,63 @@ func PublishWords[T any](to, from *T) {
 	second := unsafe.Sizeof(*version)
 	atomic.AddUint32(version, 1)
 	atomic.StoreUint32((*uint32)(unsafe.Add(unsafe.Pointer(to), second)), *(*uint32)(unsafe.Add(unsafe.Pointer(from), second)))
-	for i := 2 * second; i < unsafe.Sizeof(*from); i += 2 * second {
-		word, at := *(*uint64)(unsafe.Add(unsafe.Pointer(from), i)), (*uint64)(unsafe.Add(unsafe.Pointer(to), i))
-		if *at != word {
-			atomic.StoreUint64(at, word)
+	storeChanges(words(to)[1:], words(from)[1:])
+	atomic.AddUint32(version, 1)
+}
+
+// words returns the memory of a value that consists of 64-bit words.
+func words[T any](v *T) []uint64 {
+	return unsafe.Slice((*uint64)(unsafe.Pointer(v)), unsafe.Sizeof(*v)/8)
+}
+
+func storeChanges(to, from []uint64) {
+	for i, word := range from {
+		if to[i] != word {
+			atomic.StoreUint64(&to[i], word)
 		}
 	}
-	atomic.AddUint32(version, 1)
+}
+
+// MinorVersion returns the second sequence lock of a register in shared memory, which occupies padding. A write takes
+// r.Version if it may change which view is valid, and this lock otherwise. Ordinary heartbeats therefore never delay a
+// reader of the mapped view. See rc_version_for in bpf/state/primitives.h.
+func MinorVersion(r *rules.Register) *uint32 {
+	return (*uint32)(unsafe.Add(unsafe.Pointer(r), unsafe.Offsetof(r.Keys)-4))
+}
+
+// PublishRegister copies a register into memory that other processes read concurrently.
+func PublishRegister(to, from *rules.Register) {
+	if to.State != from.State || to.Incarnation != from.Incarnation || to.Instance != from.Instance ||
+		to.Committed != from.Committed || to.Epoch != from.Epoch || to.EpochDigest != from.EpochDigest {
+		PublishWords(to, from)
+		return
+	}
+	next := *from
+	*MinorVersion(&next) = atomic.AddUint32(MinorVersion(to), 1)
+	storeChanges(words(to)[1:], words(&next)[1:])
+	atomic.AddUint32(MinorVersion(to), 1)
+}
+
+// ReadRegister makes a consistent copy of a register in shared memory, in which both versions are 0. It waits for a
+// write to end, so the writer must be the kernel or this process.
+func ReadRegister(to, from *rules.Register) {
+	const spins = 10000 // A write outlasts this many tries only if its thread was interrupted.
+	// The minor version is loaded inside the major one, because a major write may reset it.
+	major, minor := &from.Version, MinorVersion(from)
+	for try := 1; ; try++ {
+		if a, b := atomic.LoadUint32(major), atomic.LoadUint32(minor); (a|b)%2 == 0 {
+			for i := range words(to) {
+				words(to)[i] = atomic.LoadUint64(&words(from)[i])
+			}
+			if atomic.LoadUint32(minor) == b && atomic.LoadUint32(major) == a {
+				to.Version, *MinorVersion(to) = 0, 0
+				return
+			}
+		}
+		if try%spins == 0 {
+			runtime.Gosched()
+		}
+	}
 }
 
 // NewIncarnation returns a random incarnation for a register. It includes a hash of the boot ID, so that a leader can

@@ -40,10 +40,15 @@ type OnRail struct {
 	Attach    string `json:"attach"`
 
 	At rules.Endpoint `json:"-"` // the endpoint at which peers currently reach this node
+	// Absent is true while the rail has had no device or no address. Only Interface is set then.
+	Absent bool `json:"absent,omitempty"`
 }
 
 // DescribeRail describes a rail on a device before any entry program is attached.
 func DescribeRail(opt *Options, rail int, link Link) OnRail {
+	if link.Index == 0 {
+		return OnRail{Interface: link.Name, Absent: true}
+	}
 	about := OnRail{Interface: link.Name, Address: net.HardwareAddr(link.MAC[:]).String(), Attach: AttachSocket}
 	about.At.MAC = link.MAC
 	if address := opt.Rails[rail].Address.Unmap(); address.IsValid() {

@@ -67,18 +67,23 @@ func (all Rails) SetPeers(level uint8, r *rules.Roster) {
 	}
 }
 
-// Send implements Transport, and returns the error of the lowest rail that failed. A recipient may have fewer rails
-// than this node, so ErrNoAddress counts only on rail 0.
+// Send implements Transport, and returns the error of the lowest rail that failed. A recipient may lack some of this
+// node's rails, so ErrNoAddress counts only if every rail returns it.
 func (all Rails) Send(level uint8, frame []byte, to rules.Bitmap) (first error) {
+	var unaddressed []error
 	for rail, t := range all {
-		err := t.Send(level, frame, to)
-		switch {
-		case first != nil || err == nil || rail > 0 && errors.Is(err, ErrNoAddress):
+		switch err := t.Send(level, frame, to); {
+		case first != nil || err == nil:
+		case errors.Is(err, ErrNoAddress):
+			unaddressed = append(unaddressed, err)
 		case rail > 0:
 			first = fmt.Errorf("rail %d: %w", rail, err)
 		default:
 			first = err
 		}
+	}
+	if len(unaddressed) > 0 && len(unaddressed) == len(all) {
+		return unaddressed[0]
 	}
 	return first
 }
@@ -119,6 +124,23 @@ func (m *Mixed) Send(level uint8, frame []byte, to rules.Bitmap) error {
 
 // Close implements Transport.
 func (m *Mixed) Close() error { return errors.Join(m.Ether.Close(), m.Above.Close()) }
+
+// absent is the Transport of an absent rail. It keeps the options with which to open the rail later.
+type absent struct{ opt *Options }
+
+func (absent) SetGroup(uint16) error                  { return nil }
+func (absent) LeaveGroup() error                      { return nil }
+func (absent) SetPeers(uint8, *rules.Roster)          {}
+func (absent) Send(uint8, []byte, rules.Bitmap) error { return ErrNoAddress }
+func (absent) Close() error                           { return nil }
+
+// OpenRail is like Open, but opens no socket while the rail is absent.
+func (open *Sockets) OpenRail(opt *Options, b *Binding) (Transport, error) {
+	if b.IsAbsent() {
+		return absent{opt}, nil
+	}
+	return open.Open(opt)
+}
 
 // Sockets holds the functions that open the parts of a rail's transport.
 type Sockets struct {
@@ -180,6 +202,10 @@ func (open *Sockets) Reopen(t Transport, previous, current *Binding) (Transport,
 // reopen is like Reopen, but leaves t usable. The caller must close the retired parts once it no longer uses t.
 func (open *Sockets) reopen(t Transport, previous, current *Binding) (next Transport, retired Rails, err error) {
 	switch old := t.(type) {
+	case absent:
+		if t, err = open.Open(old.opt); err != nil {
+			t = old
+		}
 	case *Ether:
 		if !current.sameDevice(previous) {
 			t, err = replace(old, open.Ether, &retired)

@@ -107,18 +107,15 @@ func (s *Plane) open(opt *plane.Options) (err error) {
 	if err := s.poller.WatchArrivals(s.watcher.FD); err != nil {
 		return err
 	}
-	for rail := range opt.Rails {
-		r := &opt.Rails[rail]
-		b, err := r.Bind(opt.UsesUDP())
+	if s.bindings, err = plane.BindRails(opt); err != nil {
+		return err
+	}
+	for rail, b := range s.bindings {
+		opt.Rails[rail].Address = b.Address
+		t, err := s.sockets(b.Link, opt, rail).OpenRail(opt, &b)
 		if err != nil {
 			return err
 		}
-		r.Address = b.Address
-		t, err := s.sockets(b.Link, opt, rail).Open(opt)
-		if err != nil {
-			return err
-		}
-		s.bindings = append(s.bindings, b)
 		s.out.Add(t)
 		s.report.About.Rails = append(s.report.About.Rails, plane.DescribeRail(opt, rail, b.Link))
 	}
@@ -299,7 +296,7 @@ func (s *Plane) Pages() plane.Pages {
 
 // publish copies the level 0 register to the page that clients map.
 func (s *Plane) publish() {
-	plane.PublishWords((*rules.Register)(unsafe.Pointer(&s.shared.Bytes[0])), &s.registers[0])
+	plane.PublishRegister((*rules.Register)(unsafe.Pointer(&s.shared.Bytes[0])), &s.registers[0])
 }
 
 // Close implements Plane. An Ethernet interface stays subscribed to the group's multicast address.

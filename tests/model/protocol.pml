@@ -5,25 +5,34 @@
 // serves ballots in ascending order, so the steps of any real run can be sorted by ballot. A lost message is a step
 // that is not taken. (v, u) stands for the view v with the anchor u.
 
+mtype = {
+	ProposeWithoutOwnQuorum, // G3: A new leader goes from (v, u) to (w, u) before its own ballot has a joint quorum.
+	MoveWithoutOwnQuorum,    // G3: A new leader goes from (v, u) to (v, v) before its own ballot has a joint quorum.
+	MoveBeforeStored,        // G3: The anchor moves before a majority of the founders has stored the view.
+	ElectWithoutAnchor,      // G1: A candidate needs no quorum of the anchor.
+	ElectWithoutView,        // G1: A candidate needs no quorum of the view.
+	IgnoreMovedAnchor,       // G3: A candidate may continue from (v, u) although a promise reports (v, v).
+	DecideWithoutAnchor,     // G1: A decision needs no quorum of the anchor.
+	LeaseWithoutAnchor,      // G3: A leader extends leases without a quorum of the anchor.
+	AnyHalfIsQuorum,         // G1: Half of the voters are a quorum even without the lowest slot.
+	CountNewIncarnation,     // G1: A new register counts in place of the lost one in its slot.
+	RecordWithoutAnchor,     // G3: A node may record a view whose anchor it does not know.
+	RecordBeforeSettled,     // G3: A node records (v, v) before a quorum has accepted it.
+	RestartWithoutView,      // G3: A restart denies a quorum only to the recorded anchor, if there is one.
+	ForgetVote,              // G3: The founders lose their votes for a generation that has started.
+	CampaignWithOldView,     // G1: A register campaigns in a new generation with a view of an old one.
+	NoSwitch
+};
+
 #include "switches.pml"
 #include "state.pml"
 
 #define me _pid // me is the slot of the node that takes a step.
 
-// CHECK selects the guarantees to check. G3 includes the quorum part of G4.
-#define G1 1
-#define G3 2
-#ifndef CHECK
-#define CHECK (G1 | G3)
-#endif
-
 // checkG1 checks that a new leader continues from the last decided view, or from a proposal that directly follows it.
 // The decided views then form one chain.
 inline checkG1(x) {
-	if
-	:: CHECK & G1 && x.superseded -> printf("G1: the inherited view is superseded\n"); assert(false)
-	:: else
-	fi
+	require(G1, !x.superseded, "G1: the inherited view is superseded\n")
 }
 
 // checkG3 checks that the previous leader cannot complete a round without the slots in s, which have promised a higher
@@ -214,13 +223,6 @@ inline restart() {
 	:: else
 	fi
 }
-
-// choose assigns any non-empty set that passes the test to the variable set.
-#define option(test, s) :: s <= ALL && test(s) -> set = s
-#define choose(test) if \
-	option(test, 1) option(test, 2) option(test, 3) option(test, 4) option(test, 5) option(test, 6) option(test, 7) \
-	option(test, 8) option(test, 9) option(test, 10) option(test, 11) option(test, 12) option(test, 13) \
-	option(test, 14) option(test, 15) fi
 
 active [NODES] proctype node() {
 	do

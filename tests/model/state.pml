@@ -1,4 +1,4 @@
-// This file defines the state of the model, and the quorum rules that read it.
+// This file defines the state of protocol.pml, and the quorum rules that read it.
 
 #ifndef NODES
 #define NODES 4 // NODES is the number of slots. It must be at most 4.
@@ -19,16 +19,8 @@
 #define KEEP broken(CountNewIncarnation) // KEEP is 1 if normalize must not discard values (see there).
 #endif
 
-// A set of slots is a bit mask.
-#define ALL ((1 << NODES) - 1)
-#define only(n) (1 << (n))
-#define has(s, n) (((s) >> (n)) & 1)
-#define size(s) (has(s, 0) + has(s, 1) + has(s, 2) + has(s, 3))
-#define subset(s, t) (((s) & ~(t)) == 0)
-
-// digits supplies the arguments for the format %c%c%c%c, which prints the set {0, 1, 3} as 01-3.
-#define digit(s, n) (has(s, n) -> '0' + n : '-')
-#define digits(s) digit(s, 0), digit(s, 1), digit(s, 2), digit(s, 3)
+#define ANY_HALF broken(AnyHalfIsQuorum)
+#include "sets.pml"
 
 // Value is the proposal that a register has accepted (rules.Proposal).
 typedef Value {
@@ -76,10 +68,6 @@ bit starting = 1; // starting is set between the votes for a generation and the 
 
 // These are scratch variables, which are zero between steps.
 byte set, others, i, j;
-
-// quorum is rules.Quorum. The expression v & -v is the lowest slot of v.
-#define winsTie(s, v) (((s) & (v) & -(v)) != 0 || broken(AnyHalfIsQuorum) && (v) != 0)
-#define quorum(s, v) (2 * size((s) & (v)) + winsTie(s, v) > size(v))
 
 // A slot counts for a value or record x only while it holds the incarnation that x names.
 #define counted(s, x) (broken(CountNewIncarnation) -> (s) : (s) & ~x.lost)

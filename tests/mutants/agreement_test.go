@@ -3,6 +3,13 @@ package mutants
 // agreementMutants disable the rules for quorums, ballots and votes, which keep views consistent (G1, G2, G9).
 var agreementMutants = []mutant{
 	{
+		name: "a reply reports a decided number of an earlier generation",
+		patches: []patch{{"rules/register.go",
+			"r.Committed.Ballot.Generation() != r.Accepted.Ballot.Generation()",
+			"false"}},
+		check: "sim TestOldCommitDecidesNothingInNewGeneration", breaks: "G1",
+	},
+	{
 		name: "a view commits without a quorum of the old view (random walks)",
 		patches: []patch{{"rules/tally.go",
 			"Decides(f.Level, t.Votes, t.Old) && Decides(f.Level, t.Votes, t.New)",
@@ -55,7 +62,7 @@ var agreementMutants = []mutant{
 				"	byRail"},
 			{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster)", "false"},
 		},
-		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 at ",
+		check: "sim TestReassignedSlotIgnoresOldHolder", breaks: "G1 (always) at ",
 	},
 	{
 		name: "promises from the wrong incarnation count",

@@ -10,13 +10,6 @@ var bootstrapMutants = []mutant{
 		check: "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
 	},
 	{
-		name: "the first view omits a founder whose vote was late",
-		patches: []patch{{"internal/node/bootstrap.go",
-			"		members.Set(roster.Seats[i].Slot)\n",
-			"\t\tfor _, name := range n.Founder.Votes {\nif name == roster.Seats[i].Name {\nmembers.Set(roster.Seats[i].Slot)\n}\n}\n"}},
-		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 2 with n0 n2",
-	},
-	{
 		name: "a founder proposes an instance that the reachable founders cannot bootstrap",
 		patches: []patch{{"internal/bootstrap/propose.go",
 			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })",
@@ -24,8 +17,16 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
 	},
 	{
+		name: "the first view omits a founder whose vote was late",
+		patches: []patch{{"internal/node/bootstrap.go",
+			"n.leadFirstView(l.Generation, seq, slotsIn(roster), newcomers, complete, why)",
+			"var voted rules.Bitmap\nfor _, name := range n.Founder.Votes {\nvoted.Set(roster.Named(name).Slot)\n}\n" +
+				"n.leadFirstView(l.Generation, seq, voted, newcomers, complete, why)"}},
+		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 2 with n0 n2",
+	},
+	{
 		name:    "a founder that has left does not help a restart",
-		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !closed)", "false && !closed)"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !f.closed)", "false)"}},
 		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",
 	},
 	{
@@ -45,7 +46,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder that has left helps to undo a shutdown",
-		patches: []patch{{"internal/bootstrap/votes.go", "f.wasShutDown(n, known.Instance)", "false"}},
+		patches: []patch{{"internal/bootstrap/votes.go", " && !f.closed)", ")"}},
 		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
 	},
 	{
@@ -96,11 +97,11 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a leader does not announce its group to contacts outside its view",
 		patches: []patch{{"internal/leader/step.go", "\tp.announce(n)\n", ""}},
-		check:   "../control TestTranscripts/bootstrap-late-vote", breaks: "lost leadership: the members of its first view did not answer in time",
+		check:   "../control TestTranscripts/founders-cut-off", breaks: "n0 n1 n2: confirms the roster to n3",
 	},
 	{
 		name:    "a founder does not record the voters that another founder reports",
-		patches: []patch{{"internal/node/bootstrap.go", "}\n\tn.Record.Merge(&m.State.Record)\n", "}\n"}},
+		patches: []patch{{"internal/node/bootstrap.go", "\t}\n\tbootstrap.Learn(n.ForBootstrap(), m)\n\tif n.isPromise", "\t}\n\tif n.isPromise"}},
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
@@ -117,7 +118,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "founders that were all told to shut down do not wait for other nodes",
-		patches: []patch{{"internal/bootstrap/wait.go", "return 2*gone <= len(old.Voters)", "return false"}},
+		patches: []patch{{"internal/bootstrap/wait.go", "return !record.IsQuorum(&old, vacant)", "return false"}},
 		check:   "sim TestMinorityShutdownStartsNoSecondInstance", breaks: "G3",
 	},
 	{
@@ -126,11 +127,9 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
-		name: "founders repeat a bootstrap proposal immediately",
-		patches: []patch{{"internal/bootstrap/propose.go",
-			"return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max",
-			"return 0 * max"}},
-		check: "../control/internal/node TestVoterDelaysOwnProposal", breaks: "proposed an instance",
+		name:    "founders repeat a bootstrap proposal immediately",
+		patches: []patch{{"internal/bootstrap/propose.go", "place+len(unheard)", "len(unheard)"}},
+		check:   "../control/internal/node TestVoterDelaysOwnProposal", breaks: "proposed an instance",
 	},
 	{
 		name:    "a founder's record goes backward",
@@ -140,8 +139,8 @@ var bootstrapMutants = []mutant{
 	{
 		name: "a founder that votes for another proposal keeps its own",
 		patches: []patch{{"internal/bootstrap/votes.go",
-			"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))\n\t}\n",
-			""}},
+			"\tf.WithdrawProposal(n)\n\town :=",
+			"\town :="}},
 		check: "../control/internal/node TestVotingWithdrawsOwnProposal", breaks: "votes [{Instance:1 Generation:1 Proposer:a",
 	},
 	{
@@ -163,10 +162,10 @@ var bootstrapMutants = []mutant{
 				"return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })",
 				"return false"},
 			{"internal/bootstrap/bootstrap.go",
-				"\tif f.WithdrawProposal(n) {\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))",
-				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n\t\tf.pausedUntil = n.Now().Add(f.turnDelay(n))"},
+				"\tif f.WithdrawProposal(n) {\n",
+				"\tif p := f.Proposed; p != (record.Lifetime{}) {\n\t\tf.WithdrawProposal(n)\n"},
 		},
-		check: "../control TestTranscripts/unused-bootstrap-votes", breaks: "no agreement within",
+		check: "../control TestTranscripts/unused-bootstrap-votes", breaks: "proposes to n2 to bootstrap instance 2",
 	},
 	{
 		name:    "a founder bootstraps although a member of its group answers",
@@ -298,11 +297,6 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestNodeThatLeftStopsPollingOnceProposalHasStarted", breaks: "the node still sends",
 	},
 	{
-		name:    "a shutdown counts only if the node that reports it has the newest record",
-		patches: []patch{{"internal/bootstrap/votes.go", "return s != nil && s.state.Record.Closed &&", "return s != nil && false &&"}},
-		check:   "sim TestFounderThatLeftUndoesNoShutdownAfterDaemonStalls", breaks: "valid view after its shutdown",
-	},
-	{
 		name:    "a founder waits for a group of an instance that has ended",
 		patches: []patch{{"internal/hierarchy/route.go", "m.Instance != 0 && m.Instance < h.recordedInstance()", "false"}},
 		check:   "../control/internal/hierarchy TestFounderEndsGroupOfEarlierInstance", breaks: "tells the group of instance 3: false",
@@ -326,7 +320,7 @@ var bootstrapMutants = []mutant{
 		name: "a voter that has rebooted takes the slot of its proposed incarnation",
 		patches: []patch{{"internal/bootstrap/votes.go",
 			"e != nil && e.Incarnation != m.From.Incarnation {", "e != nil {\n\t\te.Peer = m.From\n\t} else if false {"}},
-		check: "sim TestRebootedVoterRevivesNoOvertakenRestart", breaks: "G3",
+		check: "../control/internal/node TestFirstViewNamesIncarnationThatVoted", breaks: "an incarnation that was not proposed",
 	},
 	{
 		name:    "a vote is sent although the record has no room for it",

@@ -20,14 +20,16 @@ var detectionMutants = []mutant{
 		check:   "../control/rules TestSilenceNeedsWitnesses", breaks: "with witnesses",
 	},
 	{
-		name: "members that the old leader reported are removed although they answered the new leader",
-		patches: []patch{
-			{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"},
-			{"internal/leader/detect.go",
-				"\tif l.proposer.hasHeardFrom(n, slot) {\n\t\tl.failures.missedBefore[slot] = 0",
-				"\tif l.proposer.hasHeardFrom(n, slot) && !l.failures.accused.Has(slot) {\n\t\tl.failures.missedBefore[slot] = 0"},
-		},
-		check: "sim", breaks: "G5", from: "250", seeds: "5000",
+		name:    "a member that the old leader reported fails although it answered the candidate",
+		patches: []patch{{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"}},
+		check:   "../control/internal/leader TestAnswerClearsAccusation", breaks: "at the election",
+	},
+	{
+		name: "a member that the old leader reported stays failed although it answers the new leader",
+		patches: []patch{{"internal/leader/detect.go",
+			"\tif l.proposer.hasHeardFrom(n, slot) {\n\t\tl.failures.missedBefore[slot] = 0",
+			"\tif l.proposer.hasHeardFrom(n, slot) && !l.failures.accused.Has(slot) {\n\t\tl.failures.missedBefore[slot] = 0"}},
+		check: "../control/internal/leader TestAnswerClearsAccusation", breaks: "after the reply",
 	},
 	{
 		name: "a resigning leader reports members that missed fewer than k rounds",
@@ -176,6 +178,6 @@ var detectionMutants = []mutant{
 	{
 		name:    "a decided view ends the time in which a founder may set up its register",
 		patches: []patch{{"internal/leader/proposer.go", "p.newcomers.And(p.view.New)", "p.newcomers.Minus(p.view.New)"}},
-		check:   "sim TestFounderJoinsAfterRivalProposalIsWithdrawn", breaks: "G11",
+		check:   "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",
 	},
 }

@@ -4,13 +4,8 @@ package mutants
 var distributionMutants = []mutant{
 	{
 		name:    "the root derives a state without a leaver from heartbeat replies",
-		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = inverted(report.Members)", ""}},
+		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = rules.Bitmap{}", ""}},
 		check:   "sim TestEveryGroupLearnsOfLeaversWithTheEpoch", breaks: "before it knew that the node left",
-	},
-	{
-		name:    "a leaver hides removals from the root until a message arrives",
-		patches: []patch{{"internal/hierarchy/leavers.go", "> leaverWait", "> time.Hour"}},
-		check:   "sim TestLeaverDoesNotHideRemovalsFromRoot", breaks: "has not learned of the removal",
 	},
 	{
 		name:    "the last member of a group leaves without informing the root",
@@ -150,25 +145,5 @@ var distributionMutants = []mutant{
 		name:    "a host forwards its own message",
 		patches: []patch{{"internal/hierarchy/forwarding.go", "f.From.RPC == h.cfg.Self.RPC", "false"}},
 		check:   "../control/internal/hierarchy TestForwardedMessageEndsAtItsSender", breaks: "form a loop",
-	},
-	{
-		name:    "answered requests count towards the wait for a leaver",
-		patches: []patch{{"internal/hierarchy/group_state_requests.go", "= known, ballot, 0", "= known, ballot, r.Unanswered"}},
-		check:   "sim TestLeaverWaitRestartsForEachLeaver", breaks: "before it knew",
-	},
-	{
-		name:    "the root does not await the answer to its last request for a leaver",
-		patches: []patch{{"internal/hierarchy/leavers.go", "> leaverWait", ">= leaverWait"}},
-		check:   "sim TestLeaverWaitLastsOneSecond", breaks: "before it knew",
-	},
-	{
-		name:    "requests under an earlier ballot end the wait for a leaver",
-		patches: []patch{{"internal/hierarchy/leavers.go", " && r.Ballot == h.leads(1).Register().Promised", ""}},
-		check:   "sim TestLeaverWaitRestartsForEachBallot", breaks: "did not wait again",
-	},
-	{
-		name:    "the wait for a leaver never ends under a new ballot",
-		patches: []patch{{"internal/hierarchy/group_state_requests.go", " || r.Ballot != ballot", ""}},
-		check:   "sim TestLeaverWaitRestartsForEachBallot", breaks: "has not learned of the removal",
 	},
 }

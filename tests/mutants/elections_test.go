@@ -114,11 +114,6 @@ var electionMutants = []mutant{
 		check:   "../control/internal/hierarchy TestExpectedDownLeadLast", breaks: "ranks",
 	},
 	{
-		name:    "the successor of a degraded leader yields to a release without findings",
-		patches: []patch{{"internal/leader/transfer.go", "l.hasDegradedVoter(n)", "n.Cfg.Preferences[n.Cfg.Self.Name] == member.RankDegraded"}},
-		check:   "sim TestSuccessorOfDegradedLeaderDoesNotYieldToOlderRelease", breaks: "leads again",
-	},
-	{
 		name:    "a degraded node keeps its preference as a leader",
 		patches: []patch{{"internal/member/succession.go", "= RankDegraded\n", "+= RankDegraded\n"}},
 		check:   "../control/internal/hierarchy TestDegradedNodesRankLast", breaks: "ranks",

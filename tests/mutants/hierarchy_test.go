@@ -4,11 +4,6 @@ package mutants
 // group (G11).
 var hierarchyMutants = []mutant{
 	{
-		name:    "a request for a slot is not passed on to the next root",
-		patches: []patch{{"internal/node/child_groups.go", "c.LeaderBallot != n.Reg.BeatBallot && leader", "false && leader"}},
-		check:   "../control/internal/node TestClaimIsRedirectedToNewRoot", breaks: "under ballot 1.2.250 the voter sent redirects []",
-	},
-	{
 		name: "group leaders vote above level 0",
 		patches: []patch{{"rules/quorum.go",
 			"if level == 0 {",
@@ -68,7 +63,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group with a silent leader is removed although a quorum of its hosts answers",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "return rules.Decides(0, p.answered.Minus(p.lost), p.members)", "return false"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "return rules.Decides(0, p.answered, p.members)", "return false"}},
 		check:   "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
@@ -88,7 +83,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "successors that depend on each other's reports are admitted one at a time",
-		patches: []patch{{"internal/leader/batch.go", "\t\tad.gatherSuccessors(n, ready)\n", ""}},
+		patches: []patch{{"internal/leader/batch.go", "slices.ContainsFunc(b.queue, succeeds)", "slices.ContainsFunc(b.queue[:0], succeeds)"}},
 		check:   "../control/internal/leader TestSuccessorsJoinTogether", breaks: "want 3 and 4",
 	},
 	{
@@ -100,11 +95,6 @@ var hierarchyMutants = []mutant{
 		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
 		patches: []patch{{"internal/leader/child_leaders.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
 		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "removed immediately",
-	},
-	{
-		name:    "a group counts as leaderless because its former leader hears no leader",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "current && m.Holds && !fromLeader", "current && m.Holds"}},
-		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "its last leader",
 	},
 	{
 		name:    "the holder of a slot in an undecided view waits for seconds before it asks again",
@@ -135,8 +125,8 @@ var hierarchyMutants = []mutant{
 	{
 		name: "a former group leader releases its slot immediately",
 		patches: []patch{{"internal/hierarchy/representative.go",
-			"\tcase h.waitsUntil(since.Add(timeout)):\n",
-			"\tcase reg.State != rules.RegisterMember && h.waitsUntil(since.Add(timeout)):\n"}},
+			"case h.waitsUntil(max(",
+			"case reg.State != rules.RegisterMember && h.waitsUntil(max("}},
 		check: "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{
@@ -179,11 +169,6 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestLastSurvivorKeepsIncarnation", breaks: "has a new incarnation",
 	},
 	{
-		name:    "a former group leader takes the slot with the ballot of its successor",
-		patches: []patch{{"internal/leader/admit_above.go", "!ad.ownsBallot(n, &m.From, slot, ballot):", "false:"}},
-		check:   "../control/internal/leader TestSlotGoesToBallotOwner", breaks: "b leads the group, and a is queued for the slot",
-	},
-	{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""}},
 		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
@@ -204,19 +189,9 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestBranchLosesOnlyVoter", breaks: "do not agree within",
 	},
 	{
-		name:    "a group's newest leader is refused while its predecessor is being admitted",
-		patches: []patch{{"internal/leader/admit_above.go", "(m.Holds || !ad.batch.outdoneBy(slot, ballot))", "true"}},
-		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
-	},
-	{
-		name:    "the root waits for a group leader that is being admitted although its successor has asked",
-		patches: []patch{{"internal/leader/admit_above.go", "\t\t\tawaited.Clear(p.slot)\n", ""}},
-		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for the slot: the view arrived after",
-	},
-	{
 		name:    "a group without a slot waits the full timeout for a node that is about to take a seat",
-		patches: []patch{{"internal/leader/admit_above.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
-		check:   "sim TestSuccessorCrashesWhileJoining", breaks: "crashed when it asks for a seat: the view arrived after",
+		patches: []patch{{"internal/leader/batch.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
+		check:   "sim TestLeaderCrashesWhileSeatsAreAssigned", breaks: "the view arrived after",
 	},
 	{
 		name:    "a group leader that becomes the root asks itself for the slot only at the next retry",
@@ -250,7 +225,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root keeps appointing a node that failed to re-form its group",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "candidates[best].tried = true", "candidates[best].tried = false"}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "candidates[best].triedAt = h.now", "candidates[best].triedAt = 0"}},
 		check:   "../control/internal/hierarchy TestFailedAppointmentTriesNextNode", breaks: "appointment 2 went to a",
 	},
 	{
@@ -269,29 +244,14 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/node TestOnlyLeaderAsksForItsGroupsSlot", breaks: "the host leads: false",
 	},
 	{
-		name:    "a new root waits for a report from a successor that has given up",
-		patches: []patch{{"internal/leader/admit_above.go", "|| missing.Empty() &&", "|| (missing.Empty() || true) &&"}},
-		check:   "../control/internal/leader TestMissingSuccessorDelaysNoOther", breaks: "still waits",
-	},
-	{
 		name:    "the root appoints a node twice for one request",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if !o.tried && (best < 0 ||", "if best < 0 || !o.tried && (false ||"}},
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "o.triedAt < o.at && (best < 0", "best < 0 || o.triedAt < o.at && (false"}},
 		check:   "../control/internal/hierarchy TestRequestLeadsToOneAppointment", breaks: "without a new request",
 	},
 	{
 		name:    "the root takes a successor's report for that of the slot's holder",
 		patches: []patch{{"internal/hierarchy/group_state_reports.go", "n.SenderOf(s, &t.Members[s])", "n.NameOf(s)"}},
 		check:   "../control/internal/hierarchy TestReportBelongsToItsSender", breaks: "from b, the root uses view 3",
-	},
-	{
-		name:    "the root appoints a host again with an incarnation that is gone",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "l.add(h, m, level, group) // The sender must be appointed again.", ""}},
-		check:   "../control/internal/hierarchy TestAppointmentUsesNewestIncarnation", breaks: "no node was appointed",
-	},
-	{
-		name:    "the root waits for an incarnation that a group's leader has discarded",
-		patches: []patch{{"internal/leader/admit_above.go", "\t\tad.AbandonOutdated(slot, m.From.Name, m.From.Incarnation)\n", ""}},
-		check:   "../control/internal/leader TestNewIncarnationReplacesAppointment", breaks: "still waits",
 	},
 	{
 		name:    "a leader that the root does not hear keeps leading",
@@ -339,11 +299,6 @@ var hierarchyMutants = []mutant{
 		name:    "a removed node whose group is dead never learns of its removal",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "= protocol.AnswerRemoved,", "= protocol.AnswerWaiting,"}},
 		check:   "sim TestLoneRemovedNodeGetsNewIncarnation", breaks: "do not agree",
-	},
-	{
-		name:    "a survivor is told to discard its register while its group is being re-formed",
-		patches: []patch{{"internal/leader/admit_above.go", "case ad.isBeingFormed(n, slot) &&", "case false &&"}},
-		check:   "../control/internal/leader TestSurvivorIsSupersededOnlyAfterReform", breaks: "want \"waiting\"",
 	},
 	{
 		name:    "a node for which no seat is free blocks the groups that asked after it",
@@ -413,6 +368,21 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/node TestReformOmitsRemovedIncarnation", breaks: "re-forms the group with",
 	},
 	{
+		name:    "a removed node re-forms its group from a view that omits it",
+		patches: []patch{{"internal/node/recovery.go", " && n.Reg.Accepted.New.Has(n.Reg.Slot):", ":"}},
+		check:   "sim TestRemovedNodeHearsFirstView", breaks: "is a member again",
+	},
+	{
+		name:    "a group admits a node whose file has only that group",
+		patches: []patch{{"internal/leader/admit.go", "(m.Standing == nil) != (n.Claim == nil)", "false"}},
+		check:   "../control/internal/leader TestNodeWithOtherLevelsIsRefused", breaks: "is answered with",
+	},
+	{
+		name:    "a failed re-form is repeated with the same survivors",
+		patches: []patch{{"internal/node/recovery.go", "!isRetry &&", "(isRetry || true) &&"}},
+		check:   "../control/internal/node TestFailedReformIsRepeatedAlone", breaks: "tries again with",
+	},
+	{
 		name:    "a survivor that missed a view re-forms its group",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "cmp.Compare(a.Seq, b.Seq)", "0"}},
 		check:   "../control/internal/hierarchy TestSurvivorWithNewestViewIsAppointed", breaks: "older view is preferred",
@@ -436,8 +406,8 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former leader that gets its group's slot sends a binding report",
-		patches: []patch{{"internal/hierarchy/representative.go", "if r.isProvisional(h, level) {", "if false {"}},
-		check:   "sim TestFormerLeaderWithSlotMisleadsNoRoot", breaks: "G2",
+		patches: []patch{{"internal/hierarchy/representative.go", "report.Group = r.mark(h, level)", "report.Group = g.Number"}},
+		check:   "sim TestLostProposalMakesNoReportBinding", breaks: "G2",
 	},
 	{
 		name:    "an old reply shows that a quorum still follows a leader",
@@ -490,10 +460,5 @@ var hierarchyMutants = []mutant{
 		name:    "a stall replaces a returning leader that has replied",
 		patches: []patch{{"internal/hierarchy/unheard_leader.go", "&& !heardSince", "&& (!heardSince || true)"}},
 		check:   "sim TestReturningGroupKeepsHealthyLeader", breaks: "the leader changed",
-	},
-	{
-		name:    "a former appointee is superseded although its group has kept it",
-		patches: []patch{{"internal/leader/admit_above.go", "isSurvivor(n, entry, m.From.Name)", "false"}},
-		check:   "sim TestJoinerReturnsAfterLosingItsSlot", breaks: "discarded its incarnation",
 	},
 }

@@ -32,11 +32,6 @@ var joinMutants = []mutant{
 		check:   "../control TestTranscripts/joiners-reboot-during-probe", breaks: "proposes view 2 {n0 n1",
 	},
 	{
-		name:    "a joining voter gives up because of a roster from an earlier view",
-		patches: []patch{{"internal/node/join.go", "!n.precedesAssignment(m)", "true"}},
-		check:   "../control/internal/node TestJoinerGivesUpOnlyIfSlotIsReassigned", breaks: "is still joining: false, want true",
-	},
-	{
 		name:    "a single check of the joining nodes counts regardless of its age",
 		patches: []patch{{"internal/leader/batch.go", "\tif b.probeRounds == maxJoinerProbes {", "\tif b.probeRounds > 0 {"}},
 		check:   "../control TestTranscripts/joiners-reboot-after-probe", breaks: "lost: no quorum answered",
@@ -48,11 +43,6 @@ var joinMutants = []mutant{
 			{"internal/join/join.go", "n.Record.Voters, n.TopVoters", "n.Record.Voters"},
 		},
 		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
-	},
-	{
-		name:    "all nodes get the roster again when one node repeats its request",
-		patches: []patch{{"internal/leader/rosters.go", "\t\tn.SendMessage(to, ad.RosterMessage(n, r))\n", "\t\t_, ad.batch.pushAt = r, n.Now\n"}},
-		check:   "../control/internal/leader TestRepeatedRequestResendsOneRoster", breaks: "the roster was resent to",
 	},
 	{
 		name:    "a node follows redirects immediately and without limit",
@@ -83,8 +73,8 @@ var joinMutants = []mutant{
 	{
 		name: "a readmitted node obeys an old notice of its removal",
 		patches: []patch{{"internal/node/join.go",
-			" && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()",
-			""}},
+			"return n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()",
+			"return true"}},
 		check: "../control/internal/node TestLateRemovalNoticeIsIgnored", breaks: "the last heartbeat was 0s ago; the node stays: false",
 	},
 	{
@@ -123,11 +113,6 @@ var joinMutants = []mutant{
 		check:   "../control/internal/node TestMemberThatCannotAcceptAsksWhetherItWasRemoved", breaks: "the node asked after 0s",
 	},
 	{
-		name:    "a member believes a notice of removal from before its own view",
-		patches: []patch{{"internal/node/join.go", "!n.knowsLaterView(m) && ", ""}},
-		check:   "../control/internal/node TestOutdatedNoticeRemovesNoMember", breaks: "after a notice from view 4",
-	},
-	{
 		name:    "a voter of the anchor never gets the roster that it needs to vote",
 		patches: []patch{{"internal/leader/rosters.go", ".Or(ad.proposer.anchorVoters(n))", ""}},
 		check:   "../control/internal/leader TestAnchorVoterGetsRoster", breaks: "the roster is sent: false",
@@ -145,6 +130,6 @@ var joinMutants = []mutant{
 	{
 		name:    "a roster without the joining node cancels its admission",
 		patches: []patch{{"internal/node/join.go", "RegisterJoining && !mine:", "RegisterJoining && !mine: n.handleRemoval(\"\")"}},
-		check:   "sim TestLateRosterCancelsNoAdmission", breaks: "G12",
+		check:   "../control/internal/node TestJoinerGivesUpOnlyIfSlotIsReassigned", breaks: "is still joining: false, want true",
 	},
 }

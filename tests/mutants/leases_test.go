@@ -5,7 +5,7 @@ var leaseMutants = []mutant{
 	{
 		name:    "a lease is extended although the register does not know the decided view",
 		patches: []patch{{"rules/lease.go", "r.State == RegisterMember && r.knowsDecided(f)", "r.State == RegisterMember"}},
-		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 at ",
+		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 (always) at ",
 	},
 	{
 		name: "a lease starts at the arrival of the heartbeat",
@@ -120,7 +120,7 @@ var leaseMutants = []mutant{
 	{
 		name:    "a member stays although it sees that its slot was reassigned",
 		patches: []patch{{"internal/node/join.go", "n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster)", "false"}},
-		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 at ",
+		check:   "sim TestReassignedSlotIgnoresOldHolder", breaks: "G4 (always) at ",
 	},
 	{
 		name:    "a later generation of a group takes the slot of the earlier one immediately",

@@ -35,7 +35,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "founders do not wait for late answers",
-		patches: []patch{{"internal/bootstrap/propose.go", "!f.allVotersAnswered(n, known) && ", "false && "}},
+		patches: []patch{{"internal/bootstrap/propose.go", "wait += slowAnswerTime", ""}},
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
@@ -114,8 +114,8 @@ var recoveryMutants = []mutant{
 	{
 		name: "a new generation starts although a quorum of the last view may still run",
 		patches: []patch{{"internal/bootstrap/votes.go",
-			"2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned)",
-			"2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, known.Instance)"}},
+			"record.PossiblyRunning(known, f.Abandoned), mayContinue",
+			"record.PossiblyRunning(known, known.Instance), mayContinue"}},
 		check: "blackouts", breaks: "G3", seeds: "200",
 	},
 	{
@@ -181,7 +181,7 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"internal/member/record.go",
 			"\tr := k.InstanceRecord\n\tif r.Learn(o)",
 			"\tr := k.InstanceRecord\n\tr.Votes = nil\n\tif r.Learn(o)"}},
-		check: "sim TestFounderKeepsItsVoteAcrossDaemonRestart", breaks: "G3",
+		check: "../control/internal/member TestRecordKeepsItsVote", breaks: "lacks the view or the vote",
 	},
 	{
 		name: "the proposer of a restart gives its slot to a register with a newer view",
@@ -208,7 +208,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/leader.go", "p.afterRestart = p.firstSeq > 1", ""}},
+		patches: []patch{{"internal/leader/child_states.go", "p.firstSeq > 1", "false"}},
 		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{
@@ -220,11 +220,6 @@ var recoveryMutants = []mutant{
 		name:    "a node without a register forgets its vote when its daemon restarts",
 		patches: []patch{{"internal/node/node.go", "if n.Record.HasForgottenVote() {", "if false {"}},
 		check:   "sim TestVoteWithoutRegisterSurvivesDaemonRestart", breaks: "FAIL: TestVoteWithoutRegister",
-	},
-	{
-		name:    "the second root of a generation publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/leader.go", "p.afterRestart = p.ballot.Generation() > 1 &&", "p.afterRestart = false &&"}},
-		check:   "sim TestSecondRootAfterRestartKeepsRunningGroups", breaks: "of 4 groups",
 	},
 	{
 		name:    "a group with a flapping uplink is re-formed without a limit",

@@ -3,19 +3,9 @@ package mutants
 // stallMutants disable the rules for network stalls, which may remove only unreachable nodes (G12).
 var stallMutants = []mutant{
 	{
-		name:    "a group is re-formed with incarnations that its members were told to discard",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", " && oldest <= s.Ballot.Generation()", ""}},
-		check:   "stored", breaks: "G12", run: "discarded-incarnation.json",
-	},
-	{
 		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
 		patches: []patch{claimsPromisedBallot},
 		check:   "../control/internal/hierarchy TestFormerLeaderClaimsNoFailedBallot", breaks: "claims the slot under",
-	},
-	{
-		name:    "a deposed leader keeps claiming its group's slot under the ballot of a failed candidacy",
-		patches: []patch{claimsPromisedBallot, keepsAskingForSlot, asksWithoutLeading},
-		check:   "stored", breaks: "G12", run: "claim-without-election.json",
 	},
 	{
 		name: "a reelected leader keeps its decision to release its slot",
@@ -86,23 +76,13 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group that was unreachable is removed although it answers again",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "			h.wakeAt(h.now) // to remove the group\n", "\t\t\tp.hopeless = true\n"}},
+		patches: []patch{{"internal/hierarchy/tcp_probes.go", "if d.rpc == rpc && ", "if k.rounds < k.limit && d.rpc == rpc && "}},
 		check:   "../control/internal/hierarchy TestGroupThatAnswersAgainIsKept", breaks: "a quorum answers again",
 	},
 	{
 		name:    "a stall uses up the time that a group has to elect a leader",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", " || p.rounds >= rules.SuspectAfter(p.limit) {", " {"}},
 		check:   "../control/internal/hierarchy TestStallDoesNotUseUpTheTimeToElect", breaks: "soon after its stall",
-	},
-	{
-		name:    "a request from the time of a stall shows that a group has no leader",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", " && h.now.Since(k.electableSince) >= requestsLagFor", ""}},
-		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "a request from the time of the stall",
-	},
-	{
-		name:    "the request by which a member joined shows that it lost its register",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", " && d.incarnation != m.From.Incarnation", ""}},
-		check:   "../control/internal/hierarchy TestDelayedRequestsRemoveNoGroup", breaks: "once joined",
 	},
 	{
 		name: "a group is not probed while its successor is overdue",
@@ -137,13 +117,6 @@ var stallMutants = []mutant{
 		check:   "../control/internal/node TestRosterOfEarlierGenerationIsIgnored", breaks: "outdates",
 	},
 	{
-		name: "the root waits for a successor although the slot's holder leads again",
-		patches: []patch{{"internal/leader/admit_above.go",
-			"if ad.proposer.decided && ad.batch.joiners.Has(slot) &&",
-			"if false && ad.batch.joiners.Has(slot) &&"}},
-		check: "../control/internal/leader TestReelectedHolderEndsAdmissionAtOnce", breaks: "still admits",
-	},
-	{
 		name:    "a group that the root cannot probe gets no time to elect a leader",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.complete && p.rounds >= p.limit", "p.rounds >= p.limit"}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its addresses",
@@ -171,8 +144,8 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "the leader of a pair overlooks a stall that has just ended",
-		patches: []patch{{"internal/hierarchy/witness.go", "c.missing = firstRounds(h)", "c.missing = 1"}},
-		check:   "sim TestPairNoticesStallThatHasJustEnded", breaks: "G12",
+		patches: []patch{{"internal/hierarchy/witness.go", "return rules.SuspectAfter(h.cfg.Rounds)", "return 1"}},
+		check:   "../control/internal/hierarchy TestPairNoticesStallThatHasJustEnded", breaks: "needs 1 rounds",
 	},
 	{
 		name:    "a replaced root keeps the epoch that it proposed to itself",
@@ -182,22 +155,12 @@ var stallMutants = []mutant{
 	{
 		name:    "a root forgets the epoch that it proposed when its term ends",
 		patches: []patch{{"internal/hierarchy/group_state.go", "d.completeProposal(h)", ""}},
-		check:   "sim TestInterruptedEpochReachesNextRoot", breaks: "G12",
+		check:   "sim TestStallDuringVoteLosesNoEpoch/member/crash/none/0", breaks: "no valid view",
 	},
 	{
 		name:    "a node that cannot send blames a duplicate cluster",
 		patches: []patch{{"internal/node/duplicate_cluster.go", "answeredAt.Since(", "n.Now.Since("}},
 		check:   "sim TestNodeThatCannotSendBlamesNoOtherCluster", breaks: "G1",
-	},
-	{
-		name:    "a root asks no voter for an interrupted epoch",
-		patches: []patch{{"internal/hierarchy/group_state_requests.go", " w.otherVoter(h),", ""}},
-		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: "no valid view",
-	},
-	{
-		name:    "a new root does not wait for a leaver's message",
-		patches: []patch{{"internal/hierarchy/group_state_reports.go", " || !h.hasAwaitedLeavers(slot)", ""}},
-		check:   "sim TestLeaverOutlastsStall", breaks: " left",
 	},
 	{
 		name:    "a branch reports the leavers of only one group",

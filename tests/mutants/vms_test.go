@@ -74,7 +74,7 @@ var vmMutants = []mutant{
 	{
 		name:    "the source of a migration resumes its copy after the destination has failed with the VM",
 		patches: []patch{{"virtual/handover.go", "case m.Host == host && m.Disk == \"\":", "case m.Host == host:"}},
-		check:   "group-walks", breaks: "V7", opening: "3 groups of 1 with VMs, isolated destination runs the guest", seeds: "1000",
+		check:   "../control/virtual TestHandoverDecidesWhichCopyContinues", breaks: "destination lost after the handover",
 	},
 	{
 		name:    "the destination of a migration resumes its copy after a failover",
@@ -255,7 +255,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "commands that the founders do not store go into the very next roster again",
-		patches: []patch{{"internal/leader/batch.go", "ad.restartBatch(n, ready)", "ad.Abandon()"}},
+		patches: []patch{{"internal/leader/batch.go", "DropRequests() {\n\t\t\tad.restartBatch(n, ready)", "DropRequests() {\n\t\t\tad.Abandon()"}},
 		check:   "sim TestStalledCommandsDelayJoinBriefly", breaks: "joined",
 	},
 	{
@@ -277,7 +277,7 @@ var vmMutants = []mutant{
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
 var outdatedTable = patch{
-	"internal/leader/batch.go", "\tcase !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):\n", "\tcase false:\n",
+	"internal/leader/batch.go", " || !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster)", "",
 }
 
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.

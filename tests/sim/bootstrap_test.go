@@ -71,9 +71,9 @@ func TestReinstalledFoundersJoinRunningCluster(t *testing.T) {
 	s.expectInstanceWithin(s.FoundWait, 1)
 }
 
-// TestMinorityShutdownStartsNoSecondInstance cuts the founders off from the majority and tells them to shut the cluster
-// down. The instance continues without them, so they must not bootstrap another one, although all of them have recorded
-// it as closed.
+// TestMinorityShutdownStartsNoSecondInstance cuts the founders off from the majority and forces a shutdown there by
+// mistake. The instance continues without them. They must wait for its leader before they bootstrap another one,
+// although all of them have recorded it as closed.
 func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
 	s := startGroup(t, 8, 3)
 	founders, rest := s.hosts[:3], s.hosts[3:]
@@ -87,6 +87,7 @@ func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
 	}
 	cut(true)
 	s.expect("the other nodes agree", func() bool { return s.agreed(rest) })
+	founders[0].daemon.force = true
 	founders[0].command(control.OrderShutdown, 0)
 	s.expect("the founders have left", func() bool { return s.vacant(founders) })
 	for _, h := range founders {

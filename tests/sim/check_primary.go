@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
 
@@ -90,7 +91,9 @@ func (w *World) canRestart(gone []bool) bool {
 		}
 	}
 	if c := w.ledger.head; c != nil { // The remaining members may know a later view than the founders do.
-		sets = append(sets, w.ledger.memberNames(c, c.proposal.New), w.ledger.memberNames(c, c.proposal.Old))
+		for _, members := range []control.Bitmap{c.proposal.New, c.proposal.Old} {
+			sets = append(sets, w.ledger.memberNames(c, rules.Voters(w.Top, members)))
+		}
 	}
 	return found && 2*founders > w.Founders && !slices.ContainsFunc(sets, func(voters []string) bool {
 		out := 0
@@ -140,6 +143,9 @@ func (h *host) checkFencing(before mark) {
 	if r.State == control.RegisterMember && (before.state != control.RegisterMember || t.of != world.LifeOf(r)) {
 		*t = leaseRecord{of: world.LifeOf(r), since: r.Committed.Seq}
 		h.findEarlierRemoval()
+	}
+	if r.LeaseUntil != 0 {
+		h.w.ledger.returns.leased[r.Incarnation] = true
 	}
 	if t.removed != 0 {
 		if end := h.leaseEnd(); end > t.removed {
@@ -194,6 +200,48 @@ func (l *ledger) checkFencingOfAll(c *decision) {
 			}
 			l.w.fail(guarantee, "%sinstance %d seq %d without %s is decided while its lease runs for another %v",
 				c.prefix(), c.instance, c.seq, h.name, end-c.at)
+		}
+	}
+}
+
+// returns holds what checkReturns needs to know about incarnations at level 0.
+type returns struct {
+	removedIn map[uint64]viewKey // removedIn holds the first view without each incarnation that had a lease.
+	leased    map[uint64]bool    // leased holds the incarnations that have had a lease.
+	// knew holds the last view that the first leader of each generation had installed. The keys have no sequence number.
+	knew map[viewKey]viewKey
+}
+
+// noteFirstLeader records what the host knew if it is the first to accept a view of a generation.
+func (l *ledger) noteFirstLeader(h *host, k viewKey) {
+	k.seq = 0
+	if _, ok := l.returns.knew[k]; !ok {
+		l.returns.knew[k] = l.lastInstalled[h.id].viewKey
+	}
+}
+
+// checkReturns checks that a group never admits a removed incarnation again (G4). That does not apply if the
+// incarnation had no lease before its removal, or if a generation began on a node that had missed that. A first view
+// rests on answers instead of confirmations, so it may also name an incarnation that has ended and can do nothing.
+func (l *ledger) checkReturns(c *decision) {
+	if c.level > 0 || c.previous == nil {
+		return
+	}
+	t, roster := &l.returns, l.rosters[c.proposal.Roster]
+	for s := range c.proposal.New.All() {
+		e := roster.At(s)
+		removal, removed := t.removedIn[e.Incarnation]
+		missed := removal.generation != c.generation && t.knew[viewKey{c.groupKey, c.generation, 0}].before(removal)
+		ended := c.previous.generation != c.generation && l.w.hostNamed(e.Name).peer.Incarnation != e.Incarnation
+		if delete(t.removedIn, e.Incarnation); removed && !missed && !ended {
+			l.w.fail("G4", "%sseq %d of generation %d admits the incarnation of %s that seq %d of generation %d removed",
+				c.prefix(), c.seq, c.generation, e.Name, removal.seq, removal.generation)
+		}
+	}
+	for s := range c.previous.proposal.New.All() {
+		e := l.rosters[c.previous.proposal.Roster].At(s)
+		if now := roster.Held(&e.Peer); t.leased[e.Incarnation] && (now == nil || !c.proposal.New.Has(now.Slot)) {
+			t.removedIn[e.Incarnation] = c.viewKey
 		}
 	}
 }

@@ -8,25 +8,20 @@ import (
 
 	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/tests/world"
 	"rollcall/view"
 )
 
 // This file implements the liveness phase, which checks progress (G8). While a quorum of the last view's kernels can
 // exchange frames and one of their daemons runs, the group must elect a leader and decide the next view.
 
-// timeout returns the true time within which a healthy cluster must agree. It grows with the number of levels, because
-// a failure at one level must be detected by the next before it can be repaired.
-func (w *World) timeout() time.Duration {
-	return time.Duration(1+2*w.Top) * (5*w.FoundWait + 20*w.JoinWindow + 300*w.Interval + 10*time.Second)
-}
-
 // failToAgree ends a run in which the hosts did not agree. It records a liveness violation unless a safety violation
 // caused the failure.
 func (w *World) failToAgree(what string) Outcome {
-	if w.failure != nil {
+	if w.failure != nil && w.failure.Class() != world.Recovery {
 		return Safety
 	}
-	w.fail("liveness", "%s within %v", what, w.timeout())
+	w.fail("liveness", "%s within %v", what, w.recoveryTime())
 	return Liveness
 }
 
@@ -59,54 +54,68 @@ func (h *host) memberOf(v *view.ClusterView) bool {
 	})
 }
 
-// runLivenessPhase ends all faults for a random core of hosts, and waits until they agree.
-func (w *World) runLivenessPhase() Outcome {
+// runLivenessPhase ends all faults for a random core of hosts, and waits until they agree. It returns how long that
+// took.
+func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 	w.until(max(w.Now, w.net.stalls.end), nil)
 	w.safetyOver, w.maxTransit = true, max(w.LateMax, w.HeldMax, 8*w.Interval)
 	w.Noise = Noise{}
 	w.net.heal()
 	w.Class = Chaos // Hosts outside the core may now be removed.
 	for _, h := range w.hosts {
-		if h.up {
+		if h.slowDisk = min(h.slowDisk, w.FoundWait); h.up {
 			h.recover()
 		}
 	}
+	if w.hasLoss && !w.forceRecovery() {
+		return w.failToAgree("the manual's procedures gave the remaining hosts no view"), 0
+	}
+	w.changedAt, w.overlapping = w.Now, true
 	core := w.drawCore()
 	var coreNames []string
 	for _, h := range core {
 		coreNames = append(coreNames, h.name)
 		h.powerOn()
 	}
+	began := w.Now
 	w.Run(w.maxTransit + w.Interval) // Frames that were in transit when the other hosts went away may still be accepted.
 	if w.Quarantine > 0 && slices.ContainsFunc(core, (*host).isQuarantined) {
 		w.Run(10 * time.Minute) // The first quarantine of a host with a bad link lasts that long.
+		began, w.changedAt = w.Now, w.Now
 	}
 	required := w.mustProgress(core)
 	w.tracef(-1, "recovery", "core %v, progress required: %v", coreNames, required)
 	if len(core) == 0 { // All hosts have left.
-		return Excused
+		return Excused, 0
 	}
-	if w.awaitSteadyView(core) {
+	switch agreed := w.awaitSteadyView(core, began+w.recoveryTime()); {
+	case agreed:
 		if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
-			return Safety
+			return Safety, 0
 		}
-		return Passed
+		return Passed, w.Now - w.Steady - began
+	case w.failure == nil && (!required || w.hasSparedProposer()):
+		return Excused, w.Now - began
 	}
-	if w.failure == nil && !required {
-		return Excused
-	}
-	return w.failToAgree(fmt.Sprintf("%v did not agree", coreNames))
+	return w.failToAgree(fmt.Sprintf("%v did not agree", coreNames)), w.Now - began
 }
 
-// awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether it did.
-func (w *World) awaitSteadyView(core []*host) bool {
+// awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether that
+// began by the deadline. The operator keeps asking nodes that were shut down to rejoin, because a shutdown may arrive
+// late.
+func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 	disagreedAt := w.Now
-	return w.Until(w.timeout(), func() bool {
-		if !w.agreed(core) {
-			disagreedAt = w.Now
-			return false
+	return w.Until(deadline+w.Steady-w.Now, func() bool {
+		if w.agreed(core) {
+			return w.Now-disagreedAt >= w.Steady
 		}
-		return w.Now-disagreedAt >= w.Steady
+		disagreedAt = w.Now
+		for _, h := range core {
+			if h.wasShutDown() {
+				h.command(control.OrderJoin, 0)
+			}
+		}
+		return false
 	})
 }
 
@@ -129,14 +138,19 @@ func (w *World) mustProgress(core []*host) bool {
 }
 
 // drawCore chooses the hosts that stay, and isolates or powers off the rest. In a cluster with several groups, all
-// hosts stay.
+// hosts stay, except with Options.LacksFounder.
 func (w *World) drawCore() (core []*host) {
+	rng := rand.New(rand.NewPCG(w.Seed, 0x636f7265))
+	if w.LacksFounder {
+		if away := w.ranked[rng.IntN(w.Founders)]; w.canSpare(away) {
+			return w.keepAway(away, rng.IntN(2) == 0)
+		}
+	}
 	if w.Top > 0 {
 		w.rejoinAll()
 		return w.hosts
 	}
 	gone := make([]bool, len(w.hosts))
-	rng := rand.New(rand.NewPCG(w.Seed, 0x636f7265))
 	for _, id := range rng.Perm(len(w.hosts)) {
 		h := w.hosts[id]
 		if h.leaving || rng.IntN(3) != 0 || w.ledger.head == nil || h.rank < w.Contacts {
@@ -160,10 +174,45 @@ func (w *World) drawCore() (core []*host) {
 	return core
 }
 
+// canSpare reports whether G8 promises a recovery without the given founder. The others must be able to restart the
+// cluster, half of the founders must have records, and no node may have voted for a proposal of that founder.
+func (w *World) canSpare(away *host) bool {
+	gone := make([]bool, len(w.hosts))
+	gone[away.id] = true
+	recorded := slices.DeleteFunc(slices.Clone(w.ranked[:w.Founders]), func(h *host) bool { return h == away || h.record().Instance == 0 })
+	return w.canRestart(gone) && 2*len(recorded) >= w.Founders && !w.hasVotesFor(away)
+}
+
+// hasVotesFor reports whether a founder has stored a vote for a proposal of the given host.
+func (w *World) hasVotesFor(proposer *host) bool {
+	return slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool {
+		return slices.ContainsFunc(h.record().Votes, func(v control.FoundVote) bool { return v.Proposer == proposer.name })
+	})
+}
+
+// hasSparedProposer reports whether a founder has voted for the founder that canSpare let stay off. A slow disk can
+// delay that vote until long after the proposal.
+func (w *World) hasSparedProposer() bool {
+	return w.LacksFounder && slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return !h.up && w.hasVotesFor(h) })
+}
+
+// keepAway powers a host off, or drops its frames while its messages pass. It returns the other hosts. G8 states no
+// time for the second case if disks are slow, or if the host is a quorum of its group by itself.
+func (w *World) keepAway(away *host, off bool) []*host {
+	if w.rejoinAll(); off || w.slowestWrite() > w.Disk || control.Quorum(control.Of(away.reg.Slot), away.reg.Accepted.New) {
+		away.powerOff()
+	} else {
+		away.powerOn()
+		w.dropFrames([]*host{away}, false)
+		w.founderLacksFrames = true
+	}
+	return slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == away })
+}
+
 // canProgress reports whether the hosts that are not gone can make progress, either with their registers or by starting
 // a new generation or instance.
 func (w *World) canProgress(gone []bool) bool {
-	if w.Top > 0 { // No host is gone.
+	if w.Top > 0 { // No host is gone that the cluster needs.
 		return true
 	}
 	if w.ledger.head == nil {

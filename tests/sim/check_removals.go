@@ -19,7 +19,7 @@ type round struct {
 	// counted is false for an extra heartbeat that only announces a decision between two regular rounds.
 	counted bool
 	pair    bool // pair is set if the group had only two members then.
-	early   bool // early is set if the group's first view was not decided yet.
+	early   bool // early is set if this leader had proposed the group's first view, and it was not decided yet.
 	asked   control.Bitmap
 	heard   control.Bitmap
 	vouched control.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
@@ -76,7 +76,7 @@ func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Regi
 		}
 		if f.Round > r.lastRound {
 			x := round{number: f.Round, sent: now, asked: to, counted: r.lastCountedAt == 0 || now.Since(r.lastCountedAt) >= interval-interval/4}
-			x.pair, x.early = f.Ask.New.Len() == 2, f.Ask.Committed == 0
+			x.pair, x.early = f.Ask.New.Len() == 2, f.Ask.Committed == 0 && f.Ballot.Term() == 1
 			if x.counted {
 				r.lastCountedAt = now
 			}
@@ -295,7 +295,7 @@ func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
 // and checks G6 and G7.
 func (w *World) runCalm() Outcome {
 	for range 4 {
-		if !w.Until(w.timeout(), w.allHoldRoster) {
+		if !w.Until(w.recoveryTime(), w.allHoldRoster) {
 			return w.failToAgree("some hosts do not hold the roster of their view")
 		}
 		maxVictims := (len(w.hosts) - 1) / 2
@@ -318,7 +318,7 @@ func (w *World) runCalm() Outcome {
 				rest = append(rest, h)
 			}
 		}
-		if !w.Until(w.timeout(), func() bool { return w.agreed(rest) }) {
+		if !w.Until(w.recoveryTime(), func() bool { return w.agreed(rest) }) {
 			return w.failToAgree(fmt.Sprintf("the survivors did not agree after the crash of %v", victims))
 		}
 		if withLeader && w.Elections > elections+1 && w.turnsMayOverlap() && w.ledger.removals[before].rounds == 1 {
@@ -330,7 +330,7 @@ func (w *World) runCalm() Outcome {
 		for _, h := range w.hosts {
 			h.powerOn()
 		}
-		if !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }) {
+		if !w.Until(w.recoveryTime(), func() bool { return w.agreed(w.hosts) }) {
 			return w.failToAgree("the crashed hosts did not rejoin")
 		}
 	}

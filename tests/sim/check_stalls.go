@@ -28,9 +28,7 @@ type reach struct {
 // period is a span of time in which no port changed and no group decided a view. It ends when the next period starts.
 type period struct {
 	from time.Duration
-	// underVote lists the views that had been proposed and not decided at any time in the period.
-	underVote []viewKey
-	side      []int // by host: hosts that can exchange traffic in both directions have the same number
+	side []int // by host: hosts that can exchange traffic in both directions have the same number
 }
 
 // record starts a period with the current state of the network.
@@ -39,18 +37,8 @@ func (r *reach) record(w *World) {
 	for id, h := range w.hosts {
 		p.side[id] = slices.IndexFunc(w.hosts, func(other *host) bool { return !w.net.stalls.separates(h, other) })
 	}
-	if n := len(r.periods); n > 0 {
-		p.underVote = slices.DeleteFunc(slices.Clone(r.periods[n-1].underVote), func(k viewKey) bool { return w.ledger.decisions[k] != nil })
-	}
 	w.tracef(-1, "sides", "%v", p.side)
 	r.periods = append(r.periods, p)
-}
-
-// noteProposal records that a view is under vote from the current period on.
-func (r *reach) noteProposal(k viewKey) {
-	if n := len(r.periods); n > 0 {
-		r.periods[n-1].underVote = append(r.periods[n-1].underVote, k)
-	}
 }
 
 // electorate is a decided view of a group at any level, with the hosts that hold its slots.
@@ -96,14 +84,14 @@ func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:],
 
 // checkStallRemovals applies rule 1 to a proposal. A leader may repeat the proposal of a predecessor without grounds of
 // its own. If it has grounds, they count, because the cluster's view may have lost and regained the group since.
-func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Proposal, repeated bool) {
+func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal, repeated bool) {
 	w, last := l.w, l.last[of]
 	if w.Class != Stalls || last == nil || last.seq >= p.Seq {
 		return
 	}
 	if last.generation != p.Ballot.Generation() {
 		if of.level == w.Top && !repeated {
-			l.excuseOmissions(proposer, last)
+			l.excuseOmissions(last)
 		}
 		return
 	}
@@ -121,32 +109,14 @@ func (l *ledger) checkStallRemovals(proposer *host, of groupKey, p *control.Prop
 }
 
 // excuseOmissions allows a restart of the top level to omit each node or group of its last view that a quorum of that
-// view cannot reach. G12 has one exception: if a stall has destroyed the quorum of a cluster with VMs, all groups are
-// re-formed.
-func (l *ledger) excuseOmissions(proposer *host, last *decision) {
+// view cannot reach.
+func (l *ledger) excuseOmissions(last *decision) {
 	w, members := l.w, last.proposal.New
-	reformsAll := w.Virtual && w.Top > 0 && l.anchorLacksQuorum(proposer, last)
 	for slot := range members.All() {
-		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && (reformsAll || w.reach.whyKeep(w, c) == "") {
+		if c := l.removableIn(last, slot); len(c.incarnations) > 0 && w.reach.whyKeep(w, c) == "" {
 			w.reach.excuse(c)
 		}
 	}
-}
-
-// anchorLacksQuorum reports whether a view still depends on an older anchor, of which the registers that a host can
-// reach are no quorum. That happens if removed seats have discarded their registers.
-func (l *ledger) anchorLacksQuorum(from *host, last *decision) bool {
-	var reachable control.Bitmap
-	anchored := false
-	for _, h := range l.w.hosts {
-		r := h.kernel.Registers[control.SeatAt(last.level)]
-		e := l.rosters[last.proposal.Roster].At(r.Slot)
-		if r.Serves() && e != nil && e.Incarnation == r.Incarnation && !l.w.net.stalls.separates(from, h) {
-			reachable.Set(r.Slot)
-			anchored = anchored || r.Accepted.Old == last.proposal.Old
-		}
-	}
-	return anchored && control.Decides(last.level, reachable, last.proposal.New) && !control.Decides(last.level, reachable, last.proposal.Old)
 }
 
 // removable is a node or a group that a leader might remove.
@@ -186,9 +156,8 @@ func (l *ledger) removableNode(top electorate, last *decision, node *control.Ent
 }
 
 // removableGroup requires that a quorum of the seats could not reach a quorum of the group. The root judges
-// the group by the view that the latest epoch contains, and an election needs a quorum of the last view that a member
-// has accepted. So the group must have a quorum of each view from the one in the epoch to its last, and of a later view
-// that the reachable members cannot rule out.
+// the group by the view that the latest epoch contains, and an election needs a quorum of the group's last view. So the
+// group must have a quorum of each view from the one in the epoch to its last.
 func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	var incarnations []uint64
 	last := l.last[of]
@@ -205,23 +174,8 @@ func (l *ledger) removableGroup(top electorate, of groupKey) removable {
 	return removable{fmt.Sprint("group ", of.group), incarnations, func(p *period) bool {
 		side := top.quorumSide(p)
 		lacksQuorum := func(c *decision) bool { return side != l.electorateIn(of, c).quorumSide(p) }
-		return side >= 0 && (slices.ContainsFunc(views, lacksQuorum) || lacksQuorum(l.highestAccepted(last, p, side)))
+		return side >= 0 && slices.ContainsFunc(views, lacksQuorum)
 	}}
-}
-
-// highestAccepted returns the view from which an election on one side must continue. That is the group's last decided
-// view, unless a register on that side has accepted a later one.
-func (l *ledger) highestAccepted(last *decision, p *period, side int) *decision {
-	highest := last
-	for _, h := range l.w.hosts {
-		r := h.kernel.Registers[0]
-		if a := r.Accepted; p.side[h.id] == side && r.Serves() && groupOf(r) == last.groupKey &&
-			slices.Contains(p.underVote, viewKey{last.groupKey, a.Ballot.Generation(), a.Seq}) &&
-			a.Ballot.Generation() == last.generation && highest.proposal.Less(a.Ballot, a.Seq) {
-			highest = &decision{proposal: a}
-		}
-	}
-	return highest
 }
 
 // excuse allows the nodes to leave the cluster's view.
@@ -318,16 +272,23 @@ const rejoinWithin = 9 * time.Second
 func (w *World) outlastStalls() (Outcome, time.Duration) {
 	w.until(max(w.Now, w.net.stalls.end)+2*w.Interval, nil)
 	w.safetyOver = true
-	began := w.Now
-	if !w.Until(rejoinWithin, func() bool { return w.agreed(w.hosts) }) {
-		w.fail("G12", "the nodes do not share a valid view %v after the last stall", rejoinWithin)
+	took, agreed := w.awaitRejoin("the nodes do not share a valid view %v after the last stall")
+	if w.Run(12 * time.Second); agreed {
+		_, agreed = w.awaitRejoin("the nodes lost their view again after the last stall, for more than %v")
 	}
-	took := w.Now - began
-	if w.Run(12 * time.Second); !w.Until(rejoinWithin, func() bool { return w.agreed(w.hosts) }) {
-		w.fail("G12", "the nodes lost their view again after the last stall")
-	}
-	if w.failure != nil {
-		return Safety, took
+	if !agreed {
+		return w.failToAgree("the nodes did not agree after the last stall"), took
 	}
 	return Passed, took
+}
+
+// awaitRejoin waits until all nodes agree, and reports how long that took and whether the run may continue. It reports
+// a violation of G12 with the given format if that takes longer than rejoinWithin.
+func (w *World) awaitRejoin(format string) (time.Duration, bool) {
+	began := w.Now
+	agreed := w.Until(w.recoveryTime(), func() bool { return w.agreed(w.hosts) })
+	if agreed && w.Now-began > rejoinWithin || !agreed && w.Only == "G12" {
+		w.fail("G12", format, rejoinWithin)
+	}
+	return w.Now - began, agreed && w.failure == nil
 }

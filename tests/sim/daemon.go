@@ -45,6 +45,7 @@ type daemon struct {
 	recentSteps int
 	recentSince time.Duration
 	abandon     uint32       // abandon is the next value of HostInput.Abandon.
+	force       bool         // force is the next value of HostInput.Force.
 	sent        control.Time // sent is the next value of HostInput.Sent.
 	vmCommands  []control.VirtualOrder
 	answers     []string // answers holds the addresses that have answered a TCP probe since the last step.
@@ -158,6 +159,8 @@ func (h *host) command(o control.Order, abandon uint32) {
 		h.leaving, h.announcedLeave = true, true
 	case control.OrderJoin:
 		h.leaving = false
+	case control.OrderShutdown:
+		h.w.hadShutdown = true
 	}
 	h.daemon.order, h.daemon.abandon, h.daemon.stepRequested = o, abandon, true
 	h.scheduleStep()
@@ -243,7 +246,7 @@ func (h *host) step() {
 	h.snapshot()
 	in := control.HostInput{
 		Registers: &h.w.seen.registers, Tallies: &h.w.seen.tallies,
-		Wakes: a.wakes.Take(), Sent: a.sent, Unsaved: a.writing != nil, Order: a.order, Abandon: a.abandon, Answered: a.answers,
+		Wakes: a.wakes.Take(), Sent: a.sent, Unsaved: a.writing != nil, Order: a.order, Abandon: a.abandon, Force: a.force, Answered: a.answers,
 	}
 	if len(a.inbox) > 0 {
 		in.Message = a.inbox[0]
@@ -253,7 +256,7 @@ func (h *host) step() {
 		in.Virtual = &a.vmCommands[0]
 		a.vmCommands = a.vmCommands[1:]
 	}
-	a.order, a.abandon, a.answers, a.stepRequested = control.OrderNone, 0, nil, false
+	a.order, a.abandon, a.force, a.answers, a.stepRequested = control.OrderNone, 0, false, nil, false
 	h.w.Steps++
 	a.steps++
 	out := a.Step(now, in)
@@ -481,7 +484,7 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 	}
 }
 
-// save starts writing a founder's record, which takes Options.Disk. An unfinished write is lost if the daemon dies.
+// save starts writing a founder's record, which takes writeTime. An unfinished write is lost if the daemon dies.
 func (h *host) save(r *control.InstanceRecord) {
 	a := &h.daemon
 	switch {
@@ -491,7 +494,7 @@ func (h *host) save(r *control.InstanceRecord) {
 		a.next = r
 	default:
 		a.writing = r
-		h.schedule(h.w.Now+h.w.Disk, eventSaved, a.id)
+		h.schedule(h.w.Now+h.writeTime(), eventSaved, a.id)
 	}
 }
 
@@ -528,6 +531,7 @@ func (h *host) record() (r control.InstanceRecord) {
 func (h *host) write(r *control.InstanceRecord) {
 	before := h.record()
 	h.checkRecord(&before, r)
+	h.checkAttempts(&before, r)
 	h.disk, _ = json.Marshal(r) // A struct of plain fields always encodes.
 	h.w.tracef(h.id, "record", "%s", h.disk)
 }

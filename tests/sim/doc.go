@@ -22,7 +22,12 @@
 //
 // Kinds lists the families of random runs. Besides those above, there are runs whose faults wait for a moment of the
 // protocol (moment.go), runs with many restarts or high counters (restart.go), rolling changes of the profile
-// (profile.go), and runs in which a leader's link is bad (bad_link.go).
+// (profile.go), and runs in which a leader's link is bad (bad_link.go). Others play what sites and operators do: empty
+// disks, new addresses and long outages (site.go), shutdowns and forced recoveries (operator.go), and groups that are
+// re-formed beside their old generation (reforms.go).
+//
+// Each violation has one of the three classes of docs/guarantees.md (world.Class). After overlapping faults, a
+// violation of the third class is only counted (check_overlap.go).
 //
 // The faults of the safety phase form a plan that is drawn from the seed before the run starts. Shrink can therefore
 // drop them one by one to find a small run that violates the same guarantee. The directory testdata stores such runs

@@ -40,6 +40,15 @@ const (
 	faultRestart                  // A daemon is killed and starts again immediately.
 	faultOust                     // A host is cut off from all others, and all other links are repaired.
 	faultDefect                   // A host changes to the other side of a partition.
+	faultReinstall                // A host's disk is emptied.
+	faultReaddress                // Some hosts lose power and return with other addresses.
+	faultRename                   // A host gets another name.
+	faultMute                     // Some hosts lose all frames, while their messages arrive.
+	faultSlowDisk                 // The disks of some hosts become slow for the rest of the run.
+	faultShutdown                 // An operator shuts the cluster down.
+	faultLose                     // Some hosts lose power, and return only after an operator has forced a recovery.
+	faultShatter                  // The hosts of a group lose each other, but not the other groups.
+	faultRegroup                  // A group is partitioned into two sides, and may also lose its uplink.
 	numFaults                     // numFaults is the number of kinds.
 )
 
@@ -47,6 +56,7 @@ var faultNames = [numFaults]string{
 	"crash", "boot", "stop", "cont", "kill", "start", "stall", "oneway", "isolate",
 	"split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
 	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
+	"reinstall", "readdress", "rename", "mute", "slowdisk", "shutdown", "lose", "shatter", "regroup",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -171,6 +181,7 @@ func (w *World) inject(m Injection) {
 	h := w.hosts[m.A]
 	part := func(most time.Duration) time.Duration { return max(1, time.Duration(m.For*float64(most))) }
 	w.tracef(m.A, "fault", "%v", m)
+	w.noteFault(m.Fault)
 	switch m.Fault {
 	case faultCrash:
 		// Three levels exist only in simulation, where a host crashes only while the cluster is healthy.
@@ -239,13 +250,48 @@ func (w *World) inject(m Injection) {
 		h.skipTerms(m.Number)
 	case faultGenerations:
 		h.skipGenerations(uint16(m.Number))
+	default:
+		w.injectAtSite(h, m)
 	}
 }
 
-// rejoinAll commands all nodes that left to rejoin.
+// injectAtSite applies the injections of site.go, operator.go and reforms.go.
+func (w *World) injectAtSite(h *host, m Injection) {
+	switch some := w.hostsOf(m.Which); m.Fault {
+	case faultReinstall:
+		h.reinstall(m.For < 0.2)
+	case faultReaddress:
+		w.readdress(some, m.For < 0.3)
+	case faultRename:
+		h.rename()
+	case faultMute:
+		w.dropFrames(some, m.For < 0.5)
+	case faultSlowDisk:
+		for _, h := range some {
+			h.slowDisk = max(w.Disk, time.Duration(m.For*m.For*float64(slowestDisk)))
+		}
+	case faultShutdown:
+		h.command(control.OrderShutdown, 0)
+	case faultLose:
+		w.hasLoss = true
+		for _, h := range some {
+			h.powerOff()
+		}
+	case faultShatter:
+		w.regroup(h.group, func(_, _ *host) bool { return false })
+	case faultRegroup:
+		last := w.Groups[len(w.Groups)-1]
+		w.regroup(last, func(a, b *host) bool { return slices.Contains(some, a) == slices.Contains(some, b) })
+		if m.For < 0.6 {
+			w.cutUplink(last)
+		}
+	}
+}
+
+// rejoinAll commands all nodes that left or were shut down to rejoin.
 func (w *World) rejoinAll() {
 	for _, h := range w.hosts {
-		if h.leaving {
+		if h.leaving || h.wasShutDown() {
 			h.command(control.OrderJoin, 0)
 		}
 	}

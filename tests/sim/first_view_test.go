@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -67,5 +68,30 @@ func TestGroupFormsAlthoughItsDaemonRestarts(t *testing.T) {
 		h.killDaemon()
 		h.startDaemon()
 		s.agree(s.hosts, time.Minute)
+	}
+}
+
+// TestRecoveryIfProposerDiesAfterFirstRoster cuts the proposer's power when the other founders have taken their slots,
+// at the first boot and after a shutdown. They are a majority, so they must start the cluster in time.
+func TestRecoveryIfProposerDiesAfterFirstRoster(t *testing.T) {
+	for _, sizes := range [][]int{{7}, {3, 3, 3}} {
+		for _, shutdown := range []bool{false, true} {
+			t.Run(fmt.Sprint(sizes, " shutdown ", shutdown), func(t *testing.T) {
+				o := layout(sizes...)
+				o.Founders, o.Contacts, o.Kernel, o.FoundWait, o.Disk = 3, 3, true, 10*time.Second, 20*time.Millisecond
+				s := newScenario(t, o)
+				each(s.hosts, (*host).powerOn)
+				if shutdown {
+					s.agree(s.hosts, time.Minute)
+					s.Run(5 * time.Second)
+					s.ranked[1].command(control.OrderShutdown, 0)
+					s.Run(3 * time.Second)
+					s.rejoinAll()
+				}
+				s.awaitFirstRoster()
+				s.ranked[0].powerOff()
+				s.agree(s.except(s.ranked[0]), RecoveryTime)
+			})
+		}
 	}
 }

@@ -226,30 +226,6 @@ func TestRestartKeepsRunningGroupsInEveryEpoch(t *testing.T) {
 	}
 }
 
-// TestSecondRootAfterRestartKeepsRunningGroups restarts the top level. Just after its first view, the new root crashes
-// or its daemon restarts. Every group keeps its quorum, so no epoch may lack one.
-func TestSecondRootAfterRestartKeepsRunningGroups(t *testing.T) {
-	for after, crashes := range map[time.Duration]bool{50 * time.Millisecond: true, 20 * time.Millisecond: false} {
-		s := startWithLastingGroups(t)
-		seats := slices.DeleteFunc(s.except(s.leaderOf(1, 0)), func(h *host) bool {
-			return h.kernel.Registers[control.SeatAt(1)].State == control.RegisterVacant
-		})
-		each(seats, (*host).powerOff)
-		each(seats, (*host).powerOn)
-		s.until(s.Now+time.Minute, func() bool { return s.ledger.head.generation == 2 })
-		s.Run(after)
-		root := s.leaderOf(1, 0)
-		if crashes {
-			root.powerOff()
-			s.agree(s.except(root), time.Minute)
-		} else {
-			root.killDaemon()
-			root.startDaemon()
-			s.agree(s.hosts, time.Minute)
-		}
-	}
-}
-
 // TestFlappingGroupSavesItsGenerations cuts a group off whenever it is back. Each return needs a generation, so the
 // root must slow down, and must still let the group return.
 func TestFlappingGroupSavesItsGenerations(t *testing.T) {

@@ -48,3 +48,27 @@ func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
 		})
 	}
 }
+
+// TestLeaderOfRemovedGroupLeadsAnother removes a group, and adds its host to another group. That host later becomes the
+// leader there, while the root's roster still names it in the slot of the removed group.
+func TestLeaderOfRemovedGroupLeadsAnother(t *testing.T) {
+	o := layout(3, 3, 3, 2, 1)
+	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
+	s := startCluster(t, o)
+	moved := s.hostsIn(4)[0]
+	moved.command(control.OrderLeave, 0)
+	s.agree(s.except(moved), time.Minute)
+	moved.powerOff()
+	moved.group = 3
+	for _, h := range s.except(moved) {
+		h.killDaemon()
+		h.startDaemon()
+		s.Run(time.Second)
+	}
+	moved.powerOn()
+	s.agree(s.hosts, RecoveryTime)
+	s.Run(10 * time.Second)
+	s.transferGroupTo(s.leaderOf(0, 3), moved)
+	s.Run(time.Second)
+	s.agree(s.hosts, RecoveryTime)
+}

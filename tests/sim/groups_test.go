@@ -312,7 +312,7 @@ func TestRootAndSuccessorCrash(t *testing.T) {
 			next = h
 		}
 	}
-	w.expectRemoval(10, 3, root, next)
+	w.expectRemoval(10.5, 3, root, next) // The election takes up to 9.1 intervals, and a second epoch takes one more.
 	root.powerOn()
 	next.powerOn()
 	w.agree(w.hosts, 20*time.Second)
@@ -399,7 +399,8 @@ func TestGroupWithoutQuorumIsReformed(t *testing.T) {
 	lead := w.leaderOf(0, group[0].group)
 	gone = append(gone, lead)
 	for _, h := range group {
-		if h != lead && len(gone) < 2 && h.reg.Slot == 0 || h != lead && len(gone) < 2 && lead.reg.Slot == 0 {
+		// The replacement of a seat would be one more epoch.
+		if h != lead && len(gone) < 2 && (h.reg.Slot == 0 || lead.reg.Slot == 0 && h.kernel.Registers[3].State == control.RegisterVacant) {
 			gone = append(gone, h)
 		}
 	}

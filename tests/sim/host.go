@@ -20,6 +20,9 @@ type host struct {
 	clock world.Clock
 	disk  []byte // disk holds a founder's encoded record.
 
+	formerNames []string
+	slowDisk    time.Duration // slowDisk is the longest time of a write if the disk is slow, and otherwise 0.
+
 	up     bool
 	boot   uint32 // boot counts the boots of the host.
 	kernel *control.Kernel
@@ -75,10 +78,10 @@ func newHost(w *World, id int) *host {
 	return h
 }
 
-// hostNamed returns the host with the given name, or nil.
+// hostNamed returns the host that has or had the given name, or nil.
 func (w *World) hostNamed(name string) *host {
 	for _, h := range w.hosts {
-		if h.name == name {
+		if h.name == name || slices.Contains(h.formerNames, name) {
 			return h
 		}
 	}
@@ -111,6 +114,9 @@ func (h *host) powerOn() {
 	}
 	h.up = true
 	h.boot++
+	if h.w.changedAt != 0 { // A fault may have scheduled this boot.
+		h.w.changedAt = h.w.Now
+	}
 	h.announcedLeave = false
 	h.bootID = h.w.rng.Uint32()
 	h.kernel.Reset()
@@ -179,6 +185,9 @@ func (h *host) receive(fl *flight) {
 		h.w.net.transmit(h, to, *f)
 	}
 	if o.Reply {
+		if ask {
+			h.w.ledger.checkClaimedDecision(h, h.kernel.Registers[p], &f.Reply)
+		}
 		h.w.net.transmit(h, fl.from, *f)
 	}
 	h.Wake()

@@ -253,12 +253,12 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 			}
 			s.until(s.Now+time.Minute, func() bool { return proposed })
 			s.afterStep = nil
-			s.Run(time.Second)
+			s.Run(s.Interval)
 			if leader.reg.Accepted.New.Len() != 3 || joiners[0].reg.State != control.RegisterJoining {
 				t.Fatalf("the scenario needs one view for both\n%s", s.Describe())
 			}
 			before := incarnations(joiners)
-			if restart {
+			if s.Run(time.Second); restart {
 				each(joiners, (*host).killDaemon)
 				each(joiners, (*host).startDaemon)
 			}

@@ -52,7 +52,8 @@ func interruptEpoch(t *testing.T, root, change, fault string, seed uint64) {
 	if !s.within(limit-time.Second, func() bool { return len(slices.DeleteFunc(slices.Clone(rest), (*host).hasValidView)) == 0 }) {
 		t.Fatalf("some nodes have no valid view after %v", limit)
 	}
-	if s.Run(3 * time.Second); change == "leave" && fault != "top restarts" {
+	// These two faults can destroy the epoch with its labels. G17 does not cover faults that overlap.
+	if s.Run(3 * time.Second); change == "leave" && fault != "top restarts" && fault != "second stall" {
 		w.expectKnown(rest, leavers)
 	}
 }
@@ -103,10 +104,12 @@ func (s scenario) failAfterVote(fault string, former *host, otherVoters []*host)
 		length := time.Duration(1+s.Seed*4) * time.Second
 		s.stallLinks(length, s.hosts...)
 		s.Run(length)
+		return RecoveryTime
 	case fault == "lost messages":
 		former.dropMessages = true
 		s.Run(50 * time.Millisecond)
 		former.dropMessages = false
+		return RecoveryTime
 	case fault == "cut" && replaced:
 		s.cutBoth(former, next)
 	case fault == "next root fails" && replaced:

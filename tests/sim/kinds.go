@@ -30,6 +30,11 @@ var Kinds = []Kind{
 	{"aliases", "TestSeedsWithAliases", drawAliases},
 	{"partitions", "TestSeedsOfPartitions", drawPartitions},
 	{"uplinks", "TestSeedsOfUplinks", drawUplinks},
+	{"sites", "TestSeedsOfSites", drawSites},
+	{"outages", "TestSeedsOfLongOutages", drawLongOutages},
+	{"shutdowns", "TestSeedsOfShutdowns", drawShutdowns},
+	{"losses", "TestSeedsOfLosses", drawLosses},
+	{"reforms", "TestSeedsOfReforms", drawReforms},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

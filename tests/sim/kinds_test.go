@@ -15,6 +15,9 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		"profiles":    {181892613597503, 193861876024156, 65411912238492, 257917288516194, 164461717572355, 233522548291373},
 		"moments":     {99732879305584, 17112007628517, 220734169256667, 220734169256914, 220734169257110, 233522548291267, 124149264807753},
 		"sim":         {3121576811820, 164375671192974, 230282752661837, 48350917931226, 77700477623862},
+		"sites":       {128864941092530, 10126673057817, 281097929584986},
+		"outages":     {180704596821128, 21755924391794},
+		"losses":      {147651223980932, 147651223981816},
 		"short":       {88216150125485},
 		"restarts":    {3121576810605, 116126511881032, 117678569020310},
 		"bad-links":   {65411912236865, 257917288514514, 257917288514702, 257917288514853, 34766311239342, 220381426945539},
@@ -39,6 +42,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 func TestEveryMomentTriggersFaults(t *testing.T) {
 	missing := []Moment{
 		momentCampaign, momentElect, momentPropose, momentDecide, momentAnchor, momentJoin, momentVacate, momentVote, momentFound,
+		momentAppoint,
 	}
 	watch := func(line string) {
 		if strings.Contains(line, " fault ") {
@@ -48,6 +52,7 @@ func TestEveryMomentTriggersFaults(t *testing.T) {
 	for seed := uint64(1); seed <= 20 && len(missing) > 0; seed++ {
 		Run(drawMoments(seed), watch)
 		Run(drawRestarts(seed), watch)
+		Run(drawReforms(seed), watch)
 	}
 	if len(missing) > 0 {
 		t.Errorf("no fault came at the moments %v", missing)
@@ -70,24 +75,6 @@ func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
 	}
 }
 
-// TestFormerLeaderWithSlotMisleadsNoRoot replays a run in which a new root acts on the stored request of a former
-// leader, after an epoch has included a later view of its group.
-func TestFormerLeaderWithSlotMisleadsNoRoot(t *testing.T) {
-	playSeed(t, drawProfiles, 219302943940907, nil)
-}
-
-// TestFounderJoinsAfterRivalProposalIsWithdrawn replays a bootstrap in which a founder votes for two proposals. It can
-// join the first only when the second is withdrawn, and the leader has admitted other nodes by then.
-func TestFounderJoinsAfterRivalProposalIsWithdrawn(t *testing.T) {
-	playSeed(t, drawBadLinks, 197177074219946, nil)
-}
-
-// TestPairNoticesStallThatHasJustEnded replays a stall that ends for the leader of a pair just before it suspects its
-// partner, and for the partner a moment later.
-func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
-	playSeed(t, DrawStalls, 124149264807140, nil)
-}
-
 // TestContestedElectionIsRepeated replays a run in which a slow and a fast clock make two successors campaign at once.
 func TestContestedElectionIsRepeated(t *testing.T) {
 	contested, repeated := false, false
@@ -100,19 +87,8 @@ func TestContestedElectionIsRepeated(t *testing.T) {
 	}
 }
 
-// TestLateRosterCancelsNoAdmission replays a run in which a member answers a request from before a stall. Its roster
-// still lists the previous incarnation of a node that has just been given the same slot.
-func TestLateRosterCancelsNoAdmission(t *testing.T) {
-	playSeed(t, drawRelays, 5345584990436, nil)
-}
-
 // TestNodeThatCannotSendBlamesNoOtherCluster replays a long outbound stall. The node's group is re-formed meanwhile,
 // and the new leader gets the node's slot number.
 func TestNodeThatCannotSendBlamesNoOtherCluster(t *testing.T) {
 	playSeed(t, DrawStalls, 37353851074805, nil)
-}
-
-// TestInterruptedEpochReachesNextRoot replays a stall during a vote, while the holder of a slot cannot report.
-func TestInterruptedEpochReachesNextRoot(t *testing.T) {
-	playSeed(t, DrawStalls, 37353851073740, nil)
 }

@@ -48,7 +48,7 @@ func TestShutdown(t *testing.T) {
 	s.expect("all nodes agree on the next instance", func() bool { return s.agreed(s.hosts) && s.ledger.head.instance > 1 })
 }
 
-// TestShutdownOfRemovedFounderIsIgnored sends a shutdown command to a founder that was cut off and removed, so no other
+// TestShutdownOfRemovedFounderIsIgnored forces a shutdown on a founder that was cut off and removed, so no other
 // node receives it. A second founder reboots and hears from the first that the instance is closed. It must still rejoin
 // the running cluster.
 func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
@@ -56,6 +56,7 @@ func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
 	closes, reboots := s.hosts[0], s.hosts[1]
 	s.isolate(closes.id, true)
 	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	closes.daemon.force = true
 	closes.command(control.OrderShutdown, 0)
 	s.expectNoDecision(10)
 	s.isolate(closes.id, false)
@@ -73,6 +74,7 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 	closes, other, rest := s.hosts[0], s.hosts[1], s.hosts[2:]
 	s.isolate(closes.id, true)
 	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	closes.daemon.force = true
 	closes.command(control.OrderShutdown, 0)
 	s.expectNoDecision(10)
 	other.powerOff()

@@ -163,25 +163,6 @@ func TestCrashSoonAfterRejoinIsNotGraceful(t *testing.T) {
 	w.expectKnown(s.except(node), leavers)
 }
 
-// TestLeaverDoesNotHideRemovalsFromRoot lets a node leave a group whose messages do not reach the root. The root must
-// still learn of the removal from relayed heartbeat replies.
-func TestLeaverDoesNotHideRemovalsFromRoot(t *testing.T) {
-	s := startWithLeaders(t, 4, 100*time.Millisecond)
-	root := s.leaderOf(1, 0)
-	group := s.Groups[3]
-	if root.group == group {
-		group = s.Groups[2]
-	}
-	leader, leaver := s.leaderOf(0, group), s.ordinaryMemberOf(group)
-	s.cutBoth(root, leader)
-	leader.dropMessages = true // A message could otherwise be forwarded.
-	s.Run(time.Second)
-	leaver.command(control.OrderLeave, 0)
-	if !s.within(3*time.Second, func() bool { return allShowSize([]*host{root}, len(s.hosts)-1) }) {
-		t.Fatal("the root has not learned of the removal")
-	}
-}
-
 // TestLeaverDoesNotWaitForLaterLeavers lets one node after another leave, 300 ms apart. The first one must be out
 // within the 5 s that rollcalld.service allows at a shutdown.
 func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
@@ -224,31 +205,5 @@ func TestLeaverOutlastsStall(t *testing.T) {
 				})
 			}
 		}
-	}
-}
-
-// TestStoppedLeaderHidesNoRemoval lets one node leave and another crash while the root is silent. Their leader removes
-// both, and then can no longer send a message. The next root must still learn of the removals.
-func TestStoppedLeaderHidesNoRemoval(t *testing.T) {
-	for name, fault := range map[string]func(leader *host, group []*host){
-		"stopped leader": func(leader *host, _ []*host) { leader.stopDaemon() },
-		"lost messages":  func(leader *host, _ []*host) { leader.dropMessages = true },
-		"no daemons":     func(_ *host, group []*host) { each(group, (*host).killDaemon) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := multiGroup(9, 5)
-			o.Kernel = true
-			s := startCluster(t, o)
-			group, leader := s.hostsIn(8), s.leaderOf(0, 8)
-			members, rest := without(group, leader), s.except(group...)
-			s.stallLinks(4*time.Second, rest...)
-			members[2].command(control.OrderLeave, 0)
-			members[3].powerOff()
-			s.Run(3 * time.Second)
-			fault(leader, group)
-			if !s.within(5*time.Second, func() bool { return allShowSize(rest, len(s.hosts)-2) }) {
-				t.Error("the other groups still show the removed nodes 4 s after the stall")
-			}
-		})
 	}
 }

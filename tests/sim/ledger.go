@@ -18,6 +18,8 @@ import (
 //   - check_primary.go: a single primary (G3) and fencing (G4).
 //   - check_removals.go: the evidence for removals and their speed (G5 to G7).
 //   - check_progress.go: liveness (G8).
+//   - check_recovery.go: the time of a recovery, and the numbers that retries use.
+//   - check_overlap.go: whether faults overlap.
 //   - check_stalls.go: network stalls (G12).
 //   - check_bad_links.go: collateral removals (G11).
 //   - vms.go: the guarantees for VMs.
@@ -37,6 +39,7 @@ type ledger struct {
 	removals      []removal
 	last          map[groupKey]*decision // last holds the latest decided view of each group.
 	epochs        epochs
+	returns       returns
 }
 
 // groupKey identifies a group at one level of one instance.
@@ -100,7 +103,8 @@ func (l *ledger) start(w *World) {
 		w: w, rosters: map[uint64]*control.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]control.Bitmap{},
 		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{},
 		published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{},
-		last: map[groupKey]*decision{},
+		last:    map[groupKey]*decision{},
+		returns: returns{removedIn: map[uint64]viewKey{}, leased: map[uint64]bool{}, knew: map[viewKey]viewKey{}},
 	}
 	l.epochs.start()
 }
@@ -118,8 +122,8 @@ func (l *ledger) accepted(h *host, r *control.Register) {
 		v = &world.Vote{Proposal: *a}
 		l.votes[key] = v
 		vk := viewKey{key.groupKey, a.Ballot.Generation(), a.Seq}
-		l.checkStallRemovals(h, key.groupKey, a, slices.Contains(l.proposed[vk], a.New))
-		l.w.reach.noteProposal(vk)
+		l.checkStallRemovals(key.groupKey, a, slices.Contains(l.proposed[vk], a.New))
+		l.noteFirstLeader(h, vk)
 		l.proposed[vk] = append(l.proposed[vk], a.New)
 		l.w.tracef(h.id, "proposal", "%s%v/%d new %s old %s", key.prefix(), a.Ballot, a.Seq, slots(a.New), slots(a.Old))
 	}
@@ -179,6 +183,8 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 		l.w.afterDecision(k.level, *p)
 	}
 	l.checkFencingOfAll(c)
+	l.checkReturns(c)
+	l.checkAppointments(c)
 }
 
 // removedBy returns the members of the previous view that a proposal lacks. A view that was decided under a higher
@@ -264,6 +270,16 @@ func (l *ledger) checkCommitted(h *host, r *control.Register) {
 	} else if c.proposal.New != r.Committed.Members {
 		l.w.fail("G1", "%s committed the members %s for %sseq %d, but the decided members are %s",
 			h.name, slots(r.Committed.Members), groupOf(r).prefix(), r.Committed.Seq, slots(c.proposal.New))
+	}
+}
+
+// checkClaimedDecision checks that a reply presents the register's accepted view as decided only if it is. A candidate
+// would otherwise skip the vote. If the register's decided view is of the same generation, checkCommitted covers it.
+func (l *ledger) checkClaimedDecision(h *host, r *control.Register, reply *control.Reply) {
+	a := &reply.Accepted
+	if g := a.Ballot.Generation(); g != r.Committed.Ballot.Generation() && a.Seq != 0 && reply.Committed >= a.Seq &&
+		l.decisions[viewKey{groupOf(r), g, a.Seq}] == nil {
+		l.w.fail("G1", "%s reports %sseq %d of generation %d as decided, but it is not", h.name, groupOf(r).prefix(), a.Seq, g)
 	}
 }
 
@@ -450,9 +466,9 @@ func (l *ledger) checkEpoch(h *host, before, v *view.ClusterView) {
 	}
 }
 
-// checkHoldersKnow checks that the holder of a group's slot reports no older view than the epoch contains. A root that
-// does not know the epoch would trust that report, unless it is provisional. This finds the cause of a G2 violation
-// without the rare changes of root that expose it.
+// checkHoldersKnow checks that the holder of a group's slot reports no older view than the epoch contains. A root of
+// release 0.5 that does not know the epoch would trust that report, unless it is provisional. This finds the cause of a
+// G2 violation without the rare changes of root that expose it.
 func (l *ledger) checkHoldersKnow(c *decision, v *view.ClusterView) {
 	if c == nil {
 		return

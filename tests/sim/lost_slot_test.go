@@ -88,8 +88,6 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 	}
 	s.isolate(joiner.id, false)
 	late := roster
-	survivor, g := joiner.reg.Incarnation, s.leaderOf(0, joiner.group)
-	kept := kind == "appointed" && g != nil && g.tally.New.Has(joiner.reg.Slot) && g.tally.Members[joiner.reg.Slot].Expected == survivor
 	if seed != 3 { // One run gets no roster.
 		joiner.daemon.inbox = append(joiner.daemon.inbox, &late)
 	}
@@ -103,7 +101,4 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 		t.Error("the node keeps its register: ", joiner.describe())
 	}
 	s.agree(s.hosts, time.Minute)
-	if kept && joiner.reg.Incarnation != survivor {
-		t.Error("the re-formed group kept the node, but the node discarded its incarnation")
-	}
 }

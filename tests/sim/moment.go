@@ -25,6 +25,7 @@ const (
 	momentVacate   Moment = "vacate"   // A node discards its register.
 	momentVote     Moment = "vote"     // A founder records its vote for another's proposal of a generation or instance.
 	momentFound    Moment = "found"    // A node starts a generation or an instance.
+	momentAppoint  Moment = "appoint"  // A node takes the slot of its group, in order to re-form that group.
 )
 
 // isIn reports whether an output that the host has not executed yet contains the moment.
@@ -34,6 +35,10 @@ func (m Moment) isIn(h *host, out *control.HostOutput) bool {
 		return slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventElected })
 	case momentFound:
 		return slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventFounded })
+	case momentAppoint:
+		return h.w.leaderOf(0, h.group) != h && slices.ContainsFunc(out.Commands, func(c control.Command) bool {
+			return c.Kind == control.CommandJoin && c.Place() == control.LeaderAt(1)
+		})
 	case momentVote:
 		return out.Record != nil && len(out.Record.Votes) > len(h.record().Votes) && out.Record.Votes[len(out.Record.Votes)-1].Proposer != h.name
 	}

@@ -114,7 +114,9 @@ func (h *host) SendMessage(l *control.Envelope) {
 	}
 	to := w.hostOf(l.To)
 	if to == nil {
-		w.fail("contract", "%s sends a message to the unknown address %q", h.name, l.To)
+		if !slices.Contains(w.formerAddresses, l.To) {
+			w.fail("contract", "%s sends a message to the unknown address %q", h.name, l.To)
+		}
 		return
 	}
 	sent := message{body, h.daemon.chains.current + 1}

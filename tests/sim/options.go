@@ -103,6 +103,8 @@ type Options struct {
 	Age     Age     `json:",omitzero"`
 	// Steady is the time for which the hosts must agree without interruption at the end of the liveness phase.
 	Steady time.Duration `json:",omitzero"`
+	// LacksFounder keeps one founder off or without frames during the liveness phase, if G8 allows that.
+	LacksFounder bool `json:",omitzero"`
 
 	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.
 

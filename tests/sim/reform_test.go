@@ -23,8 +23,11 @@ func without(l []*host, gone ...*host) []*host {
 
 // onProposal calls do once, as the leader hands its next proposal to its kernel.
 func (s scenario) onProposal(leader *host, do func()) {
-	done := false
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	done, before := false, s.afterStep
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		if before != nil {
+			before(h, in, out)
+		}
 		for _, c := range out.Commands {
 			if !done && h == leader && c.Level == 0 && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
 				done = true
@@ -33,7 +36,7 @@ func (s scenario) onProposal(leader *host, do func()) {
 		}
 	}
 	s.until(s.Now+time.Minute, func() bool { return done })
-	if s.afterStep = nil; !done {
+	if s.afterStep = before; !done {
 		s.t.Fatal("the scenario needs a proposal")
 	}
 }
@@ -185,6 +188,126 @@ func TestLoneRemovedNodeGetsNewIncarnation(t *testing.T) {
 	s.agree(s.except(g...), time.Minute)
 	s.partition()
 	s.agree(s.except(dead...), time.Minute)
+	if old.reg.Incarnation == removed {
+		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
+	}
+}
+
+// splitGroup connects the hosts of group g only within each side. It leaves the links to other groups as they are.
+func (s scenario) splitGroup(g []*host, sides ...[]*host) {
+	for _, a := range g {
+		for _, b := range without(g, a) {
+			together := slices.ContainsFunc(sides, func(l []*host) bool { return slices.Contains(l, a) && slices.Contains(l, b) })
+			s.cut(a.id, b.id, !together)
+		}
+	}
+}
+
+// TestOldCommitDecidesNothingInNewGeneration lets a survivor report a decided number of generation 1 together
+// with an undecided view of generation 2. The case "one view" is the control: the old number is then too low.
+func TestOldCommitDecidesNothingInNewGeneration(t *testing.T) {
+	t.Run("one view", func(t *testing.T) { reformBehindOldGeneration(t, false) })
+	t.Run("two views", func(t *testing.T) { reformBehindOldGeneration(t, true) })
+}
+
+func reformBehindOldGeneration(t *testing.T, secondView bool) {
+	o := layout(3, 3, 3, 10)
+	o.Kernel = true
+	s := startCluster(t, o)
+	all := s.hostsIn(3)
+	extra := s.leaderOf(0, 3)
+	g := without(all, extra)
+
+	// The hosts of the group lose each other, but nine of them reach the root, which appoints x to re-form the group.
+	var x *host
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, e := range out.Messages {
+			if m := &e.Message; x == nil && m.Kind == control.MessageDecree && len(m.Roster.Seats) == len(g) {
+				x = s.hostOf(e.To)
+				x.starve(3 * time.Second)
+			}
+		}
+	}
+	s.isolate(extra.id, true)
+	s.splitGroup(all)
+	if !s.within(time.Minute, func() bool { return x != nil }) {
+		t.Fatalf("the scenario needs an appointment:\n%s", s.Describe())
+	}
+	loseNotices := func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+			return e.Message.Answer != nil && e.Message.Answer.Status == control.AnswerSuperseded
+		})
+	}
+	s.afterStep = loseNotices
+
+	// The daemon of x is slow. Meanwhile the others find each other, and generation 1 decides one or two more views. The
+	// root's notices that generation 1 has ended are lost.
+	rest := without(g, x)
+	s.splitGroup(all, without(all, x))
+	s.within(2*time.Second, func() bool { return rest[0].reg.Committed.Members.Len() == 9 })
+	if secondView {
+		extra.powerOff()
+		s.within(2*time.Second, func() bool { return rest[0].reg.Committed.Members.Len() == 8 })
+	}
+	s.Run(s.Interval)
+	leader := s.leaderOf(0, 3)
+	if leader == nil || x.reg.Promised.Generation() != 1 {
+		t.Fatalf("the scenario needs a leader of generation 1:\n%s", s.Describe())
+	}
+
+	// Generation 2 begins with nine members, of which x reaches four. It proposes to remove the other four.
+	rest = append([]*host{leader}, without(rest, leader)...)
+	near, far := rest[:4], rest[4:]
+	s.onProposal(x, func() { s.splitGroup(all, append([]*host{x}, near...)) })
+	a, b := []*host{x, near[0], near[1], far[0]}, []*host{near[2], near[3], far[1], far[2], far[3]}
+	moved := false
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		loseNotices(h, in, out)
+		for _, c := range out.Commands {
+			// Side a is a quorum of the proposed view, and side b is a quorum of the decided one.
+			if !moved && h == x && c.Level == 0 && c.Kind == control.CommandBeat && c.New.Len() == 5 {
+				moved = true
+				s.splitGroup(all, a, b)
+			}
+		}
+	}
+	if !s.within(10*time.Second, func() bool { return moved }) {
+		t.Fatalf("the scenario needs a removal in generation 2:\n%s", s.Describe())
+	}
+	s.Run(30 * time.Second)
+	if p, q := a[1], b[0]; p.reg.Leased(p.Clock()) && q.reg.Leased(q.Clock()) {
+		t.Errorf("both sides have leases in one generation after 30 s:\n%s\n%s", p.describe(), q.describe())
+	}
+}
+
+// TestRemovedNodeHearsFirstView reconnects a removed node while the first view of its re-formed group is
+// undecided, because the other survivors have no frames. The node hears that view by multicast. The appointee then
+// fails, and the root appoints the removed node.
+func TestRemovedNodeHearsFirstView(t *testing.T) {
+	o := layout(2, 2, 2, 9)
+	o.Founders, o.Contacts, o.Kernel, o.Multicast, o.FoundWait = 3, 3, true, true, 10*time.Second
+	s := startCluster(t, o)
+	leader := s.leaderOf(0, 3)
+	rest := without(s.hostsIn(3), leader)
+	old, dead, survivors := rest[7], append([]*host{leader}, rest[:4]...), rest[4:7]
+	s.partition(old)
+	s.agree(s.except(old), time.Minute) // The root and all other nodes know of the removal.
+	s.Run(5 * time.Second)
+	removed := old.reg.Incarnation
+	each(dead, (*host).powerOff)
+	var appointee *host
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		if appointee == nil && h.group == 3 && hasEvent(out, control.EventFounded) {
+			appointee = h
+			s.dropFrames(without(survivors, h), false)
+			s.partition()
+		}
+	}
+	if !s.within(time.Minute, func() bool { return old.reg.Accepted.Ballot.Generation() > 1 }) {
+		t.Fatal("the removed node has not accepted the first view")
+	}
+	appointee.powerOff()
+	s.agree(s.except(slices.Concat(dead, survivors)...), time.Minute)
 	if old.reg.Incarnation == removed {
 		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
 	}

@@ -118,12 +118,12 @@ func (w *World) playOutages() bool {
 	w.Run(20 * w.Interval) // The root spreads the seats over the groups.
 	for range w.Age.Outages {
 		w.partition(w.hosts[first:]...)
-		if !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts[:first]) }) {
+		if !w.Until(w.recoveryTime(), func() bool { return w.agreed(w.hosts[:first]) }) {
 			return false
 		}
 		w.partition()
 		stop := w.overstateGeneration(w.hosts[first].group)
-		returned := w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) })
+		returned := w.Until(w.recoveryTime(), func() bool { return w.agreed(w.hosts) })
 		if stop(); !returned {
 			return false
 		}

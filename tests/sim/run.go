@@ -28,9 +28,13 @@ type Result struct {
 	Stats
 	Outcome   Outcome
 	Violation *Violation
+	// Counted is a violation of class world.OneFault that came after overlapping faults, and so is no failure.
+	Counted   *Violation
 	Final     string        // Final describes the state of every host at the end.
-	Took      time.Duration // Took is the true duration of the liveness phase.
+	Took      time.Duration // Took is the true time from the end of all faults until the hosts agreed.
 	Simulated time.Duration
+	// SlowestWrite is the longest time that a write to a founder's disk could take at the end.
+	SlowestWrite time.Duration
 }
 
 // GCPercent is the setting of the garbage collector for programs that perform many runs.
@@ -45,8 +49,8 @@ func Run(o Options, trace func(line string)) (res Result) {
 			w.fail(panicked, "%v\n%s", p, debug.Stack())
 			res.Outcome = Crash
 		}
-		res.Stats, res.Violation, res.Simulated = w.Stats, w.failure, w.Now
-		if res.Outcome != Crash {
+		res.Stats, res.Violation, res.Counted, res.Simulated = w.Stats, w.failure, w.counted, w.Now
+		if res.SlowestWrite = w.slowestWrite(); res.Outcome != Crash {
 			res.Final = w.Describe()
 		}
 	}()
@@ -58,7 +62,7 @@ func Run(o Options, trace func(line string)) (res Result) {
 		w.After(w.upto(o.FoundWait), func() { w.inSafetyPhase(h.powerOn) })
 	}
 	switch {
-	case o.Settle && !w.Until(w.timeout(), func() bool { return w.agreed(w.hosts) }):
+	case o.Settle && !w.Until(w.FoundWait+w.recoveryTime(), func() bool { return w.agreed(w.hosts) }):
 		res.Outcome = w.failToAgree("the cluster did not bootstrap")
 	case !w.playOutages():
 		res.Outcome = w.failToAgree("the cluster did not recover from an outage of one group")
@@ -72,16 +76,14 @@ func Run(o Options, trace func(line string)) (res Result) {
 		w.schedulePauses()
 		res.Options = w.Options
 		if w.until(end, nil); w.failure != nil {
-			res.Outcome = Safety
+			res.Outcome = w.failToAgree("")
 			break
 		}
 		if o.Class == Stalls {
 			res.Outcome, res.Took = w.outlastStalls()
 			break
 		}
-		began := w.Now
-		res.Outcome = w.runLivenessPhase()
-		res.Took = w.Now - began
+		res.Outcome, res.Took = w.runLivenessPhase()
 	}
 	if err := w.decoded.verify(); err != nil && w.failure == nil {
 		if w.fail("contract", "%v", err); w.failure != nil {

@@ -61,6 +61,12 @@ func (s scenario) takeViolation() *Violation {
 	return v
 }
 
+// timeout returns a generous limit for a step of a scenario. It grows with the number of levels, because a failure at
+// one level must be detected by the next before it can be repaired.
+func (w *World) timeout() time.Duration {
+	return time.Duration(1+2*w.Top) * (5*w.FoundWait + 20*w.JoinWindow + 300*w.Interval + 10*time.Second)
+}
+
 // expect waits until the condition holds, and fails the test if that takes longer than a healthy group may need.
 func (s scenario) expect(what string, holds func() bool) {
 	s.t.Helper()

@@ -102,6 +102,21 @@ func TestSeedsOfPartitions(t *testing.T) { playSeeds(t, drawPartitions, 100) }
 // TestSeedsOfUplinks plays random runs with VMs in which a group that has used many generations is cut off.
 func TestSeedsOfUplinks(t *testing.T) { playSeeds(t, drawUplinks, 40) }
 
+// TestSeedsOfSites plays random runs with empty and slow disks, new addresses and names, and lost frames.
+func TestSeedsOfSites(t *testing.T) { playSeeds(t, drawSites, 100) }
+
+// TestSeedsOfLongOutages plays random runs in which frames are lost for minutes or hours while messages arrive.
+func TestSeedsOfLongOutages(t *testing.T) { playSeeds(t, drawLongOutages, 10) }
+
+// TestSeedsOfShutdowns plays random runs in which an operator shuts the cluster down during other faults.
+func TestSeedsOfShutdowns(t *testing.T) { playSeeds(t, drawShutdowns, 60) }
+
+// TestSeedsOfLosses plays random runs in which an operator forces a recovery as the manual describes.
+func TestSeedsOfLosses(t *testing.T) { playSeeds(t, drawLosses, 60) }
+
+// TestSeedsOfReforms plays random runs in which a group is re-formed while its old generation may continue.
+func TestSeedsOfReforms(t *testing.T) { playSeeds(t, drawReforms, 30) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
@@ -149,6 +164,9 @@ func playSeeds(t *testing.T, draw drawFunc, fixed int) {
 	runs.Wait()
 	if excused := sum.ends[Excused]; sum.runs >= 100 && 10*excused > sum.runs {
 		t.Errorf("%d of %d runs did not require progress, which is too many to test liveness", excused, sum.runs)
+	}
+	if IsOverBudget(sum.counted, sum.runs) {
+		t.Errorf("%d of %d runs broke a guarantee for one fault at a time; find them with tests/soak", sum.counted, sum.runs)
 	}
 	spent := time.Since(began).Seconds()
 	t.Logf(
@@ -243,13 +261,16 @@ func TestShrinkKeepsAnEmptyPlan(t *testing.T) {
 // totals sums the statistics of several runs.
 type totals struct {
 	Stats
-	runs      int
-	simulated time.Duration
-	ends      map[Outcome]int
+	runs, counted int
+	simulated     time.Duration
+	ends          map[Outcome]int
 }
 
 func (t *totals) add(r Result) {
 	t.runs++
+	if r.Counted != nil {
+		t.counted++
+	}
 	t.simulated += r.Simulated
 	t.ends[r.Outcome]++
 	t.Events += r.Events

@@ -30,3 +30,21 @@ func TestSlowDiskDelaysNoView(t *testing.T) {
 		t.Errorf("the disk of %s is idle, so the test shows nothing", slow.name)
 	}
 }
+
+// TestRestartCompletesOnSlowDisks cuts the power of all founders and most other seats. Afterwards each write of a
+// record takes longer than an answer to a query is trusted. One proposal must suffice.
+func TestRestartCompletesOnSlowDisks(t *testing.T) {
+	for _, least := range []time.Duration{5 * time.Second, 9 * time.Second} {
+		o := multiGroup(3, 3)
+		o.Kernel, o.FoundWait = true, 10*time.Second
+		s := startCluster(t, o)
+		s.afterStep = func(*host, *control.HostInput, *control.HostOutput) { s.Disk = least + s.upto(time.Second) }
+		down := s.except(s.hostsIn(2)[1:]...)
+		each(down, (*host).powerOff)
+		s.Run(10 * time.Second)
+		each(down, (*host).powerOn)
+		if s.agree(s.hosts, s.recoveryTime()); s.topGeneration() != 2 {
+			t.Errorf("with writes of %v, the cluster continues in generation %d, want 2", least, s.topGeneration())
+		}
+	}
+}

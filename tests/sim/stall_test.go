@@ -54,14 +54,21 @@ func TestNetworkStallRemovesNoNode(t *testing.T) {
 }
 
 // TestLongStallKeepsTheGeneration checks that the founders leave the seats time to elect a leader after a stall that
-// lasted much longer than found_wait. The top level elects slowly here, because its frames return a second after TCP.
+// lasted much longer than found_wait. The top level elects slowly here, because its frames return later than TCP, and
+// its first prepares are lost.
 func TestLongStallKeepsTheGeneration(t *testing.T) {
 	stallScenario(t, 1, []int{3, 3, 3}, func(w scenario) {
 		w.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
 		w.Run(19 * time.Second)
 		w.Loss = 1
 		w.Run(4 * time.Second)
-		w.Loss = 0
+		w.Loss, w.beforeRequest = 0, func(_ *host, f *control.Frame) {
+			if f.Kind == control.KindPrepare && f.Level == 1 && f.Ballot.Generation() == 1 {
+				f.Cluster++
+			}
+		}
+		w.Run(3 * time.Second)
+		w.beforeRequest = nil
 		w.Run(5 * time.Second)
 		if g := w.ledger.head.generation; g != 1 {
 			t.Errorf("the top level restarted in generation %d", g)

@@ -3,6 +3,8 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"rollcall/control"
 )
 
 // TestVMsOfGroupWithoutDaemonsRunSomewhere kills all daemons of a group. Its leases end after AgentGrace, which fences
@@ -35,4 +37,19 @@ func TestRebootedNodeJoinsGroupWithoutDaemons(t *testing.T) {
 	if !s.Until(3*time.Minute, group[2].hasValidView) {
 		t.Errorf("%s has no view three minutes after its reboot", group[2].name)
 	}
+}
+
+// TestSeatHoldersJoinGroupWithoutDaemon kills the daemon of a group's only member just after a shutdown and join. The
+// other host of that group gets a seat meanwhile. It asks to join the group, so the root must re-form it.
+func TestSeatHoldersJoinGroupWithoutDaemon(t *testing.T) {
+	o := layout(2, 2, 2) // There is a seat for every host.
+	o.Founders, o.Contacts, o.Kernel, o.FoundWait, o.Disk = 3, 3, true, 10*time.Second, 20*time.Millisecond
+	s := startCluster(t, o)
+	s.ranked[1].command(control.OrderShutdown, 0)
+	s.Run(3 * time.Second)
+	s.rejoinAll()
+	first := s.ranked[0]
+	s.until(s.Now+time.Minute, func() bool { return first.hasValidView() && first.daemon.view.Top.Len() == 3 })
+	first.killDaemon()
+	s.agree(s.except(first), s.AgentGrace+15*time.Second)
 }

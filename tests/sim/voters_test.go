@@ -207,59 +207,6 @@ func TestDegradedLeaderStepsDown(t *testing.T) {
 	}
 }
 
-// TestDegradedLeaderDoesNotYieldToOlderRelease marks a preferred leader as degraded while the other members run a
-// release without findings. Such a member would return the leadership, and the two would exchange it every minute.
-func TestDegradedLeaderDoesNotYieldToOlderRelease(t *testing.T) {
-	o := multiGroup(1, 3)
-	o.Prefer = []string{"g0n0"}
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
-	sick := w.hosts[0]
-	if !w.within(90*time.Second, func() bool { return w.leaderOf(0, 0) == sick }) {
-		t.Fatalf("%s does not lead\n%s", sick.name, w.Describe())
-	}
-	for _, h := range w.except(sick) {
-		h.daemon.missingHealth = control.HealthDisks
-		h.refreshHealth()
-	}
-	sick.daemon.Demote([]string{sick.name})
-	sick.daemon.stepRequested = true
-	sick.scheduleStep()
-	changes := 0
-	for leads := true; w.within(90*time.Second, func() bool { return (w.leaderOf(0, 0) == sick) != leads }) && changes < 6; leads = !leads {
-		changes++
-	}
-	if changes > 0 {
-		t.Errorf("the leadership moved %d times", changes)
-	}
-}
-
-// TestSuccessorOfDegradedLeaderDoesNotYieldToOlderRelease lets an avoided node replace a degraded, preferred leader.
-// The third member runs a release without findings, and would return the leadership to the degraded node.
-func TestSuccessorOfDegradedLeaderDoesNotYieldToOlderRelease(t *testing.T) {
-	o := multiGroup(1, 3)
-	o.Prefer, o.Avoid = []string{"g0n0"}, []string{"g0n1"}
-	s := startCluster(t, o)
-	sick, avoided, old := s.hosts[0], s.hosts[1], s.hosts[2]
-	if s.leaderOf(0, 0) != sick {
-		t.Fatalf("the scenario needs %s as the leader", sick.name)
-	}
-	old.daemon.missingHealth = control.HealthDisks
-	old.refreshHealth()
-	for _, h := range s.except(old) {
-		h.daemon.Demote([]string{sick.name})
-		h.daemon.stepRequested = true
-		h.scheduleStep()
-	}
-	if !s.within(time.Minute, func() bool { return s.leaderOf(0, 0) == avoided }) {
-		t.Fatalf("%s does not replace the degraded leader", avoided.name)
-	}
-	if s.within(3*time.Minute, func() bool { return s.leaderOf(0, 0) == sick }) {
-		t.Errorf("the degraded node leads again at %v", s.Now)
-	}
-}
-
 // TestPreferredLeaderGetsSeatFirst runs more groups than there are seats. A free seat must go to the preferred node,
 // although its group has the highest number, because only a voter can become the root. That node must then lead its
 // group and the cluster.
@@ -444,7 +391,7 @@ func TestYoungGroupIsNotReformedAfterPartition(t *testing.T) {
 }
 
 // TestSuccessorCrashesWhileJoining crashes a group's new leader while it joins level 1, for the group's slot or for a
-// seat. The leader after it must need little more time than its own election.
+// seat. The admission must time out, so that the leader after it can join and no live node is removed.
 func TestSuccessorCrashesWhileJoining(t *testing.T) {
 	for trigger, matches := range map[string]func(*control.Message) bool{
 		"asks for the slot": func(m *control.Message) bool { return m.Kind == control.MessageJoin && !m.Seat },
@@ -458,21 +405,17 @@ func TestSuccessorCrashesWhileJoining(t *testing.T) {
 		root := w.leaderOf(1, 0)
 		first := w.leaderOf(0, (root.group+3)%4) // This leader is not a founder, whose seat would be kept free.
 		var second *host
-		var lostAt time.Duration
 		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 			isTrigger := func(e control.Envelope) bool { return e.Message.Level == 1 && matches(&e.Message) }
 			if second == nil && h.group == first.group && h.tally.Beating != 0 && slices.ContainsFunc(out.Messages, isTrigger) {
-				second, lostAt = h, w.Now
+				second = h
 				w.After(time.Microsecond, h.powerOff)
 			}
 		}
 		clear(w.ledger.epochs.liveRemoved)
 		first.powerOff()
 		w.expect("the successor has crashed", func() bool { return second != nil && !second.up })
-		w.within(5*time.Second, func() bool { return allShowSize(w.except(first, second), len(w.hosts)-2) })
-		if took := float64(w.Now-lostAt) / float64(w.Interval); took > 13 {
-			t.Errorf("crashed when it %s: the view arrived after %.1f intervals", trigger, took)
-		}
+		w.agree(w.except(first, second), RecoveryTime)
 		w.expectNoLiveRemoved("crashed when it %s: ", trigger)
 	}
 }

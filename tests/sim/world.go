@@ -38,6 +38,19 @@ type World struct {
 	// maxTransit is the longest time that a frame from the safety phase can stay in transit.
 	maxTransit time.Duration
 	failure    *Violation
+	// counted is the first violation of class world.OneFault that came after overlapping faults.
+	counted     *Violation
+	overlapping bool          // overlapping is set if the last fault began before the recovery from an earlier one.
+	changedAt   time.Duration // changedAt is the time of the last injection, or 0 if there was none.
+	// attemptedAt holds the time at which each host last used up a number of each kind.
+	attemptedAt map[string]time.Duration
+	// formerAddresses lists the addresses that hosts have given up. Messages to them are lost unless another host has
+	// them.
+	formerAddresses []string
+	hadShutdown     bool // hadShutdown is set once an operator has shut the cluster down.
+	hasLoss         bool // hasLoss is set if the liveness phase must begin with a forced recovery.
+	// founderLacksFrames is set if a founder passes messages but no frames during the liveness phase.
+	founderLacksFrames bool
 }
 
 // Stats counts the events of a run.
@@ -57,9 +70,12 @@ type Violation struct {
 	What      string
 }
 
+// Class returns the class of the violated guarantee.
+func (v *Violation) Class() world.Class { return world.ClassOf(v.Guarantee) }
+
 // Error describes which guarantee was violated, when and how.
 func (v *Violation) Error() string {
-	return fmt.Sprintf("%s at %v: %s", v.Guarantee, v.At, v.What)
+	return fmt.Sprintf("%s (%s) at %v: %s", v.Guarantee, v.Class(), v.At, v.What)
 }
 
 // New returns a world whose hosts are all powered off.
@@ -85,12 +101,20 @@ func New(o Options, trace func(line string)) *World {
 // panicked is the Guarantee of a run that panicked. It is reported regardless of Options.Only.
 const panicked = "crash"
 
-// fail records the first violation, which ends the run.
+// fail records the first violation, which ends the run. After overlapping faults, a violation of class world.OneFault
+// is only counted, unless Options.Only asks for it.
 func (w *World) fail(guarantee, format string, args ...any) {
-	if w.failure == nil && (w.Only == "" || w.Only == guarantee || guarantee == panicked) {
-		w.failure = &Violation{Guarantee: guarantee, At: w.Now, What: fmt.Sprintf(format, args...)}
-		w.tracef(-1, "VIOLATION", "%s: %s", guarantee, w.failure.What)
+	if w.failure != nil || w.Only != "" && w.Only != guarantee && guarantee != panicked {
+		return
 	}
+	v := &Violation{Guarantee: guarantee, At: w.Now, What: fmt.Sprintf(format, args...)}
+	if v.Class() == world.OneFault && w.overlapping && w.Only == "" {
+		w.counted = cmp.Or(w.counted, v)
+		w.tracef(-1, "COUNTED", "%s: %s", guarantee, v.What)
+		return
+	}
+	w.failure = v
+	w.tracef(-1, "VIOLATION", "%s: %s", guarantee, v.What)
 }
 
 // tracef writes one line of the trace, with the true time, the host, the kind of event and its details.

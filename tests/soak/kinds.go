@@ -9,16 +9,44 @@ import (
 
 	"rollcall/tests/explore"
 	"rollcall/tests/sim"
+	"rollcall/tests/world"
 )
 
 // kind is a family of random runs.
 type kind struct {
 	name   string
-	play   func(seed uint64) error // play performs one run and returns the violation that it found, or nil.
-	replay string                  // replay is the format of the command that traces the run of a seed.
+	play   func(seed uint64) result // play performs one run.
+	replay string                   // replay is the format of the command that traces the run of a seed.
 
-	started, failed uint64
-	spent, longest  time.Duration // spent and longest are the total and the maximum duration of the finished runs.
+	started        uint64
+	failed         map[world.Class]int
+	counted        int
+	recoveries     []time.Duration // recoveries holds the recovery time of each run that has one.
+	spent, longest time.Duration   // spent and longest are the total and the maximum duration of the finished runs.
+}
+
+// result is the outcome of one run.
+type result struct {
+	failure error       // failure is the violation that ended the run, or nil.
+	class   world.Class // class is that of the failure.
+	counted error       // counted is a violation that the run may have after overlapping faults, or nil.
+	// recovery is the time until the hosts agreed after the last fault. It is 0 unless they had to, and their disks were
+	// fast.
+	recovery time.Duration
+}
+
+// resultOf converts the result of a simulation.
+func resultOf(r sim.Result) (converted result) {
+	if r.Violation != nil {
+		converted.failure, converted.class = r.Violation, r.Violation.Class()
+	}
+	if r.Counted != nil {
+		converted.counted = r.Counted
+	}
+	if r.Outcome == sim.Passed && r.SlowestWrite <= 100*time.Millisecond {
+		converted.recovery = r.Took
+	}
+	return converted
 }
 
 // allKinds returns the kinds of both simulators. If only is not empty, they check no other guarantee.
@@ -26,13 +54,10 @@ func allKinds(only string) (kinds []*kind) {
 	for _, k := range sim.Kinds {
 		kinds = append(kinds, &kind{
 			name: k.Name, replay: "go test ./tests/sim -v -run '" + k.Test + "$' -args -seed %d -trace",
-			play: func(seed uint64) error {
+			play: func(seed uint64) result {
 				o := k.Draw(seed)
 				o.Only = only
-				if v := sim.Run(o, nil).Violation; v != nil {
-					return v
-				}
-				return nil
+				return resultOf(sim.Run(o, nil))
 			},
 		})
 	}
@@ -56,10 +81,12 @@ func explorerKind(name string, build func() []*explore.Opening, walk func([]*exp
 	}
 	return &kind{
 		name: name, replay: "go run ./tests/mutants/oracle -check " + name + " -from %d -seeds 1 -trace",
-		play: func(seed uint64) error {
+		play: func(seed uint64) result {
 			openings := <-idle
 			defer func() { idle <- openings }()
-			return walk(openings, seed)
+			err := walk(openings, seed)
+			guarantee, _, _ := strings.Cut(fmt.Sprint(err), ":") // The explorer's violations begin with the guarantee.
+			return result{failure: err, class: world.ClassOf(guarantee)}
 		},
 	}
 }
@@ -85,11 +112,11 @@ func selectKinds(all []*kind, list string) (selected []*kind, err error) {
 	return selected, nil
 }
 
-// playSafely is like play, but returns a panic as an error.
-func (k *kind) playSafely(seed uint64) (err error) {
+// playSafely is like play, but returns a panic as a failure.
+func (k *kind) playSafely(seed uint64) (r result) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
+			r = result{failure: fmt.Errorf("panic: %v", p), class: world.Always}
 		}
 	}()
 	return k.play(seed)

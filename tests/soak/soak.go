@@ -3,9 +3,13 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"text/tabwriter"
 	"time"
+
+	"rollcall/tests/sim"
+	"rollcall/tests/world"
 )
 
 // soak divides time equally among kinds of runs.
@@ -21,28 +25,47 @@ type soak struct {
 }
 
 // run plays seeds on the given number of goroutines until a limit is reached. It then prints a summary and returns the
-// number of failed runs.
-func (s *soak) run(workers int) (failures uint64) {
+// number of failures.
+func (s *soak) run(workers int) (failures int) {
 	fmt.Fprintf(s.out, "The seeds of each kind start at %d.\n", s.from)
 	var running sync.WaitGroup
 	for range workers {
 		running.Go(func() {
 			for k, seed := s.next(); k != nil; k, seed = s.next() {
 				began := s.now()
-				err := k.playSafely(seed)
-				s.record(k, seed, s.now().Sub(began), err)
+				r := k.playSafely(seed)
+				s.record(k, seed, s.now().Sub(began), r)
 			}
 		})
 	}
 	running.Wait()
+	return s.summarize()
+}
+
+// summarize prints a row for each kind, and returns the number of failed runs plus that of the kinds with too many
+// counted runs.
+func (s *soak) summarize() (failures int) {
 	table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KIND\tRUNS\tFAILED\tSECONDS")
+	fmt.Fprintln(table, "KIND\tRUNS\tALWAYS\tRECOVERY\tONE FAULT\tCOUNTED\t99% RECOVER IN\tALL RECOVER IN\tSECONDS")
 	for _, k := range s.kinds {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%.1f\n", k.name, k.started, k.failed, k.spent.Seconds())
-		failures += k.failed
+		always, recovery, oneFault, counted := k.failed[world.Always], k.failed[world.Recovery], k.failed[world.OneFault], fmt.Sprint(k.counted)
+		if failures += always + recovery + oneFault; sim.IsOverBudget(k.counted, int(k.started)) {
+			failures, counted = failures+1, counted+", over budget"
+		}
+		slices.Sort(k.recoveries)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\n",
+			k.name, k.started, always, recovery, oneFault, counted, percentile(k.recoveries, 99), percentile(k.recoveries, 100), k.spent.Seconds())
 	}
 	table.Flush()
 	return failures
+}
+
+// percentile formats a percentile of sorted times.
+func percentile(sorted []time.Duration, p int) string {
+	if len(sorted) == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f s", sorted[(len(sorted)*p+99)/100-1].Seconds())
 }
 
 // next returns the kind that has had the least time, and its next seed. It skips a kind whose longest run would no
@@ -63,13 +86,26 @@ func (s *soak) next() (chosen *kind, seed uint64) {
 	return chosen, s.from + chosen.started - 1
 }
 
-// record counts a finished run, and reports it if it failed.
-func (s *soak) record(k *kind, seed uint64, took time.Duration, err error) {
+// record counts a finished run, and reports it if it violated a guarantee.
+func (s *soak) record(k *kind, seed uint64, took time.Duration, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.spent, k.longest = k.spent+took, max(k.longest, took)
-	if err != nil {
-		k.failed++
-		fmt.Fprintf(s.out, "FAIL %s, seed %d: %v\n\treplay: %s\n", k.name, seed, err, fmt.Sprintf(k.replay, seed))
+	report := func(verdict string, err error) {
+		fmt.Fprintf(s.out, "%s %s, seed %d: %v\n\treplay: %s\n", verdict, k.name, seed, err, fmt.Sprintf(k.replay, seed))
+	}
+	switch {
+	case r.failure != nil:
+		if k.failed == nil {
+			k.failed = map[world.Class]int{}
+		}
+		k.failed[r.class]++
+		report("FAIL", r.failure)
+	case r.counted != nil:
+		k.counted++
+		report("COUNTED", r.counted)
+	}
+	if r.recovery > 0 {
+		k.recoveries = append(k.recoveries, r.recovery)
 	}
 }

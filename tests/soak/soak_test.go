@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"rollcall/tests/world"
 )
 
 func TestSoakSharesTimeAndEndsBeforeDeadline(t *testing.T) {
 	now := time.Unix(0, 0)
 	taking := func(d time.Duration) *kind {
-		return &kind{play: func(uint64) error { now = now.Add(d); return nil }}
+		return &kind{play: func(uint64) result { now = now.Add(d); return result{} }}
 	}
 	slow, quick := taking(7*time.Second), taking(time.Second)
 	s := soak{kinds: []*kind{slow, quick}, deadline: now.Add(time.Minute), now: func() time.Time { return now }, out: io.Discard}
@@ -25,9 +27,11 @@ func TestSoakSharesTimeAndEndsBeforeDeadline(t *testing.T) {
 }
 
 func TestSoakContinuesAfterFailures(t *testing.T) {
-	failing := &kind{name: "failing", replay: "again %d", play: func(uint64) error { return errors.New("broken") }}
-	panicking := &kind{name: "panicking", replay: "again %d", play: func(uint64) error { panic("bug") }}
-	passing := &kind{name: "passing", play: func(uint64) error { return nil }}
+	failing := &kind{name: "failing", replay: "again %d", play: func(uint64) result {
+		return result{failure: errors.New("broken"), class: world.Recovery}
+	}}
+	panicking := &kind{name: "panicking", replay: "again %d", play: func(uint64) result { panic("bug") }}
+	passing := &kind{name: "passing", play: func(uint64) result { return result{} }}
 	var out strings.Builder
 	s := soak{kinds: []*kind{failing, panicking, passing}, from: 10, seeds: 3, now: time.Now, out: &out}
 	if failures := s.run(2); failures != 6 || passing.started != 3 {
@@ -35,6 +39,21 @@ func TestSoakContinuesAfterFailures(t *testing.T) {
 	}
 	if want := "FAIL failing, seed 12: broken\n\treplay: again 12\n"; !strings.Contains(out.String(), want) {
 		t.Errorf("the output lacks %q:\n%s", want, &out)
+	}
+}
+
+func TestSoakFailsOnlyIfTooManyRunsAreCounted(t *testing.T) {
+	for every, want := range map[uint64]int{1000: 0, 500: 1} {
+		counting := &kind{name: "counting", replay: "again %d", play: func(seed uint64) (r result) {
+			if seed%every == 0 {
+				r.counted = errors.New("slow")
+			}
+			return r
+		}}
+		s := soak{kinds: []*kind{counting}, from: 1, seeds: 5000, now: time.Now, out: io.Discard}
+		if failures := s.run(1); failures != want {
+			t.Errorf("%d failures if one run in %d is counted, want %d", failures, every, want)
+		}
 	}
 }
 

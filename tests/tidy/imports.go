@@ -63,7 +63,7 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
-	{Dir: "cmd/internal/degraded", Ours: []string{"view"}, Std: pureStd},
+	{Dir: "cmd/internal/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
 	// The prober's tests attach a pass-through XDP program to a router's port.
 	{Dir: "cmd/internal/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"github.com/cilium/ebpf", "golang.org/x/sys"}},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.

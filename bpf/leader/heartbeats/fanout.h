@@ -39,10 +39,10 @@ static __always_inline bool rc_send_routed(struct __sk_buff *skb, __u32 index, s
 {
 	long failed;
 
-	skb->mark = RC_ROUTE_MARK + index;
+	rc_set_mark(skb, RC_ROUTE_MARK + index);
 	failed = bpf_clone_redirect(skb, pace->tick, BPF_F_INGRESS);
 	skb->mark = 0;
-	pace->routed++;
+	rc_count(&pace->routed);
 	return !failed;
 }
 
@@ -75,10 +75,12 @@ __attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rai
 
 	if (!pace)
 		return 0;
-	if (!peer || !peer->transport)
-		pace->unsent += rail == 0; /* Rails other than 0 are optional. */
-	else if (!rc_send_to_peer(skb, peer, at * RC_RAILS + rail, sum, retry, pace))
-		pace->unsent++;
+	if (!peer || !peer->transport) {
+		if (rail == 0) /* Rails other than 0 are optional. */
+			rc_count(&pace->unsent);
+	} else if (!rc_send_to_peer(skb, peer, at * RC_RAILS + rail, sum, retry, pace)) {
+		rc_count(&pace->unsent);
+	}
 	return 0;
 }
 

@@ -53,10 +53,10 @@ __attribute__((noinline)) int rc_retry_slot(struct __sk_buff *skb, __u32 at)
 	if (!scratch || !pace)
 		return 0;
 	rc_send_to(skb, at, RC_TO_ALL, true);
-	pace->retries++;
+	rc_count(&pace->retries);
 	for (__u32 n = 0, via = rc_next(&scratch->helpers, 0); n < RC_RETRY_HELPERS && via < RC_SLOTS; n++) {
 		rc_send_to(skb, at, via, true);
-		pace->retries++;
+		rc_count(&pace->retries);
 		via = rc_next(&scratch->helpers, via + 1);
 	}
 	return 0;

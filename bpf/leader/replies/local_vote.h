@@ -27,13 +27,16 @@ static __always_inline void rc_cast_own_vote(struct rc_level_state *ls, const st
 					     struct rc_frame *scratch, __u64 now, struct rc_round_result *out)
 {
 	struct rc_outcome o = { .reply = false, .reason = RC_NONE, .wake = 0 };
+	__u32 *version = rc_version_for(ls->group, rc_is_major(ls->group, f));
 
 #pragma unroll
 	for (int i = 0; i < RC_WORDS; i++)
 		((__u64 *)scratch)[i] = ((const __u64 *)f)[i];
+	rc_step_version(version);
 	if (rc_is_for_register(ls->group, scratch, &o))
 		rc_register_receive(ls->group, scratch, now, RC_NO_RAIL, &o);
 	rc_count_local_reply(ls, scratch, now, &o);
+	rc_step_version(version); /* An earlier release of the lock costs the verifier of Linux 5.10 many more steps. */
 	out->wake |= o.wake;
 	out->reason = o.reason;
 }
@@ -60,14 +63,12 @@ __attribute__((noinline)) int rc_own_request(__u32 index, bool build, struct rc_
 	upper = rc_group_at(above);
 	if (!upper) /* There is no level above. rc_write_beat detects this from the level number. */
 		upper = r;
-	bpf_spin_lock(&ls.lock->lock);
-	rc_step_version(&ls.group->version);
+	now = rc_lock_level(&ls, now);
 	rc_step_version(&ls.tally->version);
 	has_request = !build || rc_build_beat(&ls, upper, f, scratch, now, out);
 	if (has_request)
 		rc_cast_own_vote(&ls, f, scratch, now, out);
 	rc_step_version(&ls.tally->version);
-	rc_step_version(&ls.group->version);
 	bpf_spin_unlock(&ls.lock->lock);
 	return has_request;
 }

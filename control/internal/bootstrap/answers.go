@@ -30,14 +30,48 @@ func PollInterval(n Node) time.Duration {
 // answerTTL returns how long a decision may rest on an answer to a query.
 func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 
-// queryTargets returns the addresses to query: those in targets, and those of the voters of every view that may still
-// be running.
-func (f *Founder) queryTargets(n Node, targets []string) []string {
-	known := f.mergedRecord(n, answerTTL(n))
+// query asks the daemons that may know the cluster, and the voters of every view that may still be running, for their
+// states. It also probes the voters' kernels.
+func (f *Founder) query(n Node) {
+	targets, known := n.KnownDaemons(), f.mergedRecord(n, answerTTL(n))
 	for _, v := range f.possibleVoters(&known) {
-		targets = n.Config().AppendPeer(targets, v.RPC)
+		targets = n.Config().AppendPeer(targets, f.addressOf(v))
 	}
-	return targets
+	for _, to := range targets {
+		n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
+	}
+	n.ProbeVoters()
+	f.silent = f.silentVoters(n, &known)
+}
+
+// addressOf returns the address from which a voter last answered. The recorded address is only a hint, because a host
+// may get another one whenever it boots.
+func (f *Founder) addressOf(v record.Voter) string {
+	if s := f.stateOf(v.Name); s != nil {
+		return s.From.RPC
+	}
+	return v.RPC
+}
+
+// silentVoters returns the voters of the views that may still be running that have not answered recently, each with the
+// address at which this node asks it.
+func (f *Founder) silentVoters(n Node, known *record.InstanceRecord) (silent []record.Voter) {
+	for _, v := range f.possibleVoters(known) {
+		v.RPC = f.addressOf(v)
+		if v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil && !slices.Contains(silent, v) {
+			silent = append(silent, v)
+		}
+	}
+	return silent
+}
+
+// Sought returns the list of silent voters that this node adds to its answers to join requests while it queries, or nil
+// if there is none. A receiver that knows one of them under another address passes the query on.
+func (f *Founder) Sought(now rules.Time) *record.FoundState {
+	if len(f.silent) == 0 || f.nextQueryAt.Before(now) {
+		return nil
+	}
+	return &record.FoundState{Record: record.InstanceRecord{Voters: f.silent[:min(len(f.silent), record.FoundersMax)]}}
 }
 
 // possibleVoters returns the voters of every view that may still be running. A voter appears once for each such view.
@@ -57,15 +91,14 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 		s.Register, s.QuietMS = held, 0
 	}
 	reply := protocol.Message{Kind: protocol.MessageState, Instance: n.Register().Instance, State: &s}
-	if leader := n.FollowedLeader(); leader != "" {
+	leader := n.FollowedLeader()
+	if leader != "" {
 		reply.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 	}
 	s.Lost = s.Register != 0 && n.HasLostLeader()
-	if n.Register().Serves() {
-		reply.Standing = &protocol.Standing{
-			Slot: n.Register().Slot, Ballot: n.Register().Promised,
-			Seq: max(n.Register().Accepted.Seq, n.Register().Committed.Seq),
-		}
+	// A new leader's record may be outdated for a moment. Without Standing, no blank founder copies it (see Learn).
+	if n.Register().Serves() && (leader != n.Config().Self.Name || n.Record().IsSettled() || n.Record().HasAcceptedView()) {
+		reply.Standing = &protocol.Standing{Slot: n.Register().Slot, Ballot: n.Register().Promised, Seq: n.Register().Accepted.Seq}
 	}
 	n.SendMessage(m.From.RPC, reply)
 	if n.Role() == member.Absent && n.Config().IsFounder() && slices.Contains(n.Config().Founders, m.From.Name) &&
@@ -82,6 +115,9 @@ func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 		heard.leader = m.Answer.Why
 	}
 	if s := f.stateOf(m.From.Name); s != nil {
+		if !record.Same(&s.state.Record, &heard.state.Record) {
+			f.viableSince = 0
+		}
 		*s = heard
 	} else if len(f.States) < 2*rules.Slots {
 		f.States = append(f.States, heard)
@@ -106,25 +142,27 @@ func (f *Founder) stateOf(name string) *PeerState {
 	return nil
 }
 
-// mergedRecord merges this node's record with the records in all answers that are at most maxAge old. It omits the
-// votes for withdrawn proposals.
+// mergedRecord merges this node's record with the records in all answers. It omits the votes for withdrawn proposals,
+// and those that were last reported more than maxAge ago, because their owners may have dropped them.
 func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {
 	known := n.Record().InstanceRecord
 	for i := range f.States {
-		if s := &f.States[i]; n.Now().Since(s.at) <= maxAge {
-			known.Learn(&s.state.Record)
+		heard := f.States[i].state.Record
+		if n.Now().Since(f.States[i].at) > maxAge {
+			heard.Votes = nil
 		}
+		known.Learn(&heard)
 	}
-	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool { return f.isWithdrawn(n, &v, maxAge) })
+	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool { return f.isWithdrawn(n, &v) })
 	return known
 }
 
 // isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node.
-func (f *Founder) isWithdrawn(n Node, v *record.FoundVote, maxAge time.Duration) bool {
+func (f *Founder) isWithdrawn(n Node, v *record.FoundVote) bool {
 	if v.Proposer == n.Config().Self.Name {
 		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
 	}
-	s := f.freshState(n, v.Proposer, maxAge)
+	s := f.stateOf(v.Proposer)
 	return s != nil && record.Withdrew(&s.state, v)
 }
 
@@ -133,7 +171,7 @@ func (f *Founder) isWithdrawn(n Node, v *record.FoundVote, maxAge time.Duration)
 func (f *Founder) NoteAnnouncement(n Node, m *protocol.Message) {
 	if n.Config().IsFounder() && n.Register().State != rules.RegisterMember && m.Instance != 0 &&
 		m.State.Record.Instance == m.Instance && m.State.Register == m.Instance {
-		n.Record().Merge(&m.State.Record)
+		Learn(n, m)
 		f.Announcement = m
 	}
 }

@@ -1,6 +1,8 @@
 package bootstrap
 
 import (
+	"slices"
+
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -18,8 +20,9 @@ import (
 //     the last instance has ended (see hasWaitedEnough).
 //   - Propose. The first eligible founder in the configured list proposes the next lifetime.
 //   - Vote. A voter stores its vote before it sends it, and from then on takes part in no earlier lifetime.
-//   - Start. The proposer needs the votes of a majority of the founders. In addition, in every view from which an
-//     earlier lifetime may continue (record.PossiblyRunning), the voters that have not voted must be no quorum.
+//   - Start. The proposer needs the votes of a majority of the founders (see blank.go). In addition, in every view
+//     from which an earlier lifetime may continue (record.PossiblyRunning), the voters that have not voted must be no
+//     quorum.
 //
 // The answers to the query cannot replace the votes. A node that reports that it has no register could still receive a
 // delayed roster of the old lifetime and join it. A vote rules that out.
@@ -28,21 +31,24 @@ import (
 // therefore intersect every majority of those nodes.
 //
 // Votes can take long, because the proposal and each vote wait for a disk. The proposer therefore keeps its proposal
-// and repeats its request until another proposal would have a better chance (see shouldKeepProposal).
+// and repeats its request, which uses up no number. It withdraws only on new evidence (see shouldKeepProposal).
 type Founder struct {
 	// MemberHeardAt is when this node last heard from a member of any instance.
 	MemberHeardAt rules.Time
 	// nextQueryAt is when the next round of queries is due.
 	nextQueryAt rules.Time
-	// viableSince is the time since which the nodes that answer would have enough votes, or zero if they would not.
+	// viableSince is the time since which the nodes that answer would have enough votes and no record has changed, or
+	// zero if they would not have enough.
 	viableSince      rules.Time
 	everyoneAnswered bool // everyoneAnswered caches the result of allAnswered.
 	// votesProveEnd is set if the last instance may still be running. The votes then prove that it has ended, so there
 	// is no need to wait for FoundWait.
 	votesProveEnd     bool
+	closed            bool // closed is set if the last instance was shut down.
 	joinerHasRegister bool // joinerHasRegister is set if a node that asked to join holds a register.
 	// States holds the newest answer of each founder or voter.
 	States   []PeerState
+	silent   []record.Voter                        // silent holds the result of silentVoters at the last query.
 	election struct{ since, checkedAt rules.Time } // the period in which an election has been possible
 	// Abandoned is the highest instance that the operator has declared dead in the present outage.
 	Abandoned uint32
@@ -89,9 +95,7 @@ func (f *Founder) Poll(n Node) bool {
 	}
 	if !n.Now().Before(f.nextQueryAt) {
 		f.nextQueryAt = n.Now().Add(PollInterval(n))
-		for _, to := range f.queryTargets(n, n.KnownDaemons()) {
-			n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
-		}
+		f.query(n)
 	}
 	n.WakeAt(f.nextQueryAt)
 	if !n.Config().IsFounder() || n.Role() == member.Left || n.WaitsUntil(f.pausedUntil) {
@@ -100,11 +104,16 @@ func (f *Founder) Poll(n Node) bool {
 	if f.shouldKeepProposal(n) {
 		f.pausedUntil = n.Now().Add(f.voteTimeout(n))
 		n.WakeAt(f.pausedUntil)
+		if f.votesSuffice(n) {
+			return true
+		}
+		// A founder's vote lasts only as long as its disk, so the other founders must confirm theirs.
+		f.Votes = slices.DeleteFunc(f.Votes, func(name string) bool { return name != n.Config().Self.Name && n.Config().IsClusterFounder(name) })
 		f.askForVotes(n)
-		return f.votesSuffice(n)
+		return false
 	}
 	if f.WithdrawProposal(n) {
-		f.pausedUntil = n.Now().Add(f.turnDelay(n)) // Give another founder a chance.
+		f.pausedUntil, f.viableSince = n.Now().Add(answerTTL(n)), 0 // The other nodes must drop their votes first.
 		n.WakeAt(f.pausedUntil)
 		return false
 	}

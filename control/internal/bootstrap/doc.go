@@ -8,4 +8,5 @@
 //   - wait.go: how long a founder waits for signs of a running instance.
 //   - propose.go and votes.go: proposing a lifetime, voting, and which votes suffice.
 //   - next_generation.go: what differs if registers of the last instance survive.
+//   - blank.go: what differs if a founder has lost its record.
 package bootstrap

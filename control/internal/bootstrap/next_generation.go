@@ -37,7 +37,7 @@ func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
 // registers must know a view, because a node that is still joining does not campaign.
 func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 	if n.Register().State != rules.RegisterMember &&
-		!slices.ContainsFunc(f.States, func(s PeerState) bool { return s.Holds != nil && s.Holds.Seq != 0 }) {
+		!slices.ContainsFunc(f.States, func(s PeerState) bool { return s.Holds != nil && s.Holds.Seq != 0 && !f.missesProbes(n, s.From.Name) }) {
 		return false
 	}
 	holds := func(name string) bool {
@@ -56,20 +56,32 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool { return !record.IsQuorum(&old, holds) })
 }
 
+// missesProbes reports whether the named node holds a register that answers queries, but no frames.
+func (f *Founder) missesProbes(n Node, name string) bool {
+	s := f.freshState(n, name, answerTTL(n))
+	return s != nil && s.Holds != nil && n.MissesProbes(&s.From, s.Holds.Slot, s.at.Add(-answerTTL(n)))
+}
+
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
-// to, for example because they lack the roster, so they get three times FoundWait. That time runs only while a quorum
-// answers. Otherwise a long stall would use it up, and the top level would restart when the network returns.
+// to, for example because they lack the roster, so they get about FoundWait. That time runs only while a quorum
+// answers queries and frames. Otherwise a long stall would use it up, and the top level would restart when the network
+// returns.
+//
+// The wait has no end while a quorum of the last view misses probes. No first view could be decided then, so a restart
+// would only use up a generation. After one such attempt all of its members have registers, so an outage of any length
+// costs at most one.
 func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 	e := &f.election
-	if !f.Restarts || !f.canElectLeader(n, known) {
+	lacksFrames := record.IsQuorum(&record.FoundVote{Voters: known.Voters}, func(name string) bool { return f.missesProbes(n, name) })
+	if lacksFrames || !f.Restarts || !f.canElectLeader(n, known) {
 		e.since = 0
-		return false
+		return lacksFrames
 	}
 	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > answerTTL(n) {
 		e.since = n.Now()
 	}
 	e.checkedAt = n.Now()
-	return min(f.quietTime(n), n.Now().Since(e.since)) < 3*n.Config().FoundWait
+	return min(f.quietTime(n), n.Now().Since(e.since)) < n.Config().FoundWait+n.Register().Calm()
 }
 
 // nextGeneration returns the generation after all those that are known to have been started, voted for, promised or

@@ -41,6 +41,11 @@ type Node interface {
 	YieldRegisters(evidence *record.InstanceRecord) bool
 	// DiscardUnlistedRegister gives up a register that has accepted no view and that the evidence omits.
 	DiscardUnlistedRegister(evidence *record.InstanceRecord) bool
+	// ProbeVoters sends a probe to the kernel of each voter in the newest roster, if the node has a register.
+	ProbeVoters()
+	// MissesProbes reports whether ProbeVoters addresses a register in the given slot, and none of its answers has
+	// arrived since the given time.
+	MissesProbes(p *rules.Peer, slot uint16, since rules.Time) bool
 	SendMessage(to string, m protocol.Message)
 	SendFrame(to rules.Bitmap, f rules.Frame)
 	Emit(e protocol.Event)

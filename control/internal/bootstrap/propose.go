@@ -16,11 +16,13 @@ const slowAnswerTime = 2 * time.Second
 func (f *Founder) propose(n Node) bool {
 	known := f.mergedRecord(n, answerTTL(n))
 	f.everyoneAnswered = f.allAnswered(n, &known)
-	// If the instance was closed, some members missed the shutdown.
-	if f.Restarts = f.registersSurvive(n, &known); f.Restarts {
-		known.Closed = false
+	if f.closed != known.Closed {
+		f.closed, f.viableSince = known.Closed, 0
 	}
-	f.votesProveEnd = record.MayBeRunning(&known)
+	// If the instance was closed, some members missed the shutdown.
+	f.Restarts = f.registersSurvive(n, &known)
+	known.Closed = known.Closed && !f.Restarts
+	f.votesProveEnd = len(record.PossiblyRunning(&known, 0)) > 0
 	switch {
 	case !f.isProposalViable(n, &known):
 		f.viableSince = 0
@@ -28,8 +30,7 @@ func (f *Founder) propose(n Node) bool {
 	case f.viableSince == 0:
 		f.viableSince = n.Now()
 	}
-	ready, first := f.readyFounders(n)
-	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known, first) {
+	if f.heldBackByDuplicate(n) || f.shouldWaitForOthers(n, &known) {
 		return false
 	}
 	if !f.Restarts && max(n.Register().Instance, n.Host().HostInstance) != 0 {
@@ -41,12 +42,13 @@ func (f *Founder) propose(n Node) bool {
 	}
 	f.Evidence = known
 	f.pausedUntil = n.Now().Add(f.voteTimeout(n))
-	if f.Restarts {
+	if ready := f.readyFounders(n); f.Restarts {
 		f.Proposed, f.Roster = f.nextGeneration(n, &known), f.rosterOfAnswers(n, ready)
 	} else {
 		f.Proposed, f.Roster = record.Lifetime{Instance: max(known.Instance, known.Tried) + 1, Generation: 1}, f.rosterOfFounders(n, ready)
 	}
 	f.Roster.Virtual = known.Virtual
+	n.Record().Merge(&known) // A blank founder proposes only if no other can.
 	n.Record().VoteFor(f.Proposed, n.Config().Self.Name, f.Roster)
 	f.Promise(n, f.Proposed)
 	f.Votes = append(f.Votes, n.Config().Self.Name)
@@ -68,45 +70,57 @@ func (f *Founder) isProposalViable(n Node, known *record.InstanceRecord) bool {
 	return len(known.Votes) <= record.MaxVotes && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })
 }
 
-// shouldWaitForOthers reports whether the founder should delay its proposal, either for missing answers or for another
-// founder. The first eligible founder in the list proposes first, and the others only after it has had its chance.
-func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord, first bool) bool {
-	turn := time.Duration(0)
-	if !first {
-		turn = f.turnDelay(n)
+// shouldWaitForOthers reports whether the founder should delay its proposal: for another founder, for missing answers,
+// or for the leases of an earlier lifetime. It gives one turn to each proposer before it. Those turns begin
+// again whenever a record changes, so that two founders do not keep outbidding each other.
+func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool {
+	place := slices.Index(f.proposers(n, known), n.Config().Self.Name)
+	// An earlier founder that misses probes is no proposer here, but counts itself as one. Once the records show a
+	// failed attempt, every later founder gives it a turn, so that no two collide again.
+	hasFailed := known.Tried > known.Instance || known.TriedGeneration > record.Current(known).Generation
+	earlier := slices.Clone(n.Config().Founders[:slices.Index(n.Config().Founders, n.Config().Self.Name)])
+	unheard := slices.DeleteFunc(earlier, func(name string) bool { return !hasFailed || !f.missesProbes(n, name) })
+	wait := time.Duration(place+len(unheard)) * turnLength(n)
+	if len(f.silentVoters(n, known)) > 0 { // Such a voter may hold a register, and would lose its slot.
+		wait += slowAnswerTime
 	}
-	// A voter that has not answered yet may hold a register, and would lose its slot if the proposal omitted it.
-	if !f.allVotersAnswered(n, known) && n.WaitsUntil(f.viableSince.Add(slowAnswerTime+turn)) {
-		return true
+	// Only a voter that has recorded a running instance waits for its lease itself (see oldLeaseMayRun).
+	if known.Closed || len(known.Votes) > 0 {
+		wait = max(wait, leaseWait(n))
 	}
-	return !first && f.quietTime(n) < n.Config().FoundWait+turn
+	return place < 0 || n.WaitsUntil(f.viableSince.Add(wait))
 }
 
-// turnDelay returns how long this founder lets other founders propose. The delay grows with the position in the list,
-// so that two founders do not keep outbidding each other.
-func (f *Founder) turnDelay(n Node) time.Duration {
-	return time.Duration(1+slices.Index(n.Config().Founders, n.Config().Self.Name)) * max(n.Config().FoundWait/2, 8*PollInterval(n))
-}
-
-// readyFounders returns the founders that may vote, starting with this one. It also reports whether this founder comes
-// before all of them in the configured list.
-func (f *Founder) readyFounders(n Node) (ready []rules.Peer, first bool) {
-	ready, first = []rules.Peer{n.Self()}, true
-	for i, name := range n.Config().Founders {
-		if name == n.Config().Self.Name || !f.mayVote(n, name, answerTTL(n)) {
-			continue
-		}
-		first = first && i > slices.Index(n.Config().Founders, n.Config().Self.Name)
-		ready = append(ready, f.freshState(n, name, answerTTL(n)).From)
+// proposers returns the founders that may propose now: the one whose proposal is under way, and then the others in the
+// configured order. A blank founder is among them only if all others are blank too, because it may have forgotten a
+// proposal of its own.
+func (f *Founder) proposers(n Node, known *record.InstanceRecord) []string {
+	order := slices.Clone(n.Config().Founders)
+	for _, v := range known.Votes {
+		order = slices.Insert(slices.DeleteFunc(order, func(name string) bool { return name == v.Proposer }), 0, v.Proposer)
 	}
-	return ready, first
-}
-
-// allVotersAnswered reports whether every voter of every view that may still be running has answered recently.
-func (f *Founder) allVotersAnswered(n Node, known *record.InstanceRecord) bool {
-	return !slices.ContainsFunc(f.possibleVoters(known), func(v record.Voter) bool {
-		return v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil
+	present := slices.DeleteFunc(order, func(name string) bool {
+		return !f.mayVote(n, name, turnLength(n)) || f.hasLeft(name) || f.missesProbes(n, name)
 	})
+	if recorded := f.withRecords(n, present); len(recorded) > 0 {
+		return recorded
+	}
+	return present
+}
+
+// turnLength returns how long a founder may show no progress before the next one proposes. A daemon answers nothing
+// while it writes a vote, and such a write may take up to FoundWait.
+func turnLength(n Node) time.Duration { return n.Config().FoundWait + 2*PollInterval(n) }
+
+// readyFounders returns the founders that may vote, starting with this one.
+func (f *Founder) readyFounders(n Node) []rules.Peer {
+	ready := []rules.Peer{n.Self()}
+	for _, name := range n.Config().Founders {
+		if name != n.Config().Self.Name && f.mayVote(n, name, answerTTL(n)) {
+			ready = append(ready, f.stateOf(name).From)
+		}
+	}
+	return ready
 }
 
 // rosterOfFounders returns the first roster of a new instance. It assigns slots to the ready founders in the order of
@@ -126,10 +140,8 @@ func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 // Proposer returns the address of the founder that should propose the first instance. It returns "" if that is this
 // node, or if that founder is silent.
 func (f *Founder) Proposer(n Node) string {
-	if first := n.Config().Founders[0]; first != n.Config().Self.Name {
-		if s := f.freshState(n, first, protocol.FreshFor); s != nil && s.state.Register == 0 {
-			return s.From.RPC
-		}
+	if s := f.freshState(n, n.Config().Founders[0], protocol.FreshFor); s != nil && s.From.Name != n.Config().Self.Name && s.state.Register == 0 {
+		return s.From.RPC
 	}
 	return ""
 }
@@ -157,7 +169,7 @@ func (f *Founder) askForVotes(n Node) {
 		}
 	}
 	for _, v := range f.possibleVoters(&f.Evidence) {
-		ask(v.Name, v.RPC)
+		ask(v.Name, f.addressOf(v))
 	}
 }
 
@@ -173,13 +185,14 @@ func (f *Founder) voteTimeout(n Node) time.Duration {
 
 // shouldKeepProposal reports whether a proposal that still lacks votes remains the best option. The founder must have
 // learned nothing that the proposal does not account for. In addition, either enough of the nodes that were asked may
-// still vote, or no other proposal could get enough votes.
+// still vote, or no other proposal could get enough votes. Each reason to withdraw is thus a new answer. Missing
+// answers are none, because a slow disk keeps a daemon from asking and from answering.
 func (f *Founder) shouldKeepProposal(n Node) bool {
 	if !record.HasVote(&n.Record().InstanceRecord, f.Proposed, n.Config().Self.Name) || !f.hasWaitedEnough(n, f.quietTime(n)) {
 		return false
 	}
 	known := f.asEvidence(n, f.mergedRecord(n, answerTTL(n)))
-	if !record.Covers(&f.Evidence, &known) || f.registersSurvive(n, &known) != f.Restarts || !f.MayTakePart(n, f.Proposed) {
+	if !record.Covers(&f.Evidence, &known) || !f.Restarts && f.registersSurvive(n, &known) || !f.MayTakePart(n, f.Proposed) {
 		return false
 	}
 	mayVote := func(name string) bool { return f.mayVote(n, name, answerTTL(n)) }

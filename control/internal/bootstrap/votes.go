@@ -18,7 +18,8 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 		f.DeferredProposal = m
 		return
 	}
-	if n.Config().IsFounder() && !record.MayBeRunning(&m.State.Record) && f.quietTime(n) < n.Config().FoundWait && !f.includesAllFounders(n, m) {
+	votesProveEnd := len(record.PossiblyRunning(&m.State.Record, 0)) > 0
+	if n.Config().IsFounder() && !votesProveEnd && f.quietTime(n) < n.Config().FoundWait && !f.includesAllFounders(n, m) {
 		return
 	}
 	for i := range n.Record().Votes {
@@ -39,15 +40,13 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 
 // storeVote stores a vote for the proposal m of l in place of this node's own proposal, and reports whether it did.
 func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool {
-	if f.WithdrawProposal(n) {
-		f.pausedUntil = n.Now().Add(f.turnDelay(n))
-	}
+	f.WithdrawProposal(n)
 	own := n.Record().InstanceRecord
 	own.Closed = own.Closed && own.Instance != l.Instance
 	if !record.Covers(&m.State.Record, &own) {
 		return false // The proposer is unaware of an instance that may be running, or of its current voters.
 	}
-	f.pausedUntil = n.Now().Add(f.turnDelay(n))
+	f.viableSince = 0
 	n.Record().VoteFor(l, m.From.Name, m.Roster)
 	return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) // The record may be full.
 }
@@ -84,30 +83,23 @@ func (f *Founder) votesSuffice(n Node) bool {
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
-	closed := f.wasShutDown(n, known.Instance)
 	founders := 0
 	for _, name := range n.Config().Founders {
-		if s := f.stateOf(name); votes(name) && (s == nil || !s.state.Left || f.Restarts && !closed) {
+		if votes(name) && (!f.hasLeft(name) || f.Restarts && !f.closed) {
 			founders++
 		}
 	}
-	return 2*founders > len(n.Config().Founders) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool {
+	mayContinue := func(old record.FoundVote) bool {
 		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
-	})
+	}
+	return 2*founders > len(n.Config().Founders) && f.coversLastMajority(n, known, votes) &&
+		!slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), mayContinue)
 }
 
-// wasShutDown reports whether a node has closed the instance, and the other members have not continued without that
-// node. A node that is no founder may have closed it with an empty or outdated record, so the merged record alone can
-// miss a shutdown.
-func (f *Founder) wasShutDown(n Node, instance uint32) bool {
-	newest := n.Record().InstanceRecord
-	for i := range f.States {
-		newest.Learn(&f.States[i].state.Record)
-	}
-	return newest.Instance == instance && (newest.Closed || slices.ContainsFunc(newest.Voters, func(v record.Voter) bool {
-		s := f.stateOf(v.Name)
-		return s != nil && s.state.Record.Closed && s.state.Record.Instance == instance
-	}))
+// hasLeft reports whether the named node has answered that it left at the operator's request.
+func (f *Founder) hasLeft(name string) bool {
+	s := f.stateOf(name)
+	return s != nil && s.state.Left
 }
 
 // mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an

@@ -48,8 +48,8 @@ func (f *Founder) hasHeardNoMember(n Node) bool {
 //   - No founder knows of any instance, and all other nodes of the inventory are waiting without a register. The
 //     founders' records alone prove nothing, because all their disks may have been replaced while other nodes kept
 //     running.
-//   - The last instance was closed, and a majority of its voters holds no register. The record alone proves nothing,
-//     because members that missed the shutdown could continue if they had a quorum.
+//   - The last instance was closed, and a quorum of its voters holds no register. The record alone is not enough,
+//     because an operator may have forced the shutdown by mistake.
 func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 	if !f.hasHeardNoMember(n) || len(known.Votes) > 0 {
 		return false
@@ -66,15 +66,8 @@ func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 	}
 	last := *known
 	last.Closed = false
-	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), func(old record.FoundVote) bool {
-		gone := 0
-		for _, v := range old.Voters {
-			if vacant(v.Name) {
-				gone++
-			}
-		}
-		return 2*gone <= len(old.Voters)
-	})
+	mayRun := func(old record.FoundVote) bool { return !record.IsQuorum(&old, vacant) }
+	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), mayRun)
 }
 
 // NoteJoinRequest records whether the sender of a join request holds a register.
@@ -104,8 +97,10 @@ func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
 
 // oldLeaseMayRun reports whether a leader of the last instance may still hold a lease that this node's previous
 // register helped to extend. A host can reboot within the length of a lease, and its vote does not end that lease, so
-// it must wait 1.25 lease lengths. If the wait is not over, oldLeaseMayRun requests a step at its end.
+// it must wait for leaseWait. If the wait is not over, oldLeaseMayRun requests a step at its end.
 func (f *Founder) oldLeaseMayRun(n Node, known *record.InstanceRecord) bool {
-	leaseEnd := n.Since().Add(n.Config().LeaseLength() * 5 / 4)
-	return record.MayBeRunning(known) && n.Register().State == rules.RegisterVacant && n.WaitsUntil(leaseEnd)
+	return record.MayBeRunning(known) && n.Register().State == rules.RegisterVacant && n.WaitsUntil(n.Since().Add(leaseWait(n)))
 }
+
+// leaseWait returns the time after which a lease has ended by every host's clock.
+func leaseWait(n Node) time.Duration { return n.Config().LeaseLength() * 5 / 4 }

@@ -152,7 +152,11 @@ func (f *Founder) missingFounders(n Node, names []string) (silent, left []string
 // describeUnendedInstance returns a clause for the status that names an instance that may still be running, and the
 // voters that must answer before another can start. It returns "" if there is no such instance.
 func (f *Founder) describeUnendedInstance(n Node) string {
-	known := f.mergedRecord(n, protocol.FreshFor)
+	known := f.asEvidence(n, f.mergedRecord(n, protocol.FreshFor))
+	if !f.coversLastMajority(n, &known, func(name string) bool { return f.mayVote(n, name, protocol.FreshFor) }) {
+		return fmt.Sprintf("; too few of them have a record, so a missing founder may know of a later instance than %d; "+
+			"start it, or if it is lost permanently, run `rollcall found --abandon %d`", known.Instance, known.Instance)
+	}
 	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
 		silent := func(name string) bool { return name != "" && !f.mayVote(n, name, protocol.FreshFor) }
 		if !record.IsQuorum(&old, silent) {

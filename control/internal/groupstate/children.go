@@ -14,15 +14,11 @@ import (
 // The invariant is that a later view never contains an older state of a child than an earlier view did. A leader that
 // composed the last view knows its contents, so it keeps the invariant easily. A new leader, however, may inherit a
 // digest whose state it does not know, and possibly no surviving node does. That view is decided but never published.
-// For the next view, the leader waits until every child's leader has reported under the new ballot (see Compose). Those
-// leaders report only decided states, so their reports are at least as new as any earlier view.
+// For the next view, the leader waits until every child's leader has confirmed its report under the new ballot (see
+// Compose and rules.ConfirmedUnder). Such a report is at least as new as any earlier view, whoever holds the slot.
 //
-// This argument requires that the holder of a child's slot in a view knows the state that the view contains for that
-// child. Two rules ensure that:
-//
-//   - A state that comes from the holder's successor is kept in Early until a view gives the successor the slot.
-//   - A delayed request may give the slot to a former leader. A new holder's reports are therefore provisional until a
-//     quorum of its group has followed it since it got the slot, and Compose does not rely on them.
+// Release 0.5 confirms a report only once for each register. It also needs the holder of a slot to know the state that
+// a view contains, so a state from the holder's successor is kept in Early until a view gives the successor the slot.
 type Children struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -85,13 +81,6 @@ func PaceAfter(nodes int) time.Duration {
 
 // IsEmpty reports whether the last view is known to contain no node.
 func (c *Children) IsEmpty() bool { return c.Decided != nil && len(c.Decided.Below) == 0 }
-
-// LacksNodes reports whether a proposal with the given VM table contains no node. The digest shows that even if the
-// proposal's state is unknown.
-func (c *Children) LacksNodes(instance uint32, p *rules.Proposal, table uint64) bool {
-	empty := view.Compose(c.Cluster, instance, c.Level, c.Number, p.Ballot.Generation(), p.Seq, nil)
-	return empty.With(c.Cluster, instance, table).Digest == p.Digest
-}
 
 // Offer stores the state of a child group if it is newer than the known one, and reports whether it was.
 func (c *Children) Offer(g *view.Group) bool {
@@ -333,8 +322,4 @@ func (c *Children) Changed(members rules.Bitmap) (changed, shrinks bool) {
 type Request struct {
 	At      rules.Time // At is when the request was sent, or 0 if none was.
 	Repeats uint32     // Repeats counts the requests that came immediately before it.
-	// Unanswered counts the earlier requests that were sent with the same Known and Ballot.
-	Unanswered uint32
-	Known      *view.Group  // Known is the group's state that the sender had.
-	Ballot     rules.Ballot // Ballot is the sender's ballot.
 }

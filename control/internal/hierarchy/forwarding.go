@@ -72,6 +72,25 @@ func (h *hostState) awaitsSlot() bool {
 	return n != nil && h.now.Since(max(n.Since(), n.MemberHeardAt())) >= protocol.PromptRetryInterval
 }
 
+// passQueryOn handles a founder's answer m, which lists the voters that do not answer that founder. If this host knows
+// such a voter under another address, it sends the voter a query on the founder's behalf. The voter is this host
+// itself, or a node of its group that has no reason to contact the founder.
+func (h *Host) passQueryOn(m *protocol.Message) {
+	if m.State == nil {
+		return
+	}
+	for _, v := range m.State.Record.Voters {
+		switch to := h.nodes[0].LastAddressOf(v.Name); to {
+		case "", v.RPC:
+		case h.cfg.Self.RPC:
+			h.inbox = append(h.inbox, &protocol.Message{Kind: protocol.MessageAsk, Cluster: m.Cluster, Level: h.cfg.Top, From: m.From})
+		default:
+			query := &protocol.Forward{To: to, Kind: protocol.MessageAsk, From: m.From}
+			h.sendMessage(to, h.cfg.Top, 0, protocol.Message{Kind: protocol.MessageForward, Forward: query})
+		}
+	}
+}
+
 // RouteForward passes a message on to its destination, or queues it if that is this host. A message takes only one
 // extra hop, so it cannot circle. That also covers a contact that is configured under another address than its own.
 func (h *Host) RouteForward(m *protocol.Message) protocol.PlaceSet {

@@ -32,7 +32,7 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		sender := n.SenderOf(s, &t.Members[s])
 		if level == 1 && g != nil && sender != "" {
 			// Offering g itself would bring a removed group back with its old members.
-			if derived := h.deriveState(n.Register().Instance, s, g, *r); derived != g && n.OfferGroupState(s, derived, sender) {
+			if derived := applyRemovals(h.cfg.Cluster, n.Register().Instance, g, r); derived != g && n.OfferGroupState(s, derived, sender) {
 				h.wakeLeader(level)
 				continue
 			}
@@ -42,15 +42,6 @@ func (d *distributor) compareReports(h *hostState, level uint8, n *node.Handle) 
 		}
 		d.requestChild(h, level, n, s)
 	}
-}
-
-// deriveState is applyRemovals for a report whose members may be inverted.
-func (h *hostState) deriveState(instance uint32, slot uint16, g *view.Group, r rules.Report) *view.Group {
-	if derived := applyRemovals(h.cfg.Cluster, instance, g, &r); derived != g || !h.hasAwaitedLeavers(slot) {
-		return derived
-	}
-	r.Members = inverted(r.Members)
-	return applyRemovals(h.cfg.Cluster, instance, g, &r)
 }
 
 // applyRemovals derives a group's new state from its old state g and its leader's report, so that a removal need not

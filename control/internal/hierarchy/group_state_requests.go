@@ -102,7 +102,7 @@ func (d *distributor) catchUp(h *hostState) {
 	}
 	w.unanswered++
 	contact, neighbor := w.otherSources(h)
-	for _, to := range []string{contact, neighbor, w.otherLeader(h), w.otherVoter(h), stateSource(h)} {
+	for _, to := range []string{contact, neighbor, w.otherLeader(h), stateSource(h)} {
 		if to != "" && to != h.cfg.Self.RPC {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
@@ -121,10 +121,6 @@ func (d *distributor) requestChild(h *hostState, level uint8, n *node.Handle, sl
 		return
 	default:
 		r.Repeats++
-	}
-	r.Unanswered++
-	if known, ballot := h.children[level].States[slot], n.Register().Promised; r.Known != known || r.Ballot != ballot {
-		r.Known, r.Ballot, r.Unanswered = known, ballot, 0
 	}
 	r.At = h.now
 	h.wakeAt(h.now.Add(protocol.RetryInterval))
@@ -196,16 +192,6 @@ func (p *requestPacer) otherLeader(h *hostState) string {
 		slot = leaders.Next(slot + 1)
 	}
 	return h.nodes[place].AddressAt(slot)
-}
-
-// otherVoter returns the voter that the root asks, or "" on any other host. The voters take turns, because the former
-// root may be the only one that knows the epoch.
-func (p *requestPacer) otherVoter(h *hostState) string {
-	n := h.leads(h.cfg.Top)
-	if n == nil {
-		return ""
-	}
-	return n.AddressAt(memberAt(rules.Voters(h.cfg.Top, n.Leader().InView()), p.unanswered))
 }
 
 // memberAt returns the slot whose turn it is in a round. Consecutive rounds choose slots that are far apart.

@@ -78,7 +78,7 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 			h.represented[level].act(h.hostState, &h.states, level)
 		}
 		h.passRequestsOn()
-		h.leaderless.process(h.hostState, &h.prober)
+		h.leaderless.process(h.hostState)
 		h.superviseChildren()
 		h.states.update(h.hostState)
 		h.prober.learnAddresses(h.hostState, h.states.current)
@@ -175,7 +175,7 @@ func (h *Host) stepNode(p rules.Place, m *protocol.Message) {
 	t := h.tally(level)
 	in := protocol.Input{
 		Register: &h.in.Registers[p], Tally: t, Wake: h.in.Wakes[p], Sent: h.in.Sent,
-		Unsaved: h.in.Unsaved || h.out.Record != nil, Message: m, Abandon: h.in.Abandon, Name: h.in.Name,
+		Unsaved: h.in.Unsaved || h.out.Record != nil, Message: m, Abandon: h.in.Abandon, Force: h.in.Force, Name: h.in.Name,
 		Order: h.commandFor(p),
 	}
 	if level < h.cfg.Top && p.Votes() {

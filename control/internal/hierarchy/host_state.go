@@ -172,6 +172,9 @@ func (h *hostState) post(to string, m protocol.Message) {
 		h.inbox = append(h.inbox, &m)
 		return
 	}
+	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil && m.Kind == protocol.MessageAnswer {
+		m.State = top.Founder().Sought(h.now)
+	}
 	h.out.Messages = append(h.out.Messages, protocol.Envelope{To: to, Message: m})
 	h.forwardCopy(to, m)
 }
@@ -260,7 +263,7 @@ func (h *hostState) claim(p rules.Place) *protocol.Standing {
 	case h.cfg.Top == 0 || level > 0 && p.Votes():
 		return nil
 	case level == 0:
-		s = protocol.Standing{Slot: r.Slot, Seq: max(r.Accepted.Seq, r.Committed.Seq)}
+		s = protocol.Standing{Slot: r.Slot, Seq: r.Accepted.Seq}
 		if r.State == rules.RegisterMember {
 			s.Ballot = max(r.Accepted.Ballot, 1) // Seq belongs to this ballot. A promise may be of a later generation.
 		}

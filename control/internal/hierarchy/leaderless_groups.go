@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/control/awaiting"
 	"rollcall/control/internal/node"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -35,7 +36,7 @@ type leaderlessNode struct {
 	request  *protocol.Message // the node's last request
 	since    rules.Time        // when its first request arrived
 	at       rules.Time        // when its last request arrived
-	tried    bool              // whether it has been appointed since its last request
+	triedAt  rules.Time        // when it was last appointed, or 0
 }
 
 const (
@@ -47,7 +48,7 @@ const (
 )
 
 // answer handles a join request for a group below one that this host leads, and reports whether it did.
-func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Message) bool {
+func (l *leaderlessNodes) answer(h *hostState, m *protocol.Message) bool {
 	group := m.Group
 	for level := m.Level; level < h.cfg.Top; level++ {
 		parent, slot := rules.Parent(group)
@@ -56,22 +57,14 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 			group = parent
 			continue
 		}
-		r := n.Leader().NewestRoster()
 		if n.Leader().InView().Or(n.Leader().Joiners()).Has(slot) {
-			leader := r.At(slot)
-			if level == 0 {
-				gp.noteJoinRequest(h, slot, m, leader != nil && leader.RPC == m.From.RPC)
-			}
+			leader := n.Leader().NewestRoster().At(slot)
 			switch {
-			case leader == nil:
-			case leader.RPC == m.From.RPC: // The sender itself has the slot, so it is about to lead.
-				if n.Leader().AbandonOutdated(slot, m.From.Name, m.Standing.Slots[level+1]) {
-					l.add(h, m, level, group) // The sender must be appointed again.
-				}
+			case leader == nil, leader.RPC == m.From.RPC: // A sender that has the slot is about to lead.
 			case leader.RPC == h.cfg.Self.RPC && h.leads(level) == nil: // This host is about to form the group.
-			// The leader is silent. The group will soon elect another or be re-formed.
-			case n.Leader().Headless().Has(slot):
-				if m.Instance == 0 {
+			// The leader is silent, or may never get the slot. The group will soon elect another or be re-formed.
+			case n.Leader().Headless().Has(slot), !n.Leader().InView().Has(slot):
+				if m.Standing.Ballot == 0 { // The sender is not a member of the group.
 					n.Leader().NoteWanted(slot)
 				}
 				l.add(h, m, level, group)
@@ -83,6 +76,8 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 		status, why := protocol.AnswerWaiting, l.whySpent(h, n, slot)
 		if isRemoved(h, m, level) { // The group has no leader that could tell the node.
 			status, why = protocol.AnswerRemoved, "the group has removed this node"
+		} else if h.cfg.Unlisted.Has(slot) {
+			status, why = protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reasonf(protocol.UnlistedGroup, h.cfg.Self.Name))
 		} else if why == "" {
 			why = cmp.Or(n.Leader().WhyDelayed(h.tally(n.Config().Level)), "its group is about to be formed")
 			if at := n.Leader().ReformAt(slot); h.now.Before(at) {
@@ -98,15 +93,15 @@ func (l *leaderlessNodes) answer(h *hostState, gp *groupProber, m *protocol.Mess
 }
 
 // add records the sender of m as waiting for a group. It ignores a removed incarnation, which must not return by
-// forming the group (G4).
+// forming the group (G4), and a group that the configuration lacks.
 func (l *leaderlessNodes) add(h *hostState, m *protocol.Message, level uint8, group uint16) {
-	if isRemoved(h, m, level) {
+	if isRemoved(h, m, level) || h.cfg.Unlisted.Has(group) {
 		return
 	}
 	o := leaderlessNode{level: level, group: group, peer: m.From, standing: *m.Standing, request: m, since: h.now, at: h.now}
 	i, known := slices.BinarySearchFunc(l.list, o, leaderlessNode.compare)
 	if known {
-		o.since = l.list[i].since
+		o.since, o.triedAt = l.list[i].since, l.list[i].triedAt
 		l.list[i] = o
 	} else if len(l.list) < maxLeaderless {
 		l.list = slices.Insert(l.list, i, o)
@@ -135,8 +130,8 @@ func (ln leaderlessNode) compare(p leaderlessNode) int {
 
 // process drops expired requests, redirects the nodes whose group now has a leader, and appoints a node in each
 // remaining group when that is due.
-func (l *leaderlessNodes) process(h *hostState, gp *groupProber) {
-	l.addOwn(h, gp)
+func (l *leaderlessNodes) process(h *hostState) {
+	l.addOwn(h)
 	if len(l.list) == 0 || h.waitsUntil(l.next) {
 		return
 	}
@@ -180,7 +175,7 @@ func (l *leaderlessNodes) activeLeader(h *hostState, level uint8, group uint16) 
 
 // addOwn submits a request for each of this host's own nodes that has no leader. It does so at most once per
 // RetryInterval, because each answer is queued in the inbox and delays other messages.
-func (l *leaderlessNodes) addOwn(h *hostState, gp *groupProber) {
+func (l *leaderlessNodes) addOwn(h *hostState) {
 	waits := h.now.Before(l.askSelfAt)
 	for level := range h.cfg.Top {
 		p := rules.LeaderAt(level)
@@ -199,7 +194,7 @@ func (l *leaderlessNodes) addOwn(h *hostState, gp *groupProber) {
 			}
 			self := h.cfg.Self
 			self.Incarnation = r.Incarnation
-			if l.answer(h, gp, &protocol.Message{Level: level, Group: h.groupAt(level), From: self, Standing: claim}) {
+			if l.answer(h, &protocol.Message{Level: level, Group: h.groupAt(level), From: self, Standing: claim}) {
 				l.askSelfAt = h.now.Add(protocol.RetryInterval)
 			}
 		}
@@ -222,7 +217,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 		hasSurvivor = hasSurvivor || o.standing.Ballot != 0
 		// A request leads to at most one appointment. Its sender may have failed, or may follow a leader by now, whose
 		// own request for the slot would have to wait for each further attempt.
-		if !o.tried && (best < 0 || o.leadsBefore(h, &candidates[best])) {
+		if o.triedAt < o.at && (best < 0 || o.leadsBefore(h, &candidates[best])) {
 			best = i
 		}
 	}
@@ -243,21 +238,22 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	if h.waitsUntil(until) {
 		return
 	}
-	candidates[best].tried = true
+	candidates[best].triedAt = h.now
 	o := candidates[best]
 	o.peer.Incarnation = o.standing.Slots[level+1]
 	n.Leader().Appoint(o.peer, slot)
 	h.wakeAt(h.now.Add(n.Leader().JoinWindow()))
 }
 
-// leadsBefore reports whether ln is a better choice than p for forming the group. The criteria are, in order: holding a
+// leadsBefore reports whether ln is a better choice than p for forming the group. Nodes whose appointment has failed
+// take turns after the others, because their frames may not arrive. The further criteria are, in order: holding a
 // register, the newer view, the lower candidate rank, and the name.
 func (ln *leaderlessNode) leadsBefore(h *hostState, p *leaderlessNode) bool {
 	a, b := &ln.standing, &p.standing
 	// As in an election, the higher ballot has the newer view. The other node may have missed a removal, even its own.
 	// A node without a register has ballot 0.
-	if newer := cmp.Or(cmp.Compare(a.Ballot, b.Ballot), cmp.Compare(a.Seq, b.Seq)); newer != 0 {
-		return newer > 0
+	if better := cmp.Or(cmp.Compare(p.triedAt, ln.triedAt), cmp.Compare(a.Ballot, b.Ballot), cmp.Compare(a.Seq, b.Seq)); better != 0 {
+		return better > 0
 	}
 	return cmp.Or(cmp.Compare(h.candidateRank(ln.peer.Name), h.candidateRank(p.peer.Name)), cmp.Compare(ln.peer.Name, p.peer.Name)) < 0
 }
@@ -283,8 +279,8 @@ func (l *leaderlessNodes) whySpent(h *hostState, n *node.Handle, slot uint16) st
 }
 
 // sendReformRequests sends MessageDecree to each appointed host that answers heartbeats and has not yet reported its
-// new generation. The message lists the survivors that keep their slots. The result reports whether any message was
-// sent.
+// new generation. The message lists the survivors that keep their slots. It omits a node that has not asked again since
+// its own appointment failed, because its register is probably gone. The result reports whether any message was sent.
 func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.Handle) (sent bool) {
 	t := h.tally(level)
 	for s := range n.Leader().Proposal().New.Groups() {
@@ -300,7 +296,8 @@ func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.
 				continue
 			}
 			seq = max(seq, o.standing.Seq)
-			if o.carriesOver(n.Leader().OldestGeneration(s), entry.Below.Generation()) {
+			own, isOutdated := &o.standing, o.at <= o.triedAt && o.peer.Name != entry.Name
+			if own.Ballot != 0 && own.Slot < rules.Slots && own.Ballot.Generation() < entry.Below.Generation() && !isOutdated {
 				survivors = survivors.With(rules.Entry{Slot: o.standing.Slot, Peer: o.peer})
 			}
 		}
@@ -310,12 +307,4 @@ func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.
 		sent = true
 	}
 	return sent
-}
-
-// carriesOver reports whether the node keeps its slot and incarnation in the first view of the next generation. It does
-// not if its own generation is lower than oldest, because such nodes were told to discard their registers. The node's
-// last request may be older than that notice, and the new group would start with an incarnation that no longer exists.
-func (ln *leaderlessNode) carriesOver(oldest, next uint16) bool {
-	s := &ln.standing
-	return s.Ballot != 0 && s.Slot < rules.Slots && oldest <= s.Ballot.Generation() && s.Ballot.Generation() < next
 }

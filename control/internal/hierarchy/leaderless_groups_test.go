@@ -3,6 +3,7 @@ package hierarchy
 import (
 	"reflect"
 	"testing"
+	"time"
 
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/leader"
@@ -43,7 +44,7 @@ func (o topHost) ask(name string, above uint64) {
 func (o topHost) appointed(t *testing.T) rules.Peer {
 	t.Helper()
 	o.now = o.now.Add(survivorWait)
-	o.leaderless.process(o.hostState, &o.prober)
+	o.leaderless.process(o.hostState)
 	o.root.Leader.AssignSlots(o.root.State)
 	if !o.root.Leader.InProgress() {
 		t.Fatal("no node was appointed")
@@ -51,22 +52,21 @@ func (o topHost) appointed(t *testing.T) rules.Peer {
 	return o.root.Handle().Leader().NewestRoster().At(3).Peer
 }
 
-// TestFailedAppointmentTriesNextNode covers a preferred node that may have crashed since its request. The root must try
-// another node, and return to the first when that one asks again.
+// TestFailedAppointmentTriesNextNode covers preferred nodes that keep asking, but whose frames do not arrive. The root
+// must try every other node before it returns to the first.
 func TestFailedAppointmentTriesNextNode(t *testing.T) {
 	o := newTopHost()
 	o.ask("a", 1)
 	o.ask("b", 2)
 	o.ask("c", 3)
-	for i, want := range []string{"a", "b", "a"} {
+	for i, want := range []string{"a", "b", "c", "a"} {
 		if got := o.appointed(t).Name; got != want {
 			t.Errorf("appointment %d went to %s, want %s", i+1, got, want)
 		}
 		o.root.Leader.Abandon()
-		if want == "b" {
-			o.ask("b", 2)
-			o.ask("a", 1)
-		}
+		o.now = o.now.Add(time.Millisecond)
+		o.ask("b", 2)
+		o.ask("a", 1)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestRequestLeadsToOneAppointment(t *testing.T) {
 	o.appointed(t)
 	o.root.Leader.Abandon()
 	o.now = o.now.Add(survivorWait)
-	if o.leaderless.process(o.hostState, &o.prober); o.root.Leader.IsRequested(3) {
+	if o.leaderless.process(o.hostState); o.root.Leader.IsRequested(3) {
 		t.Error("the node was appointed again without a new request")
 	}
 }
@@ -94,18 +94,6 @@ func TestAppointmentPrefersHigherBallot(t *testing.T) {
 	}
 	if got := o.appointed(t).Name; got != "b" {
 		t.Errorf("the appointment went to %s, want b", got)
-	}
-}
-
-// TestAppointmentUsesNewestIncarnation checks that a node that has discarded its appointed register is appointed again
-// with its new incarnation.
-func TestAppointmentUsesNewestIncarnation(t *testing.T) {
-	o := newTopHost()
-	o.ask("a", 1)
-	o.appointed(t)
-	o.ask("a", 2)
-	if got := o.appointed(t).Incarnation; got != 2 {
-		t.Errorf("the node was appointed in incarnation %d, want 2", got)
 	}
 }
 

@@ -2,7 +2,6 @@ package hierarchy
 
 import (
 	"slices"
-	"time"
 
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -21,10 +20,6 @@ type leaverLog struct {
 	pending, settled []protocol.Leaver
 	total            int // total counts the leavers that were ever settled, and is the next position.
 }
-
-// leaverWait is how long the root waits for the message that names a leaver. After that the message is probably lost,
-// and removals must not wait for it.
-const leaverWait = time.Second
 
 // add records leavers, and reports whether any of them was new.
 func (l *leaverLog) add(leavers []protocol.Leaver) (added bool) {
@@ -79,26 +74,6 @@ func (l *leaverLog) missedBy(base, current *view.Group, position int) (list []pr
 		}
 	}
 	return append(list, recent...)
-}
-
-// inverted returns the slots that are not in members. While a group has pending leavers, its leader's heartbeat replies
-// list the members in this form. The root would otherwise derive the new state from a reply (see applyRemovals), and
-// decide an epoch before it knows that a node left gracefully. The digest shows which form a reply uses.
-func inverted(members rules.Bitmap) rules.Bitmap {
-	for i := range members {
-		members[i] = ^members[i]
-	}
-	return members
-}
-
-// hasAwaitedLeavers reports whether this host has been requesting the state of the group in a slot for longer than
-// leaverWait, so that the request at the end of that time has gone unanswered too. The root keeps this time, because
-// each root needs the message, and because the leader's daemon may have stopped. A further leaver does not extend the
-// wait, or steady departures could hide a crash.
-func (h *hostState) hasAwaitedLeavers(slot uint16) bool {
-	r := &h.children[1].Requests[slot]
-	return r.Known == h.children[1].States[slot] && r.Ballot == h.leads(1).Register().Promised &&
-		time.Duration(r.Unanswered)*protocol.RetryInterval > leaverWait
 }
 
 // leaversOf returns the newest leavers of one group, at most as many as the group has slots.

@@ -117,7 +117,8 @@ func TestOneRelayAsksForEachGroup(t *testing.T) {
 	} {
 		s := newSite(c.namesResolve, c.runs)
 		s.run(25 * time.Second)
-		if callers := s.recentCallers(10 * time.Second); !slices.Equal(callers, []string{c.relay}) {
+		checksIn := func(name string) bool { return name == "g1n02" || name == "g1n03" } // See join.CheckInPerRank.
+		if callers := slices.DeleteFunc(s.recentCallers(10*time.Second), checksIn); !slices.Equal(callers, []string{c.relay}) {
 			t.Errorf("%s: the founder is asked by %v, want only %s", c.name, callers, c.relay)
 		}
 		want := fmt.Sprintf("no cluster yet: 1 of 3 founders have answered, 2 missing: g1n00,g2n00; nodes waiting: %d", len(s.hosts)-1)

@@ -22,9 +22,9 @@ type representation struct {
 	notLeadingSince rules.Time  // notLeadingSince is when the wait for a successor began. It is 0 while this host leads.
 	stateOf         *view.View  // stateOf is the view of level 0 from which state was built.
 	state           *view.Group // state is the group's last decided state.
-	// holder is the incarnation under which this host last had the slot, and holdsSince is when this daemon noticed.
-	holder     uint64
-	holdsSince rules.Time
+	// above is the last ballot that this host heard while it had the slot, and heardAt is when this daemon noticed.
+	above   rules.Ballot
+	heardAt rules.Time
 	// reported is the last state that was reported, and reportedTo is the address of its receiver.
 	reported   *view.Group
 	reportedTo string
@@ -131,10 +131,6 @@ func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.
 }
 
 // retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
-//
-// A former leader that has not got the slot yet gives up sooner, because the root may need the state of the group and
-// only the real leader can report it. The host waits just long enough for a transfer of leadership to itself. Its
-// register has no vote, so no view needs it.
 func (r *representation) retire(h *hostState, p rules.Place) {
 	n, reg, group := h.nodes[p], &h.in.Registers[p], &h.in.Registers[rules.SeatAt(p.Level()-1)]
 	// Start the wait now, because a restarted daemon does not know what happened while it was down.
@@ -151,10 +147,6 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 	if appointed || reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
 		r.notLeadingSince = h.now
 	}
-	since, timeout := max(r.notLeadingSince, n.Since()), group.LostAfter()
-	if joining && !appointed {
-		timeout = group.SilentAfter()
-	}
 	switch {
 	case reg.State == rules.RegisterVacant && (n.Role() == member.Left || n.Role() == member.Absent):
 		h.nodes[p] = nil
@@ -163,7 +155,7 @@ func (r *representation) retire(h *hostState, p rules.Place) {
 			below.AskAgainNow()
 			h.wakeAt(h.now)
 		}
-	case h.waitsUntil(since.Add(timeout)):
+	case h.waitsUntil(max(r.notLeadingSince, n.Since()).Add(group.LostAfter())):
 	case joining:
 		r.askAgain(h, p)
 	case !n.IsLeaving():
@@ -180,13 +172,11 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 	if reg.State != rules.RegisterMember {
 		r.reportEarly(h, c, level, g)
 	}
-	report := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation, Group: g.Number}
-	if r.isProvisional(h, level) {
-		report.Group = rules.Provisional
-	}
+	report := rules.Report{Seq: g.Seq, Digest: g.Digest, Members: h.leads(level).Leader().Proposal().New, Generation: g.Generation}
+	report.Group = r.mark(h, level)
 	hasLeavers := level == 0 && len(h.leavers.reportedWith(g)) > 0
-	if hasLeavers {
-		report.Members = inverted(report.Members)
+	if hasLeavers { // The root must not derive the state from a reply before it knows that a node left gracefully.
+		report.Members = rules.Bitmap{}
 	}
 	if reg.State != rules.RegisterVacant && reg.Below != report {
 		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandReport, Level: level + 1, Below: report})
@@ -215,22 +205,27 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 	c.send(h, base, g, h.leavers.reportedWith(g), to)
 }
 
-// isProvisional reports whether an epoch may contain a later state of the group than this leader knows. That is
-// possible until the leader has the slot, and a quorum of its group has followed it since.
-func (r *representation) isProvisional(h *hostState, level uint8) bool {
+// mark returns the value for Report.Group. An epoch of an earlier root may contain a later state of the group than this
+// leader knows, until a quorum of the group has followed this leader since it heard the current root. Raft confirms
+// reads in the same way.
+func (r *representation) mark(h *hostState, level uint8) uint16 {
 	reg, n, t := &h.in.Registers[rules.LeaderAt(level+1)], h.leads(level), h.tally(level)
 	if reg.State != rules.RegisterMember {
-		return true
+		r.above = 0
+		return rules.Provisional
 	}
-	if r.holder != reg.Incarnation {
+	if r.above != reg.BeatBallot {
 		// The kernel may have sent further rounds since the daemon read its clock.
-		r.holder, r.holdsSince = reg.Incarnation, max(h.now, t.SentTime(t.Round)+1)
+		r.above, r.heardAt = reg.BeatBallot, max(h.now, t.SentTime(t.Round)+1)
 	}
-	if reg.Below.IsBinding() || n.Leader().IsFollowedSince(t, r.holdsSince) {
-		return false
+	if mark := rules.ConfirmedUnder(r.above); reg.Below.Group == mark || n.Leader().IsFollowedSince(t, r.heardAt) {
+		return mark
 	}
 	h.wakeAt(h.now.Add(n.Config().Interval / 2))
-	return true
+	if reg.Below.IsBinding() {
+		return reg.Below.Group // A root of release 0.5 relies on any mark but Provisional.
+	}
+	return rules.Provisional
 }
 
 // reportEarly sends g to the presumed leader above while this host is still waiting to take over the group's slot. A

@@ -25,7 +25,7 @@ func TestFormerLeaderStopsAskingForSlot(t *testing.T) {
 		if h.represented[0].act(h.hostState, &h.states, 0); slices.ContainsFunc(h.out.Commands, vacates) {
 			t.Error("the host does not wait for a transfer of leadership to itself")
 		}
-		h.now = h.now.Add(h.in.Registers[0].SilentAfter())
+		h.now = h.now.Add(h.in.Registers[0].LostAfter())
 		h.represented[0].act(h.hostState, &h.states, 0)
 		if waits := !slices.ContainsFunc(h.out.Commands, vacates); waits != want {
 			t.Errorf("the host got the slot for ballot %v, and still waits for the slot: %v, want %v", assigned, waits, want)

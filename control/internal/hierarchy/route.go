@@ -30,6 +30,7 @@ func (h *Host) route(m *protocol.Message) protocol.PlaceSet {
 	}
 	if m.Kind == protocol.MessageAnswer {
 		h.noteFounderStatus(m)
+		h.passQueryOn(m)
 	}
 	return h.nodeAt(0) // A cluster of one group has no other node.
 }
@@ -54,6 +55,7 @@ func (h *Host) RouteToVoter(m *protocol.Message) protocol.PlaceSet {
 // generation of its group, has ended.
 func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 	h.noteFounderStatus(m)
+	h.passQueryOn(m)
 	if m.Answer.Status == protocol.AnswerRemoved && m.Instance > h.in.Registers[0].Instance && h.in.Registers[0].Instance != 0 {
 		h.discardRegisters()
 	}
@@ -81,12 +83,12 @@ func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 }
 
 // RouteShutdown turns the message into an operator command for all of the host's nodes, which pass it on to every host
-// that they know.
+// that they know. The voter at the top level also counts the message.
 func (h *Host) RouteShutdown(m *protocol.Message) protocol.PlaceSet {
 	if m.Instance == h.instance() && m.Instance != 0 {
-		h.in.Order = protocol.OrderShutdown
+		h.in.Order, h.in.Force = protocol.OrderShutdown, m.Version == protocol.Forced
 	}
-	return 0
+	return h.nodeAt(rules.SeatAt(h.cfg.Top))
 }
 
 // RouteBootstrap selects the host's voter at the top level, and creates it if necessary.
@@ -161,7 +163,7 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	if h.relayRequest(m) {
 		return 0
 	}
-	if m.Standing != nil && m.Level < h.cfg.Top && h.leaderless.answer(h.hostState, &h.prober, m) {
+	if m.Standing != nil && m.Level < h.cfg.Top && h.leaderless.answer(h.hostState, m) {
 		return 0
 	}
 	if ours { // A member can redirect the sender to its leader.

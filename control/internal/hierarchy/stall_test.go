@@ -60,11 +60,6 @@ func (g *silentGroup) pass(d time.Duration, members ...string) {
 	g.root.Now, g.root.Probes = g.now, g.probes
 }
 
-// asks delivers a member's request to be admitted.
-func (g *silentGroup) asks(from rules.Peer, holds bool) {
-	g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{Kind: protocol.MessageJoin, From: from, Holds: holds}, false)
-}
-
 func (g *silentGroup) kept() bool { return g.root.Leader.KeepsSlot(g.root.State, silentSlot) }
 
 // TestGroupThatAnswersAgainIsKept covers a root that could not remove a group before the group's stall ended.
@@ -88,28 +83,6 @@ func TestStallDoesNotUseUpTheTimeToElect(t *testing.T) {
 	}
 	if g.pass(protocol.GroupElectionTimeout, "b", "c"); g.kept() {
 		t.Error("the group is kept forever")
-	}
-}
-
-// TestDelayedRequestsRemoveNoGroup delivers requests that TCP may have held back during a stall.
-func TestDelayedRequestsRemoveNoGroup(t *testing.T) {
-	g := newSilentGroup()
-	g.pass(time.Second, "b", "c")
-	if g.asks(fixture.Peer("b", 101), true); !g.kept() {
-		t.Fatal("the group is given up for a request from the time of the stall")
-	}
-	g.asks(fixture.Peer("b", 101), false)
-	if g.asks(fixture.Peer("c", 102), false); !g.kept() {
-		t.Fatal("the group is given up for the requests by which its members once joined")
-	}
-	g.pass(requestsLagFor, "b", "c")
-	if g.noteJoinRequest(g.hostState, silentSlot, &protocol.Message{
-		Kind: protocol.MessageJoin, From: fixture.Peer("a", 100), Holds: true,
-	}, true); !g.kept() {
-		t.Fatal("the group is given up for a request from its last leader")
-	}
-	if g.asks(fixture.Peer("b", 101), true); g.kept() {
-		t.Error("the group is kept although its members have long been reachable and have no leader")
 	}
 }
 
@@ -166,33 +139,6 @@ func TestGroupOutsideTheEpochIsGivenUpSoon(t *testing.T) {
 	}
 }
 
-// TestSupersededMembersDoNotCarryOver covers a member that asked for its group while it still held a register. If the
-// root has since told the group that its generation has ended, the member may have discarded that register.
-func TestSupersededMembersDoNotCarryOver(t *testing.T) {
-	for superseded, want := range map[bool]int{false: 1, true: 0} {
-		g, old := newSilentGroup(), rules.NewBallot(1, 2, 2)
-		*g.root.Leader.Roster() = *g.root.Leader.Roster().With(rules.Entry{
-			Slot: silentSlot, Peer: fixture.Peer("a", 7), Below: rules.NewBallot(2, 0, 0),
-		})
-		g.in.Tallies[1] = new(rules.Tally)
-		g.in.Tallies[1].Heard[silentSlot].Answered = 1
-		waiting := leaderlessNodes{list: []leaderlessNode{{
-			group: silentSlot, peer: fixture.Peer("b", 101), standing: protocol.Standing{Slot: 1, Ballot: old},
-		}}}
-		if superseded {
-			g.root.Leader.Admit(g.root.State, &protocol.Message{
-				Kind: protocol.MessageJoin, From: fixture.Peer("a", 8), Standing: &protocol.Standing{Slot: silentSlot, Ballot: old},
-			})
-		}
-		if !waiting.sendReformRequests(g.hostState, 1, g.root.Handle()) {
-			t.Fatal("the root does not ask the appointed host to form the group")
-		}
-		if got := len(g.out.Messages[0].Message.Roster.Seats); got != want {
-			t.Errorf("superseded %v: %d members carry over, want %d", superseded, got, want)
-		}
-	}
-}
-
 // TestEarlierGenerationGetsNoSlot covers a host that is appointed to form its group again while it still leads the
 // earlier generation. If it kept the slot, it would pass a lease down to nodes that are out of the view.
 func TestEarlierGenerationGetsNoSlot(t *testing.T) {
@@ -221,7 +167,7 @@ func TestStuckAdmissionIsExplainedBetweenSteps(t *testing.T) {
 	g := newSilentGroup()
 	admitSuccessor(g.root, silentSlot)
 	g.root.Tally, g.root.Now = nil, g.root.Now.Add(protocol.JoinerTimeout)
-	new(leaderlessNodes).answer(g.hostState, &g.groupProber, &protocol.Message{
+	new(leaderlessNodes).answer(g.hostState, &protocol.Message{
 		Kind: protocol.MessageJoin, Group: 5, From: fixture.Peer("x", 9), Standing: &protocol.Standing{},
 	})
 	if sent := g.out.Messages; len(sent) != 1 || !strings.Contains(sent[0].Message.Answer.Why, "roster") {
@@ -246,6 +192,20 @@ func TestLateKnowledgeIsNoEvidence(t *testing.T) {
 		g.root.Children.States[silentSlot], g.addresses[silentSlot] = state, addresses
 		if g.pass(time.Nanosecond); !g.kept() {
 			t.Errorf("once the root has its %s, the group is given up before the first probe can be answered", lacking)
+		}
+	}
+}
+
+// TestPairNoticesStallThatHasJustEnded covers the leader of a pair that begins to suspect its partner. If its lease
+// from above was not extended meanwhile, a stall may explain the silence, so one answer of a witness is not enough.
+func TestPairNoticesStallThatHasJustEnded(t *testing.T) {
+	h := newSilentGroup().hostState
+	above := &h.in.Registers[rules.LeaderAt(1)]
+	above.IntervalUS, above.LeaseUS = 100_000, 550_000
+	for sinceReply, want := range map[time.Duration]int{150 * time.Millisecond: 1, 400 * time.Millisecond: 3} {
+		above.LeaseUntil = h.now.Add(550*time.Millisecond - sinceReply)
+		if got := firstRounds(h); got != want {
+			t.Errorf("%v after the last confirmed reply, the check needs %d rounds, want %d", sinceReply, got, want)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package hierarchy
 
 import (
 	"slices"
-	"time"
 
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
@@ -58,7 +57,6 @@ type probeAddress struct {
 type groupProbe struct {
 	members   rules.Bitmap // all members of the group
 	answered  rules.Bitmap // members that answered in the current series of rounds
-	lost      rules.Bitmap // members that have lost their registers
 	rounds    int          // rounds of the current series that a witness answered
 	reports   int          // how often reportUnheard has run
 	limit     int          // the group is gone after this many rounds without a quorum
@@ -66,7 +64,6 @@ type groupProbe struct {
 	witnesses []string     // the witnesses of the last round
 	heard     bool         // a witness answered the last round
 	complete  bool         // the addresses of all members are known, so silence is evidence
-	hopeless  bool         // the members' own requests show that they cannot elect a leader
 
 	// electableSince is the time since which a quorum of the members has been reachable without interruption. It is
 	// zero if no quorum has answered yet.
@@ -74,12 +71,10 @@ type groupProbe struct {
 }
 
 // electable reports whether enough members answered in the current series to elect a leader.
-func (p *groupProbe) electable() bool { return rules.Decides(0, p.answered.Minus(p.lost), p.members) }
+func (p *groupProbe) electable() bool { return rules.Decides(0, p.answered, p.members) }
 
 // gone reports whether the group cannot elect a leader.
-func (p *groupProbe) gone() bool {
-	return p.hopeless || p.complete && p.rounds >= p.limit && !p.electable()
-}
+func (p *groupProbe) gone() bool { return p.complete && p.rounds >= p.limit && !p.electable() }
 
 // probeTable holds the probes of the silent groups, by slot.
 type probeTable [rules.FirstSeat]*groupProbe
@@ -90,11 +85,6 @@ func (t *probeTable) at(slot uint16) *groupProbe {
 	}
 	return t[slot]
 }
-
-const (
-	// requestsLagFor is how long after a stall TCP may still deliver requests that were sent during it.
-	requestsLagFor = 5 * time.Second
-)
 
 // learnAddresses requests the roster of each child group that has members in epoch c whose addresses are unknown.
 func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
@@ -323,28 +313,6 @@ func (p *groupProbe) announceRoot(h *hostState, addresses []probeAddress) {
 		if p.answered.Has(d.slot) {
 			h.redirect(d.rpc, 1, h.groupAt(1), h.cfg.Self.RPC)
 		}
-	}
-}
-
-// noteJoinRequest notes that a member of a group whose leader is silent asks to be admitted.
-//
-// If the request comes from a new incarnation, the member has lost its register. Its host answers probes, but it cannot
-// vote. If the member still has its register, it has heard no leader for a long time. That shows that the group cannot
-// elect one, unless the request comes from the last leader, whose own link may be the cause, or dates from a stall.
-func (gp *groupProber) noteJoinRequest(h *hostState, slot uint16, m *protocol.Message, fromLeader bool) {
-	k := gp.probes.at(slot)
-	if k == nil || k.hopeless {
-		return
-	}
-	for _, d := range gp.addresses[slot].known() {
-		if d.rpc == m.From.RPC && !m.Holds && d.incarnation != m.From.Incarnation {
-			k.lost.Set(d.slot)
-		}
-	}
-	current := k.electable() && k.electableSince != 0 && h.now.Since(k.electableSince) >= requestsLagFor
-	if current && m.Holds && !fromLeader || !rules.Decides(0, k.members.Minus(k.lost), k.members) {
-		k.hopeless = true
-		h.wakeAt(h.now)
 	}
 }
 

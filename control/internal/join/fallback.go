@@ -27,8 +27,8 @@ const (
 	maxFallbackPause = 2 * protocol.MaxRetryInterval // limits the backoff after futile fallbacks
 	fallbackTries    = 3                             // contacts that one fallback asks, if their answers lead nowhere
 	// CheckInPerRank is multiplied by a node's rank to give the pause between its fallbacks while its relay answers but
-	// makes no progress.
-	CheckInPerRank = 30 * time.Second
+	// makes no progress. It must be short, because a relay without frames blocks its group until another node asks.
+	CheckInPerRank = 10 * time.Second
 )
 
 // fallbackDue returns when a node that does not speak for its group asks a contact next. The nodes of a group take

@@ -36,9 +36,7 @@ type Joiner struct {
 	ReportedMismatch uint64
 	fetchAt          rules.Time // when a missing roster may be requested again
 	// Fetches counts the requests for a roster since the last one arrived.
-	Fetches int
-	// Epoch is the number of the last decided view at the time when a roster gave this node its slot.
-	Epoch       uint64
+	Fetches     int
 	nextLeaveAt rules.Time
 	// DeferredRoster is a roster message that the node handles once its record is on disk.
 	DeferredRoster *protocol.Message

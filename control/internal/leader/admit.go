@@ -35,7 +35,7 @@ type admitter struct {
 
 	// supersededBy holds, by the slot of a group, the highest generation that this leader has named in a notice that
 	// the group's earlier generations have ended. It is zero if this leader has sent no such notice.
-	supersededBy map[uint16]uint16
+	supersededBy [rules.FirstSeat]uint16
 }
 
 // Admit decides on a join request and answers it. An accepted node waits in a queue for the next roster.
@@ -47,6 +47,11 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 	switch {
 	case !ad.IsAllowed(n, m.From.Name):
 		answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reason("the group leader's configuration does not list this node")))
+		return
+	// Standing and Claim are nil exactly if the configuration has one group. A node with such a configuration would
+	// publish this group's view as the cluster's.
+	case n.Cfg.Level == 0 && (m.Standing == nil) != (n.Claim == nil):
+		answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reason("the group leader's configuration has other groups")))
 		return
 	case m.Keys[n.Reg.Key%rules.KeySlots] != n.Reg.Keys[n.Reg.Key%rules.KeySlots]:
 		why := awaiting.Key.Reasonf("this node's key file does not contain key %08x, which signs the group's frames",

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control/internal/groupstate"
+	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -27,27 +27,17 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 		answer(protocol.AnswerRefused, "the join request does not name a group that the node leads")
 	default:
 		slot, ballot := m.Standing.Slot, m.Standing.Ballot
-		ad.AbandonOutdated(slot, m.From.Name, m.From.Incarnation)
 		// A group that was cut off keeps its generation, unless the roster names a later one.
 		entry := ad.proposer.roster.At(slot)
 		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
 		switch {
 		case same && ad.proposer.InView().Has(slot):
-			// The holder has been elected again, so the node that is about to get the slot will never report a state.
-			if ad.proposer.decided && ad.batch.joiners.Has(slot) && ad.batch.outdoneBy(slot, ballot) {
-				ad.Abandon()
-			}
 			answer(protocol.AnswerMember, "")
 		// Check this before the ballot, because a host that was appointed to re-form a group has no ballot yet.
 		case ad.batch.admits(&m.From):
-			ad.pushAgain(n, m.From.RPC)
 			answer(protocol.AnswerWaiting, "")
-		// The new generation may keep the sender as a survivor, so the sender must not discard its register yet.
-		case ad.isBeingFormed(n, slot) && entry.Name != m.From.Name && ballot.Generation() < entry.Below.Generation():
-			answer(protocol.AnswerWaiting, "its group is about to be formed")
-		// The new generation has kept the sender, so only its register for the slot is obsolete.
-		case m.Holds && entry != nil && ballot.Generation() < entry.Below.Generation() && isSurvivor(n, entry, m.From.Name):
-			ad.answerRemoved(n, m)
+		case n.Cfg.Unlisted.Has(slot) && !ad.proposer.InView().Has(slot):
+			answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reasonf(protocol.UnlistedGroup, n.Cfg.Self.Name)))
 		case entry != nil && ballot.Generation() < entry.Below.Generation():
 			// Admitting the node under this ballot would erase the highest assigned generation from the roster (see
 			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
@@ -55,12 +45,11 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 			ad.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was re-formed without this node")
 		case ad.proposer.MustReform(ad.proposer.roster, slot, ballot):
 			ad.supersede(n, &m.From, slot, ballot.Generation()+1, "the group was out of the view, so other hosts may be running its VMs")
-		case ad.batch.joiners.Has(slot) && (m.Holds || !ad.batch.outdoneBy(slot, ballot)):
+		case ad.batch.joiners.Has(slot):
 			answer(protocol.AnswerWaiting, "another node is about to take that group's slot")
 		case m.Holds: // Heartbeats go to the slot's current holder, so they cannot notify this node of its removal.
 			ad.answerRemoved(n, m)
-		case entry != nil && ballot <= entry.Below && ad.proposer.InView().Has(slot) && !ad.reclaims(slot, ballot),
-			!ad.ownsBallot(n, &m.From, slot, ballot):
+		case entry != nil && ballot <= entry.Below && ad.proposer.InView().Has(slot) && !ad.reclaims(slot, ballot):
 			answer(protocol.AnswerWaiting, "another node leads that group")
 		case ballot.Generation() == 0: // Only an appointed host may form the group.
 			answer(protocol.AnswerWaiting, "its group is about to be formed")
@@ -75,35 +64,6 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 	}
 }
 
-// AbandonOutdated abandons the admission in progress if it gives a group's slot to another incarnation of the named
-// node, and reports whether it did. The node has discarded that register, so the admission could only time out.
-func (ad *admitter) AbandonOutdated(slot uint16, name string, incarnation uint64) bool {
-	if !ad.proposer.decided || !ad.batch.joiners.Has(slot) {
-		return false
-	}
-	entry := ad.batch.roster.At(slot)
-	if entry.Name != name || entry.Incarnation == incarnation {
-		return false
-	}
-	ad.Abandon()
-	return true
-}
-
-// isBeingFormed reports whether a group's slot belongs to an appointed host that has not reported its generation yet.
-func (ad *admitter) isBeingFormed(n *member.State, slot uint16) bool {
-	if !ad.proposer.InView().Has(slot) || ad.proposer.roster.At(slot).Below.Term() != 0 {
-		return false
-	}
-	g := n.Children.At(slot)
-	return g == nil || g.Generation < ad.proposer.roster.At(slot).Below.Generation()
-}
-
-// isSurvivor reports whether a re-formed group has kept the named node. The holder is that group's representative.
-func isSurvivor(n *member.State, holder *rules.Entry, name string) bool {
-	g := n.Children.At(holder.Slot)
-	return g != nil && g.Generation == holder.Below.Generation() && groupstate.Contains(g, name)
-}
-
 // reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is
 // allowed if the holder is silent or has asked to leave. After a stall, the view may name an incarnation that the
 // group's leader gave up while it waited, and the leader has no higher ballot to offer.
@@ -111,23 +71,9 @@ func (ad *admitter) reclaims(slot uint16, b rules.Ballot) bool {
 	return b == ad.proposer.roster.At(slot).Below && ad.failures.headless().Has(slot)
 }
 
-// ownsBallot reports whether the node that requests a group's slot is the leader under ballot b. A former leader that
-// now follows its successor sends the successor's ballot, and must not get the slot in its place.
-func (ad *admitter) ownsBallot(n *member.State, p *rules.Peer, slot uint16, b rules.Ballot) bool {
-	g := n.Children.At(slot)
-	if g == nil || g.Generation != b.Generation() {
-		return true
-	}
-	leader := g.Member(b.Slot())
-	return leader == nil || leader.Name == p.Name
-}
-
 // supersede notifies a host that its group continues in a later generation. That ends the membership of the host and of
 // its followers.
 func (ad *admitter) supersede(n *member.State, p *rules.Peer, slot, generation uint16, why string) {
-	if ad.supersededBy == nil {
-		ad.supersededBy = map[uint16]uint16{}
-	}
 	ad.supersededBy[slot] = max(ad.supersededBy[slot], generation)
 	n.SendMessage(p.RPC, protocol.Message{
 		Kind: protocol.MessageAnswer, Instance: n.Reg.Instance, Version: uint64(generation),
@@ -147,52 +93,6 @@ func (ad *admitter) hasSuccessor(slot uint16) bool {
 // admission may fail, and the leader then needs current probes to decide whether the group stays.
 func (ad *admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
 	return ad.hasSuccessor(slot) && n.Now.Since(max(ad.batch.since, ad.batch.startedAt)) < protocol.JoinerTimeout/4
-}
-
-// outdoneBy reports whether the node that is about to get a group's slot has since been succeeded by the leader with
-// ballot b.
-func (b *batch) outdoneBy(slot uint16, ballot rules.Ballot) bool {
-	assigned := b.roster.At(slot).Below
-	return assigned.Generation() == ballot.Generation() && assigned < ballot
-}
-
-// minSeatWait is the shortest time for which an urgent admission waits for a node that is joining as a voter.
-const minSeatWait = 50 * time.Millisecond
-
-// awaited returns the joining nodes that the next view waits for. Any of them may be dead, and a child group has no
-// valid view while its leader waits for its slot. The view therefore does not wait for a leader whose successor has
-// since asked for the slot. If the view is urgent, it waits only briefly for new voters.
-func (ad *admitter) awaited(n *member.State) rules.Bitmap {
-	b := &ad.batch
-	awaited := b.joiners
-	if n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader()) && n.Now.Since(b.startedAt) >= max(minSeatWait, n.Cfg.Interval) {
-		awaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))
-	}
-	for _, p := range b.queue {
-		if awaited.Has(p.slot) && b.outdoneBy(p.slot, p.childBallot) {
-			awaited.Clear(p.slot)
-		}
-	}
-	return awaited
-}
-
-// gatherSuccessors restarts an admission that could not be proposed because this leader does not know the group states
-// of the last view. The leader then needs a report from every child group, and successors in the queue may be the only
-// nodes that can send one. They must therefore join under the same roster as the nodes that are ready. The new
-// roster omits successors that are not ready, so that the holders of their slots get heartbeats and can report.
-func (ad *admitter) gatherSuccessors(n *member.State, ready rules.Bitmap) {
-	r := ad.batch.roster
-	succeeds := func(p applicant) bool {
-		return ad.proposer.InView().Has(p.slot) && !ad.displaces(&p)
-	}
-	missing := ad.batch.joiners.And(ad.proposer.view.New).Minus(ready)
-	if r == nil || n.Children.Decided != nil || missing.Empty() && !slices.ContainsFunc(ad.batch.queue, succeeds) {
-		return
-	}
-	ad.Abandon()
-	for s := range ready.Groups() {
-		ad.enqueue(n, applicant{Peer: r.At(s).Peer, slot: s, childBallot: r.At(s).Below})
-	}
 }
 
 // JoinWindow returns how long requests are collected for one roster. It is zero if a child group waits for its

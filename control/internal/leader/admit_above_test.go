@@ -1,13 +1,11 @@
 package leader
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
@@ -64,92 +62,6 @@ func TestGroupSlotRequests(t *testing.T) {
 	}
 }
 
-// TestNewIncarnationReplacesAppointment appoints a host because of a delayed request, although its group has elected it
-// since. The host discards the appointed register and asks again, and must not wait until the admission times out.
-func TestNewIncarnationReplacesAppointment(t *testing.T) {
-	n := newRoot(rules.Entry{})
-	ad := &n.lead.admitter
-	ad.enqueue(n.State, applicant{Peer: fixture.Peer("a", 100), slot: 3, childBallot: rules.NewBallot(2, 0, 0)})
-	ad.AssignSlots(n.State)
-	claim := func(name string, incarnation uint64) {
-		ad.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: fixture.Peer(name, incarnation),
-			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 4)},
-		})
-	}
-	claim("a", 100)
-	claim("b", 200)
-	if !ad.InProgress() {
-		t.Fatal("a repeated request or that of another node ended the admission")
-	}
-	if claim("a", 101); ad.InProgress() || !ad.IsRequested(3) {
-		t.Error("the root still waits for the appointed incarnation")
-	}
-}
-
-// TestSurvivorIsSupersededOnlyAfterReform covers a group that elects a leader while the root appoints another member.
-// The new generation may list that leader as a survivor, and would have to remove it if it discarded its register.
-func TestSurvivorIsSupersededOnlyAfterReform(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 100), Below: rules.NewBallot(2, 0, 0)})
-	n.lead.proposer.view.New.Set(3)
-	for _, want := range []protocol.AnswerStatus{protocol.AnswerWaiting, protocol.AnswerSuperseded} {
-		n.Out = protocol.Output{}
-		n.lead.admitter.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: fixture.Peer("b", 200), Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 4)},
-		})
-		if got := n.Out.Messages[0].Message.Answer.Status; got != want {
-			t.Errorf("the leader of generation 1 gets the answer %q, want %q", got, want)
-		}
-		n.Children.States[3] = &view.Group{Number: 3, Generation: 2}
-	}
-}
-
-// TestRepeatedRequestResendsOneRoster checks that only the node that repeats its request gets the roster again.
-func TestRepeatedRequestResendsOneRoster(t *testing.T) {
-	n := newRoot(rules.Entry{})
-	claim := func(slot uint16) *protocol.Message {
-		return &protocol.Message{
-			Kind: protocol.MessageJoin, From: fixture.Peer(fmt.Sprint("n", slot), 10+uint64(slot)),
-			Standing: &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, 1, 0)},
-		}
-	}
-	for slot := range uint16(3) {
-		n.lead.admitter.Admit(n.State, claim(slot))
-	}
-	n.lead.admitter.AssignSlots(n.State)
-	n.lead.admitter.pushRosters(n.State)
-	n.Out = protocol.Output{}
-	n.lead.admitter.Admit(n.State, claim(1))
-	n.lead.admitter.pushRosters(n.State)
-	var to []string
-	for _, m := range n.Out.Messages {
-		if m.Message.Kind == protocol.MessageRoster {
-			to = append(to, m.To)
-		}
-	}
-	if !slices.Equal(to, []string{"n1:7746"}) {
-		t.Errorf("the roster was resent to %v, want only n1", to)
-	}
-}
-
-// TestSuccessorsJoinTogether covers a root that does not know the group states of the last view, and needs reports from
-// two groups whose new leaders ask one after the other. Neither can be admitted alone, so both must join under one
-// roster.
-func TestSuccessorsJoinTogether(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	l := &n.lead
-	l.proposer.roster = l.proposer.roster.With(rules.Entry{Slot: 4, Peer: fixture.Peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
-	l.proposer.view.New, l.proposer.view.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
-	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
-	l.admitter.advance(n.State)
-	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("d", 8), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
-	l.admitter.batch.noteHolder(3, n.Now)
-	l.admitter.advance(n.State)
-	if l.admitter.advance(n.State); l.admitter.batch.joiners != rules.Of(3, 4) {
-		t.Errorf("the joining slots are %v, want 3 and 4", l.admitter.batch.joiners)
-	}
-}
-
 // TestSlotGoesToHigherBallot checks that a node takes a group's slot only with a higher ballot than the holder's. A
 // former leader that follows the current one sends the current ballot, and must not get the slot.
 func TestSlotGoesToHigherBallot(t *testing.T) {
@@ -162,24 +74,6 @@ func TestSlotGoesToHigherBallot(t *testing.T) {
 		})
 		if asks := len(n.lead.admitter.batch.queue) > 0; asks != takes {
 			t.Errorf("with ballot %v against the holder's %v, the node is queued for the slot: %v", ballot, leads, asks)
-		}
-	}
-}
-
-// TestSlotGoesToBallotOwner checks that a former leader does not get the slot by sending its successor's ballot, even
-// if that is the highest ballot that the root knows.
-func TestSlotGoesToBallotOwner(t *testing.T) {
-	for name, takes := range map[string]bool{"a": false, "b": true} {
-		n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 4, 1)})
-		n.lead.proposer.view.New.Set(3)
-		n.Children = &groupstate.Children{}
-		n.Children.States[3] = &view.Group{Generation: 1, Members: []view.Identity{{Name: "a", Slot: 1}, {Name: "b", Slot: 2}}}
-		n.lead.admitter.Admit(n.State, &protocol.Message{
-			Kind: protocol.MessageJoin, From: fixture.Peer(name, 7),
-			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 5, 2)},
-		})
-		if asks := len(n.lead.admitter.batch.queue) > 0; asks != takes {
-			t.Errorf("b leads the group, and %s is queued for the slot: %v", name, asks)
 		}
 	}
 }
@@ -230,8 +124,8 @@ func TestAppointedHostsOldBallotIsIgnored(t *testing.T) {
 		Kind: protocol.MessageJoin, From: appointed,
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(2, 7, 1)},
 	})
-	if m := n.Out.Messages; len(m) != 2 || m[0].Message.Kind != protocol.MessageRoster || m[1].Message.Answer.Status != protocol.AnswerWaiting {
-		t.Errorf("the host that is appointed for generation 5 and knows generation 2 received %+v, want the roster and AnswerWaiting", m)
+	if m := n.Out.Messages; len(m) != 1 || m[0].Message.Answer.Status != protocol.AnswerWaiting {
+		t.Errorf("the host that is appointed for generation 5 and knows generation 2 received %+v, want AnswerWaiting", m)
 	}
 }
 
@@ -263,8 +157,8 @@ func TestStuckAdmissionYieldsToQueue(t *testing.T) {
 	}
 }
 
-// TestDeadJoinersAreLeftOut checks that, after a long delay, a view adds only the joining nodes whose kernels still
-// answer. A view that needs the votes of dead nodes would never be decided.
+// TestDeadJoinersAreLeftOut checks that a view that needs the votes of joining nodes adds only those whose kernels
+// answer, however recent their confirmations are. Otherwise the view might never be decided.
 func TestDeadJoinersAreLeftOut(t *testing.T) {
 	roster := fixture.Roster("a", "b", "c", "d")
 	for _, waited := range []time.Duration{confirmationTTL / 2, 8 * time.Second} {
@@ -293,9 +187,6 @@ func TestDeadJoinersAreLeftOut(t *testing.T) {
 			n.Now = n.Now.Add(n.Cfg.Interval)
 		}
 		want, wantProbed := rules.Of(0, 1), []rules.Bitmap{rules.Of(1, 2, 3), rules.Of(2, 3), rules.Of(2, 3)}
-		if waited < confirmationTTL {
-			want, wantProbed = rules.Of(0, 1, 2, 3), nil
-		}
 		if n.lead.proposer.decided || n.lead.proposer.view.New != want || !slices.Equal(probed, wantProbed) {
 			t.Errorf("after %v the leader proposes %v, want %v; it probed %v", waited, n.lead.proposer.view.New, want, probed)
 		}
@@ -437,38 +328,6 @@ func TestReturningGroupDoesNotDelaySuccessor(t *testing.T) {
 	}
 }
 
-// TestMissingSuccessorDelaysNoOther covers a root that does not know the contents of the last epoch, and admits two
-// successors, of which one has given up. Only the holder of that slot can report the state of its group.
-func TestMissingSuccessorDelaysNoOther(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	l := &n.lead
-	l.Proposal().New, l.Proposal().Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
-	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
-	l.enqueue(n.State, applicant{Peer: fixture.Peer("c", 7), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
-	l.AssignSlots(n.State)
-	n.Now = n.Now.Add(protocol.JoinerTimeout)
-	l.batch.noteHolder(4, n.Now)
-	if l.proposeJoiners(n.State); l.InProgress() || l.IsRequested(3) || !l.IsRequested(4) {
-		t.Errorf("the root still waits for the missing successor: %+v", l.batch)
-	}
-}
-
-// TestReelectedHolderEndsAdmissionAtOnce checks that the root does not wait for a successor's timeout when the slot's
-// holder asks again under a higher ballot.
-func TestReelectedHolderEndsAdmissionAtOnce(t *testing.T) {
-	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
-	l := &n.lead
-	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
-	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
-	l.AssignSlots(n.State)
-	l.admitter.Admit(n.State, &protocol.Message{
-		Kind: protocol.MessageJoin, From: fixture.Peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 3, 0)},
-	})
-	if l.InProgress() {
-		t.Error("the root still admits the successor")
-	}
-}
-
 // TestAbandonedRosterDirectsNoHeartbeats abandons an admission that would have given a group's slot to another host.
 // If the heartbeats kept going there, that host would answer for the slot, and its real holder would get no lease.
 func TestAbandonedRosterDirectsNoHeartbeats(t *testing.T) {
@@ -479,5 +338,44 @@ func TestAbandonedRosterDirectsNoHeartbeats(t *testing.T) {
 	n.lead.Abandon()
 	if n.lead.advance(n.State); n.Reg.Rosters[0] != p.view.Roster {
 		t.Errorf("the leader still uses the abandoned roster, which gives the slot to %s", n.NameOf(0))
+	}
+}
+
+// TestSuccessorsJoinTogether covers a root that does not know the group states of the last view, and needs reports from
+// two groups whose new leaders ask one after the other. Neither can be admitted alone, so both must join under one
+// roster.
+func TestSuccessorsJoinTogether(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	l := &n.lead
+	l.proposer.roster = l.proposer.roster.With(rules.Entry{Slot: 4, Peer: fixture.Peer("c", 7), Below: rules.NewBallot(1, 1, 0)})
+	l.proposer.view.New, l.proposer.view.Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
+	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.advance(n.State)
+	l.admitter.enqueue(n.State, applicant{Peer: fixture.Peer("d", 8), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
+	l.admitter.batch.noteHolder(3, n.Now)
+	l.admitter.advance(n.State)
+	if l.admitter.advance(n.State); l.admitter.batch.joiners != rules.Of(3, 4) {
+		t.Errorf("the joining slots are %v, want 3 and 4", l.admitter.batch.joiners)
+	}
+}
+
+// TestUnreachableAppointeeUsesNoGeneration admits an appointed host together with another group's leader. Only that
+// leader's kernel answers, so the decided roster must not assign the appointed generation.
+func TestUnreachableAppointeeUsesNoGeneration(t *testing.T) {
+	n := newRoot(rules.Entry{Slot: 3, Peer: fixture.Peer("a", 5), Below: rules.NewBallot(1, 1, 0)})
+	ad := &n.lead.admitter
+	n.Children.Decided = new(view.Group)
+	ad.Appoint(n.State, fixture.Peer("b", 6), 3)
+	ad.enqueue(n.State, applicant{Peer: fixture.Peer("d", 8), slot: 4, childBallot: rules.NewBallot(1, 2, 1)})
+	for i := 0; i < 4*maxJoinerProbes && n.lead.proposer.decided; i++ {
+		for s := range ad.batch.joiners.All() {
+			ad.batch.noteHolder(s, n.Now)
+		}
+		n.Tally.Heard[4].AnswerAt = n.Now
+		ad.advance(n.State)
+		n.Now = n.Now.Add(n.Cfg.Interval)
+	}
+	if p := &n.lead.proposer; !p.view.New.Has(4) || p.roster.At(3).Below.Generation() != 1 {
+		t.Errorf("the root proposes %v with a roster that names generation %d", p.view.New, p.roster.At(3).Below.Generation())
 	}
 }

@@ -92,7 +92,7 @@ func TestAnchorKeepsItsSlots(t *testing.T) {
 }
 
 // TestRosterRepeatsBackOff checks that the leader of a full group limits the copies of the roster for a joining node
-// that keeps asking without confirming it.
+// that does not confirm it.
 func TestRosterRepeatsBackOff(t *testing.T) {
 	names := nodeNames(rules.Slots)
 	n := newVoter(protocol.Config{Self: fixture.Peer(names[0], 100), Allowed: names})
@@ -101,7 +101,6 @@ func TestRosterRepeatsBackOff(t *testing.T) {
 	l.admitter.batch = batch{roster: fixture.Roster(names[:2]...), version: 5, joiners: rules.Of(1), startedAt: n.Now}
 	for end := n.Now.Add(10 * time.Second); n.Now.Before(end); n.Now = n.Now.Add(50 * time.Millisecond) {
 		l.admitter.pushRosters(n.State)
-		l.admitter.pushAgain(n.State, "n001:7746")
 	}
 	if copies := len(n.Out.Messages); copies < 5 || copies > 9 {
 		t.Errorf("the leader sent %d copies of the roster in 10 s, want 5 to 9", copies)
@@ -145,6 +144,19 @@ func TestAnchorVoterGetsRoster(t *testing.T) {
 		n.lead.pushRosters(n.State)
 		if sent := slices.ContainsFunc(n.Out.Messages, func(e protocol.Envelope) bool { return e.To == "e:7746" }); sent != c.want {
 			t.Errorf("the node answers: %v; the view is decided: %v; the roster is sent: %v", c.answers, c.decided, sent)
+		}
+	}
+}
+
+// TestNodeWithOtherLevelsIsRefused covers a node that has missed the change from one group to several, or back (G1).
+func TestNodeWithOtherLevelsIsRefused(t *testing.T) {
+	several := new(protocol.Standing)
+	for _, c := range []struct{ leader, node *protocol.Standing }{{nil, nil}, {nil, several}, {several, nil}, {several, several}} {
+		n := leaderAfterRemoval()
+		n.Claim = c.leader
+		n.lead.admitter.Admit(n.State, &protocol.Message{Kind: protocol.MessageJoin, From: fixture.Peer("e", 200), Standing: c.node})
+		if got := n.Out.Messages[0].Message.Answer; (got.Status == protocol.AnswerRefused) != (c.leader != c.node) {
+			t.Errorf("the standing %v is answered with %+v by a leader with the standing %v", c.node, got, c.leader)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
 	"rollcall/control/internal/member"
@@ -9,6 +10,7 @@ import (
 	"rollcall/control/internal/quarantine"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
+	"rollcall/view/hostlist"
 )
 
 // batch is one round of admissions. The leader collects requests for a while and sends a roster with the new slots
@@ -50,11 +52,7 @@ type applicant struct {
 // for a child group's slot, it instead replaces the queued request for that slot, unless that has a higher ballot.
 func (ad *admitter) enqueue(n *member.State, p applicant) {
 	b := &ad.batch
-	if p.Incarnation == 0 {
-		return
-	}
-	if b.admits(&p.Peer) {
-		ad.pushAgain(n, p.RPC)
+	if p.Incarnation == 0 || b.admits(&p.Peer) {
 		return
 	}
 	for i := range b.queue {
@@ -138,6 +136,14 @@ func (ad *admitter) AssignSlots(n *member.State) {
 			later = append(later, p)
 			continue
 		case slot < rules.Slots: // A group's leader always gets the slot of its group.
+			if e := r.Named(p.Name); e != nil && e.Slot != slot && !isSeat(n, e.Slot) { // The host led another group.
+				if ad.proposer.InView().Or(b.joiners).Has(e.Slot) {
+					continue
+				}
+				former := *e // A roster names a host for only one group, but this entry records a generation.
+				former.Name = "former-leader-" + strconv.Itoa(int(e.Slot))
+				r = r.With(former)
+			}
 		case s != nil && ad.proposer.InView().Or(b.joiners).Has(s.Slot):
 			continue
 		case s != nil && !busy.Has(s.Slot):
@@ -202,7 +208,11 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	if !pending.Empty() {
 		timeout = protocol.JoinerTimeout + quarantine.Probes*quarantine.ProbeInterval
 	}
-	ready := b.joiners.And(b.holders).Minus(pending)
+	ready, awaited := b.joiners.And(b.holders).Minus(pending), b.joiners
+	// A group has no valid view while its leader waits for its slot, so new seats get only a moment.
+	if n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader()) && waited >= max(minJoinerProbeInterval, n.Cfg.Interval) {
+		awaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))
+	}
 	switch {
 	case !ad.isDurable(n, ad.proposer.view.New):
 		// Too many founders were removed since, and this roster would delay their return.
@@ -218,10 +228,7 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		}
 		ad.Abandon()
 		return
-	case !ad.awaited(n).Minus(ready).Empty() && waited < timeout:
-		return
-	case ready.Empty() && !b.table:
-		ad.Abandon()
+	case !awaited.Minus(ready).Empty() && waited < timeout:
 		return
 	// Do not hold up an urgent request that is queued behind this batch.
 	case !ad.mayAdd(n, b.urgent || ad.awaitsLeader()):
@@ -229,6 +236,11 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	}
 	ready, sure := ad.liveJoiners(n, ready)
 	if !sure {
+		return
+	}
+	// The roster would use up a generation for an appointed host that is not ready.
+	if !b.appointees().Minus(ready).Empty() {
+		ad.restartBatch(n, ready)
 		return
 	}
 	if n.Children == nil {
@@ -241,18 +253,18 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	// Nothing was proposed, so no slot has changed hands. Undo AcceptEarly.
 	if ad.proposeWith(n, ready); ad.proposer.decided {
 		n.Children.States, n.Children.Gone = held, gone
-		ad.gatherSuccessors(n, ready)
+		// The next view needs a report from every group, and a successor in the queue may have to supply it.
+		succeeds := func(p applicant) bool { return ad.proposer.InView().Has(p.slot) && !ad.displaces(&p) }
+		if b.roster != nil && n.Children.Decided == nil && slices.ContainsFunc(b.queue, succeeds) {
+			ad.restartBatch(n, ready)
+		}
 	}
 }
 
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.
 func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 	b := &ad.batch
-	switch {
-	case ready.Empty() && !b.table:
-		ad.Abandon()
-		return
-	case !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster):
+	if ready.Empty() && !b.table || !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster) {
 		ad.Abandon() // The joining nodes will ask again.
 		return
 	}
@@ -291,6 +303,10 @@ const (
 // liveJoiners returns the ready nodes that are still alive, and whether that is known yet. Their confirmations may be
 // old, because other nodes, the rate limit for epochs or this daemon itself may have caused a delay. A view that needs
 // the votes of dead nodes would never be decided, so the leader probes their kernels first.
+//
+// A confirmation is a message, and does not show that frames arrive. If they do not, each attempt to admit the node
+// could use up a generation. Only a probe therefore counts for a seat, for an appointee, and for all nodes if the view
+// needs their votes. The leader of an existing group needs none, because its heartbeats can travel through a member.
 func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rules.Bitmap, known bool) {
 	b := &ad.batch
 	every := max(n.Cfg.Interval, minJoinerProbeInterval)
@@ -300,20 +316,28 @@ func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 	if b.probeRounds == maxJoinerProbes {
 		since = min(since, b.probedAt)
 	}
+	unproven, members := b.appointees(), ad.proposer.view.New
+	if !n.IsQuorum(ad.proposer.answering(n, members), members.Or(ready)) {
+		unproven = ready
+	}
 	for s := range ready.All() {
-		if !max(n.Tally.Heard[s].AnswerAt, b.confirmedAt[s]).Before(since) {
+		if !n.Tally.Heard[s].AnswerAt.Before(since) || !b.confirmedAt[s].Before(since) && !isSeat(n, s) && !unproven.Has(s) {
 			alive.Set(s)
 		}
 	}
 	switch over := n.Now.Since(b.probedAt) >= every; {
 	case alive == ready, b.probeRounds == maxJoinerProbes && over:
 		b.probeRounds = 0 // Start again next time, in case the view cannot be proposed now.
+		if alive != ready {
+			ad.delay = delay{"no frames arrive from " + hostlist.Fold(n.NamesOf(ready.Minus(alive))) + "; test the path with `rollcall ping`", n.Now}
+		}
 		return alive, true
 	case b.probeRounds == 0, over:
 		b.probeRounds++
 		b.probedAt = n.Now
 		n.SendFrame(ready.Minus(alive), rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)})
 	}
+	n.WaitsUntil(b.probedAt.Add(protocol.MessageLatency)) // An answer to a probe does not wake the daemon.
 	n.WakeAt(n.Now.Add(n.Cfg.Interval))
 	return rules.Bitmap{}, false
 }
@@ -325,9 +349,8 @@ func (ad *admitter) isDurable(n *member.State, holders rules.Bitmap) bool {
 	return (!b.table || ad.scheduler.RequestsDurable(n, holders)) && ad.isReserved(n, record.OwnerOfGenerations(b.roster), holders)
 }
 
-// restartBatch draws up the next roster at once, for the ready nodes of the present one and for the queue. A roster
-// with VM requests waits for the founders. If that fails, joining nodes and VMs without hosts must get a turn before
-// the requests are repeated.
+// restartBatch replaces the roster in progress with one for its ready nodes and for the queue. Unlike after Abandon,
+// the ready nodes need not ask again, so they get a turn before VM requests that could not be stored are repeated.
 func (ad *admitter) restartBatch(n *member.State, ready rules.Bitmap) {
 	r, queue := ad.batch.roster, ad.batch.queue
 	ad.batch.queue = nil

@@ -31,11 +31,11 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	}
 }
 
-// gathersGroups reports whether the top level has just restarted, under this root or its predecessor. The epochs then
-// contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
+// gathersGroups reports whether this root has just restarted the top level. The epochs then contain no node, and so are
+// not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
 	due := p.electedAt.Add(protocol.PromptRetryInterval * 3 / 2)
-	return n.Children.IsTop && p.afterRestart && n.WaitsUntil(due)
+	return n.Children.IsTop && p.firstSeq > 1 && n.WaitsUntil(due)
 }
 
 // hasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step

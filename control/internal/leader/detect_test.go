@@ -39,7 +39,8 @@ func TestNewHolderInheritsNoMissedRounds(t *testing.T) {
 }
 
 // TestOnlyNewcomersAreWaitedFor covers two silent members of a bootstrapped view. The leader must wait for the one that
-// may still be setting up its register. The other kept its register, and fails like any member.
+// may still be setting up its register, even after the decision. The other kept its register, and fails like any
+// member.
 func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 	n.Role = member.Leader
@@ -48,9 +49,29 @@ func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 		view: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2)},
 	})
 	n.Tally.New = n.lead.view.New
+	n.lead.proposer.decide(n.State)
 	n.lead.failures.missedBefore[1], n.lead.failures.missedBefore[2] = 5, 5
 	if n.lead.detectFailures(n.State); n.lead.failures.failed != rules.Of(2) {
 		t.Errorf("the failed members are %v, want only slot 2", n.lead.failures.failed)
+	}
+}
+
+// TestAnswerClearsAccusation covers three members that a resigning leader has reported as failed. One has answered its
+// successor's probe before the election, one answers afterwards, and one stays silent.
+func TestAnswerClearsAccusation(t *testing.T) {
+	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
+	n.Role, n.Reg.IntervalUS, n.Reg.Rounds, n.Reg.BeatAt = member.Leader, 100_000, 5, n.Now
+	n.Now = n.Now.Add(time.Millisecond)
+	n.leadWith(proposer{
+		roster: fixture.Roster("a", "b", "c", "d"), electedAt: n.Now, decided: true, view: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2, 3)},
+	})
+	n.Tally.New, n.Tally.Heard[1].AnswerAt = n.lead.view.New, n.Now
+	if n.lead.failAccused(n.State, rules.Of(1, 2, 3)); n.lead.failures.failed != rules.Of(2, 3) {
+		t.Fatalf("at the election, the failed members are %v, want slots 2 and 3", n.lead.failures.failed)
+	}
+	n.Tally.Heard[2].EchoAt = n.Now
+	if n.lead.detectFailures(n.State); n.lead.failures.failed != rules.Of(3) {
+		t.Errorf("after the reply, the failed members are %v, want only slot 3", n.lead.failures.failed)
 	}
 }
 

@@ -59,6 +59,17 @@ func (ad *admitter) Appoint(n *member.State, p rules.Peer, slot uint16) {
 	}
 }
 
+// appointees returns the joining hosts that have yet to form their groups. Deciding a view with the batch's roster uses
+// up a generation of each of those groups, whether or not the view includes its host.
+func (b *batch) appointees() (slots rules.Bitmap) {
+	for s := range b.joiners.All() {
+		if below := b.roster.At(s).Below; below != 0 && below.Term() == 0 {
+			slots.Set(s)
+		}
+	}
+	return slots
+}
+
 // isReserved reports whether groups may use the range of generations that belongs to owner. If the range is new, the
 // voters in holders must include a majority of the founders, because they store it with the roster.
 func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitmap) bool {
@@ -71,11 +82,8 @@ func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitm
 // happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
 // before the applicant gets the slot.
 func (ad *admitter) displaces(p *applicant) bool {
-	if !ad.proposer.InView().Has(p.slot) {
-		return false
-	}
 	entry := ad.proposer.roster.At(p.slot)
-	return entry != nil && entry.Below.Generation() < p.childBallot.Generation()
+	return ad.proposer.InView().Has(p.slot) && entry != nil && entry.Below.Generation() < p.childBallot.Generation()
 }
 
 // displaced returns the slots whose holders must give way to the leader of a later generation.
@@ -94,6 +102,3 @@ func (ad *admitter) MarkSpent(slot uint16) bool {
 	ad.spent.Set(slot)
 	return !known
 }
-
-// OldestGeneration returns the lowest generation of a child group that this leader has not declared ended.
-func (ad *admitter) OldestGeneration(slot uint16) uint16 { return ad.supersededBy[slot] }

@@ -78,7 +78,6 @@ func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placeme
 func (l *Leader) Begin(n *member.State, newcomers rules.Bitmap, why string) {
 	p := &l.proposer
 	p.firstSeq, p.committed, p.newcomers = p.view.Seq, p.view.Seq-1, newcomers
-	p.afterRestart = p.firstSeq > 1
 	p.view.Seq--
 	if n.Children != nil {
 		n.Children.Begin(p.view.New, p.roster)
@@ -94,8 +93,6 @@ func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 	p.decided = p.decided && (!n.HasFounders() || n.SameVoters(p.view.New, p.view.Old))
 	if n.Children != nil {
 		n.Children.Adopt(&p.view, p.roster, p.decided)
-		_, table := n.VMTable(p.roster)
-		p.afterRestart = p.ballot.Generation() > 1 && n.Children.LacksNodes(n.Reg.Instance, &p.view, table)
 	}
 	p.previousMembers, p.committed = p.view.Old, c.KnownCommitted(n, &p.view)
 	p.view.Ballot, p.heartbeatChanged, p.sendNow = p.ballot, true, true

@@ -22,8 +22,6 @@ type proposer struct {
 	// firstSeq is the sequence number of the first view of the instance or generation if this node began it, and
 	// otherwise 0.
 	firstSeq uint64
-	// afterRestart is set if the term began a later generation, or inherited an epoch without nodes in one.
-	afterRestart bool
 	// startSeq is the sequence number of the view with which this term began.
 	startSeq uint64
 	// newcomers is the set of members of a bootstrapped view that had no register when it was proposed.

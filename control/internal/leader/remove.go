@@ -89,9 +89,9 @@ func reasonsOf(evidence []protocol.Evidence) string {
 // answering returns the members of b that have replied recently, and can therefore be expected to vote. A member that
 // crashed a moment ago is not a suspect yet. If the leader relied on its vote to let another member leave, the
 // remaining members might never reach a quorum.
-func (l *Leader) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
+func (p *proposer) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
 	for s := range b.All() {
-		if s != n.Reg.Slot && !l.proposer.heardRecently(n, s) {
+		if s != n.Reg.Slot && !p.heardRecently(n, s) {
 			b.Clear(s)
 		}
 	}

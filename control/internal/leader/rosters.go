@@ -89,14 +89,6 @@ func (ad *admitter) lacksRoster(n *member.State, slot uint16, version uint64) bo
 	return n.Tally.Members[slot].Roster != version
 }
 
-// pushAgain resends the roster to a joining node that has repeated its request, and has therefore not received it. It
-// does not send to the other nodes, which would otherwise get one copy for every repeated request.
-func (ad *admitter) pushAgain(n *member.State, to string) {
-	if r, version := ad.NewestRoster(); version == ad.batch.version && ad.mayPush(n, to, version) {
-		n.SendMessage(to, ad.RosterMessage(n, r))
-	}
-}
-
 // pushToNewcomer resends the roster if a join request shows that a member of the bootstrapped view lacks it.
 func (ad *admitter) pushToNewcomer(n *member.State, m *protocol.Message, slot uint16) {
 	if !m.Holds && ad.proposer.isStarting(n, slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {

@@ -29,7 +29,6 @@ func (ad *admitter) admitSeat(n *member.State, m *protocol.Message, answer func(
 		ad.proposer.newcomers.Clear(seat.Slot) // The previous incarnation will set up no register.
 		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
 	case ad.batch.admits(&m.From):
-		ad.pushAgain(n, m.From.RPC)
 		answer(protocol.AnswerWaiting, "")
 	case m.Holds:
 		ad.answerRemoved(n, m)

@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"rollcall/control/internal/election"
 	"rollcall/control/internal/member"
@@ -96,8 +97,9 @@ func (l *Leader) countVotes(n *member.State) Ending {
 	l.scheduler.TrackAbsences(n)
 	sweep := l.detectFailures(n)
 	switch {
-	// The members of a first view must still set up their registers, so they get AdmissionTimeout.
-	case p.view.Seq == p.firstSeq && !p.decided && n.Now.Since(n.Since) > protocol.AdmissionTimeout:
+	// The members of a first view must still set up their registers, and founders may have to write first. Their time
+	// counts in rounds, because this node's own write came before the first of them.
+	case p.view.Seq == p.firstSeq && !p.decided && time.Duration(t.Round)*n.Cfg.Interval > max(protocol.AdmissionTimeout, n.Cfg.FoundWait):
 		return Ending{StepDown, "the members of its first view did not answer in time"}
 	// If so many members have left gracefully that the rest is no quorum of the anchor, no other node can have a quorum
 	// either until the founders have recorded the new view.

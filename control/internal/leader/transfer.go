@@ -211,30 +211,14 @@ func (l *Leader) shouldYield(n *member.State) bool {
 
 // preferredMembers returns the healthy voters that the operator prefers to this leader. A voter is healthy if its
 // kernel answers directly and reliably, and its daemon is running.
-//
-// While a voter is degraded, the result excludes the releases that know no findings. Such a member would not report the
-// fault, and would give the leadership to that voter if the operator prefers it.
 func (l *Leader) preferredMembers(n *member.State) rules.Bitmap {
-	own, degraded := n.Cfg.Preferences[n.Cfg.Self.Name], l.hasDegradedVoter(n)
+	own := n.Cfg.Preferences[n.Cfg.Self.Name]
 	healthy := l.proposer.OtherVoters(n).Minus(n.Tally.Relayed).Minus(l.withheld.from)
 	healthy = l.responsive(n, healthy.Minus(lossy(n, healthy)))
 	for s := range healthy.All() {
 		if n.Cfg.Preferences[n.NameOf(s)] >= own {
 			healthy.Clear(s)
 		}
-		if degraded && rules.DaemonVersion(n.Tally.Members[s].Health) <= rules.VersionSilent {
-			healthy.Clear(s)
-		}
 	}
 	return healthy
-}
-
-// hasDegradedVoter reports whether this leader or another voter of its view is degraded.
-func (l *Leader) hasDegradedVoter(n *member.State) bool {
-	for s := range rules.Voters(n.Cfg.Level, l.proposer.view.New).All() {
-		if n.Cfg.Preferences[n.NameOf(s)] == member.RankDegraded {
-			return true
-		}
-	}
-	return false
 }

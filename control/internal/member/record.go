@@ -64,9 +64,14 @@ func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
 
 // FollowRegister records the register's view if that is decided and its anchor is an earlier view.
 func (k *RecordKeeper) FollowRegister() {
-	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && (k.Instance != k.node.Reg.Instance || k.Epoch != a.Seq) {
+	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && !k.HasAcceptedView() {
 		k.learnView(k.votersIn(a.Old))
 	}
+}
+
+// HasAcceptedView reports whether the recorded view is the one that the register has accepted.
+func (k *RecordKeeper) HasAcceptedView() bool {
+	return k.Instance == k.node.Reg.Instance && k.Epoch == k.node.Reg.Accepted.Seq
 }
 
 // Settle records that no leader will continue from a view before the given epoch.
@@ -95,6 +100,7 @@ func (k *RecordKeeper) learnView(anchor []record.Voter) {
 	}
 	if !slices.Contains(r.Voters, record.Voter{}) {
 		record.NoteAttempt(&r, record.Current(&r))
+		k.StoreRoster(n.AcceptedRoster()) // A founder that has lost its record has also lost the VM table.
 		k.learn(&r)
 	}
 }

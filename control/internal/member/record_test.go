@@ -3,6 +3,7 @@ package member
 import (
 	"testing"
 
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -45,5 +46,14 @@ func TestRecordKeepsAnchorUntilSettled(t *testing.T) {
 	}
 	if n.Record.Settle(6); len(n.Record.Anchor) != 0 || !n.Record.Settled {
 		t.Errorf("the anchor is settled, but the record is %+v", n.Record)
+	}
+}
+
+// TestRecordKeepsItsVote checks that a founder's vote survives when the founder records a view of the old generation.
+func TestRecordKeepsItsVote(t *testing.T) {
+	n, next := afterRemovalOfE("b", 1), record.NewLifetime(1, 2)
+	n.Record.VoteFor(next, "a", n.AcceptedRoster())
+	if n.Record.FollowRegister(); n.Record.Epoch == 0 || !record.HasVote(&n.Record.InstanceRecord, next, "a") {
+		t.Errorf("the record lacks the view or the vote: %+v", n.Record.InstanceRecord)
 	}
 }

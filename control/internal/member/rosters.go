@@ -51,6 +51,14 @@ func (n *State) RosterWithHash(version uint64) *rules.Roster {
 	return nil
 }
 
+// NewestRoster returns the newest roster that the node holds. The result is empty if the node holds none.
+func (n *State) NewestRoster() *rules.Roster {
+	if len(n.Rosters) == 0 {
+		return new(rules.Roster)
+	}
+	return n.Rosters[0].Roster
+}
+
 // HoldRoster makes r the newest roster that the node holds. If there are too many rosters, it drops the oldest one that
 // neither the accepted nor the decided view uses.
 func (n *State) HoldRoster(r *rules.Roster) {

@@ -252,12 +252,21 @@ func (p *OwnProposal) ChangeOf(digest uint64) protocol.Event {
 	return protocol.Event{Why: "proposed before the last election"}
 }
 
-// ChildReport returns what the leader of a child group has reported under the current ballot, or nil.
+// ChildReport returns what the leader of a child group has reported under the current ballot, or nil. A report that was
+// confirmed under another ballot counts as provisional.
 func (n *State) ChildReport(slot uint16) *rules.Report {
-	if m := &n.Tally.Members[slot]; n.Tally.Heard[slot].Answered != 0 && m.Below.Seq != 0 {
-		return reportIn(m)
+	m := &n.Tally.Members[slot]
+	if n.Tally.Heard[slot].Answered == 0 || m.Below.Seq == 0 {
+		return nil
 	}
-	return nil
+	r := m.Below
+	if r.IsStale(n.Reg.Promised) {
+		r.Group = rules.Provisional
+	}
+	if !marksReports(m.Health) {
+		r.Group = 0
+	}
+	return &r
 }
 
 // VMTable returns the table of virtual clusters in a roster and its hash, or nil and 0 if there is none.

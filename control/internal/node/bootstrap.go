@@ -33,6 +33,31 @@ func (a bootstrapAdapter) LastAnswer() (why awaiting.Reason, refusedAt rules.Tim
 	return a.Joiner.LastReason, a.Joiner.RefusedAt
 }
 
+func (a bootstrapAdapter) ProbeVoters() {
+	n := a.State
+	if !n.Reg.Serves() {
+		return
+	}
+	if n.Tally.WindowNS == 0 { // The tally would reject the answers.
+		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Cfg.LeaseLength())})
+	}
+	probe := rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)}
+	n.SendFrame(rules.Voters(n.Cfg.Level, slotsIn(n.NewestRoster())), probe)
+}
+
+func (a bootstrapAdapter) MissesProbes(p *rules.Peer, slot uint16, since rules.Time) bool {
+	entry := a.NewestRoster().Held(p)
+	return a.Reg.Serves() && entry != nil && entry.Slot == slot && a.Tally.Heard[slot].AnswerAt.Before(since)
+}
+
+// slotsIn returns the slots that a roster assigns.
+func slotsIn(r *rules.Roster) (slots rules.Bitmap) {
+	for i := range r.Seats {
+		slots.Set(r.Seats[i].Slot)
+	}
+	return slots
+}
+
 // tryBootstrap queries the founders, and starts the cluster when the rules allow it.
 func (n *Node) tryBootstrap() {
 	if n.Founder.Poll(n.ForBootstrap()) {
@@ -59,7 +84,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		n.handleRemoval("a later generation of the cluster has begun")
 	}
 	if n.Role == member.Left && len(n.Record.Votes) > 0 { // The node polls until its record shows the outcome.
-		n.Record.Merge(&m.State.Record)
+		bootstrap.Learn(n.ForBootstrap(), m)
 	}
 	if n.Role != member.Absent && !n.HasLostLeader() && !n.isPromiseOvertaken(m) {
 		n.handleInstanceReport(m)
@@ -73,7 +98,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 			n.Joiner.Hint(n.State, m.From.RPC)
 		}
 	}
-	n.Record.Merge(&m.State.Record)
+	bootstrap.Learn(n.ForBootstrap(), m)
 	if n.isPromiseOvertaken(m) {
 		n.handleRemoval("the other members continued in the previous generation")
 		return
@@ -174,10 +199,6 @@ func (n *Node) startLifetime() {
 		n.Founder.Proposed = record.Lifetime{}
 		return
 	}
-	var members rules.Bitmap
-	for i := range roster.Seats {
-		members.Set(roster.Seats[i].Slot)
-	}
 	seq, why := record.FirstEpoch(l.Generation), "founded"
 	if n.Founder.Restarts {
 		why = "restarted because the members could not elect a leader"
@@ -187,7 +208,7 @@ func (n *Node) startLifetime() {
 	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
 	n.Record.StoreRoster(roster)
 	n.Rosters = nil
-	n.leadFirstView(l.Generation, seq, members, newcomers, complete, why)
+	n.leadFirstView(l.Generation, seq, slotsIn(roster), newcomers, complete, why)
 	n.Leader.SendFirstRoster(n.State)
 	n.admitWaitingNodes(requests)
 }

@@ -291,8 +291,8 @@ func TestVoterDelaysOwnProposal(t *testing.T) {
 	}
 }
 
-// TestProposerSkipsWaitIfAllAnswered checks that a founder proposes immediately if every node that could know of a
-// running instance has ruled one out. It must wait if an answer is missing or suggests a running instance.
+// TestProposerSkipsWaitIfAllAnswered checks that a founder waits only for old leases if every node that could know of
+// a running instance has ruled one out. It must wait longer if an answer is missing or suggests a running instance.
 func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 	voters := []record.Voter{{Name: "a", RPC: "a:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "m", RPC: "m:7746"}}
 	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, Tried: 3}
@@ -335,8 +335,18 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 			Rounds: 5, FoundWait: 10 * time.Second, Record: test.record,
 			Founders: []string{"a", "b", "c"}, Contacts: []string{"b:7746", "c:7746"}, Inventory: [][]string{{"a", "b"}, {"c", "m"}},
 		})
-		for _, m := range append([]*protocol.Message{nil}, test.heard...) {
-			n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m})
+		hearAt := func(now rules.Time) {
+			for _, m := range append([]*protocol.Message{nil}, test.heard...) {
+				n.Step(now, protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: m})
+			}
+		}
+		if hearAt(rules.Time(time.Hour)); test.record.Closed && test.want != 0 {
+			if n.Founder.Proposed.Instance != 0 {
+				t.Errorf("%s: the founder does not wait for the leases of the closed instance", test.what)
+			}
+			hearAt(rules.Time(time.Hour + 3*time.Second))
+		} else {
+			hearAt(rules.Time(time.Hour + 600*time.Millisecond)) // The leases have ended.
 		}
 		if n.Founder.Proposed.Instance != test.want {
 			t.Errorf("%s: the founder proposed instance %d, want %d", test.what, n.Founder.Proposed.Instance, test.want)

@@ -31,7 +31,7 @@ func (n *Node) rememberClaim(m *protocol.Message) {
 		n.Command(rules.Command{Kind: rules.CommandReport, Below: report})
 	}
 	n.claims = slices.DeleteFunc(n.claims, func(c protocol.PendingJoin) bool { return n.Now.Since(c.ReceivedAt) >= protocol.RequestTTL })
-	pending := protocol.PendingJoin{ReceivedAt: n.Now, Message: m, LeaderBallot: n.Reg.BeatBallot}
+	pending := protocol.PendingJoin{ReceivedAt: n.Now, Message: m}
 	if i := slices.IndexFunc(n.claims, func(c protocol.PendingJoin) bool { return c.Message.Standing.Slot == claim.Slot }); i >= 0 {
 		if n.claims[i].Message.Standing.Ballot <= claim.Ballot {
 			n.claims[i] = pending
@@ -55,26 +55,6 @@ func (n *Node) redirectAnswer(m *protocol.Message) protocol.Answer {
 		}
 	}
 	return protocol.Answer{Status: protocol.AnswerRedirect, Leader: n.AddressAt(to)}
-}
-
-// redirectClaims sends the address of a new root to the nodes whose claims arrived under an earlier one. Those nodes
-// would eventually find the root themselves, but until then new epochs would lack their groups' latest views.
-func (n *Node) redirectClaims() {
-	leader := n.AddressAt(n.Reg.Leader())
-	for i := range n.claims {
-		if c := &n.claims[i]; c.LeaderBallot != n.Reg.BeatBallot && leader != "" && n.Now.Since(c.ReceivedAt) < protocol.RequestTTL {
-			if c.LeaderBallot = n.Reg.BeatBallot; !n.isClaimGranted(c.Message) {
-				n.AnswerJoin(c.Message, protocol.Answer{Status: protocol.AnswerRedirect, Leader: leader}, protocol.Inquiry{})
-			}
-		}
-	}
-}
-
-// isClaimGranted reports whether the last decided view gives the claimed slot to the sender of the claim.
-func (n *Node) isClaimGranted(claim *protocol.Message) bool {
-	c := &n.Reg.Committed
-	r := n.RosterWithHash(c.Roster)
-	return r != nil && c.Members.Has(claim.Standing.Slot) && r.Held(&claim.From) != nil
 }
 
 // admitStoredClaims handles the claims that a new leader stored while it was a follower.

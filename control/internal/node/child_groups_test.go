@@ -1,7 +1,6 @@
 package node
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -29,56 +28,6 @@ func TestOldClaimsExpire(t *testing.T) {
 	}
 	if len(slots) != 2 || slots[0] != 2 || slots[1] != 3 {
 		t.Errorf("the node stores claims for slots %v, want 2 and 3", slots)
-	}
-}
-
-// TestClaimIsRedirectedToNewRoot checks that a voter that has stored a claim redirects the sender once to each new
-// root.
-func TestClaimIsRedirectedToNewRoot(t *testing.T) {
-	n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
-	roster := (&rules.Roster{}).
-		With(rules.Entry{Slot: 248, Peer: fixture.Peer("a", 1)}).
-		With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)}).
-		With(rules.Entry{Slot: 250, Peer: fixture.Peer("c", 3)})
-	n.Rosters = []member.HeldRoster{{Roster: roster}}
-	redirects := func(ballot rules.Ballot) (leaders []string) {
-		n.Reg.BeatBallot, n.Out = ballot, protocol.Output{}
-		n.redirectClaims()
-		for _, m := range n.Out.Messages {
-			leaders = append(leaders, m.To+" "+m.Message.Answer.Leader)
-		}
-		return leaders
-	}
-	n.Reg.BeatBallot = rules.NewBallot(1, 1, 249)
-	n.rememberClaim(&protocol.Message{
-		Kind: protocol.MessageJoin, From: fixture.Peer("next", 4),
-		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 1)},
-	})
-	for _, c := range []struct {
-		ballot rules.Ballot
-		want   []string
-	}{{rules.NewBallot(1, 1, 249), nil}, {rules.NewBallot(1, 2, 250), []string{"next:7746 c:7746"}}, {rules.NewBallot(1, 2, 250), nil}} {
-		if got := redirects(c.ballot); !slices.Equal(got, c.want) {
-			t.Errorf("under ballot %v the voter sent redirects %v, want %v", c.ballot, got, c.want)
-		}
-	}
-}
-
-// TestGrantedClaimIsNotRedirected checks that a node that already has its slot gets no redirect, because it hears the
-// new root's heartbeats.
-func TestGrantedClaimIsNotRedirected(t *testing.T) {
-	for members, want := range map[rules.Bitmap]int{rules.Of(3, 249): 0, rules.Of(249): 1} {
-		n := newVoter(protocol.Config{Level: 1, Self: rules.Peer{Name: "a"}})
-		roster := (&rules.Roster{}).With(rules.Entry{Slot: 3, Peer: fixture.Peer("next", 4)}).With(rules.Entry{Slot: 249, Peer: fixture.Peer("b", 2)})
-		n.HoldRoster(roster)
-		n.rememberClaim(&protocol.Message{
-			Kind: protocol.MessageJoin, From: fixture.Peer("next", 4),
-			Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 2, 1)},
-		})
-		n.Reg.BeatBallot, n.Reg.Committed = rules.NewBallot(1, 2, 249), rules.Commit{Roster: roster.Version(), Members: members}
-		if n.redirectClaims(); len(n.Out.Messages) != want {
-			t.Errorf("the slot is in the view: %v; the node got %d redirects, want %d", members.Has(3), len(n.Out.Messages), want)
-		}
 	}
 }
 

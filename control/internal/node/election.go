@@ -44,7 +44,6 @@ func (n *Node) follow() {
 		n.checkMembership()
 		return
 	}
-	n.redirectClaims()
 	if n.succeedResignedLeader() {
 		return
 	}

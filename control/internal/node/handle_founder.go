@@ -2,6 +2,7 @@ package node
 
 import (
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -28,6 +29,9 @@ func (f FounderHandle) RecordedInstance(now rules.Time) uint32 {
 	}
 	return f.node.Record.Instance
 }
+
+// Sought returns the voters that do not answer the node's queries, or nil if there are none.
+func (f FounderHandle) Sought(now rules.Time) *record.FoundState { return f.node.Founder.Sought(now) }
 
 // DetectsDuplicate reports whether another cluster with the same name and key prevents bootstrapping.
 func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {

@@ -30,6 +30,24 @@ func (h *Handle) LeadersReason() awaiting.Reason { return h.node.Joiner.LeadersR
 // MemberHeardAt returns when the node last heard from a member of any instance.
 func (h *Handle) MemberHeardAt() rules.Time { return h.node.Founder.MemberHeardAt }
 
+// LastAddressOf returns the RPC address of this node, of a node that waits with it as the relay, or of a member of the
+// group that it leads. It returns "" for any other name.
+func (h *Handle) LastAddressOf(name string) string {
+	n := h.node
+	if name == n.Cfg.Self.Name {
+		return n.Cfg.Self.RPC
+	}
+	for _, w := range n.Joiner.Relay.Waiters {
+		if w.Message.From.Name == name {
+			return w.Message.From.RPC
+		}
+	}
+	if e := n.NewestRoster().Named(name); e != nil && n.Role == member.Leader {
+		return e.RPC
+	}
+	return ""
+}
+
 // GroupReport returns what the node knows about the waiting nodes of its group.
 func (h *Handle) GroupReport() protocol.GroupReport { return h.node.Joiner.Relay.Report(h.node.State) }
 

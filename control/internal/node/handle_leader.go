@@ -73,12 +73,6 @@ func (l LeaderHandle) JoinWindow() time.Duration {
 	return l.node.Leader.JoinWindow(l.node.State)
 }
 
-// AbandonOutdated abandons an admission that gives a group's slot to another incarnation of the named node, and reports
-// whether it did.
-func (l LeaderHandle) AbandonOutdated(slot uint16, name string, incarnation uint64) bool {
-	return l.node.Leader.AbandonOutdated(slot, name, incarnation)
-}
-
 // SuccessorIsDue reports whether a child group's new leader has asked for the slot and should have it soon.
 func (l LeaderHandle) SuccessorIsDue(slot uint16) bool {
 	return l.node.Leader.SuccessorIsDue(l.node.State, slot)
@@ -92,11 +86,6 @@ func (l LeaderHandle) NextGeneration(slot uint16) uint16 {
 // ReformAt returns the earliest time at which a child group may be re-formed.
 func (l LeaderHandle) ReformAt(slot uint16) rules.Time {
 	return l.node.Leader.ReformAt(l.node.State, slot)
-}
-
-// OldestGeneration returns the lowest generation of a child group that the leader has not declared ended.
-func (l LeaderHandle) OldestGeneration(slot uint16) uint16 {
-	return l.node.Leader.OldestGeneration(slot)
 }
 
 // MarkSpent records that a child group has used up its generations, and reports whether that is new.

@@ -21,7 +21,7 @@ func (n *Node) install() {
 	leader := n.NameOf(n.Reg.Leader())
 	if n.current != nil && n.current.Instance == n.Reg.Instance && n.current.Epoch == c.Seq && n.current.Generation == c.Ballot.Generation() {
 		// If a proposal is pending, the next view will name the new leader.
-		if leader != n.current.Leader && leader != "" && n.Reg.Accepted.Seq == c.Seq {
+		if leader != n.current.Leader && leader != "" && n.IsAcceptedDecided() {
 			v := *n.current
 			v.Leader = leader
 			n.current = &v

@@ -144,15 +144,7 @@ func (n *Node) believesRemoval(m *protocol.Message) bool {
 	if n.Role == member.Absent || m.Instance < n.Reg.Instance || m.Removed != 0 && m.Removed != n.Reg.Incarnation {
 		return false
 	}
-	return !n.knowsLaterView(m) && n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()
-}
-
-// knowsLaterView reports whether m names a decided view that precedes this node's own in the same generation. It
-// reports false once heartbeats have stopped, because founders that have lost their records may reuse the numbers.
-func (n *Node) knowsLaterView(m *protocol.Message) bool {
-	c := &n.Reg.Committed
-	return n.Now.Since(n.Reg.BeatAt) < n.MembershipDoubtAfter() &&
-		m.Instance == n.Reg.Instance && m.Version == uint64(c.Ballot.Generation()) && m.Epoch != 0 && m.Epoch < c.Seq
+	return n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()
 }
 
 // HandleRoster stores a roster. If the roster gives this node a slot, the node takes it.
@@ -170,7 +162,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 			return
 		}
 		n.takeSlot(l, entry.Slot)
-		n.Role, n.Joiner.Epoch = member.Follower, m.Epoch
+		n.Role = member.Follower
 		n.Founder.Reset()
 		n.Since = n.Now
 	}
@@ -187,9 +179,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 		// This roster may be older than the assignment. If the node has lost its slot, checkMembership finds that out.
 		return
 	case n.Reg.State == rules.RegisterJoining && entry.Slot != n.Reg.Slot:
-		if !n.precedesAssignment(m) {
-			n.handleRemoval("this node's slot was reassigned before it was admitted")
-		}
+		n.handleRemoval("this node's slot was reassigned before it was admitted")
 		return
 	case n.Reg.State == rules.RegisterMember && n.isSlotReassigned(m.Roster):
 		if n.isOutdatedBy(m) { // A view without this node has been decided.
@@ -230,11 +220,6 @@ func (n *Node) takeSlot(l record.Lifetime, slot uint16) {
 		n.Record.Closed = false
 		n.Record.Write()
 	}
-}
-
-// precedesAssignment reports whether m was sent in an earlier view than the roster under which this node is joining.
-func (n *Node) precedesAssignment(m *protocol.Message) bool {
-	return cmp.Or(cmp.Compare(max(uint16(m.Version), 1), n.Reg.Promised.Generation()), cmp.Compare(m.Epoch, n.Joiner.Epoch)) < 0
 }
 
 // isOutdatedBy reports whether m describes a later view than this node knows. Sequence numbers alone do not show that,

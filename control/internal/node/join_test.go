@@ -60,23 +60,21 @@ func TestJoinerGivesUpOnlyIfSlotIsReassigned(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		roster *rules.Roster
-		epoch  uint64
 		joins  bool
 	}{
-		{"names only its host's other slot", new(rules.Roster).With(leads), 8, true},
-		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: fixture.Peer("b", 6)}), 8, true},
-		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), 8, true},
-		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), 8, false},
-		{"gave it another slot earlier", new(rules.Roster).With(leads).With(elsewhere), 7, true},
+		{"names only its host's other slot", new(rules.Roster).With(leads), true},
+		{"does not name its host", new(rules.Roster).With(rules.Entry{Slot: 2, Peer: fixture.Peer("b", 6)}), true},
+		{"gives its slot to another node", new(rules.Roster).With(leads).With(other), true},
+		{"gives it another slot", new(rules.Roster).With(leads).With(elsewhere), false},
 	} {
 		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0), Level: 1})
-		n.Place, n.Role, n.Joiner.Epoch = rules.SeatAt(1), member.Follower, 8
+		n.Place, n.Role = rules.SeatAt(1), member.Follower
 		n.Reg = rules.Register{State: rules.RegisterJoining, Instance: 1, Level: 1, Slot: seat.Slot, Incarnation: 8}
 		n.Reg.Promised = rules.NewBallot(1, 0, 0)
 		joining := new(rules.Roster).With(leads).With(seat)
 		n.HoldRoster(joining)
 		n.HandleRoster(&protocol.Message{
-			Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: c.epoch, Roster: c.roster,
+			Kind: protocol.MessageRoster, Level: 1, Instance: 1, From: fixture.Peer("r", 1), Epoch: 8, Roster: c.roster,
 		})
 		if joins := n.Role == member.Follower && n.Rosters[0].Roster == joining; joins != c.joins {
 			t.Errorf("after a roster that %s, the node is still joining: %v, want %v", c.what, joins, c.joins)
@@ -300,27 +298,6 @@ func TestMemberThatCannotAcceptAsksWhetherItWasRemoved(t *testing.T) {
 		n.Step(reg.BeatAt, input)
 		if accepts && (askedAfter != 0 || n.Role != member.Follower) || !accepts && (askedAfter != reg.LostAfter() || n.Role != member.Absent) {
 			t.Errorf("the register accepts the heartbeats: %v; the node asked after %v, and is %s", accepts, askedAfter, n.Role)
-		}
-	}
-}
-
-// TestOutdatedNoticeRemovesNoMember covers a member of view 6 that lacks the roster of a new leader. A notice of
-// removal from before that view was meant for an earlier incarnation, or comes from a leader that has been replaced.
-func TestOutdatedNoticeRemovesNoMember(t *testing.T) {
-	for epoch, want := range map[uint64]member.Role{4: member.Follower, 7: member.Absent} {
-		n := afterRemovalOfE("d", 3)
-		reg, start := n.Reg, n.Now
-		reg.Promised, reg.BeatBallot = rules.NewBallot(1, 2, 1), rules.NewBallot(1, 2, 1)
-		input := protocol.Input{Register: &reg, Tally: new(rules.Tally)}
-		for ; reg.BeatAt.Since(start) < reg.LostAfter(); reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
-			n.Step(reg.BeatAt, input)
-		}
-		input.Message = &protocol.Message{
-			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, Version: 1, Epoch: epoch, From: fixture.Peer("a", 0),
-			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
-		}
-		if n.Step(reg.BeatAt, input); n.Role != want {
-			t.Errorf("after a notice from view %d, the node is %s, want %s", epoch, n.Role, want)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -66,35 +65,4 @@ func (n *Node) becomeLeft() {
 	n.Role = member.Left
 	n.Founder.WithdrawProposal(n.ForBootstrap())
 	n.Emit(protocol.Event{Kind: protocol.EventLeft})
-}
-
-// shutdown sends the shutdown command to every node in the newest roster, and then leaves the instance.
-func (n *Node) shutdown() {
-	if n.Reg.State == rules.RegisterVacant || len(n.Rosters) == 0 {
-		return
-	}
-	for i := range n.Rosters[0].Seats {
-		n.SendMessage(n.Rosters[0].Seats[i].RPC, protocol.Message{Kind: protocol.MessageShutdown, Instance: n.Reg.Instance})
-	}
-	n.leaveClosed(n.Reg.Instance)
-}
-
-// leaveClosed leaves an instance that has been shut down, and records that it is closed.
-func (n *Node) leaveClosed(instance uint32) {
-	if instance != n.Reg.Instance || n.Reg.State == rules.RegisterVacant {
-		return
-	}
-	if instance == n.rejoinInstance {
-		n.handleRemoval("the instance was shut down, and an operator has asked this node to rejoin")
-		return
-	}
-	if len(n.Cfg.Founders) > 0 {
-		if n.Record.Instance < instance { // The node never learned the voters of this instance.
-			n.Record.Learn(&record.InstanceRecord{Instance: instance})
-		}
-		n.Record.Closed = n.Record.Closed || n.Record.Instance == instance
-		n.Record.Write()
-	}
-	n.Leaving = true
-	n.vacate()
 }

@@ -39,6 +39,7 @@ type Node struct {
 	// recordReport tracks this founder's report to the leader that it has a view on disk.
 	recordReport recordReport
 	rails        *railWatch // rails tracks the lost rails. It stays nil on a node with a single rail.
+	closing      closing    // closing counts the voters that have shut down together with this node.
 	// claims lists the requests for groups' slots that this voter above level 0 received while it did not lead.
 	claims []protocol.PendingJoin
 }
@@ -136,6 +137,8 @@ func (n *Node) Watch() rules.Bitmap {
 		return n.candidate.Asked
 	case n.Follower.Active:
 		return n.Follower.Probed
+	case n.Role == member.Follower && n.HearsNoLeader(): // A founder probes the voters.
+		return rules.Of(n.Reg.Slot)
 	}
 	return rules.Bitmap{}
 }
@@ -154,7 +157,7 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 			n.becomeAbsent()
 		}
 	case protocol.OrderShutdown:
-		n.shutdown()
+		n.shutdown(in.Force, everyone)
 	case protocol.OrderReadmit:
 		n.readmit(in.Name)
 	case protocol.OrderRecover:

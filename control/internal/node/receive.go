@@ -26,9 +26,6 @@ func (n *Node) HandleJoin(m *protocol.Message) {
 // HandleBootstrapQuery reports this node's state to a founder.
 func (n *Node) HandleBootstrapQuery(m *protocol.Message) { n.Founder.ReportState(n.ForBootstrap(), m) }
 
-// HandleShutdown leaves an instance that an operator has ended.
-func (n *Node) HandleShutdown(m *protocol.Message) { n.leaveClosed(m.Instance) }
-
 // HandleReadmit ends the quarantine of a node.
 func (n *Node) HandleReadmit(m *protocol.Message) { n.Departures.Readmit(n.State, m.Name) }
 

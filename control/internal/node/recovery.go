@@ -14,16 +14,17 @@ import (
 //
 // The message's roster lists the survivors. Those that are in the newest view that this node knows become
 // members and keep their incarnations. They follow this node because a ballot of a higher generation beats all earlier
-// ballots. The first view has no predecessor, so its own members decide it. Its sequence number exceeds m.Epoch and
-// every number that the survivors know. A node without a register instead forms the group alone, and starts at
-// sequence number 1.
+// ballots. The first view has no predecessor, so its own members decide it. Its sequence number exceeds m.Epoch,
+// which is that of the survivors' newest view. A node without a register instead forms the group alone, and starts at
+// sequence number 1. A node whose last first view was never decided also starts alone, which cannot fail. Survivors
+// whose frames do not arrive would otherwise make each attempt use up a generation.
 func (n *Node) HandleReform(m *protocol.Message) {
 	generation := uint16(m.Version)
 	if n.Role == member.Left || n.Leaving || n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant {
 		return
 	}
-	switch n.Reg.State {
-	case rules.RegisterVacant:
+	switch {
+	case n.Reg.State == rules.RegisterVacant:
 		l := record.NewLifetime(m.Instance, generation)
 		if n.Reg.Incarnation == 0 || record.Forbids(&n.Record.InstanceRecord, l) {
 			return
@@ -31,7 +32,8 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		n.takeSlot(l, n.Cfg.FirstVoterSlot())
 		r := new(rules.Roster).With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		n.leadFirstView(generation, 1, rules.Of(n.Reg.Slot), rules.Bitmap{}, r, "formed at the cluster leader's request")
-	case rules.RegisterMember:
+	// A removed node may have accepted a multicast view that omits it, and must not return (G4).
+	case n.Reg.State == rules.RegisterMember && n.Reg.Accepted.New.Has(n.Reg.Slot):
 		if n.Reg.Instance != m.Instance {
 			return
 		}
@@ -40,9 +42,10 @@ func (n *Node) HandleReform(m *protocol.Message) {
 			r = m.Roster.With(rules.Entry{Slot: n.Reg.Slot, Peer: n.Self()})
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
+		isRetry := n.Reg.Accepted.Ballot.Generation() > n.Reg.Committed.Ballot.Generation()
 		for _, o := range m.Roster.Seats {
 			// A roster still names the nodes that were removed, and they must not return (G4).
-			if entry := r.At(o.Slot); n.Reg.Accepted.New.Has(o.Slot) && entry != nil && entry.Name == o.Name && entry.Incarnation == o.Incarnation {
+			if entry := r.Held(&o.Peer); !isRetry && n.Reg.Accepted.New.Has(o.Slot) && entry != nil && entry.Slot == o.Slot {
 				members.Set(o.Slot)
 			}
 		}

@@ -25,7 +25,7 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{
 		Ballot: old, Seq: 8, Roster: r.Version(), New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3),
 	}
-	n.Role = member.Follower
+	n.Role, n.Reg.Committed.Ballot = member.Follower, old
 	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: fixture.Peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: fixture.Peer("c", 999)})
 	m := &protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 11, Roster: with}
 	n.HandleReform(m)
@@ -90,6 +90,8 @@ func TestNewInstanceDiscardsGroupStates(t *testing.T) {
 // view from which an earlier lifetime may continue, the voters that have not voted must also be no quorum.
 func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
+	n.Record.Instance = 1
+	n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Record: n.Record.InstanceRecord}})
 	list := func(names string) (l []record.Voter) {
 		for _, name := range names {
 			l = append(l, record.Voter{Name: string(name)})
@@ -127,15 +129,14 @@ func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 }
 
 // TestFounderThatLeftVotesOnlyForRestart checks that a founder that has left helps a running cluster to restart, but
-// helps neither to begin an instance nor to undo a shutdown.
+// does not help to begin an instance.
 func TestFounderThatLeftVotesOnlyForRestart(t *testing.T) {
-	for _, c := range []struct{ restarts, closed, counts bool }{{true, false, true}, {false, false, false}, {true, true, false}} {
+	for _, restarts := range []bool{true, false} {
 		n := afterRemovalOfE("a", 0)
-		left := record.FoundState{Left: true, Record: record.InstanceRecord{Closed: c.closed}}
-		n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &left})
-		n.Founder.Restarts = c.restarts
-		if got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" }); got != c.counts {
-			t.Errorf("%+v: founder b has left, and the votes of a and b suffice: %v", c, got)
+		n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Left: true}})
+		n.Founder.Restarts = restarts
+		if got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" }); got != restarts {
+			t.Errorf("restart %v: founder b has left, and the votes of a and b suffice: %v", restarts, got)
 		}
 	}
 }
@@ -179,7 +180,8 @@ func TestRegisterGivesUpOldGeneration(t *testing.T) {
 func TestGenerationThatNeverBeganIsGivenUp(t *testing.T) {
 	for _, state := range []rules.RegisterState{rules.RegisterMember, rules.RegisterJoining} {
 		n, leader := afterRemovalOfE("d", 3), afterRemovalOfE("a", 0)
-		leader.Reg.LeaseUntil, leader.Reg.UpperUntil = rules.MaxTime, rules.MaxTime
+		leader.Reg.LeaseUntil, leader.Reg.UpperUntil, leader.Record.Epoch = rules.MaxTime, rules.MaxTime, leader.Reg.Accepted.Seq
+		leader.Record.Instance = 1
 		n.Reg.State, n.Reg.Promised, n.Now = state, rules.NewBallot(2, 0, 0), n.Now.Add(time.Minute)
 		if state == rules.RegisterJoining {
 			n.Reg.Accepted, n.Reg.Committed = rules.Proposal{}, rules.Commit{}
@@ -243,7 +245,7 @@ func TestClosedInstanceIsNotAdopted(t *testing.T) {
 // The founder must keep the slot in its own proposal, because it cannot lead from any other.
 func TestProposerOfRestartKeepsItsSlot(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
-	n.Cfg.FoundWait = time.Second
+	n.Cfg.FoundWait, n.Record.Instance = time.Second, 1
 	later := record.InstanceRecord{
 		Instance: 1, Generation: 2, Epoch: record.FirstEpoch(2), Settled: true, Voters: []record.Voter{{Name: "b"}, {Name: "c"}},
 	}
@@ -295,16 +297,30 @@ func TestRestartedDaemonDoesNotLeadAnotherGeneration(t *testing.T) {
 	}
 }
 
-// TestReformOmitsRemovedIncarnation covers a survivor that was removed before the group lost its quorum, and did not
-// know that when it asked the root for help (G4).
-func TestReformOmitsRemovedIncarnation(t *testing.T) {
+// reformWith re-forms a group of three at a node that has accepted a view of slots 0 and 1 in the given generation. Its
+// last decided view is of generation 1. The result is the first view.
+func reformWith(generation uint16) rules.Bitmap {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
-	r, old := fixture.Roster("a", "b", "c"), rules.NewBallot(1, 7, 1)
+	r, old := fixture.Roster("a", "b", "c"), rules.NewBallot(generation, 7, 1)
 	n.HoldRoster(r)
 	n.Role, n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = member.Follower, rules.RegisterMember, 2, 100
 	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{Ballot: old, Seq: 9, Roster: r.Version(), New: rules.Of(0, 1)}
-	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 9, Roster: r})
-	if got := n.Leader.Proposal().New; got != rules.Of(0, 1) {
+	n.Reg.Committed.Ballot = rules.NewBallot(1, 7, 1)
+	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 3, Epoch: 9, Roster: r})
+	return n.Leader.Proposal().New
+}
+
+// TestReformOmitsRemovedIncarnation covers a survivor that was removed before the group lost its quorum, and did not
+// know that when it asked the root for help (G4).
+func TestReformOmitsRemovedIncarnation(t *testing.T) {
+	if got := reformWith(1); got != rules.Of(0, 1) {
 		t.Errorf("the node has accepted the removal of slot 2, and re-forms the group with %v", got)
+	}
+}
+
+// TestFailedReformIsRepeatedAlone covers survivors whose messages reach the root, but whose frames do not arrive (G8).
+func TestFailedReformIsRepeatedAlone(t *testing.T) {
+	if got := reformWith(2); got != rules.Of(0) {
+		t.Errorf("the first view of generation 2 was never decided, and the node tries again with %v", got)
 	}
 }

@@ -25,6 +25,7 @@ type Config struct {
 	Allowed    []string // Allowed lists the names that may join the group. If it is empty, any name may join.
 	// Inventory lists the names of all nodes in the cluster, by group. It is empty if they are not known.
 	Inventory [][]string
+	Unlisted  rules.Bitmap  // Unlisted is the set of group numbers that the configuration lacks. The root refuses them.
 	Interval  time.Duration // Interval is the time between two heartbeats.
 	// Rounds is k, the number of missed rounds after which a member is removed. It must be between 4 and 32, because a
 	// lease does not fit into fewer rounds.
@@ -128,3 +129,6 @@ const DeparturesMax = 3 * rules.Slots
 
 // SeatsWanted is the default number of voters above level 0.
 const SeatsWanted = 7
+
+// UnlistedGroup is the root's reason for refusing a group in Config.Unlisted. It takes the root's name.
+const UnlistedGroup = "the configuration of the cluster leader %s does not list this node's group"

@@ -16,7 +16,8 @@ const (
 	// a large cluster, Epoch, Version and Answer carry its GroupReport, and Version is the hash of the group's names.
 	MessageJoin MessageKind = "join"
 	// MessageAnswer replies to MessageJoin with an Answer. With AnswerSuperseded, Version is the generation that
-	// replaces the receiver's. With AnswerRemoved, the message also has all fields of MessageRoster.
+	// replaces the receiver's. With AnswerRemoved, the message also has all fields of MessageRoster. A
+	// founder lists in State the voters that do not answer its queries.
 	MessageAnswer MessageKind = "answer"
 	// MessageRoster asks the receiver to hold a Roster. Epoch and Voters describe the last decided view, and Version is
 	// the generation of the sender's group.
@@ -37,7 +38,8 @@ const (
 	MessagePropose MessageKind = "found-propose"
 	// MessageVote grants that vote. Instance and Version are those of the proposal.
 	MessageVote MessageKind = "found-vote"
-	// MessageShutdown announces that an operator has ended Instance.
+	// MessageShutdown announces that an operator has ended Instance, and that the sender has left it. Version is Forced
+	// if the operator has confirmed that no quorum can continue.
 	MessageShutdown MessageKind = "shutdown"
 	// MessageDecree asks the receiver to re-form its group with the nodes in Roster. Version is the new generation, and
 	// the first view must have a higher sequence number than Epoch.
@@ -63,6 +65,9 @@ const (
 	// MessageUnheard says that the root gets no replies from the leader of the group Group, which is called Name.
 	MessageUnheard MessageKind = "unheard"
 )
+
+// Forced is a value of Message.Version in MessageShutdown.
+const Forced = 1
 
 // KindInfo describes how messages of one kind are validated, routed and handled.
 type KindInfo struct {

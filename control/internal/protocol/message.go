@@ -85,7 +85,7 @@ type Standing struct {
 	// Ballot is the ballot that the sender has promised. In a join request at level 0 it is the ballot of the sender's
 	// accepted view, and above level 0 it is the ballot under which the sender leads the child group.
 	Ballot rules.Ballot `json:"ballot"`
-	// Seq is the highest sequence number that the sender has seen. A re-formed group must start above it.
+	// Seq is the sequence number of the sender's accepted view.
 	Seq uint64 `json:"seq"`
 	// Slots holds, by level, the incarnations of the registers with which the sender would represent its group.
 	Slots [rules.Levels]uint64 `json:"slots,omitempty"`
@@ -223,8 +223,6 @@ type PendingJoin struct {
 	ReceivedAt rules.Time
 	// Message is the request.
 	Message *Message
-	// LeaderBallot is the ballot of the leader to which the sender was last redirected.
-	LeaderBallot rules.Ballot
 }
 
 // Envelope is an outgoing message with its destination. The driver sends it once and does not wait for a reply.

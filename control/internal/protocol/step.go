@@ -38,6 +38,7 @@ type Input struct {
 	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
 	Order   Order
 	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
+	Force   bool   // Force makes OrderShutdown close the instance without the acknowledgment of a quorum.
 	Name    string // Name is the node that OrderReadmit applies to.
 
 	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
@@ -98,8 +99,10 @@ type HostInput struct {
 	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
 	Order   Order
 	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
-	Force   bool   // Force applies OrderAbandon even if members of that instance still follow a leader.
-	Name    string // Name is the node that OrderReadmit applies to.
+	// Force applies OrderAbandon even if members of that instance still follow a leader. It makes OrderShutdown close
+	// the instance without the acknowledgment of a quorum.
+	Force bool
+	Name  string // Name is the node that OrderReadmit applies to.
 
 	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
 

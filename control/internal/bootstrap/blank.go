@@ -1,0 +1,50 @@
+package bootstrap
+
+import (
+	"slices"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+)
+
+// Every argument about the founders rests on the overlap of two majorities: a founder that stored a view or a vote is
+// asked again later. A founder whose disk was replaced has forgotten both, and cannot tell that from never having had a
+// record. A founder whose record names no instance is therefore called blank. Once an instance is known, at least half
+// of the founders must vote and have records, unless all founders vote or an operator has abandoned that instance.
+//
+// The record of another founder may be outdated, so a blank founder gets a record only in these ways:
+//   - A view is decided with it as a member.
+//   - It copies the record of a leader that has a lease.
+//   - It copies a record of a lifetime for which it has voted. Its disk is older than that lifetime, so it has
+//     forgotten nothing of it.
+
+// Learn merges the record in a MessageState into this node's record, unless that would end a blank founder's wait too
+// early.
+func Learn(n Node, m *protocol.Message) {
+	leads := m.Standing != nil && m.Answer != nil && m.Answer.Why == m.From.Name
+	voted := slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool { return record.VotedFor(&v) == record.Current(&m.State.Record) })
+	if leads || voted || n.Record().Instance != 0 || !n.Config().IsFounder() {
+		n.Record().Merge(&m.State.Record)
+	}
+}
+
+// isBlank reports whether the named founder is not known to have a record of any instance.
+func (f *Founder) isBlank(n Node, name string) bool {
+	if name == n.Config().Self.Name {
+		return n.Record().Instance == 0
+	}
+	s := f.stateOf(name)
+	return s == nil || s.state.Record.Instance == 0
+}
+
+// coversLastMajority reports whether the founders that vote include one that remembers what the last majority stored.
+func (f *Founder) coversLastMajority(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
+	all := n.Config().Founders
+	voting := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !votes(name) })
+	return known.Instance <= f.Abandoned || len(voting) == len(all) || 2*len(f.withRecords(n, voting)) >= len(all)
+}
+
+// withRecords returns those of the named founders that are not blank.
+func (f *Founder) withRecords(n Node, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return f.isBlank(n, name) })
+}

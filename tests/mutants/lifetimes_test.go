@@ -1,0 +1,118 @@
+package mutants
+
+// lifetimeMutants disable the rules that hold between two lifetimes of a cluster. Random runs must find the first few
+// without a script.
+var lifetimeMutants = []mutant{
+	{
+		name:    "a founder without a record counts toward the majority",
+		patches: []patch{{"internal/bootstrap/votes.go", " && f.coversLastMajority(n, known, votes)", ""}},
+		check:   "sites", breaks: "G1", seeds: "150",
+	},
+	{
+		name:    "founders ask the voters only at their recorded addresses",
+		patches: []patch{{"internal/bootstrap/answers.go", "len(f.silent) == 0 || ", "true || "}},
+		check:   "sites", breaks: "liveness", seeds: "300",
+	},
+	{
+		name:    "founders restart the top level although no frames arrive",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "if lacksFrames ||", "if lacksFrames = false; lacksFrames ||"}},
+		check:   "outages", breaks: "liveness", seeds: "100",
+	},
+	{
+		name: "a proposer withdraws because the answers have aged",
+		patches: []patch{{"internal/bootstrap/propose.go",
+			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||\n\t\t!f.Suffices(n, &known, mayVote)",
+			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) })"}},
+		check: "sites", breaks: "liveness", seeds: "300",
+	},
+	{
+		name:    "a shutdown closes the instance without a quorum",
+		patches: []patch{{"internal/node/shutdown.go", "n.leaveInstance(forced)", "n.leaveInstance(true)"}},
+		check:   "shutdowns", breaks: "G3", seeds: "400",
+	},
+	{
+		name:    "an instance begins while the leases of a closed one run",
+		patches: []patch{{"internal/bootstrap/propose.go", "wait = max(wait, leaseWait(n))", ""}},
+		check:   "shutdowns", breaks: "G3", seeds: "400",
+	},
+	{
+		name:    "a decided number of an earlier generation counts (random runs)",
+		patches: []patch{{"rules/register.go", "r.Committed.Ballot.Generation() != r.Accepted.Ballot.Generation()", "false"}},
+		check:   "reforms", breaks: "G1", seeds: "100",
+	},
+	{
+		name:    "a founder without a record copies the record of any node",
+		patches: []patch{{"internal/bootstrap/blank.go", "if leads || ", "if true || leads || "}},
+		check:   "sim TestBlankFounderCopiesNoOtherRecord", breaks: "unexpectedly decided",
+	},
+	{
+		name:    "a founder without a record copies the outdated record of a new leader",
+		patches: []patch{{"internal/bootstrap/answers.go", "(leader != n.Config().Self.Name || ", "(true || "}},
+		check:   "sim TestBlankFounderCopiesNoOutdatedRecordOfLeader", breaks: "G3",
+	},
+	{
+		name:    "a founder without a record never learns from the leader",
+		patches: []patch{{"internal/bootstrap/blank.go", "if leads || ", "if false && leads || "}},
+		check:   "sim TestReplacedFoundersLearnFromLeader", breaks: "both founders have seats",
+	},
+	{
+		name:    "a founder that has stored only its vote counts as reinstalled",
+		patches: []patch{{"internal/bootstrap/blank.go", "|| voted ||", "|| false && voted ||"}},
+		check:   "sim TestFounderThatHasOnlyVotedCounts", breaks: "do not agree",
+	},
+	{
+		name:    "a proposer counts the vote of a founder that no longer confirms it",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "return name != n.Config().Self.Name && ", "return false && "}},
+		check:   "sim TestVoteOfAbsentFounderExpires", breaks: "a founder that is long gone",
+	},
+	{
+		name:    "founders leave the proposals to a founder from which no frames arrive",
+		patches: []patch{{"internal/bootstrap/propose.go", " || f.missesProbes(n, name)", ""}},
+		check:   "sim TestBootstrapWithoutFramesOfFirstFounder", breaks: "do not agree",
+	},
+	{
+		name:    "the root appoints a host from which no frames arrive",
+		patches: []patch{{"internal/leader/batch.go", "if !b.appointees().Minus(ready).Empty() {", "if false {"}},
+		check:   "../control/internal/leader TestUnreachableAppointeeUsesNoGeneration", breaks: "names generation 2",
+	},
+	{
+		name:    "the root takes an appointed host's message as proof that its frames arrive",
+		patches: []patch{{"internal/leader/batch.go", "unproven, members := b.appointees(), ", "unproven, members := rules.Bitmap{}, "}},
+		check:   "outages", breaks: "liveness", seeds: "40",
+	},
+	{
+		name:    "a new request makes the root forget that a node's appointment has failed",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "l.list[i].since, l.list[i].triedAt", "l.list[i].since, 0"}},
+		check:   "../control/internal/hierarchy TestFailedAppointmentTriesNextNode", breaks: "appointment 2 went to a",
+	},
+	{
+		name:    "nodes rely on their relay however long it makes no progress",
+		patches: []patch{{"internal/join/fallback.go", "Add(rank*CheckInPerRank)", "Add(rank*time.Hour)"}},
+		check:   "sim TestGroupFormsWithoutFramesOfItsRelay", breaks: "do not agree",
+	},
+	{
+		name:    "founders that miss each other's probes propose at the same time",
+		patches: []patch{{"internal/bootstrap/propose.go", "place+len(unheard)", "place+0*len(unheard)"}},
+		check:   "sim TestFoundersWithoutFramesTakeTurns", breaks: "have tried generation",
+	},
+	{
+		name:    "the root's roster names a host as the leader of two groups",
+		patches: []patch{{"internal/leader/batch.go", "r = r.With(former)", "r = r.With(*e)"}},
+		check:   "sim TestLeaderOfRemovedGroupLeadsAnother", breaks: "FAIL",
+	},
+	{
+		name:    "the root ignores that a seat's holder waits for a group without a daemon",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "if m.Standing.Ballot == 0 {", "if m.Instance == 0 {"}},
+		check:   "sim TestSeatHoldersJoinGroupWithoutDaemon", breaks: "do not agree",
+	},
+	{
+		name:    "founders that have voted for a lifetime wait found_wait again before each proposal",
+		patches: []patch{{"internal/bootstrap/propose.go", "len(record.PossiblyRunning(&known, 0)) > 0", "record.MayBeRunning(&known)"}},
+		check:   "sim TestRecoveryIfProposerDiesAfterFirstRoster", breaks: "do not agree",
+	},
+	{
+		name:    "a new root relies on a report that was confirmed under its predecessor",
+		patches: []patch{{"internal/member/state.go", "if r.IsStale(n.Reg.Promised) {", "if false {"}},
+		check:   "sim TestLostProposalMakesNoReportBinding", breaks: "G2",
+	},
+}
