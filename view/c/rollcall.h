@@ -13,7 +13,7 @@
  *		if (!rollcall_valid(&r))
  *			pause_and_reopen(&r);
  *		else if (rollcall_gone(&r, "cn017"))
- *			recover_from_loss_of("cn017");
+ *			stop_sending_to("cn017");
  *		else
  *			do_step();
  *	}
@@ -22,8 +22,11 @@
  * Waiting. rollcall_wait_change sleeps until the view changes or its lease ends or returns. An event loop polls
  * rollcall_fd instead, and calls rollcall_changed.
  *
+ * Losses. A node that is gone can come back. rollcall_watch_loss reports when it is safe to give a node up.
+ *
  * Performance. Queries read shared memory that the daemon and the kernel keep up to date, so they make no system call.
- * The first query after a view change decodes the new view, which allocates memory.
+ * The first query after a view change decodes the new view, which allocates memory. If the writer of the lease is
+ * interrupted, a query sleeps until the write or the lease has ended, but at most for a second.
  *
  * Fencing. Act on a view only while rollcall_valid returns true. It returns false on this node before the other nodes
  * can decide a view without this node. This guarantee does not hold in a process that has its own time namespace.
@@ -46,6 +49,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <spawn.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -59,11 +63,23 @@
 #include <sys/time.h>
 #include <sys/timerfd.h>
 #include <sys/un.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+/* With -std=c11, glibc hides these names if the program has included one of its headers earlier. */
 #if defined(__GLIBC__) && !defined(__USE_MISC)
-#error "rollcall.h: include it first, or define _DEFAULT_SOURCE"
+extern long syscall(long, ...);
+#ifndef __USE_POSIX199309
+extern int clock_gettime(int, struct timespec *);
+extern int nanosleep(const struct timespec *, struct timespec *);
+#endif
+#ifndef CLOCK_BOOTTIME
+#define CLOCK_BOOTTIME 7
+#endif
+#endif
+#ifndef __USE_GNU
+extern char **environ;
 #endif
 #if UINTPTR_MAX < UINT64_MAX
 #error "rollcall.h: a 64-bit platform is required"
@@ -244,6 +260,28 @@ static inline const struct rollcall_member *rollcall_find(const struct rollcall_
 	return NULL;
 }
 
+/* Reports whether v has a member with the given name, which may also have capital letters or further domain labels. */
+static inline bool rollcall_contains_(const struct rollcall_view *v, const char *name)
+{
+	char exact[256], lower[256];
+	size_t n;
+
+	if (rollcall_find(v, name))
+		return true;
+	for (n = 0; name[n] && n < sizeof(exact) - 1; n++) {
+		exact[n] = name[n];
+		lower[n] = (char)(name[n] >= 'A' && name[n] <= 'Z' ? name[n] - 'A' + 'a' : name[n]);
+	}
+	for (; n > 0; n--) {
+		if (name[n] && name[n] != '.')
+			continue;
+		exact[n] = lower[n] = 0;
+		if (rollcall_find(v, exact) || rollcall_find(v, lower))
+			return true;
+	}
+	return false;
+}
+
 /*
  * rollcall_next_missing iterates over the members of the view "of" whose names are not in the view "from". Pass NULL
  * as previous to get the first one. It returns NULL after the last one. A NULL view has no members. With the older view
@@ -388,35 +426,64 @@ static inline const struct rollcall_view *rollcall_current_(struct rollcall *r)
 }
 
 /*
- * Returns the remaining lease of r's view in nanoseconds, or 0 if the view is invalid. It spins on the register's
- * sequence lock, which the kernel holds for less than a microsecond.
+ * Waits a little for a write to the register, which takes microseconds unless the writer is interrupted or killed.
+ * *began is the time of the first call, or 0. Returns the current time.
+ */
+static inline uint64_t rollcall_pause_(uint64_t *began)
+{
+	const struct timespec spin = {0, 100000};
+	uint64_t now = rollcall_now_();
+
+	if (!*began)
+		*began = now;
+	if (now - *began > (uint64_t)spin.tv_nsec) { /* The writer may need this CPU. */
+		int number = errno;
+
+		nanosleep(&spin, NULL);
+		errno = number;
+	}
+	return now;
+}
+
+/*
+ * Returns the remaining lease of r's view in nanoseconds, or 0 if the view is invalid. It waits for a write to the
+ * register until the lease ends, but at most for a second.
+ *
+ * If this thread is delayed between reading the register and the clock, a heartbeat may have extended the lease. An
+ * expiry therefore counts only if the register was read after the clock.
  */
 static inline uint64_t rollcall_read_lease_(const struct rollcall *r)
 {
 	const unsigned char *reg = r->register_;
 	const uint32_t *at = r->at_;
-	int tries;
+	uint64_t now = 0, began = 0;
 
-	for (tries = 0; tries < 10000; tries++) {
+	for (;;) {
 		uint32_t version = rollcall_load32_(reg, at[ROLLCALL_VERSION_]); /* odd during a write */
 		bool member = rollcall_load32_(reg, at[ROLLCALL_STATE_]) == at[ROLLCALL_MEMBER_];
 		uint32_t instance = rollcall_load32_(reg, at[ROLLCALL_INSTANCE_]);
 		uint64_t committed = rollcall_load_(reg, at[ROLLCALL_COMMITTED_]);
 		uint64_t digest = rollcall_load_(reg, at[ROLLCALL_DIGEST_]);
 		uint64_t until = rollcall_load_(reg, at[ROLLCALL_LEASE_UNTIL_]);
-		uint64_t upper = rollcall_load_(reg, at[ROLLCALL_UPPER_UNTIL_]), now;
+		uint64_t upper = rollcall_load_(reg, at[ROLLCALL_UPPER_UNTIL_]);
 
-		if (version % 2 || rollcall_load32_(reg, at[ROLLCALL_VERSION_]) != version)
+		until = upper < until ? upper : until;
+		if (until <= now)
+			return 0;
+		if (version % 2 || rollcall_load32_(reg, at[ROLLCALL_VERSION_]) != version) {
+			if (began && now - began > ROLLCALL_SECOND_)
+				return 0;
+			now = rollcall_pause_(&began);
 			continue;
+		}
 		if (!member || instance != r->view_->instance || committed > r->seq_)
 			return 0;
 		if (committed == r->seq_ && digest != r->digest_ && digest) /* A different view was decided. */
 			return 0;
-		until = upper < until ? upper : until;
 		now = rollcall_now_();
-		return until > now ? until - now : 0;
+		if (until > now)
+			return until - now;
 	}
-	return 0;
 }
 
 /* ---- Queries. ---- */
@@ -448,12 +515,15 @@ static inline bool rollcall_valid(struct rollcall *r)
 	return rollcall_lease(r) > 0;
 }
 
-/* rollcall_has reports whether the named node is in the current view, even if the view is invalid. */
+/*
+ * rollcall_has reports whether the named node is in the current view, even if the view is invalid. Here and in the next
+ * two functions, the name may add capital letters or a domain to the node's name.
+ */
 static inline bool rollcall_has(struct rollcall *r, const char *name)
 {
 	const struct rollcall_view *v = rollcall_current_(r);
 
-	return v && rollcall_find(v, name);
+	return v && rollcall_contains_(v, name);
 }
 
 /*
@@ -462,7 +532,7 @@ static inline bool rollcall_has(struct rollcall *r, const char *name)
  */
 static inline bool rollcall_alive(struct rollcall *r, const char *name)
 {
-	return rollcall_lease(r) && rollcall_find(r->view_, name);
+	return rollcall_lease(r) && rollcall_contains_(r->view_, name);
 }
 
 /*
@@ -472,7 +542,7 @@ static inline bool rollcall_alive(struct rollcall *r, const char *name)
  */
 static inline bool rollcall_gone(struct rollcall *r, const char *name)
 {
-	return rollcall_lease(r) && !rollcall_find(r->view_, name);
+	return rollcall_lease(r) && !rollcall_contains_(r->view_, name);
 }
 
 static inline int rollcall_check_settings_(struct rollcall *r)
@@ -629,6 +699,9 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 	while (n < 0 && errno == EINTR);
 	if (n <= 0)
 		return rollcall_fail_(r, ECONNREFUSED, "rollcalld sent no pages");
+	if (n == 8 && !memcmp(hello, "RCUNSAFE", 8))
+		return rollcall_fail_(r, EPERM, "ordinary users get no mapped view on this host, because they could change the lease "
+						"with a BPF program; set kernel.unprivileged_bpf_disabled = 1 in /etc/sysctl.d and apply it");
 	c = CMSG_FIRSTHDR(&m);
 	if (c && c->cmsg_level == SOL_SOCKET && c->cmsg_type == SCM_RIGHTS)
 		memcpy(fds, CMSG_DATA(c), c->cmsg_len - CMSG_LEN(0));
@@ -652,7 +725,8 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 
 /*
  * rollcall_reopen requests the pages from the daemon again. It returns 0 on success. On failure it returns -1, sets
- * r->error and errno, and keeps the old pages. errno is ECONNREFUSED if no daemon responds.
+ * r->error and errno, and keeps the old pages. errno is ECONNREFUSED if no daemon responds, and EPERM if the daemon
+ * refuses an ordinary user because the host allows unprivileged BPF.
  *
  * It also keeps the old pages, and returns 0, if they hold a valid view and the daemon has no view yet.
  */
@@ -962,6 +1036,135 @@ static inline int rollcall_wait_change(struct rollcall *r, int milliseconds)
 			return rollcall_fail_(r, errno, errno == EINTR ? "interrupted by a signal" : "cannot poll");
 	}
 	return changed;
+}
+
+/* ---- Lost nodes. ---- */
+
+/*
+ * struct rollcall_loss waits for a lost node. A node is lost if it has rebooted, or if it has been out of the view for
+ * the grace period and does not answer. A child process applies that rule, so it is the same as for "rollcall run".
+ */
+struct rollcall_loss {
+	int fd;		   /* becomes readable when rollcall_lost has a result; only poll it */
+	const char *nodes; /* the lost nodes as the caller named them, separated by commas, or NULL */
+	char error[512];   /* a description of the last failure */
+
+	/* The remaining fields are private. */
+	pid_t child_;
+	char *line_;
+};
+
+/* rollcall_end_watch ends the child process, and releases w->nodes. It can be called repeatedly. */
+static inline void rollcall_end_watch(struct rollcall_loss *w)
+{
+	if (w->fd >= 0) {
+		shutdown(w->fd, SHUT_RDWR); /* The child exits at the end of its input. */
+		close(w->fd);
+	}
+	while (w->child_ > 0 && waitpid(w->child_, NULL, 0) < 0 && errno == EINTR)
+		;
+	free(w->line_);
+	w->fd = -1;
+	w->child_ = 0;
+	w->nodes = w->line_ = NULL;
+}
+
+static inline int rollcall_fail_watch_(struct rollcall_loss *w, int number, const char *error)
+{
+	w->error[0] = 0;
+	strncat(w->error, error, sizeof(w->error) - 1);
+	rollcall_end_watch(w);
+	errno = number;
+	return -1;
+}
+
+/* Reads the child's next line into w->line_, and fails unless it begins with the given word. */
+static inline int rollcall_expect_(struct rollcall_loss *w, const char *word)
+{
+	size_t length = 0, capacity = 0;
+	char next = 0;
+
+	while (next != '\n') {
+		ssize_t n = read(w->fd, &next, 1);
+
+		if (n < 0 && errno == EINTR)
+			continue;
+		if (n <= 0)
+			return rollcall_fail_watch_(w, EPIPE, "rollcall has exited: it must be in PATH, and have version 0.6 or later");
+		if (length == capacity) {
+			char *larger = (char *)realloc(w->line_, capacity = 2 * capacity + 64);
+
+			if (!larger)
+				return rollcall_fail_watch_(w, ENOMEM, "out of memory");
+			w->line_ = larger;
+		}
+		w->line_[length++] = next;
+	}
+	w->line_[length - 1] = 0;
+	if (!strncmp(w->line_, word, strlen(word)))
+		return 0;
+	return rollcall_fail_watch_(w, strncmp(w->line_, "unknown ", 8) ? EIO : ENOENT,
+				    strchr(w->line_, ' ') ? strchr(w->line_, ' ') + 1 : w->line_);
+}
+
+/*
+ * rollcall_watch_loss starts to watch the nodes of a hostlist, such as "cn[001-064],login1.example.org". It blocks
+ * until this node has a valid view, and only the time afterwards counts. The socket is as for rollcall_open. The
+ * command rollcall must be in PATH. w does not need to be initialized.
+ *
+ * It returns 0 on success. The caller must then call rollcall_end_watch eventually. On failure it returns -1 and sets
+ * w->error and errno. errno is ENOENT only if a name belongs to no node.
+ */
+static inline int rollcall_watch_loss(struct rollcall_loss *w, const char *socket, const char *nodeset)
+{
+	const char *words[] = {"rollcall", "report-loss", "--socket", "/run/rollcall/rollcall.sock", "--", NULL, NULL};
+	char *argv[sizeof(words) / sizeof(*words)];
+	posix_spawn_file_actions_t actions;
+	int ends[2], failure;
+
+	memset(w, 0, sizeof(*w));
+	w->fd = -1;
+	words[3] = socket && *socket ? socket : words[3];
+	words[5] = nodeset;
+	memcpy(argv, words, sizeof(argv)); /* posix_spawnp does not change the words. */
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends))
+		return rollcall_fail_watch_(w, errno, "cannot create a socket");
+	w->fd = ends[0];
+	failure = posix_spawn_file_actions_init(&actions);
+	if (!failure) {
+		failure = posix_spawn_file_actions_adddup2(&actions, ends[1], STDIN_FILENO) ||
+			  posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO) ||
+			  posix_spawnp(&w->child_, argv[0], &actions, NULL, argv, environ);
+		posix_spawn_file_actions_destroy(&actions);
+	}
+	close(ends[1]);
+	if (failure)
+		return rollcall_fail_watch_(w, ENOEXEC, "cannot start rollcall: check that it is in PATH");
+	return rollcall_expect_(w, "watching");
+}
+
+/*
+ * rollcall_lost blocks until at least one of the watched nodes is lost. A negative timeout waits forever. A loss ends
+ * the watch, so start another for the remaining nodes. The return value is:
+ *
+ *   - 1 if w->nodes lists lost nodes
+ *   - 0 if the timeout has expired, or if a signal has interrupted a wait with a timeout
+ *   - -1 on failure, with w->error and errno set
+ */
+static inline int rollcall_lost(struct rollcall_loss *w, int milliseconds)
+{
+	struct pollfd events = {w->fd, POLLIN, 0};
+
+	if (w->nodes)
+		return 1;
+	if (w->fd < 0)
+		return rollcall_fail_watch_(w, EBADF, "the watch has ended");
+	if (milliseconds >= 0 && poll(&events, 1, milliseconds) <= 0)
+		return 0;
+	if (rollcall_expect_(w, "lost "))
+		return -1;
+	w->nodes = w->line_ + strlen("lost ");
+	return 1;
 }
 
 #endif

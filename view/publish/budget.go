@@ -21,6 +21,11 @@ const (
 	// request on. The user pays for that work with a fee for each read and for each byte.
 	readFee = 100 * time.Microsecond
 	byteFee = 100 * time.Nanosecond
+	// A survey is a request that contacts every daemon. It costs the user a fee for each node, from a separate budget
+	// with the same share. Even if the user sends surveys on all nodes, each daemon then spends about one share.
+	surveyFee     = 500 * time.Microsecond
+	surveyBurst   = 10              // surveyBurst is the number of surveys that a user can save up.
+	surveyWaitMax = 2 * time.Second // A survey that would have to wait longer is refused.
 )
 
 // hasBudget reports whether a user is neither root, nor this process's user, nor a client on the network.
@@ -32,10 +37,11 @@ type budget struct {
 	turn    chan struct{} // holds an element during a turn
 	cpuTime func() time.Duration
 
-	mu      sync.Mutex
-	working int           // the number of requests that are being worked on
-	charged time.Duration // the CPU time of the process when the user was last charged
-	paidAt  time.Time     // when the user will have earned all that was charged
+	mu            sync.Mutex
+	working       int           // the number of requests that are being worked on
+	charged       time.Duration // the CPU time of the process when the user was last charged
+	paidAt        time.Time     // when the user will have earned all that was charged
+	surveysPaidAt time.Time     // when the user will have earned the fees of all surveys
 }
 
 func newBudget() *budget { return &budget{turn: make(chan struct{}, 1), cpuTime: processCPUTime} }
@@ -72,7 +78,28 @@ func (b *budget) pay(fee time.Duration) {
 }
 
 // isFull reports whether the user has the whole budget, so that it need not be remembered.
-func (b *budget) isFull() bool { return b.charge(0) <= -budgetBurst*budgetShare }
+func (b *budget) isFull() bool {
+	isFull := b.charge(0) <= -budgetBurst*budgetShare
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return isFull && !b.surveysPaidAt.After(time.Now())
+}
+
+// reserveSurvey returns how long the user must wait before a survey of the given number of nodes. It charges the fee,
+// unless the wait exceeds surveyWaitMax.
+func (b *budget) reserveSurvey(nodes int) (wait time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	if b.surveysPaidAt.Before(now) {
+		b.surveysPaidAt = now
+	}
+	spacing := time.Duration(nodes) * surveyFee * budgetShare
+	if wait = b.surveysPaidAt.Sub(now) - (surveyBurst-1)*spacing; wait <= surveyWaitMax {
+		b.surveysPaidAt = b.surveysPaidAt.Add(spacing)
+	}
+	return wait
+}
 
 // meter charges the work for one connection to its user's budget. The methods of a nil meter do nothing.
 type meter struct {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -69,6 +71,38 @@ func TestBudgetOutlivesConnections(t *testing.T) {
 	}
 	if l.meterFor(0) != nil || l.meterFor(user-1) != nil || l.meterFor(anonymous.UID) != nil {
 		t.Error("root, the daemon's user or a network client has a budget")
+	}
+}
+
+// A user's requests that contact every daemon cost the cluster a tenth of one CPU, whatever its size.
+func TestSurveysAreChargedForEachNode(t *testing.T) {
+	for _, path := range []string{"/v1/verify", "/v1/virtual", "/v1/virtual-disks"} {
+		for nodes, want := range map[int]int{8: 1460, 200: 68, 6000: 12} {
+			synctest.Test(t, func(t *testing.T) {
+				b, _ := fakeCPU()
+				s := &Server{Source: &fakeSource{doc: Document{Members: make([]Member, nodes)}}, Group: "7"}
+				isServed := func(path string, gid uint32) bool {
+					ctx := context.WithValue(withPeer(t.Context(), Peer{UID: 1000, GID: gid}), meterKey{}, &meter{budget: b})
+					w := httptest.NewRecorder()
+					s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+					return w.Code != http.StatusServiceUnavailable
+				}
+				served := 0
+				for began := time.Now(); time.Since(began) < 58*time.Second && served < 2*want+2; {
+					if isServed(path, 1000) {
+						served++
+					} else {
+						time.Sleep(time.Second)
+					}
+				}
+				if served < want-1 || served > want+1 {
+					t.Errorf("%s with %d nodes: %d requests were served in a minute, want about %d", path, nodes, served, want)
+				}
+				if began := time.Now(); b.isFull() || !isServed("/v1/view", 1000) || !isServed(path, 7) || time.Since(began) > 0 {
+					t.Errorf("%s with %d nodes: the debt can be forgotten, or delays a local request or an operator", path, nodes)
+				}
+			})
+		}
 	}
 }
 

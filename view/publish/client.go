@@ -156,6 +156,9 @@ func (c *Client) Do(ctx context.Context, o Order) error {
 			path += "&force=1"
 		}
 	}
+	if o.Verb == Shutdown && o.Force {
+		path += "?force=1"
+	}
 	if o.Verb == Leave && o.UntilStart {
 		path += "?until_start=1"
 	}

@@ -17,11 +17,12 @@ import (
 // If it accepted more slowly, one user could fill the socket's queue and keep root out. The daemon therefore accepts
 // every connection, and delays those that exceed their user's rate. That slows down a program that waits for its
 // answers. A user who keeps connecting without waiting is denied in the access control list (ACL) of the socket, so
-// that the kernel refuses the user.
+// that the kernel refuses the user. So is a user with too many connections that cannot be closed yet (see release).
 const (
 	connectionSpacing = time.Millisecond         // connectionSpacing is the shortest mean time between connections.
 	connectionBurst   = 4000 * connectionSpacing // connectionBurst allows all ranks of a large node to start together.
 	delayedMax        = 1000                     // delayedMax is the number of connections that may wait on a socket.
+	closingMax        = 1 << 16                  // closingMax is the number of connections that may wait to close.
 	deniedUsersMax    = 256                      // deniedUsersMax keeps the ACL within the limits of all file systems.
 )
 
@@ -34,6 +35,7 @@ type connectionGuard struct {
 	path       string
 	setACL     func(acl []byte) error
 	maxDelayed int
+	maxClosing int
 
 	mu      sync.Mutex
 	paidAt  map[uint32]time.Time // paidAt holds when each user will have earned all of its connections.
@@ -51,7 +53,7 @@ type delayedConn struct {
 
 func newConnectionGuard(l *net.UnixListener, path string) *connectionGuard {
 	return &connectionGuard{
-		UnixListener: l, path: path, maxDelayed: shareOfDescriptors(16, delayedMax),
+		UnixListener: l, path: path, maxDelayed: shareOfDescriptors(16, delayedMax), maxClosing: shareOfDescriptors(4, closingMax),
 		paidAt: map[uint32]time.Time{}, denied: map[uint32]bool{},
 		setACL: func(acl []byte) error { return unix.Lsetxattr(path, aclAttribute, acl, 0) },
 	}
@@ -60,6 +62,10 @@ func newConnectionGuard(l *net.UnixListener, path string) *connectionGuard {
 // Accept implements net.Listener.
 func (g *connectionGuard) Accept() (net.Conn, error) {
 	for {
+		if g.isOverloaded() {
+			time.Sleep(acceptPause)
+			continue
+		}
 		c, next := g.takeDue()
 		if c != nil {
 			return c, nil
@@ -72,21 +78,48 @@ func (g *connectionGuard) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if p, err := peerOfConn(c); err != nil || !hasBudget(p.UID) || g.admit(p.UID, c) {
+		p, err := peerOfConn(c)
+		if err != nil || !hasBudget(p.UID) {
+			return c, nil
+		}
+		yield() // A user can fill the socket's queue, and the daemon's event loop must not wait for all of it.
+		if g.admit(p.UID, c) {
 			return c, nil
 		}
 	}
+}
+
+// isOverloaded reports whether further connections could use up the descriptors that the daemon needs for other
+// daemons, because denying users has not sufficed.
+func (g *connectionGuard) isOverloaded() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, total := closing.count(0)
+	return total >= g.maxClosing && !g.closed
+}
+
+// isClogging reports whether too many connections of a user wait to be closed.
+func (g *connectionGuard) isClogging(uid uint32) bool {
+	ofUser, _ := closing.count(uid)
+	return ofUser >= g.maxDelayed
 }
 
 // Close implements net.Listener.
 func (g *connectionGuard) Close() error {
 	g.mu.Lock()
 	for _, c := range g.delayed {
-		c.Close()
+		release(c.Conn)
 	}
 	g.delayed, g.closed = nil, true
 	g.mu.Unlock()
-	return g.UnixListener.Close()
+	// Closing the last descriptor also closes the connections in the socket's queue, which can block (see release).
+	last, noCopy := g.File()
+	err := g.UnixListener.Close()
+	if noCopy == nil {
+		_ = unix.Shutdown(int(last.Fd()), unix.SHUT_RD) // The socket must refuse connections from now on.
+		go last.Close()
+	}
+	return err
 }
 
 // takeDue returns a delayed connection that is due. Otherwise it returns when the next one is due, or the zero time.
@@ -106,6 +139,10 @@ func (g *connectionGuard) takeDue() (_ net.Conn, next time.Time) {
 
 // admit reports whether a user's new connection may be served immediately. If not, admit delays or closes it.
 func (g *connectionGuard) admit(uid uint32, c net.Conn) bool {
+	if g.isClogging(uid) {
+		g.refuse(uid, c)
+		return false
+	}
 	g.mu.Lock()
 	now := time.Now()
 	if !g.paidAt[uid].After(now) {
@@ -126,12 +163,19 @@ func (g *connectionGuard) admit(uid uint32, c net.Conn) bool {
 	last := g.delayed[len(g.delayed)-1]
 	g.delayed = g.delayed[:len(g.delayed)-1]
 	g.paidAt[last.uid] = g.paidAt[last.uid].Add(-connectionSpacing)
-	denied := g.deny(last.uid)
 	g.mu.Unlock()
-	if last.Close(); !denied {
+	g.refuse(last.uid, last.Conn)
+	return false
+}
+
+// refuse closes a connection and denies its user. If it cannot deny the user, it pauses instead.
+func (g *connectionGuard) refuse(uid uint32, c net.Conn) {
+	g.mu.Lock()
+	denied := g.deny(uid)
+	g.mu.Unlock()
+	if release(c); !denied {
 		time.Sleep(connectionSpacing)
 	}
-	return false
 }
 
 // deny withdraws a user's access for a while, and reports whether that is possible. The caller must hold g.mu.
@@ -157,6 +201,10 @@ func (g *connectionGuard) readmit(uid uint32) {
 	defer g.mu.Unlock()
 	if wait := time.Until(g.paidAt[uid]); wait > 0 {
 		time.AfterFunc(wait, func() { g.readmit(uid) })
+		return
+	}
+	if g.isClogging(uid) && !g.closed {
+		time.AfterFunc(connectionBurst, func() { g.readmit(uid) })
 		return
 	}
 	delete(g.denied, uid)

@@ -6,7 +6,6 @@ import (
 	"math"
 	"net"
 	"os"
-	"path/filepath"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -31,14 +30,7 @@ func asUser(uid uintptr, f func() error) error {
 }
 
 func TestUserWhoKeepsConnectingIsDenied(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to connect as other users")
-	}
-	dir, err := os.MkdirTemp("/dev/shm", "rollcall-test") // This is a tmpfs, as /run is.
-	must.Do(t, err)
-	defer os.RemoveAll(dir)
-	must.Do(t, os.Chmod(dir, 0o755))
-	path := filepath.Join(dir, "socket")
+	path := publicSocket(t)
 	l, err := Listen(path)
 	must.Do(t, err)
 	defer l.Close()

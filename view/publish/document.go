@@ -294,6 +294,14 @@ type StatusDocument struct {
 	// Findings lists the findings that concern this node, its group or the whole network.
 	Findings []Finding `json:"findings,omitempty"`
 
+	// ConfigProblem explains why this node's configuration does not fit the view. It is empty if it does.
+	ConfigProblem string `json:"config_problem,omitempty"`
+
+	// FindingsUnknown is true if the daemon has no current list of findings, so that an empty Findings proves nothing.
+	FindingsUnknown bool `json:"findings_unknown,omitempty"`
+	// Checks lists the host checks of this node. It is empty if they are turned off.
+	Checks []CheckResult `json:"checks,omitempty"`
+
 	// Virtual is true if the node is a VM in a virtual cluster. The configuration of a virtual cluster names more VMs
 	// than may ever be created, so absent nodes do not indicate a problem there.
 	Virtual bool `json:"virtual,omitempty"`
@@ -499,6 +507,19 @@ type VerifyDocument struct {
 	Agree   bool      `json:"agree"` // false if two daemons hold different views for the same instance and epoch
 	Views   []Verdict `json:"views"` // the distinct views, newest first
 	Silent  []string  `json:"silent"`
+
+	// Setups lists the distinct settings and keys. It omits the nodes that run 0.5 or older, or whose leaders do.
+	Setups []Setup `json:"setups,omitempty"`
+}
+
+// Setup lists the nodes whose daemons run with the same settings and keys.
+type Setup struct {
+	// Settings maps the configuration keys that all nodes should share to their values. A long value is a hash.
+	Settings map[string]string `json:"settings"`
+	Keys     []string          `json:"keys"`               // the IDs of the keys that the nodes hold
+	Key      string            `json:"key"`                // the ID of the key that signs their frames
+	NextKey  string            `json:"next_key,omitempty"` // the ID of a newer key that does not sign yet
+	Nodes    []string          `json:"nodes"`
 }
 
 // Verdict identifies one view and lists the nodes that hold it.

@@ -31,6 +31,7 @@ func (d Document) encode(w io.Writer) error {
 	separator := rest[:split]
 	var list bytes.Buffer
 	for part := range slices.Chunk(members, membersPerWrite) {
+		yield()
 		list.Reset()
 		if err := json.NewEncoder(&list).Encode(part); err != nil {
 			return err

@@ -31,10 +31,19 @@ type Finding struct {
 	Loss     float64   `json:"loss,omitempty"`  // the share of round trips that were lost, from 0 to 1
 	Since    time.Time `json:"since"`           // when the fault was first named
 
+	// BlocksReports is true if Code is CodeNoTCP and the node leads a group or the cluster. Reports travel through that
+	// node, so the list may lack newer faults.
+	BlocksReports bool `json:"blocks_reports,omitempty"`
+
 	// Evidence says what was measured, and NextCheck says what an operator should check next. Both are single lines for
 	// people, and their wording can change between releases.
 	Evidence  string `json:"evidence,omitempty"`
 	NextCheck string `json:"next_check,omitempty"`
+
+	// ID identifies the fault and its code on all nodes, for Expectation.Finding.
+	ID string `json:"id,omitempty"`
+	// Acknowledged is set while an operator has acknowledged the finding. It then makes no node degraded.
+	Acknowledged *Expected `json:"acknowledged,omitempty"`
 }
 
 // FindingCode names the symptom of a Finding. Programs must accept codes that they do not know.
@@ -48,7 +57,9 @@ const (
 	CodeFlows       FindingCode = "flows"        // Packets pass from some source ports, but not from others.
 	CodeUnreachable FindingCode = "unreachable"  // No probe passes, although the nodes are members.
 	CodeUnsteady    FindingCode = "unsteady"     // The node was removed several times without an announcement.
-	CodeCheckFailed FindingCode = "check_failed" // A host check failed.
+	CodeNoTCP       FindingCode = "no_tcp"       // The node answers heartbeats, but accepts no TCP connection.
+	CodeNoInterface FindingCode = "no_interface" // The configured interface in Check is missing or has no address.
+	CodeCheckFailed FindingCode = "check_failed" // A host check failed, or cannot run.
 	CodeCheckHung   FindingCode = "check_hung"   // A host check did not finish in time.
 )
 
@@ -93,11 +104,17 @@ func (f Finding) String() string { return f.Subject() + ": " + f.Symptom() }
 // Label returns the word that introduces the finding in output for people. It is "degraded" only if the finding makes a
 // node degraded.
 func (f Finding) Label() string {
-	if f.Scope == ScopeNode {
+	switch {
+	case f.Degrades():
 		return "degraded"
+	case f.Acknowledged != nil:
+		return "acknowledged"
 	}
 	return "finding"
 }
+
+// Degrades reports whether the finding makes its nodes degraded.
+func (f Finding) Degrades() bool { return f.Scope == ScopeNode && f.Acknowledged == nil }
 
 // Subject names the blamed part for people, such as "cn007" or "uplink of rack2".
 func (f Finding) Subject() string {
@@ -140,6 +157,10 @@ func (f Finding) Symptom() string {
 		text = "all probes are lost"
 	case CodeUnsteady:
 		text = "removed repeatedly"
+	case CodeNoTCP:
+		text = "accepts no TCP connections"
+	case CodeNoInterface:
+		text = "interface " + f.Check + " is missing or has no address"
 	case CodeCheckFailed:
 		text = "host check " + f.Check + " failed"
 	case CodeCheckHung:
@@ -151,25 +172,25 @@ func (f Finding) Symptom() string {
 	return text
 }
 
-// DegradedNodes returns the sorted names of the nodes that the findings with ScopeNode blame.
+// DegradedNodes returns the sorted names of the nodes that the findings make degraded.
 func DegradedNodes(findings []Finding) []string {
 	var names []string
 	for _, f := range findings {
-		if f.Scope == ScopeNode {
+		if f.Degrades() {
 			names = append(names, f.Nodes...)
 		}
 	}
 	return slices.Compact(hostlist.Sorted(names))
 }
 
-// SetFindings sets Findings, and sets Degraded of each member of the view to the oldest finding that blames it.
+// SetFindings sets Findings, and sets Degraded of each member of the view to the oldest finding that degrades it.
 func (d *Document) SetFindings(findings []Finding) {
 	d.Findings = findings
 	oldest := map[string]*Finding{}
 	for i := range findings {
 		f := &findings[i]
 		for _, name := range f.Nodes {
-			if before := oldest[name]; f.Scope == ScopeNode && (before == nil || f.Since.Before(before.Since)) {
+			if before := oldest[name]; f.Degrades() && (before == nil || f.Since.Before(before.Since)) {
 				oldest[name] = f
 			}
 		}
@@ -189,6 +210,10 @@ type FindingsDocument struct {
 	Valid    bool      `json:"valid"`                      // whether the view is valid; otherwise Findings may be outdated
 	Findings []Finding `json:"findings,omitzero"`          // see Document.Findings
 	Omitted  int       `json:"findings_omitted,omitempty"` // see Document.FindingsOmitted
+
+	// BlockedBy names this node's leader or the cluster's leader if it accepts no TCP connection. Findings travel
+	// through both, so the other findings may then be outdated.
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 // Finder is implemented by a Source that reports findings.

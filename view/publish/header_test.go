@@ -143,8 +143,10 @@ func TestHeaderMatchesGoReader(t *testing.T) {
 	h.reg.digest = unusualView(7).Hash()
 	same("the view's digest was decided", true)
 	h.reg.version++
-	same("the register is being written", false)
+	h.grantLease(3, 7, 50*time.Millisecond)
+	same("a write outlasts the lease", false)
 	h.reg.version++
+	h.grantLease(3, 7, time.Hour)
 	h.reg.upperUntil = 1
 	same("the upper lease expired", false)
 	h.grantLease(4, 7, time.Hour)
@@ -355,5 +357,31 @@ int main(void) { struct rollcall_member m = {"n", %dull, 0, 0}; return rollcall_
 `, member.Incarnation, member.Boot()), 0o644))
 	if err := exec.Command(compile(t, source, "-std=c99")).Run(); err != nil {
 		t.Errorf("rollcall_boot does not return %#x: %v", member.Boot(), err)
+	}
+}
+
+// The program's clock is read only after the first lease has ended, and a heartbeat arrives meanwhile.
+func TestDelayedCReaderSeesTheExtendedLease(t *testing.T) {
+	source := filepath.Join(t.TempDir(), "delayed.c")
+	must.Do(t, os.WriteFile(source, []byte(`#include <stdint.h>
+#include <time.h>
+static uint64_t fake_register[] = {0, 1000000000, UINT64_MAX};
+static void delayed(struct timespec *t) { t->tv_sec = 2; t->tv_nsec = 0; fake_register[1] = 3000000000; }
+#define clock_gettime(id, t) delayed(t)
+#include <rollcall.h>
+int main(void)
+{
+	static struct rollcall r;
+	static struct rollcall_view v;
+
+	r.view_ = &v;
+	r.register_ = (const unsigned char *)fake_register;
+	r.at_[ROLLCALL_LEASE_UNTIL_] = 8;
+	r.at_[ROLLCALL_UPPER_UNTIL_] = 16;
+	return rollcall_read_lease_(&r) != 1000000000;
+}
+`), 0o644))
+	if err := exec.Command(compile(t, source)).Run(); err != nil {
+		t.Error("the reader does not report the remaining second:", err)
 	}
 }

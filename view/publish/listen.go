@@ -93,6 +93,7 @@ func replaceSocket(path string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
+	setPassRights(l, 0)
 	if err := os.Chmod(path, 0o666); err != nil {
 		l.Close()
 		return nil, fmt.Errorf("listen on %s: set the socket's permissions: %w", path, err)
@@ -140,13 +141,11 @@ const maxRejections = 16
 // limitListener prevents a single user from exhausting the daemon's connections.
 type limitListener struct {
 	net.Listener
-	maxTotal, maxPerUser int
-
+	conns     *quota
 	rejecting chan struct{}
-	mu        sync.Mutex
-	total     int
-	users     map[uint32]int
-	budgets   map[uint32]*budget
+
+	mu      sync.Mutex
+	budgets map[uint32]*budget
 }
 
 func limitAPIConns(l net.Listener) *limitListener {
@@ -155,8 +154,7 @@ func limitAPIConns(l net.Listener) *limitListener {
 
 func newLimitListener(l net.Listener, maxTotal, maxPerUser int) *limitListener {
 	return &limitListener{
-		Listener: l, maxTotal: maxTotal, maxPerUser: maxPerUser,
-		rejecting: make(chan struct{}, maxRejections), users: map[uint32]int{}, budgets: map[uint32]*budget{},
+		Listener: l, conns: newQuota(maxTotal, maxPerUser), rejecting: make(chan struct{}, maxRejections), budgets: map[uint32]*budget{},
 	}
 }
 
@@ -182,11 +180,11 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		p := anonymous
 		if _, local := c.(*net.UnixConn); local {
 			if p, err = peerOfConn(c); err != nil {
-				c.Close()
+				release(c)
 				continue
 			}
 		}
-		if l.acquire(p.UID) {
+		if l.conns.acquire(p.UID) {
 			return &peerConn{Conn: c, peer: p, meter: l.meterFor(p.UID), listener: l}, nil
 		}
 		select {
@@ -196,7 +194,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 				<-l.rejecting
 			}()
 		default:
-			c.Close()
+			release(c)
 		}
 	}
 }
@@ -204,27 +202,16 @@ func (l *limitListener) Accept() (net.Conn, error) {
 // reject responds with status 503 and closes c. It reads the request first, because a client whose connection is closed
 // while it is still writing may never see the response.
 func (l *limitListener) reject(c *peerConn) {
-	defer c.Conn.Close() // The connection was never counted.
+	defer release(c.Conn) // The connection was never counted.
 	_ = c.SetDeadline(time.Now().Add(time.Second))
 	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, headerMax)))
-	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.maxPerUser)
+	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.conns.maxPerUser)
 	b, err := json.Marshal(ErrorDocument{Error: why})
 	if err == nil {
 		_, _ = fmt.Fprintf(c,
 			"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s\n",
 			len(b)+1, b)
 	}
-}
-
-func (l *limitListener) acquire(uid uint32) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if uid != 0 && (l.total >= l.maxTotal || l.users[uid] >= l.maxPerUser) {
-		return false
-	}
-	l.total++
-	l.users[uid]++
-	return true
 }
 
 // meterFor returns a meter for a new connection of a user, or nil if the user has no budget. It also forgets the
@@ -235,7 +222,10 @@ func (l *limitListener) meterFor(uid uint32) *meter {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.budgets, func(user uint32, b *budget) bool { return l.users[user] == 0 && b.isFull() })
+	maps.DeleteFunc(l.budgets, func(user uint32, b *budget) bool {
+		conns, _ := l.conns.count(user)
+		return conns == 0 && b.isFull()
+	})
 	if l.budgets[uid] == nil {
 		l.budgets[uid] = newBudget()
 	}
@@ -244,12 +234,8 @@ func (l *limitListener) meterFor(uid uint32) *meter {
 
 func (c *peerConn) Close() error {
 	c.closed.Do(func() {
-		c.listener.mu.Lock()
-		defer c.listener.mu.Unlock()
-		c.listener.total--
-		if c.listener.users[c.peer.UID]--; c.listener.users[c.peer.UID] == 0 {
-			delete(c.listener.users, c.peer.UID)
-		}
+		c.listener.conns.add(c.peer.UID, -1)
+		release(c.Conn)
 	})
-	return c.Conn.Close()
+	return nil
 }

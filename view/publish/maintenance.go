@@ -31,6 +31,9 @@ type Expected struct {
 type ExpectedNodes struct {
 	Nodes []string `json:"nodes"`
 	Expected
+
+	// Finding is the ID of the finding that the announcement acknowledges. Nodes is then empty.
+	Finding string `json:"finding,omitempty"`
 }
 
 // Expecter is implemented by a Source that accepts maintenance announcements.
@@ -53,6 +56,9 @@ type Expectation struct {
 	// Outage makes this the announcement of a network outage, or its end. It leaves announcements that the same nodes
 	// will be down as they are.
 	Outage bool `json:"outage,omitempty"`
+
+	// Finding makes this the acknowledgment of the finding with this ID, or its end. Nodes must then be empty.
+	Finding string `json:"finding,omitempty"`
 }
 
 // These are the limits of an Expectation. ExpectMax is the longest duration.
@@ -73,12 +79,14 @@ const expectPath = "expect"
 // Validate returns an error if the request is incomplete or exceeds a limit.
 func (o *Expectation) Validate() error {
 	switch {
-	case len(o.Nodes) == 0:
+	case o.Finding != "" && (len(o.Nodes) > 0 || o.Outage):
+		return fmt.Errorf("an acknowledgment names only a finding: omit the nodes and the outage")
+	case len(o.Nodes) == 0 && o.Finding == "":
 		return fmt.Errorf("no nodes: name the nodes that the announcement is about")
 	case o.For < 0 || o.For > ExpectMax:
 		return fmt.Errorf("invalid duration %v: give at most %v, for example 2h", o.For, ExpectMax)
 	case o.For > 0 && strings.TrimSpace(o.Why) == "":
-		return fmt.Errorf("no reason: say why the nodes will be away")
+		return fmt.Errorf("no reason: say why the nodes will be away, or why the finding is accepted")
 	case len(o.Why) > WhyMax:
 		return fmt.Errorf("the reason is %d bytes long, the limit is %d", len(o.Why), WhyMax)
 	case !utf8.ValidString(o.Why) || strings.ContainsFunc(o.Why, unicode.IsControl):

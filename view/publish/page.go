@@ -103,7 +103,7 @@ func (p page) commit(size int) {
 // RegisterLayout gives the byte offsets of the fields in the register page that a reader needs. It is published with
 // every view, so readers do not depend on the layout of a particular release.
 type RegisterLayout struct {
-	// Version is the offset of a uint32 sequence lock, which is odd while the kernel writes the register.
+	// Version is the offset of a uint32 sequence lock, which is odd while the view in the register changes.
 	Version uint32
 	// State is the offset of the register's state, a uint32.
 	State uint32
@@ -154,32 +154,21 @@ type lease struct {
 	until     uint64 // the earlier expiry time of the two leases
 }
 
-// readTries limits how long a reader spins on the register's sequence lock. A write takes less than a microsecond.
-const readTries = 10000
-
-// read returns a snapshot of the register. It returns the zero lease if the register was being written during every
-// attempt.
-func (l *RegisterLayout) read(register []byte) lease {
+// read returns a snapshot of the register, and reports whether it is consistent. It is not if the register was being
+// written.
+func (l *RegisterLayout) read(register []byte) (_ lease, consistent bool) {
 	word := func(at uint32) uint32 { return atomic.LoadUint32((*uint32)(unsafe.Pointer(&register[at]))) }
 	long := func(at uint32) uint64 { return atomic.LoadUint64((*uint64)(unsafe.Pointer(&register[at]))) }
-	for range readTries {
-		version := word(l.Version)
-		if version%2 == 1 {
-			continue
-		}
-		r := lease{
-			member:    word(l.State) == l.Member,
-			instance:  word(l.Instance),
-			committed: long(l.Committed),
-			digest:    long(l.Digest),
-			beatAt:    long(l.BeatAt),
-			until:     min(long(l.LeaseUntil), long(l.UpperUntil)),
-		}
-		if word(l.Version) == version {
-			return r
-		}
+	version := word(l.Version)
+	r := lease{
+		member:    word(l.State) == l.Member,
+		instance:  word(l.Instance),
+		committed: long(l.Committed),
+		digest:    long(l.Digest),
+		until:     min(long(l.LeaseUntil), long(l.UpperUntil)),
+		beatAt:    long(l.BeatAt),
 	}
-	return lease{}
+	return r, version%2 == 0 && word(l.Version) == version
 }
 
 // clock provides CLOCK_BOOTTIME without a system call. Go reads CLOCK_MONOTONIC in user space, and the offset between

@@ -3,7 +3,6 @@ package publish
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 
 	"rollcall/view"
 )
@@ -67,8 +66,8 @@ func (p *Publisher) commit(epoch uint64, b []byte, err error) error {
 	}
 	p.page.commit(len(b))
 	// Waking many readers is slow and the daemon is busy after a view change, so wake the rest in the background.
-	if p.page.wake(1) > 0 {
-		go p.page.wake(math.MaxInt32)
+	if p.page.wakeOne() {
+		go p.page.wakeAll()
 	}
 	p.WakeWatchers()
 	return err

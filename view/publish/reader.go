@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -19,8 +21,9 @@ import (
 // which check before every step whether a node is still a member. It is safe for concurrent use.
 //
 // Only Open, Reopen, Wait and Watch make system calls. The other methods read memory that the daemon and the kernel
-// keep up to date, with two exceptions. The first call after a view change decodes the view, which allocates. And if
-// the host's clock source cannot be read in user space, checking the lease takes a system call.
+// keep up to date, with three exceptions. The first call after a view change decodes the view, which allocates. If the
+// host's clock source cannot be read in user space, checking the lease takes a system call. And if the writer of the
+// lease is interrupted, the check sleeps until the write or the lease has ended, but at most for a second.
 //
 // Valid, Lease, Alive and Gone provide fencing: they report an invalid view on this node before the other nodes can
 // decide a view without it. The guarantee has two limits:
@@ -43,6 +46,7 @@ type Reader struct {
 // code that reads the pages must keep the mapping alive.
 type mapping struct {
 	view     page
+	file     fileID // the file of the view page
 	register []byte
 	settings settings
 	last     atomic.Pointer[snapshot]
@@ -57,7 +61,8 @@ type snapshot struct {
 }
 
 // Open maps the view of the daemon whose API socket is at the given path. An empty path selects DefaultSocket. If no
-// daemon is running, the error wraps ErrUnreachable. Open succeeds even if the daemon has no view yet.
+// daemon is running, the error wraps ErrUnreachable. Open succeeds even if the daemon has no view yet. It fails
+// for an ordinary user while CheckSharing fails on a node with the kernel data plane.
 func Open(socket string) (*Reader, error) {
 	clock, err := newClock()
 	if err != nil {
@@ -79,17 +84,8 @@ func Open(socket string) (*Reader, error) {
 // succeeds. A program that does not use Wait should therefore call Reopen periodically while Valid is false or Retired
 // is true.
 func (r *Reader) Reopen() error {
-	pages, configured, err := receivePages(r.socket)
+	m, err := receivePages(r.socket)
 	if err != nil {
-		return fmt.Errorf("open the view at %s: %w", r.socket, err)
-	}
-	m := &mapping{register: pages[1], settings: configured}
-	runtime.AddCleanup(m, func(pages [2][]byte) {
-		for _, p := range pages {
-			_ = unix.Munmap(p)
-		}
-	}, pages)
-	if m.view, err = pageOf(pages[0]); err != nil {
 		return fmt.Errorf("open the view at %s: %w", r.socket, err)
 	}
 	s, err := m.decode()
@@ -138,12 +134,12 @@ func (r *Reader) Lease() time.Duration {
 	return lease
 }
 
-// Has reports whether the named node is in the current view, even if the view is invalid.
+// Has reports whether the named node is in the current view, even if the view is invalid. Here and in Alive and
+// Gone, the name may add capital letters or a domain to the node's name.
 func (r *Reader) Has(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
-	_, ok := m.current().index[name]
-	return ok
+	return m.current().contains(name)
 }
 
 // Alive reports whether the current view is valid and contains the named node. A false result does not mean that the
@@ -152,19 +148,17 @@ func (r *Reader) Alive(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
 	s, lease := r.currentWithLease(m)
-	_, ok := s.index[name]
-	return ok && lease > 0
+	return lease > 0 && s.contains(name)
 }
 
 // Gone reports whether the current view is valid and does not contain the named node. While the view is invalid, Alive
 // and Gone are both false. Gone is also true for a node that has left gracefully or has never joined, and for a name
-// that is not in the cluster.
+// that is not in the cluster. A node that is gone can come back, so use WaitLost before giving it up.
 func (r *Reader) Gone(name string) bool {
 	m := r.pages.Load()
 	defer runtime.KeepAlive(m)
 	s, lease := r.currentWithLease(m)
-	_, ok := s.index[name]
-	return !ok && lease > 0
+	return lease > 0 && !s.contains(name)
 }
 
 // Node returns the name of this node, even if it is not a member. If the daemon is too old to report the name, the
@@ -214,20 +208,52 @@ func (r *Reader) currentWithLease(m *mapping) (*snapshot, time.Duration) {
 	return &emptySnapshot, 0
 }
 
+// lease returns the remaining lease of the view in s, or 0 if that view is invalid.
 func (r *Reader) lease(m *mapping, s *snapshot) time.Duration {
 	if s.view == nil {
 		return 0
 	}
-	l := s.layout.read(m.register)
-	now := r.clock.boot(int64(m.view.load(wordBoot)), l.beatAt)
-	if !l.member || l.instance != s.view.Instance || l.committed > s.seq || l.until <= now {
-		return 0
+	// If this thread is delayed between reading the register and the clock, a heartbeat may have extended the lease. An
+	// expiry therefore counts only if the register still has the same time afterwards.
+	for expired := uint64(0); ; {
+		l, consistent := s.layout.read(m.register)
+		if !consistent {
+			l = r.awaitWrite(m, s)
+		}
+		if !l.member || l.instance != s.view.Instance || l.committed > s.seq || l.until <= expired {
+			return 0
+		}
+		if l.committed == s.seq && l.digest != s.digest && l.digest != 0 { // A different view was decided.
+			return 0
+		}
+		if now := r.clock.boot(int64(m.view.load(wordBoot)), l.beatAt); l.until > now {
+			return time.Duration(l.until - now)
+		}
+		expired = l.until
 	}
-	// A different view was decided for this epoch.
-	if l.committed == s.seq && l.digest != s.digest && l.digest != 0 {
-		return 0
+}
+
+// A write to the register takes microseconds, unless the writer is interrupted or killed.
+const (
+	writeSpin    = 100 * time.Microsecond // After this time a reader sleeps, because the writer may need its CPU.
+	writeTimeout = time.Second
+)
+
+// awaitWrite returns a snapshot of the register once the write in progress has ended. It returns the zero lease if the
+// lease or writeTimeout ends first.
+func (r *Reader) awaitWrite(m *mapping, s *snapshot) lease {
+	now := func() uint64 { return r.clock.boot(int64(m.view.load(wordBoot)), 0) }
+	for began := now(); ; {
+		at := now()
+		switch l, consistent := s.layout.read(m.register); {
+		case consistent:
+			return l
+		case at >= l.until || at-began > uint64(writeTimeout):
+			return lease{}
+		case at-began > uint64(writeSpin):
+			time.Sleep(writeSpin)
+		}
 	}
-	return time.Duration(l.until - now)
 }
 
 // current returns the current publication, which it decodes only once. If the page is unreadable, it returns
@@ -303,18 +329,36 @@ func (r *Reader) Wait(ctx context.Context, last *view.View) (*view.View, error) 
 		if r.pages.Load() != m {
 			continue
 		}
-		woken := make(chan struct{})
-		go func() {
-			m.view.sleep(n, pollInterval)
-			runtime.KeepAlive(m)
-			close(woken)
-		}()
+		woken := m.sleep(n)
+		if m.view.load(wordCurrent) != n { // The shared sleeper may be waiting for an even later publication.
+			continue
+		}
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for a view: %w", ctx.Err())
 		case <-woken:
 		}
 	}
+}
+
+// sleepers maps the fileID of a view page to a channel that is closed when the goroutine that sleeps on the page wakes.
+// That goroutine occupies a thread and cannot be canceled, so all calls of Wait in the process share it, even across
+// Reopen.
+var sleepers sync.Map
+
+// sleep returns a channel that is closed when publication n is replaced, and at the latest after pollInterval.
+func (m *mapping) sleep(n uint64) <-chan struct{} {
+	woken := make(chan struct{})
+	if shared, exists := sleepers.LoadOrStore(m.file, woken); exists {
+		return shared.(chan struct{})
+	}
+	go func() {
+		m.view.sleep(n, pollInterval)
+		sleepers.Delete(m.file)
+		runtime.KeepAlive(m)
+		close(woken)
+	}()
+	return woken
 }
 
 // reopenIfNeeded reopens the pages if they are retired or the view is invalid. It does so at most once per
@@ -368,11 +412,13 @@ func (p page) sleep(n uint64, maxWait time.Duration) {
 	}
 }
 
-// wake wakes up to limit sleeping readers and returns how many it woke.
-func (p page) wake(limit int) (woken int) {
-	n, _, failed := unix.RawSyscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWake, uintptr(limit), 0, 0, 0)
-	if failed != 0 {
-		return 0
-	}
-	return int(n)
+// wakeOne wakes one sleeping reader, and reports whether there was one.
+func (p page) wakeOne() bool {
+	n, _, failed := unix.RawSyscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWake, 1, 0, 0, 0)
+	return failed == 0 && n > 0
+}
+
+// wakeAll wakes all sleeping readers. Users decide how many there are, so it lets other goroutines run meanwhile.
+func (p page) wakeAll() {
+	_, _, _ = unix.Syscall6(unix.SYS_FUTEX, uintptr(p.futex()), futexWake, math.MaxInt32, 0, 0, 0)
 }

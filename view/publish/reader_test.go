@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 	"unsafe"
@@ -93,6 +94,60 @@ func TestLeaseExpiresWithoutWrites(t *testing.T) {
 	}
 	if now := uint64(bootNow(t)); now < h.reg.leaseUntil-uint64(100*time.Millisecond) {
 		t.Errorf("the lease expired %d ns early", h.reg.leaseUntil-now)
+	}
+}
+
+// A writer that is interrupted for a long time must not make a running lease look invalid. A writer that is killed must
+// not block a reader beyond the end of the lease.
+func TestReadersWaitForAnInterruptedWrite(t *testing.T) {
+	h := newHost(t)
+	h.publish(viewForEpoch(7))
+	c, r := startProgram(t, compile(t, "testdata/query.c", "-O2"), h), h.open()
+	for name, valid := range map[string]func() bool{
+		"Go": r.Valid,
+		"C":  func() bool { return strings.HasPrefix(c.query("show"), "valid 1") },
+	} {
+		h.grantLease(1, 7, time.Hour)
+		atomic.AddUint32(&h.reg.version, 1)
+		time.AfterFunc(20*time.Millisecond, func() { atomic.AddUint32(&h.reg.version, 1) })
+		if !valid() {
+			t.Fatalf("%s: the view is invalid during a write", name)
+		}
+		h.grantLease(1, 7, 10*time.Millisecond)
+		atomic.AddUint32(&h.reg.version, 1)
+		if began := time.Now(); valid() || time.Since(began) >= writeTimeout {
+			t.Errorf("%s: after the writer was killed, the view is valid or the reader took too long (%v)", name, time.Since(began))
+		}
+		atomic.AddUint32(&h.reg.version, 1)
+	}
+}
+
+// The lease always ends an hour after the current time, but that time jumps, as it does for a reader that is delayed
+// between reading the register and the clock.
+func TestDelayedReaderSeesTheExtendedLease(t *testing.T) {
+	h := newHost(t)
+	h.publish(viewForEpoch(7))
+	h.grantLease(1, 7, time.Hour)
+	r := h.open()
+	var calls, invalid atomic.Int64
+	var done atomic.Bool
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for ; !done.Load(); calls.Add(1) {
+			if !r.Valid() {
+				invalid.Add(1)
+			}
+		}
+	})
+	for jumps, began := 0, time.Now(); jumps < 100_000 && (jumps < 20 || time.Since(began) < time.Second); jumps++ {
+		for before := calls.Load(); calls.Load() == before; {
+		}
+		atomic.AddUint64(&h.reg.leaseUntil, uint64(2*time.Hour))
+		atomic.AddUint64(&h.page[wordBoot], uint64(2*time.Hour))
+	}
+	done.Store(true)
+	if reader.Wait(); invalid.Load() > 0 {
+		t.Errorf("%d of %d calls reported a running lease as invalid", invalid.Load(), calls.Load())
 	}
 }
 
@@ -547,6 +602,28 @@ func TestWaitEndsOnCancelAndClose(t *testing.T) {
 	r.Close()
 	if got := <-next; !errors.Is(got.err, os.ErrClosed) {
 		t.Errorf("%+v", got)
+	}
+}
+
+// Go aborts a process that has 10,000 threads.
+func TestWaitWithShortTimeoutsCollectsNoThreads(t *testing.T) {
+	r := newHost(t).open()
+	threads := func() int {
+		tasks, err := os.ReadDir("/proc/self/task")
+		must.Do(t, err)
+		return len(tasks)
+	}
+	before := threads()
+	for range 300 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		if _, err := r.Wait(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		cancel()
+		must.Do(t, r.Reopen())
+	}
+	if after := threads(); after > before+10+runtime.GOMAXPROCS(0) {
+		t.Errorf("the process has %d threads instead of %d", after, before)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"net/http"
 	"net/url"
@@ -52,7 +51,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 }
 
 // Serve serves handler on l with the same timeouts and header limit as the API. When ctx is done, it closes l, gives
-// active requests one second to finish, and returns nil.
+// active requests one second to finish, and returns nil. The panic of a handler goes to the standard logger.
 func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 	h := &http.Server{
 		Handler:           handler,
@@ -67,7 +66,6 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 			}
 			return ctx
 		},
-		ErrorLog: log.New(io.Discard, "", 0), // Clients that disconnect are not worth logging.
 	}
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -78,9 +76,12 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 			h.Close()
 		}
 	})
-	err := h.Serve(l)
+	err := h.Serve(retryingListener{l})
 	if !stop() {
-		<-stopped
+		select {
+		case <-stopped:
+		case <-time.After(2 * time.Second): // Close waits for a read, which can block on a client's descriptors.
+		}
 	}
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
@@ -95,8 +96,9 @@ type route struct {
 	body   bool     // whether requests have a body, which serve reads
 	// public allows the route to be served to unauthenticated clients on the network. Do not set it for a route that
 	// changes anything, contacts every daemon, or reveals secrets such as the keys of virtual clusters.
-	public bool
-	serve  func(*Server, http.ResponseWriter, *http.Request, url.Values)
+	public  bool
+	asksAll bool // whether the route contacts every daemon, or that of every VM host
+	serve   func(*Server, http.ResponseWriter, *http.Request, url.Values)
 }
 
 // routes is the only list of the API's paths.
@@ -106,7 +108,7 @@ var routes = map[string]route{
 	"/v1/tree":        {method: http.MethodGet, public: true, serve: (*Server).tree},
 	"/v1/findings":    {method: http.MethodGet, public: true, serve: (*Server).findings},
 	"/v1/diff":        {method: http.MethodGet, public: true, params: []string{"from", "to"}, serve: (*Server).diff},
-	"/v1/verify":      {method: http.MethodGet, serve: (*Server).verify},
+	"/v1/verify":      {method: http.MethodGet, asksAll: true, serve: (*Server).verify},
 	"/v1/status":      {method: http.MethodGet, public: true, serve: (*Server).status},
 	"/v1/node":        {method: http.MethodGet, public: true, params: []string{"name"}, serve: (*Server).node},
 	"/v1/stats":       {method: http.MethodGet, public: true, serve: documentHandler(func(s Source) any { return s.Stats() })},
@@ -117,19 +119,19 @@ var routes = map[string]route{
 	"/v1/events":      {method: http.MethodGet, public: true, params: []string{"since", "follow"}, serve: (*Server).events},
 	"/v1/leave":       {method: http.MethodPost, params: []string{"until_start"}, serve: commandHandler(Leave)},
 	"/v1/join":        {method: http.MethodPost, serve: commandHandler(Join)},
-	"/v1/shutdown":    {method: http.MethodPost, serve: commandHandler(Shutdown)},
+	"/v1/shutdown":    {method: http.MethodPost, params: []string{"force"}, serve: commandHandler(Shutdown)},
 	"/v1/reload-keys": {method: http.MethodPost, serve: commandHandler(ReloadKeys)},
 	"/v1/recover":     {method: http.MethodPost, serve: commandHandler(Recover)},
 	"/v1/readmit":     {method: http.MethodPost, params: []string{"node"}, serve: commandHandler(Readmit)},
 	"/v1/found":       {method: http.MethodPost, params: []string{"abandon", "force"}, serve: commandHandler(Found)},
 
-	"/v1/virtual":         {method: http.MethodGet, serve: (*Server).virtual},
+	"/v1/virtual":         {method: http.MethodGet, asksAll: true, serve: (*Server).virtual},
 	"/v1/virtual-hosted":  {method: http.MethodGet, serve: (*Server).hosted},
 	"/v1/virtual-console": {method: http.MethodGet, params: []string{"machine"}, serve: (*Server).console},
 	"/v1/virtual-order":   {method: http.MethodPost, body: true, serve: (*Server).virtualOrder},
 	"/v1/virtual-report":  {method: http.MethodPost, body: true, serve: (*Server).report},
 	"/v1/virtual-storage": {method: http.MethodPost, body: true, serve: (*Server).reportStorage},
-	"/v1/virtual-disks":   {method: http.MethodGet, serve: (*Server).disks},
+	"/v1/virtual-disks":   {method: http.MethodGet, asksAll: true, serve: (*Server).disks},
 	"/v1/virtual-disk":    {method: http.MethodPost, body: true, serve: (*Server).diskRequest},
 }
 
@@ -160,6 +162,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.URL.Path == "/metrics" && s.Metrics != nil {
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
+		yield()
 		s.Metrics.ServeHTTP(w, r)
 		return
 	}
@@ -196,6 +199,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	if h.asksAll && !s.payForSurvey(w, r) {
+		return
+	}
 	if h.method == http.MethodGet && !s.refreshSource(r.Context()) {
 		writeError(w, http.StatusServiceUnavailable, budgetSpent)
 		return
@@ -204,6 +210,28 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 const budgetSpent = "the request ended while it waited for this user's share of the daemon's CPU time; try again"
+
+// payForSurvey waits until the user may contact every daemon. If that would take long, it responds with an error and
+// returns false. Users who may send commands do not wait.
+func (s *Server) payForSurvey(w http.ResponseWriter, r *http.Request) bool {
+	m := meterOf(r.Context())
+	if m == nil || s.authorizeCommand(peerOf(r.Context())) == nil {
+		return true
+	}
+	wait := m.budget.reserveSurvey(len(s.Source.View().Members))
+	if wait > surveyWaitMax {
+		writeError(w, http.StatusServiceUnavailable, "%s asks every node, and this user has spent its share of their CPU time; "+
+			"try again in %v, or run it as root", r.URL.Path, wait.Round(time.Second))
+		return false
+	}
+	m.stop()
+	time.Sleep(wait)
+	if !m.start(r.Context()) {
+		writeError(w, http.StatusServiceUnavailable, budgetSpent)
+		return false
+	}
+	return true
+}
 
 // refreshSource lets the source refresh its state. Any number of requests can wait for that together, so each must
 // then wait for its user's budget again. It returns false if ctx ends during that wait.
@@ -214,6 +242,7 @@ func (s *Server) refreshSource(ctx context.Context) bool {
 	}
 	meterOf(ctx).stop()
 	l.Look(ctx)
+	defer yield() // The caller builds a document next.
 	return meterOf(ctx).start(ctx)
 }
 
@@ -230,7 +259,7 @@ func commandHandler(v Verb) func(*Server, http.ResponseWriter, *http.Request, ur
 			writeError(w, http.StatusForbidden, "%s: %v", v, err)
 			return
 		}
-		o := Order{Verb: v, By: peer, UntilStart: query.Get("until_start") == "1"}
+		o := Order{Verb: v, By: peer, UntilStart: query.Get("until_start") == "1", Force: query.Get("force") == "1"}
 		if v == Found {
 			n, err := strconv.ParseUint(query.Get("abandon"), 10, 32)
 			if err != nil || n == 0 {
@@ -238,7 +267,7 @@ func commandHandler(v Verb) func(*Server, http.ResponseWriter, *http.Request, ur
 					"found: invalid abandon=%.80q: give the number of the instance to abandon, which is at least 1", query.Get("abandon"))
 				return
 			}
-			o.Abandon, o.Force = uint32(n), query.Get("force") == "1"
+			o.Abandon = uint32(n)
 		}
 		if v == Readmit {
 			if o.Node = query.Get("node"); o.Node == "" || len(o.Node) > view.NameMax {

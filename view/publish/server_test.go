@@ -197,7 +197,9 @@ func TestCommandsReachSourceWithPeer(t *testing.T) {
 		t.Skip("operator commands require root")
 	}
 	f, c, _ := startServer(t)
-	for _, o := range []Order{{Verb: Leave}, {Verb: Join}, {Verb: Shutdown}, {Verb: Found, Abandon: 3}, {Verb: Readmit, Node: "cn007"}} {
+	for _, o := range []Order{
+		{Verb: Leave}, {Verb: Join}, {Verb: Shutdown}, {Verb: Shutdown, Force: true}, {Verb: Found, Abandon: 3}, {Verb: Readmit, Node: "cn007"},
+	} {
 		if err := c.Do(t.Context(), o); err != nil {
 			t.Error(o, err)
 		}
@@ -299,14 +301,14 @@ func TestBadRequestsGetErrorMessages(t *testing.T) {
 func TestConnectionsOfOneUserAreLimited(t *testing.T) {
 	l := limitAPIConns(nil)
 	for i := range maxConnsPerUser {
-		if !l.acquire(1000) {
+		if !l.conns.acquire(1000) {
 			t.Fatalf("connection %d refused", i)
 		}
 	}
-	if l.acquire(1000) {
+	if l.conns.acquire(1000) {
 		t.Error("a connection beyond the limit was accepted")
 	}
-	if !l.acquire(1001) || !l.acquire(0) {
+	if !l.conns.acquire(1001) || !l.conns.acquire(0) {
 		t.Error("another user is refused")
 	}
 	server, client := net.Pipe()
@@ -314,7 +316,7 @@ func TestConnectionsOfOneUserAreLimited(t *testing.T) {
 	c := &peerConn{Conn: server, peer: Peer{UID: 1000}, listener: l}
 	c.Close()
 	c.Close()
-	if !l.acquire(1000) || l.acquire(1000) {
+	if !l.conns.acquire(1000) || l.conns.acquire(1000) {
 		t.Error("closing a connection twice must free exactly one")
 	}
 }

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -67,21 +70,35 @@ func ViewSocket(socket string) string {
 }
 
 // The daemon sends one message along with the two descriptors. It consists of three big-endian 64-bit numbers:
-// helloMagic, the size of the view page, and the size of the register page.
+// helloMagic, the size of the view page, and the size of the register page. If the client could write to the pages, the
+// daemon sends only the 8 bytes of refusalMagic.
 const (
-	helloMagic = 0x52435041_47455331 // "RCPAGES1"
-	helloSize  = 24
-	mappedMax  = 1 << 30 // the largest page that a reader maps, in bytes
-	shareWait  = time.Second
+	refusalMagic = 0x5243554e_53414645 // "RCUNSAFE"
+	helloMagic   = 0x52435041_47455331 // "RCPAGES1"
+	helloSize    = 24
+	mappedMax    = 1 << 30 // the largest page that a reader maps, in bytes
+	shareWait    = time.Second
+)
+
+// These are the limits on connections whose descriptors the client has not received yet, in total and per user. The
+// kernel charges such descriptors to the daemon's user, and sends no more once they exceed the limit on open files.
+const (
+	maxUnread        = 16384
+	maxUnreadPerUser = 4096
 )
 
 // ServePages sends read-only descriptors of the pages to every client that connects to l, which should come from
-// Listen. When ctx is done, it closes l and returns nil.
+// Listen. When ctx is done, it closes l and returns nil. Failures to send go to the standard logger.
 //
 // If a page is a file or memfd, ServePages sets its mode to 0444 and reopens it for reading. If it is a BPF map, the
-// map must be frozen so that only BPF programs can write to it.
+// map must be frozen so that only BPF programs can write to it. While CheckSharing fails, only root and this process's
+// user then get the pages.
 func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 	defer l.Close()
+	s := &pageServer{
+		settings: settings{node: p.Node, gracePeriod: p.GracePeriod}.encode(),
+		unread:   newQuota(shareOfDescriptors(4, maxUnread), shareOfDescriptors(16, maxUnreadPerUser)),
+	}
 	fds := make([]int, 0, 2)
 	for _, fd := range []int{p.View, p.Register} {
 		f, err := readOnly(fd)
@@ -90,70 +107,112 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 		}
 		defer f.Close()
 		fds = append(fds, int(f.Fd()))
+		info, err := f.Stat()
+		s.hasMap = s.hasMap || err != nil || info.Size() == 0 // Only the file of a page has a size.
 	}
-	hello := binary.BigEndian.AppendUint64(nil, helloMagic)
-	hello = binary.BigEndian.AppendUint64(hello, uint64(p.ViewSize))
-	hello = binary.BigEndian.AppendUint64(hello, uint64(p.RegisterSize))
-	rights := unix.UnixRights(fds...)
-	configured := settings{node: p.Node, gracePeriod: p.GracePeriod}.encode()
-
-	err := acceptEach(ctx, l, func(c *net.UnixConn) {
-		// Both messages fit in the buffer of an empty socket, so a client cannot block these writes. They are
-		// separate, because the kernel ends a read after a message with descriptors, and readers rely on that
-		// message's size.
-		_ = c.SetWriteDeadline(time.Now().Add(shareWait))
-		if _, _, err := c.WriteMsgUnix(hello, rights, nil); err == nil {
-			_, _ = c.Write(configured)
-		}
-	})
-	if err != nil {
+	s.rights = unix.UnixRights(fds...)
+	for _, n := range []uint64{helloMagic, uint64(p.ViewSize), uint64(p.RegisterSize)} {
+		s.hello = binary.BigEndian.AppendUint64(s.hello, n)
+	}
+	if err := acceptEach(ctx, l, func(c *net.UnixConn) { s.serve(ctx, c) }); err != nil {
 		return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
 	}
 	return nil
 }
 
-// acceptEach calls serve for one connection after another, and closes each afterwards. When ctx is done, it closes l
-// and returns nil.
-func acceptEach(ctx context.Context, l net.Listener, serve func(*net.UnixConn)) error {
-	defer l.Close()
-	defer context.AfterFunc(ctx, func() { l.Close() })()
-	for {
-		c, err := l.Accept()
-		switch {
-		case err == nil:
-			if u, ok := c.(*net.UnixConn); ok {
-				serve(u)
-			}
-			c.Close()
-		case ctx.Err() != nil:
-			return nil
-		case isTemporaryAcceptError(err): // Wait for other connections to release resources.
-			select {
-			case <-ctx.Done():
-			case <-time.After(shareWait):
-			}
-		default:
-			return err
-		}
+// pageServer holds the messages that ServePages sends.
+type pageServer struct {
+	hello, rights, settings []byte
+	hasMap                  bool // whether one of the pages is a BPF map
+	unread                  *quota
+	warnedAt                time.Time
+}
+
+// serve answers a client and releases its connection. All messages fit in the buffer of an empty socket, so the client
+// cannot block a write.
+func (s *pageServer) serve(ctx context.Context, c *net.UnixConn) {
+	_ = c.SetWriteDeadline(time.Now().Add(shareWait))
+	switch p, err := peerOfConn(c); {
+	case err != nil:
+	case !hasBudget(p.UID):
+		s.send(c)
+	case s.hasMap && CheckSharing() != nil:
+		_, _ = c.Write(binary.BigEndian.AppendUint64(nil, refusalMagic))
+		s.warn(errUnsafeHost)
+	case s.unread.acquire(p.UID):
+		s.send(c)
+		go func() {
+			awaitReceipt(ctx, c)
+			release(c)
+			s.unread.add(p.UID, -1)
+		}()
+		return
+	default:
+		s.warn(fmt.Errorf("user %d gets none until earlier connections are read or closed, because too many are unread", p.UID))
+	}
+	release(c)
+}
+
+// send sends the pages and the settings. The messages are separate, because the kernel ends a read after a message with
+// descriptors, and readers rely on that message's size.
+func (s *pageServer) send(c *net.UnixConn) {
+	if _, _, err := c.WriteMsgUnix(s.hello, s.rights, nil); err == nil {
+		_, _ = c.Write(s.settings)
+	} else if !errors.Is(err, unix.EPIPE) { // A client may disconnect at any time.
+		s.warn(err)
 	}
 }
 
-// isTemporaryAcceptError reports whether err is an aborted connection or a temporary lack of descriptors or memory.
-func isTemporaryAcceptError(err error) bool {
-	for _, e := range []error{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED} {
-		if errors.Is(err, e) {
-			return true
-		}
+// warn logs an error, at most once a minute because users can cause it.
+func (s *pageServer) warn(err error) {
+	if time.Since(s.warnedAt) >= time.Minute {
+		s.warnedAt = time.Now()
+		log.Printf("failed to send the pages of the mapped view: %v", err)
 	}
-	return false
 }
 
-// receivePages requests the pages from the daemon and maps them. It returns the view page first and the register page
-// second, and the daemon's settings.
-func receivePages(socket string) (pages [2][]byte, s settings, err error) {
+// awaitReceipt ends the response, and waits until the client has read it or has closed its socket, or until ctx is
+// done. A timeout would not help, because closing this end leaves the descriptors in the client's queue.
+func awaitReceipt(ctx context.Context, c *net.UnixConn) {
+	raw, err := c.SyscallConn()
+	if errors.Join(err, c.CloseWrite(), c.CloseRead(), c.SetWriteDeadline(time.Time{})) != nil {
+		return
+	}
+	defer context.AfterFunc(ctx, func() { _ = c.SetWriteDeadline(time.Now()) })()
+	_ = raw.Write(func(fd uintptr) bool {
+		queued, _ := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
+		return queued < helloSize // The kernel still counts one byte while it reports that the queue is empty.
+	})
+}
+
+// unprivilegedBPF is the file of the sysctl kernel.unprivileged_bpf_disabled. Tests replace it.
+var unprivilegedBPF = "/proc/sys/kernel/unprivileged_bpf_disabled"
+
+// errUnsafeHost is the error of an ordinary user to whom the daemon refuses the pages.
+var errUnsafeHost = errors.New("ordinary users get no mapped view on this host, because they could change the lease with a BPF program; " +
+	"set kernel.unprivileged_bpf_disabled = 1 in /etc/sysctl.d and apply it")
+
+// CheckSharing returns an error with a remedy unless the host forbids unprivileged BPF. Otherwise any user who holds a
+// descriptor of a BPF map can load a program that writes to the map, even if the map is frozen.
+func CheckSharing() error {
+	text, err := os.ReadFile(unprivilegedBPF)
+	if err != nil {
+		return fmt.Errorf("%w (%w)", errUnsafeHost, err)
+	}
+	if disabled, _ := strconv.Atoi(strings.TrimSpace(string(text))); disabled == 0 {
+		return errUnsafeHost
+	}
+	return nil
+}
+
+// fileID identifies a file by its device and inode.
+type fileID [2]uint64
+
+// receivePages requests the pages from the daemon and maps them.
+func receivePages(socket string) (*mapping, error) {
 	c, err := net.DialTimeout("unix", socket, shareWait)
 	if err != nil {
-		return pages, s, fmt.Errorf("%w: check that rollcalld is running and uses this directory (%w)", ErrUnreachable, cause(err))
+		return nil, fmt.Errorf("%w: check that rollcalld is running and uses this directory (%w)", ErrUnreachable, cause(err))
 	}
 	defer c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(shareWait))
@@ -161,7 +220,7 @@ func receivePages(socket string) (pages [2][]byte, s settings, err error) {
 	oob := make([]byte, unix.CmsgSpace(2*4))
 	n, oobn, _, _, err := c.(*net.UnixConn).ReadMsgUnix(hello, oob)
 	if err != nil {
-		return pages, s, fmt.Errorf("%w: the daemon sent no pages (%w)", ErrUnreachable, cause(err))
+		return nil, fmt.Errorf("%w: the daemon sent no pages (%w)", ErrUnreachable, cause(err))
 	}
 	fds := parseRights(oob[:oobn])
 	defer func() {
@@ -169,22 +228,26 @@ func receivePages(socket string) (pages [2][]byte, s settings, err error) {
 			unix.Close(fd)
 		}
 	}()
+	if binary.BigEndian.Uint64(hello) == refusalMagic {
+		return nil, errUnsafeHost
+	}
 	if n != helloSize || binary.BigEndian.Uint64(hello) != helloMagic || len(fds) != 2 {
-		return pages, s, errors.New("the server is not rollcalld, or its version is incompatible")
+		return nil, errors.New("the server is not rollcalld, or its version is incompatible")
 	}
 	rest, err := io.ReadAll(io.LimitReader(c, settingsMax))
 	if err != nil {
-		return pages, s, fmt.Errorf("%w: the daemon did not finish its response (%w)", ErrUnreachable, cause(err))
+		return nil, fmt.Errorf("%w: the daemon did not finish its response (%w)", ErrUnreachable, cause(err))
 	}
-	for i, fd := range fds {
-		if pages[i], err = mapPage(fd, binary.BigEndian.Uint64(hello[8+8*i:])); err != nil {
-			for _, p := range pages[:i] {
-				unix.Munmap(p)
-			}
-			return pages, s, err
-		}
+	m := &mapping{settings: parseSettings(rest)}
+	var viewPage []byte
+	if viewPage, m.file, err = m.mapPage(fds[0], binary.BigEndian.Uint64(hello[8:])); err != nil {
+		return nil, err
 	}
-	return pages, parseSettings(rest), nil
+	if m.register, _, err = m.mapPage(fds[1], binary.BigEndian.Uint64(hello[16:])); err != nil {
+		return nil, err
+	}
+	m.view, err = pageOf(viewPage)
+	return m, err
 }
 
 // parseRights returns the descriptors in SCM_RIGHTS control messages.
@@ -202,25 +265,27 @@ func parseRights(oob []byte) (fds []int) {
 	return fds
 }
 
-func mapPage(fd int, size uint64) ([]byte, error) {
+// mapPage maps a page until m becomes unreachable.
+func (m *mapping) mapPage(fd int, size uint64) (_ []byte, id fileID, _ error) {
 	if size == 0 || size > mappedMax {
-		return nil, fmt.Errorf("invalid page size %d; the limit is %d bytes", size, mappedMax)
+		return nil, id, fmt.Errorf("invalid page size %d; the limit is %d bytes", size, mappedMax)
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return nil, fmt.Errorf("page: %w", err)
+		return nil, id, fmt.Errorf("page: %w", err)
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFREG && uint64(st.Size) < size {
-		return nil, fmt.Errorf("the page should have %d bytes, but its file has only %d", size, st.Size)
+		return nil, id, fmt.Errorf("the page should have %d bytes, but its file has only %d", size, st.Size)
 	}
 	b, err := unix.Mmap(fd, 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
 	if errors.Is(err, unix.EINVAL) {
-		return nil, fmt.Errorf("map page: %w; the daemon must share the frozen map's original descriptor instead of a read-only one", err)
+		return nil, id, fmt.Errorf("map page: %w; the daemon must share the frozen map's original descriptor instead of a read-only one", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("map page: %w", err)
+		return nil, id, fmt.Errorf("map page: %w", err)
 	}
-	return b, nil
+	runtime.AddCleanup(m, func(b []byte) { _ = unix.Munmap(b) }, b)
+	return b, fileID{st.Dev, st.Ino}, nil
 }
 
 // readOnly returns a new descriptor for the same page that does not allow writing.

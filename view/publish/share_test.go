@@ -3,8 +3,11 @@ package publish
 import (
 	"errors"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 	"unsafe"
@@ -67,7 +70,8 @@ func update(fd int, value *register) error {
 	return err
 }
 
-func TestReaderReadsARegisterInAMap(t *testing.T) {
+// newRegisterMap returns the descriptor of a BPF map that holds one register.
+func newRegisterMap(t *testing.T) int {
 	create := struct{ kind, key, value, entries, flags uint32 }{
 		unix.BPF_MAP_TYPE_ARRAY, 4, uint32(unsafe.Sizeof(register{})), 1, unix.BPF_F_MMAPABLE,
 	}
@@ -78,7 +82,42 @@ func TestReaderReadsARegisterInAMap(t *testing.T) {
 		}
 		t.Skip("no permission to create a BPF map:", err)
 	}
-	defer unix.Close(fd)
+	t.Cleanup(func() { unix.Close(fd) })
+	return fd
+}
+
+// The test replaces the file of the sysctl. TestUserCannotWriteWithBPF in tests/vm/host changes the real one.
+func TestUsersGetAMapOnlyIfUnprivilegedBPFIsDisabled(t *testing.T) {
+	const user = 61234
+	socket, fd := publicSocket(t), newRegisterMap(t)
+	_, err := bpf(unix.BPF_MAP_FREEZE, &struct{ fd uint32 }{uint32(fd)})
+	must.Do(t, err)
+	defer func(path string) { unprivilegedBPF = path }(unprivilegedBPF)
+	unprivilegedBPF = filepath.Join(filepath.Dir(socket), "sysctl")
+	newHost(t, func(h *host) { h.socket, h.pages.Register = socket, fd })
+	withoutMap := newHost(t, func(h *host) { h.socket = publicSocket(t) })
+	for _, setting := range []string{"missing", "2\n", "0\n", "1\n", "?"} {
+		if setting != "missing" {
+			must.Do(t, os.WriteFile(unprivilegedBPF, []byte(setting), 0o644))
+		}
+		isSafe := setting == "1\n" || setting == "2\n"
+		if err := openAs(user, socket); isSafe && err != nil || !isSafe && !errors.Is(err, errUnsafeHost) {
+			t.Errorf("with the setting %q, the user gets: %v", setting, err)
+		}
+		must.Do(t, errors.Join(openAs(0, socket), openAs(user, withoutMap.socket)))
+	}
+
+	program := compile(t, "testdata/query.c")
+	must.Do(t, os.Chmod(filepath.Dir(filepath.Dir(program)), 0o755))
+	query := exec.Command(program, socket)
+	query.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
+	if out, err := query.Output(); string(out) != errUnsafeHost.Error()+"\n" {
+		t.Errorf("the C reader prints %q: %v", out, err)
+	}
+}
+
+func TestReaderReadsARegisterInAMap(t *testing.T) {
+	fd := newRegisterMap(t)
 	if _, err := readOnly(fd); err == nil || !strings.Contains(err.Error(), "freeze") {
 		t.Error("readOnly accepted a map that is not frozen:", err)
 	}

@@ -69,7 +69,7 @@ func (p *Publisher) WakeWatchers() {
 func (p *Publisher) ServeWatchers(ctx context.Context, l net.Listener) error {
 	w := p.waker
 	accepted := make(chan error, 1)
-	go func() { accepted <- acceptEach(ctx, l, w.add) }()
+	go func() { accepted <- acceptEach(ctx, l, func(c *net.UnixConn) { w.add(c); release(c) }) }()
 	for {
 		select {
 		case <-w.pending:
@@ -112,8 +112,8 @@ func (w *waker) add(c *net.UnixConn) {
 // writing, or by not reading. It refuses a client that has already written, because unread data can carry descriptors,
 // which the daemon would keep open.
 func detach(c *net.UnixConn) (fd int, err error) {
-	if err := c.CloseRead(); err != nil {
-		return -1, err
+	if hasInput(c) {
+		return -1, errors.New("the watcher has sent data")
 	}
 	if err := c.SetWriteBuffer(1); err != nil { // The kernel rounds this up to its minimum.
 		return -1, err
@@ -122,13 +122,7 @@ func detach(c *net.UnixConn) (fd int, err error) {
 	if err != nil {
 		return -1, err
 	}
-	failed := raw.Control(func(own uintptr) {
-		if unread, _ := unix.IoctlGetInt(int(own), unix.SIOCINQ); unread > 0 {
-			fd, err = -1, errors.New("the watcher has sent data")
-			return
-		}
-		fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0)
-	})
+	failed := raw.Control(func(own uintptr) { fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) })
 	if failed != nil {
 		return -1, failed
 	}
