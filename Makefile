@@ -41,6 +41,7 @@ manual: ## write the man pages, manual, shell completions and copyright file int
 	export SOURCE_DATE_EPOCH=$$(cmd/internal/version/describe.sh time); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
 	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
+	sed 's/@VERSION@/$(VERSION)/' view/c/rollcall.pc.in >bin/manual/rollcall.pc
 
 .PHONY: install
 install: build manual ## install Rollcall below PREFIX (/usr/local), optionally inside DESTDIR
@@ -163,11 +164,13 @@ layer-%:
 	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
 # The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
+GIVEN_KERNEL = -v -timeout 1h ./tests/vm -run '^Test(Kernel|DataPlane)$$' -args -kernel '$(abspath $(KERNEL))'
+
 .PHONY: test-vm
-test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, in VMs (root; installs QEMU)
+test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image KERNEL, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -parallel 3 -timeout 20m ./tests/vm/...
+		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 24m ./tests/vm/...)
 
 .PHONY: test-vm-differential
 test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
@@ -183,11 +186,15 @@ test-256: bpffs ## start one group of 256 real daemons, crash a member and the l
 
 .PHONY: test-degraded
 test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|IsNoFault|FindingOutlasts' -args -all-faults
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
 	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
 
+.PHONY: test-manual
+test-manual: bpffs ## follow the procedures for installing, operating and troubleshooting, on one group and on several (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
+
 # RELEASES lists each release as version:commit, because the repository has no tags.
-RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a
+RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7
 
 .PHONY: test-upgrade
 test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
@@ -221,6 +228,10 @@ export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 .PHONY: test-site
 test-site: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
+
+.PHONY: test-job-scripts
+test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, and compare (root; 25 minutes)
+	ROLLCALL_SITE=1 go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential
 
 .PHONY: test-ulfm
 test-ulfm: bpffs site-tools bin/conda/openmpi ## shrink a ULFM job with Open MPI 5 (root; needs micromamba)
@@ -262,7 +273,7 @@ sim-degraded: ## measure how fast simulated faults are named, and check 10,000 n
 	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
 
 .PHONY: model
-model: model-tools ## check the model of elections, anchors and restarts exhaustively (installs Spin)
+model: model-tools ## check the models of consensus, restarts and the hierarchy exhaustively (installs Spin)
 	tests/model/check.sh
 
 .PHONY: scale

@@ -18,9 +18,11 @@ import (
 	"syscall"
 
 	"rollcall/cmd/internal/cli"
+	"rollcall/cmd/internal/hostcheck"
 )
 
 func main() {
+	hostcheck.BecomeWorker()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := cli.Run(ctx, os.Args[1:])
 	stop()

@@ -44,8 +44,7 @@ func TestFoundersStartLast(t *testing.T) {
 	r.must(r.Start(founders[1]))
 	d := r.agreed(r.without(founders[0])...)
 	r.must(r.Start(founders[0]))
-	r.agreed(r.Names()...)
-	if d.Instance != 1 {
-		t.Errorf("instance %d", d.Instance)
+	if all := r.agreed(r.Names()...); all.Instance != d.Instance {
+		t.Errorf("the first founder has replaced instance %d with instance %d", d.Instance, all.Instance)
 	}
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"os"
 	"regexp"
 	"slices"
@@ -115,8 +116,24 @@ func TestConfigurationChanges(t *testing.T) {
 	})
 }
 
+// TestAllNodesAreRenamedWithoutShutdown omits the manual's shutdown. The nodes leave one at a time under their old
+// names. The last one is a founder and closes the instance, so the renamed founders need not wait for those names.
+func TestAllNodesAreRenamedWithoutShutdown(t *testing.T) {
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond, FoundWait: time.Second})
+	r.configure(`([",])n([0\[])`, `${1}cn$2`)
+	for _, name := range slices.Backward(r.Names()) {
+		r.restart(false, name)
+		// The API answers while the old name is still leaving, and two nodes must not leave at the same time.
+		n := r.named(name)
+		r.eventually(n, name+" has left", func(*publish.StatusDocument) bool { return strings.Contains(n.LogTail(1000), `"event":"left"`) })
+	}
+	r.waitForInventory("all nodes use their new names", r.Names(), []string{"cn01", "cn02", "cn03", "cn04", "cn05"})
+}
+
 // TestGroupsChange checks that a node moves to the group that the configuration assigns it to, even if it is a leader
-// and a founder. If several groups are merged into one, the cluster must bootstrap a new instance by itself.
+// and a founder. If several groups are merged into one, the cluster must begin a new lifetime by itself. That is a new
+// instance, or the next generation if a node that is still leaving has a register when the founders propose.
 func TestGroupsChange(t *testing.T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: 50 * time.Millisecond})
@@ -132,7 +149,54 @@ func TestGroupsChange(t *testing.T) {
 	}
 	r.configure(`(?s)\[\[group\]\].*`, "[[group]]\nid = 0\nnodes = \"n[01-06]\"\n")
 	r.restart(true, r.Names()...)
-	if next := r.waitForInventory("the groups are merged", r.Names(), r.Names()); next.Instance <= d.Instance {
-		t.Errorf("the instance is %d, want more than %d", next.Instance, d.Instance)
+	const perGeneration = 1_000_000_000_000 // Each generation of an instance numbers its epochs from a multiple of this.
+	next := r.waitForInventory("the groups are merged", r.Names(), r.Names())
+	if cmp.Or(cmp.Compare(next.Instance, d.Instance), cmp.Compare(next.Epoch/perGeneration, d.Epoch/perGeneration)) <= 0 {
+		t.Errorf("epoch %d of instance %d is in no later lifetime than epoch %d of instance %d", next.Epoch, next.Instance, d.Epoch, d.Instance)
 	}
+}
+
+// TestNodeThatMissedTheSplitStaysOut boots a node of group 0 with a file that has no other group. If it joined, it
+// would publish the view of that group as the cluster's.
+func TestNodeThatMissedTheSplitStaysOut(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Groups: 3, PerGroup: 2, Interval: defaultInterval, FoundWait: 2 * time.Second})
+	t.Cleanup(r.cleanup)
+	outdated, others := r.Nodes()[1], r.without("n02")
+	r.rewrite(outdated, `(?s)\[\[group\]\].*`, "[[group]]\nid = 0\nnodes = \"n[01-06]\"\n")
+	r.must(r.Start(r.Names()...))
+	r.agreed(others...)
+	r.eventually(outdated, "the leader refuses the node", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "inventory" && !d.Valid })
+}
+
+// TestGroupGetsAnotherNumber renumbers a group of one node, which the root's roster still names in the old slot.
+func TestGroupGetsAnotherNumber(t *testing.T) {
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Groups: 4, PerGroup: 1, Interval: defaultInterval})
+	r.waitForSeats()
+	r.configure(`^id += 3`, `id = 7`)
+	r.restart(false, r.Names()...)
+	r.until("n04 is in group 7", r.Names(), func(s cluster.NodeState) bool {
+		return s.View != nil && s.View.Valid && len(cluster.Members(s.View)) == 4 && s.View.Members[3].Group == 7
+	})
+}
+
+// TestRemovedGroupIsRefused boots a group with its old file after all other nodes have dropped it from theirs. The
+// group must stay out until they list it again.
+func TestRemovedGroupIsRefused(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Groups: 4, PerGroup: 1, Interval: defaultInterval, FoundWait: 2 * time.Second})
+	t.Cleanup(r.cleanup)
+	kept, removed := r.Nodes()[:3], r.Nodes()[3]
+	for _, n := range kept {
+		r.rewrite(n, `^\[\[group\]\]\n(id += 3)\n(nodes.*)`, "#[[group]]\n#$1\n#$2")
+	}
+	r.must(r.Start(r.Names()...))
+	r.eventually(removed, "the root refuses the group", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "inventory" })
+	r.waitForInventory("the listed groups form the cluster", r.Names()[:3], r.Names()[:3])
+	for _, n := range kept {
+		r.rewrite(n, `^#`, "")
+	}
+	r.restart(false, r.Names()[:3]...)
+	r.waitForInventory("the group joins", r.Names(), r.Names())
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -53,20 +54,62 @@ func TestOneCPU(t *testing.T) {
 	}
 }
 
-// confined returns a script that runs a program on the first CPU that this process may use. It also sets GOGC=1, so
-// that a Go program collects garbage constantly.
-func confined(t T, path string) string {
+// TestLargeRequestsDelayNoHeartbeat sends concurrent requests for the largest view to a socket daemon that has one CPU.
+// Go's monitor thread cannot preempt a request there until the time slice ends. The daemon runs under SCHED_FIFO, whose
+// slice never ends, because these tests shorten the slice of SCHED_RR.
+func TestLargeRequestsDelayNoHeartbeat(t *testing.T) {
+	retryOnStall(testLargeRequestsDelayNoHeartbeat)(t)
+}
+
+func testLargeRequestsDelayNoHeartbeat(t T) {
+	const groups, clients = 248, 16
+	r := build(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, Attach: "socket"})
+	t.Cleanup(r.cleanup)
+	n, inventory := r.Nodes()[2], ""
+	for g := 2; g < groups; g++ {
+		inventory += fmt.Sprintf("[[group]]\nid = %d\nnodes = \"r%[1]dn[001-256]\"\n", g)
+	}
+	r.rewrite(n, `\A((?s).*)\z`, "priority = 0\n${1}"+inventory)
+	script := filepath.Join(t.TempDir(), "rollcalld")
+	r.must(os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec chrt -f 90 taskset -c %d %s \"$@\"\n", firstCPU(t), n.Binary()), 0o755))
+	n.SetBinary(script)
+	r.must(r.Start(n.Name))
+	r.must(r.WaitForAPI(r.waitContext(), n.Name))
+	r.must(r.Start(r.without(n.Name)...))
+	others := r.without(n.Name)
+	r.until("all nodes have joined", others, func(s cluster.NodeState) bool {
+		return s.View != nil && !slices.ContainsFunc(r.Names(), func(name string) bool { return state(s.View, name) != "alive" })
+	})
+
+	began, ctx, errs := dataplane.Now(), r.waitContext(), make([]error, clients)
+	var requests sync.WaitGroup
+	for i := range clients {
+		requests.Go(func() { _, errs[i] = n.Client().View(ctx) })
+	}
+	requests.Wait()
+	r.must(errors.Join(errs...))
+	r.checkNoRemovals(began)
+}
+
+// firstCPU returns the first CPU that this process may use.
+func firstCPU(t T) (cpu int) {
 	t.Helper()
 	var may unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &may); err != nil {
 		t.Fatal(err)
 	}
-	cpu := 0
 	for !may.IsSet(cpu) {
 		cpu++
 	}
+	return cpu
+}
+
+// confined returns a script that runs a program on the first CPU that this process may use. It also sets GOGC=1, so
+// that a Go program collects garbage constantly.
+func confined(t T, path string) string {
+	t.Helper()
 	script := filepath.Join(t.TempDir(), filepath.Base(path))
-	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOGC=1 exec taskset -c %d %s \"$@\"\n", cpu, path), 0o755); err != nil {
+	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOGC=1 exec taskset -c %d %s \"$@\"\n", firstCPU(t), path), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return script

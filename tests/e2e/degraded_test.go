@@ -115,6 +115,8 @@ func testDegradedLeader(t T) {
 		return s.View != nil && s.View.Leader != "" && s.View.Leader != sick && state(s.View, sick) == "alive"
 	})
 
+	r.checkAcknowledgment(n)
+
 	r.must(os.WriteFile(scratch(n), nil, 0o644))
 	r.awaitFindings("", r.Names()...)
 	r.checkOnlyFindings(want)
@@ -124,6 +126,34 @@ func testDegradedLeader(t T) {
 			r.Errorf("%s warns: %s", name, warnings)
 		}
 	}
+}
+
+// checkAcknowledgment acknowledges the only finding, which is about a failed check of sick, and lets that expire.
+func (r *rig) checkAcknowledgment(sick *cluster.Node) {
+	r.Helper()
+	other, id := r.without(sick.Name)[0], ""
+	awaitAcknowledged := func(want bool) {
+		r.Helper()
+		r.until(fmt.Sprint("the finding is acknowledged: ", want), r.Names(), func(s cluster.NodeState) bool {
+			if s.View == nil || !s.View.Valid || len(s.View.Findings) != 1 {
+				return false
+			}
+			id = s.View.Findings[0].ID
+			return (s.View.Findings[0].Acknowledged != nil) == want &&
+				slices.ContainsFunc(s.View.Members, func(m publish.Member) bool { return m.Degraded != nil }) != want
+		})
+	}
+	awaitAcknowledged(false)
+	if out := r.run(0, sick.Name, "status"); !strings.Contains(out, scratch(sick)+": failed at ") {
+		r.Errorf("the status does not list the check:\n%s", out)
+	}
+	r.run(1, sick.Name, "check")
+	r.run(1, sick.Name, "expect", "--finding", "nosuchid", "--for", "1h", "--reason", "known")
+	r.run(0, other, "expect", "--finding", id, "--for", "1h", "--reason", "known")
+	awaitAcknowledged(true)
+	r.run(0, sick.Name, "check")
+	r.run(0, other, "expect", "--finding", id, "--for", "1s", "--reason", "known")
+	awaitAcknowledged(false)
 }
 
 // TestFindingOutlastsRestarts restarts the daemons of a degraded node, of its leader and of the root. The finding must
@@ -359,4 +389,66 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 	r.awaitFindings("node "+victim+" mtu", current...)
 	r.checkOnlyFindings("node " + victim + " mtu")
 	r.checkNoRemovals(began)
+}
+
+// TestIsolatedLeaderWithoutTCPIsNamed changes the top level just after a group's leader has closed its port. The leader
+// misses the new roster, so a peer reports that it cannot connect, and another member must lead.
+func TestIsolatedLeaderWithoutTCPIsNamed(t *testing.T) {
+	needAllFaults(t)
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Attach: "tc", Interval: 2 * defaultInterval})
+	r.waitForSeats()
+	others := r.otherGroups()
+	sick, leaving := r.status(r.Groups()[others[0]][0]).Leader, r.status(r.Groups()[others[1]][0]).Leader
+	r.ip(sick, strings.Fields("rule add ipproto tcp sport 7746 blackhole")...)
+	r.must(r.Leave(r.waitContext(), leaving))
+	t.Logf("named after %v", r.awaitFindings("node "+sick+" no_tcp", r.without(sick, leaving)...))
+	r.until("the views are valid", r.without(sick, leaving), func(s cluster.NodeState) bool { return s.View.Valid })
+}
+
+// TestNodeWithoutTCPIsNamed blocks a member's TCP with a routing rule, which unlike a firewall needs no further tools.
+func TestNodeWithoutTCPIsNamed(t *testing.T) {
+	needAllFaults(t)
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Nodes: 5, Attach: "tc", Interval: 2 * defaultInterval})
+	sick := r.members(1)[0]
+	r.ip(sick, "rule", "add", "ipproto", "tcp", "blackhole")
+	r.awaitFindings("node "+sick+" no_tcp", r.without(sick)...)
+	r.ip(sick, "rule", "del", "ipproto", "tcp", "blackhole")
+	r.awaitFindings("", r.Names()...)
+	r.checkOnlyFindings("node " + sick + " no_tcp")
+	// EOF means that a starting daemon has canceled an RPC. A probe would end in the middle of a TLS record.
+	if log := r.named(r.status(sick).Leader).LogTail(1000); strings.Count(log, "rejected an RPC") > strings.Count(log, `"why":"EOF"`) {
+		t.Errorf("the probes disturb the leader:\n%s", log)
+	}
+}
+
+// TestQuietLeaderWithoutTCPIsNamed blocks a leader's TCP in both directions, while the view does not change.
+func TestQuietLeaderWithoutTCPIsNamed(t *testing.T) {
+	needAllFaults(t)
+	for _, role := range []string{"root", "group leader"} {
+		t.Run(role, retryOnStall(func(t T) {
+			r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Attach: "tc", Interval: 2 * defaultInterval})
+			r.waitForSeats()
+			r.awaitFindings("", r.Names()...)
+			time.Sleep(quietSpan) // The members look up their peers in the other groups, and must name no node.
+			r.checkOnlyFindings()
+			group := r.Groups()[r.otherGroups()[0]]
+			sick := r.status(group[0]).Leader
+			if role == "root" {
+				_, sick = r.seats()
+			}
+			r.ip(sick, "rule", "add", "ipproto", "tcp", "blackhole")
+			t.Logf("named after %v", r.awaitFindings("node "+sick+" no_tcp", r.without(sick)...))
+			member := group[slices.IndexFunc(group, func(name string) bool { return name != sick })]
+			for command, code := range map[string]int{"status": 0, "check": 1, "findings": 2} {
+				if out := r.run(code, member, command); !strings.Contains(out, "accepts no TCP connections") {
+					t.Errorf("%s does not name %s: %s", command, sick, out)
+				}
+			}
+			r.ip(sick, "rule", "del", "ipproto", "tcp", "blackhole")
+			r.awaitFindings("", r.Names()...)
+			r.checkOnlyFindings("node " + sick + " no_tcp")
+		}))
+	}
 }

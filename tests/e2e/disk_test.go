@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -92,5 +93,49 @@ func TestFullDisks(t *testing.T) {
 				t.Errorf("the instance is %d, want it unchanged at %d", d.Instance, r.first.Instance)
 			}
 		})
+	}
+}
+
+// freezableDisk mounts a file system that can be frozen on the state directory of a node that has not started yet.
+// After a call of freeze, every write to it hangs until the test ends.
+func (r *rig) freezableDisk(n *cluster.Node) (freeze func()) {
+	r.Helper()
+	dir, image := filepath.Join(n.Dir, "state"), filepath.Join(r.TempDir(), "disk")
+	script := `truncate -s 16M "$0" && mkfs.ext4 -q "$0" && mount -o loop "$0" "$1"`
+	if out, err := exec.Command("sh", "-c", script, image, dir).CombinedOutput(); err != nil {
+		r.Fatalf("mount a loop device: %v: %s", err, out)
+	}
+	r.Cleanup(func() { r.must(unix.Unmount(dir, unix.MNT_DETACH)) })
+	return func() {
+		r.must(exec.Command("fsfreeze", "--freeze", dir).Run())
+		r.Cleanup(func() { r.must(exec.Command("fsfreeze", "--unfreeze", dir).Run()) })
+	}
+}
+
+// TestHungDiskDelaysNoAnnouncement hangs the disks of all nodes, and so of every node that forwards an announcement.
+func TestHungDiskDelaysNoAnnouncement(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Nodes: 3, Interval: 100 * time.Millisecond})
+	t.Cleanup(r.cleanup)
+	var freezes []func()
+	for _, n := range r.Nodes() {
+		freezes = append(freezes, r.freezableDisk(n))
+	}
+	r.must(r.Start(r.Names()...))
+	r.waitForAnchor(r.agreed(r.Names()...))
+	for _, freeze := range freezes {
+		freeze()
+	}
+	for i, from := range r.Nodes() {
+		outage := publish.Expectation{Nodes: []string{from.Name}, For: time.Hour, Why: "new cable", Outage: true}
+		warnings, err := from.Client().Expect(r.waitContext(), outage)
+		if err != nil || len(warnings) > 0 {
+			t.Fatalf("announce an outage on %s: %v, %q", from.Name, err, warnings)
+		}
+		for _, n := range r.Nodes() {
+			if list, err := n.Client().Expected(r.waitContext()); len(list) != i+1 {
+				t.Errorf("%s has %d announcements, want %d: %v", n.Name, len(list), i+1, err)
+			}
+		}
 	}
 }

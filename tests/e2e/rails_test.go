@@ -1,13 +1,16 @@
 package e2e
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/view/publish"
 )
 
 // TestDeadRail checks that a rail that fails at one node, and then at all nodes, causes events but no removal. While
@@ -105,4 +108,52 @@ func testDeadRailOfGroups(t T) {
 	r.agreed(r.without(victim)...)
 	r.must(r.HealRail(0, r.without(victim)...))
 	r.reboot(victim)
+}
+
+// TestNodesJoinWithoutARail starts three nodes without their first rail. They must join on the other one, be named, and
+// use the rail when it appears. The node whose file names its addresses must not rejoin for that.
+func TestNodesJoinWithoutARail(t *testing.T) { retryOnStall(testNodesJoinWithoutARail)(t) }
+
+func testNodesJoinWithoutARail(t T) {
+	t.Parallel()
+	r := build(t, cluster.Options{
+		Nodes: 4, Rails: 2, Attach: "tc", AttachOf: map[string]string{"n03": "socket"}, Interval: 2 * defaultInterval, Extra: `grace_period = "3s"`,
+	})
+	t.Cleanup(r.cleanup)
+	late := r.Nodes()[1:]
+	for _, n := range late {
+		if n.Name != "n04" {
+			r.rewrite(n, `^address.*`, "")
+		}
+		r.ip(n.Name, "link", "set", "eth0", "down")
+		r.ip(n.Name, "link", "set", "eth0", "name", "away0")
+	}
+	r.must(r.Start(r.Names()...))
+	before := incarnations(r.agreed(r.Names()...))
+	r.until("the nodes are named", r.Names(), func(s cluster.NodeState) bool {
+		return s.View != nil && strings.Count(summarize(s.View.Findings...), "no_interface") == len(late)
+	})
+	for _, n := range late {
+		if warnings := strings.Join(r.status(n.Name).Warnings, "; "); strings.Contains(warnings, "eth0") {
+			r.Errorf("%s has a warning that no acknowledgment would end: %s", n.Name, warnings)
+		}
+		r.ip(n.Name, "link", "set", "away0", "name", "eth0")
+		r.ip(n.Name, "link", "set", "eth0", "up")
+	}
+	r.until("two nodes rejoin", r.Names(), func(s cluster.NodeState) bool {
+		now := incarnations(s.View)
+		return now["n02"] != "" && now["n02"] != before["n02"] && now["n03"] != "" && now["n03"] != before["n03"]
+	})
+	rejoined := r.agreed(r.Names()...)
+	both := incarnations(rejoined)
+	r.eventually(r.named(rejoined.Leader), "the first rail reaches all members", func(d *publish.StatusDocument) bool {
+		return len(d.Rails[0].LostTo) == 0
+	})
+	for _, name := range r.Names() {
+		r.ip(name, "link", "set", "eth1", "down")
+	}
+	time.Sleep(30 * defaultInterval)
+	if after := incarnations(r.agreed(r.Names()...)); !maps.Equal(both, after) || after["n04"] != before["n04"] {
+		t.Errorf("the incarnations were %v, then %v, and on the first rail alone %v", before, both, after)
+	}
 }

@@ -30,6 +30,7 @@ func TestVMRequestsAreReplicated(t *testing.T) {
 	r := build(t, cluster.Options{Nodes: 4, Interval: 50 * time.Millisecond, FoundWait: time.Second})
 	t.Cleanup(r.cleanup)
 	images, vmDir := t.TempDir(), t.TempDir()
+	r.must(os.Chmod(vmDir, 0o711))
 	held, err := os.Open(vmDir) // Lock the directory as rollcall-vmd does, because this test takes its place.
 	r.must(err)
 	defer held.Close()

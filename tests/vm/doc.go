@@ -2,6 +2,8 @@
 // package machine). Each VM has one emulated CPU, so the tests use long heartbeat intervals and wait for events instead
 // of fixed times.
 //
+// With make test-vm KERNEL=IMAGE, only TestKernel and TestDataPlane run, on that kernel.
+//
 // The tests run under make test-vm, which sets ROLLCALL_VM to the directory in which kernels are cached. Without that
 // variable they are skipped. The tests of Rollcall's own virtual clusters are in tests/site/vms.
 package vm

@@ -1,12 +1,10 @@
 package vm
 
 import (
-	"context"
 	"flag"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"rollcall/tests/must"
 	"rollcall/tests/vm/machine"
@@ -21,12 +19,8 @@ func TestHost(t *testing.T) {
 	files := machine.Files{"/bin/host.test": filepath.Join(t.TempDir(), "host.test"), "/bin/rollcalld": filepath.Join(binaries, "rollcalld")}
 	must.Do(t, machine.BuildTest(t.Context(), files["/bin/host.test"], "rollcall/tests/vm/host"))
 	t.Parallel()
-	ctx := t.Context()
-	if deadline, ok := t.Deadline(); ok { // Leave time to show the console of a frozen guest.
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-10*time.Second))
-		defer cancel()
-	}
+	ctx, cancel := beforeDeadline(t)
+	defer cancel()
 	guest, err := kernel.BootAlone(ctx, files)
 	must.Do(t, err)
 	defer guest.Close()

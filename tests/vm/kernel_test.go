@@ -46,19 +46,27 @@ rollcall wait 'n[1-3]' alive`
 // TestKernel runs all scenarios on the same three VMs for each cluster, because booting takes most of the time. Each
 // cluster ends with another kind of crash, because a crashed VM does not return and the group survives only one.
 func TestKernel(t *testing.T) {
-	for _, c := range []struct {
+	type cluster struct {
 		series    []string // series names the kernel of each VM. The first VM leads, and the second is the member under test.
 		lastName  string
 		lastCrash func(*group, *testing.T)
-	}{
+	}
+	clusters := []cluster{
 		{[]string{"5.10", "5.10", "6.12"}, "a leader that is powered off is replaced", (*group).killLeader},
 		{[]string{"6.1", "6.1", "6.1"}, "a node whose kernel panics is removed", (*group).panicMember},
 		{[]string{"6.12", "6.12", "6.12"}, "a node that runs kexec is removed", (*group).kexecMember},
-	} {
+	}
+	if *kernelImage != "" {
+		clusters = clusters[:1]
+		clusters[0].series = []string{givenKernel, givenKernel, givenKernel}
+	}
+	for _, c := range clusters {
 		t.Run(c.series[0], func(t *testing.T) {
 			g := bootstrap(t, c.series)
-			t.Run("programs load", g.checkProgramsLoad)
-			if c.series[0] == "5.10" {
+			if c.series[0] != givenKernel { // TestDataPlane loads the programs into that kernel.
+				t.Run("programs load", g.checkProgramsLoad)
+			}
+			if c.series[0] == "5.10" || c.series[0] == givenKernel {
 				t.Run("the kernel answers full-size pings", g.checkFullSizePings)
 			}
 			t.Run("the kernel handles heartbeats", g.checkKernelHeartbeats)
@@ -129,12 +137,18 @@ func (g *group) checkKernelHeartbeats(t *testing.T) {
 				m.Name, s.Attach, s.Pacing.Pacer, s.Refused, s.Pacing.Refused)
 		}
 	}
+	leader, _ := g.roles(t)
+	t.Log(g.run(t, leader, "sh", "-c", "uname -r; rollcall status || true"))
 }
 
 // checkDoctor checks that doctor predicts the kernel data plane, and notices whether the kernel has BPF timers.
 func (g *group) checkDoctor(t *testing.T) {
 	out := g.run(t, g.machines[0], "rollcall", "doctor")
-	if !strings.Contains(out, "loaded the BPF programs") || strings.Contains(out, "no BPF timers") != (g.series[0] == "5.10") {
+	hasTimers := g.series[0] != "5.10"
+	if g.series[0] == givenKernel { // A vendor's release number does not show its backports.
+		hasTimers = g.run(t, g.machines[0], "sh", "-c", "grep -w bpf_timer_init /proc/kallsyms || true") != ""
+	}
+	if !strings.Contains(out, "loaded the BPF programs") || strings.Contains(out, "no BPF timers") == hasTimers {
 		t.Errorf("doctor reports on Linux %s:\n%s", g.series[0], out)
 	}
 }
@@ -211,6 +225,7 @@ func (g *group) killLeader(t *testing.T) {
 	for _, m := range g.machines[1:] {
 		g.run(t, m, "rollcall", "wait", leader.Name, "gone")
 	}
+	t.Log(g.run(t, g.machines[1], "sh", "-c", "rollcall events | tail; rollcall status || true"))
 }
 
 // panicMember makes a member's kernel panic. The VM stays powered on, with its BPF programs in memory.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -19,6 +20,11 @@ import (
 
 // commandTimeout limits each command in a VM. It is long enough for a busy host.
 const commandTimeout = 2 * time.Minute
+
+var kernelImage = flag.String("kernel", "", "run TestKernel and TestDataPlane on the kernel in this `image` file")
+
+// givenKernel takes the place of a series, and selects the kernel that -kernel names.
+const givenKernel = "given"
 
 // binaries is the directory of the executables that the VMs get.
 var binaries string
@@ -69,9 +75,23 @@ func kernelCache(t *testing.T) string {
 // kernelOf fetches a kernel, or skips the test if VM tests are not enabled.
 func kernelOf(t *testing.T, series string) *machine.Kernel {
 	t.Helper()
-	k, err := machine.Fetch(t.Context(), kernelCache(t), series)
+	cache := kernelCache(t)
+	if series == givenKernel {
+		k, err := machine.Open(*kernelImage)
+		must.Do(t, err)
+		return k
+	}
+	k, err := machine.Fetch(t.Context(), cache, series)
 	must.Do(t, err)
 	return k
+}
+
+// beforeDeadline returns a context that ends in time for the test to show the console of a frozen guest.
+func beforeDeadline(t *testing.T) (context.Context, context.CancelFunc) {
+	if deadline, ok := t.Deadline(); ok {
+		return context.WithDeadline(t.Context(), deadline.Add(-10*time.Second))
+	}
+	return context.WithCancel(t.Context())
 }
 
 // newRig creates a network for VMs that contain the given files.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,15 +48,16 @@ func (a *app) checkCommand() *cobra.Command {
 is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
-follows another cluster of the same name. It is a warning if the node is degraded, if it left at
-the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the shared
-storage for VM disks, if its rollcall-vmd hangs or cannot fence VMs, or if VMs that should run
-here do not.
+follows another cluster of the same name. It is a warning if the node is degraded or fails a host
+check, if it does not receive the findings, if its configuration lacks a group of the view, if it
+left at the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the
+shared storage for VM disks, if its rollcall-vmd hangs or cannot fence VMs, or if VMs that should
+run here do not. Acknowledged findings do not count.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
-stale node or a finding causes a warning. A cluster of several groups also queries every daemon,
-and warns about silent nodes of other groups, which can mean a stopped daemon or packet loss.`,
+stale node or a finding causes a warning. The command then also queries every daemon, and warns
+about silent nodes, which can mean a stopped daemon, a firewall or packet loss.`,
 		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
 		Args:        exactly(0),
 		Annotations: map[string]string{pluginAnnotation: "nagios"},
@@ -123,8 +125,8 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		othersHealth := healthOK
 		if warning.given != "" || critical.given != "" {
 			othersHealth = healthWarning
-			if silent, err := a.silentInOtherGroups(ctx, d, s.Node); err != nil {
-				f.add(healthWarning, "cannot query the daemons of other groups: %v", err)
+			if silent, err := a.silentNodes(ctx, d); err != nil {
+				f.add(healthWarning, "cannot query the other daemons: %v", err)
 			} else if len(silent) > 0 {
 				f.add(healthWarning, "%d of %d nodes silent: %s (%s)", len(silent), len(d.Members), truncateList(hostlist.Fold(silent)), silentAdvice)
 			}
@@ -133,6 +135,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 			f.add(othersHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
 		}
 		f.judgeFindings(d, s.Node, othersHealth)
+		f.judgeChecks(s, d)
 	}
 	f.judgeNode(s, d.Valid)
 	of := strconv.Itoa(len(d.Members))
@@ -141,7 +144,8 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		data += fmt.Sprintf(" %s=%d;;;0;%s", state, d.Counts[state], of)
 	}
 	if d.Findings != nil {
-		data += fmt.Sprintf(" findings=%d;;;0", len(d.Findings)+d.FindingsOmitted)
+		open := slices.DeleteFunc(slices.Clone(d.Findings), func(f publish.Finding) bool { return f.Acknowledged != nil })
+		data += fmt.Sprintf(" findings=%d;;;0", len(open)+d.FindingsOmitted)
 	}
 	return f.worst, strings.Join(f.parts, "; "), data
 }
@@ -171,7 +175,7 @@ func (f *checkResult) judgeMissing(missing []string, all int, warning, critical 
 }
 
 // judgeFindings lists the findings. One that blames the node self is a warning, and any other has the health others.
-// Findings about nodes with announced maintenance do not affect the health.
+// Acknowledged findings, and those about nodes with announced maintenance, do not affect the health.
 func (f *checkResult) judgeFindings(d *publish.Document, self string, others health) {
 	if len(d.Findings) == 0 {
 		return
@@ -187,19 +191,51 @@ func (f *checkResult) judgeFindings(d *publish.Document, self string, others hea
 	for _, finding := range d.Findings {
 		at := len(texts)
 		switch {
-		case slices.ContainsFunc(finding.Nodes, func(name string) bool { return announced[name] }):
+		case finding.Acknowledged != nil, slices.ContainsFunc(finding.Nodes, func(name string) bool { return announced[name] }):
 		case finding.Scope == publish.ScopeNode && slices.Contains(finding.Nodes, self):
 			h, at = healthWarning, 0 // The end of the list may be truncated.
 		default:
 			h = max(h, others)
 		}
-		texts = slices.Insert(texts, at, finding.Label()+": "+finding.String())
+		label := finding.Label()
+		if finding.Degrades() && !slices.Contains(finding.Nodes, self) {
+			label = "other node degraded"
+		}
+		texts = slices.Insert(texts, at, label+": "+finding.String())
 	}
 	f.add(h, "%s", truncateList(strings.Join(texts, ", ")))
 }
 
+// findingsWait is the time in which a node that has started or joined normally learns the findings.
+const findingsWait = time.Minute
+
+// judgeChecks warns about the failed checks of this node that no finding lists under its name, and if the findings are
+// unknown. A wide finding names no node, and a node that is cut off gets no findings.
+func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document) {
+	i := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == s.Node })
+	if i < 0 || d.Members[i].Expected != nil || d.Members[i].Outage != nil {
+		return
+	}
+	if s.FindingsUnknown && min(time.Since(s.Started), time.Since(d.Members[i].Since)) > findingsWait {
+		f.add(healthWarning, findingsUnknown)
+	}
+	for _, r := range s.Checks {
+		if r.Result == publish.CheckPending {
+			f.add(healthOK, "host check %s has no result yet", r.Name)
+		}
+		if r.Fails() && !slices.ContainsFunc(s.Findings, func(g publish.Finding) bool {
+			return g.Check == r.Name && (g.Scope == publish.ScopeNode || g.Acknowledged != nil)
+		}) {
+			f.add(healthWarning, "host check %s", describeCheck(r, false))
+		}
+	}
+}
+
 // judgeNode checks the node on which the command runs.
 func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
+	if s.ConfigProblem != "" {
+		f.add(healthWarning, "%s", s.ConfigProblem)
+	}
 	if s.VMDProblem != "" {
 		f.add(healthWarning, "%s", s.VMDProblem)
 	}
@@ -228,16 +264,10 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 // silentAdvice lists the faults that make a daemon miss a query, and the command that distinguishes them.
 const silentAdvice = "their daemons are stopped or hung, or the path to them loses packets; run rollcall findings and rollcall ping NODE"
 
-// silentInOtherGroups lists the members of other groups whose daemons do not answer a query, except those that are
-// expected to be down. They are not necessarily stale, which only a node's own group can know.
-func (a *app) silentInOtherGroups(ctx context.Context, d *publish.Document, self string) (names []string, err error) {
-	own := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == self })
-	unchecked := func(m publish.Member) bool {
-		return m.State == view.Alive && m.Group != d.Members[own].Group && m.Expected == nil
-	}
-	if own < 0 || !slices.ContainsFunc(d.Members, unchecked) {
-		return nil, nil
-	}
+// silentNodes lists the members that are alive but whose daemons do not answer a query, except those that are expected
+// to be down. They are not necessarily stale, which only a node's own group can know.
+func (a *app) silentNodes(ctx context.Context, d *publish.Document) (names []string, err error) {
+	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Expected == nil }
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	answers, err := a.client().Verify(ctx)

@@ -15,11 +15,16 @@ func TestCheckReportsStaleNodes(t *testing.T) {
 		args   []string
 		want   string
 	}{
-		"for the cluster": {func([]publish.Member) {}, []string{"--warning", "5"}, "WARNING: 1 of 4 nodes stale: cn002;"},
-		"for one node":    {func([]publish.Member) {}, nil, "OK: 1 of 4 nodes stale: cn002;"},
+		"for the cluster": {
+			func(m []publish.Member) { m[3].State = view.Suspect }, []string{"--warning", "5"}, "WARNING: 1 of 4 nodes stale: cn002;",
+		},
+		"for one node": {func([]publish.Member) {}, nil, "OK: 1 of 4 nodes stale: cn002;"},
 		"expected down": {
-			func(m []publish.Member) { m[1].Expected = &publish.Expected{Why: "new disk"} },
+			func(m []publish.Member) { m[1].Expected, m[3].State = &publish.Expected{Why: "new disk"}, view.Suspect },
 			[]string{"--warning", "0"}, "OK: cn001 (leader)",
+		},
+		"silent in this group": {
+			func(m []publish.Member) { m[1].State = view.Alive }, []string{"--critical", "0"}, "WARNING: 1 of 4 nodes silent: cn004",
 		},
 		"in another group": {
 			func(m []publish.Member) { m[1].State, m[3].Group = view.Alive, 1 },

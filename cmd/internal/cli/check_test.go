@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -62,4 +63,25 @@ func FuzzLimit(f *testing.F) {
 			t.Errorf("%q is %d of 64 nodes", s, n)
 		}
 	})
+}
+
+func TestCheckWarnsAboutWhatNoFindingNames(t *testing.T) {
+	failed := []publish.CheckResult{{Name: "/gpu", Result: publish.CheckFailed, Message: "7 of 8"}}
+	wide := publish.Finding{Scope: publish.ScopeGroup, Check: "/gpu"}
+	acknowledged := wide
+	acknowledged.Acknowledged = &publish.Expected{}
+	for name, c := range map[string]struct {
+		status publish.StatusDocument
+		want   health
+	}{
+		"wide finding":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{wide}}, healthWarning},
+		"acknowledged":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{acknowledged}}, healthOK},
+		"unknown findings":      {publish.StatusDocument{FindingsUnknown: true}, healthWarning},
+		"unknown after a start": {publish.StatusDocument{FindingsUnknown: true, Started: time.Now()}, healthOK},
+	} {
+		var f checkResult
+		if f.judgeChecks(&c.status, &publish.Document{Members: []publish.Member{{}}}); f.worst != c.want {
+			t.Errorf("%s: %v %q", name, f.worst, f.parts)
+		}
+	}
 }

@@ -12,11 +12,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/job"
 	"rollcall/cmd/internal/names"
 )
 
 // Run executes a command line with the process's standard streams and environment, and returns the exit code.
 func Run(ctx context.Context, args []string) int {
+	if job.IsStandIn(os.Args[0]) {
+		return job.StandIn(os.Args, os.Stderr).Raise()
+	}
 	env := environment{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, lookup: names.System}
 	return run(ctx, env, args)
 }

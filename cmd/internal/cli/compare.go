@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -66,10 +68,13 @@ func (a *app) diff(d *publish.DiffDocument) error {
 func (a *app) verifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify",
-		Short: "Check that all daemons agree on the view",
+		Short: "Check that all daemons agree on the view and the settings",
 		Long: `Ask the daemon of every node in the view which view it holds, and compare the answers. Nodes may
 briefly be one epoch apart. The exit code is 1 if two nodes hold different views for the same
 epoch, or if no other daemon answers.
+
+The command also names the nodes whose daemons run with other shared settings than most, such as an
+old list of groups. That does not change the exit code. For interfaces, it compares their number.
 
 Nodes whose daemon does not answer are listed as silent; their kernels may still answer heartbeats.
 The query travels through the group leaders. If a leader's daemon is silent, its group is reached
@@ -86,6 +91,14 @@ through members that are top-level voters or whose names resolve.`,
 			if err := a.printVerification(d); err != nil {
 				return err
 			}
+			for _, line := range describeSettings(d) {
+				a.note("%s", line)
+			}
+			if status, v, err := a.statusAndView(ctx); err == nil && !status.Virtual {
+				if away := nodesOutOfView(v); len(away) > 0 {
+					a.note("not asked, because out of the view: %.300s", hostlist.Fold(away))
+				}
+			}
 			if d.Asked > 1 && d.Asked-len(d.Silent) <= 1 {
 				return errors.New("no other daemon answered, so nothing was compared")
 			}
@@ -95,6 +108,51 @@ through members that are top-level voters or whose names resolve.`,
 			return nil
 		},
 	}
+}
+
+// nodesOutOfView lists the configured nodes that are not members.
+func nodesOutOfView(d *publish.Document) (names []string) {
+	for _, m := range d.Members {
+		if m.Incarnation == "" {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// describeSettings returns a line for each value of a shared setting that differs from the most common one, and a line
+// for the nodes whose settings are unknown.
+func describeSettings(d *publish.VerifyDocument) (lines []string) {
+	nodes, compared := map[string]map[string][]string{}, map[string]bool{} // nodes is indexed by key and value.
+	for _, s := range d.Setups {
+		for key, value := range s.Settings {
+			if nodes[key] == nil {
+				nodes[key] = map[string][]string{}
+			}
+			nodes[key][value] = append(nodes[key][value], s.Nodes...)
+		}
+		for _, name := range s.Nodes {
+			compared[name] = true
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(nodes)) {
+		with := nodes[key]
+		values := slices.Sorted(maps.Keys(with))
+		common := slices.MaxFunc(values, func(a, b string) int { return len(with[a]) - len(with[b]) })
+		for _, value := range values {
+			if value != common {
+				lines = append(lines, fmt.Sprintf("%s differs on %.300s: %q instead of %q", key, hostlist.Fold(with[value]), value, common))
+			}
+		}
+	}
+	unknown := slices.Clone(d.Silent)
+	for _, v := range d.Views {
+		unknown = append(unknown, v.Nodes...)
+	}
+	if unknown = slices.DeleteFunc(unknown, func(name string) bool { return compared[name] }); len(unknown) > 0 {
+		lines = append(lines, fmt.Sprintf("the settings of %.300s were not compared", hostlist.Fold(unknown)))
+	}
+	return lines
 }
 
 func (a *app) printVerification(d *publish.VerifyDocument) error {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -44,7 +45,7 @@ rollcalld --check on that node.`,
 		ValidArgsFunction: positional(files),
 		PreRunE:           a.noNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
-			path := config.DefaultPath
+			path := a.configPath()
 			if len(args) > 0 {
 				path = args[0]
 			}
@@ -274,3 +275,6 @@ func (a *app) openTopology(path string) (*os.File, error) {
 	}
 	return os.Open(path)
 }
+
+// configPath returns the default configuration file of the commands.
+func (a *app) configPath() string { return cmp.Or(a.getenv("ROLLCALL_CONFIG"), config.DefaultPath) }

@@ -25,6 +25,7 @@ import (
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/cmd/internal/schedule/softirqd"
 	"rollcall/cmd/internal/version"
+	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
 )
@@ -65,13 +66,14 @@ func withoutRepeats(found []finding) (distinct []finding) {
 }
 
 func (a *app) doctorCommand() *cobra.Command {
-	path := config.DefaultPath
+	path := a.configPath()
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check whether this host is ready to run the daemon",
 		Long: `Check the configuration, the key file, the kernel, privileges, the BPF file system, the network,
 the host's limits and the daemon, and suggest a fix for each problem. Run it as root.
-It also lists the cluster's findings that concern this node, such as a lossy link.
+It also runs the host checks now, including the site's programs, and lists the cluster's findings
+that concern this node, such as a lossy link.
 
 The check "interval" measures the host's stalls for a second, and says which heartbeat interval the
 host can sustain. Stalls depend on the load, so run it while typical jobs are running.
@@ -101,6 +103,7 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 				found = append(found, judgeLoad(conf, softirqd.NewGuard(conf, softirqd.Record).Predict())...)
 				found = append(found, checkCPUController(conf, cpuset.Local.Root)...)
 				found = append(found, judgeInterval(conf, measureStalls(conf, stallSpan)))
+				found = append(found, runHostChecks(c.Context(), conf)...)
 			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
@@ -108,7 +111,7 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 			return a.showFindings(withoutRepeats(found))
 		},
 	}
-	c.Flags().StringVar(&path, "config", path, "the daemon's configuration `FILE`")
+	c.Flags().StringVar(&path, "config", path, "the daemon's configuration `FILE`; overrides ROLLCALL_CONFIG")
 	completeFlag(c, "config", files)
 	return c
 }
@@ -201,8 +204,14 @@ func checkHost(c *config.Config) []finding {
 	default:
 		found = append(found, okFinding("bpffs", c.PinDir))
 	}
-	for _, name := range c.Interfaces {
-		found = append(found, checkInterface(c, name))
+	own, _ := dataplane.LocalEndpoints(railOptions(c)) // If no rail works, checkPorts reports that.
+	for i, name := range c.Interfaces {
+		f := checkInterface(c, name)
+		if len(own) > 1 && own[i] == (control.Endpoint{}) {
+			f = finding{"interface", verdictNote, name + " is missing or has no address, so the node uses only its other rails",
+				"check its driver and address"}
+		}
+		found = append(found, f)
 	}
 	found = append(found, checkFabric(c)...)
 	return append(found, checkVMHost(c)...)
@@ -239,6 +248,9 @@ func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []f
 
 // checkDegraded reports the cluster's findings that concern this node.
 func checkDegraded(s *publish.StatusDocument) (found []finding) {
+	if s.FindingsUnknown && s.Valid {
+		found = append(found, finding{"finding", verdictNote, findingsUnknown, ""})
+	}
 	for _, f := range s.Findings {
 		found = append(found, finding{f.Label(), verdictNote, f.String(), f.NextCheck})
 	}
@@ -306,6 +318,9 @@ func checkKernel(c *config.Config) []finding {
 	}
 	if err == nil && attach != dataplane.AttachSocket && !dataplane.HasBPFTimers() {
 		found = append(found, finding{"kernel", verdictNote, watchesSilence, ""})
+	}
+	if unsafe := publish.CheckSharing(); unsafe != nil && err == nil && attach != dataplane.AttachSocket {
+		found = append(found, finding{"kernel", verdictNote, unsafe.Error(), ""})
 	}
 	if err := dataplane.TryPage(); err != nil {
 		found = append(found, finding{"kernel", verdictFail, err.Error(), "both data planes need memfd_create and /proc"})
@@ -483,16 +498,16 @@ func checkPorts(c *config.Config) []finding {
 	if err != nil {
 		return []finding{{"address", verdictFail, err.Error(), ""}}
 	}
-	rpc := c.RPC
+	rpc, first := c.RPC, dataplane.FirstEndpoint(own).UDP
 	if !rpc.Addr().IsValid() {
-		rpc = netip.AddrPortFrom(own[0].UDP.Addr(), rpc.Port())
+		rpc = netip.AddrPortFrom(first.Addr(), rpc.Port())
 	}
 	l, err := ports.Listen(rpc.String(), nil)
 	if err == nil {
 		l.Close()
-		if own[0].UDP.IsValid() {
+		if first.IsValid() {
 			var frames net.PacketConn
-			if frames, err = (&net.ListenConfig{Control: ports.Share}).ListenPacket(context.Background(), "udp", own[0].UDP.String()); err == nil {
+			if frames, err = (&net.ListenConfig{Control: ports.Share}).ListenPacket(context.Background(), "udp", first.String()); err == nil {
 				frames.Close()
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/hostcheck"
 	"rollcall/cmd/internal/key"
 	"rollcall/dataplane"
 	"rollcall/tests/must"
@@ -56,6 +57,23 @@ rpc = "127.0.0.1:7746"
 id = 0
 nodes = "cn[001-004]"
 `, device, key)
+}
+
+func TestMain(m *testing.M) {
+	hostcheck.BecomeWorker()
+	os.Exit(m.Run())
+}
+
+func TestDoctorRunsHostChecks(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root runs the checks")
+	}
+	missing := filepath.Join(t.TempDir(), "unmounted")
+	settings := config.Degraded{HostCheck: config.On, CheckPaths: []string{missing}, CheckTimeout: time.Minute}
+	found := runHostChecks(t.Context(), &config.Config{Degraded: settings})
+	if len(found) != 3 || found[0].Verdict != verdictOK || found[1].Verdict != verdictNote || !strings.HasPrefix(found[1].What, missing+": failed") {
+		t.Errorf("got %+v", found)
+	}
 }
 
 func TestDoctor(t *testing.T) {

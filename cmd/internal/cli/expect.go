@@ -16,22 +16,31 @@ import (
 )
 
 func (a *app) expectCommand() *cobra.Command {
+	var finding, duration, why string
 	c := &cobra.Command{
 		Use:        "expect",
 		SuggestFor: []string{"drain", "maint", "maintenance"},
-		Short:      "Announce or list planned downtime and network maintenance",
+		Short:      "Announce or list planned downtime, network maintenance and known findings",
 		Long: `List the announcements that apply now: which nodes are expected to be down or to lose their
 network, until when, who announced it, and why.
 
 An announced node that leaves the view is shown as planned instead of gone or left, and its
 removal does not count towards quarantine. It is removed and rejoins as quickly as any other node.
-If it is still out of the view when the announcement ends, it is shown as gone.`,
+If it is still out of the view when the announcement ends, it is shown as gone.
+
+With --finding, acknowledge a known finding by the ID that rollcall findings -o wide shows. Until
+the time ends, the finding stays listed, but raises no alert and makes no node degraded. Slurm
+neither drains nor resumes a node for it.`,
 		Example: `  rollcall expect
   rollcall expect down 'cn[001-004]' --for 2h --reason DIMMs
   rollcall expect outage --all --for 30m --reason switches
+  rollcall expect --finding kqzmwtra --for 30d --reason tunnel
   rollcall expect clear cn003`,
 		Args: exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if finding != "" || duration != "" || why != "" {
+				return a.acknowledge(c.Context(), finding, duration, why)
+			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
 			list, err := a.client().Expected(ctx)
@@ -41,8 +50,22 @@ If it is still out of the view when the announcement ends, it is shown as gone.`
 			return a.printExpected(list)
 		},
 	}
+	c.Flags().StringVar(&finding, "finding", "", "`ID` of the finding to acknowledge")
+	c.Flags().StringVar(&duration, "for", "", "`DURATION` of the acknowledgment, starting now, such as 90m, 2h or 3d")
+	c.Flags().StringVar(&why, "reason", "", "`TEXT` that explains the acknowledgment to other operators")
 	c.AddCommand(a.expectDownCommand(), a.expectOutageCommand(), a.expectClearCommand())
 	return c
+}
+
+func (a *app) acknowledge(ctx context.Context, finding, duration, why string) error {
+	if finding == "" {
+		return errors.New("name the finding with --finding ID; rollcall findings -o wide lists the IDs")
+	}
+	of, err := parseDuration(duration)
+	if err == nil {
+		_, err = a.expect(ctx, nil, false, publish.Expectation{Finding: finding, For: of, Why: strings.TrimSpace(why)})
+	}
+	return err
 }
 
 func (a *app) expectDownCommand() *cobra.Command {
@@ -118,8 +141,9 @@ ends, its grace period starts then. To end it early, use rollcall expect clear -
 
 func (a *app) expectClearCommand() *cobra.Command {
 	var all, outage bool
+	var finding string
 	c := &cobra.Command{
-		Use:   "clear {NODESET | --all} [--outage]",
+		Use:   "clear {NODESET | --all | --finding ID} [--outage]",
 		Short: "End an announcement early",
 		Long: `End the announcement that nodes will be down or, with --outage, the announcement of their network
 outage. Nodes that are out of the view are shown as gone or left from now on.`,
@@ -127,14 +151,15 @@ outage. Nodes that are out of the view are shown as gone or left from now on.`,
 		Args:              atMost(1),
 		ValidArgsFunction: positional(a.completeExpected),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage})
-			if err == nil && !outage {
+			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage, Finding: finding})
+			if err == nil && !outage && finding == "" {
 				a.warnAboutDrainedHosts(c.Context(), nodes)
 			}
 			return err
 		},
 	}
 	c.Flags().BoolVar(&all, "all", false, "end it for all nodes of the cluster")
+	c.Flags().StringVar(&finding, "finding", "", "end the acknowledgment of the finding with this `ID`")
 	c.Flags().BoolVar(&outage, "outage", false, "end an announcement made with rollcall expect outage")
 	return c
 }
@@ -163,8 +188,10 @@ func parseDuration(text string) (time.Duration, error) {
 func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, announceTimeout))
 	defer cancel()
-	if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
-		return nil, err
+	if o.Finding == "" || all || len(args) > 0 {
+		if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
+			return nil, err
+		}
 	}
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -181,6 +208,12 @@ func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Exp
 
 // confirmation describes an announcement that the daemon has accepted.
 func confirmation(o publish.Expectation) string {
+	switch {
+	case o.Finding != "" && o.For == 0:
+		return "ended the acknowledgment of finding " + o.Finding
+	case o.Finding != "":
+		return fmt.Sprintf("acknowledged finding %s for %v", o.Finding, o.For)
+	}
 	kind := "downtime"
 	if o.Outage {
 		kind = "network outage"
@@ -226,8 +259,10 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 		why := e.Why
 		if e.Outage {
 			why = "network outage: " + why
+		} else if e.Finding != "" {
+			why = "finding " + e.Finding + ": " + why
 		}
-		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), hostlist.Fold(e.Nodes), why})
+		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), dash(hostlist.Fold(e.Nodes)), why})
 	}
 	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
 }

@@ -38,6 +38,9 @@ type fake struct {
 	silent       bool   // silent is true if the daemons of cn003 and cn005 do not answer.
 	paced        publish.Pacing
 	left         bool // left is true if the node left at the operator's request.
+	leaseExpired bool
+	hasNotJoined bool
+	blockedBy    string
 	isVM         bool // isVM is true if the node belongs to a virtual cluster.
 	vmProblems   []string
 	hosts        []publish.VirtualHost
@@ -138,6 +141,9 @@ func (f *fake) Group(_ context.Context, which string) (publish.GroupDocument, er
 	if which == "rack9" {
 		return publish.GroupDocument{}, fmt.Errorf("no group %q: rollcall tree -o wide lists them", which)
 	}
+	if f.hasNotJoined {
+		return publish.GroupDocument{Cluster: "tofu", Role: "absent"}, nil
+	}
 	if which == "rack7" {
 		return publish.GroupDocument{Cluster: "tofu", Instance: 2, Group: 7, Name: which, Role: "other"}, nil
 	}
@@ -222,7 +228,9 @@ func findingsAbout(nodes []string) []publish.Finding {
 
 func (f *fake) Findings() publish.FindingsDocument {
 	d := f.View()
-	return publish.FindingsDocument{Schema: publish.Schema, Cluster: d.Cluster, Valid: d.Valid, Findings: d.Findings, Omitted: d.FindingsOmitted}
+	return publish.FindingsDocument{
+		Schema: publish.Schema, Cluster: d.Cluster, Valid: d.Valid, Findings: d.Findings, Omitted: d.FindingsOmitted, BlockedBy: f.blockedBy,
+	}
 }
 
 // findingsOf returns the findings that concern a node of group 0. The caller must hold f.mu.
@@ -272,7 +280,7 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 			{Level: 1, Slot: 3, Role: "follower", Leader: "cn002"},
 			{Level: 1, Slot: 249, Seat: true, Role: "absent", Awaiting: "founder cn002"},
 		},
-		Incarnation: publish.Hex(0xa0), Valid: true, LeaseMS: 312, Roster: publish.Hex(9), Profile: "safe",
+		Incarnation: publish.Hex(0xa0), Valid: !f.leaseExpired, LeaseMS: 312, Roster: publish.Hex(9), Profile: "safe",
 		IntervalUS: 100_000, Rounds: 5, Plane: "kernel", Attach: "tc", Transport: "udp", Interface: "hsn0",
 		Address: "10.0.0.1:7746", PinDir: "/sys/fs/bpf/rollcall/tofu", Refused: []string{"native: the driver has no XDP"},
 		Rails: []publish.Rail{

@@ -23,10 +23,12 @@ func (a *app) findingsCommand() *cobra.Command {
 nodes stay in the view, such as a lossy link, a cut between two groups or a hung disk. It clears by
 itself when the fault ends. A node is degraded while a finding with the scope "node" names it.
 
--o wide adds the evidence and the next thing to check. -o nodeset lists the degraded nodes.
+-o wide adds the evidence, the next thing to check, and the ID for rollcall expect --finding.
+-o nodeset lists the degraded nodes.
 
 The exit code is 0 even if there are findings. It is 2 if the list may be out of date, because this
-node has no valid view or its daemon has not received the findings recently.`,
+node has no valid view, its daemon has not received the findings recently, or they travel through a
+leader that accepts no TCP connections.`,
 		Example: "  rollcall findings\n  rollcall findings -o wide\n  rollcall findings -o nodeset",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), false, a.findings) },
@@ -51,6 +53,8 @@ func (a *app) findings(ctx context.Context) error {
 		return fmt.Errorf("%w: the findings may be out of date; rollcall status shows why", errNoView)
 	case d.Findings == nil:
 		return fmt.Errorf("%w: this daemon has not received them recently; try again in a minute, or ask another node", errNoFindings)
+	case d.BlockedBy != "":
+		return fmt.Errorf("%w: they travel through %s, which accepts no TCP connections; check that host's firewall", errNoFindings, d.BlockedBy)
 	}
 	return nil
 }
@@ -64,20 +68,59 @@ func (a *app) printFindings(d *publish.FindingsDocument) error {
 	}
 	titles := []string{"SINCE", "SCOPE", "CODE", "FINDING"}
 	if a.output == outputWide {
-		titles = append(titles, "EVIDENCE", "NEXT-CHECK")
+		titles = append(titles, "EVIDENCE", "NEXT-CHECK", "ID")
 	}
 	var rows [][]string
 	for _, f := range d.Findings {
-		row := []string{publish.When(f.Since), string(f.Scope), string(f.Code), f.String(), dash(f.Evidence), dash(f.NextCheck)}
+		text := f.String()
+		if f.Check != "" && f.Evidence != "" && a.output != outputWide {
+			text += ": " + f.Evidence
+		}
+		text += describeAcknowledgment(f)
+		row := []string{publish.When(f.Since), string(f.Scope), string(f.Code), text, dash(f.Evidence), dash(f.NextCheck), dash(f.ID)}
 		rows = append(rows, row[:len(titles)])
 	}
 	return a.rows(titles, rows)
 }
 
+// describeAcknowledgment returns the text that follows an acknowledged finding, or "" for any other finding.
+func describeAcknowledgment(f publish.Finding) string {
+	if f.Acknowledged == nil {
+		return ""
+	}
+	return fmt.Sprintf(" (acknowledged until %s: %s)", publish.When(f.Acknowledged.Until), f.Acknowledged.Why)
+}
+
+// findingsUnknown describes a daemon that has a valid view but no current list of findings.
+const findingsUnknown = "the cluster's findings are unknown here; if that lasts, check TCP between this node and its leader"
+
+// describeCheck describes the last result of a host check, optionally with its time.
+func describeCheck(r publish.CheckResult, withTime bool) string {
+	text := r.Name + ": " + r.Result
+	if withTime && !r.At.IsZero() {
+		text += " at " + publish.When(r.At)
+	}
+	if r.Message != "" {
+		text += ": " + r.Message
+	}
+	return text
+}
+
+// describeChecks returns one line for each host check of this node, and one if the findings are unknown.
+func describeChecks(s *publish.StatusDocument) (lines [][2]string) {
+	if s.FindingsUnknown && s.Valid {
+		lines = append(lines, [2]string{"finding", findingsUnknown})
+	}
+	for _, r := range s.Checks {
+		lines = append(lines, [2]string{"check", describeCheck(r, true)})
+	}
+	return lines
+}
+
 // summarizeFindings returns one line for each finding.
 func summarizeFindings(findings []publish.Finding) (lines [][2]string) {
 	for _, f := range findings {
-		lines = append(lines, [2]string{f.Label(), fmt.Sprintf("%v, since %s", f, publish.When(f.Since))})
+		lines = append(lines, [2]string{f.Label(), fmt.Sprintf("%v, since %s%s", f, publish.When(f.Since), describeAcknowledgment(f))})
 	}
 	return lines
 }

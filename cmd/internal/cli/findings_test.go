@@ -54,3 +54,15 @@ func TestDoctorListsFindings(t *testing.T) {
 		t.Errorf("got %+v, want %+v", found, want)
 	}
 }
+
+func TestBlockedFindingsAreListedAndFail(t *testing.T) {
+	f := start(t)
+	f.blockedBy = "cn001"
+	f.set(func(d *publish.Document) {
+		d.SetFindings([]publish.Finding{{Code: publish.CodeNoTCP, Scope: publish.ScopeNode, Nodes: []string{"cn001"}}})
+	})
+	r := invoke(t.Context(), f.socket, "findings")
+	if r.code != exitNoView || !strings.Contains(r.out, "no_tcp") || !strings.Contains(r.errors, "through cn001") {
+		t.Errorf("got %v", r)
+	}
+}

@@ -45,6 +45,8 @@ func TestGolden(t *testing.T) {
 					}
 				case d.HasArg("lost"):
 					f.paced.Lost = 2
+				case d.HasArg("expired-lease"):
+					f.leaseExpired = true
 				case d.HasArg("invalid"):
 					f.set(func(doc *publish.Document) { doc.Valid, doc.LeaseMS = false, 0 })
 				case d.HasArg("new"):

@@ -19,6 +19,10 @@ Slurm batch job is requeued, unless its script handles that code. Without a loss
 streams, signals and exit code are those of the command. The processes on a node that is cut off
 are paused, and continue if the job has not been restarted. No privileges are needed.
 
+With --script, a line at the top of a Slurm batch script puts the whole script under the wrapper.
+After a loss, the job shrinks to its remaining nodes, and the script runs again from its beginning,
+as after a requeue. A batch job whose restart fails, or could do less than a requeue, is requeued.
+
 With --restart, the command starts again on the remaining nodes. If it is srun, mpirun, mpiexec or
 torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes default to those in the
 command, and then to those of the Slurm or PBS job. Without a daemon or a valid view, the command
@@ -39,7 +43,8 @@ A finding that concerns the job's nodes, such as a lossy link or a hung disk, is
 standard error when it appears and when it clears. It ends nothing. With --avoid-degraded, the job
 restarts without a degraded node if it can, and otherwise keeps running.`
 
-const jobExamples = `  rollcall run --restart 3 -- srun ./app < input
+const jobExamples = `  eval "$(rollcall run --script --restart 3 --min-nodes 2)"
+  rollcall run --restart 3 -- srun ./app < input
   rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
   srun --no-kill rollcall run --restart 3 -- torchrun --nnodes 4 --nproc-per-node 8 train.py`
 
@@ -68,7 +73,12 @@ func (a *app) jobCommand() *cobra.Command {
 		Short:   "Run a job, and end or restart it if one of its nodes is lost",
 		Long:    jobHelp,
 		Example: jobExamples,
-		Args:    arguments(1, math.MaxInt),
+		Args: func(c *cobra.Command, args []string) error {
+			if o.Script {
+				return nil
+			}
+			return arguments(1, math.MaxInt)(c, args)
+		},
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			o.Command, o.Socket = args, a.socket
 			if c.Flags().Changed("nodes") {
@@ -103,6 +113,10 @@ func (a *app) jobCommand() *cobra.Command {
 		"also restart the job to leave out a degraded node, if enough other nodes remain; needs --restart")
 	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "print the command of the first start and of a restart, and run nothing")
+	flags.BoolVar(&o.Script, "script", false, "print the shell code that makes a Slurm batch script restart from its beginning; takes no COMMAND")
+	for _, other := range []string{"nodes", "hostfile", "max-nodes", "job-dir", "dry-run"} {
+		c.MarkFlagsMutuallyExclusive("script", other)
+	}
 	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")
 	c.MarkFlagsMutuallyExclusive("job-dir", "launcher")
 	completeFlag(c, "nodes", a.completeNodes())

@@ -40,14 +40,17 @@ func TestRetireKeepsSigningKey(t *testing.T) {
 	must.Do(t, err)
 	f := start(t)
 	f.signs = ring[0].ID().String()
-	if r := invoke(t.Context(), f.socket, "key", "retire", path); r.code != 1 || !strings.Contains(r.errors, "still signs") {
+	if r := invoke(t.Context(), f.socket, "key", "retire", path, "--force"); r.code != 1 || !strings.Contains(r.errors, "still signs") {
 		t.Errorf("the key that signs: %v", r)
 	}
 	if kept, err := key.Load(path); err != nil || len(kept) != 2 {
 		t.Errorf("the file has %v, %v", kept.IDs(), err)
 	}
 	f.signs = ring[1].ID().String()
-	if r := invoke(t.Context(), f.socket, "key", "retire", path); r.code != 0 {
+	if r := invoke(t.Context(), f.socket, "key", "retire", path); r.code != 1 || !strings.Contains(r.errors, "cn004 are unknown") {
+		t.Errorf("with a missing node: %v", r)
+	}
+	if r := invoke(t.Context(), f.socket, "key", "retire", path, "--force"); r.code != 0 {
 		t.Errorf("the old key: %v", r)
 	}
 	if kept, err := key.Load(path); err != nil || len(kept) != 1 || kept[0] != ring[1] {
@@ -57,16 +60,47 @@ func TestRetireKeepsSigningKey(t *testing.T) {
 
 // TestKeyStatusBeforeJoin checks that a node that has not joined mentions neither a signing key nor a leader.
 func TestKeyStatusBeforeJoin(t *testing.T) {
-	g := &publish.GroupDocument{Cluster: "tofu", Role: "absent"}
-	d := keysOf(g)
-	if text := strings.Join(d.summary(g), "; "); !strings.Contains(text, "rollcall status") || strings.Contains(text, "leader") {
+	d := (&keySurvey{group: &publish.GroupDocument{Cluster: "tofu", Role: "absent"}}).document()
+	if text := strings.Join(d.summary(), "; "); !strings.Contains(text, "rollcall status") || strings.Contains(text, "leader") {
 		t.Errorf("got the summary %q", text)
 	}
 }
 
-func TestKeyStatusWithoutLeader(t *testing.T) {
-	d := &keyDocument{Signs: "0a1b2c3d"}
-	if text := strings.Join(d.summary(&publish.GroupDocument{Role: "left"}), "; "); !strings.HasSuffix(text, "follows none") {
-		t.Errorf("got the summary %q", text)
+func TestKeyStatusNodesetSucceedsBeforeJoin(t *testing.T) {
+	f := start(t)
+	f.hasNotJoined = true
+	r := invoke(t.Context(), f.socket, "key", "status", "-o", "nodeset")
+	if r.code != exitOK || r.out != "\n" || !strings.Contains(r.errors, "are unknown") {
+		t.Errorf("got %v", r)
+	}
+}
+
+func TestKeyStatusAwaitsAGroupThatLacksTheNextKey(t *testing.T) {
+	d := (&keySurvey{group: &publish.GroupDocument{}, setups: []publish.Setup{
+		{Keys: []string{"old", "new"}, Key: "new", Nodes: []string{"a1", "a2"}}, {Keys: []string{"old"}, Key: "old", Nodes: []string{"b1"}},
+	}}).document()
+	if d.Signs != "old" || d.Next != "new" || d.Awaited != "b1" {
+		t.Errorf("got %+v", d)
+	}
+}
+
+func TestVerifyNamesNodesWithOtherSettings(t *testing.T) {
+	got := describeSettings(&publish.VerifyDocument{Silent: []string{"n4"}, Setups: []publish.Setup{
+		{Settings: map[string]string{"probes": "off", "rounds": "5"}, Nodes: []string{"n2"}},
+		{Settings: map[string]string{"probes": "on", "rounds": "5"}, Nodes: []string{"n1", "n3"}},
+	}})
+	if want := `probes differs on n2: "off" instead of "on"; the settings of n4 were not compared`; strings.Join(got, "; ") != want {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestKeyStatusAwaitsSilentMembersUntilTheOldKeyIsRetired(t *testing.T) {
+	for keys, want := range map[string]string{"old new": "b1", "new": ""} {
+		d := (&keySurvey{group: &publish.GroupDocument{}, silent: []string{"b1"}, away: []string{"b2"}, setups: []publish.Setup{
+			{Keys: strings.Fields(keys), Key: "new", Nodes: []string{"a1"}},
+		}}).document()
+		if d.Awaited != want || strings.Contains(strings.Join(d.summary(), ""), "will sign") != (want != "") {
+			t.Errorf("with the keys %s: got %+v and %q", keys, d, d.summary())
+		}
 	}
 }

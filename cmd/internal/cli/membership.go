@@ -49,7 +49,7 @@ With --drain they are live-migrated first, and the node stays if one of them can
 		},
 	}
 	c.Flags().BoolVar(&drain, "drain", false, "live-migrate this host's VMs to other hosts first")
-	c.Flags().BoolVar(&untilStart, "until-start", false, "rejoin automatically the next time the daemon starts")
+	c.Flags().BoolVar(&untilStart, "until-start", false, "rejoin when the daemon next starts, unless the node has also left without this flag")
 	return c
 }
 
@@ -125,17 +125,37 @@ func (a *app) joinCommand() *cobra.Command {
 }
 
 func (a *app) shutdownCommand() *cobra.Command {
-	return a.simpleCommand(publish.Shutdown, &cobra.Command{
+	var confirmed string
+	c := &cobra.Command{
 		Use:   "shutdown",
 		Short: "Shut down the cluster on every node",
 		Long: `Gracefully end the current instance of the cluster on every node. An instance lasts from bootstrap
-to shutdown. The founders record that it has ended, so they can bootstrap the next one without
-waiting for its members.
+to shutdown. Once a quorum has left it, the founders record that it has ended, so they can
+bootstrap the next one without waiting for its members.
 
 The daemons keep running. To start the next instance, run rollcall join on every node or restart
-the daemons.`,
+the daemons.
+
+If this node has no valid view, you must confirm by typing the cluster's name. The instance then
+ends without a quorum. Warning: first make sure that the missing nodes are really down. If they are
+only cut off, they continue beside the next instance. See docs/troubleshoot.md.`,
 		Example: "  rollcall shutdown",
-	}, "shutting down the cluster")
+		Args:    exactly(0),
+		RunE:    func(c *cobra.Command, _ []string) error { return a.shutdown(c.Context(), confirmed) },
+	}
+	c.Flags().StringVar(&confirmed, "confirm", "", confirmUsage)
+	return c
+}
+
+func (a *app) shutdown(ctx context.Context, confirmed string) error {
+	s, err := a.currentStatus(ctx)
+	if err == nil && (!s.Valid || confirmed != "") {
+		err = a.confirm(s, confirmed, "The instance will end without a quorum.")
+	}
+	if err != nil {
+		return err
+	}
+	return a.sendRequest(ctx, publish.Order{Verb: publish.Shutdown, Force: !s.Valid}, "shutting down the cluster")
 }
 
 func (a *app) foundCommand() *cobra.Command {
@@ -213,19 +233,27 @@ func (a *app) requestCommand(request func() (publish.Order, error), c *cobra.Com
 		if err != nil {
 			return err
 		}
-		ctx, cancel := a.withTimeout(c.Context())
-		defer cancel()
-		if err := a.client().Do(ctx, o); err != nil {
-			return err
-		}
-		a.note("%s", done)
-		return nil
+		return a.sendRequest(c.Context(), o, done)
 	}
 	return c
 }
 
+// sendRequest sends a request to the daemon, and prints done once the daemon has accepted it.
+func (a *app) sendRequest(ctx context.Context, o publish.Order, done string) error {
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	if err := a.client().Do(ctx, o); err != nil {
+		return err
+	}
+	a.note("%s", done)
+	return nil
+}
+
 // lineMax limits the length in bytes of a typed confirmation.
 const lineMax = 256
+
+// confirmUsage describes the flag --confirm.
+const confirmUsage = "confirm with the cluster's `NAME` instead of typing it"
 
 func (a *app) recoverCommand() *cobra.Command {
 	var confirmed string
@@ -247,23 +275,37 @@ sides may continue and disagree. See docs/troubleshoot.md.`,
 			return a.recover(c.Context(), confirmed)
 		},
 	}
-	c.Flags().StringVar(&confirmed, "confirm", "", "confirm with the cluster's `NAME` instead of typing it")
+	c.Flags().StringVar(&confirmed, "confirm", "", confirmUsage)
 	return c
 }
 
 func (a *app) recover(ctx context.Context, confirmed string) error {
-	ctx, cancel := a.withOptionalTimeout(ctx) // The user needs time to type.
-	defer cancel()
-	s, err := a.client().Status(ctx)
+	s, err := a.currentStatus(ctx)
+	if err == nil {
+		err = a.confirm(s, confirmed, "The nodes that this node is waiting for will be declared failed.")
+	}
 	if err != nil {
 		return err
 	}
+	return a.sendRequest(ctx, publish.Order{Verb: publish.Recover}, "accepted; rollcall status shows what this node is still waiting for")
+}
+
+// currentStatus fetches the node's status with a timeout of its own, so that the user has time to type afterward.
+func (a *app) currentStatus(ctx context.Context) (*publish.StatusDocument, error) {
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	return a.client().Status(ctx)
+}
+
+// confirm checks that confirmed is the cluster's name. If confirmed is empty, it states the command's effect and asks
+// for the name.
+func (a *app) confirm(s *publish.StatusDocument, confirmed, effect string) (err error) {
 	if confirmed == "" {
 		a.note("Node %s: %s", s.Node, describeView(s))
 		if s.Awaiting != "" {
 			a.note("Waiting: %s", s.Awaiting)
 		}
-		fmt.Fprintf(a.stderr, "The nodes that this node is waiting for will be declared failed. Type the cluster's name to continue: ")
+		fmt.Fprintf(a.stderr, "%s Type the cluster's name to continue: ", effect)
 		if confirmed, err = a.readLine(); err != nil {
 			return err
 		}
@@ -271,10 +313,6 @@ func (a *app) recover(ctx context.Context, confirmed string) error {
 	if confirmed != s.Cluster {
 		return fmt.Errorf("%.80q is not the name of this cluster; nothing was changed", confirmed)
 	}
-	if err := a.client().Do(ctx, publish.Order{Verb: publish.Recover}); err != nil {
-		return err
-	}
-	a.note("accepted; rollcall status shows what this node is still waiting for")
 	return nil
 }
 

@@ -22,8 +22,9 @@ func (a *app) nodeCommand() *cobra.Command {
 		Use:   "node [NODE]",
 		Short: "Show the details of one node",
 		Long: `Show what this node's daemon knows about a node, by default about itself: its identity, addresses,
-heartbeat replies, keys and events. For this node, the output also counts rejected frames and RPCs.
-Only a group's leader knows about the replies of other members, so run the command there.`,
+heartbeat replies, keys and events. For this node, the output also lists the host checks, and
+counts rejected frames and RPCs. Only a group's leader knows about the replies of other members, so
+run the command there.`,
 		Example:           "  rollcall node\n  rollcall node cn007 -o wide",
 		Args:              atMost(1),
 		ValidArgsFunction: positional(a.completeNode),
@@ -95,6 +96,7 @@ func (a *app) node(ctx context.Context, name string) error {
 			[2]string{"view", describeView(own)},
 			[2]string{"rounds", describeTiming(own)},
 			[2]string{"frames", describeDataPlane(own)})
+		lines = append(lines, describeChecks(own)...)
 	}
 	if n.Denied != nil {
 		lines = append(lines, [2]string{"refused", describeRejections(n.Denied)})

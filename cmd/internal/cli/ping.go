@@ -85,7 +85,7 @@ a socket answers although the configuration does not say attach = "socket".`,
 			return a.ping(ctx, f, c.Flags().Changed("socket"), args)
 		},
 	}
-	c.Flags().StringVar(&f.config, "config", config.DefaultPath, "the daemon's configuration `FILE`")
+	c.Flags().StringVar(&f.config, "config", a.configPath(), "the daemon's configuration `FILE`; overrides ROLLCALL_CONFIG")
 	c.Flags().IntVarP(&f.count, "count", "c", 100, "`NUMBER` of frames to send on each rail")
 	c.Flags().DurationVarP(&f.interval, "interval", "i", 10*time.Millisecond, "`DURATION` between two frames")
 	c.Flags().Float64Var(&f.maxLoss, "max-loss", 0, "highest loss that counts as success, in `PERCENT`")

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -13,6 +14,7 @@ import (
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/names"
 	"rollcall/cmd/internal/ping"
+	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
@@ -38,6 +40,9 @@ func pingOptions(c *config.Config) (dataplane.Options, error) {
 	return opt.WithDefaults()
 }
 
+// noAddress is how the daemon shows a rail that a member lacks.
+const noAddress = "00:00:00:00:00:00"
+
 // pingPaths turns the arguments of rollcall ping into one path for each rail that is tested.
 func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Options, daemon *publish.Client, peers []string) ([]ping.Path, error) {
 	if len(peers) > len(opt.Rails) {
@@ -51,7 +56,12 @@ func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Op
 	}
 	ether := c.Transport == dataplane.TransportEther && (inGroup || !opt.Routed)
 	var paths []ping.Path
+	own, _ := dataplane.LocalEndpoints(*opt) // pingOptions has checked the rails.
 	for rail, peer := range peers {
+		if len(own) > 1 && own[rail] == (control.Endpoint{}) || peer == noAddress {
+			a.note("not testing %s: one of the two hosts lacks that rail", c.Interfaces[rail])
+			continue
+		}
 		path, err := a.pingPath(ctx, &opt.Rails[rail], peer, ether)
 		if err != nil {
 			return nil, err
@@ -59,7 +69,10 @@ func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Op
 		path.Rail = rail
 		paths = append(paths, path)
 	}
-	if untested := c.Interfaces[len(paths):]; len(untested) > 0 {
+	if len(paths) == 0 {
+		return nil, errors.New("no rail was tested: give one name or address for each rail")
+	}
+	if untested := c.Interfaces[len(peers):]; len(untested) > 0 {
 		a.note("not testing %s: give one name or address for each rail", strings.Join(untested, ", "))
 	}
 	return paths, nil

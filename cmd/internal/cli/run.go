@@ -118,7 +118,7 @@ migrate VMs exit with 5 if a guest did not keep running.`,
 			root.AddCommand(c)
 		}
 	}
-	root.AddCommand(a.versionCommand(), a.completionCommand(), a.guardCommand())
+	root.AddCommand(a.versionCommand(), a.completionCommand(), a.guardCommand(), a.reportLossCommand())
 	return root
 }
 

@@ -16,6 +16,7 @@ import (
 	"rollcall/cmd/internal/cli/slurm"
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/service"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -76,6 +77,8 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
 				if dry {
 					s.DryRun = a.stdout
+				} else {
+					service.SurviveClosedLog()
 				}
 				a.confineService()
 				a.streaming = true

@@ -57,6 +57,7 @@ show) cat "$2" ;;
 update) printf '[%s]' "$@" >>calls; echo >>calls; [ ! -e refusal ] || { cat refusal >&2; exit 1; } ;;
 esac
 `)
+	f.write(t, "squeue", "#!/bin/sh\n") // No job runs.
 	t.Setenv("PATH", f.dir+":"+os.Getenv("PATH"))
 	return f
 }

@@ -33,6 +33,7 @@ lines, which appear only if they apply, are:
   refused    why a preferred way of attaching to the interface was not used
   degraded   a finding that blames this node
   finding    a finding about a path of this node, its group or the whole network
+  check      the last result of a host check, or why a file in checks.d is not run
   vm error   a VM that should be running but is not`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
@@ -79,6 +80,7 @@ func (a *app) status(ctx context.Context) error {
 		lines = append(lines, [2]string{"refused", r})
 	}
 	lines = append(lines, summarizeFindings(s.Findings)...)
+	lines = append(lines, describeChecks(s)...)
 	for _, w := range s.Warnings {
 		lines = append(lines, [2]string{"warning", w})
 	}
@@ -193,6 +195,8 @@ func describeDataPlane(s *publish.StatusDocument) string {
 func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
 	how := fmt.Sprintf("%s %s, %s", r.Interface, r.Address, r.Attach)
 	switch {
+	case r.Address == "":
+		how = r.Interface + " is missing or has no address"
 	case len(r.LostTo) == 1 && r.LostTo[0] == s.Node: // A follower of a release names itself instead of its leader.
 		how += ", lost: no heartbeats arrive on it"
 	case len(r.LostTo) > 0:

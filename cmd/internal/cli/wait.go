@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/job"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -24,29 +25,74 @@ func (a *app) waitCommand() *cobra.Command {
 probation also count as gone, but a node that left gracefully does not. An unknown node name is an
 immediate error.
 
+The STATE lost is the safe reason to give a node up. As for rollcall run, a node is lost if it has
+rebooted, or has been out of the view for the grace period and does not answer. Only the time after
+the start of the command counts.
+
 With --any, one node in that state is enough, and standard output lists the nodes that are in it.
 
 If --timeout expires first, the exit code is 4, and standard error lists the nodes that are in
 another state.`,
 		Example: "  rollcall wait 'cn[001-064]' alive -t 30s\n" +
 			"  rollcall wait cn007 gone -t 5s && echo cn007 is out\n" +
-			"  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" gone)",
+			"  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" lost)",
 		Args:              exactly(2),
-		ValidArgsFunction: positional(a.completeNodes(), oneOf(stateNames()...)),
+		ValidArgsFunction: positional(a.completeNodes(), oneOf(append(stateNames(), stateLost)...)),
 		RunE: func(c *cobra.Command, args []string) error {
 			nodes, err := expandNonEmpty(args[0])
 			if err != nil {
 				return err
 			}
+			if strings.EqualFold(args[1], stateLost) {
+				return a.waitLost(c.Context(), nodes, anyNode)
+			}
 			state, err := parseState(args[1])
 			if err != nil {
-				return err
+				return fmt.Errorf("%w, %s", err, stateLost)
 			}
 			return a.wait(c.Context(), nodes, state, anyNode)
 		},
 	}
 	c.Flags().BoolVar(&anyNode, "any", false, "wait for at least one node of the set instead of all")
 	return c
+}
+
+// stateLost is the STATE that stands for the rule of rollcall run.
+const stateLost = "lost"
+
+func (a *app) waitLost(ctx context.Context, nodes []string, anyNode bool) error {
+	ctx, cancel := a.withOptionalTimeout(ctx)
+	defer cancel()
+	var lost []string
+	w, err := job.WatchLosses(ctx, job.Options{Nodes: nodes, Socket: a.socket})
+	if err == nil {
+		lost, err = w.Wait(ctx, !anyNode)
+	}
+	switch {
+	case w != nil && errors.Is(err, context.DeadlineExceeded):
+		others := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(lost, node) })
+		return fmt.Errorf("wait for lost: %w after %v: %s not lost", publish.ErrTimeout, a.timeout, hostlist.Fold(others))
+	case err != nil:
+		return fmt.Errorf("wait for lost: %w", err)
+	case anyNode:
+		_, err = fmt.Fprintln(a.stdout, hostlist.Fold(lost))
+	}
+	return err
+}
+
+// reportLossCommand returns the command that the libraries for Go and C start. It is not meant for users.
+func (a *app) reportLossCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "report-loss NODESET",
+		Short:   "Report a lost node to the program that has started this command",
+		Long:    "Report a lost node to the libraries for Go and C. Scripts use rollcall wait instead.",
+		Example: "  rollcall report-loss 'cn[001-064]'",
+		Hidden:  true,
+		Args:    exactly(1),
+		Run: func(_ *cobra.Command, args []string) {
+			job.ReportLosses(args[0], a.stdin, job.Options{Socket: a.socket, Stdout: a.stdout})
+		},
+	}
 }
 
 func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode bool) error {

@@ -215,7 +215,7 @@ func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) (list
 }
 
 // checkFounders expands and validates the founders. In a cluster of several groups they must be spread as evenly as
-// possible, so that the loss of one group takes as few founders as possible.
+// possible, unless a majority of them survives the loss of any group.
 func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	if c.founders == "" {
 		p.atKey("founders", `missing; list the nodes that may bootstrap the cluster, for example founders = "cn[001-003]"`)
@@ -241,7 +241,7 @@ func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	}
 	fewest := slices.MinFunc(in, func(a, b []string) int { return len(a) - len(b) })
 	for group, names := range in {
-		if len(names) > len(fewest)+1 {
+		if len(names) > len(fewest)+1 && 2*len(names) >= len(c.Founders) {
 			p.atKey("founders", "%s and %s are both in group %d; choose founders from different groups", names[0], names[1], c.Groups[group].ID)
 		}
 	}

@@ -591,3 +591,13 @@ func TestParseSize(t *testing.T) {
 		}
 	}
 }
+
+func TestNewGroupKeepsSpreadFoundersValid(t *testing.T) {
+	text := "cluster = \"site\"\ninterfaces = [\"eth0\"]\nnode = \"a1\"\nfounders = \"a[1-2],b[1-2],c1\"\n"
+	for id, rack := range "abcd" {
+		text += fmt.Sprintf("[[group]]\nid = %d\nnodes = \"%c[1-4]\"\n", id, rack)
+	}
+	if _, err := Parse("f", []byte(text), nil); err != nil {
+		t.Error(err)
+	}
+}

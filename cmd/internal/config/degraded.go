@@ -40,3 +40,8 @@ func (p *problems) checkDegraded(d *Degraded) {
 		}
 	}
 }
+
+// HostCheckOptions returns the settings of the site's host checks.
+func (d *Degraded) HostCheckOptions() hostcheck.Options {
+	return hostcheck.Options{Programs: d.CheckPrograms, Paths: d.CheckPaths, Interval: d.CheckInterval, Timeout: d.CheckTimeout}
+}

@@ -172,7 +172,7 @@ var Keys = []Key{{
 	doc: KeyDoc{Type: "hostlist", Default: Required, Limits: "at most 7 nodes if there are several groups", Text: `The
 		nodes that bootstrap the cluster and record its voters on disk. A majority of them must be running to start the
 		cluster or to recover from a power failure. Choose three or five nodes with disks that do not fail together. If
-		there are several groups, the founders must be spread over them as evenly as possible.`},
+		there are several groups, the founders must be spread over them evenly, unless no group has half of them.`},
 }, {
 	Name:  "prefer",
 	Usage: "`NODESET` of the nodes that should lead",

@@ -22,7 +22,7 @@ import (
 
 // addressTracker keeps this node reachable when its addresses change. A roster lists a member with the addresses that
 // it had when it joined. If none of those is left, the node leaves and rejoins. If some are left it stays, because one
-// working rail is enough.
+// working rail is enough. A node that joined without a rail also rejoins when that rail appears.
 type addressTracker struct {
 	cfg        *config.Config
 	log        zerolog.Logger
@@ -35,12 +35,14 @@ type addressTracker struct {
 	leave      *leaveState
 	known      control.Peer // known is this node as its peers know it, or will know it when it joins.
 	rpcChanged bool         // rpcChanged is set if peers know an RPC address that is no longer configured.
+	absent     int          // absent is the number of rails that were absent when the listeners were last updated.
+	rejoinAt   time.Time    // rejoinAt is when the node rejoins to announce a rail that has appeared, or zero.
 }
 
 func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *addressTracker {
 	m := &addressTracker{
 		cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, listeners: listeners,
-		warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self,
+		warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self, absent: len(d.absentRails()),
 	}
 	r := d.state.Register()
 	if self := joinedAs(d.plan.control.Held[0], &r); self != nil { // The node joined under a previous daemon.
@@ -56,28 +58,36 @@ func (t *addressTracker) check() error {
 	own := t.known
 	own.Rails = make([]control.Endpoint, len(description.Rails))
 	var changed, added []string
+	absent, appeared := 0, false
 	for i, r := range description.Rails {
 		own.Rails[i] = r.At
-		if i >= len(t.known.Rails) || !sameEndpoint(description.Transport, r.At, t.known.Rails[i]) {
+		if r.Absent {
+			absent++
+		} else if i >= len(t.known.Rails) || !sameEndpoint(description.Transport, r.At, t.known.Rails[i]) {
+			appeared = appeared || i < len(t.known.Rails) && t.known.Rails[i] == control.Endpoint{}
 			changed = append(changed, r.Interface)
 			added = append(added, r.Address)
 		}
 	}
 	t.warning.Set("")
-	if len(changed) == 0 && !t.rpcChanged && len(t.known.Rails) <= len(description.Rails) {
+	isKnown := len(changed) == 0 && !t.rpcChanged && len(t.known.Rails) <= len(description.Rails)
+	if isKnown && absent == t.absent {
 		return nil
 	}
 	if at := t.cfg.RPC; at.Addr().IsValid() {
 		own.RPC = at.String()
-	} else if own.Rails[0].UDP.IsValid() {
-		own.RPC = netip.AddrPortFrom(own.Rails[0].UDP.Addr(), at.Port()).String()
+	} else if first := dataplane.FirstEndpoint(own.Rails); first.UDP.IsValid() {
+		own.RPC = netip.AddrPortFrom(first.UDP.Addr(), at.Port()).String()
 	}
 	if err := t.listeners.update(daemonAddresses(t.cfg, &own)); err != nil {
 		t.warning.Set(err.Error())
 		return nil // The next check tries again.
 	}
+	if t.absent = absent; isKnown {
+		return nil
+	}
 	member := slices.ContainsFunc(t.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
-	if member && !t.rpcChanged && len(changed) < len(description.Rails) {
+	if member && !t.rpcChanged && len(changed) < len(description.Rails)-absent && !(appeared && t.isRejoinDue()) {
 		what := fmt.Sprintf("do not know the new address of %s (%s)", strings.Join(changed, ", "), strings.Join(added, ", "))
 		if len(changed) == 0 {
 			what = fmt.Sprintf("expect this node on %d interfaces, but it uses %d,", len(t.known.Rails), len(description.Rails))
@@ -86,6 +96,22 @@ func (t *addressTracker) check() error {
 		return nil
 	}
 	return t.move(own, added, member)
+}
+
+// rejoinSpacing separates the rejoins of a group's members, so that the group keeps its quorum if a whole network
+// appears at once.
+const rejoinSpacing = time.Second
+
+// isRejoinDue reports whether this member should rejoin now, because a rail has appeared. A VM host never does, because
+// its VMs would restart elsewhere.
+func (t *addressTracker) isRejoinDue() bool {
+	r := &t.loop.registers[0]
+	if t.rejoinAt.IsZero() || !r.Valid(t.loop.plane.Now()) {
+		wait := time.Duration(r.Slot+r.Group%control.SeatsWanted+1) * rejoinSpacing
+		t.rejoinAt = time.Now().Add(wait)
+		time.AfterFunc(wait, t.loop.plane.Interrupt)
+	}
+	return !t.cfg.VirtualHost() && time.Now().After(t.rejoinAt)
 }
 
 // move switches this node to the addresses in own. A member leaves and rejoins. added lists the new addresses.
@@ -101,7 +127,7 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 		}
 	}
 	t.host.Move(own)
-	t.known, t.rpcChanged = own, false
+	t.known, t.rpcChanged, t.rejoinAt = own, false, time.Time{}
 	t.sender.AddPeer(&own)
 	t.reconnect()
 	if !member || !t.leave.leftAt().IsZero() {
@@ -167,10 +193,15 @@ func (l *loop) leaveAll(why string) error {
 
 // runCommand runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
 func (l *loop) runCommand(o control.Order, why string) error {
+	return l.runStep(control.HostInput{Order: o}, why)
+}
+
+// runStep runs a step outside the loop's iterations, and reports its results immediately.
+func (l *loop) runStep(in control.HostInput, why string) error {
 	now := l.plane.Now()
 	l.readRegisters()
-	unsaved, _ := l.disk.status()
-	out, err := l.step(now, control.HostInput{Unsaved: unsaved, Order: o})
+	in.Unsaved, _ = l.disk.status()
+	out, err := l.step(now, in)
 	for i := range out.Events {
 		if e := &out.Events[i]; e.Kind == control.EventLeft {
 			e.Why = why
@@ -250,9 +281,9 @@ func daemonAddresses(cfg *config.Config, self *control.Peer) []string {
 	if cfg.RPC.Addr().IsValid() {
 		return list
 	}
-	for _, own := range self.Rails[1:] {
-		if own.UDP.IsValid() {
-			list = append(list, netip.AddrPortFrom(own.UDP.Addr(), cfg.RPC.Port()).String())
+	for _, own := range self.Rails {
+		if at := netip.AddrPortFrom(own.UDP.Addr(), cfg.RPC.Port()); at.IsValid() && at.String() != self.RPC {
+			list = append(list, at.String())
 		}
 	}
 	return list

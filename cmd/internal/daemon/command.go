@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/hostcheck"
+	"rollcall/cmd/internal/service"
 	"rollcall/cmd/internal/version"
 )
 
@@ -29,6 +30,7 @@ const (
 func Main() {
 	hooks.BecomeRunner()
 	hostcheck.BecomeWorker()
+	service.SurviveClosedLog()
 	if err := commandWith(&scheduler{}).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
 		var failed runtimeError

@@ -86,6 +86,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	d.publisher.Retire()
 	stop()
 	d.cache.Close()
+	d.maintenance.Writer.Close()
 	if failed := services.Wait(); err == nil {
 		err = failed
 	}
@@ -143,7 +144,9 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })
 	services.Go(func() error { d.cache.Run(); return nil })
-	services.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg); return nil })
+	services.Go(func() error { d.maintenance.Writer.Run(); return nil })
+	sharesMap := d.plane.Describe().Plane == "kernel"
+	services.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg, sharesMap); return nil })
 }
 
 // logStart logs the daemon's version and setup, and any warnings.
@@ -169,8 +172,9 @@ func (d *daemon) Health() api.Health {
 	h := api.Health{
 		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
 		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0),
-		LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(),
-		Wakes: n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
+		LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(), Checks: d.diagnosis.Checks(),
+		LacksNextKey: d.plan.identity.LacksNextKey(),
+		Wakes:        n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}
 	h.Accepted, h.Refused = d.server.Counts()
 	h.Sent, h.Failed = d.sender.Counts()
@@ -196,14 +200,10 @@ func (d *daemon) Order(ctx context.Context, o publish.Order, in control.HostInpu
 	if err := d.loop.offer(input{HostInput: in, done: done}); err != nil {
 		return err
 	}
-	if o.Verb == publish.Leave || o.Verb == publish.Join {
-		written := make(chan struct{})
-		go func() {
-			defer close(written)
-			d.warnings.leave.set(o.Verb == publish.Leave && !o.UntilStart)
-		}()
+	// A leave that lasts until the next start keeps the stored state, so it does not undo an earlier, permanent leave.
+	if o.Verb == publish.Leave && !o.UntilStart || o.Verb == publish.Join {
 		select {
-		case <-written:
+		case <-d.warnings.leave.set(o.Verb == publish.Leave):
 		case <-ctx.Done(): // The write continues in the background.
 		}
 	}

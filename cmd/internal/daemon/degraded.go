@@ -20,9 +20,13 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 	d.frameKeys.Store(options.Keys)
 	return diagnosis.New(diagnosis.Options{
 		State: d.state, Transport: d.sender, Log: d.log,
-		Plane:       func() dataplane.Options { return d.withCurrentValues(options) },
-		Refresh:     func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
-		IsAnnounced: d.isAnnounced,
+		Plane:        func() dataplane.Options { return d.withCurrentValues(options) },
+		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
+		AbsentRails:  d.absentRails,
+		Accepted:     func() uint64 { return d.server.Connections() },
+		IsUnreached:  func() bool { return d.warnings.inboundFailure(d.plan.cfg.GracePeriod) != "" },
+		IsAnnounced:  d.isAnnounced,
+		Acknowledged: func(id string) *publish.Expected { return d.maintenance.Snapshot().Findings.Node(id, time.Now()) },
 		Report: func(findings []publish.Finding, omitted int, degraded []string) {
 			d.reportFindings(findings, omitted)
 			d.loop.demote(degraded)
@@ -37,6 +41,16 @@ func (d *daemon) withCurrentValues(o dataplane.Options) dataplane.Options {
 		o.Rails[i].Address = rail.At.UDP.Addr()
 	}
 	return o
+}
+
+// absentRails returns the configured interfaces that have been missing, or without an address, since the start.
+func (d *daemon) absentRails() (names []string) {
+	for _, rail := range d.plane.Describe().Rails {
+		if rail.Absent {
+			names = append(names, rail.Interface)
+		}
+	}
+	return names
 }
 
 // setFrameKeys replaces the keys of the data plane and of the probes.

@@ -22,7 +22,7 @@ func lockInterface(iface string) (io.Closer, error) {
 		l, err := net.Listen("unix", name)
 		if err == nil {
 			go drainLock(l)
-			return l, nil
+			return interfaceLock{l}, nil
 		}
 		if !errors.Is(err, unix.EADDRINUSE) {
 			return nil, fmt.Errorf("lock interface %s: %w", iface, err)
@@ -33,6 +33,22 @@ func lockInterface(iface string) (io.Closer, error) {
 		time.Sleep(lockRetryDelay)
 	}
 	return io.NopCloser(nil), nil
+}
+
+// interfaceLock is the socket of a lock that this process holds.
+type interfaceLock struct{ socket io.Closer }
+
+// Close releases the lock, and waits at most a second. The kernel frees the name first, but then closes the descriptors
+// that clients have sent, which can block for as long as a user likes.
+func (l interfaceLock) Close() error {
+	closed := make(chan error, 1)
+	go func() { closed <- l.socket.Close() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(time.Second):
+		return nil
+	}
 }
 
 // The holder is checked several times, because a daemon may have bound the name and not be listening yet.

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -53,4 +54,13 @@ func TestOrdinaryUserCannotHoldInterfaceLock(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
+}
+
+// blockedCloser is a socket whose Close blocks until the channel is closed.
+type blockedCloser <-chan struct{}
+
+func (c blockedCloser) Close() error { <-c; return nil }
+
+func TestBlockedCloseOfInterfaceLockDoesNotHangTheDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { must.Do(t, interfaceLock{blockedCloser(t.Context().Done())}.Close()) })
 }

@@ -65,14 +65,15 @@ func (k *keyring) reload(ctx context.Context) error {
 	}
 	k.reloads++
 	if reads := k.reloads; len(held) > len(ring) {
-		time.AfterFunc(k.wait, func() { k.withdraw(ctx, ring, advertised, reads) })
+		time.AfterFunc(k.wait, func() { k.withdraw(ctx, ring, advertised, reads, k.log) })
 	}
 	k.log.Info().Strs("keys", ring.IDs()).Msg("reloaded the key file")
 	return nil
 }
 
-// withdraw drops the keys that are not in ring, unless the file has been reloaded meanwhile.
-func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane.Keys, reads int) {
+// withdraw drops the keys that are not in ring, unless the file has been reloaded meanwhile. It retries until it
+// succeeds, and reports only its first failure, to the logger failures.
+func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane.Keys, reads int, failures zerolog.Logger) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.reloads != reads {
@@ -81,7 +82,9 @@ func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane
 	gone := k.held[len(ring):].IDs()
 	if err := k.use(ctx, ring, frames); err != nil {
 		if ctx.Err() == nil {
-			k.log.Warn().Err(err).Strs("keys", gone).Msg("failed to withdraw keys that were removed from the key file; they are still accepted")
+			failures.Warn().Err(err).Strs("keys", gone).
+				Msg("failed to withdraw keys that were removed from the key file; they are still accepted until a retry succeeds")
+			time.AfterFunc(k.wait, func() { k.withdraw(ctx, ring, frames, reads, zerolog.Nop()) })
 		}
 		return
 	}

@@ -171,14 +171,14 @@ func TestSigningKeyIsNotWithdrawn(t *testing.T) {
 	s.refuse = dataplane.ErrKeySigns
 	advertised, err := both[1:].FrameKeys()
 	must.Do(t, err)
-	s.withdraw(t.Context(), both[1:], advertised, pending)
+	s.withdraw(t.Context(), both[1:], advertised, pending, zerolog.Nop())
 	if len(s.held) != 2 || len(s.rpcKeys) != 2 {
 		t.Errorf("the keyring holds %v and RPCs use %v; want the withdrawn key too, because it signs", s.held.IDs(), s.rpcKeys.IDs())
 	}
 	s.refuse = nil
 	write(t, s.file, string(text))
 	s.mustReload(t)
-	s.withdraw(t.Context(), both[1:], advertised, pending) // The timer fires late.
+	s.withdraw(t.Context(), both[1:], advertised, pending, zerolog.Nop()) // The timer fires late.
 	if !slices.Equal(s.held, both) || !slices.Contains(s.held, old[0]) {
 		t.Errorf("holds %v, want both of %v", s.held.IDs(), both.IDs())
 	}
@@ -187,4 +187,32 @@ func TestSigningKeyIsNotWithdrawn(t *testing.T) {
 func write(t *testing.T, path, text string) {
 	t.Helper()
 	must.Do(t, errors.Join(os.Remove(path), os.WriteFile(path, []byte(text), 0o400)))
+}
+
+// A retired key is withdrawn even if the loop's inbox is full at the first attempts.
+func TestWithdrawalIsRetried(t *testing.T) {
+	s := newKeyringFixture(t)
+	s.rotation(t)
+	s.mustReload(t)
+	_, err := key.Retire(s.file)
+	must.Do(t, err)
+	refusals, apply := 3, s.setFrameKeys
+	s.wait, s.setFrameKeys = time.Millisecond, func(ctx context.Context, k *dataplane.Keys) error {
+		if slots(k) == 1 && refusals > 0 {
+			refusals--
+			return errBusy
+		}
+		return apply(ctx, k)
+	}
+	s.mustReload(t)
+	select {
+	case k := <-s.frames:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if slots(k) != 1 || len(s.rpcKeys) != 1 {
+			t.Errorf("the data plane has %d keys, and RPCs use %d; want 1", slots(k), len(s.rpcKeys))
+		}
+	case <-time.After(30 * time.Second):
+		t.Error("the retired key is still accepted")
+	}
 }

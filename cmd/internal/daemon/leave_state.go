@@ -3,6 +3,7 @@ package daemon
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -32,14 +33,14 @@ type leftDocument struct {
 	Node  string    `json:"node,omitempty"` // the node that left; release 0.3 neither writes nor reads it
 }
 
-// load reads the state from disk. An invalid file also keeps the node out, because an operator presumably created it
-// for that purpose. A file that names another node came from a disk image or a copy of state_dir. It is deleted, so
-// that it cannot keep this node out after a downgrade either.
+// load reads the state from disk. An invalid or unreadable file also keeps the node out, because only its existence
+// matters. A file that names another node came from a disk image or a copy of state_dir. It is deleted, so that it
+// cannot keep this node out after a downgrade either.
 func (s *leaveState) load() {
-	b, err := statedir.Read(s.dir, statedir.LeftFile)
-	if err != nil {
+	if _, err := os.Lstat(filepath.Join(s.dir, statedir.LeftFile)); err != nil {
 		return
 	}
+	b, _ := statedir.Read(s.dir, statedir.LeftFile)
 	var d leftDocument
 	if json.Unmarshal(b, &d) != nil || d.Since.IsZero() {
 		d.Since = time.Now()
@@ -65,16 +66,22 @@ func (s *leaveState) leftAt() time.Time {
 	return time.Time{}
 }
 
-// set records whether the node must stay out. It returns when the write has succeeded or failed.
-func (s *leaveState) set(out bool) {
+// set records whether the node must stay out. It returns a channel that is closed when the write has succeeded or
+// failed.
+func (s *leaveState) set(out bool) <-chan struct{} {
 	if now := time.Now().Truncate(time.Second); out {
 		s.since.CompareAndSwap(nil, &now)
 	} else {
 		s.since.Store(nil)
 	}
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	s.save()
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		s.disk.Lock()
+		defer s.disk.Unlock()
+		s.save()
+	}()
+	return written
 }
 
 // retrySave repeats a failed write in the background.

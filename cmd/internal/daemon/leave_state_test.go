@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/control"
 	"rollcall/tests/must"
+	"rollcall/view/publish"
 )
 
 // loadLeaveState starts a daemon of the named node on a state directory.
@@ -27,7 +29,7 @@ const (
 
 func TestCloneOfNodeThatLeftJoins(t *testing.T) {
 	for name, leave := range map[string]func(dir string){
-		"this release": func(dir string) { loadLeaveState(dir, "n04").set(true) },
+		"this release": func(dir string) { <-loadLeaveState(dir, "n04").set(true) },
 		"release 0.3": func(dir string) {
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.LeftFile), []byte(releasedLeft), 0o600))
 			must.Do(t, os.WriteFile(filepath.Join(dir, statedir.EventsFile), []byte(releasedEvents), 0o600))
@@ -57,7 +59,7 @@ func TestLeftFileIsCompatible(t *testing.T) {
 	if !s.leftAt().Equal(want) {
 		t.Errorf("a file without an owner keeps the node out since %v, want %v", s.leftAt(), want)
 	}
-	s.set(true)
+	<-s.set(true)
 	written, err := os.ReadFile(path)
 	must.Do(t, err)
 	var released struct { // Release 0.3 decodes into this type, and ignores unknown fields.
@@ -65,5 +67,38 @@ func TestLeftFileIsCompatible(t *testing.T) {
 	}
 	if err := json.Unmarshal(written, &released); err != nil || !released.Since.Equal(want) {
 		t.Errorf("release 0.3 reads %s as %v: %v", written, released.Since, err)
+	}
+}
+
+// The unit's leave during a shutdown must not undo a leave that the operator has requested earlier.
+func TestOnlyJoinUndoesLeave(t *testing.T) {
+	dir := t.TempDir()
+	d := &daemon{
+		effectRunner: &effectRunner{warnings: &warningSet{leave: leaveState{dir: dir, node: "n04"}}},
+		loop:         newLoop(nil, &fakeNode{}, &fakeNode{}),
+	}
+	for _, step := range []struct {
+		order    publish.Order
+		staysOut bool
+	}{
+		{publish.Order{Verb: publish.Leave, UntilStart: true}, false},
+		{publish.Order{Verb: publish.Leave}, true},
+		{publish.Order{Verb: publish.Leave, UntilStart: true}, true},
+		{publish.Order{Verb: publish.Shutdown}, true},
+		{publish.Order{Verb: publish.Join}, false},
+	} {
+		go func() { (<-d.loop.inbox).done <- nil }()
+		must.Do(t, d.Order(t.Context(), step.order, control.HostInput{}))
+		if got := !loadLeaveState(dir, "n04").leftAt().IsZero(); got != step.staysOut {
+			t.Errorf("after %+v, the next daemon stays out: %v, want %v", step.order, got, step.staysOut)
+		}
+	}
+}
+
+func TestUnreadableLeftFileKeepsNodeOut(t *testing.T) {
+	dir := t.TempDir()
+	must.Do(t, os.Mkdir(filepath.Join(dir, statedir.LeftFile), 0o700)) // Even root cannot read a directory.
+	if loadLeaveState(dir, "n04").leftAt().IsZero() {
+		t.Error("the node joins")
 	}
 }

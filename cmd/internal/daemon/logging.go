@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog/diode"
 	"golang.org/x/term"
 
+	"rollcall/cmd/internal/service"
 	"rollcall/control"
 	"rollcall/view/hostlist"
 )
@@ -18,7 +19,8 @@ import (
 const logLines = 4096
 
 // newLog returns a logger that writes JSON to f, or readable text if f is a terminal. Logging never blocks the loop; if
-// the reader is stuck, lines are dropped. Closing the io.Closer flushes the buffer.
+// the reader is stuck, lines are dropped. Closing the io.Closer flushes the buffer. The logger also receives the panics
+// of HTTP handlers.
 func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	zerolog.TimeFieldFormat = time.RFC3339Nano
 	// Hide f's Close method, because the diode would call it.
@@ -33,7 +35,9 @@ func newLog(f *os.File, level, node string) (zerolog.Logger, io.Closer) {
 	if err != nil {
 		l = zerolog.InfoLevel
 	}
-	return withContext(zerolog.New(out).Level(l), node), w
+	log := withContext(zerolog.New(out).Level(l), node)
+	service.CaptureStandardLog(log)
+	return log, w
 }
 
 // withContext adds the fields that every line of the daemon's log has.

@@ -17,8 +17,11 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/tests/must"
+	"rollcall/view/publish"
 )
 
 // decodeLogLine returns the fields of a JSON log line, and fails the test if a key occurs twice.
@@ -125,5 +128,46 @@ func logKeys(n ast.Node) (keys []string) {
 			}
 		}
 		n = method.X
+	}
+}
+
+// The panic of a handler of the API or of an RPC is logged as an error, with its stack.
+func TestPanicOfHandlerIsLogged(t *testing.T) {
+	identity, err := rpc.NewIdentity(key.Ring{key.Generate()}, "tofu", "cn001")
+	must.Do(t, err)
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must.Do(t, err)
+	defer file.Close()
+	_, flush := newLog(file, "info", "cn001")
+
+	socket := filepath.Join(t.TempDir(), "api")
+	api, err := publish.Listen(socket)
+	must.Do(t, err)
+	go (&publish.Server{}).Serve(t.Context(), api) // The server has no source.
+	if _, err := publish.NewClient(socket).View(t.Context()); err == nil {
+		t.Error("the API request has succeeded")
+	}
+
+	daemons, err := rpc.Listen("127.0.0.1:0")
+	must.Do(t, err)
+	server := &rpc.Server{Cluster: "tofu", Identity: identity, Structure: func() (*publish.Structure, error) { panic("a bug") }}
+	go server.Serve(t.Context(), daemons)
+	sender := rpc.NewSender(identity, zerolog.Nop())
+	defer sender.Close()
+	if _, err := sender.QueryStructure(t.Context(), daemons.Addr().String()); err == nil {
+		t.Error("the RPC has succeeded")
+	}
+
+	must.Do(t, flush.Close())
+	text, err := os.ReadFile(file.Name())
+	must.Do(t, err)
+	stacks := ""
+	for line := range bytes.Lines(text) {
+		if fields := decodeLogLine(t, line); fields["level"] == "error" {
+			stacks += fields["stack"].(string)
+		}
+	}
+	if !strings.Contains(stacks, "rollcall/view/publish.") || !strings.Contains(stacks, "rollcall/cmd/internal/rpc.") {
+		t.Errorf("the log lacks a stack:\n%s", text)
 	}
 }

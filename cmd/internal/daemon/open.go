@@ -32,19 +32,14 @@ func (p *plan) open() error {
 	if p.resources.plane != nil {
 		return nil
 	}
-	statedir.RemoveAbandoned(p.cfg.StateDir)
-	err := statedir.OpenFounder(p.cfg, &p.control.Record)
-	// A systemd service keeps the mounts that it had at its start, so waiting would not help.
-	if errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("%w; a founder needs a writable state_dir; fix that, then restart rollcalld", err)
-	}
-	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-	if err != nil && !full {
-		return err
-	}
 	l, err := p.listen()
 	if err != nil {
-		return err
+		return explainReadOnly(err)
+	}
+	full, err := p.openState()
+	if err != nil {
+		l.close()
+		return explainReadOnly(err)
 	}
 	// The kernel's timers run where the daemon may run. If this call fails, the set stays empty and allows any CPU.
 	_ = unix.SchedGetaffinity(0, &p.options.CPUs)
@@ -62,6 +57,33 @@ func (p *plan) open() error {
 	l.close()
 	if missingKey := (*dataplane.KeySignsError)(nil); errors.As(err, &missingKey) {
 		return key.MissingSigningKeyError(p.cfg.KeyFile, missingKey.ID)
+	}
+	return err
+}
+
+// openState reads the state that the previous daemon has left, and on a founder checks that the record can be written.
+// The caller must hold the locks. What prepare has read may be outdated, because another daemon may have been running.
+func (p *plan) openState() (diskFull bool, err error) {
+	statedir.RemoveAbandoned(p.cfg.StateDir)
+	if p.control.Record, err = statedir.LoadRecord(p.cfg.StateDir); err != nil {
+		return false, err
+	}
+	cache := statedir.LoadCache(p.cfg)
+	p.control.Held, p.control.Departures = cache.Held, cache.Departures
+	if err = statedir.OpenFounder(p.cfg, &p.control.Record); isDiskFull(err) {
+		return true, nil
+	}
+	return false, err
+}
+
+func isDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+
+// explainReadOnly adds the remedy to an error that a read-only file system has caused. A systemd service keeps the
+// mounts that it had at its start, so waiting would not help.
+func explainReadOnly(err error) error {
+	if errors.Is(err, unix.EROFS) {
+		return fmt.Errorf("%w; the daemon needs a writable directory for its socket, and a founder needs a writable state_dir; "+
+			"fix that, then restart rollcalld", err)
 	}
 	return err
 }
@@ -104,7 +126,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 	if l.watchers, err = l.keep(publish.Listen(publish.WakeSocket(p.cfg.Socket))); err != nil {
 		return nil, err
 	}
-	for _, at := range daemonAddresses(p.cfg, &p.control.Self) {
+	for _, at := range p.rpcAddresses {
 		daemons, err := l.keep(rpc.Listen(at))
 		if err != nil {
 			return nil, err
@@ -138,8 +160,12 @@ func (l *listeners) close() {
 // lockStateDir ensures that no other founder uses the same directory. Two founders that shared a record, for example on
 // a network file system, would act as a single voter. If the file system does not support locks, the check is skipped.
 func lockStateDir(dir string) (io.Closer, error) {
-	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, statedir.Mode)
-	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+	var f *os.File
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		f, err = os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, statedir.Mode)
+	}
+	if isDiskFull(err) {
 		return io.NopCloser(nil), nil // A full disk must not prevent a founder from starting.
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -17,19 +18,21 @@ import (
 
 // plan holds everything that is derived from the configuration before the daemon starts.
 type plan struct {
-	cfg       *config.Config
-	keys      key.Ring
-	identity  *rpc.Identity
-	options   dataplane.Options
-	control   control.HostConfig
-	maxSleep  time.Duration    // the longest time that the idle loop sleeps
-	args      arguments        // the command line from which the plan was built
-	hangups   <-chan os.Signal // delivers SIGHUP, which reloads the key file
-	resources resources
+	cfg          *config.Config
+	keys         key.Ring
+	identity     *rpc.Identity
+	options      dataplane.Options
+	control      control.HostConfig
+	rpcAddresses []string         // the addresses at which the daemon first listens for RPCs
+	maxSleep     time.Duration    // the longest time that the idle loop sleeps
+	args         arguments        // the command line from which the plan was built
+	hangups      <-chan os.Signal // delivers SIGHUP, which reloads the key file
+	resources    resources
 }
 
-// prepare reads the files that the configuration names, and builds the plan. It changes nothing. If only an interface
-// or its address is missing, the error is a dataplane.MissingError.
+// prepare reads the files that the configuration names, and builds the plan. It changes nothing and takes no lock,
+// so it reads state_dir only to check the record and to choose among the host's addresses. If only an interface or its
+// address is missing, the error is a dataplane.MissingError.
 func prepare(cfg *config.Config) (*plan, error) {
 	ring, err := key.Load(cfg.KeyFile)
 	if err != nil {
@@ -43,10 +46,9 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	before := statedir.LoadCache(cfg)
 	sleep := maxSleepFor(cfg.AgentGrace, watchdog())
 	p := &plan{cfg: cfg, keys: ring, identity: identity, maxSleep: sleep, options: dataplane.Options{
-		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, before.Held[0]),
+		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, statedir.LoadCache(cfg).Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
 		Transport: cfg.Transport, Attach: cfg.Attach, Claimed: true, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
 		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: sleep, RunsVMs: cfg.VirtualHost(),
@@ -63,9 +65,15 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.options.ViewSize = viewSize(cfg)
+	p.options.ViewSize = viewSize()
+	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own})
+	for i, r := range p.options.Rails { // If an absent rail returns with its usual address, peers can use it immediately.
+		if usual := cmp.Or(r.Address, r.Known); own[i] == (control.Endpoint{}) && usual.IsValid() && p.options.Transport == dataplane.TransportUDP {
+			own[i].UDP = netip.AddrPortFrom(usual, cfg.Port)
+		}
+	}
 	p.control = hostConfig(cfg, control.Peer{Name: cfg.Node, RPC: rpc.String(), Rails: own})
-	p.control.Held, p.control.Departures, p.control.Record = before.Held, before.Departures, record
+	p.control.Record = record
 	return p, nil
 }
 
@@ -73,7 +81,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 func rpcAddress(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, error) {
 	rpc := cfg.RPC
 	if !rpc.Addr().IsValid() {
-		rpc = netip.AddrPortFrom(own[0].UDP.Addr(), rpc.Port())
+		rpc = netip.AddrPortFrom(dataplane.FirstEndpoint(own).UDP.Addr(), rpc.Port())
 	}
 	if !rpc.Addr().IsValid() {
 		return rpc, &dataplane.MissingError{
@@ -98,6 +106,7 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 	}
 	h.VirtualHosts, h.VirtualNetwork = vms.Offers(&cfg.Virtual), vms.NetworkOf(&cfg.Virtual)
 	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()
+	h.Unlisted = unlistedNumbers(cfg)
 	for i := range cfg.Groups {
 		h.Inventory = append(h.Inventory, cfg.Groups[i].Nodes)
 	}
@@ -105,15 +114,11 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 }
 
 // viewSize returns the size in bytes of the shared memory in which views are published. It has room for two encoded
-// views of all configured nodes.
-func viewSize(cfg *config.Config) int {
+// views of the largest cluster, because nodes can join that this daemon's configuration does not list yet. Only the
+// pages that a view fills use memory.
+func viewSize() int {
 	const perMember, perView = 16, 4096 // the overhead in bytes per member and per view
-	size := perView
-	for i := range cfg.Groups {
-		for _, name := range cfg.Groups[i].Nodes {
-			size += perMember + len(name)
-		}
-	}
+	const size = perView + config.GroupsMax*control.Slots*(perMember+control.NameMax)
 	page := os.Getpagesize()
-	return max(dataplane.DefaultViewSize, (2*size+page-1)/page*page)
+	return (2*size + page - 1) / page * page
 }

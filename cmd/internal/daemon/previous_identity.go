@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
@@ -45,6 +47,10 @@ func (p *plan) findPreviousIdentity(plane dataplane.Plane) *previousIdentity {
 	switch node := p.control.Self.Name; {
 	case previous.Self.Name != node:
 		previous.why = fmt.Sprintf("the configuration renamed it from %[2]s to %[1]s", node, previous.Self.Name)
+		if i := slices.Index(previous.Founders, node); i >= 0 { // Only a founder stores what its departure changes.
+			previous.Founders = slices.Clone(previous.Founders)
+			previous.Founders[i] = previous.Self.Name
+		}
 	case r.Group != p.control.Group:
 		previous.why = fmt.Sprintf("the configuration moved it from group %[2]d to group %[1]d", p.control.Group, r.Group)
 	case r.BeatBallot != 0 && single && p.control.Top > 0:
@@ -89,6 +95,9 @@ func (d *daemon) leaveAsPrevious(ctx context.Context, previous *previousIdentity
 	d.loop.host = control.NewHost(previous.HostConfig)
 	d.loop.readRegisters()
 	d.log.Warn().Str("why", previous.why).Msg("this node leaves and rejoins")
+	if err := d.loop.leaveGracefully(previous.why, leaveTime+leaveIntervals*previous.Interval); err != nil {
+		return err
+	}
 	if err := errors.Join(d.loop.leaveAll(previous.why), d.loop.awaitDisk()); err != nil {
 		return err
 	}
@@ -103,4 +112,35 @@ func (d *daemon) leaveAsPrevious(ctx context.Context, previous *previousIdentity
 	host := control.NewHost(d.plan.control)
 	d.loop.host, d.addresses.host = host, host
 	return nil
+}
+
+// A node that leaves under its previous identity waits this long for its removal. The intervals allow a restarted
+// leader to resume its term, remove other leavers and notify them.
+const (
+	leaveTime      = 2 * time.Second
+	leaveIntervals = 20
+)
+
+// leaveGracefully leaves all groups as `rollcall leave` does, and returns once all registers are vacant or the limit
+// has passed. The node votes on its own removal meanwhile, and closes the instance if it is the last voter. It reads no
+// messages, because those are addressed to its configured identity.
+func (l *loop) leaveGracefully(why string, limit time.Duration) error {
+	end := l.plane.Now().Add(limit)
+	isHeld := func(r control.Register) bool { return r.State != control.RegisterVacant }
+	for in := (control.HostInput{Order: control.OrderLeave}); ; {
+		if err := l.runStep(in, why); err != nil {
+			return err
+		}
+		l.readRegisters()
+		now := l.plane.Now()
+		if !slices.ContainsFunc(l.registers[:], isHeld) || !now.Before(end) || l.stopping.Load() {
+			return nil
+		}
+		l.tick(now)
+		wakes, err := l.plane.Wait(min(l.host.Deadline(), l.nextTick, end))
+		if err != nil {
+			return err
+		}
+		in = control.HostInput{Wakes: wakes, Sent: l.sentAt, Answered: l.probeAnswers.take()}
+	}
 }

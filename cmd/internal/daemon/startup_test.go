@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/key"
+	"rollcall/control"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -258,5 +260,38 @@ virtual = { hosts = "n1", bridge = "br0", addresses = "10.78.0.0/16", cpus = 4, 
 		if got := strings.TrimPrefix(a.describeChanges(loaded), "the configuration has changed since this daemon read it "); got != c.want {
 			t.Errorf("%+v: the warning is %q", c, got)
 		}
+	}
+}
+
+// A daemon reads and writes the founder's record only while it holds the locks. The record changes here after both
+// daemons have built their plans.
+func TestRecordIsUsedOnlyUnderLock(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	cfg, err := config.Load(singleNodeConfig(t), nil)
+	must.Do(t, err)
+	first, err := prepare(cfg)
+	must.Do(t, err)
+	second, err := prepare(cfg)
+	must.Do(t, err)
+	must.Do(t, first.open())
+	must.Do(t, statedir.OpenFounder(cfg, &control.InstanceRecord{Instance: 2}))
+	checkRecord := func(when string) {
+		t.Helper()
+		if r, err := statedir.LoadRecord(cfg.StateDir); err != nil || r.Instance != 2 {
+			t.Errorf("%s, the disk holds instance %d, want 2: %v", when, r.Instance, err)
+		}
+	}
+	if second.open() == nil {
+		t.Fatal("two daemons have started")
+	}
+	checkRecord("after the second daemon was refused")
+	first.close()
+	must.Do(t, second.open())
+	defer second.close()
+	checkRecord("after the second daemon has started")
+	if got := second.control.Record.Instance; got != 2 {
+		t.Errorf("the second daemon starts with instance %d, want 2", got)
 	}
 }

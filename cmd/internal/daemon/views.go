@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"fmt"
-	"sync/atomic"
 	"unsafe"
 
 	"github.com/rs/zerolog"
@@ -27,6 +26,7 @@ type viewPublisher struct {
 	hooks     *hooks.Hooks
 	notifier  *notifier
 	records   *history.Records
+	unlisted  control.Bitmap  // the group numbers that the configuration lacks
 	published []publishedView // the views that are published but not installed yet, in order
 	summary   string          // a one-line description of the last installed view
 }
@@ -59,6 +59,7 @@ func (p *viewPublisher) install(v *view.ClusterView) {
 	p.summary = fmt.Sprintf("epoch %d of instance %d: %d of %d nodes, leader %s",
 		v.Epoch(), v.Instance, next.Len(), p.state.Config.Size(), v.Leader)
 	p.notifier.setStatus(p.summary)
+	p.state.ConfigProblem.Set(unlistedWarning(p.unlisted, v))
 	p.hooks.View(v)
 	p.state.Raise()
 }
@@ -130,24 +131,8 @@ func readerPages(p dataplane.Pages, cfg *config.Config) publish.Pages {
 	}
 }
 
-// readTries limits the retries if a writer was interrupted halfway. A write takes less than a microsecond.
-const readTries = 10000
-
-// read returns a consistent copy of the register, using its version as a seqlock. If that fails, it returns a vacant
-// register, whose lease has expired.
+// read returns a consistent copy of the register.
 func (p *registerPage) read() (r control.Register) {
-	const words = unsafe.Sizeof(r) / 8
-	from := (*[words]uint64)(unsafe.Pointer(&p.mem[0]))
-	to := (*[words]uint64)(unsafe.Pointer(&r))
-	version := (*uint32)(unsafe.Pointer(&p.mem[registerLayout.Version]))
-	for range readTries {
-		before := atomic.LoadUint32(version)
-		for i := range from {
-			to[i] = atomic.LoadUint64(&from[i])
-		}
-		if before%2 == 0 && atomic.LoadUint32(version) == before {
-			return r
-		}
-	}
-	return control.Register{}
+	dataplane.ReadRegister(&r, (*control.Register)(unsafe.Pointer(&p.mem[0])))
+	return r
 }

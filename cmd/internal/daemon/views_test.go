@@ -37,7 +37,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 		}
 		c.full, cfg.Groups = append(c.full, view.Leaf(g)), append(cfg.Groups, configured)
 	}
-	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
+	publisher, err := publish.NewPublisher(make([]byte, viewSize()))
 	must.Do(t, err)
 	state := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
 	c.viewPublisher = viewPublisher{
@@ -118,4 +118,20 @@ func BenchmarkOneNodeChanges(b *testing.B) {
 			}
 		})
 	}
+}
+
+// Nodes can join as soon as their leader has the new configuration, so a daemon's own file does not bound the view.
+func TestLargestViewFitsWithAnyConfiguration(t *testing.T) {
+	var groups []*view.Group
+	for number := range uint16(config.GroupsMax) {
+		g := &view.View{Cluster: "tofu", Group: number}
+		for slot := range uint16(control.Slots) {
+			g.Members = append(g.Members, view.Identity{Name: fmt.Sprintf("%0*d%03d", control.NameMax-3, number, slot), Group: number, Slot: slot})
+		}
+		groups = append(groups, view.Leaf(g))
+	}
+	publisher, err := publish.NewPublisher(make([]byte, viewSize()))
+	must.Do(t, err)
+	v := &view.ClusterView{Cluster: "tofu", Top: view.Compose("tofu", 0, 1, 0, 0, 1, groups)}
+	must.Do(t, publisher.PublishCluster(v, layoutFor(v)))
 }

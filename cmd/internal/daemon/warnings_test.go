@@ -153,10 +153,10 @@ func TestLeaveStateSurvivesRestart(t *testing.T) {
 		t.Errorf("out since %v although it never left", s.leftAt())
 	}
 	s := next()
-	s.set(false)
-	s.set(true)
+	<-s.set(false)
+	<-s.set(true)
 	since := s.leftAt()
-	s.set(true)
+	<-s.set(true)
 	if since.IsZero() || !s.leftAt().Equal(since) || !next().leftAt().Equal(since) {
 		t.Errorf("out since %v, then %v, then %v", since, s.leftAt(), next().leftAt())
 	}
@@ -164,7 +164,7 @@ func TestLeaveStateSurvivesRestart(t *testing.T) {
 	if s := next(); s.leftAt().IsZero() {
 		t.Error("a handwritten file was ignored")
 	}
-	next().set(false)
+	<-next().set(false)
 	if s := next(); !s.leftAt().IsZero() || s.unsaved.Text() != "" {
 		t.Errorf("out since %v though it joined", s.leftAt())
 	}
@@ -173,7 +173,7 @@ func TestLeaveStateSurvivesRestart(t *testing.T) {
 // If the state cannot be written, it still applies, causes a warning, and is written as soon as possible.
 func TestLeaveStateWriteIsRetried(t *testing.T) {
 	s := &leaveState{dir: filepath.Join(t.TempDir(), "later")}
-	s.set(true)
+	<-s.set(true)
 	if w := s.unsaved.Text(); s.leftAt().IsZero() || !strings.Contains(w, "would make this node rejoin") {
 		t.Errorf("out since %v, warnings %q", s.leftAt(), w)
 	}

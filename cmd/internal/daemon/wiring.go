@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -36,7 +37,9 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 	}
 	sender := newSender(p, log)
 	state := &snapshot.State{Config: p.cfg, Register: page.read, Now: dataplane.Now}
-	surveyor := &survey.Survey{State: state, QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure}
+	surveyor := &survey.Survey{
+		State: state, Settings: sync.OnceValue(p.cfg.Shared), QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure,
+	}
 	instruments := api.NewInstruments()
 
 	d := &daemon{plan: p, sender: sender, locked: locked, started: time.Now(), context: ctx}
@@ -46,6 +49,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 			state:     state,
 			publisher: publisher,
 			notifier:  newNotifier(),
+			unlisted:  p.control.Unlisted,
 			records:   history.New(surveyor, sender, log),
 			hooks: hooks.New(hooks.Options{
 				Path: p.cfg.Hooks, Timeout: p.cfg.HookTimeout, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: instruments.ObserveHook,
@@ -151,6 +155,7 @@ func (d *daemon) buildLoop(listeners *rpcListeners) {
 // announcementsChanged passes the current maintenance announcements to the loop, and notifies watchers.
 func (d *daemon) announcementsChanged(down, outages []string) {
 	d.loop.announced.Store(&announced{down, outages})
+	d.diagnosis.NoticeAcknowledgments()
 	d.state.Raise()
 }
 

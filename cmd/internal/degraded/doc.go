@@ -10,6 +10,10 @@
 //   - screen.go sends a few pings to peers in rotation.
 //   - trial.go tests a peer that lost a ping, and compares it with other peers. The result is a claim.
 //   - observer.go starts trials, and renews this node's claims until the loss ends.
+//   - tcp.go finds the members that accept no TCP connection.
+//   - appeal.go names such a member if it leads, and own_port.go lets it step down if it misses changes of the view.
+//   - reception.go keeps a leader that receives nothing from taking missing reports for repairs.
+//   - host.go reports failed host checks.
 //   - outages.go counts the removals of the group's members.
 //   - summary.go merges the claims of a group at its leader.
 //   - judge.go turns the claims of all groups into findings at the root.

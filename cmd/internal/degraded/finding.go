@@ -19,6 +19,7 @@ const (
 	CodeFlows       Code = "flows"       // Some flows lose every packet, as with a dead bond member or ECMP path.
 	CodeUnreachable Code = "unreachable" // Every ping is lost, although heartbeats arrive.
 	CodeUnstable    Code = "unsteady"    // The node was repeatedly out of the view without an announcement.
+	CodeNoTCP       Code = "no_tcp"      // The node answers heartbeats and pings, but accepts no TCP connection.
 )
 
 // Scope identifies the part of the cluster that a finding blames.
@@ -49,6 +50,8 @@ type Symptom struct {
 	Check string `json:"check,omitempty"`
 	// Detail is one line of evidence for people. It may contain the output of a site's command.
 	Detail string `json:"detail,omitempty"`
+	// Failing is a hostlist of the nodes of a group that fail the same check. A long list is cut off.
+	Failing string `json:"failing,omitempty"`
 }
 
 // Finding is one fault that the root has named. Findings are shared, so they must not be modified.
@@ -62,6 +65,8 @@ type Finding struct {
 	Groups []uint16 `json:"groups,omitempty"`
 	// BetweenGroups is true if Scope is ScopeCluster and the paths within the groups lose nothing.
 	BetweenGroups bool `json:"between_groups,omitempty"`
+	// BlocksReports is true if Code is CodeNoTCP and the node is the root or leads a group.
+	BlocksReports bool `json:"blocks_reports,omitempty"`
 	// Reporters is the number of nodes whose evidence supports the finding.
 	Reporters int `json:"reporters"`
 	// Since is the time at which the fault was first named, by the clock of the root at that time.
@@ -125,6 +130,6 @@ func (v *Verdict) find(f Finding) *Finding {
 func isIdentical(a, b *Verdict) bool {
 	return a.Omitted == b.Omitted && slices.EqualFunc(a.Findings, b.Findings, func(f, g Finding) bool {
 		return Compare(f, g) == 0 && f.Symptom == g.Symptom && f.BetweenGroups == g.BetweenGroups &&
-			f.Reporters == g.Reporters && f.Since.Equal(g.Since)
+			f.BlocksReports == g.BlocksReports && f.Reporters == g.Reporters && f.Since.Equal(g.Since)
 	})
 }

@@ -27,6 +27,8 @@ type Config struct {
 	Grace time.Duration
 	// ReplyTimeout is the time after which the prober reports a ping as lost.
 	ReplyTimeout time.Duration
+	// CheckPeriod is the longest time between two results of a host check: its interval plus its timeout.
+	CheckPeriod time.Duration
 	// Seed selects peers, flows and the phase of the screens. It must differ between nodes.
 	Seed uint64
 	// Resumed is true if the daemon restarted while the node remained a member. As a leader or root, the node then waits
@@ -87,6 +89,13 @@ type Result struct {
 	Outcome Outcome
 }
 
+// Connection is the result of a TCP probe.
+type Connection struct {
+	Peer view.Identity
+	// Accepted is true if the peer's host accepted the connection on any rail within ConnectTimeout.
+	Accepted bool
+}
+
 // HostFault is a host check that currently fails.
 type HostFault struct {
 	// Code identifies how the check fails. It must not be empty.
@@ -112,6 +121,20 @@ type Input struct {
 	// Host lists all host checks that currently fail. It is read only if HostChecked is true.
 	Host        []HostFault
 	HostChecked bool
+	// HostPending is true if some checks have no result yet. It is read only if HostChecked is true.
+	HostPending bool
+	// Stale lists the slots of this node's group whose daemons do not run now. It must be passed in every Step.
+	Stale []uint16
+	// Connections contains the results of the TCP probes that have ended since the previous Step.
+	Connections []Connection
+	// Accepted is the number of connections that this node's daemon has accepted. It must be passed in every Step.
+	Accepted uint64
+	// LeadsUnreached is true if this node leads its group, and a peer has been answering for the grace period that it
+	// cannot connect back. It must be passed in every Step.
+	LeadsUnreached bool
+	// AnotherLeads is true if another node is known to lead this node's group, with or without a valid view. It must be
+	// passed in every Step.
+	AnotherLeads bool
 	// Message is a message from a peer, as Decode returned it, or nil.
 	Message *Message
 }
@@ -120,11 +143,14 @@ type Input struct {
 type Output struct {
 	// Pings lists the pings to send now. Their replies need no attention before Wake.
 	Pings []Ping
+	// Connects lists the peers to probe with a TCP connection now. The results need no attention before Wake.
+	// The daemons of the leader and the root must count their probes as accepted.
+	Connects []view.Identity
 	// Sends lists the messages to send. They may be lost, repeated or reordered.
 	Sends []Send
 	// Wake is the latest time for the next Step.
 	Wake time.Time
-	// Changed is true if the result of Machine.Verdict or Machine.Known has changed.
+	// Changed is true if the result of the method Verdict, Known, Demoted or StepsDown may have changed.
 	Changed bool
 }
 

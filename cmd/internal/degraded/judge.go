@@ -12,12 +12,17 @@ import (
 // bond member first looks like a few cut paths, and a fault of the fabric like that of one switch.
 const tentativeDelay = 6 * time.Second
 
+// blockedLinger is how long a group counts as blocked after the last decision that named its leader. It covers the time
+// until the next decision, and until a successor has sent its first summary.
+const blockedLinger = screenInterval + takeoverDelay + 2*changeGap
+
 // candidate is a finding that the claims support.
 type candidate struct {
 	Finding
 	ends      [2]view.Identity // ends are the ends of an affected path, as far as the scope determines them.
 	tentative bool             // tentative is true if the candidate must last for tentativeDelay.
 	scattered bool             // scattered is true if the candidate relies on claims that a scattered fault explains.
+	own       bool             // own is true if the node failed its check long before the other nodes.
 	appeared  time.Time        // appeared is the time since which the claims have supported the candidate.
 	notBefore time.Time        // notBefore is the time at which the claims of a wider finding have expired.
 }
@@ -27,16 +32,27 @@ func (c *candidate) isDelayed(now time.Time) bool {
 	return c.tentative && now.Sub(c.appeared) < tentativeDelay
 }
 
-// judge decides on findings. It keeps only the times before which the candidates may not be named.
-type judge struct{ candidates []candidate }
+// judge decides on findings. It keeps only the times before which findings may not be named or withdrawn.
+type judge struct {
+	candidates  []candidate
+	blockedAt   map[uint16]time.Time // blockedAt is the last time at which each group's leader accepted no TCP connection.
+	checkPeriod time.Duration
+}
 
 // decide returns the findings that the summaries support. A finding of the standing verdict needs less support than a
 // new one, because most nodes stop testing once it is named.
 func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing *Verdict) Verdict {
 	candidates := hostCandidates(r, summaries)
+	j.noteBlockers(now, r, candidates)
 	for rail := range RailsMax {
 		candidates = append(candidates, newEvidence(r, rail, summaries, standing).candidates()...)
 	}
+	candidates = append(candidates, j.unreported(now, r, standing)...)
+	for i := range candidates {
+		c := &candidates[i]
+		c.own = c.Rail == NoRail && c.Scope == ScopeNode && standing.predatesShared(c.Finding, now, j.checkPeriod)
+	}
+	candidates = append(candidates, hiddenLinks(r, standing)...)
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return Compare(a.Finding, b.Finding) })
 	candidates = slices.CompactFunc(candidates, func(a, b candidate) bool { return Compare(a.Finding, b.Finding) == 0 })
 	var v Verdict
@@ -73,6 +89,68 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	return v
 }
 
+// noteBlockers marks the candidates about leaders that accept no TCP connection, and updates blockedAt.
+func (j *judge) noteBlockers(now time.Time, r *roster, candidates []candidate) {
+	if j.blockedAt == nil {
+		j.blockedAt = map[uint16]time.Time{}
+	}
+	for i := range candidates {
+		if c := &candidates[i]; c.Code == CodeNoTCP && c.Scope == ScopeNode && r.leads(c.Nodes[0]) {
+			c.BlocksReports = true
+			if at := slices.IndexFunc(r.Groups, func(g Group) bool { return g.Leader == c.Nodes[0] }); at >= 0 {
+				j.blockedAt[r.Groups[at].Number] = now
+			}
+		}
+	}
+}
+
+// unreported returns the standing findings about the blocked groups and their members. The leader of such a group
+// receives no report, so nothing can show that a fault has ended (D4). Only appeals keep the finding that blocks it.
+func (j *judge) unreported(now time.Time, r *roster, standing *Verdict) (candidates []candidate) {
+	for _, g := range r.Groups {
+		if at, ok := j.blockedAt[g.Number]; !ok || now.Sub(at) > blockedLinger {
+			continue
+		}
+		for _, f := range standing.Findings {
+			isKept := slices.Contains(f.Groups, g.Number)
+			if f.Scope == ScopeNode && !f.BlocksReports {
+				_, isKept = r.member(g.Number, f.Nodes[0])
+			}
+			var ends [2]view.Identity
+			if f.Scope == ScopeGroups {
+				ends[0].Group, ends[1].Group = f.Groups[0], f.Groups[1]
+			} else if f.Scope == ScopePair {
+				a, hasA := r.search(f.Nodes[0])
+				b, hasB := r.search(f.Nodes[1])
+				ends, isKept = [2]view.Identity{a, b}, hasA && hasB && (a.Group == g.Number || b.Group == g.Number)
+			}
+			if isKept {
+				candidates = append(candidates, candidate{Finding: f, ends: ends})
+			}
+		}
+	}
+	return candidates
+}
+
+// hiddenLinks returns the standing findings about links that a later, wide loss keeps the nodes from testing. They last
+// as long as the wide finding, because nothing can show that the link was repaired.
+func hiddenLinks(r *roster, standing *Verdict) (candidates []candidate) {
+	for _, wide := range standing.Findings {
+		if !wide.isWide() || wide.Rail == NoRail {
+			continue
+		}
+		for _, f := range standing.Findings {
+			if f.Scope != ScopeNode || f.Rail != wide.Rail || wide.Since.Sub(f.Since) <= claimLife {
+				continue
+			}
+			if node, ok := r.search(f.Nodes[0]); ok && wide.covers(f.Rail, node, node) {
+				candidates = append(candidates, candidate{Finding: f})
+			}
+		}
+	}
+	return candidates
+}
+
 // previous returns the candidate of the previous decision that is about the same fault as c, or nil.
 func (j *judge) previous(c *candidate) *candidate {
 	if i, ok := slices.BinarySearchFunc(j.candidates, c, func(a candidate, b *candidate) int { return Compare(a.Finding, b.Finding) }); ok {
@@ -92,7 +170,7 @@ func (c *candidate) isExplainedBy(f Finding) bool {
 	case c.Rail != f.Rail || c.Scope == f.Scope:
 		return false
 	case c.Rail == NoRail:
-		return f.Scope == ScopeCluster && f.Check == c.Check
+		return f.Scope == ScopeCluster && f.Check == c.Check && (c.Scope != ScopeNode || !c.own && isSameFailure(c.Symptom, f.Symptom))
 	case c.isPath():
 		return f.covers(c.Rail, c.ends[0], c.ends[1])
 	case c.Scope == ScopeNode:
@@ -125,7 +203,9 @@ func hostCandidates(r *roster, summaries []*Message) (candidates []candidate) {
 	slices.SortStableFunc(groupWide, func(a, b claim) int { return cmp.Compare(a.Check, b.Check) })
 	for _, same := range runs(groupWide, func(a, b claim) bool { return a.Check == b.Check }) {
 		if len(same) > 1 && 2*len(same) > len(r.Groups) {
-			candidates = append(candidates, newCandidate(Finding{Scope: ScopeCluster}, same))
+			c := newCandidate(Finding{Scope: ScopeCluster}, same)
+			c.Failing = "" // The list covers only one group.
+			candidates = append(candidates, c)
 		}
 	}
 	return candidates

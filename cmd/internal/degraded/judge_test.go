@@ -37,7 +37,7 @@ func judgeOf() func(at time.Duration, claims ...string) string {
 			s.Claims = append(s.Claims, c)
 		}
 		for _, s := range summaries {
-			s.Claims, _ = summarize(s.Claims, 4)
+			s.Claims, _ = summarize(s.Claims, 4, nil)
 		}
 		standing = j.decide(testStart.Add(at), &r, summaries, &standing)
 		var parts []string

@@ -24,7 +24,15 @@ type Machine struct {
 	suspicions           []suspicion
 	trials               []*trial
 	held                 []*heldClaim
+	faults               []HostFault // faults lists the host checks that fail.
+	isHostPending        bool        // isHostPending is true while some host checks have no result.
 	host                 []claim
+	stale                []uint16
+	watched              []watched
+	accused              []string // accused names the watched members that accept no TCP connection.
+	isCutOff             bool     // isCutOff is true if TCP fails to the leader or to all watched members.
+	port                 ownPort
+	reception            reception
 	outages              []outageCount
 
 	// These fields belong to the exchange of messages.
@@ -39,6 +47,7 @@ type Machine struct {
 	// notice if this node loses the role and is elected again.
 	reports, summaries inbox
 
+	appealState
 	leaderState
 	rootState
 }
@@ -73,11 +82,16 @@ func (m *Machine) Reconfigure(config Config) {
 	m.endObsoleteTrials()
 }
 
-// Known reports whether this node has learned the cluster's findings.
-func (m *Machine) Known() bool { return m.heard.Message != nil }
+// Known reports whether this node has learned the cluster's findings, and either would learn of a change, or lists
+// the finding that explains why it would not.
+func (m *Machine) Known() bool {
+	return m.hasVerdict() && (!m.isCutOff || len(m.blockers) > 0) && !m.port.isUnreached && !m.reception.isLost()
+}
+
+func (m *Machine) hasVerdict() bool { return m.heard.Message != nil }
 
 // Verdict returns the cluster's findings as this node knows them.
-func (m *Machine) Verdict() Verdict { return m.verdict }
+func (m *Machine) Verdict() Verdict { return m.verdict.with(m.blockers) }
 
 // FarPeers returns the nodes of other groups that this node screens. The caller must not modify the list.
 func (m *Machine) FarPeers() []view.Identity { return m.roster.farPeers() }
@@ -85,6 +99,7 @@ func (m *Machine) FarPeers() []view.Identity { return m.roster.farPeers() }
 // Step processes the input and returns its effects.
 func (m *Machine) Step(in Input) Output {
 	m.now, m.out = in.Now, Output{Pings: m.out.Pings[:0], Sends: m.out.Sends[:0]}
+	m.stale = in.Stale
 	if m.started.IsZero() {
 		m.started = m.now
 		m.nextScreen = m.now.Add(time.Duration(m.random.below(int(screenInterval/time.Millisecond))) * time.Millisecond)
@@ -93,19 +108,26 @@ func (m *Machine) Step(in Input) Output {
 		m.setCluster(*in.Cluster, in.Removed)
 	}
 	if in.HostChecked {
-		m.setHostFaults(in.Host)
+		m.faults, m.isHostPending = in.Host, in.HostPending
 	}
 	if in.Message != nil {
 		m.receive(in.Message)
 	}
 	m.record(in.Results)
 	m.evaluateBatches()
+	m.noteConnections(in.Connections)
+	m.noteReception(&in)
+	m.noteInbound(&in)
 	m.probe()
+	m.updateAccused()
+	m.sendAppeal()
+	m.updateBlockers()
+	m.updateHostClaims()
 	m.sendReport()
 	if m.roster.isLeader() {
 		m.sendSummary()
 	}
-	if m.roster.isRoot() {
+	if m.roster.isRoot() && !m.reception.isLost() {
 		m.sendVerdict()
 	}
 	m.askForVerdict()
@@ -118,8 +140,11 @@ func (m *Machine) probe() {
 	if !m.now.Before(m.nextScreen) {
 		// The node keeps its phase after a late wake-up, so that the nodes do not synchronize after a common pause.
 		m.nextScreen = m.now.Add(screenInterval - m.now.Sub(m.nextScreen)%screenInterval)
+		m.testReception()
 		m.expire()
 		m.reviewClaims()
+		m.probeTCP()
+		m.checkOwnPort()
 		m.screen()
 	}
 	m.out.Wake = m.nextScreen
@@ -146,7 +171,11 @@ func (m *Machine) expire() {
 	r := &m.roster
 	m.forgetOutages()
 	m.expireVerdict()
+	if r.isLeader() {
+		m.renewStaleReports()
+	}
 	m.reports.prune(m.now, func(e received) bool { _, ok := r.member(r.self.Group, e.From); return ok })
+	m.appeals.prune(m.now, func(e received) bool { _, ok := r.member(e.Group, e.From); return ok })
 	// A group does not notice that it was briefly out of the view, so its summary must outlast that.
 	m.summaries.prune(m.now, func(received) bool { return r.own != nil })
 }
@@ -163,13 +192,16 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 		m.waiting = nil
 	}
 	if r.leader() != old.leader() || r.self != old.self {
-		m.report.changed = m.report.changed || len(m.held)+len(m.host) > 0
+		m.report.changed = m.report.changed || m.hasClaims()
 		m.hello.changed = true
 	}
 	if r.Root != old.Root {
 		m.summarySchedule.changed = m.summarySchedule.changed || len(m.summary.Claims) > 0
+		m.appealSchedule.changed = m.appealSchedule.changed || len(m.appealed) > 0
 		m.hello.changed = m.hello.changed || r.isLeader()
 	}
+	// The result of Demoted depends on the leaders.
+	m.out.Changed = m.out.Changed || slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return f.Code == CodeNoTCP })
 	m.changeRoles(&old)
 }
 

@@ -103,3 +103,49 @@ func TestBackgroundLossDoesNotProlongAStall(t *testing.T) {
 		t.Error("D3: a stall and the light loss after it count as steady loss")
 	}
 }
+
+func TestUnreachedLeaderStepsDownOnce(t *testing.T) {
+	m, now := testMachine("n0"), testStart
+	m.Step(Input{Now: now, Message: &Message{Kind: kindVerdict, From: "n0", Seq: 1}})
+	for _, step := range []struct {
+		event            string
+		screens          int
+		in               Input
+		stepsDown, known bool
+	}{
+		{"one peer cannot connect", connectEvery, Input{Accepted: 1, LeadsUnreached: true}, false, true},
+		{"another peer can", connectEvery, Input{Accepted: 2, LeadsUnreached: true}, false, true},
+		{"no peer can", connectEvery, Input{Accepted: 2, LeadsUnreached: true}, true, false},
+		{"the election runs", 1, Input{Accepted: 2}, true, false},
+		{"the successor leads", 1, Input{Accepted: 2, AnotherLeads: true}, false, false},
+		{"the leadership returns", 100, Input{Accepted: 2, LeadsUnreached: true}, false, false},
+		{"the port is repaired", 1, Input{Accepted: 3}, false, true},
+		{"the port fails again", 2 * connectEvery, Input{Accepted: 3, LeadsUnreached: true}, true, false},
+	} {
+		for range step.screens {
+			now = now.Add(screenInterval)
+			step.in.Now = now
+			if before := m.StepsDown(); !m.Step(step.in).Changed && m.StepsDown() != before {
+				t.Errorf("%s: the change is not reported", step.event)
+			}
+		}
+		if m.StepsDown() != step.stepsDown || m.Known() != step.known {
+			t.Errorf("%s: steps down %t, known %t", step.event, m.StepsDown(), m.Known())
+		}
+	}
+}
+
+// TestLeaderAmongSilentMembersStays runs a leader whose members accept connections but never open one, as 0.4 does.
+func TestLeaderAmongSilentMembersStays(t *testing.T) {
+	m, in := testMachine("n0"), Input{Now: testStart}
+	for in.Now.Sub(testStart) < 5*time.Minute {
+		out := m.Step(in)
+		in = Input{Now: out.Wake}
+		for _, peer := range out.Connects {
+			in.Connections = append(in.Connections, Connection{Peer: peer, Accepted: true})
+		}
+		if m.StepsDown() {
+			t.Fatalf("D3: the leader steps down after %s", in.Now.Sub(testStart))
+		}
+	}
+}

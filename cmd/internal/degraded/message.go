@@ -25,6 +25,7 @@ const (
 	kindHello   kind = "hello"   // The sender does not know the verdict, and asks its leader or the root for it.
 	kindAsk     kind = "ask"     // The sender loses pings to the receiver, which should test the same path.
 	kindReport  kind = "report"  // A member lists its claims for its leader.
+	kindAppeal  kind = "appeal"  // A member accuses its leader or the root of accepting no TCP connection.
 	kindSummary kind = "summary" // A leader lists its group's claims for the root.
 	kindSpread  kind = "spread"  // The root sends the verdict to one member of a group, which passes it to the others.
 	kindVerdict kind = "verdict" // The verdict is for the receiver only.
@@ -44,6 +45,8 @@ type Message struct {
 	Rail int `json:"rail,omitempty"`
 	// Claims is the complete list of the author's claims, for kindReport and kindSummary.
 	Claims []claim `json:"claims,omitempty"`
+	// NoTCP lists the members that accept no TCP connection from the author, for kindReport and kindAppeal.
+	NoTCP []string `json:"no_tcp,omitempty"`
 	// Verdict is set for kindSpread and kindVerdict. A summary uses only Omitted.
 	Verdict
 }
@@ -75,10 +78,12 @@ func Decode(b []byte) (*Message, error) {
 
 func (m *Message) check() error {
 	switch {
-	case !slices.Contains([]kind{kindHello, kindAsk, kindReport, kindSummary, kindSpread, kindVerdict}, m.Kind):
+	case !slices.Contains([]kind{kindHello, kindAsk, kindReport, kindAppeal, kindSummary, kindSpread, kindVerdict}, m.Kind):
 		return fmt.Errorf("unknown kind %.40q", m.Kind)
 	case !isName(m.From) || m.RelayTo != "" && !isName(m.RelayTo):
 		return errors.New("invalid node name")
+	case len(m.NoTCP) > watchedMax || slices.ContainsFunc(m.NoTCP, func(n string) bool { return !isName(n) }):
+		return errors.New("invalid list of nodes without TCP")
 	case m.Rail < 0 || m.Rail >= RailsMax || !isCount(m.Omitted):
 		return errors.New("rail or count out of range")
 	case len(m.Claims) > claimsMax || len(m.Findings) > FindingsMax:
@@ -116,7 +121,7 @@ func (f *Finding) isValid() bool {
 
 func (s *Symptom) isValid() bool {
 	return s.Code != "" && s.Rail >= NoRail && s.Rail < RailsMax && s.Loss >= 0 && s.Loss <= 1 &&
-		isText(string(s.Code)) && isText(s.Check) && isText(s.Detail)
+		isText(string(s.Code)) && isText(s.Check) && isText(s.Detail) && isText(s.Failing)
 }
 
 func isCount(n int) bool { return n >= 0 && n <= countMax }

@@ -241,19 +241,6 @@ func (m *Machine) pick(list []view.Identity, ok func(view.Identity) bool) (view.
 	return view.Identity{}, false
 }
 
-// setHostFaults replaces the claims about this host.
-func (m *Machine) setHostFaults(faults []HostFault) {
-	var claims []claim
-	for _, f := range faults[:min(len(faults), HostFaultsMax)] {
-		s := Symptom{Code: Code(toText(string(f.Code))), Rail: NoRail, Check: toText(f.Check), Detail: toText(f.Detail)}
-		if s.isValid() {
-			claims = append(claims, claim{Symptom: s, Extent: extentHost, Node: m.config.Self, Count: 1})
-		}
-	}
-	m.report.changed = m.report.changed || !slices.EqualFunc(m.host, claims, isSameClaim)
-	m.host = claims
-}
-
 // ownClaims returns all claims of this node.
 func (m *Machine) ownClaims() []claim {
 	claims := slices.Clone(m.host)
@@ -262,3 +249,6 @@ func (m *Machine) ownClaims() []claim {
 	}
 	return claims
 }
+
+// hasClaims reports whether this node's report is not empty.
+func (m *Machine) hasClaims() bool { return len(m.held)+len(m.host)+len(m.accused) > 0 }

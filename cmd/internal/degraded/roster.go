@@ -87,6 +87,11 @@ func (r *roster) leader() string {
 	return r.own.Leader
 }
 
+// leads reports whether the named node is known to be the root or the leader of a group.
+func (r *roster) leads(name string) bool {
+	return name == r.Root || slices.ContainsFunc(r.Groups, func(g Group) bool { return g.Leader == name })
+}
+
 func (r *roster) isLeader() bool { return r.own != nil && r.own.Leader == r.self.Name }
 
 func (r *roster) isRoot() bool { return r.own != nil && r.Root == r.self.Name }

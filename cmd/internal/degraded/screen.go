@@ -52,6 +52,7 @@ func nearShare(members, far int) int {
 // evaluateScreen selects at most one suspect per rail. A sentinel also suspects the paths that a wide finding covers,
 // because the finding lasts only as long as the sentinels confirm it.
 func (m *Machine) evaluateScreen(probes []probe) {
+	m.reception.lastScreen = probes
 	var chosen [RailsMax]*probe
 	var candidates, lost [RailsMax]int
 	confirms := len(m.verdict.Findings) > 0 && m.isSentinel()

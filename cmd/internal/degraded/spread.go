@@ -91,23 +91,35 @@ type received struct {
 	at time.Time
 }
 
-// inbox contains the last report of each member, or the last summary of each group.
+// inbox contains the last report or appeal of each node, or the last summary of each group.
 type inbox struct {
 	entries []received
 	changed bool
 }
 
 // put stores a message in place of the entry that satisfies replaces, unless that entry is a later one of its author.
-func (b *inbox) put(r received, replaces func(received) bool) {
+// It reports whether it has stored the message.
+func (b *inbox) put(r received, replaces func(received) bool) bool {
 	i := slices.IndexFunc(b.entries, replaces)
 	if i < 0 {
 		b.entries = append(b.entries, r)
 	} else if old := b.entries[i]; old.From != r.From || old.Seq < r.Seq {
 		b.entries[i] = r
 	} else {
-		return
+		return false
 	}
 	b.changed = true
+	return true
+}
+
+// keepUntil postpones the expiry of the entries that would expire before the given time.
+func (b *inbox) keepUntil(until time.Time) {
+	at := until.Add(-messageLife)
+	for i := range b.entries {
+		if b.entries[i].at.Before(at) {
+			b.entries[i].at = at
+		}
+	}
 }
 
 // prune drops the entries that have expired or do not satisfy keep.
@@ -159,6 +171,17 @@ func (m *Machine) sendByName(name string, msg *Message) {
 	}
 }
 
+// forward passes on a relayed message. Unlike send, it makes no copy for a third node, because that copy could
+// circulate without end.
+func (m *Machine) forward(name string, msg *Message) {
+	forwarded := *msg
+	if forwarded.RelayTo = ""; name == m.config.Self {
+		m.receive(&forwarded)
+	} else if _, ok := m.roster.search(name); ok {
+		m.out.Sends = append(m.out.Sends, Send{To: name, Message: &forwarded})
+	}
+}
+
 // isCutFrom reports whether this node knows of heavy loss that is specific to its path to peer.
 func (m *Machine) isCutFrom(peer view.Identity) bool {
 	const heavy = 0.5
@@ -182,12 +205,10 @@ func (m *Machine) receive(msg *Message) {
 	case msg.Kind == kindVerdict && msg.RelayTo == "":
 		m.receiveVerdict(msg) // The answer to a hello may be the verdict of a root that has left.
 	case !isMember:
+	case msg.Kind == kindAppeal:
+		m.receiveAppeal(msg)
 	case msg.RelayTo != "":
-		if to, ok := r.search(msg.RelayTo); ok && to != r.self {
-			forwarded := *msg
-			forwarded.RelayTo = ""
-			m.out.Sends = append(m.out.Sends, Send{To: to.Name, Message: &forwarded})
-		}
+		m.forward(msg.RelayTo, msg)
 	case msg.Kind == kindHello:
 		if len(m.waiting) < waitingMax && !slices.Contains(m.waiting, from) {
 			m.waiting = append(m.waiting, from)
@@ -220,21 +241,27 @@ func (m *Machine) receive(msg *Message) {
 func (m *Machine) receiveVerdict(msg *Message) bool {
 	switch last := m.heard; {
 	case last.Message == nil:
+	case m.isBlocker(msg.From): // A root that hears no report would withdraw every finding.
+		return false
 	case msg.From == last.From && msg.Seq <= last.Seq && m.now.Sub(last.at) <= messageLife:
 		return false
 	case msg.From != last.From && msg.From != m.roster.Root:
 		return false
 	}
-	m.out.Changed = m.out.Changed || !m.Known() || !isIdentical(&m.verdict, &msg.Verdict)
+	m.out.Changed = m.out.Changed || !m.hasVerdict() || !isIdentical(&m.verdict, &msg.Verdict)
 	m.heard, m.verdict = received{msg, m.now}, msg.Verdict
 	return true
 }
 
 // expireVerdict forgets findings that the root no longer repeats.
 func (m *Machine) expireVerdict() {
-	if len(m.verdict.Findings) > 0 && m.now.Sub(m.heard.at) > messageLife {
-		m.heard, m.verdict, m.hello, m.out.Changed = received{}, Verdict{}, schedule{changed: true}, true
+	if len(m.verdict.Findings) > 0 && m.now.Sub(m.heard.at) > messageLife && len(m.blockers) == 0 {
+		m.forgetVerdict()
 	}
+}
+
+func (m *Machine) forgetVerdict() {
+	m.heard, m.verdict, m.hello, m.out.Changed = received{}, Verdict{}, schedule{changed: true}, true
 }
 
 // askForVerdict sends hellos while this node does not know the verdict. Without them, a node could not distinguish a
@@ -242,7 +269,7 @@ func (m *Machine) expireVerdict() {
 // of its predecessor.
 func (m *Machine) askForVerdict() {
 	r := &m.roster
-	if m.Known() || r.leader() == "" || !m.isDue(&m.hello, false, changeGap) {
+	if m.hasVerdict() || r.leader() == "" || !m.isDue(&m.hello, false, changeGap) {
 		return
 	}
 	hello := m.newMessage(Message{Kind: kindHello})
@@ -259,7 +286,7 @@ func (m *Machine) askForVerdict() {
 
 // answerHellos passes on the verdict. Findings must be recent, because the receiver keeps them for a full messageLife.
 func (m *Machine) answerHellos() {
-	if m.Known() && (len(m.verdict.Findings) == 0 || m.now.Sub(m.heard.at) < refreshGap+repeatAfter) {
+	if m.hasVerdict() && (len(m.verdict.Findings) == 0 || m.now.Sub(m.heard.at) < refreshGap+repeatAfter) {
 		for _, node := range m.waiting {
 			m.send(node, m.heard.Message)
 		}
@@ -271,8 +298,11 @@ func anyNode(view.Identity) bool { return true }
 
 // sendReport sends this node's claims to its leader.
 func (m *Machine) sendReport() {
-	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, len(m.held)+len(m.host) == 0, changeGap) {
-		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims()}))
+	if m.isHostPending && !m.hasVerdict() { // The report could withdraw a failure that the previous daemon reported.
+		return
+	}
+	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, !m.hasClaims(), changeGap) {
+		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims(), NoTCP: m.accused}))
 	}
 }
 
@@ -280,10 +310,15 @@ func (m *Machine) sendReport() {
 func (m *Machine) sendSummary() {
 	if m.reports.changed && m.isAllowed(m.summarySchedule.notBefore) {
 		claims := m.unstableClaims()
+		for _, peer := range m.confirmedWithoutTCP(&m.reports) {
+			claims = append(claims, noTCPClaim(peer))
+		}
 		for _, r := range m.reports.entries {
 			claims = append(claims, r.Claims...)
 		}
-		summary, omitted := summarize(claims, len(m.roster.own.Members))
+		summary, omitted := summarize(claims, len(m.roster.own.Members), func(c claim) bool {
+			return m.verdict.predatesShared(hostFinding(c.Node, c.Check), m.now, m.config.CheckPeriod)
+		})
 		m.summarySchedule.changed = m.summarySchedule.changed || !slices.EqualFunc(summary, m.summary.Claims, isSameClaim)
 		m.summary, m.reports.changed = Message{Kind: kindSummary, Claims: summary, Verdict: Verdict{Omitted: omitted}}, false
 	}
@@ -305,15 +340,16 @@ func (m *Machine) sendVerdict() {
 			}
 		}
 		if !m.hasJudged {
+			m.judge.checkPeriod = m.config.CheckPeriod
 			m.decided, m.hasJudged = m.verdict, true // A new root continues the verdict of its predecessor.
 			if len(m.verdict.Findings) > 0 {
 				m.verdictSchedule.expires = m.now.Add(messageLife)
 			}
 		}
-		m.decided = m.judge.decide(m.now, &m.roster, summaries, &m.decided)
+		m.decided = m.judge.decide(m.now, &m.roster, append(summaries, m.appealSummary()), &m.decided)
 		m.verdictSchedule.changed = m.verdictSchedule.changed ||
 			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
-		if !m.Known() && len(m.decided.Findings) == 0 {
+		if !m.hasVerdict() && len(m.decided.Findings) == 0 {
 			m.receiveVerdict(m.newMessage(Message{Kind: kindVerdict}))
 		}
 		m.nextJudgment = m.now.Add(changeGap)

@@ -3,6 +3,9 @@ package degraded
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"rollcall/view/hostlist"
 )
 
 const (
@@ -13,8 +16,9 @@ const (
 )
 
 // summarize merges the claims of a group with size members. It returns at most claimsMax claims, and the number of
-// claims that did not fit. It reorders its argument.
-func summarize(claims []claim, size int) (summary []claim, omitted int) {
+// claims that did not fit. It reorders its argument. predates reports whether a failed check is older than a shared
+// failure of the same check.
+func summarize(claims []claim, size int, predates func(claim) bool) (summary []claim, omitted int) {
 	slices.SortStableFunc(claims, func(a, b claim) int { return cmp.Or(compareSubjects(a, b), cmp.Compare(a.Node, b.Node)) })
 	claims = slices.CompactFunc(claims, isSameClaim)
 	var merged, named []claim
@@ -25,6 +29,9 @@ func summarize(claims []claim, size int) (summary []claim, omitted int) {
 			named = append(named, same[:min(len(same), accusersEnough)]...)
 		case extent == extentAll && !(most && len(same) > 1), extent == extentHost && !(most && len(same) > listedHosts):
 			named = append(named, same...)
+		case extent == extentHost:
+			shared, own := mergeFailures(same, predates)
+			merged, named = append(merged, shared), append(named, own...)
 		default:
 			merged = append(merged, merge(same))
 		}
@@ -34,6 +41,29 @@ func summarize(claims []claim, size int) (summary []claim, omitted int) {
 	}
 	summary = append(merged, named...)
 	return summary[:min(len(summary), claimsMax)], max(len(summary)-claimsMax, 0)
+}
+
+// mergeFailures merges the claims of the many nodes that fail one check. It also returns the claims of the nodes that
+// have a fault of their own, because they failed much earlier or are among a few with another message.
+func mergeFailures(claims []claim, predates func(claim) bool) (shared claim, own []claim) {
+	var names []string
+	lead := 0
+	for _, c := range claims { // This vote finds the message of the majority, if there is one.
+		if names = append(names, c.Node); lead == 0 {
+			shared = c
+		}
+		if lead--; isSameFailure(c.Symptom, shared.Symptom) {
+			lead += 2
+		}
+	}
+	shared.Node, shared.Count, shared.Failing = "", total(claims), hostlist.Fold(names)
+	if len(shared.Failing) > TextMax {
+		shared.Failing = strings.ToValidUTF8(shared.Failing[:TextMax-3], "") + "..."
+	}
+	others := slices.DeleteFunc(slices.Clone(claims), func(c claim) bool { return isSameFailure(c.Symptom, shared.Symptom) })
+	return shared, slices.DeleteFunc(slices.Clone(claims), func(c claim) bool {
+		return !predates(c) && (len(others) > listedHosts || !slices.Contains(others, c))
+	})
 }
 
 // merge returns one claim that stands for several. It has the most common code, and the median loss for that code.

@@ -88,12 +88,13 @@ const outputDelay = 100 * time.Millisecond
 
 // runProgram runs a site's program until it exits or ctx ends. It then kills all remaining descendants, and returns
 // only when they are gone. The next run therefore cannot start while a process of this run hangs in the kernel.
-func runProgram(ctx context.Context, path string) error {
+func runProgram(ctx context.Context, path string, onKill func(output string)) error {
 	var output suffixBuffer
 	c := exec.CommandContext(ctx, path)
 	c.Dir, c.Stdout, c.Stderr, c.WaitDelay = "/", &output, &output, outputDelay
 	c.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A script may signal its own process group.
+	c.Cancel = func() error { onKill(output.lastLine()); return c.Process.Kill() }
 	err := c.Run()
 	killDescendants()
 	switch {
@@ -101,7 +102,9 @@ func runProgram(ctx context.Context, path string) error {
 		return nil
 	case errors.Is(err, syscall.ENOEXEC):
 		return fmt.Errorf("%w; a script must start with a line such as #!/bin/sh", err)
-	case len(output.lastLine()) > 0:
+	case errors.Is(err, syscall.ENOENT): // The program itself was found before.
+		return fmt.Errorf("%w; check the interpreter in its first line, which must not end in CRLF", err)
+	case output.lastLine() != "":
 		return fmt.Errorf("%w: %s", err, output.lastLine())
 	}
 	return err
@@ -113,7 +116,7 @@ func killDescendants() {
 		if tree.Reap(); tree.Empty {
 			return
 		}
-		tree.SignalAll(syscall.SIGKILL)
+		_, _ = tree.SignalAll(syscall.SIGKILL) // The loop repeats the signal.
 		time.Sleep(pause)
 	}
 }
@@ -122,16 +125,23 @@ func killDescendants() {
 const outputMax = 4 << 10
 
 // suffixBuffer keeps the last outputMax bytes that are written to it.
-type suffixBuffer []byte
+type suffixBuffer struct {
+	mu   sync.Mutex
+	kept []byte
+}
 
 func (b *suffixBuffer) Write(p []byte) (int, error) {
-	all := append(*b, p...)
-	*b = append(all[:0], all[max(0, len(all)-outputMax):]...)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := append(b.kept, p...)
+	b.kept = append(all[:0], all[max(0, len(all)-outputMax):]...)
 	return len(p), nil
 }
 
 // lastLine returns the last line that is not blank.
-func (b suffixBuffer) lastLine() []byte {
-	text := bytes.TrimSpace(b)
-	return text[bytes.LastIndexByte(text, '\n')+1:]
+func (b *suffixBuffer) lastLine() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	text := bytes.TrimSpace(b.kept)
+	return string(text[bytes.LastIndexByte(text, '\n')+1:])
 }

@@ -22,8 +22,6 @@ import (
 // before it can restart the daemon. Without the variable, workers are children of the daemon.
 const serviceVariable = "ROLLCALL_CHECK_SOCKET"
 
-var errNoService = errors.New("run: systemctl restart rollcall-check.socket")
-
 // request asks a worker to run a check. The zero value asks it to kill the program that it is running. Requests and
 // replies are JSON. During an upgrade, the two sides can belong to different releases.
 type request struct {
@@ -33,26 +31,29 @@ type request struct {
 	LockFile string `json:",omitempty"`
 }
 
-// reply is the result of a check. A new worker first sends a reply that contains only PID.
+// reply is the result of a check, unless PID is set. A worker sends such a notice when it starts, and before it kills a
+// program, which may never die.
 type reply struct {
-	PID      int      `json:",omitempty"`
-	Error    string   `json:",omitempty"` // Error is empty if the check passed.
-	Programs []string `json:",omitempty"`
-	Skipped  string   `json:",omitempty"` // Skipped explains why Programs is incomplete.
+	PID    int    `json:",omitempty"`
+	Output string `json:",omitempty"` // Output is the last line of the program that is being killed.
+
+	Error   string `json:",omitempty"` // Error is empty if the check passed.
+	Removed bool   `json:",omitempty"` // Removed is true if the program was deleted since the last listing.
+	listing
 }
 
 // worker is the daemon's handle on a worker process, which is started on demand.
 type worker struct {
 	lockFile string
-	warned   bool // warned is true once errNoService has been logged.
 
 	conn    net.Conn // conn is nil if there is no process.
 	pid     int      // pid is 0 until it is known.
+	output  string   // output is the last line of the program that was killed.
 	pending []byte   // pending holds received bytes that are not yet a complete reply.
 }
 
 // run returns the result of one check. If the check exceeds its time limit, run calls onHang and continues to wait.
-func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHang func()) (r reply, err error) {
+func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHang func(output string)) (r reply, err error) {
 	if err := ctx.Err(); err != nil {
 		return r, err
 	}
@@ -68,10 +69,7 @@ func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHa
 		r, err = w.await(newDeadline(timeout))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		onHang()
-		if err = json.NewEncoder(w.conn).Encode(request{}); err == nil {
-			r, err = w.receive(time.Time{})
-		}
+		r, err = w.kill(onHang)
 	}
 	if err != nil {
 		w.close()
@@ -81,6 +79,17 @@ func (w *worker) run(ctx context.Context, q request, timeout time.Duration, onHa
 		return r, errors.New(r.Error)
 	}
 	return r, nil
+}
+
+// kill makes the worker kill its program, calls onHang with the program's last output, and waits for the result.
+func (w *worker) kill(onHang func(output string)) (reply, error) {
+	w.output = ""
+	_ = json.NewEncoder(w.conn).Encode(request{}) // If the worker has exited, receive fails too.
+	r, err := w.receive(time.Now().Add(outputDelay))
+	if onHang(w.output); errors.Is(err, os.ErrDeadlineExceeded) {
+		return w.receive(time.Time{})
+	}
+	return r, err
 }
 
 // await waits for the result of a check until d has expired.
@@ -107,12 +116,15 @@ func (w *worker) start() (err error) {
 			return fmt.Errorf("start the worker process of the check: %w", err)
 		}
 	} else if w.conn, err = net.DialTimeout("unix", path, time.Second); err != nil {
-		return fmt.Errorf("%w; %w", err, errNoService)
+		return fmt.Errorf("cannot run: %w; run: systemctl restart rollcall-check.socket", err)
 	}
 	return nil
 }
 
 func (w *worker) startChild() error {
+	if !canBecomeWorker {
+		return errors.New("this executable contains no worker")
+	}
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -160,7 +172,7 @@ func (w *worker) receive(limit time.Time) (reply, error) {
 			if err := json.Unmarshal(line, &r); err != nil || r.PID == 0 {
 				return r, err
 			}
-			w.pid = r.PID
+			w.pid, w.output = r.PID, r.Output
 			continue
 		}
 		if len(line) > replyMax {

@@ -5,13 +5,15 @@
 // must also never wait for a disk. Every check therefore runs in a worker, which is a long-lived process at normal
 // priority (worker.go). The daemon only keeps the deadline (deadline.go). A worker runs one check at a time, so hung
 // checks cannot pile up, and the daemon can exit without waiting for a worker.
+//
+// A check that cannot run has failed. programs.go decides which files are checks.
 package hostcheck
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -19,9 +21,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/rs/zerolog"
-
 	"rollcall/cmd/internal/schedule/quiet"
+	"rollcall/view/publish"
 )
 
 // Kind is the kind of a check.
@@ -44,7 +45,7 @@ const (
 	ProgramsMax     = 8
 )
 
-// DetailMax is the maximum length of Failure.Detail, in bytes.
+// DetailMax is the maximum length of the message of a result, in bytes.
 const DetailMax = 200
 
 // A hung root disk is reported after at most diskInterval + diskTimeout. Starting a program costs several times as much
@@ -66,14 +67,6 @@ type Options struct {
 	LockFile string
 }
 
-// Failure describes a check whose latest run failed or hangs.
-type Failure struct {
-	Kind   Kind
-	Name   string // Name is the site's path or program. It is "/" for Disk, and empty for Start.
-	Hung   bool   // Hung is true if the check exceeded its time limit.
-	Detail string // Detail is one line of printable text.
-}
-
 // check identifies a check.
 type check struct {
 	Kind Kind
@@ -85,19 +78,62 @@ var (
 	startCheck = check{Kind: Start}
 )
 
-// Checker runs the checks and remembers which of them fail.
-type Checker struct {
-	log    zerolog.Logger
-	report func([]Failure)
-
-	mu       sync.Mutex
-	failures map[check]Failure
+// label returns the name under which the check is listed. The names of the site's checks start with a slash.
+func (k check) label() string {
+	if k.Kind == Disk || k.Kind == Start {
+		return string(k.Kind)
+	}
+	return k.Name
 }
 
-// New returns a Checker. Whenever the failures change, it calls report with all of them, sorted by kind and name. The
+// Checker runs the checks and remembers their last results.
+type Checker struct {
+	report func([]publish.CheckResult)
+
+	mu      sync.Mutex
+	results map[check]publish.CheckResult
+}
+
+// New returns a Checker. Whenever the results change in more than their times, it calls report with all of them. The
 // calls never overlap, and report must not block.
-func New(log zerolog.Logger, report func([]Failure)) *Checker {
-	return &Checker{log: log, report: report, failures: map[check]Failure{}}
+func New(report func([]publish.CheckResult)) *Checker {
+	return &Checker{report: report, results: map[check]publish.CheckResult{}}
+}
+
+// Results returns the last result of each check, sorted by kind and name.
+func (c *Checker) Results() []publish.CheckResult {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sorted()
+}
+
+func (c *Checker) sorted() (list []publish.CheckResult) {
+	for _, k := range slices.SortedFunc(maps.Keys(c.results), func(a, b check) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	}) {
+		list = append(list, c.results[k])
+	}
+	return list
+}
+
+// IsComplete reports whether every check has a result.
+func IsComplete(results []publish.CheckResult) bool {
+	return !slices.ContainsFunc(results, func(r publish.CheckResult) bool { return r.Result == publish.CheckPending })
+}
+
+// RunOnce runs the checks until each has a result or ctx ends, and returns the results. It also ends if the check Start
+// fails, because the programs cannot be listed then.
+func RunOnce(ctx context.Context, o Options) []publish.CheckResult {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c := New(func(results []publish.CheckResult) {
+		if IsComplete(results) || slices.ContainsFunc(results, func(r publish.CheckResult) bool { return r.Name == string(Start) && r.Fails() }) {
+			cancel()
+		}
+	})
+	o.Interval = time.Duration(math.MaxInt64) // No check runs twice.
+	c.Run(ctx, o)
+	return c.Results()
 }
 
 // Run runs the checks until ctx ends. It does not wait for a check that hangs. To change the options, end Run and call
@@ -108,23 +144,25 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 	programs := siteChecks{Checker: c, options: o, kind: Program, stops: map[string]func(){}}
 	defer paths.running.Wait()
 	defer programs.running.Wait()
-	paths.set(ctx, o.Paths)
+	c.update(func() {
+		c.expect(diskCheck)
+		c.expect(startCheck)
+		if o.Programs != "" { // The results are incomplete until the programs have been listed.
+			c.expect(check{Program, o.Programs})
+		}
+	})
+	paths.set(ctx, listing{Programs: o.Paths})
 
 	w := &worker{lockFile: o.LockFile}
 	defer w.close()
 	timer := quiet.NewTimer(diskInterval)
 	defer timer.Close()
-	var warned string
 	for round := 0; ctx.Err() == nil; round++ {
 		c.run(ctx, w, request{check: diskCheck}, diskTimeout)
 		if round%readsPerStart == 0 {
 			// The worker also lists the programs, because the daemon must not read a directory.
 			if r, passed := c.run(ctx, w, request{check: startCheck, List: o.Programs}, diskTimeout); passed {
-				if r.Skipped != "" && r.Skipped != warned {
-					c.log.Warn().Str("error", r.Skipped).Msg("skipped a program of the host check")
-				}
-				warned = r.Skipped
-				programs.set(ctx, r.Programs)
+				programs.set(ctx, r.listing)
 			}
 		}
 		select {
@@ -144,22 +182,41 @@ type siteChecks struct {
 	running sync.WaitGroup
 }
 
-// set starts and ends checks so that exactly the named ones run.
-func (s *siteChecks) set(ctx context.Context, names []string) {
+// set starts and ends checks so that exactly the listed ones run. An incomplete listing fails, and ends no check whose
+// file it may have missed. A file that has run stays a check until it is removed, whatever it contains by now.
+func (s *siteChecks) set(ctx context.Context, l listing) {
+	if l.Skipped != "" && len(l.Programs) == 0 {
+		l.Programs = slices.Collect(maps.Keys(s.stops))
+	}
 	for name, stop := range s.stops {
-		if !slices.Contains(names, name) {
+		if l.Ignored[name] != "" {
+			delete(l.Ignored, name)
+			l.Programs = append(l.Programs, name)
+		}
+		if !slices.Contains(l.Programs, name) {
 			stop()
 			delete(s.stops, name)
 		}
 	}
-	for _, name := range names {
+	s.update(func() {
+		maps.DeleteFunc(s.results, func(k check, r publish.CheckResult) bool {
+			return k.Kind == s.kind && (!slices.Contains(l.Programs, k.Name) || r.Result == publish.CheckIgnored)
+		})
+		for _, name := range l.Programs {
+			s.expect(check{s.kind, name})
+		}
+		for name, why := range l.Ignored {
+			s.results[check{s.kind, name}] = publish.CheckResult{Name: printable(name), Result: publish.CheckIgnored, Message: why}
+		}
+		if k := (check{s.kind, s.options.Programs}); l.Skipped != "" && s.stops[k.Name] == nil {
+			s.results[k] = k.result(publish.CheckFailed, l.Skipped)
+		}
+	})
+	for _, name := range l.Programs {
 		if s.stops[name] == nil {
 			s.stops[name] = s.start(ctx, check{s.kind, name})
 		}
 	}
-	s.update(func() {
-		maps.DeleteFunc(s.failures, func(k check, _ Failure) bool { return k.Kind == s.kind && s.stops[k.Name] == nil })
-	})
 }
 
 func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
@@ -182,9 +239,10 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 // late is repeated as well, so that its failure ends with the stall instead of an interval later.
 func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Duration) (r reply, passed bool) {
 	hung := false
-	onHang := func() {
+	record := func(result, message string) { c.update(func() { c.results[q.check] = q.result(result, message) }) }
+	onHang := func(output string) {
 		hung = true
-		c.fail(Failure{Kind: q.Kind, Name: q.Name, Hung: true, Detail: "did not finish within " + timeout.String()})
+		record(publish.CheckHung, strings.TrimSuffix("did not finish within "+timeout.String()+"; last output: "+output, "; last output: "))
 	}
 	r, err := w.run(ctx, q, timeout, onHang)
 	if (err != nil && !hung || err == nil && hung) && sleep(ctx, timeout/10) {
@@ -193,31 +251,37 @@ func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Du
 	}
 	switch {
 	case ctx.Err() != nil || hung: // A check that finishes late has not passed.
-	case errors.Is(err, errNoService): // This error says nothing about the host's health.
-		if !w.warned {
-			c.log.Warn().Err(err).Str("check", string(q.Kind)).Msg("cannot check the host")
-		}
-		w.warned = true
 	case err != nil:
-		c.fail(Failure{Kind: q.Kind, Name: q.Name, Detail: printable(err.Error())})
+		record(publish.CheckFailed, err.Error())
+	case r.Removed:
+		record(publish.CheckIgnored, "it was removed")
 	default:
-		c.update(func() { delete(c.failures, q.check) })
+		record(publish.CheckPassed, "")
 		return r, true
 	}
 	return r, false
 }
 
-func (c *Checker) fail(f Failure) { c.update(func() { c.failures[check{f.Kind, f.Name}] = f }) }
+// result returns a result of the check at the current time.
+func (k check) result(result, message string) publish.CheckResult {
+	return publish.CheckResult{Name: printable(k.label()), Result: result, At: time.Now(), Message: printable(message)}
+}
 
-// update calls change, which may modify c.failures, and reports the result if it differs.
+// expect lists a check as pending unless it has a result. The caller must hold c.mu.
+func (c *Checker) expect(k check) {
+	if _, ok := c.results[k]; !ok {
+		c.results[k] = publish.CheckResult{Name: printable(k.label()), Result: publish.CheckPending}
+	}
+}
+
+// update calls change, which may modify c.results, and reports the results if they differ.
 func (c *Checker) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := maps.Clone(c.failures)
-	if change(); !maps.Equal(before, c.failures) {
-		c.report(slices.SortedFunc(maps.Values(c.failures), func(a, b Failure) int {
-			return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
-		}))
+	before := maps.Clone(c.results)
+	change()
+	if !maps.EqualFunc(before, c.results, func(a, b publish.CheckResult) bool { return a.Result == b.Result && a.Message == b.Message }) {
+		c.report(c.sorted())
 	}
 }
 

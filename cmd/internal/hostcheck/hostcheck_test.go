@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -19,17 +20,24 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/schedule/cpuset"
 	"rollcall/tests/must"
+	"rollcall/view/publish"
 )
 
 func TestMain(m *testing.M) {
 	BecomeWorker()
 	os.Exit(m.Run())
+}
+
+// failure is a result that is a fault of the host.
+type failure struct {
+	name    string
+	hung    bool
+	message string
 }
 
 // site is a running Checker with a directory of programs.
@@ -41,17 +49,26 @@ type site struct {
 	stop    func()
 
 	mu      sync.Mutex
-	reports [][]Failure
+	reports [][]failure // reports lists each change of the failures.
 }
 
 func newSite(t *testing.T) *site {
 	s := &site{T: t, dir: t.TempDir()}
 	s.Options = Options{Programs: s.path("checks.d"), Interval: 20 * time.Millisecond, Timeout: 2 * time.Second, LockFile: s.path("lock")}
 	must.Do(t, os.Mkdir(s.Programs, 0o755))
-	s.checker = New(zerolog.Nop(), func(f []Failure) {
+	var last []failure
+	s.checker = New(func(results []publish.CheckResult) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.reports = append(s.reports, f)
+		var failures []failure
+		for _, r := range results {
+			if r.Fails() {
+				failures = append(failures, failure{r.Name, r.Result == publish.CheckHung, r.Message})
+			}
+		}
+		if !slices.Equal(failures, last) {
+			s.reports, last = append(s.reports, failures), failures
+		}
 	})
 	return s
 }
@@ -77,7 +94,7 @@ func (s *site) start() {
 	s.Cleanup(s.stop)
 }
 
-func (s *site) history() [][]Failure {
+func (s *site) history() [][]failure {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.reports)
@@ -92,7 +109,7 @@ func (s *site) until(what string, ok func() bool) {
 	}
 }
 
-func (s *site) expect(want ...Failure) {
+func (s *site) expect(want ...failure) {
 	s.Helper()
 	s.until(fmt.Sprintf("%+v", want), func() bool {
 		h := s.history()
@@ -136,8 +153,8 @@ func TestFailuresAppearAndClear(t *testing.T) {
 	s.Paths = []string{s.path("mounted")}
 	gpu := s.program("gpu", `[ -e fixed ] || { head -c 99999 /dev/zero; printf '\nGPU 3\tis \033lost\n\n' >&2; exit 4; }`)
 	s.start()
-	missing := Failure{Path, s.Paths[0], false, "open " + s.Paths[0] + ": no such file or directory"}
-	s.expect(missing, Failure{Program, gpu, false, "exit status 4: GPU 3 is lost"})
+	missing := failure{s.Paths[0], false, "open " + s.Paths[0] + ": no such file or directory"}
+	s.expect(missing, failure{gpu, false, "exit status 4: GPU 3 is lost"})
 	must.Do(t, os.WriteFile(s.path("fixed"), nil, 0o600))
 	s.expect(missing)
 
@@ -154,15 +171,62 @@ func TestFailuresAppearAndClear(t *testing.T) {
 	s.expect()
 }
 
-func TestRemovedOrUntrustedProgramIsNoFailure(t *testing.T) {
+func TestCheckThatCannotRunKeepsFailing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	removed, opened := s.program("a", "exit 1"), s.program("b", "exit 1")
+	linked, opened, plain, removed := s.program("a", "exit 1"), s.program("b", "exit 1"), s.program("c", "exit 1"), s.program("d", "exit 1")
+	must.Do(t, errors.Join(os.Rename(linked, s.path("apps")), os.Symlink(s.path("apps"), linked)))
 	s.start()
-	s.expect(Failure{Program, removed, false, "exit status 1"}, Failure{Program, opened, false, "exit status 1"})
-	must.Do(t, os.Remove(removed))
-	must.Do(t, os.Chmod(opened, 0o777))
-	s.expect()
+	const status = "exit status 1"
+	s.expect(failure{linked, false, status}, failure{opened, false, status}, failure{plain, false, status}, failure{removed, false, status})
+	before := len(s.history())
+	must.Do(t, errors.Join(os.Remove(s.path("apps")), os.Chmod(opened, 0o775), os.Chmod(plain, 0o644), os.Remove(removed)))
+	want := []failure{
+		{linked, false, "cannot run: lstat " + s.path("apps") + ": no such file or directory"},
+		{opened, false, printable(fmt.Sprintf("cannot run: %s can be changed by others (mode 0775); run: chmod go-w %[1]s", opened))},
+		{plain, false, "cannot run: it is not executable; run chmod +x on it, or add .disabled to its name"},
+	}
+	s.expect(want...)
+	if slices.ContainsFunc(s.history()[before:], func(f []failure) bool { return len(f) < len(want) }) {
+		t.Errorf("a failure cleared meanwhile: %+v", s.history())
+	}
+}
+
+func TestRunOnceListsEveryFile(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	want := map[string]string{"disk": "passed", "start": "passed", s.Programs: "failed"} // The ninth program does not run.
+	for i := range ProgramsMax {
+		want[s.program(fmt.Sprint("check", i, ".bakery"), "")] = "passed"
+	}
+	s.program("ninth", "")
+	for _, name := range []string{"gpu.bak", "gpu.orig", "gpu.rpmsave", "gpu.disabled", "gpu~", "gpu.bak2", "gpu.bak.20261231", "#gpu#", "README"} {
+		want[s.program(name, "exit 1")] = "ignored"
+	}
+	readme := filepath.Join(s.Programs, "README")
+	must.Do(t, errors.Join(os.WriteFile(readme, []byte("Ask first."), 0), os.Chmod(readme, 0o644)))
+	s.Timeout = time.Minute
+	got := map[string]string{}
+	for _, r := range RunOnce(t.Context(), s.Options) {
+		if got[r.Name] = r.Result; (r.Message == "") != (r.Result == "passed") || r.At.IsZero() != (r.Result == "ignored") {
+			t.Errorf("result %+v", r)
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	s.Programs = s.path("unmounted")
+	if r := RunOnce(t.Context(), s.Options)[1]; r.Name != s.Programs || !r.Fails() {
+		t.Errorf("the result for a missing directory is %+v", r)
+	}
+}
+
+func TestHungProgramShowsItsOutput(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	path := s.program("gpu", "echo querying GPU 3; sleep 100")
+	s.start()
+	s.expect(failure{path, true, "did not finish within 2s; last output: querying GPU 3"})
 }
 
 func TestHungProgramIsKilledWithItsDescendants(t *testing.T) {
@@ -170,10 +234,10 @@ func TestHungProgramIsKilledWithItsDescendants(t *testing.T) {
 	s := newSite(t)
 	s.Timeout = 200 * time.Millisecond
 	path := s.program("nhc", `[ ! -e fixed ] || exit 0
-		for pid in $(cat pids); do [ ! -e /proc/$pid ] || touch piled; done
+		for pid in $(cat pids 2>/dev/null); do [ ! -e /proc/$pid ] || touch piled; done
 		trap '' TERM; setsid sleep 100 & echo $! >>pids; wait`)
 	s.start()
-	s.expect(Failure{Program, path, true, "did not finish within 200ms"})
+	s.expect(failure{path, true, "did not finish within 200ms"})
 	s.lines("pids", 3)
 	if _, err := os.Stat(s.path("piled")); err == nil || len(s.history()) != 1 {
 		t.Errorf("the runs overlapped, or the failure flapped: %+v", s.history())
@@ -192,7 +256,7 @@ func TestHungPathDelaysNeitherOtherChecksNorStop(t *testing.T) {
 	must.Do(t, unix.Mkfifo(s.Paths[0], 0o600))
 	s.program("other", "echo >>runs")
 	s.start()
-	s.expect(Failure{Path, s.Paths[0], true, "did not finish within 1s"})
+	s.expect(failure{s.Paths[0], true, "did not finish within 1s"})
 	s.lines("runs", len(s.lines("runs", 1))+3)
 	s.stop()
 }
@@ -204,7 +268,7 @@ func TestLatePassIsRepeatedImmediately(t *testing.T) {
 	s.Paths, s.Timeout, s.Interval = []string{s.path("fifo")}, time.Second, 100*time.Hour
 	must.Do(t, unix.Mkfifo(s.Paths[0], 0o600))
 	s.start()
-	s.expect(Failure{Path, s.Paths[0], true, "did not finish within 1s"})
+	s.expect(failure{s.Paths[0], true, "did not finish within 1s"})
 	must.Do(t, os.Link(s.Paths[0], s.path("stalled")))
 	must.Do(t, os.Rename(s.program("file", ""), s.Paths[0]))
 	writer, err := os.OpenFile(s.path("stalled"), os.O_RDWR, 0) // This releases the blocked open.
@@ -233,7 +297,7 @@ func TestNewDaemonWaitsForHungWorker(t *testing.T) {
 	})
 	s.stop()
 	s.start()
-	s.expect(Failure{Program, path, true, "did not finish within 200ms"})
+	s.expect(failure{path, true, "did not finish within 200ms"})
 	if workers := slices.Compact(s.lines("workers", 1)); len(workers) > 1 {
 		t.Errorf("a second worker ran the check: %v", workers)
 	}
@@ -261,25 +325,21 @@ func TestProgramsInheritNoPrivileges(t *testing.T) {
 	}
 	w := &worker{lockFile: s.LockFile}
 	defer w.close()
-	_, err := w.run(t.Context(), request{check: check{Program, path}, List: path}, time.Minute, func() {})
+	_, err := w.run(t.Context(), request{check: check{Program, path}, List: path}, time.Minute, func(string) {})
 	must.Do(t, err)
 	if got := s.lines("seen", 1)[0]; got != "0 0 0 0 1 2 3" { // Descriptor 3 is the directory that ls reads.
 		t.Errorf("nice value, policy, OOM adjustment and descriptors: %s", got)
 	}
 }
 
-func TestMissingServiceIsNoFailure(t *testing.T) {
+func TestMissingServiceIsAFailure(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root uses the service")
 	}
 	s := newSite(t)
 	t.Setenv(serviceVariable, s.path("socket"))
-	var log strings.Builder
-	s.checker.log = zerolog.New(&log)
-	w := &worker{}
-	if _, passed := s.checker.run(t.Context(), w, request{check: diskCheck}, time.Millisecond); passed || len(s.history()) > 0 ||
-		!strings.Contains(log.String(), "rollcall-check.socket") {
-		t.Errorf("passed: %v, reports: %+v, log: %s", passed, s.history(), &log)
+	if r := RunOnce(t.Context(), s.Options)[0]; !r.Fails() || !strings.Contains(r.Message, "rollcall-check.socket") {
+		t.Errorf("result: %+v", r)
 	}
 }
 
@@ -380,4 +440,42 @@ func FuzzReplies(f *testing.F) {
 			t.Errorf("detail %q", text)
 		}
 	})
+}
+
+func TestDamagedCheckKeepsFailing(t *testing.T) {
+	if isPlainData(t.TempDir()) { // A directory can be opened, but not read.
+		t.Error("a file that cannot be read counts as empty")
+	}
+	t.Parallel()
+	s := newSite(t)
+	path := s.program("gpu", "exit 1")
+	must.Do(t, os.Chmod(path, 0o644))
+	for _, text := range []string{"\ufeff#!/bin/sh\n", "\r\n#!/bin/sh\n"} {
+		must.Do(t, os.WriteFile(path, []byte(text), 0))
+		if why := whyIgnored(path); why != "" {
+			t.Errorf("%q is ignored: %s", text, why)
+		}
+	}
+	for _, text := range []string{"exit 1", "", "\x00\x00"} {
+		must.Do(t, os.WriteFile(path, []byte(text), 0))
+		if whyIgnored(path) == "" {
+			t.Errorf("%q is a check, although it has never run", text)
+		}
+		failed := publish.CheckResult{Result: publish.CheckFailed}
+		checks := siteChecks{Checker: New(func([]publish.CheckResult) {}), kind: Program, stops: map[string]func(){path: func() {}}}
+		checks.results[check{Program, path}] = failed
+		if checks.set(t.Context(), listPrograms(s.Programs)); !slices.Equal(checks.Results(), []publish.CheckResult{failed}) {
+			t.Errorf("after the script has become %q, the results are %+v", text, checks.Results())
+		}
+	}
+}
+
+// This test is not parallel, because a process that another test forks could hold the script open for writing.
+func TestScriptWithCRLFGetsAHint(t *testing.T) {
+	s := newSite(t)
+	must.Do(t, os.WriteFile(s.program("gpu", ""), []byte("#!/bin/sh\r\n"), 0))
+	s.Timeout = time.Minute
+	if results := RunOnce(t.Context(), s.Options); !strings.Contains(fmt.Sprint(results), "CRLF") {
+		t.Errorf("the results are %+v", results)
+	}
 }

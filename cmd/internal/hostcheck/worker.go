@@ -1,7 +1,6 @@
 package hostcheck
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"syscall"
 
@@ -17,7 +15,6 @@ import (
 
 	"rollcall/cmd/internal/schedule"
 	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/cmd/internal/trusted"
 )
 
 // workerName is the argv[0] with which the daemon or systemd starts the daemon's executable as a worker.
@@ -27,10 +24,14 @@ const workerName = "rollcalld-check"
 // than the checks.
 const workerMemory = 12 << 20
 
+// canBecomeWorker is true if this executable calls BecomeWorker. Any other executable would start its own work again in
+// place of a worker, and would so multiply without end.
+var canBecomeWorker bool
+
 // BecomeWorker runs a worker and exits if this process was started as one. Otherwise it returns immediately. main must
 // call it before it does any work.
 func BecomeWorker() {
-	if os.Args[0] != workerName {
+	if canBecomeWorker = true; os.Args[0] != workerName {
 		return
 	}
 	_ = schedule.BecomeOrdinary() // The checks are valid even if this fails.
@@ -65,12 +66,14 @@ func (s *server) serve(daemon io.ReadWriter) {
 		if q.Kind != "" {
 			ctx, cancel := context.WithCancel(context.Background())
 			kill = cancel
-			go func() { _ = out.Encode(s.run(ctx, q)) }()
+			onKill := func(output string) { _ = out.Encode(reply{PID: os.Getpid(), Output: output}) }
+			go func() { _ = out.Encode(s.run(ctx, q, onKill)) }()
 		}
 	}
 }
 
-func (s *server) run(ctx context.Context, q request) (r reply) {
+// run runs one check. It calls onKill with the last output of a program before it kills the program.
+func (s *server) run(ctx context.Context, q request, onKill func(output string)) (r reply) {
 	if !s.locked {
 		lock(q)
 		s.locked = true
@@ -90,16 +93,18 @@ func (s *server) run(ctx context.Context, q request) (r reply) {
 		err = readPath(trivialCommand().Path)
 	case Start:
 		if err = trivialCommand().Run(); err == nil && q.List != "" {
-			r.Programs, r.Skipped = listPrograms(q.List)
+			r.listing = listPrograms(q.List)
 		}
 	case Path:
 		err = readPath(q.Name)
 	case Program:
-		// A program that was removed or has become untrusted since the last listing is no longer a check.
-		if programs, _ := listPrograms(q.List); slices.Contains(programs, q.Name) {
+		if r.Removed = isRemoved(q.Name, q.List); r.Removed {
+			break
+		}
+		if err = checkRunnable(q.Name); err == nil {
 			s.program.Lock()
 			defer s.program.Unlock()
-			err = runProgram(ctx, q.Name)
+			err = runProgram(ctx, q.Name, onKill)
 		}
 	}
 	if err != nil {
@@ -126,16 +131,4 @@ func relaxTimers() {
 	_ = schedule.EachThread(os.Getpid(), func(thread int) error {
 		return os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", thread), []byte("10000000"), 0)
 	})
-}
-
-func listPrograms(path string) (programs []string, skipped string) {
-	programs, err := trusted.Programs(path, path == DefaultPrograms)
-	if len(programs) > ProgramsMax {
-		err = cmp.Or(err, fmt.Errorf("%s contains more than %d programs; combine them in a script", path, ProgramsMax))
-		programs = programs[:ProgramsMax]
-	}
-	if err != nil {
-		skipped = printable(err.Error())
-	}
-	return programs, skipped
 }

@@ -26,6 +26,8 @@ const (
 	daemonRestartTime = 2 * time.Second
 )
 
+var errNoValidView = errors.New("this node has no valid view; rollcall status shows the reason")
+
 // cluster is a wrapper's connection to the local daemon. It holds no API connection between requests, because the
 // daemon allows each user only 64 of them.
 type cluster struct {
@@ -99,7 +101,8 @@ func openCluster(ctx context.Context, socket string) (*cluster, error) {
 	}
 	for began := time.Now(); !c.reader.Valid(); {
 		if c.reader.View() == nil || time.Since(began) > min(c.timing.Recovery(), setupTimeout) || !sleep(ctx, 10*time.Millisecond) {
-			return nil, errors.New("this node has no valid view; rollcall status shows the reason")
+			c.reader.Close()
+			return nil, errNoValidView
 		}
 	}
 	d, err := retryBusy(ctx, c.client.Patient(daemonRestartTime).View)

@@ -32,6 +32,11 @@ func (s *setup) commandFor(p *policy.Plan, hostfilePath string) []string {
 	if s.line == nil {
 		return s.Command
 	}
+	return s.line.For(s.startOf(p, hostfilePath))
+}
+
+// startOf describes a plan to the launcher's line.
+func (s *setup) startOf(p *policy.Plan, hostfilePath string) launch.Start {
 	first := s.config.FirstNodesExcept(nil) // The counts in the line refer to these nodes.
 	start := launch.Start{
 		Size:  launch.Size{Nodes: len(p.Nodes), Slots: s.hosts.Slots(p.Nodes)},
@@ -43,7 +48,7 @@ func (s *setup) commandFor(p *policy.Plan, hostfilePath string) []string {
 	if s.cluster != nil {
 		start.Inner = s.ownCommand("run", "--")
 	}
-	return s.line.For(start)
+	return start
 }
 
 // usesJobVariables reports whether the command mentions the variables that describe the nodes of each start.
@@ -70,6 +75,8 @@ func (s *setup) describeRestart() string {
 	case len(next.Nodes) < c.MinNodes:
 		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes",
 			c.MinNodes)
+	case s.Script:
+		return "after a loss, the script runs again from its beginning on the remaining nodes"
 	case s.unclear != nil:
 		return fmt.Sprintf("warning: after a loss, the command restarts unchanged: %v", s.unclear)
 	case s.line == nil:
@@ -86,6 +93,10 @@ func (s *setup) announce(ctx context.Context) {
 	}
 	if s.config.Restarts == 0 {
 		s.log.printf("warning: the job runs, but will not restart: %v", s.unclear)
+		return
+	}
+	if obstacle := s.obstacle(ctx); obstacle != "" {
+		s.log.printf("warning: the job runs, but will not restart, because %s", obstacle)
 		return
 	}
 	if s.AvoidDegraded && !s.config.AvoidsDegraded {
@@ -107,6 +118,9 @@ func (s *setup) describe(ctx context.Context) error {
 	}
 	if c := &s.config; len(c.FirstNodesExcept(c.Removed)) < c.MinNodes {
 		return fmt.Errorf("the job would not start, because Slurm has left it fewer than the %d nodes that it needs", c.MinNodes)
+	}
+	if obstacle := s.obstacle(ctx); obstacle != "" {
+		return fmt.Errorf("the job would not restart, because %s", obstacle)
 	}
 	if s.Restarts > 0 {
 		s.checkNoKill(ctx)

@@ -8,12 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 )
@@ -26,6 +30,9 @@ const (
 	slurmPrefix     = "SLURM_"
 	// markVariable marks the processes of one start for the guards in a Slurm job.
 	markVariable = "SLURM_ROLLCALL_START"
+	// spawnMarkVariable does that outside Slurm. Open MPI passes only variables with this prefix on to the ranks that
+	// MPI_Comm_spawn starts. It also puts them on command lines, so the value must not be secret.
+	spawnMarkVariable = "OMPI_MCA_rollcall_start"
 )
 
 // handoffEncoding hides the quotes of JSON, because some launchers pass the environment through a shell.
@@ -54,8 +61,14 @@ type handoff struct {
 	Replace bool `json:"replace,omitempty"`
 	// InScript is true if the outer wrapper runs in a Slurm batch script, so that both are lost together.
 	InScript bool `json:"in_script,omitempty"`
+	// WantsNodeFailure is true if guards must not cancel the job before Slurm has set the script's host DOWN.
+	WantsNodeFailure bool `json:"wants_node_failure,omitempty"`
 	// UsesSubset is true if the command is a Slurm step that may share the job's nodes with other steps.
 	UsesSubset bool `json:"uses_subset,omitempty"`
+	// Origins lists the addresses of the launcher's host if its command may start ranks through ssh.
+	Origins []netip.Addr `json:"origins,omitempty"`
+	// ScriptParents maps Slurm's name for the launcher's node to the launcher's process if that runs a whole script.
+	ScriptParents map[string]proctree.Process `json:"script_parents,omitempty"`
 
 	hosts []string // hosts is Hosts in expanded form.
 }
@@ -138,10 +151,14 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		}
 	}
 	h := &handoff{
-		Timing: s.config.Timing, Hosts: foldInOrder(s.hostsOf(p)), Nodes: foldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
+		Timing: s.config.Timing, Hosts: hostfile.FoldInOrder(s.hostsOf(p)), Nodes: hostfile.FoldInOrder(nodes), Unwatched: hostlist.Fold(unwatched),
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
 		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
+		WantsNodeFailure: s.wantsNodeFailure,
+	}
+	if s.Script {
+		h.ScriptParents = map[string]proctree.Process{s.Getenv("SLURMD_NODENAME"): proctree.Process(os.Getpid())}
 	}
 	if s.server != nil {
 		h.Addresses, h.Secret = s.server.addresses, s.server.secret
@@ -167,18 +184,45 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
 		if s.slurm != nil {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
+		} else {
+			set[spawnMarkVariable] = h.mark(p.Restarts)
 		}
 	}
-	// The old step keeps its CPUs while Slurm waits for the lost node.
-	if s.slurm != nil && p.Restarts > 0 || s.guardsHoldCPUs {
+	if s.slurm == nil {
+		return withVariables(os.Environ(), set)
+	}
+	maps.Copy(set, s.slurmVariables(p))
+	env := withVariables(os.Environ(), set)
+	// A whole script may read the variables for memory, so its stand-ins change them only for the launchers.
+	if s.config.Role == policy.Launcher && !s.Script && p.Restarts+len(s.config.Removed) > 0 {
+		return slurm.Overlapping(env)
+	}
+	return env
+}
+
+// slurmVariables returns the variables by which a start in a Slurm job differs from the wrapper's own environment.
+func (s *setup) slurmVariables(p *policy.Plan) map[string]string {
+	set := map[string]string{}
+	switch {
+	case s.line != nil && s.line.IsMpirun: // It compares its host file with the variables.
+	case s.isAllocation(p):
+		set = s.slurm.Variables(s.slurmNamesOf(p.Nodes))
+	case s.config.Scheduled && len(p.Nodes) < s.config.Candidates && len(s.slurm.Components) == 1:
+		// Slurm's plugin for PMIx looks up the nodes of a step by their position in this list, so it would send requests
+		// to the lost node.
+		set["SLURM_JOB_NODELIST"] = hostfile.FoldInOrder(s.hostsOf(p))
+	}
+	if restarts := s.earlierRestarts + p.Restarts; restarts > 0 {
+		requeues, _ := strconv.Atoi(s.Getenv("SLURM_RESTART_COUNT"))
+		set["SLURM_RESTART_COUNT"] = strconv.Itoa(requeues + restarts)
+	}
+	if s.guardsHoldCPUs {
 		set["SLURM_OVERLAP"] = "1"
 	}
-	// Slurm's plugin for PMIx looks up the nodes of a step by their position in this list, so it would send requests to
-	// the lost node.
-	if s.config.Scheduled && len(p.Nodes) < s.config.Candidates && len(s.slurm.Components) == 1 && (s.line == nil || !s.line.IsMpirun) {
-		set["SLURM_JOB_NODELIST"] = foldInOrder(s.hostsOf(p))
+	if s.Script {
+		set[scriptVariable] = s.Getenv("SLURM_JOB_ID")
 	}
-	return withVariables(os.Environ(), set)
+	return set
 }
 
 // rankEnvironment returns the environment of a nested command on the node with the given position in Nodes.
@@ -195,7 +239,7 @@ func (h *handoff) rankEnvironment(self int) []string {
 func jobVariables(hosts []string, rank, restarts int) map[string]string {
 	list := strings.Join(hosts, ",")
 	if len(list) > plainListMax {
-		list = foldInOrder(hosts)
+		list = hostfile.FoldInOrder(hosts)
 	}
 	return map[string]string{
 		"ROLLCALL_JOB_NODES":      list,
@@ -217,20 +261,4 @@ func withVariables(env []string, set map[string]string) []string {
 		env = append(env, name+"="+set[name])
 	}
 	return env
-}
-
-// foldInOrder returns a hostlist that expands to names in the same order. It folds each ascending run separately.
-func foldInOrder(names []string) string {
-	var parts []string
-	start := 0
-	for i := range names {
-		if i+1 == len(names) || hostlist.Compare(names[i], names[i+1]) >= 0 {
-			parts, start = append(parts, hostlist.Fold(names[start:i+1])), i+1
-		}
-	}
-	folded := strings.Join(parts, ",")
-	if back, err := hostlist.Expand(folded); err != nil || !slices.Equal(back, names) {
-		return strings.Join(names, ",")
-	}
-	return folded
 }

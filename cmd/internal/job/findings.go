@@ -43,6 +43,9 @@ func isAmong(c concern, sorted []concern) bool {
 // maps a group's number to the job's nodes in that group.
 func findConcerns(findings []publish.Finding, nodes map[string]int, groups map[uint16][]int) (concerns []concern) {
 	for _, f := range findings {
+		if f.Acknowledged != nil {
+			continue
+		}
 		whole := concern{Finding: f}
 		for _, group := range f.GroupIDs {
 			whole.sides = append(whole.sides, groups[group])

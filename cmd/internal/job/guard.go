@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -32,6 +33,8 @@ const (
 	contactTimeout = 10 * time.Second
 	// attachInterval is the time between two attempts of a guard to find a daemon that was missing at its start.
 	attachInterval = 2 * time.Second
+	// trapLead is how much earlier than the ranks on a guard's node a whole script may get SIGTERM.
+	trapLead = time.Second
 )
 
 // outerIndex is the index of the launcher's node in a guard's list of nodes. The guard's own node comes first.
@@ -40,22 +43,35 @@ const outerIndex = 1
 // guard is the workload of the process that pauses and ends a job's ranks on one node. The ranks are not its children.
 type guard struct {
 	job      *handoff
+	launcher *link
 	slurm    *slurm.Job // slurm is nil unless the guard is a Slurm step.
 	firstTag uint64     // firstTag is the tag of the ranks before any restart. Each restart adds one.
+	// scriptParent is the launcher if that runs a whole script on the guard's node, and 0 otherwise.
+	scriptParent proctree.Process
 
 	restarts  int // restarts identifies the current plan.
-	ranks     proctree.Marked
-	hasPaused bool         // hasPaused is true once the guard has paused the ranks.
+	ranks     *proctree.Marked
+	hasPaused atomic.Bool  // hasPaused is true once the guard has paused the ranks.
+	isPaused  bool         // isPaused is true from a pause until the ranks have continued.
 	hasEnded  bool         // hasEnded is true once the guard has begun to end the ranks of the current plan.
 	stopping  bool         // stopping is true from then until no rank is left.
 	waiting   []*applicant // waiting lists the ranks that have not been admitted yet.
 	admitted  []*applicant // admitted lists the admitted ranks that may still be connected.
+
+	// traps is nil unless the guard spares the ssh sessions that the traps of a whole script may have opened.
+	traps atomic.Pointer[period]
+
+	isSearching atomic.Bool // isSearching is true while the guard prepares for a pause.
+	searchedAt  time.Time   // searchedAt is when the guard last began to do so.
 }
+
+// period is the time in which the traps of a whole script may run.
+type period struct{ start, end time.Time }
 
 // Guard runs the guard of the job that the environment describes, until the job has ended. It uses only the options
 // Socket, Getenv and Stderr.
 func Guard(mode string, o Options) (err error) {
-	g := &guard{firstTag: 1<<62 + rand.Uint64N(1<<61)}
+	g := &guard{ranks: &proctree.Marked{}, firstTag: 1<<62 + rand.Uint64N(1<<61)}
 	if g.job, err = readHandoff(o.Getenv); err != nil || g.job == nil || len(g.job.Addresses) == 0 {
 		return cmp.Or(err, errors.New("only rollcall run can start a guard"))
 	}
@@ -67,6 +83,7 @@ func Guard(mode string, o Options) (err error) {
 		if g.slurm, err = slurm.FromEnvironment(o.Getenv); g.slurm == nil {
 			return cmp.Or(err, errors.New("the guard is not in a Slurm job"))
 		}
+		g.scriptParent = g.job.ScriptParents[o.Getenv("SLURMD_NODENAME")]
 	}
 	log := newLogger(o.Stderr)
 	defer log.flush()
@@ -75,7 +92,9 @@ func Guard(mode string, o Options) (err error) {
 	if exit == policy.ExitLost && g.slurm != nil && g.job.InScript {
 		position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
 		time.Sleep(requeueDelay(position))
-		_, err = g.slurm.Requeue(context.Background(), true)
+		ctx, cancel := context.WithTimeout(context.Background(), slurmAnswerTimeout)
+		defer cancel()
+		_, err = g.slurm.Requeue(ctx, true)
 	}
 	return err
 }
@@ -91,7 +110,7 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	nodes, _ := g.job.nodes() // decodeHandoff has checked the list.
 	config := policy.Config{
 		Timing: g.job.Timing, Role: policy.Guard, Nodes: []policy.Node{{Watched: true}, nodes[g.job.Outer]}, Candidates: 2, MaxNodes: 2,
-		Outer: outerIndex, First: g.job.Restarts, Scheduled: g.slurm != nil,
+		Outer: outerIndex, First: g.job.Restarts, Scheduled: g.slurm != nil, LeavesEndToScheduler: g.job.WantsNodeFailure,
 	}
 	l := newLoop(log)
 	attach := func(c *cluster) {
@@ -113,12 +132,12 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	if g.slurm != nil {
 		name, l.readAllocation = o.Getenv("SLURMD_NODENAME"), g.readAllocation
 	}
-	launcher := newLink(g.job, name, func(snapshot *policy.Ledger) {
+	g.launcher = newLink(g.job, name, func(snapshot *policy.Ledger) {
 		l.post(ctx, func(in *policy.Input) { in.Ledger = snapshot })
 	})
-	l.work, l.ledger = g, launcher
+	l.work, l.ledger = g, g.launcher
 	go func() {
-		if !launcher.awaitContact(ctx, contactTimeout) {
+		if !g.launcher.awaitContact(ctx, contactTimeout) {
 			cancel(fmt.Errorf(
 				"the guard on %s cannot reach the launcher at %v; check for packet loss with `rollcall ping`, and check the firewall of that host",
 				name, g.job.Addresses))
@@ -145,7 +164,7 @@ func (g *guard) readAllocation(ctx context.Context) (a policy.Allocation) {
 // resumeUnguarded runs when the guard exits. A guard that never reached its launcher must not leave ranks paused.
 func (g *guard) resumeUnguarded(ctx context.Context) {
 	if ctx.Err() != nil {
-		g.signalAll(syscall.SIGCONT)
+		_, _ = g.signalAll(syscall.SIGCONT) // The guard can do no more.
 	}
 }
 
@@ -162,32 +181,98 @@ func awaitDaemon(ctx context.Context, socket string, attached func(*cluster)) {
 }
 
 func (g *guard) start(p *policy.Plan) error {
-	g.restarts, g.hasEnded, g.stopping = p.Restarts, false, false
-	g.ranks = proctree.Marked{Tag: g.firstTag + uint64(p.Restarts)}
-	if g.slurm != nil {
-		g.ranks.IsRoot = g.slurm.TaskSelector(markVariable, g.job.mark(p.Restarts), g.takesClearedTasks)
+	g.restarts, g.isPaused, g.hasEnded, g.stopping = p.Restarts, false, false, false
+	g.traps.Store(nil)
+	g.ranks = &proctree.Marked{Tag: g.firstTag + uint64(p.Restarts), IsExempt: g.isLeftToLauncher}
+	if mark := g.job.mark(p.Restarts); g.slurm != nil {
+		isTask := g.slurm.TaskSelector(markVariable, mark, g.takesClearedTasks)
+		g.ranks.IsRoot = func(p proctree.Process) bool { return isTask(p) || g.isRemoteCommand(p) && !g.mayServeTrap(p) }
+	} else {
+		g.ranks.IsRoot = func(p proctree.Process) bool { return isSpawnedRank(p, mark) }
 	}
 	return nil
 }
 
+// isRemoteCommand reports whether the job has started a process through ssh from the launcher's host. One host can run
+// several nodes, each in its own network namespace.
+func (g *guard) isRemoteCommand(p proctree.Process) bool {
+	if g.job.Origins == nil || !p.IsYounger() || !p.SharesNetwork() {
+		return false
+	}
+	session := p.Session()
+	if !slices.Contains(g.job.Origins, session.From.Addr()) {
+		return false
+	}
+	isOwn, isKnown := g.slurm.Owns(p)
+	return isOwn || !isKnown && g.launcher.own.Load().contains(session)
+}
+
+// mayServeTrap reports whether a remote command is so new that it may be saving a checkpoint for a trap. It may also be
+// a rank, so the guard waits for it, and kills it when the traps' time is over.
+func (g *guard) mayServeTrap(p proctree.Process) bool {
+	traps := g.traps.Load()
+	return traps != nil && time.Now().Before(traps.end) && p.Age() < time.Since(traps.start)
+}
+
+// isSpawnedRank reports whether a process is a rank of the start with the given mark. A rank that MPI_Comm_spawn has
+// started has no inner wrapper, and therefore no tag.
+func isSpawnedRank(p proctree.Process, mark string) bool {
+	getenv := p.Environment()
+	return getenv(spawnMarkVariable) == mark && getenv("PMIX_RANK")+getenv("PMI_RANK")+getenv("PMI_ID") != "" && p.SharesNetwork()
+}
+
 // takesClearedTasks reports whether the job's tasks without an environment count as ranks. Beside a step on a subset,
 // they may belong to other steps. Slurm ends the step's own tasks unless the node is cut off, which causes a pause.
-func (g *guard) takesClearedTasks() bool { return !g.job.UsesSubset || g.hasPaused }
+func (g *guard) takesClearedTasks() bool { return !g.job.UsesSubset || g.hasPaused.Load() }
 
-func (g *guard) signalAll(signals ...syscall.Signal) []int {
-	g.hasPaused = g.hasPaused || slices.Contains(signals, syscall.SIGSTOP)
-	return g.ranks.SignalAll(signals...)
+// isLeftToLauncher reports whether a process belongs to a whole script on this node, whose traps get more time than
+// ranks do. The launcher ends those processes before it restarts the job. Only the guard can pause them.
+func (g *guard) isLeftToLauncher(p proctree.Process) bool {
+	return !g.isPaused && g.scriptParent != 0 && p.DescendsFrom(g.scriptParent)
+}
+
+func (g *guard) signalAll(signals ...syscall.Signal) ([]int, error) {
+	if slices.Contains(signals, syscall.SIGSTOP) {
+		g.hasPaused.Store(true)
+		g.isPaused = true
+	}
+	if now := time.Now(); signals[0] == syscall.SIGTERM && g.job.ScriptParents != nil && g.job.Origins != nil {
+		g.traps.Store(&period{now.Add(-trapLead), now.Add(trapTime)})
+	}
+	pids, err := g.ranks.SignalAll(signals...)
+	if err == nil && signals[0] == syscall.SIGCONT {
+		g.isPaused = false
+	}
+	return pids, err
 }
 
 func (g *guard) observe(in *policy.Input) {
 	if g.stopping {
-		in.Process.Empty = g.ranks.IsEmpty()
+		spared := &proctree.Marked{Tag: g.ranks.Tag, IsRoot: g.isRemoteCommand, IsExempt: g.isLeftToLauncher}
+		in.Process.Empty = g.ranks.IsEmpty() && (g.traps.Load() == nil || spared.IsEmpty())
 		g.stopping = !in.Process.Empty
+	}
+}
+
+// preparePause uses the grace period to find the ranks, so that a pause takes little CPU time.
+func (g *guard) preparePause() {
+	if ranks := g.ranks; time.Since(g.searchedAt) > g.job.Term() && !g.isSearching.Swap(true) {
+		g.searchedAt = time.Now()
+		go func() {
+			defer g.isSearching.Store(false)
+			ranks.Remember()
+		}()
 	}
 }
 
 // react admits the waiting ranks of the current plan, and rejects the ranks of plans that have ended.
 func (g *guard) react(out *policy.Output) {
+	if out.MayPause {
+		g.preparePause()
+	}
+	if out.IsUrgent && g.traps.Swap(nil) != nil {
+		out.Wake = 0 // The next step repeats SIGKILL.
+	}
 	g.admitted = slices.DeleteFunc(g.admitted, func(a *applicant) bool { return a.hasLeft.Load() })
 	if out.Terminate || out.Kill {
 		g.hasEnded, g.stopping, g.waiting, g.admitted = true, true, append(g.waiting, g.admitted...), nil

@@ -5,13 +5,18 @@
 // the job's nodes and the wrapper's role, and loop.go is the event loop of every role. The loop controls either a
 // command (wrapper.go, command.go, input.go) or the ranks of one node (guard.go), which join the guard through inner.go
 // and entrance.go. cluster.go reads the view, inquiry.go asks about missing nodes, and findings.go about degraded ones.
-// The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). scheduler.go connects
-// the wrapper to Slurm, and environment.go passes the job to the command.
+// The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). cover.go starts the
+// guards, sessions.go helps them to find ranks that ssh has started, and environment.go passes the job to the command.
+//
+// Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
+// scheduler.go reads and shrinks the allocation, script.go repeats a whole batch script, and trial.go and standin.go
+// notice that a restart has failed. loss.go offers the rule for a lost node to other programs.
 //
 // A waiting wrapper or guard sends nothing over the network, and a new view wakes it through the mapped view. It also
 // wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon
 // could not report that. A guard is not the parent of its ranks, so their signals and exit codes are those of a plain
-// job. It finds them in /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag).
+// job. It finds them in /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag). It
+// searches during the grace period, so that a pause takes little time.
 package job
 
 import (
@@ -34,7 +39,7 @@ const (
 // RestartsMax is the largest value of Options.Restarts.
 const RestartsMax = 10000
 
-// Options holds the command line of a wrapper. Except for Command, zero values select the defaults.
+// Options holds the command line of a wrapper. Zero values select the defaults.
 type Options struct {
 	Command  []string
 	Socket   string   // Socket is the path of the daemon's API socket.
@@ -47,6 +52,9 @@ type Options struct {
 	Dir      string // Dir is the shared directory of a job with one wrapper on each node.
 	Launcher bool   // Launcher declares that this is the job's only wrapper that restarts it.
 	DryRun   bool   // DryRun prints the commands to Stdout instead of running one.
+	// Script declares that Command runs the whole batch script. Without a command, Run prints the shell code with which a
+	// script restarts itself in that way.
+	Script bool
 	// AvoidDegraded restarts the job without a degraded node if that is possible.
 	AvoidDegraded bool
 
@@ -78,6 +86,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	s, err := newSetup(o, log)
 	if err != nil {
 		return Result{}, err
+	}
+	if len(o.Command) == 0 {
+		return Result{}, s.printScriptCode()
 	}
 	if s.outer != nil && !o.DryRun {
 		if result, mustExit := s.joinGuard(ctx); mustExit {

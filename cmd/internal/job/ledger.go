@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rollcall/cmd/internal/job/policy"
 )
@@ -135,6 +136,30 @@ func (l *directory) recordReady(s *policy.Sync) (err error) {
 func (l *directory) markUnfenced() error { return l.mark(fmt.Sprintf("unfenced.%d", l.self)) }
 
 func (l *directory) markEnded() error { return l.mark("ended") }
+
+const (
+	// endPollTime is the time between two checks for the end of the job.
+	endPollTime = time.Second
+	// stopTimeMax is the time after which peers that have asked to stop must have restarted the job or given it up.
+	stopTimeMax = 5 * time.Minute
+)
+
+// awaitEnd waits until the other peers have finished or given up a job with the given limit of restarts, or until ctx
+// is done.
+func (l *directory) awaitEnd(ctx context.Context, restarts int) {
+	for ranAt := time.Now(); time.Since(ranAt) < stopTimeMax; {
+		switch snapshot, err := l.read(); {
+		case err != nil || snapshot.Plan == nil:
+		case snapshot.Ended, snapshot.Plan.Refusal != "", snapshot.Stopping && snapshot.Plan.Restarts == restarts:
+			return
+		case !snapshot.Stopping:
+			ranAt = time.Now()
+		}
+		if !sleep(ctx, endPollTime) {
+			return
+		}
+	}
+}
 
 // sync carries out the request, and returns a snapshot whose ReadAt is not set.
 func (l *directory) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error) {

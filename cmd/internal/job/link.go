@@ -20,10 +20,11 @@ import (
 // link is the ledger of a guard: its connection to the launcher.
 type link struct {
 	addresses []string
-	proof     string               // proof is what each reply must contain.
-	timeout   time.Duration        // timeout limits each connection attempt and each request.
-	deliver   func(*policy.Ledger) // deliver receives the snapshots that the guard has not asked for.
-	contacted atomic.Bool          // contacted is true once the launcher has answered.
+	proof     string                      // proof is what each reply must contain.
+	timeout   time.Duration               // timeout limits each connection attempt and each request.
+	deliver   func(*policy.Ledger)        // deliver receives the snapshots that the guard has not asked for.
+	contacted atomic.Bool                 // contacted is true once the launcher has answered.
+	own       atomic.Pointer[ownSessions] // own is from the launcher's last reply.
 
 	mutex   sync.Mutex
 	request request // request is the last request.
@@ -41,10 +42,14 @@ type connection struct {
 
 func newLink(h *handoff, node string, deliver func(*policy.Ledger)) *link {
 	id := rand.Text()
-	return &link{
+	l := &link{
 		addresses: h.Addresses, timeout: min(max(h.Recheck(), time.Second), 5*time.Second), deliver: deliver,
 		request: request{Proof: prove(h.Secret, id, policy.Guard), Guard: id, Node: node}, proof: prove(h.Secret, id, policy.Launcher),
 	}
+	if h.Origins != nil {
+		l.request.Addresses = localAddresses()
+	}
+	return l
 }
 
 // awaitContact reports whether the launcher answers within the timeout. It counts short sleeps instead of reading the
@@ -123,6 +128,7 @@ func (l *link) receive(ctx context.Context, c *connection) {
 		if json.Unmarshal(lines.Bytes(), &r) != nil || !hmac.Equal([]byte(r.Proof), []byte(l.proof)) {
 			break
 		}
+		l.own.Store(&r.ownSessions)
 		snapshot := &r.Ledger
 		if snapshot.Unasked {
 			l.deliver(snapshot)

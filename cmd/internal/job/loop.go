@@ -14,8 +14,8 @@ import (
 type workload interface {
 	// start turns to the processes of a plan.
 	start(*policy.Plan) error
-	// signalAll sends the signals to all processes, and returns their IDs.
-	signalAll(...syscall.Signal) []int
+	// signalAll sends the signals to all processes, and returns their IDs. After an error, it may have missed some.
+	signalAll(...syscall.Signal) ([]int, error)
 	// observe adds the state of the processes to the input of a step.
 	observe(*policy.Input)
 	// react sees the output of each step, after the loop has carried it out.
@@ -42,6 +42,12 @@ type loop struct {
 	ledger  ledger   // ledger is nil if the wrapper watches nothing, or has the role Rank.
 	// readAllocation is nil unless a scheduler owns the nodes.
 	readAllocation func(context.Context) policy.Allocation
+
+	hasWarned   bool // hasWarned is true once the loop has logged that signals may have missed a process.
+	isResumeDue bool // isResumeDue is true if the last signal was SIGCONT, and may have missed a process.
+	// nextPause is the time before which a complete pause is not repeated, or 0. The machine repeats its request in each
+	// step. On a busy host, the loop would otherwise only search, and would read every permit after its end.
+	nextPause time.Duration
 }
 
 func newLoop(log *logger) *loop {
@@ -80,28 +86,54 @@ func (l *loop) run(ctx context.Context, config policy.Config) (policy.Exit, erro
 			}
 		}
 		l.work.react(&out)
-		in = policy.Input{}
-		select {
-		case <-time.After(out.Wake - time.Since(l.began)):
-		case e := <-l.events:
-			e(&in)
-		case <-ctx.Done():
-			return policy.Continue, context.Cause(ctx)
+		var err error
+		if in, err = l.await(ctx, out.Wake); err != nil {
+			return policy.Continue, err
 		}
 	}
 }
 
-// signal sends the signals of a step, and logs its messages.
+// await returns the input of the next step after an event, or at the given time.
+func (l *loop) await(ctx context.Context, wake time.Duration) (in policy.Input, err error) {
+	select {
+	case <-time.After(wake - time.Since(l.began)):
+	case e := <-l.events:
+		e(&in)
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	return in, err
+}
+
+// signalRetryTime is the time until the next step after signals that may have missed a process.
+const signalRetryTime = 20 * time.Millisecond
+
+// signal sends the signals of a step, and logs its messages. After a failure, the next step repeats the signal. The
+// machine requests that by itself for all signals except SIGCONT.
 func (l *loop) signal(out *policy.Output) {
-	switch {
+	var err error
+	resumes, now, nextPause := out.Resume || l.isResumeDue, time.Since(l.began), l.nextPause
+	switch l.isResumeDue, l.nextPause = false, 0; {
 	case out.Kill:
-		l.work.signalAll(syscall.SIGKILL)
+		_, err = l.work.signalAll(syscall.SIGKILL)
 	case out.Terminate:
-		l.work.signalAll(syscall.SIGTERM, syscall.SIGCONT)
+		_, err = l.work.signalAll(syscall.SIGTERM, syscall.SIGCONT)
+	case out.Pause && now < nextPause:
+		l.nextPause, out.Wake = nextPause, min(out.Wake, nextPause)
 	case out.Pause:
-		proctree.Pause(l.work.signalAll)
-	case out.Resume:
-		l.work.signalAll(syscall.SIGCONT)
+		if err = proctree.Pause(l.work.signalAll); err == nil {
+			end := time.Since(l.began)
+			l.nextPause = end + (end - now)
+		}
+	case resumes:
+		_, err = l.work.signalAll(syscall.SIGCONT)
+		l.isResumeDue = err != nil
+	}
+	if err != nil {
+		if out.Wake = min(out.Wake, time.Since(l.began)+signalRetryTime); !l.hasWarned {
+			l.log.printf("warning: %v; trying again", err)
+		}
+		l.hasWarned = true
 	}
 	for _, message := range out.Messages {
 		l.log.printf("%s", message)

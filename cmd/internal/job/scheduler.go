@@ -2,10 +2,9 @@ package job
 
 import (
 	"context"
-	"os"
-	"os/signal"
+	"errors"
+	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
@@ -13,101 +12,31 @@ import (
 	"rollcall/view/hostlist"
 )
 
-const (
-	// guardStepName is the name of the guards' steps in Slurm.
-	guardStepName = "rollcall-guard"
-	// guardStartTimeout limits how long a start waits for its guards.
-	guardStartTimeout = 20 * time.Second
-	// guardExitTimeout limits how long a wrapper waits for srun to collect its guards. srun waits for a dead node.
-	guardExitTimeout = time.Second
-	// jobEndTimeout limits how long a wrapper waits for Slurm to end a job that the wrapper has requeued or canceled.
-	jobEndTimeout = 30 * time.Second
-	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
-	// that succeeds ends the others.
-	requeueSpread = 5 * time.Second
-	// slurmAnswerTimeout limits how long a launcher waits for Slurm before a requeue. It is twice the default time after
-	// which Slurm sets a silent host DOWN, and the guards then requeue the job.
-	slurmAnswerTimeout = 10 * time.Minute
-	// slurmRetryTime is the time between two questions during that wait.
-	slurmRetryTime = 2 * time.Second
+var (
+	errCannotShrink = errors.New("the lost nodes could not be taken out of its allocation")
+	errInDoubt      = errors.New("only a requeue is safe")
 )
 
-// slurmGuards keeps a guard on each node of a launcher's job, in steps of their own. Its methods accept a nil receiver.
-type slurmGuards struct {
-	*setup
-	ctx   context.Context // ctx ends the steps.
-	steps []*slurm.Step
-}
-
-// cover starts guards on those nodes of a plan that have none, and waits until they have registered.
-func (g *slurmGuards) cover(p *policy.Plan) {
-	if g == nil {
-		return
-	}
-	missing := g.unguarded(p)
-	if len(missing) == 0 {
-		return
-	}
-	env := []string{handoffVariable + "=" + g.newHandoff(p).encode()}
-	steps, err := g.slurm.StartHelpers(g.ctx, missing, guardStepName, g.ownCommand(GuardCommand, stepMode), env)
-	g.steps = append(g.steps, steps...)
-	for began := time.Now(); err == nil && len(missing) > 0 && time.Since(began) < guardStartTimeout && !haveExited(steps); {
-		time.Sleep(10 * time.Millisecond)
-		missing = g.unguarded(p)
-	}
-	if len(missing) == 0 {
-		return
-	}
-	cause := "no answer within " + guardStartTimeout.String()
-	for _, step := range steps {
-		if complaint := step.Complaint(); complaint != "" {
-			cause = complaint
-		}
-	}
-	if err != nil {
-		cause = err.Error()
-	}
-	g.log.printf("warning: no guard runs on %s, so ranks there are not paused if their node is cut off: %s", hostlist.Fold(missing), cause)
-}
-
-// unguarded returns Slurm's names for the nodes of a plan that have no guard.
-func (g *slurmGuards) unguarded(p *policy.Plan) (names []string) {
-	for _, i := range g.server.unguarded() {
-		if _, isUsed := slices.BinarySearch(p.Nodes, i); isUsed && g.slurmNames[i] != "" {
-			names = append(names, g.slurmNames[i])
-		}
-	}
-	return names
-}
-
-// haveExited reports whether all steps have exited.
-func haveExited(steps []*slurm.Step) bool {
-	for _, step := range steps {
-		select {
-		case <-step.Done:
-		default:
-			return false
-		}
-	}
-	return true
-}
-
-// awaitExit gives the steps time to end normally, so that Slurm's accounting shows them as completed.
-func (g *slurmGuards) awaitExit() {
-	for began := time.Now(); g != nil && !haveExited(g.steps) && time.Since(began) < guardExitTimeout; {
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-
 // readAllocation asks Slurm which nodes the job still has.
-func (s *setup) readAllocation(ctx context.Context) (a policy.Allocation) {
+func (s *setup) readAllocation(ctx context.Context) policy.Allocation {
 	status, err := s.slurm.Status(ctx)
 	if err != nil {
 		return policy.Allocation{Unanswered: true}
 	}
+	return s.allocationOf(ctx, status)
+}
+
+// allocationOf translates what Slurm has reported about the job.
+func (s *setup) allocationOf(ctx context.Context, status *slurm.Status) (a policy.Allocation) {
+	a.Obstacle = s.obstacle(ctx)
 	var used []string
 	if s.config.UsesSubset {
-		used = s.slurm.OwnStepNodes(ctx, guardStepName)
+		steps, _ := s.slurm.Steps(ctx) // The machine repeats the question.
+		for _, step := range steps {
+			if step.IsOwn && !step.IsGuard && !step.IsPending {
+				used = append(used, step.Nodes...)
+			}
+		}
 	}
 	slices.Sort(status.Nodes)
 	slices.Sort(used)
@@ -139,12 +68,14 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	if len(c.Nodes) == 1 {
 		return
 	}
-	allocation := s.readAllocation(ctx)
-	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(allocation.Removed)), allocation.Vital != nil
-	var names []string
-	for _, i := range c.Removed {
-		names = append(names, s.slurmNames[i])
+	status, err := s.slurm.Status(ctx)
+	if err != nil {
+		return
 	}
+	allocation := s.allocationOf(ctx, status)
+	s.wantsNodeFailure = s.slurm.EndsAsNodeFailure(ctx, status)
+	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(allocation.Removed)), allocation.Vital != nil
+	names := s.slurmNamesOf(c.Removed)
 	if names == nil {
 		return
 	}
@@ -154,9 +85,21 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	}
 }
 
-// checkNoKill warns if Slurm would end the job instead of letting it restart.
+// obstacle returns the reason for which a Slurm job must be requeued instead of restarted, or "".
+func (s *setup) obstacle(ctx context.Context) string {
+	switch doubt := s.doubt.Load(); {
+	case !s.config.Scheduled || s.Restarts == 0:
+		return ""
+	case doubt != nil:
+		return *doubt
+	}
+	return s.slurm.Obstacle(ctx, s.Script)
+}
+
+// checkNoKill warns if Slurm would end the job instead of letting it restart. A job that shrinks has no lost node left,
+// but it keeps a dead spare.
 func (s *setup) checkNoKill(ctx context.Context) {
-	if !s.config.Scheduled {
+	if !s.config.Scheduled || s.ownsJob() && s.MaxNodes == 0 {
 		return
 	}
 	if where := s.slurm.MissingNoKill(ctx); where != "" {
@@ -164,76 +107,104 @@ func (s *setup) checkNoKill(ctx context.Context) {
 	}
 }
 
-// requeue runs when a lost node has ended the job. Slurm would requeue a job without a wrapper, but takes the exit code
-// for the job's own failure.
-func (s *setup) requeue() {
-	if s.slurmNames == nil {
-		return
-	}
-	if s.config.Role != policy.Launcher {
-		time.Sleep(requeueDelay(s.config.Self))
-	} else if s.hasBatchHost && !s.awaitSlurm() {
-		return
-	}
-	ctx := context.Background()
-	isScriptLost, sequel := s.isBatchHostMissing(ctx), s.slurm.SequelOf(ctx, s.Command[0], CodeLost)
-	if sequel == slurm.Handles && !isScriptLost && !s.isInCharge() {
-		return
-	}
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, syscall.SIGTERM)
-	outcome, err := s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores)
-	if err != nil {
-		s.log.printf("warning: requeue the job: %v", err)
-	} else if outcome != "" {
-		s.log.printf("%s the job", outcome)
-		select { // The script must not continue as if the command had finished.
-		case <-ended:
-			time.Sleep(time.Second) // Slurm may signal the script after the wrapper.
-		case <-time.After(jobEndTimeout):
-		}
-	}
-}
-
-// awaitSlurm reports whether Slurm answers before slurmAnswerTimeout or SIGTERM. A launcher that is cut off must not
-// let its script end, because the guards leave the requeue to a launcher that has asked them to stop. Other wrappers
-// must not wait, because the job can restart without them in the meantime.
-func (s *setup) awaitSlurm() bool {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, slurmAnswerTimeout)
-	defer cancel()
-	_, err := s.slurm.Status(ctx)
-	if err != nil {
-		s.log.printf("warning: requeue the job: %v; trying again for up to %v", err, slurmAnswerTimeout)
-	}
-	for err != nil && sleep(ctx, slurmRetryTime) {
-		_, err = s.slurm.Status(ctx)
-	}
-	return err == nil
-}
-
-// isInCharge reports whether the wrapper restarts a launcher's line on the whole allocation. The job then has --no-kill
-// for the wrapper's sake, and no other step can continue.
-func (s *setup) isInCharge() bool {
+// usesAllNodes reports whether the wrapper's nodes are those of the Slurm job.
+func (s *setup) usesAllNodes() bool {
 	used := len(s.slurmNames)
 	if _, isInJob := s.slurmNames[s.config.Self]; isInJob && s.config.Self >= s.config.Candidates {
 		used-- // The wrapper watches its own node even if the line does not use it.
 	}
-	return s.Restarts > 0 && s.line != nil && !s.usesJobVariables() && used == len(s.slurm.Nodes())
+	return s.config.Scheduled && used == len(s.slurm.Nodes())
 }
 
-// isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.
-func (s *setup) isBatchHostMissing(ctx context.Context) bool {
-	if s.isBatchScript() || !s.cluster.reader.Valid() {
-		return false
+// ownsJob reports whether the wrapper may shrink the Slurm job. Its command then uses all nodes of that job.
+func (s *setup) ownsJob() bool {
+	return s.config.Role == policy.Launcher && s.usesAllNodes() && s.config.Candidates == len(s.slurm.Nodes()) &&
+		s.isBatchScript() && len(s.slurm.Components) == 1
+}
+
+// unwanted returns the nodes that the job gives back for a plan. A whole script cannot keep spares, because Slurm
+// chooses the nodes of its steps.
+func (s *setup) unwanted(p *policy.Plan) (nodes []int) {
+	for i := range s.config.Candidates {
+		if !p.Uses(i) && (s.Script || slices.Contains(p.Lost, i) || slices.Contains(s.config.Removed, i)) {
+			nodes = append(nodes, i)
+		}
 	}
-	return slices.ContainsFunc(s.readAllocation(ctx).Vital, func(i int) bool {
-		return s.config.Nodes[i].Watched && !s.cluster.reader.Has(s.config.Nodes[i].Name)
-	})
+	return nodes
 }
 
-// requeueDelay returns how long the wrapper at the given position waits before it tries to requeue the job.
-func requeueDelay(position int) time.Duration {
-	return min(time.Duration(position)*requeueSpread/25, requeueSpread)
+// isAllocation reports whether the Slurm job shrinks to exactly the nodes of a plan.
+func (s *setup) isAllocation(p *policy.Plan) bool {
+	unused := s.config.Candidates - len(p.Nodes)
+	return unused > 0 && s.ownsJob() && len(s.unwanted(p)) == unused
+}
+
+// slurmNamesOf returns Slurm's names for those of the nodes that belong to the job.
+func (s *setup) slurmNamesOf(nodes []int) (names []string) {
+	for _, i := range nodes {
+		if name := s.slurmNames[i]; name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// isOutOfView reports whether the last view lacks a node that Rollcall knows.
+func (s *setup) isOutOfView(i int) bool {
+	return s.config.Nodes[i].Watched && !s.cluster.reader.Has(s.config.Nodes[i].Name)
+}
+
+// probeMissingNodes uses the grace period to let Slurm notice a dead node, so that the job can shrink without a delay.
+func (w *wrapper) probeMissingNodes(out *policy.Output) {
+	isNew := slices.ContainsFunc(out.Inquire, func(q policy.Question) bool { return q.Last == policy.Unasked })
+	if isNew && out.Plan.Restarts < w.config.Restarts && time.Since(w.probedAt) > w.config.Term() && w.ownsJob() {
+		w.probedAt = time.Now()
+		go func() {
+			if err := w.slurm.Probe(w.ctx); err != nil {
+				w.loop.post(w.ctx, func(*policy.Input) { w.log.printf("warning: ask Slurm to check the job's nodes: %v", err) })
+			}
+		}()
+	}
+}
+
+// prepareAllocation shrinks the Slurm job for a plan. It fails if the job must be requeued instead.
+func (w *wrapper) prepareAllocation(p *policy.Plan) error {
+	if err := w.accountForLosses(p); err != nil || p.Restarts == 0 || !w.ownsJob() {
+		return err
+	}
+	if w.line != nil || w.usesJobVariables() { // The command names its nodes, so it need not wait.
+		w.requests.Go(func() {
+			ctx, cancel := slurmContext(slurmAnswerTimeout)
+			defer cancel()
+			_ = w.shrink(ctx, p)
+		})
+		return nil
+	}
+	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	defer cancel()
+	return w.shrinkAfterSteps(ctx, p)
+}
+
+// shrinkAfterSteps shrinks the job once its old steps have released their resources on the remaining nodes.
+func (s *setup) shrinkAfterSteps(ctx context.Context, p *policy.Plan) error {
+	err := s.slurm.AwaitSteps(ctx, s.slurmNamesOf(s.unwanted(p)))
+	switch {
+	case err == nil && s.shrink(ctx, p) == nil:
+		return nil
+	case errors.Is(ctx.Err(), context.Canceled):
+		return fmt.Errorf("%w before Slurm or a signal ended the job", errCannotShrink)
+	case err != nil:
+		return fmt.Errorf("%w: %w", errInDoubt, err)
+	}
+	return fmt.Errorf("%w; check slurm.conf for disable_job_shrink, and for accounting through slurmdbd", errCannotShrink)
+}
+
+// shrink takes the unwanted nodes of a plan out of the job, and logs a failure.
+func (s *setup) shrink(ctx context.Context, p *policy.Plan) error {
+	unwanted, lost := s.slurmNamesOf(s.unwanted(p)), s.slurmNamesOf(p.Lost)
+	err := s.slurm.Shrink(ctx, unwanted, func(node string) bool { return slices.Contains(lost, node) })
+	if err != nil {
+		s.log.printf("warning: take %s out of the job: %v", hostlist.Fold(unwanted), err)
+	}
+	return err
 }

@@ -1,25 +1,33 @@
 package job
 
 import (
+	"context"
+	"errors"
 	"io"
 	"os"
-	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	"rollcall/cmd/internal/job/policy"
 )
 
-// TestLauncherWaitsForSlurmBeforeRequeue lets the first question after a loss fail, as on a host that is cut off.
-func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
+// fakeCommands puts shell scripts into PATH, and changes to their directory.
+func fakeCommands(t *testing.T, scripts map[string]string) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	for name, script := range map[string]string{
+	for name, script := range scripts {
+		check(t, os.WriteFile(name, []byte("#!/bin/sh\n"+script), 0o700))
+	}
+}
+
+// TestLauncherWaitsForSlurmBeforeRequeue lets the first question after a loss fail, as on a host that is cut off.
+func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
+	fakeCommands(t, map[string]string{
 		"squeue":   `if [ -e cut ]; then rm cut; echo no answer >&2; exit 1; fi; echo 'RUNNING 1 1 0 n1 n[1-2]'`,
 		"scontrol": `if [ "$1" = requeue ]; then : > requeued; kill $PPID; fi`,
-	} {
-		check(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script), 0o700))
-	}
+	})
 	s, err := prepareWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
 	check(t, err)
 	s.config.Role, s.config.Scheduled, s.slurmNames = policy.Launcher, true, map[int]string{0: "n1", 1: "n2"}
@@ -30,5 +38,59 @@ func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
 	s.requeue()
 	if _, err := os.Stat("requeued"); err != nil {
 		t.Error("the job was not requeued")
+	}
+}
+
+func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
+		"scontrol": `if [ "$1" = update ]; then echo refused >&2; exit 1; fi`,
+	})
+	s := scriptSetup(t)
+	s.log, s.slurmNames, s.config.Candidates = newLogger(io.Discard), map[int]string{0: "n1", 1: "n2"}, 2
+	defer s.log.flush()
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for ctx, blames := range map[context.Context]bool{t.Context(): true, canceled: false} {
+		err := s.shrinkAfterSteps(ctx, &policy.Plan{Restarts: 1, Nodes: []int{0}})
+		if !errors.Is(err, errCannotShrink) || strings.Contains(err.Error(), "slurm.conf") != blames {
+			t.Errorf("with the context's error %v: got %v", ctx.Err(), err)
+		}
+	}
+}
+
+// TestSrunWithoutStepFailsRestart gives each check the IDs of the living sruns. Slurm lists no step that waits.
+func TestSrunWithoutStepFailsRestart(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"scontrol": `[ ! -e runs ] || echo "StepId=7.1 State=RUNNING NodeList=n1 Nodes=1 Name=app SrunHost:Pid=n1:$PPID"`,
+	})
+	s := scriptSetup(t)
+	for name, c := range map[string]struct {
+		checks           [][]int
+		hasStep, isStuck bool
+	}{
+		"stuck later":  {checks: [][]int{nil, nil, {5}, {5}}, isStuck: true},
+		"short steps":  {checks: [][]int{{5}, {6}, nil, nil, {7, 8}, {8}}},
+		"running step": {checks: [][]int{{5, 6}, {5, 6}, {5, 6}}, hasStep: true},
+	} {
+		if os.Remove("runs"); c.hasStep {
+			check(t, os.WriteFile("runs", nil, 0o600))
+		}
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			hasFailed := false
+			s.watchSteps(ctx, func() (owners []int) {
+				if len(c.checks) == 0 {
+					cancel()
+					return nil
+				}
+				owners, c.checks = c.checks[0], c.checks[1:]
+				return owners
+			}, func(string) { hasFailed = true })
+			if hasFailed != c.isStuck || len(c.checks) > 0 {
+				t.Errorf("%s: failed: %t, with %d checks left", name, hasFailed, len(c.checks))
+			}
+		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -19,11 +20,12 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
 )
 
 const (
 	// messageMax is the length limit, in bytes, of a line between a guard and its launcher.
-	messageMax = 4096
+	messageMax = 16 << 10
 	// greetingTimeout limits the wait for the first request on a connection.
 	greetingTimeout = 10 * time.Second
 	// writeTimeout limits each write to a guard.
@@ -41,11 +43,14 @@ type request struct {
 	Proof string `json:"proof"` // Proof is the result of prove for a guard.
 	Guard string `json:"guard"` // Guard is a random ID, which stays the same if the guard connects again.
 	Node  string `json:"node"`  // Node is the guard's node, under its name in Rollcall or in the job.
+	// Addresses lists the addresses of the guard's host if the guard takes ssh sessions for ranks.
+	Addresses []netip.Addr `json:"addresses,omitempty"`
 }
 
 // reply is one line from a launcher to a guard.
 type reply struct {
 	policy.Ledger
+	ownSessions
 	Proof string `json:"proof"` // Proof is the result of prove for a launcher.
 }
 
@@ -74,14 +79,16 @@ type server struct {
 	sessions    map[*session]bool
 	connections map[string]int // connections counts the open connections of each guard.
 	strangers   []net.Conn     // strangers lists the connections that have sent no request yet, oldest first.
+	outgoing    connectionTable
 }
 
 // session is the connection of a guard.
 type session struct {
-	conn    net.Conn
-	proof   string // proof is the launcher's proof for this guard.
-	changed chan struct{}
-	writing sync.Mutex
+	conn      net.Conn
+	proof     string       // proof is the launcher's proof for this guard.
+	addresses []netip.Addr // addresses is from the guard's first request.
+	changed   chan struct{}
+	writing   sync.Mutex
 }
 
 // serveGuards listens on a free port until ctx is done.
@@ -150,13 +157,13 @@ func (v *server) serve(s *session) {
 	_ = s.conn.SetReadDeadline(time.Now().Add(greetingTimeout))
 	r, ok := v.read(lines)
 	v.removeStranger(s.conn)
-	if s.proof = prove(v.secret, r.Guard, policy.Launcher); !ok || !v.open(s, r.Guard) {
+	if s.proof, s.addresses = prove(v.secret, r.Guard, policy.Launcher), r.Addresses; !ok || !v.open(s, r.Guard) {
 		return
 	}
 	_ = s.conn.SetReadDeadline(time.Time{})
 	guard := r.Guard
 	for ; ok; r, ok = v.read(lines) {
-		s.write(v.answer(guard, r))
+		v.write(s, v.answer(guard, r))
 	}
 	// A connection that timed out does not show that the guard has exited.
 	v.close(s, guard, lines.Err() == nil || errors.Is(lines.Err(), syscall.ECONNRESET))
@@ -168,11 +175,14 @@ func (v *server) read(lines *bufio.Scanner) (r request, ok bool) {
 }
 
 // write sends a snapshot. It closes the connection after an error, and the guard then connects again and asks.
-func (s *session) write(snapshot policy.Ledger) {
+func (v *server) write(s *session, snapshot policy.Ledger) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	v.mutex.Lock()
+	own := v.outgoing.sessionsTo(s.addresses)
+	v.mutex.Unlock()
 	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if json.NewEncoder(s.conn).Encode(reply{snapshot, s.proof}) != nil {
+	if json.NewEncoder(s.conn).Encode(reply{snapshot, own, s.proof}) != nil {
 		s.conn.Close()
 	}
 }
@@ -208,7 +218,7 @@ func (v *server) notify(s *session) {
 		summary := v.published
 		v.mutex.Unlock()
 		summary.Unasked = true
-		if s.write(summary); summary.Ended {
+		if v.write(s, summary); summary.Ended {
 			return
 		}
 	}
@@ -221,6 +231,24 @@ func (v *server) publish() {
 		return
 	}
 	v.published = now
+	v.notifyAll()
+}
+
+// addConnections marks the launcher's host as shared, and notifies the guards of the job's new connections.
+func (v *server) addConnections(open []proctree.Connection) {
+	v.mutex.Lock()
+	defer v.mutex.Unlock()
+	isFirst := v.outgoing == nil
+	if isFirst {
+		v.outgoing = connectionTable{}
+	}
+	if v.outgoing.add(open) || isFirst {
+		v.notifyAll()
+	}
+}
+
+// notifyAll wakes notify for each guard. The caller must hold the mutex.
+func (v *server) notifyAll() {
 	for s := range v.sessions {
 		select {
 		case s.changed <- struct{}{}:
@@ -254,10 +282,10 @@ func (v *server) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error)
 	return v.registry.Sync(*s, time.Since(v.began)), nil
 }
 
-// unguarded returns the nodes that have no guard.
-func (v *server) unguarded() []int {
+// unguarded returns the nodes of a plan that have no guard.
+func (v *server) unguarded(p *policy.Plan) []int {
 	snapshot, _ := v.sync(context.Background(), &policy.Sync{})
-	return snapshot.Unguarded
+	return slices.DeleteFunc(snapshot.Unguarded, func(i int) bool { return !p.Uses(i) })
 }
 
 // end notifies the guards that the launcher exits.

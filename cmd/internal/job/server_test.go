@@ -4,11 +4,13 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
 )
 
 // startServer serves the guards of a job with the nodes a and b, and returns what they need to connect.
@@ -70,6 +72,30 @@ func TestLauncherWithoutLeasePollsItsGuards(t *testing.T) {
 	_, err := newLink(h, "b", func(snapshot *policy.Ledger) { unasked <- snapshot }).sync(t.Context(), &policy.Sync{})
 	if check(t, err); receive(t, unasked).Poll != 1 {
 		t.Error("the guard was not polled")
+	}
+}
+
+// TestGuardLearnsOfItsOwnConnections reports more connections than a reply can hold.
+func TestGuardLearnsOfItsOwnConnections(t *testing.T) {
+	v, h := startServer(t.Context(), t)
+	h.Origins = localAddresses()
+	connection := func(from uint16, to string) proctree.Connection {
+		return proctree.Connection{From: netip.AddrPortFrom(h.Origins[0], from), To: netip.MustParseAddrPort(to)}
+	}
+	own, foreign := connection(40000, "127.0.0.1:22"), connection(40001, "127.0.0.1:22")
+	unasked := make(chan *policy.Ledger, 8)
+	l := newLink(h, "b", func(snapshot *policy.Ledger) { unasked <- snapshot })
+	_, err := l.sync(t.Context(), &policy.Sync{})
+	if check(t, err); !l.own.Load().contains(foreign) {
+		t.Error("a job that is alone on its host does not get all sessions")
+	}
+	open := []proctree.Connection{own, connection(40001, "192.0.2.1:22")}
+	for i := range uint16(2 * connectionsMax) {
+		open = append(open, connection(50000+i, "127.0.0.1:60000"))
+	}
+	v.addConnections(open)
+	if receive(t, unasked); !l.own.Load().contains(own) || l.own.Load().contains(foreign) {
+		t.Error("the guard misses the job's session, or takes that of another job")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/launch"
@@ -40,9 +41,18 @@ type setup struct {
 
 	hasDefaultDir bool // hasDefaultDir is true if the wrapper has chosen Dir itself.
 	hasBatchHost  bool // hasBatchHost is true if Slurm has named the host of a batch script at a launcher's start.
+	// wantsNodeFailure is true if a launcher's job cannot be requeued, and if Slurm would give it the state NODE_FAIL.
+	wantsNodeFailure bool
+
+	// doubt says what has happened during the last start that makes a restart unsafe. It is nil if nothing has.
+	doubt atomic.Pointer[string]
+	// earlierRestarts is the number of times that a whole script was restarted before Slurm last requeued its job.
+	earlierRestarts int
 
 	directory *directory // directory is nil unless the wrapper is a peer.
 	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
+	// sessions is nil unless the wrapper is a launcher whose guards take ssh sessions for ranks.
+	sessions *sessionWatch
 }
 
 // newSetup reads the environment.
@@ -96,7 +106,7 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 // readLine recognizes the launcher. A line that it does not understand runs unchanged, as it would without a wrapper.
 func (s *setup) readLine() {
 	isOneOfSeveral := s.Dir != "" || s.isSlurmTask() && !s.Launcher
-	if isOneOfSeveral && !launch.RunsOnEachNode(s.Command) { // Each node launches only local ranks.
+	if s.Script || isOneOfSeveral && !launch.RunsOnEachNode(s.Command) { // Such a node launches only local ranks.
 		return
 	}
 	s.line, s.unclear = launch.Parse(s.Command, s.Getenv)
@@ -262,7 +272,7 @@ func (s *setup) description() string {
 	}
 	c := &s.config
 	text := fmt.Sprintf("--nodes %s --grace %s --restart %d --min-nodes %d --max-nodes %d",
-		foldInOrder(s.hosts.Hosts), grace, c.Restarts, c.MinNodes, c.MaxNodes)
+		hostfile.FoldInOrder(s.hosts.Hosts), grace, c.Restarts, c.MinNodes, c.MaxNodes)
 	if s.AvoidDegraded {
 		text += " --avoid-degraded"
 	}

@@ -130,7 +130,8 @@ func TestWrapperIsInChargeOnlyOfWholeAllocation(t *testing.T) {
 		s.cluster, s.config.Nodes = &cluster{self: "n1", members: names.Hosts{}}, nil
 		s.cluster.members.Add("n1")
 		s.cluster.members.Add("n2")
-		if s.watchKnownNodes(t.Context()); s.isInCharge() != want {
+		s.config.Scheduled = true
+		if s.watchKnownNodes(t.Context()); s.usesAllNodes() != want || s.ownsJob() != want {
 			t.Errorf("%s: got %t", line, !want)
 		}
 	}
@@ -253,7 +254,7 @@ func TestNameOfInterfaceFindsItsHost(t *testing.T) {
 
 func TestFoldInOrderKeepsTheOrder(t *testing.T) {
 	names := []string{"n08", "n09", "n10", "n01", "n02", "gpu1"}
-	folded := foldInOrder(names)
+	folded := hostfile.FoldInOrder(names)
 	if back, _ := hostlist.Expand(folded); folded != "n[08-10],n[01-02],gpu1" || !slices.Equal(back, names) {
 		t.Errorf("got %s", folded)
 	}

@@ -3,12 +3,15 @@ package job
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -30,6 +33,15 @@ type wrapper struct {
 	hostfile string         // hostfile is the path of the generated host file, or empty.
 	canceled syscall.Signal // canceled is the signal that asked the wrapper to end, or 0.
 	findings findingsWatch
+	trial    *trial // trial is nil before the first restart, and outside Slurm.
+
+	terminated []int     // terminated lists the processes that got the last SIGTERM.
+	trapEnd    time.Time // trapEnd is trapTime after that signal. It is zero again from the next start on.
+
+	ctx      context.Context // ctx is done when the wrapper has finished.
+	loop     *loop
+	probedAt time.Time      // probedAt is the last time at which the wrapper made Slurm contact the job's nodes.
+	requests sync.WaitGroup // requests waits for the requests to Slurm that run in the background.
 }
 
 // wrap runs the command until the job has ended. The context limits only the preparation.
@@ -37,15 +49,19 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	runtime.LockOSThread() // proctree.Start needs this.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	w, l := &wrapper{setup: s, input: &input{}}, newLoop(s.log)
+	l := newLoop(s.log)
+	w := &wrapper{setup: s, input: &input{}, ctx: ctx, loop: l}
 	defer w.removeHostfile()
+	defer func() { w.trial.close() }()
 	if err := w.connect(ctx, l); err != nil {
 		return Result{}, err
 	}
 	if s.config.Role == policy.Rank && s.config.Self >= s.config.MaxNodes && s.hasDefaultDir {
 		return Result{}, nil // No restart needs this spare.
 	}
-	w.announce(preparation)
+	if first := s.config.FirstPlan(); !w.takesFirstStep(&first) {
+		w.announce(preparation)
+	}
 	if s.cluster != nil && s.config.Restarts > 0 {
 		w.input = newInput(syscall.Stdin)
 		defer w.input.close()
@@ -53,7 +69,8 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	go w.receiveSignals(ctx, l, signals, childSignals())
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
 	exit, err := l.run(ctx, s.config)
-	if s.server != nil {
+	w.trial.stopWatching()
+	if w.requests.Wait(); s.server != nil {
 		s.server.end()
 		w.guards.awaitExit()
 	}
@@ -73,8 +90,9 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 		}
 	case c.Role == policy.Launcher && w.cluster != nil:
 		w.server, err = serveGuards(ctx, w.setup, w.cluster.ownView())
-		if l.ledger = w.server; c.Scheduled && len(c.Nodes) > 1 {
+		if l.ledger = w.server; err == nil && c.Scheduled && len(c.Nodes) > 1 {
 			w.guards, w.guardsHoldCPUs = &slurmGuards{setup: w.setup, ctx: ctx}, !slurm.SharesEverything(ctx)
+			w.sessions = w.watchSessions(ctx)
 		}
 	}
 	if err == nil && w.cluster != nil {
@@ -126,6 +144,11 @@ func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children
 }
 
 func (w *wrapper) forward(s syscall.Signal) {
+	// A script's trap can send the signal to its process group. Slurm refuses to requeue a job that was really canceled.
+	if s == syscall.SIGTERM && w.Script && !w.trapEnd.IsZero() {
+		w.doubt.Store(new("the wrapper got SIGTERM while it was ending the script, either from Slurm or from one of the script's traps"))
+		return
+	}
 	if (s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
@@ -145,12 +168,29 @@ func (w *wrapper) observe(in *policy.Input) {
 	if in.Canceled = w.canceled != 0; w.tree != nil {
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty}
 	}
+	if w.trial.hasFailed() && !in.Canceled {
+		in.Process.Exited, in.Process.Failed = true, true
+	}
 }
 
-func (w *wrapper) signalAll(signals ...syscall.Signal) []int { return w.tree.SignalAll(signals...) }
+func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
+	switch signals[0] {
+	case syscall.SIGTERM:
+		w.sessions.refresh()
+		w.terminated, err = w.tree.SignalAll(signals...)
+		w.trapEnd = time.Now().Add(trapTime)
+		return w.terminated, err
+	case syscall.SIGKILL:
+		if w.tree.Reap(); w.Script { // The search after the last SIGCHLD may have failed.
+			return w.killScript()
+		}
+	}
+	return w.tree.SignalAll(signals...)
+}
 
-// react logs the findings that have appeared or cleared.
+// react logs the findings that have appeared or cleared, and prepares Slurm for a loss.
 func (w *wrapper) react(out *policy.Output) {
+	w.probeMissingNodes(out)
 	speaks := w.reportsFindings(&out.Plan)
 	for _, message := range w.findings.report(&out.Plan, speaks) {
 		w.log.printf("%s", message)
@@ -159,8 +199,18 @@ func (w *wrapper) react(out *policy.Output) {
 }
 
 func (w *wrapper) start(p *policy.Plan) error {
+	if doubt := w.doubt.Load(); doubt != nil { // It may have arisen after the machine had asked for obstacles.
+		return fmt.Errorf("%w: %s", errInDoubt, *doubt)
+	}
+	w.trapEnd = time.Time{}
 	stdin, err := w.input.open()
 	if err != nil {
+		return err
+	}
+	if err := w.prepareAllocation(p); err != nil {
+		return err
+	}
+	if err := w.countStart(w.ctx, p); err != nil {
 		return err
 	}
 	command := w.Command
@@ -173,8 +223,15 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if p.Restarts > 0 && w.line != nil && w.speaksForJob(p) {
 		w.log.printf("starting %s", launch.Quote(command))
 	}
-	w.guards.cover(p)
-	w.tree, err = proctree.Start(command, w.environment(p, w.hostfile), stdin)
+	env := w.beginTrial(p, w.environment(p, w.hostfile))
+	isFirstStep := w.takesFirstStep(p)
+	if !isFirstStep {
+		w.guards.cover(p, false)
+		w.coverThroughLauncher(p, env)
+	}
+	if w.tree, err = proctree.Start(command, env, stdin); err == nil && isFirstStep {
+		w.coverRunningStep(p)
+	}
 	return err
 }
 
@@ -200,12 +257,16 @@ func (w *wrapper) removeHostfile() {
 }
 
 func (w *wrapper) failToStart(err error) Result {
-	if errors.Is(err, errInputLost) {
+	if errors.Is(err, errInputLost) || errors.Is(err, errLossUnhandled) || errors.Is(err, errCannotShrink) || errors.Is(err, errInDoubt) {
 		w.log.printf("the job is not restarted, because %v", err)
 		return w.finish(policy.ExitLost)
 	}
 	w.recordEnd()
-	return w.reportFailedStart(err)
+	result := w.reportFailedStart(err)
+	if w.trial != nil && w.requeue() {
+		return Result{Code: CodeLost}
+	}
+	return result
 }
 
 // reportFailedStart logs the error, and returns the exit code that a shell would use.
@@ -219,27 +280,57 @@ func (s *setup) reportFailedStart(err error) Result {
 
 func (w *wrapper) finish(exit policy.Exit) Result {
 	switch {
-	case exit == policy.ExitUnused, exit == policy.ExitReplaced && w.isTaskItself(): // srun fails if any task does.
+	case exit == policy.ExitUnused:
 		return Result{}
 	case w.wasEndedByGuard():
 		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
 		return Result{Code: CodeLost}
 	case exit == policy.ExitCanceled:
 		return Result{Signal: w.canceled}
-	case exit == policy.ExitReplaced:
+	case exit == policy.ExitLost && (w.requeue() || !w.isReplaced()):
 		return Result{Code: CodeLost}
-	case exit == policy.ExitLost:
-		w.requeue()
-		return Result{Code: CodeLost}
+	case exit == policy.ExitLost, exit == policy.ExitReplaced:
+		return w.finishReplaced()
 	}
 	// A host that shuts down cancels its peer, and the other peers must be able to continue without it.
 	if w.canceled == 0 {
 		w.recordEnd()
+		if w.endFailedRestart() {
+			return Result{Code: CodeLost}
+		}
 	}
-	if w.tree.Status.Signaled() {
-		return Result{Signal: w.tree.Status.Signal()}
+	return resultOf(w.tree)
+}
+
+// resultOf returns the result of a command that has exited.
+func resultOf(tree *proctree.Tree) Result {
+	if tree.Status.Signaled() {
+		return Result{Signal: tree.Status.Signal()}
 	}
-	return Result{Code: w.tree.Status.ExitStatus()}
+	return Result{Code: tree.Status.ExitStatus()}
+}
+
+// finishReplaced ends a peer without which the job continues. srun can end all tasks if one of them fails or ends
+// early, so a task stays until the job has ended, and then succeeds.
+func (w *wrapper) finishReplaced() Result {
+	if w.isSlurmTask() {
+		ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+		defer cancel()
+		w.directory.awaitEnd(ctx, w.config.Restarts)
+	}
+	if w.isTaskItself() {
+		return Result{}
+	}
+	return Result{Code: CodeLost}
+}
+
+// isReplaced reports whether the other peers have restarted the job without this node.
+func (s *setup) isReplaced() bool {
+	if s.directory == nil || !s.isSlurmTask() {
+		return false
+	}
+	l, err := s.directory.read()
+	return err == nil && l.Plan != nil && l.Plan.Refusal == "" && slices.Contains(l.Plan.Lost, s.config.Self)
 }
 
 // recordEnd notifies the other peers that the command has finished on this node.

@@ -191,7 +191,7 @@ func Load(path string) (Ring, error) {
 // state, the node's group signs.
 func MissingSigningKeyError(path string, signs uint32) error {
 	return fmt.Errorf("%s lacks key %v, which signs the frames of this node's group; copy the cluster's key file here, "+
-		"or, if that file is lost and all nodes have the new one, run `rollcall detach --all` on every node", path, ID(signs))
+		"or, if that key was retired too early, run `rollcall detach --all` on the members that lack the new key and restart them", path, ID(signs))
 }
 
 // Create generates a key and durably writes it to a new file with mode 0400. It never overwrites a file, because a

@@ -121,7 +121,14 @@ func hasListener(address string) bool {
 	defer unix.Close(fd)
 	// A dialer's deadline would also count the time in which this process waits for a CPU.
 	timeout := unix.NsecToTimeval(probeTimeout.Nanoseconds())
-	return unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout) == nil && unix.Connect(fd, to) == nil
+	if unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout) != nil {
+		return false
+	}
+	for { // The kernel does not restart a call with a timeout after a signal.
+		if err := unix.Connect(fd, to); err != unix.EINTR {
+			return err == nil || err == unix.EISCONN
+		}
+	}
 }
 
 // Share is a control function that lets a socket bind a port that is reserved for this process's user.

@@ -208,6 +208,15 @@ func capture(t testing.TB) int {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int((&rail{etherType: unix.ETH_P_ALL}).protocol()))
 	must.Do(t, err)
 	t.Cleanup(func() { unix.Close(fd) })
-	must.Do(t, errors.Join(enlargeBuffers(fd), unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1)))
+	// RHEL 8 lacks PACKET_IGNORE_OUTGOING, so a filter does its job.
+	const packetType = 0xfffff000 + 4 // SKF_AD_OFF + SKF_AD_PKTTYPE
+	code := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: packetType},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.PACKET_OUTGOING, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 1<<32 - 1},
+	}
+	filter := &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
+	must.Do(t, errors.Join(enlargeBuffers(fd), unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, filter)))
 	return fd
 }

@@ -21,12 +21,12 @@ type acceptor struct {
 	log    zerolog.Logger
 	ctx    context.Context // ends with the server
 	ready  chan net.Conn
-	failed chan error
+	closed chan struct{} // closed when the listener is closed
 }
 
 func newAcceptor(ctx context.Context, s *Server, l net.Listener) *acceptor {
 	a := &acceptor{
-		Listener: l, server: s, ctx: ctx, ready: make(chan net.Conn), failed: make(chan error),
+		Listener: l, server: s, ctx: ctx, ready: make(chan net.Conn), closed: make(chan struct{}),
 		log: s.Log.Sample(&zerolog.BurstSampler{Burst: 5, Period: time.Minute}),
 	}
 	go a.run()
@@ -38,27 +38,32 @@ func (a *acceptor) Accept() (net.Conn, error) {
 	select {
 	case c := <-a.ready:
 		return c, nil
-	case err := <-a.failed:
-		return nil, err
+	case <-a.closed:
+		return nil, net.ErrClosed
 	case <-a.ctx.Done():
 		return nil, net.ErrClosed
 	}
 }
 
-// run accepts connections until the server ends. It passes errors to the HTTP server, which pauses after a temporary
-// error and ends after any other.
+// acceptRetryDelay is the pause after a failure to accept a connection.
+const acceptRetryDelay = 20 * time.Millisecond
+
+// run accepts connections until the listener is closed. Every other error is temporary: the host lacks memory or
+// descriptors, or Linux reports a network error of the new connection, as accept(2) describes.
 func (a *acceptor) run() {
 	s := a.server
 	for {
 		raw, err := a.Listener.Accept()
-		if err != nil {
-			select {
-			case a.failed <- err:
-				continue
-			case <-a.ctx.Done():
-				return
-			}
+		if errors.Is(err, net.ErrClosed) {
+			close(a.closed)
+			return
 		}
+		if err != nil {
+			a.log.Warn().Err(err).Msg("failed to accept an RPC connection; retrying")
+			time.Sleep(acceptRetryDelay)
+			continue
+		}
+		s.connections.Add(1)
 		to := poolNew
 		if s.Sender != nil && s.Sender.peers.hasHost(remoteHost(raw)) {
 			to = poolPriority

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strconv"
+	"syscall"
 
 	"rollcall/cmd/internal/degraded"
 	"rollcall/control"
@@ -96,4 +99,37 @@ func targetQueryOf(r *http.Request) (TargetQuery, error) {
 		return TargetQuery{}, fmt.Errorf("invalid query %.80q: want numbers for group, slots, key and hops", r.URL.RawQuery)
 	}
 	return TargetQuery{uint16(group), slots, uint32(key), uint8(hops)}, nil
+}
+
+// AcceptsTCP reports whether a peer's host accepts a connection to its daemon's port on any rail before ctx ends. It
+// returns an error if this host could not even try. The peer's daemon notices the connection only if wake is true,
+// because its listener waits for data.
+func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (accepted bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	addresses := s.rails.addresses(address)
+	results := make(chan error, len(addresses))
+	for _, at := range addresses {
+		go func() {
+			c, err := (&net.Dialer{LocalAddr: s.rails.local}).DialContext(ctx, "tcp", at)
+			if err == nil {
+				if wake {
+					_, _ = c.Write([]byte{0})
+				}
+				_ = c.(*net.TCPConn).SetLinger(0) // After a reset, the peer does not report a failed TLS handshake.
+				c.Close()
+			}
+			results <- err
+		}()
+	}
+	for range addresses {
+		failure := <-results
+		if failure == nil {
+			return true, nil
+		}
+		if !isNoRoute(failure) && !errors.Is(failure, syscall.ECONNREFUSED) && !os.IsTimeout(failure) && !errors.Is(failure, syscall.EACCES) {
+			err = failure
+		}
+	}
+	return false, err
 }

@@ -29,10 +29,12 @@ type Identity struct {
 	held          atomic.Pointer[authorities]
 }
 
-// authorities is an immutable set of certificate authorities, one for each key that the node holds.
+// authorities is a set of certificate authorities, one for each key that the node holds. The set never changes.
 type authorities struct {
 	list []*authority
 	pool *x509.CertPool
+	// lacksNext is true once this node has called a server that holds a later key.
+	lacksNext atomic.Bool
 }
 
 // NewIdentity derives a certificate authority from each key in r.
@@ -62,6 +64,9 @@ func (i *Identity) Use(r key.Ring) error {
 	i.held.Store(next)
 	return nil
 }
+
+// LacksNextKey reports whether this node has missed the start of a rotation, because a peer holds a later key.
+func (i *Identity) LacksNextKey() bool { return i.held.Load().lacksNext.Load() }
 
 // find returns the authority for a key, or nil.
 func (as *authorities) find(id key.ID) *authority {
@@ -149,6 +154,10 @@ func (i *Identity) clientTLS() *tls.Config {
 			a, err := h.acceptable(asked.AcceptableCAs)
 			if err != nil {
 				return nil, err
+			}
+			// A server lists its keys in the order of its file.
+			if _, err := h.acceptable(asked.AcceptableCAs[len(asked.AcceptableCAs)-1:]); err != nil {
+				h.lacksNext.Store(true)
 			}
 			return a.certificate()
 		},

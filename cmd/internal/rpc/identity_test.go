@@ -40,6 +40,9 @@ func TestCallsAcrossRotation(t *testing.T) {
 			if apart := called+calling == "oldnew" || called+calling == "newold"; apart != (err != nil) {
 				t.Errorf("%s calls %s: %v", calling, called, err)
 			}
+			if lacks := caller.LacksNextKey(); called != "swapped" && lacks != (calling == "old" && called == "both") {
+				t.Errorf("%s calls %s, and lacks the next key: %v", calling, called, lacks)
+			}
 			if err == nil {
 				<-taken
 			}

@@ -240,6 +240,9 @@ type Announcements struct {
 	// Outages are the announced network outages. They have a list of their own, because release 0.3 would interpret
 	// entries of Down as nodes that are down.
 	Outages []Announcement `json:"outages,omitempty"`
+
+	// Findings are the acknowledged findings. Their IDs take the place of the names of nodes.
+	Findings []Announcement `json:"findings,omitempty"`
 }
 
 // Announcement is one announcement by an operator about a set of nodes.

@@ -34,16 +34,16 @@ type railTable struct {
 	names names.Resolver // for daemons that are known by host name
 }
 
-// add records the rails of a peer. If the peer's RPC address is on its first rail, the peer listens on the same port on
-// every rail. Otherwise the address was configured explicitly and is the only one.
+// add records the rails of a peer. If the peer's RPC address is on one of its rails, the peer listens on the same port
+// on every rail. Otherwise the address was configured explicitly and is the only one.
 func (t *railTable) add(p *control.Peer) {
 	at, err := netip.ParseAddrPort(p.RPC)
-	if err != nil || len(p.Rails) < 2 || p.Rails[0].UDP.Addr() != at.Addr() {
+	if err != nil || len(p.Rails) < 2 || !slices.ContainsFunc(p.Rails, func(e control.Endpoint) bool { return e.UDP.Addr() == at.Addr() }) {
 		return
 	}
 	all := []string{p.RPC}
-	for _, rail := range p.Rails[1:] {
-		if addr := rail.UDP.Addr(); addr.IsValid() {
+	for _, rail := range p.Rails {
+		if addr := rail.UDP.Addr(); addr.IsValid() && addr != at.Addr() {
 			all = append(all, netip.AddrPortFrom(addr, at.Port()).String())
 		}
 	}

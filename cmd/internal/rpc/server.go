@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"net/http"
 	"net/netip"
@@ -81,7 +80,12 @@ type Server struct {
 	gate     sync.Mutex // for low-priority handshakes; see gatedConn
 	accepted atomic.Uint64
 	rejected atomic.Uint64
+
+	connections atomic.Uint64
 }
+
+// Connections returns the number of TCP connections that the server has accepted.
+func (s *Server) Connections() uint64 { return s.connections.Load() }
 
 // Counts returns the number of accepted messages and the number of rejected RPCs, including failed TLS handshakes.
 func (s *Server) Counts() (taken, refused uint64) { return s.accepted.Load(), s.rejected.Load() }
@@ -112,7 +116,6 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		WriteTimeout:   2 * readTimeout,
 		IdleTimeout:    idleTimeout,
 		MaxHeaderBytes: headerMax,
-		ErrorLog:       log.New(io.Discard, "", 0),
 	}
 	h.DisableGeneralOptionsHandler = true // withKeepAlive handles "OPTIONS *".
 	defer h.Close()

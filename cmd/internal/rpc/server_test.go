@@ -11,8 +11,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,6 +40,13 @@ func hello(from string) control.Message {
 // accepted messages.
 func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
 	t.Helper()
+	l, err := Listen("127.0.0.1:0")
+	must.Do(t, err)
+	return serveOn(t, k, l)
+}
+
+func serveOn(t *testing.T, k key.Key, l net.Listener) (*Server, string, <-chan control.Message) {
+	t.Helper()
 	taken := make(chan control.Message, 100)
 	s := &Server{
 		Cluster:  "tofu",
@@ -45,8 +54,6 @@ func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
 		Deliver:  func(m control.Message, _ func()) error { taken <- m; return nil },
 		Log:      zerolog.Nop(),
 	}
-	l, err := Listen("127.0.0.1:0")
-	must.Do(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- s.Serve(ctx, l) }()
@@ -401,4 +408,36 @@ func TestInboundFailureIsReported(t *testing.T) {
 // serverTLS returns a server configuration that admits every client with the cluster key.
 func (i *Identity) serverTLS() *tls.Config {
 	return i.serverTLSIf(func(*tls.ClientHelloInfo) error { return nil })
+}
+
+// failingListener returns each of its errors once before it accepts a connection.
+type failingListener struct {
+	net.Listener
+	errs []syscall.Errno
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	if len(l.errs) == 0 {
+		return l.Listener.Accept()
+	}
+	err := &net.OpError{Op: "accept", Net: "tcp", Err: os.NewSyscallError("accept4", l.errs[0])}
+	l.errs = l.errs[1:]
+	return nil, err
+}
+
+func TestServerSurvivesFailedAccept(t *testing.T) {
+	l, err := Listen("127.0.0.1:0")
+	must.Do(t, err)
+	k := key.Generate()
+	_, addr, taken := serveOn(t, k, &failingListener{l, []syscall.Errno{
+		syscall.ENOMEM, syscall.ENOBUFS, syscall.EMFILE, syscall.EPROTO, syscall.EHOSTUNREACH, syscall.EPERM,
+	}})
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
+	select {
+	case <-taken:
+	case <-time.After(30 * time.Second):
+		t.Error("the message did not arrive")
+	}
 }

@@ -36,10 +36,10 @@ func Programs(path string, mayBeMissing bool) (programs []string, err error) {
 		at := filepath.Join(path, e.Name())
 		info, err := os.Stat(at)
 		// The systemd service cannot see /home and has a private /tmp.
-		if err != nil && e.Type() == fs.ModeSymlink && !isLeftover(e.Name()) {
+		if err != nil && e.Type() == fs.ModeSymlink && !IsLeftover(e.Name()) {
 			refused = append(refused, fmt.Errorf("follow the symbolic link: %w; point it at a file that the daemon can access", err))
 		}
-		if isLeftover(e.Name()) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
+		if IsLeftover(e.Name()) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 			continue
 		}
 		if err := Path(at); err != nil {
@@ -51,7 +51,7 @@ func Programs(path string, mayBeMissing bool) (programs []string, err error) {
 	return programs, errors.Join(refused...)
 }
 
-// isLeftover reports whether name looks like a hidden file, or a backup made by an editor or a package manager.
-func isLeftover(name string) bool {
+// IsLeftover reports whether name looks like a hidden file, or a backup made by an editor or a package manager.
+func IsLeftover(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.HasSuffix(name, "~") || strings.Contains(name, ".dpkg-") || strings.Contains(name, ".rpm")
 }

@@ -353,3 +353,10 @@ func TestProcessRunsUntilLastThreadExits(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestNodesAreDividedAmongGroups(t *testing.T) {
+	o := Options{Nodes: 8, Groups: 2}
+	if err := o.resolveSize(); err != nil || o.PerGroup != 4 {
+		t.Errorf("got groups of %d nodes, and the error %v", o.PerGroup, err)
+	}
+}

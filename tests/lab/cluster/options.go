@@ -21,7 +21,7 @@ import (
 // Options describes a cluster. A zero field selects the default.
 type Options struct {
 	Lab string `json:"lab"`
-	// Nodes is the number of nodes. With several groups it is computed from PerGroup.
+	// Nodes is the number of nodes. With several groups, it is divided among them unless PerGroup is set.
 	Nodes int `json:"nodes"`
 	// Groups is the number of groups (default 1). Each has a bridge, and a router connects them.
 	Groups int `json:"groups"`
@@ -112,6 +112,11 @@ func (o *Options) resolveSize() error {
 			return fmt.Errorf("lab %s: invalid number of nodes %d: a group must have 1 to %d nodes", o.Lab, o.Nodes, control.Slots)
 		}
 		return nil
+	}
+	if o.PerGroup == 0 && o.Groups > 0 {
+		if o.PerGroup = o.Nodes / o.Groups; o.Nodes%o.Groups != 0 {
+			return fmt.Errorf("lab %s: cannot divide %d nodes into %d equal groups: give --per-group", o.Lab, o.Nodes, o.Groups)
+		}
 	}
 	if o.Groups < 0 || o.Groups > netlab.MaxSegments || o.PerGroup < 1 || o.PerGroup > netlab.MaxSegmentSize {
 		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes (--per-group)",

@@ -64,7 +64,8 @@ func (s *Site) runRemoteCommand(node string, c *net.TCPConn) error {
 	}
 	defer output.Close()
 	cmd := exec.Command("/bin/sh", "-c", strings.TrimSuffix(script, "\x00"))
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = s.Dir, s.env, output, output
+	ends := strings.ReplaceAll(fmt.Sprintf("SSH_CONNECTION=%v %v", c.RemoteAddr(), c.LocalAddr()), ":", " ")
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = s.Dir, append([]string{ends}, s.env...), output, output
 	if err := s.startAs(s.user, node, cmd); err != nil {
 		return err
 	}

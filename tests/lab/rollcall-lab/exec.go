@@ -35,8 +35,8 @@ func execCommand() *cobra.Command {
 		Short: "Run a command on a node",
 		Long: `Run a command on a node. The command sees the node's network devices, host name and boot ID, and
 resolves the names of the other nodes. The node's daemon is at the default socket, which
-ROLLCALL_SOCKET also names. TMPDIR is a directory of the node, and all other files are shared with
-this host.
+ROLLCALL_SOCKET also names, and ROLLCALL_CONFIG names its configuration. TMPDIR is a directory of
+the node, and all other files are shared with this host.
 
 The command replaces rollcall-lab, so it keeps the standard streams, receives signals and sets the
 exit code. "kill" and "down" end the command and all its descendants.

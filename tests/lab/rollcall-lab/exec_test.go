@@ -88,10 +88,11 @@ func TestExecShowsTheNodeAsAHost(t *testing.T) {
 	dir, err := os.Getwd()
 	must.Do(t, err)
 	for script, want := range map[string]string{
-		"uname -n":                         n.Name,
-		"pwd -P":                           dir,
-		"cat":                              "input",
-		"getent hosts n02 | cut -d' ' -f1": n.IPv4.String(),
+		"uname -n":                               n.Name,
+		"grep -c '^node .*n02' $ROLLCALL_CONFIG": "1",
+		"pwd -P":                                 dir,
+		"cat":                                    "input",
+		"getent hosts n02 | cut -d' ' -f1":       n.IPv4.String(),
 		"ls /sys/class/net | grep -x " + n.Interface():                                      n.Interface(),
 		"grep -c " + n.IPv4.String() + " /proc/net/fib_trie >/dev/null && echo own address": "own address",
 		"setpriv --reuid 65534 --regid 65534 --clear-groups cat $ROLLCALL_SOCKET":           "second",

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
 )
@@ -18,7 +20,7 @@ func TestInvalidArgumentsFail(t *testing.T) {
 	const lab = "wronguse"
 	for _, args := range []string{
 		"kill", "kill n01", "status", "status -o yaml", "cut n01 --one-way up", "loss n01 101", "loss n01 some", "flip n01 0s", "flip n01 often",
-		"partition", "partition n[01-03 n04", "down --all n01", "up --nodes 0", "up --groups 2",
+		"partition", "partition n[01-03 n04", "down --all n01", "up --nodes 0", "up --groups 2 --nodes 7",
 		"up --groups 249 --per-group 1", "up --nodes 100000", "up --name Wrong-Use",
 		"bench --parts all", "bench --size 3", "bench --cost-nodes 257", "bench --span 1ms", "bench --corosync /missing",
 		"bench --interval fast", "bench --trials 0", "bench --nodes 2 --trials 1",
@@ -85,5 +87,15 @@ func TestDownRemovesOneLab(t *testing.T) {
 		if labs := existing(); slices.Contains(labs, step.gone) || !slices.Contains(labs, step.left) {
 			t.Errorf("after %v, the labs are %v", step.args, labs)
 		}
+	}
+}
+
+func TestExtraMayBeRepeated(t *testing.T) {
+	var o cluster.Options
+	flags := pflag.NewFlagSet("up", pflag.ContinueOnError)
+	optionFlags(flags, &o)
+	must.Do(t, flags.Parse([]string{"--extra", "a = 1", "--extra", "b = 2"}))
+	if o.Extra != "a = 1\nb = 2" {
+		t.Errorf("the extra lines are %q", o.Extra)
 	}
 }

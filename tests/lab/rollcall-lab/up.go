@@ -37,7 +37,10 @@ func optionFlags(f *pflag.FlagSet, o *cluster.Options) {
 		"`time` that founders wait for nodes that do not answer (default: depends on --interval and --nodes)")
 	f.IntVar(&o.Rails, "rails", 1, "number of network interfaces per node, each on its own bridge")
 	f.BoolVar(&o.IPv6, "ipv6", false, "send frames over IPv6")
-	f.StringVar(&o.Extra, "extra", "", "additional configuration `lines` for every node, such as 'prefer = \"n02\"'")
+	f.Func("extra", "additional configuration `lines` for every node, such as 'prefer = \"n02\"'; may be repeated", func(lines string) error {
+		o.Extra = strings.TrimPrefix(o.Extra+"\n"+lines, "\n")
+		return nil
+	})
 	f.StringVar(&o.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
 }
 

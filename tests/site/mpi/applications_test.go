@@ -34,7 +34,7 @@ for step in $(seq 20 20 200); do
 done >>in.lj
 printf '%s\n' 'run 0 post no' 'print "$(step) $(etotal:%.8f)" file result' >>in.lj`
 
-// TestApplicationsReachTheUndisturbedResult runs each program twice with the manual's script for Slurm, and crashes a
+// TestApplicationsReachTheUndisturbedResult runs each program twice behind srun, and crashes a
 // node during the second run. GROMACS repeats its result bit for bit only with the same number of ranks, so it gets a
 // spare node. LAMMPS shrinks, and reads standard input.
 func TestApplicationsReachTheUndisturbedResult(t *testing.T) {
@@ -50,7 +50,7 @@ func TestApplicationsReachTheUndisturbedResult(t *testing.T) {
 			calm := startSlurm(t, jobs.Runtime{Env: append([]string{"OMP_NUM_THREADS=1"}, jobs.OpenMPI.Env...)})
 			calm.startSync(shortGrace)
 			crashed := calm.otherJob()
-			script := strings.NewReplacer("--min-nodes 2", c.limit, "./app", c.command).Replace(documentedScript(t, slurmHeading))
+			script := strings.NewReplacer("--min-nodes 2", c.limit, "./app", c.command).Replace(releasedScript(t, "0.5/srun"))
 			for _, s := range []*slurm{calm, crashed} {
 				s.expectExit(s.start(controller, c.prepare), 0)
 				s.enqueue(script)

@@ -16,7 +16,7 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 	avoiding := startSlurm(t, mpichUnderSrun)
 	staying := avoiding.otherJob()
 	avoiding.submit(documentedScript(t, "Restart without a degraded node"))
-	staying.submit(documentedScript(t, slurmHeading))
+	staying.submit(documentedScript(t, lineHeading))
 	peers := newJob(t, avoiding.site)
 	var wrappers []*jobs.Script
 	for _, node := range peers.site.Names() {

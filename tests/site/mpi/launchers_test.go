@@ -126,3 +126,20 @@ func (r *rig) expectPrivateSecret() {
 		}
 	}
 }
+
+// TestSpawnedRankIsPausedOnCutOffNode runs one rank that starts the others with MPI_Comm_spawn.
+func TestSpawnedRankIsPausedOnCutOffNode(t *testing.T) {
+	r := startRig(t, openMPI.runtime, shortGrace)
+	must.Do(t, r.Write("hosts", openMPI.hosts))
+	source, err := os.ReadFile("testdata/spawn.c")
+	must.Do(t, err)
+	must.Do(t, r.Write("spawn.c", string(source)))
+	r.start("n01", "mpicc.openmpi -o spawn spawn.c && rollcall run --restart 1 -- mpirun --hostfile hosts -n 1 ./spawn")
+	ranks := func() jobs.Events { return r.Events().Of(jobs.Start) }
+	r.until("all ranks run", func() bool { return len(ranks()) == 4 })
+	old := ranks()
+	must.Do(t, r.site.Cut(netlab.Closed, "n03"))
+	if r.awaitStart(dataplane.Now()); len(old.Unpaused()) > 0 {
+		t.Errorf("the job started again while earlier ranks still ran on %v", old.Unpaused().Nodes())
+	}
+}

@@ -24,7 +24,7 @@ func TestReleasedScriptsRestart(t *testing.T) {
 			case "spares":
 				nodes = nodes[:3]
 			}
-			s := r.start("n01", releasedScript(t, name))
+			s := r.start("n01", releasedScript(t, "0.4/"+name))
 			must.Do(t, r.AwaitHeld(nodes...))
 			r.expectRestart(r.crash("n03"), "n01", "n02", "n04")
 			r.expectResult(s)
@@ -33,7 +33,7 @@ func TestReleasedScriptsRestart(t *testing.T) {
 	t.Run("srun", func(t *testing.T) {
 		s := startSlurm(t, mpichUnderSrun)
 		s.startSync(shortGrace)
-		s.submit(releasedScript(t, "srun"))
+		s.submit(releasedScript(t, "0.4/srun"))
 		s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
 		s.expectCompletion()
 	})

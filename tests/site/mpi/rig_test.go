@@ -120,10 +120,10 @@ func documentedScript(t testing.TB, heading string) string {
 	return string(match[1])
 }
 
-// releasedScript returns a job script from the manual of release 0.4.
+// releasedScript returns a job script from the manual of a release. The name has the form RELEASE/SCRIPT.
 func releasedScript(t testing.TB, name string) string {
 	t.Helper()
-	script, err := os.ReadFile("testdata/release-0.4/" + name + ".sh")
+	script, err := os.ReadFile("testdata/release-" + name + ".sh")
 	must.Do(t, err)
 	return string(script)
 }

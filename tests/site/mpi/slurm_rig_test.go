@@ -15,6 +15,9 @@ import (
 // controller is the node that runs slurmctld. Slurm runs the batch script on n01.
 const controller = "n04"
 
+// sessionReportTime covers the second after which guards know an ssh session from a host that several jobs share.
+const sessionReportTime = 2 * time.Second
+
 // slurm is a Slurm cluster on the nodes of a rig.
 type slurm struct {
 	*rig
@@ -22,15 +25,19 @@ type slurm struct {
 	id    string // id is the ID of the job that was submitted last.
 }
 
+// slurmSettings describes a strict site. Its nodes are unequal, and large enough for many jobs side by side.
 const slurmSettings = `SlurmctldHost=%[1]s
 TmpFS=%[2]s/%%n
 SelectType=select/cons_tres
 MpiDefault=pmix
 SchedulerParameters=batch_sched_delay=0,bf_interval=1
-SelectTypeParameters=CR_CPU
+SelectTypeParameters=CR_Core_Memory
+DefMemPerCPU=100
 SlurmdParameters=config_overrides
 KillOnBadExit=1
-NodeName=%[3]s[01-04] NodeHostname=n[01-04] CPUs=2 State=UNKNOWN
+NodeName=%[3]s[01-02] NodeHostname=n[01-02] CPUs=48 RealMemory=9600
+NodeName=%[3]s03 NodeHostname=n03 CPUs=96 RealMemory=12000
+NodeName=%[3]s04 NodeHostname=n04 CPUs=64 RealMemory=6400
 PartitionName=all Nodes=ALL Default=YES
 `
 
@@ -55,7 +62,7 @@ func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string) *slurm {
 	must.Do(t, os.Chown(a.Dir, 0, 0))
 	must.Do(t, os.Chmod(a.Dir, 0o755))
 	daemons := slurmrig.Slurm{
-		Dir: a.Dir, Controller: controller, Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, prefix),
+		Dir: a.Dir, Controller: controller, Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, prefix), UsesCgroups: true,
 		Name:   func(node string) string { return prefix + node[1:] },
 		Launch: func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
 	}
@@ -118,11 +125,20 @@ func (s *slurm) startSync(grace time.Duration) {
 	s.admin.start(controller, "rollcall slurm sync --config=slurm.toml")
 }
 
-// submit submits a batch script, and waits until the job computes on all nodes.
+// submit submits a batch script, and waits until the job computes on all nodes and has its guards.
 func (s *slurm) submit(script string) {
 	s.Helper()
 	s.enqueue(script)
 	must.Do(s, s.AwaitHeld(s.site.Names()...))
+	if strings.Contains(script, "-- srun") {
+		s.awaitGuards()
+	}
+}
+
+// awaitGuards waits for the first message of a wrapper in front of srun, which follows the start of its guards.
+func (s *slurm) awaitGuards() {
+	s.Helper()
+	s.until("the job is protected", func() bool { return strings.Contains(s.Printed(), "rollcall run: ") })
 }
 
 // enqueue submits a batch script.
@@ -131,6 +147,17 @@ func (s *slurm) enqueue(script string) {
 	must.Do(s, s.Write("job.sh", script))
 	s.expectExit(s.start(controller, "sbatch --parsable --output=output --open-mode=append job.sh >id"), 0)
 	s.id = strings.TrimSpace(s.read("id"))
+}
+
+// states returns the kernel's letter for the state of each live process that a file lists.
+func (r *rig) states(name string) (letters string) {
+	for pid := range strings.FieldsSeq(r.read(name)) {
+		stat, _ := os.ReadFile("/proc/" + pid + "/stat")
+		if _, rest, _ := strings.Cut(string(stat), ") "); rest != "" && rest[0] != 'Z' {
+			letters += rest[:1]
+		}
+	}
+	return letters
 }
 
 func (r *rig) read(name string) string {

@@ -12,26 +12,18 @@ import (
 	"rollcall/tests/must"
 )
 
-const slurmHeading = "Slurm with srun"
+// These are the headings above the manual's scripts for Slurm.
+const (
+	wholeHeading = "Restart the whole script"
+	lineHeading  = "Restart one line"
+)
 
-// TestSlurmJobRestartsBeforeNodeIsDown checks that the new step does not wait for the old one, and that it survives
-// when Slurm later removes the dead node from the job.
-func TestSlurmJobRestartsBeforeNodeIsDown(t *testing.T) {
-	s := startSlurm(t, mpichUnderSrun)
-	s.submit(documentedScript(t, slurmHeading))
-	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
-	s.startSync(0)
-	s.awaitNodes("down", "n03")
-	s.expectProgress(dataplane.Now(), "n01", "n02", "n04")
-	s.expectCompletion()
-}
-
-// TestSlurmJobRestartsAfterNodeIsDown checks the opposite order. Slurm kills the step while the wrapper still waits for
+// TestSlurmJobRestartsAfterNodeIsDown runs a job with --no-kill. Slurm kills its step while the wrapper still waits for
 // its grace period.
 func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
 	s := startSlurm(t, mpichUnderSrun)
 	s.startSync(shortGrace / 2)
-	s.submit(documentedScript(t, slurmHeading))
+	s.submit(releasedScript(t, "0.5/srun"))
 	crashed := s.crash("n03")
 	s.awaitNodes("down", "n03")
 	s.expectRestart(crashed, "n01", "n02", "n04")
@@ -43,12 +35,15 @@ func TestSlurmJobRestartsAfterNodeIsDown(t *testing.T) {
 func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
 	wrapped := startSlurm(t, mpichUnderSrun)
 	plain := wrapped.otherJob()
-	wrapped.submit(documentedScript(t, slurmHeading))
+	wrapped.submit(releasedScript(t, "0.5/srun"))
 	plain.submit("#!/bin/sh\n#SBATCH --nodes=4\nsrun ./app")
 	if strings.Contains(wrapped.Printed(), "SIGCONT") {
 		t.Error("a guard has paused the job at its start")
 	}
-	wrapped.query("scancel --signal=USR1 " + wrapped.id + ".0")
+	if step := wrapped.query("squeue --noheader --format=%j --steps=" + wrapped.id + ".0"); step != "app" {
+		t.Errorf("the job's first step is %q instead of the program's", step)
+	}
+	wrapped.query("scancel --signal=USR1 " + wrapped.id + ".1")
 	both := wrapped.id + "," + plain.id
 	wrapped.query("scontrol suspend " + both)
 	wrapped.until("the ranks are stopped", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) == 0 })
@@ -80,6 +75,7 @@ func TestSlurmDecidesForGuardThatHasRejoined(t *testing.T) {
 	s.enqueue("#!/bin/sh\n#SBATCH --nodes=2 --nodelist=n[01,03] --no-kill\n" +
 		"rollcall run --restart 1 -- srun --mpi=none sh -c 'echo >> started; sleep 600'")
 	s.until("the job runs", func() bool { return s.read("started") == "\n\n" })
+	s.awaitGuards()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.awaitMembers("n01", "n02", "n04")
 	s.crash("n01")
@@ -99,15 +95,52 @@ func TestSlurmJobRestartsFromContainers(t *testing.T) {
 	must.Do(t, s.Write("container", `[ $SLURM_PROCID = 0 ] && cat >> received && echo $SLURM_JOB_NODELIST >> received
 		exec env -u SLURM_JOB_ID -u SLURM_ROLLCALL_START -u SLURM_ROLLCALL_JOB -u ROLLCALL_JOB ROLLCALL_SOCKET=/none ./app`))
 	s.submit(`#!/bin/bash
-#SBATCH --nodes=4 --ntasks=8 --no-kill
+#SBATCH --nodes=4 --ntasks-per-node=2 --no-kill
 echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 	cut := dataplane.Now()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.expectRestart(cut, "n01", "n01", "n02", "n02", "n04", "n04")
+	if step := s.query("squeue --noheader --format=%j --steps=" + s.id + ".2"); step != "sh" {
+		t.Errorf("the job's third step is %q instead of the restart, so the first guards have not outlasted the first start", step)
+	}
 	must.Do(t, s.site.Heal("n03"))
 	s.until("the old ranks have ended", func() bool { return len(s.Events().Of(jobs.Start).Alive()) == 6 })
 	if s.expectCompletion(); s.read("received") != "input\nn[01-04]\ninput\nn[01-02,04]\n" || strings.Contains(s.Printed(), "rollcall run: warning") {
 		t.Errorf("the two starts read %q, or the wrapper printed a warning", s.read("received"))
+	}
+}
+
+// TestGuardsEndOnlySessionsOfTheirJob restarts a job whose ranks ssh starts. The job is alone at its first loss, so
+// even its detached ranks must end. At its second loss, the ranks of the user's other job must keep running, also on
+// the node that is cut off.
+func TestGuardsEndOnlySessionsOfTheirJob(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{})
+	other := s.otherJob()
+	const launch = `for node in ${nodes//,/ }; do
+		ssh $node "cd $PWD; sleep 600 >/dev/null 2>&1 & echo \$! >>detached$start" &
+		ssh $node "cd $PWD; echo \$\$ >>attached$start; exec sleep 600" &
+	done; wait`
+	awaitRanks := func(j *slurm, start string, count int) {
+		j.until("the ranks run", func() bool { return len(j.states("attached"+start)+j.states("detached"+start)) == 2*count })
+	}
+	s.enqueue("#!/bin/bash\n#SBATCH --nodes=4\n" +
+		"rollcall run --restart 2 -- bash -c 'nodes=$ROLLCALL_JOB_NODES start=$ROLLCALL_JOB_RESTARTS; " + launch + "'")
+	awaitRanks(s, "0", 4)
+	s.crash("n02")
+	if awaitRanks(s, "1", 3); s.states("attached0")+s.states("detached0") != "" {
+		t.Fatal("ranks of the first start still exist")
+	}
+	other.enqueue("#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01,03-04]\nnodes=n01,n03,n04\n" + launch)
+	awaitRanks(other, "", 3)
+	time.Sleep(sessionReportTime)
+	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
+	if awaitRanks(s, "2", 2); s.states("attached1") != "T" {
+		t.Errorf("the old ranks have the states %q, but only the paused one on n03 should be left", s.states("attached1"))
+	}
+	must.Do(t, s.site.Heal("n03"))
+	s.until("the paused rank has ended", func() bool { return s.states("attached1") == "" })
+	if states := other.states("attached") + other.states("detached"); states != "SSSSSS" {
+		t.Errorf("the six ranks of the other job have the states %q", states)
 	}
 }
 
@@ -123,6 +156,7 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	handling.enqueue(header + "for clear in '' -i -i; do (rollcall run --restart 1 -- srun -N1 -n1 --exact" +
 		task + "; echo $? >> codes) & done; wait")
 	ignoring.until("both jobs run", func() bool { return len(ignoring.read("started")+handling.read("started")) == 6 })
+	ignoring.until("each step has guards", func() bool { return strings.Count(handling.Printed(), "will not restart") == 3 })
 	ignoring.crash("n03")
 	handling.until("the step on n03 ends", func() bool { return handling.read("codes") != "" })
 	ignoring.until("the job is requeued", ignoring.wasRequeued)
@@ -133,25 +167,21 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	}
 }
 
-// TestSlurmJobContinuesAfterNodeWasRemoved starts wrappers after Slurm has taken a live node from their job. The first
-// must run its line as a plain job would. The second must shrink its line without spending a restart. The third has a
-// line that cannot shrink, and must run it as the first does. A dry run must fail if too few nodes remain.
-func TestSlurmJobContinuesAfterNodeWasRemoved(t *testing.T) {
+// TestSlurmJobIsRequeuedAfterUnhandledLoss starts wrappers after Slurm has taken a live node from their job. The first
+// has no restarts, so it must run its line as a plain job would. A dry run must fail if too few nodes remain. The last
+// wrapper must requeue the job, because an earlier step may have been killed.
+func TestSlurmJobIsRequeuedAfterUnhandledLoss(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{})
-	const task = " --mpi=none sh -c 'echo $SLURM_NTASKS $ROLLCALL_JOB_RESTARTS $ROLLCALL_JOB_NODES >> started'\n"
-	s.enqueue("#!/bin/bash -e\n#SBATCH --nodes=4 --no-kill\necho > waiting; while [ -e hold ]; do sleep 0.2; done\n" +
-		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --restart 1 -- srun -n 4" + task +
-		"rollcall run --restart 1 -- srun --overcommit -n 4 --mpi=none --multi-prog table\n" +
-		"! rollcall run --dry-run --restart 1 --min-nodes 4 -- srun true")
-	must.Do(t, s.Write("table", "0-3 sh task\n"))
-	must.Do(t, s.Write("task", "echo fixed >> started"))
+	const task = " --mpi=none sh -c 'echo $SLURM_NTASKS $ROLLCALL_JOB_NODES >> started'\n"
+	s.enqueue("#!/bin/bash -e\n#SBATCH --nodes=4 --no-kill\nsh -c 'echo > waiting; while [ -e hold ]; do sleep 0.2; done'\n" +
+		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --dry-run --restart 1 --min-nodes 4 -- srun true && exit\n" +
+		"rollcall run --restart 1 -- srun -n 4" + task)
 	s.until("the script runs", func() bool { return s.read("waiting") != "" })
 	s.query("scontrol update nodename=n03 state=down reason=test")
 	s.awaitNodes("down", "n03")
 	must.Do(t, s.Release())
-	s.expectState("COMPLETED")
-	want := strings.Repeat("4 0 n01,n02,n04\n", 4) + strings.Repeat("3 0 n01,n02,n04\n", 3) + strings.Repeat("fixed\n", 4)
-	if started := s.read("started"); started != want || strings.Contains(s.Printed(), "no guard") {
+	s.until("the job is requeued", s.wasRequeued)
+	if started := s.read("started"); started != strings.Repeat("4 n01,n02,n04\n", 4) || strings.Contains(s.Printed(), "no guard") {
 		t.Errorf("the tasks printed %q, or a node had no guard", started)
 	}
 }
@@ -171,29 +201,32 @@ func TestSlurmWrapperJoinsRequeuedJob(t *testing.T) {
 }
 
 // TestSlurmJobOfPeersOutlastsReturnOfLostNode runs the script for PyTorch with a stand-in for torchrun. With
-// KillOnBadExit, srun would end the restarted job if the wrapper on the lost node reported a failure.
+// KillOnBadExit and --wait, srun would end the restarted job if the wrapper on the lost node failed or exited early.
 func TestSlurmJobOfPeersOutlastsReturnOfLostNode(t *testing.T) {
 	s := startNamedSlurm(t, jobs.Runtime{}, "c")
 	must.Do(t, s.Write("torchrun", `echo "$@" >> started; while [ -e hold ]; do sleep 0.2; done`))
 	must.Do(t, os.Chmod(s.Path("torchrun"), 0o755))
-	s.enqueue(strings.NewReplacer("torchrun", "./torchrun", "srun", "srun --mpi=none").Replace(documentedScript(t, "PyTorch under Slurm")))
+	s.enqueue(strings.NewReplacer("torchrun", "./torchrun", "srun", "srun --mpi=none --wait=2").Replace(releasedScript(t, "0.5/torchrun-slurm")))
 	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "--nnodes=4") == 4 })
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.until("the job restarts", func() bool { return strings.Count(s.read("started"), "--nnodes=3") == 3 })
 	must.Do(t, s.site.Heal("n03"))
-	s.until("the wrapper on n03 exits", func() bool { return strings.Contains(s.Printed(), "without this node") })
+	s.until("the wrapper on n03 has learned of the restart", func() bool { return strings.Contains(s.Printed(), "without this node") })
+	time.Sleep(3 * time.Second)
 	must.Do(t, s.Release())
 	s.expectState("COMPLETED")
 }
 
-// TestMpirunRestartsInsideSlurm gives MPICH nodes whose names in Slurm differ from their host names.
+// TestMpirunRestartsInsideSlurm runs MPICH in a whole script, on nodes whose names in Slurm differ from their host
+// names. It runs Open MPI behind the wrapper.
 func TestMpirunRestartsInsideSlurm(t *testing.T) {
 	t.Parallel()
 	for command, runtime := range map[string]jobs.Runtime{"mpiexec": jobs.MPICH, "mpirun": jobs.OpenMPI} {
 		t.Run(command, func(t *testing.T) {
 			s := startNamedSlurm(t, runtime, map[string]string{"mpiexec": "c", "mpirun": "n"}[command])
 			s.startSync(shortGrace)
-			s.submit(strings.Replace(documentedScript(t, "Slurm with mpirun"), "mpiexec", command, 1))
+			script := documentedScript(t, map[string]string{"mpiexec": wholeHeading, "mpirun": lineHeading}[command])
+			s.submit(strings.NewReplacer("srun", command, "--ntasks-per-node=1", "--ntasks-per-node=2").Replace(script))
 			s.expectRestart(s.crash("n03"), "n01", "n01", "n02", "n02", "n04", "n04")
 			s.expectCompletion()
 		})
@@ -215,6 +248,7 @@ rollcall run --restart 1 -- srun -n2 --mpi=none sh -c "$task" : -n1 --mpi=none s
 srun --mpi=none sh -c '[ $SLURM_PROCID != 0 ] || sbatch --parsable --output=output --open-mode=append inner.sh >inner'`)
 	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "\n") >= 3 })
 	s.id = strings.TrimSpace(s.read("inner"))
+	s.awaitGuards()
 	s.expectOutput("will not restart")
 	s.crash("n03")
 	s.until("the job is requeued", s.wasRequeued)

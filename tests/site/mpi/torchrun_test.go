@@ -25,7 +25,8 @@ func pyTorch(t *testing.T) jobs.Runtime {
 
 // TestTorchrunSurvivesCrashOfFirstNode crashes the node on which the ranks meet.
 func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
-	for name, script := range map[string]string{"manual": documentedScript(t, "PyTorch with torchrun"), "released": releasedScript(t, "torchrun")} {
+	manual := documentedScript(t, "PyTorch with torchrun")
+	for name, script := range map[string]string{"manual": manual, "released": releasedScript(t, "0.4/torchrun")} {
 		t.Run(name, func(t *testing.T) {
 			r := startRig(t, pyTorch(t), shortGrace)
 			must.Do(t, r.Write("node.sh", script))
@@ -41,9 +42,11 @@ func TestTorchrunSurvivesCrashOfFirstNode(t *testing.T) {
 }
 
 func TestTorchrunRestartsUnderSlurm(t *testing.T) {
-	manual := documentedScript(t, "PyTorch under Slurm")
-	rendezvous := strings.Replace(manual, "train.py", "--rdzv-backend c10d --rdzv-endpoint n03:29400 train.py", 1)
-	for name, script := range map[string]string{"manual": manual, "rendezvous": rendezvous, "released": releasedScript(t, "torchrun-slurm")} {
+	peers := releasedScript(t, "0.5/torchrun-slurm")
+	for name, script := range map[string]string{
+		"manual": documentedScript(t, "PyTorch under Slurm"), "peers": peers, "released": releasedScript(t, "0.4/torchrun-slurm"),
+		"rendezvous": strings.Replace(peers, "train.py", "--rdzv-backend c10d --rdzv-endpoint n03:29400 train.py", 1),
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := startNamedSlurm(t, pyTorch(t), "c")
 			s.startSync(shortGrace)

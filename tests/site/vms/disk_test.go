@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
 )
@@ -87,7 +88,8 @@ const diskFiller = "\x31\xc0\x8e\xd8" + // xor ax,ax; mov ds,ax
 // TestFullDiskPausesVM fills the host's file system from inside a VM. It checks that the VM is reported as paused, and
 // resumes when there is space again.
 func TestFullDiskPausesVM(t *testing.T) {
-	h := startHost(t)
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
+	h.must(os.MkdirAll(h.images, 0o755))
 	disk, vmDir := make([]byte, 1<<20), h.dir+"/vmd"
 	copy(disk, diskFiller)
 	copy(disk[510:], "\x55\xaa")

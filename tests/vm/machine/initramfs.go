@@ -82,6 +82,9 @@ func (k *Kernel) stage(ctx context.Context, stage string, files Files) error {
 	return k.stageModules(ctx, filepath.Join(stage, Modules))
 }
 
+// moduleReaders maps the extension of a module's file to the command that prints it uncompressed.
+var moduleReaders = map[string]string{".ko": "cat", ".xz": "xzcat", ".gz": "zcat", ".zst": "zstdcat"}
+
 // stageModules decompresses the modules into dir, under names that sort in load order.
 func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 	packed, err := k.modules(ctx)
@@ -91,15 +94,11 @@ func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 	for i, file := range packed {
 		base, _, _ := strings.Cut(filepath.Base(file), ".ko")
 		to := filepath.Join(dir, fmt.Sprintf("%02d-%s.ko", i, base))
-		switch filepath.Ext(file) {
-		case ".ko":
-			err = os.Symlink(file, to)
-		case ".xz":
-			_, err = command(ctx, "", "bash", "-euc", `xz --decompress --stdout "$1" >"$2"`, "bash", file, to)
-		default:
-			err = fmt.Errorf("module %s has an unknown compression format", file)
+		reader, ok := moduleReaders[filepath.Ext(file)]
+		if !ok {
+			return fmt.Errorf("module %s has an unknown compression format", file)
 		}
-		if err != nil {
+		if _, err := command(ctx, "", "bash", "-euc", reader+` "$1" >"$2"`, "bash", file, to); err != nil {
 			return err
 		}
 	}

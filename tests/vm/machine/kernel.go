@@ -27,11 +27,12 @@ var packages = map[string]metapackage{
 // modules lists the modules that VMs load, together with their dependencies. A kernel may have some of them built in.
 var modules = []string{"virtio_pci", "virtio_console", "virtio_net", "virtio_blk", "veth", "sch_ingress", "sch_tbf", "cls_bpf"}
 
-// Kernel is an unpacked kernel package.
+// Kernel is a kernel image and its modules.
 type Kernel struct {
 	Release string // Release is the output of uname -r.
-	Root    string // Root is the directory that contains boot/ and lib/modules/.
+	Root    string // Root is the directory that contains lib/modules/, or empty if the kernel has no modules.
 
+	image        string
 	extraModules []string // extraModules names the packaged modules that guests load in addition to the usual ones.
 	// builtModules lists the files of modules that were built for this kernel. Guests load them last.
 	builtModules []string
@@ -58,7 +59,8 @@ func fetch(ctx context.Context, root, series string, metapackages map[string]met
 	if err != nil || len(releases) != 1 {
 		return nil, fmt.Errorf("kernel %s: remove %s to download it again: found %d releases, %w", series, root, len(releases), err)
 	}
-	return &Kernel{Release: releases[0].Name(), Root: root}, nil
+	release := releases[0].Name()
+	return &Kernel{Release: release, Root: root, image: filepath.Join(root, "boot", "vmlinuz-"+release)}, nil
 }
 
 // download unpacks the kernel package next to root, and renames it to root once it is complete.
@@ -154,10 +156,13 @@ func (k *Kernel) WithModules(names ...string) *Kernel {
 }
 
 // Image returns the path of the kernel image.
-func (k *Kernel) Image() string { return filepath.Join(k.Root, "boot", "vmlinuz-"+k.Release) }
+func (k *Kernel) Image() string { return k.image }
 
 // modules returns the files of the modules that VMs load, in load order.
 func (k *Kernel) modules(ctx context.Context) ([]string, error) {
+	if k.Root == "" {
+		return nil, nil
+	}
 	args := slices.Concat([]string{"--dirname", k.Root, "--set-version", k.Release, "--show-depends", "--all"}, modules, k.extraModules)
 	plan, err := command(ctx, "", "modprobe", args...)
 	if err != nil {

@@ -21,13 +21,15 @@ func (h *history) observeHealth(m *publish.Member, d *publish.Document, now time
 }
 
 // isHealthy reports whether a node certainly has no fault of its own. The absence of a finding proves nothing if the
-// node cannot check itself, if the list is incomplete, or if a finding about most nodes has replaced the node's own.
+// node cannot check itself, if the list is incomplete, if a leader blocks reports, or if a finding about most nodes has
+// replaced the node's own. An acknowledged finding starts no drain, but it ends none either.
 func isHealthy(m *publish.Member, d *publish.Document) bool {
 	if m.Degraded != nil || m.State != view.Alive && m.State != view.Suspect || !d.Valid || d.Findings == nil || d.FindingsOmitted > 0 {
 		return false
 	}
 	return !slices.ContainsFunc(d.Findings, func(f publish.Finding) bool {
-		return f.Scope == publish.ScopeFabric || f.Scope == publish.ScopeGroup && slices.Contains(f.GroupIDs, m.Group)
+		return f.BlocksReports || f.Scope == publish.ScopeFabric || f.Scope == publish.ScopeGroup && slices.Contains(f.GroupIDs, m.Group) ||
+			f.Scope == publish.ScopeNode && slices.Contains(f.Nodes, m.Name)
 	})
 }
 

@@ -50,6 +50,10 @@ func TestDrainVerdicts(t *testing.T) {
 	wider := func(scope publish.FindingScope, groups ...uint16) func(*drainCase) {
 		return func(c *drainCase) { c.view.Findings = []publish.Finding{{Scope: scope, GroupIDs: groups}} }
 	}
+	noTCP := func(leads bool) func(*drainCase) {
+		f := publish.Finding{Code: publish.CodeNoTCP, Scope: publish.ScopeNode, Nodes: []string{"n2"}, BlocksReports: leads}
+		return func(c *drainCase) { c.view.Findings = []publish.Finding{f} }
+	}
 	for i, row := range []struct {
 		state, reason string
 		finding       *publish.Finding
@@ -94,6 +98,8 @@ func TestDrainVerdicts(t *testing.T) {
 		{"IDLE+DRAIN", drainedReason, nil, wider(publish.ScopeFabric), Drained},
 		{"IDLE+DRAIN", drainedReason, nil, wider(publish.ScopeGroup, 0), Drained},
 		{"IDLE+DRAIN", drainedReason, nil, wider(publish.ScopeGroup, 1), Resume},
+		{"IDLE+DRAIN", drainedReason, nil, noTCP(true), Drained},
+		{"IDLE+DRAIN", drainedReason, nil, noTCP(false), Resume},
 		{"IDLE+DRAIN", drainedReason, nil, gone, Drained},
 		{"ALLOCATED+DRAIN", drainedReason, nil, gone, SetDown},
 	} {
@@ -154,4 +160,12 @@ func FuzzDrainReason(f *testing.F) {
 			t.Errorf("%q: ours %v, confirmed %v, reason of a DOWN node %v", text, ours, got, isDown)
 		}
 	})
+}
+
+func TestAcknowledgedFindingStartsAndEndsNoDrain(t *testing.T) {
+	d := &publish.Document{Valid: true, Members: []publish.Member{{Name: "n1", State: view.Alive, Incarnation: "1"}}}
+	d.SetFindings([]publish.Finding{{Scope: publish.ScopeNode, Nodes: []string{"n1"}, Acknowledged: &publish.Expected{}}})
+	if m := &d.Members[0]; m.Degraded != nil || isHealthy(m, d) {
+		t.Errorf("degraded: %v, healthy: %v", m.Degraded, isHealthy(m, d))
+	}
 }

@@ -106,7 +106,7 @@ func (s *Sync) reconcile(ctx context.Context) *Assessment {
 		err = errNotValid
 	}
 	if err == nil {
-		err = s.apply(ctx, assessment.updates(false))
+		err = s.apply(ctx, assessment, false)
 		s.saveLedger(assessment)
 	}
 	if ctx.Err() != nil {
@@ -192,10 +192,12 @@ func (s *Sync) isNew(topic, line string) bool {
 	return line != "" && line != previous
 }
 
-// apply runs the updates. It continues after a failure and returns all errors.
-func (s *Sync) apply(ctx context.Context, updates []*update) error {
+// apply carries out the verdicts. It continues after a failure and returns all errors. The argument confirmed is true
+// if an operator overrode the rate limit.
+func (s *Sync) apply(ctx context.Context, assessment *Assessment, confirmed bool) error {
 	var failed []error
-	for _, u := range updates {
+	s.prepareJobs(ctx, assessment)
+	for _, u := range assessment.updates(confirmed) {
 		for _, call := range u.calls() {
 			if s.DryRun != nil {
 				s.print(call)
@@ -253,7 +255,8 @@ func (s *Sync) Confirm(ctx context.Context) ([]string, error) {
 			j.Verdict = Drain
 		}
 	}
-	return namesOf(held), s.apply(ctx, assessment.updates(true))
+	err = s.apply(ctx, assessment, true)
+	return namesOf(slices.DeleteFunc(held, func(j *JudgedNode) bool { return j.Verdict == Fine })), err
 }
 
 var errNotValid = errors.New("this node's view is not valid; rollcall status shows what it is waiting for")

@@ -57,6 +57,8 @@ type Health struct {
 	InboundFailure   string        // why peers cannot connect to this daemon; empty if they can
 	LeftAt           time.Time     // when an operator made the node leave; zero if the node may join
 	Failing          []rpc.Failing // the peers whose RPCs have failed recently
+	Checks           []publish.CheckResult
+	LacksNextKey     bool // whether a peer holds a later key than this daemon
 
 	// These are the event loop's counters. FramesSent excludes heartbeats.
 	Wakes, Steps, FramesSent, Messages, Views uint64
@@ -99,9 +101,17 @@ func (w *Waiting) Status(ctx context.Context) publish.StatusDocument {
 }
 
 // Do implements publish.Source.
-func (w *Waiting) Do(context.Context, publish.Order) error {
-	return fmt.Errorf("the daemon cannot accept commands yet because it is waiting to start: %s", w.what)
+func (w *Waiting) Do(context.Context, publish.Order) error { return w.refusal() }
+
+// Expect implements publish.Expecter.
+func (w *Waiting) Expect(context.Context, publish.Expectation) ([]string, error) {
+	return nil, w.refusal()
 }
+
+// ChangeDisk implements publish.DiskManager.
+func (w *Waiting) ChangeDisk(context.Context, publish.DiskRequest) error { return w.refusal() }
+
+func (w *Waiting) refusal() error { return fmt.Errorf("%w: %s", errIdle, w.what) }
 
 // idle implements Daemon for a daemon that has not started yet.
 type idle struct {

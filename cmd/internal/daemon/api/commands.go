@@ -40,10 +40,14 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 		}
 		return control.HostInput{Order: control.OrderJoin}, nil
 	case publish.Shutdown:
-		if s.Register().State != control.RegisterMember {
+		switch r := s.Register(); {
+		case r.State != control.RegisterMember:
 			return control.HostInput{}, errors.New("this node is not a member; run the command on a member")
+		case !r.Valid(s.Now()) && !o.Force:
+			return control.HostInput{}, errors.New("this node has no valid view, so the cluster may still be running elsewhere; " +
+				"run the command on a node with a valid view, or confirm it as docs/troubleshoot.md describes")
 		}
-		return control.HostInput{Order: control.OrderShutdown}, nil
+		return control.HostInput{Order: control.OrderShutdown, Force: o.Force}, nil
 	case publish.Readmit:
 		switch own := s.Config.OwnGroup(); {
 		case !slices.Contains(own.Nodes, o.Node):

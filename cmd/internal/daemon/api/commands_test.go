@@ -66,6 +66,20 @@ func TestCommandsAreValidated(t *testing.T) {
 	}
 }
 
+// A node without a valid view may be on the small side of a partition, so it shuts the cluster down only by force.
+func TestShutdownWithoutValidViewNeedsForce(t *testing.T) {
+	s, r, _ := newSource()
+	r.State, r.LeaseUntil = control.RegisterMember, 0
+	var got control.HostInput
+	s.Daemon.(*fakeDaemon).onOrder = func(in control.HostInput) error { got = in; return nil }
+	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown}); err == nil || got.Order != control.OrderNone {
+		t.Errorf("without force, the error is %v and the loop received %+v", err, got)
+	}
+	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown, Force: true}); err != nil || !got.Force {
+		t.Errorf("with force, the error is %v and the loop received %+v", err, got)
+	}
+}
+
 // Only a top-level voter accepts the recover command. If the protocol refuses it, the client gets the reason.
 func TestRecoverIsRefused(t *testing.T) {
 	s := sourceFor(snapshottest.TwoGroups())

@@ -46,6 +46,11 @@ func (s *Source) Expected() (list []publish.ExpectedNodes) {
 			}
 		}
 	}
+	for id, entry := range announcements.Findings {
+		if now.Before(entry.Until) {
+			list = append(list, publish.ExpectedNodes{Nodes: []string{}, Expected: entry.Expected, Finding: id})
+		}
+	}
 	slices.SortFunc(list, func(a, b publish.ExpectedNodes) int { return a.At.Compare(b.At) })
 	return list
 }
@@ -56,7 +61,8 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
 		return nil, err
 	}
-	if o.For > 0 && !o.Outage { // The quorum returns after an outage, because the nodes keep their registers.
+	// The quorum returns after an outage, because the nodes keep their registers.
+	if o.For > 0 && !o.Outage && o.Finding == "" {
 		if warnings, err = s.checkQuorum(ctx, &o); err != nil {
 			return nil, err
 		}
@@ -100,6 +106,9 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 			entry.Forget = before.Forget
 		}
 	}
+	if o.Finding != "" {
+		return &rpc.Announcements{LastAnnounced: at, Findings: []rpc.Announcement{entry}}
+	}
 	if o.Outage {
 		return &rpc.Announcements{LastAnnounced: at, Outages: []rpc.Announcement{entry}}
 	}
@@ -108,6 +117,9 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 
 // announcementsOfKind returns the announcements of the kind that a request changes.
 func announcementsOfKind(announcements *maintenance.Snapshot, o *publish.Expectation) maintenance.Announcements {
+	if o.Finding != "" {
+		return announcements.Findings
+	}
 	if o.Outage {
 		return announcements.Outages
 	}
@@ -115,8 +127,17 @@ func announcementsOfKind(announcements *maintenance.Snapshot, o *publish.Expecta
 }
 
 // validateExpectation returns an error if a request names unknown nodes, or ends an announcement that does not exist.
-// If the request ends an outage, validateExpectation narrows it to the nodes that have an announced outage.
+// If the request ends an outage, validateExpectation narrows it to the nodes that have an announced outage. If it
+// is about a finding, the finding's ID takes the place of the nodes.
 func (s *Source) validateExpectation(o *publish.Expectation, announcements *maintenance.Snapshot, now time.Time) error {
+	if o.Finding != "" {
+		o.Nodes = []string{o.Finding}
+		if announcements.Findings.Node(o.Finding, now) == nil &&
+			(o.For == 0 || !slices.ContainsFunc(s.KnownFindings().List, func(f publish.Finding) bool { return f.ID == o.Finding })) {
+			return fmt.Errorf("no finding or acknowledgment %.40q; `rollcall findings -o wide` and `rollcall expect` list the IDs", o.Finding)
+		}
+		return nil
+	}
 	known := map[string]bool{}
 	for _, m := range s.View().Members {
 		known[m.Name] = true

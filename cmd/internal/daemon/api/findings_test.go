@@ -69,3 +69,33 @@ func TestFindingEventsDoNotHideRemoval(t *testing.T) {
 		t.Errorf("events %+v, cleared %+v", n.Events, n.Cleared)
 	}
 }
+
+func TestLeaderWithoutTCPMakesFindingsOutdated(t *testing.T) {
+	for node, want := range map[string]string{"cn001": "cn001", "cn002": ""} { // cn001 leads.
+		s, _, _ := newSource()
+		s.SetFindings([]publish.Finding{{Code: publish.CodeNoTCP, Scope: publish.ScopeNode, Nodes: []string{node}}}, 0)
+		d := s.Status(t.Context())
+		warns := strings.Contains(strings.Join(d.Warnings, ""), "travel through "+node)
+		if got := s.Findings().BlockedBy; got != want || warns != (want != "") || d.FindingsUnknown != warns {
+			t.Errorf("%s: blocked by %q, unknown %t, warnings %q", node, got, d.FindingsUnknown, d.Warnings)
+		}
+	}
+}
+
+func TestNodeBehindLeaderWithoutTCPExportsFindings(t *testing.T) {
+	s, _, _ := newSource()
+	s.Host().Status.Group.Role, s.Host().Status.Group.Leader = "follower", "cn002"
+	for _, acknowledged := range []*publish.Expected{nil, {}} {
+		s.SetFindings([]publish.Finding{
+			{Code: publish.CodeNoTCP, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, BlocksReports: true, Acknowledged: acknowledged},
+			{Code: publish.CodeCheckFailed, Scope: publish.ScopeNode, Nodes: []string{s.Config.Node}},
+			{Code: publish.CodeCheckFailed, Scope: publish.ScopeNode, Nodes: []string{"cn003"}},
+		}, 0)
+		text := scrape(t, s)
+		for node, want := range map[string]bool{"cn002": acknowledged == nil, s.Config.Node: true, "cn003": false} {
+			if strings.Contains(text, `nodes="`+node+`"`) != want {
+				t.Errorf("the finding about %s must be exported: %t\n%s", node, want, text)
+			}
+		}
+	}
+}

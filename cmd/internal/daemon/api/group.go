@@ -9,7 +9,6 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/key"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
@@ -53,7 +52,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
 		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
-	d.Key, d.NextKey = signingKeys(&r)
+	d.Key, d.NextKey = snapshot.SigningKeys(&r)
 	host := s.Host()
 	if host == nil {
 		return d
@@ -72,7 +71,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		}
 		n := snapshot.Node{
 			Name: seat.Name, Group: d.Group, InView: r.Committed.Members.Has(seat.Slot),
-			Slot: seat.Slot, Seq: r.Committed.Seq, IsProposed: true,
+			Slot: seat.Slot, Generation: r.Committed.Ballot.Generation(), Seq: r.Committed.Seq, IsProposed: true,
 		}
 		e := publish.GroupEntry{
 			Name: seat.Name, Slot: seat.Slot, State: o.StateOf(n), Incarnation: publish.Hex(seat.Incarnation),
@@ -85,7 +84,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		e.Since = host.Since(e.Name, e.State, joinedAt)
 		e.LostRails = s.lostRails(own, seat.Slot)
 		if seat.Name == s.Config.Node {
-			e.Keys = keyIDs(&r.Keys)
+			e.Keys = snapshot.KeyIDs(&r.Keys)
 		}
 		d.Members = append(d.Members, e)
 	}
@@ -94,7 +93,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 
 func addReplyDetails(e *publish.GroupEntry, m *snapshot.Member, host *snapshot.Host) {
 	e.Relayed = m.Relayed
-	e.RTTNS, e.Accepted, e.Committed, e.Keys = m.RTTNS, m.Accepted, m.Committed, keyIDs(&m.Keys)
+	e.RTTNS, e.Accepted, e.Committed, e.Keys = m.RTTNS, m.Accepted, m.Committed, snapshot.KeyIDs(&m.Keys)
 	if m.EchoAt != 0 {
 		e.EchoAgeMS = host.At.Since(m.EchoAt).Milliseconds()
 	}
@@ -234,31 +233,6 @@ func (s *Source) eventsOf(name string) []publish.EventDocument {
 		}
 	}
 	return list[max(0, len(list)-nodeEventsMax):]
-}
-
-// signingKeys returns the ID of the key that signs this node's frames, and during a rotation the ID of the next key.
-func signingKeys(r *control.Register) (key, next string) {
-	if r.Newest != r.Key {
-		next = keyID(r.Keys[r.Newest%control.KeySlots])
-	}
-	return keyID(r.Keys[r.Key%control.KeySlots]), next
-}
-
-func keyID(id uint32) string {
-	if id == 0 {
-		return ""
-	}
-	return key.ID(id).String()
-}
-
-func keyIDs(ids *control.KeyIDs) []string {
-	list := []string{}
-	for _, id := range ids {
-		if id != 0 {
-			list = append(list, keyID(id))
-		}
-	}
-	return list
 }
 
 // rails describes each interface, including the members that it no longer reaches.

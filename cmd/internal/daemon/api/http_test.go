@@ -5,11 +5,14 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +20,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -241,4 +245,50 @@ func TestWatchersShareViews(t *testing.T) {
 		ask(1, 100*time.Millisecond)
 		ask(2, pauseMax+100*time.Millisecond)
 	})
+}
+
+// A daemon that waits to start lacks most of its parts. It must answer or refuse every request, and change nothing.
+func TestWaitingDaemonAnswersEveryRequest(t *testing.T) {
+	state, _, _ := snapshottest.OneGroup()
+	socket := filepath.Join(t.TempDir(), "api")
+	state.Config.Socket, state.Config.Virtual = socket, config.Virtual{Hosts: []string{"cn001", "cn002"}, Dir: t.TempDir()}
+	w, ctx := NewWaiting(state.Config, "its address", "other", time.Now()), t.Context()
+	l, err := publish.Listen(socket)
+	must.Do(t, err)
+	var served sync.WaitGroup
+	served.Go(func() { _ = w.Serve(ctx, l) })
+	t.Cleanup(served.Wait)
+	c := publish.NewClient(socket)
+	_, err = c.Expect(ctx, publish.Expectation{Nodes: []string{"cn002"}, For: time.Hour, Why: "new cable", Outage: true})
+	if err == nil || os.Geteuid() == 0 && !strings.Contains(err.Error(), "waiting to start: its address") {
+		t.Errorf("expect: %v", err)
+	}
+	errorOf := func(_ any, err error) error { return err }
+	for request, err := range map[string]error{
+		"expected": errorOf(c.Expected(ctx)),
+		"view":     errorOf(c.View(ctx)),
+		"group":    errorOf(c.Group(ctx, "")),
+		"tree":     errorOf(c.Tree(ctx)),
+		"diff":     errorOf(c.Diff(ctx, 1, 2)),
+		"verify":   errorOf(c.Verify(ctx)),
+		"node":     errorOf(c.Node(ctx, "cn002")),
+		"events":   errorOf(c.Events(ctx, 0)),
+		"stats":    errorOf(c.Stats(ctx)),
+		"findings": errorOf(c.Findings(ctx)),
+		"virtual":  errorOf(c.Virtual(ctx)),
+		"console":  errorOf(c.Console(ctx, "vm1")),
+		"disks":    errorOf(c.RetainedDisks(ctx)),
+		"disk":     c.ChangeDisk(ctx, publish.DiskRequest{Kind: "delete", Host: "cn002", Disk: "vm1.1"}),
+		"stop":     c.Provide(ctx, publish.VirtualOrder{Kind: "stop", Names: "vm1"}),
+		"report":   c.Report(ctx, nil),
+		"storage":  c.ReportStorage(ctx, publish.StorageReport{}),
+		"leave":    c.Do(ctx, publish.Order{Verb: publish.Leave}),
+	} {
+		if errors.Is(err, publish.ErrUnreachable) {
+			t.Errorf("%s: %v", request, err)
+		}
+	}
+	if list := w.Expected(); len(list) > 0 {
+		t.Errorf("the daemon has accepted %+v", list)
+	}
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,6 +59,7 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
 			r.LostTo = nil
 		}
+		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool { return m.isRailLossAcknowledged(r.Interface, member) })
 		out.emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
@@ -254,17 +256,20 @@ var (
 		"group", "node", "state")
 	roundTrip = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
-	findingsGauge = gauge("findings", "Number of findings in the whole cluster. It is missing while the daemon does not know them.")
+	findingsGauge = gauge("findings", "Number of unacknowledged findings in the cluster. It is missing while the daemon does not know them.")
 	findingInfo   = gauge("finding_info",
-		"1 for each finding. The labels give the symptom and the blamed part. Reported by the cluster leader.", findingLabels...)
+		"1 for each unacknowledged finding. The labels give the symptom and the blamed part. Reported by the cluster leader. "+
+			"A node whose findings travel through a leader without TCP reports that leader's finding and those that concern itself.",
+		findingLabels...)
 	findingLoss = gauge("finding_loss_ratio",
-		"Share of probes that were lost, for each finding with packet loss. Reported by the cluster leader.", findingLabels...)
+		"Share of probes that were lost, for each finding with packet loss. Reported by the same nodes as rollcall_finding_info.", findingLabels...)
 	findingLabels = []string{"code", "scope", "nodes", "groups", "interface", "check"}
 
 	railInfo = gauge("rail_info",
 		"Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
 	railLost = gauge("rail_lost_members",
-		"Number of members that are unreachable over this interface but reachable over another. Only a group's leader counts them.", "interface")
+		"Number of members that are unreachable over this interface but reachable over another. "+
+			"Only a group's leader counts them, and it omits acknowledged faults.", "interface")
 	frames   = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
 	vmFrames = counter("machine_frames_total",
 		"Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")

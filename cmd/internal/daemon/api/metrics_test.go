@@ -207,3 +207,23 @@ func TestAlertsNameNetworkFaults(t *testing.T) {
 		}
 	}
 }
+
+func TestAcknowledgedRailCountsAsNotLost(t *testing.T) {
+	s := busyLeader(t)
+	member := s.rails(s.Daemon.Health().Plane.Rails)[1].LostTo[0]
+	for _, c := range []struct {
+		node, rail   string
+		acknowledged *publish.Expected
+		want         string
+	}{
+		{member, "eth1", nil, "1"}, {member, "hsn0", &publish.Expected{}, "1"}, {"another", "eth1", &publish.Expected{}, "1"},
+		{member, "eth1", &publish.Expected{}, "0"}, {s.Config.Node, "eth1", &publish.Expected{}, "0"},
+	} {
+		s.SetFindings([]publish.Finding{
+			{Code: publish.CodeNoInterface, Scope: publish.ScopeNode, Nodes: []string{c.node}, Check: c.rail, Acknowledged: c.acknowledged},
+		}, 0)
+		if !strings.Contains(scrape(t, s), `rollcall_rail_lost_members{cluster="tofu",interface="eth1"} `+c.want) {
+			t.Errorf("%+v: the metric has another value", c)
+		}
+	}
+}

@@ -27,9 +27,11 @@ func (s *Source) nonMembers(observer *snapshot.Observer, flat *view.View, gone [
 	for i := range gone {
 		o.add(gone[i].Group, gone[i].Name, gone[i].Slot)
 	}
-	for name, group := range o.configured {
-		if !o.known[name] { // these names are unique, so they need not be recorded as listed
-			o.list = append(o.list, o.member(group, name, 0))
+	for i := range groups { // The configuration is usually in order, which makes the sort cheap.
+		for _, name := range groups[i].Nodes {
+			if _, missing := o.configured[name]; missing && !o.known[name] { // These names are unique, so they need no record.
+				o.list = append(o.list, o.member(groups[i].ID, name, 0))
+			}
 		}
 	}
 	slices.SortFunc(o.list, func(a, b publish.Member) int {

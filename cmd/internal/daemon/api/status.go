@@ -36,23 +36,29 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		Virtual: s.Config.IsVirtualCluster(),
 	}
 	d.Plane, d.Attach, d.Transport = about.Plane, about.Attach, about.Transport
-	if len(about.Rails) > 0 {
-		d.Interface, d.Address = about.Rails[0].Interface, about.Rails[0].Address
+	if i := slices.IndexFunc(about.Rails, func(r dataplane.OnRail) bool { return !r.Absent }); i >= 0 {
+		d.Interface, d.Address = about.Rails[i].Interface, about.Rails[i].Address
 	}
 	d.Rails = s.rails(about.Rails)
 	d.Adopted, d.PinDir, d.Refused = about.Adopted, about.PinDir, about.Refused
-	if d.Warnings = h.Warnings; len(d.Warnings) > 0 {
+	d.Warnings, d.Checks = h.Warnings, h.Checks
+	known := s.Findings()
+	if d.FindingsUnknown = known.Findings == nil || known.BlockedBy != ""; known.BlockedBy != "" {
+		d.Warnings = append(d.Warnings, "the findings may be out of date, because they travel through "+known.BlockedBy+
+			", which accepts no TCP connections; check that host's firewall")
+	}
+	if len(d.Warnings) > 0 {
 		d.Warning = d.Warnings[0]
 	}
 	d.Amiss = s.Problems()
 	d.Findings = s.findingsOf(s.Config.Node, s.Config.OwnGroup().ID)
 	d.StorageProblem, _ = s.StorageProblem()
-	d.VMDProblem = s.VMDProblem()
+	d.VMDProblem, d.ConfigProblem = s.VMDProblem(), s.ConfigProblem.Text()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
-	d.Key, _ = signingKeys(&r)
-	d.Keys = keyIDs(&r.Keys)
+	d.Key, _ = snapshot.SigningKeys(&r)
+	d.Keys = snapshot.KeyIDs(&r.Keys)
 	if r.State != control.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
@@ -79,9 +85,14 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 // awaiting chooses the most important reason for waiting. Problems of the daemon take precedence over own, which is the
 // reason that the protocol reports. If the node itself is healthy, awaiting reports what the cluster lacks.
 func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.StatusDocument, h *Health) awaiting.Reason {
-	// Probation and quarantine are answers of the leader, and a lossy link explains failed connections too.
-	isExcluded := own.Code == awaiting.Link || own.Code == awaiting.Quarantine
+	// These refusals are answers of the leader, and a lossy link explains failed connections too.
+	isExcluded := slices.Contains([]awaiting.Code{awaiting.Link, awaiting.Quarantine, awaiting.Key, awaiting.Inventory}, own.Code)
+	lacksKey := h.LacksNextKey && !d.Valid && d.Role != "left"
 	switch diskError := s.Stuck.Text(); {
+	case lacksKey && slices.Contains(recoveryCodes, own.Code):
+		return own.Append("; this node also lacks " + nextKey)
+	case lacksKey: // Without that key, frames seem to be lost.
+		return awaiting.Key.Reason(nextKey)
 	case h.InboundFailure != "" && !d.Valid && d.Role != "left" && !isExcluded:
 		return awaiting.NoInboundRPC.Reason(h.InboundFailure) // The node cannot receive the answer that it is waiting for.
 	case diskError != "":
@@ -97,6 +108,15 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	}
 	return s.clusterReason(ctx, s.Host(), s.Installed())
 }
+
+// recoveryCodes are the codes by which an operator chooses the procedure for a forced recovery.
+var recoveryCodes = []awaiting.Code{
+	awaiting.Quorum, awaiting.Isolated, awaiting.SeatsQuorum, awaiting.InstanceNotOver, awaiting.Founders, awaiting.Vote,
+}
+
+// nextKey describes what a node lacks if it has missed the start of a key rotation.
+const nextKey = "the cluster's next key, which other nodes have; " +
+	"copy the cluster's current key file to this node, then run `rollcall key reload`"
 
 // mayBeCutOff is added to the status of a node that finds no cluster while its RPCs get no answer. Such a node cannot
 // distinguish hosts that are down from a network that loses its packets.

@@ -137,6 +137,19 @@ func TestStatusReportsDaemonProblemsWithCodes(t *testing.T) {
 	*r = control.Register{}
 	s.Daemon.(*fakeDaemon).health.InboundFailure = "any text"
 	expect("uncalled")
+	s.Daemon.(*fakeDaemon).health.LacksNextKey = true
+	expect("key")
+}
+
+// A missing key hides none of the codes in the manual's table for a forced recovery.
+func TestMissingKeyKeepsRecoveryCodes(t *testing.T) {
+	s, _, _ := newSource()
+	for _, code := range []awaiting.Code{"quorum", "isolated", "seats_quorum", "instance_not_over", "founders", "vote"} {
+		got := s.awaiting(t.Context(), code.Reason("text"), &publish.StatusDocument{}, &Health{LacksNextKey: true})
+		if got.Code != code || !strings.Contains(got.Text, "rollcall key reload") {
+			t.Errorf("the code %s became %+v", code, got)
+		}
+	}
 }
 
 // A node that the leader excludes reports the leader's reason, even if connections to the node fail too.
@@ -144,6 +157,7 @@ func TestExclusionOutranksInboundFailure(t *testing.T) {
 	s, _, _ := newSource()
 	for own, want := range map[awaiting.Code]awaiting.Code{
 		awaiting.Link: awaiting.Link, awaiting.Quarantine: awaiting.Quarantine, awaiting.Founders: awaiting.NoInboundRPC,
+		awaiting.Key: awaiting.Key, awaiting.Inventory: awaiting.Inventory,
 	} {
 		if got := s.awaiting(t.Context(), own.Reason("text"), &publish.StatusDocument{}, &Health{InboundFailure: "timeout"}); got.Code != want {
 			t.Errorf("the code %s became %s, want %s", own, got.Code, want)

@@ -80,7 +80,7 @@ func (s *Source) observer(in *snapshot.View, valid bool) *snapshot.Observer {
 
 // nodeIn describes a member of a group's state.
 func nodeIn(g *view.Group, m view.Identity) snapshot.Node {
-	return snapshot.Node{Name: m.Name, Group: m.Group, InView: true, Slot: m.Slot, Seq: g.Seq}
+	return snapshot.Node{Name: m.Name, Group: m.Group, InView: true, Slot: m.Slot, Generation: g.Generation, Seq: g.Seq}
 }
 
 // Tree implements publish.Source.

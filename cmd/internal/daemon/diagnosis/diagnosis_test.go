@@ -408,3 +408,14 @@ func TestClusterIsEmptyAfterTheGracePeriodWithoutLease(t *testing.T) {
 		}
 	}
 }
+
+func (*fakeTransport) AcceptsTCP(context.Context, string, bool) (bool, error) { return true, nil }
+
+func TestMissingInterfaceIsNotPinged(t *testing.T) {
+	a, b := view.Identity{Name: "a"}, view.Identity{Name: "b"}
+	missing := degraded.Finding{Symptom: degraded.Symptom{Code: "no_interface", Check: "ib0"}, Scope: degraded.ScopeNode, Nodes: []string{"a"}}
+	pings := []degraded.Ping{{Peer: a}, {Peer: a, Rail: 1}, {Peer: b}}
+	if got := withoutMissingRails(slices.Clone(pings), []degraded.Finding{missing}, []string{"ib0", "eth0"}); !slices.Equal(got, pings[1:]) {
+		t.Errorf("the pings are %+v", got)
+	}
+}

@@ -35,6 +35,9 @@ func evidenceOf(f *degraded.Finding) string {
 	if f.Reporters == 1 {
 		reporters = "reported by 1 node"
 	}
+	if f.Failing != "" {
+		reporters += " (" + f.Failing + ")"
+	}
 	if f.Rail == degraded.NoRail {
 		return strings.TrimSuffix(reporters+"; one of them: "+f.Detail, "; one of them: ")
 	}

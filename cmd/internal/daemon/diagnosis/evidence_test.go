@@ -6,7 +6,10 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/degraded"
+	"rollcall/view/publish"
 )
+
+func unacknowledged(string) *publish.Expected { return nil }
 
 func TestPublicFindingsContainEvidence(t *testing.T) {
 	hung := degraded.Symptom{Code: "check_hung", Rail: degraded.NoRail, Check: "disk", Detail: "no result after 10s"}
@@ -21,7 +24,7 @@ func TestPublicFindingsContainEvidence(t *testing.T) {
 			Symptom: degraded.Symptom{Code: degraded.CodeFlows, Loss: 0.25}, Scope: degraded.ScopeCluster, Reporters: 40, BetweenGroups: true,
 		},
 	} {
-		if got := publicFindings(&config.Config{}, []degraded.Finding{f})[0].Evidence; got != want {
+		if got := publicFindings(&config.Config{}, []degraded.Finding{f}, unacknowledged)[0].Evidence; got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	}
@@ -30,7 +33,8 @@ func TestPublicFindingsContainEvidence(t *testing.T) {
 // TestScatteredFaultIsNotDescribedAsTotalLoss uses a finding whose loss was measured only between the affected nodes.
 func TestScatteredFaultIsNotDescribedAsTotalLoss(t *testing.T) {
 	scattered := degraded.Symptom{Code: degraded.CodeFlows, Loss: 1, Detail: "only some pairs"}
-	f := publicFindings(&config.Config{Interfaces: []string{"eth0"}}, []degraded.Finding{{Symptom: scattered, Scope: degraded.ScopeCluster}})[0]
+	findings := []degraded.Finding{{Symptom: scattered, Scope: degraded.ScopeCluster}}
+	f := publicFindings(&config.Config{Interfaces: []string{"eth0"}}, findings, unacknowledged)[0]
 	if f.Symptom() != "some flows are lost on eth0" || !strings.Contains(f.Evidence, scattered.Detail) {
 		t.Errorf("the symptom is %q, and the evidence is %q", f.Symptom(), f.Evidence)
 	}

@@ -1,8 +1,10 @@
 package diagnosis
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"slices"
+	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/degraded"
@@ -10,30 +12,51 @@ import (
 	"rollcall/view/publish"
 )
 
-// hostFaults converts the failed checks of the host to the state machine's input.
-func hostFaults(failures []hostcheck.Failure) []degraded.HostFault {
-	faults := make([]degraded.HostFault, len(failures))
-	for i, f := range failures {
-		faults[i] = degraded.HostFault{Code: degraded.Code(publish.CodeCheckFailed), Check: f.Name, Detail: f.Detail}
-		if f.Hung {
-			faults[i].Code = degraded.Code(publish.CodeCheckHung)
-		}
-		if f.Kind == hostcheck.Disk || f.Kind == hostcheck.Start { // The names of the site's checks start with a slash.
-			faults[i].Check = string(f.Kind)
+// hostFaults returns the failed checks and the absent rails, and whether some results are still pending. A rail may
+// appear up to a grace period after the daemon has started.
+func (s *Service) hostFaults(now time.Time) (faults []degraded.HostFault, pending bool) {
+	for _, name := range s.AbsentRails() {
+		if pending = now.Sub(s.started) < s.State.Config.GracePeriod; !pending {
+			faults = append(faults, degraded.HostFault{
+				Code: degraded.Code(publish.CodeNoInterface), Check: name, Detail: "the node uses only its other rails",
+			})
 		}
 	}
-	return faults
+	results := s.checked.Load()
+	if results == nil {
+		return faults, pending || s.State.Config.HostCheck == config.On
+	}
+	codes := map[string]publish.FindingCode{publish.CheckFailed: publish.CodeCheckFailed, publish.CheckHung: publish.CodeCheckHung}
+	for _, r := range *results {
+		if r.Fails() {
+			faults = append(faults, degraded.HostFault{Code: degraded.Code(codes[r.Result]), Check: r.Name, Detail: r.Message})
+		}
+	}
+	return faults, pending || !hostcheck.IsComplete(*results)
+}
+
+// findingID returns eight letters that identify a fault and its code. An acknowledged fault that changes its code is
+// therefore a new finding.
+func findingID(f *degraded.Finding) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %q %d %d %q", f.Code, f.Scope, f.Nodes, f.Groups, f.Rail, f.Check))
+	id := sum[:8]
+	for i := range id {
+		id[i] = 'a' + id[i]%26
+	}
+	return string(id)
 }
 
 // publicFindings converts findings to the form of the API, which names rails and groups as the configuration does. The
 // result is not nil.
-func publicFindings(cfg *config.Config, findings []degraded.Finding) []publish.Finding {
+func publicFindings(cfg *config.Config, findings []degraded.Finding, acknowledged func(id string) *publish.Expected) []publish.Finding {
 	list := make([]publish.Finding, len(findings))
 	for i, f := range findings {
 		list[i] = publish.Finding{
 			Code: publish.FindingCode(f.Code), Scope: publish.FindingScope(f.Scope), Nodes: f.Nodes, GroupIDs: f.Groups,
-			Rail: railName(cfg, f.Rail), Check: f.Check, Loss: f.Loss, Since: f.Since, Evidence: evidenceOf(&f),
+			Rail: railName(cfg, f.Rail), Check: f.Check, Loss: f.Loss, Since: f.Since, Evidence: evidenceOf(&f), ID: findingID(&f),
+			BlocksReports: f.BlocksReports,
 		}
+		list[i].Acknowledged = acknowledged(list[i].ID)
 		for _, number := range f.Groups {
 			list[i].Groups = append(list[i].Groups, groupLabel(cfg, number))
 		}
@@ -58,14 +81,4 @@ func groupLabel(cfg *config.Config, number uint16) string {
 		name = cfg.Groups[i].Name
 	}
 	return publish.GroupLabel(name, number)
-}
-
-// degradedNodes returns the nodes that the findings blame.
-func degradedNodes(findings []degraded.Finding) (names []string) {
-	for _, f := range findings {
-		if f.Scope == degraded.ScopeNode {
-			names = append(names, f.Nodes...)
-		}
-	}
-	return slices.Compact(names)
 }

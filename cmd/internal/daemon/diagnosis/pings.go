@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/config"
@@ -10,6 +11,7 @@ import (
 	"rollcall/cmd/internal/prober"
 	"rollcall/dataplane"
 	"rollcall/view"
+	"rollcall/view/publish"
 )
 
 // pinger sends the state machine's pings, and translates their results.
@@ -51,6 +53,18 @@ func (p *pinger) send(ctx context.Context, batch []degraded.Ping) {
 	}
 	p.prober.Configure(prober.Options{Options: p.plane(), Key: p.state.Register().Key, Timeout: replyTimeout(cfg)})
 	p.prober.Send(p.pings)
+}
+
+// withoutMissingRails removes the pings to interfaces that are known to be missing, so that one fault is one finding.
+func withoutMissingRails(pings []degraded.Ping, findings []degraded.Finding, interfaces []string) []degraded.Ping {
+	for _, f := range findings {
+		if f.Code == degraded.Code(publish.CodeNoInterface) {
+			pings = slices.DeleteFunc(pings, func(p degraded.Ping) bool {
+				return interfaces[p.Rail] == f.Check && f.Degrades(p.Peer.Name)
+			})
+		}
+	}
+	return pings
 }
 
 // replyTimeout returns the time after which a ping is lost. A peer that is silent for this long leaves the view, so a

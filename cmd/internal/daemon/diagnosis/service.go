@@ -2,9 +2,9 @@
 // the prober, the check of the host and the RPC transport. It runs next to the event loop and reads only the loop's
 // snapshots, so it cannot delay the protocol.
 //
-// Read service.go first. membership.go supplies the members and leaders, pings.go sends pings, and courier.go sends
-// messages. directory.go remembers which peers answer pings and at which addresses, and targets.go answers that
-// question for other daemons. findings.go converts between the types of the packages.
+// Read service.go first. membership.go supplies the members and leaders, pings.go sends pings, connections.go sends TCP
+// probes, and courier.go sends messages. directory.go remembers which peers answer pings and at which addresses, and
+// targets.go answers that question for other daemons. findings.go converts between the types of the packages.
 package diagnosis
 
 import (
@@ -32,6 +32,7 @@ import (
 // Transport is the part of rpc.Sender that the service uses.
 type Transport interface {
 	AddPeer(*control.Peer)
+	AcceptsTCP(ctx context.Context, address string, wake bool) (bool, error)
 	PostDegraded(ctx context.Context, to string, message []byte) error
 	QueryTargets(ctx context.Context, to string, q rpc.TargetQuery) ([]control.Peer, error)
 }
@@ -44,12 +45,20 @@ type Options struct {
 
 	// Plane returns the data plane's options with the current keys and addresses.
 	Plane func() dataplane.Options
+	// AbsentRails returns the configured interfaces that this node has not been able to use since the daemon started.
+	AbsentRails func() []string
+	// Accepted returns the number of TCP connections that the daemon has accepted.
+	Accepted func() uint64
+	// IsUnreached reports whether a peer has been answering for the grace period that it cannot connect back.
+	IsUnreached func() bool
 	// Refresh returns when the event loop has published a new snapshot of the host.
 	Refresh func(context.Context) error
 	// IsAnnounced reports whether an operator has announced that a node will be down or unreachable.
 	IsAnnounced func(node string) bool
-	// Report receives the cluster's findings whenever they change, and the nodes that they make degraded. The
-	// list is nil if the findings are unknown.
+	// Acknowledged returns an operator's acknowledgment of the finding with the given ID, or nil.
+	Acknowledged func(id string) *publish.Expected
+	// Report receives the cluster's findings whenever they change, and the nodes that should not lead. The list
+	// of findings is nil if they are unknown.
 	Report func(findings []publish.Finding, omitted int, degraded []string)
 }
 
@@ -64,13 +73,17 @@ type Service struct {
 	Options
 	directory *directory
 	inbox     chan *degraded.Message
-	changed   chan struct{}                        // changed is signaled when faults or the membership have changed.
-	faults    atomic.Pointer[[]degraded.HostFault] // faults holds a result of the host check until a step takes it.
-	noticed   outline                              // noticed belongs to the caller of Notice.
+	changed   chan struct{}                         // changed is signaled when an input of a step has changed.
+	checked   atomic.Pointer[[]publish.CheckResult] // checked holds the last results of the host check.
+	noticed   outline                               // noticed belongs to the caller of Notice.
 
-	refreshing chan struct{} // refreshing is full while a query waits for Refresh.
+	checker     *hostcheck.Checker
+	connections chan degraded.Connection
+	outdated    atomic.Bool   // outdated is true if the findings must be reported again.
+	refreshing  chan struct{} // refreshing is full while a query waits for Refresh.
 
 	// The remaining fields belong to the goroutine of Run.
+	started    time.Time
 	machine    *degraded.Machine
 	membership membership
 	pinger     *pinger
@@ -80,15 +93,19 @@ type Service struct {
 // New returns a Service that does nothing until Run is called.
 func New(o Options) *Service {
 	cfg, register := o.State.Config, o.State.Register()
-	s := &Service{Options: o, inbox: make(chan *degraded.Message, inboxMax), changed: make(chan struct{}, 1)}
-	s.refreshing = make(chan struct{}, 1)
+	s := &Service{Options: o, started: time.Now(), inbox: make(chan *degraded.Message, inboxMax), changed: make(chan struct{}, 1)}
+	s.refreshing, s.connections = make(chan struct{}, 1), make(chan degraded.Connection, connectionsMax)
+	s.checker = hostcheck.New(func(results []publish.CheckResult) {
+		s.checked.Store(&results)
+		s.wake()
+	})
 	s.directory = newDirectory(o.State, s.Targets, func() []view.Identity { return s.machine.FarPeers() })
 	s.membership = membership{state: o.State, isAnnounced: o.IsAnnounced}
 	s.pinger = newPinger(o.State, s.directory, o.Plane)
 	s.courier = &courier{transport: o.Transport, find: s.directory.find, log: o.Log}
 	settings := degraded.Config{
 		Self: cfg.Node, Grace: cfg.GracePeriod, ReplyTimeout: replyTimeout(cfg), Seed: rand.Uint64(),
-		Resumed: register.State == control.RegisterMember,
+		Resumed: register.State == control.RegisterMember, CheckPeriod: cfg.CheckInterval + cfg.CheckTimeout,
 	}
 	if cfg.Probes == config.On {
 		settings.Rails = len(cfg.Interfaces)
@@ -115,6 +132,15 @@ func (s *Service) Notice() {
 	}
 }
 
+// NoticeAcknowledgments makes the service report the findings again. It does not block.
+func (s *Service) NoticeAcknowledgments() {
+	s.outdated.Store(true)
+	s.wake()
+}
+
+// Checks returns the last result of each host check.
+func (s *Service) Checks() []publish.CheckResult { return s.checker.Results() }
+
 func (s *Service) wake() {
 	select {
 	case s.changed <- struct{}{}:
@@ -127,8 +153,10 @@ func (s *Service) Run(ctx context.Context) {
 	var hostCheck sync.WaitGroup
 	defer hostCheck.Wait()
 	defer s.pinger.close()
-	if s.State.Config.HostCheck == config.On {
-		hostCheck.Go(func() { s.checkHost(ctx) })
+	if cfg := s.State.Config; cfg.HostCheck == config.On {
+		options := cfg.HostCheckOptions()
+		options.LockFile = cfg.Socket + ".checks"
+		hostCheck.Go(func() { s.checker.Run(ctx, options) })
 	}
 	timer := quiet.NewTimer(0)
 	defer timer.Close()
@@ -147,37 +175,32 @@ func (s *Service) Run(ctx context.Context) {
 
 // step runs one step of the state machine, performs its effects, and returns the time of the next step.
 func (s *Service) step(ctx context.Context, message *degraded.Message) time.Time {
-	in := degraded.Input{Now: time.Now(), Message: message, Results: s.pinger.collect(ctx)}
+	in := degraded.Input{Now: time.Now(), Message: message, Results: s.pinger.collect(ctx), Stale: staleSlots(s.State)}
+	for len(s.connections) > 0 {
+		in.Connections = append(in.Connections, <-s.connections)
+	}
 	if in.Cluster, in.Removed = s.membership.update(in.Now); in.Cluster != nil {
 		s.directory.prune()
 	}
-	if faults := s.faults.Swap(nil); faults != nil {
-		in.Host, in.HostChecked = *faults, true
-	}
+	in.Host, in.HostPending = s.hostFaults(in.Now)
+	in.HostChecked, in.Accepted = true, s.Accepted()
+	leader, self := s.membership.last.leader, s.State.Config.Node
+	in.LeadsUnreached, in.AnotherLeads = leader == self && s.IsUnreached(), leader != self && leader != ""
 	if s.membership.isRoot() {
 		quiet.AllowPreemption() // In a large cluster with many faults, a verdict takes tens of milliseconds.
 	}
 	out := s.machine.Step(in)
-	s.pinger.send(ctx, out.Pings)
+	s.pinger.send(ctx, withoutMissingRails(out.Pings, s.machine.Verdict().Findings, s.State.Config.Interfaces))
 	s.courier.send(ctx, out.Sends)
-	if out.Changed && s.machine.Known() {
+	s.connect(ctx, out.Connects)
+	if outdated := s.outdated.Swap(false); (out.Changed || outdated) && s.machine.Known() {
 		verdict := s.machine.Verdict()
-		s.Report(publicFindings(s.State.Config, verdict.Findings), verdict.Omitted, degradedNodes(verdict.Findings))
+		s.Report(publicFindings(s.State.Config, verdict.Findings, s.Acknowledged), verdict.Omitted, s.machine.Demoted())
+	} else if out.Changed && s.machine.StepsDown() {
+		s.Log.Warn().Msg("no TCP connection reaches this daemon, so it gives up its leadership; check the host's firewall")
+		s.Report(nil, 0, []string{self})
 	} else if out.Changed {
 		s.Report(nil, 0, nil)
 	}
 	return out.Wake
-}
-
-// checkHost runs the checks of the host until ctx ends.
-func (s *Service) checkHost(ctx context.Context) {
-	cfg := s.State.Config
-	checker := hostcheck.New(s.Log, func(failures []hostcheck.Failure) {
-		s.faults.Store(new(hostFaults(failures)))
-		s.wake()
-	})
-	checker.Run(ctx, hostcheck.Options{
-		Programs: cfg.CheckPrograms, Paths: cfg.CheckPaths, Interval: cfg.CheckInterval, Timeout: cfg.CheckTimeout,
-		LockFile: cfg.Socket + ".checks",
-	})
 }

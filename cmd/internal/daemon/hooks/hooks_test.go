@@ -226,6 +226,7 @@ func TestWhichProgramsRun(t *testing.T) {
 	s := newFixture(t, "")
 	for name, mode := range map[string]os.FileMode{
 		"10-mail.sh": 0o755, "notes.txt": 0o644, ".hidden": 0o755, "00~": 0o755, "00.dpkg-old": 0o755, "open": 0o777,
+		"20-state.save": 0o755, "30.rpm": 0o755,
 	} {
 		s.write(name, "", mode)
 	}
@@ -233,7 +234,7 @@ func TestWhichProgramsRun(t *testing.T) {
 	for i := range got {
 		got[i] = filepath.Base(got[i])
 	}
-	if want := []string{"00", "10-mail.sh"}; !slices.Equal(got, want) {
+	if want := []string{"00", "10-mail.sh", "20-state.save"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if err == nil || !strings.Contains(err.Error(), "chmod go-w "+s.Path+"/open") {
@@ -249,11 +250,11 @@ func TestWhichProgramsRun(t *testing.T) {
 	shared := filepath.Join(t.TempDir(), "shared")
 	must.Do(t, errors.Join(os.Mkdir(shared, 0o755), os.WriteFile(shared+"/run", nil, 0o755),
 		os.Chmod(shared, 0o777), os.Symlink(shared+"/run", s.Path+"/20-link")))
-	if got, err := programsAt(s.Path); len(got) != 2 || !strings.Contains(err.Error(), "chmod go-w "+shared) {
+	if got, err := programsAt(s.Path); len(got) != 3 || !strings.Contains(err.Error(), "chmod go-w "+shared) {
 		t.Errorf("with a link into a world-writable directory: %q, %v", got, err)
 	}
 	must.Do(t, os.Rename(shared, shared+"-away"))
-	if got, err := programsAt(s.Path); len(got) != 2 || !strings.Contains(err.Error(), s.Path+"/20-link: no such file") {
+	if got, err := programsAt(s.Path); len(got) != 3 || !strings.Contains(err.Error(), s.Path+"/20-link: no such file") {
 		t.Errorf("with a broken link: %q, %v", got, err)
 	}
 	if _, err := programsAt(filepath.Join(s.Path, "none")); err == nil {

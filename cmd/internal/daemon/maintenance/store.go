@@ -5,7 +5,6 @@ package maintenance
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +21,7 @@ import (
 // survive restarts and changes of leader.
 type Store struct {
 	dir     string
-	log     zerolog.Logger
+	Writer  *statedir.Writer[*Snapshot]  // saves the announcements; the daemon runs and closes it
 	changed func(down, outages []string) // receives the nodes to which announcements apply now
 	survey  *survey.Survey
 	Fetch   func(ctx context.Context, daemon string) (*rpc.Announcements, error)
@@ -32,21 +31,30 @@ type Store struct {
 
 	mu      sync.Mutex // serializes updates
 	current atomic.Pointer[Snapshot]
-	unsaved atomic.Bool // whether the last write to disk failed
 }
 
-// Snapshot is an immutable copy of the announcements. The two kinds are independent, so that an outage announced for
-// the whole cluster does not replace the announcement that one node is down for repair.
+// Snapshot is an immutable copy of the announcements. The kinds are independent, so that an outage announced for the
+// whole cluster does not replace the announcement that one node is down for repair.
 type Snapshot struct {
 	LastAnnounced time.Time     // when the last announcement was made, in whole milliseconds; 1970 if there was none
 	Down          Announcements // of nodes that are expected to be down
 	Outages       Announcements // of network outages
+	Findings      Announcements // of acknowledged findings, by ID
 	Until         time.Time     // when the next announcement ends; zero if none applies
 }
 
 // New returns an empty set of announcements. It calls changed whenever the set may have changed.
 func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(down, outages []string)) *Store {
-	return &Store{dir: s.Config.StateDir, log: log, changed: changed, survey: s, Fetch: sender.FetchAnnouncements, Push: sender.PushAnnouncements}
+	store := newStore(s.Config.StateDir, log, changed)
+	store.survey, store.Fetch, store.Push = s, sender.FetchAnnouncements, sender.PushAnnouncements
+	return store
+}
+
+func newStore(dir string, log zerolog.Logger, changed func(down, outages []string)) *Store {
+	save := func(s *Snapshot) error { return statedir.Save(dir, statedir.ExpectedFile, s.all()) }
+	return &Store{dir: dir, changed: changed, Writer: statedir.NewWriter(save, func(err error) {
+		log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
+	})}
 }
 
 // Load reads the announcements from disk. If that fails, the daemon later gets them from its peers.
@@ -58,7 +66,7 @@ func (s *Store) Load() {
 	}
 }
 
-// Merge adds announcements from a peer or an operator, and saves the result.
+// Merge adds announcements from a peer or an operator, and saves the result in the background.
 func (s *Store) Merge(all *rpc.Announcements) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,31 +79,26 @@ func (s *Store) Merge(all *rpc.Announcements) error {
 	if err != nil {
 		return err
 	}
+	findings, err := previous.Findings.merge(all.Findings, now)
+	if err != nil {
+		return err
+	}
 	next := &Snapshot{
-		LastAnnounced: previous.LastAnnounced, Down: down, Outages: outages, Until: down.nextEnd(now, outages.nextEnd(now, time.Time{})),
+		LastAnnounced: previous.LastAnnounced, Down: down, Outages: outages, Findings: findings,
+		Until: down.nextEnd(now, outages.nextEnd(now, findings.nextEnd(now, time.Time{}))),
 	}
 	if all.LastAnnounced.After(next.LastAnnounced) {
 		next.LastAnnounced = all.LastAnnounced
 	}
 	s.current.Store(next)
 	s.changed(down.active(now), outages.active(now))
-	err = s.save()
-	if unsaved := err != nil; s.unsaved.Swap(unsaved) != unsaved && unsaved {
-		s.log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
-	}
+	s.Writer.Put(next)
 	return nil
 }
 
-func (s *Store) save() error {
-	if err := statedir.Save(s.dir, statedir.ExpectedFile, s.All()); err != nil {
-		return fmt.Errorf("save the maintenance announcements: %w", err)
-	}
-	return nil
-}
-
-// Tick expires announcements and retries a failed write. It does not block.
+// Tick expires announcements. It does not block.
 func (s *Store) Tick() {
-	if until := s.Snapshot().Until; !until.IsZero() && !time.Now().Before(until) || s.unsaved.Load() {
+	if until := s.Snapshot().Until; !until.IsZero() && !time.Now().Before(until) {
 		go func() { _ = s.Merge(&rpc.Announcements{}) }()
 	}
 }
@@ -112,9 +115,10 @@ func (s *Store) Snapshot() *Snapshot {
 func (s *Store) LastAnnounced() time.Time { return s.Snapshot().LastAnnounced }
 
 // All returns the announcements in the form that daemons exchange and store.
-func (s *Store) All() *rpc.Announcements {
-	w := s.Snapshot()
-	return &rpc.Announcements{LastAnnounced: w.LastAnnounced, Down: w.Down.list(), Outages: w.Outages.list()}
+func (s *Store) All() *rpc.Announcements { return s.Snapshot().all() }
+
+func (s *Snapshot) all() *rpc.Announcements {
+	return &rpc.Announcements{LastAnnounced: s.LastAnnounced, Down: s.Down.list(), Outages: s.Outages.list(), Findings: s.Findings.list()}
 }
 
 // Spread merges announcements from a peer and forwards them to all nodes of a scope.

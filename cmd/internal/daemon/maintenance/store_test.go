@@ -19,9 +19,15 @@ import (
 func newTestStore(t *testing.T, dir string) (e *Store, down *[]string) {
 	t.Helper()
 	down = new([]string)
-	e = &Store{dir: dir, log: zerolog.Nop(), changed: func(names, _ []string) { *down = slices.Sorted(slices.Values(names)) }}
+	e = newStore(dir, zerolog.Nop(), func(names, _ []string) { *down = slices.Sorted(slices.Values(names)) })
 	e.Load()
 	return e, down
+}
+
+// stop writes the queued announcements, as a daemon does before it exits.
+func stop(s *Store) {
+	s.Writer.Close()
+	s.Writer.Run()
 }
 
 // Daemons reach the same state in whatever order they receive announcements. An announcement that has ended still
@@ -47,6 +53,7 @@ func TestNewestAnnouncementWins(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		stop(e)
 		next, later := newTestStore(t, dir)
 		for daemon, got := range map[string][]string{"the running daemon": *down, "the next daemon": *later} {
 			if strings.Join(got, " ") != "cn1 cn3 cn4 cn5" {
@@ -122,7 +129,8 @@ func TestOutagesAreIndependentOfNodesDown(t *testing.T) {
 		}
 	}
 	var down, outages []string
-	restarted := &Store{dir: dir, log: zerolog.Nop(), changed: func(d, o []string) { down, outages = d, o }}
+	stop(e)
+	restarted := newStore(dir, zerolog.Nop(), func(d, o []string) { down, outages = d, o })
 	restarted.Load()
 	if !slices.Equal(down, []string{"cn2"}) || !slices.Equal(outages, []string{"cn1"}) {
 		t.Errorf("down: %v, want cn2; outages: %v, want cn1", down, outages)

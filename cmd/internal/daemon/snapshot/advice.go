@@ -11,9 +11,13 @@ import (
 func nextCheck(f *publish.Finding) string {
 	switch {
 	case f.Code == publish.CodeCheckFailed:
-		return fmt.Sprintf("repeat the check on %s, and read `journalctl -u rollcalld` there", f.Subject())
+		return fmt.Sprintf("run `rollcall doctor` on %s, which repeats the check", f.Subject())
 	case f.Code == publish.CodeCheckHung:
 		return fmt.Sprintf("look for I/O errors and blocked tasks in `dmesg` on %s, over its console if logins hang", f.Subject())
+	case f.Code == publish.CodeNoInterface:
+		return fmt.Sprintf("run `rollcall doctor` on %s; if the host has no such network, acknowledge this with `rollcall expect`", f.Subject())
+	case f.Code == publish.CodeNoTCP:
+		return fmt.Sprintf("check the firewall of %s with `nft list ruleset`, over its console if logins hang", f.Subject())
 	case f.Code == publish.CodeUnsteady:
 		return fmt.Sprintf("look for reboots and lost links in the system log of %s, at the times that `rollcall events` lists", f.Subject())
 	case f.Scope == publish.ScopeNode:
@@ -25,7 +29,8 @@ func nextCheck(f *publish.Finding) string {
 	case publish.CodeFlows:
 		return "look for a dead member of a link aggregation or an ECMP route in " + where
 	case publish.CodeUnreachable:
-		return "check the routes, VLANs and packet filters of " + where
+		return "check that the hosts' firewalls accept UDP from Rollcall's port as the source port, " +
+			"then the routes, VLANs and packet filters of " + where
 	default:
 		return "check the error, discard and link-state counters of " + where
 	}

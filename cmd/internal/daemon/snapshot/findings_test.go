@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"rollcall/view/publish"
@@ -31,5 +32,13 @@ func TestSetFindingsReportsFaultsOnce(t *testing.T) {
 		if woke := changed != state.Changed(); got != step.want || woke != step.wakes || (state.KnownFindings().List == nil) != (step.list == nil) {
 			t.Errorf("step %d: %s, woke %v; want %s, %v", i, got, woke, step.want, step.wakes)
 		}
+	}
+}
+
+// A stateless firewall that accepts UDP only to Rollcall's port drops the replies to all probes.
+func TestAdviceForLostProbesNamesTheSourcePort(t *testing.T) {
+	advice := nextCheck(&publish.Finding{Code: publish.CodeUnreachable, Scope: publish.ScopeGroup, Groups: []string{"rack0"}, Rail: "eth0"})
+	if !strings.Contains(advice, "firewalls") || !strings.Contains(advice, "source port") {
+		t.Errorf("got %q", advice)
 	}
 }

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -32,11 +33,12 @@ type Observer struct {
 type Node struct {
 	Name  string
 	Group uint16
-	// InView is set if the view contains the node. Slot is then the node's slot, and Seq is the number of its group's
-	// state in that view.
-	InView bool
-	Slot   uint16
-	Seq    uint64
+	// InView is set if the view contains the node. Slot is then the node's slot, and Generation and Seq identify its
+	// group's state in that view.
+	InView     bool
+	Slot       uint16
+	Generation uint16
+	Seq        uint64
 	// IsProposed is set if the caller knows that the group's newest proposal contains the node.
 	IsProposed bool
 	// Departure describes how the node left an earlier view. It is nil if that is unknown.
@@ -100,7 +102,8 @@ func (o *Observer) ownGroupOn(n *Node) (k groupKnowledge) {
 	}
 	status, r := &o.Host.Status.Group, &o.Host.Register
 	k.hostLeft = status.Role == "left"
-	k.removedSince = n.InView && !r.Committed.Members.Has(n.Slot) && r.Committed.Seq > n.Seq
+	isLater := cmp.Or(cmp.Compare(r.Committed.Ballot.Generation(), n.Generation), cmp.Compare(r.Committed.Seq, n.Seq)) > 0
+	k.removedSince = n.InView && !r.Committed.Members.Has(n.Slot) && isLater
 	if n.InView && !k.removedSince {
 		return k
 	}

@@ -24,6 +24,8 @@ type State struct {
 	Now      func() control.Time
 	Epochs   Epochs
 	Stuck    Notice // Stuck describes what blocks the event loop, if anything does.
+	// ConfigProblem describes why the configuration does not fit the view, if it does not.
+	ConfigProblem Notice
 
 	host     atomic.Pointer[Host]
 	view     atomic.Pointer[View]

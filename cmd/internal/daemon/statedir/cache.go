@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -23,58 +22,26 @@ type Cache struct {
 	Departures []control.Departure
 }
 
-// Retry is the time between attempts to write to a failing disk.
-const Retry = time.Second
-
 // CacheWriter holds the current Cache and writes it to disk in the background.
 type CacheWriter struct {
 	Cache
-	cfg     *config.Config
-	log     zerolog.Logger
-	unsaved chan Cache // the newest state that has not been written yet
+	*Writer[Cache]
 }
 
 // NewCacheWriter returns a CacheWriter with the initial state m.
 func NewCacheWriter(cfg *config.Config, log zerolog.Logger, m Cache) *CacheWriter {
-	return &CacheWriter{Cache: m, cfg: cfg, log: log, unsaved: make(chan Cache, 1)}
+	return &CacheWriter{m, NewWriter(func(c Cache) error { return c.save(cfg) }, func(err error) {
+		log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
+	})}
 }
 
-// Schedule queues the current state for writing, replacing any state that is still queued.
-func (w *CacheWriter) Schedule() {
-	select {
-	case <-w.unsaved:
-	default:
-	}
-	w.unsaved <- w.Cache
-}
-
-// Close makes Run return.
-func (w *CacheWriter) Close() { close(w.unsaved) }
+// Schedule queues the current state for writing.
+func (w *CacheWriter) Schedule() { w.Put(w.Cache) }
 
 // Clear discards the cache in memory and on disk.
 func (w *CacheWriter) Clear() {
 	w.Cache = Cache{}
 	w.Schedule()
-}
-
-// Run writes the queued states until Close is called. It retries failed writes.
-func (w *CacheWriter) Run() {
-	failing := false
-	for m, more := <-w.unsaved; more; {
-		err := m.save(w.cfg)
-		if err != nil && !failing {
-			w.log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
-		}
-		again := (<-chan time.Time)(nil)
-		if failing = err != nil; failing {
-			again = time.After(Retry)
-		}
-		select {
-		case newer, open := <-w.unsaved:
-			m, more = newer, open
-		case <-again:
-		}
-	}
 }
 
 // LoadCache reads the cache. Parts that are missing or invalid are left empty.

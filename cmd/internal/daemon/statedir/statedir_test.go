@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -222,7 +224,7 @@ func TestClearDiscardsSavedCache(t *testing.T) {
 	}
 	p := NewCacheWriter(cfg, zerolog.Nop(), saved)
 	p.Clear()
-	close(p.unsaved)
+	p.Close()
 	p.Run()
 	if held := LoadCache(cfg).Held[0]; held != nil {
 		t.Errorf("the next daemon finds %+v", held)
@@ -294,4 +296,31 @@ func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A Writer reports a series of failures once, retries by itself, and saves the newest value before it ends.
+func TestWriterRetriesAndFlushes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var saved []int
+		recovery, failures := time.Now().Add(time.Hour), 0
+		w := NewWriter(func(v int) error {
+			if time.Now().Before(recovery) {
+				return errors.New("full")
+			}
+			saved = append(saved, v)
+			time.Sleep(time.Hour) // The disk is slow.
+			return nil
+		}, func(error) { failures++ })
+		go func() {
+			w.Put(1)
+			time.Sleep(time.Hour + 2*retryMax)
+			w.Put(2)
+			w.Put(3)
+			w.Close()
+		}()
+		w.Run()
+		if !slices.Equal(saved, []int{1, 3}) || failures != 1 {
+			t.Errorf("saved %v and reported %d failures; want 1 and 3, and one failure", saved, failures)
+		}
+	})
 }

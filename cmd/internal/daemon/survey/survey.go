@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -22,6 +23,7 @@ import (
 // Survey sends queries to other daemons and combines their answers.
 type Survey struct {
 	*snapshot.State
+	Settings       func() map[string]string // Settings returns config.Config.Shared. It is nil if the daemon cannot start.
 	QueryViews     func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
 	QueryStructure func(ctx context.Context, daemon string) (*publish.Structure, error)
 }
@@ -117,7 +119,14 @@ func (s *Survey) addOwn(d *publish.VerifyDocument) {
 		v.Instance, v.Epoch, v.Hash = in.Cluster.Instance, in.Cluster.Epoch(), publish.Hex(in.Cluster.Hash())
 		v.Valid, _ = s.Lease(in.Cluster)
 	}
-	Merge(d, &publish.VerifyDocument{Views: []publish.Verdict{v}})
+	own := &publish.VerifyDocument{Views: []publish.Verdict{v}}
+	if s.Settings != nil {
+		r := s.Register()
+		setup := publish.Setup{Settings: s.Settings(), Keys: snapshot.KeyIDs(&r.Keys), Nodes: []string{s.Config.Node}}
+		setup.Key, setup.NextKey = snapshot.SigningKeys(&r)
+		own.Setups = []publish.Setup{setup}
+	}
+	Merge(d, own)
 }
 
 // Merge adds the answer for one part of the cluster to d.
@@ -130,6 +139,16 @@ func Merge(d, part *publish.VerifyDocument) {
 			d.Views = append(d.Views, v)
 		} else {
 			d.Views[i].Nodes = append(d.Views[i].Nodes, v.Nodes...)
+		}
+	}
+	for _, s := range part.Setups {
+		i := slices.IndexFunc(d.Setups, func(o publish.Setup) bool {
+			return o.Key == s.Key && o.NextKey == s.NextKey && slices.Equal(o.Keys, s.Keys) && maps.Equal(o.Settings, s.Settings)
+		})
+		if i < 0 {
+			d.Setups = append(d.Setups, s)
+		} else {
+			d.Setups[i].Nodes = append(d.Setups[i].Nodes, s.Nodes...)
 		}
 	}
 	d.Silent = append(d.Silent, part.Silent...)
@@ -149,6 +168,9 @@ func Finalize(d *publish.VerifyDocument) *publish.VerifyDocument {
 		return cmp.Or(cmp.Compare(b.Instance, a.Instance), cmp.Compare(b.Epoch, a.Epoch),
 			cmp.Compare(a.Hash, b.Hash), cmp.Compare(valid(a), valid(b)))
 	})
+	for i := range d.Setups {
+		d.Setups[i].Nodes = hostlist.Sorted(d.Setups[i].Nodes)
+	}
 	for i := range d.Views {
 		v := &d.Views[i]
 		v.Nodes = hostlist.Sorted(v.Nodes)

@@ -133,7 +133,7 @@ func TestFindingLastsWithSlowHeartbeats(t *testing.T) {
 }
 
 func TestFindingsExpireWithTheirSource(t *testing.T) {
-	for name, stopped := range map[string]int{"the node": 6, "its leader": 4, "the root": 0} {
+	for name, stopped := range map[string]int{"its leader": 4, "the root": 0} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(racks, 1)
 			w.failChecks(w.nodes[6], "disk")

@@ -36,18 +36,23 @@ type fault func(w *world, p packet) float64
 
 type node struct {
 	view.Identity
-	index   int
-	crashes int
-	machine *degraded.Machine // machine is nil while the daemon is not running.
-	inView  bool
-	silent  bool // silent is true while the host neither sends nor receives.
-	old     bool // old is true for a node that runs a release without probes.
-	wake    time.Duration
-	paused  time.Duration // paused is the time until which the daemon gets no CPU.
-	results []degraded.Result
-	losses  []loss
-	knows   *degraded.Cluster
-	behind  time.Duration // behind is how far the node's clock was set back. It may change only when the daemon starts.
+	index       int
+	crashes     int
+	machine     *degraded.Machine // machine is nil while the daemon is not running.
+	inView      bool
+	silent      bool   // silent is true while the host neither sends nor receives.
+	old         bool   // old is true for a node that runs a release without probes.
+	firewalled  bool   // firewalled is true while the host accepts no TCP connection.
+	unprobing   bool   // unprobing is true for a node that sends no TCP probes, as with 0.5.
+	muted       bool   // muted is true while the host cannot open a TCP connection.
+	accepted    uint64 // accepted counts the TCP probes that have reached the host.
+	connections []degraded.Connection
+	wake        time.Duration
+	paused      time.Duration // paused is the time until which the daemon gets no CPU.
+	results     []degraded.Result
+	losses      []loss
+	knows       *degraded.Cluster
+	behind      time.Duration // behind is how far the clock was set back. It may change only when the daemon starts.
 }
 
 // loss is a lost ping whose timeout has not passed yet.
@@ -65,16 +70,17 @@ func (s shape) String() string { return fmt.Sprintf("%dx%d", s.groups, s.size) }
 // view to each daemon after a random delay. Its RPCs are retransmitted like TCP segments, until a deadline.
 type world struct {
 	shape
-	random  *rand.Rand
-	now     time.Duration
-	events  events
-	nodes   []*node
-	byName  map[string]*node
-	cluster *degraded.Cluster
-	faults  []fault
-	noise   float64       // noise is the probability that a healthy path drops a packet.
-	timeout time.Duration // timeout is the reply timeout of the daemons that start from now on.
-	rpcLoss float64       // rpcLoss is the probability that a message is lost for another reason.
+	random    *rand.Rand
+	tcpRandom *rand.Rand // tcpRandom decides about TCP probes.
+	now       time.Duration
+	events    events
+	nodes     []*node
+	byName    map[string]*node
+	cluster   *degraded.Cluster
+	faults    []fault
+	noise     float64       // noise is the probability that a healthy path drops a packet.
+	timeout   time.Duration // timeout is the reply timeout of the daemons that start from now on.
+	rpcLoss   float64       // rpcLoss is the probability that a message is lost for another reason.
 
 	seen                   map[string]degraded.Finding // seen contains every finding that any node has shown.
 	pings, messages, steps int
@@ -83,6 +89,7 @@ type world struct {
 
 func newWorld(s shape, seed uint64) *world {
 	w := &world{shape: s, random: rand.New(rand.NewPCG(seed, 1)), noise: 5e-5, byName: map[string]*node{}, seen: map[string]degraded.Finding{}}
+	w.tcpRandom = rand.New(rand.NewPCG(seed, 2))
 	for i := range s.groups * s.size {
 		n := &node{index: i, inView: true}
 		n.Identity = view.Identity{Name: fmt.Sprintf("n%d", i), Group: uint16(i / s.size), Slot: uint16(i % s.size), Incarnation: 1}
@@ -149,8 +156,9 @@ func (w *world) until(limit time.Duration, done func() bool) (time.Duration, boo
 func (w *world) start(n *node, resumed bool) {
 	n.machine = degraded.New(degraded.Config{
 		Self: n.Name, Rails: max(w.rails, 1), Grace: view.DefaultGracePeriod, ReplyTimeout: w.timeout, Seed: w.random.Uint64(), Resumed: resumed,
+		CheckPeriod: 90 * second,
 	})
-	n.results, n.losses, n.knows, n.wake = nil, nil, w.cluster, 0
+	n.results, n.losses, n.connections, n.knows, n.wake = nil, nil, nil, w.cluster, 0
 	w.step(n, degraded.Input{Cluster: w.cluster})
 }
 
@@ -167,6 +175,8 @@ func (w *world) step(n *node, in degraded.Input) {
 	}
 	epoch := time.Unix(1_800_000_000, 0).Add(-n.behind)
 	in.Now, in.Results = epoch.Add(w.now), n.results
+	in.Connections, in.Stale, n.connections = n.connections, w.staleSlots(n), nil
+	in.Accepted = n.accepted
 	out := n.machine.Step(in)
 	n.results = n.results[:0]
 	if len(out.Pings) > degraded.BatchMax || !out.Wake.After(in.Now) {
@@ -175,6 +185,11 @@ func (w *world) step(n *node, in degraded.Input) {
 	w.steps++
 	for _, p := range out.Pings {
 		w.ping(n, p)
+	}
+	for _, peer := range out.Connects {
+		if !n.unprobing {
+			w.connect(n, peer)
+		}
 	}
 	for _, s := range out.Sends {
 		w.send(n, w.byName[s.To], s.Message)
@@ -215,6 +230,37 @@ func (w *world) ping(n *node, p degraded.Ping) {
 	}
 }
 
+// staleSlots returns the members of the group of n whose daemons do not run.
+func (w *world) staleSlots(n *node) (slots []uint16) {
+	for _, peer := range w.nodes[int(n.Group)*w.size:][:w.size] {
+		if peer.machine == nil && !peer.silent {
+			slots = append(slots, peer.Slot)
+		}
+	}
+	return slots
+}
+
+// connect sends a TCP probe on every rail, and retransmits it after 1 s and 3 s.
+func (w *world) connect(n *node, id view.Identity) {
+	peer, machine, flow, accepted := w.byName[id.Name], n.machine, w.tcpRandom.IntN(1000), false
+	for _, at := range []time.Duration{0, second, 3 * second} {
+		w.after(at, func() {
+			for rail := range max(w.rails, 1) {
+				accepted = accepted || !n.muted && !peer.firewalled && peer.machine != nil &&
+					w.tcpRandom.Float64() < w.passes(packet{n, peer, rail, flow, false})
+			}
+		})
+	}
+	w.after(degraded.ConnectTimeout, func() {
+		if accepted {
+			peer.accepted++
+		}
+		if n.machine == machine {
+			n.connections = append(n.connections, degraded.Connection{Peer: id, Accepted: accepted})
+		}
+	})
+}
+
 // send delivers a message after three round trips on one flow of the best rail. Segments are small, because the daemon
 // limits their size.
 func (w *world) send(from, to *node, m *degraded.Message) {
@@ -229,7 +275,7 @@ func (w *world) send(from, to *node, m *degraded.Message) {
 			delay += timeout
 		}
 	}
-	if delay >= rpcDeadline || w.random.Float64() < w.rpcLoss {
+	if delay >= rpcDeadline || w.random.Float64() < w.rpcLoss || to.firewalled || from.muted {
 		return
 	}
 	if w.decoded.from != m {

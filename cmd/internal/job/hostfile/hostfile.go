@@ -195,3 +195,19 @@ func (f *File) linesOf(hosts []int) []line {
 	}
 	return slices.DeleteFunc(slices.Clone(f.lines), func(l line) bool { return !wanted[l.host] })
 }
+
+// FoldInOrder returns a hostlist that expands to names in the same order. It folds each ascending run separately.
+func FoldInOrder(names []string) string {
+	var parts []string
+	start := 0
+	for i := range names {
+		if i+1 == len(names) || hostlist.Compare(names[i], names[i+1]) >= 0 {
+			parts, start = append(parts, hostlist.Fold(names[start:i+1])), i+1
+		}
+	}
+	folded := strings.Join(parts, ",")
+	if back, err := hostlist.Expand(folded); err != nil || !slices.Equal(back, names) {
+		return strings.Join(names, ",")
+	}
+	return folded
+}

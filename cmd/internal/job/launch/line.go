@@ -22,13 +22,15 @@ type Line struct {
 	Excluded []string // Excluded lists nodes of the scheduler that the line must not use.
 	IsMpirun bool     // IsMpirun is true for mpirun and mpiexec, which compare their host file with the whole allocation.
 	// IsFixed is true if the number of nodes cannot change, because the line gives different ranks different programs,
-	// requests a total number of GPUs, or passes a number of nodes to PyTorch.
+	// requests a total number of GPUs, or passes a size to PyTorch.
 	IsFixed bool
 	// TrustsSuccess is true if the launcher exits with 0 only if all ranks have finished.
 	TrustsSuccess bool
 
 	adjust func(Start) []string
 	fits   func(Size) error // fits is nil if the line always runs on the nodes that it is given.
+	// onEachNode is nil unless the line can start further ranks while it runs.
+	onEachNode func(Start) []string
 }
 
 // Size describes a list of nodes.
@@ -93,8 +95,25 @@ func (l *Line) CheckNodes(list Size) error {
 // IsSrun reports whether a command is srun itself.
 func IsSrun(argv []string) bool { return nameOf(argv[0]) == "srun" }
 
+// HasInnerWrapper reports whether a command seems to run rollcall.
+func HasInnerWrapper(argv []string) bool {
+	return slices.ContainsFunc(argv, func(word string) bool { return strings.Contains(word, "rollcall run") || nameOf(word) == "rollcall" })
+}
+
 // For returns the command for a start.
 func (l *Line) For(s Start) []string { return l.adjust(s) }
+
+// OnEachNode returns a command that runs s.Inner once on each node, in the way in which the line reaches its nodes. It
+// returns nil if the line itself starts a rank on each node that it can use.
+func (l *Line) OnEachNode(s Start) []string {
+	if l.onEachNode == nil {
+		return nil
+	}
+	return l.onEachNode(s)
+}
+
+// hasWorldSize reports whether the script has fixed the number of ranks for which PyTorch waits.
+func hasWorldSize(getenv func(string) string) bool { return getenv("WORLD_SIZE") != "" }
 
 // scale returns the share of the ranks that keeps the load of each slot. The result never exceeds ranks.
 func scale(ranks, slots, firstSlots int) int {

@@ -36,12 +36,14 @@ func TestRestartKeepsOptionsAndAdjustsCounts(t *testing.T) {
 		{job, "srun -lN4 -n8 -J test -K -c 2 ./app", "srun -l -J test -K -c 2 " + three + "--ntasks=6 ./app"},
 		{job, "srun --ntasks-per-n 5 --site_option=1 ./app", "srun --ntasks-per-n 5 --site_option=1 " + three + "--ntasks=15 ./app"},
 		{job, "srun -N 2 -n 4 --container-image x ./app", "srun --container-image x --nodelist=n[1-2] --nodes=2 --ntasks=4 ./app"},
+		{job, "srun --jobid 7 --oom-kill-step --spread-segments --mem-per-cpu 1G x",
+			"srun --jobid 7 --oom-kill-step --spread-segments " + three + "--ntasks=3 x"},
 		{job, "srun -n 1 ./app", "srun --nodelist=n1 --nodes=1 --ntasks=1 ./app"},
 		{job, "srun -w n[1-4] ./app", "srun " + three + "--ntasks=3 ./app"},
 		{"", "mpirun -np 8 --hostfile hosts --mca pml ob1 -x A ./app -np 2", "mpirun -n 6 --hostfile FILE --mca pml ob1 -x A INNER ./app -np 2"},
 		{"", "mpiexec.mpich -f hosts -genv A=1 -env B 2 -ppn 2 -n 7 app", "mpiexec.mpich -f FILE -genv A=1 -env B 2 -ppn 2 -n 6 INNER app"},
 		{"", "mpirun -H n1:2,N2:2,n3:2,n4:2 ./app", "mpirun -H n1:2,N2:2,n4:2 INNER ./app"},
-		{job, "mpirun ./app", "mpirun -hostfile FILE INNER ./app"},
+		{job, "mpirun ./app", "mpirun -machinefile FILE INNER ./app"},
 		{"", "mpirun --hostfile=hosts -n 2 ./a : -n 4 ./b", "mpirun --hostfile FILE -n 2 INNER ./a : -n 4 INNER ./b"},
 		{
 			"", "torchrun --nnodes 4 --rdzv_backend c10d --rdzv-endpoint n3:29400 --nproc-per-node 8 -m train --nnodes 1",
@@ -75,6 +77,29 @@ func TestRestartKeepsRanksThatStillFit(t *testing.T) {
 		}
 		if got := strings.Join(l.For(start), " "); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", line, got, want)
+		}
+	}
+}
+
+func TestRestartFitsOnUnequalNodes(t *testing.T) {
+	l, err := Parse(strings.Fields("srun -N 4 -n 10 app"), environment(job))
+	if start := (Start{Size: Size{3, 6}, First: Size{4, 10}, Hosts: restart.Hosts}); err != nil || !slices.Contains(l.For(start), "--ntasks=6") {
+		t.Errorf("got %v, %v", l.For(start), err)
+	}
+}
+
+func TestExportedWorldSizeFixesTheSize(t *testing.T) {
+	for _, launcher := range []string{"srun", "mpirun"} {
+		if l, err := Parse([]string{launcher, "app"}, environment(job+" WORLD_SIZE=8")); err != nil || !l.IsFixed {
+			t.Errorf("%s may shrink: %v", launcher, err)
+		}
+	}
+}
+
+func TestStepsOfTaskFarmDoNotOverlap(t *testing.T) {
+	for line, want := range map[string]bool{"srun --exclusive app": true, "srun -n 4 app": true, "srun --exact -n1 app": false} {
+		if _, got := Overlap(strings.Fields(line)); got != want {
+			t.Errorf("%s: got %t", line, got)
 		}
 	}
 }

@@ -30,9 +30,12 @@ var mpirunSyntax = newSyntax(false, map[int]string{
 })
 
 var (
-	hostfileOptions  = []string{"f", "hostfile", "machinefile"}
-	hostListOptions  = []string{"H", "host", "hosts"}
-	rankOptions      = []string{"c", "n", "np"}
+	hostfileOptions = []string{"f", "hostfile", "machinefile"}
+	hostListOptions = []string{"H", "host", "hosts"}
+	rankOptions     = []string{"c", "n", "np"}
+	// accessOptions can change how the launcher reaches a node.
+	accessOptions = strings.Fields(`allow-run-as-root am bootstrap bootstrap-exec genv gmca iface launch-agent launcher
+		launcher-exec localhost mca noprefix prefix prtemca rmk x`)
 	mappingOptions   = strings.Fields("N bynode cpus-per-proc cpus-per-rank map-by npernode npersocket perhost pernode ppn ppr tune")
 	mappingVariables = []string{"OMPI_MCA_rmaps_base_mapping_policy", "PRTE_MCA_rmaps_default_mapping_policy", "I_MPI_PERHOST"}
 )
@@ -68,9 +71,11 @@ func parseMpirun(argv []string, getenv func(string) string) (*Line, error) {
 	if hasMapping(all, getenv) {
 		count = (*Start).spread
 	}
-	l := &Line{Hosts: hosts, IsMpirun: true, IsFixed: len(apps) > 1, TrustsSuccess: true, adjust: func(s Start) []string {
+	l := &Line{Hosts: hosts, IsMpirun: true, IsFixed: len(apps) > 1 || hasWorldSize(getenv), TrustsSuccess: true}
+	l.adjust = func(s Start) []string {
 		return append([]string{argv[0]}, adjustMpirun(apps, s, count)...)
-	}}
+	}
+	l.onEachNode = func(s Start) []string { return onEachNode(argv[0], apps, s) }
 	if o := all.find(hostfileOptions...); o != nil {
 		l.Hostfile = o.value
 	}
@@ -140,10 +145,29 @@ func adjustMpirun(apps []application, s Start, count func(*Start, int) int) (arg
 		}
 		args = slices.Concat(args, s.Inner, app.program)
 	}
-	if !namesHosts && !s.IsWhole {
-		return append([]string{"-hostfile", s.Hostfile}, args...)
+	if !namesHosts && !s.IsWhole { // Intel MPI ignores the slots in a -hostfile.
+		return append([]string{"-machinefile", s.Hostfile}, args...)
 	}
 	return args
+}
+
+// onEachNode implements Line.OnEachNode. MPI_Comm_spawn can use the slots that the line leaves free.
+func onEachNode(path string, apps []application, s Start) []string {
+	command, ranks := []string{path}, 0
+	for _, app := range apps {
+		if ranks += app.ranks; app.ranks == 0 {
+			return nil
+		}
+		for _, o := range app.options {
+			if slices.Contains(accessOptions, o.name) && !strings.HasPrefix(o.value, "rmaps_") {
+				command = append(command, o.words...)
+			}
+		}
+	}
+	if ranks >= s.Slots || s.Nodes == 1 {
+		return nil
+	}
+	return slices.Concat(command, []string{"-host", strings.Join(s.Hosts, ","), "-n", strconv.Itoa(s.Nodes)}, s.Inner, []string{"true"})
 }
 
 // keepHosts returns the entries of a list such as a:2,b:2 that belong to the given hosts.

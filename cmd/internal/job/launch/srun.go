@@ -17,9 +17,10 @@ import (
 var srunSyntax = newSyntax(true, map[int]string{
 	0: `E H l O Q s u v X Z contiguous disable-status exact external-launcher hold label multi-prog no-allocate overcommit
 		overlap oversubscribe preserve-env quiet quit-on-interrupt reboot spread-job test-only unbuffered use-min-nodes verbose
-		wait-for-children container-mount-home no-container-mount-home container-remap-root no-container-remap-root
+		consolidate-segments spread-segments wait-for-children
+		container-mount-home no-container-mount-home container-remap-root no-container-remap-root
 		container-entrypoint no-container-entrypoint container-entrypoint-log container-writable container-readonly`,
-	attached: `I k K bcast compress exclusive immediate kill-on-bad-exit nice no-kill propagate pty resv-ports send-libs x11`,
+	attached: `I k K bcast compress exclusive immediate kill-on-bad-exit nice no-kill oom-kill-step propagate pty resv-ports send-libs x11`,
 	1: `A b B c C d D e F G i J L m M n N o p q r S t T w W x accel-bind account acctg-freq bb bbf bcast-exclude begin chdir
 		cluster-constraint clusters comment constraint container container-id core-spec cores-per-socket cpu-bind cpu-freq
 		cpus-per-gpu cpus-per-task deadline delay-boot dependency distribution epilog error exclude export extra
@@ -58,7 +59,7 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 	s.tasks, errs[1] = list.count("n", "ntasks")
 	s.perNode, errs[2] = list.count("ntasks-per-node", "tasks-per-node")
 	l := &Line{
-		IsFixed: list.find("multi-prog", "G", "gpus") != nil || getenv("SLURM_GPUS") != "" ||
+		IsFixed: list.find("multi-prog", "G", "gpus") != nil || getenv("SLURM_GPUS") != "" || hasWorldSize(getenv) ||
 			fixedPyTorchNodes.MatchString(strings.Join(program, " ")),
 		// With --no-kill, a step outlives its lost tasks.
 		TrustsSuccess: list.find("k", "no-kill") == nil && getenv("SLURM_NO_KILL") == "",
@@ -92,12 +93,14 @@ var fixedPyTorchNodes = regexp.MustCompile(`(?s)\b(?:torchrun|torch\.distributed
 
 // checkShape rejects the lines whose placement of tasks cannot be carried over to other nodes.
 func (s *srun) checkShape(getenv func(string) string) error {
-	distribution := s.options.find("m", "distribution")
-	switch o := s.options.find("F", "nodefile", "r", "relative", "jobid"); {
+	distribution, job := s.options.find("m", "distribution"), s.options.find("jobid")
+	switch o := s.options.find("F", "nodefile", "r", "relative"); {
 	case getenv("SLURM_JOB_ID") == "":
 		return errors.New("it would create its own allocation; run it under sbatch or salloc")
 	case slices.Contains(s.program, ":") || getenv("SLURM_HET_SIZE") != "":
 		return errors.New("it belongs to a heterogeneous job or step")
+	case job != nil && job.value != getenv("SLURM_JOB_ID"):
+		return errors.New("its option --jobid names another job")
 	case o != nil:
 		return fmt.Errorf("the option %s selects its nodes", o.words[0])
 	case getenv("SLURM_HOSTFILE") != "" || distribution != nil && strings.HasPrefix(distribution.value, "arbitrary"):
@@ -149,7 +152,9 @@ func (s *srun) adjust(start Start) []string {
 	tasks := nodes
 	switch {
 	case s.tasks > 0 && s.nodes+s.perNode > 0:
-		tasks = scale(s.tasks, nodes, first)
+		if tasks = scale(s.tasks, nodes, first); s.tasks <= start.First.Slots && nodes == start.Nodes {
+			tasks = min(tasks, start.Slots) // The nodes can be unequal.
+		}
 	case s.tasks > 0:
 		tasks = start.spread(s.tasks)
 	case s.perNode > 0:
@@ -159,5 +164,20 @@ func (s *srun) adjust(start Start) []string {
 	}
 	nodes = min(nodes, tasks)
 	counts := []string{"--nodelist=" + hostlist.Fold(start.Hosts[:nodes]), "--nodes=" + strconv.Itoa(nodes), "--ntasks=" + strconv.Itoa(tasks)}
-	return slices.Concat([]string{s.path}, s.options.without("w", "nodelist", "N", "nodes", "n", "ntasks"), counts, s.program)
+	kept := s.options.without("w", "nodelist", "N", "nodes", "n", "ntasks", "mem-per-cpu")
+	return slices.Concat([]string{s.path}, kept, counts, s.program)
+}
+
+// Overlap adapts a command of srun to a job in which an old step still holds resources, because it waits for a lost
+// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step. It returns
+// false if the step must not overlap, because it asks for its own share of the job, for which Slurm must queue it.
+func Overlap(argv []string) ([]string, bool) {
+	list, program, err := srunSyntax.split(argv[1:])
+	if err != nil {
+		return argv, true
+	}
+	if list.find("exclusive", "exact") != nil && list.find("n", "ntasks", "N", "nodes") != nil {
+		return argv, false
+	}
+	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program), true
 }

@@ -74,7 +74,7 @@ func (m *Machine) findObstacle() string {
 	case healthy < m.MinNodes:
 		return fmt.Sprintf("it needs %d nodes and has only %d others", m.MinNodes, healthy)
 	}
-	return ""
+	return m.allocation.obstacle
 }
 
 // areAllReady reports whether a recent snapshot shows that each node of the current plan can end its processes. Peers

@@ -107,6 +107,19 @@ func TestRestartWaitsForRanksOnDegradedNode(t *testing.T) {
 	}, withAvoidance)
 }
 
+// TestRanksThatNeverEndPreventRestart outlasts the guard on their node. To the machine, ranks that cannot be listed
+// look the same as ranks that outlast SIGKILL.
+func TestRanksThatNeverEndPreventRestart(t *testing.T) {
+	play(t, 0, Launcher, func(w *world) error {
+		w.hosts[1].unkillableUntil = never
+		w.crash(2)
+		if w.runFor(4 * giveUpTime); len(w.lists) > 1 || slices.ContainsFunc(w.wrappers, func(x *wrapper) bool { return !x.gone }) {
+			t.Errorf("the job was started %d times, or a wrapper still waits", len(w.lists))
+		}
+		return nil
+	})
+}
+
 func TestJobThatCannotAvoidDegradedNodeKeepsRunning(t *testing.T) {
 	type obstacle struct {
 		reason string // reason must be logged once. It is empty if nothing is logged.

@@ -1,5 +1,5 @@
 // Package policy makes the decisions of `rollcall run`: when a node is lost, when processes must pause or end, and when
-// and on which nodes the command may start again. docs/guarantees.md defines its guarantees, J1 to J5, and lists
+// and on which nodes the command may start again. docs/reference/run.md defines its guarantees, J1 to J5, and lists
 // their limits.
 //
 // Machine is a pure state machine. It uses no clock, file, process or goroutine, so the wrapper in package job and the
@@ -41,6 +41,6 @@
 // does not learn that its guards have lost it. It therefore confirms a start only while it has a mandate, and no permit
 // outlasts that mandate. A guard requeues the job permitFence after it has lost the launcher, but only if it is certain
 // that the mandate depended on its answers. Any other guard waits until the launcher's node has rebooted, or until the
-// scheduler has removed that node or ended the job. Guards and peers ask for a requeue only once, because a late
-// request could hit a later start.
+// scheduler has removed that node or ended the job. Package job repeats the request until the scheduler answers,
+// and drops it if the job has restarted without the node in the meantime.
 package policy

@@ -97,10 +97,7 @@ func (m *Machine) adopt(p Plan) {
 	}
 }
 
-func (m *Machine) isInPlan(i int) bool {
-	_, found := slices.BinarySearch(m.plan.Nodes, i)
-	return found
-}
+func (m *Machine) isInPlan(i int) bool { return m.plan.Uses(i) }
 
 // enter changes the phase, and requests another step immediately.
 func (m *Machine) enter(p phase) { m.phase, m.since, m.out.Wake = p, m.now, m.now }
@@ -258,10 +255,10 @@ func (m *Machine) awaitDeath(in Input) {
 	switch {
 	case in.Process.Empty:
 		m.enter(stopped)
-	case m.reached(m.since+giveUpTime) && m.mayReportLoss():
+	case m.reached(m.abandonTime()) && m.mayReportLoss():
 		m.abandonProcesses()
 	case m.reached(m.killAt) || !m.mayRun():
-		m.out.Kill = true
+		m.out.Kill, m.out.IsUrgent = true, !m.mayRun()
 		m.killAt = m.now + min(m.now-m.since, termTime)/10 + time.Millisecond // A process may have forked meanwhile.
 		m.reached(m.killAt)
 	case m.Role == Guard: // The ranks are not the guard's children, so their end does not wake it.
@@ -269,10 +266,19 @@ func (m *Machine) awaitDeath(in Input) {
 	}
 }
 
+// abandonTime returns when a wrapper stops waiting for the end of its processes. A launcher does not wait for a node
+// without a guard, so a guard must stay until a launcher that still waits for it has given the restart up.
+func (m *Machine) abandonTime() time.Duration {
+	if l := &m.ledger; m.Role == Guard && l.next == nil && !l.ended && !m.isLauncherGone() && !m.anyNeeded(isLost) {
+		return m.since + 2*m.permitFence() + 3*giveUpTime
+	}
+	return m.since + giveUpTime
+}
+
 // abandonProcesses ends a wrapper whose processes outlast SIGKILL. If the job has moved on without them, the wrapper
 // must not report a loss, because a scheduler would then requeue a healthy job.
 func (m *Machine) abandonProcesses() {
-	stuck := fmt.Sprintf("some of its processes still exist %v after SIGKILL", giveUpTime)
+	stuck := fmt.Sprintf("some of its processes may still exist %v after SIGKILL", giveUpTime)
 	switch l := &m.ledger; {
 	case m.Role == Guard && !m.anyNeeded(isLost) && (l.next != nil || l.ended || m.isLauncherGone()):
 		m.out.Exit = ExitUnused

@@ -344,3 +344,14 @@ func TestStuckProcessesOfReplacedNodeLoseNoJob(t *testing.T) {
 		}
 	}
 }
+
+func TestPauseIsAnnouncedForTheWholeGracePeriod(t *testing.T) {
+	b := newBench(Guard)
+	if b.in.View.LeaseEnd = b.in.Now + time.Second; b.Step(b.in).MayPause {
+		t.Error("a guard with a lease expects a pause")
+	}
+	b.valid = false
+	if b.run(2 * time.Second); !b.Step(b.in).MayPause {
+		t.Error("a guard without a lease does not prepare its pause")
+	}
+}

@@ -45,6 +45,23 @@ func (n *node) forgetAbsence() {
 	n.absence = absence{absentSince: never, excusedUntil: -never, askedAt: never}
 }
 
+// Watch replaces Step for a program that only wants to know which nodes are lost. It returns their names.
+func (m *Machine) Watch(in Input) (out Output, lost []string) {
+	m.now, m.out, m.newlyLost = in.Now, Output{Wake: in.Now + time.Hour}, nil
+	if in.Report != nil {
+		m.applyReport(in.Report)
+	}
+	m.observe(in.View)
+	m.inquire()
+	m.scheduleLeaseCheck()
+	for i := range m.nodes {
+		if isLost(&m.nodes[i]) {
+			lost = append(lost, m.nodes[i].Name)
+		}
+	}
+	return m.out, lost
+}
+
 // observe updates all nodes from the view of the current step.
 func (m *Machine) observe(v View) {
 	if m.valid = m.now < v.LeaseEnd; !m.valid {

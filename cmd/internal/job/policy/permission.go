@@ -85,5 +85,6 @@ func (m *Machine) pauseOrResume() {
 	}
 	m.out.Pause, m.out.Resume, p.paused = pause, p.paused && !pause, pause
 	m.out.Admit = !pause && m.ledger.hasAnswered()
+	m.out.MayPause = m.out.Admit && m.isWatching() && !m.isVouched()
 	p.isolated = pause && (p.isolated || m.nodes[m.Self].finding == Silent)
 }

@@ -64,6 +64,22 @@ func TestLauncherLostDuringRestartIsLeftToScheduler(t *testing.T) {
 	})
 }
 
+// TestGuardsCanLeaveEndToScheduler crashes the launcher's host of a job that only the scheduler can end properly.
+func TestGuardsCanLeaveEndToScheduler(t *testing.T) {
+	scenario := func(w *world) error {
+		w.crash(0)
+		if w.runFor(4*w.permitFence() + termTime); w.isRequeued || len(w.running()) > 0 {
+			return errors.New("a guard has ended the job before the scheduler did, or ranks still run")
+		}
+		w.removed = []int{0} // The scheduler keeps the job, as Slurm does with --no-kill.
+		w.runUntil(func() bool { return w.isRequeued })
+		return nil
+	}
+	for seed := range *seeds / 4 {
+		play(t, *firstSeed+seed, Launcher, scenario, withScheduler, func(w *world) { w.LeavesEndToScheduler = true })
+	}
+}
+
 // TestGuardOutlastsRefusalByLostHost crashes the launcher's host into a crash kernel, which refuses connections. The
 // cluster then changes its leader while the guards wait to requeue the job.
 func TestGuardOutlastsRefusalByLostHost(t *testing.T) {

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -14,11 +15,12 @@ type allocationState struct {
 	reading    bool
 	readAt     time.Duration // readAt is the AskedAt of the last Allocation.
 	vital      []int
+	obstacle   string
 	unanswered bool
 }
 
 func (m *Machine) applyAllocation(a *Allocation) {
-	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital, unanswered: a.Unanswered}
+	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital, obstacle: a.Obstacle, unanswered: a.Unanswered}
 	if m.UsesSubset && len(a.Used) > 0 {
 		m.UsesSubset, m.knowsSubset, m.plan.Nodes = false, true, a.Used
 		for _, i := range a.Used {
@@ -122,7 +124,8 @@ func (m *Machine) awaitLauncher() {
 // scheduler, and asks at growing intervals whether the scheduler has removed the launcher's node.
 func (m *Machine) mayRequeue() bool {
 	l, outer, readAt := &m.ledger, &m.nodes[m.Outer], m.allocation.readAt
-	if l.isPolled && !l.stopping && m.isVouched() || outer.rebooted || outer.removed {
+	isCertain := l.isPolled && !l.stopping && m.isVouched() || outer.rebooted
+	if isCertain && !m.LeavesEndToScheduler || outer.removed {
 		return true
 	}
 	if m.reached(readAt + min(max(readAt-m.lostAt, m.Term()), giveUpTime)) {
@@ -222,6 +225,7 @@ func (m *Machine) choosePlan() Plan {
 	if m.Role == Peer && slices.ContainsFunc(m.allocation.vital, func(i int) bool { return isLost(&m.nodes[i]) }) {
 		next.Refusal = "the host of its batch script is lost"
 	}
+	next.Refusal = cmp.Or(next.Refusal, m.allocation.obstacle)
 	return next
 }
 

@@ -1,6 +1,9 @@
 package policy
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Role is the part that a wrapper plays in a job.
 type Role int
@@ -37,6 +40,8 @@ type Config struct {
 	MaxNodes   int
 	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
 	Scheduled bool
+	// LeavesEndToScheduler is true if a guard that has lost its launcher must wait until the scheduler has noticed that.
+	LeavesEndToScheduler bool
 	// Removed lists, in ascending order, the nodes that the scheduler had removed before a launcher started.
 	Removed []int
 	// UsesSubset is true if the scheduler chooses which of the nodes run the command. No node can be lost until an
@@ -60,6 +65,12 @@ type Plan struct {
 	Lost     []int `json:"lost,omitempty"` // Lost lists the nodes that the job must never use again.
 	// Refusal explains why the job ends instead of starting again. It is empty in a plan that is to be run.
 	Refusal string `json:"refusal,omitempty"`
+}
+
+// Uses reports whether the command runs on a node.
+func (p *Plan) Uses(node int) bool {
+	_, found := slices.BinarySearch(p.Nodes, node)
+	return found
 }
 
 // View is what the mapped view shows about the job's nodes.
@@ -108,6 +119,8 @@ type Allocation struct {
 	Removed []int         // Removed lists the nodes that no longer belong to the job.
 	Used    []int         // Used lists the nodes of the running command in ascending order, if Config.UsesSubset is true.
 	Vital   []int         // Vital lists the nodes without which the job cannot continue: the host of the batch script.
+	// Obstacle says why the job must be left to the scheduler instead of being restarted. It is empty otherwise.
+	Obstacle string
 	// Unanswered is true if the scheduler did not answer. The lists are then empty.
 	Unanswered bool
 }
@@ -202,9 +215,11 @@ type Output struct {
 	// Pause requests SIGSTOP for all processes. It is repeated during a pause, because another program may have sent
 	// SIGCONT.
 	Pause          bool
+	MayPause       bool       // MayPause is true while the processes run without a lease, so a pause may follow.
 	Resume         bool       // Resume requests SIGCONT for all processes.
 	Terminate      bool       // Terminate requests SIGTERM for all processes.
 	Kill           bool       // Kill requests SIGKILL for all processes.
+	IsUrgent       bool       // IsUrgent is true if a repeated Kill must spare no process, because none may run.
 	Start          *Plan      // Start requests a start of the command. A guard turns to that plan's ranks instead.
 	Admit          bool       // Admit is true if further ranks of the current plan may start on this node.
 	Inquire        []Question // Inquire requests a Report.

@@ -374,7 +374,7 @@ func (w *world) start(x *wrapper, p *Plan) {
 	}
 	for _, i := range p.Nodes {
 		c := Config{Timing: w.Timing, Role: Guard, Nodes: []Node{w.Nodes[i], w.Nodes[0]}, Candidates: 2, MaxNodes: 2, Outer: 1, First: p.Restarts}
-		c.Scheduled = w.Scheduled
+		c.Scheduled, c.LeavesEndToScheduler = w.Scheduled, w.LeavesEndToScheduler
 		w.after(w.upTo(10*tick), func() {
 			w.when(func() bool { return w.reaches(0, i) }, func() {
 				if !slices.ContainsFunc(w.wrappers, func(g *wrapper) bool { return g.Role == Guard && g.host == i && !g.gone }) {

@@ -3,26 +3,42 @@ package proctree
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 )
 
-// SignalAll sends the signals to every descendant of the calling process, and returns their IDs. It can miss a process
-// that is forked or orphaned meanwhile, so a caller that sends SIGKILL must repeat that until Empty is true.
-func (t *Tree) SignalAll(signals ...syscall.Signal) []int {
-	children := childLister()
-	return signalTrees(open(t.roots(children), nil), children, signals)
+// SignalAll sends the signals to every descendant of the calling process, and returns their IDs. After an error, it may
+// have missed any of them. It can also miss a process that is forked or orphaned meanwhile, so a caller that sends
+// SIGKILL must repeat that until Empty is true.
+func (t *Tree) SignalAll(signals ...syscall.Signal) (pids []int, err error) {
+	err = Checked(func() {
+		children := childLister()
+		pids = signalTrees(open(t.roots(children), nil), children, map[int]bool{}, signals...)
+	})
+	return pids, err
 }
 
-// signalTrees sends the signals to the given processes and their descendants, and returns their IDs. It releases the
-// handles.
-func signalTrees(queue []*os.Process, children func(pid int) []int, signals []syscall.Signal) (pids []int) {
-	for seen := map[int]bool{}; len(queue) > 0; queue = queue[1:] {
+// Kill sends SIGKILL to the tree's processes that meet a condition and to their descendants. It returns their IDs.
+func (t *Tree) Kill(condition func(Process) bool) (pids []int, err error) {
+	err = Checked(func() {
+		all, _ := t.SignalAll() // Checked sees the same failure.
+		children, seen := childLister(), map[int]bool{}
+		for _, pid := range all {
+			if p := openIf(pid, func(pid int) bool { return condition(Process(pid)) && Process(pid).IsDescendant() }); p != nil {
+				pids = append(pids, signalTrees([]*os.Process{p}, children, seen, syscall.SIGKILL)...)
+			}
+		}
+	})
+	return pids, err
+}
+
+// signalTrees sends the signals to the given processes and their descendants, and returns their IDs. It skips the
+// processes in seen, adds the others, and releases the handles.
+func signalTrees(queue []*os.Process, children func(pid int) []int, seen map[int]bool, signals ...syscall.Signal) (pids []int) {
+	for ; len(queue) > 0; queue = queue[1:] {
 		p := queue[0]
 		if !seen[p.Pid] {
 			seen[p.Pid], pids = true, append(pids, p.Pid)
@@ -37,17 +53,18 @@ func signalTrees(queue []*os.Process, children func(pid int) []int, signals []sy
 }
 
 // Pause stops all processes that signalAll reaches. It repeats the signal until it finds no new process, because a
-// process may fork meanwhile.
-func Pause(signalAll func(...syscall.Signal) []int) {
+// process may fork meanwhile. After an error, some processes may still run.
+func Pause(signalAll func(...syscall.Signal) ([]int, error)) error {
 	const passesMax = 10
 	var before []int
 	for range passesMax {
-		pids := signalAll(syscall.SIGSTOP)
-		if slices.Equal(pids, before) {
-			return
+		pids, err := signalAll(syscall.SIGSTOP)
+		if err != nil || slices.Equal(pids, before) {
+			return err
 		}
 		before = pids
 	}
+	return nil
 }
 
 // roots returns the children of the calling process that belong to the tree.
@@ -86,10 +103,8 @@ func childLister() func(pid int) []int {
 
 // listedChildren returns the children of all threads of a process. It needs CONFIG_PROC_CHILDREN.
 func listedChildren(pid int) (children []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
-	for _, list := range lists {
-		text, _ := os.ReadFile(list) // The thread may have exited.
-		for word := range strings.FieldsSeq(string(text)) {
+	for _, thread := range listProc(pid, "task") {
+		for word := range strings.FieldsSeq(string(readProc(pid, "task/"+thread.Name()+"/children"))) {
 			if child, err := strconv.Atoi(word); err == nil {
 				children = append(children, child)
 			}
@@ -101,12 +116,9 @@ func listedChildren(pid int) (children []int) {
 // scanChildren reads the parent of every process, and returns a slower replacement for listedChildren.
 func scanChildren() func(pid int) []int {
 	children := map[int][]int{}
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			parent := parentOf(pid)
-			children[parent] = append(children[parent], pid)
-		}
+	for _, pid := range allProcesses() {
+		parent := parentOf(pid)
+		children[parent] = append(children[parent], pid)
 	}
 	return func(pid int) []int { return children[pid] }
 }
@@ -120,8 +132,7 @@ func parentOf(pid int) int {
 // readStat returns the parent of a process, and whether any of its threads still runs or can run.
 func readStat(pid int) (parent int, isAlive bool) {
 	const stateField, parentField, threadsField = 0, 1, 17
-	stat := readProc(pid, "stat")
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // The name in parentheses can contain anything.
+	fields := statFields(pid)
 	if len(fields) <= threadsField {
 		return 0, false
 	}
@@ -129,8 +140,8 @@ func readStat(pid int) (parent int, isAlive bool) {
 	return parent, string(fields[stateField]) != "Z" || string(fields[threadsField]) != "1"
 }
 
-// readProc returns a file of a process in /proc. The result is empty if the process has exited or is not readable.
-func readProc(pid int, name string) []byte {
-	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, name))
-	return content
+// statFields returns the fields of /proc/PID/stat that follow the name, which can contain anything.
+func statFields(pid int) [][]byte {
+	stat := readProc(pid, "stat")
+	return bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 }

@@ -2,12 +2,14 @@ package proctree
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"runtime"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -29,9 +31,10 @@ func TestMarkedProcessesPauseAndEnd(t *testing.T) {
 	}
 	defer m.SignalAll(syscall.SIGKILL)
 	must.Await(t, time.Minute, "the orphan runs", func() bool { _, err := os.Stat("ready"); return err == nil })
-	pids := m.SignalAll()
+	pids, err := m.SignalAll()
+	must.Do(t, err)
 	if other := (&Marked{Tag: m.Tag + 1}); len(pids) != 2 || m.IsEmpty() || !other.IsEmpty() {
-		t.Fatalf("the tag selects %v, and the next tag %v; want two processes and none", pids, other.SignalAll())
+		t.Fatalf("the tag selects %v, and the next tag selects none: %t; want two processes and true", pids, other.IsEmpty())
 	}
 	Pause(m.SignalAll)
 	must.Await(t, time.Minute, "both are stopped", func() bool { return isStopped(pids[0]) && isStopped(pids[1]) })
@@ -53,6 +56,83 @@ func TestOrphanOfSelectedRootStaysMarked(t *testing.T) {
 	m.SignalAll(syscall.SIGTERM)
 	if _ = root.Wait(); m.IsEmpty() {
 		t.Error("the child was forgotten")
+	}
+}
+
+// TestMarkedProcessesPauseWhileSearchHangs blocks the search, as a process does whose environment cannot be read.
+func TestMarkedProcessesPauseWhileSearchHangs(t *testing.T) {
+	rank := exec.Command("sleep", "100")
+	must.Do(t, rank.Start())
+	defer rank.Wait()
+	defer rank.Process.Kill()
+	var search sync.Mutex
+	m := &Marked{Tag: 1<<62 + rand.Uint64N(1<<61), IsRoot: func(p Process) bool {
+		search.Lock()
+		defer search.Unlock()
+		return int(p) == rank.Process.Pid
+	}}
+	m.Remember()
+	search.Lock()
+	var pause sync.WaitGroup
+	defer pause.Wait()
+	defer search.Unlock()
+	pause.Go(func() { Pause(m.SignalAll) })
+	must.Await(t, time.Minute, "the rank is stopped", func() bool { return isStopped(rank.Process.Pid) })
+}
+
+func TestPausedProcessesContinueWithoutSearch(t *testing.T) {
+	rank := exec.Command("sleep", "100")
+	must.Do(t, rank.Start())
+	defer rank.Wait()
+	defer rank.Process.Kill()
+	examined := 0
+	m := &Marked{Tag: 1<<62 + rand.Uint64N(1<<61), IsRoot: func(p Process) bool { examined++; return int(p) == rank.Process.Pid }}
+	must.Do(t, Pause(m.SignalAll))
+	must.Await(t, time.Minute, "the rank is stopped", func() bool { return isStopped(rank.Process.Pid) })
+	examined = 0
+	if _, err := m.SignalAll(syscall.SIGCONT); err != nil || examined > 0 {
+		t.Errorf("SIGCONT returned %v after it had examined %d other processes", err, examined)
+	}
+	must.Await(t, time.Minute, "the rank continues", func() bool { return !isStopped(rank.Process.Pid) })
+}
+
+// withoutDescriptors runs f while the process cannot open a file, so every read of /proc fails.
+func withoutDescriptors(t *testing.T, f func()) {
+	var limit unix.Rlimit
+	must.Do(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &limit))
+	must.Do(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Max: limit.Max}))
+	f()
+	must.Do(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &limit))
+}
+
+func TestMarkedProcessesPauseAndRemainIfListFails(t *testing.T) {
+	rank := exec.Command("sleep", "100")
+	must.Do(t, rank.Start())
+	defer rank.Wait()
+	defer rank.Process.Kill()
+	m := &Marked{Tag: 1<<62 + rand.Uint64N(1<<61), IsRoot: func(p Process) bool { return int(p) == rank.Process.Pid }}
+	m.Remember()
+	withoutDescriptors(t, func() {
+		if err := Pause(m.SignalAll); !errors.Is(err, syscall.EMFILE) || m.IsEmpty() {
+			t.Errorf("the pause returned %v, or no process seems to be left", err)
+		}
+	})
+	must.Await(t, time.Minute, "the rank is stopped", func() bool { return isStopped(rank.Process.Pid) })
+}
+
+func TestUnreadableProcessMayBeMarked(t *testing.T) {
+	other := exec.Command("sleep", "100")
+	must.Do(t, other.Start())
+	defer other.Wait()
+	defer other.Process.Kill()
+	m := &Marked{Tag: 1<<62 + rand.Uint64N(1<<61), IsRoot: func(p Process) bool {
+		if int(p) == other.Process.Pid {
+			withoutDescriptors(t, func() { p.Environment() })
+		}
+		return false
+	}}
+	if _, err := m.SignalAll(); err == nil || m.IsEmpty() {
+		t.Errorf("the search returned %v, or no process seems to be left", err)
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 // Tree is a command and its descendants. It is not safe for concurrent use.
 type Tree struct {
 	pid int
-	// inherited lists the children that existed before the command. A shell creates one for `> >(tee log)`.
+	// inherited lists the children that do not belong to the tree: those that existed before the command, such as the one
+	// that a shell creates for `> >(tee log)`, and those that were passed to Exclude.
 	inherited []int
 	Exited    bool            // Exited is true once Reap has found that the command has exited.
 	Status    unix.WaitStatus // Status is the command's status if Exited is true.
@@ -90,7 +91,7 @@ func (t *Tree) Reap() {
 		switch pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil); {
 		case errors.Is(err, unix.EINTR):
 		case err != nil || pid == 0:
-			t.Empty = errors.Is(err, unix.ECHILD) || t.Exited && len(t.inherited) > 0 && len(t.roots(childLister())) == 0
+			t.Empty = errors.Is(err, unix.ECHILD) || t.Exited && len(t.inherited) > 0 && t.hasNoRoots()
 			return
 		case pid == t.pid && !t.Exited:
 			t.Exited, t.Status = true, status
@@ -98,6 +99,21 @@ func (t *Tree) Reap() {
 			t.inherited = slices.DeleteFunc(t.inherited, func(p int) bool { return p == pid })
 		}
 	}
+}
+
+// hasNoRoots reports whether it is certain that no child of the calling process belongs to the tree.
+func (t *Tree) hasNoRoots() bool {
+	var roots []int
+	err := Checked(func() { roots = t.roots(childLister()) })
+	return err == nil && len(roots) == 0
+}
+
+// Exclude takes a child that the caller has started for itself out of the tree, together with its descendants.
+func (t *Tree) Exclude(child Process) { t.inherited = append(t.inherited, int(child)) }
+
+// HasForked reports whether the command has a child that still runs.
+func (t *Tree) HasForked() bool {
+	return !t.Exited && slices.ContainsFunc(childLister()(t.pid), func(pid int) bool { _, isAlive := readStat(pid); return isAlive })
 }
 
 // Forward sends a signal to the command alone. Its process ID cannot be reused before Reap has collected it.

@@ -32,7 +32,10 @@ func TestSignalAllEndsOrphansAndSparesInheritedChildren(t *testing.T) {
 		_, err := os.Stat("ready")
 		return err == nil && tree.Exited
 	})
-	if tree.Empty || tree.Status.ExitStatus() != 3 {
+	if withoutDescriptors(t, tree.Reap); tree.Empty {
+		t.Error("the tree counts as empty although its processes could not be listed")
+	}
+	if tree.Reap(); tree.Empty || tree.Status.ExitStatus() != 3 {
 		t.Errorf("got %+v, want the exit code 3 and a remaining descendant", tree)
 	}
 	if listed, scanned := tree.roots(childLister()), tree.roots(scanChildren()); len(listed) != 1 || !slices.Equal(listed, scanned) {

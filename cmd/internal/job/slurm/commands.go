@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,8 +17,23 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// commandTimeout limits each command. It exceeds Slurm's default MessageTimeout.
-const commandTimeout = 15 * time.Second
+const (
+	// commandTimeout limits each command. It exceeds Slurm's default MessageTimeout.
+	commandTimeout = 15 * time.Second
+	// retryTime is the first pause before a request is repeated. The pause doubles up to retryTimeMax.
+	retryTime    = time.Second
+	retryTimeMax = 30 * time.Second
+	// attemptsMax limits how often a change is requested from a controller that answers but does not carry it out.
+	attemptsMax = 3
+)
+
+// errFailed marks the errors of commands that were started.
+var errFailed = errors.New("failed")
+
+// isUnanswered reports whether an error of squeue may mean that the request has not reached slurmctld.
+func isUnanswered(err error) bool {
+	return errors.Is(err, errFailed) && !strings.Contains(err.Error(), "Invalid job id")
+}
 
 // run returns the output of a command. The wrapper reaps all its children, so the exit status may be lost. A command
 // therefore counts as failed only if it has also explained why.
@@ -30,10 +46,11 @@ func run(ctx context.Context, argv ...string) (string, error) {
 	}
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, path, argv[1:]...)
-	cmd.Env = withoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_") // These variables filter the results.
+	// The first variables filter the results. With the last, scontrol writes files when it resizes a job.
+	cmd.Env = withoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_", "SLURM_JOBID=")
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
 	if err := cmd.Run(); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
-		return "", fmt.Errorf("%s: %w: %.200s", argv[0], err, bytes.TrimSpace(stderr.Bytes()))
+		return "", fmt.Errorf("%s %w: %w: %.200s", argv[0], errFailed, err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return stdout.String(), nil
 }
@@ -51,10 +68,10 @@ type Status struct {
 
 	// WasRequeued is true if the job was requeued after the caller started. The nodes then belong to its next run.
 	WasRequeued bool
+	MayRequeue  bool // MayRequeue is true for a batch job that allows a requeue.
 
-	requeues   int // requeues says how often the job has been requeued.
-	isRunning  bool
-	mayRequeue bool
+	requeues  int // requeues says how often the job has been requeued.
+	isRunning bool
 }
 
 // Status asks slurmctld about the job.
@@ -65,6 +82,25 @@ func (j *Job) Status(ctx context.Context) (*Status, error) {
 	}
 	requeues, _ := strconv.Atoi(j.getenv("SLURM_RESTART_COUNT"))
 	return parseStatus(text, max(requeues, j.requeues))
+}
+
+// AwaitStatus repeats Status until slurmctld answers or ctx is done.
+func (j *Job) AwaitStatus(ctx context.Context) (*Status, error) {
+	for pause := retryTime; ; pause = min(2*pause, retryTimeMax) {
+		if s, err := j.Status(ctx); !isUnanswered(err) || !sleep(ctx, pause) {
+			return s, err
+		}
+	}
+}
+
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
 }
 
 // ReadRequeues makes the job's current run the caller's own. A task of srun --jobid needs that, because its environment
@@ -90,7 +126,7 @@ func parseStatus(text string, requeues int) (*Status, error) {
 			return nil, fmt.Errorf("read the output of squeue: %w", err)
 		}
 		if s.Nodes == nil && fields[1] != "0" {
-			s.BatchHost, s.mayRequeue = fields[4], fields[2] != "0"
+			s.BatchHost, s.MayRequeue = fields[4], fields[2] != "0"
 		}
 		s.Nodes = append(s.Nodes, nodes...)
 		s.requeues, _ = strconv.Atoi(fields[3])
@@ -105,18 +141,68 @@ func parseStatus(text string, requeues int) (*Status, error) {
 
 // Requeue requeues a running batch job that allows it, as Slurm does after a node failure. If cancel is true, it
 // cancels a batch job that does not allow it. It returns "requeued" or "canceled", or "" if it has attempted neither.
-func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, err error) {
-	s, err := j.Status(ctx)
-	switch {
-	case err != nil || !s.isRunning || s.BatchHost == "":
-	case s.mayRequeue:
-		_, err = run(ctx, "scontrol", "requeue", j.id())
-		return "requeued", err
-	case cancel:
-		_, err = run(ctx, "scancel", j.id())
-		return "canceled", err
+// It repeats its requests until slurmctld answers or ctx is done. A task leaves the job alone if its node no longer
+// belongs to the job, because the job may have restarted without that node in the meantime.
+func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, refusal error) {
+	for range attemptsMax {
+		s, err := j.AwaitStatus(ctx)
+		switch node := j.getenv("SLURMD_NODENAME"); {
+		case err != nil || !s.isRunning || s.BatchHost == "" || j.StepNodes != nil && !slices.Contains(s.Nodes, node):
+			return outcome, err
+		case s.MayRequeue:
+			outcome = "requeued"
+			_, refusal = run(ctx, "scontrol", "requeue", j.id())
+		case cancel:
+			outcome = "canceled"
+			_, refusal = run(ctx, "scancel", j.id())
+		}
+		if refusal == nil {
+			break
+		}
 	}
-	return "", err
+	return outcome, refusal
+}
+
+// EndsAsNodeFailure reports whether Slurm gives a batch job the state NODE_FAIL when it sets one of the job's nodes
+// DOWN. No request of a user sets that state, and a job can neither drop --no-kill nor take a node back.
+func (j *Job) EndsAsNodeFailure(ctx context.Context, s *Status) bool {
+	return s.BatchHost != "" && !s.MayRequeue && !j.HasNoKill(ctx)
+}
+
+// AwaitTimeLimit waits until the job is about to reach its time limit. It returns false if ctx is done first, if the
+// job has no limit, or if its script may submit the rest of the work itself.
+func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
+	const margin, recheckTime = 5 * time.Second, 10 * time.Minute // An operator can change the limit.
+	for pause := margin; sleep(ctx, pause); {
+		text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%L")
+		left, isLimited := parseTimeLeft(text)
+		switch {
+		case isUnanswered(err):
+			pause = retryTimeMax
+		case !isLimited:
+			return false
+		case left > margin:
+			pause = min(left-margin, recheckTime)
+		default:
+			return !slices.ContainsFunc(codeLines(j.script(ctx)), resubmission.MatchString)
+		}
+	}
+	return false
+}
+
+// timeLeft matches a duration of the form [[DAYS-]HOURS:]MINUTES:SECONDS. squeue prints INVALID for a negative one.
+var timeLeft = regexp.MustCompile(`^(?:(?:(?:([0-9]+)-)?([0-9]+):)?([0-9]+):([0-9]+)|INVALID)\s`)
+
+func parseTimeLeft(text string) (left time.Duration, ok bool) {
+	match := timeLeft.FindStringSubmatch(text)
+	if match == nil {
+		return 0, false
+	}
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
+		n, _ := strconv.Atoi(match[i+1])
+		left += time.Duration(n) * unit
+	}
+	return left, true
 }
 
 // Hosts returns the NodeHostName and the NodeAddr of the given nodes.

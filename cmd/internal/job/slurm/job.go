@@ -1,6 +1,6 @@
 // Package slurm gives `rollcall run` access to the Slurm job that it runs in. job.go reads the environment, commands.go
-// asks and instructs slurmctld, script.go reads the batch script, and steps.go starts the guards and recognizes the
-// job's tasks.
+// asks and instructs slurmctld, shrink.go takes nodes out of the job, script.go reads the batch script, and steps.go
+// starts the guards and recognizes the job's tasks. down.go holds what `rollcall slurm sync` does for such jobs.
 package slurm
 
 import (
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"rollcall/cmd/internal/job/proctree"
 	"rollcall/view/hostlist"
@@ -32,7 +33,10 @@ type Job struct {
 
 	requeues int // requeues is the result of ReadRequeues, or 0.
 	slots    map[string]int
+	cpus     map[string]int
 	getenv   func(string) string
+	// knownScript holds the batch script once Slurm has sent it.
+	knownScript atomic.Pointer[string]
 }
 
 // FromEnvironment returns the caller's job, or nil outside of Slurm.
@@ -40,7 +44,7 @@ func FromEnvironment(getenv func(string) string) (*Job, error) {
 	if getenv("SLURM_JOB_NODELIST") == "" {
 		return nil, nil
 	}
-	j := &Job{slots: map[string]int{}, getenv: getenv}
+	j := &Job{slots: map[string]int{}, cpus: map[string]int{}, getenv: getenv}
 	components, _ := strconv.Atoi(getenv("SLURM_HET_SIZE"))
 	for i := range min(max(components, 1), componentsMax) {
 		suffix := "_HET_GROUP_" + strconv.Itoa(i)
@@ -52,7 +56,8 @@ func FromEnvironment(getenv func(string) string) (*Job, error) {
 			return nil, fmt.Errorf("SLURM_JOB_NODELIST%s: %w", suffix, err)
 		}
 		j.Components = append(j.Components, nodes)
-		j.readSlots(nodes, getenv("SLURM_TASKS_PER_NODE"+suffix))
+		readCounts(j.slots, nodes, getenv("SLURM_TASKS_PER_NODE"+suffix))
+		readCounts(j.cpus, nodes, getenv("SLURM_JOB_CPUS_PER_NODE"+suffix))
 	}
 	return j, j.readStep()
 }
@@ -60,15 +65,16 @@ func FromEnvironment(getenv func(string) string) (*Job, error) {
 // repeatedCount matches an entry of a list such as 2(x3),1.
 var repeatedCount = regexp.MustCompile(`^([0-9]+)(?:\(x([0-9]+)\))?$`)
 
-func (j *Job) readSlots(nodes []string, list string) {
+// readCounts stores the number that such a list has for each node.
+func readCounts(counts map[string]int, nodes []string, list string) {
 	for entry := range strings.SplitSeq(list, ",") {
 		match := repeatedCount.FindStringSubmatch(entry)
 		if match == nil {
 			return
 		}
-		slots, _ := strconv.Atoi(match[1])
+		count, _ := strconv.Atoi(match[1])
 		for repeats, _ := strconv.Atoi(cmp.Or(match[2], "1")); repeats > 0 && len(nodes) > 0; repeats-- {
-			j.slots[nodes[0]], nodes = min(slots, slotsMax), nodes[1:]
+			counts[nodes[0]], nodes = min(count, slotsMax), nodes[1:]
 		}
 	}
 }

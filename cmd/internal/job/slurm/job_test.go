@@ -1,11 +1,13 @@
 package slurm
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
-	"strings"
 	"testing"
+	"testing/synctest"
 
 	"rollcall/cmd/internal/job/proctree"
 )
@@ -27,7 +29,7 @@ func TestLastTaskOfArrayIsNotTheWholeArray(t *testing.T) {
 
 func TestStatusNeedsCompleteLines(t *testing.T) {
 	s, err := parseStatus("RUNNING 1 1 0 n1 n[1,3]\nRUNNING 1 1 0 g1 g1\n", 0)
-	if err != nil || !slices.Equal(s.Nodes, []string{"n1", "n3", "g1"}) || s.BatchHost != "n1" || !s.mayRequeue || !s.isRunning {
+	if err != nil || !slices.Equal(s.Nodes, []string{"n1", "n3", "g1"}) || s.BatchHost != "n1" || !s.MayRequeue || !s.isRunning {
 		t.Errorf("got %+v, %v", s, err)
 	}
 	for _, text := range []string{"", "PENDING 1 1 0 n/a\n", "RUNNING 1 1 0 n1 n1,n"} {
@@ -48,13 +50,18 @@ func TestRequeuedJobIsAnotherRun(t *testing.T) {
 }
 
 func TestOwnStepsAreFoundByTheirProcess(t *testing.T) {
-	line := func(nodes, name, pid string) string {
-		return "StepId=7.0 State=RUNNING NodeList=" + nodes + " Nodes=2 CPUs=2 Name=" + name + " Network=(null) SrunHost:Pid=n1:" + pid + "\n"
+	line := func(id, state, nodes, name, pid string) string {
+		return "StepId=" + id + " UserId=1 State=" + state + " NodeList=" + nodes + " CPUs=2 Name=" + name +
+			" Network=(null) SrunHost:Pid=n1:" + pid + "\n"
 	}
-	text := line("n1", "batch", "0") + line("n[1-4]", "guard", "10") + line("n[2-3]", "my app", "10") + line("n4", "app", "100")
-	text += strings.Replace(line("n[1-4]", "(null)", "10"), "RUNNING", "PENDING", 1) // It lists all nodes of the job.
-	if got := parseStepNodes(text, "guard", func(p proctree.Process) bool { return p == 10 }); !slices.Equal(got, []string{"n2", "n3"}) {
-		t.Errorf("got %q", got)
+	text := line("7.batch", "RUNNING", "n1", "batch", "0") + line("7_1.0", "RUNNING", "n1", GuardStepName, "10") +
+		line("7.1", "RUNNING", "n[2-3]", "my app", "100") + line("7.TBD", "PENDING", "n4", "(null)", "10")
+	want := []StepStatus{
+		{Nodes: []string{"n1"}, IsGuard: true, IsOwn: true, id: "7_1.0"}, {Nodes: []string{"n2", "n3"}, id: "7.1"},
+		{Nodes: []string{"n4"}, IsPending: true, IsOwn: true, id: "7.TBD"},
+	}
+	if got := parseSteps(text, func(p proctree.Process) bool { return p == 10 }); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v", got)
 	}
 }
 
@@ -82,9 +89,127 @@ func FuzzJob(f *testing.F) {
 	f.Fuzz(func(t *testing.T, nodes, tasks, status string) {
 		env := map[string]string{"SLURM_JOB_NODELIST": nodes, "SLURM_TASKS_PER_NODE": tasks, "SLURM_STEP_ID": "0"}
 		_, _ = FromEnvironment(func(name string) string { return env[name] })
-		parseStepNodes(status, "", isDescendant)
+		parseSteps(status, proctree.Process.IsDescendant)
+		parseJobList(status)
+		parseTimeLeft(status)
 		if s, err := parseStatus(status, 0); err == nil && len(s.Nodes) == 0 {
 			t.Error("a job without nodes was accepted")
 		}
 	})
+}
+
+func TestVariablesDescribeTheRemainingNodes(t *testing.T) {
+	env := map[string]string{
+		"SLURM_JOB_NODELIST": "n[1-5]", "SLURM_NNODES": "5", "SLURM_NTASKS": "9",
+		"SLURM_TASKS_PER_NODE": "2,1,2(x3)", "SLURM_JOB_CPUS_PER_NODE": "4(x4),8",
+	}
+	j, _ := FromEnvironment(func(name string) string { return env[name] })
+	want := map[string]string{
+		"SLURM_JOB_NODELIST": "n[1,3-5]", "SLURM_NNODES": "4", "SLURM_NTASKS": "8",
+		"SLURM_TASKS_PER_NODE": "2(x4)", "SLURM_JOB_CPUS_PER_NODE": "4(x3),8",
+	}
+	if got := j.Variables([]string{"n5", "n1", "n3", "n4"}); !maps.Equal(got, want) {
+		t.Errorf("got %v", got)
+	}
+}
+
+// fakeCommands puts shell scripts into PATH, and changes to their directory.
+func fakeCommands(t *testing.T, scripts map[string]string) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	for name, script := range scripts {
+		if err := os.WriteFile(name, []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestShrinkWaitsUntilSlurmAvoidsTheDeadNode keeps Slurm from starting another job there.
+func TestShrinkWaitsUntilSlurmAvoidsTheDeadNode(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":  `echo 'RUNNING 1 1 0 n1 n[1-3]'`,
+		"sinfo":   `if [ -e probed ]; then echo 'mixed*'; else echo mixed; fi`,
+		"scancel": `[ "$1 $3" = '--ctld 7.0' ] && : > probed`,
+		"scontrol": `case $1 in update) [ -e probed ] && echo $3 > kept;;
+			*) echo 'StepId=7.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1';; esac`,
+	})
+	j := &Job{getenv: func(name string) string { return map[string]string{"SLURM_JOB_ID": "7"}[name] }}
+	err := j.Shrink(t.Context(), []string{"n2"}, func(string) bool { return true })
+	if kept, _ := os.ReadFile("kept"); err != nil || string(kept) != "NodeList=n[1,3]\n" {
+		t.Errorf("got %q, %v", kept, err)
+	}
+}
+
+// TestOnlyStepsOnRemainingNodesAreAwaited uses a controller that first fails, and that then lists a step on n1 for a
+// number of questions. The guards and a step on the lost n2 stay.
+func TestOnlyStepsOnRemainingNodesAreAwaited(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue": `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
+		"scontrol": `read left <left; echo $((left - 1)) >left
+			[ -e asked ] || { : >asked; echo no answer >&2; exit 1; }
+			step() { echo "StepId=7.$1 State=RUNNING NodeList=$2 Nodes=1 Name=$3 SrunHost:Pid=n1:1"; }
+			step 0 n1 rollcall-guard; step 1 'n[1-2]' app; [ $left = 0 ] || step 2 n1 app`,
+	})
+	for questions, ends := range map[string]bool{"3": true, "1000": false} {
+		os.Remove("asked")
+		if err := os.WriteFile("left", []byte(questions+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			err := (&Job{getenv: func(string) string { return "" }}).AwaitSteps(t.Context(), []string{"n2"})
+			if left, _ := os.ReadFile("left"); (err == nil) != ends || ends && string(left) != "-1\n" {
+				t.Errorf("a step that lasts for %s questions: got %v with %q questions left", questions, err, left)
+			}
+		})
+	}
+}
+
+// TestLateRequeueSparesJobThatHasShrunk lets the first request fail, as on a node that is cut off.
+func TestLateRequeueSparesJobThatHasShrunk(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `if [ -e asked ]; then echo 'RUNNING 1 1 0 n1 n[1,3]'; else : > asked; echo no answer >&2; exit 1; fi`,
+		"scontrol": "",
+	})
+	for _, c := range [][2]string{{"n3", "requeued"}, {"n2", ""}} {
+		j := &Job{StepNodes: []string{c[0]}, getenv: func(name string) string { return map[string]string{"SLURMD_NODENAME": c[0]}[name] }}
+		if outcome, err := j.Requeue(t.Context(), true); outcome != c[1] || err != nil {
+			t.Errorf("%s: got %q, %v", c[0], outcome, err)
+		}
+	}
+}
+
+func TestServiceRequeuesOnlyJobsWithoutRunningWrapper(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue": `case "$*" in *--nodelist*) printf '%s 2 0\n' 1 2 3 4;; *) echo 'RUNNING 1 1 0 n1 n[1-2]';; esac`,
+		"scontrol": `case "$*" in
+			'write batch_script 1 -') echo 'srun a';;
+			'write batch_script 2 -') echo 'rollcall run --restart 1 -- srun a; [ $? = 75 ] && b';;
+			write*) printf '#SBATCH --no-kill\nrollcall run --restart 1 -- srun a\n';;
+			*'step 3') echo 'StepId=3.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1';;
+			requeue*) echo $2 >> requeued;; esac`,
+	})
+	err := BeforeDown(t.Context(), []string{"n2"}, 75, func(string, ...any) {})
+	if requeued, _ := os.ReadFile("requeued"); err != nil || string(requeued) != "4\n" {
+		t.Errorf("got %q, %v", requeued, err)
+	}
+}
+
+// TestServiceMarksDeadNodeBeforeItWaits lets the job shrink only after that mark, as a wrapper does.
+func TestServiceMarksDeadNodeBeforeItWaits(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue": `case "$*" in *--nodelist*) echo 1 2 0;; *) [ -e marked ] && last=1; echo "RUNNING 1 1 0 n1 n[1-${last:-2}]";; esac`,
+		"scontrol": `case $1 in write) echo 'rollcall run --restart 1 -- srun a';; update) echo $2 $3 > marked;;
+			*) echo 'StepId=1.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1';; esac`,
+	})
+	err := BeforeDown(t.Context(), []string{"n2"}, 75, func(string, ...any) {})
+	if marked, _ := os.ReadFile("marked"); err != nil || string(marked) != "NodeName=n2 State=NoResp\n" {
+		t.Errorf("got %q, %v", marked, err)
+	}
+}
+
+func TestNodeThatSlurmDoesNotListIsNotAvoided(t *testing.T) {
+	if fakeCommands(t, map[string]string{"sinfo": ""}); areAvoided(t.Context(), []string{"n2"}) {
+		t.Error("an empty answer counts as a mark")
+	}
 }

@@ -11,7 +11,13 @@ import (
 
 // script returns the job's batch script. It is empty if the job has none, as under salloc, or if Slurm does not answer.
 func (j *Job) script(ctx context.Context) string {
+	if known := j.knownScript.Load(); known != nil {
+		return *known
+	}
 	script, _ := run(ctx, "scontrol", "write", "batch_script", j.id(), "-")
+	if script != "" {
+		j.knownScript.Store(&script)
+	}
 	return script
 }
 
@@ -26,6 +32,9 @@ func (j *Job) hasNoKill(script string) bool {
 	}
 	return j.isOn("SLURM_NO_KILL") || j.isOn("SBATCH_NO_KILL") || j.isOn("SALLOC_NO_KILL")
 }
+
+// HasNoKill reports whether the job is known to have the option --no-kill.
+func (j *Job) HasNoKill(ctx context.Context) bool { return j.hasNoKill(j.script(ctx)) }
 
 // isOn reports whether a variable for --no-kill turns that option on. The variable overrides a line of the script.
 func (j *Job) isOn(variable string) bool {
@@ -78,8 +87,9 @@ func sequelOf(script, program string, code int, hasNoKill bool) Sequel {
 		isFound = true
 		if c.words[0] != "exec" || c.separator != "" {
 			isLast := i == len(commands)-1
-			mayEndFunction := !isLast && commands[i+1].isOneOf("}") // The function's caller then gets the code.
-			isSeen, isIgnored = isSeen || seesCode(commands, i) || mayEndFunction && isNamed, isIgnored || !isLast
+			mayEndFunction := !isLast && commands[i+1].isOneOf("}")  // The function's caller then gets the code.
+			isDetached := hasNoKill && runsInBackground(commands, i) // The script is written to continue without it.
+			isSeen, isIgnored = isSeen || seesCode(commands, i) || mayEndFunction && isNamed || isDetached, isIgnored || !isLast
 		}
 	}
 	isSeen = isSeen || !isFound // Another script runs the wrapper.
@@ -106,6 +116,14 @@ func seesCode(commands []command, i int) bool {
 	}
 	return commands[first].isOneOf("if", "elif", "while", "until") || commands[last].separator == "||" ||
 		last+1 < len(commands) && commands[last+1].readsCode()
+}
+
+// runsInBackground reports whether the script does not wait for the command at position i.
+func runsInBackground(commands []command, i int) bool {
+	for i+1 < len(commands) && commands[i].isChained() {
+		i++
+	}
+	return commands[i].separator == "&"
 }
 
 // namesCode reports whether a script compares something with the code, or has a case for it. A variable to which the

@@ -119,5 +119,81 @@ func TestOnlyOldSlurmReservesTheCPUsOfAnOverlappingStep(t *testing.T) {
 
 func FuzzScript(f *testing.F) {
 	f.Add("trap : EXIT; exec rollcall run -- sh -c 'a\n' \\\n \"b\\\"\" 2>&1 # c")
-	f.Fuzz(func(_ *testing.T, script string) { sequelOf(script, "sh", 75, false) })
+	f.Fuzz(func(_ *testing.T, script string) {
+		sequelOf(script, "sh", 75, true)
+		lineObstacle(codeLines(script))
+		scriptObstacle(script)
+	})
+}
+
+func TestLineRestartsOnlyIfTheScriptWouldRepeatIt(t *testing.T) {
+	const line = "\nrollcall run --restart 3 -- srun ./app"
+	for script, isSafe := range map[string]bool{
+		"module load x\ncd \"$SLURM_SUBMIT_DIR\" || exit\nmkdir -p out" + line + "\necho srun is done $(date)": true,
+		"export MASTER_ADDR=$(scontrol show hostnames | head -1)\nn=$((1 + 2))" + line:                         true,
+		"# [ -f x ]\ncat <<E\n$(ls)\nE\nsrun ./prepare" + line + line + "\n[ -f result ] && cp result ~":       true,
+		"rollcall run --restart 1 -- sh -c '\n[ -f x ] && srun \\\n y'":                                        true,
+		"[ -f checkpoint ] && resume=--resume" + line:                                                          false,
+		"if [[ ! -e state.cpt ]]; then x; fi" + line:                                                           false,
+		"if ls ckpt*; then x; fi" + line:                                                                       false,
+		"step=${SLURM_RESTART_COUNT:-0}" + line:                                                                false,
+		"last=`cat latest`" + line:                                                                             false,
+		line + " \\\n --from \"$(ls -t | head -1)\"":                                                           false,
+		line + "\ntime /usr/bin/srun ./report":                                                                 false,
+		line + "\nmpirun.openmpi ./report":                                                                     false,
+	} {
+		if obstacle := lineObstacle(codeLines(script)); (obstacle == "") != isSafe {
+			t.Errorf("%q: got %q", script, obstacle)
+		}
+	}
+}
+
+func TestScriptWithFixedSizeDoesNotRestart(t *testing.T) {
+	for script, isSafe := range map[string]bool{
+		"mpirun -np $SLURM_NTASKS ./app -n 100\nmpiexec -n 1 ./report\n# mpirun -np 8 x": true,
+		"srun torchrun --nnodes $SLURM_NNODES x\nexport WORLD_SIZE=$SLURM_NTASKS":        true,
+		"mpirun --mca pml ob1 --bind-to core -np 16 ./app":                               false,
+		"srun torchrun \\\n --nnodes=4 x":                                                false,
+		"n=3\nsrun torchrun --nnodes $n x":                                               false,
+		"mpirun -np \"$1\" ./app":                                                        false,
+		"n=$SLURM_NNODES\nranks=$((n * 4))\nmpirun -np \"$ranks\" ./app":                 true,
+		"export WORLD_SIZE=$(( 4 * $SLURM_NNODES ))":                                     true,
+		"scontrol show hostnames >hosts\nmpirun -n $(wc -l <hosts) x":                    true,
+		"srun sh -c 'cp in.$SLURM_PROCID out'":                                           false,
+		"srun sh -c './app $SLURM_PROCID $SLURM_NTASKS'":                                 true,
+		"echo $SLURM_NTASKS tasks\nsrun sh -c './app $SLURM_PROCID'":                     false,
+		"export WORLD_SIZE=8":                                                            false,
+	} {
+		if obstacle := scriptObstacle(script); (obstacle == "") != isSafe {
+			t.Errorf("%q: got %q", script, obstacle)
+		}
+	}
+}
+
+func TestScriptThatCanHideFailedLauncherDoesNotRestart(t *testing.T) {
+	for script, isSafe := range map[string]bool{
+		"mpirun ./app\necho done":                                        true,
+		"module load mpi\nsrun ./app\necho done":                         true,
+		"module load mpi\nmpirun sh -c 'a; b' >log 2>&1\n\n# end\n":      true,
+		"module load mpi\nmpirun ./app || { a; exit 1; }\necho done":     true,
+		"#!/bin/bash -e\nmodule load mpi\nmpirun ./app\necho done":       true,
+		"set -euo pipefail\n. env.sh\nmpirun ./app | tee log\necho done": true,
+		"module load mpi\nmpirun ./app\necho done":                       false,
+		"export PATH=/opt/mpi/bin:$PATH\nmpiexec ./app | tee log":        false,
+		"set -e\nconda activate x\nmpirun ./app &\nwait":                 false,
+		"set -e\nset +e\n/usr/bin/srun ./app\necho done":                 false,
+		"mpirun.openmpi sh -c 'a || exit 1'\necho done":                  false,
+		"/usr/bin/srun ./app\necho done":                                 false,
+	} {
+		if obstacle := scriptObstacle(script); (obstacle == "") != isSafe {
+			t.Errorf("%q: got %q", script, obstacle)
+		}
+	}
+}
+
+func TestWrapperInBackgroundEndsOnlyItsOwnStep(t *testing.T) {
+	const script = "for n in a b; do " + wrapperLine + " | tee log & done\n./head"
+	if noKill, plain := sequelOf(script, "sh", 75, true), sequelOf(script, "sh", 75, false); noKill != Handles || plain != Ignores {
+		t.Errorf("got %d, and %d without --no-kill", noKill, plain)
+	}
 }

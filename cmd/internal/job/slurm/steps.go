@@ -20,13 +20,18 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// complaintMax is the length limit, in bytes, of a message that Step keeps.
-const complaintMax = 4096
+const (
+	// GuardStepName is the name of the guards' steps.
+	GuardStepName = "rollcall-guard"
+	// complaintMax is the length limit, in bytes, of a message that Step keeps.
+	complaintMax = 4096
+)
 
 // Step is a running srun that keeps one helper process on some of the job's nodes.
 type Step struct {
-	Done      chan struct{} // Done is closed when srun has exited.
-	complaint atomic.Value  // complaint holds the result of Complaint.
+	Process   proctree.Process // Process is srun.
+	Done      chan struct{}    // Done is closed when srun has exited.
+	complaint atomic.Value     // complaint holds the result of Complaint.
 }
 
 // Complaint returns the first error message of srun or of a helper. If there is none yet, it returns srun's last
@@ -49,7 +54,7 @@ func (s *Step) readComplaint(stderr io.Reader) {
 
 // StartHelpers runs a command once on each of the given nodes, with one step for each component. The steps take no
 // resources from other steps, run outside any container, and survive the loss of a node. They end when ctx is done.
-func (j *Job) StartHelpers(ctx context.Context, nodes []string, name string, argv, env []string) (steps []*Step, err error) {
+func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string) (steps []*Step, err error) {
 	wanted := map[string]bool{}
 	for _, node := range nodes {
 		wanted[node] = true
@@ -61,7 +66,7 @@ func (j *Job) StartHelpers(ctx context.Context, nodes []string, name string, arg
 		}
 		count := strconv.Itoa(len(component))
 		options := []string{
-			"--job-name=" + name, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
+			"--job-name=" + GuardStepName, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
 			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--mem=0", "--gres=none", "--mpi=none",
 			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
 		}
@@ -102,7 +107,7 @@ func startStep(ctx context.Context, args, env []string) (*Step, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	s := &Step{Done: make(chan struct{})}
+	s := &Step{Process: proctree.Process(cmd.Process.Pid), Done: make(chan struct{})}
 	go func() {
 		defer close(s.Done)
 		s.readComplaint(stderr)
@@ -111,40 +116,43 @@ func startStep(ctx context.Context, args, env []string) (*Step, error) {
 	return s, nil
 }
 
-// OwnStepNodes returns the nodes of the steps whose srun descends from the caller, except for the steps with the given
-// name. It returns nil if Slurm does not answer, or has not started such a step.
-func (j *Job) OwnStepNodes(ctx context.Context, except string) (nodes []string) {
-	for i := range j.Components {
-		id := cmp.Or(j.getenv("SLURM_JOB_ID_HET_GROUP_"+strconv.Itoa(i)), j.getenv("SLURM_JOB_ID"))
+// StepStatus is what slurmctld says about a step that srun has requested.
+type StepStatus struct {
+	Nodes     []string // Nodes lists all nodes of the job while the step is pending.
+	IsPending bool     // IsPending is true while the step waits for its resources.
+	IsGuard   bool     // IsGuard is true for a step with the name GuardStepName.
+	IsOwn     bool     // IsOwn is true if the step's srun descends from the caller.
+
+	id string // id has the form JOB.STEP.
+}
+
+// Steps returns the steps of all components, except for the batch script and the other steps without a number.
+func (j *Job) Steps(ctx context.Context) (steps []StepStatus, err error) {
+	for i := range max(len(j.Components), 1) {
+		id := cmp.Or(j.getenv("SLURM_JOB_ID_HET_GROUP_"+strconv.Itoa(i)), j.id())
 		text, err := run(ctx, "scontrol", "--oneliner", "show", "step", id)
 		if err != nil {
-			return nil
+			return nil, err
 		}
-		nodes = append(nodes, parseStepNodes(text, except, isDescendant)...)
+		steps = append(steps, parseSteps(text, proctree.Process.IsDescendant)...)
 	}
-	return nodes
+	return steps, nil
 }
 
-// stepLine matches the state, the nodes, the name and the process of srun in a line of scontrol.
-var stepLine = regexp.MustCompile(` State=(\S+) .*?NodeList=(\S+) .*? Name=(\S*).* SrunHost:Pid=\S*:([0-9]+)\s`)
+// stepLine matches the ID, the state, the nodes, the name and the process of srun in a line of scontrol.
+var stepLine = regexp.MustCompile(
+	`StepId=(\S+\.(?:[0-9]\S*|TBD)) (?:.*? )?State=(\S+) .*?NodeList=(\S+) .*? Name=(\S*).* SrunHost:Pid=\S*:([0-9]+)\s`)
 
-// parseStepNodes skips a step that still waits for its nodes, because Slurm lists all nodes of the job for it.
-func parseStepNodes(text, except string, isOwn func(proctree.Process) bool) (nodes []string) {
+func parseSteps(text string, isOwn func(proctree.Process) bool) (steps []StepStatus) {
 	for _, match := range stepLine.FindAllStringSubmatch(text, -1) {
-		if pid, _ := strconv.Atoi(match[4]); match[1] != "PENDING" && match[3] != except && isOwn(proctree.Process(pid)) {
-			names, _ := hostlist.Expand(match[2]) // An invalid list yields no nodes.
-			nodes = append(nodes, names...)
-		}
+		pid, _ := strconv.Atoi(match[5])
+		nodes, _ := hostlist.Expand(match[3]) // An invalid list yields no nodes.
+		steps = append(steps, StepStatus{nodes, match[2] == "PENDING", match[4] == GuardStepName, isOwn(proctree.Process(pid)), match[1]})
 	}
-	return nodes
+	return steps
 }
 
-func isDescendant(p proctree.Process) bool {
-	for p > 1 && int(p) != os.Getpid() {
-		p = p.Parent()
-	}
-	return int(p) == os.Getpid()
-}
+func isGuardStep(s StepStatus) bool { return s.IsGuard }
 
 // stepTitle matches the title of a slurmstepd, such as "slurmstepd: [17.0]" or "slurmstepd: [17.batch]".
 var stepTitle = regexp.MustCompile(`^\S*slurmstepd: \[([0-9]+)\.([a-z]+|[0-9]+)`)
@@ -175,4 +183,17 @@ func (j *Job) TaskSelector(variable, value string, takesCleared func() bool) fun
 		}
 		return false
 	}
+}
+
+// jobCgroup matches the job in the path of a cgroup that Slurm has created.
+var jobCgroup = regexp.MustCompile(`/job_([0-9]+)/`)
+
+// Owns reports whether a process belongs to the job, and whether it is known to belong to any job. The cgroup shows
+// that for an ssh session that pam_slurm_adopt has assigned to a job.
+func (j *Job) Owns(p proctree.Process) (isOwn, isKnown bool) {
+	id := p.Environment()("SLURM_JOB_ID")
+	if match := jobCgroup.FindStringSubmatch(p.Cgroups()); match != nil {
+		id = match[1]
+	}
+	return id == j.getenv("SLURM_JOB_ID"), id != ""
 }

@@ -19,6 +19,7 @@ type bootFiles struct {
 	kernel, initrd, command string // If kernel is empty, the disk's boot loader runs.
 	// disk is a qcow2 file and seed is an ISO 9660 image. Both are empty if the VM has no image.
 	disk, seed string
+	directIO   bool // directIO is the value of qemu.Options.DirectIO.
 }
 
 // These files are in the VM's directory.
@@ -54,6 +55,7 @@ func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network 
 	if p.disk, err = provideDisk(ctx, vmDir, a, shared); err != nil {
 		return nil, err
 	}
+	p.directIO = p.disk != diskFile && supportsDirectIO(p.disk)
 	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
 		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, userData: c.UserData,
 	})

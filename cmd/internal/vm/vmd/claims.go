@@ -66,13 +66,7 @@ func (rec *reconciler) checkExclusiveDisk(ctx context.Context, m *vm, a *assignm
 // previous is the host that ran the VM last, or "" if that is no other host. No wait can replace the lock, because the
 // writes of a host that is cut off reach the storage whenever its network returns.
 func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
-	if _, err := d.verify(); err != nil {
-		return err
-	}
-	if d.isTestingLocks() {
-		return errTestingLocks
-	}
-	if err := d.checkLockFile(); err != nil {
+	if err := d.checkReady(); err != nil {
 		return err
 	}
 	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
@@ -80,7 +74,7 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 	if len(writers) == 0 {
 		return nil // The cluster names this host as previous to any host that takes the VM over.
 	}
-	if len(d.others) > 0 && !d.locksWork() {
+	if d.hasUntestedLocks() {
 		return errUntestedLocks
 	}
 	if info, err := statCurrent(d.path(vmDir)); err != nil {

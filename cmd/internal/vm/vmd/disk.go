@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"rollcall/cmd/internal/disk"
 	"rollcall/cmd/internal/vm/vmd/qemu"
@@ -68,6 +69,12 @@ func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *share
 		return "", fmt.Errorf("%w: set it again, or delete %s to give VMs new local disks", errDisksUnset, token)
 	}
 	return diskFile, createDisk(ctx, path, a)
+}
+
+// supportsDirectIO reports whether a file can be opened with O_DIRECT.
+func supportsDirectIO(path string) bool {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0)
+	return err == nil && f.Close() == nil
 }
 
 func createDisk(ctx context.Context, path string, a *assignment) error {
@@ -138,13 +145,17 @@ func (d *sharedDisks) recordCreation(name string) error {
 	return nil
 }
 
-// requireDisk returns an error unless this host can use an existing shared disk of the VM. d may be nil.
+// requireDisk returns an error unless this host can take over an existing shared disk in a live migration. The locks of
+// the source do not matter, because the source has paused its copy by then. d may be nil.
 func (d *sharedDisks) requireDisk(vmDir string) error {
 	if d == nil {
 		return errors.New("disks in [virtual] is not set there")
 	}
-	if _, err := d.verify(); err != nil {
+	if err := d.checkReady(); err != nil {
 		return err
+	}
+	if d.hasUntestedLocks() {
+		return errUntestedLocks
 	}
 	info, err := statCurrent(d.path(vmDir))
 	if err == nil && (info == nil || info.Size() == 0) {

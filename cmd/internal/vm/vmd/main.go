@@ -16,6 +16,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/service"
 	"rollcall/cmd/internal/version"
 	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/view/publish"
@@ -23,6 +24,7 @@ import (
 
 // Main runs the command with the arguments of this process.
 func Main() {
+	service.SurviveClosedLog()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil {
@@ -79,12 +81,14 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 			return exitErr
 		}
 	}
-	held, err := lockDir(dir)
+	heartbeat := vmhost.HeartbeatPath(cfg.Socket)
+	unlock, err := lockDir(dir, heartbeat)
 	if err != nil {
 		return err
 	}
-	defer held.Close()
+	defer unlock()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
+	service.CaptureStandardLog(log)
 	inherited := cpuset.Affinity()
 	if err := cpuset.Apply(cfg.CPUs, inherited); err != nil {
 		log.Warn().Err(err).Msg("failed to apply the key cpus")
@@ -100,7 +104,7 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
 		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
 	}
-	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, vmhost.HeartbeatPath(cfg.Socket), rec.confirmAssignment
+	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, heartbeat, rec.confirmAssignment
 	rec.retention.period = cfg.Virtual.RetainDisks
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
 		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)

@@ -87,6 +87,9 @@ func (rec *reconciler) sendVM(ctx context.Context, t *transfer, a *assignment) e
 // prepare records that the migration has begun, and returns the offer. The offer describes the running guest, because
 // the virtual cluster's definition may have changed since the guest booted.
 func (t *transfer) prepare(ctx context.Context, a *assignment) (_ *migrationOffer, err error) {
+	if hasLocalDisk(t.vmDir) { // The destination could find another disk of this VM on the shared storage.
+		return nil, errors.New("the VM has a local disk, which cannot be live-migrated")
+	}
 	offer := &migrationOffer{ID: a.spec.ID, Ordered: a.spec.Ordered, Commits: true}
 	if offer.Hardware, err = t.guest.Hardware(ctx); err != nil {
 		return nil, err

@@ -364,3 +364,19 @@ func TestDaemonCanReturnGuest(t *testing.T) {
 	to.follow(publish.VirtualMachine{}, "none")
 	from.follow(returned, "running")
 }
+
+// A VM keeps a local disk that it had before the hosts got shared storage, or that an operator has restored. The shared
+// storage may also have a disk of that VM, on which the destination would continue the guest.
+func TestVMWithLocalDiskIsNotSent(t *testing.T) {
+	h := &migrationHost{T: t, fakeDriver: &fakeDriver{}, name: "n1", dir: t.TempDir()}
+	h.restart()
+	h.follow(publish.VirtualMachine{Host: "n1"}, "rebooted")
+	m := h.rec.vms[8]
+	writeFile(t, filepath.Join(m.dir, diskFile), "data")
+	h.follow(transferring, "rebooted")
+	<-m.outgoing.done
+	r := h.follow(canceled, "rebooted")
+	if wantOutcome(t, r, publish.MigrationStayed, publish.MigrationSourceFailed); !strings.Contains(r.Migration.Why, "local disk") {
+		t.Errorf("the reason is %q", r.Migration.Why)
+	}
+}

@@ -56,7 +56,7 @@ func (m *vm) currentReport() publish.MachineReport {
 	return r
 }
 
-// diskFullPauser is implemented by a runningVM that pauses when there is no space to write to its disk.
+// diskFullPauser is implemented by a runningVM that pauses when a write to its disk fails, usually for lack of space.
 type diskFullPauser interface {
 	DiskFull(ctx context.Context) bool // DiskFull reports whether the VM is paused for that reason.
 	Resume(ctx context.Context) error
@@ -122,8 +122,8 @@ func (rec *reconciler) tryResume(ctx context.Context, m *vm, guest diskFullPause
 	case free < freeSpaceMin:
 		return fmt.Sprintf("no space for its disk: %s has %d MiB free; the VM resumes when %d MiB are free", dir, free>>20, freeSpaceMin>>20)
 	case time.Since(m.spaceRetry.resumed) < m.spaceRetry.delay:
-		return fmt.Sprintf("no space for its disk, although %s reports free space: check its quotas and inodes; the VM is retried every %v",
-			dir, m.spaceRetry.delay)
+		return fmt.Sprintf("a write to its disk failed, although %s reports free space: check its quotas and inodes, and the kernel's log; "+
+			"the VM is retried every %v", dir, m.spaceRetry.delay)
 	}
 	m.spaceRetry.record()
 	if err := guest.Resume(ctx); err != nil {

@@ -219,16 +219,16 @@ func TestStopAllRemovesDisklessVMs(t *testing.T) {
 // TestLockDirIsExclusive checks that only one process at a time can manage a host's VMs.
 func TestLockDirIsExclusive(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "machines")
-	first, err := lockDir(dir)
+	first, err := lockDir(dir, "")
 	must.Do(t, err)
-	if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), "another rollcall-vmd") {
+	if _, err := lockDir(dir, ""); err == nil || !strings.Contains(err.Error(), "another rollcall-vmd") {
 		t.Errorf("second lock: %v, want a refusal", err)
 	}
-	first.Close()
-	if next, err := lockDir(dir); err != nil {
+	first()
+	if next, err := lockDir(dir, ""); err != nil {
 		t.Errorf("lock after the first was released: %v", err)
 	} else {
-		next.Close()
+		next()
 	}
 }
 

@@ -21,6 +21,16 @@ const (
 	overheadCPU      = 1 // overheadCPU is the number of CPUs for disk and network I/O.
 )
 
+// memoryLimit returns the memory that QEMU may use for a guest of the given size, in bytes. The kernel also charges the
+// cgroup for the page tables of QEMU and of KVM, and for KVM's reverse map. Each takes up to 8 bytes for a 4 KiB page.
+func memoryLimit(guest uint64, accel qemu.Accelerator) uint64 {
+	limit := guest + guest/128 + overhead
+	if accel == qemu.Emulated {
+		limit += translationCache
+	}
+	return limit
+}
+
 // scopeTimeout allows systemd on a busy host enough time to create a scope.
 const scopeTimeout = 10 * time.Second
 
@@ -37,15 +47,11 @@ func confine(ctx context.Context, pid int, c *publish.HostedCluster, m *publish.
 		return fmt.Errorf("confine VM %s: connect to systemd: %w", m.Name, err)
 	}
 	defer conn.Close()
-	memory := c.Memory + overhead
-	if accel == qemu.Emulated {
-		memory += translationCache
-	}
 	done := make(chan string, 1)
 	_, err = conn.StartTransientUnitContext(ctx, fmt.Sprintf("rollcall-vm-%s-%d.scope", m.Name, pid), "fail", []systemd.Property{
 		systemd.PropDescription("Virtual machine " + m.Name), systemd.PropSlice("rollcall.slice"), systemd.PropPids(uint32(pid)),
 		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
-		{Name: "MemoryMax", Value: dbus.MakeVariant(memory)},
+		{Name: "MemoryMax", Value: dbus.MakeVariant(memoryLimit(c.Memory, accel))},
 		{Name: "CPUQuotaPerSecUSec", Value: dbus.MakeVariant(uint64(c.CPUs+overheadCPU) * 1e6)},
 		{Name: "CPUWeight", Value: dbus.MakeVariant(uint64(min(100*c.CPUs, 10000)))},
 	}, done)

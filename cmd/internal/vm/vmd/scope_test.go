@@ -30,3 +30,12 @@ func TestConfine(t *testing.T) {
 		}
 	}
 }
+
+// The kernel would kill a guest that uses all its memory if the limit had no room for the page tables.
+func TestMemoryLimitCoversPageTables(t *testing.T) {
+	for _, guest := range []uint64{1 << 30, 1 << 40} {
+		if limit, tables := memoryLimit(guest, qemu.KVM), 3*8*(guest/4096); limit < guest+tables+overhead {
+			t.Errorf("a guest of %d GiB has %d MiB of page tables, and may use %d MiB in all", guest>>30, tables>>20, limit>>20)
+		}
+	}
+}

@@ -216,8 +216,18 @@ func (d *sharedDisks) isTestingLocks() bool {
 	return began != nil && !d.locks.ended.Load() && time.Since(*began) < lockTestTime
 }
 
-// checkLockFile returns an error if this host has no file in locksDir. Other hosts would then rely on its locks.
-func (d *sharedDisks) checkLockFile() error {
+// hasUntestedLocks reports whether this host must run only VMs that no other host has had before it.
+func (d *sharedDisks) hasUntestedLocks() bool { return len(d.others) > 0 && !d.locksWork() }
+
+// checkReady returns an error unless this host may open disks on the storage, for a start or for a live migration. The
+// host must have its file in locksDir, because other hosts would otherwise rely on its locks.
+func (d *sharedDisks) checkReady() error {
+	if _, err := d.verify(); err != nil {
+		return err
+	}
+	if d.isTestingLocks() {
+		return errTestingLocks
+	}
 	if len(d.others) == 0 {
 		return nil
 	}

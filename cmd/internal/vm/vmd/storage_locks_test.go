@@ -259,3 +259,24 @@ func TestHostWithoutLockFileStartsNoVM(t *testing.T) {
 	endLockTest(n1)
 	expectStart(t, "a new VM", n1, "", nil)
 }
+
+// Other hosts rely on the locks of a host that has no lock file, so such a host must not receive a VM either.
+func TestDestinationChecksItsLocks(t *testing.T) {
+	mount := t.TempDir()
+	_, tested := confirmedPair(t, "n1", mount, "n2", mount)
+	writeFile(t, tested.path("db1.7"), "data")
+	must.Do(t, tested.requireDisk("db1.7"))
+
+	lockFile := tested.lockFile(tested.node) // A dangling link makes the creation of the file fail, as a full disk does.
+	must.Do(t, errors.Join(os.Remove(lockFile), os.Symlink("nowhere", lockFile)))
+	if err := tested.requireDisk("db1.7"); !isStorageFault(err) {
+		t.Errorf("a destination without a lock file gives %v", err)
+	}
+
+	untested, _ := untestedPair(t)
+	writeFile(t, untested.path("db1.7"), "data")
+	endLockTest(untested)
+	if err := untested.requireDisk("db1.7"); !errors.Is(err, errUntestedLocks) {
+		t.Errorf("a destination with untested locks gives %v", err)
+	}
+}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -150,9 +149,8 @@ func listVMDirs(dir string) (map[uint64]string, error) {
 	return dirs, err
 }
 
-// lockDir creates the directory for VMs and locks it until the returned file is closed, so that no other rollcall-vmd
-// can manage the same VMs.
-func lockDir(dir string) (*os.File, error) {
+// lockDir creates the directory for VMs and locks it as vmhost.LockDir does.
+func lockDir(dir, heartbeat string) (unlock func(), _ error) {
 	if err := vmhost.CheckDir(dir); err != nil {
 		return nil, err
 	}
@@ -162,20 +160,5 @@ func lockDir(dir string) (*os.File, error) {
 	if err := vmhost.CheckDir(dir); err != nil { // In a parent such as /tmp, a user may have created it first.
 		return nil, err
 	}
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil, fmt.Errorf("open the directory for VMs: %w", err)
-	}
-	// Retry, because rollcalld briefly takes the lock to check whether rollcall-vmd is running.
-	for range 10 {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		f.Close()
-		return nil, fmt.Errorf("another rollcall-vmd is managing the VMs in %s: stop it first", dir)
-	}
-	return f, nil
+	return vmhost.LockDir(dir, heartbeat)
 }

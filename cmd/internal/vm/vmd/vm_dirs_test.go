@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -58,10 +59,11 @@ func TestForeignDirectoriesAreLeftAlone(t *testing.T) {
 		must.Do(t, os.Chown(dir+"/user1.10", 65534, 65534))
 	}
 	before := describeTree(t, dir)
+	before["/"+vmhost.DirLockFile] = 0o600
 
-	held, err := lockDir(dir)
+	unlock, err := lockDir(dir, "")
 	must.Do(t, err)
-	defer held.Close()
+	defer unlock()
 	rec := newTestReconciler(t, dir, &fakeDriver{})
 	rec.reconcile(t.Context(), allDeleted, false)
 	must.Do(t, rec.stopAll(t.Context()))
@@ -74,7 +76,7 @@ func TestDirectoryThatOthersCanWriteIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	writeDir(t, dir, 0o777|fs.ModeSticky, "results.dat")
 	before := describeTree(t, dir)
-	if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), "set dir in [virtual]") || !maps.Equal(before, describeTree(t, dir)) {
+	if _, err := lockDir(dir, ""); err == nil || !strings.Contains(err.Error(), "set dir in [virtual]") || !maps.Equal(before, describeTree(t, dir)) {
 		t.Errorf("the error is %v, and the directory is now %v", err, describeTree(t, dir))
 	}
 }
@@ -90,7 +92,7 @@ func TestDirectoryThatAUserCanReplaceIsRefused(t *testing.T) {
 	must.Do(t, os.Chmod(root+"/open", 0o777))
 	must.Do(t, os.Symlink(root+"/user", root+"/link"))
 	for _, dir := range []string{"user", "user/vms", "user/new", "link", "open/vms"} {
-		if _, err := lockDir(filepath.Join(root, dir)); err == nil || !strings.Contains(err.Error(), "only root can change") {
+		if _, err := lockDir(filepath.Join(root, dir), ""); err == nil || !strings.Contains(err.Error(), "only root can change") {
 			t.Errorf("%s: the error is %v", dir, err)
 		}
 	}

@@ -2,14 +2,10 @@ package vms
 
 import (
 	"context"
-	"errors"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/vm/vmhost"
@@ -35,21 +31,14 @@ type LocalState interface {
 	VMRunning(id uint64) bool
 }
 
-// vmdDir implements LocalState. Its value is rollcall-vmd's directory for VMs.
-type vmdDir string
+// vmdFiles implements LocalState. It holds the paths of rollcall-vmd's directory for VMs and of its heartbeat file.
+type vmdFiles struct{ dir, heartbeat string }
 
 // VMDRunning implements LocalState. It checks whether rollcall-vmd holds its lock on the directory.
-func (dir vmdDir) VMDRunning() bool {
-	f, err := os.Open(string(dir))
-	if err != nil {
-		return !errors.Is(err, os.ErrNotExist)
-	}
-	defer f.Close()
-	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
-}
+func (f vmdFiles) VMDRunning() bool { return vmhost.IsDirManaged(f.dir, f.heartbeat) }
 
 // VMRunning implements LocalState. It checks for the VM's tap device, which exists as long as the VM's process does.
-func (vmdDir) VMRunning(id uint64) bool {
+func (vmdFiles) VMRunning(id uint64) bool {
 	_, err := net.InterfaceByName(config.VMDevice(id))
 	return err == nil
 }

@@ -80,7 +80,7 @@ func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) err
 	heartbeat := vmhost.HeartbeatPath(s.Config.Socket)
 	return &Hosting{
 		Survey: s, fenced: fenced, client: tableClient{offer: offer, waiting: map[uint64]chan<- string{}},
-		started: time.Now(), Local: vmdDir(cmp.Or(s.Config.Virtual.Dir, config.VirtualDir)),
+		started: time.Now(), Local: vmdFiles{cmp.Or(s.Config.Virtual.Dir, config.VirtualDir), heartbeat},
 		LocalDisks:  localDisks(s.Config.ConsoleSocket()),
 		readSilence: func() time.Duration { return vmhost.Silence(heartbeat) },
 	}

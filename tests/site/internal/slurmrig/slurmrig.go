@@ -3,9 +3,13 @@ package slurmrig
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,11 +24,17 @@ type Slurm struct {
 	// Settings holds the test's lines of slurm.conf, which must define SlurmctldHost, the nodes and the partitions.
 	Settings string
 
+	// UsesCgroups selects Slurm's default way of tracking processes, if this host has the freezer of cgroup v1. The rig
+	// cannot use cgroup v2, because Slurm then needs systemd. Launch must pass its arguments to a shell.
+	UsesCgroups bool
+
 	// Name returns Slurm's name for a lab node.
 	Name func(node string) string
 
 	// Launch starts a program in the background on a lab node, and stops it when the test ends.
 	Launch func(node, program string, args ...string)
+
+	freezer string // freezer is the cgroup below which each node has its own, or empty.
 }
 
 const commonSettings = `ClusterName=lab
@@ -34,7 +44,7 @@ SlurmctldPidFile=%[1]s/slurmctld.pid
 SlurmdPidFile=%[1]s/%%n.pid
 StateSaveLocation=%[1]s/state
 SlurmdSpoolDir=%[1]s/%%n
-ProctrackType=proctrack/linuxproc
+ProctrackType=proctrack/%[2]s
 TaskPlugin=task/none
 ReturnToService=0
 `
@@ -51,9 +61,13 @@ func (s *Slurm) path(name string) string { return filepath.Join(s.Dir, name) }
 // until the nodes have registered.
 func (s *Slurm) Start(t testing.TB, nodes []string) {
 	t.Helper()
+	tracking, cgroups := "linuxproc", "CgroupPlugin=cgroup/v1\n" // This plugin needs nothing from the host.
+	if s.UsesCgroups && s.createFreezer(t) {
+		tracking, cgroups = "cgroup", cgroups+"CgroupMountpoint="+s.path("cgroup")+"\n"
+	}
 	for name, text := range map[string]string{
-		"slurm.conf":  fmt.Sprintf(commonSettings, s.Dir) + s.Settings,
-		"cgroup.conf": "CgroupPlugin=cgroup/v1\n", // This plugin needs nothing from the host.
+		"slurm.conf":  fmt.Sprintf(commonSettings, s.Dir, tracking) + s.Settings,
+		"cgroup.conf": cgroups,
 		"slurm.toml":  fmt.Sprintf("state_dir = %q\n", s.Dir),
 	} {
 		must.Do(t, os.WriteFile(s.path(name), []byte(text), 0o644))
@@ -75,5 +89,49 @@ func (s *Slurm) StartSlurmd(t testing.TB, node string, flags ...string) {
 	spool := s.path(s.Name(node))
 	must.Do(t, os.MkdirAll(spool, 0o700))
 	must.Do(t, os.Chmod(spool, os.ModeSticky|0o777)) // A test may also use it as the TmpFS of unprivileged jobs.
-	s.Launch(node, "slurmd", append([]string{"-D", "-N", s.Name(node)}, flags...)...)
+	args := append([]string{"-D", "-N", s.Name(node)}, flags...)
+	if s.freezer == "" {
+		s.Launch(node, "slurmd", args...)
+		return
+	}
+	own := filepath.Join(s.freezer, node)
+	must.Do(t, os.MkdirAll(own, 0o755))
+	script := fmt.Sprintf("'mount --bind %s %s && exec slurmd %s'", own, s.path("cgroup/freezer"), strings.Join(args, " "))
+	s.Launch(node, "unshare", "--mount", "sh", "-c", script)
+}
+
+// createFreezer reports whether it has created a cgroup for the cluster. It removes the cgroup when the test ends.
+func (s *Slurm) createFreezer(t testing.TB) bool {
+	const root = "/sys/fs/cgroup/freezer"
+	_, err := os.Stat(root + "/tasks")
+	if err == nil {
+		s.freezer, err = os.MkdirTemp(root, "rollcall-test-")
+	}
+	if err != nil {
+		t.Logf("Slurm tracks processes without cgroups: %v", err)
+		return false
+	}
+	must.Do(t, errors.Join(os.Chmod(s.freezer, 0o755), os.MkdirAll(s.path("cgroup/freezer"), 0o755)))
+	t.Cleanup(func() {
+		must.Await(t, time.Minute, "the cgroups are removed", func() bool { return removeCgroup(s.freezer) })
+	})
+	return true
+}
+
+// removeCgroup kills the processes in a cgroup and below it, and reports whether the cgroup is gone.
+func removeCgroup(dir string) bool {
+	_ = os.WriteFile(filepath.Join(dir, "freezer.state"), []byte("THAWED"), 0)
+	members, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+	for member := range strings.FieldsSeq(string(members)) {
+		if pid, _ := strconv.Atoi(member); pid > 0 {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.IsDir() {
+			removeCgroup(filepath.Join(dir, e.Name()))
+		}
+	}
+	return os.Remove(dir) == nil
 }

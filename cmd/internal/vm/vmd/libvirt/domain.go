@@ -51,7 +51,12 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 		d.OS.BIOS = &xml.DomainBIOS{UseSerial: "yes"}
 	}
 	if o.Disk != "" {
-		d.Devices.Disks = append(d.Devices.Disks, disk("vda", "qcow2", absPath(dir, o.Disk), false))
+		own := disk("vda", "qcow2", absPath(dir, o.Disk), false)
+		own.Driver.ErrorPolicy, own.Driver.RErrorPolicy = "stop", "report" // Any failed write pauses the VM.
+		if o.DirectIO {
+			own.Driver.Cache = "none"
+		}
+		d.Devices.Disks = append(d.Devices.Disks, own)
 	}
 	if o.Seed != "" {
 		d.Devices.Disks = append(d.Devices.Disks, disk("vdb", "raw", absPath(dir, o.Seed), true))

@@ -16,7 +16,7 @@ func TestDomainXMLEscapesValues(t *testing.T) {
 	const special = `/images/</kernel><init>&amp;"',file=x` + "\n ü"
 	o := &qemu.Options{
 		Name: "mpi1", User: 7, Kernel: special, Initrd: "initramfs", Disk: special, Seed: "seed", Command: special, CPUs: 2, Megabytes: 512,
-		MAC: net.HardwareAddr{2, 0x76, 10, 78, 0, 1}, MTU: 1450, Accelerator: qemu.Emulated,
+		MAC: net.HardwareAddr{2, 0x76, 10, 78, 0, 1}, MTU: 1450, Accelerator: qemu.Emulated, DirectIO: true,
 	}
 	text, err := domainXML("/dir/mpi1.8", uuidOf("/dir/mpi1.8"), o, "vm8")
 	must.Do(t, err)
@@ -27,6 +27,9 @@ func TestDomainXMLEscapesValues(t *testing.T) {
 	}
 	if s := d.Devices.Disks; len(s) != 2 || s[0].Source.File.File != special || s[1].Source.File.File != "/dir/mpi1.8/seed" || s[1].ReadOnly == nil {
 		t.Errorf("unexpected disks: %+v", s)
+	}
+	if driver := d.Devices.Disks[0].Driver; driver.ErrorPolicy != "stop" || driver.Cache != "none" {
+		t.Errorf("unexpected driver of the VM's disk: %+v", driver)
 	}
 	i := d.Devices.Interfaces
 	if len(i) != 1 || *i[0].Target != (xml.DomainInterfaceTarget{Dev: "vm8", Managed: "no"}) ||

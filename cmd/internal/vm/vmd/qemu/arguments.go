@@ -26,6 +26,11 @@ type Options struct {
 	MAC       net.HardwareAddr
 	MTU       int // MTU is the MTU of the network interface if that is below 1500, and otherwise 0.
 
+	// DirectIO makes QEMU bypass the host's page cache for Disk. A network file system reports that it is full only
+	// when the cache is flushed. The cached writes are lost by then, so QEMU fails every later flush until it exits
+	// (handle_aiocb_flush in its block/file-posix.c).
+	DirectIO bool
+
 	// Type is a machine type as returned by Machine.MachineType. Empty selects the newest q35 version.
 	Type string
 	// From, if not nil, carries an incoming live migration. The VM then does not boot, and stays paused until Continue.
@@ -82,10 +87,10 @@ func (o *Options) arguments() []string {
 		args = append(args, "-initrd", o.Initrd)
 	}
 	if o.Disk != "" {
-		args = append(args, drive("disk", "qcow2", o.Disk, false)...)
+		args = append(args, drive("disk", "qcow2", o.Disk, false, o.DirectIO)...)
 	}
 	if o.Seed != "" {
-		args = append(args, drive("seed", "raw", o.Seed, true)...)
+		args = append(args, drive("seed", "raw", o.Seed, true, false)...)
 	}
 	if o.MAC != nil {
 		card := map[string]any{"driver": "virtio-net-pci", "netdev": "net", "romfile": "", "mac": o.MAC.String()}
@@ -106,12 +111,13 @@ func (o *Options) CommandLine() string {
 	return "console=ttyS0 panic=-1 net.ifnames=0 " + clock + " " + o.Command
 }
 
-// drive returns the arguments that add a virtio disk. Blocks that the guest discards are freed on the host.
-func drive(name, format, path string, readOnly bool) []string {
-	file := map[string]any{"driver": "file", "filename": path, "read-only": readOnly, "discard": "unmap"}
+// drive returns the arguments that add a virtio disk. Blocks that the guest discards are freed on the host. A
+// failed write pauses the VM. By default, QEMU does that only for ENOSPC, and passes an exceeded quota on to the guest.
+func drive(name, format, path string, readOnly, direct bool) []string {
+	file := map[string]any{"driver": "file", "filename": path, "read-only": readOnly, "discard": "unmap", "cache": map[string]any{"direct": direct}}
 	return []string{
 		"-blockdev", toJSON(map[string]any{"node-name": name, "driver": format, "file": file, "read-only": readOnly, "discard": "unmap"}),
-		"-device", toJSON(map[string]any{"driver": "virtio-blk-pci", "drive": name}),
+		"-device", toJSON(map[string]any{"driver": "virtio-blk-pci", "drive": name, "werror": "stop"}),
 	}
 }
 

@@ -1,0 +1,78 @@
+package degraded
+
+import (
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// A failed host check clears only when it passes again or is removed, or when its node leaves the view (D4). The rules
+// in this file carry a finding through the times in which nothing is known about the check.
+
+func hostFinding(node, check string) Finding {
+	return Finding{Symptom: Symptom{Rail: NoRail, Check: check}, Scope: ScopeNode, Nodes: []string{node}}
+}
+
+// failedChecks returns the findings of v about the host checks of a node, as claims of that node.
+func (v *Verdict) failedChecks(node string) (claims []claim) {
+	for _, f := range v.Findings {
+		if f.Degrades(node) && f.Check != "" && f.Code != CodeNoTCP {
+			claims = append(claims, claim{Symptom: f.Symptom, Extent: extentHost, Node: node, Count: 1})
+		}
+	}
+	return claims
+}
+
+// updateHostClaims derives the claims about this host from its checks. While some checks have no result yet, the node
+// also repeats the findings from before its daemon started.
+func (m *Machine) updateHostClaims() {
+	var claims []claim
+	for _, f := range m.faults {
+		s := Symptom{Code: Code(toText(string(f.Code))), Rail: NoRail, Check: toText(f.Check), Detail: toText(f.Detail)}
+		if s.isValid() {
+			claims = append(claims, claim{Symptom: s, Extent: extentHost, Node: m.config.Self, Count: 1})
+		}
+	}
+	if m.isHostPending {
+		for _, old := range m.verdict.failedChecks(m.config.Self) {
+			if !slices.ContainsFunc(claims, func(c claim) bool { return c.Check == old.Check }) {
+				claims = append(claims, old)
+			}
+		}
+	}
+	claims = claims[:min(len(claims), HostFaultsMax)]
+	m.report.changed = m.report.changed || !slices.EqualFunc(m.host, claims, isSameClaim)
+	m.host = claims
+}
+
+// renewStaleReports repeats the failed checks of the members whose daemons do not run. Only a leader calls it.
+func (m *Machine) renewStaleReports() {
+	for _, member := range m.roster.own.Members {
+		if !slices.Contains(m.stale, member.Slot) {
+			continue
+		}
+		if claims := m.verdict.failedChecks(member.Name); len(claims) > 0 {
+			isTheirs := func(r received) bool { return r.From == member.Name }
+			m.reports.entries = slices.DeleteFunc(m.reports.entries, isTheirs)
+			m.reports.put(received{&Message{From: member.Name, Claims: claims}, m.now}, isTheirs)
+		}
+	}
+}
+
+// isSameFailure reports whether two failures of a check have the same message, apart from its numbers.
+func isSameFailure(a, b Symptom) bool {
+	return slices.Equal(strings.FieldsFunc(a.Detail, unicode.IsDigit), strings.FieldsFunc(b.Detail, unicode.IsDigit))
+}
+
+// predatesShared reports whether a node was named for a check so long before the check failed widely that the node must
+// have a fault of its own. The nodes notice a shared fault within one period of each other.
+func (v *Verdict) predatesShared(own Finding, now time.Time, period time.Duration) bool {
+	named := v.find(own)
+	for _, f := range v.Findings {
+		if f.isWide() && f.Rail == NoRail && f.Check == own.Check && f.Since.Before(now) {
+			now = f.Since
+		}
+	}
+	return named != nil && now.Sub(named.Since) > period+refreshGap
+}

@@ -1,0 +1,180 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/slurm"
+	"rollcall/view/hostlist"
+)
+
+// This file does what Slurm does with a plain job that loses a node.
+
+const (
+	// jobEndTimeout limits how long a wrapper waits for Slurm to end a job that the wrapper has requeued or canceled.
+	jobEndTimeout = 30 * time.Second
+	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
+	// that succeeds ends the others.
+	requeueSpread = 5 * time.Second
+	// slurmAnswerTimeout limits how long a request to Slurm is repeated. Slurm normally ends the job much earlier.
+	slurmAnswerTimeout = 24 * time.Hour
+	// nodeFailureTimeout limits the wait for Slurm to notice a dead node. It is twice the default of SlurmdTimeout.
+	nodeFailureTimeout = 10 * time.Minute
+	// nodeFailurePollTime is the time between two questions during that wait.
+	nodeFailurePollTime = 10 * time.Second
+	// handledMax is the length limit, in bytes, of the file that lists the handled losses.
+	handledMax = 1 << 20
+)
+
+var errLossUnhandled = errors.New("an earlier part of its script may be incomplete")
+
+// slurmContext returns a context that is done after a timeout, or when Slurm or the user ends the job.
+func slurmContext(timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	return ctx, func() { cancel(); stop() }
+}
+
+// requeue runs when a loss has ended the job. Slurm would requeue a job without a wrapper, but takes the exit code for
+// the job's own failure. The result is false if Slurm's rule does not apply, because the job has no batch script, the
+// script handles the loss, or the job continues without this node.
+func (s *setup) requeue() bool {
+	if s.slurmNames == nil {
+		return false
+	}
+	// A launcher that is cut off must not let its script end, because the guards leave the requeue to a launcher that has
+	// asked them to stop. A launcher without a script has nothing to wait for.
+	timeout := slurmAnswerTimeout
+	if s.config.Role == policy.Launcher && !s.hasBatchHost {
+		timeout = jobEndTimeout
+	}
+	ctx, cancel := slurmContext(timeout)
+	defer cancel()
+	if s.config.Role != policy.Launcher {
+		sleep(ctx, requeueDelay(s.config.Self))
+	}
+	status, err := s.slurm.AwaitStatus(ctx)
+	if err == nil {
+		isScriptLost, sequel := s.isBatchHostMissing(ctx), s.sequel(ctx)
+		if status.BatchHost == "" || s.isReplaced() || sequel == slurm.Handles && !isScriptLost {
+			return false
+		}
+		if s.slurm.EndsAsNodeFailure(ctx, status) {
+			s.awaitNodeFailure(ctx, status)
+		}
+		var outcome string
+		if outcome, err = s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores); outcome != "" && (err == nil || ctx.Err() != nil) {
+			s.log.printf("%s the job", outcome)
+			sleep(ctx, jobEndTimeout) // The script must not continue as if the command had finished.
+		}
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		time.Sleep(time.Second) // Slurm may signal the script after the wrapper.
+	} else if err != nil {
+		s.log.printf("warning: requeue the job: %v", err)
+	}
+	return true
+}
+
+// sequel returns what the batch script does after the wrapper has exited with CodeLost. A script cannot handle a loss
+// if the wrapper restarts a launcher's line on the whole allocation, because no other step can continue.
+func (s *setup) sequel(ctx context.Context) slurm.Sequel {
+	if s.Script {
+		return slurm.Passes
+	}
+	sequel := s.slurm.SequelOf(ctx, s.Command[0], CodeLost)
+	if sequel == slurm.Handles && s.Restarts > 0 && s.line != nil && !s.usesJobVariables() && s.usesAllNodes() {
+		return slurm.Passes
+	}
+	return sequel
+}
+
+// awaitNodeFailure keeps a job that cannot be requeued until Slurm sets its dead node DOWN. Only then does the job get
+// the state NODE_FAIL, on which workflow tools submit it again.
+func (s *setup) awaitNodeFailure(ctx context.Context, status *slurm.Status) {
+	hasDeadNode := func() bool {
+		for i, name := range s.slurmNames {
+			if s.isOutOfView(i) && slices.Contains(status.Nodes, name) {
+				return true
+			}
+		}
+		return false
+	}
+	if !hasDeadNode() {
+		return
+	}
+	s.log.printf("the job cannot be requeued, so it waits until Slurm ends it with the state NODE_FAIL")
+	for began := time.Now(); hasDeadNode() && time.Since(began) < nodeFailureTimeout && sleep(ctx, nodeFailurePollTime); {
+		if current, err := s.slurm.Status(ctx); err == nil {
+			status = current
+		}
+	}
+}
+
+// accountForLosses fails if the job has lost a node before the wrapper's first start, and if no earlier wrapper of the
+// script has handled that loss. With --no-kill, Slurm has then let the script continue after a killed step. Otherwise
+// the function records the losses that a plan handles. A whole script has no earlier part.
+func (w *wrapper) accountForLosses(p *policy.Plan) error {
+	lost := w.slurmNamesOf(slices.Concat(w.config.Removed, p.Lost))
+	if lost == nil || !w.hasBatchHost || !w.isBatchScript() || w.Script || w.Restarts == 0 {
+		return nil
+	}
+	// A file that is missing or unusable only causes a requeue. The session tells the runs of a requeued job apart.
+	session, _ := unix.Getsid(0)
+	path := filepath.Join(os.TempDir(), fmt.Sprintf("rollcall-handled-%s.%d", w.Getenv("SLURM_JOB_ID"), session))
+	if w.tree != nil {
+		if f, err := openOwnFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND); err == nil {
+			fmt.Fprintln(f, strings.Join(lost, "\n"))
+			f.Close()
+		}
+		return nil
+	}
+	if f, err := openOwnFile(path, os.O_RDONLY); err == nil {
+		text, _ := io.ReadAll(io.LimitReader(f, handledMax))
+		f.Close()
+		handled := strings.Fields(string(text))
+		lost = slices.DeleteFunc(lost, func(node string) bool { return slices.Contains(handled, node) })
+	}
+	if len(lost) == 0 || w.sequel(w.ctx) == slurm.Handles {
+		return nil
+	}
+	return fmt.Errorf("it lost %s while no wrapper ran, so %w", hostlist.Fold(lost), errLossUnhandled)
+}
+
+// openOwnFile opens a file in a directory to which other users can write.
+func openOwnFile(path string, flags int) (*os.File, error) {
+	f, err := os.OpenFile(path, flags|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := f.Stat(); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		f.Close()
+		return nil, fmt.Errorf("%s belongs to another user", path)
+	}
+	return f, nil
+}
+
+// isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.
+func (s *setup) isBatchHostMissing(ctx context.Context) bool {
+	if s.isBatchScript() || !s.cluster.reader.Valid() {
+		return false
+	}
+	return slices.ContainsFunc(s.readAllocation(ctx).Vital, s.isOutOfView)
+}
+
+// requeueDelay returns how long the wrapper at the given position waits before it tries to requeue the job.
+func requeueDelay(position int) time.Duration {
+	return min(time.Duration(position)*requeueSpread/25, requeueSpread)
+}

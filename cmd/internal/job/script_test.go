@@ -1,0 +1,160 @@
+package job
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/tests/must"
+)
+
+func exists(name string) bool { _, err := os.Stat(name); return err == nil }
+
+// scriptSetup returns the setup of a whole script in the Slurm job 7.
+func scriptSetup(t *testing.T) *setup {
+	s, err := prepareWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
+	check(t, err)
+	s.Script = true
+	return s
+}
+
+// startScript runs a whole script in the current directory, and waits until it has created the file "ready".
+func startScript(t *testing.T, script string) *wrapper {
+	runtime.LockOSThread()
+	t.Cleanup(runtime.UnlockOSThread)
+	tree, err := proctree.Start([]string{"bash", "-c", script}, append(os.Environ(), scriptVariable+"=7"), 0)
+	check(t, err)
+	t.Cleanup(func() {
+		must.Await(t, time.Minute, "the script has ended", func() bool { tree.SignalAll(syscall.SIGKILL); tree.Reap(); return tree.Empty })
+		unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) // Other tests leave their orphans to init.
+	})
+	must.Await(t, time.Minute, "the script runs", func() bool { return exists("ready") })
+	return &wrapper{setup: scriptSetup(t), tree: tree}
+}
+
+// idle is the end of a script that waits for a signal, and starts no process meanwhile.
+const idle = `mkfifo idle; : >ready; while :; do read -t 0.1 <>idle; done`
+
+// TestTrapOutlastsKillButLateLauncherDoesNot runs a trap that can finish only after the launcher in it has been killed.
+func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w := startScript(t, `trap '(exec -a srun sleep 600); : >saved; exit' TERM; `+idle)
+	_, err := w.signalAll(syscall.SIGTERM)
+	check(t, err)
+	w.trapEnd = w.trapEnd.Add(time.Hour) // The result must not depend on the load.
+	must.Await(t, time.Minute, "the script has ended", func() bool { w.signalAll(syscall.SIGKILL); return w.tree.Empty })
+	if !exists("saved") || w.doubt.Load() == nil {
+		t.Errorf("the trap has finished: %t; the job must be requeued: %t; want both", exists("saved"), w.doubt.Load() != nil)
+	}
+}
+
+func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
+		"scontrol": `if [ "$1" = requeue ]; then [ ! -e unlocked ] || : >requeued; kill $PPID; fi`,
+	})
+	w := startScript(t, `trap ': >unlocked; exit' TERM; `+idle)
+	w.trial, w.log = &trial{failure: "srun has failed"}, newLogger(io.Discard)
+	defer w.log.flush()
+	w.config.Role, w.hasBatchHost, w.slurmNames = policy.Launcher, true, map[int]string{0: "n1"}
+	if !w.endFailedRestart() || !exists("requeued") {
+		t.Error("the job was not requeued after its trap")
+	}
+}
+
+func TestOnlySrunOwnsSteps(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w := startScript(t, `sleep 600 & (exec -a /bin/srun sleep 600) & echo $! >srun; `+idle)
+	text, err := os.ReadFile("srun")
+	check(t, err)
+	must.Await(t, time.Minute, "srun is the only owner", func() bool {
+		owners := w.stepOwners()
+		return len(owners) == 1 && fmt.Sprintln(owners[0]) == string(text)
+	})
+}
+
+// TestGuardSparesSessionOfTrapWhileItMayRun opens one ssh session well before SIGTERM, and another one after it.
+func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
+	const id = "SLURM_JOB_ID=4000000007" // No real job on this host has that ID.
+	s, err := prepareWith(t, Options{Command: []string{"true"}}, id+" SLURM_JOB_NODELIST=n[1-2]")
+	check(t, err)
+	g := &guard{slurm: s.slurm, launcher: &link{}, firstTag: 1<<62 + uint64(os.Getpid()), job: &handoff{
+		Origins: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ScriptParents: map[string]proctree.Process{},
+	}}
+	check(t, g.start(&policy.Plan{}))
+	openSession := func() proctree.Process {
+		cmd := exec.Command("sleep", "600")
+		cmd.Env = []string{id, "SSH_CONNECTION=192.0.2.1 1000 192.0.2.2 22"}
+		check(t, cmd.Start())
+		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+		p := proctree.Process(cmd.Process.Pid)
+		must.Await(t, time.Minute, "the session runs", func() bool { return g.isRemoteCommand(p) })
+		return p
+	}
+	isEmptyAfterKill := func() bool {
+		var in policy.Input
+		g.signalAll(syscall.SIGKILL)
+		g.stopping = true
+		g.observe(&in)
+		return in.Process.Empty
+	}
+	rank := openSession()
+	must.Await(t, time.Minute, "the rank is old", func() bool { return rank.Age() > 2*trapLead })
+	g.signalAll(syscall.SIGTERM)
+	g.traps.Load().end = time.Now().Add(time.Hour) // The result must not depend on the load.
+	trap := openSession()
+	must.Await(t, time.Minute, "the rank has ended", func() bool { isEmptyAfterKill(); return !g.isRemoteCommand(rank) })
+	if pids, _ := g.signalAll(syscall.SIGKILL); slices.Contains(pids, int(trap)) || isEmptyAfterKill() {
+		t.Fatal("the guard has killed the trap's session, or does not wait for it")
+	}
+	g.react(&policy.Output{Kill: true, IsUrgent: true})
+	must.Await(t, time.Minute, "a guard that is cut off has killed the session", isEmptyAfterKill)
+}
+
+func TestUnrecordedRestartFailsIfJobMayBeRequeued(t *testing.T) {
+	for flag, want := range map[string]error{"1": errInDoubt, "0": nil} {
+		fakeCommands(t, map[string]string{"squeue": "echo RUNNING 1 " + flag + " 0 n1 n1"})
+		check(t, os.Mkdir(".rollcall-restarts-7", 0o700)) // Even root cannot write to a directory.
+		if err := scriptSetup(t).countStart(t.Context(), &policy.Plan{Restarts: 1}); !errors.Is(err, want) {
+			t.Errorf("Requeue=%s: got %v, want %v", flag, err, want)
+		}
+	}
+}
+
+func TestRestartCountRisesAcrossRequeues(t *testing.T) {
+	t.Chdir(t.TempDir())
+	var counts []string
+	for _, requeues := range []string{"", " SLURM_RESTART_COUNT=1", " SLURM_RESTART_COUNT=2"} {
+		s, err := prepareWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]"+requeues)
+		check(t, err)
+		s.Script = true
+		for restarts := range 2 {
+			p := &policy.Plan{Restarts: restarts, Nodes: []int{0, 1}}
+			check(t, s.countStart(t.Context(), p))
+			counts = append(counts, s.slurmVariables(p)["SLURM_RESTART_COUNT"])
+		}
+	}
+	if want := []string{"", "1", "2", "3", "4", "5"}; !slices.Equal(counts, want) {
+		t.Errorf("got %q, want %q", counts, want)
+	}
+}
+
+func TestSignalFromTrapCancelsNoJob(t *testing.T) {
+	w := &wrapper{setup: &setup{Options: Options{Script: true}}, trapEnd: time.Now()}
+	w.forward(syscall.SIGTERM)
+	if err := w.start(&policy.Plan{Restarts: 1}); w.canceled != 0 || !errors.Is(err, errInDoubt) {
+		t.Errorf("the job was canceled by the signal %d, or the next start returned %v instead of asking for a requeue", w.canceled, err)
+	}
+}

@@ -1,0 +1,206 @@
+package slurm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rollcall/view/hostlist"
+)
+
+const (
+	// releaseTimeout limits how long a node is kept from going DOWN for the sake of its jobs. It exceeds noticeTimeout.
+	releaseTimeout = 30 * time.Second
+	// releasePollTime is the time between two questions about a job during that wait.
+	releasePollTime = 500 * time.Millisecond
+	// followTime is the time between two questions about a job that has lost a node and keeps running.
+	followTime = 10 * time.Second
+	// jobsMax is the number of jobs that are examined simultaneously.
+	jobsMax = 16
+)
+
+// BeforeDown prepares the jobs under `rollcall run` for the loss of nodes that the caller is about to set DOWN. It
+// needs an operator's rights in Slurm. Other jobs are left to Slurm.
+//
+// Slurm ends a job that lacks --no-kill, so BeforeDown gives a running wrapper time to take the nodes out of its job.
+// Slurm keeps a job that has --no-kill, even without its script, so BeforeDown requeues a job whose loss no wrapper
+// handles. It follows the other jobs with that option until service is done, and requeues those that fail. The argument
+// code is the wrapper's exit code for a loss, by which a script can handle the loss itself.
+func BeforeDown(service context.Context, nodes []string, code int, logf func(format string, args ...any)) error {
+	ctx, cancel := context.WithTimeout(service, releaseTimeout)
+	defer cancel()
+	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=RUNNING,SUSPENDED", "--nodelist="+hostlist.Fold(nodes),
+		"--Format=JobArrayID:32,NumNodes:12,RestartCnt:8")
+	if err != nil {
+		return fmt.Errorf("list the jobs on %.300s: %w", hostlist.Fold(nodes), err)
+	}
+	jobs, l := parseJobList(text), &loss{service, nodes, code, logf}
+	actions, errs := make([]action, len(jobs)), make([]error, len(jobs))
+	var requests errgroup.Group
+	requests.SetLimit(jobsMax)
+	for i, j := range jobs {
+		requests.Go(func() error {
+			actions[i], errs[i] = l.handle(ctx, j)
+			return nil
+		})
+	}
+	_ = requests.Wait()
+	if slices.Contains(actions, await) {
+		errs = append(errs, l.markNotResponding(ctx))
+	}
+	for i, j := range jobs {
+		if errs[i] != nil {
+			errs[i] = fmt.Errorf("job %s: %w", j.id(), errs[i])
+			go l.retry(j)
+		} else if actions[i] == await {
+			j.awaitRelease(ctx, nodes)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// loss holds the arguments of BeforeDown.
+type loss struct {
+	service context.Context
+	nodes   []string
+	code    int
+	logf    func(format string, args ...any)
+}
+
+// markNotResponding keeps Slurm from starting jobs on the nodes, and ends no job. A wrapper then need not wait until
+// Slurm has noticed them by itself. Slurm clears the flag when a node responds.
+func (l *loss) markNotResponding(ctx context.Context) error {
+	nodes := "NodeName=" + hostlist.Fold(l.nodes)
+	if _, err := run(ctx, "scontrol", "update", nodes, "State=NoResp"); err != nil {
+		return fmt.Errorf("mark the nodes as not responding: %w", err)
+	}
+	l.logf("update %s State=NoResp", nodes)
+	return nil
+}
+
+// handle chooses the action for a job, and carries it out unless it is await.
+func (l *loss) handle(ctx context.Context, j *Job) (a action, err error) {
+	switch a, err = j.chooseAction(ctx, l.nodes, l.code); a {
+	case follow:
+		go j.requeueAfterFailure(l.service, l.logf)
+	case requeue:
+		var outcome string
+		if outcome, err = j.Requeue(ctx, j.HasNoKill(ctx)); outcome != "" && err == nil {
+			l.logf("%s the job %s, because it loses a node while no wrapper runs", outcome, j.id())
+		}
+	}
+	return a, err
+}
+
+// retry repeats handle until Slurm answers. A dead node does not wait for that.
+func (l *loss) retry(j *Job) {
+	for sleep(l.service, followTime) {
+		if _, err := l.handle(l.service, j); !isUnanswered(err) {
+			return
+		}
+	}
+}
+
+// action is what BeforeDown does for a job.
+type action int
+
+const (
+	leave action = iota
+	requeue
+	follow // The job keeps running, and is requeued if it fails.
+	await  // The job's wrapper gets time to give the nodes back.
+)
+
+// parseJobList returns the jobs that have several nodes or components. Slurm ends any other job despite --no-kill.
+func parseJobList(text string) (jobs []*Job) {
+	isListed := map[string]bool{}
+	for line := range strings.Lines(text) {
+		var id, nodes string
+		var requeues int
+		_, err := fmt.Sscan(line, &id, &nodes, &requeues)
+		if id, _, isComponent := strings.Cut(id, "+"); err == nil && (isComponent || nodes != "1") && !isListed[id] {
+			env := map[string]string{"SLURM_JOB_ID": id}
+			isListed[id], jobs = true, append(jobs, &Job{requeues: requeues, getenv: func(name string) string { return env[name] }})
+		}
+	}
+	return jobs
+}
+
+func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (action, error) {
+	script := j.script(ctx)
+	if script != "" && !runsWrapper(script) {
+		return leave, nil
+	}
+	s, err := j.Status(ctx)
+	if err != nil || !s.isRunning {
+		return leave, err
+	} else if s.BatchHost != "" && script == "" {
+		return leave, fmt.Errorf("the request for the batch script %w", errFailed)
+	}
+	steps, err := j.Steps(ctx)
+	commands, isGuarded := splitCommands(script), slices.ContainsFunc(steps, isGuardStep)
+	switch {
+	case slices.Contains(nodes, s.BatchHost) && script != "":
+		return requeue, nil
+	case err != nil:
+		return leave, err
+	case isGuarded && !j.hasNoKill(script) && (script == "" || asksForRestarts(script)):
+		return await, nil
+	case !asksForRestarts(script), toleratesLoss(commands, code):
+		return leave, nil
+	case isGuarded, len(steps) > 0 && startsWrappersInStep(commands):
+		return follow, nil
+	}
+	return requeue, nil
+}
+
+// requeueAfterFailure waits until the job's current run ends, and requeues the job if it has failed. No wrapper may be
+// left to do that. If the lost node returns, for example, Slurm kills its task, and srun may then kill all other tasks.
+func (j *Job) requeueAfterFailure(ctx context.Context, logf func(format string, args ...any)) {
+	for sleep(ctx, followTime) {
+		text, err := run(ctx, "squeue", "--noheader", "--states=all", "--jobs="+j.id(), "--Format=State:20,Requeue:4,RestartCnt:8")
+		state, mayRequeue, requeues := "", 0, 0
+		if _, unclear := fmt.Sscan(text, &state, &mayRequeue, &requeues); isUnanswered(err) {
+			continue
+		} else if unclear != nil || mayRequeue == 0 || requeues != j.requeues {
+			return
+		}
+		if state == "FAILED" {
+			if _, err := run(ctx, "scontrol", "requeue", j.id()); err == nil {
+				logf("requeued the job %s, because it has failed after the loss of a node", j.id())
+			}
+		} else if state != "RUNNING" && state != "SUSPENDED" && state != "COMPLETING" {
+			return
+		}
+	}
+}
+
+// awaitRelease waits until the job no longer runs on any of the nodes, or until ctx is done.
+func (j *Job) awaitRelease(ctx context.Context, nodes []string) {
+	for sleep(ctx, releasePollTime) {
+		s, err := j.AwaitStatus(ctx)
+		if err != nil || !s.isRunning || !slices.ContainsFunc(s.Nodes, func(node string) bool { return slices.Contains(nodes, node) }) {
+			return
+		}
+	}
+}
+
+// startsWrappersInStep reports whether srun starts the wrappers, so that they have no guards.
+func startsWrappersInStep(commands []command) bool {
+	return slices.ContainsFunc(commands, func(c command) bool { return c.find("srun") >= 0 && c.find("srun") < c.find("rollcall") })
+}
+
+// toleratesLoss reports whether a script compares an exit code with the given one, or runs a wrapper in the background.
+func toleratesLoss(commands []command, code int) bool {
+	for i, c := range commands {
+		if c.find("rollcall") >= 0 && runsInBackground(commands, i) {
+			return true
+		}
+	}
+	return namesCode(commands, code)
+}

@@ -1,0 +1,153 @@
+package job
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/job/slurm"
+)
+
+// stepCheckTime is the time between two checks whether a restarted command gets its steps. The command counts as stuck
+// after two checks, because Slurm releases the resources of an old step after a little more than a minute.
+const stepCheckTime = time.Minute
+
+// trial watches one restart of a Slurm job's command. A restart on fewer nodes can fail where a requeue would not, so
+// the job is then requeued. Its methods accept a nil receiver.
+type trial struct {
+	cancel   context.CancelFunc
+	standIns *standIns // standIns is nil unless the command may run launchers whose failure it hides.
+	failure  string    // failure says why the restart has failed although the command may still run, or is empty.
+}
+
+func (t *trial) hasFailed() bool { return t != nil && t.failure != "" }
+
+func (t *trial) stopWatching() {
+	if t != nil {
+		t.cancel()
+	}
+}
+
+func (t *trial) close() {
+	if t.stopWatching(); t != nil {
+		t.standIns.close()
+	}
+}
+
+// beginTrial starts to watch a plan if that is a restart under Slurm. It returns the command's environment.
+func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
+	if w.trial.close(); p.Restarts == 0 || !w.config.Scheduled {
+		return env
+	}
+	ctx, cancel := context.WithCancel(w.ctx)
+	t := &trial{cancel: cancel}
+	w.trial = t
+	fail := func(why string) { w.loop.post(ctx, func(*policy.Input) { t.failure = why }) }
+	if w.config.Role == policy.Launcher && w.hasBatchHost {
+		go w.watchSteps(ctx, func() []int { return w.askForStepOwners(ctx) }, fail)
+	}
+	if w.speaksForJob(p) {
+		w.requests.Go(func() { w.requeueAtTimeLimit(ctx) })
+	}
+	if w.line != nil || !w.ownsJob() || !w.hasBatchHost && !w.Script {
+		return env
+	}
+	var err error
+	if t.standIns, err = newStandIns(w.Getenv("SLURM_JOB_ID"), w.Script && w.isBlocked(ctx, p), fail); err != nil {
+		t.failure = err.Error() + "; set TMPDIR to a writable directory"
+		return env
+	}
+	return t.standIns.addTo(env)
+}
+
+// isBlocked reports whether an old step may hold resources on the nodes of a plan while it waits for a lost node.
+func (s *setup) isBlocked(ctx context.Context, p *policy.Plan) bool {
+	steps, err := s.slurm.Steps(ctx)
+	nodes := slices.Sorted(slices.Values(s.slurmNamesOf(p.Nodes)))
+	isKept := func(node string) bool { _, found := slices.BinarySearch(nodes, node); return found }
+	return err != nil || slices.ContainsFunc(steps, func(s slurm.StepStatus) bool {
+		return !s.IsGuard && !s.IsPending && slices.ContainsFunc(s.Nodes, isKept) &&
+			slices.ContainsFunc(s.Nodes, func(node string) bool { return !isKept(node) })
+	})
+}
+
+// watchSteps reports a command that cannot start its steps. That is the case if two checks in a row find the same
+// owners and no running step. Slurm does not list every step that waits, and a script can get stuck at any of its
+// steps, so the watch ends early only for a launcher's line.
+func (s *setup) watchSteps(ctx context.Context, stepOwners func() []int, fail func(why string)) {
+	isRunning := func(step slurm.StepStatus) bool { return step.IsOwn && !step.IsGuard && !step.IsPending }
+	for waiting := []int(nil); sleep(ctx, stepCheckTime); {
+		owners := stepOwners()
+		if len(owners) == 0 {
+			waiting = nil
+			continue
+		}
+		switch steps, err := s.slurm.Steps(ctx); {
+		case err != nil:
+		case slices.ContainsFunc(steps, isRunning):
+			if waiting = nil; s.line != nil {
+				return
+			}
+		case slices.Equal(owners, waiting):
+			fail("Slurm has started none of its steps for " + stepCheckTime.String())
+			return
+		default:
+			waiting = owners
+		}
+	}
+}
+
+// stepOwners returns, in ascending order, the IDs of the command's processes that should have a step. The ID 0 stands
+// for a launcher's line without a child, such as an mpirun that has lost its srun.
+func (w *wrapper) stepOwners() []int {
+	pids, _ := w.tree.SignalAll() // A later check makes up for a failure.
+	pids = slices.DeleteFunc(pids, func(pid int) bool { return !strings.HasPrefix(filepath.Base(proctree.Process(pid).Title()), "srun") })
+	if w.line != nil && !w.tree.HasForked() {
+		pids = append(pids, 0)
+	}
+	slices.Sort(pids)
+	return pids
+}
+
+// askForStepOwners calls stepOwners in the loop's goroutine. It returns nil if ctx is done first.
+func (w *wrapper) askForStepOwners(ctx context.Context) []int {
+	answer := make(chan []int, 1)
+	w.loop.post(ctx, func(*policy.Input) { answer <- w.stepOwners() })
+	select {
+	case owners := <-answer:
+		return owners
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// requeueAtTimeLimit requeues a restarted job before Slurm ends it. After a requeue, the plain job would have had all
+// its nodes and its full time.
+func (s *setup) requeueAtTimeLimit(ctx context.Context) {
+	if s.slurm.AwaitTimeLimit(ctx) {
+		if outcome, err := s.slurm.Requeue(ctx, false); outcome != "" && err == nil {
+			s.log.printf("requeued the job, because its restart has used up its time limit")
+		}
+	}
+}
+
+// endFailedRestart requeues a job whose restarted command has failed. It reports whether the failure counts as a loss.
+func (w *wrapper) endFailedRestart() bool {
+	switch {
+	case w.trial.hasFailed():
+		w.log.printf("the restart has failed: %s", w.trial.failure)
+		w.endScript()
+		w.requeue()
+		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
+		return true
+	case w.trial != nil && w.tree.Status != 0:
+		w.log.printf("the restarted command has failed")
+		return w.requeue()
+	}
+	return false
+}

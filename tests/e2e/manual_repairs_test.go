@@ -1,0 +1,197 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/cmd/testbridge"
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
+	"rollcall/view/hostlist"
+)
+
+// onEachShape runs a test on one group and on several, with nodes that find each other by name.
+func onEachShape(t *testing.T, test func(*operator)) {
+	needWholeManual(t)
+	for name, options := range map[string]cluster.Options{"one group": {Nodes: 7}, "several groups": {Groups: 3, PerGroup: 3}} {
+		options.Interval, options.FoundWait, options.Quarantine = 2*defaultInterval, 5*time.Second, 2
+		t.Run(name, retryOnStall(func(t T) {
+			o := newOperator(t, options)
+			o.configure(`^contacts.*`, "")
+			test(o)
+		}))
+	}
+}
+
+// TestManualRepairs causes each fault of docs/troubleshoot.md that loses no host, and follows the procedure for it. The
+// commands must show the fault, and the procedure must end it.
+func TestManualRepairs(t *testing.T) {
+	onEachShape(t, func(o *operator) {
+		o.repairStart()
+		o.values["NODES"] = quote(o.on)
+		o.waitForAnchor(o.agreed(o.on...))
+		sick := o.follower(o.Groups()[len(o.Groups())-1]...).Name
+		o.about(sick)
+
+		o.must(o.SetLoss(50, 50, sick))
+		o.repair = func() { o.must(o.Heal(sick)) }
+		o.expect("rollcall findings", sick+`: .*% packet loss`).expect("rollcall ping", ` 1000 +[1-9]\d+ \(`)
+		o.follow("A job hangs although all nodes are alive")
+		o.awaitFindings("", o.on...)
+
+		o.must(o.Terminate(syscall.SIGKILL, sick))
+		o.run(0, o.neighbor(), "wait", sick, "stale", "-t", "60s")
+		o.follow("A node is stale")
+
+		o.cutUntilRemoved(sick)
+		o.agreed(o.on...)
+		o.edit = o.replacing(`^rounds.*`, "rounds = 8")
+		o.expect("rollcall why", `missed`).follow("A healthy node was removed")
+
+		o.cutUntilRemoved(sick)
+		o.expect("rollcall status", `awaiting .*quarantine`).follow("A node does not join")
+
+		missing := o.on[2:]
+		o.waitForAnchor(o.agreed(o.on...))
+		o.must(o.Kill(missing...))
+		o.repair = func() { o.must(o.Boot(missing...)) }
+		o.about(o.on[0]).expect("rollcall status", `(?s)awaiting .*not valid`).follow("The view is not valid")
+	})
+}
+
+// repairStart starts a cluster in which one founder is switched off, and another has no daemon and the wrong key.
+func (o *operator) repairStart() {
+	founders := o.founders()
+	wrong, off := founders[1], founders[2]
+	o.must(os.Remove(keyOf(o.named(wrong))))
+	o.run(0, wrong, "keygen", keyOf(o.named(wrong)))
+	o.must(o.Kill(off))
+	o.on, o.values["NODES"] = o.without(wrong, off), quote(o.without(off))
+	o.start(o.on)
+	o.expect("rollcall status", "unreached +"+wrong+".*connection refused").expect("rollcall status", "unreached +"+wrong+".*none of the keys")
+	o.about(wrong).follow("The cluster does not start")
+	o.start([]string{off})
+}
+
+// cutUntilRemoved disconnects a node until the other nodes have removed it.
+func (o *operator) cutUntilRemoved(name string) {
+	o.must(o.Cut(netlab.Closed, name))
+	o.agreed(o.without(name)...)
+	o.must(o.Heal(name))
+}
+
+// TestManualForcesRecovery loses hosts in each way that the table of forced recoveries lists. The code in the status
+// must lead to the procedure, and that to a cluster of exactly the remaining nodes.
+func TestManualForcesRecovery(t *testing.T) {
+	for name, lose := range map[string]func(*operator) (code, procedure string){
+		"most voters": loseVoters, "most voters and power": loseVotersAndPower, "most founders": loseFounders, "proposer": loseProposer,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEachShape(t, func(o *operator) {
+				o.start(o.on)
+				o.agreed(o.on...)
+				if len(o.Groups()) > 1 {
+					o.waitForSeats()
+				}
+				o.first = o.agreed(o.on...)
+				o.waitForAnchor(o.first)
+				code, procedure := lose(o)
+				remaining := slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.on, o.subject))))
+				o.values["NODES"], o.values["INSTANCE"] = quote(remaining), fmt.Sprint(o.first.Instance)
+				o.expect("rollcall status -o json", `"awaiting_code":"(`+code+`)"`)
+				switch procedure {
+				case "Abandon an instance":
+					o.expect("rollcall status", "awaiting .*instance "+o.values["INSTANCE"])
+				case "Remove lost voters":
+					o.expect("rollcall status", "seat .*waiting: a quorum")
+				}
+				o.follow("Force a recovery")
+				if o.followed[1] != procedure {
+					o.Errorf("the code led to %q, want %q", o.followed[1], procedure)
+				}
+				o.waitForInventory("only the remaining nodes are listed", remaining, remaining)
+			})
+		})
+	}
+}
+
+// lose switches nodes off permanently, and prepares the edit that removes them and replaces any founder among them.
+func (o *operator) lose(lost ...string) {
+	founders := cluster.Without(o.founders(), lost...)
+	o.must(o.Kill(lost...))
+	o.on = cluster.Without(o.on, lost...)
+	founders = append(founders, cluster.Without(o.on, founders...)...)
+	var groups strings.Builder
+	for id, nodes := range o.Groups() {
+		if nodes = cluster.Without(nodes, lost...); len(nodes) > 0 {
+			fmt.Fprintf(&groups, "[[group]]\nid = %d\nnodes = %q\n", id, hostlist.Fold(nodes))
+		}
+	}
+	o.edit = o.replacing(`^founders.*((?s).*?)\[\[group\]\](?s).*`,
+		fmt.Sprintf("founders = %q${1}%s", hostlist.Fold(founders[:min(3, len(founders))]), &groups))
+}
+
+// powerCycle cuts the power of the remaining nodes, and boots them again.
+func (o *operator) powerCycle() {
+	o.must(o.Kill(o.on...))
+	o.start(o.on)
+}
+
+func loseVoters(o *operator) (code, procedure string) {
+	if len(o.Groups()) == 1 {
+		o.lose(o.without(o.founders()...)...)
+		return "quorum", "Restart a cluster of one group"
+	}
+	seats, _ := o.seats()
+	lost := slices.Concat(o.Groups()[2], cluster.Without(slices.Collect(maps.Values(seats)), o.founders()...))
+	o.lose(slices.Compact(slices.Sorted(slices.Values(lost)))...)
+	return "isolated|seats_quorum|quorum", "Remove lost voters"
+}
+
+func loseVotersAndPower(o *operator) (code, procedure string) {
+	o.lose(o.without(o.founders()...)...)
+	o.powerCycle()
+	return "instance_not_over", "Abandon an instance"
+}
+
+func loseFounders(o *operator) (code, procedure string) {
+	lost := o.founders()[1:]
+	o.must(o.Kill(o.on...))
+	for _, name := range lost {
+		o.must(os.RemoveAll(filepath.Join(o.named(name).Dir, "state")))
+		o.must(os.Remove(keyOf(o.named(name))))
+	}
+	o.about(lost...).on = o.without(lost...)
+	o.start(o.on)
+	return "founders", "Replace lost founders"
+}
+
+// loseProposer gives a founder the record that it has if the proposer of a restart fails right after the vote. That
+// moment is too short to hit with real daemons.
+func loseProposer(o *operator) (code, procedure string) {
+	proposer, voter := o.founders()[0], o.founders()[1]
+	o.must(o.Kill(voter))
+	o.agreed(o.without(voter)...)
+	o.lose(proposer)
+	dir := filepath.Join(o.named(voter).Dir, "state")
+	record, err := testbridge.LoadRecord(dir)
+	o.must(err)
+	record.Votes, record.TriedGeneration = slices.Grow(record.Votes, 1)[:1], record.Generation+1
+	vote := &record.Votes[0]
+	vote.Instance, vote.Generation, vote.Proposer, vote.Voters = record.Instance, record.TriedGeneration, proposer, record.Voters
+	text, err := json.Marshal(record)
+	o.must(err)
+	o.must(os.WriteFile(filepath.Join(dir, "record.json"), text, 0o600))
+	o.must(os.Remove(filepath.Join(dir, testbridge.RecordFile)))
+	o.start([]string{voter})
+	o.about(voter).on = append([]string{voter}, cluster.Without(o.on, voter)...)
+	return "vote", "Cancel a vote"
+}

@@ -1,0 +1,230 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/view/hostlist"
+	"rollcall/view/publish"
+)
+
+var wholeManual = flag.Bool("manual", false, "follow all procedures of the manual (see `make test-manual`)")
+
+func needWholeManual(t testing.TB) {
+	if !*wholeManual {
+		t.Skip("this takes too long for every run; see make test-manual")
+	}
+}
+
+// TestManualHasNoUntestedProcedure checks that each list of steps contains commands, and that a test names its heading.
+// The lab has no package manager and no firewalld. TestPackages removes the packages, and no test runs firewalld.
+func TestManualHasNoUntestedProcedure(t *testing.T) {
+	var tests []byte
+	for _, file := range []string{"manual_test.go", "manual_repairs_test.go"} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tests = append(tests, text...)
+	}
+	for _, section := range strings.Split(readManual(t), "\n#")[1:] {
+		heading, _, _ := strings.Cut(strings.TrimLeft(section, "# "), "\n")
+		switch {
+		case !stepStart.MatchString(section):
+		case !stepCommand.MatchString(section):
+			t.Errorf("the steps under %q have no commands", heading)
+		case heading == "Uninstall", heading == "firewalld":
+		case heading == "Test your kernel": // Its steps only start the tests in tests/vm.
+		case heading == "Change the configuration": // Most other procedures include it.
+		case !strings.Contains(string(tests), `"`+heading+`"`):
+			t.Errorf("no test follows %q", heading)
+		}
+	}
+}
+
+// TestManualInstalls follows docs/install.md with the page's own files, names and defaults.
+func TestManualInstalls(t *testing.T) {
+	t.Parallel()
+	t.Run("one group", retryOnStall(func(t T) {
+		o := startInstallation(t, cluster.Options{Nodes: 3}, "Install a cluster", "cn[001-003]")
+		o.expect("rollcall view", `alive +3 `).follow("Install a cluster")
+	}))
+	t.Run("several groups", func(t *testing.T) {
+		needWholeManual(t)
+		const heading = "Divide the nodes into groups"
+		o := startInstallation(t, cluster.Options{Groups: 3, PerGroup: 2}, heading, "cn[001-002,065-066,129-130]")
+		slurm := filepath.Join(o.Nodes()[0].Dir, "slurm")
+		o.must(os.Mkdir(slurm, 0o755))
+		o.must(os.WriteFile(filepath.Join(slurm, "topology.conf"), []byte("SwitchName=s1 Nodes=cn[001-064]\nSwitchName=s2 Nodes=cn[065-128]\n"+
+			"SwitchName=s3 Nodes=cn[129-192]\nSwitchName=top Switches=s[1-3]\n"), 0o644))
+		o.follow(heading)
+		o.follow(heading) // A second attempt must not duplicate the groups.
+		o.expect("rollcall config check", "192 nodes in 3 groups").expect("rollcall view", `alive +6 `).follow("Install a cluster")
+	})
+}
+
+// startInstallation returns an operator for hosts that have the given names and no configuration yet. The first edit
+// writes the example under the heading, and the other nodes get copies.
+func startInstallation(t T, options cluster.Options, heading, names string) *operator {
+	t.Parallel()
+	options.Interval = defaultInterval
+	o := newOperator(t, options)
+	hosts, err := hostlist.Expand(names)
+	o.must(err)
+	_, example, _ := strings.Cut(o.section(heading), "```toml\n")
+	example, _, _ = strings.Cut(example, "```")
+	var addresses []byte
+	for i, n := range o.Nodes() {
+		addresses = fmt.Appendln(addresses, n.IPv4, hosts[i])
+		o.must(os.Remove(n.Config()))
+		o.must(os.Remove(keyOf(n)))
+	}
+	o.must(os.WriteFile(filepath.Join(filepath.Dir(o.KeyFile()), "hosts"), addresses, 0o644))
+	const end = "# The lines above separate the nodes of a lab.\n"
+	o.edit = func(n *cluster.Node) {
+		first, _ := os.ReadFile(o.Nodes()[0].Config())
+		_, shared, exists := strings.Cut(string(first), end)
+		if !exists {
+			shared = example
+		}
+		o.must(os.WriteFile(n.Config(), fmt.Appendf(nil, "node = %q\nsocket = %q\nstate_dir = %q\npin_dir = %q\nkey_file = %q\n%s%s",
+			hosts[slices.Index(o.Nodes(), n)], n.Socket(), filepath.Join(n.Dir, "state"), n.PinDir(), keyOf(n), end, shared), 0o644))
+	}
+	o.names = "'" + names + "'"
+	return o
+}
+
+// manualSite describes a cluster that grows by the nodes in added, and shrinks again.
+type manualSite struct {
+	options       cluster.Options
+	added         []string
+	with, without string // These are the ends of the file with and without the added nodes.
+	off           string // off is switched off during the changes.
+	founders      string // founders lists the founders after one has been replaced with successor.
+	successor     string
+}
+
+// TestManual follows each procedure of docs/operate.md for planned work, while one node is switched off.
+func TestManual(t *testing.T) {
+	t.Parallel()
+	for name, site := range map[string]manualSite{
+		"one group": {
+			options: cluster.Options{Nodes: 7}, added: []string{"n07"}, with: `"n[01-07]"`, without: `"n[01-06]"`,
+			off: "n06", founders: "n01,n02,n04", successor: "n04",
+		},
+		"several groups": {
+			options: cluster.Options{Groups: 4, PerGroup: 3}, added: []string{"n10", "n11", "n12"},
+			with: "\"n[07-09]\"\n\n[[group]]\nid          = 3\nnodes       = \"n[10-12]\"", without: `"n[07-09]"`,
+			off: "n09", founders: "n01,n05,n07", successor: "n05",
+		},
+	} {
+		t.Run(name, retryOnStall(func(t T) { followManual(t, site) }))
+	}
+}
+
+func followManual(t T, site manualSite) {
+	t.Parallel()
+	site.options.Interval, site.options.FoundWait = 2*defaultInterval, 3*time.Second
+	o := newOperator(t, site.options)
+	r := o.rig
+	o.on = r.without(site.added...)
+	add, remove := o.replacing(regexp.QuoteMeta(site.without), site.with), o.replacing(regexp.QuoteMeta(site.with), site.without)
+	for _, n := range r.Nodes() {
+		remove(n)
+	}
+	r.must(r.Start(o.on...))
+	r.agreed(o.on...)
+	o.about(site.off).follow("Service a node")
+	r.agreed(o.on...)
+	o.follow("Announce network maintenance")
+
+	r.must(r.Leave(r.waitContext(), site.off))
+	o.on, o.isOff = r.without(append(site.added, site.off)...), true
+	before := incarnations(r.agreed(o.on...))
+	o.follow("Rotate the key")
+	o.edit = add
+	o.about(site.added...).follow("Add nodes or groups")
+	o.edit = o.replacing(`^founders.*`, `founders = "`+site.founders+`"`)
+	o.about(site.successor).expect("cut", `"instance":[1-9]`).follow("Replace a founder")
+	o.edit = remove
+	o.about(site.added...).follow("Remove a node permanently")
+	for name, now := range incarnations(r.agreed(o.on...)) {
+		if now != before[name] {
+			t.Errorf("%s has rejoined", name)
+		}
+	}
+
+	o.edit = o.replacing(`^founders.*`, `founders = "`+site.founders+`"`)
+	o.about(site.off).follow("Update a node that was switched off")
+	o.on = r.without(site.added...)
+	r.agreed(o.on...)
+	o.follow("Start over with a new key")
+	r.agreed(o.on...)
+	o.about(o.on...).follow("Shut the cluster down")
+	r.agreed(o.on...)
+	o.edit = func(n *cluster.Node) {
+		r.rewrite(n, `^((node|nodes) +=) "n`, `$1 "x`)
+		r.rewrite(n, `^founders.*`, `founders = "`+strings.ReplaceAll(site.founders, "n", "x")+`"`)
+	}
+	o.names = strings.ReplaceAll(o.about(o.on...).names, "n", "x")
+	o.follow("Rename nodes")
+}
+
+// TestRetireAsksAllGroups lets one node miss the next key. Every other group must refuse to retire the old one.
+func TestRetireAsksAllGroups(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t, cluster.Options{Groups: 2, PerGroup: 2, Interval: 2 * defaultInterval})
+	o.start(o.on)
+	o.agreed(o.on...)
+	first := o.named("n01")
+	old := o.status("n01").Key
+	o.run(0, "n01", "key", "rotate", keyOf(first))
+	o.copyFiles("cluster.key", []string{"n02", "n03"})
+	for _, name := range o.on {
+		o.run(0, name, "key", "reload")
+	}
+	o.eventually(first, "the next key signs in the first group", func(d *publish.StatusDocument) bool { return d.Key != old })
+	for _, name := range []string{"n01", "n02"} {
+		if missing := o.run(0, name, "key", "status", "-o", "nodeset"); missing != "n04" {
+			t.Errorf("%s reports that %q lack the next key, want n04", name, missing)
+		}
+		o.run(1, name, "key", "retire", keyOf(o.named(name)), "--force")
+	}
+}
+
+// TestManualUpdateMayComeLate boots a node that has missed a new group, and makes it the root with its old file. The
+// node must warn, and must refuse the group after a reboot. The manual's procedure must bring the group back.
+func TestManualUpdateMayComeLate(t *testing.T) {
+	needWholeManual(t)
+	t.Parallel()
+	o := newOperator(t, cluster.Options{Groups: 4, PerGroup: 2, Interval: 2 * defaultInterval, Extra: `prefer = "n01"`})
+	o.start(o.on)
+	o.agreed(o.on...)
+	late, added := o.named("n01"), o.Groups()[3]
+	current, err := os.ReadFile(late.Config())
+	o.must(err)
+	o.must(o.Leave(o.waitContext(), late.Name))
+	o.rewrite(late, `^\[\[group\]\]\nid += 3\n.*`, "")
+	o.must(o.Boot(late.Name))
+	o.eventually(late, "the outdated node is the root", func(*publish.StatusDocument) bool { _, root := o.seats(); return root == late.Name })
+	if out := o.run(1, late.Name, "check"); !strings.Contains(out, "lacks group 3") {
+		t.Errorf("check does not name the outdated file: %s", out)
+	}
+	o.must(o.Kill(added...))
+	o.eventually(late, "the warning ends with the group", func(d *publish.StatusDocument) bool { return d.ConfigProblem == "" })
+	o.must(o.Boot(added...))
+	o.eventually(o.named(added[0]), "the refusal names the root", func(d *publish.StatusDocument) bool {
+		return d.AwaitingCode == "inventory" && strings.Contains(d.Awaiting, late.Name)
+	})
+	o.on, o.edit = o.without(late.Name), func(n *cluster.Node) { o.must(os.WriteFile(n.Config(), current, 0o644)) }
+	o.about(late.Name).follow("Update a node that was switched off")
+	o.run(0, "n03", "wait", hostlist.Fold(added), "alive", "-t", "50s")
+}
