@@ -23,6 +23,7 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 		wrappers = append(wrappers, peers.start(node, `rollcall run --nodes 'n[01-04]' --job-dir ledger --restart 1 --avoid-degraded -- \
 			sh -c 'echo $ROLLCALL_JOB_NODES >> started; while [ -e hold ]; do sleep 0.2; done'`))
 	}
+	peers.until("the peers run", func() bool { return strings.Count(peers.read("started"), "\n") == len(wrappers) })
 	fault := dataplane.Now()
 	must.Do(t, avoiding.site.Network().Change(func(l *netlab.Link) { l.LossTo = 50 }, "n03"))
 	avoiding.expectRestart(fault, "n01", "n02", "n04")
@@ -30,7 +31,7 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 		t.Errorf("ranks exist on %v after the restart", ranks.Nodes())
 	}
 	const warning, cleared = "warning: degraded: n03: ", "cleared: n03: "
-	staying.until("the job reports the finding", func() bool { return strings.Contains(staying.Printed(), warning) })
+	staying.expectOutput(warning)
 	peers.until("the peers restart", func() bool { return strings.Count(peers.read("started"), "n01,n02,n04\n") == 3 })
 	must.Do(t, peers.Release())
 	for _, w := range wrappers {
@@ -41,7 +42,7 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 	}
 	must.Do(t, avoiding.site.Heal("n03"))
 	for _, s := range []*slurm{staying, avoiding} {
-		s.until("the finding clears", func() bool { return strings.Contains(s.Printed(), cleared) })
+		s.expectOutput(cleared)
 		if s.expectCompletion(); strings.Count(s.Printed(), warning) != 1 || strings.Count(s.Printed(), cleared) != 1 {
 			t.Errorf("job %s did not report the finding and its end exactly once", s.id)
 		}

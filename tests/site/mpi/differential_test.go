@@ -221,7 +221,7 @@ func (s *slurm) startTrials(trials []trial) map[string]*slurm {
 	work, err := os.ReadFile("testdata/work")
 	must.Do(s, err)
 	s.query("scontrol update nodename=n04 state=drain reason=test")
-	running := map[string]*slurm{}
+	running, reports := map[string]*slurm{}, s.captureReports()
 	for _, c := range trials {
 		j := s.otherJob()
 		must.Do(s, j.Write("phase", c.phase))
@@ -238,9 +238,9 @@ func (s *slurm) startTrials(trials []trial) map[string]*slurm {
 		})
 		if c.form != plain && c.phase == "train" {
 			j.awaitGuards()
+			j.awaitReports(reports, "sessions")
 		}
 	}
-	time.Sleep(sessionReportTime)
 	return running
 }
 
@@ -297,7 +297,9 @@ func (s *slurm) awaitEnds(f fault, running map[string]*slurm) (states map[string
 func (s *slurm) addSpare(f fault, running map[string]*slurm) {
 	for _, j := range running {
 		if f.isCut {
-			j.expectExit(j.start(f.node, `while read pid _; do [ /proc/$pid/ns/net -ef /proc/self/ns/net ] && kill -KILL $pid; done <blocked; :`), 0)
+			j.expectExit(j.start(f.node, `while read pid _; do
+				while [ /proc/$pid/cwd -ef . ] && [ /proc/$pid/ns/net -ef /proc/self/ns/net ]; do kill -KILL $pid; sleep 0.01; done
+			done <blocked`), 0)
 		}
 	}
 	time.Sleep(2 * time.Second) // slurmd refuses a launch right after it has ended the job.

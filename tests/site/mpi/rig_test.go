@@ -166,11 +166,10 @@ func (r *rig) expectExit(s *jobs.Script, want int) {
 	}
 }
 
+// expectOutput waits until the job's output contains a text.
 func (r *rig) expectOutput(text string) {
 	r.Helper()
-	if !strings.Contains(r.Printed(), text) {
-		r.Errorf("the job's output lacks %q", text)
-	}
+	r.until(fmt.Sprintf("the job prints %q", text), func() bool { return strings.Contains(r.Printed(), text) })
 }
 
 // expectRanksEnd waits until no rank of the job runs on any node.

@@ -3,6 +3,7 @@ package mpi
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,9 +15,6 @@ import (
 
 // controller is the node that runs slurmctld. Slurm runs the batch script on n01.
 const controller = "n04"
-
-// sessionReportTime covers the second after which guards know an ssh session from a host that several jobs share.
-const sessionReportTime = 2 * time.Second
 
 // slurm is a Slurm cluster on the nodes of a rig.
 type slurm struct {
@@ -149,15 +147,34 @@ func (s *slurm) enqueue(script string) {
 	s.id = strings.TrimSpace(s.read("id"))
 }
 
-// states returns the kernel's letter for the state of each live process that a file lists.
+// states returns the kernel's letter for the state of each live process of the job that a file lists.
 func (r *rig) states(name string) (letters string) {
 	for pid := range strings.FieldsSeq(r.read(name)) {
-		stat, _ := os.ReadFile("/proc/" + pid + "/stat")
-		if _, rest, _ := strings.Cut(string(stat), ") "); rest != "" && rest[0] != 'Z' {
-			letters += rest[:1]
-		}
+		letters += r.processState("/proc/" + pid)
 	}
 	return letters
+}
+
+// processState returns the kernel's letter for the process with the given directory in /proc. It returns "" unless the
+// process runs in the job's directory, which excludes a process that has exited or has reused the ID.
+func (r *rig) processState(process string) string {
+	stat, _ := os.ReadFile(process + "/stat")
+	_, rest, _ := strings.Cut(string(stat), ") ")
+	if dir, _ := os.Readlink(process + "/cwd"); dir != r.Dir || rest == "" {
+		return ""
+	}
+	return rest[:1]
+}
+
+// isSuspended reports whether all processes of the job are stopped or frozen. Slurm first sends SIGTSTP, which not
+// every process obeys. Two seconds later it freezes the cgroup, after which even a stopped process has the state D.
+func (r *rig) isSuspended() bool {
+	letters := ""
+	processes, _ := filepath.Glob("/proc/[0-9]*")
+	for _, process := range processes {
+		letters += r.processState(process)
+	}
+	return letters != "" && strings.Trim(letters, "TD") == ""
 }
 
 func (r *rig) read(name string) string {

@@ -46,8 +46,7 @@ func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
 	wrapped.query("scancel --signal=USR1 " + wrapped.id + ".1")
 	both := wrapped.id + "," + plain.id
 	wrapped.query("scontrol suspend " + both)
-	wrapped.until("the ranks are stopped", func() bool { return len(wrapped.Events().Of(jobs.Start).Unpaused()) == 0 })
-	time.Sleep(2 * time.Second) // Slurm waits this long between SIGTSTP and SIGSTOP.
+	wrapped.until("both jobs are suspended", func() bool { return wrapped.isSuspended() && plain.isSuspended() })
 	must.Do(t, wrapped.site.Cut(netlab.Closed, "n03"))
 	wrapped.awaitMembers("n01", "n02", "n04")
 	must.Do(t, wrapped.site.Heal("n03"))
@@ -115,31 +114,32 @@ echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
 // the node that is cut off.
 func TestGuardsEndOnlySessionsOfTheirJob(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{})
-	other := s.otherJob()
+	other, reports := s.otherJob(), s.captureReports()
 	const launch = `for node in ${nodes//,/ }; do
 		ssh $node "cd $PWD; sleep 600 >/dev/null 2>&1 & echo \$! >>detached$start" &
-		ssh $node "cd $PWD; echo \$\$ >>attached$start; exec sleep 600" &
+		ssh $node "cd $PWD; echo \$SSH_CONNECTION >>sessions$start; echo \$\$ >>attached$start; exec sleep 600" &
 	done; wait`
-	awaitRanks := func(j *slurm, start string, count int) {
-		j.until("the ranks run", func() bool { return len(j.states("attached"+start)+j.states("detached"+start)) == 2*count })
+	awaitRanks := func(start string, count int) {
+		s.until("the ranks run", func() bool { return len(s.states("attached"+start)+s.states("detached"+start)) == 2*count })
 	}
 	s.enqueue("#!/bin/bash\n#SBATCH --nodes=4\n" +
 		"rollcall run --restart 2 -- bash -c 'nodes=$ROLLCALL_JOB_NODES start=$ROLLCALL_JOB_RESTARTS; " + launch + "'")
-	awaitRanks(s, "0", 4)
+	awaitRanks("0", 4)
 	s.crash("n02")
-	if awaitRanks(s, "1", 3); s.states("attached0")+s.states("detached0") != "" {
+	if awaitRanks("1", 3); s.states("attached0")+s.states("detached0") != "" {
 		t.Fatal("ranks of the first start still exist")
 	}
 	other.enqueue("#!/bin/bash\n#SBATCH --nodes=3 --nodelist=n[01,03-04]\nnodes=n01,n03,n04\n" + launch)
-	awaitRanks(other, "", 3)
-	time.Sleep(sessionReportTime)
+	otherStates := func() string { return other.states("attached") + other.states("detached") }
+	other.until("the other job's ranks sleep", func() bool { return otherStates() == "SSSSSS" })
+	s.awaitReports(reports, "sessions1")
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
-	if awaitRanks(s, "2", 2); s.states("attached1") != "T" {
+	if awaitRanks("2", 2); s.states("attached1") != "T" {
 		t.Errorf("the old ranks have the states %q, but only the paused one on n03 should be left", s.states("attached1"))
 	}
 	must.Do(t, s.site.Heal("n03"))
 	s.until("the paused rank has ended", func() bool { return s.states("attached1") == "" })
-	if states := other.states("attached") + other.states("detached"); states != "SSSSSS" {
+	if states := otherStates(); states != "SSSSSS" { // Only a signal can wake them.
 		t.Errorf("the six ranks of the other job have the states %q", states)
 	}
 }
@@ -211,8 +211,8 @@ func TestSlurmJobOfPeersOutlastsReturnOfLostNode(t *testing.T) {
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.until("the job restarts", func() bool { return strings.Count(s.read("started"), "--nnodes=3") == 3 })
 	must.Do(t, s.site.Heal("n03"))
-	s.until("the wrapper on n03 has learned of the restart", func() bool { return strings.Contains(s.Printed(), "without this node") })
-	time.Sleep(3 * time.Second)
+	s.expectOutput("without this node")
+	time.Sleep(3 * time.Second) // The timer of --wait would expire in this time.
 	must.Do(t, s.Release())
 	s.expectState("COMPLETED")
 }
@@ -246,7 +246,7 @@ rollcall run --restart 1 -- srun -n2 --mpi=none sh -c "$task" : -n1 --mpi=none s
 	s.enqueue(`#!/bin/sh
 #SBATCH --nodelist=c[01-02] --nodes=2
 srun --mpi=none sh -c '[ $SLURM_PROCID != 0 ] || sbatch --parsable --output=output --open-mode=append inner.sh >inner'`)
-	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "\n") >= 3 })
+	s.until("the job runs", func() bool { return strings.Count(s.read("started"), "\n") >= 3 && s.read("inner") != "" })
 	s.id = strings.TrimSpace(s.read("inner"))
 	s.awaitGuards()
 	s.expectOutput("will not restart")
