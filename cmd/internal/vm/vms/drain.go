@@ -103,12 +103,11 @@ func (d *drainer) next(in *drainInput) map[uint64]virtual.Order {
 	defer d.mu.Unlock()
 	orders, active := map[uint64]virtual.Order{}, d.update(in)
 	for c, m := range allVMs(in.table) {
-		r, state := d.rounds[m.ID], in.reports[m.ID].State
-		running := state == publish.MachineRuns || state == publish.MachinePaused
-		// A source that missed the end of one migration and sees the next may have to discard its paused copy.
-		last := in.reports[m.ID].Migration
-		undecided := last != nil && last.Phase == publish.MigrationHandover
-		if r == nil || r.ordering || !running || undecided || !canDrain(&in.config.Virtual, c, m) || active >= drainConcurrency {
+		r, report := d.rounds[m.ID], in.reports[m.ID]
+		running := report.State == publish.MachineRuns || report.State == publish.MachinePaused
+		// The next destination depends on the outcome of the previous migration. Besides, a source that missed the end of
+		// one migration and sees the next may have to discard its paused copy.
+		if r == nil || r.ordering || !running || isUndecided(&report) || !canDrain(&in.config.Virtual, c, m) || active >= drainConcurrency {
 			continue
 		}
 		if o := r.nextOrder(in, c.MachineName(m), m); o != nil {
@@ -180,9 +179,15 @@ func (d *drainer) reason(m *virtual.Machine) string {
 	return strings.Join(slices.Compact(reasons), "; ")
 }
 
+// isUndecided reports whether the VM's latest migration has no outcome yet. The report on a failed transfer gives the
+// reason immediately, but gives the outcome and the cause only after the table has ended the migration.
+func isUndecided(r *publish.MachineReport) bool {
+	return r.Migration != nil && r.Migration.Outcome == ""
+}
+
 // latestFailure returns the VM's latest migration and its identifier if that migration failed, and 0 otherwise.
 func latestFailure(r *publish.MachineReport) (ordered uint64, f drainFailure) {
-	if r.Move != nil && r.Move.Why != "" {
+	if r.Move != nil && r.Move.Why != "" && !isUndecided(r) {
 		ordered, f.why = r.Move.Ordered, r.Move.Why
 	}
 	if m := r.Migration; m != nil && m.Outcome == publish.MigrationStayed {

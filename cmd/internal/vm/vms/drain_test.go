@@ -48,13 +48,24 @@ func (r *drainRig) give(o virtual.Order) {
 
 func (r *drainRig) vm() *virtual.Machine { return &r.table.Clusters[0].Machines[0] }
 
-// fail ends the VM's migration with the given cause.
+// fail ends the VM's migration with the given cause. As on a real host, rollcall-vmd first reports only the reason, the
+// table then ends the migration, and the outcome follows. The drainer runs after each of the first two steps.
 func (r *drainRig) fail(cause publish.MigrationCause) {
-	m := r.vm()
-	r.reports[1] = publish.MachineReport{ID: 1, State: publish.MachineRuns, Migration: &publish.Migration{
-		Ordered: m.Since, To: m.Next, Outcome: publish.MigrationStayed, Cause: cause, Why: m.Next + " " + string(cause),
-	}}
+	r.Helper()
+	m := *r.vm()
+	expectNoOrder := func() {
+		r.Helper()
+		if orders := r.drainer.next(&r.drainInput); len(orders) > 0 {
+			r.Fatalf("the drain ordered %+v before it knew the outcome of the migration to %s", orders, m.Next)
+		}
+	}
+	move := &publish.MachineMove{Ordered: m.Since, Why: m.Next + " " + string(cause)}
+	migration := &publish.Migration{Ordered: m.Since, To: m.Next, Phase: publish.MigrationPreparing}
+	r.reports[1] = publish.MachineReport{ID: 1, State: publish.MachineRuns, Move: move, Migration: migration}
+	expectNoOrder()
 	r.give(virtual.Order{Kind: virtual.OrderStay, Names: "db1", Host: "cn001", Version: m.Since})
+	expectNoOrder()
+	*migration = publish.Migration{Ordered: m.Since, To: m.Next, Outcome: publish.MigrationStayed, Cause: cause, Why: move.Why}
 }
 
 // failRound fails every migration that the drainer requests, and returns their destinations.
@@ -113,6 +124,7 @@ func TestDrainReportsOnlyCurrentReasons(t *testing.T) {
 	move := virtual.Order{Kind: virtual.OrderMove, Names: "db1", To: "cn002"}
 	r.give(move)
 	r.fail(publish.MigrationNotConverging)
+	r.drainer.reset() // The drain begins only now.
 	if tried := r.failRound(publish.MigrationRefused); len(tried) != 3 {
 		t.Errorf("after an earlier failure, the drain tried %v", tried)
 	}
