@@ -91,15 +91,11 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 	}
 	p.until(`count(rollcall_member_state{node="n03",state="gone"})`, "1")
 	p.until(`count(ALERTS{alertname="RollcallNodesGone",alertstate="pending"})`, "1")
-	// This histogram appears with the first removal, and the panels' increase() needs two samples of it.
-	p.until(`max(count_over_time(rollcall_detection_duration_seconds_count[1h])) >= bool 2`, "1")
 	for title, exprs := range queries(t, c.Options().Lab, "") {
+		rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines")
 		for _, expr := range exprs {
-			answer := p.query(expr)
-			rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines")
-			if answer == "" && !rare {
-				t.Errorf("panel %q has no data for\n%s", title, expr)
-			}
+			// A rate needs two samples, and a scrape that times out hides the target's series until the next scrape.
+			must.Await(t, waitTimeout, fmt.Sprintf("panel %q has data for\n%s", title, expr), func() bool { return p.query(expr) != "" || rare })
 		}
 	}
 }
@@ -192,7 +188,7 @@ func (p *prometheus) query(expr string) string {
 	p.Helper()
 	answer, err := p.tryQuery(expr)
 	if err != nil {
-		p.Errorf("%s: %v: %s", expr, err, answer)
+		p.Fatalf("%s: %v: %s", expr, err, answer)
 	}
 	return answer
 }

@@ -32,6 +32,10 @@ func (h *host) checkTwoInstallations() {
 	}
 }
 
+// occupyPort is a script that starts the unit squatter, and waits until that listens on the daemon's TCP port.
+const occupyPort = `systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'
+timeout 60 sh -c 'until ss -Hltn sport = 7746 | grep -q .; do sleep 0.1; done'`
+
 // checkWaitsInsteadOfRestarting prevents the daemon from starting in several ways. The daemon must keep running, both
 // it and doctor must report the problem, and it must continue when the problem is fixed.
 func (h *host) checkWaitsInsteadOfRestarting() {
@@ -41,8 +45,7 @@ func (h *host) checkWaitsInsteadOfRestarting() {
 		{"chown nobody /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key", "chown root /etc/rollcall/cluster.key"},
 		{"rm /etc/rollcall/cluster.key; rollcall keygen /etc/rollcall/cluster.key",
 			"which signs the frames of this node's group", "cp -p /run/key /etc/rollcall/cluster.key"},
-		{"systemctl stop rollcall-ports; systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'; sleep 1",
-			"address already in use", "systemctl stop squatter"},
+		{"systemctl stop rollcall-ports; " + occupyPort, "address already in use", "systemctl stop squatter"},
 	} {
 		h.run("systemctl stop rollcalld; " + c.cause)
 		if output := h.run("rollcall doctor 2>&1 || true"); !strings.Contains(output, "this host cannot run rollcalld") {

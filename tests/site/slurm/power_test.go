@@ -122,7 +122,7 @@ func (r *rig) killVM() {
 // TestResumeTimeout checks that a VM that does not boot in time stays available to Slurm, and is stopped so that it
 // does not start later without a job.
 func TestResumeTimeout(t *testing.T) {
-	r := startRig(t, powerOptions(5))
+	r := startRig(t, powerOptions(15)) // Within this time, the script must start the VM, and the test must see that.
 	r.makeImagesDir()
 	disk := make([]byte, 1<<20)
 	disk[510], disk[511] = 0x55, 0xaa // The boot signature makes the image look bootable.

@@ -89,7 +89,6 @@ const diskFiller = "\x31\xc0\x8e\xd8" + // xor ax,ax; mov ds,ax
 // resumes when there is space again.
 func TestFullDiskPausesVM(t *testing.T) {
 	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
-	h.must(os.MkdirAll(h.images, 0o755))
 	disk, vmDir := make([]byte, 1<<20), h.dir+"/vmd"
 	copy(disk, diskFiller)
 	copy(disk[510:], "\x55\xaa")

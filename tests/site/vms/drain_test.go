@@ -15,7 +15,7 @@ import (
 // startSilentVM starts a lab with two rails and the VM hosts n02 to n04. It runs the VM quiet1 on n02. That guest only
 // halts, so it never sends a packet.
 func startSilentVM(t *testing.T) *host {
-	h := startLab(t, cluster.Options{Nodes: 4, Rails: 2, VMHosts: []string{"n02", "n03", "n04"}, Disks: true})
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 4, Rails: 2, VMHosts: []string{"n02", "n03", "n04"}, Disks: true})
 	image := make([]byte, 1<<20)
 	copy(image, []byte{0xf4, 0xeb, 0xfd}) // These are the instructions hlt and jmp to hlt.
 	copy(image[510:], []byte{0x55, 0xaa})

@@ -32,8 +32,8 @@ const bootCounter = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es
 func TestLocalDiskSurvivesOutages(t *testing.T) {
 	const home, other = "n06", "n03"
 	const grace = 15 * time.Second // This leaves a busy host enough time to end the short outage.
-	h := startLab(t, cluster.Options{
-		Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, VMHosts: []string{other, home}, Extra: fmt.Sprintf("grace_period = %q\n", grace),
+	h := startLabWithoutImages(t, cluster.Options{
+		Groups: 2, PerGroup: 3, VMHosts: []string{other, home}, Extra: fmt.Sprintf("grace_period = %q\n", grace),
 	})
 	image := make([]byte, 1<<20)
 	copy(image, bootCounter)

@@ -50,7 +50,6 @@ func startMigrationLab(t *testing.T) *migrationLab {
 	image := make([]byte, 1<<20)
 	copy(image, countingGuest)
 	copy(image[510:], "\x55\xaa")
-	l.must(os.MkdirAll(l.images, 0o755))
 	l.must(os.WriteFile(l.images+"/counting.img", image, 0o644))
 	l.startVMD("n02", "n03")
 	l.apply("memory = \"32M\"")

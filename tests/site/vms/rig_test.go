@@ -2,11 +2,13 @@ package vms
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -85,11 +87,14 @@ func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 	h.must(build())
 	var err error
 	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("site%d", os.Getpid()), binDir+"/rollcalld", true
+	// With the lab's default interval, a stall of this host for 50 ms could remove a node, and so restart its VMs.
+	o.Interval = cmp.Or(o.Interval, 100*time.Millisecond)
 	h.lab, err = cluster.Up(o)
 	h.must(err)
 	t.Cleanup(func() { h.must(h.lab.Down()) })
 	node := h.lab.Nodes()[0]
 	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
+	h.must(os.MkdirAll(h.images, 0o755))
 	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
 	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
 	return h
@@ -159,7 +164,8 @@ func (h *host) expectRefusal(why string, args ...string) {
 	}
 }
 
-// startVMD starts rollcall-vmd on the named nodes, or on this host if there are none. The returned function stops it.
+// startVMD starts rollcall-vmd on the named nodes, or on this host if there are none. If the lab has shared storage, it
+// waits until the nodes can use it. The returned function stops rollcall-vmd.
 func (h *host) startVMD(names ...string) (end func()) {
 	h.Helper()
 	if names == nil {
@@ -175,9 +181,27 @@ func (h *host) startVMD(names ...string) (end func()) {
 			}
 		}
 	})
+	if h.lab.Options().Disks {
+		h.awaitSharedStorage(names)
+	}
 	return func() {
 		h.Helper()
 		h.must(h.lab.StopVMD(names...))
+	}
+}
+
+// awaitSharedStorage waits until each of the named hosts has confirmed the shared storage and has passed the lock test.
+// The host that starts first does so only at its second probe. Until its first report, `rollcall check` prints OK.
+func (h *host) awaitSharedStorage(names []string) {
+	h.Helper()
+	for _, name := range names {
+		h.poll(name+" has passed the lock test", func() string {
+			stamp, err := os.ReadFile(filepath.Join(filepath.Dir(h.images), "disks", h.lab.Options().Lab, "locks", name))
+			if bytes.Contains(stamp, []byte(`"works":true`)) {
+				return ""
+			}
+			return fmt.Sprintf("its lock file contains %q: %v", stamp, err)
+		})
 	}
 }
 
