@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"rollcall/tests/must"
 	"rollcall/tests/vm/machine"
@@ -58,7 +57,7 @@ func TestInfiniBand(t *testing.T) {
 		must.Do(t, err)
 		t.Run(fmt.Sprintf("%s,%s,ipv6=%v,bond=%v", c.series, c.mode, c.ipv6, c.bond), func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+			ctx, cancel := beforeDeadline(t)
 			defer cancel()
 			guest, err := kernel.BootAlone(ctx, files)
 			must.Do(t, err)

@@ -1,7 +1,6 @@
 package vm
 
 import (
-	"context"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -19,7 +18,7 @@ func TestNFS(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "vmd.test")
 	must.Do(t, machine.BuildTest(t.Context(), binary, "rollcall/cmd/internal/vm/vmd"))
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := beforeDeadline(t)
 	defer cancel()
 	guest, err := kernel.BootAlone(ctx, machine.Files{"/bin/vmd.test": binary})
 	must.Do(t, err)

@@ -112,5 +112,8 @@ func createDevice(adapters []int) error {
 // until the returned function is called.
 func FailOver() (finish func() error, err error) {
 	return func() error { return setParameter("sa_silent", "0") },
-		errors.Join(setParameter("sa_silent", "1"), setParameter("reregister", "1"))
+		errors.Join(setParameter("sa_silent", "1"), invalidatePaths())
 }
+
+// invalidatePaths makes all ports register again, which invalidates their paths.
+func invalidatePaths() error { return setParameter("reregister", "1") }

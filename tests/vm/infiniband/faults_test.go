@@ -267,9 +267,8 @@ func (r *rig) failOverOnlyRail(t *testing.T) {
 func (r *rig) crashLeaderUnderLoad(t *testing.T) {
 	// The daemons close idle TCP connections after 20 s, and IPoIB closes its own 60 to 90 s after their last packet.
 	time.Sleep(2 * time.Minute)
-	finish, err := FailOver()
-	must.Do(t, err)
-	must.Do(t, finish())
+	// The subnet administrator must keep answering, because the kernel retries a lost query only after a backoff.
+	must.Do(t, invalidatePaths())
 	time.Sleep(8 * time.Second) // The daemons resolve the paths every 5 s.
 	leader, _ := r.roles(t)
 	fault, err := r.CrashUnderLoad(leader, outage)

@@ -103,10 +103,13 @@ func (r *rig) status(t *testing.T, name string) *publish.StatusDocument {
 	return s
 }
 
-// removed waits until all other nodes have removed the victim.
+// removed waits until all other nodes have removed the victim. Views and events arrive separately, so it waits for
+// both. Otherwise a following call of settled could return a view from before the fault.
 func (r *rig) removed(t *testing.T, fault control.Time, victim string) *cluster.Removal {
 	t.Helper()
 	removal, err := r.watch.Removed(bounded(t), fault, []string{victim}, r.Without(victim))
+	must.Do(t, err)
+	_, err = r.watch.Agreed(bounded(t), r.Without(victim)...)
 	must.Do(t, err)
 	if !slices.Equal(removal.Record.Removed, []string{victim}) {
 		t.Errorf("removed %v, want only %s", removal.Record.Removed, victim)

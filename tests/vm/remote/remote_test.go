@@ -4,7 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"path/filepath"
+	"syscall"
 	"testing"
+
+	"rollcall/tests/must"
 )
 
 func TestRun(t *testing.T) {
@@ -28,13 +33,17 @@ func TestRun(t *testing.T) {
 		t.Error("an empty command returned no error")
 	}
 
-	// A slow command does not block others, and can be canceled.
+	// A slow command does not block others, and can be canceled. This one runs until the test closes the pipe.
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	must.Do(t, syscall.Mkfifo(pipe, 0o600))
 	ctx, giveUp := context.WithCancel(t.Context())
 	givenUp := make(chan error)
 	go func() {
-		_, err := c.Run(ctx, Command{Args: []string{"sleep", "1"}})
+		_, err := c.Run(ctx, Command{Args: []string{"cat", pipe}})
 		givenUp <- err
 	}()
+	writer, err := os.OpenFile(pipe, os.O_WRONLY, 0) // This waits until the command has started.
+	must.Do(t, err)
 	if _, err := run(Command{Args: []string{"true"}}); err != nil {
 		t.Error(err)
 	}
@@ -42,6 +51,7 @@ func TestRun(t *testing.T) {
 	if err := <-givenUp; !errors.Is(err, context.Canceled) {
 		t.Errorf("a canceled command returned %v", err)
 	}
+	must.Do(t, writer.Close())
 
 	if err := c.Close(); err != nil {
 		t.Error(err)
