@@ -1,37 +1,42 @@
 package degraded
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Reports travel through the leader and the root, so no report can name one of them for accepting no TCP connection. A
 // node that accuses either therefore also sends an appeal, which bypasses both. The appeal reaches every node that
-// depends on the accused: its group and the root, or all nodes if the accused is in the root's group. The root names
-// the accused like any other member. The nodes that the verdict no longer reaches add the finding themselves.
+// depends on the accused: its group and the root, or all nodes if the accused is in the root's group. Two rules apply:
+//
+//   - One appeal raises doubt. The root clears no finding about the accused leader's group, and a node that depends on
+//     the accused trusts its verdict only while the root repeats it.
+//   - Two appeals name the accused, and one keeps it named. The root puts the finding into the verdict, and the nodes
+//     that the verdict no longer reaches add it themselves. They need the appeal of another node for that, because only
+//     an appeal that has arrived shows that its author can open connections.
 
-// appealRelays is the number of nodes in other groups that are asked to pass on an appeal.
+// appealRelays is the number of nodes that are asked to pass an appeal to the root.
 const appealRelays = 3
+
+// doubtsMax is the number of screens in which the root may refute an appeal before the findings become unknown.
+const doubtsMax = 1
 
 // appealState is what a node knows about leaders that accept no TCP connection.
 type appealState struct {
 	appealed       []string // appealed names the members that this node's appeal accuses.
-	begun          []string // begun names those of them that this node accused while it reached a member.
 	appealSchedule schedule
 	appeals        inbox     // appeals contains the last appeal of each node.
 	blockers       []Finding // blockers contains the findings that appeals support about this node's leader and root.
+	doubts         int       // doubts counts the consecutive screens in which an appeal stood against an old verdict.
 }
 
 // sendAppeal sends this node's appeal. An accusation continues after the accused has lost its role, so that the finding
-// outlasts the change (D4). A node that reaches no member begins no appeal (D6). It only joins that of another node,
-// and ends with it, because the fault may be its own (D2).
+// outlasts the change (D4). A node whose probes fail to watchedMax members begins no appeal (D6).
 func (m *Machine) sendAppeal() {
 	r := &m.roster
-	canSend := slices.ContainsFunc(m.watched, func(w watched) bool { return w.accepted })
-	m.begun = slices.DeleteFunc(slices.Clone(m.accused), func(name string) bool {
-		return !slices.Contains(m.begun, name) && !(canSend && m.dependsOn(name))
-	})
+	mayBegin := len(m.watched) < watchedMax || slices.ContainsFunc(m.watched, func(w watched) bool { return w.accepted })
 	names := slices.DeleteFunc(slices.Clone(m.accused), func(name string) bool {
-		return !slices.Contains(m.begun, name) && !slices.ContainsFunc(m.appeals.entries, func(e received) bool {
-			return e.From != m.config.Self && slices.Contains(e.NoTCP, name)
-		})
+		return !slices.Contains(m.appealed, name) && !(mayBegin && m.dependsOn(name))
 	})
 	m.appealSchedule.changed = m.appealSchedule.changed || !slices.Equal(names, m.appealed)
 	m.appealed = names
@@ -44,9 +49,11 @@ func (m *Machine) sendAppeal() {
 	}
 	if r.Root != "" {
 		// Without its leader, this node cannot look up an address in another group. It knows those that it screens.
-		relayed := *msg
-		relayed.RelayTo = r.Root
-		for _, via := range sample(&m.random, slices.Clone(r.farPeers()), appealRelays) {
+		relayed, relays := *msg, r.farPeers()
+		if relayed.RelayTo = r.Root; len(relays) == 0 {
+			relays = r.own.Members
+		}
+		for _, via := range sample(&m.random, slices.Clone(relays), appealRelays) {
 			m.send(via, &relayed)
 		}
 	}
@@ -58,11 +65,9 @@ func (m *Machine) receiveAppeal(msg *Message) {
 	r := &m.roster
 	_, isForAll := r.member(msg.Group, r.Root)
 	if msg.RelayTo != "" {
-		to := r.Root
-		if isForAll {
-			to = r.leader()
+		if m.forward(r.Root, msg); isForAll && r.leader() != r.Root {
+			m.forward(r.leader(), msg)
 		}
-		m.forward(to, msg)
 		return
 	}
 	if !m.storeAppeal(msg) {
@@ -102,6 +107,20 @@ func (m *Machine) dependsOn(name string) bool {
 	return name != m.config.Self && (name == m.roster.leader() || name == m.roster.Root)
 }
 
+// isAccusedByOthers reports whether the appeal of another node accuses the named node.
+func (m *Machine) isAccusedByOthers(name string) bool {
+	return slices.ContainsFunc(m.appeals.entries, func(e received) bool { return e.From != m.config.Self && slices.Contains(e.NoTCP, name) })
+}
+
+// countDoubts runs with each screen. The root repeats even an empty verdict while it holds an appeal, which refutes a
+// wrong one.
+func (m *Machine) countDoubts() {
+	isOld := m.now.Sub(m.heard.at) > refreshGap+repeatAfter
+	if m.doubts++; !isOld || !m.isAccusedByOthers(m.roster.leader()) && !m.isAccusedByOthers(m.roster.Root) {
+		m.doubts = 0
+	}
+}
+
 // isBlocker reports whether this node has named its leader or root on the evidence of appeals.
 func (m *Machine) isBlocker(name string) bool {
 	return slices.ContainsFunc(m.blockers, func(f Finding) bool { return f.Degrades(name) })
@@ -116,13 +135,11 @@ func (m *Machine) updateBlockers() {
 	old := Verdict{Findings: m.blockers}
 	var next []Finding
 	for _, peer := range m.confirmedWithoutTCP(&m.appeals) {
-		if f := old.find(hostFinding(peer.Name, tcpCheck)); f != nil && m.dependsOn(peer.Name) {
-			next = append(next, *f)
-		} else if m.dependsOn(peer.Name) {
-			next = append(next, Finding{
-				Symptom: noTCP, Scope: ScopeNode, Nodes: []string{peer.Name}, BlocksReports: true, Reporters: 1, Since: m.now.UTC(),
-			})
+		if !m.dependsOn(peer.Name) || !m.isAccusedByOthers(peer.Name) {
+			continue
 		}
+		f := Finding{Symptom: noTCP, Scope: ScopeNode, Nodes: []string{peer.Name}, BlocksReports: true, Reporters: 1, Since: m.now.UTC()}
+		next = append(next, *cmp.Or(old.find(f), &f))
 	}
 	if len(next) == 0 && len(m.blockers) > 0 {
 		m.forgetVerdict()

@@ -12,7 +12,7 @@ import (
 // bond member first looks like a few cut paths, and a fault of the fabric like that of one switch.
 const tentativeDelay = 6 * time.Second
 
-// blockedLinger is how long a group counts as blocked after the last decision that named its leader. It covers the time
+// blockedLinger is how long a group counts as blocked after the last appeal against its leader. It covers the time
 // until the next decision, and until a successor has sent its first summary.
 const blockedLinger = screenInterval + takeoverDelay + 2*changeGap
 
@@ -35,7 +35,8 @@ func (c *candidate) isDelayed(now time.Time) bool {
 // judge decides on findings. It keeps only the times before which findings may not be named or withdrawn.
 type judge struct {
 	candidates  []candidate
-	blockedAt   map[uint16]time.Time // blockedAt is the last time at which each group's leader accepted no TCP connection.
+	blockedAt   map[uint16]time.Time // blockedAt is the last time at which an appeal accused each group's leader.
+	began       time.Time            // began is the time of the first decision.
 	checkPeriod time.Duration
 }
 
@@ -43,11 +44,14 @@ type judge struct {
 // new one, because most nodes stop testing once it is named.
 func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing *Verdict) Verdict {
 	candidates := hostCandidates(r, summaries)
-	j.noteBlockers(now, r, candidates)
+	for i := range candidates {
+		c := &candidates[i]
+		c.BlocksReports = c.Code == CodeNoTCP && c.Scope == ScopeNode && r.leads(c.Nodes[0])
+	}
 	for rail := range RailsMax {
 		candidates = append(candidates, newEvidence(r, rail, summaries, standing).candidates()...)
 	}
-	candidates = append(candidates, j.unreported(now, r, standing)...)
+	candidates = append(candidates, j.unreported(now, r, summaries, standing)...)
 	for i := range candidates {
 		c := &candidates[i]
 		c.own = c.Rail == NoRail && c.Scope == ScopeNode && standing.predatesShared(c.Finding, now, j.checkPeriod)
@@ -89,26 +93,22 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	return v
 }
 
-// noteBlockers marks the candidates about leaders that accept no TCP connection, and updates blockedAt.
-func (j *judge) noteBlockers(now time.Time, r *roster, candidates []candidate) {
-	if j.blockedAt == nil {
-		j.blockedAt = map[uint16]time.Time{}
-	}
-	for i := range candidates {
-		if c := &candidates[i]; c.Code == CodeNoTCP && c.Scope == ScopeNode && r.leads(c.Nodes[0]) {
-			c.BlocksReports = true
-			if at := slices.IndexFunc(r.Groups, func(g Group) bool { return g.Leader == c.Nodes[0] }); at >= 0 {
-				j.blockedAt[r.Groups[at].Number] = now
-			}
+// noteAppeals updates blockedAt.
+func (j *judge) noteAppeals(now time.Time, r *roster, appeals []received) {
+	for _, e := range appeals {
+		if g := r.group(e.Group); g != nil && slices.Contains(e.NoTCP, g.Leader) {
+			j.blockedAt[g.Number] = now
 		}
 	}
 }
 
-// unreported returns the standing findings about the blocked groups and their members. The leader of such a group
-// receives no report, so nothing can show that a fault has ended (D4). Only appeals keep the finding that blocks it.
-func (j *judge) unreported(now time.Time, r *roster, standing *Verdict) (candidates []candidate) {
+// unreported returns the standing findings about the groups whose reports are missing, because nothing shows that
+// their faults have ended (D4). Either an appeal accuses the group's leader, or a new root still awaits the group's
+// first summary. Only appeals keep the finding about the leader itself.
+func (j *judge) unreported(now time.Time, r *roster, summaries []*Message, standing *Verdict) (candidates []candidate) {
 	for _, g := range r.Groups {
-		if at, ok := j.blockedAt[g.Number]; !ok || now.Sub(at) > blockedLinger {
+		isAwaited := now.Sub(j.began) < messageLife && !slices.ContainsFunc(summaries, func(s *Message) bool { return s.Group == g.Number })
+		if !isAwaited && now.Sub(j.blockedAt[g.Number]) > blockedLinger {
 			continue
 		}
 		for _, f := range standing.Findings {

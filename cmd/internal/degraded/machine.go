@@ -85,7 +85,7 @@ func (m *Machine) Reconfigure(config Config) {
 // Known reports whether this node has learned the cluster's findings, and either would learn of a change, or lists
 // the finding that explains why it would not.
 func (m *Machine) Known() bool {
-	return m.hasVerdict() && (!m.isCutOff || len(m.blockers) > 0) && !m.port.isUnreached && !m.reception.isLost()
+	return m.hasVerdict() && (!m.isCutOff && m.doubts <= doubtsMax || len(m.blockers) > 0) && !m.port.isUnreached && !m.reception.isLost()
 }
 
 func (m *Machine) hasVerdict() bool { return m.heard.Message != nil }
@@ -100,6 +100,7 @@ func (m *Machine) FarPeers() []view.Identity { return m.roster.farPeers() }
 func (m *Machine) Step(in Input) Output {
 	m.now, m.out = in.Now, Output{Pings: m.out.Pings[:0], Sends: m.out.Sends[:0]}
 	m.stale = in.Stale
+	wasKnown := m.Known()
 	if m.started.IsZero() {
 		m.started = m.now
 		m.nextScreen = m.now.Add(time.Duration(m.random.below(int(screenInterval/time.Millisecond))) * time.Millisecond)
@@ -132,6 +133,7 @@ func (m *Machine) Step(in Input) Output {
 	}
 	m.askForVerdict()
 	m.answerHellos()
+	m.out.Changed = m.out.Changed || m.Known() != wasKnown
 	return m.out
 }
 
@@ -142,6 +144,7 @@ func (m *Machine) probe() {
 		m.nextScreen = m.now.Add(screenInterval - m.now.Sub(m.nextScreen)%screenInterval)
 		m.testReception()
 		m.expire()
+		m.countDoubts()
 		m.reviewClaims()
 		m.probeTCP()
 		m.checkOwnPort()
@@ -210,6 +213,9 @@ func (m *Machine) changeRoles(old *roster) {
 	ready := m.now.Add(takeoverDelay)
 	if refreshed := m.started.Add(refreshGap + takeoverDelay); m.config.Resumed && refreshed.After(ready) {
 		ready = refreshed // The other nodes do not know that this daemon has lost their reports.
+	}
+	if !old.isLeader() && !old.isRoot() {
+		m.reception.quiet = quietMax // A node that begins to lead has yet to show that messages reach it.
 	}
 	if is, was := m.roster.isLeader(), old.isLeader(); is && !was {
 		m.summarySchedule = schedule{changed: true, notBefore: ready}

@@ -28,7 +28,7 @@ func (m *Machine) StepsDown() bool { return m.port.stepsDown }
 func (m *Machine) noteInbound(in *Input) {
 	switch p := &m.port; {
 	case in.Accepted != p.accepted:
-		m.out.Changed = m.out.Changed || p.isUnreached
+		m.out.Changed = m.out.Changed || p.stepsDown
 		*p = ownPort{accepted: in.Accepted}
 	case in.AnotherLeads:
 		m.out.Changed = m.out.Changed || p.stepsDown

@@ -9,7 +9,7 @@ import (
 // A leader or root that accepts no TCP connection cannot learn of its own finding, and must not take the missing
 // reports for repairs (D4). Silence alone proves nothing, because a healthy peer need not probe. The node therefore
 // sends hellos to peers that answer pings, because their releases also answer hellos. If still nothing arrives, it
-// keeps the reports and summaries, shows the findings as unknown, and sends no verdict. It names no fault, because it
+// keeps all that it has received, shows the findings as unknown, and sends no verdict. It names no fault, because it
 // has no witness (D2).
 const (
 	quietMax      = connectEvery + 1 // quietMax is the number of screens after which a watcher's probe is overdue.
@@ -18,9 +18,10 @@ const (
 
 // reception is what a leader or the root knows about whether messages can reach it.
 type reception struct {
-	quiet      int     // quiet is the number of screens since the last connection or message.
-	hellos     int     // hellos is the number of consecutive screens since then in which a hello was due.
-	lastScreen []probe // lastScreen contains the pings of the last complete screen.
+	quiet      int             // quiet is the number of screens since the last connection or message.
+	hellos     int             // hellos is the number of consecutive screens since then in which a hello was due.
+	asked      []view.Identity // asked lists the peers that have had their turn to receive a hello.
+	lastScreen []probe         // lastScreen contains the pings of the last complete screen.
 }
 
 func (r *reception) isLost() bool { return r.hellos > unansweredMax }
@@ -28,38 +29,49 @@ func (r *reception) isLost() bool { return r.hellos > unansweredMax }
 // noteReception ends the test if a connection or message has arrived, or if this node does not lead.
 func (m *Machine) noteReception(in *Input) {
 	if in.Message != nil || in.Accepted != m.port.accepted || !m.roster.isLeader() && !m.roster.isRoot() {
-		m.reception.quiet = 0
-		m.setHellos(0)
+		m.reception = reception{lastScreen: m.reception.lastScreen}
 	}
 }
 
 // testReception runs with each screen. A node that is alone in its group expects no probe, so it sends hellos only if
-// it has named a fault (D5).
+// it has named a fault or knows no verdict (D5).
 func (m *Machine) testReception() {
-	r, hellos := &m.reception, 0
-	if r.quiet++; r.quiet > quietMax && m.config.Rails > 0 && (len(m.watched) > 0 || len(m.decided.Findings) > 0) {
-		// A stopped daemon answers pings too, and this node knows of that only within its group.
-		peers := slices.DeleteFunc(m.answeringPeers(), func(p view.Identity) bool { return !m.roster.contains(p) })
-		to, ok := m.pick(peers, func(p view.Identity) bool { return p.Group == m.roster.self.Group && !m.isCutOff })
-		if !ok {
-			to, ok = m.pick(peers, anyNode)
-		}
-		if ok {
-			if !m.isCutOff || r.quiet%connectEvery == 0 { // A node that reaches no member tries less often (D6).
-				m.send(to, m.newMessage(Message{Kind: kindHello}))
-			}
-			hellos = r.hellos + 1
-		}
-	}
-	if m.setHellos(hellos); r.isLost() {
+	r := &m.reception
+	r.quiet++
+	isOverdue := r.quiet > quietMax && m.config.Rails > 0 && (len(m.watched) > 0 || len(m.decided.Findings) > 0 || !m.hasVerdict())
+	if !isOverdue || !m.sendTestHello() {
+		r.hellos, r.asked = 0, nil
+	} else if r.hellos++; r.isLost() {
 		// After the repair, each author has time for one repetition.
 		until := m.now.Add(screenInterval + refreshGap + takeoverDelay)
 		m.reports.keepUntil(until)
 		m.summaries.keepUntil(until)
+		m.appeals.keepUntil(until)
 		if !m.roster.isRoot() {
 			m.dropFabricClaims()
+		} else if !m.hasJudged {
+			m.nextJudgment = until // A new root has no summaries to keep, so it must wait for their repetition.
 		}
 	}
+}
+
+// sendTestHello sends a hello if one is due, and reports whether there is a peer to ask. Any one peer may be unable to
+// answer, so the peers take turns. Members come first, because this node knows whether their daemons run.
+func (m *Machine) sendTestHello() bool {
+	r, peers := &m.reception, m.answeringPeers()
+	isNew := func(p view.Identity) bool { return !slices.Contains(r.asked, p) }
+	if !slices.ContainsFunc(peers, isNew) {
+		r.asked = nil
+	}
+	to, ok := m.pick(peers, func(p view.Identity) bool { return isNew(p) && p.Group == m.roster.self.Group && !m.isCutOff })
+	if !ok {
+		to, ok = m.pick(peers, isNew)
+	}
+	if ok && (!m.isCutOff || r.hellos%connectEvery == 0) { // A node that reaches no member tries less often (D6).
+		r.asked = append(r.asked, to)
+		m.send(to, m.newMessage(Message{Kind: kindHello}))
+	}
+	return ok
 }
 
 // dropFabricClaims removes the claims that support a finding about the whole network from the kept reports. The leader
@@ -75,16 +87,11 @@ func (m *Machine) dropFabricClaims() {
 	}
 }
 
-func (m *Machine) setHellos(n int) {
-	wasLost := m.reception.isLost()
-	m.reception.hellos = n
-	m.out.Changed = m.out.Changed || wasLost != m.reception.isLost()
-}
-
 // answeringPeers returns the peers that answered the last screen, except those whose daemons are known not to run.
 func (m *Machine) answeringPeers() (peers []view.Identity) {
 	for _, p := range m.reception.lastScreen {
-		if p.outcome == Answered && !(p.peer.Group == m.roster.self.Group && slices.Contains(m.stale, p.peer.Slot)) {
+		isStale := p.peer.Group == m.roster.self.Group && slices.Contains(m.stale, p.peer.Slot)
+		if p.outcome == Answered && !isStale && m.roster.contains(*p.peer) {
 			peers = append(peers, *p.peer)
 		}
 	}

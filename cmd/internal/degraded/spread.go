@@ -249,7 +249,7 @@ func (m *Machine) receiveVerdict(msg *Message) bool {
 		return false
 	}
 	m.out.Changed = m.out.Changed || !m.hasVerdict() || !isIdentical(&m.verdict, &msg.Verdict)
-	m.heard, m.verdict = received{msg, m.now}, msg.Verdict
+	m.heard, m.verdict, m.doubts = received{msg, m.now}, msg.Verdict, 0
 	return true
 }
 
@@ -340,12 +340,13 @@ func (m *Machine) sendVerdict() {
 			}
 		}
 		if !m.hasJudged {
-			m.judge.checkPeriod = m.config.CheckPeriod
+			m.judge = judge{began: m.now, checkPeriod: m.config.CheckPeriod, blockedAt: map[uint16]time.Time{}}
 			m.decided, m.hasJudged = m.verdict, true // A new root continues the verdict of its predecessor.
 			if len(m.verdict.Findings) > 0 {
 				m.verdictSchedule.expires = m.now.Add(messageLife)
 			}
 		}
+		m.judge.noteAppeals(m.now, &m.roster, m.appeals.entries)
 		m.decided = m.judge.decide(m.now, &m.roster, append(summaries, m.appealSummary()), &m.decided)
 		m.verdictSchedule.changed = m.verdictSchedule.changed ||
 			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
@@ -358,7 +359,7 @@ func (m *Machine) sendVerdict() {
 		}
 	}
 	findings := len(m.decided.Findings)
-	if m.isDue(&m.verdictSchedule, findings == 0, changeGap+time.Duration(findings)*gapPerFinding) {
+	if m.hasJudged && m.isDue(&m.verdictSchedule, findings+len(m.appeals.entries) == 0, changeGap+time.Duration(findings)*gapPerFinding) {
 		m.verdictOutbox = outbox{message: m.newMessage(Message{Kind: kindSpread, Verdict: m.decided}), left: copies}
 	}
 	if msg := m.nextCopy(&m.verdictOutbox); msg != nil {

@@ -9,16 +9,21 @@ import (
 )
 
 // The kernel answers heartbeats and pings before a host's firewall sees them, so only a TCP connection shows that jobs
-// can reach a node. Each node watches the members that follow it in its group, up to the second one that accepts its
-// connections. A member is therefore watched by two nodes that are able to report, and both must accuse it (D2).
+// can reach a node. Each node watches the members that follow it in its group, up to the third one that accepts its
+// connections. A member is therefore watched by three nodes that are able to report. Two of them must accuse it (D2),
+// so the third may have any fault of its own.
 const (
 	// ConnectTimeout is the time limit of a TCP probe. It ends before the next screen, and covers two retransmissions.
 	ConnectTimeout = screenInterval - 500*time.Millisecond
 
-	connectEvery = 6 // connectEvery is the number of screens between two probes of a member that accepts them.
-	tcpWitnesses = 2 // tcpWitnesses is the number of nodes that must accuse a member.
-	watchedMax   = 8 // watchedMax is the number of members that one node watches.
+	connectEvery = 6                // connectEvery is the number of screens between two probes of a healthy member.
+	tcpWitnesses = 2                // tcpWitnesses is the number of nodes that must accuse a member.
+	tcpWatchers  = tcpWitnesses + 1 // tcpWatchers is the number of nodes that watch a member.
+	watchedMax   = 8                // watchedMax is the number of members that one node watches.
 	tcpCheck     = "tcp"
+
+	// tcpLossMax is the random loss of round trips that TCP overcomes. It makes fewer than 3% of the probes fail.
+	tcpLossMax = 0.3
 )
 
 // watched is a member that this node probes with TCP connections.
@@ -33,7 +38,7 @@ type watched struct {
 func (m *Machine) probeTCP() {
 	r := &m.roster
 	var next []watched
-	for i, open := 1, 0; r.own != nil && m.config.Rails > 0 && i < len(r.own.Members) && open < tcpWitnesses && len(next) < watchedMax; i++ {
+	for i, open := 1, 0; r.own != nil && m.config.Rails > 0 && i < len(r.own.Members) && open < tcpWatchers && len(next) < watchedMax; i++ {
 		w := watched{peer: r.own.Members[(r.position+i)%len(r.own.Members)]}
 		if slices.Contains(m.stale, w.peer.Slot) { // A host without a daemon refuses connections.
 			continue
@@ -60,7 +65,7 @@ func (m *Machine) watchedAs(peer view.Identity) *watched {
 }
 
 // noteConnections records the results of TCP probes. A member is accused once its probes have failed for longer than
-// the grace period (D3), not counting the time in which its pings were lost too.
+// the grace period (D3), not counting the time in which a fault of the network explains the failures.
 func (m *Machine) noteConnections(results []Connection) {
 	for _, c := range results {
 		w := m.watchedAs(c.Peer)
@@ -68,7 +73,7 @@ func (m *Machine) noteConnections(results []Connection) {
 		case w == nil:
 		case c.Accepted:
 			*w = watched{peer: c.Peer, accepted: true}
-		case m.losesPings(c.Peer):
+		case m.isPathTooLossy(c.Peer):
 			w.accepted, w.failures = false, 1
 		default:
 			w.accepted, w.failures = false, w.failures+1
@@ -77,10 +82,18 @@ func (m *Machine) noteConnections(results []Connection) {
 	}
 }
 
-// losesPings reports whether this node suspects or knows of loss on every rail to peer.
-func (m *Machine) losesPings(peer view.Identity) bool {
+// isPathTooLossy reports whether every rail to peer has suspected or known loss that can make a TCP probe fail.
+func (m *Machine) isPathTooLossy(peer view.Identity) bool {
+	self := m.roster.self
+	stopsTCP := func(s Symptom) bool { return s.Code != CodeMTU && (s.Code != CodeLoss || s.Loss > tcpLossMax) }
 	for rail := range m.config.Rails {
-		if m.needsTrial(rail, peer) && !m.isUnderWideFinding(rail, peer) {
+		isSuspected := func(t *trial) bool {
+			c, _ := t.claim()
+			return stopsTCP(c.Symptom) && (t.rail == rail && t.peer == peer || c.covers(rail, self, peer))
+		}
+		if !slices.ContainsFunc(m.trials, isSuspected) &&
+			!slices.ContainsFunc(m.held, func(h *heldClaim) bool { return stopsTCP(h.Symptom) && h.covers(rail, self, peer) }) &&
+			!slices.ContainsFunc(m.verdict.Findings, func(f Finding) bool { return stopsTCP(f.Symptom) && f.covers(rail, self, peer) }) {
 			return false
 		}
 	}
@@ -104,9 +117,7 @@ func (m *Machine) updateAccused() {
 	m.report.changed = m.report.changed || !slices.Equal(names, m.accused)
 	m.accused = names
 	// Findings travel over TCP and through the leader, so this node may have missed some.
-	isCutOff := len(names) > 0 && len(names) == len(m.watched) || slices.Contains(names, m.roster.leader())
-	m.out.Changed = m.out.Changed || isCutOff != m.isCutOff
-	m.isCutOff = isCutOff
+	m.isCutOff = len(names) > 0 && len(names) == len(m.watched) || slices.Contains(names, m.roster.leader())
 }
 
 // confirmedWithoutTCP returns the other nodes that enough reports or appeals accuse, sorted by name. Only a node of the

@@ -255,3 +255,68 @@ func TestLeaderWithoutTCPKeepsUplinkNamed(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderOfMutedMemberAsksOtherGroups gives a leader only one member, which cannot open connections.
+func TestLeaderOfMutedMemberAsksOtherGroups(t *testing.T) {
+	w := newWorld(shape{3, 2, 1}, 1)
+	w.nodes[3].muted = true
+	if after, ok := w.until(10*time.Minute, func() bool { return !w.nodes[2].machine.Known() }); ok {
+		t.Errorf("D3: after %s, the healthy leader shows the findings as unknown", after)
+	}
+}
+
+// TestWitnessMutedLaterForgetsRepairedLeader takes the outgoing TCP from a witness that has already named its leader.
+func TestWitnessMutedLaterForgetsRepairedLeader(t *testing.T) {
+	w := newWorld(small, 1)
+	leader, witness := w.nodes[0], w.nodes[7]
+	leader.firewalled = true
+	w.run(2 * time.Minute)
+	witness.muted = true
+	w.run(2 * time.Minute)
+	leader.firewalled = false
+	if w.run(time.Minute); witness.machine.Known() || !w.shows(nil, func(n *node) bool { return n != witness }) {
+		t.Errorf("D4: the witness shows %q (known: %t), and another member %q", witness.labels(), witness.machine.Known(), w.nodes[1].labels())
+	}
+}
+
+// TestLeaderWithoutTCPIsNamedDespiteLoss adds a lossy link to a leader that has no TCP in either direction.
+func TestLeaderWithoutTCPIsNamedDespiteLoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		shape shape
+		lossy int
+	}{"at a witness": {small, 7}, "at one of two witnesses": {tiny, 2}, "at the leader": {small, 0}} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(c.shape, 1)
+			leader := w.nodes[0]
+			leader.firewalled, leader.muted, w.faults = true, true, []fault{drop(0.1, atLink(c.lossy))}
+			if w.run(time.Minute); !w.shows([]string{"node n0 no_tcp"}, func(n *node) bool { return n != leader }) {
+				t.Errorf("D1: a member shows %q", w.nodes[1].labels())
+			}
+		})
+	}
+}
+
+// TestOneAppealLeavesFindingsKnown lets a leader reject only one of its witnesses.
+func TestOneAppealLeavesFindingsKnown(t *testing.T) {
+	for s, leader := range map[shape]int{small: 0, tiny: 0, racks: 0, {3, 2, 1}: 0, {3, 4, 1}: 4} {
+		w := newWorld(s, 1)
+		witness := w.nodes[leader+s.size-1]
+		w.nodes[leader].rejects = witness
+		if after, ok := w.until(5*time.Minute, func() bool { return !w.shows(nil, func(n *node) bool { return n != witness }) }); ok {
+			t.Errorf("D2: %v: after %s, the claim of one node changes the list of another", s, after)
+		}
+	}
+}
+
+// TestNewRootAwaitsSummaries replaces the root before any node has noticed that a leader has lost its TCP.
+func TestNewRootAwaitsSummaries(t *testing.T) {
+	w := newWorld(racks, 1)
+	sick, far := w.nodes[10], w.nodes[14]
+	w.failChecks(sick, "disk")
+	w.run(time.Minute)
+	w.nodes[8].firewalled, w.nodes[8].muted = true, true
+	w.disconnect(time.Minute, true, w.nodes[0])
+	if after, ok := w.until(4*time.Minute, func() bool { return !sick.isDegradedFor(far) }); ok {
+		t.Errorf("D4: the finding was withdrawn after %s", after)
+	}
+}

@@ -45,7 +45,8 @@ type node struct {
 	firewalled  bool   // firewalled is true while the host accepts no TCP connection.
 	unprobing   bool   // unprobing is true for a node that sends no TCP probes, as with 0.5.
 	muted       bool   // muted is true while the host cannot open a TCP connection.
-	accepted    uint64 // accepted counts the TCP probes that have reached the host.
+	rejects     *node  // rejects is a peer whose TCP connections the host does not accept, or nil.
+	accepted    uint64 // accepted counts the TCP probes that have reached the daemon.
 	connections []degraded.Connection
 	wake        time.Duration
 	paused      time.Duration // paused is the time until which the daemon gets no CPU.
@@ -158,7 +159,7 @@ func (w *world) start(n *node, resumed bool) {
 		Self: n.Name, Rails: max(w.rails, 1), Grace: view.DefaultGracePeriod, ReplyTimeout: w.timeout, Seed: w.random.Uint64(), Resumed: resumed,
 		CheckPeriod: 90 * second,
 	})
-	n.results, n.losses, n.connections, n.knows, n.wake = nil, nil, nil, w.cluster, 0
+	n.results, n.losses, n.connections, n.knows, n.wake, n.accepted = nil, nil, nil, w.cluster, 0, 0
 	w.step(n, degraded.Input{Cluster: w.cluster})
 }
 
@@ -240,13 +241,15 @@ func (w *world) staleSlots(n *node) (slots []uint16) {
 	return slots
 }
 
+func (n *node) canConnect(to *node) bool { return !n.muted && !to.firewalled && to.rejects != n }
+
 // connect sends a TCP probe on every rail, and retransmits it after 1 s and 3 s.
 func (w *world) connect(n *node, id view.Identity) {
 	peer, machine, flow, accepted := w.byName[id.Name], n.machine, w.tcpRandom.IntN(1000), false
 	for _, at := range []time.Duration{0, second, 3 * second} {
 		w.after(at, func() {
 			for rail := range max(w.rails, 1) {
-				accepted = accepted || !n.muted && !peer.firewalled && peer.machine != nil &&
+				accepted = accepted || n.canConnect(peer) && peer.machine != nil &&
 					w.tcpRandom.Float64() < w.passes(packet{n, peer, rail, flow, false})
 			}
 		})
@@ -275,7 +278,7 @@ func (w *world) send(from, to *node, m *degraded.Message) {
 			delay += timeout
 		}
 	}
-	if delay >= rpcDeadline || w.random.Float64() < w.rpcLoss || to.firewalled || from.muted {
+	if delay >= rpcDeadline || w.random.Float64() < w.rpcLoss || !from.canConnect(to) {
 		return
 	}
 	if w.decoded.from != m {
