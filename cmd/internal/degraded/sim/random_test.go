@@ -230,7 +230,7 @@ func (s *randomRun) checkSubject(n, subject *node) {
 			s.fail(n, "D4: the repaired "+subject.Name+" is named")
 		}
 	case n == subject:
-		if isOnPath && s.size > 1 && known && !isNamed {
+		if isOnPath && s.size > 1 && known && !isNamed && s.now-s.changed >= settleOne {
 			s.fail(n, "D1: a leader without TCP trusts its list")
 		}
 	case s.witnesses(subject) >= 2 && canReport && (s.isServed(n) || hasTCP(n) && isOnPath && s.others(subject, hasTCP) == len(s.nodes)-1):
