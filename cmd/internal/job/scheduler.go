@@ -75,6 +75,7 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	allocation := s.allocationOf(ctx, status)
 	s.wantsNodeFailure = s.slurm.EndsAsNodeFailure(ctx, status)
 	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(allocation.Removed)), allocation.Vital != nil
+	c.IsBatchJob = s.hasBatchHost
 	names := s.slurmNamesOf(c.Removed)
 	if names == nil {
 		return

@@ -115,7 +115,7 @@ func (s *setup) isOfScript(pid int) bool {
 // isLauncher reports whether a process is a launcher such as srun or mpiexec.hydra, which can wait for a dead node.
 func isLauncher(p proctree.Process) bool {
 	name, _, _ := strings.Cut(filepath.Base(p.Title()), ".")
-	return slices.Contains(standInNames, name) || name == "orterun" || name == "prterun"
+	return slices.Contains(launcherNames, name) || name == "orterun" || name == "prterun"
 }
 
 // countStart keeps SLURM_RESTART_COUNT rising when a requeue follows the restarts of a whole script, because scripts

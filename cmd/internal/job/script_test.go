@@ -60,6 +60,18 @@ func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
 	}
 }
 
+// TestTrapCanPrintThroughTee sends the signal only after tee has copied a line, so that tee certainly runs.
+func TestTrapCanPrintThroughTee(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w := startScript(t, `exec > >(cat | tee log >/dev/null); trap 'echo saved; exit' TERM; echo started; until [ -s log ]; do :; done; `+idle)
+	_, err := w.signalAll(syscall.SIGTERM)
+	check(t, err)
+	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Empty })
+	if log, _ := os.ReadFile("log"); string(log) != "started\nsaved\n" {
+		t.Errorf("the log contains %q", log)
+	}
+}
+
 func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
@@ -71,6 +83,19 @@ func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
 	w.config.Role, w.hasBatchHost, w.slurmNames = policy.Launcher, true, map[int]string{0: "n1"}
 	if !w.endFailedRestart() || !exists("requeued") {
 		t.Error("the job was not requeued after its trap")
+	}
+}
+
+func TestStandInsOutlastTMPDIRAndAreHiddenFromSubmittedJob(t *testing.T) {
+	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"`, "srun": "echo step"})
+	t.Setenv("TMPDIR", t.TempDir())
+	s, err := newStandIns("7", false, func(string) {})
+	check(t, err)
+	defer s.close()
+	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; sbatch`)
+	cmd.Env = s.addTo(os.Environ())
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\n" {
+		t.Errorf("got %q, %v", out, err)
 	}
 }
 

@@ -25,16 +25,20 @@ import (
 //	failed.JOB   a named pipe for those reports
 //	overlap.JOB  a file that exists if new steps must overlap an old one
 //
-// JOB is the ID of the Slurm job, because a job that the script submits inherits the PATH.
+// JOB is the ID of the Slurm job, because a job that the script submits can inherit the PATH. Such a job outlasts the
+// directory, so sbatch has a stand-in too, which only takes the directory out of PATH.
 
 const (
 	// standInVariable holds the directory of the stand-ins.
 	standInVariable = "ROLLCALL_JOB_LAUNCHERS"
-	// standInPrefix begins the name of such a directory.
-	standInPrefix = "rollcall-launchers-"
+	// standInPrefix begins the name of such a directory. The dot hides it from a script that runs rm /tmp/*.
+	standInPrefix = ".rollcall-launchers-"
 )
 
-var standInNames = []string{"srun", "mpirun", "mpiexec"}
+var (
+	launcherNames = []string{"srun", "mpirun", "mpiexec"}
+	standInNames  = append([]string{"sbatch"}, launcherNames...)
+)
 
 // standIns is the wrapper's end of a directory with stand-ins.
 type standIns struct {
@@ -44,7 +48,10 @@ type standIns struct {
 
 // newStandIns creates the directory, and passes the first failure to fail.
 func newStandIns(job string, mustOverlap bool, fail func(why string)) (*standIns, error) {
-	dir, err := os.MkdirTemp("", standInPrefix)
+	dir, err := os.MkdirTemp("/tmp", standInPrefix) // Many scripts own their TMPDIR, and remove it.
+	if err != nil {
+		dir, err = os.MkdirTemp("", standInPrefix)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("watch the script's launchers: %w", err)
 	}
@@ -91,7 +98,7 @@ func (s *standIns) close() {
 	}
 }
 
-// IsStandIn reports whether this program was started under the name of a launcher.
+// IsStandIn reports whether this program was started under the name of a launcher or of sbatch.
 func IsStandIn(program string) bool { return slices.Contains(standInNames, filepath.Base(program)) }
 
 // StandIn runs the launcher that argv names. If that fails by itself, StandIn notifies the wrapper, and waits for a
@@ -108,6 +115,9 @@ func StandIn(argv []string, stderr io.Writer) Result {
 		return s.reportFailedStart(err)
 	}
 	env := os.Environ()
+	if !slices.Contains(launcherNames, argv[0]) {
+		return s.reportFailedStart(proctree.Become(argv, env))
+	}
 	if _, err := os.Stat(file("overlap")); err == nil {
 		mayOverlap := true
 		if launch.IsSrun(argv) {

@@ -35,7 +35,7 @@ type wrapper struct {
 	findings findingsWatch
 	trial    *trial // trial is nil before the first restart, and outside Slurm.
 
-	terminated []int     // terminated lists the processes that got the last SIGTERM.
+	terminated []int     // terminated lists the processes that existed at the last SIGTERM.
 	trapEnd    time.Time // trapEnd is trapTime after that signal. It is zero again from the next start on.
 
 	ctx      context.Context // ctx is done when the wrapper has finished.
@@ -177,7 +177,7 @@ func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
 	switch signals[0] {
 	case syscall.SIGTERM:
 		w.sessions.refresh()
-		w.terminated, err = w.tree.SignalAll(signals...)
+		w.terminated, err = w.tree.SignalAllButReaders(signals...)
 		w.trapEnd = time.Now().Add(trapTime)
 		return w.terminated, err
 	case syscall.SIGKILL:

@@ -98,8 +98,8 @@ func TestExportedWorldSizeFixesTheSize(t *testing.T) {
 
 func TestStepsOfTaskFarmDoNotOverlap(t *testing.T) {
 	for line, want := range map[string]bool{"srun --exclusive app": true, "srun -n 4 app": true, "srun --exact -n1 app": false} {
-		if _, got := Overlap(strings.Fields(line)); got != want {
-			t.Errorf("%s: got %t", line, got)
+		if argv, got := Overlap(strings.Fields(line)); got != want || slices.Contains(argv, shareTimeout) == want {
+			t.Errorf("%s: got %q, %t", line, argv, got)
 		}
 	}
 }

@@ -151,6 +151,10 @@ func (m *Machine) advance(in Input) {
 		m.out.Exit = ExitAsCommand
 	case m.phase == running || m.phase == exited:
 		m.supervise(in)
+	case in.Canceled && m.IsBatchJob && m.phase == stopped:
+		if m.mayReportLoss() {
+			m.giveUp("it has received a signal to end")
+		}
 	case in.Canceled:
 		m.out.Exit = ExitCanceled
 	case m.phase == starting:

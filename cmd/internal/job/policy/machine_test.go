@@ -262,14 +262,17 @@ func TestGuardLeavesRanksOfKilledLauncherToScheduler(t *testing.T) {
 	}
 }
 
+// TestCanceledJobIsNotRestarted expects a batch job to report its loss, because the signal may have been a warning.
 func TestCanceledJobIsNotRestarted(t *testing.T) {
-	b := newBench(Launcher)
-	b.Restarts = 1
-	b.show(1, 0, 1)
-	b.run(time.Minute)
-	b.in.Canceled, b.in.Process = true, Process{Exited: true, Failed: true, Empty: true}
-	if out := b.run(time.Minute); out.Exit != ExitCanceled {
-		t.Errorf("got %+v, want the wrapper to end", out)
+	for isBatchJob, want := range map[bool]Exit{false: ExitCanceled, true: ExitLost} {
+		b := newBench(Launcher)
+		b.Restarts, b.Scheduled, b.IsBatchJob = 1, isBatchJob, isBatchJob
+		b.show(1, 0, 1)
+		b.run(time.Minute)
+		b.in.Canceled, b.in.Process = true, Process{Exited: true, Failed: true, Empty: true}
+		if out := b.run(time.Minute); out.Exit != want {
+			t.Errorf("batch job %t: got %+v, want the exit %d", isBatchJob, out, want)
+		}
 	}
 }
 

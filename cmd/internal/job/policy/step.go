@@ -40,6 +40,9 @@ type Config struct {
 	MaxNodes   int
 	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
 	Scheduled bool
+	// IsBatchJob is true if a launcher's job has a batch script. A signal may then be a warning instead of a cancellation,
+	// so a loss still counts after it. The scheduler refuses to requeue a job that was really canceled.
+	IsBatchJob bool
 	// LeavesEndToScheduler is true if a guard that has lost its launcher must wait until the scheduler has noticed that.
 	LeavesEndToScheduler bool
 	// Removed lists, in ascending order, the nodes that the scheduler had removed before a launcher started.

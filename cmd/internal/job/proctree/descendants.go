@@ -14,11 +14,30 @@ import (
 // have missed any of them. It can also miss a process that is forked or orphaned meanwhile, so a caller that sends
 // SIGKILL must repeat that until Empty is true.
 func (t *Tree) SignalAll(signals ...syscall.Signal) (pids []int, err error) {
+	return t.signalAllExcept(map[int]bool{}, signals...)
+}
+
+// signalAllExcept skips the given processes and their descendants. It changes the map.
+func (t *Tree) signalAllExcept(spared map[int]bool, signals ...syscall.Signal) (pids []int, err error) {
 	err = Checked(func() {
 		children := childLister()
-		pids = signalTrees(open(t.roots(children), nil), children, map[int]bool{}, signals...)
+		pids = signalTrees(open(t.roots(children), nil), children, spared, signals...)
 	})
 	return pids, err
+}
+
+// SignalAllButReaders is like SignalAll, but spares the processes that read the command's output, as tee does after
+// `exec > >(tee log)`. Without them, the command would get SIGPIPE while it handles the signals. The result also
+// lists the spared processes.
+func (t *Tree) SignalAllButReaders(signals ...syscall.Signal) ([]int, error) {
+	all, _ := t.SignalAll() // The second search reports a lasting failure.
+	outputs, readers := []string{Process(t.pid).descriptor("1"), Process(t.pid).descriptor("2")}, map[int]bool{}
+	for _, pid := range all {
+		input := Process(pid).descriptor("0")
+		readers[pid] = strings.HasPrefix(input, "pipe:") && slices.Contains(outputs, input)
+	}
+	pids, err := t.signalAllExcept(readers, signals...)
+	return slices.Compact(slices.Sorted(slices.Values(append(pids, all...)))), err
 }
 
 // Kill sends SIGKILL to the tree's processes that meet a condition and to their descendants. It returns their IDs.

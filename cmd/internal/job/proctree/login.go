@@ -91,9 +91,14 @@ func Connections(processes []Process) (open []Connection) {
 
 // socket returns the inode of a descriptor if that is a socket.
 func (p Process) socket(descriptor string) (inode string, isSocket bool) {
-	target, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%s", p, descriptor))
+	return strings.CutPrefix(strings.TrimSuffix(p.descriptor(descriptor), "]"), "socket:[")
+}
+
+// descriptor returns the target of one of p's descriptors, such as a path or pipe:[INODE], or "" if it is not open.
+func (p Process) descriptor(number string) string {
+	target, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%s", p, number))
 	noteFailure(err)
-	return strings.CutPrefix(strings.TrimSuffix(target, "]"), "socket:[")
+	return target
 }
 
 // readSockets returns the TCP sockets in the network namespace of a process.

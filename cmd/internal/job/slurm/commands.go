@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/cmd/internal/job/proctree"
 	"rollcall/view/hostlist"
 )
@@ -170,7 +172,7 @@ func (j *Job) EndsAsNodeFailure(ctx context.Context, s *Status) bool {
 }
 
 // AwaitTimeLimit waits until the job is about to reach its time limit. It returns false if ctx is done first, if the
-// job has no limit, or if its script may submit the rest of the work itself.
+// job has no limit, or if its script may have submitted the rest of the work itself.
 func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 	const margin, recheckTime = 5 * time.Second, 10 * time.Minute // An operator can change the limit.
 	for pause := margin; sleep(ctx, pause); {
@@ -184,10 +186,21 @@ func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 		case left > margin:
 			pause = min(left-margin, recheckTime)
 		default:
-			return !slices.ContainsFunc(codeLines(j.script(ctx)), resubmission.MatchString)
+			return !j.mayHaveSuccessor(ctx)
 		}
 	}
 	return false
+}
+
+// mayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
+// do the same work. Slurm records the session of the submitter, and only a caller outside a step shares that session.
+func (j *Job) mayHaveSuccessor(ctx context.Context) bool {
+	if !slices.ContainsFunc(codeLines(j.script(ctx)), submission.MatchString) {
+		return false
+	}
+	session, _ := unix.Getsid(0)
+	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")
+	return err != nil || j.StepNodes != nil || slices.Contains(strings.Fields(text), strconv.Itoa(session))
 }
 
 // timeLeft matches a duration of the form [[DAYS-]HOURS:]MINUTES:SECONDS. squeue prints INVALID for a negative one.

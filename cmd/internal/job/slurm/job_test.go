@@ -6,8 +6,11 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/job/proctree"
 )
@@ -211,5 +214,20 @@ func TestServiceMarksDeadNodeBeforeItWaits(t *testing.T) {
 func TestNodeThatSlurmDoesNotListIsNotAvoided(t *testing.T) {
 	if fakeCommands(t, map[string]string{"sinfo": ""}); areAvoided(t.Context(), []string{"n2"}) {
 		t.Error("an empty answer counts as a mark")
+	}
+}
+
+func TestTimeLimitIsLeftOnlyToScriptThatHasSubmittedAJob(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": `case "$*" in *AllocSID*) cat sessions;; *) echo 0:03;; esac`, "scontrol": "echo sbatch next.sh"})
+	own, _ := unix.Getsid(0)
+	for session, requeues := range map[int]bool{own: false, own + 1: true} {
+		if err := os.WriteFile("sessions", []byte(strconv.Itoa(session)+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			if got := (&Job{getenv: func(string) string { return "" }}).AwaitTimeLimit(t.Context()); got != requeues {
+				t.Errorf("with a job from the script's session: %t; got %t", session == own, got)
+			}
+		})
 	}
 }

@@ -15,9 +15,9 @@ import (
 const scriptAdvice = "use rollcall run --script, which repeats the whole script"
 
 var (
-	wrapperCall  = regexp.MustCompile(`\brollcall\b.* run\b`)
-	restartCall  = regexp.MustCompile(`\brollcall\b.* run\b.* --restart\b`)
-	resubmission = regexp.MustCompile(`\bsbatch\b|\bscontrol\s+requeue`)
+	wrapperCall = regexp.MustCompile(`\brollcall\b.* run\b`)
+	restartCall = regexp.MustCompile(`\brollcall\b.* run\b.* --restart\b`)
+	submission  = regexp.MustCompile(`\bsbatch\b`)
 	// launcherCall matches a program that takes its nodes from Slurm's variables.
 	launcherCall = regexp.MustCompile(`(?:^|[\s/(;&|])(srun|mpirun|mpiexec|ibrun|orterun|prterun)(?:\.\w+)?\s`)
 	// stateTest matches a test of a file or of the number of restarts, by which scripts look for a checkpoint.
