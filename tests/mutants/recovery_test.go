@@ -39,6 +39,11 @@ var recoveryMutants = []mutant{
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
+		name:    "a founder repeats a failed proposal as soon as the same nodes have answered",
+		patches: []patch{{"internal/bootstrap/propose.go", "if hasFailed && len(", "if false && len("}},
+		check:   "sim TestSecondProposalIncludesLateFounder", breaks: "want at most 3",
+	},
+	{
 		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
 		patches: []patch{{"internal/bootstrap/wait.go", "return record.MayBeRunning(known) &&", "return false &&"}},
 		check:   "../control/internal/node TestRebootedVoterWaitsForOldLease", breaks: "voted while the old lease may still run",

@@ -48,3 +48,27 @@ func TestRestartCompletesOnSlowDisks(t *testing.T) {
 		}
 	}
 }
+
+// TestSecondProposalIncludesLateFounder restarts two founders with slow disks. The third one boots while the first
+// proposal is being stored, so that proposal is withdrawn. The next one must include all three, and succeed.
+func TestSecondProposalIncludesLateFounder(t *testing.T) {
+	for seed := range uint64(10) {
+		o := defaults(seed)
+		o.Hosts, o.Founders, o.Contacts, o.FoundWait, o.Disk = 3, 3, 3, 10*time.Second, time.Millisecond
+		s := startGroupWith(t, o)
+		proposer, late, voter := s.ranked[0], s.ranked[1], s.ranked[2]
+		late.powerOff()
+		s.agree(s.except(late), time.Second)
+		s.Run(time.Second)
+		each(s.except(late), (*host).powerOff)
+		proposer.slowDisk, voter.slowDisk = o.FoundWait, o.FoundWait
+		each(s.except(late), (*host).powerOn)
+		if !s.within(time.Minute, func() bool { return s.writing() > 0 }) {
+			t.Fatalf("seed %d: no founder proposes\n%s", seed, s.Describe())
+		}
+		late.powerOn()
+		if s.agree(s.hosts, s.recoveryTime()); late.reg.Instance > 3 {
+			t.Errorf("seed %d: the cluster continues in instance %d, want at most 3", seed, late.reg.Instance)
+		}
+	}
+}
