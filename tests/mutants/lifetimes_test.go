@@ -22,7 +22,7 @@ var lifetimeMutants = []mutant{
 		name: "a proposer withdraws because the answers have aged",
 		patches: []patch{{"internal/bootstrap/propose.go",
 			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||\n\t\t!f.Suffices(n, &known, mayVote)",
-			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) })"}},
+			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) && mayVote(name) })"}},
 		check: "sites", breaks: "liveness", seeds: "300",
 	},
 	{

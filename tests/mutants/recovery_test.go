@@ -44,6 +44,21 @@ var recoveryMutants = []mutant{
 		check:   "sim TestSecondProposalIncludesLateFounder", breaks: "want at most 3",
 	},
 	{
+		name:    "a proposer gives up on a voter that is storing its vote",
+		patches: []patch{{"internal/bootstrap/propose.go", "s != nil && f.mayVote(n, name, turnLength(n))", "s != nil && mayVote(name)"}},
+		check:   "sim TestProposalOutlastsWritesOfItsVoters", breaks: "want at most 2",
+	},
+	{
+		name:    "a founder forgets an earlier proposer while they write one after the other",
+		patches: []patch{{"internal/bootstrap/propose.go", "f.mayVote(n, name, 2*turnLength(n))", "f.mayVote(n, name, turnLength(n))"}},
+		check:   "sim TestSlowFoundersStopCompeting", breaks: "want at most 3",
+	},
+	{
+		name:    "a group without founders waits for the record of its host",
+		patches: []patch{{"internal/member/record.go", "k.node.HasFounders() && k.node.Cfg.WriteBehind", "k.node.Cfg.WriteBehind"}},
+		check:   "sim TestGroupAdmitsNodesWhileItsFounderWrites", breaks: "waits for its disk",
+	},
+	{
 		name:    "the answer of a freshly rebooted node ends the lease that its vote supported",
 		patches: []patch{{"internal/bootstrap/wait.go", "return record.MayBeRunning(known) &&", "return false &&"}},
 		check:   "../control/internal/node TestRebootedVoterWaitsForOldLease", breaks: "voted while the old lease may still run",

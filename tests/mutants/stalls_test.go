@@ -160,7 +160,7 @@ var stallMutants = []mutant{
 	{
 		name:    "a node that cannot send blames a duplicate cluster",
 		patches: []patch{{"internal/node/duplicate_cluster.go", "answeredAt.Since(", "n.Now.Since("}},
-		check:   "sim TestNodeThatCannotSendBlamesNoOtherCluster", breaks: "G1",
+		check:   "../control/internal/node TestReassignedSlotIsNoDuplicateCluster", breaks: "without any answer",
 	},
 	{
 		name:    "a branch reports the leavers of only one group",

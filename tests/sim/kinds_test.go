@@ -86,9 +86,3 @@ func TestContestedElectionIsRepeated(t *testing.T) {
 		t.Error("invalid test setup: the run repeats no contested election")
 	}
 }
-
-// TestNodeThatCannotSendBlamesNoOtherCluster replays a long outbound stall. The node's group is re-formed meanwhile,
-// and the new leader gets the node's slot number.
-func TestNodeThatCannotSendBlamesNoOtherCluster(t *testing.T) {
-	playSeed(t, DrawStalls, 37353851074805, nil)
-}

@@ -191,10 +191,14 @@ func (w *World) dropFrames(hosts []*host, side bool) {
 // slowestDisk is the longest time that a write takes on a slow disk. In the liveness phase the limit is FoundWait.
 const slowestDisk = 25 * time.Second
 
-// writeTime draws the time that the host's next write takes.
+// writeTime draws the time that the host's next write takes. In every third run, a slow disk always takes the same
+// time, because varying times would end a cycle in which founders keep missing each other.
 func (h *host) writeTime() time.Duration {
-	if h.slowDisk == 0 {
+	switch {
+	case h.slowDisk == 0:
 		return h.w.Disk
+	case h.w.Seed%3 == 0:
+		return h.slowDisk * 99 / 100
 	}
 	return h.slowDisk/2 + h.w.upto(h.slowDisk/2)
 }

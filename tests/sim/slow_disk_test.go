@@ -67,8 +67,79 @@ func TestSecondProposalIncludesLateFounder(t *testing.T) {
 			t.Fatalf("seed %d: no founder proposes\n%s", seed, s.Describe())
 		}
 		late.powerOn()
-		if s.agree(s.hosts, s.recoveryTime()); late.reg.Instance > 3 {
-			t.Errorf("seed %d: the cluster continues in instance %d, want at most 3", seed, late.reg.Instance)
-		}
+		s.expectRecoveryByInstance(3)
+	}
+}
+
+// expectRecoveryByInstance checks that all hosts agree in time, and that the founders have tried no later instance.
+func (s scenario) expectRecoveryByInstance(last uint32) {
+	s.t.Helper()
+	if s.agree(s.hosts, s.recoveryTime()); s.hosts[0].reg.Instance > last {
+		s.t.Errorf("seed %d: the cluster continues in instance %d, want at most %d", s.Seed, s.hosts[0].reg.Instance, last)
+	}
+}
+
+// defaultTiming returns o with the default settings, and with fast disks.
+func defaultTiming(o Options) Options {
+	o.FoundWait, o.JoinWindow, o.Kernel, o.Quarantine = 10*time.Second, 250*time.Millisecond, true, 3
+	o.setTiming(100*time.Millisecond, time.Millisecond)
+	return o
+}
+
+// TestProposalOutlastsWritesOfItsVoters restarts three founders. The first has a fast disk, and the others need 8.6 s
+// for each write. One of them boots just after the first proposal, and the proposer's daemon restarts once. No
+// proposal may be withdrawn while a voter stores its vote.
+func TestProposalOutlastsWritesOfItsVoters(t *testing.T) {
+	o := defaultTiming(defaults(1))
+	o.Hosts = 3
+	s := startGroupWith(t, o)
+	proposer, late, voter := s.ranked[0], s.ranked[1], s.ranked[2]
+	each(s.hosts, (*host).powerOff)
+	s.Disk, proposer.slowDisk = 8600*time.Millisecond, time.Millisecond
+	proposer.powerOn()
+	s.Run(1500 * time.Millisecond)
+	voter.powerOn()
+	s.Run(4600 * time.Millisecond)
+	late.powerOn()
+	s.Run(10 * time.Second)
+	proposer.killDaemon()
+	proposer.startDaemon()
+	s.expectRecoveryByInstance(2)
+}
+
+// TestSlowFoundersStopCompeting restarts five founders, of which four need 8.7 s for each write. The daemon of the
+// first restarts once, so the first two propose simultaneously. One of them must then yield to the other.
+func TestSlowFoundersStopCompeting(t *testing.T) {
+	o := defaultTiming(defaults(1))
+	o.Founders, o.Contacts = 5, 5
+	s := startGroupWith(t, o)
+	each(s.hosts, (*host).powerOff)
+	s.Disk, s.hosts[2].slowDisk = 8700*time.Millisecond, time.Millisecond
+	for i, ms := range []time.Duration{2100, 300, 4200, 1300, 1700} {
+		s.After(ms*time.Millisecond, s.hosts[i].powerOn)
+	}
+	s.Run(10400 * time.Millisecond)
+	s.hosts[0].killDaemon()
+	s.hosts[0].startDaemon()
+	s.expectRecoveryByInstance(3)
+}
+
+// TestGroupAdmitsNodesWhileItsFounderWrites gives a founder a disk that takes a minute for each write, and changes the
+// seats. The founder's own group stores nothing, so it must admit a node during that write.
+func TestGroupAdmitsNodesWhileItsFounderWrites(t *testing.T) {
+	s := startCluster(t, defaultTiming(multiGroup(3, 4)))
+	slow := s.ranked[1]
+	joiner := s.hostsIn(1)[3]
+	joiner.powerOff()
+	s.agree(s.except(joiner), 5*time.Second)
+	slow.slowDisk = 2 * time.Minute
+	each(s.hostsIn(2), (*host).powerOff)
+	s.Run(5 * time.Second)
+	joiner.powerOn()
+	if !s.within(5*time.Second, func() bool { return joiner.reg.State == control.RegisterMember }) {
+		t.Errorf("%s waits for its disk before it admits %s\n%s", slow.name, joiner.name, s.Describe())
+	}
+	if slow.daemon.writing == nil {
+		t.Errorf("the disk of %s is idle, so the test shows nothing", slow.name)
 	}
 }

@@ -34,6 +34,8 @@ func startTwoRestarts(t *testing.T, reboot ...int) (scenario, []*host) {
 	}
 	s.until(s.Now+time.Minute, hasVotes(n[0], 2, n[1], n[3]))
 	s.partition(n[0])
+	n[1].killDaemon() // It would otherwise leave n00 its turn, by the end of which n00 has given generation 2 up.
+	n[1].startDaemon()
 	s.until(s.Now+time.Minute, hasVotes(n[1], 3, n[3]))
 	return s, n
 }

@@ -95,14 +95,15 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 
 // proposers returns the founders that may propose now: the one whose proposal is under way, and then the others in the
 // configured order. A blank founder is among them only if all others are blank too, because it may have forgotten a
-// proposal of its own.
+// proposal of its own. An answer counts for two turns, because this node asks nothing during its own write, and the
+// other founder may begin a write just before that one ends.
 func (f *Founder) proposers(n Node, known *record.InstanceRecord) []string {
 	order := slices.Clone(n.Config().Founders)
 	for _, v := range known.Votes {
 		order = slices.Insert(slices.DeleteFunc(order, func(name string) bool { return name == v.Proposer }), 0, v.Proposer)
 	}
 	present := slices.DeleteFunc(order, func(name string) bool {
-		return !f.mayVote(n, name, turnLength(n)) || f.hasLeft(name) || f.missesProbes(n, name)
+		return !f.mayVote(n, name, 2*turnLength(n)) || f.hasLeft(name) || f.missesProbes(n, name)
 	})
 	if recorded := f.withRecords(n, present); len(recorded) > 0 {
 		return recorded
@@ -198,10 +199,11 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 		return false
 	}
 	mayVote := func(name string) bool { return f.mayVote(n, name, answerTTL(n)) }
-	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose.
+	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose. It
+	// answers nothing while it stores its vote, so its last answer counts for a whole turn.
 	asked := func(name string) bool {
-		s := f.freshState(n, name, answerTTL(n))
-		return s != nil && mayVote(name) && (!slices.Contains(n.Config().Founders, name) || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
+		s, isFounder := f.stateOf(name), slices.Contains(n.Config().Founders, name)
+		return s != nil && f.mayVote(n, name, turnLength(n)) && (!isFounder || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
 		!f.Suffices(n, &known, mayVote)

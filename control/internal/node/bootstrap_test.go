@@ -85,8 +85,8 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 		}
 		voter, number, asked := b, uint32(1), proposals[1] > 1
 		if other {
-			// The proposer asks b again while b's last answer is fresh.
-			voter, number, asked = c, 2, proposals[1] == 2 && proposals[2] > 1
+			// The proposer asks b again while b's last answer is younger than a turn.
+			voter, number, asked = c, 2, proposals[1] == 3 && proposals[2] > 1
 		}
 		if !asked {
 			t.Errorf("another founder answers: %v; proposals per instance: %v", other, proposals)

@@ -40,18 +40,27 @@ func TestForeignHeartbeatsAreDetected(t *testing.T) {
 }
 
 // TestReassignedSlotIsNoDuplicateCluster covers a removed node whose slot now belongs to the leader. However long the
-// interval is, the node must have time to learn of its removal before it blames another cluster.
+// interval is, the node must have time to learn of its removal before it blames another cluster. A node that cannot
+// send gets no answer, so it never learns of it.
 func TestReassignedSlotIsNoDuplicateCluster(t *testing.T) {
-	start := rules.Time(time.Hour)
-	n := &member.State{Role: member.Follower, Tally: new(rules.Tally), UnacceptedSince: start, Reg: rules.Register{
-		State: rules.RegisterMember, Slot: 1, IntervalUS: 1_000_000, Rounds: 5, BeatBallot: rules.NewBallot(2, 1, 1),
-	}}
-	var f foreignHeartbeats
-	for n.Now = start; !f.detected && n.Now.Since(start) < time.Minute; n.Now = n.Now.Add(time.Second) {
-		n.Reg.BeatAt = n.Now
-		f.watch(n, n.Now)
-	}
-	if got, want := n.Reg.BeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; got != want {
-		t.Errorf("the node blames another cluster after %v, want %v", got, want)
+	for _, canSend := range []bool{true, false} {
+		start := rules.Time(time.Hour)
+		n := &member.State{Role: member.Follower, Tally: new(rules.Tally), UnacceptedSince: start, Reg: rules.Register{
+			State: rules.RegisterMember, Slot: 1, IntervalUS: 1_000_000, Rounds: 5, BeatBallot: rules.NewBallot(2, 1, 1),
+		}}
+		var f foreignHeartbeats
+		answeredAt := start
+		for n.Now = start; !f.detected && n.Now.Since(start) < time.Minute; n.Now = n.Now.Add(time.Second) {
+			if n.Reg.BeatAt = n.Now; canSend {
+				answeredAt = n.Now
+			}
+			f.watch(n, answeredAt)
+		}
+		if got, want := n.Reg.BeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; canSend && got != want {
+			t.Errorf("the node blames another cluster after %v, want %v", got, want)
+		}
+		if !canSend && f.detected {
+			t.Error("the node blames another cluster without any answer to its requests")
+		}
 	}
 }
