@@ -65,7 +65,7 @@ func (m *Machine) watchedAs(peer view.Identity) *watched {
 }
 
 // noteConnections records the results of TCP probes. A member is accused once its probes have failed for longer than
-// the grace period (D3), not counting the time in which a fault of the network explains the failures.
+// the grace period (D3). A fault of the network that explains the failures restarts that time.
 func (m *Machine) noteConnections(results []Connection) {
 	for _, c := range results {
 		w := m.watchedAs(c.Peer)
@@ -74,7 +74,7 @@ func (m *Machine) noteConnections(results []Connection) {
 		case c.Accepted:
 			*w = watched{peer: c.Peer, accepted: true}
 		case m.isPathTooLossy(c.Peer):
-			w.accepted, w.failures = false, 1
+			*w = watched{peer: c.Peer, failures: 1}
 		default:
 			w.accepted, w.failures = false, w.failures+1
 			w.accused = w.accused || time.Duration(w.failures-2)*screenInterval >= m.grace()
