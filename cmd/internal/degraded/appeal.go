@@ -31,10 +31,10 @@ type appealState struct {
 }
 
 // sendAppeal sends this node's appeal. An accusation continues after the accused has lost its role, so that the finding
-// outlasts the change (D4). A node whose probes fail to watchedMax members begins no appeal (D6).
+// outlasts the change (D4). A node that probes tcpWatchers members and reaches none begins no appeal (D6).
 func (m *Machine) sendAppeal() {
 	r := &m.roster
-	mayBegin := len(m.watched) < watchedMax || slices.ContainsFunc(m.watched, func(w watched) bool { return w.accepted })
+	mayBegin := len(m.watched) < tcpWatchers || slices.ContainsFunc(m.watched, func(w watched) bool { return w.accepted })
 	names := slices.DeleteFunc(slices.Clone(m.accused), func(name string) bool {
 		return !slices.Contains(m.appealed, name) && !(mayBegin && m.dependsOn(name))
 	})
