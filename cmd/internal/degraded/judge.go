@@ -93,13 +93,22 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 	return v
 }
 
-// noteAppeals updates blockedAt.
-func (j *judge) noteAppeals(now time.Time, r *roster, appeals []received) {
+// noteAppeals updates blockedAt. Unless the leader is named, its summary outweighs an appeal, because the fault may be
+// that of the one witness (D2).
+func (j *judge) noteAppeals(now time.Time, r *roster, appeals []received, summaries []*Message, standing *Verdict) {
 	for _, e := range appeals {
-		if g := r.group(e.Group); g != nil && slices.Contains(e.NoTCP, g.Leader) {
+		g := r.group(e.Group)
+		if g == nil || !slices.Contains(e.NoTCP, g.Leader) {
+			continue
+		}
+		if !hasSummary(summaries, g.Number) || standing.find(hostFinding(g.Leader, tcpCheck)) != nil {
 			j.blockedAt[g.Number] = now
 		}
 	}
+}
+
+func hasSummary(summaries []*Message, group uint16) bool {
+	return slices.ContainsFunc(summaries, func(s *Message) bool { return s.Group == group })
 }
 
 // unreported returns the standing findings about the groups whose reports are missing, because nothing shows that
@@ -107,7 +116,7 @@ func (j *judge) noteAppeals(now time.Time, r *roster, appeals []received) {
 // first summary. Only appeals keep the finding about the leader itself.
 func (j *judge) unreported(now time.Time, r *roster, summaries []*Message, standing *Verdict) (candidates []candidate) {
 	for _, g := range r.Groups {
-		isAwaited := now.Sub(j.began) < messageLife && !slices.ContainsFunc(summaries, func(s *Message) bool { return s.Group == g.Number })
+		isAwaited := now.Sub(j.began) < messageLife && !hasSummary(summaries, g.Number)
 		if !isAwaited && now.Sub(j.blockedAt[g.Number]) > blockedLinger {
 			continue
 		}

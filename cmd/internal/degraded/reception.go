@@ -48,7 +48,10 @@ func (m *Machine) testReception() {
 		m.summaries.keepUntil(until)
 		m.appeals.keepUntil(until)
 		if !m.roster.isRoot() {
-			m.dropFabricClaims()
+			if m.dropFabricClaims(); m.summarySchedule.sent.IsZero() {
+				// A new leader has no reports to keep. They are repeated when the appeal is withdrawn.
+				m.summarySchedule.notBefore = m.now.Add(screenInterval + blockedLinger)
+			}
 		} else if !m.hasJudged {
 			m.nextJudgment = until // A new root has no summaries to keep, so it must wait for their repetition.
 		}

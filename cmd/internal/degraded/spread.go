@@ -346,7 +346,7 @@ func (m *Machine) sendVerdict() {
 				m.verdictSchedule.expires = m.now.Add(messageLife)
 			}
 		}
-		m.judge.noteAppeals(m.now, &m.roster, m.appeals.entries)
+		m.judge.noteAppeals(m.now, &m.roster, m.appeals.entries, summaries, &m.decided)
 		m.decided = m.judge.decide(m.now, &m.roster, append(summaries, m.appealSummary()), &m.decided)
 		m.verdictSchedule.changed = m.verdictSchedule.changed ||
 			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
