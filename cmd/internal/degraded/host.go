@@ -46,15 +46,11 @@ func (m *Machine) updateHostClaims() {
 	m.host = claims
 }
 
-// renewStaleReports repeats the failed checks of the members whose daemons do not run. Only a leader calls it.
-func (m *Machine) renewStaleReports() {
+// renewMissingReports repeats the failed checks of the members whose reports are missing. Only a leader calls it.
+func (m *Machine) renewMissingReports() {
 	for _, member := range m.roster.own.Members {
-		if !slices.Contains(m.stale, member.Slot) {
-			continue
-		}
-		if claims := m.verdict.failedChecks(member.Name); len(claims) > 0 {
-			isTheirs := func(r received) bool { return r.From == member.Name }
-			m.reports.entries = slices.DeleteFunc(m.reports.entries, isTheirs)
+		isTheirs := func(r received) bool { return r.From == member.Name }
+		if claims := m.verdict.failedChecks(member.Name); len(claims) > 0 && !slices.ContainsFunc(m.reports.entries, isTheirs) {
 			m.reports.put(received{&Message{From: member.Name, Claims: claims}, m.now}, isTheirs)
 		}
 	}

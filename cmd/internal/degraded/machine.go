@@ -174,10 +174,10 @@ func (m *Machine) expire() {
 	r := &m.roster
 	m.forgetOutages()
 	m.expireVerdict()
-	if r.isLeader() {
-		m.renewStaleReports()
-	}
 	m.reports.prune(m.now, func(e received) bool { _, ok := r.member(r.self.Group, e.From); return ok })
+	if r.isLeader() {
+		m.renewMissingReports()
+	}
 	m.appeals.prune(m.now, func(e received) bool { _, ok := r.member(e.Group, e.From); return ok })
 	// A group does not notice that it was briefly out of the view, so its summary must outlast that.
 	m.summaries.prune(m.now, func(received) bool { return r.own != nil })

@@ -301,7 +301,9 @@ func (m *Machine) sendReport() {
 	if m.isHostPending && !m.hasVerdict() { // The report could withdraw a failure that the previous daemon reported.
 		return
 	}
-	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, !m.hasClaims(), changeGap) {
+	// Only a report clears a failed check, so even an empty one is repeated until the finding is gone.
+	isEmpty := !m.hasClaims() && (m.inheritsReport || m.verdict.failedChecks(m.config.Self) == nil)
+	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, isEmpty, changeGap) {
 		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims(), NoTCP: m.accused}))
 	}
 }
