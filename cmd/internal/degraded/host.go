@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"rollcall/view"
 )
 
 // A failed host check clears only when it passes again or is removed, or when its node leaves the view (D4). The rules
@@ -17,11 +19,22 @@ func hostFinding(node, check string) Finding {
 // failedChecks returns the findings of v about the host checks of a node, as claims of that node.
 func (v *Verdict) failedChecks(node string) (claims []claim) {
 	for _, f := range v.Findings {
-		if f.Degrades(node) && f.Check != "" && f.Code != CodeNoTCP {
+		if f.Degrades(node) && f.isAboutCheck() {
 			claims = append(claims, claim{Symptom: f.Symptom, Extent: extentHost, Node: node, Count: 1})
 		}
 	}
 	return claims
+}
+
+// isAboutCheck reports whether f is about a failed host check.
+func (f *Finding) isAboutCheck() bool { return f.Check != "" && f.Code != CodeNoTCP }
+
+// listsCheckIn reports whether v contains a failed check of the group or of one of its members.
+func (v *Verdict) listsCheckIn(g *Group) bool {
+	return slices.ContainsFunc(v.Findings, func(f Finding) bool {
+		isMember := func(n view.Identity) bool { return f.Degrades(n.Name) }
+		return f.isAboutCheck() && (slices.Contains(f.Groups, g.Number) || slices.ContainsFunc(g.Members, isMember))
+	})
 }
 
 // updateHostClaims derives the claims about this host from its checks. While some checks have no result yet, the node

@@ -113,14 +113,15 @@ func hasSummary(summaries []*Message, group uint16) bool {
 
 // unreported returns the standing findings about the groups whose reports are missing, because nothing shows that
 // their faults have ended (D4). Either an appeal accuses the group's leader, or a new root still awaits the group's
-// first summary. Only appeals keep the finding about the leader itself.
+// first summary. A failed check awaits a summary without a time limit. Only appeals keep the finding about the leader.
 func (j *judge) unreported(now time.Time, r *roster, summaries []*Message, standing *Verdict) (candidates []candidate) {
 	for _, g := range r.Groups {
-		isAwaited := now.Sub(j.began) < messageLife && !hasSummary(summaries, g.Number)
-		if !isAwaited && now.Sub(j.blockedAt[g.Number]) > blockedLinger {
-			continue
-		}
+		isMissing := !hasSummary(summaries, g.Number)
+		keepsAll := isMissing && now.Sub(j.began) < messageLife || now.Sub(j.blockedAt[g.Number]) <= blockedLinger
 		for _, f := range standing.Findings {
+			if !keepsAll && !(isMissing && f.isAboutCheck()) {
+				continue
+			}
 			isKept := slices.Contains(f.Groups, g.Number)
 			if f.Scope == ScopeNode && !f.BlocksReports {
 				_, isKept = r.member(g.Number, f.Nodes[0])

@@ -324,7 +324,8 @@ func (m *Machine) sendSummary() {
 		m.summarySchedule.changed = m.summarySchedule.changed || !slices.EqualFunc(summary, m.summary.Claims, isSameClaim)
 		m.summary, m.reports.changed = Message{Kind: kindSummary, Claims: summary, Verdict: Verdict{Omitted: omitted}}, false
 	}
-	if m.roster.Root != "" && m.isDue(&m.summarySchedule, len(m.summary.Claims) == 0, changeGap) {
+	isEmpty := len(m.summary.Claims) == 0 && !m.verdict.listsCheckIn(m.roster.own)
+	if m.roster.Root != "" && m.isDue(&m.summarySchedule, isEmpty, changeGap) {
 		m.summaryOutbox = outbox{message: m.newMessage(m.summary), left: copies}
 	}
 	if msg := m.nextCopy(&m.summaryOutbox); msg != nil {

@@ -180,7 +180,6 @@ func (s *randomRun) checkBlame(n *node) {
 func (s *randomRun) checkSickNode() {
 	s.t.Helper()
 	leader := s.leaderOf(s.sick)
-	s.isExempt = s.isExempt || leader.muted && (!leader.firewalled || s.witnesses(leader) == 0)
 	for i, n := range []*node{leader, s.root()} {
 		s.isExempt, s.path[i] = s.isExempt || s.path[i] != nil && s.path[i] != n && !hasTCP(n), n
 	}
