@@ -105,6 +105,31 @@ var degradedMutants = []mutant{
 		check:   degradedSim + "TestFindingsExpireWithTheirSource", breaks: "D4",
 	},
 	{
+		name:    "a leader awaits a withdrawal that 0.5 does not repeat",
+		patches: []patch{{degradedDir + "host.go", "!m.verdict.hasLasting(member.Name) &&", "false &&"}},
+		check:   degradedSim + "TestRepairedCheckClearsInMixedCluster/0.5_on_.6.", breaks: "D4",
+	},
+	{
+		name:    "the root awaits a withdrawal that 0.5 does not repeat",
+		patches: []patch{{degradedDir + "judge.go", "isMissing && f.Lasting", "isMissing && f.Rail == NoRail"}},
+		check:   degradedSim + "TestRepairedCheckClearsInMixedCluster/0.5_on_.4.", breaks: "D4",
+	},
+	{
+		name:    "a node stops withdrawing a listed check",
+		patches: []patch{{degradedDir + "spread.go", "!m.verdict.hasLasting(m.config.Self)", "true"}},
+		check:   degradedSim + "TestFailedCheckOutlastsLossOfOutgoingTCP", breaks: "D4",
+	},
+	{
+		name:    "a leader stops withdrawing a listed check",
+		patches: []patch{{degradedDir + "spread.go", " && !m.verdict.hasLastingIn(m.roster.own)", ""}},
+		check:   degradedSim + "TestRepairedCheckClearsAfterLongLossOfSummaries", breaks: "D4",
+	},
+	{
+		name:    "a restarted root asks only one node for the verdict",
+		patches: []patch{{degradedDir + "spread.go", "r.isRoot() && m.config.Resumed", "false"}},
+		check:   degradedSim + "TestRestartedRootKeepsFailedCheckOfSilentGroup", breaks: "D4",
+	},
+	{
 		name:    "every node keeps testing a fault of the fabric",
 		patches: []patch{{degradedDir + "observer.go", "m.roster.position < sentinels ||", "true ||"}},
 		check:   degradedSim + "TestFabricFaultCausesNoStorm/loss", breaks: "D6",

@@ -9,11 +9,11 @@ import (
 // node that accuses either therefore also sends an appeal, which bypasses both. The appeal reaches every node that
 // depends on the accused: its group and the root, or all nodes if the accused is in the root's group. Two rules apply:
 //
-//   - One appeal raises doubt. The root clears no finding about the accused leader's group, and a node that depends on
-//     the accused trusts its verdict only while the root repeats it.
-//   - Two appeals name the accused, and one keeps it named. The root puts the finding into the verdict, and the nodes
-//     that the verdict no longer reaches add it themselves. They need the appeal of another node for that, because only
-//     an appeal that has arrived shows that its author can open connections.
+//   - One appeal raises doubt. The root keeps the findings about the accused leader's group while it has no summary of
+//     that group, and a node that depends on the accused trusts its verdict only while the root repeats it.
+//   - Two appeals name the accused, and one keeps it named. The root puts the finding into the verdict, and clears no
+//     finding about the group. The nodes that the verdict no longer reaches add the finding themselves. They need the
+//     appeal of another node for that, because only an appeal that has arrived shows that its author can connect.
 
 // appealRelays is the number of nodes that are asked to pass an appeal to the root.
 const appealRelays = 3

@@ -52,6 +52,9 @@ type Symptom struct {
 	Detail string `json:"detail,omitempty"`
 	// Failing is a hostlist of the nodes of a group that fail the same check. A long list is cut off.
 	Failing string `json:"failing,omitempty"`
+	// Lasting is true for a failed check that must not expire, because its node and its leader repeat a withdrawal until
+	// it has taken effect. A daemon of 0.5 does not repeat it for that long, and drops this field from every message.
+	Lasting bool `json:"lasting,omitempty"`
 }
 
 // Finding is one fault that the root has named. Findings are shared, so they must not be modified.

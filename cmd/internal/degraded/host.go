@@ -10,7 +10,9 @@ import (
 )
 
 // A failed host check clears only when it passes again or is removed, or when its node leaves the view (D4). The rules
-// in this file carry a finding through the times in which nothing is known about the check.
+// in this file carry a finding through the times in which nothing is known about the check. If a member's report is
+// missing, its leader repeats the member's lasting findings. If a group's summary is missing, the root does the same.
+// A healthy node normally sends nothing, so both authors repeat even an empty message while such a finding is listed.
 
 func hostFinding(node, check string) Finding {
 	return Finding{Symptom: Symptom{Rail: NoRail, Check: check}, Scope: ScopeNode, Nodes: []string{node}}
@@ -19,21 +21,23 @@ func hostFinding(node, check string) Finding {
 // failedChecks returns the findings of v about the host checks of a node, as claims of that node.
 func (v *Verdict) failedChecks(node string) (claims []claim) {
 	for _, f := range v.Findings {
-		if f.Degrades(node) && f.isAboutCheck() {
+		if f.Degrades(node) && f.Check != "" && f.Code != CodeNoTCP {
 			claims = append(claims, claim{Symptom: f.Symptom, Extent: extentHost, Node: node, Count: 1})
 		}
 	}
 	return claims
 }
 
-// isAboutCheck reports whether f is about a failed host check.
-func (f *Finding) isAboutCheck() bool { return f.Check != "" && f.Code != CodeNoTCP }
+// hasLasting reports whether v contains a lasting finding about the node.
+func (v *Verdict) hasLasting(node string) bool {
+	return slices.ContainsFunc(v.Findings, func(f Finding) bool { return f.Lasting && f.Degrades(node) })
+}
 
-// listsCheckIn reports whether v contains a failed check of the group or of one of its members.
-func (v *Verdict) listsCheckIn(g *Group) bool {
+// hasLastingIn reports whether v contains a lasting finding about the group or about one of its members.
+func (v *Verdict) hasLastingIn(g *Group) bool {
 	return slices.ContainsFunc(v.Findings, func(f Finding) bool {
-		isMember := func(n view.Identity) bool { return f.Degrades(n.Name) }
-		return f.isAboutCheck() && (slices.Contains(f.Groups, g.Number) || slices.ContainsFunc(g.Members, isMember))
+		isBlamed := func(n view.Identity) bool { return f.Degrades(n.Name) }
+		return f.Lasting && (slices.Contains(f.Groups, g.Number) || slices.ContainsFunc(g.Members, isBlamed))
 	})
 }
 
@@ -42,7 +46,7 @@ func (v *Verdict) listsCheckIn(g *Group) bool {
 func (m *Machine) updateHostClaims() {
 	var claims []claim
 	for _, f := range m.faults {
-		s := Symptom{Code: Code(toText(string(f.Code))), Rail: NoRail, Check: toText(f.Check), Detail: toText(f.Detail)}
+		s := Symptom{Code: Code(toText(string(f.Code))), Rail: NoRail, Check: toText(f.Check), Detail: toText(f.Detail), Lasting: true}
 		if s.isValid() {
 			claims = append(claims, claim{Symptom: s, Extent: extentHost, Node: m.config.Self, Count: 1})
 		}
@@ -59,9 +63,13 @@ func (m *Machine) updateHostClaims() {
 	m.host = claims
 }
 
-// renewMissingReports repeats the failed checks of the members whose reports are missing. Only a leader calls it.
+// renewMissingReports repeats the failed checks of the members whose reports are missing. A finding that is not lasting
+// is repeated only while the member's daemon does not run. Only a leader calls it.
 func (m *Machine) renewMissingReports() {
 	for _, member := range m.roster.own.Members {
+		if !m.verdict.hasLasting(member.Name) && !slices.Contains(m.stale, member.Slot) {
+			continue
+		}
 		isTheirs := func(r received) bool { return r.From == member.Name }
 		if claims := m.verdict.failedChecks(member.Name); len(claims) > 0 && !slices.ContainsFunc(m.reports.entries, isTheirs) {
 			m.reports.put(received{&Message{From: member.Name, Claims: claims}, m.now}, isTheirs)

@@ -113,13 +113,13 @@ func hasSummary(summaries []*Message, group uint16) bool {
 
 // unreported returns the standing findings about the groups whose reports are missing, because nothing shows that
 // their faults have ended (D4). Either an appeal accuses the group's leader, or a new root still awaits the group's
-// first summary. A failed check awaits a summary without a time limit. Only appeals keep the finding about the leader.
+// first summary. A lasting finding awaits a summary without a time limit. Only appeals keep a leader's lack of TCP.
 func (j *judge) unreported(now time.Time, r *roster, summaries []*Message, standing *Verdict) (candidates []candidate) {
 	for _, g := range r.Groups {
 		isMissing := !hasSummary(summaries, g.Number)
 		keepsAll := isMissing && now.Sub(j.began) < messageLife || now.Sub(j.blockedAt[g.Number]) <= blockedLinger
 		for _, f := range standing.Findings {
-			if !keepsAll && !(isMissing && f.isAboutCheck()) {
+			if !keepsAll && !(isMissing && f.Lasting) {
 				continue
 			}
 			isKept := slices.Contains(f.Groups, g.Number)

@@ -48,8 +48,9 @@ func (m *Machine) testReception() {
 		m.summaries.keepUntil(until)
 		m.appeals.keepUntil(until)
 		if !m.roster.isRoot() {
-			if m.dropFabricClaims(); m.summarySchedule.sent.IsZero() {
-				// A new leader has no reports to keep. They are repeated when the appeal is withdrawn.
+			m.dropFabricClaims()
+			if m.summarySchedule.sent.IsZero() {
+				// A new leader has no reports to keep. Its members repeat them when the appeal is withdrawn.
 				m.summarySchedule.notBefore = m.now.Add(screenInterval + blockedLinger)
 			}
 		} else if !m.hasJudged {

@@ -9,7 +9,7 @@ import (
 
 // Reports, summaries and the verdict are soft state. Each is sent in full when it changes, once more in case that
 // message was lost, and then regularly. The receiver forgets it if the repetitions stop. An empty version is
-// repeated only while the receiver may still keep an earlier one.
+// repeated only while the receiver may still keep an earlier one. host.go makes an exception for failed checks.
 const (
 	changeGap   = time.Second       // changeGap is the shortest time between two versions.
 	repeatAfter = 5 * time.Second   // repeatAfter is the time until the first repetition.
@@ -23,6 +23,8 @@ const (
 	takeoverDelay = repeatAfter + 2*changeGap
 	// gapPerFinding slows down the changes of a long verdict, which every node must receive.
 	gapPerFinding = 100 * time.Millisecond
+	// helloPeers is the number of nodes that a restarted root asks for the verdict, both in its group and outside it.
+	helloPeers = 3
 	// waitingMax is the number of nodes whose hello waits for an answer.
 	waitingMax = 1024
 )
@@ -266,14 +268,20 @@ func (m *Machine) forgetVerdict() {
 
 // askForVerdict sends hellos while this node does not know the verdict. Without them, a node could not distinguish a
 // healthy cluster from a verdict that it has missed. A root asks any other node, because it must withdraw the findings
-// of its predecessor.
+// of its predecessor. A restarted root asks several, because the verdict may be the only record of a failed check.
 func (m *Machine) askForVerdict() {
 	r := &m.roster
 	if m.hasVerdict() || r.leader() == "" || !m.isDue(&m.hello, false, changeGap) {
 		return
 	}
 	hello := m.newMessage(Message{Kind: kindHello})
-	if r.isRoot() {
+	if r.isRoot() && m.config.Resumed {
+		for _, peers := range [][]view.Identity{r.own.Members, r.farPeers()} {
+			for _, to := range sample(&m.random, slices.Clone(peers), helloPeers) {
+				m.send(to, hello)
+			}
+		}
+	} else if r.isRoot() {
 		if to, ok := m.pick(slices.Concat(r.own.Members, r.farPeers()), anyNode); ok {
 			m.send(to, hello)
 		}
@@ -301,8 +309,8 @@ func (m *Machine) sendReport() {
 	if m.isHostPending && !m.hasVerdict() { // The report could withdraw a failure that the previous daemon reported.
 		return
 	}
-	// Only a report clears a failed check, so even an empty one is repeated until the finding is gone.
-	isEmpty := !m.hasClaims() && (m.inheritsReport || m.verdict.failedChecks(m.config.Self) == nil)
+	// Only a report clears a lasting finding, so even an empty one is repeated until the finding is gone.
+	isEmpty := !m.hasClaims() && (m.inheritsReport || !m.verdict.hasLasting(m.config.Self))
 	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, isEmpty, changeGap) {
 		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims(), NoTCP: m.accused}))
 	}
@@ -324,7 +332,7 @@ func (m *Machine) sendSummary() {
 		m.summarySchedule.changed = m.summarySchedule.changed || !slices.EqualFunc(summary, m.summary.Claims, isSameClaim)
 		m.summary, m.reports.changed = Message{Kind: kindSummary, Claims: summary, Verdict: Verdict{Omitted: omitted}}, false
 	}
-	isEmpty := len(m.summary.Claims) == 0 && !m.verdict.listsCheckIn(m.roster.own)
+	isEmpty := len(m.summary.Claims) == 0 && !m.verdict.hasLastingIn(m.roster.own)
 	if m.roster.Root != "" && m.isDue(&m.summarySchedule, isEmpty, changeGap) {
 		m.summaryOutbox = outbox{message: m.newMessage(m.summary), left: copies}
 	}

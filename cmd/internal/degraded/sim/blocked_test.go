@@ -122,8 +122,9 @@ func TestRootWithoutTCPClearsNoFinding(t *testing.T) {
 	}
 }
 
-// TestUnprobedRootKeepsNoFindingForever stops the source of a finding where no member probes the root.
-func TestUnprobedRootKeepsNoFindingForever(t *testing.T) {
+// TestUnprobedRootKeepsOnlyFailedChecks stops the source of two findings while no member probes the root. The second
+// finding is not lasting, so it must expire like one about the network, which not all of these clusters can name.
+func TestUnprobedRootKeepsOnlyFailedChecks(t *testing.T) {
 	for name, c := range map[string]struct {
 		shape  shape
 		change func(*node)
@@ -138,13 +139,17 @@ func TestUnprobedRootKeepsNoFindingForever(t *testing.T) {
 			for _, n := range w.nodes {
 				c.change(n)
 			}
-			w.failChecks(w.nodes[4], "disk")
-			w.expect(t, "D1", 2*second, "node n4 check_hung")
-			w.nodes[4].machine = nil
+			kept, expiring := w.nodes[4], w.nodes[len(w.nodes)-c.shape.size]
+			expiring.forgetful = true
+			w.failChecks(kept, "disk")
+			w.failChecks(expiring, "disk")
+			w.expect(t, "D1", 3*second, nodeLabels("check_hung", kept.index, expiring.index)...)
+			kept.machine, expiring.machine = nil, nil
 			if after, ok := w.until(2*time.Minute, func() bool { return !w.nodes[0].machine.Known() }); ok {
 				t.Fatalf("D3: after %s, the root distrusts its list", after)
 			}
-			if !w.shows(nil, func(n *node) bool { return n.Group == 0 }) || w.wrong([]string{"node n4 check_hung"}) != nil {
+			isRootGroup := func(n *node) bool { return n.Group == 0 }
+			if !w.shows([]string{"node n4 check_hung"}, isRootGroup) || w.wrong(nodeLabels("check_hung", kept.index, expiring.index)) != nil {
 				t.Errorf("D4: the root shows %q, and the findings were %q", w.nodes[0].labels(), w.wrong(nil))
 			}
 		})
@@ -316,6 +321,48 @@ func TestNewRootAwaitsSummaries(t *testing.T) {
 	w.run(time.Minute)
 	w.nodes[8].firewalled, w.nodes[8].muted = true, true
 	w.disconnect(time.Minute, true, w.nodes[0])
+	if after, ok := w.until(4*time.Minute, func() bool { return !sick.isDegradedFor(far) }); ok {
+		t.Errorf("D4: the finding was withdrawn after %s", after)
+	}
+}
+
+// TestCutFromLeaderLeavesFindingsKnown cuts a witness from its leader in a group that is so large that several TCP
+// probes fail before a ping takes the same path.
+func TestCutFromLeaderLeavesFindingsKnown(t *testing.T) {
+	w := newWorld(shape{2, 256, 1}, 1)
+	w.run(w.between(0, 90*second))
+	witness := w.nodes[254]
+	w.faults = []fault{cutNodes(0, witness.index)}
+	if w.run(4 * time.Minute); !w.shows([]string{"path n0 n254 unreachable"}, anyNode) {
+		t.Errorf("D1: the witness shows %q (known: %t)", witness.labels(), witness.machine.Known())
+	}
+}
+
+// TestRepairedCheckClearsDespiteOneAppeal lets a working leader reject one of its witnesses.
+func TestRepairedCheckClearsDespiteOneAppeal(t *testing.T) {
+	for s, leader := range map[shape]int{small: 0, racks: 4} {
+		w := newWorld(s, 1)
+		sick := w.nodes[leader+1]
+		w.nodes[leader].rejects = w.nodes[leader+s.size-1]
+		w.run(2 * time.Minute)
+		w.failChecks(sick, "disk")
+		w.run(time.Minute)
+		w.failChecks(sick)
+		if w.run(10 * time.Minute); sick.isDegradedFor(w.nodes[0]) {
+			t.Errorf("D4: %v: ten minutes after the repair, the root shows %q", s, w.nodes[0].labels())
+		}
+	}
+}
+
+// TestRestartOfUnnamedLeaderClearsNoFinding restarts a leader without TCP that has only one witness.
+func TestRestartOfUnnamedLeaderClearsNoFinding(t *testing.T) {
+	w := newWorld(shape{3, 2, 1}, 1)
+	leader, sick, far := w.nodes[2], w.nodes[3], w.nodes[5]
+	w.failChecks(sick, "disk")
+	w.run(time.Minute)
+	leader.firewalled = true
+	w.run(2 * time.Minute)
+	w.start(leader, true)
 	if after, ok := w.until(4*time.Minute, func() bool { return !sick.isDegradedFor(far) }); ok {
 		t.Errorf("D4: the finding was withdrawn after %s", after)
 	}

@@ -174,9 +174,8 @@ func (s *randomRun) checkBlame(n *node) {
 	}
 }
 
-// checkSickNode checks that no list loses the failed check. The finding may expire if a node on its way cannot send,
-// unless that node is a leader and a witness reports it. The simulator also elects nodes without TCP, which start with
-// no reports.
+// checkSickNode checks that no list loses the failed check. The exception is that the simulator elects nodes without
+// TCP, which start with no reports.
 func (s *randomRun) checkSickNode() {
 	s.t.Helper()
 	leader := s.leaderOf(s.sick)

@@ -57,13 +57,14 @@ func TestFindingsAreLimited(t *testing.T) {
 }
 
 func TestFindingsSurviveFailovers(t *testing.T) {
-	want := []string{"node n10 check_hung", "node n6 loss"}
+	want := []string{"node n10 check_hung", "node n11 check_hung", "node n6 loss"}
 	for name, event := range map[string]func(w *world){
 		"the root crashes":           func(w *world) { w.disconnect(time.Minute, true, w.nodes[0]) },
 		"the leaders crash":          func(w *world) { w.disconnect(time.Minute, true, w.nodes[4], w.nodes[8]) },
 		"all three crash":            func(w *world) { w.disconnect(time.Minute, true, w.nodes[0], w.nodes[4], w.nodes[8]) },
 		"the root's daemon restarts": func(w *world) { w.start(w.nodes[0], true) },
 		"a leader's daemon restarts": func(w *world) { w.start(w.nodes[8], true) },
+		"its leader restarts":        func(w *world) { w.start(w.nodes[4], true) },
 		"the lossy node restarts":    func(w *world) { w.start(w.nodes[6], true) },
 		"a leader is elected again":  func(w *world) { w.reelect(w.nodes[8]) },
 		"the root is elected again":  func(w *world) { w.reelect(w.nodes[0]) },
@@ -72,7 +73,9 @@ func TestFindingsSurviveFailovers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(racks, 1)
 			w.faults = []fault{drop(0.05, atLink(6))}
+			w.nodes[11].forgetful = true // Its check is not lasting, so only its reports keep the finding.
 			w.failChecks(w.nodes[10], "disk")
+			w.failChecks(w.nodes[11], "disk")
 			w.expect(t, "D1", time.Minute, want...)
 			since := w.nodes[1].machine.Verdict().Findings[0].Since
 			w.run(16 * second) // The next repetition of the reports is as far away as possible.
@@ -132,17 +135,28 @@ func TestFindingLastsWithSlowHeartbeats(t *testing.T) {
 	w.keeps(t, 3*time.Minute, "node n2 loss")
 }
 
+// TestFindingsExpireWithTheirSource stops a daemon that keeps its role. A failed check must not expire, so a list
+// either contains it or is unknown.
 func TestFindingsExpireWithTheirSource(t *testing.T) {
-	for name, stopped := range map[string]int{"its leader": 4, "the root": 0} {
+	const failed = "node n6 check_hung"
+	for name, c := range map[string]struct {
+		stopped int
+		want    []string // want is nil if the list must be unknown.
+	}{"its leader": {4, []string{failed}}, "the root": {0, nil}} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(racks, 1)
+			w.faults = []fault{cutNodes(5, 7)}
 			w.failChecks(w.nodes[6], "disk")
-			w.expect(t, "D1", 2*second, "node n6 check_hung")
-			w.nodes[stopped].machine = nil
+			w.expect(t, "D1", time.Minute, failed, "path n5 n7 unreachable")
+			w.nodes[c.stopped].machine = nil
 			w.run(110 * second)
 			for _, n := range w.nodes {
-				if n.machine != nil && n.labels() != nil {
-					t.Fatalf("D4: %s still shows %q", n.Name, n.labels())
+				want := c.want
+				if n.Group == w.nodes[c.stopped].Group {
+					want = nil
+				}
+				if n.machine != nil && (!slices.Equal(n.labels(), want) || n.machine.Known() != (want != nil)) {
+					t.Fatalf("D4: %s shows %q (known: %t)", n.Name, n.labels(), n.machine.Known())
 				}
 			}
 		})

@@ -190,6 +190,24 @@ func TestNoTCPAnywhereCausesNoStorm(t *testing.T) {
 	}
 }
 
+// TestNoTCPInSmallGroupsCausesNoStorm is TestNoTCPAnywhereCausesNoStorm with groups of eight, followed by the repair.
+func TestNoTCPInSmallGroupsCausesNoStorm(t *testing.T) {
+	w := newWorld(shape{8, 8, 1}, 1)
+	for _, n := range w.nodes {
+		n.firewalled = true
+	}
+	w.run(70 * second)
+	if _, messages, _ := w.rates(30 * second); messages > 1.0/30 {
+		t.Errorf("D6: %.3f messages per node and second", messages)
+	}
+	for _, n := range w.nodes {
+		n.firewalled = false
+	}
+	if w.run(15 * second); !w.shows(nil, anyNode) {
+		t.Errorf("15 s after the repair, the root shows %q", w.nodes[0].labels())
+	}
+}
+
 func TestShortLossOfTCPCausesNoFinding(t *testing.T) {
 	w := newWorld(racks, 1)
 	for range 100 {

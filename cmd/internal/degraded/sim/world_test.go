@@ -44,6 +44,7 @@ type node struct {
 	old         bool   // old is true for a node that runs a release without probes.
 	firewalled  bool   // firewalled is true while the host accepts no TCP connection.
 	unprobing   bool   // unprobing is true for a node that sends no TCP probes, as with 0.5.
+	forgetful   bool   // forgetful is true for a node that neither sends nor reads the field Lasting, as with 0.5.
 	muted       bool   // muted is true while the host cannot open a TCP connection.
 	rejects     *node  // rejects is a peer whose TCP connections the host does not accept, or nil.
 	accepted    uint64 // accepted counts the TCP probes that have reached the daemon.
@@ -288,8 +289,22 @@ func (w *world) send(from, to *node, m *degraded.Message) {
 		}
 		w.decoded.from, w.decoded.to = m, decoded
 	}
-	m = w.decoded.to
+	if m = w.decoded.to; from.forgetful || to.forgetful {
+		m = withoutLasting(m)
+	}
 	w.after(delay, func() { w.step(to, degraded.Input{Message: m}) })
+}
+
+func withoutLasting(m *degraded.Message) *degraded.Message {
+	c := *m
+	c.Claims, c.Findings = slices.Clone(m.Claims), slices.Clone(m.Findings)
+	for i := range c.Claims {
+		c.Claims[i].Lasting = false
+	}
+	for i := range c.Findings {
+		c.Findings[i].Lasting = false
+	}
+	return &c
 }
 
 // label describes a finding without its measurements.
