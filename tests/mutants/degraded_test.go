@@ -92,7 +92,7 @@ var degradedMutants = []mutant{
 	{
 		name:    "a new leader or root does not wait for reports",
 		patches: []patch{{degradedDir + "machine.go", "m.now.Add(takeoverDelay)", "m.now.Add(-changeGap)"}},
-		check:   degradedSim + "TestFindingsSurviveFailovers", breaks: "D4",
+		check:   degradedSim + "TestNewLeaderAwaitsReports", breaks: "D4",
 	},
 	{
 		name:    "a restarted leader does not wait for reports",

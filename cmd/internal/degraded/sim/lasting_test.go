@@ -51,14 +51,14 @@ func TestRepairedCheckClearsAfterLongLossOfSummaries(t *testing.T) {
 
 // TestRestartedRootKeepsFailedCheckOfSilentGroup restarts the root while the nodes of one group cannot answer it.
 func TestRestartedRootKeepsFailedCheckOfSilentGroup(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(200) {
 		w := newWorld(shape{2, 2, 1}, seed)
 		w.failChecks(w.nodes[3], "disk")
 		w.run(10 * second)
 		w.nodes[2].muted = true
-		w.run(time.Minute)
+		w.run(w.between(40*second, 70*second))
 		w.start(w.nodes[0], true)
-		w.keeps(t, 3*time.Minute, "node n3 check_hung")
+		w.keeps(t, time.Minute, "node n3 check_hung")
 	}
 }
 

@@ -89,6 +89,18 @@ func TestFindingsSurviveFailovers(t *testing.T) {
 	}
 }
 
+// TestNewLeaderAwaitsReports uses several seeds, because a report may also arrive before the new leader's view.
+func TestNewLeaderAwaitsReports(t *testing.T) {
+	for seed := range uint64(10) {
+		w := newWorld(shape{2, 4, 1}, seed)
+		w.nodes[7].forgetful = true // Its check is not lasting, so only its reports keep the finding.
+		w.failChecks(w.nodes[7], "disk")
+		w.run(10 * second)
+		w.disconnect(time.Minute, true, w.nodes[4])
+		w.keeps(t, 20*second, "node n7 check_hung")
+	}
+}
+
 // reelect lets a leader lose its roles and regain them so quickly that no other node notices.
 func (w *world) reelect(n *node) {
 	c := degraded.Cluster{Root: w.cluster.Root, Groups: slices.Clone(w.cluster.Groups)}
