@@ -39,6 +39,7 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(binaries)
+	defer removeStandIns()
 	if err := cluster.Compile(binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -48,6 +49,16 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	return m.Run()
+}
+
+// removeStandIns removes the directories that these tests' wrappers left in /tmp because they were killed.
+func removeStandIns() {
+	links, _ := filepath.Glob("/tmp/.rollcall-launchers-*/srun")
+	for _, link := range links {
+		if program, _ := os.Readlink(link); filepath.Dir(program) == binaries {
+			_ = os.RemoveAll(filepath.Dir(link))
+		}
+	}
 }
 
 // rig is a lab of four nodes with one job.
