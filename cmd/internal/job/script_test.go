@@ -86,15 +86,33 @@ func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
 	}
 }
 
+// TestWarnedJobIsRequeuedUnlessItHasASuccessor loses a node after SIGTERM. A requeue beside the job that the script's
+// trap has submitted would run the work twice.
+func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
+	for line, requeues := range map[string]bool{"srun app": true, "ssh login sbatch next.sh": false} {
+		fakeCommands(t, map[string]string{
+			"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
+			"scontrol": `if [ "$1 $2" = "requeue Incomplete" ]; then : >requeued; kill $PPID; else echo ` + line + `; fi`,
+		})
+		w := startScript(t, idle)
+		w.ctx, w.log, w.canceled = t.Context(), newLogger(io.Discard), syscall.SIGTERM
+		w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+		w.finish(policy.ExitLost)
+		if w.log.flush(); exists("requeued") != requeues {
+			t.Errorf("%s: the job was requeued: %t", line, !requeues)
+		}
+	}
+}
+
 func TestStandInsOutlastTMPDIRAndAreHiddenFromSubmittedJob(t *testing.T) {
-	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"`, "srun": "echo step"})
+	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"; env | grep ` + standInPrefix + `; "$STEP"`, "srun": "echo step"})
 	t.Setenv("TMPDIR", t.TempDir())
 	s, err := newStandIns("7", false, func(string) {})
 	check(t, err)
 	defer s.close()
-	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; sbatch`)
+	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; STEP=$(command -v srun) sbatch`)
 	cmd.Env = s.addTo(os.Environ())
-	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\n" {
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\nstep\n" {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -116,7 +116,7 @@ func StandIn(argv []string, stderr io.Writer) Result {
 	}
 	env := os.Environ()
 	if !slices.Contains(launcherNames, argv[0]) {
-		return s.reportFailedStart(proctree.Become(argv, env))
+		return s.reportFailedStart(proctree.Become(argv, withoutStandIns(env)))
 	}
 	if _, err := os.Stat(file("overlap")); err == nil {
 		mayOverlap := true
@@ -161,6 +161,21 @@ func hideStandIns(name string) error {
 		return errors.New(path + " is a link to rollcall; remove it")
 	}
 	return nil
+}
+
+// withoutStandIns returns the environment for a job that outlasts the stand-ins. It must follow hideStandIns.
+func withoutStandIns(env []string) (kept []string) {
+	for _, entry := range env {
+		name, value, _ := strings.Cut(entry, "=")
+		if filepath.Dir(value) == os.Getenv(standInVariable) {
+			path, _ := proctree.LookPath(filepath.Base(value))
+			entry = name + "=" + path
+		}
+		if name != standInVariable {
+			kept = append(kept, entry)
+		}
+	}
+	return kept
 }
 
 // reportFailure reports whether a wrapper has received the failure of a launcher.

@@ -144,7 +144,7 @@ func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children
 }
 
 func (w *wrapper) forward(s syscall.Signal) {
-	// A script's trap can send the signal to its process group. Slurm refuses to requeue a job that was really canceled.
+	// A script's trap can send the signal to its process group. A job that was really canceled is never requeued.
 	if s == syscall.SIGTERM && w.Script && !w.trapEnd.IsZero() {
 		w.doubt.Store(new("the wrapper got SIGTERM while it was ending the script, either from Slurm or from one of the script's traps"))
 		return
@@ -285,7 +285,7 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 	case w.wasEndedByGuard():
 		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
 		return Result{Code: CodeLost}
-	case exit == policy.ExitCanceled:
+	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.hasAnsweredWarning():
 		return Result{Signal: w.canceled}
 	case exit == policy.ExitLost && (w.requeue() || !w.isReplaced()):
 		return Result{Code: CodeLost}
@@ -300,6 +300,11 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 		}
 	}
 	return resultOf(w.tree)
+}
+
+// hasAnsweredWarning reports whether a batch script has got a signal to end, and may have submitted its successor.
+func (w *wrapper) hasAnsweredWarning() bool {
+	return w.canceled != 0 && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(w.ctx)
 }
 
 // resultOf returns the result of a command that has exited.

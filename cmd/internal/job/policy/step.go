@@ -41,7 +41,7 @@ type Config struct {
 	// Scheduled is true if the nodes belong to a scheduler's allocation, from which the scheduler can remove them.
 	Scheduled bool
 	// IsBatchJob is true if a launcher's job has a batch script. A signal may then be a warning instead of a cancellation,
-	// so a loss still counts after it. The scheduler refuses to requeue a job that was really canceled.
+	// so a loss still counts after it. A job that was really canceled no longer runs, and so is not requeued.
 	IsBatchJob bool
 	// LeavesEndToScheduler is true if a guard that has lost its launcher must wait until the scheduler has noticed that.
 	LeavesEndToScheduler bool

@@ -153,7 +153,8 @@ func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, refusal
 			return outcome, err
 		case s.MayRequeue:
 			outcome = "requeued"
-			_, refusal = run(ctx, "scontrol", "requeue", j.id())
+			// Without Incomplete, Slurm also requeues a job that was canceled after the question above.
+			_, refusal = run(ctx, "scontrol", "requeue", "Incomplete", j.id())
 		case cancel:
 			outcome = "canceled"
 			_, refusal = run(ctx, "scancel", j.id())
@@ -186,17 +187,21 @@ func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 		case left > margin:
 			pause = min(left-margin, recheckTime)
 		default:
-			return !j.mayHaveSuccessor(ctx)
+			return !j.MayHaveSuccessor(ctx)
 		}
 	}
 	return false
 }
 
-// mayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
+// MayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
 // do the same work. Slurm records the session of the submitter, and only a caller outside a step shares that session.
-func (j *Job) mayHaveSuccessor(ctx context.Context) bool {
-	if !slices.ContainsFunc(codeLines(j.script(ctx)), submission.MatchString) {
+func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
+	lines := codeLines(j.script(ctx))
+	switch {
+	case !slices.ContainsFunc(lines, submission.MatchString):
 		return false
+	case slices.ContainsFunc(lines, newSession.MatchString):
+		return true
 	}
 	session, _ := unix.Getsid(0)
 	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")

@@ -190,7 +190,7 @@ func TestServiceRequeuesOnlyJobsWithoutRunningWrapper(t *testing.T) {
 			'write batch_script 2 -') echo 'rollcall run --restart 1 -- srun a; [ $? = 75 ] && b';;
 			write*) printf '#SBATCH --no-kill\nrollcall run --restart 1 -- srun a\n';;
 			*'step 3') echo 'StepId=3.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1';;
-			requeue*) echo $2 >> requeued;; esac`,
+			requeue*) echo $3 >> requeued;; esac`,
 	})
 	err := BeforeDown(t.Context(), []string{"n2"}, 75, func(string, ...any) {})
 	if requeued, _ := os.ReadFile("requeued"); err != nil || string(requeued) != "4\n" {
