@@ -77,6 +77,21 @@ func (m *Machine) renewMissingReports() {
 	}
 }
 
+// resetRejoinedReports stores an empty report for each member that has rejoined while the verdict lists its check.
+// Otherwise the leader would repeat a finding of the previous incarnation, which a daemon of 0.5 never withdraws.
+func (m *Machine) resetRejoinedReports() {
+	if m.roster.own == nil {
+		return
+	}
+	for _, member := range m.roster.own.Members {
+		if m.verdict.hasLasting(member.Name) && !slices.Contains(m.lastMembers, member) {
+			m.reports.entries = slices.DeleteFunc(m.reports.entries, func(r received) bool { return r.From == member.Name })
+			m.reports.entries = append(m.reports.entries, received{&Message{From: member.Name}, m.now})
+		}
+	}
+	m.lastMembers = m.roster.own.Members
+}
+
 // isSameFailure reports whether two failures of a check have the same message, apart from its numbers.
 func isSameFailure(a, b Symptom) bool {
 	return slices.Equal(strings.FieldsFunc(a.Detail, unicode.IsDigit), strings.FieldsFunc(b.Detail, unicode.IsDigit))

@@ -42,6 +42,7 @@ type Machine struct {
 	waiting        []view.Identity // waiting lists the nodes whose hello has had no answer.
 	heard          received        // heard is the message that brought the verdict. It is empty if none is known.
 	verdict        Verdict
+	lastMembers    []view.Identity // lastMembers lists this node's group in the last view that contained this node.
 
 	// reports and summaries are kept until another node is known to be the leader or the root. Their senders do not
 	// notice if this node loses the role and is elected again.
@@ -188,6 +189,7 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 	old := m.roster
 	m.roster = newRoster(c, m.config.Self, old.self.Group)
 	m.noteReturns()
+	m.resetRejoinedReports()
 	m.endObsoleteTrials()
 	m.expire()
 	r := &m.roster

@@ -139,3 +139,27 @@ func TestRepairedCheckClearsInMixedCluster(t *testing.T) {
 		}
 	}
 }
+
+// TestFailedCheckEndsWhenItsNodeRejoinsWithOlderRelease returns a repaired node while the verdict lists its check.
+// The node then runs 0.5, which sends no report.
+func TestFailedCheckEndsWhenItsNodeRejoinsWithOlderRelease(t *testing.T) {
+	for name, rejoin := range map[string]func(w *world){
+		"it is never seen out": func(w *world) { w.nodes[6].Incarnation++; w.disconnect(removalTime/2, true, w.nodes[6]) },
+		"it returns quickly":   func(w *world) { w.disconnect(second, true, w.nodes[6]) },
+		"the root has to wait": func(w *world) { w.start(w.nodes[0], true); w.disconnect(20*second, true, w.nodes[6]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(5) {
+				w := newWorld(racks, seed)
+				w.failChecks(w.nodes[6], "disk")
+				w.run(w.between(time.Minute, 90*second))
+				w.nodes[6].forgetful, w.nodes[6].unprobing = true, true
+				rejoin(w)
+				if w.run(settleOne); !w.shows(nil, anyNode) {
+					t.Fatalf("D4: seed %d: the root still shows %q", seed, w.nodes[0].labels())
+				}
+				w.keeps(t, 3*time.Minute)
+			}
+		})
+	}
+}
