@@ -309,8 +309,10 @@ func (m *Machine) sendReport() {
 	if m.isHostPending && !m.hasVerdict() { // The report could withdraw a failure that the previous daemon reported.
 		return
 	}
-	// Only a report clears a lasting finding, so even an empty one is repeated until the finding is gone.
-	isEmpty := !m.hasClaims() && (m.inheritsReport || !m.verdict.hasLasting(m.config.Self))
+	// Only a report clears a lasting finding, so even an empty one is repeated until the finding is gone. A restarted
+	// daemon that receives no verdict must assume that such a finding exists.
+	mayBeListed := m.verdict.hasLasting(m.config.Self) || m.config.Resumed && !m.hasVerdict()
+	isEmpty := !m.hasClaims() && (m.inheritsReport || !mayBeListed)
 	if leader := m.roster.leader(); leader != "" && m.isDue(&m.report, isEmpty, changeGap) {
 		m.sendByName(leader, m.newMessage(Message{Kind: kindReport, Claims: m.ownClaims(), NoTCP: m.accused}))
 	}

@@ -163,3 +163,19 @@ func TestFailedCheckEndsWhenItsNodeRejoinsWithOlderRelease(t *testing.T) {
 		})
 	}
 }
+
+// TestRemovedCheckClearsWithoutVerdict restarts a daemon that can send reports, but cannot learn of its own finding.
+func TestRemovedCheckClearsWithoutVerdict(t *testing.T) {
+	w := newWorld(shape{4, 2, 1}, 1) // In a group of two, no finding names the firewall.
+	sick := w.nodes[7]
+	w.failChecks(sick, "disk")
+	sick.firewalled = true
+	w.run(3 * time.Minute)
+	w.start(sick, true)
+	w.step(sick, degraded.Input{HostChecked: true, HostPending: true})
+	w.keeps(t, 3*time.Minute, "node n7 check_hung")
+	w.failChecks(sick)
+	if w.run(time.Minute); !w.shows(nil, func(n *node) bool { return n.Group != sick.Group }) {
+		t.Errorf("D4: the root still shows %q", w.nodes[0].labels())
+	}
+}
