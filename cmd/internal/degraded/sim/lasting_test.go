@@ -179,3 +179,17 @@ func TestRemovedCheckClearsWithoutVerdict(t *testing.T) {
 		t.Errorf("D4: the root still shows %q", w.nodes[0].labels())
 	}
 }
+
+// TestFailingGroupIsNamedAfterSharedFailure repairs two of three groups that fail the same check.
+func TestFailingGroupIsNamedAfterSharedFailure(t *testing.T) {
+	w := newWorld(shape{3, 12, 1}, 1)
+	for _, n := range w.nodes {
+		w.failChecks(n, "/lustre")
+	}
+	w.run(3 * time.Minute)
+	for _, n := range w.nodes[:24] {
+		w.failChecks(n)
+	}
+	w.run(time.Minute)
+	w.keeps(t, time.Minute, "group g2 check_hung")
+}
