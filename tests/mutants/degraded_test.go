@@ -116,7 +116,7 @@ var degradedMutants = []mutant{
 	},
 	{
 		name:    "a node stops withdrawing a listed check",
-		patches: []patch{{degradedDir + "spread.go", "!m.verdict.hasLasting(m.config.Self)", "true"}},
+		patches: []patch{{degradedDir + "spread.go", "!mayBeListed)", "!mayBeListed || true)"}},
 		check:   degradedSim + "TestFailedCheckOutlastsLossOfOutgoingTCP", breaks: "D4",
 	},
 	{
