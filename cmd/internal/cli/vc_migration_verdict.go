@@ -70,7 +70,7 @@ func (w *migrationWatch) judge(v *watchedVM, d *publish.VirtualDocument) (vmVerd
 	switch {
 	case m.State == publish.MachineUnknown:
 		return vmPending, m.Why
-	case m.Moving || migration != nil && migration.Outcome == "":
+	case m.Moving || migration != nil && migration.Outcome == "" && (!w.retried || m.Stays == ""):
 		return vmPending, "it is migrating"
 	case m.Host != v.origin && m.State == publish.MachineWaits:
 		return vmPending, cmp.Or(lastLine(m.Why), "its new host has not reported it yet")

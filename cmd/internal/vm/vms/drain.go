@@ -27,6 +27,8 @@ const (
 	busyGuestRetryDelay = 10 * time.Minute
 	// capacityCheckInterval limits how often the host searches for a destination for a VM that has none.
 	capacityCheckInterval = 5 * time.Second
+	// outcomeTimeout is how long a migration that the table has ended may lack its outcome before the round ends.
+	outcomeTimeout = time.Minute
 	// reasonsMax is the number of failed attempts that the reason for a VM lists.
 	reasonsMax = 4
 )
@@ -43,6 +45,8 @@ type drainRound struct {
 	failures []drainFailure
 	ordering bool      // ordering is set while an order for the VM awaits its confirmation.
 	searchAt time.Time // searchAt is the earliest time of the next search for a destination.
+	// outcomeDue is when the round stops waiting for the outcome of an ended migration. It is zero if none is missing.
+	outcomeDue time.Time
 
 	retryAt time.Time // retryAt is when the next round begins. It is zero until this round has ended.
 	since   uint64    // since is the VM's Since when the round ended.
@@ -140,10 +144,15 @@ func (d *drainer) update(in *drainInput) (active int) {
 	}
 	for id, r := range rounds {
 		if r.hasEnded() && (retryAll || in.now.After(r.retryAt)) {
-			*r = drainRound{seen: r.seen}
+			*r = drainRound{seen: r.seen, outcomeDue: r.outcomeDue}
 		}
 		report := in.reports[id]
 		r.count(&report, in.hosts)
+	}
+	for _, m := range allVMs(in.table) {
+		if r, report := rounds[m.ID], in.reports[m.ID]; r != nil {
+			r.awaitOutcome(m, &report, in.now)
+		}
 	}
 	d.rounds = rounds
 	return active
@@ -211,6 +220,19 @@ func (r *drainRound) count(report *publish.MachineReport, hosts []virtual.Host) 
 		f.host = ""
 	}
 	r.seen, r.failures = ordered, append(r.failures, f)
+}
+
+// awaitOutcome ends the round with a reason if rollcall-vmd fails to end a migration, for example because QEMU hangs.
+func (r *drainRound) awaitOutcome(m *virtual.Machine, report *publish.MachineReport, now time.Time) {
+	switch {
+	case m.Moving || !isUndecided(report):
+		r.outcomeDue = time.Time{}
+	case r.outcomeDue.IsZero():
+		r.outcomeDue = now.Add(outcomeTimeout)
+	case now.After(r.outcomeDue) && !r.hasEnded():
+		r.failures = append(r.failures, drainFailure{why: "its last migration could not be ended (see the log of rollcall-vmd)"})
+		r.end(m, now)
+	}
 }
 
 func (r *drainRound) hasEnded() bool { return !r.retryAt.IsZero() }

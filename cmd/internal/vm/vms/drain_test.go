@@ -215,3 +215,25 @@ func TestDrainWaitsForPausedGuest(t *testing.T) {
 		t.Errorf("the drain ordered %+v", orders)
 	}
 }
+
+// TestDrainExplainsMigrationWithoutOutcome covers a QEMU that does not answer. rollcall-vmd then cannot end the
+// migration, and repeats its report without an outcome.
+func TestDrainExplainsMigrationWithoutOutcome(t *testing.T) {
+	r := newDrainRig(t)
+	o := r.drainer.next(&r.drainInput)[1]
+	r.give(o)
+	r.drainer.confirm(1, o.To, nil)
+	m := *r.vm()
+	r.reports[1] = publish.MachineReport{
+		ID: 1, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Over: r.now, Why: "QEMU does not answer"},
+		Migration: &publish.Migration{Ordered: m.Since, To: m.Next, Phase: publish.MigrationPreparing},
+	}
+	r.give(virtual.Order{Kind: virtual.OrderStay, Names: "db1", Host: "cn001", Version: m.Since})
+	for range 3600 {
+		r.now = r.now.Add(time.Second)
+		if len(r.drainer.next(&r.drainInput)) > 0 || r.drainer.reason(r.vm()) != "" {
+			return
+		}
+	}
+	t.Error("after an hour, the drain has neither tried again nor given a reason")
+}
