@@ -58,8 +58,31 @@ type applicant struct {
 	hasLeft  *atomic.Bool // hasLeft is true once the connection is closed.
 }
 
+// strangersMax is the number of other users' connections that may wait to be closed. Further connections are not
+// accepted meanwhile, so that the guard keeps its descriptors.
+const strangersMax = 512
+
+// closeStrangers closes other users' connections on a single thread. A connection can carry a descriptor whose close
+// blocks, and Go ends a process that has 10,000 threads.
+func closeStrangers(strangers <-chan net.Conn) {
+	for conn := range strangers {
+		conn.Close()
+	}
+}
+
+// refuseDescriptors keeps clients from sending descriptors. It has no effect before Linux 6.16.
+func refuseDescriptors(entrance net.Listener) {
+	if raw, err := entrance.(*net.UnixListener).SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSRIGHTS, 0) })
+	}
+}
+
 // acceptRanks passes each rank that has named its plan to arrived.
 func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*applicant)) {
+	refuseDescriptors(entrance)
+	strangers := make(chan net.Conn, strangersMax)
+	defer close(strangers)
+	go closeStrangers(strangers)
 	for {
 		conn, err := entrance.Accept()
 		if err != nil && sleep(ctx, syncRetryTime) {
@@ -67,11 +90,15 @@ func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*appli
 		} else if err != nil {
 			return
 		}
+		if !isOwnUser(conn.(*net.UnixConn)) {
+			strangers <- conn
+			continue
+		}
 		go func() {
 			hasLeft := new(atomic.Bool)
 			defer hasLeft.Store(true)
 			defer conn.Close()
-			for isOwn := isOwnUser(conn.(*net.UnixConn)); isOwn; {
+			for {
 				a := &applicant{conn: conn, hasLeft: hasLeft}
 				if readNumber(conn, &a.restarts) != nil {
 					return
