@@ -98,6 +98,24 @@ func TestDaemonsRunInNamespacesOfTheirOwn(t *testing.T) {
 	}
 }
 
+// TestCrashLetsNoProcessReact starts many pairs of processes, of which each writes a file as soon as the other ends.
+func TestCrashLetsNoProcessReact(t *testing.T) {
+	const pairs = 50
+	c, dir := up(t, 1), t.TempDir()
+	script := exec.Command("bash", "-c", fmt.Sprintf(`for _ in {1..%d}; do
+		(exec 3> >(echo >>started; read; echo >>reacted); wait $!; echo >>reacted) &
+	done; wait`, pairs))
+	script.Dir = dir
+	must.Do(t, c.StartOn("n01", script))
+	must.Await(t, time.Minute, "all pairs run", func() bool { text, _ := os.ReadFile(dir + "/started"); return len(text) == pairs })
+	_, err := c.Crash("n01")
+	must.Do(t, err)
+	_ = script.Wait()
+	if text, _ := os.ReadFile(dir + "/reacted"); len(text) > 0 {
+		t.Errorf("%d processes reacted to the crash of their own node", len(text))
+	}
+}
+
 // TestTiedDaemonsOutliveThreads checks that daemons survive when the Go runtime ends threads. The kernel sends the
 // parent-death signal when the thread that started the child exits, not when the process does.
 func TestTiedDaemonsOutliveThreads(t *testing.T) {

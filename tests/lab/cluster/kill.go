@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 )
@@ -38,7 +40,12 @@ func (n *Node) killAll() error {
 		if err != nil || len(handles) == 0 {
 			return err
 		}
+		// As in a power failure, no process may react to the end of another, so all are stopped first. Children are
+		// killed before their parents, because the kernel continues a stopped process group that becomes orphaned.
 		for _, h := range handles {
+			err = errors.Join(err, h.signal(syscall.SIGSTOP))
+		}
+		for _, h := range slices.Backward(handles) {
 			err = errors.Join(err, h.signal(syscall.SIGKILL))
 		}
 		for _, h := range handles {
@@ -51,21 +58,25 @@ func (n *Node) killAll() error {
 	}
 }
 
-// processes returns handles for the processes that run on the node, except for the calling process.
+// processes returns handles for the processes that run on the node, except for the calling process. The oldest
+// process comes first.
 func (n *Node) processes() (handles []handle, err error) {
 	all, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
+	var found []process
 	for _, entry := range all {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		p, err := identify(pid)
-		if err != nil || !n.runs(pid) {
-			continue
+		if p, err := identify(pid); err == nil && n.runs(pid) {
+			found = append(found, p)
 		}
+	}
+	slices.SortFunc(found, func(a, b process) int { return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.PID, b.PID)) })
+	for _, p := range found {
 		if h, err := p.open(); err == nil {
 			handles = append(handles, h)
 		}
