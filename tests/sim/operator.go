@@ -82,25 +82,45 @@ func (w *World) followProcedure(founders []*host) {
 		w.Run(time.Second)
 		w.rejoinAll()
 	case code == awaiting.Quorum, code == awaiting.Isolated, code == awaiting.SeatsQuorum:
-		hasSeat := func(h *host) bool {
-			return h.up && h.kernel.Registers[control.SeatAt(w.Top)].State == control.RegisterMember
-		}
-		if other := slices.IndexFunc(w.hosts, hasSeat); !hasSeat(h) && other >= 0 {
-			h = w.hosts[other]
-		}
-		h.command(control.OrderRecover, 0)
+		w.removeLostVoters(h, founders)
 	case code == awaiting.Vote:
 		h.command(control.OrderRecover, 0)
 	case code == awaiting.InstanceNotOver:
-		for _, founder := range founders {
-			founder.command(control.OrderAbandon, w.ledger.head.instance)
-		}
+		w.abandonInstance(founders)
 	case code == awaiting.Founders:
-		for _, founder := range w.ranked[:w.Founders] {
-			if !founder.up {
-				founder.disk = nil
-				founder.powerOn()
-			}
+		w.replaceLostFounders()
+	}
+}
+
+// removeLostVoters runs `rollcall recover` on h, or on another host if h has no seat. If no seat remains, the instance
+// must be abandoned, which takes a majority of the founders.
+func (w *World) removeLostVoters(h *host, founders []*host) {
+	hasSeat := func(h *host) bool {
+		return h.up && h.kernel.Registers[control.SeatAt(w.Top)].State == control.RegisterMember
+	}
+	switch other := slices.IndexFunc(w.hosts, hasSeat); {
+	case hasSeat(h):
+		h.command(control.OrderRecover, 0)
+	case other >= 0:
+		w.hosts[other].command(control.OrderRecover, 0)
+	case 2*len(founders) <= w.Founders:
+		w.replaceLostFounders()
+	default:
+		w.abandonInstance(founders)
+	}
+}
+
+func (w *World) abandonInstance(founders []*host) {
+	for _, founder := range founders {
+		founder.command(control.OrderAbandon, w.ledger.head.instance)
+	}
+}
+
+func (w *World) replaceLostFounders() {
+	for _, founder := range w.ranked[:w.Founders] {
+		if !founder.up {
+			founder.disk = nil
+			founder.powerOn()
 		}
 	}
 }
