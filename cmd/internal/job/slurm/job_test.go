@@ -231,3 +231,23 @@ func TestTimeLimitIsLeftOnlyToScriptThatHasSubmittedAJob(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlySbatchInAnotherSessionCountsAsSuccessorUnseen(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": "", "scontrol": "cat script"})
+	for line, want := range map[string]bool{
+		`srun ./app && sbatch post.sh`:                   false,
+		`srun ./app "a b"; sbatch post.sh`:               false,
+		`srun bash worker.sbatch`:                        false,
+		`srun -n1 sbatch next.sh`:                        true,
+		`ssh login /usr/bin/sbatch next.sh`:              true,
+		`trap 'ssh login "cd $PWD && sbatch n.sh"' TERM`: true,
+		`trap "ssh login \"cd $PWD; sbatch n.sh\"" TERM`: true,
+	} {
+		if err := os.WriteFile("script", []byte(line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := (&Job{getenv: func(string) string { return "" }}).MayHaveSuccessor(t.Context()); got != want {
+			t.Errorf("%s: got %t", line, got)
+		}
+	}
+}

@@ -18,8 +18,9 @@ var (
 	wrapperCall = regexp.MustCompile(`\brollcall\b.* run\b`)
 	restartCall = regexp.MustCompile(`\brollcall\b.* run\b.* --restart\b`)
 	submission  = regexp.MustCompile(`\bsbatch\b`)
-	// newSession matches a call of sbatch from a session other than the script's.
-	newSession = regexp.MustCompile(`\b(ssh|rsh|setsid|srun)\b.*\bsbatch\b`)
+	// newSession matches a call of sbatch from a session other than the script's. Outside quotes, ";", "&" and "|"
+	// end the command that starts the session.
+	newSession = regexp.MustCompile(`\b(ssh|rsh|setsid|srun)\b(?:[^;&|'"]|\\.|'[^']*'|"[^"]*")*(?:'[^']*|"[^"]*)?[\s/'"]sbatch\b`)
 	// launcherCall matches a program that takes its nodes from Slurm's variables.
 	launcherCall = regexp.MustCompile(`(?:^|[\s/(;&|])(srun|mpirun|mpiexec|ibrun|orterun|prterun)(?:\.\w+)?\s`)
 	// stateTest matches a test of a file or of the number of restarts, by which scripts look for a checkpoint.
