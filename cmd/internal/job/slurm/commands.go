@@ -204,8 +204,14 @@ func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
 		return true
 	}
 	session, _ := unix.Getsid(0)
-	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")
-	return err != nil || j.StepNodes != nil || slices.Contains(strings.Fields(text), strconv.Itoa(session))
+	for range attemptsMax {
+		text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")
+		if err == nil {
+			return j.StepNodes != nil || slices.Contains(strings.Fields(text), strconv.Itoa(session))
+		}
+		_, _ = j.AwaitStatus(ctx) // This waits until slurmctld answers again.
+	}
+	return true
 }
 
 // timeLeft matches a duration of the form [[DAYS-]HOURS:]MINUTES:SECONDS. squeue prints INVALID for a negative one.

@@ -251,3 +251,15 @@ func TestOnlySbatchInAnotherSessionCountsAsSuccessorUnseen(t *testing.T) {
 		}
 	}
 }
+
+func TestQuestionForSuccessorIsRepeatedUntilAnswered(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `[ -e asked ] || { : >asked; echo 'Socket timed out' >&2; exit 1; }`,
+		"scontrol": "echo sbatch next.sh",
+	})
+	synctest.Test(t, func(t *testing.T) {
+		if (&Job{getenv: func(string) string { return "" }}).MayHaveSuccessor(t.Context()) {
+			t.Error("one unanswered request counts as a successor")
+		}
+	})
+}
