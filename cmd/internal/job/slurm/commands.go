@@ -153,8 +153,7 @@ func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, refusal
 			return outcome, err
 		case s.MayRequeue:
 			outcome = "requeued"
-			// Without Incomplete, Slurm also requeues a job that was canceled after the question above.
-			_, refusal = run(ctx, "scontrol", "requeue", "Incomplete", j.id())
+			_, refusal = run(ctx, j.requeueCommand()...)
 		case cancel:
 			outcome = "canceled"
 			_, refusal = run(ctx, "scancel", j.id())
@@ -164,6 +163,16 @@ func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, refusal
 		}
 	}
 	return outcome, refusal
+}
+
+// requeueCommand returns the command that requeues the job. Incomplete keeps Slurm from requeuing a job that has just
+// been canceled. A federation ignores such a request for a job that runs outside the cluster of its submission.
+func (j *Job) requeueCommand() []string {
+	const firstFederatedID = 1 << 26
+	if id, _ := strconv.ParseUint(j.id(), 10, 32); id >= firstFederatedID {
+		return []string{"scontrol", "requeue", j.id()}
+	}
+	return []string{"scontrol", "requeue", "Incomplete", j.id()}
 }
 
 // EndsAsNodeFailure reports whether Slurm gives a batch job the state NODE_FAIL when it sets one of the job's nodes

@@ -263,3 +263,13 @@ func TestQuestionForSuccessorIsRepeatedUntilAnswered(t *testing.T) {
 		}
 	})
 }
+
+// TestFederatedJobIsRequeued imitates the job's origin cluster, where a job that runs on a sibling is pending.
+func TestFederatedJobIsRequeued(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": `echo 'RUNNING 1 1 0 n1 n[1-3]'`, "scontrol": `[ $2 = Incomplete ] || : >requeued`})
+	j := &Job{getenv: func(name string) string { return map[string]string{"SLURM_JOB_ID": "67108871"}[name] }}
+	outcome, err := j.Requeue(t.Context(), false)
+	if _, missing := os.Stat("requeued"); missing != nil {
+		t.Errorf("the job still runs, but the result is %q, %v", outcome, err)
+	}
+}
