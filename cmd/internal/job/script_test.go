@@ -105,12 +105,12 @@ func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
 }
 
 func TestStandInsOutlastTMPDIRAndAreHiddenFromSubmittedJob(t *testing.T) {
-	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"; env | grep ` + standInPrefix + `; "$STEP"`, "srun": "echo step"})
+	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"; env | grep ` + standInPrefix + `; $STEP`, "srun": "echo step"})
 	t.Setenv("TMPDIR", t.TempDir())
 	s, err := newStandIns("7", false, func(string) {})
 	check(t, err)
 	defer s.close()
-	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; STEP=$(command -v srun) sbatch`)
+	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; STEP="$(command -v srun) -l" sbatch`)
 	cmd.Env = s.addTo(os.Environ())
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\nstep\n" {
 		t.Errorf("got %q, %v", out, err)

@@ -165,14 +165,17 @@ func hideStandIns(name string) error {
 
 // withoutStandIns returns the environment for a job that outlasts the stand-ins. It must follow hideStandIns.
 func withoutStandIns(env []string) (kept []string) {
+	dir := os.Getenv(standInVariable)
 	for _, entry := range env {
 		name, value, _ := strings.Cut(entry, "=")
-		if filepath.Dir(value) == os.Getenv(standInVariable) {
-			path, _ := proctree.LookPath(filepath.Base(value))
-			entry = name + "=" + path
+		for _, program := range standInNames {
+			if link := filepath.Join(dir, program); dir != "" && strings.Contains(value, link) {
+				path, _ := proctree.LookPath(program)
+				value = strings.ReplaceAll(value, link, cmp.Or(path, program))
+			}
 		}
 		if name != standInVariable {
-			kept = append(kept, entry)
+			kept = append(kept, name+"="+value)
 		}
 	}
 	return kept
