@@ -312,3 +312,23 @@ func TestRemovedNodeHearsFirstView(t *testing.T) {
 		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
 	}
 }
+
+// TestGroupOfClusterWithVMsIsReformedByOneNode lets a group lose its quorum. With VMs, the root cannot know which
+// survivors have already given up their incarnations, so the first view must not depend on them.
+func TestGroupOfClusterWithVMsIsReformedByOneNode(t *testing.T) {
+	o := multiGroup(4, 7)
+	o.Kernel, o.Virtual = true, true
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 1, "")
+	s.expect("the VM runs", func() bool { return s.vmsRun(s.hosts, 1) })
+	g := s.hostsIn(3)
+	before := map[uint64]bool{}
+	for _, h := range g {
+		before[h.reg.Incarnation] = true
+	}
+	each(g[:4], (*host).powerOff)
+	s.agree(s.except(g[:4]...), time.Minute)
+	if kept := slices.DeleteFunc(g[4:], func(h *host) bool { return !before[h.reg.Incarnation] }); len(kept) > 1 {
+		t.Errorf("%d survivors have kept their incarnations", len(kept))
+	}
+}

@@ -279,8 +279,10 @@ func (l *leaderlessNodes) whySpent(h *hostState, n *node.Handle, slot uint16) st
 }
 
 // sendReformRequests sends MessageDecree to each appointed host that answers heartbeats and has not yet reported its
-// new generation. The message lists the survivors that keep their slots. It omits a node that has not asked again since
-// its own appointment failed, because its register is probably gone. The result reports whether any message was sent.
+// new generation. The message lists the survivors that keep their slots, and omits those whose registers may be gone.
+// That applies to a node that has not asked again since its own appointment failed. It also applies to all nodes if the
+// cluster has VMs, because the root then ends the old generation as soon as its leader asks (see leader.MustReform).
+// The result reports whether any message was sent.
 func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.Handle) (sent bool) {
 	t := h.tally(level)
 	for s := range n.Leader().Proposal().New.Groups() {
@@ -296,8 +298,8 @@ func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.
 				continue
 			}
 			seq = max(seq, o.standing.Seq)
-			own, isOutdated := &o.standing, o.at <= o.triedAt && o.peer.Name != entry.Name
-			if own.Ballot != 0 && own.Slot < rules.Slots && own.Ballot.Generation() < entry.Below.Generation() && !isOutdated {
+			own, mayBeGone := &o.standing, len(n.Leader().Roster().Virtual) > 0 || o.at <= o.triedAt && o.peer.Name != entry.Name
+			if own.Ballot != 0 && own.Slot < rules.Slots && own.Ballot.Generation() < entry.Below.Generation() && !mayBeGone {
 				survivors = survivors.With(rules.Entry{Slot: o.standing.Slot, Peer: o.peer})
 			}
 		}
