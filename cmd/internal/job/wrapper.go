@@ -152,6 +152,9 @@ func (w *wrapper) forward(s syscall.Signal) {
 	if (s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
+	if w.trial != nil && (s == syscall.SIGUSR1 || s == syscall.SIGUSR2) {
+		w.trial.isWarned = true
+	}
 	if w.tree != nil {
 		w.tree.Forward(s)
 	}
@@ -285,7 +288,7 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 	case w.wasEndedByGuard():
 		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
 		return Result{Code: CodeLost}
-	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.hasAnsweredWarning():
+	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.canceled != 0 && w.hasAnsweredWarning():
 		return Result{Signal: w.canceled}
 	case exit == policy.ExitLost && (w.requeue() || !w.isReplaced()):
 		return Result{Code: CodeLost}
@@ -302,9 +305,10 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 	return resultOf(w.tree)
 }
 
-// hasAnsweredWarning reports whether a batch script has got a signal to end, and may have submitted its successor.
+// hasAnsweredWarning reports whether a batch script has got a warning signal, and may have submitted its successor.
 func (w *wrapper) hasAnsweredWarning() bool {
-	return w.canceled != 0 && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(w.ctx)
+	isWarned := w.canceled != 0 || w.trial != nil && w.trial.isWarned
+	return isWarned && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(w.ctx)
 }
 
 // resultOf returns the result of a command that has exited.
