@@ -20,7 +20,7 @@ var (
 	submission  = regexp.MustCompile(`\bsbatch\b`)
 	// newSession matches a call of sbatch from a session other than the script's. Outside quotes, ";", "&" and "|"
 	// end the command that starts the session.
-	newSession = regexp.MustCompile(`\b(ssh|rsh|setsid|srun)\b(?:[^;&|'"]|\\.|'[^']*'|"[^"]*")*(?:'[^']*|"[^"]*)?[\s/'"]sbatch\b`)
+	newSession = regexp.MustCompile(`\b(ssh|rsh|setsid|srun)\b(?:[^;&|'"]|\\.|'[^']*'|"[^"]*")*(?:[\s/'"]|(?:'[^']*|"[^"]*)[^\w.])sbatch\b`)
 	// launcherCall matches a program that takes its nodes from Slurm's variables.
 	launcherCall = regexp.MustCompile(`(?:^|[\s/(;&|])(srun|mpirun|mpiexec|ibrun|orterun|prterun)(?:\.\w+)?\s`)
 	// stateTest matches a test of a file or of the number of restarts, by which scripts look for a checkpoint.
