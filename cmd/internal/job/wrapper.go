@@ -307,8 +307,10 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 
 // hasAnsweredWarning reports whether a batch script has got a warning signal, and may have submitted its successor.
 func (w *wrapper) hasAnsweredWarning() bool {
+	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	defer cancel()
 	isWarned := w.canceled != 0 || w.trial != nil && w.trial.isWarned
-	return isWarned && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(w.ctx)
+	return isWarned && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(ctx)
 }
 
 // resultOf returns the result of a command that has exited.

@@ -205,6 +205,9 @@ func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 // MayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
 // do the same work. Slurm records the session of the submitter, and only a caller outside a step shares that session.
 func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
+	if j.script(ctx) == "" {
+		_, _ = j.AwaitStatus(ctx) // The request is repeated when slurmctld answers again.
+	}
 	lines := codeLines(j.script(ctx))
 	switch {
 	case !slices.ContainsFunc(lines, submission.MatchString):
