@@ -50,8 +50,13 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a founder forgets an earlier proposer while they write one after the other",
-		patches: []patch{{"internal/bootstrap/propose.go", "f.mayVote(n, name, 2*turnLength(n))", "f.mayVote(n, name, turnLength(n))"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "2*turnLength(n)))", "turnLength(n)))"}},
 		check:   "sim TestSlowFoundersStopCompeting", breaks: "want at most 3",
+	},
+	{
+		name:    "a founder with a fast disk waits two turns for a failed proposer",
+		patches: []patch{{"internal/bootstrap/propose.go", "min(n.Now().Since(f.queriedAt[0]), 2*turnLength(n))", "2*turnLength(n)"}},
+		check:   "sim TestRestartSkipsTwoFailedFounders", breaks: "the recovery took",
 	},
 	{
 		name:    "a group without founders waits for the record of its host",

@@ -33,6 +33,7 @@ func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 // query asks the daemons that may know the cluster, and the voters of every view that may still be running, for their
 // states. It also probes the voters' kernels.
 func (f *Founder) query(n Node) {
+	f.queriedAt = append(f.queriedAt[max(len(f.queriedAt)+1-int(turnLength(n)/PollInterval(n)), 0):], n.Now())
 	targets, known := n.KnownDaemons(), f.mergedRecord(n, answerTTL(n))
 	for _, v := range f.possibleVoters(&known) {
 		targets = n.Config().AppendPeer(targets, f.addressOf(v))

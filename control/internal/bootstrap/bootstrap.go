@@ -37,6 +37,8 @@ type Founder struct {
 	MemberHeardAt rules.Time
 	// nextQueryAt is when the next round of queries is due.
 	nextQueryAt rules.Time
+	// queriedAt holds the times of the latest rounds of queries, oldest first. It has as many as fit into one turn.
+	queriedAt []rules.Time
 	// viableSince is the time since which the nodes that answer would have enough votes and no record has changed, or
 	// zero if they would not have enough.
 	viableSince      rules.Time

@@ -121,10 +121,9 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 	if n.Register().Serves() {
 		r = r.With(rules.Entry{Slot: n.Register().Slot, Peer: n.Self()})
 	}
-	voters := f.Evidence.Voters
 	for _, p := range slices.Concat(founders, others) {
 		if r.Named(p.Name) != nil || f.isOmitted(p.Name) || !slices.Contains(n.Config().Founders, p.Name) &&
-			!slices.ContainsFunc(voters, func(v record.Voter) bool { return v.Name == p.Name }) {
+			!slices.ContainsFunc(f.Evidence.Voters, func(v record.Voter) bool { return v.Name == p.Name }) {
 			continue
 		}
 		if slot := member.FreeSlot(r, n.Config().FirstVoterSlot(), rules.Bitmap{}); slot < rules.Slots && r.At(slot) == nil {

@@ -95,15 +95,15 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 
 // proposers returns the founders that may propose now: the one whose proposal is under way, and then the others in the
 // configured order. A blank founder is among them only if all others are blank too, because it may have forgotten a
-// proposal of its own. An answer counts for two turns, because this node asks nothing during its own write, and the
-// other founder may begin a write just before that one ends.
+// proposal of its own. A founder drops out once it has missed a whole turn of queries. That can take two turns,
+// because this node asks nothing during its own write, and the other founder may begin a write just before that ends.
 func (f *Founder) proposers(n Node, known *record.InstanceRecord) []string {
 	order := slices.Clone(n.Config().Founders)
 	for _, v := range known.Votes {
 		order = slices.Insert(slices.DeleteFunc(order, func(name string) bool { return name == v.Proposer }), 0, v.Proposer)
 	}
 	present := slices.DeleteFunc(order, func(name string) bool {
-		return !f.mayVote(n, name, 2*turnLength(n)) || f.hasLeft(name) || f.missesProbes(n, name)
+		return !f.mayVote(n, name, min(n.Now().Since(f.queriedAt[0]), 2*turnLength(n))) || f.hasLeft(name) || f.missesProbes(n, name)
 	})
 	if recorded := f.withRecords(n, present); len(recorded) > 0 {
 		return recorded
@@ -198,7 +198,6 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 	if !record.Covers(&f.Evidence, &known) || !f.Restarts && f.registersSurvive(n, &known) || !f.MayTakePart(n, f.Proposed) {
 		return false
 	}
-	mayVote := func(name string) bool { return f.mayVote(n, name, answerTTL(n)) }
 	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose. It
 	// answers nothing while it stores its vote, so its last answer counts for a whole turn.
 	asked := func(name string) bool {
@@ -206,7 +205,7 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 		return s != nil && f.mayVote(n, name, turnLength(n)) && (!isFounder || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
-		!f.Suffices(n, &known, mayVote)
+		!f.Suffices(n, &known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })
 }
 
 // asEvidence returns known in the form in which it can be compared with Evidence. It omits the vote for this node's
