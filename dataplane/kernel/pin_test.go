@@ -65,9 +65,7 @@ func TestDotInMountPointIsAllowed(t *testing.T) {
 
 // TestRootIsNotAdvisedToRunAsRoot checks the remedy for a permission error that a privileged process gets.
 func TestRootIsNotAdvisedToRunAsRoot(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	must.NeedRoot(t, "needs root")
 	if err := addRemedy(fmt.Errorf("pin: %w", unix.EPERM)); strings.Contains(err.Error(), "run as root") {
 		t.Errorf("got error %q", err)
 	}

@@ -1,7 +1,6 @@
 package plane
 
 import (
-	"os"
 	"testing"
 	"time"
 
@@ -14,12 +13,7 @@ func TestRawRetriesAfterExpiredDeadline(t *testing.T) {
 	lo, err := FindLink("lo")
 	must.Do(t, err)
 	s, err := openRaw(lo, DefaultEtherType)
-	if err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	must.Need(t, "needs a raw socket", err)
 	defer s.close()
 	must.Do(t, s.setTimeout(time.Nanosecond))
 	time.Sleep(time.Millisecond)

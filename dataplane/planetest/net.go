@@ -23,13 +23,7 @@ import (
 // test instead.
 func Need(t testing.TB, why string, err error) {
 	t.Helper()
-	if err == nil {
-		return
-	}
-	if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-		t.Fatalf("%s: %v", why, err)
-	}
-	t.Skipf("%s: %v", why, err)
+	must.Need(t, why, err)
 }
 
 // NeedBPF calls Need with the result of creating a BPF map.

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -16,12 +15,7 @@ import (
 // the limits of that release, which are 1,024 connections and 512 destinations. "make load" runs the full sizes and
 // checks the times.
 func TestSimulatedLoad(t *testing.T) {
-	if setupErr != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(setupErr)
-		}
-		t.Skip(setupErr)
-	}
+	must.Need(t, "needs root and the lab", setupErr)
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
 	must.Do(t, cluster.Compile(program, "rollcall/tests/lab/rollcall-lab"))
 	options := func(pause time.Duration) load.Options {

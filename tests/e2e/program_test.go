@@ -4,12 +4,13 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+
+	"rollcall/tests/must"
 )
 
 // TestProgramOutlivesDaemon runs a C program that reads the memory-mapped view. The view must stay valid while the
@@ -19,12 +20,8 @@ func TestProgramOutlivesDaemon(t *testing.T) { retryOnStall(testProgramOutlivesD
 func testProgramOutlivesDaemon(t T) {
 	r := sharedCluster(t)
 	program := filepath.Join(t.TempDir(), "ask")
-	if _, err := exec.LookPath("clang"); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	_, err := exec.LookPath("clang")
+	must.Need(t, "needs clang", err)
 	if out, err := exec.Command("clang", "-I../../view/c", "-o", program, "../../view/publish/testdata/query.c").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

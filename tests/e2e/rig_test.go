@@ -19,6 +19,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/lab/stalls"
+	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -180,12 +181,7 @@ func startCluster(t T, o cluster.Options) *rig {
 // build creates a cluster without starting any daemon.
 func build(t T, o cluster.Options) *rig {
 	t.Helper()
-	if setupErr != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(setupErr)
-		}
-		t.Skip(setupErr)
-	}
+	must.Need(t, "needs root and the lab", setupErr)
 	o.Lab, o.Daemon, o.DieWithParent = newLabName(), filepath.Join(binaries, "rollcalld"), true
 	c, err := cluster.Build(o)
 	if err != nil {

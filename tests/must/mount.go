@@ -1,7 +1,6 @@
 package must
 
 import (
-	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -12,12 +11,7 @@ import (
 func Mount(t *testing.T, kind, options string) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := unix.Mount("state", dir, kind, 0, options); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("mount a %s: %v", kind, err)
-		}
-		t.Skipf("needs root to mount a %s: %v", kind, err)
-	}
+	Need(t, "needs root to mount a "+kind, unix.Mount("state", dir, kind, 0, options))
 	t.Cleanup(func() { Do(t, unix.Unmount(dir, 0)) })
 	return dir
 }

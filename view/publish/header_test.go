@@ -34,10 +34,7 @@ func compile(t testing.TB, source string, flags ...string) string {
 	t.Helper()
 	with := findCompiler(flags...)
 	if with == "" {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("no C compiler accepts %s; install clang", flags)
-		}
-		t.Skipf("no C compiler accepts %s; install clang or gcc", flags)
+		must.Need(t, "install clang or gcc", fmt.Errorf("no C compiler accepts %s", flags))
 	}
 	program := filepath.Join(t.TempDir(), "ask")
 	args := append([]string{"-Wall", "-Wextra", "-Wconversion", "-Wshadow", "-Werror", "-pedantic", "-I../c", "-o", program}, flags...)

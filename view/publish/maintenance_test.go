@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/tests/must"
 	"rollcall/view"
 )
 
@@ -28,9 +29,7 @@ func (f *fakeSource) Expect(_ context.Context, o Expectation) ([]string, error) 
 }
 
 func TestExpectValidatesAndForwardsAnnouncements(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("operator commands require root")
-	}
+	must.NeedRoot(t, "operator commands require root")
 	f, c, _ := startServer(t)
 	o := Expectation{Nodes: []string{"cn001", "cn002"}, For: time.Hour, Why: "new <DIMMs> & fans", Force: true}
 	warnings, err := c.Expect(t.Context(), o)

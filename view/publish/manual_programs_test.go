@@ -72,12 +72,8 @@ func TestManualInC(t *testing.T) {
 }
 
 func TestManualInPython(t *testing.T) {
-	if _, err := exec.LookPath("python3"); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	_, err := exec.LookPath("python3")
+	must.Need(t, "needs python3", err)
 	socket := filepath.Join(t.TempDir(), "rollcall.sock")
 	f := &fakeSource{doc: sample(1)}
 	stop := serve(t, f, socket)

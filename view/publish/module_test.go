@@ -36,12 +36,8 @@ func main() {
 // from a checkout. There is no network: git finds the server's repository in a directory, and modules come from the
 // cache.
 func TestModuleFromOutside(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	_, err := exec.LookPath("git")
+	must.Need(t, "needs git", err)
 	manual, err := os.ReadFile("../../docs/programs.md")
 	must.Do(t, err)
 	ways := regexp.MustCompile(`(?m)^    (go mod edit -replace .*)$`).FindAllString(string(manual), -1)

@@ -193,9 +193,7 @@ func TestFollowYieldsEachEventOnce(t *testing.T) {
 }
 
 func TestCommandsReachSourceWithPeer(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("operator commands require root")
-	}
+	must.NeedRoot(t, "operator commands require root")
 	f, c, _ := startServer(t)
 	for _, o := range []Order{
 		{Verb: Leave}, {Verb: Join}, {Verb: Shutdown}, {Verb: Shutdown, Force: true}, {Verb: Found, Abandon: 3}, {Verb: Readmit, Node: "cn007"},

@@ -76,12 +76,7 @@ func newRegisterMap(t *testing.T) int {
 		unix.BPF_MAP_TYPE_ARRAY, 4, uint32(unsafe.Sizeof(register{})), 1, unix.BPF_F_MMAPABLE,
 	}
 	fd, err := bpf(unix.BPF_MAP_CREATE, &create)
-	if err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal("create a map:", err)
-		}
-		t.Skip("no permission to create a BPF map:", err)
-	}
+	must.Need(t, "no permission to create a BPF map", err)
 	t.Cleanup(func() { unix.Close(fd) })
 	return fd
 }

@@ -33,10 +33,7 @@ func TestReaderMakesNoSystemCall(t *testing.T) {
 		}
 	}
 	if err := runSeccompChild(t, h, "clock"); killedBySeccomp(err) {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal("this host's clock source cannot be read in user space")
-		}
-		t.Skip("this host's clock source cannot be read in user space")
+		must.Need(t, "needs another clock source", errors.New("this host's cannot be read in user space"))
 	}
 	err := runSeccompChild(t, h, "reader")
 	// On a busy host, Go's scheduler makes system calls of its own.

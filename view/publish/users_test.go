@@ -26,9 +26,7 @@ const patience = 10 * time.Second
 // publicSocket returns the path of an API socket that other users can reach. It is on a tmpfs, as /run is.
 func publicSocket(t *testing.T) string {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to connect as other users")
-	}
+	must.NeedRoot(t, "needs root to connect as other users")
 	dir, err := os.MkdirTemp("/dev/shm", "rollcall-test")
 	must.Do(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })

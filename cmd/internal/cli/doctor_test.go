@@ -65,9 +65,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestDoctorRunsHostChecks(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root runs the checks")
-	}
+	must.NeedRoot(t, "only root runs the checks")
 	missing := filepath.Join(t.TempDir(), "unmounted")
 	settings := config.Degraded{HostCheck: config.On, CheckPaths: []string{missing}, CheckTimeout: time.Minute}
 	found := runHostChecks(t.Context(), &config.Config{Degraded: settings})
@@ -150,12 +148,8 @@ func TestJudgeKernel(t *testing.T) {
 // on it.
 func TestDoctorInterface(t *testing.T) {
 	runtime.LockOSThread() // The thread is never unlocked, so it and its namespace end with the test.
-	if _, err := netns.New(); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip("needs root, to make a network namespace: ", err)
-	}
+	_, err := netns.New()
+	must.Need(t, "needs root, to make a network namespace", err)
 	for name, mode := range map[string]netlink.TuntapMode{"foreign0": netlink.TUNTAP_MODE_TUN, "nic0": netlink.TUNTAP_MODE_TAP} {
 		l := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
 		if err := netlink.LinkAdd(l); err != nil {
@@ -233,9 +227,7 @@ func TestDoctorBeforeStart(t *testing.T) {
 
 // TestDoctorReadsAsService checks that doctor reports a file that root can read but the service cannot.
 func TestDoctorReadsAsService(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to change the owner of a file")
-	}
+	must.NeedRoot(t, "needs root to change the owner of a file")
 	secret := filepath.Join(t.TempDir(), "key")
 	if _, err := key.Create(secret); err != nil {
 		t.Fatal(err)

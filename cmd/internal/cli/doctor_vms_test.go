@@ -20,12 +20,7 @@ func TestDoctorBridge(t *testing.T) {
 	if err == nil {
 		err = unix.Unshare(unix.CLONE_NEWNS)
 	}
-	if err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip("needs root, to make a network namespace: ", err)
-	}
+	must.Need(t, "needs root, to make a network namespace", err)
 	must.Do(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	must.Do(t, unix.Mount("sysfs", "/sys", "sysfs", 0, "")) // This sysfs shows the new network namespace.
 	expect := func(name, message string) {

@@ -65,12 +65,7 @@ func inOwnNetwork(t *testing.T) bool {
 	c.Stdout, c.Stderr = &out, &out
 	runtime.LockOSThread() // Pdeathsig kills the child when the thread that started it exits.
 	defer runtime.UnlockOSThread()
-	if err := c.Start(); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatalf("create a network namespace: %v", err)
-		}
-		t.Skipf("needs a network namespace: %v", err)
-	}
+	must.Need(t, "needs a network namespace", c.Start())
 	if err := c.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
 	}

@@ -37,9 +37,7 @@ func takeLockAs(t *testing.T, uid int, iface string, listen bool) {
 }
 
 func TestOrdinaryUserCannotHoldInterfaceLock(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to act as another user")
-	}
+	must.NeedRoot(t, "needs root to act as another user")
 	for i, c := range []struct {
 		uid             int
 		listens, counts bool

@@ -18,8 +18,8 @@ import (
 // startScheduler reruns the test in a process of its own, in which it returns a started scheduler. Elsewhere it returns
 // nil.
 func startScheduler(t *testing.T) *scheduler {
-	if os.Getenv(ownNetworkVariable) == "" && os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
+	if os.Getenv(ownNetworkVariable) == "" {
+		must.NeedRoot(t, "needs root to raise priorities")
 	}
 	if !inOwnNetwork(t) {
 		return nil

@@ -108,9 +108,7 @@ func TestRewriteKeepsMetadata(t *testing.T) {
 	owner := os.Geteuid()
 	if owner == 0 {
 		owner = 4711
-		if err := os.Chown(at("file"), owner, owner); err != nil {
-			t.Skip(err)
-		}
+		must.Need(t, "needs root to change the owner of a file", os.Chown(at("file"), owner, owner))
 	}
 	rewrite := func(name, text string) {
 		t.Helper()

@@ -320,8 +320,9 @@ func TestProgramsInheritNoPrivileges(t *testing.T) {
 	s := newSite(t)
 	path := s.program("check", `echo $(cut -d' ' -f19,41 /proc/$$/stat) $(cat /proc/$$/oom_score_adj) $(ls /proc/self/fd) >>seen`)
 	runtime.LockOSThread() // The thread is never unlocked, so it exits with the test.
+	must.NeedRoot(t, "needs root to raise priorities")
 	if err := schedule.RoundRobin(1).ApplyToThread(); err != nil {
-		t.Skip("needs root to raise priorities")
+		t.Skip("this host allows no real-time priority: ", err)
 	}
 	w := &worker{lockFile: s.LockFile}
 	defer w.close()
@@ -333,9 +334,7 @@ func TestProgramsInheritNoPrivileges(t *testing.T) {
 }
 
 func TestMissingServiceIsAFailure(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root uses the service")
-	}
+	must.NeedRoot(t, "only root uses the service")
 	s := newSite(t)
 	t.Setenv(serviceVariable, s.path("socket"))
 	if r := RunOnce(t.Context(), s.Options)[0]; !r.Fails() || !strings.Contains(r.Message, "rollcall-check.socket") {

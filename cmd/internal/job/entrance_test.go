@@ -33,9 +33,7 @@ func dialAsNobody(t *testing.T, to *net.UnixAddr) (c *net.UnixConn) {
 
 // TestOtherUsersDescriptorsOccupyNoThreads sends sockets whose close blocks. Go ends a process with 10,000 threads.
 func TestOtherUsersDescriptorsOccupyNoThreads(t *testing.T) {
-	if os.Geteuid() != 0 && os.Getenv("ROLLCALL_REQUIRE_BPF") != "1" {
-		t.Skip("needs root to connect as another user")
-	}
+	must.NeedRoot(t, "needs root to connect as another user")
 	const connections = 100
 	address := &net.UnixAddr{Net: "unix", Name: fmt.Sprint("@rollcall-guard/test/", os.Getpid())}
 	entrance, err := net.ListenUnix("unix", address)

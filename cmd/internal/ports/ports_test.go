@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"os"
 	"runtime"
 	"testing"
 
@@ -24,12 +23,7 @@ const (
 // enterNewNetwork moves the test to a network namespace of its own, which ends with the test's thread.
 func enterNewNetwork(t *testing.T) {
 	runtime.LockOSThread()
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip("needs root to create a network namespace: ", err)
-	}
+	must.Need(t, "needs root to create a network namespace", unix.Unshare(unix.CLONE_NEWNET))
 	must.Do(t, netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}))
 }
 

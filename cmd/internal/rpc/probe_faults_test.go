@@ -31,9 +31,7 @@ func inOwnNetwork(t *testing.T) bool {
 		must.Do(t, netlink.LinkSetUp(lo))
 		return true
 	}
-	if os.Geteuid() != 0 && os.Getenv("ROLLCALL_REQUIRE_BPF") != "1" {
-		t.Skip("creating a network namespace requires root")
-	}
+	must.NeedRoot(t, "creating a network namespace requires root")
 	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
 	child.Env, child.SysProcAttr = append(os.Environ(), variable+"=1"), &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
 	if out, err := child.CombinedOutput(); err != nil {

@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"errors"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -14,9 +13,7 @@ import (
 )
 
 func TestApplyToThread(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
-	}
+	must.NeedRoot(t, "needs root to raise priorities")
 	for name, tc := range map[string]struct {
 		policy   Policy
 		kind     uint32
@@ -50,9 +47,7 @@ func TestApplyToThread(t *testing.T) {
 
 // TestApplyToPID checks that ApplyToPID changes another process, and fails if the process does not exist.
 func TestApplyToPID(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
-	}
+	must.NeedRoot(t, "needs root to raise priorities")
 	c := exec.Command("cat")
 	if _, err := c.StdinPipe(); err != nil { // The pipe keeps cat running until it is killed.
 		t.Fatal(err)
@@ -70,9 +65,7 @@ func TestApplyToPID(t *testing.T) {
 }
 
 func TestForkNormal(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
-	}
+	must.NeedRoot(t, "needs root to raise priorities")
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

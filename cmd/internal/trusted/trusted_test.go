@@ -12,9 +12,7 @@ import (
 // TestPathChecksEveryDirectory checks that a file is trusted only if every directory on the way to it is, including
 // those behind symbolic links.
 func TestPathChecksEveryDirectory(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to change the owner of files")
-	}
+	must.NeedRoot(t, "needs root to change the owner of files")
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	mkdir := func(name string, mode os.FileMode, owner int) {

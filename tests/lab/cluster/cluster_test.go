@@ -68,10 +68,7 @@ func upTied(t *testing.T, nodes int, tied bool) *Cluster {
 
 func skipOrFail(t *testing.T, why string) {
 	t.Helper()
-	if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
+	must.Need(t, "needs the lab", errors.New(why))
 }
 
 // namespaceOf returns the network namespace of a process.

@@ -1,17 +1,16 @@
 package hog
 
 import (
-	"os"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/tests/must"
 )
 
 func TestRun(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("root is required to raise priorities")
-	}
+	must.NeedRoot(t, "root is required to raise priorities")
 	const during = 20 * time.Millisecond
 	for _, kind := range Kinds() {
 		used := func() int64 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -66,10 +67,7 @@ func buildFrom(t *testing.T, c Config) *Network {
 
 func skipOrFail(t *testing.T, why string) {
 	t.Helper()
-	if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
+	must.Need(t, "needs the lab", errors.New(why))
 }
 
 // wire is a packet socket on a node's interface.

@@ -45,10 +45,7 @@ func TestMeasureFindsTheService(t *testing.T) {
 		t.Skip("the measurement requires two CPUs")
 	}
 	tracer, err := startTracer(cpus[0], 0)
-	if err != nil && os.Getenv("ROLLCALL_REQUIRE_BPF") != "1" {
-		t.Skip("cannot trace:", err)
-	}
-	must.Do(t, err)
+	must.Need(t, "needs root to trace", err)
 	tracer.close()
 
 	rival := exec.Command("bash", "-c", "while read -t 0.002; (($? > 128)); do :; done") // It ends with its input.

@@ -36,12 +36,7 @@ type execLab struct {
 
 func newExecLab(t *testing.T) execLab {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal("root is required to create network namespaces")
-		}
-		t.Skip("root is required to create network namespaces")
-	}
+	must.NeedRoot(t, "root is required to create network namespaces")
 	c, err := cluster.Build(cluster.Options{Lab: fmt.Sprint("x", os.Getpid()), Nodes: 3, Daemon: "/bin/true"})
 	must.Do(t, err)
 	t.Cleanup(func() { must.Do(t, c.Down()) })

@@ -14,9 +14,7 @@ import (
 )
 
 func TestInvalidArgumentsFail(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("without root, every command fails with the same error")
-	}
+	must.NeedRoot(t, "without root, every command fails with the same error")
 	const lab = "wronguse"
 	for _, args := range []string{
 		"kill", "kill n01", "status", "status -o yaml", "cut n01 --one-way up", "loss n01 101", "loss n01 some", "flip n01 0s", "flip n01 often",
@@ -50,9 +48,7 @@ func TestInvalidArgumentsFail(t *testing.T) {
 // TestDownRemovesOneLab checks that down removes only the named lab, and that its default name is the same as that of
 // up.
 func TestDownRemovesOneLab(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("root is required to create network namespaces")
-	}
+	must.NeedRoot(t, "root is required to create network namespaces")
 	self, err := os.Executable()
 	must.Do(t, err)
 	existing := func() []string {

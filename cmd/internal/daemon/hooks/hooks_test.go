@@ -194,8 +194,9 @@ func TestFailuresAreLogged(t *testing.T) {
 
 // Hooks inherit neither the daemon's priority nor its open files.
 func TestProgramsDoNotInheritPrivileges(t *testing.T) {
+	must.NeedRoot(t, "needs root to raise priorities")
 	if err := schedule.RoundRobin(1).ApplyToProcess(); err != nil {
-		t.Skip("the test needs real-time priority: ", err)
+		t.Skip("this host allows no real-time priority: ", err)
 	}
 	defer schedule.Nice(0).ApplyToProcess()
 	s := newFixture(t, `awk '{print $19, $40, $41}' /proc/self/stat; cat /proc/self/oom_score_adj; ls /proc/self/fd | tr "\n" " "; pwd`)

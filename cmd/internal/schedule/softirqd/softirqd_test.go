@@ -53,9 +53,7 @@ func FuzzParseThread(f *testing.F) {
 
 // TestRestoreUndoesRaise checks that Restore brings back the original policies, even after a second Raise.
 func TestRestoreUndoesRaise(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to raise priorities")
-	}
+	must.NeedRoot(t, "needs root to raise priorities")
 	before, err := policies()
 	if err != nil {
 		t.Skip("this host hides its kernel threads: ", err)

@@ -105,9 +105,10 @@ func diskAssignment(image, previousHost string, unavailable ...string) *assignme
 }
 
 func TestDiskIsCreatedOnlyOnce(t *testing.T) {
-	if _, err := exec.LookPath("qemu-img"); err != nil || os.Getuid() != 0 {
-		t.Skip("needs qemu-img, and root to give the disk to the VM's user")
+	if _, err := exec.LookPath("qemu-img"); err != nil {
+		t.Skip("needs qemu-img: ", err)
 	}
+	must.NeedRoot(t, "needs root, because each VM has its own user")
 	image, mount, otherMount := filepath.Join(t.TempDir(), "image"), t.TempDir(), t.TempDir()
 	writeFile(t, image, strings.Repeat("x", 512))
 	n1, n2 := confirmedPair(t, "n1", mount, "n2", mount)

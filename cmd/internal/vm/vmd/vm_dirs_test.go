@@ -82,9 +82,7 @@ func TestDirectoryThatOthersCanWriteIsRefused(t *testing.T) {
 }
 
 func TestDirectoryThatAUserCanReplaceIsRefused(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to give a directory to another user")
-	}
+	must.NeedRoot(t, "needs root to give a directory to another user")
 	root := t.TempDir()
 	writeDir(t, root+"/user/vms", dirMode)
 	writeDir(t, root+"/open/vms", dirMode)

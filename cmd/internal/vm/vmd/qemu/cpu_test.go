@@ -1,7 +1,6 @@
 package qemu
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,9 +12,10 @@ import (
 // TestGuestKeepsItsCPUFeatures starts real QEMU processes for a guest that comes from a host with the same, fewer and
 // more CPU features.
 func TestGuestKeepsItsCPUFeatures(t *testing.T) {
-	if _, err := hypervisor.Program(); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and QEMU")
+	if _, err := hypervisor.Program(); err != nil {
+		t.Skip("needs QEMU: ", err)
 	}
+	must.NeedRoot(t, "needs root, because each VM has its own user")
 	startWith := func(features []string) (seen []string, hides bool, err error) {
 		m, err := Start(t.Context(), t.TempDir(), Options{Name: "cpu", CPUs: 1, Megabytes: 32, Accelerator: Emulated, CPUFeatures: features}, nil)
 		if err != nil {

@@ -70,9 +70,7 @@ const (
 // installFakes puts the test binary on the PATH as both QEMU and the starter.
 func installFakes(t *testing.T) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("needs root, because each VM runs as its own user")
-	}
+	must.NeedRoot(t, "needs root, because each VM runs as its own user")
 	self, err := os.Executable()
 	must.Do(t, err)
 	programs := t.TempDir()

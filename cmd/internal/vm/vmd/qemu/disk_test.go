@@ -19,9 +19,10 @@ const writingGuest = "\xb8\x01\x03\xb9\x02\x00" + // mov ax,0x0301; mov cx,2
 // A write that fails with another error than ENOSPC, as under a quota, pauses the VM instead of reaching the guest. The
 // test causes EFBIG, because that needs no special file system.
 func TestFailedWritePausesVM(t *testing.T) {
-	if _, err := hypervisor.Program(); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and QEMU")
+	if _, err := hypervisor.Program(); err != nil {
+		t.Skip("needs QEMU: ", err)
 	}
+	must.NeedRoot(t, "needs root, because each VM has its own user")
 	dir, image := t.TempDir(), make([]byte, 1<<20)
 	copy(image, writingGuest)
 	copy(image[510:], "\x55\xaa")

@@ -1,7 +1,6 @@
 package qemu
 
 import (
-	"os"
 	"runtime"
 	"testing"
 
@@ -15,12 +14,8 @@ import (
 // of the bridge.
 func TestTapLeavesBridgeUnchanged(t *testing.T) {
 	runtime.LockOSThread() // The thread is never unlocked, so it and its namespace end with the test.
-	if _, err := netns.New(); err != nil {
-		if os.Getenv("ROLLCALL_REQUIRE_BPF") == "1" {
-			t.Fatal(err)
-		}
-		t.Skip("needs root to create a network namespace: ", err)
-	}
+	_, err := netns.New()
+	must.Need(t, "needs root to create a network namespace", err)
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
 	card := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: 9000, HardwareAddr: []byte{0xfc, 0, 0, 0, 0, 1}}, PeerName: "cable"}
 	must.Do(t, netlink.LinkAdd(bridge))

@@ -1,0 +1,28 @@
+package must
+
+import (
+	"errors"
+	"os"
+	"testing"
+)
+
+// Need skips the test if err is not nil, because a privilege or a tool is missing. If ROLLCALL_REQUIRE_BPF is 1, it
+// fails the test instead. Use it only for conditions that CI meets, which runs as root with BPF on Debian 12.
+func Need(t testing.TB, why string, err error) {
+	t.Helper()
+	switch {
+	case err == nil:
+	case os.Getenv("ROLLCALL_REQUIRE_BPF") == "1":
+		t.Fatalf("%s: %v", why, err)
+	default:
+		t.Skipf("%s: %v", why, err)
+	}
+}
+
+// NeedRoot calls Need with an error unless the test runs as root.
+func NeedRoot(t testing.TB, why string) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		Need(t, why, errors.New("the test does not run as root"))
+	}
+}
