@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/internal/unixconn"
 )
 
 // WakeSocket returns the path of the socket through which the daemon wakes watchers, given the path of the API socket.
@@ -69,7 +71,7 @@ func (p *Publisher) WakeWatchers() {
 func (p *Publisher) ServeWatchers(ctx context.Context, l net.Listener) error {
 	w := p.waker
 	accepted := make(chan error, 1)
-	go func() { accepted <- acceptEach(ctx, l, func(c *net.UnixConn) { w.add(c); release(c) }) }()
+	go func() { accepted <- acceptEach(ctx, l, func(c *net.UnixConn) { w.add(c); unixconn.Release(c) }) }()
 	for {
 		select {
 		case <-w.pending:
@@ -112,7 +114,7 @@ func (w *waker) add(c *net.UnixConn) {
 // writing, or by not reading. It refuses a client that has already written, because unread data can carry descriptors,
 // which the daemon would keep open.
 func detach(c *net.UnixConn) (fd int, err error) {
-	if hasInput(c) {
+	if unixconn.HasInput(c) {
 		return -1, errors.New("the watcher has sent data")
 	}
 	if err := c.SetWriteBuffer(1); err != nil { // The kernel rounds this up to its minimum.

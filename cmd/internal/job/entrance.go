@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"rollcall/internal/unixconn"
 )
 
 // A rank joins its node's guard through an abstract Unix socket, the entrance. The rank sends the number of its plan,
@@ -41,14 +41,9 @@ func openEntrance(h *handoff, mode string) (net.Listener, error) {
 }
 
 // isOwnUser reports whether the other end of a connection belongs to the caller's user.
-func isOwnUser(conn *net.UnixConn) (isOwn bool) {
-	if raw, err := conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-			isOwn = err == nil && int(peer.Uid) == os.Geteuid()
-		})
-	}
-	return isOwn
+func isOwnUser(conn *net.UnixConn) bool {
+	peer := unixconn.Peer(conn)
+	return peer != nil && int(peer.Uid) == os.Geteuid()
 }
 
 // applicant is a rank that waits at the entrance.
@@ -62,27 +57,18 @@ type applicant struct {
 // accepted meanwhile, so that the guard keeps its descriptors.
 const strangersMax = 512
 
-// closeStrangers closes other users' connections on a single thread. A connection can carry a descriptor whose close
-// blocks, and Go ends a process that has 10,000 threads.
-func closeStrangers(strangers <-chan net.Conn) {
-	for conn := range strangers {
-		conn.Close()
-	}
-}
-
-// refuseDescriptors keeps clients from sending descriptors. It has no effect before Linux 6.16.
-func refuseDescriptors(entrance net.Listener) {
-	if raw, err := entrance.(*net.UnixListener).SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSRIGHTS, 0) })
+// awaitStrangers waits until fewer than strangersMax connections wait to be closed, or until ctx is done.
+func awaitStrangers(ctx context.Context) {
+	for {
+		if _, total := unixconn.Closing(0); total < strangersMax || !sleep(ctx, syncRetryTime) {
+			return
+		}
 	}
 }
 
 // acceptRanks passes each rank that has named its plan to arrived.
 func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*applicant)) {
-	refuseDescriptors(entrance)
-	strangers := make(chan net.Conn, strangersMax)
-	defer close(strangers)
-	go closeStrangers(strangers)
+	unixconn.RefuseDescriptors(entrance.(*net.UnixListener))
 	for {
 		conn, err := entrance.Accept()
 		if err != nil && sleep(ctx, syncRetryTime) {
@@ -91,7 +77,8 @@ func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*appli
 			return
 		}
 		if !isOwnUser(conn.(*net.UnixConn)) {
-			strangers <- conn
+			unixconn.Release(conn)
+			awaitStrangers(ctx)
 			continue
 		}
 		go func() {
@@ -127,7 +114,7 @@ func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 		if conn, err = net.DialUnix("unix", nil, address); err == nil && isOwnUser(conn) {
 			return conn, nil
 		} else if err == nil {
-			conn.Close()
+			unixconn.Release(conn)
 			return nil, fmt.Errorf("another user holds the socket %s", address)
 		}
 		if entrance, err := net.ListenUnix("unix", address); err == nil { // Only one rank succeeds.
