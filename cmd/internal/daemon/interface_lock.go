@@ -1,39 +1,71 @@
 package daemon
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"rollcall/internal/unixconn"
 )
 
 // lockInterface ensures that this process is the only rollcalld on an interface. The lock is an abstract Unix socket.
 // Like the interface it belongs to the network namespace, and the kernel releases it however the process exits.
 //
-// Any user can take such a name, so only a holder that proves to be root or this daemon's user counts. Otherwise the
-// daemon starts without this lock. Its ports and its pins still keep out a second daemon with the same configuration.
-func lockInterface(iface string) (io.Closer, error) {
+// Any user can take such a name, so the name alone decides nothing. Each daemon first listens, with a random suffix if
+// the name is taken, and then looks for another listener that belongs to root or to its own user. Of two daemons, at
+// least the later one therefore finds the other. isAlone is false if the owner of a listener remains unknown.
+func lockInterface(iface string, list func() (socketOwners, error)) (_ io.Closer, isAlone bool, _ error) {
 	name := "@rollcalld/" + iface
-	for range lockAttempts {
-		l, err := net.Listen("unix", name)
-		if err == nil {
-			go drainLock(l)
-			return interfaceLock{l}, nil
-		}
-		if !errors.Is(err, unix.EADDRINUSE) {
-			return nil, fmt.Errorf("lock interface %s: %w", iface, err)
-		}
-		if holder := listenerOf(name); holder != nil && (holder.Uid == 0 || int(holder.Uid) == os.Geteuid()) {
-			return nil, fmt.Errorf("interface %s: another rollcalld (pid %d) is using it; stop that daemon first", iface, holder.Pid)
-		}
-		time.Sleep(lockRetryDelay)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: name})
+	if errors.Is(err, unix.EADDRINUSE) {
+		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: name + "/" + rand.Text()})
 	}
-	return io.NopCloser(nil), nil
+	if err != nil {
+		return nil, false, fmt.Errorf("lock interface %s: %w", iface, err)
+	}
+	unixconn.RefuseDescriptors(l)
+	go drainLock(l)
+	owners, unlisted := list()
+	if unlisted != nil {
+		owners = socketOwners{name: unknownOwner}
+	}
+	delete(owners, l.Addr().String())
+	if isAlone, err = checkRivals(name, owners); err != nil {
+		interfaceLock{l}.Close()
+		return nil, false, fmt.Errorf("interface %s: %w", iface, err)
+	}
+	return interfaceLock{l}, isAlone && unlisted == nil, nil
 }
+
+// checkRivals returns an error if a daemon listens on the lock's name, with or without a suffix.
+func checkRivals(lock string, owners socketOwners) (isAlone bool, _ error) {
+	isAlone = true
+	for name, uid := range owners {
+		if name != lock && !strings.HasPrefix(name, lock+"/") || uid != unknownOwner && !mayRunDaemon(uid) {
+			continue
+		}
+		switch holder, err := listenerOf(name); {
+		case errors.Is(err, unix.ECONNREFUSED): // The listener has gone.
+		case holder != nil && mayRunDaemon(holder.Uid):
+			return false, fmt.Errorf("another rollcalld (pid %d) is using it; stop that daemon first", holder.Pid)
+		case holder != nil:
+		case uid != unknownOwner:
+			return false, fmt.Errorf("another rollcalld is using it; stop that daemon first; `ss -xlp` shows its pid next to %s", name)
+		default:
+			isAlone = false
+		}
+	}
+	return isAlone, nil
+}
+
+func mayRunDaemon(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }
 
 // interfaceLock is the socket of a lock that this process holds.
 type interfaceLock struct{ socket io.Closer }
@@ -51,12 +83,6 @@ func (l interfaceLock) Close() error {
 	}
 }
 
-// The holder is checked several times, because a daemon may have bound the name and not be listening yet.
-const (
-	lockAttempts   = 5
-	lockRetryDelay = 10 * time.Millisecond
-)
-
 // drainLock closes the connections with which other daemons identify the holder of a lock, until the lock is closed.
 // Otherwise they would fill its queue. The pause limits the work that users can cause.
 func drainLock(l net.Listener) {
@@ -71,19 +97,13 @@ func drainLock(l net.Listener) {
 	}
 }
 
-// listenerOf returns the credentials of the process that listens on a Unix socket, or nil if it accepts no connection.
-func listenerOf(name string) (holder *unix.Ucred) {
+// listenerOf returns the credentials of the process that listens on a Unix socket. It fails if the socket's queue is
+// full, which any user can cause.
+func listenerOf(name string) (*unix.Ucred, error) {
 	c, err := net.DialTimeout("unix", name, time.Second)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	defer c.Close()
-	if raw, err := c.(*net.UnixConn).SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				holder = cred
-			}
-		})
-	}
-	return holder
+	defer unixconn.Release(c)
+	return unixconn.Peer(c.(*net.UnixConn)), nil
 }

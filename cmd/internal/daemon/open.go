@@ -43,6 +43,7 @@ func (p *plan) open() error {
 	}
 	// The kernel's timers run where the daemon may run. If this call fails, the set stays empty and allows any CPU.
 	_ = unix.SchedGetaffinity(0, &p.options.CPUs)
+	p.options.Claimed = l.isAlone
 	plane, err := dataplane.Open(p.options)
 	if err == nil {
 		p.resources = resources{l, plane, full}
@@ -100,22 +101,23 @@ type listeners struct {
 	api, pages, watchers net.Listener
 	daemons              []net.Listener
 	all                  []io.Closer // everything to close, including the locks on the interfaces and on state_dir
+	isAlone              bool        // whether it is certain that no other daemon uses the interfaces
 }
 
 // listen opens all listeners and takes all locks, or none of them.
 func (p *plan) listen() (_ *listeners, err error) {
-	l := &listeners{}
+	l := &listeners{isAlone: true}
 	defer func() {
 		if err != nil {
 			l.close()
 		}
 	}()
 	for _, name := range p.cfg.Interfaces {
-		c, err := lockInterface(name)
+		c, isAlone, err := lockInterface(name, listSockets)
 		if err != nil {
 			return nil, err
 		}
-		l.all = append(l.all, c)
+		l.all, l.isAlone = append(l.all, c), l.isAlone && isAlone
 	}
 	if l.api, err = l.keep(publish.Listen(p.cfg.Socket)); err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 	p := &plan{cfg: cfg, keys: ring, identity: identity, maxSleep: sleep, options: dataplane.Options{
 		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, statedir.LoadCache(cfg).Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
-		Transport: cfg.Transport, Attach: cfg.Attach, Claimed: true, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
+		Transport: cfg.Transport, Attach: cfg.Attach, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
 		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: sleep, RunsVMs: cfg.VirtualHost(),
 	}}
 	own, err := dataplane.LocalEndpoints(p.options)
