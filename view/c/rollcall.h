@@ -687,6 +687,7 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 	struct cmsghdr *c;
 	struct msghdr m;
 	int fds[2] = {-1, -1};
+	bool over_limit = false;
 	ssize_t n;
 
 	memset(&m, 0, sizeof(m));
@@ -708,15 +709,18 @@ static inline int rollcall_receive_(struct rollcall *r, int s)
 	if (n == sizeof(hello) && fds[1] >= 0 && rollcall_number_(&t, 8) == UINT64_C(0x5243504147455331)) { /* "RCPAGES1" */
 		r->page_size_ = rollcall_number_(&t, 8);
 		r->register_size_ = rollcall_number_(&t, 8);
+		errno = 0;
 		r->page_ = rollcall_map_(fds[0], r->page_size_);
 		r->register_ = rollcall_map_(fds[1], r->register_size_);
+		over_limit = errno == EAGAIN;
 	}
 	if (fds[0] >= 0)
 		close(fds[0]);
 	if (fds[1] >= 0)
 		close(fds[1]);
 	if (!r->page_ || !r->register_)
-		return rollcall_fail_(r, EPROTO, "cannot map the pages: the server is not a compatible rollcalld");
+		return rollcall_fail_(r, EPROTO, over_limit ? "cannot map the pages: too much memory is locked; raise ulimit -l"
+							    : "cannot map the pages: the server is not a compatible rollcalld");
 	if (rollcall_word_(r, ROLLCALL_MAGIC_) != UINT64_C(0x5243564945573032) || /* "RCVIEW02" */
 	    rollcall_word_(r, ROLLCALL_CAPACITY_) != ((r->page_size_ / 8 - ROLLCALL_HEADER_) / 2 - 1) * 8)
 		return rollcall_fail_(r, EPROTO, "unsupported page layout: use a rollcall.h that matches the daemon");

@@ -282,6 +282,9 @@ func (m *mapping) mapPage(fd int, size uint64) (_ []byte, id fileID, _ error) {
 	if errors.Is(err, unix.EINVAL) {
 		return nil, id, fmt.Errorf("map page: %w; the daemon must share the frozen map's original descriptor instead of a read-only one", err)
 	}
+	if errors.Is(err, unix.EAGAIN) {
+		return nil, id, fmt.Errorf("map page: %w; too much memory is locked; raise ulimit -l", err)
+	}
 	if err != nil {
 		return nil, id, fmt.Errorf("map page: %w", err)
 	}

@@ -65,7 +65,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.options.ViewSize = viewSize()
+	p.options.ViewSize = viewSize(cfg)
 	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own})
 	for i, r := range p.options.Rails { // If an absent rail returns with its usual address, peers can use it immediately.
 		if usual := cmp.Or(r.Address, r.Known); own[i] == (control.Endpoint{}) && usual.IsValid() && p.options.Transport == dataplane.TransportUDP {
@@ -113,12 +113,22 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 	return h
 }
 
+// viewReserve is the space in bytes that each view has for nodes which this daemon's configuration does not list yet.
+//
+// Readers map the whole page once, so it cannot grow. It must not have room for the largest cluster either, because a
+// reader that has called mlockall is charged for all of it, and twice while it reopens. The usual limit is 8 MiB.
+const viewReserve = 256 << 10
+
 // viewSize returns the size in bytes of the shared memory in which views are published. It has room for two encoded
-// views of the largest cluster, because nodes can join that this daemon's configuration does not list yet. Only the
-// pages that a view fills use memory.
-func viewSize() int {
-	const perMember, perView = 16, 4096 // the overhead in bytes per member and per view
-	const size = perView + config.GroupsMax*control.Slots*(perMember+control.NameMax)
+// views of all configured nodes, each with viewReserve.
+func viewSize(cfg *config.Config) int {
+	const perMember, perView = 13, 4096 // the overhead in bytes per member and per view
+	size := perView + viewReserve
+	for i := range cfg.Groups {
+		for _, name := range cfg.Groups[i].Nodes {
+			size += perMember + len(name)
+		}
+	}
 	page := os.Getpagesize()
 	return (2*size + page - 1) / page * page
 }

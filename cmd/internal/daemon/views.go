@@ -51,7 +51,8 @@ func (p *viewPublisher) install(v *view.ClusterView) {
 	next := p.published[0]
 	p.published = p.published[1:]
 	if next.err != nil {
-		p.log.Error().Err(next.err).Msg("failed to publish the view in shared memory; readers see no view")
+		p.log.Error().Err(next.err).Msg("failed to publish the view in shared memory; readers see no view; " +
+			"if the cluster has grown, copy the current configuration to this node and restart its daemon")
 	}
 	if missed := p.records.InstallView(next.View, next.topMembers); len(missed) > 0 {
 		p.hooks.Missed(missed)

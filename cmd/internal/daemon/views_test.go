@@ -37,7 +37,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 		}
 		c.full, cfg.Groups = append(c.full, view.Leaf(g)), append(cfg.Groups, configured)
 	}
-	publisher, err := publish.NewPublisher(make([]byte, viewSize()))
+	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
 	must.Do(t, err)
 	state := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
 	c.viewPublisher = viewPublisher{
@@ -120,18 +120,44 @@ func BenchmarkOneNodeChanges(b *testing.B) {
 	}
 }
 
-// Nodes can join as soon as their leader has the new configuration, so a daemon's own file does not bound the view.
-func TestLargestViewFitsWithAnyConfiguration(t *testing.T) {
-	var groups []*view.Group
-	for number := range uint16(config.GroupsMax) {
-		g := &view.View{Cluster: "tofu", Group: number}
-		for slot := range uint16(control.Slots) {
-			g.Members = append(g.Members, view.Identity{Name: fmt.Sprintf("%0*d%03d", control.NameMax-3, number, slot), Group: number, Slot: slot})
+// clusterOfSize returns the configuration and the view of a cluster whose names have the given length.
+func clusterOfSize(nodes, nameLength int) (*config.Config, *view.ClusterView) {
+	cfg, groups := &config.Config{}, []*view.Group{}
+	for first := 0; first < nodes; first += control.Slots {
+		g, configured := &view.View{Cluster: "tofu", Group: uint16(len(groups))}, config.Group{}
+		for slot := range min(control.Slots, nodes-first) {
+			name := fmt.Sprintf("%0*d", nameLength, first+slot)
+			g.Members = append(g.Members, view.Identity{Name: name, Group: g.Group, Slot: uint16(slot)})
+			configured.Nodes = append(configured.Nodes, name)
 		}
-		groups = append(groups, view.Leaf(g))
+		groups, cfg.Groups = append(groups, view.Leaf(g)), append(cfg.Groups, configured)
 	}
-	publisher, err := publish.NewPublisher(make([]byte, viewSize()))
-	must.Do(t, err)
-	v := &view.ClusterView{Cluster: "tofu", Top: view.Compose("tofu", 0, 1, 0, 0, 1, groups)}
-	must.Do(t, publisher.PublishCluster(v, layoutFor(v)))
+	return cfg, &view.ClusterView{Cluster: "tofu", Top: view.Compose("tofu", 0, 1, 0, 0, 1, groups)}
+}
+
+// Nodes can join as soon as their leader has the new configuration, so a daemon's own file does not bound the view. The
+// manual promises these numbers.
+func TestViewFitsAfterClusterOutgrowsConfiguration(t *testing.T) {
+	const largest = config.GroupsMax * control.Slots
+	for _, c := range []struct{ configured, added, nameLength int }{
+		{3, 10_000, 13}, {2048, 10_000, 13}, {3, 3400, control.NameMax}, {10_000, 3400, control.NameMax}, {largest, 0, control.NameMax},
+	} {
+		cfg, _ := clusterOfSize(c.configured, c.nameLength)
+		_, v := clusterOfSize(c.configured+c.added, c.nameLength)
+		publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
+		must.Do(t, err)
+		if err := publisher.PublishCluster(v, layoutFor(v)); err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// After mlockall(MCL_FUTURE), the kernel charges a reader for the whole page, and for two pages while it reopens.
+func TestViewPageFitsUsualLimitOnLockedMemory(t *testing.T) {
+	const limit = 8 << 20
+	for nodes, want := range map[int]int{3: limit / 12, 2000: limit / 10, 10_000: limit / 7, config.GroupsMax * control.Slots: limit/2 - 128<<10} {
+		if cfg, _ := clusterOfSize(nodes, 13); viewSize(cfg) > want {
+			t.Errorf("with %d nodes, the page has %d bytes, want at most %d", nodes, viewSize(cfg), want)
+		}
+	}
 }
