@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/daemon/api"
+	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/version"
 	"rollcall/control"
@@ -172,7 +174,7 @@ func (d *daemon) Health() api.Health {
 	h := api.Health{
 		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
 		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0),
-		LeftAt: d.warnings.leave.leftAt(), Failing: d.sender.Failing(), Checks: d.diagnosis.Checks(),
+		LeftAt: d.warnings.leave.leftAt(), LeaveUnsaved: d.warnings.leave.isUnsaved(), Failing: d.sender.Failing(), Checks: d.diagnosis.Checks(),
 		LacksNextKey: d.plan.identity.LacksNextKey(),
 		Wakes:        n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}
@@ -201,15 +203,13 @@ func (d *daemon) Order(ctx context.Context, o publish.Order, in control.HostInpu
 		return err
 	}
 	// A leave that lasts until the next start keeps the stored state, so it does not undo an earlier, permanent leave.
+	var unsaved error
 	if o.Verb == publish.Leave && !o.UntilStart || o.Verb == publish.Join {
-		select {
-		case <-d.warnings.leave.set(o.Verb == publish.Leave):
-		case <-ctx.Done(): // The write continues in the background.
-		}
+		unsaved = statedir.AwaitWrite(ctx, d.warnings.leave.dir, d.warnings.leave.set(o.Verb == publish.Leave))
 	}
 	select {
 	case err := <-done:
-		return err
+		return cmp.Or(err, unsaved)
 	case <-ctx.Done():
 		if what := d.state.Stuck.Text(); what != "" {
 			return fmt.Errorf("%s: this node is waiting for %s: %w", o.Verb, what, ctx.Err())

@@ -23,8 +23,9 @@ type leaveState struct {
 	unsaved snapshot.Notice // set while the state is not on disk
 	cloned  snapshot.Notice // set if state_dir was copied from another node that had left
 
-	since atomic.Pointer[time.Time] // when the node left; nil if it may join
-	disk  sync.Mutex                // serializes the writes, which may be slow
+	since  atomic.Pointer[time.Time] // when the node left; nil if it may join
+	disk   sync.Mutex                // serializes the writes, which may be slow
+	writes atomic.Int32              // the number of writes that set has started and that have not ended
 }
 
 // leftDocument is the content of statedir.LeftFile.
@@ -52,7 +53,7 @@ func (s *leaveState) load() {
 		s.cloned.Set(fmt.Sprintf("state_dir %s was copied from %.80s, which left the cluster on %s; this node, %s, joins regardless; "+
 			"empty state_dir before you take an image; a restart of the daemon clears this warning",
 			s.dir, d.Node, d.Since.Format(time.DateTime), s.node))
-		s.save()
+		_ = s.save() // A failure becomes a warning.
 		return
 	}
 	s.since.Store(&d.Since)
@@ -66,35 +67,39 @@ func (s *leaveState) leftAt() time.Time {
 	return time.Time{}
 }
 
-// set records whether the node must stay out. It returns a channel that is closed when the write has succeeded or
-// failed.
-func (s *leaveState) set(out bool) <-chan struct{} {
+// set records whether the node must stay out. It returns a channel that receives the result of the write.
+func (s *leaveState) set(out bool) <-chan error {
 	if now := time.Now().Truncate(time.Second); out {
 		s.since.CompareAndSwap(nil, &now)
 	} else {
 		s.since.Store(nil)
 	}
-	written := make(chan struct{})
+	written := make(chan error, 1)
+	s.writes.Add(1)
 	go func() {
-		defer close(written)
 		s.disk.Lock()
-		defer s.disk.Unlock()
-		s.save()
+		err := s.save()
+		s.disk.Unlock()
+		s.writes.Add(-1)
+		written <- err
 	}()
 	return written
 }
+
+// isUnsaved reports whether the last change has failed to reach the disk, or has not reached it yet.
+func (s *leaveState) isUnsaved() bool { return s.writes.Load() > 0 || s.unsaved.Text() != "" }
 
 // retrySave repeats a failed write in the background.
 func (s *leaveState) retrySave() {
 	if s.unsaved.Text() != "" && s.disk.TryLock() {
 		go func() {
 			defer s.disk.Unlock()
-			s.save()
+			_ = s.save() // A failure keeps the warning.
 		}()
 	}
 }
 
-func (s *leaveState) save() {
+func (s *leaveState) save() error {
 	since := s.leftAt()
 	path, what := filepath.Join(s.dir, statedir.LeftFile), "would make this node rejoin, although an operator told it to leave"
 	var err error
@@ -110,4 +115,5 @@ func (s *leaveState) save() {
 	} else {
 		s.unsaved.Set("")
 	}
+	return err
 }

@@ -2,11 +2,15 @@ package daemon
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/control"
@@ -101,4 +105,39 @@ func TestUnreadableLeftFileKeepsNodeOut(t *testing.T) {
 	if loadLeaveState(dir, "n04").leftAt().IsZero() {
 		t.Error("the node joins")
 	}
+}
+
+// orderWithStateDir sends a command to a daemon whose loop accepts it.
+func orderWithStateDir(t *testing.T, dir string, verb publish.Verb) (*leaveState, error) {
+	d := &daemon{effectRunner: &effectRunner{warnings: &warningSet{leave: leaveState{dir: dir}}}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
+	go func() { (<-d.loop.inbox).done <- nil }()
+	return &d.warnings.leave, d.Order(t.Context(), publish.Order{Verb: verb}, control.HostInput{})
+}
+
+func TestUnsavedLeaveOrJoinIsAnError(t *testing.T) {
+	full, readOnly := must.Mount(t, "tmpfs", "size=1"), must.Mount(t, "tmpfs", "")
+	must.Do(t, os.WriteFile(filepath.Join(full, "filler"), make([]byte, os.Getpagesize()), 0o600))
+	must.Do(t, <-loadLeaveState(readOnly, "").set(true))
+	must.Do(t, unix.Mount("", readOnly, "", unix.MS_REMOUNT|unix.MS_RDONLY|unix.MS_BIND, ""))
+	for _, c := range []struct {
+		dir   string
+		verb  publish.Verb
+		cause error
+	}{{full, publish.Leave, unix.ENOSPC}, {readOnly, publish.Leave, unix.EROFS}, {readOnly, publish.Join, unix.EROFS}, {full, publish.Join, nil}} {
+		s, err := orderWithStateDir(t, c.dir, c.verb)
+		if !errors.Is(err, c.cause) || err != nil && !strings.Contains(err.Error(), "free space in state_dir "+c.dir) {
+			t.Errorf("%s: got %v, want the cause %v and a remedy", c.verb, err, c.cause)
+		}
+		if s.leftAt().IsZero() != (c.verb == publish.Join) || s.isUnsaved() != (c.cause != nil) {
+			t.Errorf("%+v: out since %v, unsaved %v", c, s.leftAt(), s.isUnsaved())
+		}
+	}
+}
+
+func TestHungWriteIsAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if err := statedir.AwaitWrite(t.Context(), "dir", nil); err == nil || !strings.Contains(err.Error(), "has not finished") {
+			t.Errorf("got %v", err)
+		}
+	})
 }

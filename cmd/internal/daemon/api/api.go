@@ -56,6 +56,7 @@ type Health struct {
 	Warnings         []string
 	InboundFailure   string        // why peers cannot connect to this daemon; empty if they can
 	LeftAt           time.Time     // when an operator made the node leave; zero if the node may join
+	LeaveUnsaved     bool          // whether the last leave or join is not on disk
 	Failing          []rpc.Failing // the peers whose RPCs have failed recently
 	Checks           []publish.CheckResult
 	LacksNextKey     bool // whether a peer holds a later key than this daemon

@@ -26,16 +26,18 @@ func (s *Source) Do(ctx context.Context, o publish.Order) error {
 // commandInput translates an operator command into input for the protocol. It returns an error if the command does not
 // apply to this node in its current state.
 func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
-	role, staysOut := s.GroupStatus().Role, !s.Daemon.Health().LeftAt.IsZero()
+	// A leave or a join that is not saved may be repeated, so that the operator learns whether it is saved now.
+	health := s.Daemon.Health()
+	role, staysOut := s.GroupStatus().Role, !health.LeftAt.IsZero()
 	switch o.Verb {
 	case publish.Leave:
-		if role == "left" && (o.UntilStart || staysOut) {
+		if role == "left" && (o.UntilStart || staysOut && !health.LeaveUnsaved) {
 			return control.HostInput{}, errors.New("this node has already left")
 		}
 		return control.HostInput{Order: control.OrderLeave}, nil
 	case publish.Join:
 		// Without a valid lease, the node may be about to leave.
-		if r := s.Register(); role != "left" && !staysOut && r.Valid(s.Now()) {
+		if r := s.Register(); role != "left" && !staysOut && !health.LeaveUnsaved && r.Valid(s.Now()) {
 			return control.HostInput{}, errors.New("this node has not left; it joins automatically")
 		}
 		return control.HostInput{Order: control.OrderJoin}, nil

@@ -177,6 +177,8 @@ func TestRequestWaitsForStartingDaemon(t *testing.T) {
 // restores its normal state.
 func TestExpectedNodesArePlanned(t *testing.T) {
 	s, _, _ := newSource()
+	s.Config.StateDir = t.TempDir()
+	s.Maintenance = planned(s.Survey)
 	s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
 		return nil, errors.New("no route to host")
 	}
@@ -274,4 +276,21 @@ func planned(s *survey.Survey, nodes ...string) *maintenance.Store {
 		_ = e.Merge(&rpc.Announcements{Down: []rpc.Announcement{{Nodes: name, Expected: publish.Expected{At: now, Until: until}, Forget: until}}})
 	}
 	return e
+}
+
+func TestUnsavedLeaveOrJoinCanBeRepeated(t *testing.T) {
+	for verb, role := range map[publish.Verb]string{publish.Leave: "left", publish.Join: "leader"} {
+		s, r, _ := newSource()
+		r.LeaseUntil, r.UpperUntil = control.MaxTime, control.MaxTime
+		s.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: role}}})
+		health := &s.Daemon.(*fakeDaemon).health
+		if verb == publish.Leave {
+			health.LeftAt = time.Now()
+		}
+		for _, health.LeaveUnsaved = range []bool{false, true} {
+			if _, err := s.commandInput(publish.Order{Verb: verb}); (err == nil) != health.LeaveUnsaved {
+				t.Errorf("%s, unsaved %v: %v", verb, health.LeaveUnsaved, err)
+			}
+		}
+	}
 }

@@ -74,6 +74,11 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	reported, err := s.Broadcast(ctx, func(ctx context.Context, daemon string, scope rpc.Scope) (*publish.VerifyDocument, error) {
 		return s.Maintenance.Push(ctx, daemon, scope, all)
 	})
+	if reported.Asked-len(reported.Silent) <= 1 { // No peer could return the announcement after a restart.
+		if err := s.Maintenance.AwaitSaved(ctx); err != nil {
+			return nil, fmt.Errorf("no other node has the announcement yet: %w", err)
+		}
+	}
 	switch {
 	case err != nil:
 		warnings = append(warnings,

@@ -2,10 +2,14 @@ package api
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
@@ -19,7 +23,7 @@ import (
 func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 	s, _, _ := newSource()
 	s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
-		return &publish.VerifyDocument{}, nil
+		return peerAnswer(), nil
 	}
 	host := *s.Host()
 	host.Register.Committed.Members = control.Of(0, 1)
@@ -51,5 +55,30 @@ func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 	must.Do(t, err)
 	if m := removed(); m.State != view.Gone || m.Outage != nil || m.Since.Before(ended) {
 		t.Errorf("after the announcement ended at %v: %+v", ended, m)
+	}
+}
+
+func peerAnswer() *publish.VerifyDocument {
+	return &publish.VerifyDocument{Views: []publish.Verdict{{Nodes: []string{"cn002"}}}}
+}
+
+// An announcement survives a restart if it is on disk or on a peer. Otherwise the operator gets an error.
+func TestAnnouncementThatARestartWouldUndoIsAnError(t *testing.T) {
+	for _, c := range []struct{ isWritable, hasPeers bool }{{false, false}, {false, true}, {true, false}} {
+		s, _, _ := newSource()
+		if s.Config.StateDir = t.TempDir(); !c.isWritable {
+			s.Config.StateDir += "/missing"
+		}
+		s.Maintenance = maintenance.New(s.Survey, nil, zerolog.Nop(), func(_, _ []string) {})
+		s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
+			if c.hasPeers {
+				return peerAnswer(), nil
+			}
+			return nil, errors.New("unreachable")
+		}
+		_, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002"}, For: time.Hour, Why: "spine", Outage: true})
+		if isKept := c.isWritable || c.hasPeers; isKept != (err == nil) || err != nil && !strings.Contains(err.Error(), "make it writable") {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }

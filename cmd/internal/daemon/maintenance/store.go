@@ -29,6 +29,7 @@ type Store struct {
 
 	syncing atomic.Bool // whether a synchronization with a peer is in progress
 
+	disk    sync.Mutex // serializes writes, which may be slow
 	mu      sync.Mutex // serializes updates
 	current atomic.Pointer[Snapshot]
 }
@@ -51,10 +52,25 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(
 }
 
 func newStore(dir string, log zerolog.Logger, changed func(down, outages []string)) *Store {
-	save := func(s *Snapshot) error { return statedir.Save(dir, statedir.ExpectedFile, s.all()) }
-	return &Store{dir: dir, changed: changed, Writer: statedir.NewWriter(save, func(err error) {
+	s := &Store{dir: dir, changed: changed}
+	s.Writer = statedir.NewWriter(func(*Snapshot) error { return s.save() }, func(err error) {
 		log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
-	})}
+	})
+	return s
+}
+
+// save writes the current announcements.
+func (s *Store) save() error {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	return statedir.Save(s.dir, statedir.ExpectedFile, s.All())
+}
+
+// AwaitSaved returns an error for the operator unless the current announcements reach the disk in time.
+func (s *Store) AwaitSaved(ctx context.Context) error {
+	written := make(chan error, 1)
+	go func() { written <- s.save() }()
+	return statedir.AwaitWrite(ctx, s.dir, written)
 }
 
 // Load reads the announcements from disk. If that fails, the daemon later gets them from its peers.

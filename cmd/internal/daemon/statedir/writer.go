@@ -1,6 +1,10 @@
 package statedir
 
-import "time"
+import (
+	"context"
+	"fmt"
+	"time"
+)
 
 // Retry is the time between attempts to write to a failing disk. A Writer doubles it up to retryMax, because state_dir
 // may be read-only by design.
@@ -65,4 +69,24 @@ func (w *Writer[T]) Run() {
 			retry = time.After(delay)
 		}
 	}
+}
+
+// writeTimeout is how long an operator's command waits for the disk.
+const writeTimeout = 10 * time.Second
+
+// AwaitWrite waits for the result of a write to dir that stores an operator's decision. The daemon must already act on
+// the decision, and must repeat a failed write. The error tells the operator the cause and the remedy.
+func AwaitWrite(ctx context.Context, dir string, written <-chan error) (err error) {
+	select {
+	case err = <-written:
+	case <-time.After(writeTimeout):
+		err = fmt.Errorf("the write has not finished after %v", writeTimeout)
+	case <-ctx.Done():
+		err = fmt.Errorf("the write has not finished: %w", ctx.Err())
+	}
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the command is in effect, but a restart of the daemon would undo it, because it is not saved: %w; "+
+		"free space in state_dir %s or make it writable, then repeat the command", err, dir)
 }
