@@ -21,8 +21,9 @@ const (
 	// request on. The user pays for that work with a fee for each read and for each byte.
 	readFee = 100 * time.Microsecond
 	byteFee = 100 * time.Nanosecond
-	// A survey is a request that contacts every daemon. It costs the user a fee for each node, from a separate budget
-	// with the same share. Even if the user sends surveys on all nodes, each daemon then spends about one share.
+	// A survey is a request that contacts many daemons. It costs the user a fee for each of them, from a separate budget
+	// with the same share. Even if the user sends surveys on all nodes, each daemon then spends about one share. Each
+	// route has its own budget, because otherwise one large survey would block small ones for a long time.
 	surveyFee     = 500 * time.Microsecond
 	surveyBurst   = 10              // surveyBurst is the number of surveys that a user can save up.
 	surveyWaitMax = 2 * time.Second // A survey that would have to wait longer is refused.
@@ -38,13 +39,15 @@ type budget struct {
 	cpuTime func() time.Duration
 
 	mu            sync.Mutex
-	working       int           // the number of requests that are being worked on
-	charged       time.Duration // the CPU time of the process when the user was last charged
-	paidAt        time.Time     // when the user will have earned all that was charged
-	surveysPaidAt time.Time     // when the user will have earned the fees of all surveys
+	working       int                  // the number of requests that are being worked on
+	charged       time.Duration        // the CPU time of the process when the user was last charged
+	paidAt        time.Time            // when the user will have earned all that was charged
+	surveysPaidAt map[string]time.Time // when the user will have earned the fees of all surveys, by path
 }
 
-func newBudget() *budget { return &budget{turn: make(chan struct{}, 1), cpuTime: processCPUTime} }
+func newBudget() *budget {
+	return &budget{turn: make(chan struct{}, 1), cpuTime: processCPUTime, surveysPaidAt: map[string]time.Time{}}
+}
 
 func processCPUTime() time.Duration {
 	var t unix.Timespec
@@ -82,21 +85,21 @@ func (b *budget) isFull() bool {
 	isFull := b.charge(0) <= -budgetBurst*budgetShare
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return isFull && !b.surveysPaidAt.After(time.Now())
+	for _, paidAt := range b.surveysPaidAt {
+		isFull = isFull && !paidAt.After(time.Now())
+	}
+	return isFull
 }
 
-// reserveSurvey returns how long the user must wait before a survey of the given number of nodes. It charges the fee,
-// unless the wait exceeds surveyWaitMax.
-func (b *budget) reserveSurvey(nodes int) (wait time.Duration) {
+// reserveSurvey returns how long the user must wait before a survey of the given number of daemons. It charges the
+// fee, unless the wait exceeds surveyWaitMax.
+func (b *budget) reserveSurvey(path string, daemons int) (wait time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now := time.Now()
-	if b.surveysPaidAt.Before(now) {
-		b.surveysPaidAt = now
-	}
-	spacing := time.Duration(nodes) * surveyFee * budgetShare
-	if wait = b.surveysPaidAt.Sub(now) - (surveyBurst-1)*spacing; wait <= surveyWaitMax {
-		b.surveysPaidAt = b.surveysPaidAt.Add(spacing)
+	debt := max(0, time.Until(b.surveysPaidAt[path]))
+	spacing := time.Duration(daemons) * surveyFee * budgetShare
+	if wait = debt - (surveyBurst-1)*spacing; wait <= surveyWaitMax {
+		b.surveysPaidAt[path] = time.Now().Add(debt + spacing)
 	}
 	return wait
 }

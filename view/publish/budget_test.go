@@ -151,3 +151,40 @@ func TestUserPaysForEveryByte(t *testing.T) {
 		}
 	})
 }
+
+// vmSource is a large cluster in which a request about VMs contacts only 60 daemons.
+type vmSource struct{ *fakeSource }
+
+func (s vmSource) SurveySize(path string) int {
+	if path == "/v1/verify" {
+		return len(s.doc.Members)
+	}
+	return 60
+}
+
+// A user can poll the VMs every second, even with no budget left for verify.
+func TestSurveysAreChargedOnlyForAskedDaemons(t *testing.T) {
+	for _, nodes := range []int{2000, 10_000} {
+		synctest.Test(t, func(t *testing.T) {
+			b, _ := fakeCPU()
+			s := &Server{Source: vmSource{&fakeSource{doc: Document{Members: make([]Member, nodes)}}}, Group: "7"}
+			isServed := func(path string) bool {
+				ctx := context.WithValue(withPeer(t.Context(), Peer{UID: 1000, GID: 1000}), meterKey{}, &meter{budget: b})
+				w := httptest.NewRecorder()
+				s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+				return w.Code != http.StatusServiceUnavailable
+			}
+			for i := range surveyBurst + 1 {
+				if got := isServed("/v1/verify"); got != (i < surveyBurst) {
+					t.Fatalf("%d nodes: verify number %d is served: %v", nodes, i, got)
+				}
+			}
+			for second := range 120 {
+				if began := time.Now(); !isServed("/v1/virtual") || !isServed("/v1/virtual-disks") || time.Since(began) > 0 {
+					t.Fatalf("%d nodes: a request was refused or delayed after %d s", nodes, second)
+				}
+				time.Sleep(time.Second)
+			}
+		})
+	}
+}

@@ -62,8 +62,8 @@ func NewClient(socket string) *Client {
 
 // Patient returns a client for the same socket that tolerates restarts of the daemon. If no daemon is listening, each
 // call waits for up to one second, or for within if that is shorter. Watch, Follow and Hosted reconnect, and fail only
-// if the daemon stays away for the duration within. After reconnecting, Follow repeats no event and skips none that the
-// new daemon has.
+// if the daemon stays away or responds with status 503 for the duration within. After reconnecting, Follow repeats no
+// event and skips none that the new daemon has.
 func (c *Client) Patient(within time.Duration) *Client { return newClient(c.socket, within) }
 
 func newClient(socket string, reconnectTimeout time.Duration) *Client {
@@ -314,6 +314,9 @@ func streamLines[T any](ctx context.Context, c *Client, path func() string, whil
 				}
 				disconnectedAt = time.Now()
 			}
+			if disconnectedAt.IsZero() && isThrottled(err) {
+				disconnectedAt = time.Now()
+			}
 			if disconnectedAt.IsZero() || time.Since(disconnectedAt) >= c.reconnectTimeout || !isRetryable(ctx, err) {
 				yield(nil, err)
 				return
@@ -331,10 +334,15 @@ func streamLines[T any](ctx context.Context, c *Client, path func() string, whil
 	}
 }
 
-// isRetryable reports whether err may be caused by a restart of the daemon.
+// isRetryable reports whether err may be caused by a restart of the daemon, or by one of its limits.
 func isRetryable(ctx context.Context, err error) bool {
+	return ctx.Err() == nil && (errors.Is(err, ErrUnreachable) || isThrottled(err))
+}
+
+// isThrottled reports whether the daemon has refused a request because a limit was reached.
+func isThrottled(err error) bool {
 	var refused *APIError
-	return ctx.Err() == nil && (errors.Is(err, ErrUnreachable) || errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable)
+	return errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable
 }
 
 // yieldLines yields each line of one response. It reports whether the caller stopped the iteration.

@@ -211,16 +211,30 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 const budgetSpent = "the request ended while it waited for this user's share of the daemon's CPU time; try again"
 
-// payForSurvey waits until the user may contact every daemon. If that would take long, it responds with an error and
+// SurveySizer is implemented by a Source that knows how many daemons a request contacts. With any other Source, users
+// are charged for every member of the view.
+type SurveySizer interface {
+	// SurveySize returns the number of daemons that a request to the given path, such as /v1/virtual, contacts.
+	SurveySize(path string) int
+}
+
+func (s *Server) surveySize(path string) int {
+	if sizer, ok := s.Source.(SurveySizer); ok {
+		return sizer.SurveySize(path)
+	}
+	return len(s.Source.View().Members)
+}
+
+// payForSurvey waits until the user may contact other daemons. If that would take long, it responds with an error and
 // returns false. Users who may send commands do not wait.
 func (s *Server) payForSurvey(w http.ResponseWriter, r *http.Request) bool {
 	m := meterOf(r.Context())
 	if m == nil || s.authorizeCommand(peerOf(r.Context())) == nil {
 		return true
 	}
-	wait := m.budget.reserveSurvey(len(s.Source.View().Members))
+	wait := m.budget.reserveSurvey(r.URL.Path, s.surveySize(r.URL.Path))
 	if wait > surveyWaitMax {
-		writeError(w, http.StatusServiceUnavailable, "%s asks every node, and this user has spent its share of their CPU time; "+
+		writeError(w, http.StatusServiceUnavailable, "%s asks many nodes, and this user has spent its share of their CPU time; "+
 			"try again in %v, or run it as root", r.URL.Path, wait.Round(time.Second))
 		return false
 	}

@@ -182,6 +182,8 @@ func (a *app) surveyKeys(ctx context.Context) (*keySurvey, error) {
 	k, known := &keySurvey{group: g}, map[string]bool{}
 	if answers, err := a.client().Verify(ctx); err == nil { // Otherwise the other nodes count as silent.
 		k.setups = answers.Setups
+	} else if isThrottled(err) {
+		return nil, err
 	}
 	for _, name := range k.nodes(func(*publish.Setup) bool { return true }) {
 		known[name] = true

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
 
@@ -122,10 +124,14 @@ func (a *app) showOrWatch(ctx context.Context, watch bool, show func(context.Con
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	var answered lastAnswer
+	explainPause := sync.OnceFunc(func() { a.note("the daemon throttles this user's requests, so the output is refreshed less often") })
 	for {
 		err := show(ctx)
 		if !answered.shouldPoll(err) {
 			return err
+		}
+		if isThrottled(err) {
+			explainPause()
 		}
 		select {
 		case <-ctx.Done():
@@ -142,13 +148,19 @@ func (a *app) showOrWatch(ctx context.Context, watch bool, show func(context.Con
 type lastAnswer time.Time
 
 // shouldPoll records the result of a request and reports whether to poll again. It tolerates an unreachable daemon for
-// restartTimeout, because the daemon may be restarting.
+// restartTimeout, because the daemon may be restarting. It tolerates throttling for any time.
 func (r *lastAnswer) shouldPoll(err error) bool {
-	if err == nil {
+	if err == nil || isThrottled(err) {
 		*r = lastAnswer(time.Now())
 		return true
 	}
 	return errors.Is(err, publish.ErrUnreachable) && time.Since(time.Time(*r)) < restartTimeout
+}
+
+// isThrottled reports whether the daemon has refused a request because a limit was reached.
+func isThrottled(err error) bool {
+	var refused *publish.APIError
+	return errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable
 }
 
 func watchFlag(c *cobra.Command, watch *bool, how string) {

@@ -110,10 +110,10 @@ func (w *migrationWatch) cancel(ctx context.Context) error {
 func (w *migrationWatch) poll(ctx context.Context, each func() error) error {
 	for {
 		d, err := w.app.client().Virtual(ctx)
-		if err != nil {
+		if err != nil && !isThrottled(err) {
 			return err
 		}
-		if !d.Outdated {
+		if err == nil && !d.Outdated {
 			w.update(d)
 		}
 		if len(w.namesWith(vmPending)) == 0 {

@@ -115,6 +115,26 @@ func (s *Hosting) Machines(ctx context.Context, scope rpc.Scope) []publish.Machi
 	return all
 }
 
+// DaemonsAskedForVMs returns how many daemons Virtual queries at most: the group leaders, which pass the query on, the
+// hosts that have VMs assigned, and the VMs that should run there.
+func (s *Hosting) DaemonsAskedForVMs() (n int) {
+	if len(s.Config.Virtual.Hosts) == 0 {
+		return 0
+	}
+	if len(s.Config.Groups) > 1 {
+		n = len(s.Config.Groups)
+	}
+	t := s.Table()
+	for _, m := range allVMs(t) {
+		if m.Host != "" && !m.Stopped {
+			n++
+		}
+	}
+	hosts := hostsOf(t)
+	delete(hosts, "")
+	return n + len(hosts)
+}
+
 // hostsOf returns the set of hosts that have VMs assigned.
 func hostsOf(t *virtual.Table) map[string]bool {
 	hosts := map[string]bool{}
