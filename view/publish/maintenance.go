@@ -155,7 +155,7 @@ func (s *Server) expect(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	defer cancel()
 	warnings, err := e.Expect(ctx, *o)
 	if err != nil {
-		writeError(w, http.StatusConflict, "expect: %v", err)
+		writeError(w, commandStatus(err), "expect: %v", err)
 		return
 	}
 	writeJSON(w, http.StatusAccepted, expectResponse{expectPath, append([]string{}, warnings...)})

@@ -266,6 +266,14 @@ func documentHandler(what func(Source) any) func(*Server, http.ResponseWriter, *
 	}
 }
 
+// commandStatus returns the status of the response to a command that has failed.
+func commandStatus(err error) int {
+	if errors.Is(err, ErrUnsaved) {
+		return http.StatusInsufficientStorage
+	}
+	return http.StatusConflict
+}
+
 func commandHandler(v Verb) func(*Server, http.ResponseWriter, *http.Request, url.Values) {
 	return func(s *Server, w http.ResponseWriter, r *http.Request, query url.Values) {
 		peer := peerOf(r.Context())
@@ -292,7 +300,7 @@ func commandHandler(v Verb) func(*Server, http.ResponseWriter, *http.Request, ur
 		ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 		defer cancel()
 		if err := s.Source.Do(ctx, o); err != nil {
-			writeError(w, http.StatusConflict, "%s: %v", v, err)
+			writeError(w, commandStatus(err), "%s: %v", v, err)
 			return
 		}
 		writeJSON(w, http.StatusAccepted, map[string]string{"order": string(v)})

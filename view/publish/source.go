@@ -2,8 +2,13 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"sync"
 )
+
+// ErrUnsaved is wrapped by a Source that has carried out a command but failed to store it. A Server then responds with
+// status 507.
+var ErrUnsaved = errors.New("the command is in effect, but a restart of the daemon would undo it, because it is not saved")
 
 // Source provides the data that a Server serves. Its methods are called concurrently. Only methods that take a context
 // may block. Returned values must not be modified afterwards by either side.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os/exec"
 	"strings"
 	"time"
@@ -96,9 +97,21 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 	if untilStart { // Do not wait for a restarted daemon, because it would rejoin.
 		daemon = publish.NewClient(a.socket)
 	}
-	if err := daemon.Do(ctx, publish.Order{Verb: publish.Leave, UntilStart: untilStart}); err != nil {
+	err := daemon.Do(ctx, publish.Order{Verb: publish.Leave, UntilStart: untilStart})
+	if err != nil && !isUnsaved(err) {
 		return err
 	}
+	return errors.Join(err, awaitLeft(ctx, daemon, within))
+}
+
+// isUnsaved reports whether the daemon has carried out a command but failed to store it.
+func isUnsaved(err error) bool {
+	var failed *publish.APIError
+	return errors.As(err, &failed) && failed.Status == http.StatusInsufficientStorage
+}
+
+// awaitLeft waits until the node is out of the cluster. within is the timeout of ctx, for the error message.
+func awaitLeft(ctx context.Context, daemon *publish.Client, within time.Duration) error {
 	for _, err := range daemon.Watch(ctx) { // Watch yields after each change.
 		if errors.Is(err, publish.ErrTimeout) {
 			return fmt.Errorf("leave: %w after %v; the node is still leaving, and rollcall status shows what it is waiting for",

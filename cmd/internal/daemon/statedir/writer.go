@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"rollcall/view/publish"
 )
 
 // Retry is the time between attempts to write to a failing disk. A Writer doubles it up to retryMax, because state_dir
@@ -87,6 +89,5 @@ func AwaitWrite(ctx context.Context, dir string, written <-chan error) (err erro
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the command is in effect, but a restart of the daemon would undo it, because it is not saved: %w; "+
-		"free space in state_dir %s or make it writable, then repeat the command", err, dir)
+	return fmt.Errorf("%w: %w; free space in state_dir %s or make it writable, then repeat the command", publish.ErrUnsaved, err, dir)
 }

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/tests/must"
+	"rollcall/view/publish"
+)
+
+// failingDisk is a daemon that accepts commands but cannot save them. Its node leaves only once a client watches it.
+type failingDisk struct {
+	*fake
+	written   chan error // written delivers the result of the write.
+	isLeaving atomic.Bool
+}
+
+func (d *failingDisk) Do(ctx context.Context, o publish.Order) error {
+	d.isLeaving.Store(o.Verb == publish.Leave)
+	return statedir.AwaitWrite(ctx, "dir", d.written)
+}
+
+func (d *failingDisk) View() publish.Document {
+	if d.isLeaving.Swap(false) {
+		d.leave()
+	}
+	return d.fake.View()
+}
+
+func serveFailingDisk(t *testing.T) (_ *failingDisk, socket string) {
+	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "socket")
+	l, err := publish.Listen(socket)
+	must.Do(t, err)
+	done := make(chan error)
+	go func() { done <- (&publish.Server{Source: d, Group: strconv.Itoa(os.Getgid())}).Serve(t.Context(), l) }()
+	t.Cleanup(func() { <-done })
+	return d, socket
+}
+
+// The operator's next command may stop the daemon or detach its programs, so the node must be out by then.
+func TestUnsavedLeaveWaitsUntilNodeIsOut(t *testing.T) {
+	d, socket := serveFailingDisk(t)
+	d.written <- syscall.EROFS
+	r := invoke(t.Context(), socket, "leave", "-t", "1m")
+	if r.code != exitError || !strings.Contains(r.errors, "not saved") {
+		t.Errorf("got %v", r)
+	}
+	if d.isLeaving.Load() {
+		t.Error("the command returned before the node was out")
+	}
+}
