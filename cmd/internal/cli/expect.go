@@ -164,9 +164,6 @@ outage. Nodes that are out of the view are shown as gone or left from now on.`,
 	return c
 }
 
-// announceTimeout is long enough for an announcement to reach all daemons even if some of them hang.
-const announceTimeout = 2 * defaultTimeout
-
 // parseDuration parses the value of --for, which may also be a whole number of 24-hour days.
 func parseDuration(text string) (time.Duration, error) {
 	if text == "" {
@@ -186,7 +183,7 @@ func parseDuration(text string) (time.Duration, error) {
 
 // expect sends an announcement about the node set in args, or about all nodes, and returns the names of the nodes.
 func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, announceTimeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, commandTimeout))
 	defer cancel()
 	if o.Finding == "" || all || len(args) > 0 {
 		if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {

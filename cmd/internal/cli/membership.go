@@ -87,10 +87,12 @@ func hostIsShuttingDown(ctx context.Context) bool {
 	return strings.TrimSpace(string(state)) == "stopping"
 }
 
-const leaveTimeout = 30 * time.Second
+// commandTimeout is the default timeout of a command that changes the daemon's state. It exceeds the time for which the
+// daemon waits for its peers and its disk, because the daemon's error is more specific.
+const commandTimeout = 30 * time.Second
 
 func (a *app) leave(ctx context.Context, untilStart bool) error {
-	within := cmp.Or(a.timeout, leaveTimeout)
+	within := cmp.Or(a.timeout, commandTimeout)
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	daemon := a.client()
@@ -253,7 +255,7 @@ func (a *app) requestCommand(request func() (publish.Order, error), c *cobra.Com
 
 // sendRequest sends a request to the daemon, and prints done once the daemon has accepted it.
 func (a *app) sendRequest(ctx context.Context, o publish.Order, done string) error {
-	ctx, cancel := a.withTimeout(ctx)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, commandTimeout))
 	defer cancel()
 	if err := a.client().Do(ctx, o); err != nil {
 		return err

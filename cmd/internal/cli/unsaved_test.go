@@ -56,3 +56,23 @@ func TestUnsavedLeaveWaitsUntilNodeIsOut(t *testing.T) {
 		t.Error("the command returned before the node was out")
 	}
 }
+
+func (d *failingDisk) Expect(ctx context.Context, _ publish.Expectation) ([]string, error) {
+	return nil, statedir.AwaitWrite(ctx, "dir", d.written)
+}
+
+// By default, a command must wait longer than the daemon waits for its disk. Otherwise it blames the daemon.
+func TestHungDiskIsNamed(t *testing.T) {
+	t.Parallel()
+	_, socket := serveFailingDisk(t)
+	results := make(chan result)
+	commands := []string{"join", "expect outage cn002 --for 1h --reason cable"}
+	for _, command := range commands {
+		go func() { results <- invoke(t.Context(), socket, strings.Fields(command)...) }()
+	}
+	for range commands {
+		if r := <-results; r.code != exitError || !strings.Contains(r.errors, "state_dir") {
+			t.Errorf("got %v", r)
+		}
+	}
+}
