@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"strings"
@@ -32,10 +33,9 @@ func lockInterface(iface string, list func() (socketOwners, error)) (_ io.Closer
 	}
 	unixconn.RefuseDescriptors(l)
 	go drainLock(l)
-	owners, unlisted := list()
-	if unlisted != nil {
-		owners = socketOwners{name: unknownOwner}
-	}
+	listed, unlisted := list()
+	owners := socketOwners{name: unknownOwner} // The kernel can skip a socket if another is closed during the listing.
+	maps.Copy(owners, listed)
 	delete(owners, l.Addr().String())
 	if isAlone, err = checkRivals(name, owners); err != nil {
 		interfaceLock{l}.Close()

@@ -144,3 +144,11 @@ func (c blockedCloser) Close() error { <-c; return nil }
 func TestBlockedCloseOfInterfaceLockDoesNotHangTheDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { must.Do(t, interfaceLock{blockedCloser(t.Context().Done())}.Close()) })
 }
+
+// The kernel lists sockets in parts, and can skip one if another is closed in between.
+func TestDaemonThatTheListOmitsStillHoldsTheLock(t *testing.T) {
+	iface, omitAll := rand.Text(), func() (socketOwners, error) { return socketOwners{}, nil }
+	if got := []string{tryLock(t, iface, omitAll), tryLock(t, iface, omitAll)}; !slices.Equal(got, []string{"alone", "refused"}) {
+		t.Errorf("the daemons are %v, want the second one refused", got)
+	}
+}
