@@ -151,8 +151,8 @@ var bootstrapMutants = []mutant{
 	{
 		name: "a founder waits for an absent node although enough other nodes can vote",
 		patches: []patch{{"internal/bootstrap/propose.go",
-			"\t\t!f.Suffices(n, &known, mayVote)\n",
-			"\t\t!f.Suffices(n, &known, mayVote) || n.Now() != 0\n"}},
+			"\t\t!f.Suffices(n, &known,",
+			"\t\tn.Now() != 0 || !f.Suffices(n, &known,"}},
 		check: "../control/internal/node TestProposerWaitsForLateVotes", breaks: "proposals per instance",
 	},
 	{

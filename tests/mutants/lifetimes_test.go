@@ -21,8 +21,8 @@ var lifetimeMutants = []mutant{
 	{
 		name: "a proposer withdraws because the answers have aged",
 		patches: []patch{{"internal/bootstrap/propose.go",
-			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||\n\t\t!f.Suffices(n, &known, mayVote)",
-			"func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) && mayVote(name) })"}},
+			"asked(name) }) ||\n\t\t!f.Suffices(n, &known,",
+			"asked(name) && f.mayVote(n, name, answerTTL(n)) }) ||\n\t\tn.Now() == 0 && !f.Suffices(n, &known,"}},
 		check: "sites", breaks: "liveness", seeds: "300",
 	},
 	{
