@@ -12,7 +12,7 @@ var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc"
 
 // topLevel lists the allowed entries of the top directory, apart from names that start with a dot.
 var topLevel = []string{
-	"LICENSE", "Makefile", "README.md", "bin", "bpf", "cmd", "control", "dataplane", "docs", "go.mod", "go.sum", "internal", "tests", "view",
+	"LICENSE", "Makefile", "README.md", "bin", "bpf", "cmd", "control", "dataplane", "docs", "go.mod", "go.sum", "tests", "view",
 }
 
 // CheckNames rejects directories and files with vague names.

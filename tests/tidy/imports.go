@@ -26,8 +26,7 @@ var pureStd = []string{
 // Layers is the import table. A module that it does not list must not be imported.
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
-	{Dir: "internal/unixconn", Modules: []string{"golang.org/x/sys"}},
-	{Dir: "view/publish", Ours: []string{"view", "view/hostlist", "internal/unixconn"}, Modules: []string{"golang.org/x/sys"}},
+	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
 	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/internal"}, Std: pureStd},
 	protocolLayer("fixture"),
 	protocolLayer("record"),
@@ -59,7 +58,7 @@ var Layers = []Layer{
 	{Dir: "dataplane/planetest", Ours: []string{"control/rules", "dataplane/plane", "dataplane/wire", "tests/must"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
 	}},
-	{Dir: "cmd", Ours: []string{"view", "control", "dataplane", "cmd/internal", "internal/unixconn"}, Modules: []string{
+	{Dir: "cmd", Ours: []string{"view", "control", "dataplane", "cmd/internal"}, Modules: []string{
 		"github.com/BurntSushi/toml", "github.com/coreos/go-systemd/v22", "github.com/klauspost/compress", "github.com/prometheus/client_golang",
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",

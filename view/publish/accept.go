@@ -29,7 +29,7 @@ func (l retryingListener) Accept() (net.Conn, error) {
 }
 
 // acceptEach calls serve for one connection after another. serve must not block, and must pass the connection to
-// unixconn.Release. When ctx is done, acceptEach closes l and returns nil.
+// release. When ctx is done, acceptEach closes l and returns nil.
 func acceptEach(ctx context.Context, l net.Listener, serve func(*net.UnixConn)) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
@@ -82,4 +82,54 @@ func (q *quota) add(uid uint32, n int) (ofUser, total int) {
 		delete(q.users, uid)
 	}
 	return q.users[uid], q.total
+}
+
+// A client can send descriptors to any Unix socket. Closing the socket closes those that it has not read, and that can
+// block for as long as the client likes, for example with SO_LINGER. Linux 6.16 can refuse descriptors. On older
+// kernels, connections with unread input are closed in the background.
+
+// setPassRights sets SO_PASSRIGHTS, which the listener's connections inherit. It ignores an error, because the kernel
+// may lack the option.
+func setPassRights(l *net.UnixListener, value int) {
+	if raw, err := l.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSRIGHTS, value) })
+	}
+}
+
+var (
+	// closing counts the connections that are being closed in the background. connectionGuard enforces the limits.
+	closing = newQuota(0, 0)
+	// closeLanes limits the threads that blocked calls occupy. Each user has one lane, which few others share.
+	closeLanes [64]sync.Mutex
+)
+
+// release closes a client's connection without blocking.
+func release(c net.Conn) {
+	u, isUnix := c.(*net.UnixConn)
+	if !isUnix || !hasInput(u) {
+		c.Close()
+		return
+	}
+	_ = u.CloseWrite() // The client need not wait for the close.
+	p, _ := peerOfConn(u)
+	closing.add(p.UID, 1)
+	go func() {
+		lane := &closeLanes[p.UID%uint32(len(closeLanes))]
+		lane.Lock()
+		defer lane.Unlock()
+		c.Close()
+		closing.add(p.UID, -1)
+	}()
+}
+
+// hasInput forbids further input, and reports whether there is unread input. Only such input can carry descriptors.
+func hasInput(c *net.UnixConn) (has bool) {
+	_ = c.CloseRead()
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			unread, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
+			has = unread > 0 || err != nil
+		})
+	}
+	return has
 }

@@ -11,15 +11,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"rollcall/internal/unixconn"
 )
 
 // Accepting a connection costs CPU time even if the client sends nothing, and only then does the daemon learn the user.
 // If it accepted more slowly, one user could fill the socket's queue and keep root out. The daemon therefore accepts
 // every connection, and delays those that exceed their user's rate. That slows down a program that waits for its
 // answers. A user who keeps connecting without waiting is denied in the access control list (ACL) of the socket, so
-// that the kernel refuses the user. So is a user with too many connections that cannot be closed yet (see unixconn).
+// that the kernel refuses the user. So is a user with too many connections that cannot be closed yet (see release).
 const (
 	connectionSpacing = time.Millisecond         // connectionSpacing is the shortest mean time between connections.
 	connectionBurst   = 4000 * connectionSpacing // connectionBurst allows all ranks of a large node to start together.
@@ -96,13 +94,13 @@ func (g *connectionGuard) Accept() (net.Conn, error) {
 func (g *connectionGuard) isOverloaded() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, total := unixconn.Closing(0)
+	_, total := closing.count(0)
 	return total >= g.maxClosing && !g.closed
 }
 
 // isClogging reports whether too many connections of a user wait to be closed.
 func (g *connectionGuard) isClogging(uid uint32) bool {
-	ofUser, _ := unixconn.Closing(uid)
+	ofUser, _ := closing.count(uid)
 	return ofUser >= g.maxDelayed
 }
 
@@ -110,7 +108,7 @@ func (g *connectionGuard) isClogging(uid uint32) bool {
 func (g *connectionGuard) Close() error {
 	g.mu.Lock()
 	for _, c := range g.delayed {
-		unixconn.Release(c.Conn)
+		release(c.Conn)
 	}
 	g.delayed, g.closed = nil, true
 	g.mu.Unlock()
@@ -175,7 +173,7 @@ func (g *connectionGuard) refuse(uid uint32, c net.Conn) {
 	g.mu.Lock()
 	denied := g.deny(uid)
 	g.mu.Unlock()
-	if unixconn.Release(c); !denied {
+	if release(c); !denied {
 		time.Sleep(connectionSpacing)
 	}
 }

@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"rollcall/internal/unixconn"
 )
 
 // SocketPathMax is the maximum length of a Unix socket path, in bytes.
@@ -95,7 +93,7 @@ func replaceSocket(path string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
-	unixconn.RefuseDescriptors(l)
+	setPassRights(l, 0)
 	if err := os.Chmod(path, 0o666); err != nil {
 		l.Close()
 		return nil, fmt.Errorf("listen on %s: set the socket's permissions: %w", path, err)
@@ -182,7 +180,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		p := anonymous
 		if _, local := c.(*net.UnixConn); local {
 			if p, err = peerOfConn(c); err != nil {
-				unixconn.Release(c)
+				release(c)
 				continue
 			}
 		}
@@ -196,7 +194,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 				<-l.rejecting
 			}()
 		default:
-			unixconn.Release(c)
+			release(c)
 		}
 	}
 }
@@ -204,7 +202,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 // reject responds with status 503 and closes c. It reads the request first, because a client whose connection is closed
 // while it is still writing may never see the response.
 func (l *limitListener) reject(c *peerConn) {
-	defer unixconn.Release(c.Conn) // The connection was never counted.
+	defer release(c.Conn) // The connection was never counted.
 	_ = c.SetDeadline(time.Now().Add(time.Second))
 	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, headerMax)))
 	why := fmt.Sprintf("the limit of %d concurrent connections is reached; close a watch or try again later", l.conns.maxPerUser)
@@ -237,7 +235,7 @@ func (l *limitListener) meterFor(uid uint32) *meter {
 func (c *peerConn) Close() error {
 	c.closed.Do(func() {
 		c.listener.conns.add(c.peer.UID, -1)
-		unixconn.Release(c.Conn)
+		release(c.Conn)
 	})
 	return nil
 }

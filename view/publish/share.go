@@ -17,7 +17,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/internal/unixconn"
 	"rollcall/view"
 )
 
@@ -144,14 +143,14 @@ func (s *pageServer) serve(ctx context.Context, c *net.UnixConn) {
 		s.send(c)
 		go func() {
 			awaitReceipt(ctx, c)
-			unixconn.Release(c)
+			release(c)
 			s.unread.add(p.UID, -1)
 		}()
 		return
 	default:
 		s.warn(fmt.Errorf("user %d gets none until earlier connections are read or closed, because too many are unread", p.UID))
 	}
-	unixconn.Release(c)
+	release(c)
 }
 
 // send sends the pages and the settings. The messages are separate, because the kernel ends a read after a message with

@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/internal/unixconn"
 	"rollcall/tests/must"
 )
 
@@ -84,9 +83,7 @@ func listenAsOnOldKernel(t *testing.T, path string) (net.Listener, *connectionGu
 	l, err := Listen(path)
 	must.Do(t, err)
 	guard := l.(*lockedListener).Listener.(*connectionGuard)
-	raw, err := guard.SyscallConn()
-	must.Do(t, err)
-	must.Do(t, raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSRIGHTS, 1) }))
+	setPassRights(guard.UnixListener, 1)
 	return l, guard
 }
 
@@ -148,9 +145,9 @@ func TestSlowDescriptorsBlockNoOtherUser(t *testing.T) {
 			start(t, func(ctx context.Context) error { return serve(ctx, l) })
 			expectAnswer(t, 0, path)
 			expectAnswer(t, user+1, path)
-			eventually(t, "a close blocks", func() bool { blocked, _ := unixconn.Closing(user); return blocked > 0 })
+			eventually(t, "a close blocks", func() bool { blocked, _ := closing.count(user); return blocked > 0 })
 		})
-		eventually(t, "all connections are closed", func() bool { _, total := unixconn.Closing(user); return total == 0 })
+		eventually(t, "all connections are closed", func() bool { _, total := closing.count(user); return total == 0 })
 	}
 }
 
@@ -179,7 +176,7 @@ func TestUserWhoseConnectionsCannotBeClosedIsDenied(t *testing.T) {
 		sendSlowDescriptor(t, c)
 	}
 	start(t, func(ctx context.Context) error {
-		return acceptEach(ctx, l, func(c *net.UnixConn) { _, _ = c.Write([]byte{0}); unixconn.Release(c) })
+		return acceptEach(ctx, l, func(c *net.UnixConn) { _, _ = c.Write([]byte{0}); release(c) })
 	})
 	expectAnswer(t, 0, path)
 	guard.readmit(user)

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"rollcall/internal/unixconn"
 )
 
 // WakeSocket returns the path of the socket through which the daemon wakes watchers, given the path of the API socket.
@@ -71,7 +69,7 @@ func (p *Publisher) WakeWatchers() {
 func (p *Publisher) ServeWatchers(ctx context.Context, l net.Listener) error {
 	w := p.waker
 	accepted := make(chan error, 1)
-	go func() { accepted <- acceptEach(ctx, l, func(c *net.UnixConn) { w.add(c); unixconn.Release(c) }) }()
+	go func() { accepted <- acceptEach(ctx, l, func(c *net.UnixConn) { w.add(c); release(c) }) }()
 	for {
 		select {
 		case <-w.pending:
@@ -114,7 +112,7 @@ func (w *waker) add(c *net.UnixConn) {
 // writing, or by not reading. It refuses a client that has already written, because unread data can carry descriptors,
 // which the daemon would keep open.
 func detach(c *net.UnixConn) (fd int, err error) {
-	if unixconn.HasInput(c) {
+	if hasInput(c) {
 		return -1, errors.New("the watcher has sent data")
 	}
 	if err := c.SetWriteBuffer(1); err != nil { // The kernel rounds this up to its minimum.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/internal/unixconn"
+	"rollcall/cmd/internal/unixconn"
 )
 
 // lockInterface ensures that this process is the only rollcalld on an interface. The lock is an abstract Unix socket.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/internal/unixconn"
+	"rollcall/cmd/internal/unixconn"
 )
 
 // A rank joins its node's guard through an abstract Unix socket, the entrance. The rank sends the number of its plan,
@@ -59,10 +59,7 @@ const strangersMax = 512
 
 // awaitStrangers waits until fewer than strangersMax connections wait to be closed, or until ctx is done.
 func awaitStrangers(ctx context.Context) {
-	for {
-		if _, total := unixconn.Closing(0); total < strangersMax || !sleep(ctx, syncRetryTime) {
-			return
-		}
+	for unixconn.Closing() >= strangersMax && sleep(ctx, syncRetryTime) {
 	}
 }
 
