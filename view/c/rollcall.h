@@ -260,14 +260,15 @@ static inline const struct rollcall_member *rollcall_find(const struct rollcall_
 	return NULL;
 }
 
-/* Reports whether v has a member with the given name, which may also have capital letters or further domain labels. */
-static inline bool rollcall_contains_(const struct rollcall_view *v, const char *name)
+/*
+ * Reports whether v has a member whose name the given one repeats with capital letters or further domain labels. If this
+ * function were inlined, its buffers would keep the compiler from inlining the exact lookup.
+ */
+__attribute__((noinline, unused)) static bool rollcall_contains_variant_(const struct rollcall_view *v, const char *name)
 {
 	char exact[256], lower[256];
 	size_t n;
 
-	if (rollcall_find(v, name))
-		return true;
 	for (n = 0; name[n] && n < sizeof(exact) - 1; n++) {
 		exact[n] = name[n];
 		lower[n] = (char)(name[n] >= 'A' && name[n] <= 'Z' ? name[n] - 'A' + 'a' : name[n]);
@@ -280,6 +281,11 @@ static inline bool rollcall_contains_(const struct rollcall_view *v, const char 
 			return true;
 	}
 	return false;
+}
+
+static inline bool rollcall_contains_(const struct rollcall_view *v, const char *name)
+{
+	return rollcall_find(v, name) || rollcall_contains_variant_(v, name);
 }
 
 /*
