@@ -69,7 +69,7 @@ func (f *Founder) missesProbes(n Node, name string) bool {
 //
 // The wait has no end while a quorum of the last view misses probes. No first view could be decided then, so a restart
 // would only use up a generation. After one such attempt all of its members have registers, so an outage of any length
-// costs at most one.
+// costs at most one for each founder that had none.
 func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 	e := &f.election
 	lacksFrames := record.IsQuorum(&record.FoundVote{Voters: known.Voters}, func(name string) bool { return f.missesProbes(n, name) })
