@@ -104,12 +104,13 @@ func (o *Options) arguments() []string {
 		log = "file,id=console,path=" + o.Log
 	}
 	// The kernel parameters disable CPU mitigations, which are expensive under emulation and protect nothing in a test.
+	// They also end the VM after an oops, which could otherwise hang the guest until the test times out.
 	at := netip.PrefixFrom(netip.MustParseAddr(address(o.Number)), 24)
 	clock := testbridge.QEMUEmulatedClock()
 	if o.VirtualTime {
 		clock = "no_timer_check tsc=reliable tsc_early_khz=1000000" // The counter then counts nanoseconds.
 	}
-	boot := "console=ttyS0 quiet panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
+	boot := "console=ttyS0 quiet oops=panic panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
 		testbridge.QEMUAddress(name(o.Number), at, netip.Addr{})
 	args := []string{
 		"-machine", "q35", "-accel", "tcg", "-cpu", "max", "-nodefaults", "-display", "none", "-no-reboot",
