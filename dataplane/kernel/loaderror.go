@@ -98,7 +98,8 @@ func explainLoadError(err error, release string, features, capabilities []string
 	case errors.As(err, &verifier):
 		refused.Program, refused.Log = rejectedProgram(err), verifierReason(verifier.Log)
 		refused.Reason = fmt.Sprintf("the verifier of Linux %s rejects program %s: %s", release, refused.Program, refused.Log[len(refused.Log)-1])
-		refused.Remedy = "run a kernel that Rollcall is tested on (5.10, 6.1, 6.12, 6.18, 7.3, AlmaLinux 8.10, 9.6); otherwise " + socketOnlyRemedy
+		refused.Remedy = "run a kernel that Rollcall is tested on (5.10, 6.1, 6.12, 6.18, 7.3, AlmaLinux 8.10, 9.2, 9.6); otherwise " +
+			socketOnlyRemedy
 	default:
 		refused.Reason = fmt.Sprintf("Linux %s rejects the BPF programs: %v", release, err)
 		refused.Remedy = socketOnlyRemedy
