@@ -45,7 +45,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a proposer gives up on a voter that is storing its vote",
-		patches: []patch{{"internal/bootstrap/propose.go", "s != nil && f.mayVote(n, name, turnLength(n))", "s != nil && f.mayVote(n, name, answerTTL(n))"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "nil && f.mayVote(n, name, turnLength(n))", "nil && f.mayVote(n, name, answerTTL(n))"}},
 		check:   "sim TestProposalOutlastsWritesOfItsVoters", breaks: "want at most 2",
 	},
 	{

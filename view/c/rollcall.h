@@ -261,8 +261,8 @@ static inline const struct rollcall_member *rollcall_find(const struct rollcall_
 }
 
 /*
- * Reports whether v has a member whose name the given one repeats with capital letters or further domain labels. If this
- * function were inlined, its buffers would keep the compiler from inlining the exact lookup.
+ * Reports whether v has a member whose name the given one repeats with capital letters or further domain labels. If
+ * this function were inlined, its buffers would keep the compiler from inlining the exact lookup.
  */
 __attribute__((noinline, unused)) static bool rollcall_contains_variant_(const struct rollcall_view *v, const char *name)
 {
