@@ -103,7 +103,11 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 	if err != nil && !isUnsaved(err) {
 		return err
 	}
-	return errors.Join(err, awaitLeft(ctx, daemon, within))
+	waitErr := awaitLeft(ctx, daemon, within)
+	if err != nil && waitErr != nil {
+		return fmt.Errorf("%w; %s", err, waitErr.Error()) // If it were wrapped, waitErr would decide the message and the exit code.
+	}
+	return cmp.Or(err, waitErr)
 }
 
 // isUnsaved reports whether the daemon has carried out a command but failed to store it.

@@ -76,3 +76,31 @@ func TestHungDiskIsNamed(t *testing.T) {
 		}
 	}
 }
+
+// interruptedLeave is a daemon whose node never gets out. The operator presses Ctrl-C once the command waits for that.
+type interruptedLeave struct {
+	*failingDisk
+	interrupt func()
+}
+
+func (d interruptedLeave) View() publish.Document {
+	if d.isLeaving.Load() {
+		d.interrupt()
+	}
+	return d.fake.View()
+}
+
+func TestInterruptedLeaveStillReportsThatItIsUnsaved(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "s")
+	d.written <- syscall.EROFS
+	l, err := publish.Listen(socket)
+	must.Do(t, err)
+	server, done := &publish.Server{Source: interruptedLeave{d, cancel}, Group: strconv.Itoa(os.Getgid())}, make(chan error)
+	go func() { done <- server.Serve(t.Context(), l) }()
+	t.Cleanup(func() { <-done })
+	if r := invoke(ctx, socket, "leave", "-t", "1m"); r.code != exitError || !strings.Contains(r.errors, "not saved") {
+		t.Errorf("got %v", r)
+	}
+}
