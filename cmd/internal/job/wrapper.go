@@ -310,7 +310,7 @@ func (w *wrapper) hasAnsweredWarning() bool {
 	ctx, cancel := slurmContext(slurmAnswerTimeout)
 	defer cancel()
 	isWarned := w.canceled != 0 || w.trial != nil && w.trial.isWarned
-	return isWarned && w.config.IsBatchJob && w.slurm.MayHaveSuccessor(ctx)
+	return isWarned && w.config.IsBatchJob && (w.slurm.MayHaveSuccessor(ctx) || ctx.Err() != nil)
 }
 
 // resultOf returns the result of a command that has exited.
