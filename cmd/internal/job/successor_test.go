@@ -11,15 +11,17 @@ import (
 )
 
 // TestWarnedRestartIsNotRequeuedBesideItsSuccessor ends a restarted script with 138, which is the code of a wait that
-// SIGUSR1 has interrupted. A job that got no warning, or has no successor, must still be requeued.
+// SIGUSR1 has interrupted. A job that got no warning, or has no successor, must still be requeued. So must a job
+// whose step was stuck, because it has not ended as an answer to the warning.
 func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 	for name, c := range map[string]struct {
-		line               string
+		line, failure      string
 		isWarned, requeues bool
 	}{
-		"successor":    {"ssh login sbatch next.sh", true, false},
-		"no successor": {"srun app", true, true},
-		"no warning":   {"ssh login sbatch next.sh", false, true},
+		"successor":    {"ssh login sbatch next.sh", "", true, false},
+		"no successor": {"srun app", "", true, true},
+		"no warning":   {"ssh login sbatch next.sh", "", false, true},
+		"stuck step":   {"ssh login sbatch next.sh", "a step is stuck", true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, map[string]string{
@@ -27,7 +29,7 @@ func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 				"scontrol": `if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ` + c.line + `; fi`,
 			})
 			w := startScript(t, `trap 'exit 138' USR1; `+idle)
-			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{}
+			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{failure: c.failure}
 			w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 			if c.isWarned {
 				w.forward(syscall.SIGUSR1)

@@ -142,9 +142,8 @@ func (w *wrapper) endFailedRestart() bool {
 	switch {
 	case w.trial.hasFailed():
 		w.log.printf("the restart has failed: %s", w.trial.failure)
-		if w.endScript(); !w.hasAnsweredWarning() {
-			w.requeue()
-		}
+		w.endScript()
+		w.requeue()
 		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
 		return true
 	case w.trial != nil && w.tree.Status != 0 && !w.hasAnsweredWarning():
