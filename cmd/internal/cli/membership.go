@@ -105,7 +105,8 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 	}
 	waitErr := awaitLeft(ctx, daemon, within)
 	if err != nil && waitErr != nil {
-		return fmt.Errorf("%w; %s", err, waitErr.Error()) // If it were wrapped, waitErr would decide the message and the exit code.
+		// If it were wrapped, waitErr would decide the message and the exit code.
+		return fmt.Errorf("%w; %s", err, waitErr.Error())
 	}
 	return cmp.Or(err, waitErr)
 }
