@@ -96,12 +96,12 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	daemon := a.client()
-	if untilStart { // Do not wait for a restarted daemon, because it would rejoin.
-		daemon = publish.NewClient(a.socket)
-	}
 	err := daemon.Do(ctx, publish.Order{Verb: publish.Leave, UntilStart: untilStart})
 	if err != nil && !isUnsaved(err) {
 		return err
+	}
+	if untilStart { // Do not wait for a daemon that restarts from now on, because it would rejoin.
+		daemon = publish.NewClient(a.socket)
 	}
 	waitErr := awaitLeft(ctx, daemon, within)
 	if err != nil && waitErr != nil {

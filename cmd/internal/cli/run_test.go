@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,17 @@ func TestInterruptedCommandFails(t *testing.T) {
 	for _, args := range [][]string{{"wait", "cn004", "alive"}, {"leave"}, {"vc", "stop", "mpi"}, {"view"}} {
 		if r := invoke(ctx, start(t).socket, args...); r.code != exitError || !strings.Contains(r.errors, "interrupted") {
 			t.Errorf("%v: %v", args, r)
+		}
+	}
+}
+
+// A script may run a command right after it has started the daemon, so no command may give up at the first attempt.
+func TestLeaveWaitsForStartingDaemon(t *testing.T) {
+	for _, args := range [][]string{{"leave"}, {"leave", "--until-start"}} {
+		began := time.Now()
+		r := invoke(t.Context(), filepath.Join(t.TempDir(), "socket"), args...)
+		if waited := time.Since(began); r.code != exitUnreachable || waited < time.Second {
+			t.Errorf("%v gave up after %v: %v", args, waited, r)
 		}
 	}
 }
