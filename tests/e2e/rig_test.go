@@ -351,6 +351,7 @@ func (r *rig) rollcall(n *cluster.Node, args ...string) (string, int) {
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		r.Fatal(err)
 	} else if err != nil {
+		r.Logf("%s: rollcall %v exited with %d: %s", n.Name, args, exit.ExitCode(), exit.Stderr)
 		return string(out), exit.ExitCode()
 	}
 	return string(out), 0

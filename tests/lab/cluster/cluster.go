@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"rollcall/cmd/testbridge"
@@ -33,6 +34,7 @@ type Node struct {
 	Dir string // Dir contains the node's configuration, log, API socket and state directory.
 
 	binary string
+	starts atomic.Uint64 // starts counts how often this process has started the node's daemon.
 }
 
 // Binary returns the path of the rollcalld that the node runs the next time its daemon starts.

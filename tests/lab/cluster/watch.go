@@ -22,6 +22,8 @@ type NodeState struct {
 	View   *publish.Document
 	Events []publish.EventDocument // Events holds all events since the watch started, across daemon restarts.
 	Err    error                   // Err is the reason why the daemon is unreachable.
+
+	starts uint64 // starts identifies the daemon that sent View, as a value of Node.starts.
 }
 
 // Watch follows the view stream and the event stream of each node.
@@ -81,8 +83,12 @@ func (w *Watch) EventsOnly() (resume func()) {
 
 func (w *Watch) views(ctx context.Context, n *Node) {
 	for ctx.Err() == nil {
+		starts := n.starts.Load()
 		for d, err := range n.Client().Watch(ctx) {
-			w.update(n.Name, func(s *NodeState) { s.View, s.Err = d, err })
+			if starts != n.starts.Load() { // Either daemon may have sent the view.
+				break
+			}
+			w.update(n.Name, func(s *NodeState) { s.View, s.Err, s.starts = d, err, starts })
 		}
 		pause(ctx)
 	}
@@ -125,7 +131,8 @@ func (w *Watch) update(name string, change func(*NodeState)) {
 	w.changed = make(chan struct{})
 }
 
-// State returns what the node has reported so far.
+// State returns what the node has reported so far. After a restart it omits the previous daemon's view, even if the
+// watch has not yet noticed the end of that daemon's stream.
 func (w *Watch) State(name string) NodeState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -133,7 +140,11 @@ func (w *Watch) State(name string) NodeState {
 	if s == nil {
 		return NodeState{Err: fmt.Errorf("node %s is not being watched", name)}
 	}
-	return NodeState{View: s.View, Events: slices.Clip(s.Events), Err: s.Err}
+	current := NodeState{Events: slices.Clip(s.Events), Err: s.Err}
+	if s.starts == w.nodes[name].starts.Load() {
+		current.View = s.View
+	}
+	return current
 }
 
 // Until waits until ok returns true for each of the named nodes. It fails if ctx is done or if the daemon of one of

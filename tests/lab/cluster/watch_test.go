@@ -205,6 +205,23 @@ func TestWatchOutlivesADaemon(t *testing.T) {
 	}
 }
 
+func TestWatchOmitsViewOfPreviousDaemon(t *testing.T) {
+	c, all := fakes(t, "a")
+	w, err := c.Watch("a")
+	must.Do(t, err)
+	defer w.Stop()
+	for epoch := uint64(1); epoch <= 2; epoch++ {
+		all["a"].publish(document(epoch, "a"))
+		if d, err := w.Agreed(t.Context(), "a"); err != nil || d.Epoch != epoch {
+			t.Fatalf("got %v, %v, want epoch %d", d, err, epoch)
+		}
+		c.nodes[0].starts.Add(1)
+		if d := w.State("a").View; d != nil {
+			t.Fatalf("the watch still has epoch %d after a restart", d.Epoch)
+		}
+	}
+}
+
 func TestWaitFailsIfDaemonExits(t *testing.T) {
 	n := &Node{Dir: t.TempDir()}
 	n.Name = "a"
