@@ -25,7 +25,7 @@ func main() {
 	name := flag.String("name", "", "`name` of this node")
 	address := flag.String("address", "", "IPv4 `address` of this node")
 	contacts := flag.String("contacts", "", "`addresses` of the nodes to join, separated by commas")
-	probe := flag.Duration("probe", defaultProbeInterval, "`time` between probes; the other timing settings are derived from it")
+	probe := flag.Duration("probe", defaultProbeInterval, "`time` between probes, which determines the other timers; 0 selects the LAN defaults")
 	flag.Parse()
 	if err := run(*name, *address, strings.Split(*contacts, ","), *probe); err != nil {
 		fmt.Fprintln(os.Stderr, "lab-memberlist:", err)
@@ -39,10 +39,13 @@ func main() {
 const defaultProbeInterval = 150 * time.Millisecond
 
 // config returns the fastest configuration for a probe interval. An indirect probe follows if there is no reply within
-// half the interval, and a suspected node has two intervals to refute the suspicion.
-func config(name, address string, probe time.Duration) *memberlist.Config {
+// half the interval, and a suspected node has two intervals to refute the suspicion. An interval of 0 selects
+// memberlist's defaults for a LAN.
+func config(probe time.Duration) *memberlist.Config {
+	if probe == 0 {
+		return memberlist.DefaultLANConfig()
+	}
 	c := memberlist.DefaultLocalConfig()
-	c.Name, c.BindAddr, c.AdvertiseAddr = name, address, address
 	c.ProbeInterval, c.ProbeTimeout = probe, probe/2
 	c.IndirectChecks = 3
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 2, 1
@@ -52,15 +55,15 @@ func config(name, address string, probe time.Duration) *memberlist.Config {
 	c.TCPTimeout = time.Second
 	c.EnableCompression = false
 	c.DeadNodeReclaimTime = time.Nanosecond // Admit a rebooted node immediately.
-	c.LogOutput = io.Discard
 	return c
 }
 
 func run(name, address string, contacts []string, probe time.Duration) error {
-	if name == "" || address == "" || probe <= 0 {
-		return errors.New("--name, --address and a positive --probe are required")
+	if name == "" || address == "" || probe < 0 {
+		return errors.New("--name and --address are required, and --probe must not be negative")
 	}
-	c := config(name, address, probe)
+	c := config(probe)
+	c.Name, c.BindAddr, c.AdvertiseAddr, c.LogOutput = name, address, address, io.Discard
 	c.Events = &eventPrinter{json.NewEncoder(os.Stdout)}
 	list, err := memberlist.Create(c)
 	if err != nil {

@@ -23,13 +23,15 @@ import (
 
 // The parts of the benchmark, in the order in which they run.
 const (
-	PartCompare  = "compare"  // PartCompare measures the detection times and false removals of each service.
+	PartDefaults = "defaults" // PartDefaults measures detection times and false removals at the default settings.
+	PartCompare  = "compare"  // PartCompare measures the same at faster settings.
 	PartFailover = "failover" // PartFailover compares crashes of members and leaders in a cluster with several groups.
-	PartCost     = "cost"     // PartCost measures the CPU cost and the noise of each service at rest.
+	PartSlowdown = "slowdown" // PartSlowdown measures the cost at the default settings, and models a large job.
+	PartCost     = "cost"     // PartCost measures the cost at faster settings.
 	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
 )
 
-var parts = []string{PartCompare, PartFailover, PartCost, PartSweep}
+var parts = []string{PartDefaults, PartCompare, PartFailover, PartSlowdown, PartCost, PartSweep}
 
 // Plan describes a benchmark.
 type Plan struct {
@@ -39,18 +41,22 @@ type Plan struct {
 	// Shorter lists further intervals, of which the benchmark uses the lowest that is stable. It may be empty.
 	Shorter []time.Duration
 	Runs    int // Runs is how often PartCompare searches for each service's fastest stable setting.
-	Trials  int // Trials is the number of crashes of each kind. Other services and repeated searches get a third as many.
-	// Size is the number of nodes in PartCompare and PartFailover, and the size for which other services are tuned.
+	Trials  int // Trials is the number of crashes of each kind. Other services and repeated searches get fewer.
+	// Size is the number of nodes in the parts that crash nodes, and the size of a group in PartSlowdown.
 	Size int
 	// Groups is the number of groups in PartFailover and in PartSweep's largest cluster. Values below 3 skip both.
+	// It is also the number of Rollcall's groups in PartSlowdown.
 	Groups    int
 	CostNodes []int         // CostNodes lists the cluster sizes of PartCost.
 	Nodes     []int         // Nodes lists the cluster sizes of PartSweep.
-	Span      time.Duration // Span is the length of each load and of each measurement at rest.
-	Options   cluster.Options
+	Span      time.Duration // Span is the length of each load.
+	// Settle is how long PartSlowdown waits after the start of the services, and Record is how long it records them.
+	Settle, Record time.Duration
+	Options        cluster.Options
 
-	Peer     string // Peer is the command line of a membership service to compare with, or empty.
-	Corosync string // Corosync is the path or the name of the corosync program, or empty.
+	OtherDaemon string // OtherDaemon is the path of a second rollcalld to measure at its default settings, or empty.
+	Peer        string // Peer is the command line of a membership service to compare with, or empty.
+	Corosync    string // Corosync is the path or the name of the corosync program, or empty.
 	// Probes and Tokens list memberlist's probe intervals and corosync's token timeouts. The benchmark uses the lowest
 	// that is stable.
 	Probes, Tokens []time.Duration
@@ -60,6 +66,9 @@ type Plan struct {
 
 // sizeMin is the smallest Plan.Size. Crashes spare the first three nodes, through which other services join.
 const sizeMin = 4
+
+// recordMax limits Plan.Record, because the model keeps every burst of every node in memory.
+const recordMax = 5 * time.Minute
 
 func (p *Plan) validate() error {
 	for _, part := range p.Parts {
@@ -79,6 +88,10 @@ func (p *Plan) validate() error {
 		return fmt.Errorf("invalid --runs %d: must be at least 1", p.Runs)
 	case p.Span < time.Second || p.Span > noise.SpanMax:
 		return fmt.Errorf("invalid --span %v: must be from 1s to %v", p.Span, noise.SpanMax)
+	case p.Record < time.Second || p.Record > recordMax:
+		return fmt.Errorf("invalid --record %v: must be from 1s to %v", p.Record, recordMax)
+	case p.Settle < 0 || p.Settle > time.Hour:
+		return fmt.Errorf("invalid --settle %v: must be from 0 to 1h", p.Settle)
 	case len(p.Intervals) == 0 || len(p.Probes) == 0 || len(p.Tokens) == 0:
 		return errors.New("--interval, --memberlist-probe and --corosync-token must not be empty")
 	}
@@ -106,6 +119,11 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	b := &benchmark{Plan: p, out: out, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
 	b.tuned = append(p.tunableRollcall(), others...)
 	began := time.Now()
+	if slices.Contains(p.Parts, PartDefaults) {
+		for _, c := range b.defaults() {
+			b.compareFixed(ctx, c)
+		}
+	}
 	if slices.Contains(p.Parts, PartCompare) {
 		b.compare(ctx)
 	}
@@ -114,7 +132,13 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 			b.step(ctx, "crashes in groups at "+report.Duration(i), func(ctx context.Context) error { return b.failover(ctx, i) })
 		}
 	}
-	if slices.Contains(p.Parts, PartCost) {
+	if slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartCost) {
+		b.checkModel(ctx, nil) // Both parts need the cost of an interrupt.
+	}
+	if slices.Contains(p.Parts, PartSlowdown) && len(b.report.Checks) > 0 {
+		b.slowdown(ctx)
+	}
+	if slices.Contains(p.Parts, PartCost) && len(b.report.Checks) > 0 {
 		b.cost(ctx)
 	}
 	b.report.Took = time.Since(began)

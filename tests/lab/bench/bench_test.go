@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/peers"
 	"rollcall/tests/must"
@@ -81,6 +82,25 @@ func TestSearchTriesOnlyAllowedIntervals(t *testing.T) {
 	for nodes, want := range map[int][]time.Duration{16: {10 * ms, ms, 250 * us}, 64: {10 * ms}, 256: {100 * ms}} {
 		if got := b.intervalsAt(nodes); !slices.Equal(got, want) || len(b.peersAt(nodes)) > 0 {
 			t.Errorf("the cost of %d nodes is measured at %v, want %v and no peer", nodes, got, want)
+		}
+	}
+}
+
+// restless is a service that reports the given changes.
+type restless struct {
+	peerService
+	elected int
+	removed []peers.Removal
+}
+
+func (r *restless) elections(control.Time) int { return r.elected }
+
+func (r *restless) removals(control.Time) []peers.Removal { return r.removed }
+
+func TestAnyChangeAtRestIsUnstable(t *testing.T) {
+	for s, want := range map[*restless]error{{}: nil, {elected: 1}: errUnstable, {removed: []peers.Removal{{Node: "n02"}}}: errUnstable} {
+		if err := staysAtRest(t.Context(), s, 0); !errors.Is(err, want) {
+			t.Errorf("%+v: got %v, want %v", s, err, want)
 		}
 	}
 }

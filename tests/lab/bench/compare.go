@@ -19,14 +19,7 @@ import (
 // stable setting varies from run to run, so compare repeats that search, without the loads.
 func (b *benchmark) compare(ctx context.Context) {
 	for _, interval := range b.Intervals {
-		c := rollcall(b.Options, interval)
-		b.step(ctx, c.String(), func(ctx context.Context) error {
-			row, err := b.compareOne(ctx, c, b.Trials, false, loads)
-			if err == nil {
-				b.report.Comparison = append(b.report.Comparison, row)
-			}
-			return err
-		})
+		b.compareFixed(ctx, rollcall(b.Options, interval))
 	}
 	for run := range b.Runs {
 		for _, t := range b.tuned {
@@ -36,17 +29,39 @@ func (b *benchmark) compare(ctx context.Context) {
 	}
 }
 
-// tune measures a service with the lowest timer at which it is stable without load. It tolerates false removals with
-// the last timer, because no slower setting remains. Only the first run applies the loads and enters the comparison.
+// compareFixed measures a service at a given setting, whether or not that is stable.
+func (b *benchmark) compareFixed(ctx context.Context, c contender) {
+	trials := b.Trials
+	if c.Service != report.Rollcall {
+		trials = (trials + 3) / 4 // A crash can take most of a minute.
+	}
+	b.step(ctx, c.String(), func(ctx context.Context) error {
+		row, err := b.compareOne(ctx, c, trials, false, loads)
+		if err == nil {
+			b.addComparison(row)
+		}
+		return err
+	})
+}
+
+// addComparison reports a row, unless its setting has already been measured.
+func (b *benchmark) addComparison(row report.Comparison) {
+	if !slices.ContainsFunc(b.report.Comparison, func(other report.Comparison) bool { return other.Name == row.Name }) {
+		b.report.Comparison = append(b.report.Comparison, row)
+	}
+}
+
+// tune measures a service with the lowest timer at which it is stable without load. Only the first run applies the
+// loads and enters the comparison.
 func (b *benchmark) tune(ctx context.Context, t *tunable, first bool) error {
 	timers, trials := slices.Sorted(slices.Values(t.timers)), (b.Trials+2)/3
 	var applied []load
 	if first {
 		applied = loads
 	}
-	for i, timer := range timers {
+	for _, timer := range timers {
 		c := t.with(timer)
-		row, err := b.compareOne(ctx, c, trials, i < len(timers)-1, applied)
+		row, err := b.compareOne(ctx, c, trials, timer != 0, applied) // A timer of 0 leaves nothing to tune.
 		if errors.Is(err, errUnstable) {
 			b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("%v was %v", c, err))
 			continue
@@ -57,9 +72,7 @@ func (b *benchmark) tune(ctx context.Context, t *tunable, first bool) error {
 		b.report.Searches = append(b.report.Searches, report.Search{Name: c.Name, Timer: timer, Detection: row.Detection})
 		if first {
 			t.stable = timer
-		}
-		if first && !slices.ContainsFunc(b.report.Comparison, func(other report.Comparison) bool { return other.Name == c.Name }) {
-			b.report.Comparison = append(b.report.Comparison, row)
+			b.addComparison(row)
 		}
 		return nil
 	}
@@ -67,7 +80,7 @@ func (b *benchmark) tune(ctx context.Context, t *tunable, first bool) error {
 }
 
 // compareOne measures one service. If mustBeStable is set, it returns errUnstable as soon as the service removes a live
-// node without load.
+// node without load, or changes its leader at rest.
 func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mustBeStable bool, loads []load) (row report.Comparison, err error) {
 	limit := time.Duration(math.MaxInt64)
 	if mustBeStable {
@@ -103,6 +116,11 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 			boots = append(boots, boot)
 		}
 	}
+	if mustBeStable {
+		if err := staysAtRest(ctx, s, restSpan); err != nil {
+			return row, err
+		}
+	}
 	row.Detection, row.Boot, row.FalseRemovals = detections.summary(), boots.summary(), []report.FalseRemovals{calm}
 	for _, l := range loads {
 		removed, err := l.measure(ctx, s, b.Span)
@@ -112,6 +130,16 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 		row.FalseRemovals = append(row.FalseRemovals, report.FalseRemovals{Load: l.name, Nodes: removed})
 	}
 	return row, nil
+}
+
+// staysAtRest leaves a service alone for the span, and returns errUnstable if its leaders or members change.
+func staysAtRest(ctx context.Context, s service, span time.Duration) error {
+	defer s.unobserved()()
+	began := dataplane.Now()
+	if err := sleep(ctx, span); err != nil {
+		return err
+	}
+	return checkRest(s, began)
 }
 
 // tuningTimeout is how long a service may take to start, or to replace a node, before its setting is rejected.

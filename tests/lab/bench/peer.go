@@ -19,7 +19,7 @@ import (
 const peerTrials = 5
 
 // peerTimeout is how long the other service may take to converge. If gossip misses an update, memberlist's agents only
-// learn it from their full state exchange, which runs every 15 s.
+// learn it from their full state exchange, which runs every 15 or 30 s.
 const peerTimeout = time.Minute
 
 // peerResult holds the measurements of another membership service, which runs next to idle Rollcall daemons.

@@ -2,11 +2,9 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"rollcall/dataplane"
@@ -22,35 +20,25 @@ const (
 	slowInterval = 100 * time.Millisecond
 )
 
-// settleTime lets a service finish the work that follows its start or a move to another CPU.
-const settleTime = time.Second
+// restSpan is the length of a short measurement at rest. It is a multiple of the period of Rollcall's probes.
+const restSpan = 10 * time.Second
 
-// testbed separates one node from the rest of a lab. The node shares jobCPU with the job of package noise, and all
-// other nodes and the bridge run on labCPU. Every packet that interrupts the job therefore belongs to that one node.
-type testbed struct {
-	*benchmark
-	jobCPU, labCPU int
-}
-
-// cost measures the cost and the noise of each service at rest.
+// cost measures the cost of each service at its faster settings. Unlike in slowdown, the services run one after
+// another, because each may need most of the host.
 func (b *benchmark) cost(ctx context.Context) {
-	t := testbed{benchmark: b}
-	b.step(ctx, "the noise without a service", t.measureBaseline)
-	if b.report.Baseline == nil {
-		return
-	}
-	o := b.Options
-	o.Extra = cpusSetting(t.labCPU)
-	if o.Attach != "socket" {
-		o.Attach = "tc" // Native XDP on veth always runs on the sender's CPU.
-	}
 	for _, nodes := range b.CostNodes {
 		var ours []contender
 		for _, interval := range b.intervalsAt(nodes) {
-			ours = append(ours, rollcall(o, interval))
+			ours = append(ours, rollcall(b.withoutXDP(), interval))
 		}
 		for _, c := range append(ours, b.peersAt(nodes)...) {
-			b.step(ctx, fmt.Sprintf("%d nodes of %v at rest", nodes, c), func(ctx context.Context) error { return t.measureRoles(ctx, c, nodes) })
+			b.step(ctx, fmt.Sprintf("%d nodes of %v at rest", nodes, c), func(ctx context.Context) error {
+				s, err := c.start(ctx, nodes)
+				if err != nil {
+					return err
+				}
+				return errors.Join(b.record(ctx, b.Span, restSpan, &restingLab{service: s, name: c.Name}), s.stop())
+			})
 		}
 	}
 }
@@ -72,153 +60,97 @@ func (b *benchmark) intervalsAt(nodes int) []time.Duration {
 	return all
 }
 
-// peersAt returns the other services for a cluster size. Each runs with its usual timer. It also runs with its lowest
-// stable timer, unless the cluster is larger than the one for which that was tuned.
+// peersAt returns the other services with their lowest stable timers, unless those were found in a smaller cluster.
 func (b *benchmark) peersAt(nodes int) (list []contender) {
 	for _, t := range b.tuned {
-		if t.service == report.Rollcall || nodes > t.nodesMax {
-			continue
-		}
-		if t.stable != 0 && t.stable != t.usual && nodes <= b.Size {
+		if t.service != report.Rollcall && t.stable != 0 && nodes <= b.Size {
 			list = append(list, t.with(t.stable))
 		}
-		list = append(list, t.with(t.usual))
 	}
 	return list
 }
 
-// measureBaseline chooses the CPUs, and runs the job while no lab exists.
-func (t *testbed) measureBaseline(ctx context.Context) error {
-	cpus, err := noise.AllowedCPUs()
-	if err != nil {
-		return err
-	}
-	if len(cpus) < 2 {
-		return errors.New("this measurement requires two CPUs")
-	}
-	t.labCPU, t.jobCPU = cpus[0], cpus[len(cpus)-1]
-	if err := sleep(ctx, settleTime); err != nil { // The kernel deletes the previous lab in the background.
-		return err
-	}
-	t.report.Baseline, err = t.runJob(ctx, 0)
-	return err
+// restingLab is a service in which nothing fails, with its recording.
+type restingLab struct {
+	service
+	name      report.Name
+	nodes     map[string]*noise.Node
+	groups    [][]*noise.Node // groups starts with the root's group.
+	disturbed bool            // disturbed is set if a node was removed or a leader changed during the recording.
 }
 
-// runJob runs the job next to the service in process pid, or next to no service if pid is 0.
-func (t *testbed) runJob(ctx context.Context, pid int) (*noise.Result, error) {
-	out, err := runSelf(ctx, t.Span, "noise", "--cpu", strconv.Itoa(t.jobCPU), "--pid", strconv.Itoa(pid), "--json")
-	if err != nil {
-		return nil, err
-	}
-	r := new(noise.Result)
-	if err := json.Unmarshal(out, r); err != nil {
-		return nil, fmt.Errorf("read the result of the noise command: %w", err)
-	}
-	return r, nil
-}
-
-// place moves the service of the named nodes, and the processing of their packets, to a CPU.
-func (t *testbed) place(ctx context.Context, s service, cpu int, names ...string) error {
-	network := s.lab().Network()
-	return network.Each(names, func(name string) error {
-		return errors.Join(s.move(ctx, name, cpu), network.Steer(name, cpu, t.labCPU))
-	})
-}
-
-// measureRoles measures a member and, if the service has one, the leader. In the first cluster it also measures the
-// leader while that node keeps away from the job's CPU.
-func (t *testbed) measureRoles(ctx context.Context, c contender, nodes int) (err error) {
-	s, err := c.start(ctx, nodes)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.stop()) }()
-	if err := t.place(ctx, s, t.labCPU, s.lab().Names()...); err != nil {
-		return err
-	}
-	roles := []string{report.Member}
-	if s.leader() != "" {
-		roles = append(roles, report.Leader)
-		if nodes == t.CostNodes[0] {
-			roles = slices.Insert(roles, 0, report.Confined) // Measure it before any node has been moved.
+// record lets the labs settle, records them for the span, and reports their cost.
+func (b *benchmark) record(ctx context.Context, settle, span time.Duration, labs ...*restingLab) (err error) {
+	owners := noise.Owners{}
+	for _, l := range labs {
+		defer l.unobserved()()
+		l.nodes = map[string]*noise.Node{}
+		for _, name := range l.lab().Names() {
+			if l.nodes[name], err = owners.Add(l.pid(name)); err != nil {
+				return fmt.Errorf("%s of %v: %w", name, l.name, err)
+			}
 		}
 	}
-	for _, role := range roles {
-		row := report.Rest{Name: c.Name, Nodes: nodes, Role: role}
-		if err := t.measureRole(ctx, s, &row); err != nil {
-			return fmt.Errorf("%s node: %w", role, err)
-		}
-		t.report.Rest = append(t.report.Rest, row)
-	}
-	return nil
-}
-
-// measureRole picks a node for the row's role, and measures it.
-func (t *testbed) measureRole(ctx context.Context, s service, row *report.Rest) error {
-	if err := s.converge(ctx); err != nil {
-		return err
-	}
-	node, cpu := s.leader(), t.jobCPU
-	switch row.Role {
-	case report.Member:
-		node = members(s)[0]
-	case report.Confined:
-		cpu = t.labCPU
-	}
-	if err := errors.Join(t.place(ctx, s, cpu, node), t.observe(ctx, s, node, row), s.converge(ctx)); err != nil {
-		return err
-	}
-	if (node == s.leader()) == (row.Role == report.Member) {
-		row.Disturbed = true // The leadership has moved.
-	}
-	return t.place(ctx, s, t.labCPU, node)
-}
-
-// observe runs the job, and fills in the row with its result and with the usage of the node's process.
-func (t *testbed) observe(ctx context.Context, s service, node string, row *report.Rest) error {
-	defer s.unobserved()()
-	stats, err := cost.CountBPFTime()
-	if err != nil {
-		return err
-	}
-	defer stats.Close()
-	if err := sleep(ctx, settleTime); err != nil {
-		return err
-	}
-	before, err := readUsage(s.pid(node))
-	if err != nil {
+	if err := sleep(ctx, settle); err != nil {
 		return err
 	}
 	began := dataplane.Now()
-	if row.Noise, err = t.runJob(ctx, s.pid(node)); err != nil {
+	if err := noise.Record(ctx, owners, span, b.report.Checks[0].Interrupt); err != nil {
 		return err
 	}
-	after, err := readUsage(s.pid(node))
-	if err != nil {
-		return err
+	for _, l := range labs {
+		l.disturbed = checkRest(l, began) != nil
+		if err := l.assignRoles(ctx); err != nil {
+			return err
+		}
+		for _, role := range []string{report.Member, report.Leader} {
+			if err := b.reportCost(l, role, span); err != nil {
+				return err
+			}
+		}
 	}
-	seconds := dataplane.Now().Since(began).Seconds()
-	row.Process = time.Duration(float64(after.cpu-before.cpu) / seconds)
-	row.BPF = time.Duration(float64(after.BPFTime-before.BPFTime) / seconds)
-	row.Resident, row.Threads = after.Resident, after.Threads
-	row.Disturbed = len(s.removals(began)) > 0
 	return nil
 }
 
-// usage is what the kernel has accounted to a process.
-type usage struct {
-	cost.Footprint
-	cpu time.Duration
+// assignRoles marks the leaders and sorts the nodes into groups.
+func (l *restingLab) assignRoles(ctx context.Context) error {
+	leaders, err := l.groupLeaders(ctx)
+	for _, names := range l.lab().Groups() {
+		var group []*noise.Node
+		for _, name := range names {
+			l.nodes[name].Leader = slices.Contains(leaders, name)
+			group = append(group, l.nodes[name])
+		}
+		if l.groups = append(l.groups, group); slices.Contains(names, l.leader()) {
+			slices.Reverse(l.groups)
+		}
+	}
+	return err
 }
 
-func readUsage(pid int) (usage, error) {
-	footprint, err := cost.ReadFootprint(pid)
-	if err != nil {
-		return usage{}, err
+// reportCost reports the mean cost of the nodes in a role, if there are any.
+func (b *benchmark) reportCost(l *restingLab, role string, span time.Duration) error {
+	row := report.Rest{Name: l.name, Nodes: len(l.nodes), Groups: len(l.groups), Role: role, Span: span, Disturbed: l.disturbed}
+	var longest sample
+	for name, n := range l.nodes {
+		if n.Leader != (role == report.Leader) {
+			continue
+		}
+		memory, err := cost.ReadFootprint(l.pid(name))
+		if err != nil {
+			return fmt.Errorf("%s of %v: %w", name, l.name, err)
+		}
+		u := n.Usage()
+		row.Process, row.Kernel, longest = row.Process+u.Process, row.Kernel+u.Kernel, append(longest, u.Longest)
+		row.Interruptions += float64(u.Interruptions)
+		row.Resident, row.Private = row.Resident+memory.Resident, row.Private+memory.Private
 	}
-	totals, err := cost.Totals([]int{pid})
-	if err != nil {
-		return usage{}, err
+	if count := int64(len(longest)); count > 0 {
+		seconds := float64(count) * span.Seconds()
+		row.Process, row.Kernel = time.Duration(float64(row.Process)/seconds), time.Duration(float64(row.Kernel)/seconds)
+		row.Interruptions, row.Longest = row.Interruptions/seconds, longest.quantile(0.5)
+		row.Resident, row.Private = row.Resident/count, row.Private/count
+		b.report.Rest = append(b.report.Rest, row)
 	}
-	return usage{footprint, totals[0].CPU}, nil
+	return nil
 }

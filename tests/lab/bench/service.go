@@ -28,8 +28,10 @@ type service interface {
 	// crash crashes a node and reboots it. It returns the time until the last survivor had removed the node, and the
 	// time from the boot until every node listed it again.
 	crash(ctx context.Context, victim string) (detection, boot time.Duration, err error)
-	// move moves the threads and the timers of a node's service to a CPU.
-	move(ctx context.Context, node string, cpu int) error
+	// groupLeaders returns the current leader of each group, and updates the result of leader.
+	groupLeaders(ctx context.Context) ([]string, error)
+	// elections returns how often a node has become a leader since the given time.
+	elections(since control.Time) int
 	// converge waits until every node lists every node.
 	converge(ctx context.Context) error
 	// removals returns the removals that the nodes have reported since the given time.
@@ -43,7 +45,26 @@ type service interface {
 // contender is a service with its settings.
 type contender struct {
 	report.Name
-	start func(ctx context.Context, nodes int) (service, error)
+	options cluster.Options
+	agent   peers.Service // agent is nil for Rollcall.
+}
+
+func (c contender) start(ctx context.Context, nodes int) (service, error) {
+	if c.options.Nodes = nodes; c.agent != nil {
+		return startPeer(ctx, c.options, c.agent)
+	}
+	return startRollcall(ctx, c.options)
+}
+
+// checkRest returns errUnstable if a leader has changed or a node has been removed since the given time.
+func checkRest(s service, since control.Time) error {
+	if s.elections(since) > 0 {
+		return fmt.Errorf("%w: its leader changed at rest", errUnstable)
+	}
+	if removals := s.removals(since); len(removals) > 0 {
+		return fmt.Errorf("%w: it removed %s at rest", errUnstable, removals[0].Node)
+	}
+	return nil
 }
 
 // falselyRemoved returns the nodes that at least half of all nodes removed, except for the crashed node. Removals by

@@ -10,29 +10,23 @@ import (
 	"time"
 
 	"rollcall/control"
-	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
-	"rollcall/tests/lab/noise"
 	"rollcall/tests/lab/peers"
 )
 
-// peer returns another membership service as a contender.
-func peer(name report.Name, o cluster.Options, agent peers.Service) contender {
-	return contender{name, func(ctx context.Context, nodes int) (service, error) {
-		o.Nodes = nodes
-		c, err := cluster.Build(o)
-		if err != nil {
-			return nil, err
-		}
-		s := &peerService{cluster: c, agent: agent}
-		if err := s.restart(ctx); err != nil {
-			return nil, errors.Join(err, s.stop())
-		}
-		return s, nil
-	}}
+func startPeer(ctx context.Context, o cluster.Options, agent peers.Service) (service, error) {
+	c, err := cluster.Build(o)
+	if err != nil {
+		return nil, err
+	}
+	s := &peerService{cluster: c, agent: agent}
+	if err := s.restart(ctx); err != nil {
+		return nil, errors.Join(err, s.stop())
+	}
+	return s, nil
 }
 
-// errUnstable means that a service did not converge or did not remove a crashed node in time.
+// errUnstable means that a service did not converge, did not stay at rest, or did not remove a crashed node in time.
 var errUnstable = errors.New("unstable")
 
 // peerService implements service for another membership service. No Rollcall daemon runs in its lab.
@@ -52,8 +46,7 @@ func (s *peerService) restart(ctx context.Context) (err error) {
 	if s.peers, err = peers.RunService(s.cluster, s.agent); err != nil {
 		return err
 	}
-	// If gossip misses a join, memberlist only learns of it from its full state exchange, which runs every 15 s.
-	within := 12*time.Second + time.Duration(len(s.cluster.Names()))*time.Second/2
+	within := s.timeout()
 	if !s.converged(ctx, within) {
 		return cmp.Or(s.peers.CheckRunning(), ctx.Err(), fmt.Errorf("%w: the agents did not converge within %v", errUnstable, within))
 	}
@@ -84,7 +77,7 @@ func (s *peerService) crash(ctx context.Context, victim string) (detection, boot
 		return 0, 0, err
 	}
 	s.peers.Signal(syscall.SIGSTOP, victim)
-	wait, cancel := withTimeout(ctx, 10*time.Second)
+	wait, cancel := withTimeout(ctx, s.timeout())
 	defer cancel()
 	last := s.peers.WaitForAll(wait, victim, fault)
 	if last == 0 {
@@ -97,9 +90,14 @@ func (s *peerService) crash(ctx context.Context, victim string) (detection, boot
 	return last.Since(fault), 0, s.converge(ctx)
 }
 
-func (s *peerService) move(_ context.Context, node string, cpu int) error {
-	return noise.Confine(s.pid(node), cpu)
+// timeout limits a start or a removal. By default, corosync needs 1.43 s longer for each node.
+func (s *peerService) timeout() time.Duration {
+	return peerTimeout + time.Duration(len(s.cluster.Names()))*2*time.Second
 }
+
+func (s *peerService) groupLeaders(context.Context) ([]string, error) { return nil, nil }
+
+func (s *peerService) elections(control.Time) int { return 0 }
 
 // converge restarts the agents if they are slow to recover, because the benchmark does not measure recovery.
 func (s *peerService) converge(ctx context.Context) error {

@@ -1,20 +1,17 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
 	"time"
 
 	"rollcall/control"
+	"rollcall/dataplane"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/crashes"
-	"rollcall/tests/lab/noise"
 	"rollcall/tests/lab/peers"
 )
 
@@ -22,11 +19,8 @@ import (
 func rollcall(o cluster.Options, interval time.Duration) contender {
 	o.Interval = interval
 	return contender{
-		Name: report.Name{Service: report.Rollcall, Setting: fmt.Sprintf("%s x %d", report.Duration(interval), o.Rounds)},
-		start: func(ctx context.Context, nodes int) (service, error) {
-			o.Nodes = nodes
-			return startRollcall(ctx, o)
-		},
+		Name:    report.Name{Service: report.Rollcall, Setting: fmt.Sprintf("%s x %d", report.Duration(interval), o.Rounds)},
+		options: o,
 	}
 }
 
@@ -34,8 +28,7 @@ func rollcall(o cluster.Options, interval time.Duration) contender {
 type rollcallService struct {
 	cluster *cluster.Cluster
 	watch   *cluster.Watch
-	root    string            // root is the leader of the last view on which all nodes agreed.
-	moved   map[string]string // moved holds the cpusSetting of each node that has been moved.
+	root    string // root is the leader of the last view on which all nodes agreed.
 }
 
 func startRollcall(ctx context.Context, o cluster.Options) (*rollcallService, error) {
@@ -50,7 +43,7 @@ func startRollcall(ctx context.Context, o cluster.Options) (*rollcallService, er
 	if err != nil {
 		return nil, errors.Join(err, c.Down())
 	}
-	return &rollcallService{cluster: c, watch: w, root: d.Leader, moved: map[string]string{}}, nil
+	return &rollcallService{cluster: c, watch: w, root: d.Leader}, nil
 }
 
 func (s *rollcallService) lab() *cluster.Cluster { return s.cluster }
@@ -80,58 +73,28 @@ func (s *rollcallService) crash(ctx context.Context, victim string) (detection, 
 	return r.Since(r.Last().At), boot, nil
 }
 
-// cpusSetting returns the configuration line that confines a daemon to one CPU.
-func cpusSetting(cpu int) string { return fmt.Sprintf(`cpus = "%d"`, cpu) }
-
-// move restarts a member's daemon with a new cpus setting, because only the daemon can move its silence timer. The
-// cluster's Options.Extra must be a cpusSetting.
-func (s *rollcallService) move(ctx context.Context, node string, cpu int) error {
-	if cpusSetting(cpu) == cmp.Or(s.moved[node], s.cluster.Options().Extra) {
-		return nil
-	}
-	s.moved[node] = cpusSetting(cpu)
-	n, err := s.cluster.Node(node)
-	if err != nil {
-		return err
-	}
+func (s *rollcallService) groupLeaders(ctx context.Context) (leaders []string, err error) {
 	ctx, cancel := withTimeout(ctx, trialTimeout)
 	defer cancel()
-	if node == s.root {
-		return s.moveLeader(ctx, n, cpu)
-	}
-	config, err := os.ReadFile(n.Config())
+	d, err := s.cluster.Nodes()[0].Client().Tree(ctx)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("find the leaders: %w", err)
 	}
-	_, rest, _ := strings.Cut(string(config), "\n")
-	if err := os.WriteFile(n.Config(), []byte(cpusSetting(cpu)+"\n"+rest), 0); err != nil {
-		return err
+	s.root = d.Leader
+	for _, g := range d.Groups {
+		if g.Leader == "" {
+			return nil, fmt.Errorf("find the leaders: group %d has none", g.Group)
+		}
+		leaders = append(leaders, g.Leader)
 	}
-	if err := s.cluster.Restart(node); err != nil {
-		return err
-	}
-	return s.cluster.WaitForAPI(ctx, node)
+	return leaders, nil
 }
 
-// moveLeader moves the leader's threads and its heartbeat clock from outside, because a restart would transfer the
-// leadership.
-func (s *rollcallService) moveLeader(ctx context.Context, n *cluster.Node, cpu int) error {
-	if err := noise.Confine(n.PID(), cpu); err != nil || s.cluster.Options().Attach == "socket" {
-		return err
+func (s *rollcallService) elections(since control.Time) (n int) {
+	for _, name := range s.cluster.Names() {
+		n += countElections(s.watch.State(name).Events, since, dataplane.Now())
 	}
-	const clockDevices = "rc-*"
-	if err := s.cluster.Network().SteerDevices(n.Name, clockDevices, cpu); err != nil {
-		return err
-	}
-	for {
-		status, err := n.Client().Status(ctx)
-		if err == nil && (status.Pacing.CPU == cpu || status.Role != "leader") {
-			return nil
-		}
-		if err := cmp.Or(err, sleep(ctx, s.cluster.Options().Interval)); err != nil {
-			return fmt.Errorf("wait until the heartbeat clock of %s runs on CPU %d: %w", n.Name, cpu, err)
-		}
-	}
+	return n
 }
 
 func (s *rollcallService) converge(ctx context.Context) error {

@@ -9,21 +9,17 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
 	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
 )
 
 // tunable is a service whose detection time depends on one timer.
 type tunable struct {
 	service string
-	timers  []time.Duration // timers lists the values to try.
-	with    func(timer time.Duration) contender
-	// usual is a peer's default value of the timer, with which the cost is measured too.
-	usual time.Duration
-	// nodesMax is the size of the largest cluster whose cost is measured. A larger one would overload the lab.
-	nodesMax int
-	stable   time.Duration // stable is the lowest stable value, or 0 if it is not known.
+	timers  []time.Duration                     // timers lists the values to try.
+	with    func(timer time.Duration) contender // with selects all default settings of a peer if timer is 0.
+	stable  time.Duration                       // stable is the lowest stable value, or 0 if it is not known.
 }
 
 // tunableRollcall returns Rollcall with those of Plan.Shorter that its configuration allows, if there are any. The
@@ -48,8 +44,8 @@ func (p *Plan) findPeers() (list []*tunable, err error) {
 		list = append(list, p.memberlist(words[0]))
 	case len(words) > 0: // The user has chosen the program's settings.
 		name := report.Name{Service: filepath.Base(words[0]), Setting: strings.Join(words[1:], " ")}
-		with := func(time.Duration) contender { return peer(name, p.Options, peers.Command(words)) }
-		list = append(list, &tunable{service: name.Service, timers: []time.Duration{0}, with: with, nodesMax: control.Slots})
+		with := func(time.Duration) contender { return contender{name, p.Options, peers.Command(words)} }
+		list = append(list, &tunable{service: name.Service, timers: []time.Duration{0}, with: with})
 	}
 	if p.Corosync != "" {
 		if _, err := exec.LookPath(p.Corosync); err != nil {
@@ -61,19 +57,49 @@ func (p *Plan) findPeers() (list []*tunable, err error) {
 }
 
 func (p *Plan) memberlist(path string) *tunable {
-	t := &tunable{service: "memberlist", timers: p.Probes, usual: time.Second, nodesMax: 64}
-	t.with = func(probe time.Duration) contender {
-		name := report.Name{Service: t.service, Setting: "probe " + report.Duration(probe)}
-		return peer(name, p.Options, peers.Command{path, "--probe", probe.String()})
-	}
-	return t
+	return p.tunablePeer("memberlist", "probe", p.Probes, func(d time.Duration) peers.Service { return peers.Command{path, "--probe", d.String()} })
 }
 
 func (p *Plan) corosync() *tunable {
-	t := &tunable{service: "corosync", timers: p.Tokens, usual: 3 * time.Second, nodesMax: 16}
-	t.with = func(token time.Duration) contender {
-		name := report.Name{Service: t.service, Setting: "token " + report.Duration(token)}
-		return peer(name, p.Options, peers.Corosync{Path: p.Corosync, Token: token})
+	return p.tunablePeer("corosync", "token", p.Tokens, func(d time.Duration) peers.Service { return peers.Corosync{Path: p.Corosync, Token: d} })
+}
+
+func (p *Plan) tunablePeer(service, timerName string, timers []time.Duration, agent func(time.Duration) peers.Service) *tunable {
+	return &tunable{service: service, timers: timers, with: func(timer time.Duration) contender {
+		name := report.Name{Service: service, Setting: defaultSetting}
+		if timer != 0 {
+			name.Setting = timerName + " " + report.Duration(timer)
+		}
+		return contender{name, p.Options, agent(timer)}
+	}}
+}
+
+// defaultSetting is the name of a service's default settings.
+const defaultSetting = "defaults"
+
+// defaults returns every service with its default settings.
+func (b *benchmark) defaults() []contender {
+	c := contender{Name: report.Name{Service: report.Rollcall, Setting: defaultSetting}, options: b.withoutXDP()}
+	c.options.Interval, c.options.Rounds = 100*time.Millisecond, 5 // The lab's own default interval is shorter.
+	list := []contender{c}
+	if b.OtherDaemon != "" {
+		c.Setting, c.options.Daemon = defaultSetting+" of the other daemon", b.OtherDaemon
+		list = append(list, c)
 	}
-	return t
+	for _, t := range b.tuned {
+		if t.service != report.Rollcall {
+			list = append(list, t.with(0))
+		}
+	}
+	return list
+}
+
+// withoutXDP returns the lab's options with TC in place of XDP. TC is the default on real devices, and a trace cannot
+// attribute an XDP program to its node.
+func (p *Plan) withoutXDP() cluster.Options {
+	o := p.Options
+	if o.Attach != "socket" {
+		o.Attach = "tc"
+	}
+	return o
 }

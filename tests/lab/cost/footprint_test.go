@@ -15,7 +15,7 @@ func TestProcField(t *testing.T) {
 }
 
 func TestReadFootprint(t *testing.T) {
-	if f, err := ReadFootprint(os.Getpid()); err != nil || f.Resident < 1<<20 || f.Threads < 2 {
+	if f, err := ReadFootprint(os.Getpid()); err != nil || f.Resident < 1<<20 || f.Private <= 0 || f.Private > f.Resident {
 		t.Errorf("this process has the footprint %+v, %v", f, err)
 	}
 	if _, err := ReadFootprint(1 << 30); err == nil {

@@ -4,6 +4,9 @@
 //
 // A hypervisor causes far more noise than a membership service, and the amount varies too much to subtract it. The
 // package therefore also traces the CPU, to find the interruptions during which the service ran.
+//
+// The effect on a large job depends on whether its nodes are interrupted simultaneously. Record traces all nodes of a
+// lab, Model replays them on a large cluster, and CheckModel compares the model with a real barrier loop.
 package noise
 
 import (
@@ -122,6 +125,13 @@ func (c *causes) load() causes {
 func work() time.Duration {
 	for range 1000 {
 	}
+	return clock()
+}
+
+// clock returns the time on CLOCK_MONOTONIC.
+//
+//go:nosplit
+func clock() time.Duration {
 	var t unix.Timespec
 	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&t)), 0)
 	return time.Duration(t.Sec)*time.Second + time.Duration(t.Nsec)

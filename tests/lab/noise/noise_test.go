@@ -11,7 +11,6 @@ import (
 )
 
 func TestResultAttributesInterruptions(t *testing.T) {
-	const us = time.Microsecond
 	r := newResult(5)
 	r.add(0, us/2, causes{}, causes{service: 1}) // This delay is too short to count.
 	r.add(0, 7*us, causes{}, causes{})

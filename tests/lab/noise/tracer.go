@@ -22,9 +22,9 @@ type causes struct {
 
 // tracer keeps the BPF programs attached that maintain the causes.
 type tracer struct {
-	causes  *causes
-	mapped  []byte
-	closers []io.Closer
+	causes *causes
+	mapped []byte
+	attachments
 }
 
 // startTracer counts the causes on a CPU. The service's process is pid, or 0 for none.
@@ -40,10 +40,10 @@ func startTracer(cpu, pid int) (t *tracer, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t = &tracer{closers: []io.Closer{m}}
+	t = &tracer{attachments: attachments{m}}
 	if t.mapped, err = unix.Mmap(m.FD(), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED); err == nil {
 		t.causes = (*causes)(unsafe.Pointer(&t.mapped[0]))
-		err = errors.Join(t.attach("softirq_entry", m, cpu, classifySoftirq()), t.attach("sched_switch", m, cpu, classifyThread(pid, &namespace)))
+		err = errors.Join(t.count("softirq_entry", m, cpu, classifySoftirq()), t.count("sched_switch", m, cpu, classifyThread(pid, &namespace)))
 	}
 	if err != nil {
 		t.close()
@@ -53,15 +53,13 @@ func startTracer(cpu, pid int) (t *tracer, err error) {
 }
 
 func (t *tracer) close() {
-	for _, c := range t.closers {
-		c.Close()
-	}
+	t.attachments.close()
 	unix.Munmap(t.mapped)
 }
 
-// attach runs classify at a tracepoint on one CPU. That code finds the tracepoint's arguments at R6, and must end with
+// count runs classify at a tracepoint on one CPU. That code finds the tracepoint's arguments at R6, and must end with
 // a jump to the label "service", "unrelated" or "exit".
-func (t *tracer) attach(tracepoint string, m *ebpf.Map, cpu int, classify asm.Instructions) error {
+func (t *tracer) count(tracepoint string, m *ebpf.Map, cpu int, classify asm.Instructions) error {
 	code := asm.Instructions{
 		asm.Mov.Reg(asm.R6, asm.R1),
 		asm.FnGetSmpProcessorId.Call(),
@@ -81,7 +79,21 @@ func (t *tracer) attach(tracepoint string, m *ebpf.Map, cpu int, classify asm.In
 		asm.Mov.Imm(asm.R0, 0).WithSymbol("exit"),
 		asm.Return(),
 	)
-	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "rclab_noise", Type: ebpf.RawTracepoint, License: "Apache-2.0", Instructions: code})
+	return t.attach(tracepoint, code)
+}
+
+// attachments holds the links and the maps of tracing programs.
+type attachments []io.Closer
+
+func (a *attachments) close() {
+	for _, c := range *a {
+		c.Close()
+	}
+}
+
+// attach loads a program and attaches it to a tracepoint.
+func (a *attachments) attach(tracepoint string, code asm.Instructions) error {
+	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "rclab_noise", Type: ebpf.RawTracepoint, License: "Dual BSD/GPL", Instructions: code})
 	if err != nil {
 		return fmt.Errorf("load the program for %s: %w", tracepoint, err)
 	}
@@ -90,13 +102,15 @@ func (t *tracer) attach(tracepoint string, m *ebpf.Map, cpu int, classify asm.In
 	if err != nil {
 		return fmt.Errorf("attach to %s: %w", tracepoint, err)
 	}
-	t.closers = append(t.closers, l)
+	*a = append(*a, l)
 	return nil
 }
 
+// These are the numbers of softirqs, from linux/interrupt.h.
+const netTX, netRX, hrtimer = 2, 3, 8
+
 // classifySoftirq attributes the softirqs that process packets, and those that run BPF timers, to the service.
 func classifySoftirq() asm.Instructions {
-	const netTX, netRX, hrtimer = 2, 3, 8 // These are from linux/interrupt.h.
 	return asm.Instructions{
 		asm.LoadMem(asm.R1, asm.R6, 0, asm.DWord),
 		asm.JEq.Imm(asm.R1, netTX, "service"),

@@ -16,8 +16,10 @@ import (
 
 // Corosync is a Service that runs corosync 3 with its default transport and its default real-time priority.
 type Corosync struct {
-	Path  string        // Path is the path of the corosync program.
-	Token time.Duration // Token is the token timeout, which does not grow with the number of nodes.
+	Path string // Path is the path of the corosync program.
+	// Token is the token timeout, which does not grow with the number of nodes. If it is 0, all timers keep their
+	// defaults.
+	Token time.Duration
 }
 
 // corosyncScript runs in a new mount namespace. It gives the agent its own lock file, state and shared memory, reads
@@ -35,13 +37,9 @@ func (s Corosync) command(c *cluster.Cluster, _ *cluster.Node) *exec.Cmd {
 // corosyncTimerMin is the lowest value that corosync accepts for its timers, in milliseconds.
 const corosyncTimerMin = 30
 
-// corosyncConfig is corosync.conf(5) without the node list. By default, knet would ping every link four times per token
+// corosyncTimers is the part of corosyncConfig for tuning. By default, knet would ping every link four times per token
 // timeout. The pings do not detect failed nodes, so the slower rate saves CPU time without delaying a removal.
-const corosyncConfig = `totem {
-	version: 2
-	cluster_name: lab
-	crypto_cipher: none
-	crypto_hash: none
+const corosyncTimers = `
 	token: %d
 	token_coefficient: 0
 	token_retransmit: %d
@@ -52,7 +50,14 @@ const corosyncConfig = `totem {
 		linknumber: 0
 		knet_ping_interval: 200
 		knet_ping_timeout: 2000
-	}
+	}`
+
+// corosyncConfig is corosync.conf(5) without the node list.
+const corosyncConfig = `totem {
+	version: 2
+	cluster_name: lab
+	crypto_cipher: none
+	crypto_hash: none%s
 }
 logging {
 	to_stderr: yes
@@ -77,7 +82,11 @@ func (s Corosync) config(nodes []*cluster.Node) string {
 	retransmit := max(token*10/42, corosyncTimerMin+3) // It must exceed hold, or every idle rotation would retransmit.
 	hold := max(retransmit*8/10-10, corosyncTimerMin)
 	join := min(max(token/2, corosyncTimerMin), 50)
-	text := fmt.Sprintf(corosyncConfig, token, retransmit, hold, join) + "nodelist {\n"
+	timers := ""
+	if token != 0 {
+		timers = fmt.Sprintf(corosyncTimers, token, retransmit, hold, join)
+	}
+	text := fmt.Sprintf(corosyncConfig, timers) + "nodelist {\n"
 	for _, n := range nodes {
 		text += fmt.Sprintf("\tnode {\n\t\tname: %s\n\t\tnodeid: %d\n\t\tring0_addr: %s\n\t}\n", n.Name, n.Number, n.IPv4)
 	}

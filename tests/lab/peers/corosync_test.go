@@ -52,6 +52,7 @@ func FuzzParseMembership(f *testing.F) {
 // TestCorosyncTimers checks that the timers are corosync's own at long timeouts, and acceptable to it at short ones.
 func TestCorosyncTimers(t *testing.T) {
 	for token, want := range map[time.Duration]string{
+		0:                     "crypto_hash: none\n}\n",
 		3 * time.Second:       "token_retransmit: 714\n\thold: 561\n\tjoin: 50\n",
 		40 * time.Millisecond: "token_retransmit: 33\n\thold: 30\n\tjoin: 30\n",
 	} {

@@ -19,9 +19,11 @@ import (
 const benchHelp = `Measure Rollcall, and compare it with other membership services. The host must be otherwise idle.
 --parts selects from these measurements:
 
-  compare   detection time and false removals of each service, also at its fastest stable setting
+  defaults  detection time and false removals of each service at its default settings
+  compare   the same at each interval, and at each service's fastest stable setting
   failover  crashes of a member, of a group's leader and of the root, at each interval
-  cost      CPU cost, memory and noise of one node of each service, at each compared setting
+  slowdown  CPU time and memory at the default settings, and the modelled slowdown of a job on 1,950 nodes
+  cost      CPU time and memory at the settings of the part compare
   sweep     details for each combination of --nodes and --interval; takes over ten minutes
 
 Without --parts, any of the flags --nodes, --interval, --groups and --trials selects the sweep.`
@@ -50,23 +52,27 @@ func benchCommand() *cobra.Command {
 	}
 	const us, ms = time.Microsecond, time.Millisecond
 	f := c.Flags()
-	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartCompare, bench.PartFailover, bench.PartCost},
+	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartDefaults, bench.PartCompare, bench.PartFailover, bench.PartSlowdown, bench.PartCost},
 		"`names` of the measurements to run, separated by commas")
 	f.StringVar(&p.JSON, "json", "", "also write the results to this `file`, for the report command")
-	f.IntVar(&p.Size, "size", 16, "number of nodes in the parts compare and failover")
+	f.IntVar(&p.Size, "size", 16, "number of nodes in the parts defaults, compare and failover, and in each group of the part slowdown")
 	f.IntSliceVar(&p.CostNodes, "cost-nodes", []int{16, 64}, "numbers of nodes in the part cost, separated by commas")
 	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes in the sweep, separated by commas")
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
 	f.DurationSliceVar(&p.Shorter, "shorter", []time.Duration{200 * us, 250 * us, 300 * us, 400 * us, 500 * us, 700 * us},
 		"further `intervals` to try, separated by commas; the part compare finds the lowest stable one")
 	f.IntVar(&p.Runs, "runs", 3, "number of searches for the fastest stable setting of each service")
-	f.IntVar(&p.Groups, "groups", 4, "number of groups in the part failover and in the sweep's largest cluster; 0 skips both")
+	f.IntVar(&p.Groups, "groups", 4,
+		"number of groups in the parts slowdown and failover and in the sweep's largest cluster; 0 skips the last two")
 	f.IntVar(&p.Trials, "trials", 20,
 		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
-	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load and of each measurement at rest")
+	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load")
+	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the part slowdown lets the services finish their start")
+	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` for which the part slowdown records the services")
+	f.StringVar(&p.OtherDaemon, "other-daemon", "", "`path` of a second rollcalld, to measure it too in the parts defaults and slowdown")
 	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
 	f.StringVar(&p.Options.Attach, "attach", "native",
-		"how the data plane is attached: native, tc, generic or socket; the part cost uses tc or socket")
+		"how the data plane is attached: native, tc, generic or socket; the parts defaults, slowdown and cost use tc or socket")
 	f.StringVar(&p.Peer, "peer", "", "path and arguments of another membership service to measure, such as tests/memberlist")
 	f.DurationSliceVar(&p.Probes, "memberlist-probe", []time.Duration{10 * ms, 20 * ms, 30 * ms, 50 * ms, 100 * ms, 150 * ms, 300 * ms},
 		"probe `intervals` to try if --peer is lab-memberlist without arguments; the part compare finds the lowest stable one")
@@ -114,12 +120,15 @@ func reportCommand() *cobra.Command {
 func noiseCommand() *cobra.Command {
 	var cpu, pid int
 	var span time.Duration
-	var asJSON bool
+	var asJSON, barrier bool
 	c := &cobra.Command{
 		Use:   "noise",
 		Short: "Run a fixed-work loop on one CPU, and measure its interruptions",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if barrier {
+				return checkModel(c, span, asJSON)
+			}
 			r, err := noise.Measure(cpu, pid, span)
 			if err != nil {
 				return err
@@ -135,7 +144,23 @@ func noiseCommand() *cobra.Command {
 	c.Flags().IntVar(&pid, "pid", 0, "`ID` of the process whose interruptions are listed separately, together with those by packets")
 	c.Flags().DurationVar(&span, "for", 10*time.Second, "how long to measure")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
+	c.Flags().BoolVar(&barrier, "barrier", false, "run a barrier loop on all CPUs instead, and compare its slowdown with the benchmark's model")
+	c.MarkFlagsMutuallyExclusive("barrier", "cpu")
+	c.MarkFlagsMutuallyExclusive("barrier", "pid")
 	return c
+}
+
+func checkModel(c *cobra.Command, span time.Duration, asJSON bool) error {
+	r, err := noise.CheckModel(c.Context(), span)
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		return json.NewEncoder(c.OutOrStdout()).Encode(r)
+	}
+	_, err = fmt.Fprintf(c.OutOrStdout(), "Slowdown with steps of %v: %s measured, %s modelled\n",
+		noise.Step, report.Percent(r.Measured), report.Percent(r.Modelled))
+	return err
 }
 
 func describeNoise(i *noise.Interruptions) string {

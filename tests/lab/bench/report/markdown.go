@@ -14,7 +14,8 @@ func (r *Report) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Measured on Linux %s with %d CPUs, in %v.\n", r.Kernel, r.CPUs, r.Took.Round(time.Second))
 	for _, t := range []table{
-		r.detectionTable(), r.searchTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(), r.costTable(), r.noiseTable(),
+		r.detectionTable(), r.searchTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(),
+		r.costTable(), r.slowdownTable(), r.checkTable(),
 	} {
 		t.write(&b)
 	}
@@ -160,70 +161,55 @@ func (r *Report) failoverTable() table {
 
 func (r *Report) costTable() table {
 	t := table{title: "Cost at rest", columns: []string{
-		"Service", "Node", "Whole CPU time per second", "Relative to the fastest peer", "Process", "BPF programs", "Resident memory", "Threads",
+		"Service", "Node", "Recorded for", "CPU time per second", "Processes", "Kernel", "Interruptions per second", "Longest interruption",
+		"Private memory", "Resident memory",
 	}}
 	for _, n := range r.Rest {
-		if n.Role != Confined {
-			whole := n.wholeCost()
-			t.add(n.String(), n.describe(), Duration(whole), ratio(whole, r.referenceCost(n.Nodes)), Duration(n.Process), Duration(n.BPF),
-				fmt.Sprintf("%.0f MB", float64(n.Resident)/(1<<20)), strconv.Itoa(n.Threads))
+		node := fmt.Sprintf("%s of %d", capitalize(n.Role), n.Nodes)
+		if n.Groups > 1 {
+			node += fmt.Sprintf(" in %d groups", n.Groups)
 		}
+		t.add(n.String(), node+caveat(n.Disturbed), n.Span.String(), Duration(n.Process+n.Kernel), Duration(n.Process), Duration(n.Kernel),
+			number(n.Interruptions), Duration(n.Longest), megabytes(n.Private), megabytes(n.Resident))
 	}
 	return t
 }
 
-// referenceCost returns the whole cost of the fastest peer at its fastest setting in a cluster of the given size. It
-// returns 0 if that was not measured.
-func (r *Report) referenceCost(nodes int) time.Duration {
-	peer := r.fastestPeer()
-	for _, n := range r.Rest {
-		if peer != nil && n.Name == peer.Name && n.Nodes == nodes {
-			return n.wholeCost()
-		}
+func (r *Report) slowdownTable() table {
+	t := table{title: "Modelled slowdown of a job without a spare CPU", columns: []string{
+		"Service", "Nodes", "Steps of 50 ms", "Steps of 1 ms", "Only members", "Only members' processes", "Only members' kernels",
+		"Only leaders' processes", "Only leaders' kernels", "Process time in shared windows",
+	}}
+	for _, s := range r.Slowdown {
+		t.add(s.String(), fmt.Sprintf("%d in groups of %d%s", s.Nodes, s.PerGroup, caveat(s.Disturbed)), Percent(s.Long), Percent(s.Short),
+			Percent(s.Members), Percent(s.MemberProcess), Percent(s.MemberKernel), Percent(s.LeaderProcess), Percent(s.LeaderKernel),
+			Percent(s.Together))
 	}
-	return 0
+	return t
 }
 
-// noiseTable shows only the cluster size that was measured first.
-func (r *Report) noiseTable() table {
+func (r *Report) checkTable() table {
 	t := table{
-		title:   "Noise by the service (and by all causes)",
-		columns: []string{"Service", "Node", "Interruptions per second", "Time lost per second", "Longest interruption"},
+		title:   "Slowdown of a real barrier loop with steps of 1 ms",
+		columns: []string{"Services on its CPUs", "Measured", "Modelled", "Cost of an interrupt"},
 	}
-	if r.Baseline == nil {
-		return t
-	}
-	for _, n := range append([]Rest{{Name: Name{Service: "None"}, Noise: r.Baseline}}, r.Rest...) {
-		if n.Nodes == 0 || n.Nodes == r.Rest[0].Nodes {
-			own, all := &n.Noise.Service, &n.Noise.All
-			t.add(n.String(), n.describe(), fmt.Sprintf("%.0f (%.0f)", own.CountPerSecond(), all.CountPerSecond()),
-				fmt.Sprintf("%s (%s)", Duration(own.MeanLost()), Duration(all.MeanLost())),
-				fmt.Sprintf("%s (%s)", Duration(own.Longest), Duration(all.Longest)))
-		}
+	for _, c := range r.Checks {
+		t.add(cmp.Or(strings.Join(c.Services, "; "), "None"), Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs")
 	}
 	return t
 }
 
-// busyHost is the CPU time per second that unrelated processes may take before a measurement counts as unreliable.
-const busyHost = 100 * time.Millisecond
-
-// describe names the node's role and the size of its cluster.
-func (n *Rest) describe() string {
-	text := fmt.Sprintf("%s of %d", capitalize(n.Role), n.Nodes)
-	switch n.Role {
-	case "":
-		return "-"
-	case Confined:
-		text = fmt.Sprintf("Leader of %d, with `cpus`", n.Nodes)
+func caveat(disturbed bool) string {
+	if disturbed {
+		return " (unreliable: the cluster was not at rest)"
 	}
-	switch {
-	case n.Disturbed:
-		text += " (unreliable: the cluster was not at rest)"
-	case n.Noise.Unrelated.MeanLost() > busyHost:
-		text += " (unreliable: the host was busy)"
-	}
-	return text
+	return ""
 }
+
+func megabytes(bytes int64) string { return number(float64(bytes)/(1<<20)) + " MB" }
+
+// Percent formats a fraction as a percentage.
+func Percent(fraction float64) string { return number(100*fraction) + "%" }
 
 func (t Times) cells() []string {
 	return []string{strconv.Itoa(t.Count), Duration(t.Median), Duration(t.P90), Duration(t.Worst)}

@@ -17,15 +17,16 @@ type Report struct {
 	Kernel string        `json:"kernel"`
 	CPUs   int           `json:"cpus"`
 	Took   time.Duration `json:"took_ns"`
-	Span   time.Duration `json:"span_ns"` // Span is the length of each load and of each measurement at rest.
+	Span   time.Duration `json:"span_ns"` // Span is the length of each load.
 
-	Comparison []Comparison  `json:"comparison,omitempty"`
-	Searches   []Search      `json:"searches,omitempty"`
-	Rejected   []string      `json:"rejected,omitempty"` // Rejected explains why faster settings were not used.
-	Failover   []Failover    `json:"failover,omitempty"`
-	Baseline   *noise.Result `json:"baseline,omitempty"` // Baseline is the noise without any service.
-	Rest       []Rest        `json:"rest,omitempty"`
-	Failures   []string      `json:"failures,omitempty"` // Failures describes the measurements that failed.
+	Comparison []Comparison `json:"comparison,omitempty"`
+	Searches   []Search     `json:"searches,omitempty"`
+	Rejected   []string     `json:"rejected,omitempty"` // Rejected explains why faster settings were not used.
+	Failover   []Failover   `json:"failover,omitempty"`
+	Slowdown   []Slowdown   `json:"slowdown,omitempty"`
+	Checks     []Check      `json:"checks,omitempty"` // Checks starts with the check without any service.
+	Rest       []Rest       `json:"rest,omitempty"`
+	Failures   []string     `json:"failures,omitempty"` // Failures describes the measurements that failed.
 }
 
 // Rollcall is the value of Name.Service for Rollcall. Every other service is a peer.
@@ -106,29 +107,53 @@ type LeaderCrash struct {
 
 // The values of Rest.Role.
 const (
-	Member   = "member"
-	Leader   = "leader"
-	Confined = "confined" // Confined is a leader whose cpus setting excludes the job's CPU.
+	Member = "member"
+	Leader = "leader"
 )
 
-// Rest describes one node of a cluster in which nothing fails.
+// Rest describes the average node in one role, in a cluster in which nothing fails. It includes child processes.
 type Rest struct {
 	Name
-	Nodes int    `json:"nodes"`
-	Role  string `json:"role"`
-	// Noise holds the interruptions of a job that shares its CPU with the node.
-	Noise    *noise.Result `json:"noise"`
-	Process  time.Duration `json:"process_ns"` // Process is the CPU time of the process per second.
-	BPF      time.Duration `json:"bpf_ns"`     // BPF is the run time of its BPF programs per second.
-	Resident int64         `json:"resident_bytes"`
-	Threads  int           `json:"threads"`
-	// Disturbed is set if a node was removed or the leader changed during the measurement.
+	Nodes  int           `json:"nodes"`
+	Groups int           `json:"groups"`
+	Role   string        `json:"role"`
+	Span   time.Duration `json:"span_ns"` // Span is the length of the recording.
+
+	Process time.Duration `json:"process_ns"` // Process is the CPU time of the processes per second.
+	Kernel  time.Duration `json:"kernel_ns"`  // Kernel is the time for packets and BPF timers per second.
+	Longest time.Duration `json:"longest_ns"` // Longest is the median of the nodes' longest interruptions.
+
+	Interruptions float64 `json:"interruptions_per_second"`
+	Resident      int64   `json:"resident_bytes"`
+	Private       int64   `json:"private_bytes"`
+	// Disturbed is set if a node was removed or a leader changed during the measurement.
 	Disturbed bool `json:"disturbed,omitempty"`
 }
 
-// wholeCost returns the CPU time per second that the node takes from a job. The process's CPU time is a lower bound,
-// because the job's measurement omits rare work and any interruption in which an unrelated process also ran.
-func (r *Rest) wholeCost() time.Duration { return max(r.Noise.Service.MedianLost(), r.Process) }
+// Slowdown holds the fractions by which a service prolongs the job of noise.Model.
+type Slowdown struct {
+	Name
+	Nodes    int     `json:"nodes"`
+	PerGroup int     `json:"per_group"`
+	Short    float64 `json:"steps_1ms"`
+	Long     float64 `json:"steps_50ms"`
+	// Members and the next four fields are what Short would be with only that work. They do not add up to Short,
+	// because delays overlap.
+	Members       float64 `json:"members"`
+	MemberProcess float64 `json:"member_process"`
+	MemberKernel  float64 `json:"member_kernel"`
+	LeaderProcess float64 `json:"leader_process"`
+	LeaderKernel  float64 `json:"leader_kernel"`
+
+	Together  float64 `json:"together"` // Together is noise.Model.Together.
+	Disturbed bool    `json:"disturbed,omitempty"`
+}
+
+// Check is the result of a real barrier loop that shared its CPUs with all nodes of the named services.
+type Check struct {
+	Services []string `json:"services"`
+	noise.Check
+}
 
 // Save writes the report to a file as JSON.
 func (r *Report) Save(path string) error {
@@ -150,11 +175,6 @@ func Read(in io.Reader) (*Report, error) {
 	r := new(Report)
 	if err := json.NewDecoder(io.LimitReader(in, sizeMax)).Decode(r); err != nil {
 		return nil, fmt.Errorf("read the benchmark's results: %w", err)
-	}
-	for _, node := range r.Rest {
-		if node.Noise == nil {
-			return nil, fmt.Errorf("read the benchmark's results: the noise of %v is missing", node.Name)
-		}
 	}
 	return r, nil
 }

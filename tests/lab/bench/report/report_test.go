@@ -22,14 +22,6 @@ func comparison(service, setting string, median time.Duration, removed int) Comp
 	}
 }
 
-// noiseOf returns one window in which the service takes the given time per second.
-func noiseOf(perSecond time.Duration) *noise.Result {
-	return &noise.Result{
-		All:     noise.Interruptions{Count: 200, Longest: 3 * ms, Lost: []time.Duration{10 * ms}},
-		Service: noise.Interruptions{Count: 20, Longest: ms / 10, Lost: []time.Duration{perSecond / 5}},
-	}
-}
-
 func example() *Report {
 	r := &Report{
 		Comparison: []Comparison{
@@ -39,12 +31,12 @@ func example() *Report {
 			Victim: "the root", Setting: "1 ms x 5", Groups: 4, PerGroup: 4, Decided: Times{2, 9 * ms, 30 * ms, 30 * ms},
 			Last: Times{Median: 12 * ms}, Crashes: []LeaderCrash{{9 * ms, 12 * ms, 4 * ms, 2, 0}, {30 * ms, 33 * ms, ms, 3, 1}},
 		}},
-		Baseline: noiseOf(0),
+		Checks:   []Check{{Check: noise.Check{Measured: 0.02, Modelled: 0.015, Interrupt: ms / 200}}},
+		Slowdown: []Slowdown{{Name{Rollcall, "defaults"}, 1950, 16, 0.07, 0.005, 0.05, 0.01, 0.04, 0.02, 0.03, 0.9, false}},
 	}
 	r.Rest = []Rest{
-		{Name: r.Comparison[0].Name, Nodes: 16, Role: Member, Noise: noiseOf(2 * ms), BPF: ms / 2, Resident: 24 << 20, Threads: 8},
-		{Name: r.Comparison[2].Name, Nodes: 16, Role: Member, Noise: noiseOf(40 * ms)},
-		{Name: r.Comparison[0].Name, Nodes: 64, Role: Leader, Noise: noiseOf(8 * ms), Disturbed: true},
+		{r.Comparison[0].Name, 16, 1, Member, time.Second, 2 * ms, ms / 2, ms, 100, 24 << 20, 5 << 20, false},
+		{Name: r.Comparison[0].Name, Nodes: 64, Groups: 4, Role: Leader, Disturbed: true},
 	}
 	return r
 }
@@ -56,19 +48,14 @@ func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
 		"| slow, a<b | 20 | 600 ms | 660 ms | 1200 ms | 6.00 |",
 		"| Busy | 0 | 9 | 20 |",
 		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1.50 | 12 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
-		"| Rollcall, 10 ms x 5 | Member of 16 | 2 ms | 0.05 | 0 ms | 0.5 ms | 24 MB | 8 |",
-		"| Leader of 64 (unreliable: the cluster was not at rest) | 8 ms | - |",
-		"| fast | Member of 16 | 100 (1000) | 40 ms (50 ms) | 0.1 ms (3 ms) |",
+		"| Rollcall, 10 ms x 5 | Member of 16 | 1s | 2.5 ms | 2 ms | 0.5 ms | 100 | 1 ms | 5 MB | 24 MB |",
+		"| Leader of 64 in 4 groups (unreliable: the cluster was not at rest) |",
+		"| Rollcall, defaults | 1950 in groups of 16 | 0.5% | 7% | 5% | 1% | 4% | 2% | 3% | 90% |",
+		"| None | 2% | 1.5% | 5 µs |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
-	}
-}
-
-func TestWholeCostIsAtLeastTheProcessTime(t *testing.T) {
-	if got := (&Rest{Noise: noiseOf(2 * ms), Process: 5 * ms}).wholeCost(); got != 5*ms {
-		t.Errorf("got %v, want 5ms", got)
 	}
 }
 
@@ -85,7 +72,7 @@ func FuzzRead(f *testing.F) {
 	must.Do(f, err)
 	f.Add(saved)
 	f.Add([]byte(`{"rest":[{}]}`))
-	f.Add([]byte(`{"comparison":[{}],"failover":[{}],"baseline":{}}`))
+	f.Add([]byte(`{"comparison":[{}],"failover":[{}],"checks":[{}]}`))
 	f.Fuzz(func(_ *testing.T, text []byte) {
 		if r, err := Read(bytes.NewReader(text)); err == nil {
 			r.Markdown()

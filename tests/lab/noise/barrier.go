@@ -1,0 +1,185 @@
+package noise
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Step is the time for which the ranks of a tightly coupled job compute between two barriers.
+const Step = time.Millisecond
+
+// Check compares the slowdown of a real barrier loop with the model's. Both are fractions.
+type Check struct {
+	Measured float64 `json:"measured"`
+	Modelled float64 `json:"modelled"`
+	// Interrupt is the median time by which an interruption was longer than the trace shows.
+	Interrupt time.Duration `json:"interrupt_ns"`
+}
+
+// CheckModel runs a barrier loop with one rank on each CPU. It also traces the CPUs, and models each as a node whose
+// bursts are all softirqs and other threads. That checks the trace and Model.Slowdown, but not the copying of groups.
+// Only the real loop notices a hypervisor's stalls.
+//
+// CheckModel must be the only activity of its process, because it blocks the garbage collector.
+func CheckModel(ctx context.Context, span time.Duration) (*Check, error) {
+	if span < Window || span > time.Minute {
+		return nil, fmt.Errorf("invalid span %v: must be from %v to 1m for a barrier loop", span, Window)
+	}
+	cpus, err := AllowedCPUs()
+	if err != nil {
+		return nil, err
+	}
+	events, err := startEvents()
+	if err != nil {
+		return nil, err
+	}
+	defer events.close()
+	l := &barrierLoop{span: span, ranks: map[uint16]*rank{}}
+	for _, cpu := range cpus {
+		l.ranks[uint16(cpu)] = &rank{gaps: make([]Burst, 0, 1<<16)}
+	}
+	if err := l.run(); err != nil {
+		return nil, err
+	}
+	if err := events.read(ctx, l.began, l.ended, l.handle); err != nil {
+		return nil, err
+	}
+	return l.result(), nil
+}
+
+// barrierLoop is a job whose ranks spin at a barrier, as those of MPI do.
+type barrierLoop struct {
+	ranks              map[uint16]*rank // ranks is keyed by CPU.
+	span, began, ended time.Duration
+	arrivals, passed   atomic.Int64 // arrivals counts the ranks that have reached any barrier, and passed the barriers.
+}
+
+// rank is one thread of a barrierLoop.
+type rank struct {
+	owner uint32  // owner identifies the thread in events.
+	gaps  []Burst // gaps holds the first interruptions that the rank noticed, with times from clock.
+
+	since              time.Duration // since is the time of the last event on the rank's CPU.
+	preempted, softirq bool
+	bursts             []Burst
+}
+
+func (l *barrierLoop) run() (err error) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	runtime.GOMAXPROCS(len(l.ranks) + 1)
+	var done sync.WaitGroup
+	prepared, start := make(chan error), make(chan struct{})
+	for cpu, r := range l.ranks {
+		done.Go(func() {
+			runtime.LockOSThread() // Never unlock, so that the thread and its settings end with the goroutine.
+			var isolated error
+			r.owner, isolated = isolateThread()
+			prepared <- errors.Join(isolated, prepareThread(int(cpu)))
+			for <-start; err == nil && l.wait(); {
+				r.compute()
+			}
+		})
+		err = errors.Join(err, <-prepared)
+	}
+	close(start)
+	done.Wait()
+	return err
+}
+
+// isolateThread moves the calling thread to a new network namespace, and returns the owner that its events then name.
+func isolateThread() (uint32, error) {
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return 0, fmt.Errorf("create a network namespace: %w", err)
+	}
+	return namespaceOf("thread-self")
+}
+
+// wait waits until all ranks have reached the barrier, and reports whether another step follows.
+//
+//go:nosplit
+func (l *barrierLoop) wait() bool {
+	passed := l.passed.Load()
+	if l.arrivals.Add(1)%int64(len(l.ranks)) == 0 {
+		if l.ended = clock(); passed == 0 {
+			l.began = l.ended
+		}
+		l.passed.Add(1)
+	}
+	for l.passed.Load() == passed {
+	}
+	return l.ended-l.began < l.span
+}
+
+// compute works until the rank has had its CPU for one Step. A fixed number of repetitions would mostly measure the
+// changes in the CPU's speed.
+//
+//go:nosplit
+func (r *rank) compute() {
+	for left, last := Step, clock(); left > 0; {
+		now := clock()
+		if gap := now - last; gap < threshold {
+			left -= gap
+		} else if len(r.gaps) < cap(r.gaps) {
+			r.gaps = append(r.gaps, Burst{Start: last, Length: gap})
+		}
+		last = now
+	}
+}
+
+func (l *barrierLoop) handle(e event) {
+	r := l.ranks[e.cpu]
+	if r == nil {
+		return
+	}
+	if r.preempted || r.softirq {
+		r.bursts = extend(r.bursts, Burst{Start: r.since, Length: e.at - r.since})
+	}
+	switch r.since = e.at; e.kind {
+	case threadRuns:
+		r.preempted = e.owner != r.owner
+	case softirqBegan, softirqEnded:
+		r.softirq = e.kind == softirqBegan
+	}
+}
+
+// untraced returns how much longer each gap was than the bursts in it. It skips gaps without a burst.
+func (r *rank) untraced(began time.Duration) (excess []time.Duration) {
+	bursts := r.bursts
+	for _, gap := range r.gaps {
+		var traced time.Duration
+		for ; len(bursts) > 0 && began+bursts[0].end() <= gap.end(); bursts = bursts[1:] {
+			if began+bursts[0].Start >= gap.Start {
+				traced += bursts[0].Length
+			}
+		}
+		if traced > 0 {
+			excess = append(excess, gap.Length-traced)
+		}
+	}
+	return excess
+}
+
+func (l *barrierLoop) result() *Check {
+	excess := []time.Duration{0}
+	for _, r := range l.ranks {
+		excess = append(excess, r.untraced(l.began)...)
+	}
+	slices.Sort(excess)
+	took, steps := l.ended-l.began, l.passed.Load()-1
+	c := &Check{Measured: float64(took)/float64(Step)/float64(steps) - 1, Interrupt: excess[len(excess)/2]}
+	var nodes []*Node
+	for _, r := range l.ranks {
+		nodes = append(nodes, &Node{Bursts: serialize(r.bursts, c.Interrupt)})
+	}
+	c.Modelled = NewModel([][]*Node{nodes}, took, len(nodes)).Slowdown(Step, All)
+	return c
+}

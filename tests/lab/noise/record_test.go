@@ -1,0 +1,86 @@
+package noise
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+)
+
+// checkBursts replays events on nodes 1 and 2, with 1 µs for each interrupt.
+func checkBursts(t *testing.T, events []event, want ...[]Burst) {
+	t.Helper()
+	r := newRecorder(Owners{1: {}, 2: {}})
+	for _, e := range events {
+		r.handle(e)
+	}
+	r.finish(us)
+	for id, n := range r.owners {
+		if !slices.Equal(n.Bursts, want[id-1]) {
+			t.Errorf("node %d: got %v, want %v", id, n.Bursts, want[id-1])
+		}
+	}
+}
+
+func TestRecorderRemovesTheWaitForACPU(t *testing.T) {
+	thread := func(at time.Duration, kind uint16, node uint32) event {
+		return event{at * ms, uint64(node), node, 0, kind}
+	}
+	checkBursts(t, []event{
+		thread(10, threadWoke, 1), thread(10, threadWoke, 2),
+		thread(10, threadRuns, 1), thread(13, threadRuns, 2), thread(14, threadRuns, 1), thread(15, threadRuns, 0),
+		thread(15, threadWoke, 2), thread(16, threadRuns, 2), thread(17, threadRuns, 0), // Node 2 slept for 1 ms.
+		thread(50, threadWoke, 2), thread(55, threadRuns, 2), thread(56, threadRuns, 0),
+	}, []Burst{{10 * ms, 4*ms + us, false}}, []Burst{{10 * ms, ms + us, false}, {12 * ms, ms + us, false}, {50 * ms, ms + us, false}})
+}
+
+func TestRecorderDividesASoftirqAmongNodes(t *testing.T) {
+	const bridge = 9
+	checkBursts(t, []event{
+		{10 * ms, 1, 1, 0, threadWoke}, {20 * ms, 1, 1, 0, threadRuns}, {21 * ms, netRX, 0, 0, softirqBegan},
+		{21 * ms, 0, bridge, 0, packetArrived}, {25 * ms, 0, 2, 0, packetArrived}, {27 * ms, 0, 0, 0, packetsEnded},
+		{28 * ms, 0, 1, 0, packetArrived}, {31 * ms, netRX, 0, 0, softirqEnded}, {31 * ms, 0, 0, 0, threadRuns},
+		{40 * ms, hrtimer, 0, 0, softirqBegan}, {40 * ms, 0, 2, 0, timerFired}, {41 * ms, hrtimer, 0, 0, softirqEnded},
+	}, []Burst{{10 * ms, ms + us, false}, {11*ms + us, 3 * ms, true}}, []Burst{{11 * ms, 2*ms + us, true}, {40 * ms, ms + us, true}})
+}
+
+func TestUsageJoinsAdjacentBursts(t *testing.T) {
+	n := Node{Bursts: []Burst{{1, 2, true}, {3, 4, false}, {9, 5, false}}}
+	if got, want := n.Usage(), (Usage{Process: 9, Kernel: 2, Longest: 6, Interruptions: 2}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestEventsNameTheNamespaceOfAThread(t *testing.T) {
+	must.NeedRoot(t, "needs root to trace")
+	runtime.LockOSThread() // The thread ends with the test.
+	owner, err := isolateThread()
+	must.Do(t, err)
+	events, err := startEvents()
+	must.Need(t, "needs to trace", err)
+	defer events.close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	seen := map[uint16]bool{}
+	err = events.read(ctx, 0, clock()+time.Hour, func(e event) { // The thread sleeps between batches of events.
+		if seen[e.kind] = seen[e.kind] || e.owner == owner; seen[threadWoke] && seen[threadRuns] {
+			cancel()
+		}
+	})
+	if !seen[threadWoke] || !seen[threadRuns] {
+		t.Errorf("the kinds of the thread's events are %v: %v", seen, err)
+	}
+}
+
+func TestUntracedIgnoresGapsWithoutEvents(t *testing.T) {
+	r := rank{
+		gaps:   []Burst{{110, 10, false}, {130, 2, false}, {140, 20, false}},
+		bursts: []Burst{{1, 2, false}, {12, 3, false}, {42, 5, false}, {50, 6, false}},
+	}
+	if got := r.untraced(100); !slices.Equal(got, []time.Duration{7, 9}) {
+		t.Errorf("got %v, want 7 and 9 ns", got)
+	}
+}
