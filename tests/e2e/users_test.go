@@ -96,7 +96,7 @@ func asNobody(t T, f func()) {
 	<-done
 }
 
-// TestOrdinaryUserCanOnlyRead tries every file and descriptor of a daemon against the list in docs/security.md.
+// TestOrdinaryUserCanOnlyRead tries every file and descriptor of a daemon against docs/reference/local-access.md.
 func TestOrdinaryUserCanOnlyRead(t *testing.T) {
 	// With the lab's shortest interval, any stall of this host could remove the node that has the socket data plane.
 	r := startCluster(t, cluster.Options{Nodes: 2, Attach: "tc", AttachOf: map[string]string{"n02": "socket"}, Interval: 2 * defaultInterval})

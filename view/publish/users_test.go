@@ -19,7 +19,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// These tests check what docs/security.md promises about the local sockets.
+// These tests check what docs/reference/local-access.md promises about the local sockets.
 
 const patience = 10 * time.Second
 
