@@ -24,6 +24,7 @@ type series struct {
 	window, total count
 	ticks         int     // ticks counts from the first tick that had evidence.
 	low, peak     float64 // low and peak are the lowest and highest loss rates of a window.
+	flawless      int     // flawless is the highest number of pings in a window without loss.
 	paused        bool    // paused is true once the loss has not been steady.
 }
 
@@ -43,5 +44,8 @@ func (s *series) add(c count) {
 		s.low = rate
 	}
 	s.low, s.peak = min(s.low, rate), max(s.peak, rate)
+	if s.window.lost == 0 {
+		s.flawless = max(s.flawless, s.window.sent)
+	}
 	s.paused = s.paused || s.window.lost < windowLosses || s.low*steadyRatio < s.peak
 }

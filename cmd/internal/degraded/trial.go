@@ -19,6 +19,8 @@ const (
 	// cleanLosses is the number of losses that a cell would have had at the suspect's rate before its pings may end.
 	// A cell that has lost nothing needs only flawlessLosses.
 	cleanLosses, flawlessLosses = 40, 16
+	// flawlessWindowLosses is the same for one window, at the suspect's lowest rate, which is about half of its mean.
+	flawlessWindowLosses = flawlessLosses / 2
 	// similarRatio is the largest factor by which another path may lose less than the suspect's and share its fault.
 	similarRatio = 4
 	// lossMin is the smallest loss rate of round trips that is a fault.
@@ -208,6 +210,12 @@ func (t *trial) extent(code Code) extent {
 	return extentPeer
 }
 
+// wasCleanForWindow reports whether a cell lost nothing for a whole window, while the suspect lost too much in every
+// window for that to be chance. Any other loss of the cell is then a burst, which has another cause.
+func (t *trial) wasCleanForWindow(c *cell) bool {
+	return float64(c.flawless)*t.cells[cellSuspect].low >= flawlessWindowLosses
+}
+
 // grade is the result of comparing a cell with the suspect.
 type grade int
 
@@ -244,7 +252,7 @@ func (t *trial) grade(index int, code Code) grade {
 		isLossy, isClean = !isClean, affected == 0
 	}
 	switch {
-	case measured > 0 && isClean:
+	case measured > 0 && isClean, t.wasCleanForWindow(c):
 		return clean
 	case measured > 0 && isLossy && !c.paused:
 		return lossy

@@ -8,7 +8,7 @@ import (
 // TestBurstsHideNoLossyLink adds short bursts of congestion, which are no fault (D3), to steady loss at one link.
 // The bursts may delay the finding, but only by a few trials. The guarantees list that limit.
 func TestBurstsHideNoLossyLink(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range uint64(10) {
 		w := newWorld(racks, seed)
 		congestion := drop(0.1, everywhere)
 		w.faults = []fault{drop(0.05, atLink(6)), func(w *world, p packet) float64 {
@@ -18,7 +18,7 @@ func TestBurstsHideNoLossyLink(t *testing.T) {
 			return congestion(w, p)
 		}}
 		took, ok := w.until(3*time.Minute, func() bool { return w.shows([]string{"node n6 loss"}, anyNode) })
-		if !ok || took > 90*second {
+		if !ok || took > time.Minute {
 			t.Errorf("D1: seed %d: after %v, n0 shows %q", seed, took, w.nodes[0].labels())
 		}
 	}
