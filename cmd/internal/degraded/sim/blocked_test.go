@@ -140,11 +140,16 @@ func TestUnprobedRootKeepsOnlyFailedChecks(t *testing.T) {
 				c.change(n)
 			}
 			kept, expiring := w.nodes[4], w.nodes[len(w.nodes)-c.shape.size]
-			expiring.forgetful = true
+			oldGroup := w.nodes[expiring.index:] // Any of these nodes may take over from a leader that fails a check.
+			for _, n := range oldGroup {
+				n.forgetful = true
+			}
 			w.failChecks(kept, "disk")
 			w.failChecks(expiring, "disk")
 			w.expect(t, "D1", 3*second, nodeLabels("check_hung", kept.index, expiring.index)...)
-			kept.machine, expiring.machine = nil, nil
+			for _, n := range append(oldGroup, kept) {
+				n.machine = nil
+			}
 			if after, ok := w.until(2*time.Minute, func() bool { return !w.nodes[0].machine.Known() }); ok {
 				t.Fatalf("D3: after %s, the root distrusts its list", after)
 			}
