@@ -56,7 +56,7 @@ var degradedMutants = []mutant{
 	},
 	{
 		name:    "the last claims of a fault are named as a new fault",
-		patches: []patch{{degradedDir + "judge.go", "c.notBefore = now.Add(claimLife + 2*screenInterval)", "c.notBefore = now"}},
+		patches: []patch{{degradedDir + "judge.go", "c.notBefore = now.Add(claimLife + 2*ScreenInterval)", "c.notBefore = now"}},
 		check:   degradedUnit + "TestRemainsOfAFaultAreNotNamed", breaks: "D2",
 	},
 	{

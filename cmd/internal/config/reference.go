@@ -340,7 +340,8 @@ var Keys = []Key{{
 	field:   durationField(func(c *Config) *time.Duration { return &c.CheckInterval }, time.Second, time.Hour),
 	initial: hostcheck.DefaultInterval,
 	doc: KeyDoc{Text: `The time between two checks of each entry of check_programs and check_paths.
-		A shorter time finds a fault sooner, but disturbs jobs and file servers more often.`},
+		A shorter time finds a fault sooner, but disturbs jobs and file servers more often. A check may run up to 5s early, to
+		coincide with the other nodes' periodic work.`},
 }, {
 	Name:    "check_timeout",
 	Usage:   "`DURATION` after which one of those checks counts as hung",

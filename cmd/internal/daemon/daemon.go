@@ -140,7 +140,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
 	for _, run := range []func(context.Context){
-		d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run,
+		d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run, d.clockSync.Run,
 	} {
 		services.Go(func() error { run(ctx); return nil })
 	}
@@ -148,7 +148,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	services.Go(func() error { d.cache.Run(); return nil })
 	services.Go(func() error { d.maintenance.Writer.Run(); return nil })
 	sharesMap := d.plane.Describe().Plane == "kernel"
-	services.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg, sharesMap); return nil })
+	services.Go(func() error { d.warnings.limits.watch(ctx, d.plan.cfg, sharesMap, d.clock); return nil })
 }
 
 // logStart logs the daemon's version and setup, and any warnings.

@@ -19,7 +19,7 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 	}
 	d.frameKeys.Store(options.Keys)
 	return diagnosis.New(diagnosis.Options{
-		State: d.state, Transport: d.sender, Log: d.log,
+		State: d.state, Transport: d.sender, Clock: d.clock, Log: d.log,
 		Plane:        func() dataplane.Options { return d.withCurrentValues(options) },
 		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
 		AbsentRails:  d.absentRails,

@@ -9,6 +9,7 @@ import (
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/vms"
 	"rollcall/control"
@@ -27,6 +28,8 @@ type effectRunner struct {
 	diagnosis   *diagnosis.Service
 	maintenance *maintenance.Store
 	warnings    *warningSet
+	clock       *window.Clock
+	clockSync   *window.Synchronizer
 	instruments *api.Instruments
 }
 
@@ -113,6 +116,7 @@ func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
 func (fx *effectRunner) tick() {
 	fx.refresh()
 	fx.maintenance.Tick()
+	fx.clockSync.Tick()
 	fx.warnings.leave.retrySave()
 	fx.warnings.host.tick()
 	description := fx.plane.Describe()

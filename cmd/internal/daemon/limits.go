@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/hostlimits"
 	"rollcall/view/publish"
 )
@@ -19,14 +20,14 @@ type limitWarnings struct{ current atomic.Pointer[[]string] }
 
 // watch checks the limits until all of them suffice or ctx ends. It then returns, so that an idle daemon on a correctly
 // configured host does not wake up for this check.
-func (w *limitWarnings) watch(ctx context.Context, c *config.Config, sharesMap bool) {
+func (w *limitWarnings) watch(ctx context.Context, c *config.Config, sharesMap bool, clock *window.Clock) {
 	checkSharing := publish.CheckSharing
 	if !sharesMap {
 		checkSharing = func() error { return nil }
 	}
 	for w.update(hostlimits.Read(c).Check(c), checkSharing()) {
 		select {
-		case <-time.After(recheckLimitsEvery):
+		case <-time.After(clock.Align(recheckLimitsEvery)):
 		case <-ctx.Done():
 			return
 		}

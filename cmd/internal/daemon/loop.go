@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/control/virtual"
@@ -89,6 +90,7 @@ type loop struct {
 	probeAnswers probeAnswers
 
 	overhearer *overhearer
+	clock      *window.Clock // clock aligns the ticks with those of the other daemons. It may be nil.
 
 	// announced holds new announcements until the loop passes them to the host. Any goroutine may set it.
 	announced atomic.Pointer[announced]
@@ -589,10 +591,12 @@ func (l *loop) updateSnapshot(now control.Time) {
 	l.tick(now)
 }
 
-// tick runs the periodic work, at most once per maxSleep.
+// tick runs the periodic work, once per maxSleep, or sooner if that moves it into a window.
 func (l *loop) tick(now control.Time) {
 	if !now.Before(l.nextTick) {
-		l.nextTick = now.Add(l.maxSleep)
+		now = l.plane.Now()
+		l.clock.Follow(&l.registers[0], now)
+		l.nextTick = now.Add(l.clock.Align(l.maxSleep))
 		l.effects.tick()
 	}
 }

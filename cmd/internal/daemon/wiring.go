@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/vms"
@@ -40,7 +41,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 	surveyor := &survey.Survey{
 		State: state, Settings: sync.OnceValue(p.cfg.Shared), QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure,
 	}
-	instruments := api.NewInstruments()
+	instruments, clock := api.NewInstruments(), window.NewClock()
 
 	d := &daemon{plan: p, sender: sender, locked: locked, started: time.Now(), context: ctx}
 	d.effectRunner = &effectRunner{
@@ -59,6 +60,8 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		plane:       plane,
 		sender:      sender,
 		instruments: instruments,
+		clock:       clock,
+		clockSync:   window.NewSynchronizer(clock, func() window.Position { return window.PositionOf(state) }, sender.QueryClock),
 		warnings:    newWarningSet(state, sender, p.args.scheduler, log),
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
@@ -128,6 +131,7 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		Deliver:             d.deliver,
 		DeliverDegraded:     d.diagnosis.Deliver,
 		Targets:             d.diagnosis.Targets,
+		Clock:               d.clockSync.Read,
 	}
 }
 
@@ -136,7 +140,7 @@ func (d *daemon) buildLoop(listeners *rpcListeners) {
 	p := d.plan
 	host := control.NewHost(p.control)
 	d.loop = newLoop(host, d.plane, d.effectRunner)
-	d.loop.maxSleep = p.maxSleep
+	d.loop.maxSleep, d.loop.clock = p.maxSleep, d.clock
 	d.loop.overhearer = newOverhearer(p.cfg, d.plane)
 	if len(p.cfg.Groups) > 1 {
 		d.loop.reportDelay = multiGroupReportDelay

@@ -1,13 +1,13 @@
 // Package degraded finds and names the faults that leave a node alive: lossy links, paths that drop some packets, hosts
 // that fail their checks, and nodes that keep failing. It is outside consensus and never removes a node.
-// docs/guarantees.md defines its guarantees, D1 to D6, and lists their limits.
+// docs/reference/findings.md defines its guarantees, D1 to D6, and lists their limits.
 //
 // Every node runs one Machine. The package is pure: it uses no clock, socket, goroutine or global random source, so the
 // daemon and the simulator in the directory sim run the same code.
 //
 // Evidence passes through these files in order:
 //
-//   - screen.go sends a few pings to peers in rotation.
+//   - screen.go sends a few pings to peers in rotation, at the times that phase.go chooses.
 //   - trial.go tests a peer that lost a ping, and compares it with other peers. The result is a claim.
 //   - observer.go starts trials, and renews this node's claims until the loss ends.
 //   - tcp.go finds the members that accept no TCP connection.

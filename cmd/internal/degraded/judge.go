@@ -14,7 +14,7 @@ const tentativeDelay = 6 * time.Second
 
 // blockedLinger is how long a group counts as blocked after the last appeal against its leader. It covers the time
 // until the next decision, and until a successor has sent its first summary.
-const blockedLinger = screenInterval + takeoverDelay + 2*changeGap
+const blockedLinger = ScreenInterval + takeoverDelay + 2*changeGap
 
 // candidate is a finding that the claims support.
 type candidate struct {
@@ -69,7 +69,7 @@ func (j *judge) decide(now time.Time, r *roster, summaries []*Message, standing 
 		}
 		if c.scattered || slices.ContainsFunc(v.Findings, c.isExplainedBy) {
 			// When the wider fault ends, its claims expire one by one. The last of them must not be named as a new fault.
-			c.notBefore = now.Add(claimLife + 2*screenInterval)
+			c.notBefore = now.Add(claimLife + 2*ScreenInterval)
 			continue
 		}
 		if f := standing.find(c.Finding); f != nil {

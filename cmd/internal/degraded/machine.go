@@ -17,6 +17,7 @@ type Machine struct {
 	out     Output
 
 	// These fields belong to the node's own observations.
+	phase                phase
 	nextScreen, nextTick time.Time
 	screens              int // screens is the position in the rotation of peers.
 	nextID               uint32
@@ -73,6 +74,7 @@ type rootState struct {
 // New returns a Machine that knows no cluster yet.
 func New(config Config) *Machine {
 	m := &Machine{config: config, random: random(mix(config.Seed)), hello: schedule{changed: true}, inheritsReport: config.Resumed}
+	m.phase = newPhase(config.Seed)
 	m.Reconfigure(config)
 	return m
 }
@@ -100,11 +102,11 @@ func (m *Machine) FarPeers() []view.Identity { return m.roster.farPeers() }
 // Step processes the input and returns its effects.
 func (m *Machine) Step(in Input) Output {
 	m.now, m.out = in.Now, Output{Pings: m.out.Pings[:0], Sends: m.out.Sends[:0]}
-	m.stale = in.Stale
+	m.stale, m.phase.window = in.Stale, in.Window
 	wasKnown := m.Known()
 	if m.started.IsZero() {
 		m.started = m.now
-		m.nextScreen = m.now.Add(time.Duration(m.random.below(int(screenInterval/time.Millisecond))) * time.Millisecond)
+		m.nextScreen = m.now.Add(time.Duration(m.random.below(int(ScreenInterval/time.Millisecond))) * time.Millisecond)
 	}
 	if in.Cluster != nil {
 		m.setCluster(*in.Cluster, in.Removed)
@@ -141,8 +143,10 @@ func (m *Machine) Step(in Input) Output {
 // probe does the periodic work that is due.
 func (m *Machine) probe() {
 	if !m.now.Before(m.nextScreen) {
-		// The node keeps its phase after a late wake-up, so that the nodes do not synchronize after a common pause.
-		m.nextScreen = m.now.Add(screenInterval - m.now.Sub(m.nextScreen)%screenInterval)
+		m.nextScreen = m.phase.nextScreen(m.nextScreen, m.now)
+		if len(m.trials) == 0 { // The trials that a screen starts on many nodes must not send simultaneously.
+			m.nextTick = m.now.Add(m.phase.turnWithin(tickInterval))
+		}
 		m.testReception()
 		m.expire()
 		m.countDoubts()

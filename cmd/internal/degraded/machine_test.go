@@ -123,7 +123,7 @@ func TestUnreachedLeaderStepsDownOnce(t *testing.T) {
 		{"the port fails again", 2 * connectEvery, Input{Accepted: 3, LeadsUnreached: true}, true, false},
 	} {
 		for range step.screens {
-			now = now.Add(screenInterval)
+			now = now.Add(ScreenInterval)
 			step.in.Now = now
 			if before := m.StepsDown(); !m.Step(step.in).Changed && m.StepsDown() != before {
 				t.Errorf("%s: the change is not reported", step.event)

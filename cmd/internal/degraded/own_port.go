@@ -33,7 +33,7 @@ func (m *Machine) noteInbound(in *Input) {
 	case in.AnotherLeads:
 		m.out.Changed = m.out.Changed || p.stepsDown
 		p.silent, p.stepsDown = 0, false
-	case in.LeadsUnreached && !p.isUnreached && m.config.Rails > 0 && time.Duration(p.silent-connectEvery)*screenInterval > m.grace():
+	case in.LeadsUnreached && !p.isUnreached && m.config.Rails > 0 && time.Duration(p.silent-connectEvery)*ScreenInterval > m.grace():
 		p.isUnreached, p.stepsDown, m.out.Changed = true, true, true
 	}
 }

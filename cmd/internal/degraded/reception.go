@@ -43,7 +43,7 @@ func (m *Machine) testReception() {
 		r.hellos, r.asked = 0, nil
 	} else if r.hellos++; r.isLost() {
 		// After the repair, each author has time for one repetition.
-		until := m.now.Add(screenInterval + refreshGap + takeoverDelay)
+		until := m.now.Add(ScreenInterval + refreshGap + takeoverDelay)
 		m.reports.keepUntil(until)
 		m.summaries.keepUntil(until)
 		m.appeals.keepUntil(until)
@@ -51,7 +51,7 @@ func (m *Machine) testReception() {
 			m.dropFabricClaims()
 			if m.summarySchedule.sent.IsZero() {
 				// A new leader has no reports to keep. Its members repeat them when the appeal is withdrawn.
-				m.summarySchedule.notBefore = m.now.Add(screenInterval + blockedLinger)
+				m.summarySchedule.notBefore = m.now.Add(ScreenInterval + blockedLinger)
 			}
 		} else if !m.hasJudged {
 			m.nextJudgment = until // A new root has no summaries to keep, so it must wait for their repetition.

@@ -3,7 +3,7 @@ package degraded
 import "time"
 
 const (
-	screenInterval = 5 * time.Second // screenInterval is the time between two screens, and between wake-ups at rest.
+	ScreenInterval = 5 * time.Second // ScreenInterval is the time between two screens, and between wake-ups at rest.
 	screenPings    = 32              // screenPings is the number of pings per rail in a screen.
 )
 

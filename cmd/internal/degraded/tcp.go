@@ -14,7 +14,7 @@ import (
 // so the third may have any fault of its own.
 const (
 	// ConnectTimeout is the time limit of a TCP probe. It ends before the next screen, and covers two retransmissions.
-	ConnectTimeout = screenInterval - 500*time.Millisecond
+	ConnectTimeout = ScreenInterval - 500*time.Millisecond
 
 	connectEvery = 6                // connectEvery is the number of screens between two probes of a healthy member.
 	tcpWitnesses = 2                // tcpWitnesses is the number of nodes that must accuse a member.
@@ -77,7 +77,7 @@ func (m *Machine) noteConnections(results []Connection) {
 			*w = watched{peer: c.Peer, failures: 1}
 		default:
 			w.accepted, w.failures = false, w.failures+1
-			w.accused = w.accused || time.Duration(w.failures-2)*screenInterval >= m.grace()
+			w.accused = w.accused || time.Duration(w.failures-2)*ScreenInterval >= m.grace()
 		}
 	}
 }

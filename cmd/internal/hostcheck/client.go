@@ -162,8 +162,11 @@ const replyMax = 256 << 10
 
 // receive returns the next result of a check. A zero limit means that it waits indefinitely.
 func (w *worker) receive(limit time.Time) (reply, error) {
-	_ = w.conn.SetReadDeadline(limit)         // If the connection is closed, Read fails too.
-	defer w.conn.SetReadDeadline(time.Time{}) // A deadline that remained would wake the daemon for nothing.
+	if !limit.IsZero() {
+		defer w.conn.SetReadDeadline(time.Time{})
+		// If the connection is closed, Read fails too.
+		defer quiet.AfterFunc(time.Until(limit), func() { _ = w.conn.SetReadDeadline(limit) })()
+	}
 	for {
 		line, rest, complete := bytes.Cut(w.pending, []byte("\n"))
 		if complete {

@@ -65,6 +65,8 @@ type Options struct {
 	// LockFile is a file through which a worker waits for the hung worker of a previous daemon, instead of hanging as
 	// well. It must not be on a disk. If it is empty, workers do not wait.
 	LockFile string
+	// Align shortens a pause, so that it ends when the other nodes are interrupted too. It may be nil.
+	Align func(pause time.Duration) time.Duration
 }
 
 // check identifies a check.
@@ -140,6 +142,9 @@ func RunOnce(ctx context.Context, o Options) []publish.CheckResult {
 // it again. A failure then remains until its check passes or is no longer configured.
 func (c *Checker) Run(ctx context.Context, o Options) {
 	o.Interval, o.Timeout = cmp.Or(o.Interval, DefaultInterval), cmp.Or(o.Timeout, DefaultTimeout)
+	if o.Align == nil {
+		o.Align = func(pause time.Duration) time.Duration { return pause }
+	}
 	paths := siteChecks{Checker: c, options: o, kind: Path, stops: map[string]func(){}}
 	programs := siteChecks{Checker: c, options: o, kind: Program, stops: map[string]func(){}}
 	defer paths.running.Wait()
@@ -155,7 +160,7 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 
 	w := &worker{lockFile: o.LockFile}
 	defer w.close()
-	timer := quiet.NewTimer(diskInterval)
+	timer := quiet.NewTimer(o.Align(diskInterval))
 	defer timer.Close()
 	for round := 0; ctx.Err() == nil; round++ {
 		c.run(ctx, w, request{check: diskCheck}, diskTimeout)
@@ -168,7 +173,7 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
-			timer.Reset(diskInterval)
+			timer.Reset(o.Align(diskInterval))
 		}
 	}
 }
@@ -229,7 +234,7 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 		// The first pause is random, so that nodes that start together do not load a file server together.
 		for pause := rand.N(s.options.Interval); ctx.Err() == nil; pause = s.options.Interval {
 			s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout)
-			sleep(ctx, pause)
+			sleep(ctx, s.options.Align(pause))
 		}
 	})
 	return func() { cancel(); <-ended }

@@ -111,7 +111,7 @@ func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (acc
 	results := make(chan error, len(addresses))
 	for _, at := range addresses {
 		go func() {
-			c, err := (&net.Dialer{LocalAddr: s.rails.local}).DialContext(ctx, "tcp", at)
+			c, err := (&net.Dialer{LocalAddr: s.rails.local, KeepAlive: -1}).DialContext(ctx, "tcp", at)
 			if err == nil {
 				if wake {
 					_, _ = c.Write([]byte{0})
@@ -127,7 +127,8 @@ func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (acc
 		if failure == nil {
 			return true, nil
 		}
-		if !isNoRoute(failure) && !errors.Is(failure, syscall.ECONNREFUSED) && !os.IsTimeout(failure) && !errors.Is(failure, syscall.EACCES) {
+		isRefused := isNoRoute(failure) || errors.Is(failure, syscall.ECONNREFUSED) || errors.Is(failure, syscall.EACCES)
+		if isLate := os.IsTimeout(failure) || errors.Is(failure, context.Canceled); !isRefused && !isLate {
 			err = failure
 		}
 	}

@@ -74,6 +74,8 @@ type Server struct {
 	DeliverDegraded func(*degraded.Message) error
 	// Targets returns the members that answer pings.
 	Targets func(context.Context, TargetQuery) ([]control.Peer, error)
+	// Clock reads the clock by which the daemon schedules its periodic work.
+	Clock func() (*ClockReading, error)
 
 	inbound  inbound
 	rate     rateLimit  // of low-priority handshakes
@@ -149,6 +151,7 @@ func (s *Server) Handler() http.Handler {
 	announcementsQuery.register(mux, s)
 	pushQuery.register(mux, s)
 	targetsQuery.register(mux, s)
+	clockQuery.register(mux, s)
 	return withVersionHeader(s.withKeepAlive(s.withAnnouncedHeader(mux)))
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/schedule/quiet"
 	"rollcall/control"
 	"rollcall/view"
 )
@@ -21,8 +22,9 @@ func (s *Service) connect(ctx context.Context, peers []view.Identity) {
 		}
 		isLeader := id.Name == s.membership.last.leader || id.Name == s.membership.last.root()
 		go func() {
-			ctx, cancel := context.WithTimeout(ctx, degraded.ConnectTimeout)
+			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
+			defer quiet.AfterFunc(degraded.ConnectTimeout, cancel)()
 			s.Transport.AddPeer(&entry.Peer)
 			if accepted, err := s.Transport.AcceptsTCP(ctx, entry.RPC, isLeader); err == nil {
 				select {

@@ -19,6 +19,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/degraded"
 	"rollcall/cmd/internal/hostcheck"
 	"rollcall/cmd/internal/rpc"
@@ -41,6 +42,7 @@ type Transport interface {
 type Options struct {
 	State     *snapshot.State
 	Transport Transport
+	Clock     *window.Clock
 	Log       zerolog.Logger
 
 	// Plane returns the data plane's options with the current keys and addresses.
@@ -155,7 +157,7 @@ func (s *Service) Run(ctx context.Context) {
 	defer s.pinger.close()
 	if cfg := s.State.Config; cfg.HostCheck == config.On {
 		options := cfg.HostCheckOptions()
-		options.LockFile = cfg.Socket + ".checks"
+		options.LockFile, options.Align = cfg.Socket+".checks", s.Clock.Align
 		hostCheck.Go(func() { s.checker.Run(ctx, options) })
 	}
 	timer := quiet.NewTimer(0)
@@ -175,7 +177,7 @@ func (s *Service) Run(ctx context.Context) {
 
 // step runs one step of the state machine, performs its effects, and returns the time of the next step.
 func (s *Service) step(ctx context.Context, message *degraded.Message) time.Time {
-	in := degraded.Input{Now: time.Now(), Message: message, Results: s.pinger.collect(ctx), Stale: staleSlots(s.State)}
+	in := degraded.Input{Now: time.Now(), Window: s.Clock.Last(), Message: message, Results: s.pinger.collect(ctx), Stale: staleSlots(s.State)}
 	for len(s.connections) > 0 {
 		in.Connections = append(in.Connections, <-s.connections)
 	}

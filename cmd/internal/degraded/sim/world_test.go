@@ -75,6 +75,7 @@ type world struct {
 	random    *rand.Rand
 	tcpRandom *rand.Rand // tcpRandom decides about TCP probes.
 	now       time.Duration
+	window    time.Duration // window is the time of the first window for screens.
 	events    events
 	nodes     []*node
 	byName    map[string]*node
@@ -92,6 +93,7 @@ type world struct {
 func newWorld(s shape, seed uint64) *world {
 	w := &world{shape: s, random: rand.New(rand.NewPCG(seed, 1)), noise: 5e-5, byName: map[string]*node{}, seen: map[string]degraded.Finding{}}
 	w.tcpRandom = rand.New(rand.NewPCG(seed, 2))
+	w.window = time.Duration(rand.New(rand.NewPCG(seed, 3)).Int64N(int64(degraded.ScreenInterval)))
 	for i := range s.groups * s.size {
 		n := &node{index: i, inView: true}
 		n.Identity = view.Identity{Name: fmt.Sprintf("n%d", i), Group: uint16(i / s.size), Slot: uint16(i % s.size), Incarnation: 1}
@@ -178,7 +180,7 @@ func (w *world) step(n *node, in degraded.Input) {
 	epoch := time.Unix(1_800_000_000, 0).Add(-n.behind)
 	in.Now, in.Results = epoch.Add(w.now), n.results
 	in.Connections, in.Stale, n.connections = n.connections, w.staleSlots(n), nil
-	in.Accepted = n.accepted
+	in.Accepted, in.Window = n.accepted, epoch.Add(w.window)
 	out := n.machine.Step(in)
 	n.results = n.results[:0]
 	if len(out.Pings) > degraded.BatchMax || !out.Wake.After(in.Now) {

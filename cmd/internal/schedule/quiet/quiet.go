@@ -126,3 +126,21 @@ func (t *Timer) Close() {
 	}
 	t.file.Close()
 }
+
+// AfterFunc calls f after d, unless stop is called first. The caller must call stop, which waits until f has returned.
+// Use it for a timeout of periodic work, because a Go timer can wake the process even though it was stopped.
+func AfterFunc(d time.Duration, f func()) (stop func()) {
+	timer, stopped := NewTimer(d), make(chan struct{})
+	go func() {
+		select {
+		case <-timer.C:
+			f()
+			<-stopped
+		case <-stopped:
+		}
+	}()
+	return func() {
+		stopped <- struct{}{}
+		timer.Close()
+	}
+}

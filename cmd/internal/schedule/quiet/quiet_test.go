@@ -88,3 +88,17 @@ func TestReaderReadsEverything(t *testing.T) {
 		t.Errorf("read %d of %d bytes: %v", len(got), len(sent), err)
 	}
 }
+
+func TestAfterFuncRunsUnlessStopped(t *testing.T) {
+	AfterFunc(time.Hour, func() { t.Error("a stopped function ran") })()
+	began, ended := make(chan struct{}), false
+	stop := AfterFunc(time.Millisecond, func() {
+		close(began)
+		time.Sleep(10 * time.Millisecond)
+		ended = true
+	})
+	<-began
+	if stop(); !ended {
+		t.Error("stop returned before the function did")
+	}
+}

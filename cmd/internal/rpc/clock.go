@@ -1,0 +1,22 @@
+package rpc
+
+import (
+	"context"
+	"time"
+)
+
+// ClockReading is the time by which a daemon schedules its periodic work.
+type ClockReading struct {
+	Root string        `json:"root"` // Root names the root from which the daemon has its clock.
+	Time time.Duration `json:"time_ns"`
+}
+
+// QueryClock reads a peer's clock. Releases up to 0.5 lack this query.
+func (s *Sender) QueryClock(ctx context.Context, to string) (*ClockReading, error) {
+	return clockQuery.send(ctx, s, to, none{})
+}
+
+var clockQuery = query[none, ClockReading]{
+	path: "/rpc/v1/clock", responseMax: 1 << 10,
+	answer: func(_ context.Context, s *Server, _ none) (*ClockReading, error) { return s.Clock() },
+}
