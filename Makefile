@@ -1,4 +1,4 @@
-# All targets work in a clean checkout on Debian 12 with Go 1.26. `make help` lists them.
+# All targets work in a clean checkout on Debian 12 with Go 1.26. `make help-all` lists them.
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -19,9 +19,17 @@ SIZES    ?= 1950,2000,10240,63488
 TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
-.PHONY: help
-help: ## show this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# list prints the targets of the first $1 sections.
+list = awk -F ':.*\#\# ' '/^\#\#\# / { if (++n > $1) exit; print (n > 1 ? "\n" : "") substr($$0, 5) } \
+	/^[a-z0-9-]+:.*\#\# / { printf "  %-21s %s\n", $$1, $$2 }' Makefile
+
+.PHONY: help help-all
+help:
+	@$(call list,1); printf '\n"make help-all" also lists the demos, the benchmarks and the single checks.\n'
+help-all:
+	@$(call list,99)
+
+### Everyday targets
 
 # ldflags returns the linker's flags for an architecture. rollcall gets an entry point that records which signals are
 # ignored, because the Go runtime replaces that state (see cmd/internal/job/proctree/ignored.go).
@@ -32,100 +40,9 @@ ldflags  = -ldflags '$(STAMP)' $(if $(filter amd64 arm64,$1),-ldflags './cmd/rol
 build: ## build the commands into bin/ (needs only Go)
 	go build -buildvcs=false $(call ldflags,$(shell go env GOARCH)) -o bin/ $(COMMANDS) ./tests/lab/rollcall-lab
 
-PREFIX ?= /usr/local
-
-.PHONY: manual
-manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
-	GOARCH= go build -tags manual -o bin/manual-writers/ $(COMMANDS)
-	rm -rf bin/manual; mkdir bin/manual
-	export SOURCE_DATE_EPOCH=$$(cmd/internal/version/describe.sh time); \
-	for writer in bin/manual-writers/*; do $$writer bin/manual; done
-	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
-	sed 's/@VERSION@/$(VERSION)/' view/c/rollcall.pc.in >bin/manual/rollcall.pc
-
-.PHONY: install
-install: build manual ## install Rollcall below PREFIX (/usr/local), optionally inside DESTDIR
-	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh
-
-.PHONY: uninstall
-uninstall: ## remove the installed files, but keep the configuration and keys
-	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh --remove
-
-.PHONY: packages
-packages: build manual ## build a .deb and an .rpm into bin/packages/
-	cmd/internal/packaging/packages.sh
-
-.PHONY: packages-arm64
-packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
-	GOARCH=arm64 go build -buildvcs=false $(call ldflags,arm64) \
-		-o bin/arm64/ $(COMMANDS)
-	GOARCH=arm64 BINARIES=bin/arm64 cmd/internal/packaging/packages.sh
-
-.PHONY: test-arm64
-test-arm64: site-tools ## build the arm64 packages, and check their architecture and contents
-	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
-
 .PHONY: run
 run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 	bin/rollcall-lab run
-
-.PHONY: run-groups
-run-groups: bpffs build ## demo: crash a member, two leaders and a whole group in a cluster of three groups (root)
-	bin/rollcall-lab run --groups 3 --per-group 3 --interval 20ms
-
-.PHONY: run-machines
-run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a crashed host and of an isolated host (root; installs QEMU)
-	bin/rollcall-lab machines
-
-.PHONY: run-mpi
-run-mpi: bpffs mpi-tools build ## demo: restart an MPI job after a crash, and show it hanging without Rollcall (root; installs MPICH)
-	bin/rollcall-lab mpi
-
-.PHONY: run-degraded
-run-degraded: bpffs mpi-tools build ## demo: name a lossy link while an MPI job runs (root; installs MPICH)
-	bin/rollcall-lab degraded
-
-.PHONY: run-infiniband
-run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
-	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
-
-.PHONY: bench
-bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in eight minutes (root; installs corosync)
-	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
-
-.PHONY: bench-priority
-bench-priority: vm-tools ## measure view changes under busy jobs with three policies of the daemon, in a VM (root; installs QEMU)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run 'TestHost$$' \
-		-args -host '-test.run=^$$ -test.bench=ViewChange -test.benchtime=2x'
-
-.PHONY: bench-256
-bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
-	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
-
-.PHONY: bench-rapid
-bench-rapid: bpffs build ## run the three failure experiments of Rapid's paper on 100 daemons, in seven minutes (root)
-	bin/rollcall-lab rapid $(RAPIDFLAGS)
-
-.PHONY: torture
-torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
-	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
-		-o bin/rollcalld-upgrade ./cmd/rollcalld
-	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
-	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
-
-.PHONY: load
-load: bpffs build ## measure real founders under the load of 10,000 waiting and 2,000 unreachable simulated nodes (root)
-	bin/rollcall-lab load
-	bin/rollcall-lab load --direct
-
-.PHONY: ladder
-ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the socket data plane and memberlist under the torture faults (root)
-	bin/rollcall-lab ladder --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS)
-	for interval in 10ms 1ms; do \
-		bin/rollcall-lab ladder --groups 4 --interval $$interval --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS); \
-	done
-	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
-	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
 
 # LONG matches the names of the long searches. `make test` skips these tests and `make test-long` runs only them, so every
 # test belongs to exactly one of the two targets. They must use simulated time, because they run at the lowest priority.
@@ -163,6 +80,130 @@ test-long: bpffs-if-root ## run the long searches: random simulations, the explo
 layer-%:
 	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
+.PHONY: lint
+lint: vet ## check format, go.mod, vet and staticcheck
+	@unformatted=$$(gofmt -l .); \
+	if [[ -n $$unformatted ]]; then printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; fi
+	go mod tidy -diff
+	cd tests/memberlist && go mod tidy -diff
+	go run $(STATICCHECK) ./...
+
+.PHONY: generate
+generate: bpf-tools ## compile the BPF programs (installs clang if it is missing)
+	go generate ./dataplane/...
+
+.PHONY: soak
+soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
+	go run ./tests/soak -during $(SECONDS)s
+
+.PHONY: bench
+bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in eight minutes (root; installs corosync)
+	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
+
+.PHONY: packages
+packages: build manual ## build a .deb and an .rpm into bin/packages/
+	cmd/internal/packaging/packages.sh
+
+# RELEASE_CHECKS lists the checks that take too long for CI, or need a quiet computer.
+RELEASE_CHECKS := test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
+RELEASE_CHECKS += test-vm-differential test-fabrics test-job-scripts test-applications test-torchrun
+
+.PHONY: test-release
+test-release: ## run CI, a soak and all slow checks, which takes hours (root; installs many packages; needs micromamba)
+	.ci/run
+	ROLLCALL_REQUIRE_BPF=1 $(MAKE) $(IN_TURN) $(RELEASE_CHECKS)
+	$(MAKE) $(IN_TURN) soak SECONDS=1200
+
+### Installation
+
+PREFIX ?= /usr/local
+
+.PHONY: install
+install: build manual ## install Rollcall below PREFIX (/usr/local), optionally inside DESTDIR
+	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh
+
+.PHONY: uninstall
+uninstall: ## remove the installed files, but keep the configuration and keys
+	PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' cmd/internal/packaging/install.sh --remove
+
+.PHONY: manual
+manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
+	GOARCH= go build -tags manual -o bin/manual-writers/ $(COMMANDS)
+	rm -rf bin/manual; mkdir bin/manual
+	export SOURCE_DATE_EPOCH=$$(cmd/internal/version/describe.sh time); \
+	for writer in bin/manual-writers/*; do $$writer bin/manual; done
+	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
+	sed 's/@VERSION@/$(VERSION)/' view/c/rollcall.pc.in >bin/manual/rollcall.pc
+
+.PHONY: packages-arm64
+packages-arm64: manual ## cross-compile the same packages for arm64, into bin/arm64/packages/
+	GOARCH=arm64 go build -buildvcs=false $(call ldflags,arm64) \
+		-o bin/arm64/ $(COMMANDS)
+	GOARCH=arm64 BINARIES=bin/arm64 cmd/internal/packaging/packages.sh
+
+### More demos
+
+.PHONY: run-groups
+run-groups: bpffs build ## demo: crash a member, two leaders and a whole group in a cluster of three groups (root)
+	bin/rollcall-lab run --groups 3 --per-group 3 --interval 20ms
+
+.PHONY: run-machines
+run-machines: bpffs vm-tools build bin/machines ## demo: restart the VMs of a crashed host and of an isolated host (root; installs QEMU)
+	bin/rollcall-lab machines
+
+.PHONY: run-mpi
+run-mpi: bpffs mpi-tools build ## demo: restart an MPI job after a crash, and show it hanging without Rollcall (root; installs MPICH)
+	bin/rollcall-lab mpi
+
+.PHONY: run-degraded
+run-degraded: bpffs mpi-tools build ## demo: name a lossy link while an MPI job runs (root; installs MPICH)
+	bin/rollcall-lab degraded
+
+.PHONY: run-infiniband
+run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulated InfiniBand (root; installs QEMU)
+	go run -buildvcs=false ./tests/vm/infiniband/demo bin/vm
+
+### Other parts of CI
+
+.PHONY: vet
+vet: ## run go vet
+	go vet ./...
+	cd tests/memberlist && go vet ./...
+
+.PHONY: check-generate
+check-generate: bpf-tools ## check that the committed BPF objects match their source
+	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \
+	cp -R bpf control dataplane view go.mod go.sum "$$scratch"; \
+	rm -f "$$scratch"/dataplane/*/*_bpfel.o; \
+	(cd "$$scratch" && go generate ./dataplane/...); \
+	status=0; \
+	for name in dataplane/*/*_bpfel.o; do \
+		cmp "$$scratch/$$name" "$$name" || status=1; \
+	done; \
+	[[ $$status = 0 ]] || { echo 'the committed BPF objects do not match bpf/: run make generate and commit the result'; exit 1; }
+
+.PHONY: model
+model: model-tools ## check the models of consensus, restarts and the hierarchy exhaustively (installs Spin)
+	tests/model/check.sh
+
+.PHONY: fuzz
+fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
+	@grep -rn --include='*_test.go' -E '^func Fuzz[A-Za-z0-9_]*\(' . | sort | \
+	while IFS=: read -r file _ line; do \
+		name=$${line#func }; name=$${name%%(*}; \
+		echo "== $$name in $$(dirname $$file) for $(FUZZTIME)"; \
+		go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
+	done
+
+.PHONY: torture
+torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
+	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
+		-o bin/rollcalld-upgrade ./cmd/rollcalld
+	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+
+### Other parts of test-release
+
 # The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
 GIVEN_KERNEL = -v -timeout 1h ./tests/vm -run '^Test(Kernel|DataPlane)$$' -args -kernel '$(abspath $(KERNEL))'
 
@@ -171,45 +212,6 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image 
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 24m ./tests/vm/...)
-
-.PHONY: test-vm-differential
-test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
-
-.PHONY: test-host-check
-test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
-
-.PHONY: test-256
-test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
-
-.PHONY: test-degraded
-test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
-	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
-
-.PHONY: test-manual
-test-manual: bpffs ## follow the procedures for installing, operating and troubleshooting, on one group and on several (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
-
-# RELEASES lists each release as version:commit, because the repository has no tags.
-RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7
-
-.PHONY: test-upgrade
-test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
-	for release in $(RELEASES); do \
-		source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
-		binaries=$(CURDIR)/bin/release-$${release%:*}; \
-		git archive $${release#*:} | tar -x -C $$source; \
-		go build -C $$source -buildvcs=false -o $$binaries/ ./cmd/rollcalld; \
-		rm -rf $$source; \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$binaries/rollcalld; \
-	done
-
-.PHONY: test-fabrics
-test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
 
 # The commands and files that the site tests need, each with its Debian package.
 MPICH_TOOLS := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
@@ -229,52 +231,99 @@ export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 test-site: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
 
+# RELEASES lists each release as version:commit, because the repository has no tags.
+RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7
+
+.PHONY: test-upgrade
+test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
+	for release in $(RELEASES); do \
+		source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
+		binaries=$(CURDIR)/bin/release-$${release%:*}; \
+		git archive $${release#*:} | tar -x -C $$source; \
+		go build -C $$source -buildvcs=false -o $$binaries/ ./cmd/rollcalld; \
+		rm -rf $$source; \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$binaries/rollcalld; \
+	done
+
+.PHONY: test-manual
+test-manual: bpffs ## follow the procedures for installing, operating and troubleshooting, on one group and on several (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
+
+.PHONY: test-degraded
+test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
+	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
+
+.PHONY: sim-degraded
+sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
+	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
+
+.PHONY: test-256
+test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
+
+.PHONY: test-arm64
+test-arm64: site-tools ## build the arm64 packages, and check their architecture and contents
+	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
+
+.PHONY: test-host-check
+test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
+
+.PHONY: test-vm-differential
+test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
+
+.PHONY: test-fabrics
+test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
+
 .PHONY: test-job-scripts
 test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, and compare (root; 25 minutes)
 	ROLLCALL_SITE=1 go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential
-
-.PHONY: test-ulfm
-test-ulfm: bpffs site-tools bin/conda/openmpi ## shrink a ULFM job with Open MPI 5 (root; needs micromamba)
-	ROLLCALL_SITE=1 go test -v -count=1 ./tests/site/mpi -run TestULFM
-
-.PHONY: test-torchrun
-test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
-	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
 
 .PHONY: test-applications
 test-applications: bpffs site-tools ## run GROMACS and LAMMPS through a crash, and compare their results (root; installs them)
 	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='gmx_mpi:gromacs lmp:lammps'
 	ROLLCALL_SITE=1 go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestApplications -args -applications
 
+.PHONY: test-torchrun
+test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
+	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
+
+### More benchmarks
+
+.PHONY: bench-256
+bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
+	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
+
+.PHONY: bench-priority
+bench-priority: vm-tools ## measure view changes under busy jobs with three policies of the daemon, in a VM (root; installs QEMU)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run 'TestHost$$' \
+		-args -host '-test.run=^$$ -test.bench=ViewChange -test.benchtime=2x'
+
+.PHONY: bench-rapid
+bench-rapid: bpffs build ## run the three failure experiments of Rapid's paper on 100 daemons, in seven minutes (root)
+	bin/rollcall-lab rapid $(RAPIDFLAGS)
+
 .PHONY: bench-mpi
 bench-mpi: bpffs mpi-tools ## measure how soon an MPICH job computes again after a crash, and the memory per node (root; installs MPICH)
 	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MPICHRestart -benchtime 5x
 	ROLLCALL_SITE=1 go test ./tests/site/mpi -run '^$$' -bench MemoryPerNode -benchtime 1x
 
-.PHONY: vet
-vet: ## run go vet
-	go vet ./...
-	cd tests/memberlist && go vet ./...
+.PHONY: load
+load: bpffs build ## measure real founders under the load of 10,000 waiting and 2,000 unreachable simulated nodes (root)
+	bin/rollcall-lab load
+	bin/rollcall-lab load --direct
 
-.PHONY: lint
-lint: vet ## check format, go.mod, vet and staticcheck
-	@unformatted=$$(gofmt -l .); \
-	if [[ -n $$unformatted ]]; then printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; fi
-	go mod tidy -diff
-	cd tests/memberlist && go mod tidy -diff
-	go run $(STATICCHECK) ./...
-
-.PHONY: soak
-soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in total
-	go run ./tests/soak -during $(SECONDS)s
-
-.PHONY: sim-degraded
-sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
-	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
-
-.PHONY: model
-model: model-tools ## check the models of consensus, restarts and the hierarchy exhaustively (installs Spin)
-	tests/model/check.sh
+.PHONY: ladder
+ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the socket data plane and memberlist under the torture faults (root)
+	bin/rollcall-lab ladder --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS)
+	for interval in 10ms 1ms; do \
+		bin/rollcall-lab ladder --groups 4 --interval $$interval --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS); \
+	done
+	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
+	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
 
 .PHONY: scale
 scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes
@@ -283,31 +332,6 @@ scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes
 .PHONY: cold-start
 cold-start: ## simulate the cold starts of RACKS (40, at most 248) groups of 256 nodes and print how long they take
 	go test ./tests/scale -count=1 -v -timeout 2h -run TestColdStart -args -groups $(RACKS)
-
-.PHONY: fuzz
-fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
-	@grep -rn --include='*_test.go' -E '^func Fuzz[A-Za-z0-9_]*\(' . | sort | \
-	while IFS=: read -r file _ line; do \
-		name=$${line#func }; name=$${name%%(*}; \
-		echo "== $$name in $$(dirname $$file) for $(FUZZTIME)"; \
-		go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
-	done
-
-.PHONY: generate
-generate: bpf-tools ## compile the BPF programs (installs clang if it is missing)
-	go generate ./dataplane/...
-
-.PHONY: check-generate
-check-generate: bpf-tools ## check that the committed BPF objects match their source
-	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \
-	cp -R bpf control dataplane view go.mod go.sum "$$scratch"; \
-	rm -f "$$scratch"/dataplane/*/*_bpfel.o; \
-	(cd "$$scratch" && go generate ./dataplane/...); \
-	status=0; \
-	for name in dataplane/*/*_bpfel.o; do \
-		cmp "$$scratch/$$name" "$$name" || status=1; \
-	done; \
-	[[ $$status = 0 ]] || { echo 'the committed BPF objects do not match bpf/: run make generate and commit the result'; exit 1; }
 
 # The remaining targets are prerequisites of the targets above.
 

@@ -98,7 +98,7 @@ type trial struct {
 	form   form
 }
 
-// quickTrials is the part of the table that CI runs with the first fault.
+// quickTrials is the part of the table that `make test-site` runs with the first fault.
 var quickTrials = []string{
 	"simple/train/whole", "simple/train/prefix", "simple/prepare/no-kill", "checkpoint/train/whole", "checkpoint/train/no-kill",
 	"fixed/train/whole", "fixed/train/prefix", "ssh/train/whole", "slow trap/train/whole",

@@ -18,7 +18,7 @@ func startULFM(t *testing.T) (*rig, *jobs.Script) {
 	t.Helper()
 	prefix := os.Getenv("ROLLCALL_OPENMPI5")
 	if prefix == "" {
-		t.Skip("requires Open MPI 5; run: make test-ulfm")
+		t.Skip("requires Open MPI 5; install micromamba, and run: make test-site")
 	}
 	lib := filepath.Join(prefix, "lib")
 	r := startRig(t, jobs.Runtime{
