@@ -77,7 +77,7 @@ func (l *barrierLoop) run() (err error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	runtime.GOMAXPROCS(len(l.ranks) + 1)
 	var done sync.WaitGroup
-	prepared, start := make(chan error), make(chan struct{})
+	prepared, start, limit := make(chan error), make(chan struct{}), calibrate()+threshold
 	for cpu, r := range l.ranks {
 		done.Go(func() {
 			runtime.LockOSThread() // Never unlock, so that the thread and its settings end with the goroutine.
@@ -85,7 +85,7 @@ func (l *barrierLoop) run() (err error) {
 			r.owner, isolated = isolateThread()
 			prepared <- errors.Join(isolated, prepareThread(int(cpu)))
 			for <-start; err == nil && l.wait(); {
-				r.compute()
+				r.compute(limit)
 			}
 		})
 		err = errors.Join(err, <-prepared)
@@ -120,15 +120,14 @@ func (l *barrierLoop) wait() bool {
 }
 
 // compute works until the rank has had its CPU for one Step. A fixed number of repetitions would mostly measure the
-// changes in the CPU's speed.
+// changes in the CPU's speed. Any time beyond the limit between two readings of the clock is an interruption.
 //
 //go:nosplit
-func (r *rank) compute() {
+func (r *rank) compute(limit time.Duration) {
 	for left, last := Step, clock(); left > 0; {
 		now := clock()
-		if gap := now - last; gap < threshold {
-			left -= gap
-		} else if len(r.gaps) < cap(r.gaps) {
+		gap := now - last
+		if left -= min(gap, limit); gap > limit && len(r.gaps) < cap(r.gaps) {
 			r.gaps = append(r.gaps, Burst{Start: last, Length: gap})
 		}
 		last = now

@@ -84,3 +84,11 @@ func TestUntracedIgnoresGapsWithoutEvents(t *testing.T) {
 		t.Errorf("got %v, want 7 and 9 ns", got)
 	}
 }
+
+// TestComputeEndsWithASlowClock hangs if a rank that is interrupted in every repetition makes no progress.
+func TestComputeEndsWithASlowClock(t *testing.T) {
+	r := rank{gaps: make([]Burst, 0, 3)}
+	if r.compute(10 * time.Nanosecond); len(r.gaps) != 3 {
+		t.Errorf("the rank kept %d gaps, want 3", len(r.gaps))
+	}
+}
