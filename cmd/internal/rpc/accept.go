@@ -64,6 +64,7 @@ func (a *acceptor) run() {
 			continue
 		}
 		s.connections.Add(1)
+		setTCPKeepAlive(raw, false)
 		to := poolNew
 		if s.Sender != nil && s.Sender.peers.hasHost(remoteHost(raw)) {
 			to = poolPriority
@@ -133,6 +134,7 @@ func (s *Server) track(secured net.Conn, state http.ConnState) {
 		s.inbound.move(c, poolIdle)
 	case http.StateHijacked: // a console, which stays open for as long as its user wants
 		s.inbound.forget(c)
+		setTCPKeepAlive(c.Conn, true)
 	}
 }
 

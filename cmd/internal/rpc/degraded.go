@@ -28,8 +28,7 @@ func (s *Sender) PostDegraded(ctx context.Context, to string, message []byte) er
 	if err != nil {
 		return fmt.Errorf("RPC to %s: %w", to, err)
 	}
-	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
-	_, err = roundTrip[none](s, r, errorTextMax)
+	_, err = roundTrip[none](s, request{Request: r, responseMax: errorTextMax, repeatable: true})
 	return err
 }
 

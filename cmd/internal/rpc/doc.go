@@ -36,10 +36,14 @@
 //
 // Each destination has its own queue with one request in flight, and a new message replaces a queued one that it makes
 // obsolete (queue.go). No limit depends on the number of nodes, and none is configurable. The limits are next to their
-// code in inbound.go, handshake.go, outbox.go, persistent.go and queue.go. Together they allow messages at most 3,328
-// inbound and 3,968 outbound sockets.
+// code in inbound.go, handshake.go, outbound.go, outbox.go, persistent.go and queue.go. Together they allow messages at
+// most 3,328 inbound and 3,968 outbound sockets.
 //
 // # Connections
+//
+// Messages and queries to a peer share its connections (client.go). An idle outbound connection has no goroutine and no
+// timer, so the sender learns only with the next request that the peer has closed it, and then repeats that request on
+// a new connection. Only consoles and clusters with several rails use TCP keep-alives.
 //
 // The connections that a failover will need are opened in advance, in both directions (persistent.go). A connection
 // attempt that has had no answer restarts when a message from that peer shows that its host is back (redial.go).

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// handshakeTimeout bounds a TLS handshake, on both sides.
+// handshakeTimeout bounds a TLS handshake, unless it is part of an outbound RPC, which sendTimeout bounds.
 const handshakeTimeout = 5 * time.Second
 
 // These limits apply to low-priority handshakes, separately in each direction.

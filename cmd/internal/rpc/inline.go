@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
@@ -76,7 +75,7 @@ func (s *Server) deliver(r *http.Request, m control.Message) (answer *control.Me
 // message.
 func (s *Sender) deliverInline(to string, response *http.Response) error {
 	peer, unknown := s.identity.peerName(response.TLS)
-	m, err := decode(io.LimitReader(response.Body, control.MessageMax))
+	m, err := decode(response.Body)
 	if err = cmp.Or(unknown, err); err != nil {
 		return fmt.Errorf("read the response from %s: %w", to, err)
 	}

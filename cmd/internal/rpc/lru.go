@@ -16,6 +16,8 @@ type lruEntry[K comparable, V any] struct {
 
 func (l *lru[K, V]) len() int { return len(l.elements) }
 
+func (l *lru[K, V]) has(key K) bool { return l.elements[key] != nil }
+
 func (l *lru[K, V]) get(key K) (value V, ok bool) {
 	if e := l.elements[key]; e != nil {
 		return e.Value.(lruEntry[K, V]).value, true

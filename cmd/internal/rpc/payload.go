@@ -38,7 +38,6 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 		return nil, fmt.Errorf("RPC to %s: %w", to, err)
 	}
 	r.Header.Set("Content-Type", "application/json")
-	r.Header["Idempotency-Key"] = nil // not sent; makes net/http retry if the server has closed an idle connection
 	if p.compressed {
 		r.Header.Set("Content-Encoding", "gzip")
 	}
@@ -62,7 +61,7 @@ const (
 type payloads struct {
 	mu     sync.Mutex
 	recent []*payload // most recently used first
-	expiry *time.Timer
+	usedAt time.Time
 }
 
 // of returns the payload of a message.
@@ -80,15 +79,15 @@ func (ps *payloads) of(m *control.Message) *payload {
 		p = &payload{message: *m}
 	}
 	ps.recent = slices.Insert(ps.recent[:min(len(ps.recent), payloadsMax-1)], 0, p)
-	if ps.expiry == nil {
-		ps.expiry = time.AfterFunc(payloadsFor, ps.clear)
-	}
-	ps.expiry.Reset(payloadsFor)
+	ps.usedAt = time.Now()
 	return p
 }
 
-func (ps *payloads) clear() {
+// expire empties the cache if it has not been used for payloadsFor.
+func (ps *payloads) expire(now time.Time) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.recent = nil
+	if now.Sub(ps.usedAt) >= payloadsFor {
+		ps.recent = nil
+	}
 }

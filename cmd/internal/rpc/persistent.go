@@ -19,6 +19,8 @@ const (
 	persistentFor  = 3 * keepAliveEvery // persistentFor is how long a connection stays open after its last use.
 	// keepAliveBatch is the maximum number of keep-alives that one call of KeepConnections sends.
 	keepAliveBatch = 16
+	// keepAlivePause is the first pause of a keep-alive that waits for another request. Each further pause doubles.
+	keepAlivePause = 20 * time.Millisecond
 	// persistentMax is the maximum number of idle persistent connections. The root needs the most: to its own group, to
 	// the level above it, and to the successor in every group.
 	persistentMax = 3 * control.Slots
@@ -41,9 +43,12 @@ type persistentPeers struct {
 
 // KeepConnections replaces the set of peers to which this daemon keeps persistent connections, and asks each of them to
 // connect back to the address self. Connections that peers have requested are kept too. It must be called periodically,
-// and returns immediately.
+// and returns immediately. It also releases expired connections and payloads, so that an idle sender needs no timer.
 func (s *Sender) KeepConnections(self string, addresses []string) {
-	for _, to := range s.persistent.due(addresses, time.Now()) {
+	now := time.Now()
+	s.outbound.expire(now)
+	s.payloads.expire(now)
+	for _, to := range s.persistent.due(addresses, now) {
 		s.sendKeepAlive(to, http.Header{keepHeader: {self}})
 	}
 }
@@ -105,11 +110,22 @@ func (s *Sender) sendKeepAlive(to string, header http.Header) {
 		return
 	}
 	s.done.Go(func() {
+		s.awaitIdle(to)
 		r := &http.Request{Method: http.MethodOptions, URL: &url.URL{Scheme: "https", Host: to, Opaque: "*"}, Header: header}
-		if answer, err := s.persistentClient.Do(r.WithContext(withPurpose(s.context, forPriority))); err == nil {
-			answer.Body.Close()
-		}
+		_, _ = s.do(request{Request: r.WithContext(s.context), why: forPriority, responseMax: errorTextMax, repeatable: true})
 	})
+}
+
+// awaitIdle waits until no request to a peer is in progress, or for about sendTimeout. A keep-alive is not urgent, and
+// would otherwise open a second connection just when the daemons are busiest.
+func (s *Sender) awaitIdle(to string) {
+	for pause := keepAlivePause; pause < sendTimeout && s.outbound.isBusy(to); pause *= 2 {
+		select {
+		case <-time.After(pause):
+		case <-s.context.Done():
+			return
+		}
+	}
 }
 
 // withKeepAlive handles keep-alive requests and passes all other requests to h.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -154,6 +155,24 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 	}
 }
 
+func TestKeepAliveWaitsForRequestInProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := NewSender(nil, zerolog.Nop()), time.Now()
+		s.outbound.begin("stuck", true, began)
+		s.outbound.begin("slow", true, began)
+		time.AfterFunc(time.Second, func() { s.outbound.end("slow") })
+		for _, c := range []struct {
+			to   string
+			want time.Duration
+		}{{"idle", 0}, {"slow", time.Second}, {"stuck", sendTimeout}} {
+			s.awaitIdle(c.to)
+			if got := time.Since(began); got < c.want || got > 2*c.want {
+				t.Errorf("the wait for the %s peer ended after %v, want %v to %v", c.to, got, c.want, 2*c.want)
+			}
+		}
+	})
+}
+
 // rootCallees is the number of persistent peers of a root that also leads its group, in the largest cluster: the other
 // members of its group, and the leader and the successor of every other group.
 const rootCallees = control.Slots - 1 + 2*(control.PerBranch-1)
@@ -184,9 +203,12 @@ func TestRootOfLargestClusterKeepsAllConnections(t *testing.T) {
 	k := key.Generate()
 	root := newTestPeer(t, k, "cn001")
 	var all []*testPeer
+	var addresses []string
 	for range rootCallees {
-		all = append(all, newTestPeer(t, k, "cn002"))
+		p := newTestPeer(t, k, "cn002")
+		all, addresses = append(all, p), append(addresses, p.address)
 	}
+	root.persistent.due(addresses, time.Now())
 	for range 2 {
 		for _, p := range all {
 			root.sendKeepAlive(p.address, http.Header{})

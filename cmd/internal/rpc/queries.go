@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -197,15 +198,20 @@ func (s *Sender) OpenConsole(ctx context.Context, to, vm string) (io.ReadWriteCl
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	publish.AskForConsole(r)
-	// The http.Client is bypassed because its timeout would close the console.
-	response, err := s.client.Transport.RoundTrip(r)
+	deadline := time.Now().Add(sendTimeout)
+	c, err := s.connect(ctx, to, forRequest, deadline)
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	if console, ok := response.Body.(io.ReadWriteCloser); ok && response.StatusCode == http.StatusSwitchingProtocols {
-		return console, nil
+	response, usable, err := c.roundTrip(request{Request: r, responseMax: errorTextMax}, deadline)
+	if usable && response.StatusCode == http.StatusSwitchingProtocols {
+		setTCPKeepAlive(c.NetConn().(*gatedConn).Conn, true)
+		return c, nil
 	}
-	defer response.Body.Close()
+	c.abort()
+	if err = cmp.Or(context.Cause(ctx), err); err != nil {
+		return nil, fmt.Errorf("query %s: %w", to, err)
+	}
 	if response.StatusCode == http.StatusNotFound {
 		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
 	}
@@ -300,18 +306,9 @@ func (s *Server) withAnnouncedHeader(h http.Handler) http.Handler {
 	})
 }
 
-// observingTransport passes the announcedHeader of every response to Sender.OnAnnounced.
-type observingTransport struct {
-	sender *Sender
-	*http.Transport
-}
-
-func (t *observingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := t.Transport.RoundTrip(bindDial(r))
-	if err == nil && t.sender.OnAnnounced != nil {
-		if at, err := strconv.ParseInt(response.Header.Get(announcedHeader), 10, 64); err == nil {
-			t.sender.OnAnnounced(r.URL.Host, time.UnixMilli(at))
-		}
+// readAnnouncedHeader passes the announcedHeader of a response to OnAnnounced.
+func (s *Sender) readAnnouncedHeader(from string, response *http.Response) {
+	if at, err := strconv.ParseInt(response.Header.Get(announcedHeader), 10, 64); err == nil && s.OnAnnounced != nil {
+		s.OnAnnounced(from, time.UnixMilli(at))
 	}
-	return response, err
 }

@@ -60,7 +60,7 @@ func (q *query[A, D]) send(ctx context.Context, s *Sender, to string, args A) (*
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	return roundTrip[D](s, r, q.responseMax)
+	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil})
 }
 
 // register adds the query's handler to mux. Only clients with a current cluster key get an answer.
@@ -100,20 +100,19 @@ func elements[E any](list *[]E, err error) ([]E, error) {
 	return *list, nil
 }
 
-// roundTrip sends r and decodes a JSON response of at most max bytes.
-func roundTrip[D any](s *Sender, r *http.Request, max int64) (*D, error) {
-	response, err := s.client.Do(r)
+// roundTrip sends r and decodes the JSON response.
+func roundTrip[D any](s *Sender, r request) (*D, error) {
+	response, err := s.do(r)
 	if err != nil {
 		return nil, err // The error already names the method and the address.
 	}
 	to := r.URL.Host
-	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
 		return nil, &statusError{response.StatusCode, fmt.Sprintf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))}
 	}
 	d := new(D)
-	if err := json.NewDecoder(io.LimitReader(response.Body, max)).Decode(d); err != nil {
+	if err := json.NewDecoder(response.Body).Decode(d); err != nil {
 		return nil, fmt.Errorf("read the response from %s: %w", to, err)
 	}
 	return d, nil

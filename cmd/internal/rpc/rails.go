@@ -106,6 +106,7 @@ func (t *railTable) dial(ctx context.Context, network, address string) (net.Conn
 		c, err := d.DialContext(ctx, network, railAddress)
 		if err == nil {
 			t.prefer(address, railAddress)
+			setTCPKeepAlive(c, t.anyMultiRail()) // The probes find a dead rail before a message has to wait for it.
 			return c, nil
 		}
 		errs = append(errs, err)

@@ -34,21 +34,19 @@ type Sender struct {
 	// before the first RPC. If it is nil, the sender does not ask for such answers.
 	Deliver func(m control.Message, processed func()) error
 
-	identity         *Identity
-	client           http.Client
-	persistentClient http.Client // for messages to peers with a persistent connection
-	replyClient      http.Client // for low-priority replies, so that their connections evict no others
-	persistent       persistentPeers
-	context          context.Context
-	cancel           context.CancelFunc
-	log              zerolog.Logger
-	done             sync.WaitGroup
-	rails            railTable
-	peers            peers
-	attempts         attempts
-	payloads         payloads
-	failing          failureTable
-	inboundFailures  failureTable // the peers that report that they cannot connect to this daemon
+	identity        *Identity
+	outbound        outbound
+	persistent      persistentPeers
+	context         context.Context
+	cancel          context.CancelFunc
+	log             zerolog.Logger
+	done            sync.WaitGroup
+	rails           railTable
+	peers           peers
+	attempts        attempts
+	payloads        payloads
+	failing         failureTable
+	inboundFailures failureTable // the peers that report that they cannot connect to this daemon
 
 	gate, replyGate sync.Mutex // see gatedConn
 	replyRate       rateLimit
@@ -67,16 +65,13 @@ type Sender struct {
 // NewSender returns a Sender that authenticates as id. The caller must Close it.
 func NewSender(id *Identity, log zerolog.Logger) *Sender {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Sender{
+	return &Sender{
 		identity: id,
 		context:  ctx,
 		cancel:   cancel,
 		log:      log.Sample(&zerolog.LevelSampler{WarnSampler: &zerolog.BurstSampler{Burst: 5, Period: time.Minute}}),
 		joins:    map[string]*openJoin{},
 	}
-	s.client, s.persistentClient = s.newClient(idleClientTimeout, idleMax), s.newClient(persistentFor, persistentMax)
-	s.replyClient = s.newClient(idleClientTimeout, replyIdleMax)
-	return s
 }
 
 // AddPeer records the rails of a peer. If the peer's RPC address does not answer, the sender tries its other rails.
@@ -95,11 +90,7 @@ func (s *Sender) ReceivedFrom(p *control.Peer) {
 }
 
 // Reconnect closes all idle connections. Call it after the keys or the local addresses have changed.
-func (s *Sender) Reconnect() {
-	s.client.CloseIdleConnections()
-	s.persistentClient.CloseIdleConnections()
-	s.replyClient.CloseIdleConnections()
-}
+func (s *Sender) Reconnect() { s.outbound.closeAll() }
 
 // Counts returns the numbers of delivered and undelivered messages.
 func (s *Sender) Counts() (sent, failed uint64) { return s.sent.Load(), s.failed.Load() }
@@ -238,8 +229,7 @@ func (s *Sender) reportFailure(to string, m *control.Message, err error) {
 
 // post sends one message in one HTTP request.
 func (s *Sender) post(ctx context.Context, to string, p *payload) error {
-	client, why := s.route(to, &p.message)
-	r, err := p.request(withPurpose(ctx, why), to)
+	r, err := p.request(ctx, to)
 	if err != nil {
 		return err
 	}
@@ -247,11 +237,10 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	if inline {
 		r.Header.Set(inlineHeader, "1")
 	}
-	response, err := client.Do(r)
+	response, err := s.do(request{Request: r, why: s.purposeOf(to, &p.message), responseMax: control.MessageMax, repeatable: true})
 	if err != nil {
 		return err // The error already names the method and the address.
 	}
-	defer response.Body.Close()
 	s.readUnreachedHeader(to, response)
 	switch {
 	case response.StatusCode == http.StatusNoContent:
@@ -263,17 +252,13 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	return &rejectedError{to, string(bytes.TrimSpace(text)), response.StatusCode, possibleVersions(response)}
 }
 
-// route chooses the connection pool for a message, and the purpose of a connection that has to be opened for it.
-func (s *Sender) route(to string, m *control.Message) (*http.Client, purpose) {
-	why := forPriority
-	if Deferrable(m) {
-		why = forRequest
-	}
+// purposeOf returns the purpose of a connection that has to be opened for a message.
+func (s *Sender) purposeOf(to string, m *control.Message) purpose {
 	switch {
-	case s.persistent.has(to, time.Now()):
-		return &s.persistentClient, forPriority
+	case !Deferrable(m) || s.persistent.has(to, time.Now()):
+		return forPriority
 	case s.isLowPriorityReply(to, m):
-		return &s.replyClient, forReply
+		return forReply
 	}
-	return &s.client, why
+	return forRequest
 }

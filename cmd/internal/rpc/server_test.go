@@ -111,7 +111,7 @@ func TestAnotherRailIsTried(t *testing.T) {
 			sender := NewSender(id, zerolog.Nop())
 			defer sender.Close()
 			sender.AddPeer(&p)
-			conn, err := sender.dial(t.Context(), "tcp", dead.String())
+			conn, err := sender.connect(t.Context(), dead.String(), forRequest, time.Now().Add(time.Minute))
 			if (err == nil) != c.want {
 				t.Fatalf("RPC to %s: %v", dead, err)
 			}

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"cmp"
+	"net"
 	"os"
 	"syscall"
 
@@ -33,6 +34,15 @@ func (t *railTable) prepareDial(_, _ string, c syscall.RawConn) error {
 		return err
 	}
 	return setTCPOption(c, "TCP_USER_TIMEOUT", unix.TCP_USER_TIMEOUT, int(stallTimeout.Milliseconds()))
+}
+
+// setTCPKeepAlive turns the kernel's keep-alive probes on or off. Go turns them on for every connection, and they then
+// interrupt both hosts every 15 seconds. Most connections do not need them, because every request has a deadline and
+// idle connections expire.
+func setTCPKeepAlive(c net.Conn, on bool) {
+	if tcp, ok := c.(interface{ SetKeepAlive(bool) error }); ok {
+		_ = tcp.SetKeepAlive(on) // This fails only if the connection is closed.
+	}
 }
 
 func setTCPOption(c syscall.RawConn, name string, option, value int) error {

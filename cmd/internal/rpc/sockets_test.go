@@ -3,10 +3,12 @@ package rpc
 import (
 	"context"
 	"net"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/key"
 	"rollcall/tests/must"
 )
 
@@ -48,4 +50,34 @@ func segmentSize(t *testing.T, c net.Conn) (size int) {
 	must.Do(t, raw.Control(func(fd uintptr) { size, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG) }))
 	must.Do(t, err)
 	return size
+}
+
+// An idle connection causes no packets, unless the client must notice that a rail has failed.
+func TestOnlyMultiRailClientsSendTCPKeepAlives(t *testing.T) {
+	k := key.Generate()
+	for _, multiRail := range []bool{false, true} {
+		a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+		if multiRail {
+			a.rails.byAddress = map[string][]string{b.address: {b.address, b.address}}
+		}
+		a.ConnectBack(b.address)
+		a.Flush()
+		_, dialed := a.outbound.idle[idlePersistent].oldest()
+		b.server.inbound.mu.Lock()
+		accepted, _ := b.server.inbound.pools[poolPriority].oldest()
+		b.server.inbound.mu.Unlock()
+		client, server := sendsKeepAlives(t, dialed.NetConn().(*gatedConn).Conn), sendsKeepAlives(t, accepted.Conn)
+		if client != multiRail || server {
+			t.Errorf("several rails: %v; SO_KEEPALIVE is %v on the client and %v on the server", multiRail, client, server)
+		}
+	}
+}
+
+func sendsKeepAlives(t *testing.T, c net.Conn) bool {
+	raw, err := c.(syscall.Conn).SyscallConn()
+	must.Do(t, err)
+	var on int
+	must.Do(t, raw.Control(func(fd uintptr) { on, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE) }))
+	must.Do(t, err)
+	return on != 0
 }
