@@ -1,0 +1,297 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/control/virtual"
+)
+
+// This file checks that messages form no loop and that few nodes of a group ask other groups (G15). It also checks that
+// daemons neither spin nor grow, and that an idle cluster is quiet.
+
+// TestFewNodesOfAGroupAskOutside counts the nodes of a large group that send requests to other groups (G15).
+func TestFewNodesOfAGroupAskOutside(t *testing.T) {
+	faults := map[string]func(s scenario, group []*host){
+		"all daemons restart": func(s scenario, group []*host) {
+			each(group, (*host).killDaemon)
+			each(group, (*host).startDaemon)
+		},
+		"the lowest ranks stay off": func(s scenario, group []*host) {
+			each(group, (*host).powerOff)
+			s.Run(3 * time.Second)
+			each(group[8:], (*host).powerOn)
+		},
+		"the uplink stalls": func(s scenario, group []*host) {
+			s.partition(group...)
+			s.Run(5 * time.Second)
+			s.partition()
+		},
+	}
+	for name, fault := range faults {
+		o := multiGroup(4, 3)
+		o.Hosts, o.Sizes, o.Kernel, o.Relays = 73, []int{3, 3, 3, 64}, true, true
+		s := startCluster(t, o)
+		callers := map[*host]bool{}
+		for _, m := range s.messagesDuring(func() { fault(s, s.hostsIn(3)); s.Run(15 * time.Second) }) {
+			if k := m.Message.Kind; m.by.group == 3 && s.hostOf(m.To).group != 3 && (k == control.MessageJoin || k == control.MessageWant) {
+				callers[m.by] = true
+			}
+		}
+		if t.Logf("%s: %d callers", name, len(callers)); len(callers) > 16 {
+			t.Errorf("%s: %d of 64 nodes asked outside their group", name, len(callers))
+		}
+	}
+}
+
+// TestLeaderIgnoresItsOwnReply delivers a founder's report to its sender, which has become the root since. The root
+// replies to itself. If it took that reply for another report, the simulator would find its daemon spinning.
+func TestLeaderIgnoresItsOwnReply(t *testing.T) {
+	s := startCluster(t, multiGroup(3, 3))
+	s.Run(5 * time.Second)
+	root := s.root()
+	seat := root.kernel.Registers[control.SeatAt(1)]
+	root.daemon.inbox = append(root.daemon.inbox, &control.Message{
+		Kind: control.MessageHeld, Cluster: "sim", Level: 1, Seat: true, From: root.peer,
+		Instance: seat.Instance, Version: 1, Epoch: seat.Committed.Seq,
+	})
+	root.scheduleStep()
+	s.expectValidFor(time.Second, s.hosts)
+}
+
+// TestUnansweredVMCommandsFormNoLoop submits opposite commands whose confirmations are lost. Each host repeats its
+// command with every epoch, which must not cause yet another epoch (G15).
+func TestUnansweredVMCommandsFormNoLoop(t *testing.T) {
+	s, senders := startWithUnansweredSenders(t)
+	before := s.Epochs
+	s.vmChecker.Create(senders[0].machines, "vc", 2, "")
+	s.vmChecker.Order(senders[1].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.Run(20 * time.Second)
+	if epochs := s.Epochs - before; epochs > 4 {
+		t.Errorf("two commands caused %d epochs, want at most 4", epochs)
+	}
+}
+
+// TestIdleClusterIsQuiet checks that the daemons of an idle cluster, including the root, step only for housekeeping and
+// send no messages.
+func TestIdleClusterIsQuiet(t *testing.T) {
+	const seconds = 10
+	w := startCluster(t, multiGroup(3, 4))
+	before := w.Steps
+	w.Run(seconds * time.Second)
+	if n := w.Steps - before; n > seconds*len(w.hosts)*5/4 {
+		t.Errorf("%d hosts took %d steps in %d s", len(w.hosts), n, seconds)
+	}
+	w.expectNoMessages(seconds * time.Second)
+}
+
+// TestLeaderRecognizesContactsAsVoters checks that a healthy cluster sends no message (D5). The leader must announce
+// the cluster only to contacts that are not voters.
+func TestLeaderRecognizesContactsAsVoters(t *testing.T) {
+	withEachContactForm(t, defaults(1), func(s scenario) { s.expectNoMessages(10 * time.Second) })
+}
+
+// TestBootsWithoutSpinning checks that daemons do not step much more often than they receive messages while a cluster
+// boots. This includes the time in which the root has yet to form its own group.
+func TestBootsWithoutSpinning(t *testing.T) {
+	w := newScenario(t, multiGroup(3, 4))
+	each(w.hosts, (*host).powerOn)
+	w.agree(w.hosts, 60*time.Second)
+	seconds := int(w.Now/time.Second) + 1
+	t.Logf("%d steps, %d messages, %d s", w.Steps, w.Messages, seconds)
+	if most := 3*w.Messages + 5*seconds*len(w.hosts); w.Steps > most {
+		t.Errorf("%d hosts took %d steps for %d messages in %d s, want at most %d", len(w.hosts), w.Steps, w.Messages, seconds, most)
+	}
+}
+
+// TestEpochsWhileBooting checks that the root admits groups in batches for any order of starts. An epoch that removes
+// no member must come at least 100 ms after the previous one, unless that was empty.
+func TestEpochsWhileBooting(t *testing.T) {
+	for seed := range uint64(4) {
+		o := multiGroup(12, 4)
+		o.Seed = seed
+		w := newScenario(t, o)
+		random := rand.New(rand.NewPCG(seed, 1))
+		epochs, last := 0, -time.Second
+		w.afterDecision = func(level uint8, p control.Proposal) {
+			if level == 0 {
+				return
+			}
+			epochs++
+			if p.Old.Minus(p.New).Empty() && w.Epochs > 0 && w.Now-last < 100*time.Millisecond {
+				t.Errorf("seed %d: epoch %d at %v, the previous one at %v", seed, p.Seq, w.Now, last)
+			}
+			last = w.Now
+		}
+		for _, i := range random.Perm(len(w.hosts)) {
+			w.hosts[i].powerOn()
+			w.Run(time.Duration(random.Int64N(int64(time.Second))))
+		}
+		w.agree(w.hosts, 60*time.Second)
+		w.Run(15 * time.Second) // Wait until all seats are filled.
+		t.Logf("seed %d: %d epochs, the last after %v; %d seats", seed, epochs, last, w.seats())
+		if w.seats() != 7 {
+			t.Errorf("seed %d: %d seats of 7", seed, w.seats())
+		}
+	}
+}
+
+// TestDaemonsDoNotSpin checks that daemons step only in response to events while they wait for founders, while the
+// cluster and its groups form, and after a whole group has failed.
+func TestDaemonsDoNotSpin(t *testing.T) {
+	for groups := 2; groups <= 5; groups++ {
+		w := newScenario(t, multiGroup(groups, 3))
+		founder, others := w.hosts[0], w.hosts[1:]
+		each(others, (*host).powerOn)
+		w.expectNoBusyLoop(t, 20*time.Second)
+		founder.powerOn()
+		w.expectNoBusyLoop(t, 20*time.Second)
+		w.agree(w.hosts, 10*time.Second)
+		lost := w.hostsIn(w.hosts[len(w.hosts)-1].group)
+		each(lost, (*host).powerOff)
+		w.expectNoBusyLoop(t, 10*time.Second)
+		each(lost, (*host).powerOn)
+		w.expectNoBusyLoop(t, 20*time.Second)
+		w.agree(w.hosts, 30*time.Second)
+	}
+}
+
+// TestRootDoesNotSpinWhileJoinWaits stops a successor that has asked for its group's slot before it confirms the
+// roster. The root, which also has seats to assign, must step only in response to events.
+func TestRootDoesNotSpinWhileJoinWaits(t *testing.T) {
+	w := startCluster(t, multiGroup(3, 4))
+	root := w.leaderOf(1, 0)
+	group := (root.group + 1) % 3
+	victim := w.leaderOf(0, group)
+	given := false
+	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for i := range out.Messages {
+			m := &out.Messages[i]
+			if h != root || m.Message.Kind != control.MessageRoster || m.Message.Level != 1 {
+				continue
+			}
+			for _, other := range w.hostsIn(group) {
+				if strings.HasPrefix(m.To, other.name+":") && other != victim && other.daemon.state == daemonRunning {
+					other.stopDaemon()
+					given = true
+				}
+			}
+		}
+	}
+	victim.powerOff()
+	if !w.within(30*w.Interval, func() bool { return given }) {
+		t.Fatal("invalid test setup: no successor was given the slot")
+	}
+	w.expectNoBusyLoop(t, 20*w.Interval)
+}
+
+// TestLeaderSleepsAfterRemovedNodeReturns cuts a member off until it has been removed and has campaigned.
+func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
+	for _, multicast := range []bool{false, true} {
+		o := defaults(1)
+		o.Kernel, o.Multicast = true, multicast
+		s := startGroupWith(t, o)
+		leader, member := s.leader(), s.followers(4)[3]
+		steps := func() int {
+			before := leader.daemon.steps
+			s.Run(time.Minute)
+			return leader.daemon.steps - before
+		}
+		before := steps()
+		s.isolate(member.id, true)
+		s.Run(2 * time.Second)
+		s.isolate(member.id, false)
+		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+		s.Run(time.Minute)
+		if after := steps(); after > 10*before {
+			t.Errorf("multicast %v: the idle leader took %d steps a minute before the outage, and %d a minute long after it",
+				multicast, before, after)
+		}
+	}
+}
+
+// TestFormerLeaderBecomesIdle checks that a former leader vacates its group's slot and stops sending messages. It
+// cannot learn of the change from heartbeats, because these now go to the new leader.
+func TestFormerLeaderBecomesIdle(t *testing.T) {
+	w := startCluster(t, multiGroup(3, 6))
+	group := (w.leaderOf(1, 0).group + 1) % 3
+	var former *host
+	// Find a former leader without a seat, because voters are sent the roster anyway.
+	for former == nil || slices.Contains(w.voters(), former) {
+		former = w.leaderOf(0, group)
+		former.command(control.OrderResign, 0)
+		w.Run(10 * time.Second)
+		if w.leaderOf(0, group) == former {
+			t.Fatalf("%s still leads", former.name)
+		}
+	}
+	if state := former.kernel.Registers[control.LeaderAt(1)].State; state != control.RegisterVacant {
+		t.Errorf("%s has not given up the slot of its group:\n%s", former.name, w.Describe())
+	}
+	w.expectNoMessages(10 * time.Second)
+}
+
+// reachableBytes returns the bytes that can be reached from v, not counting those in seen.
+func reachableBytes(v reflect.Value, seen map[uintptr]bool) (n int) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() && !seen[v.Pointer()] {
+			seen[v.Pointer()] = true
+			n = int(v.Type().Elem().Size()) + reachableBytes(v.Elem(), seen)
+		}
+	case reflect.Interface:
+		if !v.IsNil() {
+			n = reachableBytes(v.Elem(), seen)
+		}
+	case reflect.String:
+		n = v.Len()
+	case reflect.Struct:
+		for i := range v.NumField() {
+			n += reachableBytes(v.Field(i), seen)
+		}
+	case reflect.Slice, reflect.Array:
+		if v.Kind() == reflect.Slice {
+			n = v.Cap() * int(v.Type().Elem().Size())
+		}
+		for i := range v.Len() {
+			n += reachableBytes(v.Index(i), seen)
+		}
+	case reflect.Map:
+		for i := v.MapRange(); i.Next(); {
+			n += int(v.Type().Key().Size()+v.Type().Elem().Size()) + reachableBytes(i.Key(), seen) + reachableBytes(i.Value(), seen)
+		}
+	}
+	return n
+}
+
+// TestDaemonsDoNotGrow reboots and isolates hosts 1,500 times, and compares the size of a daemon that never restarts.
+func TestDaemonsDoNotGrow(t *testing.T) {
+	o := multiGroup(3, 5)
+	o.Kernel, o.Quarantine, o.Prefer = true, 1000, []string{"g0n0"}
+	s := startCluster(t, o)
+	var sizes []int
+	for i := 1; i <= 1500; i++ {
+		h := s.hosts[1+s.rng.IntN(len(s.hosts)-1)]
+		if i%2 == 0 {
+			h.powerOff()
+		} else {
+			s.isolate(h.id, true)
+		}
+		s.Run(2 * time.Second)
+		s.isolate(h.id, false)
+		h.powerOn()
+		s.agree(s.hosts, 2*time.Minute)
+		if i%300 == 0 {
+			sizes = append(sizes, reachableBytes(reflect.ValueOf(s.hosts[0].daemon.Host), map[uintptr]bool{}))
+		}
+	}
+	t.Logf("bytes after every 300 faults: %v; %d epochs in %v", sizes, s.Epochs, s.Now)
+	if sizes[4] > sizes[0]*5/4 {
+		t.Error("the daemon's state grows")
+	}
+}

@@ -1,0 +1,208 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that a shutdown ends an instance permanently, and that a partial shutdown starts no second instance
+// (G3).
+
+func TestShutdown(t *testing.T) {
+	s := startGroup(t, 4, 3)
+	s.hosts[3].command(control.OrderShutdown, 0)
+	s.expect("all nodes have left", func() bool {
+		for _, h := range s.hosts {
+			if h.reg.State != control.RegisterVacant {
+				return false
+			}
+		}
+		return true
+	})
+	s.expectNoDecision(1000)
+	for _, h := range s.hosts {
+		h.powerOff()
+		h.powerOn()
+	}
+	s.expect("all nodes agree on the next instance", func() bool { return s.agreed(s.hosts) && s.ledger.head.instance > 1 })
+}
+
+// TestNextInstanceWaitsForLeasesAfterShutdown shuts down a cluster of five. The shutdown reaches all nodes but
+// one, which has just been cut off, and the operator runs join one interval later.
+func TestNextInstanceWaitsForLeasesAfterShutdown(t *testing.T) {
+	for _, interval := range []time.Duration{100 * time.Millisecond, 2 * time.Second} {
+		t.Run(fmt.Sprint(interval), func(t *testing.T) {
+			o := defaults(1)
+			o.setTiming(interval, 5*time.Millisecond)
+			o.Kernel, o.FoundWait, o.Latency = true, max(10*time.Second, 12*interval), 100*time.Microsecond
+			s := startGroupWith(t, o)
+			cut := s.hosts[4]
+			beat := cut.reg.BeatAt
+			s.within(2*interval, func() bool { return cut.reg.BeatAt != beat })
+			s.partition(cut)
+			s.hosts[0].command(control.OrderShutdown, 0)
+			s.Run(interval)
+			each(s.except(cut), func(h *host) { h.command(control.OrderJoin, 0) })
+			s.agree(s.except(cut), time.Minute)
+		})
+	}
+}
+
+// TestHiddenShutdownStartsNoSecondInstance cuts two founders of three off. An operator shuts the cluster down on one
+// of them, and their daemons are restarted later.
+func TestHiddenShutdownStartsNoSecondInstance(t *testing.T) {
+	o := layout(9)
+	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
+	s := startGroupWith(t, o)
+	few, many := s.hosts[1:3], s.except(s.hosts[1:3]...)
+	s.partition(few...)
+	s.Run(time.Minute)
+	few[0].command(control.OrderShutdown, 0)
+	s.Run(time.Minute)
+	each(few, (*host).killDaemon)
+	each(few, (*host).startDaemon)
+	s.Run(time.Minute)
+	if few[0].hasValidView() || !many[0].hasValidView() {
+		t.Errorf("only the side of the running cluster may have a view:\n%s", s.Describe())
+	}
+	s.partition()
+	s.expectInstanceWithin(RecoveryTime, 1)
+}
+
+// TestShutdownClosesInstanceOnlyWithQuorumOrForce shuts down a cluster of seven, some of whose nodes have just lost
+// power. The founders may begin the next instance alone only if a quorum has acknowledged the shutdown, or if the
+// operator has forced it.
+func TestShutdownClosesInstanceOnlyWithQuorumOrForce(t *testing.T) {
+	for _, sizes := range [][]int{{7}, {3, 2, 2}} {
+		for _, c := range []struct {
+			off            int
+			forced, closes bool
+		}{{3, false, true}, {4, false, false}, {4, true, true}} {
+			o := layout(sizes...)
+			o.Founders, o.Contacts = 3, 3
+			s := startCluster(t, o)
+			each(s.ranked[7-c.off:], (*host).powerOff)
+			s.ranked[0].daemon.force = c.forced
+			s.ranked[0].command(control.OrderShutdown, 0)
+			s.Run(time.Second)
+			each(s.hosts, (*host).powerOff)
+			each(s.ranked[1:3], (*host).powerOn)
+			if got := s.Until(RecoveryTime, func() bool { return s.agreed(s.ranked[1:3]) }); got != c.closes {
+				t.Errorf("groups %v, %+v: two founders have a view: %v", sizes, c, got)
+			}
+		}
+	}
+}
+
+// TestMinorityShutdownStartsNoSecondInstance cuts the founders off from the majority and forces a shutdown there by
+// mistake. The instance continues without them. They must wait for its leader before they bootstrap another one,
+// although all of them have recorded it as closed.
+func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
+	s := startGroup(t, 8, 3)
+	founders, rest := s.hosts[:3], s.hosts[3:]
+	cut := func(cut bool) {
+		for _, a := range founders {
+			for _, b := range rest {
+				s.cut(a.id, b.id, cut)
+				s.cut(b.id, a.id, cut)
+			}
+		}
+	}
+	cut(true)
+	s.expect("the other nodes agree", func() bool { return s.agreed(rest) })
+	founders[0].daemon.force = true
+	founders[0].command(control.OrderShutdown, 0)
+	s.expect("the founders have left", func() bool { return s.vacant(founders) })
+	for _, h := range founders {
+		h.killDaemon()
+		h.startDaemon()
+	}
+	s.expectNoDecision(float64(s.FoundWait/s.Interval) / 2)
+	cut(false)
+	s.expectInstanceWithin(s.FoundWait, 1)
+}
+
+// TestShutdownOfRemovedFounderIsIgnored forces a shutdown on a founder that was cut off and removed, so no other
+// node receives it. A second founder reboots and hears from the first that the instance is closed. It must still rejoin
+// the running cluster.
+func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	closes, reboots := s.hosts[0], s.hosts[1]
+	s.isolate(closes.id, true)
+	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	closes.daemon.force = true
+	closes.command(control.OrderShutdown, 0)
+	s.expectNoDecision(10)
+	s.isolate(closes.id, false)
+	reboots.powerOff()
+	s.expect("the second founder is removed", func() bool { return s.agreed(s.except(closes, reboots)) })
+	reboots.powerOn()
+	s.expect("the second founder has rejoined", func() bool { return s.agreed(s.except(closes)) })
+}
+
+// TestShutdownOfRemovedFounderStartsNoInstance checks that the record of such a founder is no evidence for a founder
+// that was a member for longer. If the two are cut off from the running cluster, they must not bootstrap a second
+// instance.
+func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	closes, other, rest := s.hosts[0], s.hosts[1], s.hosts[2:]
+	s.isolate(closes.id, true)
+	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	closes.daemon.force = true
+	closes.command(control.OrderShutdown, 0)
+	s.expectNoDecision(10)
+	other.powerOff()
+	s.expect("the second founder is removed", func() bool { return s.agreed(rest) })
+	s.isolate(closes.id, false)
+	for _, h := range rest {
+		for _, away := range []*host{closes, other} {
+			s.cut(h.id, away.id, true)
+			s.cut(away.id, h.id, true)
+		}
+	}
+	other.powerOn()
+	s.expectNoDecision(3000)
+	s.net.heal()
+	s.expect("all nodes but the first founder agree", func() bool { return s.agreed(s.except(closes)) && s.ledger.head.instance == 1 })
+	closes.command(control.OrderJoin, 0)
+	s.expect("the first founder has rejoined", func() bool { return s.agreed(s.hosts) })
+}
+
+// TestFounderThatLeftEarlierUndoesNoShutdown shuts a cluster down while the daemon of one founder restarts. Another
+// founder has left before, so its record does not show the shutdown either.
+func TestFounderThatLeftEarlierUndoesNoShutdown(t *testing.T) {
+	s := startWithLeftFounders(t, 1)
+	n := s.hosts
+	n[0].killDaemon()
+	n[3].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	if !s.vacant(n[1:]) || !n[2].record().Closed {
+		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
+	}
+	n[0].startDaemon()
+	if s.Until(time.Minute, n[0].hasValidView) {
+		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}
+
+// TestFounderThatLeftUndoesNoShutdownThatProposerRecorded shuts a cluster down while one member's daemon is down. Of
+// the nodes that answer afterwards, only the proposer has a record of the shutdown.
+func TestFounderThatLeftUndoesNoShutdownThatProposerRecorded(t *testing.T) {
+	s := startWithLeftFounders(t, 1)
+	n := s.hosts
+	n[3].killDaemon()
+	n[0].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	if !n[0].record().Closed {
+		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
+	}
+	each([]*host{n[2], n[4]}, (*host).powerOff)
+	n[0].killDaemon()
+	each([]*host{n[0], n[3]}, (*host).startDaemon)
+	if s.Until(time.Minute, n[3].hasValidView) {
+		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}

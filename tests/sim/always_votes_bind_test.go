@@ -1,0 +1,248 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that a vote for a restart binds its node (G3), and that votes and promises survive a restart of the
+// daemon (G9).
+
+// TestDaemonsRestarted checks that the kernels keep answering while daemons restart, and that the new daemons adopt the
+// registers.
+func TestDaemonsRestarted(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	removals := s.removals()
+	incarnations := map[string]uint64{}
+	for _, h := range s.hosts {
+		incarnations[h.name] = h.reg.Incarnation
+	}
+	for _, pause := range []time.Duration{0, 20 * s.Interval} {
+		// All daemons die simultaneously. The second time, they stay down for a while.
+		each(s.hosts, (*host).killDaemon)
+		s.Run(pause)
+		each(s.hosts, (*host).startDaemon)
+		s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
+	}
+	for _, h := range s.hosts {
+		h.killDaemon()
+		h.startDaemon()
+		s.Run(3 * s.Interval)
+	}
+	s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
+	for _, h := range s.hosts {
+		if h.reg.Incarnation != incarnations[h.name] {
+			t.Errorf("%s has a new incarnation", h.name)
+		}
+	}
+	if len(removals()) != 0 {
+		t.Errorf("removals %+v", removals())
+	}
+}
+
+func TestDaemonsOfGroupsRestarted(t *testing.T) {
+	w := startCluster(t, multiGroup(3, 3))
+	epoch := w.hosts[0].daemon.view.Epoch()
+	for _, h := range w.hosts {
+		h.killDaemon()
+		h.startDaemon()
+	}
+	w.agree(w.hosts, 20*time.Second)
+	t.Logf("epoch %d, then %d", epoch, w.hosts[0].daemon.view.Epoch())
+}
+
+// TestFounderKeepsItsVoteAcrossDaemonRestart restarts the daemon of a founder that has voted for generation 2. If the
+// founder lost its vote, it could start generation 3 beside generation 2.
+func TestFounderKeepsItsVoteAcrossDaemonRestart(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+
+	s.partition(n[2], n[4])
+	rebooted := []*host{n[0], n[3]}
+	each(rebooted, (*host).powerOff)
+	each(rebooted, (*host).powerOn)
+	s.until(s.Now+time.Minute, func() bool {
+		return slices.ContainsFunc(n[0].daemon.inbox, func(m *control.Message) bool {
+			return m.Kind == control.MessageVote && m.From.Name == n[1].name
+		})
+	})
+	s.partition(rebooted...)
+	n[1].killDaemon()
+	n[1].startDaemon()
+	s.Run(100 * time.Millisecond)
+	s.Run(time.Minute)
+	if n[0].hasValidView() && n[1].hasValidView() {
+		t.Errorf("both sides have a valid view:\n%s", s.Describe())
+	}
+}
+
+// startTwoRestarts lets n00 begin generation 2 with the votes of n01 and n03, and cuts it off before its roster leaves.
+// It returns when n01 has the vote of n03 for generation 3.
+func startTwoRestarts(t *testing.T, reboot ...int) (scenario, []*host) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+	s.partition(n[2], n[4])
+	for _, i := range reboot {
+		n[i].powerOff()
+		n[i].powerOn()
+	}
+	s.until(s.Now+time.Minute, hasVotes(n[0], 2, n[1], n[3]))
+	s.partition(n[0])
+	n[1].killDaemon() // It would otherwise leave n00 its turn, by the end of which n00 has given generation 2 up.
+	n[1].startDaemon()
+	s.until(s.Now+time.Minute, hasVotes(n[1], 3, n[3]))
+	return s, n
+}
+
+// TestVoteBindsAfterItsGenerationHasBegun loses the rosters of generation 3 to n03, which learns from an answer to its
+// query that generation 3 has begun. It must still not join generation 2.
+func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
+	s, n := startTwoRestarts(t, 0, 3)
+	learned := false
+	s.until(s.Now+time.Second, func() bool {
+		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *control.Message) bool {
+			return m.State != nil && m.State.Record.Generation == 3
+		})
+		return learned && len(n[3].daemon.inbox) == 0
+	})
+	if !learned {
+		t.Fatal("the scenario needs n03 to hear of generation 3")
+	}
+	s.partition(n[0], n[3])
+	s.until(s.Now+3*time.Millisecond, func() bool {
+		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool {
+			return m.Kind == control.MessageRoster && m.Version == 3
+		})
+		return false
+	})
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestVoteBindsAJoiningRegister delays the roster of generation 3 to n03 until the partition has changed, so n03 takes
+// its slot but hears no heartbeat. Generation 2 gives it the same slot.
+func TestVoteBindsAJoiningRegister(t *testing.T) {
+	s, n := startTwoRestarts(t, 0, 2, 3)
+	var delayed []*control.Message
+	s.until(s.Now+time.Second, func() bool {
+		delayed, n[3].daemon.inbox = append(delayed, n[3].daemon.inbox...), nil
+		return slices.ContainsFunc(delayed, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+	})
+	s.partition(n[0], n[3])
+	s.Run(5 * time.Millisecond)
+	n[3].daemon.inbox = append(n[3].daemon.inbox, delayed...)
+	n[3].scheduleStep()
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestVoteWithoutRegisterSurvivesDaemonRestart restarts the daemon of a node that is no founder, has no register and
+// has voted for generation 3. If the node then joined generation 2, that generation would have a quorum again.
+func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
+	s, n := startTwoRestarts(t, 0, 3)
+	s.partition(n[0], n[3])
+	n[3].killDaemon()
+	n[3].startDaemon()
+	s.until(s.Now+time.Second, func() bool { return n[3].reg.State != control.RegisterVacant })
+	s.Run(5 * time.Second)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestDelayedStateWithdrawsNoLaterVote lets n00 propose instance 2, withdraw it, and restart instance 1 instead. One
+// answer of n00 from between the two proposals reaches n01 after n01 has voted for the restart.
+func TestDelayedStateWithdrawsNoLaterVote(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+	s.partition(n[3], n[4])
+	each(n[:3], (*host).powerOff)
+	each(n[:3], (*host).powerOn)
+	s.until(s.Now+time.Minute, func() bool { return len(n[0].record().Votes) > 0 })
+	if v := n[0].record().Votes; len(v) != 1 || v[0].Instance != 2 {
+		t.Fatalf("the scenario needs a proposal of instance 2: %+v", v)
+	}
+	s.partition(n[2], n[4])
+	var answer *control.Message
+	voted := hasVotes(n[0], 2, n[1], n[3])
+	s.until(s.Now+time.Minute, func() bool {
+		n[1].daemon.inbox = slices.DeleteFunc(n[1].daemon.inbox, func(m *control.Message) bool {
+			if m.Kind == control.MessageState && m.From.Name == n[0].name && len(m.State.Record.Votes) == 0 {
+				answer = m
+			}
+			return m.Kind == control.MessagePropose && m.Instance == 2
+		})
+		return voted()
+	})
+	if answer == nil || !voted() {
+		t.Fatalf("the scenario needs an answer and a restart\n%s", s.Describe())
+	}
+	s.partition(n[0], n[3])
+	n[1].daemon.inbox = append(n[1].daemon.inbox, answer)
+	n[1].scheduleStep()
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestRebootedVoterRevivesNoOvertakenRestart cuts n00 off while its proposal of generation 2 lacks only the vote of
+// n03, which is no founder. The other hosts begin generation 3 with that node's vote. It then reboots on the side of
+// n00, and has forgotten its vote.
+func TestRebootedVoterRevivesNoOvertakenRestart(t *testing.T) {
+	t.Run("all checkers", func(t *testing.T) { playOvertakenRestart(t, "") })
+	t.Run("V1", func(t *testing.T) { playOvertakenRestart(t, "V1") })
+}
+
+// playOvertakenRestart plays the scenario of the previous test. If only is not empty, it names the guarantee to check.
+func playOvertakenRestart(t *testing.T, only string) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk, o.Virtual, o.Only = 5, true, time.Millisecond, true, only
+	s := startGroupWith(t, o)
+	n := s.hosts
+	s.vmChecker.Create(n[4].machines, "vc", 5, "")
+	s.Run(3 * time.Second)
+	s.partition(n[2], n[4])
+	n[3].powerOff()
+	n[3].powerOn()
+	voted := hasVotes(n[0], 2, n[1])
+	s.until(s.Now+time.Minute, func() bool { return dropProposalsTo(n[3]) || voted() })
+	if !voted() {
+		t.Fatalf("the scenario needs the vote of n01:\n%s", s.Describe())
+	}
+	s.partition(n[0])
+	s.until(s.Now+10*time.Millisecond, func() bool { return dropProposalsTo(n[3]) })
+	s.agree(n[1:], time.Minute)
+	s.Run(5 * time.Second)
+	if g := n[1].reg.Promised.Generation(); g != 3 {
+		t.Fatalf("the scenario needs generation 3, not %d", g)
+	}
+	n[3].powerOff()
+	s.partition(n[0], n[3])
+	n[3].powerOn()
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[0], n[1])
+}
+
+// TestCancelVoteKeepsTheAnchor lets the third founder return with an outdated record, behind a partition that also cuts
+// off the founder whose vote has just been canceled.
+func TestCancelVoteKeepsTheAnchor(t *testing.T) {
+	s, n := startWithBoundFounder(t)
+	s.partition(n[1], n[2])
+	n[1].command(control.OrderRecover, 0)
+	s.Run(time.Second)
+	if votes := n[1].record().Votes; len(votes) > 0 {
+		t.Fatalf("the founder still has the votes %+v", votes)
+	}
+	n[2].powerOn()
+	s.Run(time.Minute)
+	s.expectOneValidSide(n[1], n[3])
+	s.partition()
+	s.agree(n[1:], time.Minute)
+}

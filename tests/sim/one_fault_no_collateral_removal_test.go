@@ -1,0 +1,408 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that a group stays in the view when its leader fails or leaves (G11).
+
+// TestCrashRemovesNoLiveNode checks that no view omits a live node after any single crash, even if rounds are much
+// shorter than message delays and disk writes.
+func TestCrashRemovesNoLiveNode(t *testing.T) {
+	runs := uint64(6)
+	if *flagSeconds > 0 {
+		runs *= uint64(*flagSeconds)
+	}
+	for s := range runs {
+		r := rand.New(rand.NewPCG(s+*flagFrom, 0x6279))
+		o := multiGroup(3+r.IntN(2), 3+r.IntN(4))
+		o.Seed, o.Kernel = s+*flagFrom, true
+		o.setTiming([]time.Duration{time.Millisecond, 10 * time.Millisecond}[r.IntN(2)], time.Duration(1+r.IntN(30))*time.Millisecond)
+		o.Jitter = o.Interval / 10
+		w := startCluster(t, o)
+		for range 2 {
+			victim := w.hosts[r.IntN(len(w.hosts))]
+			if r.IntN(2) == 0 {
+				victim = w.leaderOf(1, 0)
+			}
+			clear(w.ledger.epochs.liveRemoved)
+			victim.powerOff()
+			w.agree(w.except(victim), 20*time.Second)
+			if w.failure != nil || len(w.ledger.epochs.liveRemoved) > 0 {
+				t.Fatalf("seed %d, %+v: %s crashed; live nodes were removed (count by epoch): %v",
+					o.Seed, o, victim.name, w.ledger.epochs.liveRemoved)
+			}
+			victim.powerOn()
+			w.agree(w.hosts, 20*time.Second)
+			w.Until(20*time.Second, func() bool { return w.seats() == min(len(w.hosts), 7) })
+			w.Run(time.Duration(r.IntN(3000)) * time.Millisecond)
+			w.agree(w.hosts, 20*time.Second)
+		}
+	}
+}
+
+// TestGroupStaysWhileSuccessorIsUnheard crashes a group leader and then drops all messages for several seconds. The
+// group must stay in the view, because the kernels of its other members answer the root's TCP probes.
+func TestGroupStaysWhileSuccessorIsUnheard(t *testing.T) {
+	for _, interval := range []time.Duration{time.Millisecond, 10 * time.Millisecond} {
+		o := multiGroup(4, 4)
+		o.Kernel = true
+		o.setTiming(interval, interval/20)
+		w := startCluster(t, o)
+		victim := w.leaderOf(0, (w.leaderOf(1, 0).group+1)%3)
+		clear(w.ledger.epochs.liveRemoved)
+		victim.powerOff()
+		w.MessageLoss = 1
+		w.Run(4 * time.Second)
+		w.MessageLoss = 0
+		w.agree(w.except(victim), 20*time.Second)
+		w.expectNoLiveRemoved("%v: ", interval)
+	}
+}
+
+// TestGroupStaysWhenLeaderReleasesSlot lets a group leader release its slot at level 1, and drops the messages of its
+// successor for several seconds. The group must stay in the view.
+func TestGroupStaysWhenLeaderReleasesSlot(t *testing.T) {
+	for reason, disrupt := range map[string]func(w scenario, leader *host, others []*host){
+		"leaves": func(_ scenario, leader *host, _ []*host) { leader.command(control.OrderLeave, 0) },
+		"is cut off from its group": func(w scenario, leader *host, others []*host) {
+			for _, h := range others {
+				w.cut(leader.id, h.id, true)
+				w.cut(h.id, leader.id, true)
+			}
+		},
+	} {
+		w := startCluster(t, multiGroup(4, 4))
+		root := w.leaderOf(1, 0)
+		leader := w.leaderOf(0, (root.group+1)%3)
+		others := slices.DeleteFunc(w.hostsIn(leader.group), func(h *host) bool { return h == leader })
+		each(others, func(h *host) { h.dropMessages = true })
+		disrupt(w, leader, others)
+		if w.within(8*time.Second, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+			t.Errorf("the leader %s, and its whole group was removed", reason)
+		}
+		each(others, func(h *host) { h.dropMessages = false })
+		w.agree(w.except(leader), 5*time.Second)
+	}
+}
+
+// TestLeavingLeaderKeepsGroupInView makes a group leader leave, so that it notifies the root before its successor asks
+// for the group's slot. The leases of the other members depend on that slot, so none of them may be removed, either
+// before or after the successor has the slot. The same applies to the leader of a branch.
+func TestLeavingLeaderKeepsGroupInView(t *testing.T) {
+	for level, o := range []Options{multiGroup(4, 3), branches(4)} {
+		w := startCluster(t, o)
+		leader := w.leaderOf(uint8(level), 1)
+		if leader == w.leaderOf(w.Top, 0) {
+			leader = w.leaderOf(uint8(level), 0)
+		}
+		clear(w.ledger.epochs.liveRemoved)
+		leader.command(control.OrderLeave, 0)
+		rest := w.except(leader)
+		w.agree(rest, 30*time.Second)
+		w.Run(15 * time.Second)
+		w.agree(rest, 10*time.Second)
+		w.expectNoLiveRemoved("level %d: ", level)
+	}
+}
+
+// TestGroupStaysWhenAllMembersKnownToRootLeave lets three nodes join a group of two whose leader's states do not reach
+// the root. The two old members then leave, and the successor's request for the slot is late. The root must wait for
+// that request, because the successor's state has shown that the group continues (G11).
+func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
+	for seed := range uint64(10) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			o := multiGroup(4, 5)
+			o.Kernel, o.Seed = true, seed
+			s := startCluster(t, o)
+			leader := s.leaderOf(0, 3)
+			joiners := without(s.hostsIn(3), leader)[1:]
+			old := without(s.hostsIn(3), joiners...)
+			each(joiners, func(h *host) { h.command(control.OrderLeave, 0) })
+			s.agree(s.except(joiners...), time.Minute)
+			s.Run(2 * time.Second)
+
+			removed, lostUntil := false, s.Now+time.Hour
+			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+				removed = removed || out.View != nil && out.View.Group(3) == nil
+				out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+					m := &e.Message
+					return h == leader && m.Kind == control.MessageContent && m.Level == 0 ||
+						h.group == 3 && m.Kind == control.MessageJoin && m.Level == 1 && s.Now < lostUntil
+				})
+			}
+			each(joiners, func(h *host) { h.command(control.OrderJoin, 0) })
+			s.expect("the nodes have joined their group", func() bool {
+				return !slices.ContainsFunc(joiners, func(h *host) bool { return h.reg.State != control.RegisterMember })
+			})
+			s.Run(2 * s.Interval)
+			each(old, func(h *host) { h.command(control.OrderLeave, 0) })
+			lostUntil = s.Now + 4*time.Second
+			s.agree(s.except(old...), time.Minute)
+			if removed {
+				t.Error("the root removed a group with three healthy members")
+			}
+		})
+	}
+}
+
+// TestGroupOutlivesDeafLeaderAtLongInterval makes a group leader stop receiving frames. It keeps sending heartbeats for
+// k rounds, so the election starts late. At a long interval that takes more time than the root's fixed timeouts, but
+// the rest of the group must stay in the view.
+func TestGroupOutlivesDeafLeaderAtLongInterval(t *testing.T) {
+	for _, rounds := range []int{5, 10, 20} {
+		o := multiGroup(4, 4)
+		o.Kernel, o.Rounds = true, rounds
+		o.setTiming(3*time.Second, time.Millisecond)
+		w := startCluster(t, o)
+		victim := w.leaderOf(0, (w.leaderOf(1, 0).group+1)%3)
+		root := w.leaderOf(1, 0)
+		for _, h := range w.except(victim) {
+			w.cut(h.id, victim.id, true)
+		}
+		if w.within(time.Duration(5*rounds)*w.Interval, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+			t.Errorf("with %d rounds, the whole group was removed", rounds)
+		}
+		w.agree(w.except(victim), 20*w.Interval)
+	}
+}
+
+// TestSlowerGroupSurvivesItsLeader crashes the leader of a group whose daemons have more rounds than the root (G11).
+func TestSlowerGroupSurvivesItsLeader(t *testing.T) {
+	for _, rootRounds := range []int{32, 5} {
+		o := multiGroup(3, 5)
+		o.Kernel = true
+		o.setTiming(500*time.Millisecond, time.Millisecond)
+		s := newScenario(t, o)
+		for _, h := range s.hosts {
+			h.profile = &Profile{o.Interval, rootRounds}
+			if h.group == s.Groups[2] {
+				h.profile.Rounds = 32
+			}
+		}
+		each(s.hosts, (*host).powerOn)
+		s.agree(s.hosts, time.Minute)
+		s.Run(time.Minute)
+		s.crash(2*time.Minute, s.leaderOf(0, s.Groups[2]))
+		s.expectNoLiveRemoved("the root has %d rounds: ", rootRounds)
+	}
+}
+
+// TestSuccessorFindsRootWithoutContacts crashes all contacts and the leader of a group that has no seat. That group's
+// next leader must still learn which node is the root.
+func TestSuccessorFindsRootWithoutContacts(t *testing.T) {
+	w := startCluster(t, multiGroup(9, 3))
+	gone := slices.Clone(w.ranked[:w.Founders])
+	voters := w.voters()
+	for _, h := range w.hosts {
+		if w.leaderOf(0, h.group) == h && !slices.ContainsFunc(w.hostsIn(h.group), func(m *host) bool { return slices.Contains(voters, m) }) {
+			gone = append(gone, h)
+			break
+		}
+	}
+	if len(gone) != 4 {
+		t.Fatalf("invalid test setup: there are %d seats, and every group has one", w.seats())
+	}
+	each(gone, (*host).powerOff)
+	w.agree(w.except(gone...), 10*time.Second)
+}
+
+// TestGroupSurvivesSuccessorWithoutPathToRoot crashes a group's leader. The one path between its successor and the root
+// is cut (G11).
+func TestGroupSurvivesSuccessorWithoutPathToRoot(t *testing.T) {
+	s, _, group := startWithFarGroup(t, 1)
+	s.leaderOf(0, group).powerOff()
+	s.Run(5 * time.Second)
+	successor := s.leaderOf(0, group).id
+
+	s, root, group := startWithFarGroup(t, 1)
+	s.cutBoth(root, s.hosts[successor])
+	s.Run(5 * time.Second)
+	s.agree(s.hosts, time.Second)
+	clear(s.ledger.epochs.liveRemoved)
+	leader := s.leaderOf(0, group)
+	leader.powerOff()
+	s.Run(30 * time.Second)
+	s.expectNoLiveRemoved("")
+	s.agree(s.except(leader), time.Second)
+}
+
+// TestGroupSurvivesSuccessorWithoutPathToContacts cuts the one path between the root and the successor of a group's
+// leader. The root is the only contact that runs (G11).
+func TestGroupSurvivesSuccessorWithoutPathToContacts(t *testing.T) {
+	for _, contacts := range []int{1, 3} {
+		start := func() (scenario, *host, uint16) {
+			o := multiGroup(4, 5)
+			o.Seed, o.Kernel, o.Founders, o.Contacts = 1, true, 1, contacts
+			o.setTiming(100*time.Millisecond, time.Millisecond)
+			s := startCluster(t, o)
+			s.Run(10 * time.Second)
+			for _, h := range s.ranked[1:contacts] {
+				h.powerOff()
+				s.Run(10 * time.Second)
+			}
+			return s, s.leaderOf(1, 0), s.Groups[3]
+		}
+		s, _, group := start()
+		s.leaderOf(0, group).powerOff()
+		s.Run(5 * time.Second)
+		next := s.leaderOf(0, group).id
+
+		s, root, group := start()
+		s.cutBoth(root, s.hosts[next])
+		s.Run(5 * time.Second)
+		clear(s.ledger.epochs.liveRemoved)
+		s.leaderOf(0, group).powerOff()
+		s.Run(2 * time.Minute)
+		if got, want := root.daemon.view.Top.Len(), len(s.hosts)-contacts; got != want {
+			t.Errorf("%d contacts: the root's view has %d of %d live nodes", contacts, got, want)
+			continue
+		}
+		s.expectNoLiveRemoved("")
+	}
+}
+
+// TestSuccessorCrashesWhileJoining crashes a group's new leader while it joins level 1, for the group's slot or for a
+// seat. The admission must time out, so that the leader after it can join and no live node is removed.
+func TestSuccessorCrashesWhileJoining(t *testing.T) {
+	for trigger, matches := range map[string]func(*control.Message) bool{
+		"asks for the slot": func(m *control.Message) bool { return m.Kind == control.MessageJoin && !m.Seat },
+		"holds the roster":  func(m *control.Message) bool { return m.Kind == control.MessageHeld },
+		"asks for a seat":   func(m *control.Message) bool { return m.Kind == control.MessageJoin && m.Seat },
+	} {
+		o := multiGroup(4, 5)
+		o.Kernel = true
+		o.setTiming(10*time.Millisecond, time.Millisecond/2)
+		w := startCluster(t, o)
+		root := w.leaderOf(1, 0)
+		first := w.leaderOf(0, (root.group+3)%4) // This leader is not a founder, whose seat would be kept free.
+		var second *host
+		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			isTrigger := func(e control.Envelope) bool { return e.Message.Level == 1 && matches(&e.Message) }
+			if second == nil && h.group == first.group && h.tally.Beating != 0 && slices.ContainsFunc(out.Messages, isTrigger) {
+				second = h
+				w.After(time.Microsecond, h.powerOff)
+			}
+		}
+		clear(w.ledger.epochs.liveRemoved)
+		first.powerOff()
+		w.expect("the successor has crashed", func() bool { return second != nil && !second.up })
+		w.agree(w.except(first, second), RecoveryTime)
+		w.expectNoLiveRemoved("crashed when it %s: ", trigger)
+	}
+}
+
+// TestSuccessorGetsFreshTimeout gives a group's new leader the slot just before the timeout for the old leader expires,
+// and then drops two of its rounds. The root must not remove the group for that.
+func TestSuccessorGetsFreshTimeout(t *testing.T) {
+	w := startCluster(t, multiGroup(4, 3))
+	root, last := w.leaderOf(1, 0), w.leaderOf(0, 3)
+	var next *host
+	for _, h := range w.hostsIn(3) {
+		if h != last {
+			h.stopDaemon()
+			next = h
+		}
+	}
+	slot := control.Place(2)
+	last.powerOff()
+	w.Run(13 * w.Interval) // The timeout is 14 intervals.
+	clear(w.ledger.epochs.liveRemoved)
+	lost := false
+	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		for i := range out.Commands {
+			c := &out.Commands[i]
+			if h == root && c.Kind == control.CommandBeat && c.Level == 1 && c.Now != 0 &&
+				next.kernel.Registers[slot].State == control.RegisterJoining && !lost {
+				lost = true
+				w.mute(next, true)
+				w.After(2*w.Interval, func() { w.mute(next, false) })
+			}
+		}
+	}
+	next.contDaemon()
+	w.Run(5 * w.Interval)
+	if !lost {
+		t.Fatal("invalid test setup: the successor was not given the slot")
+	}
+	each(w.hostsIn(3), (*host).contDaemon)
+	w.agree(w.except(last), 20*time.Second)
+	w.expectNoLiveRemoved("")
+}
+
+// reformWithNotice cuts a group off from a cluster with VMs, and lets it return in a new generation. It returns the
+// group's leader, and the notice with which the root told that host that the previous generation had ended.
+func reformWithNotice(t *testing.T, size int) (s scenario, leader *host, notice *control.Message) {
+	t.Helper()
+	o := multiGroup(4, size)
+	o.Virtual, o.Kernel = true, true
+	s = startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 4, "")
+	s.awaitVMs(4, s.hosts...)
+	notices := map[*host]*control.Message{}
+	s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
+		if m := in.Message; m != nil && m.Level == 1 && m.Answer != nil && m.Answer.Status == control.AnswerSuperseded {
+			notices[h] = m
+		}
+	}
+	s.cutOff(s.hostsIn(3)...)
+	s.partition()
+	s.agree(s.hosts, time.Minute)
+	s.Run(2 * time.Second)
+	leader = s.leaderOf(0, 3)
+	if notices[leader] == nil {
+		t.Fatal("the scenario needs the receiver of the notice to lead the next generation")
+	}
+	clear(s.ledger.epochs.liveRemoved)
+	return s, leader, notices[leader]
+}
+
+// TestLateNoticeOfEndedGenerationSparesRepresentative delivers the notice that a generation has ended after its
+// receiver has begun to represent the next generation. The host must keep its slot. It would otherwise depend on RPCs
+// and on daemons to get the slot back, although the kernels of its group answer all the time.
+func TestLateNoticeOfEndedGenerationSparesRepresentative(t *testing.T) {
+	for name, fault := range map[string]func(s scenario, leader *host){
+		"no other fault": func(scenario, *host) {},
+		"its messages are lost for 3 s": func(s scenario, leader *host) {
+			leader.dropMessages = true
+			s.After(3*time.Second, func() { leader.dropMessages = false })
+		},
+		"its daemon stops for 3 s": func(s scenario, leader *host) {
+			s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
+				if m := in.Message; h == leader && m != nil && m.Level == 1 && m.Kind == control.MessageAnswer {
+					s.afterStep = nil
+					s.After(0, leader.stopDaemon)
+					s.After(3*time.Second, leader.contDaemon)
+				}
+			}
+		},
+		"the root's daemon stops": func(s scenario, _ *host) { s.root().stopDaemon() },
+	} {
+		for group, size := range map[string]int{"one node": 1, "three nodes": 3} {
+			t.Run(group+", "+name, func(t *testing.T) {
+				s, leader, notice := reformWithNotice(t, size)
+				slot := leader.kernel.Registers[control.LeaderAt(1)]
+				incarnation := slot.Incarnation
+				fault(s, leader)
+				leader.daemon.inbox = append(leader.daemon.inbox, notice)
+				leader.scheduleStep()
+				var invalid time.Duration
+				for range 80 {
+					if s.Run(s.Interval); !leader.hasValidView() {
+						invalid += s.Interval
+					}
+				}
+				if slot.Incarnation != incarnation || invalid > 0 {
+					t.Errorf("%s gave up its slot: %v; it had no valid view for %v", leader.name, slot.Incarnation != incarnation, invalid)
+				}
+				s.expectNoLiveRemoved("")
+			})
+		}
+	}
+}

@@ -1,0 +1,292 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that a network stall removes only nodes that a quorum could not reach, and no node after the network
+// is back (G12).
+
+// TestNetworkStallRemovesNoNode stalls every port at once, so no quorum exists and the checker accepts no removal. No
+// deposed leader may give up the slot of its group either.
+func TestNetworkStallRemovesNoNode(t *testing.T) {
+	for _, sizes := range [][]int{{5}, {3, 3, 3}, {2, 2, 2}, {1, 1, 1}, {1, 2, 5}} {
+		stallScenario(t, 2, sizes, func(w scenario) {
+			for _, length := range []time.Duration{450 * time.Millisecond, time.Second, 10 * time.Second} {
+				for _, m := range w.messagesDuring(func() {
+					w.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: w.Interval})
+					w.Run(length)
+				}) {
+					if m.Message.Kind == control.MessageLeave {
+						t.Fatalf("groups of %v: %s gives up its slot during the stall", sizes, m.by.name)
+					}
+				}
+				w.Run(13 * time.Second)
+			}
+		})
+	}
+}
+
+// TestLongStallKeepsTheGeneration checks that the founders leave the seats time to elect a leader after a stall that
+// lasted much longer than found_wait. The top level elects slowly here, because its frames return later than TCP, and
+// its first prepares are lost.
+func TestLongStallKeepsTheGeneration(t *testing.T) {
+	stallScenario(t, 1, []int{3, 3, 3}, func(w scenario) {
+		w.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
+		w.Run(19 * time.Second)
+		w.Loss = 1
+		w.Run(4 * time.Second)
+		w.Loss, w.beforeRequest = 0, func(_ *host, f *control.Frame) {
+			if f.Kind == control.KindPrepare && f.Level == 1 && f.Ballot.Generation() == 1 {
+				f.Cluster++
+			}
+		}
+		w.Run(3 * time.Second)
+		w.beforeRequest = nil
+		w.Run(5 * time.Second)
+		if g := w.ledger.head.generation; g != 1 {
+			t.Errorf("the top level restarted in generation %d", g)
+		}
+	})
+}
+
+// TestReelectedLeaderKeepsItsGroup cuts a leader off from its members until it has given up the slot of its group. The
+// members return before the root has found the group gone, and may elect the same leader again.
+func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
+	reelected := 0
+	stallScenario(t, 8, []int{3, 3, 3}, func(w scenario) {
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: time.Second}) // Higher slots win, now and after the next stall.
+		w.Run(4 * time.Second)
+		group := (w.leaderOf(1, 0).group + 1) % 3
+		leader := w.leaderOf(0, group)
+		for _, h := range w.hostsIn(group) {
+			if h != leader {
+				w.stallLinks(w.intervals(29), h)
+			}
+		}
+		if w.Run(4 * time.Second); w.leaderOf(0, group) == leader {
+			reelected++
+		}
+	})
+	if reelected == 0 {
+		t.Error("no run elected the same leader again")
+	}
+}
+
+// TestRoundsWithoutQuorumAreNoEvidence stalls most members for almost k rounds. One of them returns a round later than
+// the others, so it misses k rounds, but a quorum has missed it for only one.
+func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
+	stallScenario(t, 4, []int{5}, func(w scenario) {
+		members := w.followers(3)
+		w.stallLinks(w.intervals(3.9), members[:2]...)
+		w.stallLinks(w.intervals(5.3), members[2])
+	})
+}
+
+// TestNoRemovalIsProposedDuringANetworkStall stalls one member's link, and the whole network just before that member
+// would be removed. The leader is still waiting for a second member that is in doubt.
+func TestNoRemovalIsProposedDuringANetworkStall(t *testing.T) {
+	stallScenario(t, 4, []int{7}, func(w scenario) {
+		members := w.followers(2)
+		w.stallLinks(w.intervals(12), members[0])
+		w.Run(w.intervals(2))
+		w.stallLinks(w.intervals(10), members[1])
+		w.Run(w.intervals(3))
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(7)})
+	})
+}
+
+// TestProbesWithoutQuorumAreNoEvidence stalls the leader and two members, while the other two probe them. The leader
+// returns a little more than a round after the election.
+func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
+	stallScenario(t, 6, []int{5}, func(w scenario) {
+		w.stallLinks(w.intervals(6), w.followers(4)[2:]...)
+		w.stallLinks(w.intervals(7.4), w.leader())
+	})
+}
+
+// TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
+// return at the same time.
+func TestOldProbesAreNoEvidence(t *testing.T) {
+	stallScenario(t, 20, []int{4}, func(w scenario) {
+		leader := w.leader()
+		w.Run(leader.clock.When(leader.tally.DueAt) - w.Now + w.intervals(0.1))
+		w.stallLinks(w.intervals(25.5), leader)
+		w.Run(w.intervals(5.5))
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(20)})
+	})
+}
+
+// TestPairWaitsForALatePort stalls all ports. One node's port returns a little later than that of its partner, which is
+// a quorum by itself and has counted missed rounds throughout.
+func TestPairWaitsForALatePort(t *testing.T) {
+	stallScenario(t, 6, []int{2, 2, 2}, func(w scenario) {
+		w.stall(nil, Stall{Scope: ScopeNetwork, Length: 3 * time.Second})
+		for _, h := range w.hosts {
+			if h.reg.Slot == 1 {
+				w.stallLinks(3*time.Second+w.intervals(3), h)
+				break
+			}
+		}
+		w.Run(10 * time.Second)
+		if w.Removals > 0 {
+			t.Fatalf("seed %d: a node was removed for a port that returned three intervals late", w.Seed)
+		}
+	})
+}
+
+// TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf is TestRoundsWithoutQuorumAreNoEvidence with two late members instead
+// of one.
+func TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf(t *testing.T) {
+	stallScenario(t, 8, []int{5}, func(w scenario) {
+		members := w.followers(3)
+		w.stallLinks(w.intervals(3.9), members[0])
+		w.stallLinks(w.intervals(5.3), members[1:]...)
+	})
+}
+
+// TestLongStallWhileGroupDoubles stalls the network for 15 s at the moment at which a group of one proposes to admit
+// two more nodes.
+func TestLongStallWhileGroupDoubles(t *testing.T) {
+	o := layout(3, 3, 3)
+	o.Class, o.Kernel, o.FoundWait = Stalls, true, 10*time.Second
+	w := newScenario(t, o)
+	first, late := w.hosts[:7], w.hosts[7:]
+	each(first, (*host).powerOn)
+	w.agree(first, time.Minute)
+	w.Run(5 * time.Second)
+	each(late, (*host).powerOn)
+	w.until(w.Now+time.Minute, func() bool { return w.hosts[6].tally.New.Len() > 1 })
+	if w.hosts[6].tally.New.Len() != 3 {
+		t.Fatal("the scenario needs both nodes in one view")
+	}
+	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, 1) })
+	w.net.stalls.end = w.Now + 15*time.Second
+	w.Run(15 * time.Second)
+	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, -1) })
+	w.outlastStalls()
+}
+
+// TestSecondStallBeforeFounderIsBack stalls the switch of one of two founders. Just before it returns, the
+// uplink of a group without a founder stalls.
+func TestSecondStallBeforeFounderIsBack(t *testing.T) {
+	for seed := uint64(1); seed <= 2; seed++ {
+		o := layout(3, 3, 3, 3)
+		o.Seed, o.Kernel, o.FoundWait, o.Founders, o.Contacts = seed, true, 10*time.Second, 2, 2
+		w := startCluster(t, o)
+		lacking := uint64(0)
+		w.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+			if v := out.View; v != nil && (v.Group(0) == nil || v.Group(3) == nil) {
+				lacking = v.Epoch()
+			}
+		}
+		w.stall(w.hostsIn(1)[0], Stall{Scope: ScopeSwitch, Length: 5 * time.Second})
+		w.Run(4900 * time.Millisecond)
+		w.stall(w.hostsIn(2)[0], Stall{Scope: ScopeUplink, Length: 20 * time.Second})
+		w.Run(20 * time.Second)
+		w.agree(w.hosts, rejoinWithin)
+		if lacking != 0 {
+			t.Errorf("seed %d: epoch %d lacks group 0 or 3, which no stall touched", seed, lacking)
+		}
+	}
+}
+
+// TestLeaderOfPairIsNotItsOwnWitness stalls the whole network. The leader of a group of two is a contact, and would
+// answer its own TCP probes. It must not remove its healthy partner (G12).
+func TestLeaderOfPairIsNotItsOwnWitness(t *testing.T) {
+	o := layout(2, 1, 1)
+	o.Class, o.Kernel = Stalls, true
+	withEachContactForm(t, o, func(s scenario) {
+		s.stall(nil, Stall{Scope: ScopeNetwork, Length: 2 * time.Second})
+		s.outlastStalls()
+	})
+}
+
+// TestReelectedLeaderEndsAdmissionOfSuccessor replays stalls in which a node leads its group just long enough to ask a
+// new root for the slot. The root needs a report from every group, and that node will never send one.
+func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
+	for _, seed := range []uint64{78499883289294, 78499883290959} {
+		playSeed(t, DrawStalls, seed, nil)
+	}
+}
+
+// deliverAfterStall stalls the whole network for ten seconds, and then delivers a notice to h.
+func (s scenario) deliverAfterStall(h *host, notice *control.Message) {
+	for _, other := range s.hosts {
+		s.isolate(other.id, true)
+	}
+	s.Run(10 * time.Second)
+	s.partition()
+	h.daemon.inbox = append(h.daemon.inbox, notice)
+	h.scheduleStep()
+}
+
+// TestDelayedNoticeRemovesNoLaterIncarnation delivers a copy of a notice of removal after its receiver has rejoined,
+// at the end of a stall of the whole network.
+func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	h := s.hosts[4]
+	var notice *control.Message
+	s.afterStep = func(at *host, in *control.HostInput, _ *control.HostOutput) {
+		if m := in.Message; at == h && m != nil && m.Answer != nil && m.Answer.Status == control.AnswerRemoved {
+			notice = m
+		}
+	}
+	s.partition(h)
+	s.Run(time.Second)
+	h.stopDaemon() // Otherwise its campaign reveals the removal first.
+	s.partition()
+	s.Run(time.Second)
+	h.contDaemon()
+	s.agree(s.hosts, time.Minute)
+	if notice == nil {
+		t.Fatal("the scenario needs a notice of removal")
+	}
+	incarnation, rejoined := h.reg.Incarnation, s.Now
+	s.deliverAfterStall(h, notice)
+	s.Run(5 * time.Second)
+	if h.reg.Incarnation != incarnation {
+		t.Errorf("%s, which rejoined at %v, was removed after a stall of the whole network", h.name, rejoined)
+	}
+}
+
+// TestDelayedNoticeOfLaterInstanceRemovesNoMember is like the previous test, but the notice comes from the root and
+// concerns a register of the previous instance.
+func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
+	o := layout(2, 2, 2, 1)
+	o.Kernel = true
+	s := startCluster(t, o)
+	h := s.hosts[6]
+	var notice *control.Message
+	s.afterStep = func(at *host, in *control.HostInput, _ *control.HostOutput) {
+		if m := in.Message; at == h && m != nil && m.Level == 1 && m.Answer != nil && m.Answer.Status == control.AnswerRemoved {
+			notice = m
+		}
+	}
+	s.partition(h)
+	each(s.except(h), (*host).powerOff)
+	each(s.except(h), (*host).powerOn)
+	s.agree(s.except(h), time.Minute)
+	s.partition()
+	s.agree(s.hosts, time.Minute)
+	s.Run(10 * time.Second)
+	if notice == nil {
+		t.Fatal("the scenario needs a notice of removal")
+	}
+	place := control.SeatAt(1)
+	if !notice.Seat {
+		place = control.LeaderAt(1)
+	}
+	before := *h.kernel.Registers[place]
+	if before.State != control.RegisterMember {
+		t.Fatal("the scenario needs the node to have rejoined level 1")
+	}
+	s.deliverAfterStall(h, notice)
+	s.Run(s.Interval / 10)
+	if h.kernel.Registers[place].Incarnation != before.Incarnation {
+		t.Errorf("%s gave up its register of instance %d because of a notice for the previous instance", h.name, before.Instance)
+	}
+}

@@ -1,0 +1,231 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that nodes can leave and rejoin, and that the remaining nodes can still decide views (G8).
+
+func TestLeave(t *testing.T) {
+	s := startGroup(t, 5, 3)
+	for _, leads := range []bool{false, true} {
+		leaver, removals := s.followers(1)[0], s.removals()
+		if leads {
+			leaver = s.leader()
+		}
+		gone := slotsOf(leaver)
+		leaver.command(control.OrderLeave, 0)
+		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(leaver)) })
+		if r := removals(); len(r) != 1 || r[0].gone != gone {
+			t.Fatalf("removals %+v, want one of %s", r, slots(gone))
+		}
+		s.expectNoDecision(300)
+		if leaver.reg.State != control.RegisterVacant {
+			t.Errorf("%s has left, but its register is in state %d", leaver.name, leaver.reg.State)
+		}
+		leaver.command(control.OrderJoin, 0)
+		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	}
+}
+
+// TestLastMemberAnnouncesRemovalBeforeLeaving checks that the last member does not leave until the node that it removed
+// has learned of the removal.
+func TestLastMemberAnnouncesRemovalBeforeLeaving(t *testing.T) {
+	o := defaults(2)
+	o.Hosts, o.Founders, o.Contacts = 2, 1, 1 // A founder would also learn of its removal from the other one's record.
+	s := startGroupWith(t, o)
+	last, leaver := s.leader(), s.followers(1)[0]
+	s.Loss = 1 // Only frames are dropped, so leave messages still arrive.
+	leaver.command(control.OrderLeave, 0)
+	s.expect("the follower is removed", func() bool { return last.reg.Committed.Members == slotsOf(last) })
+	last.command(control.OrderLeave, 0)
+	s.Run(2 * s.Interval)
+	s.Loss = 0
+	s.expect("both nodes have left", func() bool {
+		return last.reg.State == control.RegisterVacant && leaver.reg.State == control.RegisterVacant
+	})
+}
+
+// TestAllVotersLeave tells all voters of level 1 to leave simultaneously. Other nodes must take the seats and continue
+// the instance, and the voters must be able to rejoin.
+func TestAllVotersLeave(t *testing.T) {
+	for seed := range uint64(10) {
+		o := multiGroup(3+int(seed)%3, 3)
+		o.Seed = seed
+		w := newScenario(t, o)
+		each(w.hosts, (*host).powerOn)
+		w.agree(w.hosts, time.Minute) // Only founders have seats at this point.
+		if seed%2 == 1 {
+			w.awaitBalancedSeats()
+		}
+		leavers := w.voters()
+		command(control.OrderLeave, leavers...)
+		w.agree(w.except(leavers...), 30*time.Second)
+		command(control.OrderJoin, leavers...)
+		w.agree(w.hosts, 30*time.Second)
+		if i := w.hosts[0].daemon.view.Instance; i != 1 {
+			t.Errorf("seed %d: the cluster ended and restarted as instance %d", seed, i)
+		}
+	}
+}
+
+// TestAllNodesLeaveAndRejoin tells all nodes to leave simultaneously, and later to rejoin.
+func TestAllNodesLeaveAndRejoin(t *testing.T) {
+	for seed := range uint64(10) {
+		o := multiGroup(2+int(seed)%3, 3)
+		o.Seed = seed
+		w := startCluster(t, o)
+		command(control.OrderLeave, w.hosts...)
+		w.Run(time.Duration(seed) * time.Second)
+		command(control.OrderJoin, w.hosts...)
+		w.agree(w.hosts, 30*time.Second)
+	}
+}
+
+// TestLeavingVoterBlocksNoRemoval crashes a majority of the founders before they have the latest view on disk, so a
+// voter that leaves meanwhile must wait for them. The crashed nodes must still be removed, and must be able to rejoin.
+// The voter that left must not prevent a new generation either, although no leader is available to remove it from its
+// other levels.
+func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
+	for rounds := range 10 {
+		w := startCluster(t, multiGroup(4, 4))
+		root := w.leaderOf(1, 0)
+		var founders, others []*host
+		for _, h := range w.voters() {
+			switch {
+			case h == root:
+			case h.rank < w.Founders:
+				founders = append(founders, h)
+			case h.group == root.group || h.group == 3:
+				others = append(others, h)
+			}
+		}
+		first, leaver := others[0], others[1]
+		w.afterDecision = func(level uint8, p control.Proposal) {
+			if level == 1 && control.Voters(1, p.New).Len() < 7 {
+				w.After(0, func() { each(founders, (*host).powerOff) })
+			}
+		}
+		first.powerOff()
+		w.expect("the founders have crashed", func() bool { return !founders[0].up })
+		w.afterDecision = nil
+		w.Run(time.Duration(rounds) * w.Interval)
+		leaver.command(control.OrderLeave, 0)
+		gone := append(founders, first)
+		// The crashes cannot have been detected yet, so the voter is released and too few voters remain.
+		if rounds < 2 {
+			w.Run(5 * time.Second)
+		} else {
+			w.expect("the crashed nodes are removed", func() bool { return root.daemon.view.Top.Len() <= len(w.except(gone...)) })
+		}
+		each(gone, (*host).powerOn)
+		w.agree(w.except(leaver), 12*time.Second)
+	}
+}
+
+// TestLeaverStaysWhileOnlyItKnowsTheView crashes a leader when the only other node that knows the latest views is
+// leaving, and the remaining member has never heard of that node. The leaving node must be kept until the remaining
+// member answers. Otherwise the node that knows the next view would not be in it, and the node that is in it could not
+// ask for it.
+func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Founders, o.Contacts = 4, 3, 3
+	o.Rounds = 32 // The remaining member must stay in the view while it is cut off.
+	s := startGroupWith(t, o)
+	first := s.leader()
+	first.command(control.OrderLeave, 0)
+	s.expect("another node leads", func() bool { return s.agreed(s.except(first)) })
+	first.command(control.OrderJoin, 0)
+	// Its slot is lower than the leader's, so it breaks the tie in a group of these two.
+	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+
+	leader, stays, knows := s.leader(), first, s.hosts[3]
+	knows.powerOff()
+	s.expect("the crashed node is removed", func() bool { return s.agreed(s.except(knows)) })
+	knows.powerOn()
+	s.Run(2 * s.Interval) // The node has asked to join, but no roster lists it yet.
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return strings.HasPrefix(e.To, stays.name) })
+	}
+	s.expect("the node has joined", func() bool { return leader.reg.Committed.Members.Len() == 4 })
+	leaver := s.except(leader, stays, knows)[0]
+	slot := leaver.reg.Slot
+	leaver.command(control.OrderLeave, 0)
+	s.until(s.Now+s.timeout(), func() bool { return !leader.reg.Committed.Members.Has(slot) })
+	knows.command(control.OrderLeave, 0)
+	s.Run(20 * s.Interval)
+	s.isolate(stays.id, true)
+	s.Run(25 * s.Interval) // The leaving node's lease ends meanwhile.
+	if !leader.reg.Accepted.New.Has(stays.reg.Slot) {
+		t.Fatal("invalid test setup: the remaining member was removed")
+	}
+	if !leader.reg.Accepted.New.Has(knows.reg.Slot) {
+		t.Fatal("the leaving node was released before the remaining member answered")
+	}
+	leader.powerOff()
+	s.afterStep = nil
+	s.isolate(stays.id, false)
+	s.Run(20 * s.Interval)
+	leader.powerOn() // One founder out of three cannot continue alone.
+	s.expect("the two remaining nodes agree", func() bool { return s.agreed([]*host{leader, stays}) })
+}
+
+// TestLeaverDoesNotWaitForLaterLeavers lets one node after another leave, 300 ms apart. The first one must be out
+// within the 5 s that rollcalld.service allows at a shutdown.
+func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel = 24, true
+	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+	s := startGroupWith(t, o)
+	leavers, began := s.hosts[4:], s.Now
+	for _, h := range leavers {
+		h.command(control.OrderLeave, 0)
+		s.Run(300 * time.Millisecond)
+	}
+	if first := leavers[0]; first.reg.State != control.RegisterVacant {
+		t.Errorf("%s is still a member %v after it asked to leave", first.name, s.Now-began)
+	}
+}
+
+// removeRepresentative isolates a group's leader until a successor has its slot, and calls meanwhile before the network
+// is back. It returns when the former leader has learned of its removal from its group, but not yet from the root.
+func removeRepresentative(t *testing.T, seed uint64, meanwhile func(*host)) (s scenario, former *host) {
+	t.Helper()
+	o := multiGroup(6, 3)
+	o.Kernel, o.Seed = true, seed
+	s = startCluster(t, o)
+	former = s.leaderOf(0, 5)
+	s.isolate(former.id, true)
+	s.agree(s.except(former), time.Minute)
+	meanwhile(former)
+	s.Run(5 * time.Second)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		if h == former {
+			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return e.Message.Level == 1 })
+		}
+	}
+	s.isolate(former.id, false)
+	s.expect("the former leader knows of its removal", func() bool { return former.reg.State == control.RegisterVacant })
+	s.afterStep = nil
+	return s, former
+}
+
+// TestRemovedRepresentativeCompletesLeave checks that a former leader without a register in its group gives up its
+// obsolete register at level 1. The root answers its requests with a notice for the generation that it once led.
+func TestRemovedRepresentativeCompletesLeave(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			s, former := removeRepresentative(t, seed, func(h *host) { h.command(control.OrderLeave, 0) })
+			slot := former.kernel.Registers[control.LeaderAt(1)]
+			if !s.within(time.Minute, func() bool { return slot.State == control.RegisterVacant }) {
+				t.Errorf("%s still has its register at level 1 after a minute: %s", former.name, former.status().Awaiting)
+			}
+		})
+	}
+}

@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file contains the helpers that inject faults and give commands.
+
+// command delivers an operator command to several hosts simultaneously.
+func command(o control.Order, hosts ...*host) {
+	for _, h := range hosts {
+		h.command(o, 0)
+	}
+}
+
+// crash powers off the hosts simultaneously and waits for the epoch without them. It returns the number of intervals
+// and of epochs that this took.
+func (s scenario) crash(within time.Duration, gone ...*host) (intervals float64, epochs int) {
+	s.t.Helper()
+	clear(s.ledger.epochs.liveRemoved)
+	before, at := s.Epochs, s.Now
+	each(gone, (*host).powerOff)
+	s.agree(s.except(gone...), within)
+	return float64(s.Now-at) / float64(s.Interval), s.Epochs - before
+}
+
+// mute cuts or restores all outgoing links of a host.
+func (s scenario) mute(h *host, cut bool) {
+	for _, other := range s.except(h) {
+		s.cut(h.id, other.id, cut)
+	}
+}
+
+// cutOff separates hosts from the others, and returns when they are out of the view.
+func (s scenario) cutOff(hosts ...*host) {
+	s.t.Helper()
+	s.partition(hosts...)
+	s.agree(s.except(hosts...), time.Minute)
+}
+
+func (s scenario) cutBoth(a, b *host) {
+	s.cut(a.id, b.id, true)
+	s.cut(b.id, a.id, true)
+}
+
+// stallLinks stalls the links of some hosts, starting now.
+func (s scenario) stallLinks(length time.Duration, hosts ...*host) {
+	each(hosts, func(h *host) { s.stall(h, Stall{Scope: ScopeLink, Length: length}) })
+}
+
+// transferRootTo sends the frame by which the root asks another seat to lead.
+func (h *host) transferRootTo(next *host) {
+	seat := h.kernel.Registers[control.SeatAt(1)]
+	h.w.net.send(h, next, control.Frame{
+		Kind: control.KindHandOver, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: seat.Promised,
+		From: seat.Slot, To: next.kernel.Registers[control.SeatAt(1)].Slot,
+	})
+}
+
+// transferGroupTo transfers the leadership of a group from h to next, and waits until next leads.
+func (s scenario) transferGroupTo(h, next *host) {
+	s.t.Helper()
+	s.net.send(h, next, control.Frame{
+		Kind: control.KindHandOver, Cluster: h.reg.Cluster, Instance: h.reg.Instance, Group: h.group,
+		Ballot: h.reg.Promised, From: h.reg.Slot, To: next.reg.Slot,
+	})
+	s.expect("the leadership has moved", func() bool { return s.leaderOf(0, h.group) == next })
+}
+
+// rename reboots a host under another name.
+func (s scenario) rename(h *host, number int) {
+	h.powerOff()
+	h.name = fmt.Sprintf("n%03d", number)
+	h.peer.Name = h.name
+	h.powerOn()
+}
+
+// powerOnAndRejoin powers the host on, and tells it to rejoin if it has left.
+func (h *host) powerOnAndRejoin() {
+	if h.powerOn(); h.leaving {
+		h.command(control.OrderJoin, 0)
+	}
+}
+
+// restartTopLevel power-cycles the hosts outside the group that have a seat.
+func (s scenario) restartTopLevel(group []*host) {
+	for _, h := range s.except(group...) {
+		if h.kernel.Registers[control.SeatAt(1)].State != control.RegisterVacant && h != s.leaderOf(1, 0) {
+			defer h.powerOn()
+			defer h.powerOff()
+		}
+	}
+}
+
+// dropProposalsTo discards the requests for votes that wait for the hosts. It returns false, for use in a condition.
+func dropProposalsTo(hosts ...*host) bool {
+	for _, h := range hosts {
+		h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+	}
+	return false
+}
+
+// onProposal calls do once, as the leader hands its next proposal to its kernel.
+func (s scenario) onProposal(leader *host, do func()) {
+	done, before := false, s.afterStep
+	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+		if before != nil {
+			before(h, in, out)
+		}
+		for _, c := range out.Commands {
+			if !done && h == leader && c.Level == 0 && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+				done = true
+				do()
+			}
+		}
+	}
+	s.until(s.Now+time.Minute, func() bool { return done })
+	if s.afterStep = before; !done {
+		s.t.Fatal("the scenario needs a proposal")
+	}
+}
+
+// restartWithInterval restarts one daemon with another heartbeat interval. Its kernel keeps the registers.
+func (s scenario) restartWithInterval(h *host, interval time.Duration) {
+	others := s.Interval
+	s.Interval = interval
+	h.killDaemon()
+	h.startDaemon()
+	s.Interval = others
+}

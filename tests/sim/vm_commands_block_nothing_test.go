@@ -1,0 +1,230 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/tests/world/vms"
+)
+
+// This file checks that a pending VM command blocks neither joins nor failovers, and is confirmed once that is possible
+// (G8).
+
+// TestPendingVMCommandDelaysNoSuccessor crashes a group leader while a command waits for founders whose daemons are
+// stopped. The successor must get the group's slot immediately.
+func TestPendingVMCommandDelaysNoSuccessor(t *testing.T) {
+	w := startClusterWithVMs(t, 7, 3)
+	root, stopped := w.leaderOf(1, 0), 0
+	for _, f := range w.ranked[:w.Founders] {
+		if f != root && stopped < 2 {
+			stopped++
+			f.stopDaemon()
+		}
+	}
+	w.vmChecker.Create(root.machines, "more", 1, "")
+	w.Run(time.Second)
+	victim := w.leaderOf(0, 5)
+	victim.powerOff()
+	allValid := func() bool {
+		return !slices.ContainsFunc(w.hostsIn(5), func(h *host) bool { return h != victim && !h.reg.Valid(h.Clock()) })
+	}
+	if !w.within(time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-1 && allValid() }) {
+		t.Error("the group is still waiting for its slot")
+	}
+	if w.vmChecker.Fate("more") != vms.Unclear {
+		t.Error("invalid test setup: the command was confirmed although only one of three founders has it")
+	}
+}
+
+// TestStalledCommandsBlockNoJoin keeps submitting commands while the daemons of two founders are stopped, so that none
+// can be confirmed. A host that boots must still join.
+func TestStalledCommandsBlockNoJoin(t *testing.T) {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.Disk, o.Virtual, o.Interval = 7, true, time.Millisecond, true, 100*time.Millisecond
+	s := startGroupWith(t, o)
+	n := s.hosts
+	n[6].powerOff()
+	s.agree(n[:6], time.Minute)
+	s.stopTwoFounders()
+	for i := range 40 {
+		s.vmChecker.Create(n[4].machines, "vc", 1, "n03,n04")
+		if s.Run(317 * time.Millisecond); i == 1 {
+			n[6].powerOn()
+		}
+	}
+	if !n[6].hasValidView() {
+		t.Error("n06 has not joined")
+	}
+}
+
+// TestCommandOutlastsStalledDaemons stops daemons until just after a table has timed out. The sender still waits for
+// more than four seconds, so its command must be confirmed. A new command must not wait either.
+func TestCommandOutlastsStalledDaemons(t *testing.T) {
+	stalls := map[string]func(s scenario) (resume func()){
+		"founders": scenario.stopTwoFounders,
+		"other nodes": func(s scenario) func() {
+			each(s.hosts[3:], (*host).stopDaemon)
+			return func() { each(s.hosts[3:], (*host).contDaemon) }
+		},
+	}
+	for name, stall := range stalls {
+		start := func(t *testing.T) scenario {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.Disk, o.Virtual = 7, true, time.Millisecond, true
+			s := startGroupWith(t, o)
+			s.Run(time.Second)
+			resume := stall(s)
+			s.vmChecker.Create(s.leader().machines, "first", 1, "n03,n04")
+			s.Run(10200 * time.Millisecond)
+			if s.vmChecker.Fate("first") == vms.Exists {
+				t.Fatal("the scenario needs a table that times out")
+			}
+			resume()
+			return s
+		}
+		t.Run(name+"/waiting command", func(t *testing.T) {
+			s := start(t)
+			if s.Run(20 * time.Second); s.vmChecker.Fate("first") != vms.Exists {
+				t.Errorf("all daemons ran for the last 4.8 s of the wait, but the command failed: %s", s.vmChecker.Refused)
+			}
+		})
+		t.Run(name+"/new command", func(t *testing.T) {
+			s := start(t)
+			s.Run(200 * time.Millisecond)
+			since := s.Now
+			s.vmChecker.Create(s.hosts[4].machines, "second", 1, "n03,n04")
+			s.within(20*time.Second, func() bool { return s.vmChecker.Fate("second") == vms.Exists })
+			if t.Logf("the command took %v", s.Now-since); s.Now-since > time.Second {
+				t.Error("the command took more than 1 s although all daemons run and no node waits to join")
+			}
+		})
+	}
+}
+
+// TestStalledCommandsDelayJoinBriefly boots a host at various times while commands keep timing out. The commands may
+// delay the join by 10 s, and the join itself may take 1 s besides the join window.
+func TestStalledCommandsDelayJoinBriefly(t *testing.T) {
+	for _, window := range []time.Duration{250 * time.Millisecond, 2 * time.Second, 6 * time.Second} {
+		for _, boot := range []time.Duration{time.Second, 14900 * time.Millisecond} {
+			t.Run(window.String()+"/"+boot.String(), func(t *testing.T) {
+				o := defaults(1)
+				o.Hosts, o.Kernel, o.Disk, o.Virtual, o.Interval = 7, true, time.Millisecond, true, 100*time.Millisecond
+				o.JoinWindow, o.AgentGrace = window, time.Hour
+				s := startGroupWith(t, o)
+				n := s.hosts
+				n[6].powerOff()
+				s.agree(n[:6], time.Minute)
+				s.stopTwoFounders()
+				since := s.Now + boot
+				s.After(boot, n[6].powerOn)
+				for s.Now < since+2*time.Minute && !n[6].hasValidView() {
+					s.vmChecker.Create(n[4].machines, "vc", 1, "n03,n04")
+					s.within(5*time.Second, n[6].hasValidView)
+				}
+				if t.Logf("joined: %v after %v", n[6].hasValidView(), s.Now-since); s.Now-since > 11*time.Second+window {
+					t.Error("the commands delayed the join by more than 10 s")
+				}
+			})
+		}
+	}
+}
+
+// TestFailingJoinersStarveNoTable lets a table time out, and resumes the founders while two nodes keep asking to join
+// but never receive a roster. A new command must be confirmed, as it is if no table has timed out.
+func TestFailingJoinersStarveNoTable(t *testing.T) {
+	for name, stall := range map[string]time.Duration{"no table timed out": time.Second, "a table timed out": 11 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.Disk, o.Virtual = 8, true, time.Millisecond, true
+			s := startGroupWith(t, o)
+			n, joiners := s.hosts, s.hosts[6:]
+			each(joiners, (*host).powerOff)
+			s.agree(n[:6], time.Minute)
+			s.Run(time.Second)
+			run := func(d time.Duration) {
+				s.until(s.Now+d, func() bool {
+					for _, h := range joiners {
+						h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+					}
+					return false
+				})
+			}
+			resume := s.stopTwoFounders()
+			s.vmChecker.Create(n[4].machines, "first", 1, "n03,n04")
+			s.Run(stall)
+			for _, h := range joiners {
+				h.powerOn()
+				run(time.Second)
+			}
+			resume()
+			run(5 * time.Second)
+			s.vmChecker.Create(n[4].machines, "second", 1, "n03,n04")
+			run(time.Minute)
+			if slices.ContainsFunc(joiners, (*host).hasValidView) {
+				t.Fatal("the scenario needs nodes that cannot join")
+			}
+			if s.vmChecker.Fate("second") != vms.Exists {
+				t.Errorf("all founders have worked for a minute, but the command is not confirmed: %s", s.vmChecker.Refused)
+			}
+		})
+	}
+}
+
+// TestUnchangedRequestBlocksNoFailover submits a request that changes nothing while the daemons of two founders are
+// stopped. The root must still assign new standby hosts, so that a VM survives the failure of two hosts in a row.
+func TestUnchangedRequestBlocksNoFailover(t *testing.T) {
+	for name, repeat := range map[string]bool{"no request": false, "unchanged request": true} {
+		t.Run(name, func(t *testing.T) {
+			o := defaults(1)
+			o.Hosts, o.Kernel, o.Disk, o.Virtual = 11, true, time.Millisecond, true
+			s := startGroupWith(t, o)
+			create := func() { s.vmChecker.Create(s.hosts[3].machines, "vc", 1, "n05,n06,n07,n08") }
+			failHost := func() {
+				i := slices.IndexFunc(s.hosts, func(h *host) bool { return len(h.machines.Running()) > 0 })
+				if i < 0 {
+					t.Fatal("the scenario needs a running VM")
+				}
+				s.hosts[i].powerOff()
+				s.Run(30 * time.Second)
+			}
+			create()
+			s.Run(3 * time.Second)
+			s.hosts[6].powerOff() // The root replaces this standby host in a table that contains no request.
+			s.Run(3 * time.Second)
+			s.stopTwoFounders()
+			if repeat {
+				create()
+			}
+			s.Run(time.Second)
+			failHost()
+			failHost()
+			if !s.vmsRun(s.hosts, 1) {
+				t.Errorf("the VM does not run although a host is free: %v", s.placement(s.hosts[3]))
+			}
+		})
+	}
+}
+
+// TestRestartedRootRefusesNoValidCommand submits a command before the root's new daemon knows the last epoch.
+func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
+	o := multiGroup(3, 4)
+	o.Kernel, o.Virtual = true, true
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 6, "")
+	s.awaitVMs(6, s.hosts...)
+	s.Run(2 * time.Second)
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		for _, e := range out.Messages {
+			if e.Message.Kind == control.MessageOrdered && e.Message.Answer.Why != "" {
+				t.Fatal("the root refuses the command: ", e.Message.Answer.Why)
+			}
+		}
+	}
+	root := s.root()
+	root.killDaemon()
+	root.startDaemon()
+	s.vmChecker.Create(s.hostsIn(1)[2].machines, "more", 2, "")
+	s.awaitVMs(8, s.hosts...)
+}
