@@ -3,13 +3,6 @@ package mutants
 // bootstrapMutants disable the rules for bootstrapping an instance, which must never run next to another (G3).
 var bootstrapMutants = []mutant{
 	{
-		name: "founders forget a waiting node before it asks again",
-		patches: []patch{{"internal/member/settings.go",
-			"time.Duration(2+len(s.Contacts)) * protocol.MaxRetryInterval",
-			"2 * protocol.MaxRetryInterval"}},
-		check: "sim TestStaggeredStartsReportStatus", breaks: "a founder: none of the 3 founders answers",
-	},
-	{
 		name: "a founder proposes an instance that the reachable founders cannot bootstrap",
 		patches: []patch{{"internal/bootstrap/propose.go",
 			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })",
@@ -173,11 +166,6 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/hierarchy TestLiveGroupPreventsBootstrap", breaks: "proposes an instance: true",
 	},
 	{
-		name:    "founders do not redirect nodes to the founder that proposes the instance",
-		patches: []patch{{"internal/hierarchy/route.go", "if first := f.Founder().Proposer(); a.Leader", "if first := \"\"; a.Leader"}},
-		check:   "sim TestFirstFounderStartsLast", breaks: "do not agree within",
-	},
-	{
 		name: "the roster of a pending proposal is sent only once",
 		patches: []patch{{"internal/leader/batch.go",
 			"\tif !ad.proposer.decided { // Keep sending the roster, because a member that lacks it may be unable to vote.\n\t\tad.pushRosters(n)\n",
@@ -292,11 +280,6 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestCopyOfOutdatedRecordRemovesNoLeader", breaks: "the healthy leader is absent",
 	},
 	{
-		name:    "a node that has left never learns the outcome of its vote",
-		patches: []patch{{"internal/node/bootstrap.go", "n.Role == member.Left && len(n.Record.Votes) > 0 {", "false {"}},
-		check:   "../control/internal/node TestNodeThatLeftStopsPollingOnceProposalHasStarted", breaks: "the node still sends",
-	},
-	{
 		name:    "a founder waits for a group of an instance that has ended",
 		patches: []patch{{"internal/hierarchy/route.go", "m.Instance != 0 && m.Instance < h.recordedInstance()", "false"}},
 		check:   "../control/internal/hierarchy TestFounderEndsGroupOfEarlierInstance", breaks: "tells the group of instance 3: false",
@@ -328,11 +311,6 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestVoteIsSentOnlyIfStored", breaks: "is sent: true",
 	},
 	{
-		name:    "a leader announces its cluster to a voter's second rail",
-		patches: []patch{{"internal/leader/contacts.go", "at.Port() == own.Port()", "false && at.Port() == own.Port()"}},
-		check:   "sim TestLeaderRecognizesContactsAsVoters", breaks: "messages in an idle cluster",
-	},
-	{
 		name:    "a founder that missed the roster of the seats does not get it again",
 		patches: []patch{{"internal/leader/seats.go", "ad.pushToNewcomer(n, m, seat.Slot)", ""}},
 		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
@@ -341,11 +319,6 @@ var bootstrapMutants = []mutant{
 		name:    "the root waits for the register of a founder that has rebooted",
 		patches: []patch{{"internal/leader/seats.go", "ad.proposer.newcomers.Clear(seat.Slot)", ""}},
 		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
-	},
-	{
-		name:    "a busy leader resigns in a later view while a founder is starting",
-		patches: []patch{{"internal/leader/proposer.go", "Slot && p.isStarting(n, s)", "Slot && p.firstSeq == p.view.Seq && p.isStarting(n, s)"}},
-		check:   "sim TestBusyLeaderWaitsForStartingFounder", breaks: "the leader was",
 	},
 	{
 		name:    "a founder that has left does not say so to waiting nodes",

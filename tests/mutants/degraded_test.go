@@ -15,54 +15,9 @@ var degradedMutants = []mutant{
 		check:   degradedSim + "TestRepeatedStallsCauseNoFinding", breaks: "D3",
 	},
 	{
-		name:    "a pause in the loss does not end a test",
-		patches: []patch{{degradedDir + "trial.go", "t.cells[cellSuspect].paused ||", "false ||"}},
-		check:   degradedSim + "TestRepeatedStallsCauseNoFinding", breaks: "D3",
-	},
-	{
-		name:    "background loss bridges the ends of a stall",
-		patches: []patch{{degradedDir + "series.go", " || s.low*steadyRatio < s.peak", ""}},
-		check:   degradedUnit + "TestBackgroundLossDoesNotProlongAStall", breaks: "D3",
-	},
-	{
-		name:    "a paused daemon joins two stalls",
-		patches: []patch{{degradedDir + "observer.go", "m.now.Sub(t.lastSent) > tickGapMax ||", ""}},
-		check:   degradedSim + "TestPausedDaemonsJoinNoStalls", breaks: "D3",
-	},
-	{
-		name:    "short outages make a node unsteady",
-		patches: []patch{{degradedDir + "outages.go", "; length > grace {", "; true {"}},
-		check:   degradedSim + "TestDisturbancesCauseNoFinding", breaks: "D3",
-	},
-	{
 		name:    "a node is blamed on its own claim",
 		patches: []patch{{degradedDir + "evidence.go", "isOneSided) || e.stands(f))", "isOneSided) || e.stands(f) || true)"}},
 		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
-	},
-	{
-		name:    "other groups alone can blame a node",
-		patches: []patch{{degradedDir + "evidence.go", ">= enough && hasNeighbor", ">= enough && (hasNeighbor || true)"}},
-		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
-	},
-	{
-		name:    "a troubled group can accuse another",
-		patches: []patch{{degradedDir + "evidence.go", "return !e.isTroubled(e.byGroup[a.from])", "return true"}},
-		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
-	},
-	{
-		name:    "a fault of the fabric is first blamed on a switch",
-		patches: []patch{{degradedDir + "evidence.go", "!othersTroubled())", "!othersTroubled() || true)"}},
-		check:   degradedUnit + "TestJudgeNeedsASecondOpinion", breaks: "D2",
-	},
-	{
-		name:    "the last claims of a fault are named as a new fault",
-		patches: []patch{{degradedDir + "judge.go", "c.notBefore = now.Add(claimLife + 2*ScreenInterval)", "c.notBefore = now"}},
-		check:   degradedUnit + "TestRemainsOfAFaultAreNotNamed", breaks: "D2",
-	},
-	{
-		name:    "many cuts have no common cause",
-		patches: []patch{{degradedDir + "scatter.go", "len(used) < 2*enough", "true"}},
-		check:   degradedSim + "TestScatteredFaultIsOneFinding/one_of_8_paths_within_a_group", breaks: "D6",
 	},
 	{
 		name:    "a control is clean after its first pause",

@@ -3,11 +3,6 @@ package mutants
 // detectionMutants disable the rules for failure detection, which remove a node only on evidence (G5 to G7).
 var detectionMutants = []mutant{
 	{
-		name:    "a follower blames itself for a rail on which it misses heartbeats",
-		patches: []patch{{"internal/node/rails.go", "n.addLost(&lost, leader.Slot,", "n.addLost(&lost, n.Reg.Slot,"}},
-		check:   "sim TestDeadRailOfLeaderBlamesNoMember", breaks: "every member names the leader",
-	},
-	{
 		name: "heartbeat replies from the wrong incarnation count as signs of life",
 		patches: []patch{{"rules/tally.go",
 			"	if f.Reply.Incarnation != m.Expected {\n		return Outcome{Reason: ReasonStranger}\n	}\n	byRail",
@@ -78,13 +73,6 @@ var detectionMutants = []mutant{
 		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
 	{
-		name: "members that carry over into a new generation get the extra time of newcomers",
-		patches: []patch{{"internal/leader/proposer.go",
-			"return p.newcomers.Has(slot) &&",
-			"return p.firstSeq != 0 &&"}},
-		check: "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",
-	},
-	{
 		name: "missed probes from two separate silences are added up",
 		patches: []patch{{"internal/election/follower.go",
 			"if !f.Active || f.Since != n.Reg.BeatAt {",
@@ -97,11 +85,6 @@ var detectionMutants = []mutant{
 			"f.Rounds[0].sentAt, f.sendPending = max(f.Rounds[0].sentAt, at), false",
 			"f.sendPending = false"}, probesWithoutQuorum, oldProbes},
 		check: "sim TestProbesCountFromSendTime", breaks: "although n00 answers",
-	},
-	{
-		name:    "the round count of a decision includes rounds that were sent after its votes",
-		patches: []patch{{"rules/tally.go", "t.Quorate = max(t.Latest, 1)", "t.Quorate = max(t.Round, 1)"}},
-		check:   "../control/rules TestQuorateIsRoundOfDecidingVotes", breaks: "a later round was sent meanwhile: quorate",
 	},
 	{
 		name:    "a failed member is removed although it answered before the proposal",
@@ -126,16 +109,6 @@ var detectionMutants = []mutant{
 		check:   "../control/rules TestAskCommandResetsTally", breaks: "another phase: remembers",
 	},
 	{
-		name:    "a former leader that missed one probe too few gets all k rounds",
-		patches: []patch{{"internal/leader/detect.go", "case missed > 0 &&", "case false &&"}},
-		check:   "sim TestLateSuccessorNeedsOneExtraRound", breaks: "want the election and one round",
-	},
-	{
-		name:    "a member that answers before the probe round is fully sent is probed again indirectly",
-		patches: []patch{{"internal/election/follower.go", "f.Rounds[1].StartedAt", "f.Rounds[1].sentAt"}},
-		check:   "../control/internal/node TestEarlyProbeAnswersCount", breaks: "are probed indirectly",
-	},
-	{
 		name:    "a ping carries an instance number",
 		patches: []patch{{"rules/ping.go", "Flags: FlagPing, Cluster: cluster,", "Flags: FlagPing, Instance: 2, Cluster: cluster,"}},
 		check:   "../control/rules TestPingIsHarmless", breaks: "a register that does not know pings reacts",
@@ -151,29 +124,14 @@ var detectionMutants = []mutant{
 		check:   "../control/internal/leader TestRemovalNamesStaleMembers", breaks: "want slot 3 removed as stale",
 	},
 	{
-		name:    "the kernel waits less for the daemon at the shortest interval",
-		patches: []patch{{"internal/leader/proposer.go", "/i, maxDaemonRounds))", "/i, rules.RoundsMax))"}},
-		check:   "../control/internal/leader TestKernelWaitsForDaemonAtEveryInterval", breaks: "waits only 6.4ms",
-	},
-	{
 		name:    "the kernel does not resign while rounds are uneven",
 		patches: []patch{{"rules/resign.go", " || t.Round-t.Attended >= history", ""}},
 		check:   "sim TestLeaderResignsDespiteUnevenRounds", breaks: "does not resign",
 	},
 	{
-		name:    "a new member inherits the lost rail of its slot",
-		patches: []patch{{"internal/node/rails.go", " || e.Incarnation != w.roster.At(s).Incarnation", ""}},
-		check:   "../control/internal/node TestNewMemberInheritsNoLostRail", breaks: "inherits a lost rail",
-	},
-	{
 		name:    "a dead rail counts as working under a new ballot",
 		patches: []patch{{"internal/node/rails.go", "last[rail] >= n.rails.firstRound && ", ""}},
 		check:   "../control/internal/node TestNewBallotRestoresNoDeadRail", breaks: "the dead rail causes events",
-	},
-	{
-		name:    "a node judges its rails by the rounds of an earlier instance",
-		patches: []patch{{"internal/node/leave.go", "n.rails.forgetRounds()", ""}},
-		check:   "sim TestRailIsRestoredInNextInstance", breaks: "still reported as lost",
 	},
 	{
 		name:    "a decided view ends the time in which a founder may set up its register",

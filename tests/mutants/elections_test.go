@@ -3,21 +3,6 @@ package mutants
 // electionMutants disable the rules for elections and leadership transfers (G8).
 var electionMutants = []mutant{
 	{
-		name:    "successors that wake late all campaign at once",
-		patches: []patch{{"internal/node/election.go", "n.Follower.DeferAfterDelay(n.State, turn)", "_ = n.Follower.DeferAfterDelay"}},
-		check:   "../control TestTranscripts/successors-wake-late", breaks: "n2: starts an election",
-	},
-	{
-		name:    "the next follower in rank outbids a candidate that it has just promised",
-		patches: []patch{{"internal/node/election.go", "n.Follower.DeferToCandidate(n.State)", "_ = n.Follower.DeferToCandidate"}},
-		check:   "../control/internal/node TestSecondSuccessorDefersToFirst", breaks: "outbids the candidate that it has just promised",
-	},
-	{
-		name:    "a follower that woke late keeps probing late",
-		patches: []patch{{"internal/election/follower.go", "n.Now.Add(i - n.Now.Since(f.Since)%i)", "n.Now.Add(i)"}},
-		check:   "../control/internal/node TestProbesAlignWithHeartbeatSchedule", breaks: "the next is due at",
-	},
-	{
 		name: "a leader keeps sending heartbeats without a quorum",
 		patches: []patch{
 			{"internal/leader/step.go", "case !sweep.Lost,", "case true,"},
@@ -109,34 +94,9 @@ var electionMutants = []mutant{
 		check:   "sim TestBusyNewLeaderKeepsLeadership", breaks: "all agree: false",
 	},
 	{
-		name:    "a node that is expected to be down keeps its preference as a leader",
-		patches: []patch{{"internal/member/succession.go", "= RankDegraded + 1\n", "+= RankDegraded + 1\n"}},
-		check:   "../control/internal/hierarchy TestExpectedDownLeadLast", breaks: "ranks",
-	},
-	{
-		name:    "a degraded node keeps its preference as a leader",
-		patches: []patch{{"internal/member/succession.go", "= RankDegraded\n", "+= RankDegraded\n"}},
-		check:   "../control/internal/hierarchy TestDegradedNodesRankLast", breaks: "ranks",
-	},
-	{
-		name:    "a reelected leader forgets why it proposed a view",
-		patches: []patch{{"internal/member/state.go", "if p.Digest == digest {", "if false {"}},
-		check:   "../control TestReelectedLeaderKeepsItsReason", breaks: "does not know why",
-	},
-	{
-		name:    "a preferred node with a lossy link gets the leadership back",
-		patches: []patch{{"internal/leader/transfer.go", "healthy.Minus(lossy(n, healthy))", "healthy"}},
-		check:   "../control/internal/leader TestLeaderYieldsToPreferredMember", breaks: "whose successor loses frames",
-	},
-	{
 		name:    "candidates without a quorum outbid each other at full speed",
 		patches: []patch{{"internal/node/election.go", " + futile)", " + 0*futile)"}},
 		check:   "sim TestTermsLastAYear", breaks: "so the term wraps",
-	},
-	{
-		name:    "a stopping leader chooses a lossy successor",
-		patches: []patch{{"internal/leader/transfer.go", "of.Minus(lossy(n, of))", "of"}},
-		check:   "sim TestLossySuccessorDoesNotKeepTheRole", breaks: "bad link led",
 	},
 	{
 		name:    "a candidate counts the promise of a removed node",

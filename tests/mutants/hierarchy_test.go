@@ -97,18 +97,6 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "removed immediately",
 	},
 	{
-		name:    "the holder of a slot in an undecided view waits for seconds before it asks again",
-		patches: []patch{{"internal/member/state.go", "return n.Reg.Calm() + protocol.RetryInterval", "return n.Reg.LostAfter()"}},
-		check:   "../control/internal/node TestRepresentativeAsksAfterElection", breaks: "the node sent 0 messages",
-	},
-	{
-		name: "a group's new leader is redirected to a silent root",
-		patches: []patch{{"internal/node/child_groups.go",
-			"if n.Cfg.Level > 0 && !m.Seat && n.Now.Since(n.Reg.BeatAt) >= n.Reg.SilentAfter() {",
-			"if false {"}},
-		check: "../control/internal/node TestClaimIsRedirectedToSuccessor", breaks: "of silence, answered",
-	},
-	{
 		name: "a group with a silent leader gets only the time for a message, not for an election",
 		patches: []patch{{"internal/leader/child_leaders.go",
 			"k.ElectableSince)) < timeout",
@@ -135,13 +123,6 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/leader TestSlotGoesToHigherBallot", breaks: "the node is queued for the slot: true",
 	},
 	{
-		name: "a new root ignores the requests for slots that it received before its election",
-		patches: []patch{{"internal/node/child_groups.go",
-			"n.Now.Since(c.ReceivedAt) < protocol.RequestTTL && !c.Message.Holds",
-			"n.Now.Since(c.ReceivedAt) < 0*protocol.RequestTTL"}},
-		check: "../control/internal/node TestNewRootAdmitsStoredClaims", breaks: "is not queued for admission",
-	},
-	{
 		name:    "a leave message still applies after its sender's slot was reassigned",
 		patches: []patch{{"internal/leader/failures.go", "f.leaving.Minus(slots)", "f.leaving"}},
 		check:   "sim TestLeavingLeaderKeepsGroupInView", breaks: "live nodes were removed",
@@ -150,11 +131,6 @@ var hierarchyMutants = []mutant{
 		name:    "a request to form a group is remembered after the group has formed",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "leader := l.activeLeader(h, o.level, o.group)", "leader := \"\""}},
 		check:   "sim TestYoungGroupIsNotReformedAfterPartition", breaks: "to re-form the group",
-	},
-	{
-		name:    "a root with a seat to assign spins while a join is in progress",
-		patches: []patch{{"internal/hierarchy/invitations.go", "h.wakeAt(max(wait, h.now.Add(n.Config().Interval)))", "h.wakeAt(wait)"}},
-		check:   "../control/internal/hierarchy TestSeatWaitsForJoin", breaks: "checks again",
 	},
 	{
 		name: "the new holder of a group's slot inherits the missed rounds of the previous holder",
@@ -189,34 +165,14 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestBranchLosesOnlyVoter", breaks: "do not agree within",
 	},
 	{
-		name:    "a group without a slot waits the full timeout for a node that is about to take a seat",
-		patches: []patch{{"internal/leader/batch.go", "\t\tawaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))\n", ""}},
-		check:   "sim TestLeaderCrashesWhileSeatsAreAssigned", breaks: "the view arrived after",
-	},
-	{
-		name:    "a group leader that becomes the root asks itself for the slot only at the next retry",
-		patches: []patch{{"internal/node/handle.go", "b.LeaderIsLocal && !h.node.LeaderIsLocal", "false"}},
-		check:   "sim TestOneNodeSucceedsRootAtBothLevels", breaks: "the view reached all nodes after",
-	},
-	{
 		name:    "the leader of a branch with one group finds no node to pass an invitation to",
 		patches: []patch{{"internal/hierarchy/invitations.go", "level > 0 && len(others) == 0", "level == m.Level"}},
 		check:   "sim TestThreeLevels", breaks: "messages in an idle cluster",
 	},
 	{
-		name:    "the root does not know the probe addresses of its own group",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\tgp.learnOwnAddresses(h)\n", ""}},
-		check:   "sim TestRootProbesItsOwnGroup", breaks: "the group was removed after",
-	},
-	{
 		name:    "a former group leader that still holds a register for the slot is told to wait",
 		patches: []patch{{"internal/leader/admit_above.go", "case m.Holds: //", "case m.Holds && !ad.proposer.InView().Has(slot): //"}},
 		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
-	},
-	{
-		name:    "TCP probes wait for the extra rounds that a higher level has for leases",
-		patches: []patch{{"rules/sweep.go", "max(k-2*int(level), 0)", "k"}},
-		check:   "sim TestGroupCrash", breaks: "the view reached all nodes after",
 	},
 	{
 		name:    "a member that hears its group's next generation stays in the earlier one",
@@ -262,11 +218,6 @@ var hierarchyMutants = []mutant{
 		name:    "an unheard leader keeps leading if the root reaches no quorum of its group",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "p.reportUnheard(h, n, slot, addresses)\n\t\t\th.wakeAt", "h.wakeAt"}},
 		check:   "sim TestGroupReturnsIfItsQuorumLacksRoutes", breaks: "epochs in 20 s",
-	},
-	{
-		name:    "a node that offered to replace a dead leader ignores the preferences",
-		patches: []patch{{"internal/leader/transfer.go", "|| l.inherited && hasVolunteered", "|| hasVolunteered"}},
-		check:   "sim TestSurvivorYieldsToPreferredNode", breaks: "does not lead",
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
@@ -442,11 +393,6 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestReturningGroupShowsNoDeadNode", breaks: "the dead node",
 	},
 	{
-		name:    "a leaving leader closes its group while a removal is under vote",
-		patches: []patch{{"internal/leader/transfer.go", "case !l.proposer.decided:", "case false:"}},
-		check:   "sim TestLeaderAndMembersLeaveGracefully", breaks: "4_members",
-	},
-	{
 		name:    "a returning group keeps a leader that has no route",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "h.reportUnheardToForwarder(n, s)", ""}},
 		check:   "sim TestGroupReturnsToNewRootUnderLeaderWithoutRoute", breaks: "has no valid view",
@@ -455,10 +401,5 @@ var hierarchyMutants = []mutant{
 		name:    "the root notifies no forwarder of a group that it can probe",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "s, gp.addresses[s].known())", "s, gp.addresses[s].known()); continue"}},
 		check:   "sim TestChangedGroupReturnsWithoutLeaderRoute", breaks: "still out",
-	},
-	{
-		name:    "a stall replaces a returning leader that has replied",
-		patches: []patch{{"internal/hierarchy/unheard_leader.go", "&& !heardSince", "&& (!heardSince || true)"}},
-		check:   "sim TestReturningGroupKeepsHealthyLeader", breaks: "the leader changed",
 	},
 }

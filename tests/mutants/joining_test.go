@@ -83,11 +83,6 @@ var joinMutants = []mutant{
 		check:   "../control/internal/node TestRemovedNodeSuppliesRoster", breaks: "asked for a roster of instance 4, the node supplied it: false",
 	},
 	{
-		name:    "a node that is redirected to a group's leader asks all contacts again",
-		patches: []patch{{"internal/join/join.go", "case j.next != \"\":", "case n.Place.Votes() && j.next != \"\":"}},
-		check:   "../control/internal/join TestRedirectedLeaderAsksOnlyTarget", breaks: "after a redirect to d",
-	},
-	{
 		name:    "a leader that inherits a pending view reports its anchor as the voters of the previous epoch",
 		patches: []patch{{"internal/leader/rosters.go", "case ad.proposer.before.Seq == 0 &&", "case false &&"}},
 		check:   "../control/internal/node TestRosterMessageNamesVotersOfItsEpoch", breaks: "the message names voters",

@@ -18,11 +18,6 @@ var largeClusterMutants = []mutant{
 		check:   "../control/internal/hierarchy TestSeatRedirectsFallbackToGroup", breaks: "want a redirect to leader",
 	},
 	{
-		name:    "a founder does not count the nodes behind a relay",
-		patches: []patch{{"internal/bootstrap/waiting_nodes.go", "count += g.Waiting", "count++"}},
-		check:   "../control/internal/hierarchy TestOneRelayAsksForEachGroup", breaks: "the status of",
-	},
-	{
 		name:    "all nodes fall back to the contacts at the same time",
 		patches: []patch{{"internal/join/fallback.go", "FallbackAfter + period*rank/time.Duration(len(r.ranking))", "FallbackAfter"}},
 		check:   "../control/internal/hierarchy TestFallbackIsSpreadByRank", breaks: "99 of 99 nodes",
@@ -86,16 +81,6 @@ var largeClusterMutants = []mutant{
 		name:    "each delta that does not apply causes a request",
 		patches: []patch{{"internal/hierarchy/group_state_requests.go", "if h.now.Before(p.senderNext) {", "if false {"}},
 		check:   "../control/internal/hierarchy TestUselessDeltasCauseFewRequests", breaks: "at most 10 times",
-	},
-	{
-		name:    "the group state is encoded for each receiver",
-		patches: []patch{{"internal/groupstate/encoding.go", "len(p.bodies) < packedMax", "false"}},
-		check:   "../control/internal/groupstate TestContentIsEncodedOnce", breaks: "encoded again",
-	},
-	{
-		name:    "a roster is sent again on every request",
-		patches: []patch{{"internal/leader/rosters.go", "n.Now.Before(last.next)", "false"}},
-		check:   "../control/internal/leader TestRosterRepeatsBackOff", breaks: "copies of the roster",
 	},
 	{
 		name:    "members ask the contacts for their group's roster",

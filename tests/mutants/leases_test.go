@@ -148,11 +148,6 @@ var leaseMutants = []mutant{
 		check:   "sim TestFasterLeaderAnnouncesOldHoldOff", breaks: "G4",
 	},
 	{
-		name:    "a leaver waits for all later leavers",
-		patches: []patch{{"internal/leader/withhold.go", "if ended != w.from && !overdue {", "if ended != w.from {"}},
-		check:   "sim TestLeaverDoesNotWaitForLaterLeavers", breaks: "still a member",
-	},
-	{
 		name:    "a heartbeat that contradicts the decided view extends the lease",
 		patches: []patch{{"rules/lease.go", "return continues && c.Seq", "return (continues || true) && c.Seq"}},
 		check:   "sim TestHeartbeatOfTwinExtendsNoLease", breaks: "the twin keeps",

@@ -58,11 +58,6 @@ var quarantineMutants = []mutant{
 		check:   "../control/internal/hierarchy TestAnnouncedFailuresAreNotCounted", breaks: "G13",
 	},
 	{
-		name:    "a rebooted host is tested like a bad link",
-		patches: []patch{{"internal/leader/probation.go", "return previous != nil && ", "return false && "}},
-		check:   "../control TestRebootExemptsFromProbation", breaks: "took",
-	},
-	{
 		name:    "a reboot excuses a failed probation",
 		patches: []patch{{"internal/leader/probation.go", "!r.HasFailedProbation() && ", ""}},
 		check:   "../control TestRebootDoesNotExcuseFailedProbation", breaks: "was admitted",

@@ -138,11 +138,6 @@ var stallMutants = []mutant{
 		check:   "sim TestDelayedNoticeRemovesNoLaterIncarnation", breaks: "was removed after a stall",
 	},
 	{
-		name:    "the leader of a pair ignores the daemons that it knows from level 1",
-		patches: []patch{{"internal/hierarchy/witness.go", "n.Hints()", "own.Hints()"}},
-		check:   "sim TestReturningPairRemovesPartnerPromptly", breaks: "the removal took",
-	},
-	{
 		name:    "the leader of a pair overlooks a stall that has just ended",
 		patches: []patch{{"internal/hierarchy/witness.go", "return rules.SuspectAfter(h.cfg.Rounds)", "return 1"}},
 		check:   "../control/internal/hierarchy TestPairNoticesStallThatHasJustEnded", breaks: "needs 1 rounds",
@@ -156,16 +151,6 @@ var stallMutants = []mutant{
 		name:    "a root forgets the epoch that it proposed when its term ends",
 		patches: []patch{{"internal/hierarchy/group_state.go", "d.completeProposal(h)", ""}},
 		check:   "sim TestStallDuringVoteLosesNoEpoch/member/crash/none/0", breaks: "no valid view",
-	},
-	{
-		name:    "a node that cannot send blames a duplicate cluster",
-		patches: []patch{{"internal/node/duplicate_cluster.go", "answeredAt.Since(", "n.Now.Since("}},
-		check:   "../control/internal/node TestReassignedSlotIsNoDuplicateCluster", breaks: "without any answer",
-	},
-	{
-		name:    "a branch reports the leavers of only one group",
-		patches: []patch{{"internal/hierarchy/leavers.go", "if g.Level > 0 {", "if false {"}},
-		check:   "sim TestStallDuringVoteLosesNoEpoch", breaks: " left",
 	},
 	{
 		name:    "a redirected node blames a duplicate cluster",

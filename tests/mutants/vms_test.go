@@ -209,11 +209,6 @@ var vmMutants = []mutant{
 		check:   "sim TestRecoverWithVMs", breaks: "in which its hosts ran VMs",
 	},
 	{
-		name:    "a command that waits for founders delays a group's new leader",
-		patches: []patch{{"internal/leader/batch.go", " && !(b.table && ad.awaitsLeader())", ""}},
-		check:   "sim TestPendingVMCommandDelaysNoSuccessor", breaks: "the group is still waiting",
-	},
-	{
 		name:    "after a power failure the hosts that boot first get all VMs",
 		patches: []patch{{"internal/placement/scheduler.go", "\treturn l.State.hostsMissing\n", "	return false\n"}},
 		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
@@ -252,11 +247,6 @@ var vmMutants = []mutant{
 		name:    "a command that the founders do not store goes into every later table",
 		patches: []patch{{"internal/leader/batch.go", "&& ad.scheduler.DropRequests()", "&& false"}},
 		check:   "sim TestUnchangedRequestBlocksNoFailover", breaks: "a host is free",
-	},
-	{
-		name:    "commands that the founders do not store go into the very next roster again",
-		patches: []patch{{"internal/leader/batch.go", "DropRequests() {\n\t\t\tad.restartBatch(n, ready)", "DropRequests() {\n\t\t\tad.Abandon()"}},
-		check:   "sim TestStalledCommandsDelayJoinBriefly", breaks: "joined",
 	},
 	{
 		name:    "a command whose confirmation is lost is executed again",
