@@ -34,7 +34,16 @@
 // with their full options, so they survive changes to the way options are drawn. Package tests/mutants checks that each
 // stored run fails without the rule that fixed it.
 //
-// The package's tests also include scripted scenarios, which use the helpers in scenario_test.go.
+// Most tests are scripted scenarios, and the name of their file states the promise that they check. Add a scenario to
+// the file of its promise. The prefixes of the test files have these meanings:
+//
+//   - always, recovery and one_fault: scenarios for the three classes of guarantees
+//   - vm: scenarios for the guarantees of VMs
+//   - random: random and stored runs
+//   - checkers: tests of the checkers themselves
+//   - scenario: shared helpers, beginning with scenario_test.go
+//
+// These commands run the tests:
 //
 //	go test ./tests/sim # scenarios, stored runs and fixed seeds
 //	go run ./tests/soak -during 10m # fresh seeds of all kinds

@@ -10,7 +10,7 @@ import (
 )
 
 // Each message costs CPU time in two daemons, and a group that has no leader at level 1 must wait for several messages.
-// The tests in this file count those messages.
+// The tests in this file count those messages, and check which nodes take part in a failover (G6).
 
 // countUpperMessages counts the messages between groups by kind.
 func countUpperMessages(all []sentMessage) map[control.MessageKind]int {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file contains the helpers for scripted scenarios, and the scenarios for a single group. The network is
-// fault-free unless a scenario changes that. The checkers run in every scenario, in addition to its own assertions.
+// This file contains the helpers that configure and start a scripted scenario. The network is fault-free unless a
+// scenario changes that. The checkers run in every scenario, in addition to its own assertions.
 
 // scenario is a World that a test drives step by step.
 type scenario struct {
