@@ -90,6 +90,16 @@ func TestPingIsHarmlessWithoutMembership(t *testing.T) {
 	}
 }
 
+// twinView returns the body of a duplicate cluster's heartbeat. Its view has the same number and slots as the decided
+// view of r, but another digest.
+func twinView(r control.Register) control.Ask {
+	return control.Ask{
+		Seq: r.Committed.Seq, Committed: r.Committed.Seq, Digest: 1, Roster: 1, Epoch: r.Committed.Seq, EpochDigest: 1,
+		IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: control.NoUpper,
+		New: r.Committed.Members, Old: r.Committed.Members, Heard1: r.Committed.Members,
+	}
+}
+
 // TestHeartbeatOfTwinExtendsNoLease cuts a member off from its own cluster. It then gets the heartbeats of another
 // cluster with the same name, key and instance number, whose view has the same number but other nodes.
 func TestHeartbeatOfTwinExtendsNoLease(t *testing.T) {
@@ -100,11 +110,7 @@ func TestHeartbeatOfTwinExtendsNoLease(t *testing.T) {
 	for round := uint64(1); round <= 100; round++ {
 		member.kernel.Serve(member.Clock(), &control.Frame{
 			Kind: control.KindBeat, Cluster: r.Cluster, Instance: r.Instance, To: control.ToAll, Ballot: r.Promised + 1<<16, Round: round,
-			Ask: control.Ask{
-				Seq: r.Committed.Seq, Committed: r.Committed.Seq, Digest: 1, Roster: 1, Epoch: r.Committed.Seq, EpochDigest: 1,
-				IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: control.NoUpper,
-				New: r.Committed.Members, Old: r.Committed.Members, Heard1: r.Committed.Members,
-			},
+			Ask: twinView(r),
 		})
 		s.Run(10 * time.Millisecond)
 	}
@@ -162,11 +168,7 @@ func TestFormerLeaderNamesDuplicate(t *testing.T) {
 					h.kernel.Serve(h.Clock(), &control.Frame{
 						Kind: control.KindBeat, Cluster: r.Cluster, Instance: r.Instance, From: r.Slot, To: control.ToAll,
 						Ballot: r.Promised + 4<<16, Round: round,
-						Ask: control.Ask{
-							Seq: r.Committed.Seq, Committed: r.Committed.Seq, Digest: 1, Roster: 1, Epoch: r.Committed.Seq, EpochDigest: 1,
-							IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: control.NoUpper,
-							New: r.Committed.Members, Old: r.Committed.Members, Heard1: r.Committed.Members,
-						},
+						Ask: twinView(r),
 					})
 					h.Wake()
 				}

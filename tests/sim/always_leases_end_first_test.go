@@ -51,12 +51,18 @@ func TestStaleNodesAreRemovedIfConfigured(t *testing.T) {
 	s.expect("the nodes have rejoined", func() bool { return s.agreed(s.hosts) })
 }
 
-// TestLeavingNodeGivesUpItsLease cuts a node off just after its leader has proposed a view without it.
-func TestLeavingNodeGivesUpItsLease(t *testing.T) {
+// startWithLongLeases starts a group of five with the interval of the profile safe.
+func startWithLongLeases(t *testing.T) scenario {
+	t.Helper()
 	o := defaults(1)
 	o.Kernel = true
 	o.setTiming(100*time.Millisecond, time.Millisecond)
-	s := startGroupWith(t, o)
+	return startGroupWith(t, o)
+}
+
+// TestLeavingNodeGivesUpItsLease cuts a node off just after its leader has proposed a view without it.
+func TestLeavingNodeGivesUpItsLease(t *testing.T) {
+	s := startWithLongLeases(t)
 	leader, member := s.leader(), s.followers(4)[3]
 	member.command(control.OrderLeave, 0)
 	s.until(s.Now+time.Second, func() bool { return leader.tally.New.Len() == 4 })
@@ -84,10 +90,7 @@ func TestRootCutOff(t *testing.T) {
 // TestFasterLeaderWaitsForOldLeases changes the leader from the profile safe to fast, and cuts a member off just after
 // that. The checker for G4 fails the test if the member is removed while its lease runs.
 func TestFasterLeaderWaitsForOldLeases(t *testing.T) {
-	o := defaults(1)
-	o.Kernel = true
-	o.setTiming(100*time.Millisecond, time.Millisecond)
-	s := startGroupWith(t, o)
+	s := startWithLongLeases(t)
 	member := s.followers(4)[3]
 	s.restartWithInterval(s.leader(), 10*time.Millisecond)
 	s.Run(30 * time.Millisecond)
@@ -98,10 +101,7 @@ func TestFasterLeaderWaitsForOldLeases(t *testing.T) {
 // TestFasterLeaderAnnouncesOldHoldOff crashes a leader just after it has changed from the profile safe to fast, and
 // cuts off a member with a long lease. The checker for G4 fails the test if the next leader is elected too early.
 func TestFasterLeaderAnnouncesOldHoldOff(t *testing.T) {
-	o := defaults(1)
-	o.Kernel = true
-	o.setTiming(100*time.Millisecond, time.Millisecond)
-	s := startGroupWith(t, o)
+	s := startWithLongLeases(t)
 	leader, member := s.leader(), s.followers(4)[3]
 	for _, h := range s.except(leader) {
 		s.restartWithInterval(h, 10*time.Millisecond)

@@ -224,15 +224,6 @@ func TestAbandonEndsWhenTheInstanceContinues(t *testing.T) {
 	s.expectOneValidSide(n[0], n[3])
 }
 
-// startSeven starts one group of seven hosts with the default timing.
-func startSeven(t *testing.T) (scenario, []*host) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.FoundWait = 7, true, 10*time.Second
-	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-	s := startGroupWith(t, o)
-	return s, s.hosts
-}
-
 // TestAbandonOfFutureInstance mistypes the number of the instance on two founders in turn. If the first command began
 // the next instance, the second one would abandon it while its proposer is cut off.
 func TestAbandonOfFutureInstance(t *testing.T) {

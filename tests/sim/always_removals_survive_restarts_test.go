@@ -15,9 +15,8 @@ import (
 
 // startSlowGroup starts a group with three founders and the default timing.
 func startSlowGroup(t *testing.T, hosts, contacts int) scenario {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = hosts, true, 10*time.Second, 3, contacts
-	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+	o := realisticGroup(hosts)
+	o.Contacts = contacts
 	s := startGroupWith(t, o)
 	s.Run(5 * time.Second)
 	return s
@@ -233,9 +232,7 @@ func TestRestartNeedsRemovedFounder(t *testing.T) {
 func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.FoundWait, o.Founders, o.Contacts = 3, true, 10*time.Second, 3, 3
-			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+			o := realisticGroup(3)
 			s := startGroupWith(t, o)
 			leader, joiners := s.hosts[0], s.hosts[1:]
 			joiners[1].powerOff()

@@ -79,12 +79,18 @@ func TestDeadRailOfLeaderBlamesNoMember(t *testing.T) {
 	})
 }
 
+// startWithTwoRails starts a group of five with two rails.
+func startWithTwoRails(t *testing.T) scenario {
+	t.Helper()
+	o := defaults(1)
+	o.Rails = 2
+	return startGroupWith(t, o)
+}
+
 // TestRailIsRestoredInNextInstance shuts a cluster down and bootstraps it between two checks of the rails. The
 // new instance reuses the ballot of the previous one, but counts its rounds from 1.
 func TestRailIsRestoredInNextInstance(t *testing.T) {
-	o := defaults(1)
-	o.Rails = 2
-	s := startGroupWith(t, o)
+	s := startWithTwoRails(t)
 	s.Run(time.Minute)
 	follower := s.hosts[4]
 	follower.killDaemon()
@@ -110,9 +116,7 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 // TestRejoinedNodeReportsRestoredRail cuts a follower's rails one after the other, and then repairs both. The follower
 // has named its leader in an event about a lost rail, so it must also report the repair.
 func TestRejoinedNodeReportsRestoredRail(t *testing.T) {
-	o := defaults(1)
-	o.Rails = 2
-	s := startGroupWith(t, o)
+	s := startWithTwoRails(t)
 	follower, restored := s.followers(1)[0], false
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
@@ -155,9 +159,7 @@ func TestRejoinRestoresNoDeadRail(t *testing.T) {
 // TestNodeThatLeftShowsNoLostRail repairs a rail after its node has left. That node no longer checks its rails, so its
 // status must not keep the last result.
 func TestNodeThatLeftShowsNoLostRail(t *testing.T) {
-	o := defaults(1)
-	o.Rails = 2
-	s := startGroupWith(t, o)
+	s := startWithTwoRails(t)
 	follower := s.followers(1)[0]
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
@@ -173,10 +175,8 @@ func TestNodeThatLeftShowsNoLostRail(t *testing.T) {
 // rails. The leader must not report that the other rail works again when it decides the view.
 func TestLateFirstViewRestoresNoDeadRail(t *testing.T) {
 	for delay := 3 * time.Second; delay < 4*time.Second; delay += 100 * time.Millisecond {
-		o := defaults(1)
+		o := realisticGroup(5)
 		o.Founders, o.Contacts, o.Rails = 5, 5, 2
-		o.Kernel, o.FoundWait = true, 10*time.Second
-		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
 		s := newScenario(t, o)
 		lost := false
 		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {

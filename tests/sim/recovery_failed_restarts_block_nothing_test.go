@@ -15,11 +15,7 @@ import (
 // startWithFailedRestart lets a restart fail after the register of n03 has promised it, and leaves the two founders
 // that tried it off. The other registers are a quorum of generation 1.
 func startWithFailedRestart(t *testing.T) (scenario, []*host) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.FoundWait = 7, true, 10*time.Second
-	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-	s := startGroupWith(t, o)
-	n := s.hosts
+	s, n := startSeven(t)
 	s.partition(n[2], n[5], n[6])
 	each(n[:2], (*host).powerOff)
 	each(n[:2], (*host).powerOn)

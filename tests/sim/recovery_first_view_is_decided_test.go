@@ -53,10 +53,7 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 func TestInstanceBeginsAlthoughItsProposerDies(t *testing.T) {
 	for name, afterPowerFailure := range map[string]bool{"first bootstrap": false, "after a power failure": true} {
 		t.Run(name, func(t *testing.T) {
-			o := defaults(1)
-			o.Kernel, o.FoundWait = true, 10*time.Second
-			o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-			s := newScenario(t, o)
+			s := newScenario(t, realisticGroup(5))
 			each(s.hosts, (*host).powerOn)
 			if afterPowerFailure {
 				s.agree(s.hosts, time.Minute)
@@ -74,16 +71,13 @@ func TestInstanceBeginsAlthoughItsProposerDies(t *testing.T) {
 // TestFirstViewSurvivesLongStall stalls the whole network for 15 s just after the first roster has arrived. No register
 // is lost, so the cluster must not need three times FoundWait to start.
 func TestFirstViewSurvivesLongStall(t *testing.T) {
-	o := defaults(1)
-	o.Kernel, o.FoundWait = true, 10*time.Second
-	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-	s := newScenario(t, o)
+	s := newScenario(t, realisticGroup(5))
 	each(s.hosts, (*host).powerOn)
 	s.awaitFirstRoster()
 	each(s.hosts, func(h *host) { s.isolate(h.id, true) })
 	s.Run(15 * time.Second)
 	s.partition()
-	s.agree(s.hosts, o.FoundWait)
+	s.agree(s.hosts, s.FoundWait)
 }
 
 // TestGroupFormsAlthoughItsDaemonRestarts restarts the daemon of a host after it has proposed the first view of its

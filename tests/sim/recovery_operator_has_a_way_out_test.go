@@ -119,11 +119,7 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 // registers.
 func TestAbandonBesideSurvivingRegister(t *testing.T) {
 	for _, rebooted := range [][]int{{0}, {1}, nil} {
-		o := defaults(1)
-		o.Hosts, o.Kernel, o.FoundWait = 7, true, 10*time.Second
-		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-		s := startGroupWith(t, o)
-		n := s.hosts
+		s, n := startSeven(t)
 		each(n[2:], (*host).powerOff)
 		for _, i := range rebooted {
 			n[i].powerOff()

@@ -25,10 +25,7 @@ func reinstallWhileDown(t *testing.T) scenario {
 // startWithBoundFounder lets a restart of n00 fail when the vote of n01 is on disk. Generation 1 continues, and n00
 // stays off. The third founder has been off since before the other hosts joined.
 func startWithBoundFounder(t *testing.T) (scenario, []*host) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.FoundWait = 9, true, 10*time.Second
-	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
-	s := newScenario(t, o)
+	s := newScenario(t, realisticGroup(9))
 	n := s.hosts
 	each(n[:3], (*host).powerOn)
 	s.agree(n[:3], time.Minute)

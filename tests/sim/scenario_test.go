@@ -50,6 +50,22 @@ func startGroupWith(t *testing.T, o Options) scenario {
 	return s
 }
 
+// realisticGroup returns the options of one group with three founders, and with the daemon's default interval and
+// found_wait.
+func realisticGroup(hosts int) Options {
+	o := defaults(1)
+	o.Hosts, o.Kernel, o.FoundWait = hosts, true, 10*time.Second
+	o.setTiming(100*time.Millisecond, 5*time.Millisecond)
+	return o
+}
+
+// startSeven starts one group of seven hosts with the default timing.
+func startSeven(t *testing.T) (scenario, []*host) {
+	t.Helper()
+	s := startGroupWith(t, realisticGroup(7))
+	return s, s.hosts
+}
+
 // startCluster starts a cluster of several groups and waits until it is stable.
 func startCluster(t *testing.T, o Options) scenario {
 	t.Helper()
