@@ -17,7 +17,7 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	if !changed {
 		return
 	}
-	pace := n.Children.Pace
+	pace := max(n.Children.Pace, p.growAt.Since(n.Children.DecidedAt))
 	switch {
 	case shrinks && n.Children.Shrank:
 		pace = n.Cfg.Interval
