@@ -89,9 +89,7 @@ func (p *Poller) watch(fd int, events uint32) error {
 func (p *Poller) Wait(deadline rules.Time) (interrupted bool, err error) {
 	late := p.Now() >= deadline
 	if !late {
-		// This thread may now run other goroutines. Yield first, so that other daemons on this CPU that were woken by
-		// the same frame run before those goroutines.
-		unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
+		yieldIfRealtime()
 		var at unix.ItimerSpec // The zero value disarms the timer.
 		if deadline != rules.MaxTime {
 			at.Value = unix.NsecToTimespec(int64(min(deadline, math.MaxInt64)))
@@ -120,6 +118,15 @@ func (p *Poller) Wait(deadline rules.Time) (interrupted bool, err error) {
 	}
 	p.Look()
 	return interrupted, errors.Join(err, failed)
+}
+
+// yieldIfRealtime lets other real-time daemons on this CPU that the same frame has woken run before this daemon's other
+// goroutines. Under a normal policy, a yield would put the daemon behind every busy process after each of its steps.
+func yieldIfRealtime() {
+	policy, _, _ := unix.RawSyscall(unix.SYS_SCHED_GETSCHEDULER, 0, 0, 0)
+	if policy &^= unix.SCHED_RESET_ON_FORK; policy == unix.SCHED_RR || policy == unix.SCHED_FIFO {
+		unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
+	}
 }
 
 // Look reads CLOCK_BOOTTIME. Now extrapolates from that reading, because a system call would take longer than most of

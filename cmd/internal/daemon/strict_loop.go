@@ -21,7 +21,7 @@ var allowedCalls = []uint32{
 	unix.SYS_RESTART_SYSCALL, unix.SYS_GETRANDOM, unix.SYS_SIGALTSTACK, unix.SYS_EXIT, unix.SYS_EXIT_GROUP,
 	// Clocks, waiting and CPUs:
 	unix.SYS_CLOCK_GETTIME, unix.SYS_TIMERFD_SETTIME, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_CTL, unix.SYS_GETCPU,
-	unix.SYS_SCHED_GETAFFINITY, unix.SYS_SCHED_SETAFFINITY,
+	unix.SYS_SCHED_GETAFFINITY, unix.SYS_SCHED_SETAFFINITY, unix.SYS_SCHED_GETSCHEDULER,
 	// Frames, and the listener for a new address. No socket of the loop blocks, and none is a netlink socket.
 	unix.SYS_SENDTO, unix.SYS_RECVFROM, unix.SYS_GETSOCKOPT, unix.SYS_SETSOCKOPT,
 	unix.SYS_BIND, unix.SYS_LISTEN, unix.SYS_GETSOCKNAME, unix.SYS_CLOSE,
