@@ -26,9 +26,9 @@ type peers struct {
 	rail      int
 	own       netip.Addr // this node's address on the rail
 	link      plane.Link
-	group     [6]byte                              // the group's multicast address, or zero
-	slots     [rules.Levels * rules.Slots]peerPath // indexed by level * 256 + slot
-	written   [rules.Levels * rules.Slots]peer     // the map's contents, if synced is true
+	group     [6]byte    // the group's multicast address, or zero
+	slots     []peerPath // indexed by level * 256 + slot; ends with the highest level that has had a roster
+	written   []peer     // the map's contents for slots, if synced is true; the rest is then empty
 	synced    bool
 	neighbors *plane.Watcher // neighbor changes, which never wake the daemon
 	routes    *plane.Watcher // route changes, which wake the daemon
@@ -73,6 +73,9 @@ func newPeers(m *ebpf.Map, opt *plane.Options, r *railState) (*peers, error) {
 
 // setRoster updates the slots of a level.
 func (p *peers) setRoster(level uint8, r *rules.Roster) error {
+	if more := (int(level)+1)*rules.Slots - len(p.slots); more > 0 { // Most nodes only ever need level 0.
+		p.slots, p.written = append(p.slots, make([]peerPath, more)...), append(p.written, make([]peer, more)...)
+	}
 	own := p.slots[int(level)*rules.Slots:][:rules.Slots]
 	for slot := range own {
 		switch path, s := &own[slot], r.At(uint16(slot)); {
@@ -244,12 +247,25 @@ func (p *peers) write() error {
 			continue
 		}
 		p.written[slot] = now
-		if err := p.peerMap.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(&p.written[slot])); err != nil {
-			p.synced = false
-			return fmt.Errorf("write the header of slot %d to the BPF map: %w", slot, err)
+		if err := p.put(slot, &p.written[slot]); err != nil {
+			return err
+		}
+	}
+	for slot := len(p.slots); !p.synced && slot < rules.Levels*rules.Slots; slot++ {
+		if err := p.put(slot, &peer{}); err != nil {
+			return err
 		}
 	}
 	p.synced = true
+	return nil
+}
+
+// put writes one header to the map. After a failure, the map's contents count as unknown.
+func (p *peers) put(slot int, header *peer) error {
+	if err := p.peerMap.Put(uint32(slot*rules.RailsMax+p.rail), plane.BytesOf(header)); err != nil {
+		p.synced = false
+		return fmt.Errorf("write the header of slot %d to the BPF map: %w", slot, err)
+	}
 	return nil
 }
 
