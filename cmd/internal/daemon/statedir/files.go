@@ -60,6 +60,20 @@ func Save(dir, file string, v any) error {
 	return disk.Replace(filepath.Join(dir, file), append(b, '\n'), Mode)
 }
 
+// saveIfChanged is like Save, but leaves a file alone that already contains v. Reading a small file costs far less than
+// replacing it.
+func saveIfChanged(dir, file string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	b = append(b, '\n')
+	if stored, err := Read(dir, file); err == nil && bytes.Equal(stored, b) {
+		return nil
+	}
+	return disk.Replace(filepath.Join(dir, file), b, Mode)
+}
+
 // Read returns the content of a file in dir. It fails if the file is larger than SizeMax.
 func Read(dir, file string) ([]byte, error) {
 	f, err := os.Open(filepath.Join(dir, file))

@@ -324,3 +324,20 @@ func TestWriterRetriesAndFlushes(t *testing.T) {
 		}
 	})
 }
+
+func TestDeparturesAreWrittenOnlyIfChanged(t *testing.T) {
+	dir := t.TempDir()
+	save := func(times int) os.FileInfo {
+		must.Do(t, saveDepartures(dir, []control.Departure{{Name: "cn002", Times: times}}))
+		info, err := os.Stat(filepath.Join(dir, departuresFile))
+		must.Do(t, err)
+		return info
+	}
+	if !os.SameFile(save(1), save(1)) {
+		t.Error("the unchanged file was replaced")
+	}
+	save(2)
+	if got := loadDepartures(dir); len(got) != 1 || got[0].Times != 2 {
+		t.Errorf("loaded %+v after a change", got)
+	}
+}
