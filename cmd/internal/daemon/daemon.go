@@ -39,10 +39,6 @@ type daemon struct {
 	context   context.Context // context outlives an API request, for the key withdrawal that a reload starts.
 }
 
-// startupLength is the time after which the daemon has usually loaded all BPF programs and joined. It then returns the
-// memory that this needed, which the runtime would otherwise keep for minutes because an idle daemon allocates little.
-const startupLength = 300 * time.Millisecond
-
 // In a cluster of more than largeClusterSize nodes, most of the heap is the inventory and the view, which live long.
 // Go's default would let the heap grow to twice their size on every node, so the daemon collects garbage earlier.
 const (
@@ -60,7 +56,6 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	l, plane := p.resources.listeners, p.resources.plane
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
 	locked := tryLockMemory(log)
-	defer time.AfterFunc(startupLength, debug.FreeOSMemory).Stop()
 	if p.cfg.Size() > largeClusterSize && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(largeClusterGCPercent)
 	}
@@ -145,6 +140,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })
+	services.Go(func() error { afterEachBurst(ctx, d.records.NextEvent, new(memoryReleaser).release); return nil })
 	services.Go(func() error { d.cache.Run(); return nil })
 	services.Go(func() error { d.maintenance.Writer.Run(); return nil })
 	sharesMap := d.plane.Describe().Plane == "kernel"

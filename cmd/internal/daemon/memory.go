@@ -3,8 +3,14 @@ package daemon
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"time"
+	"unsafe"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -26,17 +32,34 @@ func lockMemory() error {
 	}
 	for s := bufio.NewScanner(bytes.NewReader(maps)); s.Scan(); {
 		var start, end uintptr
+		var permissions string
 		if !bytes.HasSuffix(s.Bytes(), []byte(" "+exe)) {
 			continue
 		}
-		if _, err := fmt.Sscanf(s.Text(), "%x-%x ", &start, &end); err != nil {
+		if _, err := fmt.Sscanf(s.Text(), "%x-%x %s", &start, &end, &permissions); err != nil {
 			return fmt.Errorf("lock memory: parse the mapping %q: %w", s.Text(), err)
 		}
-		if _, _, errno := unix.Syscall(unix.SYS_MLOCK, start, end-start, 0); errno != 0 {
+		if strings.Contains(permissions, "w") {
+			readPages(start, end)
+		} else if _, _, errno := unix.Syscall(unix.SYS_MLOCK, start, end-start, 0); errno != 0 {
 			return fmt.Errorf("lock the program in memory: %w", errno)
 		}
 	}
 	return nil
+}
+
+// readPages reads one byte of each page in a range of addresses, which locks the page. In a writable mapping, mlock
+// would instead make a private copy of every page, although most are never written. The result keeps the compiler from
+// dropping the reads.
+//
+//go:noinline
+//go:norace
+//go:nocheckptr
+func readPages(start, end uintptr) (sum byte) {
+	for at := start; at < end; at += uintptr(os.Getpagesize()) {
+		sum += *(*byte)(unsafe.Add(nil, at))
+	}
+	return sum
 }
 
 // tryLockMemory calls lockMemory, and reports whether that succeeded.
@@ -46,4 +69,47 @@ func tryLockMemory(log zerolog.Logger) (locked bool) {
 		return false
 	}
 	return true
+}
+
+// quietPeriod is the time without events after which the daemon considers its start or a view change to be over. It is
+// longer than the pause between the epochs of a booting cluster.
+const quietPeriod = 10 * time.Second
+
+// afterEachBurst calls do once after the start and after each burst of events, as soon as no event has happened for
+// quietPeriod. nextEvent returns a channel that the next event closes. An idle daemon is never woken.
+func afterEachBurst(ctx context.Context, nextEvent func() <-chan struct{}, do func()) {
+	quiet := time.NewTimer(quietPeriod)
+	defer quiet.Stop()
+	for event := nextEvent(); ; {
+		select {
+		case <-event:
+			event = nextEvent()
+			quiet.Reset(quietPeriod)
+		case <-quiet.C:
+			do()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// releaseAfter is the number of allocated bytes that makes a release worth its CPU time. One epoch allocates less.
+const releaseAfter = 1 << 20
+
+// memoryReleaser returns unused memory to the kernel. The runtime would keep it, because an idle daemon's heap stays
+// below the size at which a collection starts.
+type memoryReleaser struct {
+	allocated uint64 // allocated is the number of bytes that the process had allocated until the last release.
+}
+
+// release returns all unused memory, unless the process has allocated little since the last release.
+func (r *memoryReleaser) release() {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	if stats.TotalAlloc-r.allocated < releaseAfter {
+		return
+	}
+	r.allocated = stats.TotalAlloc
+	runtime.GC() // Pooled buffers survive one collection.
+	debug.FreeOSMemory()
 }

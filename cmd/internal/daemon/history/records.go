@@ -195,6 +195,9 @@ func (rs *Records) eventDocument(e *control.Event, hash uint64, now control.Time
 // Events implements publish.Source.
 func (rs *Records) Events(since uint64) []publish.EventDocument { return rs.events.since(since) }
 
+// NextEvent returns a channel that is closed when the next protocol event is recorded.
+func (rs *Records) NextEvent() <-chan struct{} { return rs.recorder.added.Changed() }
+
 // Add appends an event to the log and notifies watchers.
 func (rs *Records) Add(e publish.EventDocument) {
 	rs.events.add(e)

@@ -1,0 +1,31 @@
+package daemon
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rollcall/view/publish"
+)
+
+func TestMemoryIsReleasedOnceAfterEachBurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var events publish.Signal
+		var releases atomic.Int32
+		go afterEachBurst(t.Context(), events.Changed, func() { releases.Add(1) })
+		expect := func(after time.Duration, want int32, when string) {
+			t.Helper()
+			time.Sleep(after)
+			if got := releases.Load(); got != want {
+				t.Fatalf("%d releases %s, want %d", got, when, want)
+			}
+		}
+		expect(time.Hour, 1, "after the start")
+		for range 10 {
+			events.Raise()
+			expect(quietPeriod/2, 1, "during a burst")
+		}
+		expect(time.Hour, 2, "after a burst")
+	})
+}
