@@ -51,7 +51,7 @@ func command(out io.Writer) *cobra.Command {
 	}
 	root.SetOut(out)
 	root.AddCommand(upCommand(), downCommand(), statusCommand(), switchesCommand(), runCommand(), machinesCommand(),
-		mpiCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand())
+		mpiCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand(), largeCommand())
 	root.AddCommand(loadCommand(), simulateCommand(), execCommand(), sshCommand(), reportCommand(), noiseCommand(), degradedCommand(), rapidCommand())
 	root.AddCommand(faultCommands()...)
 	return root
