@@ -110,8 +110,8 @@ type HostFault struct {
 type Input struct {
 	// Now is the current time. It must not decrease.
 	Now time.Time
-	// Window is the beginning of any of the windows in which all nodes send their screens. Windows are one ScreenInterval
-	// apart. If Window is zero, the screens keep their phase.
+	// Window is a time on which all nodes agree, apart from multiples of ScreenInterval. The turns for screens count from
+	// it. If Window is zero, the screens keep their phase.
 	Window time.Time
 	// Cluster is the new membership, or nil if the members, the leaders and the root have not changed. The caller must
 	// pass an empty Cluster if this node's view has been invalid for the grace period.

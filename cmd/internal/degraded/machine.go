@@ -143,9 +143,9 @@ func (m *Machine) Step(in Input) Output {
 // probe does the periodic work that is due.
 func (m *Machine) probe() {
 	if !m.now.Before(m.nextScreen) {
-		m.nextScreen = m.phase.nextScreen(m.nextScreen, m.now)
+		m.nextScreen = m.phase.nextScreen(m.roster.self, m.nextScreen, m.now)
 		if len(m.trials) == 0 { // The trials that a screen starts on many nodes must not send simultaneously.
-			m.nextTick = m.now.Add(m.phase.turnWithin(tickInterval))
+			m.nextTick = m.now.Add(m.phase.ownDelay(tickInterval))
 		}
 		m.testReception()
 		m.expire()

@@ -149,9 +149,6 @@ func (m *Machine) trialTicks() int {
 // evaluateTrial acts on the evidence that t has so far.
 func (m *Machine) evaluateTrial(t *trial) {
 	if t.isRefuted() || m.isLeftToSentinels(t.rail, t.peer) {
-		if t.loss() == 0 && t.renews == nil && !t.asked {
-			m.phase.widen()
-		}
 		t.ended = true
 		return
 	}

@@ -70,8 +70,12 @@ func (m *Machine) evaluateScreen(probes []probe) {
 			}
 		}
 	}
+	waits := m.mayHaveOverflowed(probes)
 	for _, p := range chosen {
-		if p != nil {
+		if p == nil {
+			continue
+		}
+		if m.phase.noteLoss(); !waits {
 			// The loss that selected the suspect says nothing about the rate.
 			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer, expected: float64(max(lost[p.rail]-1, 0)) / screenPings})
 		}

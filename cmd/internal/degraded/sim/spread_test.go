@@ -314,7 +314,7 @@ func TestCostAtRestIsConstant(t *testing.T) {
 	for _, s := range shapes {
 		w := newWorld(s, 1)
 		w.noise = 0
-		w.run(20 * second)
+		w.run(time.Minute) // After a stray loss, a node needs this long to return to its turn.
 		if pings, messages, steps := w.rates(30 * second); pings != 6.4 || messages != 0 || steps != 0.2 {
 			t.Errorf("D5: %v: %g pings, %g messages and %g wake-ups per node and second", s, pings, messages, steps)
 		}

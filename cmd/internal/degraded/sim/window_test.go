@@ -1,33 +1,59 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"rollcall/cmd/internal/degraded"
 )
 
-// latestPing runs the world for a minute, and returns how long after the beginning of a window a node sent a ping.
-func (w *world) latestPing() (latest time.Duration) {
+// instants runs the world for a minute, and returns at how many different times of a period the nodes sent pings.
+func (w *world) instants() int {
+	times := map[time.Duration]bool{}
 	w.faults = []fault{func(w *world, p packet) float64 {
 		if p.full {
-			latest = max(latest, (w.now-w.window)%degraded.ScreenInterval)
+			times[w.now%degraded.ScreenInterval] = true
 		}
 		return 0
 	}}
 	w.run(time.Minute)
-	return latest
+	return len(times)
 }
 
-func TestScreensShareOneWindow(t *testing.T) {
-	w := newWorld(racks, 1)
-	w.noise = 0
-	for range 3 {
-		w.run(45 * second)
-		if latest := w.latestPing(); latest == 0 || latest > 32*time.Millisecond {
-			t.Errorf("D5: the pings of a window take %v", latest)
+func TestScreensShareFewTurns(t *testing.T) {
+	for name, before := range map[string]func(*world){
+		"the start":   func(*world) {},
+		"a new clock": func(w *world) { w.run(time.Minute); w.window += 2400 * time.Millisecond },
+		"stalls": func(w *world) {
+			w.noise, w.faults = 0, []fault{periodic(5*second, 10*time.Minute, drop(1, everywhere))}
+			w.run(31 * time.Minute)
+		},
+	} {
+		w := newWorld(shape{4, 16, 1}, 1)
+		before(w)
+		w.noise, w.faults = 0, nil
+		w.run(time.Minute)
+		if got := w.instants(); got != 16 {
+			t.Errorf("D5: a minute after %s, 64 nodes send pings at %d times, want 16", name, got)
 		}
-		w.window += 2400 * time.Millisecond // A new root may have another clock.
+	}
+}
+
+// One shared time for all screens would often miss these links.
+func TestTurnsSampleFlappingLink(t *testing.T) {
+	for _, c := range [][2]time.Duration{{300, 600}, {400, 1700}} {
+		var times []time.Duration
+		for seed := range uint64(20) {
+			w := newWorld(racks, seed)
+			w.run(w.between(0, 5*second))
+			w.faults = []fault{periodic(c[0]*time.Millisecond, c[1]*time.Millisecond, drop(1, atLink(2)))}
+			took, _ := w.until(time.Minute, func() bool { return w.nodes[2].isDegradedFor(w.nodes[0]) })
+			times = append(times, took)
+		}
+		if slices.Sort(times); times[len(times)*3/4] > 30*second {
+			t.Errorf("down for %d of %d ms: named after %v, want three quarters within 30 s", c[0], c[1], times)
+		}
 	}
 }
 
@@ -48,19 +74,19 @@ func shallowSwitch(capacity int, gap time.Duration, dropped *int) fault {
 	}
 }
 
-// The switch forwards 1 Gbit/s and has a buffer of 400 KB, so it cannot take the pings of 256 nodes in one window.
-func TestWindowWidensUntilNoPingIsLost(t *testing.T) {
-	w := newWorld(shape{2, 128, 1}, 1)
-	dropped := 0
-	w.noise, w.faults = 0, []fault{shallowSwitch(256, 12*time.Microsecond, &dropped)}
-	w.run(2 * time.Minute)
-	first := dropped
-	w.pings, dropped = 0, 0
-	w.run(2 * time.Minute)
-	if t.Logf("dropped %d pings at first, and then %d of %d", first, dropped, w.pings); first == 0 || dropped*100 > w.pings {
-		t.Error("D5: want loss at first, and then less than 1%")
-	}
-	if wrong := w.wrong(nil); wrong != nil {
-		t.Errorf("D3: the window caused the findings %q", wrong)
+// The switch forwards 1 Gbit/s, and its buffer cannot take the pings of one turn.
+func TestNodesAvoidTurnsThatOverflowASwitch(t *testing.T) {
+	for _, size := range []int{128, 256} {
+		w, dropped := newWorld(shape{2, size, 1}, 1), 0
+		w.noise, w.faults = 0, []fault{shallowSwitch(128, 12*time.Microsecond, &dropped)}
+		w.run(10 * time.Minute)
+		first := dropped
+		w.run(time.Minute)
+		if t.Logf("dropped %d pings at first, and then %d", first, dropped-first); first == 0 || dropped-first > size {
+			t.Error("D5: want loss at first, and then almost none")
+		}
+		if wrong := w.wrong(nil); wrong != nil {
+			t.Errorf("D3: the pings of 2 x %d nodes caused the findings %q", size, wrong)
+		}
 	}
 }

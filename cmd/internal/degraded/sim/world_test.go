@@ -21,7 +21,7 @@ const (
 	removalTime  = 600 * time.Millisecond // removalTime is how long the protocol takes to remove a silent node.
 	viewJitter   = 200 * time.Millisecond // viewJitter is the longest time until a daemon learns of a view.
 	rpcDeadline  = 5 * second
-	warmUp       = 15 * second // warmUp is the time in which all nodes learn the first verdict.
+	warmUp       = 45 * second // warmUp is the time in which all nodes learn the first verdict, and find their turns.
 )
 
 // packet is one direction of a ping, or a segment of an RPC.
