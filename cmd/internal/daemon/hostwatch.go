@@ -2,14 +2,21 @@ package daemon
 
 import (
 	"context"
+	"runtime"
 	"sync/atomic"
 	"time"
 
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/schedule/softirqd"
 )
 
-// hostCheckGap is the least time between two checks of a hostWatcher.
-const hostCheckGap = 5 * time.Second
+const (
+	// hostCheckGap is the least time between two checks of a hostWatcher. It lets a check run in each window.
+	hostCheckGap = window.Period - 100*time.Millisecond
+	// collectGap is the least time between two garbage collections of a hostWatcher. Even with the wait for the next
+	// tick, it is less than the two minutes after which Go's runtime would start one outside a window.
+	collectGap = 99 * time.Second
+)
 
 // hostWatcher keeps the priorities of the daemon and of ksoftirqd as they should be. It works in its own goroutine,
 // because it reads files. The loop's tick triggers it, so that an idle daemon needs no further timer.
@@ -28,9 +35,9 @@ func (w *hostWatcher) tick() {
 	}
 }
 
-// run checks the host after each tick until ctx ends.
+// run checks the host after each tick until ctx ends, and sometimes collects garbage.
 func (w *hostWatcher) run(ctx context.Context) {
-	for last := time.Now(); ; {
+	for last, collected := time.Now(), time.Now(); ; {
 		select {
 		case <-w.ticks:
 		case <-ctx.Done():
@@ -39,6 +46,10 @@ func (w *hostWatcher) run(ctx context.Context) {
 		if now := time.Now(); now.Sub(last) >= hostCheckGap {
 			last = now
 			w.check(now)
+		}
+		if last.Sub(collected) >= collectGap {
+			collected = last
+			runtime.GC()
 		}
 	}
 }

@@ -234,7 +234,7 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 		// The first pause is random, so that nodes that start together do not load a file server together.
 		for pause := rand.N(s.options.Interval); ctx.Err() == nil; pause = s.options.Interval {
 			s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout)
-			sleep(ctx, s.options.Align(pause))
+			sleep(ctx, max(s.options.Align(pause), pause/2)) // A slow check must not run without pauses.
 		}
 	})
 	return func() { cancel(); <-ended }

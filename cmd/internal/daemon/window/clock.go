@@ -7,12 +7,13 @@
 //
 // A member at rest wakes up for this work:
 //
-//   - Every 5 s, it sends the pings of package degraded, and every 30 s also its TCP probes.
+//   - Every 5 s, it sends the pings of package degraded, and every 30 s also its TCP probes. It does so in one of a
+//     few turns between the windows, which that package explains.
 //   - Every 10 s, or every second on InfiniBand, the event loop ticks. That shows the kernel and systemd that it
 //     runs, and checks the attachments, the threads' priorities and the persistent connections.
 //   - Every 15 s, it checks the root disk, and every minute the start of a program. The site's checks have their own
 //     interval.
-//   - Every two minutes, Go's monitor thread starts a garbage collection. That thread sleeps between the windows.
+//   - Every 100 s, it collects garbage, because Go would otherwise do so after two minutes, outside a window.
 //   - On a kernel without BPF timers, the data plane looks for a silent leader. Those wake-ups follow the heartbeats,
 //     so they are simultaneous only within a group.
 package window
@@ -33,10 +34,11 @@ const Period = degraded.ScreenInterval
 type Clock struct {
 	mu     sync.Mutex
 	origin time.Time // origin is the local time at which the clock read zero.
+	isFree bool      // isFree is true until the first correction. No other daemon may have this clock before then.
 }
 
 // NewClock returns a clock with a random reading.
-func NewClock() *Clock { return &Clock{origin: time.Now().Add(-rand.N(Period))} }
+func NewClock() *Clock { return &Clock{origin: time.Now().Add(-rand.N(Period)), isFree: true} }
 
 func (c *Clock) read() time.Duration {
 	c.mu.Lock()
@@ -47,7 +49,13 @@ func (c *Clock) read() time.Duration {
 func (c *Clock) set(reading time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.origin = time.Now().Add(-reading)
+	c.origin, c.isFree = time.Now().Add(-reading), false
+}
+
+func (c *Clock) mayBeShared() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.isFree
 }
 
 // Last returns the beginning of the most recent window.
@@ -71,8 +79,8 @@ func (c *Clock) Align(pause time.Duration) time.Duration {
 // the node's register at level 0. A member of any group knows the phase of those heartbeats, because its upper lease
 // ends a fixed time after one of them.
 //
-// One call corrects at most a tenth of an interval. A single early or late heartbeat therefore cannot make a clock slip
-// by a whole interval. Follow does nothing if c is nil.
+// After the first, a correction is at most a tenth of an interval. A single early or late heartbeat therefore cannot
+// make a clock slip by a whole interval. Follow does nothing if c is nil.
 func (c *Clock) Follow(r *control.Register, now control.Time) {
 	interval, beat := r.Interval(), r.UpperUntil
 	if c == nil || interval == 0 || !r.Valid(now) {
@@ -84,7 +92,10 @@ func (c *Clock) Follow(r *control.Register, now control.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ahead := modulo(time.Since(c.origin)+beat.Since(now), interval) - interval/2
-	c.origin = c.origin.Add(max(-interval/10, min(ahead, interval/10)))
+	if !c.isFree {
+		ahead = max(-interval/10, min(ahead, interval/10))
+	}
+	c.origin, c.isFree = c.origin.Add(ahead), false
 }
 
 // modulo returns the remainder of d that is not negative.

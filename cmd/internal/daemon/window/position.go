@@ -8,6 +8,9 @@ type Position struct {
 	Root   string // Root is the root's name. It is empty while the node has no valid view.
 	Parent string // Parent is the RPC address of the next node toward the root. It is empty on the root.
 	Leads  bool   // Leads is true if other nodes wait for this node's clock.
+
+	// Incarnation changes if the node rejoins, as it does after a suspend, during which its clock has stopped.
+	Incarnation uint64
 }
 
 // PositionOf returns the position of the local node, or the zero value if it is unknown.
@@ -32,7 +35,7 @@ func PositionOf(state *snapshot.State) Position {
 	}
 	for _, entry := range snapshot.EntriesIn(parent.Roster, parent.Members) {
 		if entry.Name == parent.Leader {
-			return Position{Root: root, Parent: entry.RPC, Leads: leads}
+			return Position{Root: root, Parent: entry.RPC, Leads: leads, Incarnation: host.Register.Incarnation}
 		}
 	}
 	return Position{}

@@ -13,7 +13,7 @@ import (
 const (
 	// readEvery is the time after which a daemon reads its parent's clock again although the root is the same. That
 	// repairs the drift of a long outage, and the effect of a crash of the root's daemon.
-	readEvery = 6 * time.Hour
+	readEvery = time.Hour
 	// roundTripMax is the longest query whose answer is precise enough. It is less than half of the default interval.
 	roundTripMax = 40 * time.Millisecond
 )
@@ -46,14 +46,14 @@ func (s *Synchronizer) Read() (*rpc.ClockReading, error) {
 	if p := s.position(); p.Root != "" && p.Parent == "" {
 		root = &p.Root
 	}
-	if root == nil {
+	if root == nil || !s.clock.mayBeShared() {
 		return nil, errors.New("read the shared clock: this node has not learned it yet; try again")
 	}
 	return &rpc.ClockReading{Root: *root, Time: s.clock.read()}, nil
 }
 
-// Run reads the parent's clock once for each new root, until ctx ends. It retries less and less often, because the
-// parent may run a release without the query.
+// Run reads the parent's clock for each new root and after each join, until ctx ends. It retries less and less often,
+// because the parent may run a release without the query.
 func (s *Synchronizer) Run(ctx context.Context) {
 	var last Position
 	var due time.Time
@@ -68,7 +68,8 @@ func (s *Synchronizer) Run(ctx context.Context) {
 		if p.Root == "" {
 			continue
 		}
-		if p.Root != last.Root || p != last && retry > 0 {
+		isNew := p.Root != last.Root || p.Incarnation != last.Incarnation
+		if isNew || p != last && retry > 0 {
 			due, retry = time.Time{}, 0
 		}
 		if last = p; p.Parent == "" || time.Now().Before(due) {

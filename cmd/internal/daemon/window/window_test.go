@@ -62,20 +62,24 @@ func TestClockFollowsHeartbeatsOfRoot(t *testing.T) {
 
 // tree is a root, a leader and a member, each of which is the parent of the next.
 type tree struct {
-	nodes   map[string]*Synchronizer
-	root    string
-	delay   time.Duration // delay is how long an answer travels.
-	failure error
-	queries int
+	nodes       map[string]*Synchronizer
+	root        string
+	delay       time.Duration // delay is how long an answer travels.
+	failure     error
+	queries     int
+	incarnation uint64
 }
 
 func newTree(ctx context.Context) *tree {
 	tr := &tree{nodes: map[string]*Synchronizer{}, root: "a"}
 	for name, parent := range map[string]string{"root": "", "leader": "root", "member": "leader"} {
-		position := func() Position { return Position{Root: tr.root, Parent: parent, Leads: name != "member"} }
+		position := func() Position {
+			return Position{Root: tr.root, Parent: parent, Leads: name != "member", Incarnation: tr.incarnation}
+		}
 		tr.nodes[name] = NewSynchronizer(NewClock(), position, tr.query)
 		go tr.nodes[name].Run(ctx)
 	}
+	tr.nodes["root"].clock.set(0)
 	return tr
 }
 
@@ -111,9 +115,14 @@ func TestClockSpreadsOnceForEachRoot(t *testing.T) {
 			if tr.run(30 * time.Second); !tr.agrees() {
 				t.Errorf("the member lacks the clock of root %s", tr.root)
 			}
-			if queries := tr.run(time.Hour); queries > 0 {
+			if queries := tr.run(readEvery / 2); queries > 0 {
 				t.Errorf("%d queries at rest", queries)
 			}
+		}
+		tr.nodes["member"].clock.set(0) // The host was suspended.
+		tr.incarnation++
+		if tr.run(30 * time.Second); !tr.agrees() {
+			t.Error("the member did not read the clock after it rejoined")
 		}
 		tr.nodes["root"].clock.set(0) // The root's daemon has crashed and restarted.
 		if tr.run(2 * readEvery); !tr.agrees() {
@@ -125,6 +134,7 @@ func TestClockSpreadsOnceForEachRoot(t *testing.T) {
 func TestUselessAnswersAreIgnoredAndRarelyRetried(t *testing.T) {
 	for name, spoil := range map[string]func(*tree){
 		"late":          func(tr *tree) { tr.delay = roundTripMax + ms },
+		"free clock":    func(tr *tree) { tr.nodes["root"].clock.isFree = true },
 		"older release": func(tr *tree) { tr.failure = errors.New("404") },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -133,7 +143,7 @@ func TestUselessAnswersAreIgnoredAndRarelyRetried(t *testing.T) {
 			if queries := tr.run(time.Hour); queries > 40 || tr.nodes["leader"].root.Load() != nil {
 				t.Errorf("%s: %d queries, or the leader used an answer", name, queries)
 			}
-			tr.delay, tr.failure = 0, nil
+			tr.delay, tr.failure, tr.nodes["root"].clock.isFree = 0, nil, false
 			if tr.run(3 * time.Hour); !tr.agrees() {
 				t.Errorf("%s: the member lacks the clock after the repair", name)
 			}
