@@ -53,8 +53,9 @@ type delay struct {
 // NewModel fills a cluster of the given size with copies of groups that were recorded for the span. If there are
 // several groups, the first must contain the root, and is used only once.
 //
-// Each further copy is shifted by a random time, because the timers of different groups are unrelated. Only bursts
-// in shared windows keep their time. The model does not extrapolate any work that grows with the number of groups.
+// Each further copy is shifted by a random time, because the timers of different groups are unrelated. Bursts in
+// shared windows move by less than one Step, which fills the gaps between the few recorded nodes. The model does not
+// extrapolate any work that grows with the number of groups.
 func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	m, shared, random := &Model{span: span}, sharedSlots(groups), rand.New(rand.NewPCG(1, 1))
 	var shift, together, total time.Duration
@@ -62,15 +63,14 @@ func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	for i := 0; m.nodes < nodes; i++ {
 		for _, n := range group[:min(len(group), nodes-m.nodes)] {
 			for _, b := range n.Bursts {
+				moved, kept := shift, time.Duration(0)
+				if shared[int(b.Start/slot)] {
+					moved, kept = shift%Step, b.Length
+				}
 				if !b.Kernel {
-					total += b.Length
+					together, total = together+kept, total+b.Length
 				}
-				if !shared[int(b.Start/slot)] {
-					b.Start = (b.Start + shift) % span
-				} else if !b.Kernel {
-					together += b.Length
-				}
-				m.delays = append(m.delays, delay{b.Start, b.Length, int32(m.nodes), n.source(b)})
+				m.delays = append(m.delays, delay{(b.Start + moved) % span, b.Length, int32(m.nodes), n.source(b)})
 			}
 			m.nodes++
 		}
@@ -81,8 +81,8 @@ func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	return m
 }
 
-// slot is the precision with which groups must agree on a window.
-const slot = 5 * time.Millisecond
+// slot is the precision with which groups must agree on a window. Nodes may take turns within that time.
+const slot = 20 * time.Millisecond
 
 // sharedSlots returns the numbers of the slots in or next to which processes run on a majority of the nodes of every
 // group. A single group is no evidence of a window that other groups would share.

@@ -141,8 +141,8 @@ func (r *recorder) charge(c *cpuState, now time.Duration) {
 }
 
 // shortSleep is the longest pause after which a node continues its previous work. Such work would have happened earlier
-// if the previous work had not waited for a CPU.
-const shortSleep = 2 * time.Millisecond
+// if the previous work had not waited for a CPU. The value covers Go's monitor thread, which polls for up to 10 ms.
+const shortSleep = 12 * time.Millisecond
 
 func (r *recorder) switchThread(c *cpuState, e event, next *Node) {
 	if c.process != nil {
