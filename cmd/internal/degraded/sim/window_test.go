@@ -79,11 +79,16 @@ func TestNodesAvoidTurnsThatOverflowASwitch(t *testing.T) {
 	for _, size := range []int{128, 256} {
 		w, dropped := newWorld(shape{2, size, 1}, 1), 0
 		w.noise, w.faults = 0, []fault{shallowSwitch(128, 12*time.Microsecond, &dropped)}
-		w.run(10 * time.Minute)
-		first := dropped
-		w.run(time.Minute)
-		if t.Logf("dropped %d pings at first, and then %d", first, dropped-first); first == 0 || dropped-first > size {
-			t.Error("D5: want loss at first, and then almost none")
+		lossIn := func(d time.Duration) float64 {
+			w.pings, dropped = 0, 0
+			w.run(d)
+			return float64(dropped) / float64(w.pings)
+		}
+		first := lossIn(5 * second)
+		w.run(2 * time.Minute)
+		later := lossIn(5 * time.Minute) // This includes the nodes' next attempt to return to their turns.
+		if t.Logf("loss of %.4f at first, and then %.4f", first, later); first < 0.1 || later > 0.01 {
+			t.Error("D5: want more than 10% of loss at first, and then less than 1%")
 		}
 		if wrong := w.wrong(nil); wrong != nil {
 			t.Errorf("D3: the pings of 2 x %d nodes caused the findings %q", size, wrong)
