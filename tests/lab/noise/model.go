@@ -81,28 +81,22 @@ func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	return m
 }
 
-// slot is the precision with which groups must agree on a window. Nodes may take turns within that time.
-const slot = 20 * time.Millisecond
+// slot is the precision with which groups must agree on a window.
+const slot = 3 * time.Millisecond
 
-// sharedSlots returns the numbers of the slots in or next to which processes run on a majority of the nodes of every
-// group. A single group is no evidence of a window that other groups would share.
+// sharedSlots returns the numbers of the slots in or next to which a process runs in every group. With four groups,
+// that rarely happens by chance. A single group is no evidence of a window that other groups would share.
 func sharedSlots(groups [][]*Node) map[int]bool {
 	shared, busyGroups := map[int]bool{}, map[int]int{}
-	for _, group := range groups {
-		busyNodes := map[int]int{}
+	for i, group := range groups {
 		for _, n := range group {
-			next := 0 // next is the first slot for which the node has not been counted.
 			for _, b := range n.Bursts {
-				for s := max(next, int(b.Start/slot)-1); !b.Kernel && s <= int(b.end()/slot)+1; s++ {
-					busyNodes[s]++
-					next = s + 1
+				for s := int(b.Start/slot) - 1; !b.Kernel && s <= int(b.end()/slot)+1; s++ {
+					if busyGroups[s] == i {
+						busyGroups[s]++
+						shared[s] = i > 0 && i == len(groups)-1
+					}
 				}
-			}
-		}
-		for s, count := range busyNodes {
-			if 2*count > len(group) {
-				busyGroups[s]++
-				shared[s] = len(groups) > 1 && busyGroups[s] == len(groups)
 			}
 		}
 	}

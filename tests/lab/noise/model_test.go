@@ -55,7 +55,7 @@ func TestSharedSlotsCoverAWindowWithTurns(t *testing.T) {
 	for start := time.Second; start < time.Second+slot; start += ms {
 		var group []*Node
 		for turn := range time.Duration(16) {
-			group = append(group, &Node{Bursts: []Burst{{start + turn*ms, us, false}}})
+			group = append(group, &Node{Bursts: []Burst{{start + turn*300*ms, us, false}}})
 		}
 		if got := NewModel([][]*Node{group, group}, time.Minute, 32).Together; got != 1 {
 			t.Errorf("a window at %v contains %v of the work, want all", start, got)
