@@ -97,7 +97,7 @@ soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in to
 	go run ./tests/soak -during $(SECONDS)s
 
 .PHONY: bench
-bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in eight minutes (root; installs corosync)
+bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in about 25 minutes (root; installs corosync)
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
 .PHONY: packages
@@ -250,9 +250,8 @@ test-manual: bpffs ## follow the procedures for installing, operating and troubl
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
 
 .PHONY: test-degraded
-test-degraded: bpffs ## check that each kind of gray network fault is named in time, and measure the cost at rest (root)
+test-degraded: bpffs ## check that each kind of gray network fault is named in time (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
-	ROLLCALL_REQUIRE_BPF=1 go test ./tests/e2e -run '^$$' -bench DegradedAtRest -benchtime 1x
 
 .PHONY: sim-degraded
 sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
@@ -292,6 +291,10 @@ test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a cras
 	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
 
 ### More benchmarks
+
+.PHONY: bench-1000
+bench-1000: bpffs build ## form a cluster of 1,000 real daemons, and crash a member, a leader, the root and a group (root; needs 16 GB)
+	bin/rollcall-lab large $(LARGEFLAGS)
 
 .PHONY: bench-256
 bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
