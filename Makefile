@@ -8,7 +8,7 @@ SHELL       := bash
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
-VERSION  := $(shell cmd/internal/version/describe.sh version)
+VERSION  := $(shell cmd/internal/packaging/version/describe.sh version)
 COMMANDS := ./cmd/rollcalld ./cmd/rollcall ./cmd/rollcall-vmd
 # FUZZTIME counts inputs instead of seconds, because before Go 1.27 a fuzz test can fail when its time
 # runs out (https://go.dev/issue/75804).
@@ -32,8 +32,8 @@ help-all:
 ### Everyday targets
 
 # ldflags returns the linker's flags for an architecture. rollcall gets an entry point that records which signals are
-# ignored, because the Go runtime replaces that state (see cmd/internal/job/proctree/ignored.go).
-STAMP   := -X rollcall/cmd/internal/version.stamp=$(VERSION)
+# ignored, because the Go runtime replaces that state (see cmd/internal/host/proctree/ignored.go).
+STAMP   := -X rollcall/cmd/internal/packaging/version.stamp=$(VERSION)
 ldflags  = -ldflags '$(STAMP)' $(if $(filter amd64 arm64,$1),-ldflags './cmd/rollcall=$(STAMP) -E rollcall_entry')
 
 .PHONY: build
@@ -48,7 +48,7 @@ run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 # test belongs to exactly one of the two targets. They must use simulated time, because they run at the lowest priority.
 LONG := Test(Seeds((Of|With)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|Table|CostsDoNotGrowWithGroups|DaemonsDoNotGrow)
 
-SIMULATED := control|cmd/internal/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
+SIMULATED := control|cmd/internal/health/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
 
 # Each layer of tests is defined by its arguments for go test. Unit tests mostly wait, so four packages run at a time.
 # Packages that run clusters would starve each other on a small machine, so they run one at a time. End-to-end results
@@ -130,7 +130,7 @@ uninstall: ## remove the installed files, but keep the configuration and keys
 manual: ## write the man pages, manual, shell completions and copyright file into bin/manual/
 	GOARCH= go build -tags manual -o bin/manual-writers/ $(COMMANDS)
 	rm -rf bin/manual; mkdir bin/manual
-	export SOURCE_DATE_EPOCH=$$(cmd/internal/version/describe.sh time); \
+	export SOURCE_DATE_EPOCH=$$(cmd/internal/packaging/version/describe.sh time); \
 	for writer in bin/manual-writers/*; do $$writer bin/manual; done
 	cmd/internal/packaging/copyright.sh $(COMMANDS) >bin/manual/copyright
 	sed 's/@VERSION@/$(VERSION)/' view/c/rollcall.pc.in >bin/manual/rollcall.pc
@@ -197,7 +197,7 @@ fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
 
 .PHONY: torture
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
-	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/version.stamp=$(VERSION)-upgrade' \
+	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/packaging/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
 	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
@@ -255,7 +255,7 @@ test-degraded: bpffs ## check that each kind of gray network fault is named in t
 
 .PHONY: sim-degraded
 sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
-	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/degraded/sim -long
+	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/health/degraded/sim -long
 
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)

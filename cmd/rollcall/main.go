@@ -18,7 +18,7 @@ import (
 	"syscall"
 
 	"rollcall/cmd/internal/cli"
-	"rollcall/cmd/internal/hostcheck"
+	"rollcall/cmd/internal/health/hostcheck"
 )
 
 func main() {

@@ -4,15 +4,15 @@ package testbridge
 
 import (
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/disk"
-	"rollcall/cmd/internal/key"
-	"rollcall/cmd/internal/names"
-	"rollcall/cmd/internal/prober"
+	"rollcall/cmd/internal/daemon/statuspage"
+	"rollcall/cmd/internal/health/prober"
+	"rollcall/cmd/internal/host/disk"
+	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/host/schedule"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/schedule"
-	"rollcall/cmd/internal/statuspage"
-	"rollcall/cmd/internal/version"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 )
 

@@ -2,9 +2,9 @@ package mutants
 
 // These are the directory of package degraded and its checks, in the form that patch and mutant need.
 const (
-	degradedDir  = "../cmd/internal/degraded/"
-	degradedUnit = "../cmd/internal/degraded "
-	degradedSim  = "../cmd/internal/degraded/sim "
+	degradedDir  = "../cmd/internal/health/degraded/"
+	degradedUnit = "../cmd/internal/health/degraded "
+	degradedSim  = "../cmd/internal/health/degraded/sim "
 )
 
 // degradedMutants disable the rules by which faults are named (D1 to D6).

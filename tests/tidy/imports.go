@@ -63,9 +63,11 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
-	{Dir: "cmd/internal/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
+	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
 	// The prober's tests attach a pass-through XDP program to a router's port.
-	{Dir: "cmd/internal/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"github.com/cilium/ebpf", "golang.org/x/sys"}},
+	{Dir: "cmd/internal/health/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{
+		"github.com/cilium/ebpf", "golang.org/x/sys",
+	}},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.
 	{Dir: "cmd/internal/vm/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
@@ -134,6 +136,9 @@ func importViolation(f *File, name string) string {
 	switch {
 	case first == Module:
 		dir := strings.TrimPrefix(name, Module+"/")
+		if !f.Test() && !partMayImport(f.Dir(), dir) {
+			return "the table in tests/tidy/parts.go does not let " + partOf(f.Dir()) + " depend on it"
+		}
 		if f.Test() && within(f.Dir(), "control/internal") && within(dir, "control/internal") {
 			return "" // A test may assemble a node from its parts.
 		}

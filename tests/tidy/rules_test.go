@@ -55,7 +55,7 @@ func TestImportsRule(t *testing.T) {
 		{"view/publish/x.go", `"os"`, ""},
 		{"view/publish/x.go", `"golang.org/x/sys/unix"`, ""},
 		{"view/publish/x.go", `"github.com/cilium/ebpf"`, "not in the import table"},
-		{"dataplane/x.go", `"rollcall/cmd/internal/key"`, "may not depend on it"},
+		{"dataplane/x.go", `"rollcall/cmd/internal/config/key"`, "may not depend on it"},
 		{"dataplane/kernel/x.go", `"github.com/cilium/ebpf/link"`, ""},
 		{"dataplane/plane/x.go", `"github.com/mdlayher/raw"`, "only dataplane/plane/raw.go may"},
 		{"dataplane/plane/raw.go", `"github.com/mdlayher/raw"`, ""},
@@ -65,7 +65,7 @@ func TestImportsRule(t *testing.T) {
 		{"cmd/rollcalld/x.go", `"example.org/unknown"`, "not in the import table"},
 		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/rpc"`, ""},
 		{"cmd/rollcalld/x.go", `"rollcall/tests/lab/netlab"`, "may not depend on it"},
-		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/key"`, ""},
+		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/config/key"`, ""},
 		{"somewhere/x.go", `"os"`, "not in the import table"},
 	} {
 		var words []string

@@ -44,7 +44,7 @@ func buildAndRun(m *testing.M) int {
 				"rollcall/cmd/rollcall", "rollcall/tests/vm/cpuhog", "rollcall/tests/vm/kexec"),
 			machine.BuildTest(context.Background(), dir+"/kernel.test", "rollcall/dataplane/kernel"),
 			machine.BuildTest(context.Background(), dir+"/fence.test", "rollcall/dataplane/fence"),
-			machine.BuildTest(context.Background(), dir+"/prober.test", "rollcall/cmd/internal/prober"),
+			machine.BuildTest(context.Background(), dir+"/prober.test", "rollcall/cmd/internal/health/prober"),
 		)
 	}
 	if err != nil {

@@ -1,9 +1,3 @@
-// Package cli implements the rollcall command.
-//
-// Start with run.go, which builds the command tree and maps errors to exit codes. arguments.go, selection.go and
-// output.go hold the code that all commands share. Each command is in the file of the same name, and its helpers are in
-// files with that prefix. The exceptions are membership.go (leave, join, shutdown, found, readmit and recover),
-// compare.go (diff and verify), view.go (watch), key.go (keygen), job.go (run, guard) and arguments.go (completion).
 package cli
 
 import (
@@ -12,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job"
-	"rollcall/cmd/internal/names"
 )
 
 // Run executes a command line with the process's standard streams and environment, and returns the exit code.

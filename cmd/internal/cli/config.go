@@ -16,7 +16,7 @@ import (
 
 	"rollcall/cmd/internal/cli/inventory"
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/view/hostlist"
 )
 

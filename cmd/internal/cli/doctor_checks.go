@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/hostcheck"
+	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/view/publish"
 )
 
@@ -18,7 +18,7 @@ func runHostChecks(ctx context.Context, c *config.Config) (found []finding) {
 	if os.Geteuid() != 0 {
 		return []finding{{name, verdictNote, "the checks were not run", "run rollcall doctor as root"}}
 	}
-	for _, r := range hostcheck.RunOnce(ctx, c.HostCheckOptions()) {
+	for _, r := range hostcheck.RunOnce(ctx, hostcheck.OptionsOf(c)) {
 		verdict := verdictNote
 		if r.Result == publish.CheckPassed {
 			verdict = verdictOK

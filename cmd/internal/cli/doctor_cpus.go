@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/cmd/internal/schedule/softirqd"
+	"rollcall/cmd/internal/health/softirqd"
+	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/dataplane"
 )
 

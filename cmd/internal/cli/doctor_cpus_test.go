@@ -7,8 +7,8 @@ import (
 	"testing/fstest"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/cmd/internal/schedule/softirqd"
+	"rollcall/cmd/internal/health/softirqd"
+	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/tests/must"
 )
 

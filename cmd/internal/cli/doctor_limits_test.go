@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/hostlimits"
+	"rollcall/cmd/internal/health/hostlimits"
 )
 
 func TestDoctorSaysWhichLimitToRaise(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/hostcheck"
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/dataplane"
 	"rollcall/tests/must"
 	"rollcall/view/publish"

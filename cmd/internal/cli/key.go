@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"

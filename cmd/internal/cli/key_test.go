@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )

@@ -2,6 +2,6 @@
 
 package cli
 
-import "rollcall/cmd/internal/manual"
+import "rollcall/cmd/internal/packaging/manual"
 
 func init() { manual.Write(Command(), "1") }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/ping"
+	"rollcall/cmd/internal/health/ping"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"

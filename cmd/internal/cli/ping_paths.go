@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/key"
-	"rollcall/cmd/internal/names"
-	"rollcall/cmd/internal/ping"
+	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/health/ping"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/dataplane/plane"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/view/publish"
 )
 

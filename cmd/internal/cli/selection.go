@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"

@@ -15,8 +15,8 @@ import (
 
 	"rollcall/cmd/internal/cli/slurm"
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/cmd/internal/service"
+	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/host/service"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )

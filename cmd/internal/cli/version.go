@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control"
 	"rollcall/view/publish"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/hostlist"

@@ -3,7 +3,7 @@ package config
 import (
 	"net/netip"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 )
 
 // IsOwnContact reports whether a contact names this node by its host name and RPC port.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 )
 
 // problemsMax is the maximum number of problems that are reported together.

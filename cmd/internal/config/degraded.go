@@ -3,8 +3,6 @@ package config
 import (
 	"slices"
 	"time"
-
-	"rollcall/cmd/internal/hostcheck"
 )
 
 // The values of the keys probes and host_check.
@@ -26,9 +24,9 @@ type Degraded struct {
 }
 
 func (p *problems) checkDegraded(d *Degraded) {
-	if len(d.CheckPaths) > hostcheck.PathsMax {
+	if len(d.CheckPaths) > CheckPathsMax {
 		p.atKey("check_paths", "%d paths; at most %d are allowed, so check the others with a program in check_programs",
-			len(d.CheckPaths), hostcheck.PathsMax)
+			len(d.CheckPaths), CheckPathsMax)
 		return
 	}
 	for i, path := range d.CheckPaths {
@@ -41,7 +39,10 @@ func (p *problems) checkDegraded(d *Degraded) {
 	}
 }
 
-// HostCheckOptions returns the settings of the site's host checks.
-func (d *Degraded) HostCheckOptions() hostcheck.Options {
-	return hostcheck.Options{Programs: d.CheckPrograms, Paths: d.CheckPaths, Interval: d.CheckInterval, Timeout: d.CheckTimeout}
-}
+// These are the defaults and limits of the site's host checks.
+const (
+	DefaultCheckPrograms = "/etc/rollcall/checks.d"
+	DefaultCheckInterval = time.Minute
+	DefaultCheckTimeout  = 30 * time.Second
+	CheckPathsMax        = 8
+)

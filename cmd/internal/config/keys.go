@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/host/cpuset"
 )
 
 // key declares one key of the TOML table that is stored in a T. The declarations are in reference.go.

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/cmd/internal/hostcheck"
 	"rollcall/dataplane"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -323,7 +322,7 @@ var Keys = []Key{{
 	Name:    "check_programs",
 	Usage:   "`PATH` of a program, or a directory of programs, that checks the host",
 	field:   pathField(func(c *Config) *string { return &c.CheckPrograms }),
-	initial: hostcheck.DefaultPrograms,
+	initial: DefaultCheckPrograms,
 	doc: KeyDoc{Text: `A program, or a directory of programs, with the site's own checks of the
 		host. The node is degraded while one of them fails or hangs. The default directory need not exist, so each kind of
 		host can have its own checks.`},
@@ -338,7 +337,7 @@ var Keys = []Key{{
 	Name:    "check_interval",
 	Usage:   "`DURATION` between two checks of those programs and paths",
 	field:   durationField(func(c *Config) *time.Duration { return &c.CheckInterval }, time.Second, time.Hour),
-	initial: hostcheck.DefaultInterval,
+	initial: DefaultCheckInterval,
 	doc: KeyDoc{Text: `The time between two checks of each entry of check_programs and check_paths.
 		A shorter time finds a fault sooner, but disturbs jobs and file servers more often. A check may run up to 5s early, to
 		coincide with the other nodes' periodic work.`},
@@ -346,7 +345,7 @@ var Keys = []Key{{
 	Name:    "check_timeout",
 	Usage:   "`DURATION` after which one of those checks counts as hung",
 	field:   durationField(func(c *Config) *time.Duration { return &c.CheckTimeout }, time.Second, time.Hour),
-	initial: hostcheck.DefaultTimeout,
+	initial: DefaultCheckTimeout,
 	doc: KeyDoc{Text: `How long an entry of check_programs or check_paths may take before it counts as
 		hung. A shorter time finds a hang sooner, but can report a host that is only slow.`},
 }, {

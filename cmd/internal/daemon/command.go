@@ -14,9 +14,9 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
-	"rollcall/cmd/internal/hostcheck"
-	"rollcall/cmd/internal/service"
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/health/hostcheck"
+	"rollcall/cmd/internal/host/service"
+	"rollcall/cmd/internal/packaging/version"
 )
 
 // These are the exit codes for errors.

@@ -14,8 +14,8 @@ import (
 
 	"rollcall/cmd/internal/daemon/api"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/version"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"

@@ -20,11 +20,11 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/hostcheck"
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/tests/must"

@@ -15,9 +15,14 @@
 //   - maintenance: announcements of planned downtime
 //   - snapshot: the state that the loop publishes
 //   - statedir: the files in state_dir
+//   - statuspage: the page that draws the cluster in a browser
 //   - survey: queries that fan out to other daemons
-//   - ../vm/vms: the daemon's part in virtual clusters
+//   - vms: the daemon's part in virtual clusters
+//   - window: the clock by which all daemons do their periodic work simultaneously
 //
 // Package rpc carries the messages between daemons. Functions that exist only for releases 0.1 to 0.4 are in the
 // compat.go files of history, statedir and rpc. Other files contain only single fields and conditions for them.
+//
+// The daemon owns the node's registers and its state_dir. It may import all other parts of cmd/internal except cli and
+// job.
 package daemon

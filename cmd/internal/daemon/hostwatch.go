@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/window"
-	"rollcall/cmd/internal/schedule/softirqd"
+	"rollcall/cmd/internal/health/softirqd"
 )
 
 const (

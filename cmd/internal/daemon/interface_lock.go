@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/unixconn"
+	"rollcall/cmd/internal/host/unixconn"
 )
 
 // lockInterface ensures that this process is the only rollcalld on an interface. The lock is an abstract Unix socket.

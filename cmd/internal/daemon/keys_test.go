@@ -12,7 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/tests/must"

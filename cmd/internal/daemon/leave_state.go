@@ -12,7 +12,7 @@ import (
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 )
 
 // leaveState records whether an operator has asked this node to stay out of the cluster. It survives restarts and

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/internal/hostlimits"
+	"rollcall/cmd/internal/health/hostlimits"
 )
 
 func TestLimitWarningEndsWhenLimitIsRaised(t *testing.T) {

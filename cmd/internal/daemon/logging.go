@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog/diode"
 	"golang.org/x/term"
 
-	"rollcall/cmd/internal/service"
+	"rollcall/cmd/internal/host/service"
 	"rollcall/control"
 	"rollcall/view/hostlist"
 )

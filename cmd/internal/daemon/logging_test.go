@@ -17,7 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/tests/must"

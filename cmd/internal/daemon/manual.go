@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"rollcall/cmd/internal/manual"
+	"rollcall/cmd/internal/packaging/manual"
 )
 
 func init() {

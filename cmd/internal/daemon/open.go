@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/vm/vms"
 	"rollcall/control"
 	"rollcall/dataplane"
 )

@@ -6,8 +6,8 @@ import (
 	"io"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/ports"
-	"rollcall/cmd/internal/sdnotify"
+	"rollcall/cmd/internal/host/ports"
+	"rollcall/cmd/internal/host/sdnotify"
 	"rollcall/dataplane"
 )
 

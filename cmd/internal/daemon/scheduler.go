@@ -11,8 +11,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/schedule"
-	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/host/schedule"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/schedule"
-	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/host/schedule"
 	"rollcall/tests/must"
 )
 

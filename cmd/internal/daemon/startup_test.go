@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/key"
 	"rollcall/control"
 	"rollcall/tests/must"
 	"rollcall/view/publish"

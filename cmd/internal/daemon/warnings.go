@@ -11,9 +11,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/health/softirqd"
+	"rollcall/cmd/internal/host/trusted"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/schedule/softirqd"
-	"rollcall/cmd/internal/trusted"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/names"
 	"rollcall/view"
 	"rollcall/view/publish"
 )

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/internal/unixconn"
+	"rollcall/cmd/internal/host/unixconn"
 )
 
 // A rank joins its node's guard through an abstract Unix socket, the entrance. The rank sends the number of its plan,

@@ -14,9 +14,9 @@ import (
 	"strconv"
 	"strings"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view"
 	"rollcall/view/hostlist"

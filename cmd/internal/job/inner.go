@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/view/publish"
 )
 

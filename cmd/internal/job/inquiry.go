@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/names"
 	"rollcall/view"
 	"rollcall/view/publish"
 )

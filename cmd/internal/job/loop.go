@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 )
 
 // workload is the set of processes that a loop controls: a wrapper's command, or the ranks of a guard.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/view/hostlist"
 )
 

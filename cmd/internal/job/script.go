@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 )
 
 // scriptVariable holds the ID of the Slurm job whose script already runs under a wrapper. A job that the script submits

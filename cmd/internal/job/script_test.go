@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/tests/must"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 )
 
 // startServer serves the guards of a job with the nodes a and b, and returns what they need to connect.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
-	"rollcall/cmd/internal/job/proctree"
 )
 
 // A rank that ssh has started inherits nothing from its job, so a guard takes the user's new sessions from the batch

@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
-	"rollcall/cmd/internal/names"
 )
 
 // setup is everything that a wrapper works out before it starts the command.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/names"
 	"rollcall/view/hostlist"
 )
 

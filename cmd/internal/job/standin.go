@@ -13,8 +13,8 @@ import (
 	"strings"
 	"syscall"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/cmd/internal/job/slurm"
 )
 

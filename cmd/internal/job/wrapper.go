@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/proctree"
 	"rollcall/cmd/internal/job/slurm"
 )
 

@@ -7,8 +7,8 @@ cd "$(dirname "$0")/../../.."
 
 nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 # The newest version that builds with Go 1.26.
 
-VERSION=$(cmd/internal/version/describe.sh package)
-SOURCE_DATE_EPOCH=$(cmd/internal/version/describe.sh time)
+VERSION=$(cmd/internal/packaging/version/describe.sh package)
+SOURCE_DATE_EPOCH=$(cmd/internal/packaging/version/describe.sh time)
 ARCH=$(go env GOARCH)
 MAINTAINER="${DEBFULLNAME:-Rollcall maintainers} <${DEBEMAIL:-rollcall@example.org}>"
 export VERSION SOURCE_DATE_EPOCH ARCH MAINTAINER

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/control"
 	"rollcall/tests/must"
 )

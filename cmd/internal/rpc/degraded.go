@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 	"rollcall/tests/must"
 )

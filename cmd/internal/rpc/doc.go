@@ -58,4 +58,7 @@
 // response announces the server's protocol version, and the sender converts a rejected message to that version
 // (versions.go). If that does not help, the sender logs a warning. Unknown fields in the response to a query are
 // ignored.
+//
+// The package owns the TCP connections between daemons, and calls the daemon only through the functions in Server and
+// Sender. It may import health, config and host.
 package rpc

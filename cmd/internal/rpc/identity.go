@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 )
 
 // Identity holds the TLS credentials with which a node proves that it has the cluster key and verifies that its peers

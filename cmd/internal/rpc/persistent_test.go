@@ -14,7 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/control"
 	"rollcall/tests/must"
 )

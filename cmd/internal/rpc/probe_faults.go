@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rollcall/cmd/internal/hostlimits"
+	"rollcall/cmd/internal/health/hostlimits"
 	"rollcall/control"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 )
 

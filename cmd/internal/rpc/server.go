@@ -16,8 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/ports"
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/host/ports"
 	"rollcall/control"
 	"rollcall/view/publish"
 )

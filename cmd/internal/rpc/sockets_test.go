@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/tests/must"
 )
 

@@ -1,7 +1,6 @@
 // Package vm has no code. Its subdirectories contain the packages that only VM hosting needs. If you maintain the
 // membership service, you can skip them, because VM hosting builds on the view and takes no part in deciding it.
 //
-//   - vms is the part of rollcalld that connects operators, the agreed table of virtual clusters and rollcall-vmd.
 //   - vmd is rollcall-vmd, which runs the VMs of one host. Its subdirectories drive QEMU and libvirt. Start here.
 //   - vmhost defines the files and checks that rollcall-vmd shares with rollcalld and rollcall doctor.
 //   - image validates the files that a VM boots from.
@@ -11,9 +10,12 @@
 // state with its package:
 //
 //   - control/virtual is the table of virtual clusters, and control/internal/placement assigns VMs to hosts.
+//   - cmd/internal/daemon/vms connects operators, the agreed table of virtual clusters and rollcall-vmd.
 //   - dataplane/fence blocks the network traffic of a VM that its host may no longer run.
 //   - In cmd/internal/cli, the files vc*.go implement rollcall vc. The files doctor_vms.go, doctor_storage.go and
 //     doctor_migration.go check a VM host.
 //   - tests/site/vms tests VM hosting with real guests, and tests/world/vms simulates it. In contrast, tests/vm uses
 //     VMs only to test Rollcall on other kernels.
+//
+// This part owns the QEMU processes and their disks. It may import rpc, packaging, config and host.
 package vm

@@ -1,5 +1,5 @@
 # Unit tests of the alert rules for healthy and unhealthy clusters. Run them with `promtool test rules`.
-rule_files: [../../../cmd/internal/monitoring/alerts.yml]
+rule_files: [../../../cmd/internal/packaging/monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:

@@ -1,3 +1,3 @@
-// Package monitoring tests Rollcall's alert rules and dashboard queries (cmd/internal/monitoring) with Debian's
-// Prometheus, which scrapes the daemons of a lab.
+// Package monitoring tests Rollcall's alert rules and dashboard queries (cmd/internal/packaging/monitoring) with
+// Debian's Prometheus, which scrapes the daemons of a lab.
 package monitoring

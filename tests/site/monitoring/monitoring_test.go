@@ -25,8 +25,8 @@ const waitTimeout = 2 * time.Minute
 
 // alerts and dashboard are the files that operators install.
 const (
-	alerts    = "../../../cmd/internal/monitoring/alerts.yml"
-	dashboard = "../../../cmd/internal/monitoring/dashboard.json"
+	alerts    = "../../../cmd/internal/packaging/monitoring/alerts.yml"
+	dashboard = "../../../cmd/internal/packaging/monitoring/dashboard.json"
 )
 
 func requireSite(t *testing.T) {

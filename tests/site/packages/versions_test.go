@@ -42,16 +42,16 @@ type versionRepository struct {
 // newVersionRepository sets the version number to 0.5, so that the tests need no change for a release.
 func newVersionRepository(t *testing.T) versionRepository {
 	r := versionRepository{t, t.TempDir()}
-	run(t, "cp", "-r", "--parents", ".gitattributes", "cmd/internal/version", r.dir)
-	const main = `package main; import "rollcall/cmd/internal/version"; func main() { println(version.String()) }`
+	run(t, "cp", "-r", "--parents", ".gitattributes", "cmd/internal/packaging/version", r.dir)
+	const main = `package main; import "rollcall/cmd/internal/packaging/version"; func main() { println(version.String()) }`
 	must.Do(t, os.WriteFile(filepath.Join(r.dir, "cmd/main.go"), []byte(main), 0o644))
-	shell(t, r.dir, `git init -q; go mod init rollcall; echo '$Format:%ct %H$' >cmd/internal/version/archived.txt`)
+	shell(t, r.dir, `git init -q; go mod init rollcall; echo '$Format:%ct %H$' >cmd/internal/packaging/version/archived.txt`)
 	r.setNumber("0.5")
 	return r
 }
 
 func (r versionRepository) setNumber(number string) {
-	shell(r.T, r.dir, `sed -i 's/^const Number = .*/const Number = "`+number+`"/' cmd/internal/version/version.go`)
+	shell(r.T, r.dir, `sed -i 's/^const Number = .*/const Number = "`+number+`"/' cmd/internal/packaging/version/version.go`)
 }
 
 func (r versionRepository) commit(date string) {
@@ -62,7 +62,7 @@ func (r versionRepository) commit(date string) {
 // describe returns a fact about the tree in dir, as describe.sh prints it.
 func describe(t *testing.T, dir, fact string) string {
 	t.Helper()
-	return shell(t, dir, "cmd/internal/version/describe.sh "+fact)
+	return shell(t, dir, "cmd/internal/packaging/version/describe.sh "+fact)
 }
 
 // TestVersionOfEachKindOfTree checks that the Makefile's script and a plain go build find the same version.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 	"rollcall/view/hostlist"
 )

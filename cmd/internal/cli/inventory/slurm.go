@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 	"rollcall/view/hostlist"
 )

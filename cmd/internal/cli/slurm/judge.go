@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/control"
 	"rollcall/view"
 	"rollcall/view/publish"

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 )
 
 // RateLimit is the state of the rate limit on setting nodes DOWN and draining them.

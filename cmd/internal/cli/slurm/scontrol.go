@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rollcall/cmd/internal/names"
+	"rollcall/cmd/internal/host/names"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/statuspage"
+	"rollcall/cmd/internal/daemon/statuspage"
 	"rollcall/view/publish"
 )
 

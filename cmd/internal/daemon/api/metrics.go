@@ -13,7 +13,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control"
 	"rollcall/view"
 	"rollcall/view/publish"

@@ -18,7 +18,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/dataplane"
@@ -181,7 +181,7 @@ func TestVMsAreReportedOnce(t *testing.T) {
 func TestMonitoringUsesOnlyExistingMetrics(t *testing.T) {
 	golden, err := os.ReadFile("testdata/metrics")
 	must.Do(t, err)
-	for _, path := range []string{"../../monitoring/alerts.yml", "../../monitoring/dashboard.json"} {
+	for _, path := range []string{"../../packaging/monitoring/alerts.yml", "../../packaging/monitoring/dashboard.json"} {
 		text, err := os.ReadFile(path)
 		must.Do(t, err)
 		names := regexp.MustCompile(`\brollcall_\w+`).FindAllString(string(text), -1)
@@ -198,7 +198,7 @@ func TestMonitoringUsesOnlyExistingMetrics(t *testing.T) {
 
 // Each alert that a faulty link can raise names the network among its causes.
 func TestAlertsNameNetworkFaults(t *testing.T) {
-	text, err := os.ReadFile("../../monitoring/alerts.yml")
+	text, err := os.ReadFile("../../packaging/monitoring/alerts.yml")
 	must.Do(t, err)
 	for _, alert := range []string{"RollcallForeignFrames", "RollcallNodeCutOff", "RollcallDaemonUnreachable"} {
 		description := regexp.MustCompile(`(?s)alert: ` + alert + `\n.*?description: ([^\n]*)`).FindSubmatch(text)

@@ -14,8 +14,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/version"
 	"rollcall/control"
 	"rollcall/control/awaiting"
 	"rollcall/dataplane"

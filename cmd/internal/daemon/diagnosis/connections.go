@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/schedule/quiet"
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/host/quiet"
 	"rollcall/control"
 	"rollcall/view"
 )

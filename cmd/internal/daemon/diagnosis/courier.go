@@ -6,7 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 )
 

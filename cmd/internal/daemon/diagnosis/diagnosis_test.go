@@ -16,7 +16,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/tests/must"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 )
 
 // patterns says what distinguishes each network symptom from random loss.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/view/publish"
 )
 

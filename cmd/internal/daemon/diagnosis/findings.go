@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/hostcheck"
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/view/publish"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 	"rollcall/view"
 )

@@ -7,8 +7,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/prober"
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/health/prober"
 	"rollcall/dataplane"
 	"rollcall/view"
 	"rollcall/view/publish"

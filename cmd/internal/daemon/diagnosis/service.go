@@ -20,10 +20,10 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/window"
-	"rollcall/cmd/internal/degraded"
-	"rollcall/cmd/internal/hostcheck"
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/health/hostcheck"
+	"rollcall/cmd/internal/host/quiet"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/cmd/internal/schedule/quiet"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
@@ -156,7 +156,7 @@ func (s *Service) Run(ctx context.Context) {
 	defer hostCheck.Wait()
 	defer s.pinger.close()
 	if cfg := s.State.Config; cfg.HostCheck == config.On {
-		options := cfg.HostCheckOptions()
+		options := hostcheck.OptionsOf(cfg)
 		options.LockFile, options.Align = cfg.Socket+".checks", s.Clock.Align
 		hostCheck.Go(func() { s.checker.Run(ctx, options) })
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )

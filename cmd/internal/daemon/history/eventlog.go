@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 	"rollcall/view/publish"
 )

@@ -17,7 +17,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/trusted"
+	"rollcall/cmd/internal/host/trusted"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/host/schedule"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/internal/schedule"
+	"rollcall/cmd/internal/host/schedule"
 	"rollcall/view"
 )
 

@@ -1,7 +1,7 @@
 package snapshot
 
 import (
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/control"
 )
 

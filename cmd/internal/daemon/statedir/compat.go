@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 )
 

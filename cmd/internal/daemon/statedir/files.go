@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 )
 

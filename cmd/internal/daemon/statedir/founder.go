@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 )
 

@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/cmd/internal/degraded"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/view/hostlist"
 )
 

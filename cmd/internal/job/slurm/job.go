@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/view/hostlist"
 )
 

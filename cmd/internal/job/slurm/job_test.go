@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/host/proctree"
 )
 
 func TestSlotsFollowTasksPerNode(t *testing.T) {

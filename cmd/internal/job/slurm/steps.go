@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/internal/job/proctree"
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/view/hostlist"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 )
 
 // Image describes a disk image.

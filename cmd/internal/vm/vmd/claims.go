@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 )
 
 // A host that is cut off from the cluster keeps running its VMs, and so keeps the locks on their shared disks. A host

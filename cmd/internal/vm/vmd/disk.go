@@ -10,7 +10,7 @@ import (
 	"slices"
 	"syscall"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 )
 

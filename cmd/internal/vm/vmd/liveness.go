@@ -8,7 +8,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
-	"rollcall/cmd/internal/sdnotify"
+	"rollcall/cmd/internal/host/sdnotify"
 	"rollcall/cmd/internal/vm/vmhost"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/schedule/cpuset"
-	"rollcall/cmd/internal/service"
-	"rollcall/cmd/internal/version"
+	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/host/service"
+	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/view/publish"
 )

@@ -2,6 +2,6 @@
 
 package vmd
 
-import "rollcall/cmd/internal/manual"
+import "rollcall/cmd/internal/packaging/manual"
 
 func init() { manual.Write(command(), "8") }

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/rpc"
 )
 

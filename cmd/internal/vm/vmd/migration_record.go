@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )

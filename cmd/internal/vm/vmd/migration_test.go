@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/key"
+	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/tests/must"
 	"rollcall/view/publish"

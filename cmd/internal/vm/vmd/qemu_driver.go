@@ -12,8 +12,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/key"
-	"rollcall/cmd/internal/schedule/cpuset"
+	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/vm/vmd/libvirt"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/cmd/internal/vm/vmhost"

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/vmhost"
 )
 

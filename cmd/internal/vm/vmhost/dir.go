@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"rollcall/cmd/internal/trusted"
+	"rollcall/cmd/internal/host/trusted"
 )
 
 // CheckDir returns an error with a remedy if dir is not fit to hold the directories of VMs. If dir does not exist, it

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/cmd/internal/disk"
+	"rollcall/cmd/internal/host/disk"
 )
 
 // process identifies a process uniquely. The PID alone is not enough, because the kernel reuses it.

@@ -1,0 +1,81 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/control/virtual"
+	"rollcall/view/publish"
+)
+
+// hostOnlyOrders are the kinds of order with which hosts report on their VMs. Operators must not submit them.
+var hostOnlyOrders = []virtual.OrderKind{
+	virtual.OrderRelease, virtual.OrderFail, virtual.OrderRun, virtual.OrderAway, virtual.OrderBack, virtual.OrderMoved, virtual.OrderStay,
+}
+
+// Provide implements publish.Provider. It validates an operator's command, submits it, and waits for the outcome.
+func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
+	in := s.Installed()
+	switch {
+	case len(s.Config.Virtual.Hosts) == 0:
+		return errNoVMs
+	case in == nil:
+		return snapshot.ErrNoView
+	case s.GroupStatus().Role == "left":
+		return errors.New("this node has left the cluster: run the command on a member")
+	}
+	if o.Kind == cancelKind {
+		return s.cancelMigrations(ctx, o.Names)
+	}
+	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
+	if slices.Contains(hostOnlyOrders, order.Kind) {
+		return fmt.Errorf("%s is not an operator command", order.Kind)
+	}
+	if order.Kind == virtual.OrderRestore {
+		return errors.New("a restore needs a retained disk: use rollcall vc disks restore")
+	}
+	if o.Spec != nil {
+		spec := virtual.Spec(*o.Spec)
+		for _, path := range []*string{&spec.Image, &spec.UserData, &spec.Kernel, &spec.Initrd} {
+			if *path != "" && !filepath.IsAbs(*path) {
+				*path = filepath.Join(s.Config.Virtual.Images, *path)
+			}
+		}
+		order.Spec, order.Key = &spec, string(key.Ring{key.Generate()}.Text())
+	}
+	if order.Spec != nil || order.Kind == virtual.OrderScale {
+		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
+	}
+	unknown := ""
+	if order.Kind == virtual.OrderStart || order.Kind == virtual.OrderStop || order.Kind == virtual.OrderMove {
+		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
+		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
+			order.Names, unknown = known, others
+		}
+	}
+	before := s.Table()
+	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.
+		return fmt.Errorf("the command was abandoned before it was submitted: %w", err)
+	}
+	if err := s.client.submit(ctx, &order); err != nil {
+		if valid, _ := s.Lease(s.Installed().Cluster); !valid {
+			return fmt.Errorf("this node has no valid view, so it cannot get commands confirmed: %w", err)
+		}
+		return err
+	}
+	if order.Kind == virtual.OrderDrain {
+		s.retryDrains(ctx, before, order.Names)
+	}
+	if unknown != "" {
+		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", order.Kind, unknown)
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package hostlimits
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/tests/must"
+)
+
+var linuxDefaults = Limits{NeighborsIPv4: 1024, NeighborsIPv6: 1024, OpenFiles: 4096, AcceptBacklog: 4096, InputBacklog: 1000}
+
+func clusterOf(groups, size, rails int) *config.Config {
+	c := &config.Config{Groups: make([]config.Group, groups), Interfaces: make([]string, rails)}
+	for i := range c.Groups {
+		c.Groups[i].Nodes = make([]string, size)
+	}
+	return c
+}
+
+func TestCheckReportsLimitsThatAreTooLow(t *testing.T) {
+	for name, c := range map[string]struct {
+		limits  Limits
+		cluster *config.Config
+		want    string
+	}{
+		"one full group": {linuxDefaults, clusterOf(1, 256, 1), ""},
+		"exactly enough": {linuxDefaults, clusterOf(3, 256, 1), ""},
+		"rails count":    {Limits{NeighborsIPv6: 1024}, clusterOf(3, 256, 2), "net.ipv6.neigh.default.gc_thresh3=1792 "},
+		"unknown limits": {Limits{}, clusterOf(248, 256, 4), ""},
+		"small TCP backlogs": {Limits{AcceptBacklog: 128, SYNBacklog: 128},
+			clusterOf(1, 256, 1), "net.core.somaxconn=256 net.ipv4.tcp_max_syn_backlog=256 "},
+		"the largest cluster": {linuxDefaults, clusterOf(248, 256, 2),
+			"net.ipv4.neigh.default.gc_thresh3=127232 net.ipv6.neigh.default.gc_thresh3=127232 LimitNOFILE=12544 net.core.netdev_max_backlog=1020 "},
+	} {
+		got := ""
+		for _, s := range c.limits.Check(c.cluster) {
+			setting := fmt.Sprintf("%s=%d", s.Name, s.Need)
+			if got += setting + " "; !strings.Contains(s.Remedy(), setting) {
+				t.Errorf("%s: the remedy %q does not contain %s", name, s.Remedy(), setting)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestPackagedLimitsSufficeForLargestCluster(t *testing.T) {
+	settings := map[string]uint64{}
+	for _, file := range []string{"../../packaging/sysctl.conf", "../../packaging/rollcalld.service"} {
+		b, err := os.ReadFile(file)
+		must.Do(t, err)
+		for line := range strings.Lines(string(b)) {
+			name, value, _ := strings.Cut(strings.TrimPrefix(line, "-"), "=")
+			hard := value[strings.IndexByte(value, ':')+1:]
+			settings[strings.TrimSpace(name)], _ = strconv.ParseUint(strings.TrimSpace(hard), 10, 64)
+		}
+	}
+	for _, s := range linuxDefaults.Check(clusterOf(config.GroupsMax, config.GroupNodesMax, 4)) {
+		if settings[s.Name] < s.Need {
+			t.Errorf("the package sets %s to %d, want at least %d", s.Name, settings[s.Name], s.Need)
+		}
+	}
+}
+
+func TestReadAgreesWithProc(t *testing.T) {
+	want := sysctl(neighborsIPv4)
+	if want == 0 {
+		t.Skip("/proc shows the neighbor table's limit only in the initial network namespace")
+	}
+	l := Read(&config.Config{Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}})
+	if l.NeighborsIPv4 != want || l.NeighborsIPv6 != 0 || l.OpenFiles == 0 || l.AcceptBacklog == 0 {
+		t.Errorf("got %+v, want %d IPv4 neighbors and no limit for IPv6", l, want)
+	}
+}
+
+func TestReadFindsAddressFamilyOfInterface(t *testing.T) {
+	if l := Read(&config.Config{Interfaces: []string{"lo", "no-such-link"}}); l.NeighborsIPv4 == 0 {
+		t.Errorf("got %+v, want a limit for IPv4", l)
+	}
+}
+
+func FuzzNeighborTableUpdate(f *testing.F) {
+	dump, err := syscall.NetlinkRIB(unix.RTM_GETNEIGHTBL, unix.AF_UNSPEC)
+	must.Do(f, err)
+	f.Add(dump[unix.SizeofNlMsghdr+sizeofNdtmsg:])
+	f.Fuzz(func(_ *testing.T, b []byte) { new(NeighborTable).update(b) })
+}

@@ -1,0 +1,10 @@
+// Package host has no code. Its subdirectories are the commands' tools for the local operating system. They know
+// nothing of the configuration or of other daemons, and import no other part of cmd/internal.
+//
+//   - disk reads and writes whole files, and trusted checks which users could replace one.
+//   - schedule sets the priority of threads, cpuset chooses their CPUs, and quiet keeps Go's runtime asleep.
+//   - proctree runs a command and ends its descendants.
+//   - names matches and resolves host names.
+//   - ports and unixconn keep ordinary users off the commands' sockets.
+//   - sdnotify and service connect a process to systemd and to its log.
+package host

@@ -1,0 +1,23 @@
+// Package job implements `rollcall run`, a wrapper that ends or restarts a parallel job when one of its nodes is lost.
+// The comment of package policy describes the design.
+//
+// Package policy makes all decisions, and this package connects it to the outside. setup.go and identify.go work out
+// the job's nodes and the wrapper's role, and loop.go is the event loop of every role. The loop controls either a
+// command (wrapper.go, command.go, input.go) or the ranks of one node (guard.go), which join the guard through inner.go
+// and entrance.go. cluster.go reads the view, inquiry.go asks about missing nodes, and findings.go about degraded ones.
+// The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). cover.go starts the
+// guards, sessions.go helps them to find ranks that ssh has started, and environment.go passes the job to the command.
+//
+// Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
+// scheduler.go reads and shrinks the allocation, script.go repeats a whole batch script, and trial.go and standin.go
+// notice that a restart has failed. loss.go offers the rule for a lost node to other programs.
+//
+// A waiting wrapper or guard sends nothing over the network, and a new view wakes it through the mapped view. It also
+// wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon
+// could not report that. A guard is not the parent of its ranks, so their signals and exit codes are those of a plain
+// job. It finds them in /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag). It
+// searches during the grace period, so that a pause takes little time.
+//
+// This part owns a job's processes and its directory. It runs with the rights of the job's user, and reaches the daemon
+// only through view/publish. Of the other parts of cmd/internal, it may import only host.
+package job

@@ -1,0 +1,9 @@
+// Package packaging has no code. The directory contains what is shipped next to the programs: the systemd units, the
+// example configuration, and the scripts that install them and build the packages. The file "files" lists it all.
+//
+//   - version knows the version of this build.
+//   - manual generates the man pages, the completions and the reference.
+//   - monitoring contains the alert rules and the dashboard.
+//
+// Of the other parts of cmd/internal, these packages may import only config.
+package packaging

@@ -1,0 +1,22 @@
+package tidy
+
+import "testing"
+
+func TestImportsBetweenPartsPointOneWay(t *testing.T) {
+	for _, c := range []struct {
+		file, imported string
+		allowed        bool
+	}{
+		{"daemon/vms/a.go", "vm/image", true},
+		{"vm/image/a.go", "daemon/snapshot", false},
+		{"vm/image/a_test.go", "daemon/snapshot", true},
+		{"host/cpuset/a.go", "host/schedule", true},
+		{"host/schedule/a.go", "config", false},
+		{"cli/a.go", "unlisted", false},
+	} {
+		why := importViolation(&File{Path: "cmd/internal/" + c.file}, Module+"/cmd/internal/"+c.imported)
+		if (why == "") != c.allowed {
+			t.Errorf("%s imports %s: got %q, want allowed = %v", c.file, c.imported, why, c.allowed)
+		}
+	}
+}
