@@ -16,7 +16,7 @@ func largeCommand() *cobra.Command {
 		Long: `Form a cluster of real daemons, and measure its CPU time and memory at rest. Then crash a member,
 a group leader, the root and a whole group, and print how long the survivors take to agree.
 
-The daemons run without real-time priority. The default size needs two CPUs and 16 GB of memory.
+The daemons run without real-time priority. Use an idle host with about 15 MB of memory per node.
 The exit status is 1 if the nodes do not agree, or if the formed cluster removes a healthy node.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return large.Run(c.Context(), c.OutOrStdout(), p) },
