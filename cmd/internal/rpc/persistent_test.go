@@ -220,3 +220,18 @@ func TestRootOfLargestClusterKeepsAllConnections(t *testing.T) {
 		t.Errorf("%d of %d peers did not keep their first connection", len(reopened), rootCallees)
 	}
 }
+
+// A script may announce maintenance node by node, and a leader forwards each announcement to its whole group.
+func TestAnnouncementsShareOneConnection(t *testing.T) {
+	k := key.Generate()
+	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+	for range 5 {
+		// The invalid scope keeps the request from the daemon's handler, which a testPeer lacks.
+		if _, err := a.PushAnnouncements(t.Context(), b.address, Scope("invalid"), &Announcements{}); isNetworkError(err) {
+			t.Fatal(err)
+		}
+	}
+	if n := b.accepted.Load(); n != 1 {
+		t.Errorf("5 announcements opened %d connections, want 1", n)
+	}
+}

@@ -24,6 +24,9 @@ type query[A, D any] struct {
 	body    func(A) any
 	bodyMax int64
 
+	// idempotent is set if a POST may arrive twice. Any other POST needs a new connection.
+	idempotent bool
+
 	// parse decodes the arguments on the server, which returns its error with status 400. It is nil if A is none.
 	parse func(*http.Request) (A, error)
 
@@ -60,7 +63,7 @@ func (q *query[A, D]) send(ctx context.Context, s *Sender, to string, args A) (*
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil})
+	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil || q.idempotent})
 }
 
 // register adds the query's handler to mux. Only clients with a current cluster key get an answer.
