@@ -43,7 +43,7 @@
 //
 // Messages and queries to a peer share its connections (client.go). An idle outbound connection has no goroutine and no
 // timer, so the sender learns only with the next request that the peer has closed it, and then repeats that request on
-// a new connection. Only consoles and clusters with several rails use TCP keep-alives.
+// a new connection. Only the client sends TCP keep-alives, except on a console.
 //
 // The connections that a failover will need are opened in advance, in both directions (persistent.go). A connection
 // attempt that has had no answer restarts when a message from that peer shows that its host is back (redial.go).

@@ -205,7 +205,6 @@ func (s *Sender) OpenConsole(ctx context.Context, to, vm string) (io.ReadWriteCl
 	}
 	response, usable, err := c.roundTrip(request{Request: r, responseMax: errorTextMax}, deadline)
 	if usable && response.StatusCode == http.StatusSwitchingProtocols {
-		setTCPKeepAlive(c.NetConn().(*gatedConn).Conn, true)
 		return c, nil
 	}
 	c.abort()

@@ -99,14 +99,13 @@ func (t *railTable) dial(ctx context.Context, network, address string) (net.Conn
 		return nil, err
 	}
 	for i, railAddress := range all {
-		d := net.Dialer{Timeout: dialTimeout, LocalAddr: t.local, Control: t.prepareDial}
+		d := net.Dialer{Timeout: dialTimeout, KeepAlive: t.tcpKeepAliveAfter(), LocalAddr: t.local, Control: t.prepareDial}
 		if i < len(all)-1 {
 			d.Timeout = tryTimeout
 		}
 		c, err := d.DialContext(ctx, network, railAddress)
 		if err == nil {
 			t.prefer(address, railAddress)
-			setTCPKeepAlive(c, t.anyMultiRail()) // The probes find a dead rail before a message has to wait for it.
 			return c, nil
 		}
 		errs = append(errs, err)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -36,9 +37,19 @@ func (t *railTable) prepareDial(_, _ string, c syscall.RawConn) error {
 	return setTCPOption(c, "TCP_USER_TIMEOUT", unix.TCP_USER_TIMEOUT, int(stallTimeout.Milliseconds()))
 }
 
+// tcpKeepAliveAfter returns the idle time after which the kernel probes an outbound connection. Without probes, a
+// stateful firewall could forget a persistent connection, and drop the first message of a failover. With several rails,
+// the probes also find a dead rail before a message has to wait for it.
+func (t *railTable) tcpKeepAliveAfter() time.Duration {
+	if t.anyMultiRail() {
+		return 15 * time.Second
+	}
+	return time.Minute
+}
+
 // setTCPKeepAlive turns the kernel's keep-alive probes on or off. Go turns them on for every connection, and they then
-// interrupt both hosts every 15 seconds. Most connections do not need them, because every request has a deadline and
-// idle connections expire.
+// interrupt both hosts every 15 seconds. Most inbound connections do not need them, because every request has a
+// deadline and idle connections expire.
 func setTCPKeepAlive(c net.Conn, on bool) {
 	if tcp, ok := c.(interface{ SetKeepAlive(bool) error }); ok {
 		_ = tcp.SetKeepAlive(on) // This fails only if the connection is closed.

@@ -52,10 +52,10 @@ func segmentSize(t *testing.T, c net.Conn) (size int) {
 	return size
 }
 
-// An idle connection causes no packets, unless the client must notice that a rail has failed.
-func TestOnlyMultiRailClientsSendTCPKeepAlives(t *testing.T) {
+// An idle connection causes few packets, but enough that a stateful firewall remembers it.
+func TestOnlyClientsSendTCPKeepAlives(t *testing.T) {
 	k := key.Generate()
-	for _, multiRail := range []bool{false, true} {
+	for multiRail, want := range map[bool]int{false: 60, true: 15} {
 		a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 		if multiRail {
 			a.rails.byAddress = map[string][]string{b.address: {b.address, b.address}}
@@ -66,18 +66,21 @@ func TestOnlyMultiRailClientsSendTCPKeepAlives(t *testing.T) {
 		b.server.inbound.mu.Lock()
 		accepted, _ := b.server.inbound.pools[poolPriority].oldest()
 		b.server.inbound.mu.Unlock()
-		client, server := sendsKeepAlives(t, dialed.NetConn().(*gatedConn).Conn), sendsKeepAlives(t, accepted.Conn)
-		if client != multiRail || server {
-			t.Errorf("several rails: %v; SO_KEEPALIVE is %v on the client and %v on the server", multiRail, client, server)
+		client, server := keepAliveSeconds(t, dialed.NetConn().(*gatedConn).Conn), keepAliveSeconds(t, accepted.Conn)
+		if client != want || server != 0 {
+			t.Errorf("several rails: %v; the client probes after %d s and the server after %d s, want %d and 0", multiRail, client, server, want)
 		}
 	}
 }
 
-func sendsKeepAlives(t *testing.T, c net.Conn) bool {
+// keepAliveSeconds returns the idle time before a TCP keep-alive, or 0 if the connection sends none.
+func keepAliveSeconds(t *testing.T, c net.Conn) int {
 	raw, err := c.(syscall.Conn).SyscallConn()
 	must.Do(t, err)
-	var on int
+	var on, idle int
 	must.Do(t, raw.Control(func(fd uintptr) { on, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE) }))
 	must.Do(t, err)
-	return on != 0
+	must.Do(t, raw.Control(func(fd uintptr) { idle, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPIDLE) }))
+	must.Do(t, err)
+	return on * idle
 }
