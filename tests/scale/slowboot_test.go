@@ -34,3 +34,23 @@ func TestSlowBootSharesEpochs(t *testing.T) {
 	converge("the return", 2*time.Second)
 	must.Do(t, w.failure)
 }
+
+// TestGroupThatFailsDuringSlowBootIsRemovedPromptly crashes a group whose newest members still wait for an epoch. The
+// root needs their addresses too, because it otherwise cannot show that the group is gone.
+func TestGroupThatFailsDuringSlowBootIsRemovedPromptly(t *testing.T) {
+	const groups, perGroup, booted = 5, 20, 86
+	w := New(Options{Shape: Shape{1, groups, perGroup}, Seed: 1})
+	for i := range booted {
+		w.Run(400*time.Millisecond, nil)
+		w.hosts[i%groups*perGroup+i/groups].boot()
+	}
+	w.Run(100*time.Millisecond, nil)
+	const last = groups - 1
+	for i := range perGroup {
+		w.hosts[last*perGroup+i].crash()
+	}
+	if !w.Run(2*time.Second, func() bool { return w.hosts[0].view.Group(last) == nil }) {
+		t.Error("the group is still in the view 2 s after its crash")
+	}
+	must.Do(t, w.failure)
+}
