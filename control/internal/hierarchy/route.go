@@ -142,9 +142,6 @@ func (h *Host) RouteInvite(m *protocol.Message) protocol.PlaceSet {
 // RouteGroupState stores a part of a group's state. No node receives the message.
 func (h *Host) RouteGroupState(m *protocol.Message) protocol.PlaceSet {
 	h.states.receive(h.hostState, m)
-	if m.Level == 0 { // The group may have new members.
-		h.prober.checkedEpoch = nil
-	}
 	return 0
 }
 

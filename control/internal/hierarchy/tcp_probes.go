@@ -86,7 +86,7 @@ func (t *probeTable) at(slot uint16) *groupProbe {
 	return t[slot]
 }
 
-// learnAddresses requests the roster of each child group that is in epoch c and has members with unknown addresses.
+// learnAddresses requests the roster of each child group that has members in epoch c whose addresses are unknown.
 func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 	n := h.nodes[rules.SeatAt(1)]
 	if n == nil || c == nil || h.memberIn(c.Instance, rules.SeatAt(1)) == nil {
@@ -100,6 +100,10 @@ func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 	if c.Top == gp.checkedEpoch && (gp.recheckAt == 0 || h.waitsUntil(gp.recheckAt)) {
 		return
 	}
+	var complete *view.Group // an epoch for which all addresses are known
+	if gp.recheckAt == 0 {
+		complete = gp.checkedEpoch
+	}
 	gp.checkedEpoch, gp.recheckAt = c.Top, 0
 	groups := c.Top.Find(1, n.Config().Group)
 	if groups == nil {
@@ -112,13 +116,12 @@ func (gp *groupProber) learnAddresses(h *hostState, c *view.ClusterView) {
 			continue
 		}
 		_, slot := rules.Parent(g.Number)
-		if next := h.children[1].States[slot]; next != nil && next.Newer(g) {
-			g = next // The probes use this state, which may wait seconds for its epoch.
-		}
 		d := gp.addresses[slot]
 		if d == nil {
 			d = &groupAddresses{askAt: h.now.Add(pace)}
 			gp.addresses[slot] = d
+		} else if complete.Find(0, g.Number) == g {
+			continue
 		}
 		if d.covers(g) {
 			d.incomplete = 0

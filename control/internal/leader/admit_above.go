@@ -96,14 +96,10 @@ func (ad *admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
 }
 
 // JoinWindow returns how long requests are collected for one roster. It is zero if a child group waits for its
-// leader, if the cluster has no nodes yet, or if every allowed node has asked. It is longer while nodes keep joining a
-// group (see paceGrowth).
+// leader, if the cluster has no nodes yet, or if every allowed node has asked.
 func (ad *admitter) JoinWindow(n *member.State) time.Duration {
-	switch {
-	case ad.awaitsLeader() || n.Children != nil && n.Children.IsEmpty() || ad.allAsked(n):
+	if ad.awaitsLeader() || n.Children != nil && n.Children.IsEmpty() || ad.allAsked(n) {
 		return 0
-	case n.Cfg.Level == 0:
-		return max(n.Cfg.JoinWindow, ad.proposer.growAt.Since(ad.batch.since))
 	}
 	return n.Cfg.JoinWindow
 }

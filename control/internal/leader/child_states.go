@@ -17,7 +17,7 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	if !changed {
 		return
 	}
-	pace := max(n.Children.Pace, p.growAt.Since(n.Children.DecidedAt))
+	pace := n.Children.Pace
 	switch {
 	case shrinks && n.Children.Shrank:
 		pace = n.Cfg.Interval

@@ -55,8 +55,6 @@ type proposer struct {
 	failures *failures
 	// tenures holds, by slot, the assignments that this leader has made.
 	tenures map[uint16]tenure
-	// growAt is the earliest time of the next view that only adds nodes. It is usually in the past. See paceGrowth.
-	growAt rules.Time
 
 	// heartbeatChanged is set if this step must update the contents of the heartbeats.
 	heartbeatChanged bool
@@ -176,7 +174,6 @@ func (p *proposer) decide(n *member.State) {
 	if n.Children != nil {
 		n.Children.Decide(n.Now, p.view.New)
 	}
-	p.paceGrowth(n)
 	p.change.Commit = n.Now
 	p.change.Rounds = int(t.Quorate-t.Proposed) + 1
 	if p.previousMembers.Has(p.formerLeader) && !p.view.New.Has(p.formerLeader) {
@@ -199,20 +196,6 @@ func (p *proposer) decide(n *member.State) {
 	p.notifyUntil, p.recentlyRemoved = t.Round+uint64(n.Cfg.Rounds), p.recentlyRemoved.Or(p.previousMembers).Minus(p.view.New)
 	p.newcomers = p.newcomers.And(p.view.New)
 	p.failures.keepMembers(p.view.New)
-}
-
-// A crowded cluster may decide growthBurst views in quick succession, and then one in growthWindows join windows.
-const growthBurst, growthWindows = 8, 16
-
-// paceGrowth counts a decided view in the token bucket that limits views that only add nodes. Every node processes
-// every view, so nodes that boot over several minutes must share views. A removal refills the bucket, so that the
-// removed node can return immediately.
-func (p *proposer) paceGrowth(n *member.State) {
-	pause := min(growthWindows*n.Cfg.JoinWindow, protocol.MaxRetryInterval)
-	p.growAt = n.Now.Add(pause - min(max(n.Now.Since(p.growAt), 0), growthBurst*pause))
-	if !n.IsCrowded() || !p.previousMembers.Minus(p.view.New).Empty() || n.Children != nil && n.Children.Shrank {
-		p.growAt = 0
-	}
 }
 
 // decidedDigest returns the digest of the last view that is known to be decided, or 0 if an earlier leader proposed
