@@ -265,7 +265,7 @@ func TestIdleDaemonsSleep(t *testing.T) {
 		t.Run(pacer, retryOnStall(func(t T) {
 			r := startCluster(t, cluster.Options{Nodes: 4, Interval: 5 * time.Millisecond, Pacer: pacer})
 			r.watch.Stop()          // A daemon wakes up to serve a watch.
-			time.Sleep(time.Second) // A daemon collects garbage once shortly after its start, which is not idle work.
+			time.Sleep(time.Second) // A daemon loads a program shortly after its start, which is not idle work.
 			before, after := r.idle(3 * time.Second)
 			for _, name := range r.Names() {
 				b, a := before[name], after[name]

@@ -23,6 +23,9 @@ const (
 // restSpan is the length of a short measurement at rest. It is a multiple of the period of Rollcall's probes.
 const restSpan = 10 * time.Second
 
+// restSettle is the time before that. It outlasts the release of memory, which follows 10 s after a daemon's start.
+const restSettle = 12 * time.Second
+
 // cost measures the cost of each service at its faster settings. Unlike in slowdown, the services run one after
 // another, because each may need most of the host.
 func (b *benchmark) cost(ctx context.Context) {
@@ -37,7 +40,7 @@ func (b *benchmark) cost(ctx context.Context) {
 				if err != nil {
 					return err
 				}
-				return errors.Join(b.record(ctx, b.Span, restSpan, &restingLab{service: s, name: c.Name}), s.stop())
+				return errors.Join(b.record(ctx, restSettle, restSpan, &restingLab{service: s, name: c.Name}), s.stop())
 			})
 		}
 	}
