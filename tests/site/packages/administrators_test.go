@@ -32,8 +32,10 @@ func (h *host) checkTwoInstallations() {
 	}
 }
 
-// occupyPort is a script that starts the unit squatter, and waits until that listens on the daemon's TCP port.
-const occupyPort = `systemd-run --unit squatter perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Listen => 1, LocalPort => 7746) and sleep'
+// occupyPort is a script that starts the unit squatter, and waits until that listens on the daemon's TCP port. It needs
+// SO_REUSEADDR, because connections of the stopped daemon may linger.
+const occupyPort = `systemd-run --unit squatter perl -MIO::Socket::INET \
+	-e 'IO::Socket::INET->new(Listen => 1, ReuseAddr => 1, LocalPort => 7746) and sleep'
 timeout 60 sh -c 'until ss -Hltn sport = 7746 | grep -q .; do sleep 0.1; done'`
 
 // checkWaitsInsteadOfRestarting prevents the daemon from starting in several ways. The daemon must keep running, both
