@@ -71,8 +71,7 @@ func tryLockMemory(log zerolog.Logger) (locked bool) {
 	return true
 }
 
-// quietPeriod is the time without events after which the daemon considers its start or a view change to be over. It is
-// longer than the pause between the epochs of a booting cluster.
+// quietPeriod is the time without events after which the daemon considers its start or a view change to be over.
 const quietPeriod = 10 * time.Second
 
 // afterEachBurst calls do once after the start and after each burst of events, as soon as no event has happened for
