@@ -281,7 +281,7 @@ type push struct {
 }
 
 var pushQuery = query[push, publish.VerifyDocument]{
-	path: AnnouncementsPath, responseMax: viewsMax, bodyMax: announcementsMax, idempotent: true,
+	path: AnnouncementsPath, responseMax: viewsMax, bodyMax: announcementsMax, repeatable: true,
 	params: func(p push) url.Values { return p.scope.params() },
 	body:   func(p push) any { return p.all },
 	parse: func(r *http.Request) (p push, err error) {

@@ -24,8 +24,8 @@ type query[A, D any] struct {
 	body    func(A) any
 	bodyMax int64
 
-	// idempotent is set if a POST may arrive twice. Any other POST needs a new connection.
-	idempotent bool
+	// repeatable is set if a POST may arrive twice. Any other POST needs a new connection.
+	repeatable bool
 
 	// parse decodes the arguments on the server, which returns its error with status 400. It is nil if A is none.
 	parse func(*http.Request) (A, error)
@@ -63,7 +63,7 @@ func (q *query[A, D]) send(ctx context.Context, s *Sender, to string, args A) (*
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil || q.idempotent})
+	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil || q.repeatable})
 }
 
 // register adds the query's handler to mux. Only clients with a current cluster key get an answer.
