@@ -3,7 +3,7 @@
 //
 // The daemons share a Clock, and a window begins whenever that clock reaches a multiple of Period. Wall clocks play no
 // part. A daemon reads the clock of its leader or the root (sync.go), and then keeps its own in step with the root's
-// heartbeats, which costs no message. Nothing but the noise depends on the clock, so it may be wrong at any time.
+// heartbeats, which costs no message. A wrong clock only makes the daemon interrupt jobs at other times.
 //
 // A member at rest wakes up for this work:
 //
@@ -14,6 +14,7 @@
 //   - Every 15 s, it checks the root disk, and every minute the start of a program. The site's checks have their own
 //     interval.
 //   - Every 100 s, it collects garbage, because Go would otherwise do so after two minutes, outside a window.
+//   - Every hour, it reads its leader's clock again, outside a window.
 //   - On a kernel without BPF timers, the data plane looks for a silent leader. Those wake-ups follow the heartbeats,
 //     so they are simultaneous only within a group.
 package window
@@ -34,7 +35,7 @@ const Period = degraded.ScreenInterval
 type Clock struct {
 	mu     sync.Mutex
 	origin time.Time // origin is the local time at which the clock read zero.
-	isFree bool      // isFree is true until the first correction. No other daemon may have this clock before then.
+	isFree bool      // isFree is true until the first correction. Until then, no other daemon may read the clock.
 }
 
 // NewClock returns a clock with a random reading.

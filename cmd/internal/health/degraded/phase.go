@@ -51,7 +51,7 @@ func (p *phase) noteLoss() {
 	}
 }
 
-// mayHaveOverflowed reports whether the loss of a screen should wait for the next one, which avoids the turn. If a turn
+// mayHaveOverflowed reports whether a trial should wait for the next screen, which avoids the turn. If a turn
 // overflows a group's uplink, trials on all members would saturate the uplink and confirm their own loss (D3). The
 // first members suffice to name a real fault without delay.
 func (m *Machine) mayHaveOverflowed(screen []probe) bool {
@@ -67,8 +67,8 @@ func (m *Machine) mayHaveOverflowed(screen []probe) bool {
 	return lost > 1 && m.phase.wasInTurn() && m.roster.position >= 2*turns
 }
 
-// nextScreen returns the time of the screen that follows the one that was due at last. The node keeps its phase after
-// a late wake-up, so that the turns do not coincide after a common pause.
+// nextScreen returns the time of the screen that follows the one that was due at the time last. The node keeps its
+// phase after a late wake-up, so that the turns do not coincide after a common pause.
 func (p *phase) nextScreen(self view.Identity, last, now time.Time) time.Time {
 	next := now.Add(ScreenInterval - now.Sub(last)%ScreenInterval)
 	if p.window.IsZero() {
