@@ -33,7 +33,7 @@ type Children struct {
 	// States holds the newest known state of each child group, by slot.
 	States [rules.FirstSeat]*view.Group
 	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet.
-	Early map[uint16]earlyState
+	Early [rules.FirstSeat]earlyState
 	// Requests holds, by slot, the last request for the state of each child group.
 	Requests [rules.FirstSeat]Request
 	// Gone is the set of child groups whose leaders are not members. Their states count again once they are reported
@@ -101,9 +101,6 @@ func (c *Children) Offer(g *view.Group) bool {
 
 // StoreEarly keeps a group's state until the leader that reported it has the group's slot.
 func (c *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
-	if c.Early == nil {
-		c.Early = map[uint16]earlyState{}
-	}
 	if old := c.Early[slot]; old.Sender != sender || g.Newer(old.Group) {
 		c.Early[slot] = earlyState{g, sender}
 	}
@@ -147,7 +144,7 @@ func (c *Children) EnterInstance(instance uint32) {
 
 // Reset discards all states.
 func (c *Children) Reset() {
-	c.States, c.Early, c.Gone = [rules.FirstSeat]*view.Group{}, nil, rules.Bitmap{}
+	c.States, c.Early, c.Gone = [rules.FirstSeat]*view.Group{}, [rules.FirstSeat]earlyState{}, rules.Bitmap{}
 	c.Decided, c.lastKnown, c.Proposed, c.InEpoch, c.DecidedAt = nil, nil, nil, nil, 0
 }
 
@@ -155,7 +152,7 @@ func (c *Children) Reset() {
 // there do not learn what other leaders decided, so their states may be older than the last view.
 func (c *Children) Begin(members rules.Bitmap, r *rules.Roster) {
 	if !c.IsTop {
-		c.Early, c.Decided, c.lastKnown = nil, nil, nil
+		c.Early, c.Decided, c.lastKnown = [rules.FirstSeat]earlyState{}, nil, nil
 	}
 	c.restore(members, r)
 	if c.Proposed = nil; c.Decided == nil {
@@ -212,9 +209,9 @@ func (c *Children) keep(members rules.Bitmap, r *rules.Roster) {
 // pruneEarly discards the early states of groups that are not among members, and those that are no newer than the
 // accepted state.
 func (c *Children) pruneEarly(members rules.Bitmap) {
-	for s := uint16(0); s < rules.FirstSeat && len(c.Early) > 0; s++ {
-		if f, ok := c.Early[s]; ok && (!members.Has(s) || !f.Group.Newer(c.States[s])) {
-			delete(c.Early, s)
+	for s := range uint16(rules.FirstSeat) {
+		if f := c.Early[s]; f.Group != nil && (!members.Has(s) || !f.Group.Newer(c.States[s])) {
+			c.Early[s] = earlyState{}
 		}
 	}
 }

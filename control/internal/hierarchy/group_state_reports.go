@@ -56,9 +56,6 @@ func applyRemovals(cluster string, instance uint32, g *view.Group, r *rules.Repo
 			v.Members = append(v.Members, m)
 		}
 	}
-	if len(v.Members) != r.Members.Len() {
-		return g
-	}
 	if made := view.Leaf(v); made.Digest == r.Digest {
 		return made
 	}

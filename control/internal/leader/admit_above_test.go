@@ -167,6 +167,7 @@ func TestDeadJoinersAreLeftOut(t *testing.T) {
 		n.leadWith(proposer{roster: roster, decided: true, view: rules.Proposal{New: rules.Of(0), Old: rules.Of(0)}})
 		n.lead.admitter.batch = batch{
 			roster: roster, version: roster.Version(), startedAt: n.Now.Add(-waited), joiners: rules.Of(1, 2, 3), holders: rules.Of(0),
+			confirmedAt: map[uint16]rules.Time{},
 		}
 		for s := range uint16(3) {
 			n.lead.admitter.batch.noteHolder(s+1, n.Now.Add(-waited))

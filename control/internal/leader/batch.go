@@ -27,7 +27,7 @@ type batch struct {
 	startedAt   rules.Time
 	joiners     rules.Bitmap
 	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed roster.
-	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each joining node last confirmed roster.
+	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each holder last confirmed roster.
 	pushAt      rules.Time
 	// urgent is set if a child group waits for its leader, or if VMs wait for hosts. An urgent view ignores the rate
 	// limit for epochs.
@@ -172,6 +172,7 @@ func (ad *admitter) AssignSlots(n *member.State) {
 		return
 	}
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
+	b.confirmedAt = map[uint16]rules.Time{}
 	n.Record.StoreRoster(r)
 }
 
@@ -279,9 +280,6 @@ func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 		ad.Abandon()
 	} else if !ad.proposer.decided {
 		ad.failures.reassign(ready)
-		if ad.proposer.tenures == nil {
-			ad.proposer.tenures = map[uint16]tenure{}
-		}
 		for s := range ready.All() {
 			since := ad.proposer.view.Seq
 			if ad.proposer.previousMembers.Has(s) {

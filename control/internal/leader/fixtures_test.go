@@ -92,5 +92,8 @@ func newTestNode(c protocol.Config) *testNode {
 func (n *testNode) leadWith(p proposer) {
 	n.lead.Reset(Term{}, &n.departures, new(placement.LocalRequests))
 	p.failures = &n.lead.failures
+	if p.tenures == nil {
+		p.tenures = n.lead.proposer.tenures
+	}
 	n.lead.proposer = p
 }

@@ -67,7 +67,7 @@ func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placeme
 	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval)}
 	l.proposer = proposer{
 		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
-		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures,
+		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures, tenures: map[uint16]tenure{},
 	}
 	l.scheduler = placement.NewScheduler(&l.proposer, requests)
 	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures, firstRoster: t.Roster}

@@ -162,12 +162,7 @@ func (ad *admitter) collectHolders(n *member.State) {
 // noteHolder records that a daemon or its kernel has confirmed the roster.
 func (b *batch) noteHolder(slot uint16, at rules.Time) {
 	b.holders.Set(slot)
-	if b.joiners.Has(slot) {
-		if b.confirmedAt == nil {
-			b.confirmedAt = map[uint16]rules.Time{}
-		}
-		b.confirmedAt[slot] = at
-	}
+	b.confirmedAt[slot] = at
 }
 
 // enoughHold reports whether enough daemons hold the roster to propose the view. Normally that takes a quorum of the
