@@ -24,6 +24,7 @@ type distributor struct {
 	current   *view.ClusterView // current is the newest epoch whose state is known.
 	learnedAt rules.Time
 	published *view.ClusterView // published is the newest epoch that was published to programs.
+	waveAt    rules.Time        // waveAt is the value for member.ClusterInfo.WaveAt.
 	proposed  *view.Group       // proposed is the last epoch that this host has put to the vote as the root.
 	// past holds the states of recent epochs as bases for deltas. The first is current.Top.
 	past    [8]*view.Group

@@ -35,7 +35,9 @@ func (d *distributor) publish(h *hostState) {
 	v := *d.current
 	v.Leader = leader
 	if d.published == nil || d.published.Top != v.Top {
-		d.emitInstalled(h, &v)
+		if grew := d.emitInstalled(h, &v); grew && h.now.Since(d.waveAt) >= h.cfg.WavePause()/2 {
+			d.waveAt = h.now
+		}
 		if v.Top.Virtual != 0 {
 			h.out.Virtual = d.table.runs(h, v.Top)
 		}
@@ -58,8 +60,9 @@ func (d *distributor) publishLeavers(h *hostState) {
 	}
 }
 
-// emitInstalled emits an event that describes how v differs from the previously published epoch.
-func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
+// emitInstalled emits an event that describes how v differs from the previously published epoch. It reports whether
+// v adds nodes.
+func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) bool {
 	e := protocol.Event{To: v.Epoch()}
 	if n := h.leads(h.cfg.Top); n != nil && n.Leader().LastChange().To == v.Epoch() {
 		e = n.Leader().LastChange()
@@ -76,6 +79,7 @@ func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 		e.Why = changes.Why // Name the affected groups. Only their members know the exact reasons.
 	}
 	h.out.Events = append(h.out.Events, e)
+	return len(e.Joined) > 0
 }
 
 // noteTrusted updates and returns the highest epoch that programs on this host may have trusted. After the host
@@ -116,7 +120,7 @@ func (d *distributor) clusterInfo(h *hostState) member.ClusterInfo {
 	if h.cfg.Top == 0 {
 		return member.ClusterInfo{}
 	}
-	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), Table: d.table.Table, Trusted: d.noteTrusted(h)}
+	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), WaveAt: d.waveAt, Table: d.table.Table, Trusted: d.noteTrusted(h)}
 	if h.leads(h.cfg.Top) != nil {
 		a.Leader = h.cfg.Self.RPC
 	}

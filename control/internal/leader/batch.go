@@ -98,6 +98,19 @@ func (ad *admitter) allAsked(n *member.State) bool {
 	})
 }
 
+// hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
+// the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
+// complete or was re-formed, so that waves delay neither a cold start nor a recovery.
+func (ad *admitter) hasCollected(n *member.State) bool {
+	since, wave, window := ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
+	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
+	urgent := since.Since(ad.proposer.electedAt) < n.Cfg.WavePause() && (window == 0 || ad.proposer.ballot.Generation() > 1)
+	if growing && !urgent {
+		return since.Before(wave) || !n.WaitsUntil(wave.Add(n.Cfg.WavePause()))
+	}
+	return n.Now.Since(since) >= window
+}
+
 // advance moves the admission forward: it assigns slots, distributes the roster and proposes the view, as far as
 // each is possible now.
 func (ad *admitter) advance(n *member.State) {
@@ -107,7 +120,7 @@ func (ad *admitter) advance(n *member.State) {
 		return
 	}
 	if b.roster == nil &&
-		(ad.scheduler.TableDue(n) || len(b.queue) > 0 && n.Now.Since(b.since) >= ad.JoinWindow(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+		(ad.scheduler.TableDue(n) || len(b.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())) {
 		ad.AssignSlots(n)
 	}
 	if b.roster != nil {

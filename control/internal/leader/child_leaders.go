@@ -74,9 +74,6 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 	if l.failures.retired.Or(l.failures.leaving).Has(slot) {
 		return
 	}
-	if l.failures.retiredAt == nil {
-		l.failures.retiredAt = map[uint16]rules.Time{}
-	}
 	l.failures.retired.Set(slot)
 	l.failures.retiredAt[slot] = n.Now
 }

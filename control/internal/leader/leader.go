@@ -64,13 +64,14 @@ type Term struct {
 // Reset discards the state of the previous term and starts t. The other arguments belong to the node and outlive the
 // term.
 func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placement.LocalRequests) {
-	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval)}
+	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval), failures: failures{retiredAt: map[uint16]rules.Time{}}}
 	l.proposer = proposer{
 		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
 		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures, tenures: map[uint16]tenure{},
 	}
 	l.scheduler = placement.NewScheduler(&l.proposer, requests)
 	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures, firstRoster: t.Roster}
+	l.admitter.inquiries = map[uint16]rebootChallenge{}
 }
 
 // Begin proposes the term's view as the first one of an instance or generation. That view has no predecessor, so a

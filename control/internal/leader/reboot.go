@@ -40,9 +40,6 @@ func (ad *admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer
 	q := ad.inquiries[entry.Slot]
 	if q.incarnation != entry.Incarnation {
 		q = rebootChallenge{entry.Incarnation, ad.newInquiry(n)}
-		if ad.inquiries == nil {
-			ad.inquiries = map[uint16]rebootChallenge{}
-		}
 		ad.inquiries[entry.Slot] = q
 	}
 	return q.Inquiry

@@ -62,6 +62,9 @@ type ClusterInfo struct {
 	Leader string
 	// Epoch is the newest epoch that this host has published.
 	Epoch uint64
+	// WaveAt is when this host published the first epoch of the latest wave of admissions (see Settings.WavePause). It
+	// is zero if there was none, and in a cluster of one group.
+	WaveAt rules.Time
 	// Table is the newest table of virtual clusters that this host knows, or nil.
 	Table *virtual.Table
 

@@ -145,3 +145,13 @@ func NameSet(names []string) map[string]bool {
 	}
 	return set
 }
+
+// WavePause returns the time between two waves of admissions. Every node processes every epoch, so the leaders of a
+// crowded cluster admit nodes simultaneously. They need no message for that, because they all see the same epochs:
+//
+//   - An epoch that adds nodes starts a wave, unless the last wave started less than half a pause ago.
+//   - A leader holds later requests until the pause is over or the next wave starts. A leader that is out of step
+//     therefore falls in with the other leaders.
+func (c *Settings) WavePause() time.Duration { return min(20*c.JoinWindow, maxWavePause) }
+
+const maxWavePause = 5 * time.Second

@@ -1,0 +1,116 @@
+package scale
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+)
+
+// wavePause is the time between two waves of admissions at the default join window.
+const wavePause = 5 * time.Second
+
+// bootSlowly schedules the boot of all hosts, evenly over a period. The groups take turns.
+func (w *World) bootSlowly(period time.Duration) {
+	hosts := len(w.hosts)
+	for i := range hosts {
+		w.After(period*time.Duration(i)/time.Duration(hosts), w.groups[i%w.Groups].hosts[i/w.Groups].boot)
+	}
+}
+
+// await runs the world until done returns true, and fails the test if that takes longer than limit.
+func (w *World) await(t *testing.T, what string, limit time.Duration, done func() bool) {
+	t.Helper()
+	began := w.Now
+	if !done() && !w.Run(limit, done) {
+		must.Do(t, w.failure)
+		t.Fatalf("%s took more than %v", what, limit)
+	}
+	t.Logf("%s took %v", what, w.Now-began)
+}
+
+func (w *World) hasConverged() bool { return w.watch.converged }
+
+// TestSlowBootSharesEpochs boots about 1,000 nodes one by one. The number of epochs must not depend on the number of
+// groups.
+func TestSlowBootSharesEpochs(t *testing.T) {
+	const period, mostEpochs = 150 * time.Second, 70
+	for _, shape := range []Shape{{1, 8, 125}, {1, 31, 32}} {
+		t.Run(fmt.Sprint(shape.Groups, " groups"), func(t *testing.T) {
+			w := New(Options{Shape: shape, Seed: *seed})
+			w.bootSlowly(period)
+			w.Run(period, nil)
+			w.await(t, "the last join", wavePause+time.Second, w.hasConverged)
+			epochs := w.root().view.Epoch()
+			if t.Logf("%d epochs", epochs); epochs > mostEpochs {
+				t.Errorf("want at most %d epochs", mostEpochs)
+			}
+
+			w.Run(wavePause, nil)
+			node := &w.hosts[shape.PerGroup/2]
+			node.crash()
+			w.await(t, "the removal", time.Second, w.hasConverged)
+			node.boot()
+			w.await(t, "the return to a quiet cluster", 2*time.Second, w.hasConverged) // This includes its probation.
+		})
+	}
+}
+
+// TestSlowBootDelaysNoRemoval crashes hosts at several times between two waves of admissions.
+func TestSlowBootDelaysNoRemoval(t *testing.T) {
+	const period, group = 40 * time.Second, 7
+	for name, crashes := range map[string]func(w *World, h *host) bool{
+		"member": func(w *World, h *host) bool { return h == &w.groups[group].hosts[5] },
+		"leader": func(w *World, h *host) bool { return h == w.leader(0, group) },
+		"root":   func(w *World, h *host) bool { return h == w.root() },
+		"group":  func(_ *World, h *host) bool { return h.group.number == group },
+	} {
+		for phase := time.Duration(0); phase < wavePause; phase += time.Second {
+			t.Run(fmt.Sprint(name, " ", phase), func(t *testing.T) {
+				w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
+				w.bootSlowly(period)
+				w.Run(period-2*wavePause+phase, nil)
+				var victims []*host
+				for i := range w.hosts {
+					if h := &w.hosts[i]; h.up && crashes(w, h) {
+						victims = append(victims, h)
+					}
+				}
+				observer := &w.groups[3].hosts[1]
+				removed := func() bool { return !slices.ContainsFunc(victims, observer.lists) }
+				if removed() {
+					t.Fatal("no victim is a member")
+				}
+				crash(w, victims)
+				w.await(t, "the removal", 1500*time.Millisecond, removed)
+				w.Run(2*wavePause, nil)
+				w.await(t, "the last join", wavePause+time.Second, w.hasConverged)
+			})
+		}
+	}
+}
+
+// lists reports whether the view of h contains the other host.
+func (h *host) lists(other *host) bool {
+	for m := range h.view.Top.All() {
+		if m.Name == other.peer.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// TestReformedGroupWaitsForNoWave reboots a rack in two halves. The epoch with the first half starts a wave.
+func TestReformedGroupWaitsForNoWave(t *testing.T) {
+	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
+	w.Start()
+	rack := w.rack(false)
+	crash(w, rack)
+	w.Run(4*wavePause, nil)
+	boot(w, rack[:6])
+	w.await(t, "the return of the first half", wavePause, w.hasConverged)
+	boot(w, rack[6:11])
+	w.await(t, "the return of the second half", time.Second, w.hasConverged)
+}
