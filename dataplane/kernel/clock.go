@@ -188,13 +188,13 @@ func (c *clock) findDevice(name string) (netlink.Link, error) {
 // installBucket installs the token bucket that releases one frame per interval. The bucket holds 10% more than one
 // frame, so a late tick does not delay the next one, which comes at most a tenth of an interval early.
 func (c *clock) installBucket(ifindex int) error {
-	interval := max(time.Duration(atomic.LoadUint64(&c.pace.IntervalNS)), time.Microsecond)
+	interval := max(c.interval(), time.Microsecond)
 	rate := max((uint64(c.length)*uint64(time.Second)+uint64(interval)/2)/uint64(interval), 1)
 	bucket := &netlink.Tbf{
 		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: ifindex, Handle: netlink.MakeHandle(0x7263, 0), Parent: netlink.HANDLE_ROOT},
 		Rate:       rate,
 		Limit:      uint32(2 * clockFrames * c.length),
-		Buffer:     netlink.Xmittime(rate, uint32(c.length+(c.length+9)/10)),
+		Buffer:     netlink.Xmittime(rate, uint32(c.length+c.spareBytes())),
 	}
 	err := netlink.QdiscReplace(bucket)
 	if err != nil { // A qdisc of another type may be in the way.
@@ -205,6 +205,13 @@ func (c *clock) installBucket(ifindex int) error {
 		return fmt.Errorf("configure the token bucket of %s for an interval of %v: %w", c.wait, interval, err)
 	}
 	return nil
+}
+
+// spareBytes returns what a full bucket holds besides one frame, and spareTime returns the time that this is worth.
+func (c *clock) spareBytes() int { return (c.length + 9) / 10 }
+
+func (c *clock) spareTime() time.Duration {
+	return c.interval() * time.Duration(c.spareBytes()) / time.Duration(c.length)
 }
 
 // tickInterval returns the time between two ticks for a heartbeat interval. Linux caps a token bucket at 4.29 s and
@@ -224,13 +231,14 @@ func (c *clock) set(interval time.Duration) error {
 	if atomic.SwapUint64(&c.pace.IntervalNS, uint64(interval)) == uint64(interval) {
 		return nil
 	}
-	return c.installBucket(int(atomic.LoadUint32(&c.pace.Clock)))
+	return c.refill()
 }
 
+// interval returns the time between two ticks.
+func (c *clock) interval() time.Duration { return time.Duration(atomic.LoadUint64(&c.pace.IntervalNS)) }
+
 // timeout returns the time after which a frame counts as lost, which is twice the time of its round trip.
-func (c *clock) timeout() time.Duration {
-	return 2 * clockFrames * time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
-}
+func (c *clock) timeout() time.Duration { return 2 * clockFrames * c.interval() }
 
 // circulates reports whether frame i has ticked within the timeout.
 func (c *clock) circulates(i int, now rules.Time) bool {
@@ -279,12 +287,20 @@ func (c *clock) run(now rules.Time) error {
 
 // move makes a running clock tick on the calling thread's CPU. The token bucket's timer is pinned to the CPU that last
 // changed its expiry time. So move refills the bucket, and then makes this CPU run the queue, which releases a frame
-// and sets the timer for the next one. The packet that runs the queue is too large for the bucket, which drops it.
+// and sets the timer for the next one. That one follows after an interval, less the bucket's spare time.
 func (c *clock) move(now rules.Time) error {
-	c.seeded = now
-	if err := c.installBucket(int(atomic.LoadUint32(&c.pace.Clock))); err != nil {
+	if err := c.refill(); err != nil {
 		return err
 	}
+	return c.release(now)
+}
+
+// refill installs the bucket again, which fills it but does not run its queue.
+func (c *clock) refill() error { return c.installBucket(int(atomic.LoadUint32(&c.pace.Clock))) }
+
+// release runs the queue with a packet that is too large for the bucket, which drops it.
+func (c *clock) release(now rules.Time) error {
+	c.seeded = now
 	return c.inject(0, slices.Concat(c.frame, c.frame))
 }
 
@@ -311,7 +327,7 @@ func (c *clock) inject(i int, packet []byte) error {
 // ticking reports whether the clock has ticked within the last two intervals.
 func (c *clock) ticking(now rules.Time) bool {
 	at := rules.Time(atomic.LoadUint64((*uint64)(&c.pace.TickAt)))
-	return at != 0 && now.Since(at) < clockFrames*time.Duration(atomic.LoadUint64(&c.pace.IntervalNS))
+	return at != 0 && now.Since(at) < clockFrames*c.interval()
 }
 
 // removeClock deletes the clock devices of the cluster whose pins are in the given directory, along with their filter

@@ -192,6 +192,7 @@ func (k *Plane) maintainClock() {
 	err := k.clock.set(shortest)
 	if err == nil {
 		err = k.runClock()
+		k.alignClock()
 	}
 	if err != nil || k.clock.ticking(plane.Now()) {
 		k.reportClockError(err)

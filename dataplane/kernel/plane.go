@@ -81,6 +81,7 @@ type Plane struct {
 	threadBeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
 	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
 	clockMoves  int                         // the number of consecutive attempts to move the clock to Options.CPUs
+	isAligning  bool                        // true while a shift of the clock is scheduled (align.go)
 	closed      bool
 
 	clockRemoved bool // true once removeUnusedClock has succeeded

@@ -53,18 +53,20 @@ type delay struct {
 // NewModel fills a cluster of the given size with copies of groups that were recorded for the span. If there are
 // several groups, the first must contain the root, and is used only once.
 //
-// Each further copy is shifted by a random time, because the timers of different groups are unrelated. Bursts in
-// shared windows move by less than one Step, which fills the gaps between the few recorded nodes. The model does not
+// Each further copy is shifted by a random time, except for work that all recorded groups do together: that of
+// processes in shared windows, and that of kernels if the leaders send heartbeats simultaneously. Such bursts move by
+// less than one Step, which fills the gaps between the few recorded nodes. The model does not
 // extrapolate any work that grows with the number of groups.
 func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
-	m, shared, random := &Model{span: span}, sharedSlots(groups), rand.New(rand.NewPCG(1, 1))
+	m, random := &Model{span: span}, rand.New(rand.NewPCG(1, 1))
+	windows, heartbeats := sharedSlots(groups, MemberProcess|LeaderProcess), sharedSlots(groups, LeaderKernel)
 	var shift, together, total time.Duration
 	group, repeated := groups[0], groups[min(1, len(groups)-1):]
 	for i := 0; m.nodes < nodes; i++ {
 		for _, n := range group[:min(len(group), nodes-m.nodes)] {
 			for _, b := range n.Bursts {
 				moved, kept := shift, time.Duration(0)
-				if shared[int(b.Start/slot)] {
+				if s := int(b.Start / slot); windows[s] || b.Kernel && heartbeats[s] {
 					moved, kept = shift%Step, b.Length
 				}
 				if !b.Kernel {
@@ -84,14 +86,14 @@ func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 // slot is the precision with which groups must agree on a window.
 const slot = 3 * time.Millisecond
 
-// sharedSlots returns the numbers of the slots in or next to which a process runs in every group. With four groups,
+// sharedSlots returns the numbers of the slots in or next to which the sources work in each group. With four groups,
 // that rarely happens by chance. A single group is no evidence of a window that other groups would share.
-func sharedSlots(groups [][]*Node) map[int]bool {
+func sharedSlots(groups [][]*Node, sources Source) map[int]bool {
 	shared, busyGroups := map[int]bool{}, map[int]int{}
 	for i, group := range groups {
 		for _, n := range group {
 			for _, b := range n.Bursts {
-				for s := int(b.Start/slot) - 1; !b.Kernel && s <= int(b.end()/slot)+1; s++ {
+				for s := int(b.Start/slot) - 1; n.source(b)&sources != 0 && s <= int(b.end()/slot)+1; s++ {
 					if busyGroups[s] == i {
 						busyGroups[s]++
 						shared[s] = i > 0 && i == len(groups)-1

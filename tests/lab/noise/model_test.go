@@ -34,6 +34,11 @@ func TestModelShiftsOnlyWorkThatGroupsDoNotShare(t *testing.T) {
 		n := &Node{Bursts: []Burst{{second * time.Second, length, kernel}}}
 		return []*Node{n, n}
 	}
+	led := func(second time.Duration) []*Node {
+		group := at(second, true)
+		group[0].Leader = true
+		return group
+	}
 	for name, c := range map[string]struct {
 		groups [][]*Node
 		delays float64
@@ -41,7 +46,9 @@ func TestModelShiftsOnlyWorkThatGroupsDoNotShare(t *testing.T) {
 		"shared window":          {[][]*Node{at(1, false), at(1, false)}, 1},
 		"a window in each group": {[][]*Node{at(1, false), at(2, false)}, nodes / 2},
 		"only one group":         {[][]*Node{at(1, false)}, nodes / 2},
-		"coinciding heartbeats":  {[][]*Node{at(1, true), at(1, true)}, nodes / 2},
+		"aligned heartbeats":     {[][]*Node{led(1), led(1)}, 1},
+		"unaligned heartbeats":   {[][]*Node{led(1), led(2)}, nodes / 2},
+		"coinciding packets":     {[][]*Node{at(1, true), at(1, true)}, nodes / 2},
 		"only the root's group":  {[][]*Node{at(1, false), {{}, {}}}, 1},
 	} {
 		got := NewModel(c.groups, span, nodes).Slowdown(Step, All) * float64(span/length)
