@@ -233,6 +233,9 @@ func (p *Prober) Collect(results []Result) []Result {
 		if f.socket != nil && !now.Before(f.deadline) {
 			p.finish(f, p.judge(f))
 		}
+		if f.Outcome == Answered {
+			p.rails[f.Rail].confirm(&f.Ping)
+		}
 		if f.socket != nil {
 			waiting = append(waiting, *f)
 		} else {

@@ -140,6 +140,30 @@ func forEachIPVersion(t *testing.T, test func(t *testing.T, transport string, sm
 	}
 }
 
+// TestRepliesConfirmTheNeighbor checks that a reply spares the kernel its own probe, and that a lost ping does not.
+func TestRepliesConfirmTheNeighbor(t *testing.T) {
+	forEachIPVersion(t, func(t *testing.T, transport string, smallSize int) {
+		n := newRouted(t, transport, [2]int{jumbo, jumbo})
+		n.start(t, plane.AttachSocket)
+		n.router.Do(t, func() error { return setMTU("port0", 1500) })
+		isConfirmedSince := func(since time.Time) bool {
+			list, err := netlink.NeighList(0, netlink.FAMILY_ALL)
+			must.Do(t, err)
+			return slices.ContainsFunc(list, func(e netlink.Neigh) bool {
+				return e.IP.IsGlobalUnicast() && time.Duration(e.Confirmed)*10*time.Millisecond < time.Since(since)+50*time.Millisecond
+			})
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		if expect(t, n.ping(t, 1, true), 1, Lost, jumbo); isConfirmedSince(began) {
+			t.Error("a lost ping confirmed the router")
+		}
+		if expect(t, n.ping(t, 1, false), 1, Answered, smallSize); !isConfirmedSince(began) {
+			t.Error("a reply did not confirm the router")
+		}
+	})
+}
+
 // TestBlackHoleLosesOnlyFullSizePings lowers the MTU of the router's port that receives the pings or the replies.
 // That port drops large packets silently.
 func TestBlackHoleLosesOnlyFullSizePings(t *testing.T) {
