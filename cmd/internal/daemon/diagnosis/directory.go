@@ -21,11 +21,10 @@ const (
 	// A query is repeated after retryMin at first. The delay doubles up to retryMax while the peer stays silent.
 	retryMin = 2 * time.Second
 	retryMax = 5 * time.Minute
+	// newPeerWait limits that delay for a new peer. While a cluster boots, nearly every screen has some.
+	newPeerWait = 20 * time.Second
 	// queriesMax is the number of queries for pings that may run at the same time.
 	queriesMax = 8
-	// turnWait is how long a query waits for the previous ones. Each simultaneous query costs the leader a TLS
-	// handshake, and after a cluster has started, all its members have queries for every screen.
-	turnWait = time.Second
 )
 
 // expectation says whether a peer should answer pings.
@@ -45,6 +44,14 @@ type target struct {
 	asked  bool         // asked is true once a query for pings has included the member.
 }
 
+// longestWait returns the longest delay of a query that a ping to the member needs.
+func (t *target) longestWait() time.Duration {
+	if !t.asked && t.expectation == unconfirmed {
+		return newPeerWait
+	}
+	return retryMax
+}
+
 // retry paces the queries about one group.
 type retry struct {
 	running bool
@@ -62,7 +69,7 @@ type directory struct {
 	own   uint16 // own is the number of this node's group.
 	query queryFunc
 	far   func() []view.Identity // far returns the screened nodes of other groups. Only rails and noteLoss may call it.
-	turn  chan struct{}          // turn is full while a query for pings has its turn.
+	turns turns
 
 	mu      sync.Mutex
 	targets map[view.Identity]*target
@@ -75,7 +82,7 @@ type queryFunc func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
 
 func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Identity) *directory {
 	return &directory{
-		state: state, own: state.Config.OwnGroup().ID, query: query, far: far, turn: make(chan struct{}, 1),
+		state: state, own: state.Config.OwnGroup().ID, query: query, far: far,
 		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{},
 	}
 }
@@ -87,7 +94,7 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 	defer d.mu.Unlock()
 	t := d.target(id)
 	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.own] == nil) {
-		d.ask(ctx, id, !t.asked && t.expectation == unconfirmed)
+		d.ask(ctx, id, t.longestWait())
 	}
 	if t.expectation == ignores {
 		return nil
@@ -117,7 +124,11 @@ func (d *directory) noteLoss(ctx context.Context, id view.Identity) bool {
 	defer d.mu.Unlock()
 	t := d.target(id)
 	if t.silent++; t.expectation == unconfirmed || t.silent >= silentAfter {
-		d.ask(ctx, id, t.silent == 1 || t.silent == silentAfter)
+		wait := retryMax
+		if t.silent == 1 || t.silent == silentAfter { // The loss is new evidence.
+			wait = retryMin
+		}
+		d.ask(ctx, id, wait)
 	}
 	return t.expectation == answers
 }
@@ -205,16 +216,14 @@ func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 	return slots
 }
 
-// ask starts a query about a member, unless the last one is too recent. New evidence resets the delay between queries.
-// The caller must hold d.mu.
-func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool) {
+// ask starts a query about a member, unless the last one is too recent. It first shortens the delay between
+// queries to longestWait. The caller must hold d.mu.
+func (d *directory) ask(ctx context.Context, id view.Identity, longestWait time.Duration) {
 	if d.retries[id.Group] == nil {
 		d.retries[id.Group] = &retry{}
 	}
 	r := d.retries[id.Group]
-	if newEvidence {
-		r.delay = min(r.delay, retryMin)
-	}
+	r.delay = min(r.delay, longestWait)
 	if r.running || time.Since(r.last) < r.delay || d.running == queriesMax {
 		return
 	}
@@ -222,11 +231,7 @@ func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool)
 	d.running++
 	slots := d.selectWith(id)
 	go func() {
-		select {
-		case d.turn <- struct{}{}:
-			defer func() { <-d.turn }()
-		case <-time.After(turnWait):
-		}
+		defer d.turns.take(d.own)()
 		_ = d.fetch(ctx, id.Group, slots) // The entries keep their values, and a later ping repeats the query.
 		d.mu.Lock()
 		defer d.mu.Unlock()

@@ -82,6 +82,7 @@ type Service struct {
 	checker     *hostcheck.Checker
 	connections chan degraded.Connection
 	outdated    atomic.Bool   // outdated is true if the findings must be reported again.
+	forwarding  turns         // forwarding orders the queries that this node forwards.
 	refreshing  chan struct{} // refreshing is full while a query waits for Refresh.
 
 	// The remaining fields belong to the goroutine of Run.

@@ -34,7 +34,9 @@ func (s *Service) Targets(ctx context.Context, q rpc.TargetQuery) ([]control.Pee
 	if q.Hops >= hopsMax {
 		return nil, err
 	}
-	q.Hops++
+	if q.Hops++; q.Hops == 2 { // The query comes from one of this node's members, or is another leader's own detour.
+		defer s.forwarding.take(q.Group)()
+	}
 	next := s.nextHops(&o, q.Group, own)
 	for i, daemon := range next {
 		limit, cancel := ctx, func() {}
