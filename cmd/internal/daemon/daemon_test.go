@@ -351,7 +351,7 @@ func TestCommandFailsOnBusyLoop(t *testing.T) {
 		t.Errorf("with a loop that never runs: %v", err)
 	}
 	for len(d.loop.inbox) < inboxMax {
-		d.loop.inbox <- input{}
+		d.loop.inbox <- &input{}
 	}
 	if err := d.Order(t.Context(), order, control.HostInput{}); !errors.Is(err, errBusy) {
 		t.Errorf("full queue: %v", err)

@@ -80,7 +80,7 @@ type loop struct {
 	host    host
 	plane   dataplane.Plane
 	effects effects
-	inbox   chan input
+	inbox   chan *input
 	disk    recordWriter
 
 	// beforeStep checks for address changes and runs other housekeeping. It is skipped if the data plane caused the
@@ -144,7 +144,7 @@ type keyChange struct {
 }
 
 func newLoop(h host, p dataplane.Plane, fx effects) *loop {
-	l := &loop{host: h, plane: p, effects: fx, inbox: make(chan input, inboxMax), maxSleep: time.Second, reportDelay: singleGroupReportDelay}
+	l := &loop{host: h, plane: p, effects: fx, inbox: make(chan *input, inboxMax), maxSleep: time.Second, reportDelay: singleGroupReportDelay}
 	l.tallies[0] = new(control.Tally)
 	l.disk.write, l.disk.wake = fx.writeRecord, p.Interrupt
 	return l
@@ -159,7 +159,7 @@ func (l *loop) offer(in input) error {
 		return errBusy
 	}
 	select {
-	case l.inbox <- in:
+	case l.inbox <- &in:
 		l.plane.Interrupt()
 		return nil
 	default:
@@ -224,7 +224,8 @@ func (l *loop) iterate() error {
 	l.counts.wakes.Add(1)
 	var in input
 	select {
-	case in = <-l.inbox:
+	case next := <-l.inbox:
+		in = *next
 	default:
 	}
 	wakes.Join(&l.deferredWakes)

@@ -155,9 +155,9 @@ func loadDepartures(dir string) []control.Departure {
 	return d.Of
 }
 
-// saveDepartures writes the former members if they have changed. Most views only change the rosters.
+// saveDepartures writes the former members.
 func saveDepartures(dir string, of []control.Departure) error {
-	if err := saveIfChanged(dir, departuresFile, departures{BootID(), of}); err != nil {
+	if err := Save(dir, departuresFile, departures{BootID(), of}); err != nil {
 		return fmt.Errorf("save the group's former members: %w", err)
 	}
 	return nil

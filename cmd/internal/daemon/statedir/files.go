@@ -51,27 +51,26 @@ func decodeStrict(b []byte, v any) error {
 }
 
 // Save atomically replaces a file with v in JSON. It does not sync, so it is only for data that may be lost in a power
-// failure.
+// failure. It leaves a file alone that already contains v, because reading costs far less than replacing.
 func Save(dir, file string, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return disk.Replace(filepath.Join(dir, file), append(b, '\n'), Mode)
-}
-
-// saveIfChanged is like Save, but leaves a file alone that already contains v. Reading a small file costs far less than
-// replacing it.
-func saveIfChanged(dir, file string, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
 	b = append(b, '\n')
-	if stored, err := Read(dir, file); err == nil && bytes.Equal(stored, b) {
+	if contains(dir, file, b) {
 		return nil
 	}
 	return disk.Replace(filepath.Join(dir, file), b, Mode)
+}
+
+// contains reports whether a file is readable and consists of exactly these bytes.
+func contains(dir, file string, b []byte) bool {
+	if info, err := os.Stat(filepath.Join(dir, file)); err != nil || info.Size() != int64(len(b)) {
+		return false
+	}
+	stored, err := Read(dir, file)
+	return err == nil && bytes.Equal(stored, b)
 }
 
 // Read returns the content of a file in dir. It fails if the file is larger than SizeMax.
