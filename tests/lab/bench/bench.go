@@ -54,7 +54,7 @@ type Plan struct {
 	Settle, Record time.Duration
 	Options        cluster.Options
 
-	OtherDaemon string // OtherDaemon is the path of a second rollcalld to measure at its default settings, or empty.
+	OtherDaemon string // OtherDaemon is the path of a second rollcalld to measure, or empty.
 	Peer        string // Peer is the command line of a membership service to compare with, or empty.
 	Corosync    string // Corosync is the path or the name of the corosync program, or empty.
 	// Probes and Tokens list memberlist's probe intervals and corosync's token timeouts. The benchmark uses the lowest
@@ -129,7 +129,9 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	}
 	if slices.Contains(p.Parts, PartFailover) && p.Groups >= 3 {
 		for _, i := range p.Intervals {
-			b.step(ctx, "crashes in groups at "+report.Duration(i), func(ctx context.Context) error { return b.failover(ctx, i) })
+			for _, c := range b.withOtherDaemon(rollcall(b.Options, i)) {
+				b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, c) })
+			}
 		}
 	}
 	if slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartCost) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -16,9 +15,9 @@ import (
 )
 
 // failover measures crashes of a member, of a group's leader and of the root.
-func (b *benchmark) failover(ctx context.Context, interval time.Duration) (err error) {
-	o := b.Options
-	o.Groups, o.PerGroup, o.Interval = b.Groups, b.Size/b.Groups, interval
+func (b *benchmark) failover(ctx context.Context, c contender) (err error) {
+	o := c.options
+	o.Groups, o.PerGroup = b.Groups, b.Size/b.Groups
 	if o.PerGroup < 3 {
 		return fmt.Errorf("groups of %d nodes would lose their quorum in a crash; raise --size or lower --groups", o.PerGroup)
 	}
@@ -31,7 +30,7 @@ func (b *benchmark) failover(ctx context.Context, interval time.Duration) (err e
 	defer func() { err = errors.Join(err, s.stop()) }()
 	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
 	for _, f := range []crashes.GroupFault{groups.MemberFault(), groups.LeaderFault(), groups.RootFault()} {
-		row := report.Failover{Victim: f.Name, Setting: rollcall(o, o.Interval).Setting, Groups: o.Groups, PerGroup: o.PerGroup}
+		row := report.Failover{Victim: f.Name, Setting: c.Setting, Groups: o.Groups, PerGroup: o.PerGroup}
 		var decided, last sample
 		for len(decided) < b.Trials && err == nil {
 			var crash report.LeaderCrash

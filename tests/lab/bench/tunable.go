@@ -81,11 +81,7 @@ const defaultSetting = "defaults"
 func (b *benchmark) defaults() []contender {
 	c := contender{Name: report.Name{Service: report.Rollcall, Setting: defaultSetting}, options: b.withoutXDP()}
 	c.options.Interval, c.options.Rounds = 100*time.Millisecond, 5 // The lab's own default interval is shorter.
-	list := []contender{c}
-	if b.OtherDaemon != "" {
-		c.Setting, c.options.Daemon = defaultSetting+" of the other daemon", b.OtherDaemon
-		list = append(list, c)
-	}
+	list := b.withOtherDaemon(c)
 	for _, t := range b.tuned {
 		if t.service != report.Rollcall {
 			list = append(list, t.with(0))
@@ -102,4 +98,14 @@ func (p *Plan) withoutXDP() cluster.Options {
 		o.Attach = "tc"
 	}
 	return o
+}
+
+// withOtherDaemon returns a setting of Rollcall, followed by the same with Plan.OtherDaemon if there is one.
+func (b *benchmark) withOtherDaemon(c contender) []contender {
+	if b.OtherDaemon == "" {
+		return []contender{c}
+	}
+	other := c
+	other.Setting, other.options.Daemon = c.Setting+" of the other daemon", b.OtherDaemon
+	return []contender{c, other}
 }
