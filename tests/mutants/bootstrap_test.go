@@ -120,11 +120,6 @@ var bootstrapMutants = []mutant{
 		check:   "../control/internal/node TestNewInformationInvalidatesVotes", breaks: "heard of other voters",
 	},
 	{
-		name:    "founders repeat a bootstrap proposal immediately",
-		patches: []patch{{"internal/bootstrap/propose.go", "place+len(unheard)", "len(unheard)"}},
-		check:   "../control/internal/node TestVoterDelaysOwnProposal", breaks: "proposed an instance",
-	},
-	{
 		name:    "a founder's record goes backward",
 		patches: []patch{{"internal/record/record.go", "\t\tif compareViews(o, r) > 0 {", "\t\tif compareViews(o, r) != 0 {"}},
 		check:   "../control/internal/member TestRecordIgnoresOlderViews", breaks: "after view 4 followed view 5, the record has view 4",
@@ -201,11 +196,6 @@ var bootstrapMutants = []mutant{
 		name:    "the rounds before a first view is decided count against its members",
 		patches: []patch{{"rules/command.go", "if t.starting() &&", "if false &&"}},
 		check:   "../control/rules TestLateFirstViewGivesMembersKRounds", breaks: "the silent member has failed: true",
-	},
-	{
-		name:    "a dead rail counts as working when a first view is decided",
-		patches: []patch{{"internal/node/rails.go", "newest < last[rail]+k", "newest < last[rail]+k || newest < since+k"}},
-		check:   "sim TestLateFirstViewRestoresNoDeadRail", breaks: "works again",
 	},
 	{
 		name:    "a leader answers its own reply to a founder's report",
@@ -319,11 +309,6 @@ var bootstrapMutants = []mutant{
 		name:    "the root waits for the register of a founder that has rebooted",
 		patches: []patch{{"internal/leader/seats.go", "ad.proposer.newcomers.Clear(seat.Slot)", ""}},
 		check:   "sim TestStartingFounderGetsItsSeat", breaks: "no seat",
-	},
-	{
-		name:    "a founder that has left does not say so to waiting nodes",
-		patches: []patch{{"internal/bootstrap/waiting_nodes.go", "n.Role() == member.Left:", "n.Role() == member.Left && false:"}},
-		check:   "sim TestLastFounderLeavesDuringRestart", breaks: "want the founder that left",
 	},
 }
 

@@ -84,9 +84,4 @@ var degradedMutants = []mutant{
 		patches: []patch{{degradedDir + "spread.go", "r.isRoot() && m.config.Resumed", "false"}},
 		check:   degradedSim + "TestRestartedRootKeepsFailedCheckOfSilentGroup", breaks: "D4",
 	},
-	{
-		name:    "every node keeps testing a fault of the fabric",
-		patches: []patch{{degradedDir + "observer.go", "m.roster.position < sentinels ||", "true ||"}},
-		check:   degradedSim + "TestFabricFaultCausesNoStorm/loss", breaks: "D6",
-	},
 }

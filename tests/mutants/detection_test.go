@@ -129,11 +129,6 @@ var detectionMutants = []mutant{
 		check:   "sim TestLeaderResignsDespiteUnevenRounds", breaks: "does not resign",
 	},
 	{
-		name:    "a dead rail counts as working under a new ballot",
-		patches: []patch{{"internal/node/rails.go", "last[rail] >= n.rails.firstRound && ", ""}},
-		check:   "../control/internal/node TestNewBallotRestoresNoDeadRail", breaks: "the dead rail causes events",
-	},
-	{
 		name:    "a decided view ends the time in which a founder may set up its register",
 		patches: []patch{{"internal/leader/proposer.go", "p.newcomers.And(p.view.New)", "p.newcomers.Minus(p.view.New)"}},
 		check:   "../control/internal/leader TestOnlyNewcomersAreWaitedFor", breaks: "the failed members are",

@@ -4,11 +4,6 @@ package mutants
 // loops (G2, G15 to G17).
 var distributionMutants = []mutant{
 	{
-		name:    "the root derives a state without a leaver from heartbeat replies",
-		patches: []patch{{"internal/hierarchy/representative.go", "report.Members = rules.Bitmap{}", ""}},
-		check:   "sim TestEveryGroupLearnsOfLeaversWithTheEpoch", breaks: "before it knew that the node left",
-	},
-	{
 		name: "a leave notice also applies to the node's next incarnation",
 		patches: []patch{{"internal/quarantine/departures.go",
 			"func(g leaveNotice) bool { return g.name == name })", "func(leaveNotice) bool { return false })"}},

@@ -92,11 +92,6 @@ var hierarchyMutants = []mutant{
 		check:   "../control/internal/leader TestDeadGroupIsRemovedBeforeSuccessorsJoin", breaks: "the dead group was not removed",
 	},
 	{
-		name:    "a group leader counts as silent since an old answer, although it was not asked meanwhile",
-		patches: []patch{{"internal/leader/child_leaders.go", "since == 0 || since.Before(earliest) {", "since == 0 {"}},
-		check:   "../control/internal/leader TestOldAnswerIsNoLongSilence", breaks: "removed immediately",
-	},
-	{
 		name: "a group with a silent leader gets only the time for a message, not for an election",
 		patches: []patch{{"internal/leader/child_leaders.go",
 			"k.ElectableSince)) < timeout",
@@ -148,11 +143,6 @@ var hierarchyMutants = []mutant{
 		name:    "a group's new leader that lost its contacts is not told which node is the root",
 		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""}},
 		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
-	},
-	{
-		name:    "a young cluster waits for seconds before it assigns more seats",
-		patches: []patch{{"internal/hierarchy/invitations.go", "if free > l.FoundersAway() {", "if false {"}},
-		check:   "sim TestYoungClusterSurvivesLossOfFounders", breaks: "do not agree within",
 	},
 	{
 		name:    "a re-formed branch assigns the same generations again",

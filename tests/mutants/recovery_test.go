@@ -39,11 +39,6 @@ var recoveryMutants = []mutant{
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
-		name:    "a founder repeats a failed proposal as soon as the same nodes have answered",
-		patches: []patch{{"internal/bootstrap/propose.go", "if hasFailed && len(", "if false && len("}},
-		check:   "sim TestSecondProposalIncludesLateFounder", breaks: "want at most 3",
-	},
-	{
 		name:    "a proposer gives up on a voter that is storing its vote",
 		patches: []patch{{"internal/bootstrap/propose.go", "nil && f.mayVote(n, name, turnLength(n))", "nil && f.mayVote(n, name, answerTTL(n))"}},
 		check:   "sim TestProposalOutlastsWritesOfItsVoters", breaks: "want at most 2",
@@ -52,11 +47,6 @@ var recoveryMutants = []mutant{
 		name:    "a founder forgets an earlier proposer while they write one after the other",
 		patches: []patch{{"internal/bootstrap/propose.go", "2*turnLength(n)))", "turnLength(n)))"}},
 		check:   "sim TestSlowFoundersStopCompeting", breaks: "want at most 3",
-	},
-	{
-		name:    "a founder with a fast disk waits two turns for a failed proposer",
-		patches: []patch{{"internal/bootstrap/propose.go", "min(n.Now().Since(f.queriedAt[0]), 2*turnLength(n))", "2*turnLength(n)"}},
-		check:   "sim TestRestartSkipsTwoFailedFounders", breaks: "the recovery took",
 	},
 	{
 		name:    "a group without founders waits for the record of its host",

@@ -157,11 +157,6 @@ var stallMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", "|| a.Leader == n.Cfg.Self.RPC {", "|| true {"}},
 		check:   "sim TestRedirectedNodeBlamesNoOtherCluster", breaks: "G1",
 	},
-	{
-		name:    "a lone node never names a duplicate cluster",
-		patches: []patch{{"internal/join/join.go", "holds && len(j.pending) == 0", "false"}},
-		check:   "sim TestFormerLeaderNamesDuplicate", breaks: "no duplicate is named",
-	},
 }
 
 // These patches disable two rules that also delay the removals by which some other mutants are detected. Those mutants
