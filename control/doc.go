@@ -1,6 +1,10 @@
 // Package control is Rollcall's control plane. It elects leaders and decides which nodes are members of each group and
 // of the cluster.
 //
+// Programs that need the membership should use package [rollcall/view] instead, and read views from the daemon with
+// [rollcall/view/publish]. This package serves the daemon and the simulators. Its released names keep working, but it
+// exports no new ones.
+//
 // The package is a deterministic state machine. It uses no goroutines, clocks, sockets, files, loggers, random sources
 // or map iteration. A driver supplies the input and performs the output, so the daemon and the simulators run the same
 // code.
@@ -13,8 +17,8 @@
 //
 // # Packages
 //
-// This package is the public API. The implementation is below internal, and each package there imports only packages
-// that come before it in this list.
+// The implementation is below internal, and each package there imports only packages that come
+// before it in this list.
 //
 // Shared data:
 //
@@ -30,6 +34,7 @@
 //   - quarantine: former members, probation and quarantine.
 //   - join: how a node asks to join.
 //   - placement: which host runs which VM.
+//   - handover: how a group's slot in the level above passes to the group's next leader.
 //   - leader: how a leader admits nodes, detects failures and proposes views.
 //
 // Bootstrap and recovery:

@@ -26,7 +26,7 @@ var (
 	singleGroup = newShape(0, 2, 20*interval, []int{0, 1, 2, 3, 4, 5, 6, 7},
 		"hostState.deadline", "State.NextStepAt", "State.Children", "Node.claims", "Joiner.Invited")
 	multiGroup = newShape(1, 4, 50*interval, []int{0, 1, 2, 3, 248, 249, 250, 251, 252, 253, 254, 255},
-		"namedTable.Table", "namedTable.encoded")
+		"EpochTable.Table", "EpochTable.encoded")
 )
 
 // newShape returns the shape for groups that use the given slots. Hashes omit the fields in ignore, the fields that are
@@ -45,7 +45,7 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 		Deep:  []string{"Host", "hostState", "Handle", "Node", "State", "Children", "groupAddresses", "groupProbe"},
 		Interior: []string{
 			"RecordKeeper.node", "proposer.failures", "Scheduler.proposer", "Scheduler.local",
-			"admitter.proposer", "admitter.failures", "admitter.scheduler", "admitter.departures",
+			"admitter.proposer", "admitter.failures", "admitter.workload", "admitter.departures",
 		},
 	}
 	s.rules = s.copied

@@ -199,7 +199,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader answers its own reply to a founder's report",
-		patches: []patch{{"internal/node/join.go", "m.Holds || n.Role != member.Leader", "n.Role != member.Leader"}},
+		patches: []patch{{"internal/node/join.go", "protocol.IsSettlement(m) || ", ""}},
 		check:   "sim TestLeaderIgnoresItsOwnReply", breaks: "times within an interval",
 	},
 	{

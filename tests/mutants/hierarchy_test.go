@@ -43,7 +43,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "no node tells the root that a group has a new leader",
-		patches: []patch{{"internal/node/child_groups.go", "n.Reg.Below.Seq < report.Seq || n.Reg.Below.Group != report.Group", "false"}},
+		patches: []patch{{"internal/handover/claims.go", "n.Reg.Below.Seq < report.Seq || n.Reg.Below.Group != report.Group", "false"}},
 		check:   "sim TestGroupOfStoppedRootMakesProgress", breaks: "the view arrived after",
 	},
 	{
@@ -78,7 +78,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "an epoch contains a group view that the holder of the group's slot does not know",
-		patches: []patch{{"internal/leader/child_leaders.go", "holder != nil && holder.Name == from {", "holder != nil {"}},
+		patches: []patch{{"internal/handover/slot.go", " && s.Holder.Name == from", ""}},
 		check:   "../control/internal/leader TestSuccessorsStateWaitsForItsSlot", breaks: "would include view 3",
 	},
 	{
@@ -93,28 +93,28 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name: "a group with a silent leader gets only the time for a message, not for an election",
-		patches: []patch{{"internal/leader/child_leaders.go",
+		patches: []patch{{"internal/handover/slot.go",
 			"k.ElectableSince)) < timeout",
 			"k.ElectableSince)) < min(timeout, 200*time.Millisecond)"}},
 		check: "sim TestGroupStaysWhileSuccessorIsUnheard", breaks: "live nodes were removed",
 	},
 	{
 		name: "the time for a group's election is computed from half of the rounds",
-		patches: []patch{{"internal/leader/child_leaders.go",
+		patches: []patch{{"internal/handover/slot.go",
 			"time.Duration(2*rounds+4) * n.Cfg.Interval",
 			"time.Duration(n.Cfg.Rounds+4) * n.Cfg.Interval"}},
 		check: "sim TestGroupOutlivesDeafLeaderAtLongInterval", breaks: "the whole group was removed",
 	},
 	{
 		name: "a former group leader releases its slot immediately",
-		patches: []patch{{"internal/hierarchy/representative.go",
-			"case h.waitsUntil(max(",
-			"case reg.State != rules.RegisterMember && h.waitsUntil(max("}},
+		patches: []patch{{"internal/handover/representative.go",
+			"case waitsUntil(max(",
+			"case reg.State != rules.RegisterMember && waitsUntil(max("}},
 		check: "sim TestGroupWithoutQuorumIsReformed", breaks: "live nodes missing from each epoch",
 	},
 	{
 		name:    "a former group leader takes the slot with the ballot of its current holder",
-		patches: []patch{{"internal/leader/admit_above.go", "ballot <= entry.Below", "ballot < entry.Below"}},
+		patches: []patch{{"internal/handover/slot.go", "ballot <= s.Holder.Below", "ballot < s.Holder.Below"}},
 		check:   "../control/internal/leader TestSlotGoesToHigherBallot", breaks: "the node is queued for the slot: true",
 	},
 	{
@@ -161,7 +161,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a former group leader that still holds a register for the slot is told to wait",
-		patches: []patch{{"internal/leader/admit_above.go", "case m.Holds: //", "case m.Holds && !ad.proposer.InView().Has(slot): //"}},
+		patches: []patch{{"internal/handover/slot.go", "HasRegister(c.Message)", "HasRegister(c.Message) && !s.InView"}},
 		check:   "sim TestFormerLeaderBecomesIdle", breaks: "has not given up the slot",
 	},
 	{
@@ -211,12 +211,12 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the leadership keeps moving in a group that the root does not hear",
-		patches: []patch{{"internal/leader/transfer.go", "2*longestElection(n)", "0"}},
+		patches: []patch{{"internal/leader/transfer.go", "2*handover.LongestElection(n)", "0"}},
 		check:   "sim TestUnheardGroupIsRemoved", breaks: "stays in the view",
 	},
 	{
 		name:    "a successor that the root does not hear keeps its role for an hour",
-		patches: []patch{{"internal/leader/transfer.go", "2*longestElection(n)", "unheardPause"}},
+		patches: []patch{{"internal/leader/transfer.go", "2*handover.LongestElection(n)", "unheardPause"}},
 		check:   "sim TestGroupReturnsUnderSuccessorWithoutRoute", breaks: "has no valid view",
 	},
 	{
@@ -248,7 +248,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group is removed although the root could not send its TCP probes",
-		patches: []patch{{"internal/leader/child_leaders.go", "if n.Cfg.Level > 1 ||", "if k.ElectableSince == 0 ||"}},
+		patches: []patch{{"internal/handover/slot.go", "if n.Cfg.Level > 1 ||", "if k.ElectableSince == 0 ||"}},
 		check:   "sim TestUnsentProbesAreNoEvidence", breaks: "live nodes were removed",
 	},
 	{
@@ -290,7 +290,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "the root expects a group to have its own number of rounds",
-		patches: []patch{{"internal/leader/child_leaders.go", "childElectionTime(n, rules.RoundsMax)", "childElectionTime(n, n.Cfg.Rounds-2)"}},
+		patches: []patch{{"internal/handover/slot.go", "childElectionTime(n, rules.RoundsMax)", "childElectionTime(n, n.Cfg.Rounds-2)"}},
 		check:   "sim TestSlowerGroupSurvivesItsLeader", breaks: "the root has 5 rounds",
 	},
 	{

@@ -124,7 +124,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a later generation of a group takes the slot of the earlier one immediately",
-		patches: []patch{{"internal/leader/generations.go", "entry != nil && entry.Below.Generation() < p.childBallot.Generation()", "entry == nil"}},
+		patches: []patch{{"internal/handover/slot.go", "s.Holder.Below.Generation() < b.Generation()", "false"}},
 		check:   "../control/internal/leader TestLaterGenerationWaits", breaks: "takes the slot immediately",
 	},
 	{

@@ -9,14 +9,14 @@ var stallMutants = []mutant{
 	},
 	{
 		name: "a reelected leader keeps its decision to release its slot",
-		patches: []patch{{"internal/hierarchy/representative.go",
-			"case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:",
-			"case false:"}},
+		patches: []patch{{"internal/handover/representative.go",
+			"n.Leaving && !leaving",
+			"false"}},
 		check: "sim TestReelectedLeaderKeepsItsGroup", breaks: "G12",
 	},
 	{
 		name:    "a deposed leader releases its slot while it is cut off",
-		patches: []patch{{"internal/hierarchy/representative.go", "h.now.Since(reg.BeatAt) >= reg.Calm() {", "false {"}},
+		patches: []patch{{"internal/handover/representative.go", "now.Since(reg.BeatAt) >= reg.Calm() {", "false {"}},
 		check:   "sim TestNetworkStallRemovesNoNode", breaks: "gives up its slot during the stall",
 	},
 	{
@@ -93,7 +93,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a leader needs a higher ballot to replace its own dead incarnation",
-		patches: []patch{{"internal/leader/admit_above.go", " && !ad.reclaims(slot, ballot)", ""}},
+		patches: []patch{{"internal/handover/slot.go", " && !s.mayReclaim(ballot)", ""}},
 		check:   "../control/internal/leader TestLeaderReclaimsItsSlot", breaks: "is refused",
 	},
 	{
@@ -103,7 +103,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "the leader of an earlier generation takes the slot that is meant for the next",
-		patches: []patch{{"internal/hierarchy/representative.go", "case r.appointedBeyond(h, level):", "case false:"}},
+		patches: []patch{{"internal/handover/representative.go", "assignedBallot(n).Generation() > ballot.Generation()", "false"}},
 		check:   "../control/internal/hierarchy TestEarlierGenerationGetsNoSlot", breaks: "for generation 2: true",
 	},
 	{
@@ -123,13 +123,13 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group whose state the root lacks gets no time to elect a leader",
-		patches: []patch{{"internal/leader/child_leaders.go", "n.Children.IsTop && n.Children.Decided == nil || ", ""}},
+		patches: []patch{{"internal/handover/slot.go", "n.Children.IsTop && n.Children.Decided == nil || ", ""}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{
 		name: "a group whose state the root lacks is removed when its representative retires",
 		patches: []patch{{"internal/leader/child_leaders.go",
-			"if !mayHaveSuccessor(n, s) ||", "if g := n.Children.At(s); g == nil || g.Len() <= 1 ||"}},
+			"if !handover.MayHaveSuccessor(n, s) ||", "if g := n.Children.At(s); g == nil || g.Len() <= 1 ||"}},
 		check: "../control/internal/leader TestRetiredSlotIsKeptWhileStateIsUnknown", breaks: "keeps the slot: false",
 	},
 	{
@@ -173,6 +173,6 @@ var (
 	claimsPromisedBallot = patch{
 		"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)",
 	}
-	keepsAskingForSlot = patch{"internal/hierarchy/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
+	keepsAskingForSlot = patch{"internal/handover/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
 	asksWithoutLeading = patch{"internal/node/join.go", "Ask(n.State, !n.LeadsBelow)", "Ask(n.State, false)"}
 )

@@ -195,7 +195,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a removed group returns in the same generation",
-		patches: []patch{{"internal/leader/child_slots.go", "return len(r.Virtual) > 0 &&", "return false &&"}},
+		patches: []patch{{"internal/placement/scheduler.go", "return len(l.proposer.Roster().Virtual) > 0 &&", "return false &&"}},
 		check:   "groups", breaks: "V1", seeds: "300",
 	},
 	{
@@ -245,7 +245,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a command that the founders do not store goes into every later table",
-		patches: []patch{{"internal/leader/batch.go", "&& ad.scheduler.DropRequests()", "&& false"}},
+		patches: []patch{{"internal/leader/batch.go", "&& ad.workload.DropRequests()", "&& false"}},
 		check:   "sim TestUnchangedRequestBlocksNoFailover", breaks: "a host is free",
 	},
 	{
@@ -267,7 +267,7 @@ var vmMutants = []mutant{
 
 // outdatedTable lets the leader propose a table although hosts were removed since it was computed.
 var outdatedTable = patch{
-	"internal/leader/batch.go", " || !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster)", "",
+	"internal/leader/batch.go", " || !ad.workload.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster)", "",
 }
 
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.

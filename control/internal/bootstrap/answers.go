@@ -18,8 +18,8 @@ type PeerState struct {
 	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is empty
 	// if the sender follows none.
 	leader string
-	// Holds describes the sender's register at the top level, or is nil if it has none.
-	Holds *protocol.Standing
+	// Standing describes the sender's register at the top level, or is nil if it has none.
+	Standing *protocol.Standing
 }
 
 // PollInterval returns the time between two rounds of queries.
@@ -111,7 +111,7 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 
 // NoteState stores the state that a founder or voter has reported.
 func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
-	heard := PeerState{From: m.From, at: now, state: *m.State, Holds: m.Standing}
+	heard := PeerState{From: m.From, at: now, state: *m.State, Standing: m.Standing}
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
 		heard.leader = m.Answer.Why
 	}

@@ -37,17 +37,19 @@ func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
 // registers must know a view, because a node that is still joining does not campaign.
 func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 	if n.Register().State != rules.RegisterMember &&
-		!slices.ContainsFunc(f.States, func(s PeerState) bool { return s.Holds != nil && s.Holds.Seq != 0 && !f.missesProbes(n, s.From.Name) }) {
+		!slices.ContainsFunc(f.States, func(s PeerState) bool {
+			return s.Standing != nil && s.Standing.Seq != 0 && !f.missesProbes(n, s.From.Name)
+		}) {
 		return false
 	}
 	holds := func(name string) bool {
 		promised := n.Register().Promised
 		if name != n.Config().Self.Name {
 			s := f.freshState(n, name, answerTTL(n))
-			if s == nil || s.Holds == nil || s.state.Register != known.Instance {
+			if s == nil || s.Standing == nil || s.state.Register != known.Instance {
 				return false
 			}
-			promised = s.Holds.Ballot
+			promised = s.Standing.Ballot
 		} else if !n.Register().Serves() {
 			return false
 		}
@@ -59,7 +61,7 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 // missesProbes reports whether the named node holds a register that answers queries, but no frames.
 func (f *Founder) missesProbes(n Node, name string) bool {
 	s := f.freshState(n, name, answerTTL(n))
-	return s != nil && s.Holds != nil && n.MissesProbes(&s.From, s.Holds.Slot, s.at.Add(-answerTTL(n)))
+	return s != nil && s.Standing != nil && n.MissesProbes(&s.From, s.Standing.Slot, s.at.Add(-answerTTL(n)))
 }
 
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
@@ -89,8 +91,8 @@ func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord) record.Lifetime {
 	last := n.Register().Promised.Generation()
 	for i := range f.States {
-		if s := &f.States[i]; s.Holds != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n) {
-			last = max(last, s.Holds.Ballot.Generation())
+		if s := &f.States[i]; s.Standing != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n) {
+			last = max(last, s.Standing.Ballot.Generation())
 		}
 	}
 	return record.Lifetime{Instance: known.Instance, Generation: record.NextGeneration(known, last)}
@@ -112,8 +114,8 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 		switch s := &f.States[i]; {
 		case !f.mayVote(n, s.From.Name, answerTTL(n)) || s.state.Register != 0 && s.state.Register != f.Evidence.Instance:
 		case f.isOmitted(s.From.Name):
-		case s.Holds != nil:
-			hold(s.From, s.Holds)
+		case s.Standing != nil:
+			hold(s.From, s.Standing)
 		default:
 			others = append(others, s.From)
 		}
@@ -137,13 +139,13 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 // it has left, or if the evidence shows that its register has been removed.
 func (f *Founder) isOmitted(name string) bool {
 	s := f.stateOf(name)
-	return s != nil && (s.state.Left || s.Holds != nil && record.ShowsRemoval(&f.Evidence, name, s.Holds.Seq))
+	return s != nil && (s.state.Left || s.Standing != nil && record.ShowsRemoval(&f.Evidence, name, s.Standing.Seq))
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.
 func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
 	for _, e := range r.Seats {
-		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Holds == nil) {
+		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Standing == nil) {
 			b.Set(e.Slot)
 		}
 	}

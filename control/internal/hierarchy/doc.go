@@ -5,7 +5,7 @@
 //
 //   - route.go: passes each incoming message to the right nodes.
 //   - representative.go: a group's leader takes the group's slot in the level above, and reports the group's state
-//     there.
+//     there. Package handover decides when it asks for that slot and releases it.
 //   - group_state.go: group states travel up to the root, and epochs travel down to all hosts.
 //   - group_state_publish.go: a host publishes the newest epoch that contains it.
 //   - tcp_probes.go: the root distinguishes a failed group leader from a failed group.

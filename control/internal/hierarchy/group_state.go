@@ -7,6 +7,7 @@ import (
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
+	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -40,24 +41,13 @@ type distributor struct {
 	lastSent [rules.Levels]*view.Group
 	// resendAt holds, by level, when a postponed epoch is sent (see postponesResend), or 0 if there is none.
 	resendAt [rules.Levels]rules.Time
-	table    namedTable // table is the VM table of the current epoch.
+	table    placement.EpochTable // table is the VM table of the current epoch.
 	trusted  member.TrustedEpoch
-	joined   joinedBody
+	joined   placement.JoinedBody
 	// leaversSent holds, by level, the position in the host's leaverLog up to which the members have been informed.
 	// leaversPublished is the same position for the driver.
 	leaversSent      [rules.Levels]int
 	leaversPublished int
-}
-
-// joinedBody caches an encoded state followed by a VM table, so that all receivers share one slice.
-type joinedBody struct{ body, table, both []byte }
-
-// of returns body followed by table. Neither may be empty.
-func (j *joinedBody) of(body, table []byte) []byte {
-	if j.both == nil || &j.body[0] != &body[0] || &j.table[0] != &table[0] {
-		*j = joinedBody{body, table, slices.Concat(body, table)}
-	}
-	return j.both
 }
 
 const maxStateBytes = protocol.PartMax * protocol.PartsMax
@@ -76,9 +66,9 @@ func (d *distributor) send(h *hostState, base, g *view.Group, left []protocol.Le
 		})
 		return
 	}
-	table := d.table.attachment(base, g)
+	table := d.table.Attachment(base, g)
 	if len(table) > 0 {
-		body = d.joined.of(body, table)
+		body = d.joined.Of(body, table)
 	}
 	parts := max(1, (len(body)+protocol.PartMax-1)/protocol.PartMax)
 	for i := range parts {
@@ -242,7 +232,7 @@ func (d *distributor) learn(h *hostState, instance uint32, g *view.Group, table 
 		d.emitMismatch(h, g)
 		return
 	}
-	if !d.table.find(h, g.Virtual, table) {
+	if !d.table.Find(h.cfg.Contents, g.Virtual, table, h.topRosters()) {
 		return // catchUp requests the state again, and the reply includes the table.
 	}
 	if d.current == nil || d.current.Instance != instance {

@@ -39,7 +39,7 @@ func (d *distributor) publish(h *hostState) {
 			d.waveAt = h.now
 		}
 		if v.Top.Virtual != 0 {
-			h.out.Virtual = d.table.runs(h, v.Top)
+			h.out.Virtual = d.table.Runs(h.cfg.Contents, v.Top)
 		}
 	}
 	d.published = &v
@@ -120,7 +120,7 @@ func (d *distributor) clusterInfo(h *hostState) member.ClusterInfo {
 	if h.cfg.Top == 0 {
 		return member.ClusterInfo{}
 	}
-	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), WaveAt: d.waveAt, Table: d.table.Table, Trusted: d.noteTrusted(h)}
+	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), WaveAt: d.waveAt, Trusted: d.noteTrusted(h)}
 	if h.leads(h.cfg.Top) != nil {
 		a.Leader = h.cfg.Self.RPC
 	}

@@ -112,6 +112,16 @@ func (h *hostState) failoverPending() bool {
 	return false
 }
 
+// topRosters returns the rosters that this host holds at the top level.
+func (h *hostState) topRosters() (held []member.HeldRoster) {
+	for _, p := range []rules.Place{rules.SeatAt(h.cfg.Top), rules.LeaderAt(h.cfg.Top)} {
+		if n := h.nodes[p]; n != nil {
+			held = append(held, n.Rosters()...)
+		}
+	}
+	return held
+}
+
 // tally returns the tally of a level. The result is never nil.
 func (h *hostState) tally(level uint8) *rules.Tally {
 	if h.emptyTally == nil && h.in.Tallies[level] == nil {

@@ -4,8 +4,7 @@ import (
 	"slices"
 
 	"rollcall/control/internal/groupstate"
-	"rollcall/control/internal/member"
-	"rollcall/control/internal/node"
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -15,13 +14,10 @@ import (
 //
 // The leader reports each decided state in two ways. It immediately sends the state to the leader above, and it
 // includes the digest in every heartbeat reply, so that the leader above notices a lost message.
-//
-// A host that is no longer the leader keeps the slot until its successor takes over. If no successor appears in time,
-// the group has probably lost its quorum. The host then releases the slot, so that the group can be re-formed.
 type representation struct {
-	notLeadingSince rules.Time  // notLeadingSince is when the wait for a successor began. It is 0 while this host leads.
-	stateOf         *view.View  // stateOf is the view of level 0 from which state was built.
-	state           *view.Group // state is the group's last decided state.
+	slot    handover.Representative
+	stateOf *view.View  // stateOf is the view of level 0 from which state was built.
+	state   *view.Group // state is the group's last decided state.
 	// above is the last ballot that this host heard while it had the slot, and heardAt is when this daemon noticed.
 	above   rules.Ballot
 	heardAt rules.Time
@@ -54,67 +50,45 @@ func (r *representation) decided(h *hostState, level uint8) *view.Group {
 	return r.state
 }
 
+// nextAction returns what this host must do about the slot of its group at a level.
+func (r *representation) nextAction(h *hostState, level uint8) handover.Action {
+	p := rules.LeaderAt(level + 1)
+	n, reg := h.nodes[p].ForHandover(), &h.in.Registers[p]
+	if h.leads(level) == nil {
+		return r.slot.Retire(n, reg, &h.in.Registers[rules.SeatAt(level)], h.now, h.waitsUntil)
+	}
+	r.noteGeneration(h, level, reg)
+	return r.slot.Lead(n, reg, h.leads(level).Leader().Ballot(), h.leaving)
+}
+
 // act acquires or releases the slot of this host's group, and reports the group's state to the level above.
 func (r *representation) act(h *hostState, c *distributor, level uint8) {
 	p := rules.LeaderAt(level + 1)
-	n, reg := h.nodes[p], &h.in.Registers[p]
-	if h.leads(level) == nil {
-		r.retire(h, p)
+	switch n, below := h.nodes[p], h.nodes[rules.SeatAt(level)]; r.nextAction(h, level) {
+	case handover.Wait:
 		return
-	}
-	r.notLeadingSince = 0
-	r.noteGeneration(h, level, reg)
-	switch {
-	case n == nil && h.leaving: // A host that is leaving does not ask for the slot.
-	case n == nil:
-		h.nodes[p] = h.newNode(p)
-		h.wakeAt(h.now)
-	case n.IsLeaving() && !h.leaving && reg.State != rules.RegisterVacant:
-		// This host was elected again after it released the slot, and the leader above may have received its
-		// MessageLeave.
-		r.askAgain(h, p)
-	case r.appointedBeyond(h, level):
-		// The earlier generation is out of the cluster's view, so it must not get a lease through this slot (G4, V1).
-		r.askAgain(h, p)
-	// Once the slot is released, start again with a new node. Until then, the root relies on this host's reports.
-	case (n.Role() == member.Left || n.IsLeaving()) && reg.State == rules.RegisterVacant:
-		h.nodes[p] = nil
-		h.wakeAt(h.now)
-	default:
+	case handover.Report:
 		if g := r.decided(h, level); g != nil {
 			r.report(h, c, level, g)
 		}
+		return
+	case handover.Ask:
+		h.nodes[p] = h.newNode(p)
+	case handover.AskAgain:
+		h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandVacate, Level: p.Level()})
+		h.nodes[p] = h.newNode(p)
+		h.nodes[p].Hint(n.AddressAt(n.Register().Leader()))
+	case handover.Release:
+		n.Retire()
+	case handover.Forget:
+		if h.nodes[p] = nil; below == nil {
+			return
+		}
+		if h.leads(level) == nil {
+			below.AskAgainNow() // The host may now be appointed to re-form the group, under its next incarnation.
+		}
 	}
-}
-
-// askAgain discards this host's register in the level above. If the host leads, it then asks for the slot as its own
-// successor, under a new incarnation to which no earlier leave request or appointment applies.
-func (r *representation) askAgain(h *hostState, p rules.Place) {
-	old := h.nodes[p]
-	h.out.Commands = append(h.out.Commands, rules.Command{Kind: rules.CommandVacate, Level: p.Level()})
-	h.nodes[p] = h.newNode(p)
-	h.nodes[p].Hint(old.AddressAt(old.Register().Leader()))
 	h.wakeAt(h.now)
-}
-
-// appointedBeyond reports whether this host has the slot of its group in order to form a later generation than the one
-// that it leads. That happens if the root acts on a request that a stall delayed, and the group has since elected this
-// host.
-func (r *representation) appointedBeyond(h *hostState, level uint8) bool {
-	return assignedBallot(h.nodes[rules.LeaderAt(level+1)]).Generation() > h.leads(level).Leader().Ballot().Generation()
-}
-
-// assignedBallot returns the ballot of the group below for which the newest roster gives n its slot, or 0 if it does
-// not. The ballot of an appointment has no term.
-func assignedBallot(n *node.Handle) rules.Ballot {
-	if n.Register().State == rules.RegisterVacant || len(n.Rosters()) == 0 {
-		return 0
-	}
-	self := n.Self()
-	if entry := n.Rosters()[0].Held(&self); entry != nil {
-		return entry.Below
-	}
-	return 0
 }
 
 // noteGeneration records the generation that this host leads in its register of the level above. It does so before the
@@ -127,40 +101,6 @@ func (r *representation) noteGeneration(h *hostState, level uint8, above *rules.
 			Kind: rules.CommandReport, Level: level + 1,
 			Below: rules.Report{Generation: generation, Group: h.groupAt(level)},
 		})
-	}
-}
-
-// retire releases the slot at p if this host has not led the group for too long and no successor has taken over.
-func (r *representation) retire(h *hostState, p rules.Place) {
-	n, reg, group := h.nodes[p], &h.in.Registers[p], &h.in.Registers[rules.SeatAt(p.Level()-1)]
-	// Start the wait now, because a restarted daemon does not know what happened while it was down.
-	if r.notLeadingSince == 0 {
-		r.notLeadingSince = h.now
-	}
-	if n == nil {
-		return
-	}
-	joining := reg.State == rules.RegisterJoining
-	appointed := joining && assignedBallot(n).Term() == 0
-	// An appointed host cannot form its group until it has the slot, so its wait starts then. If this host is cut off
-	// from the level above, the time without a leader may be due to a stall.
-	if appointed || reg.State == rules.RegisterMember && h.now.Since(reg.BeatAt) >= reg.Calm() {
-		r.notLeadingSince = h.now
-	}
-	switch {
-	case reg.State == rules.RegisterVacant && (n.Role() == member.Left || n.Role() == member.Absent):
-		h.nodes[p] = nil
-		if below := h.nodes[rules.SeatAt(p.Level()-1)]; below != nil {
-			// The host may now be appointed to re-form the group, under its next incarnation.
-			below.AskAgainNow()
-			h.wakeAt(h.now)
-		}
-	case h.waitsUntil(max(r.notLeadingSince, n.Since()).Add(group.LostAfter())):
-	case joining:
-		r.askAgain(h, p)
-	case !n.IsLeaving():
-		n.Retire()
-		h.wakeAt(h.now)
 	}
 }
 

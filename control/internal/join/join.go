@@ -70,9 +70,9 @@ func (j *Joiner) ShouldAsk(n *member.State) bool {
 	return n.Claim != nil
 }
 
-// Ask sends a join request to the next daemons if one is due. The argument holds says that the node still has a
-// register.
-func (j *Joiner) Ask(n *member.State, holds bool) {
+// Ask sends a join request to the next daemons if one is due. The argument hasRegister says that the node still has
+// a register.
+func (j *Joiner) Ask(n *member.State, hasRegister bool) {
 	if n.WaitsUntil(j.NextAt) {
 		return
 	}
@@ -80,20 +80,20 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 		j.hops = 0
 	}
 	j.askedAt = n.Now
-	pause := protocol.Backoff(protocol.RetryInterval, j.LongestPause(n, holds), j.Attempts)
+	pause := protocol.Backoff(protocol.RetryInterval, j.LongestPause(n, hasRegister), j.Attempts)
 	if n.IsCrowded() {
 		pause = n.Jitter(pause)
 	}
 	j.NextAt = n.Now.Add(pause)
 	j.Attempts++
 	m := j.Request(n)
-	m.Holds = holds
-	j.pending, j.pendingFor = j.targets(n, holds), answerWithin
+	m.Holds = hasRegister
+	j.pending, j.pendingFor = j.targets(n, hasRegister), answerWithin
 	j.next = ""
-	if holds && len(j.pending) == 0 { // The node knows no other daemon, so no answer is missing.
+	if hasRegister && len(j.pending) == 0 { // The node knows no other daemon, so no answer is missing.
 		j.AnsweredAt = n.Now
 	}
-	if n.Cfg.UsesRelays && !holds {
+	if n.Cfg.UsesRelays && !hasRegister {
 		j.Relay.Report(n).AddTo(&m)
 		if due := j.Relay.fallbackDue(n); n.Now.Before(due) && !j.Relay.speaksForGroup(n) {
 			j.NextAt = min(j.NextAt, due)
@@ -108,12 +108,12 @@ func (j *Joiner) Ask(n *member.State, holds bool) {
 // LongestPause returns the limit of the pause between two requests. In a large cluster only a node that has never been
 // a member, and that no daemon answers, reaches protocol.MaxRetryInterval: each of its requests costs the site a name
 // lookup.
-func (j *Joiner) LongestPause(n *member.State, holds bool) time.Duration {
+func (j *Joiner) LongestPause(n *member.State, hasRegister bool) time.Duration {
 	limit := max(n.Cfg.AskMost, protocol.RetryInterval)
 	switch {
 	case !n.Place.Votes():
 		return min(limit, protocol.PromptRetryInterval)
-	case n.Cfg.UsesRelays && (holds || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
+	case n.Cfg.UsesRelays && (hasRegister || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
 		return min(limit, protocol.PromptRetryInterval)
 	case n.Cfg.AskMost == 0 && n.Cfg.Level == 0 && n.IsCrowded():
 		return protocol.PromptRetryInterval
@@ -122,8 +122,8 @@ func (j *Joiner) LongestPause(n *member.State, holds bool) time.Duration {
 }
 
 // targets returns the daemons that the next request goes to.
-func (j *Joiner) targets(n *member.State, holds bool) []string {
-	if n.Cfg.UsesRelays && !holds {
+func (j *Joiner) targets(n *member.State, hasRegister bool) []string {
+	if n.Cfg.UsesRelays && !hasRegister {
 		return j.Relay.targets(n, j)
 	}
 	switch l := j.KnownDaemons(n); {
@@ -132,7 +132,7 @@ func (j *Joiner) targets(n *member.State, holds bool) []string {
 	case j.next != "":
 		return []string{j.next}
 	// The whole group is waiting for this slot, so ask every daemon that may lead the level above.
-	case !n.Place.Votes() && !holds:
+	case !n.Place.Votes() && !hasRegister:
 		j.broadcasts++
 		// The first request goes only to daemons to which a connection is already open.
 		if near := j.nearDaemons(n); j.Attempts == 1 && j.broadcasts == 1 && len(near) > 1 {
@@ -224,13 +224,8 @@ func (j *Joiner) Hint(n *member.State, rpc string) bool {
 	if rpc == "" || rpc == n.Cfg.Self.RPC || len(j.Hints) > 0 && j.Hints[0] == rpc {
 		return false
 	}
-	hints := []string{rpc}
-	for _, h := range j.Hints {
-		if h != rpc && len(hints) < 4 {
-			hints = append(hints, h)
-		}
-	}
-	j.Hints = hints
+	older := slices.DeleteFunc(slices.Clone(j.Hints), func(h string) bool { return h == rpc })
+	j.Hints = append([]string{rpc}, older[:min(len(older), 3)]...)
 	j.turn = 0
 	return true
 }

@@ -15,7 +15,7 @@ import (
 type admitter struct {
 	proposer   *proposer
 	failures   *failures
-	scheduler  *placement.Scheduler
+	workload   placement.Workload
 	departures *quarantine.Tracker
 
 	// batch is the admission in progress, together with the queue for the next one.
@@ -83,9 +83,9 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 			return
 		}
 		answer(protocol.AnswerWaiting, "the node's previous incarnation must be removed first")
-	case m.Holds && ad.batch.admits(&m.From):
+	case protocol.HasRegister(m) && ad.batch.admits(&m.From):
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
-	case m.Holds:
+	case protocol.HasRegister(m):
 		ad.answerRemoved(n, m)
 	case whyQuarantined != "":
 		answer(protocol.AnswerQuarantined, protocol.EncodeReason(awaiting.Quarantine.Reason(whyQuarantined)))

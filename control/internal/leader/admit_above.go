@@ -4,15 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control/awaiting"
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 )
 
 // Above level 0, a group admits two kinds of members: voters (see seats.go) and the leaders of its child groups. Each
-// child group has a fixed slot, which its leader occupies. A successor takes that slot over in a single view. That is
-// safe because the slot has no vote, so no quorum depends on its holder.
+// child group has a fixed slot, which its leader occupies. Package handover decides when a successor gets that slot.
 
 // AdmitAbove decides on a join request above level 0, which is either for a seat or for the slot of a child group.
 func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
@@ -26,49 +25,36 @@ func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func
 	case m.Standing == nil || m.Standing.Slot >= rules.FirstSeat || m.Standing.Ballot == 0:
 		answer(protocol.AnswerRefused, "the join request does not name a group that the node leads")
 	default:
-		slot, ballot := m.Standing.Slot, m.Standing.Ballot
-		// A group that was cut off keeps its generation, unless the roster names a later one.
-		entry := ad.proposer.roster.At(slot)
-		same := entry != nil && entry.Name == m.From.Name && entry.Incarnation == m.From.Incarnation
-		switch {
-		case same && ad.proposer.InView().Has(slot):
-			answer(protocol.AnswerMember, "")
-		// Check this before the ballot, because a host that was appointed to re-form a group has no ballot yet.
-		case ad.batch.admits(&m.From):
-			answer(protocol.AnswerWaiting, "")
-		case n.Cfg.Unlisted.Has(slot) && !ad.proposer.InView().Has(slot):
-			answer(protocol.AnswerRefused, protocol.EncodeReason(awaiting.Inventory.Reasonf(protocol.UnlistedGroup, n.Cfg.Self.Name)))
-		case entry != nil && ballot.Generation() < entry.Below.Generation():
-			// Admitting the node under this ballot would erase the highest assigned generation from the roster (see
-			// NextGeneration). A host that was appointed, and lost the slot before it re-formed the group, is appointed
-			// again as a new incarnation and for the next generation.
-			ad.supersede(n, &m.From, slot, entry.Below.Generation(), "the group was re-formed without this node")
-		case ad.proposer.MustReform(ad.proposer.roster, slot, ballot):
-			ad.supersede(n, &m.From, slot, ballot.Generation()+1, "the group was out of the view, so other hosts may be running its VMs")
-		case ad.batch.joiners.Has(slot):
-			answer(protocol.AnswerWaiting, "another node is about to take that group's slot")
-		case m.Holds: // Heartbeats go to the slot's current holder, so they cannot notify this node of its removal.
-			ad.answerRemoved(n, m)
-		case entry != nil && ballot <= entry.Below && ad.proposer.InView().Has(slot) && !ad.reclaims(slot, ballot):
-			answer(protocol.AnswerWaiting, "another node leads that group")
-		case ballot.Generation() == 0: // Only an appointed host may form the group.
-			answer(protocol.AnswerWaiting, "its group is about to be formed")
-		default:
-			ad.enqueue(n, applicant{Peer: m.From, slot: slot, childBallot: ballot})
-			if !ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot) {
-				// Otherwise the roster is sent immediately and serves as the answer. A separate answer would only delay
-				// it.
-				answer(protocol.AnswerWaiting, "")
-			}
-		}
+		ad.admitClaim(n, m, answer)
 	}
 }
 
-// reclaims reports whether a node may take a slot under the same ballot under which the slot was assigned. That is
-// allowed if the holder is silent or has asked to leave. After a stall, the view may name an incarnation that the
-// group's leader gave up while it waited, and the leader has no higher ballot to offer.
-func (ad *admitter) reclaims(slot uint16, b rules.Ballot) bool {
-	return b == ad.proposer.roster.At(slot).Below && ad.failures.headless().Has(slot)
+// admitClaim carries out the decision on a request for the slot of a child group.
+func (ad *admitter) admitClaim(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+	slot, ballot := m.Standing.Slot, m.Standing.Ballot
+	claim := handover.Claim{Message: m, Admitting: ad.batch.admits(&m.From), MustReform: ad.workload.MustReform(slot, ballot)}
+	switch status, why, generation := ad.Slot(slot).Judge(n, claim); status {
+	case handover.Granted:
+		ad.enqueue(n, applicant{Peer: m.From, slot: slot, childBallot: ballot})
+		if !ad.proposer.decided || ad.batch.roster != nil || !ad.proposer.InView().Has(slot) {
+			// Otherwise the roster is sent immediately and serves as the answer. A separate answer would only delay it.
+			answer(protocol.AnswerWaiting, "")
+		}
+	case protocol.AnswerSuperseded:
+		ad.supersede(n, &m.From, slot, generation, why)
+	case protocol.AnswerRemoved:
+		ad.answerRemoved(n, m)
+	default:
+		answer(status, why)
+	}
+}
+
+// Slot describes the slot of a child group.
+func (ad *admitter) Slot(s uint16) handover.Slot {
+	return handover.Slot{
+		Number: s, Holder: ad.proposer.roster.At(s), InView: ad.proposer.InView().Has(s),
+		Headless: ad.failures.headless().Has(s), Joining: ad.batch.joiners.Has(s),
+	}
 }
 
 // supersede notifies a host that its group continues in a later generation. That ends the membership of the host and of

@@ -262,7 +262,7 @@ func TestVMRequestDoesNotBlockFounders(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	n.Cfg.Founders = []string{"head", "a", "b"}
 	n.lead.scheduler.State.Pending = []placement.PendingRequest{{InVersion: 1}}
-	n.lead.admitter.batch = batch{roster: n.lead.proposer.roster, table: true, startedAt: n.Now}
+	n.lead.admitter.batch = batch{roster: n.lead.proposer.roster, amended: true, startedAt: n.Now}
 	if n.lead.admitter.proposeJoiners(n.State); n.lead.admitter.batch.roster != nil {
 		t.Error("the leader still waits for the founders that it removed")
 	}
@@ -276,13 +276,13 @@ func TestSuccessorsStateWaitsForItsSlot(t *testing.T) {
 	l, v := &n.lead, n.Children
 	l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
 	old, next := fixture.Leaf(3, 1, 2, "a", "b"), fixture.Leaf(3, 1, 3, "b")
-	n.lead.OfferGroupState(n.State, 3, old, "a")
+	n.lead.Slot(3).OfferState(n.State, old, "a")
 	v.Compose(2, 1, 1, l.Proposal().New, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: 2} })
 	v.Decide(n.Now, l.Proposal().New)
 
 	l.enqueue(n.State, applicant{Peer: fixture.Peer("b", 6), slot: 3, childBallot: rules.NewBallot(1, 2, 1)})
 	l.AssignSlots(n.State)
-	n.lead.OfferGroupState(n.State, 3, next, "b")
+	n.lead.Slot(3).OfferState(n.State, next, "b")
 	if l.proposeJoiners(n.State); v.At(3) != old {
 		t.Fatalf("while the old leader has the slot, the next epoch would include view %d", v.At(3).Seq)
 	}
@@ -300,7 +300,7 @@ func TestDeadGroupIsRemovedBeforeSuccessorsJoin(t *testing.T) {
 	l := &n.lead
 	l.Proposal().New, l.Proposal().Old = rules.Of(3, 4, 248), rules.Of(3, 4, 248)
 	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3}
-	n.lead.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "b"), "b")
+	n.lead.Slot(3).OfferState(n.State, fixture.Leaf(3, 1, 3, "b"), "b")
 	l.failures.failRebooted(4, 0)
 	if l.ProposeRemovals(n.State); l.Proposal().New != rules.Of(3, 248) {
 		t.Errorf("the dead group was not removed: %v", l.Proposal().New)
@@ -321,7 +321,7 @@ func TestReturningGroupDoesNotDelaySuccessor(t *testing.T) {
 	l.AssignSlots(n.State)
 	n.Tally.Heard[3].Answered, n.Tally.Members[3].Below = 1, rules.Report{Generation: 1, Seq: 3, Group: rules.Provisional}
 	n.Tally.Members[3].Health = rules.VersionHealth(rules.ProtocolVersion)
-	l.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "b"), "b")
+	l.Slot(3).OfferState(n.State, fixture.Leaf(3, 1, 3, "b"), "b")
 	l.batch.noteHolder(3, n.Now)
 	l.batch.noteHolder(4, n.Now)
 	if l.proposeJoiners(n.State); l.Proposal().New != rules.Of(3, 4, 248) {

@@ -22,15 +22,15 @@ type batch struct {
 	// roster is the roster being distributed, or nil if there is none.
 	roster  *rules.Roster
 	version uint64
-	table   bool // table is set if roster contains a new VM table.
+	amended bool // amended is set if roster changes the workload.
 	// startedAt is when roster was drawn up.
 	startedAt   rules.Time
 	joiners     rules.Bitmap
 	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed roster.
 	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each holder last confirmed roster.
 	pushAt      rules.Time
-	// urgent is set if a child group waits for its leader, or if VMs wait for hosts. An urgent view ignores the rate
-	// limit for epochs.
+	// urgent is set if a child group waits for its leader, or if the workload is urgent. An urgent view ignores the
+	// rate limit for epochs.
 	urgent bool
 
 	probeRounds int        // probeRounds counts the rounds of probes that liveJoiners has sent.
@@ -120,7 +120,7 @@ func (ad *admitter) advance(n *member.State) {
 		return
 	}
 	if b.roster == nil &&
-		(ad.scheduler.TableDue(n) || len(b.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+		(ad.workload.IsDue(n) || len(b.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())) {
 		ad.AssignSlots(n)
 	}
 	if b.roster != nil {
@@ -134,7 +134,7 @@ func (ad *admitter) advance(n *member.State) {
 	ad.pushRosters(n)
 }
 
-// AssignSlots draws up the next roster, including the next table of virtual clusters. A node gets its previous slot
+// AssignSlots draws up the next roster, including any change of the workload. A node gets its previous slot
 // if that is free. Otherwise unused slots are preferred to vacated ones.
 func (ad *admitter) AssignSlots(n *member.State) {
 	b := &ad.batch
@@ -176,12 +176,12 @@ func (ad *admitter) AssignSlots(n *member.State) {
 		r = r.With(rules.Entry{Slot: slot, Peer: p.Peer, Below: p.childBallot})
 	}
 	b.queue = later
-	if !b.urgent { // A new table must not delay a group that waits for its leader.
-		if table, urgent := ad.scheduler.NextTable(n, r, ad.proposer.view.New.Or(b.joiners)); table != nil {
-			r, b.table, b.urgent = &rules.Roster{Seats: r.Seats, Virtual: table}, true, urgent
+	if !b.urgent { // The workload must not delay a group that waits for its leader.
+		if amended, urgent := ad.workload.Amend(n, r, ad.proposer.view.New.Or(b.joiners)); amended != nil {
+			r, b.amended, b.urgent = amended, true, urgent
 		}
 	}
-	if b.joiners.Empty() && !b.table {
+	if b.joiners.Empty() && !b.amended {
 		return
 	}
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
@@ -233,10 +233,10 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		ad.Abandon()
 		return
 	case !ad.enoughHold(n, ready) || !ad.isDurable(n, b.holders):
-		if waited < protocol.AdmissionTimeout && !(b.table && ad.awaitsLeader()) {
+		if waited < protocol.AdmissionTimeout && !(b.amended && ad.awaitsLeader()) {
 			return
 		}
-		if waited >= protocol.AdmissionTimeout && ad.scheduler.DropRequests() {
+		if waited >= protocol.AdmissionTimeout && ad.workload.DropRequests() {
 			ad.restartBatch(n, ready)
 			return
 		}
@@ -278,7 +278,7 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.
 func (ad *admitter) proposeWith(n *member.State, ready rules.Bitmap) {
 	b := &ad.batch
-	if ready.Empty() && !b.table || !ad.scheduler.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster) {
+	if ready.Empty() && !b.amended || !ad.workload.MayFollow(n, ad.proposer.view.New.Or(ready), b.roster) {
 		ad.Abandon() // The joining nodes will ask again.
 		return
 	}
@@ -353,15 +353,15 @@ func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 	return rules.Bitmap{}, false
 }
 
-// isDurable reports whether the VM requests and the generations in the next roster survive a power failure once holders
+// isDurable reports whether the workload and the generations in the next roster survive a power failure once holders
 // have stored it.
 func (ad *admitter) isDurable(n *member.State, holders rules.Bitmap) bool {
 	b := &ad.batch
-	return (!b.table || ad.scheduler.RequestsDurable(n, holders)) && ad.isReserved(n, record.OwnerOfGenerations(b.roster), holders)
+	return (!b.amended || ad.workload.RequestsDurable(n, holders)) && ad.isReserved(n, record.OwnerOfGenerations(b.roster), holders)
 }
 
 // restartBatch replaces the roster in progress with one for its ready nodes and for the queue. Unlike after Abandon,
-// the ready nodes need not ask again, so they get a turn before VM requests that could not be stored are repeated.
+// the ready nodes need not ask again, so they get a turn before the workload repeats what could not be stored.
 func (ad *admitter) restartBatch(n *member.State, ready rules.Bitmap) {
 	r, queue := ad.batch.roster, ad.batch.queue
 	ad.batch.queue = nil
@@ -382,7 +382,7 @@ func (ad *admitter) restartBatch(n *member.State, ready rules.Bitmap) {
 // Abandon discards the roster in progress. Nodes that have asked since it was drawn up stay in the queue.
 func (ad *admitter) Abandon() {
 	ad.batch = batch{queue: ad.batch.queue, since: ad.batch.since}
-	ad.scheduler.DiscardTable()
+	ad.workload.Discard()
 }
 
 // finish ends the admission if its view has been decided.

@@ -41,11 +41,3 @@ func (p *proposer) slotHeldSince(slot uint16) uint64 {
 	}
 	return p.startSeq
 }
-
-// MustReform reports whether a child group that is out of the view must be re-formed before it returns. That is
-// required if there are virtual clusters, because other hosts may run the group's VMs by now, and only a new
-// generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being appointed to re-form
-// the group has no term.
-func (p *proposer) MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool {
-	return len(r.Virtual) > 0 && slot < rules.FirstSeat && !p.InView().Has(slot) && ballot.Term() != 0
-}

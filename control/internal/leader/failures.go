@@ -52,9 +52,6 @@ func (f *failures) fail(slot uint16, why string, removeBy rules.Time) {
 	if f.failed.Set(slot); f.removeBy == 0 {
 		f.removeBy = removeBy
 	}
-	if f.reasons == nil {
-		f.reasons = map[uint16]string{}
-	}
 	f.reasons[slot] = why
 }
 

@@ -10,7 +10,7 @@ import (
 // first failure sets the removal deadline and the last one to clear resets it, and that a slot's next holder inherits
 // no verdict.
 func TestFailuresClearWhenMembersAnswer(t *testing.T) {
-	var l failures
+	l := failures{reasons: map[uint16]string{}}
 	expect := func(when string, failed rules.Bitmap, removeBy rules.Time) {
 		t.Helper()
 		if l.failed != failed || l.removeBy != removeBy {

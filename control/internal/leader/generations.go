@@ -78,13 +78,8 @@ func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitm
 		n.Cfg.HasFounderMajority(p.roster, holders)
 }
 
-// displaces reports whether an applicant leads a later generation of its group than the slot's current holder. That
-// happens if the parent was re-formed and the leader of the earlier generation asked first. The holder's lease must end
-// before the applicant gets the slot.
-func (ad *admitter) displaces(p *applicant) bool {
-	entry := ad.proposer.roster.At(p.slot)
-	return ad.proposer.InView().Has(p.slot) && entry != nil && entry.Below.Generation() < p.childBallot.Generation()
-}
+// displaces reports whether an applicant must wait until the holder of its slot has been removed.
+func (ad *admitter) displaces(p *applicant) bool { return ad.Slot(p.slot).IsDisplacedBy(p.childBallot) }
 
 // displaced returns the slots whose holders must give way to the leader of a later generation.
 func (ad *admitter) displaced() (b rules.Bitmap) {

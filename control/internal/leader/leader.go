@@ -9,7 +9,6 @@ import (
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
 	"rollcall/control/rules"
-	"rollcall/control/virtual"
 	"rollcall/view"
 )
 
@@ -64,13 +63,14 @@ type Term struct {
 // Reset discards the state of the previous term and starts t. The other arguments belong to the node and outlive the
 // term.
 func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placement.LocalRequests) {
-	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval), failures: failures{retiredAt: map[uint16]rules.Time{}}}
+	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval), withheld: withholding{since: map[uint16]rules.Time{}}}
+	l.failures = failures{retiredAt: map[uint16]rules.Time{}, reasons: map[uint16]string{}}
 	l.proposer = proposer{
 		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
 		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures, tenures: map[uint16]tenure{},
 	}
 	l.scheduler = placement.NewScheduler(&l.proposer, requests)
-	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, scheduler: &l.scheduler, departures: departures, firstRoster: t.Roster}
+	l.admitter = admitter{proposer: &l.proposer, failures: &l.failures, workload: &l.scheduler, departures: departures, firstRoster: t.Roster}
 	l.admitter.inquiries = map[uint16]rebootChallenge{}
 }
 
@@ -116,10 +116,8 @@ func (l *Leader) Suspects() rules.Bitmap { return l.failures.suspects }
 // Headless returns the slots of the child groups whose leaders are suspected, stale or retired.
 func (l *Leader) Headless() rules.Bitmap { return l.failures.headless() }
 
-// SubmitVMRequest passes a request about virtual clusters to the scheduler.
-func (l *Leader) SubmitVMRequest(n *member.State, from rules.Peer, id, epoch uint64, o *virtual.Order) {
-	l.scheduler.Submit(n, from, id, epoch, o)
-}
+// Scheduler returns the part of the leader that places VMs.
+func (l *Leader) Scheduler() *placement.Scheduler { return &l.scheduler }
 
 // isIdle reports whether the leader has nothing to do until the tally wakes it.
 func (l *Leader) isIdle(n *member.State) bool {

@@ -20,7 +20,7 @@ func TestReturningGroupBringsNoOlderView(t *testing.T) {
 		Instance: 2, From: fixture.Peer("a", 5), Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 1, 0)},
 	}
 	l.AdmitAbove(n.State, &request, func(protocol.AnswerStatus, string) {})
-	l.OfferGroupState(n.State, 3, fixture.Leaf(3, 1, 3, "a", "b", "c"), "a")
+	l.Slot(3).OfferState(n.State, fixture.Leaf(3, 1, 3, "a", "b", "c"), "a")
 	if l.AssignSlots(n.State); !l.InProgress() {
 		return
 	}

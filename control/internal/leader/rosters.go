@@ -91,7 +91,7 @@ func (ad *admitter) lacksRoster(n *member.State, slot uint16, version uint64) bo
 
 // pushToNewcomer resends the roster if a join request shows that a member of the bootstrapped view lacks it.
 func (ad *admitter) pushToNewcomer(n *member.State, m *protocol.Message, slot uint16) {
-	if !m.Holds && ad.proposer.isStarting(n, slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {
+	if !protocol.HasRegister(m) && ad.proposer.isStarting(n, slot) && ad.mayPush(n, m.From.RPC, ad.proposer.view.Roster) {
 		n.SendMessage(m.From.RPC, ad.RosterMessage(n, ad.proposer.roster))
 	}
 }

@@ -30,7 +30,7 @@ func (ad *admitter) admitSeat(n *member.State, m *protocol.Message, answer func(
 		answer(protocol.AnswerWaiting, "the seat of the node's previous incarnation must be removed first")
 	case ad.batch.admits(&m.From):
 		answer(protocol.AnswerWaiting, "")
-	case m.Holds:
+	case protocol.HasRegister(m):
 		ad.answerRemoved(n, m)
 	case !ad.mayHaveSeat(n, m.From.Name):
 		answer(protocol.AnswerTaken, "every seat is taken")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -133,7 +134,7 @@ func (l *Leader) OfferLeadership(n *member.State) {
 // host. It then keeps the role until the root has had time to remove the group, because the root waits for each new
 // leader.
 func (l *Leader) OfferLeadershipTo(n *member.State, p *rules.Peer) {
-	if hasVolunteered(n, 2*longestElection(n)) && l.inherited && n.Upper.LeaseUntil == 0 {
+	if hasVolunteered(n, 2*handover.LongestElection(n)) && l.inherited && n.Upper.LeaseUntil == 0 {
 		return
 	}
 	if entry := l.proposer.roster.Held(p); entry != nil {

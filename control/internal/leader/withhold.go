@@ -3,6 +3,7 @@ package leader
 import (
 	"time"
 
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/rules"
 )
@@ -53,9 +54,6 @@ func (l *Leader) withhold(n *member.State) {
 	w := &l.withheld
 	slots := l.leavers(n).Or(l.admitter.displaced()).Or(l.admitter.surplusSeats(n)).Or(l.staleToRemove(n))
 	slots.Clear(n.Reg.Slot)
-	if w.since == nil && !slots.Empty() {
-		w.since = map[uint16]rules.Time{}
-	}
 	for s := range slots.All() {
 		switch {
 		case !w.from.Has(s) || !n.Tally.Withheld.Has(s):
@@ -102,7 +100,7 @@ func (l *Leader) staleToRemove(n *member.State) rules.Bitmap {
 		return stale
 	}
 	// A new root first waits for another node to supply the last epoch.
-	overdue := n.Now.Since(l.proposer.electedAt) >= longestElection(n)
+	overdue := n.Now.Since(l.proposer.electedAt) >= handover.LongestElection(n)
 	for s := range stale.Groups() {
 		blocksEpochs := overdue && n.Children.MayBeOutdated(s, n.ChildReport(s))
 		if !n.Probes.Result(s).Gone && !l.failures.wanted.Has(s) && !blocksEpochs {

@@ -4,7 +4,6 @@ import (
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
-	"rollcall/control/virtual"
 )
 
 // Briefing is the information about its other nodes that a host gives a node before each step.
@@ -65,8 +64,6 @@ type ClusterInfo struct {
 	// WaveAt is when this host published the first epoch of the latest wave of admissions (see Settings.WavePause). It
 	// is zero if there was none, and in a cluster of one group.
 	WaveAt rules.Time
-	// Table is the newest table of virtual clusters that this host knows, or nil.
-	Table *virtual.Table
 
 	// Trusted is the newest epoch that programs on this host may have trusted.
 	Trusted TrustedEpoch

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/fixture"
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
@@ -16,7 +17,8 @@ func TestOldClaimsExpire(t *testing.T) {
 	n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Level: 1})
 	ask := func(after time.Duration, slot uint16, term uint32) {
 		n.Now = rules.Time(time.Hour + after)
-		n.rememberClaim(&protocol.Message{Kind: protocol.MessageJoin, Standing: &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, term, 0)}})
+		claim := &protocol.Standing{Slot: slot, Ballot: rules.NewBallot(1, term, 0)}
+		n.claims.Remember(n.State, &protocol.Message{Kind: protocol.MessageJoin, Standing: claim})
 	}
 	ask(0, 1, 1)
 	ask(0, 2, 1)
@@ -44,11 +46,11 @@ func TestRootDelaysOnlyConsecutiveRemovals(t *testing.T) {
 		l.Proposal().New, l.Proposal().Old = rules.Of(3, 248), rules.Of(3, 248)
 		for i, names := range [][]string{c.before, {"a", "b"}} {
 			seq := uint64(1 + i)
-			n.offerGroupState(3, fixture.Leaf(3, 1, seq, names...), "a")
+			n.Handle().OfferGroupState(3, fixture.Leaf(3, 1, seq, names...), "a")
 			v.Compose(2, 1, seq, l.Proposal().New, l.Proposal().New, 0, func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: seq} })
 			v.Decide(n.Now, l.Proposal().New)
 		}
-		n.offerGroupState(3, fixture.Leaf(3, 1, 3, "a"), "a")
+		n.Handle().OfferGroupState(3, fixture.Leaf(3, 1, 3, "a"), "a")
 		if l.ProposeChildStates(n.State); l.Decided() == c.immediately {
 			t.Errorf("after views %v and [a b], the removal was proposed immediately: %v", c.before, !l.Decided())
 		}
@@ -84,7 +86,8 @@ func TestClaimIsRedirectedToSuccessor(t *testing.T) {
 			Rounds: 7, Heard: c.heard,
 		}
 		n.Reg.Committed.Members = rules.Of(248, 249, 250)
-		if got := n.redirectAnswer(&protocol.Message{Kind: protocol.MessageJoin}); got.Status != c.want.Status || got.Leader != c.want.Leader {
+		got := handover.Redirect(n.State, &protocol.Message{Kind: protocol.MessageJoin})
+		if got.Status != c.want.Status || got.Leader != c.want.Leader {
 			t.Errorf("slot %d, after %v of silence, answered %+v, want %+v", c.asked, c.silent, got, c.want)
 		}
 	}
@@ -107,7 +110,7 @@ func TestRepresentativeAsksAfterElection(t *testing.T) {
 func TestNewRootAdmitsStoredClaims(t *testing.T) {
 	n := newRoot(rules.Entry{})
 	n.Now = rules.Time(time.Hour)
-	n.rememberClaim(&protocol.Message{
+	n.claims.Remember(n.State, &protocol.Message{
 		Kind: protocol.MessageJoin, From: fixture.Peer("a", 5),
 		Standing: &protocol.Standing{Slot: 3, Ballot: rules.NewBallot(1, 4, 2)},
 	})

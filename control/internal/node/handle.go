@@ -62,9 +62,6 @@ func (h *Handle) IsLeaderless(r *rules.Register) bool { return h.node.isLeaderle
 // FollowsDuplicate reports whether the node follows the leader of another cluster with the same name and key.
 func (h *Handle) FollowsDuplicate() bool { return h.node.foreign.detected }
 
-// Self returns the node's identity, including its incarnation.
-func (h *Handle) Self() rules.Peer { return h.node.Self() }
-
 // Rank returns the node's position in the line of succession. The leader's successor has rank 0.
 func (h *Handle) Rank() int { return h.node.Rank() }
 
@@ -99,16 +96,6 @@ func (h *Handle) AddressAt(slot uint16) string { return h.node.AddressAt(slot) }
 
 // RecordedVoters returns the voters of the top level according to the node's record.
 func (h *Handle) RecordedVoters() []record.Voter { return h.node.Record.Voters }
-
-// KnowsGeneration reports whether a roster gives a slot to that generation of its child group.
-func (h *Handle) KnowsGeneration(slot, generation uint16) bool {
-	return h.node.knowsGeneration(slot, generation)
-}
-
-// OfferGroupState passes the state of a child group to the node, and reports whether the next view must include it.
-func (h *Handle) OfferGroupState(slot uint16, g *view.Group, from string) bool {
-	return h.node.offerGroupState(slot, g, from)
-}
 
 // HasVMRequests reports whether a request about virtual clusters awaits its outcome.
 func (h *Handle) HasVMRequests() bool { return len(h.node.vmRequests) > 0 }
@@ -149,6 +136,14 @@ func (h *Handle) TakeDepartures() []protocol.Departure {
 	}
 	gone.Changed = false
 	return gone.Departures()
+}
+
+// ForHandover returns the node's state for package handover, or nil if h is nil.
+func (h *Handle) ForHandover() *member.State {
+	if h == nil {
+		return nil
+	}
+	return h.node.State
 }
 
 // ForTest exposes the node, so that a test can put it into a particular state. Only tests may call it.

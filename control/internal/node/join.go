@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -48,8 +49,8 @@ func (n *Node) answerJoinRequest(m *protocol.Message) {
 		n.Leader.Admit(n.State, m)
 		return
 	case n.Reg.State == rules.RegisterMember && n.Reg.Leader() != n.Reg.Slot && !n.HasLostLeader():
-		n.rememberClaim(m)
-		a = n.redirectAnswer(m)
+		n.claims.Remember(n.State, m)
+		a = handover.Redirect(n.State, m)
 	case n.Reg.State == rules.RegisterMember:
 		a.Why = "the group has no leader, and will elect one when a quorum answers"
 	case n.Cfg.IsFounder() && !slices.Contains(n.Cfg.Founders, m.From.Name) && !n.Founder.WasAnswered(n.ForBootstrap(), n.Now):
@@ -254,11 +255,11 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	if m.Instance != n.Reg.Instance {
 		return
 	}
-	if m.Holds && n.Role != member.Leader && m.From.Name == n.NameOf(n.Reg.Leader()) {
+	if protocol.IsSettlement(m) && n.Role != member.Leader && m.From.Name == n.NameOf(n.Reg.Leader()) {
 		n.Record.Settle(m.Epoch)
 	}
 	// A leader's reply is no report. Answering it would start an endless exchange, even with this node itself.
-	if m.Holds || n.Role != member.Leader {
+	if protocol.IsSettlement(m) || n.Role != member.Leader {
 		return
 	}
 	if n.Leader.NoteRecorded(n.State, m.From.Name, m.Epoch) {

@@ -3,6 +3,7 @@ package node
 import (
 	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/election"
+	"rollcall/control/internal/handover"
 	"rollcall/control/internal/join"
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
@@ -41,7 +42,7 @@ type Node struct {
 	rails        *railWatch // rails tracks the lost rails. It stays nil on a node with a single rail.
 	closing      closing    // closing counts the voters that have shut down together with this node.
 	// claims lists the requests for groups' slots that this voter above level 0 received while it did not lead.
-	claims []protocol.PendingJoin
+	claims handover.Claims
 }
 
 // New returns a node that belongs to no group. If the first Step finds a register in use, the node continues where the
@@ -86,7 +87,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 		n.handleOperatorCommand(in)
 	}
 	if in.Virtual != nil {
-		n.queueVMRequest(*in.Virtual)
+		n.vms().Queue(*in.Virtual)
 	}
 	if in.Message != nil {
 		n.receive(in.Message)
@@ -99,7 +100,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 		n.Founder.DeferredProposal = nil
 		n.HandleBootstrapProposal(m)
 	}
-	n.retryVMRequests()
+	n.vms().Retry()
 	switch n.Role {
 	case member.Absent:
 		n.seekGroup()
@@ -120,7 +121,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.Record.FollowRegister() // The roster may have arrived in this step.
 	n.confirmAnnouncement()
 	n.reportRecordedView()
-	n.reportVMOutcomes()
+	n.vms().ReportOutcomes()
 	n.Tally, n.Upper = nil, nil
 	return n.Out
 }
@@ -236,3 +237,12 @@ func (n *Node) stopTally() {
 // ResetLeader discards the state of the previous term as leader and starts t. A node that stops leading passes the zero
 // Term.
 func (n *Node) ResetLeader(t leader.Term) { n.Leader.Reset(t, &n.Departures, &n.vmRequests) }
+
+// vms returns the client for the VM commands of this host.
+func (n *Node) vms() placement.Client {
+	published := n.Cluster.Epoch
+	if n.Cluster.Top == 0 && n.current != nil {
+		published = n.current.Epoch
+	}
+	return placement.Client{State: n.State, Requests: &n.vmRequests, Scheduler: n.Leader.Scheduler(), Published: published}
+}

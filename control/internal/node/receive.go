@@ -51,15 +51,9 @@ func (n *Node) HandleUnheard(m *protocol.Message) {
 // HandleVMRequest passes a request about virtual clusters to the scheduler, if this node leads.
 func (n *Node) HandleVMRequest(m *protocol.Message) {
 	if n.Role == member.Leader && m.Instance == n.Reg.Instance {
-		n.Leader.SubmitVMRequest(n.State, m.From, m.Version, m.Epoch, m.Order)
+		n.Leader.Scheduler().Submit(n.State, m.From, m.Version, m.Epoch, m.Order)
 	}
 }
 
-// HandleVMOutcome records the outcome of a request that this node forwarded, or follows a redirect to the root.
-func (n *Node) HandleVMOutcome(m *protocol.Message) {
-	if m.Answer.Status == protocol.AnswerRedirect {
-		n.redirectVMRequest(m.Version, m.Answer.Leader)
-	} else {
-		n.vmRequests.Answer(m.Version, m.Answer.Why, m.Epoch)
-	}
-}
+// HandleVMOutcome handles the answer to a request that this node forwarded.
+func (n *Node) HandleVMOutcome(m *protocol.Message) { n.vms().HandleOutcome(m) }

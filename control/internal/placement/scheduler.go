@@ -34,7 +34,7 @@ type Proposer interface {
 	Proposal() *rules.Proposal
 	Decided() bool
 	Roster() *rules.Roster
-	MustReform(r *rules.Roster, slot uint16, ballot rules.Ballot) bool
+	InView() rules.Bitmap
 	MembersBelow(n *member.State, v rules.Version, read func(health uint16) rules.Version) []string
 	NextRoundEnd(n *member.State) rules.Time
 }
@@ -116,8 +116,8 @@ func (l *Scheduler) hasUnappliedRequests(n *member.State) bool {
 	return slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return last == nil || w.InVersion == 0 || w.InVersion > last.Version })
 }
 
-// TableDue reports whether the table may need to change, because of a request or a newly decided view.
-func (l *Scheduler) TableDue(n *member.State) bool {
+// IsDue reports whether the table may need to change, because of a request or a newly decided view.
+func (l *Scheduler) IsDue(n *member.State) bool {
 	if len(l.proposer.Roster().Virtual) == 0 && !l.hasUnappliedRequests(n) {
 		return false
 	}
@@ -262,7 +262,7 @@ func (l *Scheduler) overdueVMs(n *member.State) string {
 func (l *Scheduler) MayFollow(n *member.State, members rules.Bitmap, r *rules.Roster) bool {
 	joiners := members.Minus(l.proposer.Proposal().New)
 	for s := joiners.First(); s < rules.FirstSeat && n.Children != nil; s = joiners.Next(s + 1) {
-		if l.proposer.MustReform(l.proposer.Roster(), s, r.At(s).Below) {
+		if l.MustReform(s, r.At(s).Below) {
 			return false
 		}
 	}
@@ -279,15 +279,23 @@ func (l *Scheduler) MayFollow(n *member.State, members rules.Bitmap, r *rules.Ro
 	return next.At(in).Follows(now, in)
 }
 
-// NextTable returns the encoded table for a view of the given members, or nil if the current table still serves. The
+// Amend returns r with the table for a view of the given members, or nil if the current table still serves. The
 // table is urgent if it assigns hosts to VMs that have none.
-func (l *Scheduler) NextTable(n *member.State, r *rules.Roster, members rules.Bitmap) (table []byte, urgent bool) {
+func (l *Scheduler) Amend(n *member.State, r *rules.Roster, members rules.Bitmap) (amended *rules.Roster, urgent bool) {
 	t := l.buildTable(n, r, members)
 	if t == nil {
 		return nil, false
 	}
-	return t.Encode(), t.Waiting() < l.tableNow(n).Waiting()
+	return &rules.Roster{Seats: r.Seats, Virtual: t.Encode()}, t.Waiting() < l.tableNow(n).Waiting()
 }
 
-// DiscardTable notes that the next roster was abandoned, so that the table must be drawn up again.
-func (l *Scheduler) DiscardTable() { l.State.placed = 0 }
+// Discard notes that the next roster was abandoned, so that the table must be drawn up again.
+func (l *Scheduler) Discard() { l.State.placed = 0 }
+
+// MustReform reports whether a child group that is out of the view must be re-formed before it returns. That is
+// required if there are virtual clusters, because other hosts may run the group's VMs by now, and only a new
+// generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being appointed to re-form
+// the group has no term.
+func (l *Scheduler) MustReform(slot uint16, ballot rules.Ballot) bool {
+	return len(l.proposer.Roster().Virtual) > 0 && slot < rules.FirstSeat && !l.proposer.InView().Has(slot) && ballot.Term() != 0
+}

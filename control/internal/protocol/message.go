@@ -29,8 +29,8 @@ type Message struct {
 	Voters rules.Bitmap `json:"voters,omitzero"`
 	// Joiners is the set of slots that are being admitted. Only founders of releases 0.1 and 0.2 need it.
 	Joiners rules.Bitmap `json:"joiners,omitzero"`
-	// Holds is set in a join request if the sender has a register but receives no heartbeats. A leader sets it in
-	// MessageHeld to tell a founder that the view Epoch is settled, so the founder's record no longer needs an anchor.
+	// Holds is a flag that two kinds share on the wire. In MessageJoin it means that the sender has a register, and in
+	// MessageHeld that the view Epoch is settled. The protocol reads it only through HasRegister and IsSettlement.
 	Holds bool `json:"holds,omitempty"`
 	// Removed is the incarnation that AnswerRemoved refers to. If it is zero, the answer refers to any incarnation.
 	Removed uint64       `json:"removed,omitempty"`
@@ -53,6 +53,14 @@ type Message struct {
 	// Forward is set in MessageForward. All other fields except Kind and From are those of the original message.
 	Forward *Forward `json:"forward,omitempty"`
 }
+
+// HasRegister reports whether the sender of a join request has a register but receives no heartbeats. Such a node asks
+// whether it is still a member, and must not be admitted under that incarnation.
+func HasRegister(join *Message) bool { return join.Holds }
+
+// IsSettlement reports whether a MessageHeld is a leader's notice that the view Epoch is settled, so that the founder's
+// record no longer needs an anchor. Any other MessageHeld is a report to the leader.
+func IsSettlement(held *Message) bool { return held.Holds }
 
 // Forward describes a message that travels through a third daemon.
 type Forward struct {
