@@ -18,8 +18,9 @@ func (f *Frame) AnswerFrozen(slot uint16) bool {
 // recordPausedReply handles a reply that a host sent for a paused VM. The reply only keeps the VM from being considered
 // silent. It is not a vote, does not count toward a quorum, and does not extend the VM's lease.
 func (t *Tally) recordPausedReply(now Time, f *Frame, h *Heard) Outcome {
+	stale := f.Ballot != t.Ballot || f.Round > t.Round || f.Round <= max(h.Round, h.Entered)
 	switch leads := t.Ballot != 0 && t.Preparing == 0; {
-	case f.Kind == KindEcho && (f.Ballot != t.Ballot || f.Round > t.Round || f.Round <= max(h.Round, h.Entered)):
+	case f.Kind == KindEcho && stale:
 		return Outcome{Reason: ReasonStale}
 	case f.Kind == KindEcho:
 		h.Entered, h.InTime = f.Round, 0

@@ -72,7 +72,8 @@ func (r *Register) hasOutdatedEpoch(now Time, a *Ask) bool {
 // comes from another cluster with the same name and key.
 func (r *Register) knowsDecided(f *Frame) bool {
 	c, a := &r.Committed, &f.Ask
-	continues := a.Seq > c.Seq || a.Seq == c.Seq && (c.Digest == 0 || c.Digest == a.Digest)
+	agrees := c.Digest == 0 || c.Digest == a.Digest
+	continues := a.Seq > c.Seq || a.Seq == c.Seq && agrees
 	return continues && c.Seq >= a.Committed && c.Ballot.Generation() == f.Ballot.Generation()
 }
 
@@ -94,7 +95,8 @@ func (r *Register) Leased(now Time) bool { return r.State == RegisterMember && n
 // Outdates reports whether a heartbeat has announced a later epoch than the given one, or a different digest for the
 // same epoch. The daemon must not trust such a view, and must fetch the current one.
 func (r *Register) Outdates(epoch, digest uint64) bool {
-	return r.Epoch > epoch || r.Epoch == epoch && r.EpochDigest != digest && r.EpochDigest != 0
+	contradicts := r.Epoch == epoch && r.EpochDigest != digest && r.EpochDigest != 0
+	return r.Epoch > epoch || contradicts
 }
 
 // RemainingUS returns the remaining time of the shorter lease in microseconds, as the value of Ask.UpperUS for the

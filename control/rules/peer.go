@@ -39,7 +39,8 @@ func (p *Peer) Validate() error {
 		return fmt.Errorf("node %s: %d rails, at most %d", p.Name, len(p.Rails), RailsMax)
 	}
 	for _, e := range p.Rails {
-		if e.UDP != (netip.AddrPort{}) && (!e.UDP.IsValid() || e.UDP.Addr().Zone() != "" || e.UDP.Port() == 0) {
+		unusable := !e.UDP.IsValid() || e.UDP.Addr().Zone() != "" || e.UDP.Port() == 0
+		if e.UDP != (netip.AddrPort{}) && unusable {
 			return fmt.Errorf("node %s: bad rail address %s", p.Name, e.UDP)
 		}
 	}

@@ -4,7 +4,8 @@ package rules
 // exactly half if it includes the lowest slot. Any two quorums of the same set intersect. The empty set has no quorum.
 func Quorum(have, of Bitmap) bool {
 	h, n := have.And(of).Len(), of.Len()
-	return 2*h > n || 2*h == n && n > 0 && have.Has(of.First())
+	winsTie := 2*h == n && n > 0 && have.Has(of.First())
+	return 2*h > n || winsTie
 }
 
 // Voters returns the members that vote. At level 0 all members vote, and above it only those in seats. The leaders of

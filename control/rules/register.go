@@ -177,7 +177,8 @@ func (r *Register) handleHeartbeat(now Time, f *Frame) Outcome {
 	}
 	if f.Ballot == r.BeatBallot && f.Round <= r.BeatRound {
 		// The first reply may have been lost.
-		if f.Round == r.BeatRound && r.State != RegisterOut && (r.newByRail(f) || f.To == r.Slot) {
+		repeated := f.Round == r.BeatRound && r.State != RegisterOut
+		if repeated && (r.newByRail(f) || f.To == r.Slot) {
 			r.reply(now, f, KindEcho)
 			return Outcome{Reply: true, Reason: ReasonBeatRepeated}
 		}
@@ -278,7 +279,8 @@ func (r *Register) handlePrepare(now Time, f *Frame) Outcome {
 // names the ballot that this register has promised, or the ballot whose final heartbeat was the last one that this
 // register received.
 func (r *Register) refuses(now Time, f *Frame) bool {
-	if f.Flags&FlagHandOver != 0 && (f.Ask.Prior == r.Promised || r.Away != 0 && f.Ask.Prior == r.BeatBallot) {
+	succeedsLeader := f.Ask.Prior == r.Promised || r.Away != 0 && f.Ask.Prior == r.BeatBallot
+	if f.Flags&FlagHandOver != 0 && succeedsLeader {
 		return false
 	}
 	return r.BeatAt != 0 && now.Since(r.BeatAt) < r.Calm()

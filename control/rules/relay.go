@@ -44,7 +44,8 @@ func (r *Register) PassOn(relays *Relays, f *Frame) Outcome {
 		return Outcome{Reason: ReasonBadKind}
 	}
 	members := &r.Committed.Members
-	if f.From >= Slots || f.To >= Slots || f.From == r.Slot || f.From == f.To || !members.Has(f.From) || !members.Has(f.To) {
+	betweenMembers := max(f.From, f.To) < Slots && members.Has(f.From) && members.Has(f.To)
+	if !betweenMembers || f.From == r.Slot || f.From == f.To {
 		return Outcome{Reason: ReasonBadSlot}
 	}
 	x := &relays[requester]

@@ -18,7 +18,8 @@ import "math/bits"
 // sleep or be starved for longer. As with any removal, members that fail together should be removed together, so the
 // tally waits up to ceil(k/2) rounds while some suspects cannot be accused yet.
 func (t *Tally) waitedTooLong(s *Sweep, agentAt Time) bool {
-	pending := !s.Fallen.Empty() || t.Quorate != 0 && !t.decided() || agentAt.Before(t.ReportAt)
+	awaitsDecision := t.Quorate != 0 && !t.decided()
+	pending := !s.Fallen.Empty() || awaitsDecision || agentAt.Before(t.ReportAt)
 	if !pending || t.SentTime(t.Round).Before(agentAt) {
 		t.Attended = t.Round
 	}

@@ -10,7 +10,8 @@ import (
 // sequence of these moves terminates.
 func (t *Table) Better(machine string, hosts []Host) string {
 	c, m := t.Machine(machine)
-	if m == nil || m.Stopped || m.Moving || m.Disk != "" {
+	running := m != nil && !m.Stopped
+	if !running || m.Moving || m.Disk != "" {
 		return ""
 	}
 	p := newPlacement(hosts)
@@ -58,7 +59,8 @@ func (t *Table) afterMigrations(without uint64) []Cluster {
 // example because other hosts moved their VMs first. It returns nil for all other orders, which
 // include the requests of a drained host.
 func (t *Table) Unneeded(o *Order, hosts []Host) error {
-	if o.Kind == OrderMove && o.Host != "" && o.To != "" && !t.isDrained(o.Host) && t.Better(o.Names, hosts) != o.To {
+	rebalances := o.Kind == OrderMove && o.Host != "" && o.To != ""
+	if rebalances && !t.isDrained(o.Host) && t.Better(o.Names, hosts) != o.To {
 		return fmt.Errorf("%.80s is not a better host for %.80s than %.80s", o.To, o.Names, o.Host)
 	}
 	return nil

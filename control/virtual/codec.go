@@ -299,12 +299,14 @@ func (t *Table) check() error {
 		}
 		for j := range c.Machines {
 			m := &c.Machines[j]
+			outOfOrder := m.Number < 1 || j > 0 && c.Machines[j-1].Number >= m.Number
+			needsNoStandby := m.Host == "" || m.Host == m.Next || m.Stopped
 			switch {
-			case m.Number < 1 || j > 0 && c.Machines[j-1].Number >= m.Number, m.ID < 1 || m.ID > t.Made || seenIDs[m.ID]:
+			case outOfOrder, m.ID < 1 || m.ID > t.Made || seenIDs[m.ID]:
 				return fmt.Errorf("virtual cluster %s: VM %d is out of order, or has an invalid or duplicate ID", c.Name, m.Number)
 			case len(m.Failed.Why) > WhyMax || !printable(m.Failed.Why):
 				return fmt.Errorf("virtual cluster %s: the failure reason of VM %d must be one line of at most %d bytes", c.Name, m.Number, WhyMax)
-			case m.Next != "" && (m.Host == "" || m.Host == m.Next || m.Stopped):
+			case m.Next != "" && needsNoStandby:
 				return fmt.Errorf("virtual cluster %s: VM %d has a standby host, but is stopped, has no host, or already runs there",
 					c.Name, m.Number)
 			case m.Anew && (m.Disk == "" || m.Host != ""):
@@ -326,7 +328,8 @@ func (t *Table) check() error {
 		}
 	}
 	for i, h := range t.Hosts {
-		if !used[h.Name] || h.Name == "" || i > 0 && t.Hosts[i-1].Name == h.Name {
+		duplicate := i > 0 && t.Hosts[i-1].Name == h.Name
+		if !used[h.Name] || h.Name == "" || duplicate {
 			return fmt.Errorf("host %.80q is listed twice or has no VM", h.Name)
 		}
 	}

@@ -17,12 +17,19 @@ type Grace struct {
 
 // deniesStandby reports whether the VM must have no standby host.
 func (g Grace) deniesStandby(c *Cluster, m *Machine) bool {
-	return c.Wait != 0 || c.Image != "" && g.Protects != nil && (g.Protects(m.Host) || m.Disk != "" && g.Protects(m.Disk))
+	mayProtect := c.Image != "" && g.Protects != nil
+	protectsDisk := mayProtect && m.Disk != "" && g.Protects(m.Disk)
+	protected := mayProtect && g.Protects(m.Host) || protectsDisk
+	return c.Wait != 0 || protected
 }
 
 // pins reports whether a VM without a host may start only on the host that has its disk.
 func (g Grace) pins(c *Cluster, m *Machine) bool {
-	return m.Disk != "" && !m.Anew && (c.Wait != 0 || c.Image != "" && g.Awaits != nil && g.Awaits(m.Disk))
+	if m.Disk == "" || m.Anew {
+		return false
+	}
+	awaited := c.Image != "" && g.Awaits != nil && g.Awaits(m.Disk)
+	return c.Wait != 0 || awaited
 }
 
 // DiskHosts returns the hosts that have the disk of a VM which is not assigned to them, sorted by name.
@@ -54,7 +61,10 @@ func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
 		for j := range c.Machines {
 			m := &c.Machines[j]
 			home, isBack := back[m.Disk]
-			if !isBack || c.Image == "" || m.Host != "" || m.Stopped || m.Anew || m.Since > agreed || m.Failed.Last == m.Disk {
+			waits := m.Host == "" && !m.Stopped && !m.Anew
+			hasDisk := isBack && c.Image != ""
+			superseded := m.Since > agreed || m.Failed.Last == m.Disk
+			if !hasDisk || !waits || superseded {
 				continue
 			}
 			m.Host, m.Disk, changed = home.Name, "", true

@@ -50,9 +50,10 @@ func (m *Machine) InHandover() bool { return m.Moving && m.Next != "" && m.Since
 // member of the view without interruption since the migration began. For a VM without an image, the host must also
 // check MayHaveRestarted.
 func (m *Machine) SourceAction(host string, migration uint64) CopyAction {
+	migrating := m.Host == host && m.Moving && m.Since == migration
 	switch {
 	case m.Stopped:
-	case m.Host == host && m.Moving && m.Since == migration, m.Next == host && m.IsHandedOver(migration):
+	case migrating, m.Next == host && m.IsHandedOver(migration):
 		return KeepCopy
 	case m.Host == host && m.Disk == "":
 		return ResumeCopy

@@ -19,11 +19,13 @@ import (
 // is named, a VM without a host is allowed to start on any host, without its disk.
 func (m *Machine) move(c *Cluster, o *Order, version uint64) {
 	to := cmp.Or(o.To, m.Next)
+	fromOtherHost := o.Host != "" && o.Host != m.Host
+	underWay := m.Moving && (m.Next == to || o.To == "")
 	switch {
-	case m.Stopped || o.Host != "" && o.Host != m.Host, m.Host == "" && o.To != "":
+	case m.Stopped || fromOtherHost, m.Host == "" && o.To != "":
 	case m.Host == "":
 		m.Anew = m.Disk != ""
-	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", m.Moving && (m.Next == to || o.To == ""):
+	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", underWay:
 	case m.Moving && !m.mayRedirect(c):
 	default:
 		m.Next, m.Moving, m.Since = to, true, version
@@ -93,7 +95,10 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 		for j := range c.Machines {
 			m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]
 			busy := m.Moving && o.To != "" && m.Next != o.To
-			if !chosen[i].contains(m) || placedVM.Moving && !busy || m.Host != "" && m.Host == o.To || o.Host != "" && m.Host != o.Host {
+			arrived := m.Host != "" && m.Host == o.To
+			satisfied := placedVM.Moving && !busy || arrived
+			fromOtherHost := o.Host != "" && m.Host != o.Host
+			if !chosen[i].contains(m) || satisfied || fromOtherHost {
 				continue
 			}
 			name := c.MachineName(m)

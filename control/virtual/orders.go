@@ -256,7 +256,8 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s VMs: %w", o.Kind, err)
 	}
-	if len(unknown) > 0 && (o.Kind == OrderStart || o.Kind == OrderStop || o.Kind == OrderMove || o.Kind == OrderRestore) {
+	needsVMs := slices.Contains([]OrderKind{OrderStart, OrderStop, OrderMove, OrderRestore}, o.Kind)
+	if len(unknown) > 0 && needsVMs {
 		return nil, fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s", o.Kind, hostlist.Fold(unknown))
 	}
 	if len(o.Why) > WhyMax || !printable(o.Why) {

@@ -100,7 +100,9 @@ func (p *placement) fits(i int) bool {
 	if h.NoStorage && c.Image != "" {
 		return false
 	}
-	return h.CPUs >= c.CPUs && h.Memory >= c.Memory && (c.MaxPerHost == 0 || p.clusterVMs[i] < c.MaxPerHost) && (p.eligible == nil || p.eligible[i])
+	belowLimit := c.MaxPerHost == 0 || p.clusterVMs[i] < c.MaxPerHost
+	hasCapacity := h.CPUs >= c.CPUs && h.Memory >= c.Memory && belowLimit
+	return hasCapacity && (p.eligible == nil || p.eligible[i])
 }
 
 // pick returns the best host for the next VM of the current cluster, or none if no host fits. Unless avoid is none, the
@@ -151,7 +153,8 @@ func (p *placement) pickOtherThan(failed string) int {
 func (p *placement) pickIn(g, avoid int) int {
 	best := none
 	for i := p.groups[g].first; i < p.groups[g].end; i++ {
-		if i != avoid && p.fits(i) && (best == none || p.before(i, best)) {
+		usable := i != avoid && p.fits(i)
+		if usable && (best == none || p.before(i, best)) {
 			best = i
 		}
 	}

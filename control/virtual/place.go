@@ -65,7 +65,8 @@ func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 
 // equal reports whether two tables with the same clusters have the same placement.
 func (t *Table) equal(o *Table) bool {
-	return slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained) &&
+	sameHosts := slices.Equal(t.Hosts, o.Hosts) && slices.Equal(t.Away, o.Away) && slices.Equal(t.Drained, o.Drained)
+	return sameHosts &&
 		slices.EqualFunc(t.Clusters, o.Clusters, func(a, b Cluster) bool { return slices.Equal(a.Machines, b.Machines) })
 }
 
@@ -93,7 +94,8 @@ func (p *placement) assignHosts(c *Cluster, last []Machine) {
 		m := &c.Machines[i]
 		// gaveUp excludes a host that has just given up. In later placements, the host with the disk may try again.
 		gaveUp := ""
-		if f := &m.Failed; m.Stopped && m.Host == "" && f.Hosts > 0 && f.Hosts < FailuresMax {
+		mayRetry := m.Failed.Hosts > 0 && m.Failed.Hosts < FailuresMax
+		if f := &m.Failed; m.Stopped && m.Host == "" && mayRetry {
 			m.Stopped, gaveUp = false, f.Last
 		}
 		if m.Host != "" || m.Stopped {
@@ -139,7 +141,8 @@ func (p *placement) keepNext(c *Cluster, moving bool) {
 			continue
 		}
 		next, found := p.index[m.Next]
-		if m.Stopped || !moving && p.grace.deniesStandby(c, m) || !found || !p.fits(next) {
+		unwanted := m.Stopped || !moving && p.grace.deniesStandby(c, m)
+		if unwanted || !found || !p.fits(next) {
 			m.Next, m.Moving = "", false
 			continue
 		}
@@ -153,7 +156,8 @@ func (p *placement) assignStandbys(c *Cluster) {
 	p.beginCluster(c, true)
 	for i := range c.Machines {
 		m := &c.Machines[i]
-		if m.Next != "" || m.Host == "" || m.Stopped || p.grace.deniesStandby(c, m) {
+		lacksStandby := m.Next == "" && m.Host != "" && !m.Stopped
+		if !lacksStandby || p.grace.deniesStandby(c, m) {
 			continue
 		}
 		if next := p.pick(p.index[m.Host]); next != none {

@@ -114,7 +114,9 @@ func ValidName(name string) error {
 	}
 	for i := range len(name) {
 		c := name[i]
-		if !(c >= 'a' && c <= 'z' || i > 0 && (c >= '0' && c <= '9' || c == '-')) {
+		letter := c >= 'a' && c <= 'z'
+		digitOrDash := c >= '0' && c <= '9' || c == '-'
+		if !(letter || i > 0 && digitOrDash) {
 			return fmt.Errorf("invalid virtual cluster name %.80q: it must start with a letter and contain only lower-case letters, digits and '-'",
 				name)
 		}

@@ -26,8 +26,8 @@ var agreementMutants = []mutant{
 	{
 		name: "a candidate is elected without a quorum of the old view",
 		patches: []patch{{"internal/node/election.go",
-			"n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
-			"n.IsQuorum(promises, a.New)"}},
+			"anchorAgrees :=",
+			"anchorAgrees := true ||"}},
 		check: "walks", breaks: "G1", opening: "3 nodes, two candidates during a removal", seeds: "6000",
 	},
 	{

@@ -19,7 +19,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder that has left does not help a restart",
-		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !f.closed)", "false)"}},
+		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !f.closed", "false"}},
 		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",
 	},
 	{
@@ -34,12 +34,12 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader with a lease ignores a member of a later generation",
-		patches: []patch{{"internal/node/bootstrap.go", " || fromMember) &&", " || fromMember && false) &&"}},
+		patches: []patch{{"internal/node/bootstrap.go", " || fromMember)", " || fromMember && false)"}},
 		check:   "sim TestSidesMergeAfterMistakenRecovery", breaks: "two generations have valid views",
 	},
 	{
 		name:    "a founder that has left helps to undo a shutdown",
-		patches: []patch{{"internal/bootstrap/votes.go", " && !f.closed)", ")"}},
+		patches: []patch{{"internal/bootstrap/votes.go", " && !f.closed", ""}},
 		check:   "sim TestFounderThatLeftEarlierUndoesNoShutdown", breaks: "valid view after its shutdown",
 	},
 	{

@@ -68,8 +68,8 @@ var detectionMutants = []mutant{
 	{
 		name: "a late join request of an earlier incarnation removes a member",
 		patches: []patch{{"internal/leader/reboot.go",
-			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation &&",
-			"q.At >= 0 &&"}},
+			"m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation",
+			"q.At >= 0"}},
 		check: "sim TestLateJoinRequestRemovesNoNode", breaks: "G5",
 	},
 	{

@@ -47,7 +47,7 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder without a record copies the outdated record of a new leader",
-		patches: []patch{{"internal/bootstrap/answers.go", "(leader != n.Config().Self.Name || ", "(true || "}},
+		patches: []patch{{"internal/bootstrap/answers.go", "isCurrent :=", "isCurrent := true ||"}},
 		check:   "sim TestBlankFounderCopiesNoOutdatedRecordOfLeader", breaks: "G3",
 	},
 	{

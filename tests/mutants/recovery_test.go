@@ -80,8 +80,8 @@ var recoveryMutants = []mutant{
 	{
 		name: "a candidate that knows a view to be decided is elected without a quorum of its anchor",
 		patches: []patch{{"internal/node/election.go",
-			"(decided && !n.HasFounders() || n.IsQuorum(promises, a.Old))",
-			"(decided || n.IsQuorum(promises, a.Old))"}},
+			"anchorAgrees := decided && !n.HasFounders()",
+			"anchorAgrees := decided"}},
 		check: "../control TestTranscripts/anchor", breaks: "led by n6, not valid",
 	},
 	{
@@ -102,8 +102,8 @@ var recoveryMutants = []mutant{
 	{
 		name: "a node that released its seat but is still leaving its group reports the cluster as running",
 		patches: []patch{{"internal/member/state.go",
-			"(n.Role == Absent || n.Role == Left) && n.HostInstance != 0",
-			"n.Role == Absent && n.HostInstance != 0"}},
+			"(n.Role == Absent || n.Role == Left)",
+			"n.Role == Absent"}},
 		check: "sim TestLeavingVoterBlocksNoRemoval", breaks: "15 hosts do not agree",
 	},
 	{

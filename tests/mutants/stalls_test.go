@@ -123,7 +123,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a group whose state the root lacks gets no time to elect a leader",
-		patches: []patch{{"internal/handover/slot.go", "n.Children.IsTop && n.Children.Decided == nil || ", ""}},
+		patches: []patch{{"internal/handover/slot.go", "viewUnknown :=", "viewUnknown := false &&"}},
 		check:   "../control/internal/hierarchy TestUnprobedGroupGetsTimeToElect", breaks: "without its state",
 	},
 	{
@@ -134,7 +134,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a node obeys a notice of removal for its previous incarnation",
-		patches: []patch{{"internal/node/join.go", " || m.Removed != 0 && m.Removed != n.Reg.Incarnation", ""}},
+		patches: []patch{{"internal/node/join.go", "m.Removed != 0 && m.Removed != n.Reg.Incarnation", "false"}},
 		check:   "sim TestDelayedNoticeRemovesNoLaterIncarnation", breaks: "was removed after a stall",
 	},
 	{

@@ -19,7 +19,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a VM with a local disk has a standby host",
-		patches: []patch{{"virtual/grace.go", "g.Protects != nil &&", "false &&"}},
+		patches: []patch{{"virtual/grace.go", "&& g.Protects != nil", "&& false"}},
 		check:   "explore TestWalksWithLocalDisks", breaks: "V6",
 	},
 	{
@@ -98,7 +98,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "VMs do not wait for their hosts",
-		patches: []patch{{"virtual/grace.go", "!m.Anew && (c.Wait != 0 ||", "!m.Anew && (c.Wait > 1<<30 ||"}},
+		patches: []patch{{"virtual/grace.go", "c.Wait != 0 || awaited", "awaited"}},
 		check:   "sim TestWaitForHost", breaks: "within 19 s",
 	},
 	{

@@ -2,7 +2,7 @@
 //
 //   - Each directory imports only what the table in imports.go allows.
 //   - The protocol packages are deterministic and have no side effects (purity.go).
-//   - The protocol does not grow (protocol_size.go).
+//   - The protocol does not grow (protocol_size.go), and gets no more long conditions (long_conditions.go).
 //   - Released packages stay compatible (released.go).
 //   - Releases are named by their version numbers, not by their commits (release_names.go).
 //   - Packages and exported names have comments, and comments fit the line width (comments.go).

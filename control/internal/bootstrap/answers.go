@@ -98,7 +98,8 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	}
 	s.Lost = s.Register != 0 && n.HasLostLeader()
 	// A new leader's record may be outdated for a moment. Without Standing, no blank founder copies it (see Learn).
-	if n.Register().Serves() && (leader != n.Config().Self.Name || n.Record().IsSettled() || n.Record().HasAcceptedView()) {
+	isCurrent := leader != n.Config().Self.Name || n.Record().IsSettled() || n.Record().HasAcceptedView()
+	if n.Register().Serves() && isCurrent {
 		reply.Standing = &protocol.Standing{Slot: n.Register().Slot, Ballot: n.Register().Promised, Seq: n.Register().Accepted.Seq}
 	}
 	n.SendMessage(m.From.RPC, reply)

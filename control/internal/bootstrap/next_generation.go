@@ -124,8 +124,9 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 		r = r.With(rules.Entry{Slot: n.Register().Slot, Peer: n.Self()})
 	}
 	for _, p := range slices.Concat(founders, others) {
-		if r.Named(p.Name) != nil || f.isOmitted(p.Name) || !slices.Contains(n.Config().Founders, p.Name) &&
-			!slices.ContainsFunc(f.Evidence.Voters, func(v record.Voter) bool { return v.Name == p.Name }) {
+		belongs := slices.Contains(n.Config().Founders, p.Name) ||
+			slices.ContainsFunc(f.Evidence.Voters, func(v record.Voter) bool { return v.Name == p.Name })
+		if r.Named(p.Name) != nil || f.isOmitted(p.Name) || !belongs {
 			continue
 		}
 		if slot := member.FreeSlot(r, n.Config().FirstVoterSlot(), rules.Bitmap{}); slot < rules.Slots && r.At(slot) == nil {
@@ -139,7 +140,8 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 // it has left, or if the evidence shows that its register has been removed.
 func (f *Founder) isOmitted(name string) bool {
 	s := f.stateOf(name)
-	return s != nil && (s.state.Left || s.Standing != nil && record.ShowsRemoval(&f.Evidence, name, s.Standing.Seq))
+	removed := s != nil && s.Standing != nil && record.ShowsRemoval(&f.Evidence, name, s.Standing.Seq)
+	return removed || s != nil && s.state.Left
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.

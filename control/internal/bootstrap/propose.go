@@ -195,7 +195,8 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 		return false
 	}
 	known := f.asEvidence(n, f.mergedRecord(n, answerTTL(n)))
-	if !record.Covers(&f.Evidence, &known) || !f.Restarts && f.registersSurvive(n, &known) || !f.MayTakePart(n, f.Proposed) {
+	outdated := !record.Covers(&f.Evidence, &known) || !f.Restarts && f.registersSurvive(n, &known)
+	if outdated || !f.MayTakePart(n, f.Proposed) {
 		return false
 	}
 	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose. It

@@ -19,7 +19,8 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 		return
 	}
 	votesProveEnd := len(record.PossiblyRunning(&m.State.Record, 0)) > 0
-	if n.Config().IsFounder() && !votesProveEnd && f.quietTime(n) < n.Config().FoundWait && !f.includesAllFounders(n, m) {
+	mustWait := n.Config().IsFounder() && !votesProveEnd && f.quietTime(n) < n.Config().FoundWait
+	if mustWait && !f.includesAllFounders(n, m) {
 		return
 	}
 	for i := range n.Record().Votes {
@@ -85,7 +86,8 @@ func (f *Founder) votesSuffice(n Node) bool {
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
 	founders := 0
 	for _, name := range n.Config().Founders {
-		if votes(name) && (!f.hasLeft(name) || f.Restarts && !f.closed) {
+		counts := !f.hasLeft(name) || f.Restarts && !f.closed
+		if votes(name) && counts {
 			founders++
 		}
 	}
@@ -110,7 +112,8 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 		return true
 	}
 	s := f.freshState(n, name, maxAge)
-	if s == nil || s.From.Incarnation == 0 || s.state.Register != 0 && !s.state.Lost {
+	hasLeader := s != nil && s.state.Register != 0 && !s.state.Lost
+	if s == nil || s.From.Incarnation == 0 || hasLeader {
 		return false
 	}
 	return f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||

@@ -33,8 +33,9 @@ func (f *Founder) NoteMember(n Node, instance uint32) {
 // that could know of such an instance has answered. It shrinks to two rounds of queries if the votes will prove that
 // the last instance has ended. In every case, any old lease must have ended too (see oldLeaseMayRun).
 func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
-	return !f.oldLeaseMayRun(n, &n.Record().InstanceRecord) &&
-		(quiet >= n.Config().FoundWait || f.everyoneAnswered && f.hasHeardNoMember(n) || f.votesProveEnd && quiet >= 2*PollInterval(n))
+	allIdle := f.everyoneAnswered && f.hasHeardNoMember(n)
+	provenOver := f.votesProveEnd && quiet >= 2*PollInterval(n)
+	return !f.oldLeaseMayRun(n, &n.Record().InstanceRecord) && (quiet >= n.Config().FoundWait || allIdle || provenOver)
 }
 
 // hasHeardNoMember reports whether this node has heard from no member of any instance since it started or lost its
@@ -56,7 +57,8 @@ func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 	}
 	vacant := func(name string) bool {
 		s := f.freshState(n, name, answerTTL(n))
-		return name == n.Config().Self.Name || s != nil && s.state.Register == 0 && s.From.Incarnation != 0
+		answeredVacant := s != nil && s.state.Register == 0 && s.From.Incarnation != 0
+		return name == n.Config().Self.Name || answeredVacant
 	}
 	if slices.ContainsFunc(n.Config().Founders, func(name string) bool { return !vacant(name) }) {
 		return false

@@ -135,7 +135,8 @@ func (c *Candidate) HighestAccepted(n *member.State) (a rules.Proposal, known bo
 	members := a.New.Or(a.Old).And(t.Promises)
 	for s := range members.All() {
 		m := &t.Members[s]
-		known = known || m.Committed >= a.Seq && m.Accepted.Ballot.Generation() == a.Ballot.Generation() && a.Seq != 0
+		sawDecision := m.Committed >= a.Seq && m.Accepted.Ballot.Generation() == a.Ballot.Generation() && a.Seq != 0
+		known = known || sawDecision
 	}
 	return a, known
 }

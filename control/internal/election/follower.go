@@ -101,7 +101,8 @@ func (f *Follower) quorumAnswered(n *member.State) bool {
 // SinceQuorumAnswered returns the age of the newest round of probes that a quorum answered.
 func (f *Follower) SinceQuorumAnswered(n *member.State) time.Duration {
 	for i, p := range f.Rounds {
-		if i == 0 && f.quorumAnswered(n) || i > 0 && !p.stalled {
+		answersNow := i == 0 && f.quorumAnswered(n)
+		if answersNow || i > 0 && !p.stalled {
 			return n.Now.Since(p.sentAt)
 		}
 	}

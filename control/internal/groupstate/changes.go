@@ -68,7 +68,8 @@ func membersOf(g *view.Group) []view.Identity {
 // eachChanged calls visit for each group of level 0 that differs between two states. An argument of visit is nil if the
 // group is missing from that state.
 func eachChanged(from, to *view.Group, visit func(from, to *view.Group)) {
-	if from == to || from != nil && to != nil && from.Digest == to.Digest {
+	sameDigest := from != nil && to != nil && from.Digest == to.Digest
+	if from == to || sameDigest {
 		return
 	}
 	if cmp.Or(to, from).Level == 0 {

@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"cmp"
 	"time"
 
 	"rollcall/control/rules"
@@ -110,7 +111,8 @@ func (c *Children) StoreEarly(slot uint16, g *view.Group, sender string) {
 func (c *Children) AcceptEarly(slots rules.Bitmap, r *rules.Roster) (accepted bool) {
 	for s := range slots.Groups() {
 		f, entry := c.Early[s], r.At(s)
-		if f.Group != nil && entry != nil && entry.Name == f.Sender && entry.Below.Generation() == f.Group.Generation {
+		fromHolder := f.Group != nil && entry != nil && entry.Name == f.Sender
+		if fromHolder && entry.Below.Generation() == f.Group.Generation {
 			accepted = c.Offer(f.Group) || accepted
 		}
 	}
@@ -130,7 +132,7 @@ func (c *Children) AwaitsOnlySlots(kept rules.Bitmap, reportOf func(slot uint16)
 
 // Covers reports whether a state and a report are both known, and the state is at least as new.
 func Covers(g *view.Group, r *rules.Report) bool {
-	return g != nil && r != nil && (g.Generation > r.Generation || g.Generation == r.Generation && g.Seq >= r.Seq)
+	return g != nil && r != nil && cmp.Or(cmp.Compare(g.Generation, r.Generation), cmp.Compare(g.Seq, r.Seq)) >= 0
 }
 
 // EnterInstance discards everything that belongs to another instance, because sequence numbers repeat across

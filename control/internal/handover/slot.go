@@ -122,5 +122,6 @@ func LongestElection(n *member.State) time.Duration {
 // knows it, and would always wait for a failed group.
 func MayHaveSuccessor(n *member.State, slot uint16) bool {
 	g := n.Children.At(slot)
-	return n.Children.IsTop && n.Children.Decided == nil || g != nil && g.Len() > 1
+	viewUnknown := n.Children.IsTop && n.Children.Decided == nil
+	return viewUnknown || g != nil && g.Len() > 1
 }

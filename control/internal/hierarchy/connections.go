@@ -22,7 +22,8 @@ func (h *Host) Callees() (all []string) {
 		return nil
 	}
 	for p, n := range h.nodes {
-		if n == nil || n.Register().State != rules.RegisterMember || n.Role() != member.Follower && n.Role() != member.Leader {
+		settled := n != nil && (n.Role() == member.Follower || n.Role() == member.Leader)
+		if !settled || n.Register().State != rules.RegisterMember {
 			continue
 		}
 		next := rules.Place(p).Votes() && (n.Role() == member.Leader || n.Rank() == 0)
@@ -99,8 +100,8 @@ func (s *successor) in(g *view.Group, leader string, p member.Preferences) uint1
 // networks where the first packet to a peer is slow, so that an election finds the paths in both directions resolved.
 func (h *Host) ElectionProbes() (probes []rules.Outgoing) {
 	for p, n := range h.nodes {
-		if n == nil || !rules.Place(p).Votes() || n.Register().State != rules.RegisterMember ||
-			n.Role() != member.Follower || n.Rank() >= election.Deputies {
+		isVoter := n != nil && rules.Place(p).Votes() && n.Register().State == rules.RegisterMember
+		if !isVoter || n.Role() != member.Follower || n.Rank() >= election.Deputies {
 			continue
 		}
 		others := n.Register().Accepted.New.Or(n.Register().Committed.Members)

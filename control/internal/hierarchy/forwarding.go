@@ -55,7 +55,8 @@ func (h *hostState) forwarderFor(to string, m *protocol.Message) string {
 	if i := slices.IndexFunc(h.forwarders, func(f forwarder) bool { return f.to == to && !f.hasExpired(h.now) }); i >= 0 {
 		return h.forwarders[i].via
 	}
-	if m.Kind != protocol.MessageJoin || m.Level != 1 || m.Seat || h.leads(0) == nil || !h.awaitsSlot() {
+	isClaim := m.Kind == protocol.MessageJoin && m.Level == 1 && !m.Seat
+	if !isClaim || h.leads(0) == nil || !h.awaitsSlot() {
 		return ""
 	}
 	n, turn := h.leads(0), int(h.now.Since(0)/protocol.PromptRetryInterval)+int(h.cfg.Group)

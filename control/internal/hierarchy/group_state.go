@@ -102,7 +102,8 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	}
 	body, table := body[:len(body)-m.Content.Table], body[len(body)-m.Content.Table:]
 	delta, err := h.cfg.Contents.Unpack(body)
-	if err != nil || delta.Cluster != h.cfg.Cluster || delta.Instance != m.Instance || delta.Level != m.Level || delta.Number != m.Group {
+	ours := err == nil && delta.Cluster == h.cfg.Cluster && delta.Instance == m.Instance
+	if !ours || delta.Level != m.Level || delta.Number != m.Group {
 		return
 	}
 	var base *view.Group
@@ -156,7 +157,8 @@ func (d *distributor) assemble(h *hostState, m *protocol.Message) []byte {
 		return received.Body
 	}
 	source := m.From.Name + string(rune('0'+m.Level))
-	if len(d.parts) != received.Parts || d.partsOf != source || d.parts[0] != nil && d.parts[0].Seq != received.Seq {
+	otherTransfer := len(d.parts) != received.Parts || d.partsOf != source
+	if otherTransfer || d.parts[0] != nil && d.parts[0].Seq != received.Seq {
 		if received.Part != 0 {
 			return nil
 		}
@@ -281,7 +283,8 @@ func (d *distributor) update(h *hostState) {
 // then continue without waiting for a report from every group.
 func (d *distributor) informRoot(h *hostState) {
 	n := h.leads(h.cfg.Top)
-	if n != nil && n.Leader().Decided() && n.Children().Decided == nil && d.current != nil && d.current.Hash() == n.Leader().Proposal().Digest {
+	lacksState := n != nil && n.Leader().Decided() && n.Children().Decided == nil
+	if lacksState && d.current != nil && d.current.Hash() == n.Leader().Proposal().Digest {
 		n.Children().Learn(d.current.Instance, d.current.Top)
 		h.wakeLeader(h.cfg.Top)
 	}

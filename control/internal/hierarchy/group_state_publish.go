@@ -19,7 +19,8 @@ func (d *distributor) publish(h *hostState) {
 		return
 	}
 	leader := d.topLeader(h)
-	if d.published != nil && d.published.Top == d.current.Top && (leader == "" || leader == d.published.Leader) {
+	isPublished := d.published != nil && d.published.Top == d.current.Top
+	if isPublished && (leader == "" || leader == d.published.Leader) {
 		return
 	}
 	if d.published == nil && d.current.Epoch() < d.known {
@@ -75,7 +76,8 @@ func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) bool {
 	}
 	changes := h.cfg.Contents.Changes(before, v.Top)
 	e.Joined, e.Removed = changes.Joined, changes.Removed
-	if before != nil && (e.Why == "" || len(e.Removed) > 0 && len(e.Evidence) == 0) {
+	unexplained := e.Why == "" || len(e.Removed) > 0 && len(e.Evidence) == 0
+	if before != nil && unexplained {
 		e.Why = changes.Why // Name the affected groups. Only their members know the exact reasons.
 	}
 	h.out.Events = append(h.out.Events, e)

@@ -256,7 +256,8 @@ func (h *Host) commandFor(p rules.Place) protocol.Order {
 		return o
 	case protocol.OrderReadmit, protocol.OrderAbandon, protocol.OrderRecover:
 		// Readmission concerns only the group, and recovery only the top level.
-		if p == 0 && o != protocol.OrderRecover || p == rules.SeatAt(h.cfg.Top) && o != protocol.OrderReadmit {
+		forGroup, forTop := p == 0 && o != protocol.OrderRecover, p == rules.SeatAt(h.cfg.Top) && o != protocol.OrderReadmit
+		if forGroup || forTop {
 			return o
 		}
 		return protocol.OrderNone

@@ -61,7 +61,8 @@ func (inv *invitations) invitees(h *hostState, level uint8, n *node.Handle, free
 	most, _ := seats.Largest()
 	for s := range l.Proposal().New.Groups() {
 		entry, g := l.Roster().At(s), h.children[level].At(s)
-		if entry != nil && g != nil && g.Len() > seats.ByGroup[s] && (free || seats.ByGroup[s]+2 <= most) {
+		hasCandidate := entry != nil && g != nil && g.Len() > seats.ByGroup[s]
+		if hasCandidate && (free || seats.ByGroup[s]+2 <= most) {
 			invitees = append(invitees, entry)
 		}
 	}

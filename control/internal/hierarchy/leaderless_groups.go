@@ -167,7 +167,8 @@ func (l *leaderlessNodes) activeLeader(h *hostState, level uint8, group uint16) 
 	}
 	_, slot := rules.Parent(group)
 	entry, g := n.Leader().Roster().At(slot), h.children[level+1].At(slot)
-	if !n.Leader().InView().Has(slot) || n.Leader().Headless().Has(slot) || entry == nil || g == nil || g.Generation < entry.Below.Generation() {
+	unformed := entry == nil || g == nil || g.Generation < entry.Below.Generation()
+	if !n.Leader().InView().Has(slot) || n.Leader().Headless().Has(slot) || unformed {
 		return ""
 	}
 	return entry.RPC
@@ -299,7 +300,8 @@ func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.
 			}
 			seq = max(seq, o.standing.Seq)
 			own, mayBeGone := &o.standing, len(n.Leader().Roster().Virtual) > 0 || o.at <= o.triedAt && o.peer.Name != entry.Name
-			if own.Ballot != 0 && own.Slot < rules.Slots && own.Ballot.Generation() < entry.Below.Generation() && !mayBeGone {
+			survived := own.Ballot != 0 && own.Slot < rules.Slots && own.Ballot.Generation() < entry.Below.Generation()
+			if survived && !mayBeGone {
 				survivors = survivors.With(rules.Entry{Slot: o.standing.Slot, Peer: o.peer})
 			}
 		}

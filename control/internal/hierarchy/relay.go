@@ -63,8 +63,9 @@ func (h *Host) leaderForFallback(m *protocol.Message) string {
 	report, ok := protocol.GroupReportIn(m)
 	seat, r := h.nodes[rules.SeatAt(1)], &h.in.Registers[rules.SeatAt(1)]
 	parent, slot := rules.Parent(m.Group)
-	if !ok || report.Rank == 0 || report.Waiting > 1 || seat == nil || r.State != rules.RegisterMember ||
-		parent != seat.Config().Group || !r.Committed.Members.Has(slot) {
+	isFallback := ok && report.Rank != 0 && report.Waiting <= 1
+	votesAbove := seat != nil && r.State == rules.RegisterMember && parent == seat.Config().Group
+	if !isFallback || !votesAbove || !r.Committed.Members.Has(slot) {
 		return ""
 	}
 	if leader := seat.AddressAt(slot); leader != m.From.RPC && leader != h.cfg.Self.RPC {

@@ -40,8 +40,8 @@ func (r *representation) decided(h *hostState, level uint8) *view.Group {
 		return h.children[level].Decided
 	}
 	v, c := n.Installed(), &h.in.Registers[0].Committed
-	if v == nil || v.Instance != h.in.Registers[0].Instance || v.Epoch != n.Leader().Proposal().Seq ||
-		v.Epoch != c.Seq || v.Generation != n.Leader().Ballot().Generation() {
+	isInstalled := v != nil && v.Instance == h.in.Registers[0].Instance && v.Epoch == c.Seq
+	if !isInstalled || v.Epoch != n.Leader().Proposal().Seq || v.Generation != n.Leader().Ballot().Generation() {
 		return nil
 	}
 	if r.stateOf != v {
@@ -128,7 +128,8 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		return
 	}
 	to := n.AddressAt(reg.Leader())
-	if reg.State != rules.RegisterMember || to == "" || r.reportedTo == to && r.reported.Digest == g.Digest {
+	hasReceiver := reg.State == rules.RegisterMember && to != ""
+	if !hasReceiver || r.reportedTo == to && r.reported.Digest == g.Digest {
 		return
 	}
 	var base *view.Group
@@ -136,8 +137,10 @@ func (r *representation) report(h *hostState, c *distributor, level uint8, g *vi
 		base = r.reported
 	}
 	r.reported, r.reportedTo = g, to
-	if r.early == g && slices.Contains(r.earlyTo, to) || c.inEpoch(h, g) ||
-		level == 0 && !hasLeavers && base != nil && !groupstate.LostMembers(base, g) && reg.Interval() < protocol.MessageLatency {
+	knownAbove := r.early == g && slices.Contains(r.earlyTo, to) || c.inEpoch(h, g)
+	replyIsFaster := level == 0 && !hasLeavers && reg.Interval() < protocol.MessageLatency
+	replySuffices := replyIsFaster && base != nil && !groupstate.LostMembers(base, g)
+	if knownAbove || replySuffices {
 		// The leader above already has the state, or will derive it from the next heartbeat reply (see applyRemovals),
 		// or will request it.
 		return

@@ -45,8 +45,10 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 		inSeat = top.Prepend("as a top-level voter: ")
 	}
 	founderAnswered := h.hasFounderAnswered(now)
-	switch g, n := &r[0], h.nodes[0]; {
-	case h.cfg.Top == 0 && (n.Role() != member.Absent || n.Config().IsFounder() || !founderAnswered):
+	g, n := &r[0], h.nodes[0]
+	knowsBest := n.Role() != member.Absent || n.Config().IsFounder() || !founderAnswered
+	switch {
+	case h.cfg.Top == 0 && knowsBest:
 		return own.Append(alsoWaiting(s.Waiting))
 	case n.Role() == member.Absent && n.WasAnswered(now):
 		return n.LeadersReason()
@@ -81,8 +83,9 @@ func alsoWaiting(waiting int) string {
 // waiting returns how many nodes besides the founders wait for a cluster, by this host's count or a founder's recent
 // answer. It returns 0 once a cluster exists.
 func (h *Host) waiting(now rules.Time) int {
+	clusterRuns := h.nodes[0].Role() != member.Absent || now.Since(h.nodes[0].MemberHeardAt()) < protocol.FreshFor
 	switch f := h.nodes[rules.SeatAt(h.cfg.Top)]; {
-	case h.nodes[0].Role() != member.Absent || f != nil && f.Role() != member.Absent || now.Since(h.nodes[0].MemberHeardAt()) < protocol.FreshFor:
+	case clusterRuns || f != nil && f.Role() != member.Absent:
 		return 0
 	case f != nil && f.Config().IsFounder():
 		return f.Founder().Waiting(now)
@@ -109,7 +112,8 @@ func (h *Host) hasFounderAnswered(now rules.Time) bool {
 // same thing. The answer may have come through a relay.
 func (h *Host) noteFounderStatus(m *protocol.Message) {
 	relayed := m.Answer.Status == protocol.AnswerRelayed && m.Answer.Why != ""
-	if relayed || m.Answer.Status == protocol.AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name) {
+	fromIdleFounder := m.Answer.Status == protocol.AnswerIdle && m.Instance == 0 && slices.Contains(h.cfg.Founders, m.From.Name)
+	if relayed || fromIdleFounder {
 		h.founder = founderStatus{m.Answer.Reason(), m.Answer.Waiting, h.now}
 	}
 }

@@ -83,7 +83,8 @@ func (f *fallback) end(n *member.State) {
 // this node and has no cluster yet, or if the cluster has answered before without admitting the node.
 func (f *fallback) noteAnswer(n *member.State, m *protocol.Message) {
 	noCluster, running := m.Answer.Status == protocol.AnswerIdle && m.Answer.Waiting > 0, m.Instance != 0
-	if f.answered = f.answered || running; noCluster || running && f.futile > 0 {
+	f.answered = f.answered || running
+	if noCluster || running && f.futile > 0 {
 		f.end(n)
 	}
 }

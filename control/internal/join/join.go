@@ -110,10 +110,11 @@ func (j *Joiner) Ask(n *member.State, hasRegister bool) {
 // lookup.
 func (j *Joiner) LongestPause(n *member.State, hasRegister bool) time.Duration {
 	limit := max(n.Cfg.AskMost, protocol.RetryInterval)
+	isKnown := hasRegister || len(n.Rosters) > 0 || j.Relay.isKept(n)
 	switch {
 	case !n.Place.Votes():
 		return min(limit, protocol.PromptRetryInterval)
-	case n.Cfg.UsesRelays && (hasRegister || len(n.Rosters) > 0 || j.Relay.isKept(n) || j.Relay.speaksForGroup(n)):
+	case n.Cfg.UsesRelays && (isKnown || j.Relay.speaksForGroup(n)):
 		return min(limit, protocol.PromptRetryInterval)
 	case n.Cfg.AskMost == 0 && n.Cfg.Level == 0 && n.IsCrowded():
 		return protocol.PromptRetryInterval
@@ -221,7 +222,7 @@ func (j *Joiner) KnownDaemons(n *member.State) []string {
 // Hint records the address of a daemon that probably knows the group, and reports whether it was not already the
 // newest hint.
 func (j *Joiner) Hint(n *member.State, rpc string) bool {
-	if rpc == "" || rpc == n.Cfg.Self.RPC || len(j.Hints) > 0 && j.Hints[0] == rpc {
+	if rpc == "" || rpc == n.Cfg.Self.RPC || slices.Index(j.Hints, rpc) == 0 {
 		return false
 	}
 	older := slices.DeleteFunc(slices.Clone(j.Hints), func(h string) bool { return h == rpc })
@@ -234,7 +235,8 @@ func (j *Joiner) Hint(n *member.State, rpc string) bool {
 // the contacts are not asked while that daemon answers.
 func (j *Joiner) StayWith(n *member.State, rpc string) {
 	j.Hint(n, rpc)
-	if n.Cfg.UsesRelays && n.Role == member.Absent && !(j.Relay.isKept(n) && j.Relay.Keeper.RPC == rpc) {
+	isKeeper := j.Relay.isKept(n) && j.Relay.Keeper.RPC == rpc
+	if n.Cfg.UsesRelays && n.Role == member.Absent && !isKeeper {
 		return // relaying.noteAnswer has decided not to rely on that daemon
 	}
 	if n.Cfg.Level == 0 && n.IsCrowded() && rpc != n.Cfg.Self.RPC {

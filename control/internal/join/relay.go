@@ -126,7 +126,8 @@ func (r *relaying) NoteAnswer(n *member.State, m *protocol.Message) bool {
 	switch m.Answer.Status {
 	case protocol.AnswerRelayed:
 		keeper.rank = int(min(m.Epoch, rules.Slots))
-		if keeper.rank >= r.OwnRank(n) || r.IsKeptInGroup(n) && r.Keeper.rank < keeper.rank && n.Now.Since(r.Keeper.at) < relayPollEvery {
+		hasBetterKeeper := r.IsKeptInGroup(n) && r.Keeper.rank < keeper.rank && n.Now.Since(r.Keeper.at) < relayPollEvery
+		if keeper.rank >= r.OwnRank(n) || hasBetterKeeper {
 			return false
 		}
 	case protocol.AnswerWaiting, protocol.AnswerMember, protocol.AnswerQuarantined, protocol.AnswerRefused:

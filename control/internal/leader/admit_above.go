@@ -84,7 +84,8 @@ func (ad *admitter) SuccessorIsDue(n *member.State, slot uint16) bool {
 // JoinWindow returns how long requests are collected for one roster. It is zero if a child group waits for its
 // leader, if the cluster has no nodes yet, or if every allowed node has asked.
 func (ad *admitter) JoinWindow(n *member.State) time.Duration {
-	if ad.awaitsLeader() || n.Children != nil && n.Children.IsEmpty() || ad.allAsked(n) {
+	noNodes := n.Children != nil && n.Children.IsEmpty()
+	if ad.awaitsLeader() || noNodes || ad.allAsked(n) {
 		return 0
 	}
 	return n.Cfg.JoinWindow

@@ -98,6 +98,11 @@ func (ad *admitter) allAsked(n *member.State) bool {
 	})
 }
 
+// isQueueDue reports whether the queued nodes get their slots now.
+func (ad *admitter) isQueueDue(n *member.State) bool {
+	return len(ad.batch.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())
+}
+
 // hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
 // the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
 // complete or was re-formed, so that waves delay neither a cold start nor a recovery.
@@ -119,8 +124,7 @@ func (ad *admitter) advance(n *member.State) {
 		ad.pushRosters(n)
 		return
 	}
-	if b.roster == nil &&
-		(ad.workload.IsDue(n) || len(b.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())) {
+	if b.roster == nil && (ad.workload.IsDue(n) || ad.isQueueDue(n)) {
 		ad.AssignSlots(n)
 	}
 	if b.roster != nil {
@@ -224,7 +228,8 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	}
 	ready, awaited := b.joiners.And(b.holders).Minus(pending), b.joiners
 	// A group has no valid view while its leader waits for its slot, so new seats get only a moment.
-	if n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader()) && waited >= max(minJoinerProbeInterval, n.Cfg.Interval) {
+	hurries := n.Cfg.Level > 0 && (b.urgent || ad.awaitsLeader())
+	if hurries && waited >= max(minJoinerProbeInterval, n.Cfg.Interval) {
 		awaited = awaited.Minus(rules.Voters(n.Cfg.Level, awaited))
 	}
 	switch {
@@ -332,7 +337,8 @@ func (ad *admitter) liveJoiners(n *member.State, ready rules.Bitmap) (alive rule
 		unproven = ready
 	}
 	for s := range ready.All() {
-		if !n.Tally.Heard[s].AnswerAt.Before(since) || !b.confirmedAt[s].Before(since) && !isSeat(n, s) && !unproven.Has(s) {
+		confirmationSuffices := !b.confirmedAt[s].Before(since) && !isSeat(n, s) && !unproven.Has(s)
+		if !n.Tally.Heard[s].AnswerAt.Before(since) || confirmationSuffices {
 			alive.Set(s)
 		}
 	}

@@ -20,7 +20,8 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 			return false
 		}
 		group := l.admitter.groupOf(n, entry.Name)
-		return group < rules.FirstSeat && l.failures.suspects.Has(group) && (!l.failures.failed.Has(group) || l.mayStillElect(n, group))
+		leaderIsSilent := group < rules.FirstSeat && l.failures.suspects.Has(group)
+		return leaderIsSilent && (!l.failures.failed.Has(group) || l.mayStillElect(n, group))
 	}
 	return l.admitter.hasSuccessor(slot) || l.mayStillElect(n, slot)
 }

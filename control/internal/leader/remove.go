@@ -25,8 +25,9 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		if l.admitter.hasSuccessor(s) {
 			continue
 		}
-		if l.failures.rebooted.Has(s) || l.failures.leaving.Has(s) && isSeat(n, s) ||
-			l.failures.failed.Has(s) && l.memberLeaseEnded(n, s) && !l.KeepsSlot(n, s) {
+		needsNoFence := l.failures.rebooted.Has(s) || l.failures.leaving.Has(s) && isSeat(n, s)
+		fenced := l.failures.failed.Has(s) && l.memberLeaseEnded(n, s)
+		if needsNoFence || fenced && !l.KeepsSlot(n, s) {
 			out.Set(s)
 		}
 	}

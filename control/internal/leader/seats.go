@@ -53,7 +53,8 @@ func (ad *admitter) mayHaveSeat(n *member.State, name string) bool {
 		return true
 	}
 	most, removable := s.Largest()
-	return s.all < rules.SeatsMax && removable && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.groupOf(n, name)]+2 <= most)
+	canSwap := s.all < rules.SeatsMax && removable
+	return canSwap && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.groupOf(n, name)]+2 <= most)
 }
 
 // SeatCount describes how the voters are spread over the child groups.
@@ -112,7 +113,8 @@ func (ad *admitter) FoundersAway(n *member.State) (away int) {
 func (ad *admitter) groupOf(n *member.State, name string) uint16 {
 	for s := range ad.proposer.view.New.Groups() {
 		leader, g := ad.proposer.roster.At(s), n.Children.At(s)
-		if leader != nil && leader.Name == name || g != nil && groupstate.Contains(g, name) {
+		leads := leader != nil && leader.Name == name
+		if leads || g != nil && groupstate.Contains(g, name) {
 			return s
 		}
 	}

@@ -155,7 +155,8 @@ func (k *RecordKeeper) Merge(o *record.InstanceRecord) {
 // IsUnsaved reports whether the record is still on its way to the disk. A group without founders stores nothing, so it
 // does not wait for the record that its host writes for the top level.
 func (k *RecordKeeper) IsUnsaved() bool {
-	return k.node.HasFounders() && k.node.Cfg.WriteBehind && (k.Saving || k.node.Out.Record != nil)
+	writing := k.Saving || k.node.Out.Record != nil
+	return k.node.HasFounders() && k.node.Cfg.WriteBehind && writing
 }
 
 // Begin replaces the record with that of a lifetime that this node is about to begin with the nodes in r. The record

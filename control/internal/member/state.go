@@ -124,7 +124,8 @@ func (n *State) SendFrame(to rules.Bitmap, f rules.Frame) {
 // SendMessage fills in the sender's fields of a message and queues it. It does nothing if the address is empty.
 func (n *State) SendMessage(to string, m protocol.Message) {
 	kind, _ := protocol.Describe(m.Kind)
-	if to == "" || to == n.Cfg.Self.RPC && n.Cfg.Level == 0 && kind.Loopback != protocol.LoopbackAlways {
+	needlessLoop := to == n.Cfg.Self.RPC && n.Cfg.Level == 0 && kind.Loopback != protocol.LoopbackAlways
+	if to == "" || needlessLoop {
 		return
 	}
 	m.Cluster, m.Level, m.Group = n.Cfg.Cluster, n.Cfg.Level, n.Cfg.Group
@@ -212,7 +213,8 @@ func (n *State) FollowedLeader() string {
 // them.
 func (n *State) HasLostLeader() bool {
 	if n.Reg.State == rules.RegisterVacant {
-		return (n.Role == Absent || n.Role == Left) && n.HostInstance != 0 && n.HostLeader == ""
+		hostIsLeaderless := n.HostInstance != 0 && n.HostLeader == ""
+		return (n.Role == Absent || n.Role == Left) && hostIsLeaderless
 	}
 	return n.HearsNoLeader() && n.FollowedLeader() == ""
 }

@@ -113,8 +113,8 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
 	r, a := &n.Record.InstanceRecord, &n.Reg.Accepted
-	return n.Reg.Serves() && a.Seq != 0 && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq) &&
-		!record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
+	omitted := n.Reg.Serves() && a.Seq != 0 && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq)
+	return omitted && !record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
 }
 
 // DiscardUnlistedRegister gives up a register that has accepted no view and that the evidence omits, and reports
@@ -132,8 +132,8 @@ func (n *Node) DiscardUnlistedRegister(evidence *record.InstanceRecord) bool {
 // isPromiseOvertaken reports whether the sender of m follows a leader of an earlier generation than the one for which
 // this node's register has been waiting.
 func (n *Node) isPromiseOvertaken(m *protocol.Message) bool {
-	return m.Answer != nil && m.Standing != nil && n.AwaitsNextGeneration() && n.HearsNoLeader() &&
-		m.Standing.Ballot.Generation() < n.Reg.Promised.Generation()
+	stayedBehind := m.Answer != nil && m.Standing != nil && m.Standing.Ballot.Generation() < n.Reg.Promised.Generation()
+	return stayedBehind && n.AwaitsNextGeneration() && n.HearsNoLeader()
 }
 
 // leadsEndedGeneration reports whether this node leads, although the sender of m knows that a later lifetime has begun.
@@ -143,8 +143,8 @@ func (n *Node) leadsEndedGeneration(m *protocol.Message) bool {
 	// Releases 0.3 and 0.4 begin a generation below its first epoch, so the recorded epoch counts too.
 	began := min(record.FirstEpoch(m.State.Record.Generation), m.State.Record.Epoch)
 	fromMember := m.Instance == n.Reg.Instance && (m.Standing == nil || m.Standing.Seq >= began)
-	return n.Role == member.Leader && (!n.Reg.Leased(n.Now) || fromMember) &&
-		record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
+	believes := n.Role == member.Leader && (!n.Reg.Leased(n.Now) || fromMember)
+	return believes && record.NewLifetime(n.Reg.Instance, n.Reg.Promised.Generation()).Before(record.Current(&m.State.Record))
 }
 
 // HandleBootstrapProposal considers voting for a proposed lifetime of the cluster.
@@ -194,8 +194,9 @@ func (n *Node) HandleBootstrapVote(m *protocol.Message) {
 func (n *Node) startLifetime() {
 	l, roster, requests := n.Founder.Proposed, n.Founder.Roster, n.Founder.Requests
 	entry := n.Cfg.VoterNamed(roster, n.Cfg.Self.Name)
-	if entry == nil || entry.Incarnation != n.Reg.Incarnation || n.Reg.Serves() && entry.Slot != n.Reg.Slot ||
-		!record.HasVote(&n.Record.InstanceRecord, l, n.Cfg.Self.Name) {
+	otherSlot := entry != nil && n.Reg.Serves() && entry.Slot != n.Reg.Slot
+	unlisted := entry == nil || entry.Incarnation != n.Reg.Incarnation || otherSlot
+	if unlisted || !record.HasVote(&n.Record.InstanceRecord, l, n.Cfg.Self.Name) {
 		n.Founder.Proposed = record.Lifetime{}
 		return
 	}
@@ -270,8 +271,9 @@ func (n *Node) confirmAnnouncement() {
 // if it is no founder, because it announces its record.
 func (n *Node) reportRecordedView() {
 	r, a := &n.Record, &n.Reg.Accepted
+	mustReport := n.HasFounders() && (n.Cfg.IsFounder() || n.Role == member.Leader)
 	switch {
-	case !n.HasFounders() || !n.Cfg.IsFounder() && n.Role != member.Leader || n.Reg.State != rules.RegisterMember:
+	case !mustReport || n.Reg.State != rules.RegisterMember:
 		return
 	case !n.IsAcceptedDecided() || r.IsUnsaved() || r.IsSettled():
 		return

@@ -50,7 +50,8 @@ func heartbeatLooksForeign(n *member.State, answeredAt rules.Time) bool {
 	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
 	}
-	return r.Epoch < c.Seq || r.Epoch == c.Seq && r.EpochDigest != 0 && c.Digest != 0 && r.EpochDigest != c.Digest
+	digestsDiffer := r.EpochDigest != 0 && c.Digest != 0 && r.EpochDigest != c.Digest
+	return r.Epoch < c.Seq || r.Epoch == c.Seq && digestsDiffer
 }
 
 // WhyDuplicate explains to the operator that this node follows the leader of another cluster with the given name.

@@ -116,7 +116,8 @@ func (n *Node) campaign() {
 		return
 	}
 	promises = election.StillVoting(n.State, &a, decided, promises)
-	if !n.AwaitsNextGeneration() && n.IsQuorum(promises, a.New) && (decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)) {
+	anchorAgrees := decided && !n.HasFounders() || n.IsQuorum(promises, a.Old)
+	if !n.AwaitsNextGeneration() && n.IsQuorum(promises, a.New) && anchorAgrees {
 		leadAt := c.StartedAt
 		if !n.SilentAmong(c.Accused).Empty() { // Give the accused members time to answer.
 			leadAt = c.StartedAt.Add(n.Reg.Interval() / 4)

@@ -56,7 +56,8 @@ func (h *Handle) GroupReport() protocol.GroupReport { return h.node.Joiner.Relay
 func (h *Handle) RelaysFor(m *protocol.Message) bool {
 	n := h.node
 	report, ok := protocol.GroupReportIn(m)
-	return ok && n.Cfg.UsesRelays && n.Role == member.Absent && m.Group == n.Cfg.Group &&
+	isRelay := n.Cfg.UsesRelays && n.Role == member.Absent && m.Group == n.Cfg.Group
+	return ok && isRelay &&
 		n.Leader.IsAllowed(n.State, m.From.Name) && report.Rank > n.Joiner.Relay.OwnRank(n.State)
 }
 

@@ -142,7 +142,8 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 // believesRemoval reports whether a notice of removal applies to the node's present membership. The notice is outdated
 // if the node has got a new incarnation or slot since it asked, or hears heartbeats again.
 func (n *Node) believesRemoval(m *protocol.Message) bool {
-	if n.Role == member.Absent || m.Instance < n.Reg.Instance || m.Removed != 0 && m.Removed != n.Reg.Incarnation {
+	forOtherIncarnation := m.Removed != 0 && m.Removed != n.Reg.Incarnation
+	if n.Role == member.Absent || m.Instance < n.Reg.Instance || forOtherIncarnation {
 		return false
 	}
 	return n.Now.Since(cmp.Or(n.LastAcknowledgedAt(), n.Since)) >= n.MembershipDoubtAfter()
@@ -231,7 +232,8 @@ func (n *Node) isOutdatedBy(m *protocol.Message) bool {
 	if m.Version != 0 && m.Version < uint64(c.Ballot.Generation()) {
 		return false // The message was delayed.
 	}
-	return m.Epoch > c.Seq || heard > c.Ballot.Generation() && m.Version == uint64(heard) && m.Epoch > 0
+	reformed := heard > c.Ballot.Generation() && m.Version == uint64(heard) && m.Epoch > 0
+	return m.Epoch > c.Seq || reformed
 }
 
 // isSlotReassigned reports whether r gives this node's slot to another node or incarnation, whether an earlier or a

@@ -28,7 +28,8 @@ type railWatch struct {
 // heartbeat replies. A follower checks its path to the leader by the leader's heartbeats.
 func (n *Node) watchRails() {
 	leads := n.Role == member.Leader
-	if n.Cfg.Level > 0 || len(n.Cfg.Self.Rails) < 2 || !leads && n.Role != member.Follower {
+	hasHeartbeats := leads || n.Role == member.Follower
+	if n.Cfg.Level > 0 || len(n.Cfg.Self.Rails) < 2 || !hasHeartbeats {
 		return
 	}
 	if n.rails == nil || n.rails.asLeader != leads {

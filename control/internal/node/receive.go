@@ -8,7 +8,8 @@ import (
 // receive passes a message to the handler that the table of kinds names, unless the message is not meant for this node.
 func (n *Node) receive(m *protocol.Message) {
 	kind, _ := protocol.Describe(m.Kind)
-	if kind.Receive == nil || m.Cluster != n.Cfg.Cluster || m.Level != n.Cfg.Level && !kind.AnyLevel {
+	misaddressed := m.Cluster != n.Cfg.Cluster || m.Level != n.Cfg.Level && !kind.AnyLevel
+	if kind.Receive == nil || misaddressed {
 		return
 	}
 	loopback := kind.Loopback >= protocol.LoopbackAccepted || kind.Loopback == protocol.LoopbackAbove && n.Cfg.Level > 0

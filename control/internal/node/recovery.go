@@ -20,7 +20,8 @@ import (
 // whose frames do not arrive would otherwise make each attempt use up a generation.
 func (n *Node) HandleReform(m *protocol.Message) {
 	generation := uint16(m.Version)
-	if n.Role == member.Left || n.Leaving || n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant {
+	outdated := n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant
+	if n.Role == member.Left || n.Leaving || outdated {
 		return
 	}
 	switch {

@@ -45,6 +45,7 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 
 // awaiting returns what the node is waiting for.
 func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
+	lacksRoster := r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster) && n.Joiner.DeferredRoster == nil
 	switch bound := n.Founder.WhyBound(n.ForBootstrap(), now); {
 	case n.Role == member.Absent && !bound.IsZero():
 		return bound
@@ -66,8 +67,7 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 			"if the missing voters are lost permanently, `rollcall recover` removes them")
 	case n.Role == member.Candidate, n.candidate.HasLostQuorum(r):
 		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer")
-	case r.Committed.Roster != 0 && !r.Holds(r.Committed.Roster) && n.Joiner.DeferredRoster == nil, !r.Leased(now) &&
-		r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+	case lacksRoster, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return awaiting.Roster.Reason("the roster of its group's latest view")
 	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return awaiting.HeartbeatReplies.Reason(

@@ -56,7 +56,8 @@ func (t *EpochTable) Runs(contents protocol.Contents, g *view.Group) *virtual.Ta
 
 // Attachment returns the encoded table that must accompany the delta from base to g, or nil if the receiver needs none.
 func (t *EpochTable) Attachment(base, g *view.Group) []byte {
-	if g.Virtual != 0 && t.hash == g.Virtual && (base == nil || base.Virtual != g.Virtual) {
+	isNew := base == nil || base.Virtual != g.Virtual
+	if g.Virtual != 0 && t.hash == g.Virtual && isNew {
 		return t.encoded
 	}
 	return nil

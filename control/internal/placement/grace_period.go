@@ -123,7 +123,8 @@ func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]
 // inGrace reports whether a host is out of the decided view and its VMs must still wait for it.
 func (l *Scheduler) inGrace(n *member.State, host string) bool {
 	a, absent := l.State.absent.of(host)
-	return n.Cfg.ProtectsDisks(host) && (absent && !a.over || n.Cfg.Announced.Maintenance[host])
+	expectedBack := absent && !a.over || n.Cfg.Announced.Maintenance[host]
+	return n.Cfg.ProtectsDisks(host) && expectedBack
 }
 
 // place assigns hosts to the VMs of t for a view with the given groups. The VMs of a host that has returned go back to
@@ -152,7 +153,8 @@ func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Grou
 		Awaits: func(host string) bool {
 			_, in := present[host]
 			a, _ := l.State.absent.of(host)
-			return cfg.Announced.Maintenance[host] || cfg.VirtualGrace > 0 && !in && !a.over
+			inGrace := cfg.VirtualGrace > 0 && !in && !a.over
+			return cfg.Announced.Maintenance[host] || inGrace
 		},
 	})
 }

@@ -167,7 +167,8 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 	last, _ := n.VMTable(l.proposer.Roster())
 	unapplied := l.hasUnappliedRequests(n)
 	groups, known := l.groupsOf(n, members, r)
-	if last == nil && !unapplied || !known || !l.mayPlace(n) {
+	noVMs := last == nil && !unapplied
+	if noVMs || !known || !l.mayPlace(n) {
 		return nil
 	}
 	v.placed = l.proposer.Proposal().Seq
@@ -238,7 +239,8 @@ func (l *Scheduler) overdueVMs(n *member.State) string {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
 			m := &c.Machines[j]
-			if c.Wait <= 0 || m.Host != "" || m.Disk == "" || m.Stopped || m.Anew {
+			awaitsDisk := m.Host == "" && m.Disk != "" && !m.Anew
+			if c.Wait <= 0 || m.Stopped || !awaitsDisk {
 				continue
 			}
 			since, known := v.hostlessSince[m.ID]
@@ -297,5 +299,6 @@ func (l *Scheduler) Discard() { l.State.placed = 0 }
 // generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being appointed to re-form
 // the group has no term.
 func (l *Scheduler) MustReform(slot uint16, ballot rules.Ballot) bool {
-	return len(l.proposer.Roster().Virtual) > 0 && slot < rules.FirstSeat && !l.proposer.InView().Has(slot) && ballot.Term() != 0
+	returns := slot < rules.FirstSeat && !l.proposer.InView().Has(slot) && ballot.Term() != 0
+	return len(l.proposer.Roster().Virtual) > 0 && returns
 }

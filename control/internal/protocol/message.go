@@ -111,6 +111,12 @@ type Content struct {
 	Body  []byte `json:"body"`
 }
 
+func (c *Content) isValid() bool {
+	numbered := 0 <= c.Part && c.Part < c.Parts && c.Parts <= PartsMax
+	fits := len(c.Body) <= PartMax && len(c.Root) <= rules.NameMax && c.Table <= rules.VirtualMax
+	return numbered && fits && c.Table >= 0
+}
+
 // AnswerStatus is the outcome of a join request.
 type AnswerStatus string
 
@@ -175,7 +181,7 @@ func (m *Message) Validate() error {
 	if err := kind.needs.check(m); err != nil {
 		return err
 	}
-	if a := m.Answer; a != nil && (len(a.Leader) > rules.RPCMax || len(a.Why) > MaxReasonLength || len(a.Status) > MaxReasonLength) {
+	if a := m.Answer; a != nil && (len(a.Leader) > rules.RPCMax || max(len(a.Why), len(a.Status)) > MaxReasonLength) {
 		return fmt.Errorf("message %q from %s: answer is too long", m.Kind, m.From.Name)
 	}
 	if a := m.Answer; a != nil && (a.Waiting < 0 || a.Waiting > 2*MaxWaiting) {
@@ -185,9 +191,7 @@ func (m *Message) Validate() error {
 	if m.Level >= rules.Levels {
 		return fmt.Errorf("message %q from %s: level %d exceeds the maximum of %d", m.Kind, m.From.Name, m.Level, rules.Levels-1)
 	}
-	if c := m.Content; c != nil && (len(c.Body) > PartMax ||
-		c.Parts < 1 || c.Parts > PartsMax || c.Part < 0 || c.Part >= c.Parts ||
-		len(c.Root) > rules.NameMax || c.Table < 0 || c.Table > rules.VirtualMax) {
+	if c := m.Content; c != nil && !c.isValid() {
 		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)",
 			m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
 	}

@@ -155,7 +155,8 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 			CopyView(r, o)
 			r.Generation, r.Closed = generation, r.Closed && sameVoters
 		}
-		r.Closed = r.Closed || o.Closed && (sameVoters || compareViews(o, r) == 0)
+		closes := o.Closed && (sameVoters || compareViews(o, r) == 0)
+		r.Closed = r.Closed || closes
 		if compareViews(o, r) == 0 {
 			if len(r.Joiners) < len(o.Joiners) {
 				r.Joiners = o.Joiners
@@ -196,12 +197,14 @@ func CopyView(r *InstanceRecord, o *InstanceRecord) {
 
 // Covers reports whether r contains everything that o contains.
 func Covers(r *InstanceRecord, o *InstanceRecord) bool {
-	if o.Instance > r.Instance || o.Instance == r.Instance && compareViews(o, r) > 0 ||
-		virtual.Later(o.Virtual, r.Virtual) || r.Reserved.Before(o.Reserved) && Current(r).Before(o.Reserved) {
+	laterView := o.Instance > r.Instance || o.Instance == r.Instance && compareViews(o, r) > 0
+	laterRange := r.Reserved.Before(o.Reserved) && Current(r).Before(o.Reserved)
+	if laterView || virtual.Later(o.Virtual, r.Virtual) || laterRange {
 		return false
 	}
-	if o.Instance == r.Instance && compareViews(o, r) == 0 &&
-		(o.Closed && !r.Closed || len(o.Joiners) > len(r.Joiners) || len(o.Anchor) > len(r.Anchor) && !r.Settled) {
+	moreVoters := len(o.Joiners) > len(r.Joiners) || len(o.Anchor) > len(r.Anchor) && !r.Settled
+	knowsMore := o.Closed && !r.Closed || moreVoters
+	if o.Instance == r.Instance && compareViews(o, r) == 0 && knowsMore {
 		return false
 	}
 	return !slices.ContainsFunc(o.Votes, r.lacksVote)
@@ -294,5 +297,6 @@ func IsQuorum(v *FoundVote, selected func(name string) bool) bool {
 			count++
 		}
 	}
-	return 2*count > len(v.Voters) || 2*count == len(v.Voters) && count > 0 && selected(v.Voters[0].Name)
+	winsTie := 2*count == len(v.Voters) && count > 0 && selected(v.Voters[0].Name)
+	return 2*count > len(v.Voters) || winsTie
 }
