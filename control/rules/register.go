@@ -61,8 +61,12 @@ type Register struct {
 	Keys        KeyIDs              // the IDs of the keys that the host holds
 	Rosters     [HeldRosters]uint64 // the roster versions that the daemon holds, newest first
 
-	Promised    Ballot
-	Accepted    Proposal
+	// Promised is the highest ballot that the register has promised. It never decreases within an incarnation, and the
+	// register votes for no proposal of a lower ballot.
+	Promised Ballot
+	// Accepted is the last proposal for which the register has voted. Its ballot never exceeds Promised.
+	Accepted Proposal
+	// Committed is the newest view that is known to be decided. Its number never decreases within a generation.
 	Committed   Commit
 	Epoch       uint64 // the cluster's epoch according to the last heartbeat
 	EpochDigest uint64 // the digest of that epoch; 0 if unknown
@@ -72,6 +76,8 @@ type Register struct {
 	BeatAt     Time             // the arrival time of that heartbeat; zero before the first
 	BeatRails  [RailsMax]uint64 // the last round that arrived on each rail
 	Echoed     [2]Echoed        // the last two replies under BeatBallot, newest first
+	// LeaseUntil is when the lease ends. It counts from a reply that the leader has acknowledged, so it passes before a
+	// view without this node is decided (G4).
 	LeaseUntil Time
 	UpperUntil Time   // the expiry time of the upper lease; MaxTime if no level is above
 	Below      Report // the report on the child group that this member leads, sent in its replies

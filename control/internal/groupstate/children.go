@@ -31,16 +31,19 @@ type Children struct {
 	IsTop bool
 	// instance is the instance to which all states belong, or 0 before the first call of EnterInstance.
 	instance uint32
-	// States holds the newest known state of each child group, by slot.
+	// States holds the newest known state of each child group, by slot. While Decided is known, no state of a group
+	// that stays in the view is older than the one in Decided (G2).
 	States [rules.FirstSeat]*view.Group
-	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet.
+	// Early holds, by slot, the states that were reported by a leader that does not have the slot yet. They
+	// reach a view only through AcceptEarly.
 	Early [rules.FirstSeat]earlyState
 	// Requests holds, by slot, the last request for the state of each child group.
 	Requests [rules.FirstSeat]Request
 	// Gone is the set of child groups whose leaders are not members. Their states count again once they are reported
 	// again.
 	Gone rules.Bitmap
-	// Decided is the state in the last decided view, or nil if that is unknown.
+	// Decided is the state in the last decided view, or nil if that is unknown. While it is nil, Compose needs a
+	// confirmed report from each group that stays.
 	Decided *view.Group
 	// lastKnown is the state in the newest decided view that is known, or nil if there is none.
 	lastKnown *view.Group

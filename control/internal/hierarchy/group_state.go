@@ -24,9 +24,11 @@ import (
 type distributor struct {
 	current   *view.ClusterView // current is the newest epoch whose state is known.
 	learnedAt rules.Time
-	published *view.ClusterView // published is the newest epoch that was published to programs.
-	waveAt    rules.Time        // waveAt is the value for member.ClusterInfo.WaveAt.
-	proposed  *view.Group       // proposed is the last epoch that this host has put to the vote as the root.
+	// published is the newest epoch that was published to programs, or nil while this host is no member. It contains
+	// this host's incarnation, and its number never decreases within an instance (G2).
+	published *view.ClusterView
+	waveAt    rules.Time  // waveAt is the value for member.ClusterInfo.WaveAt.
+	proposed  *view.Group // proposed is the last epoch that this host has put to the vote as the root.
 	// past holds the states of recent epochs as bases for deltas. The first is current.Top.
 	past    [8]*view.Group
 	parts   []*protocol.Content // parts holds the parts of a split state that have arrived so far.

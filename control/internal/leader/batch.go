@@ -16,15 +16,19 @@ import (
 // batch is one round of admissions. The leader collects requests for a while and sends a roster with the new slots
 // to the daemons. Once a quorum and the founders hold that roster, a single view admits all nodes.
 type batch struct {
-	// queue lists the nodes that wait for the next roster.
+	// queue lists the nodes that wait for the next roster. It has at most rules.Slots entries, and at most one for the
+	// slot of each child group. Only queue and since outlive a round.
 	queue []applicant
 	since rules.Time // since is when the oldest node in queue asked.
-	// roster is the roster being distributed, or nil if there is none.
+	// roster is the roster being distributed, or nil if there is none. It never changes within a round, because
+	// holders refers to it.
 	roster  *rules.Roster
-	version uint64
-	amended bool // amended is set if roster changes the workload.
+	version uint64 // version is the hash of roster.
+	amended bool   // amended is set if roster changes the workload.
 	// startedAt is when roster was drawn up.
-	startedAt   rules.Time
+	startedAt rules.Time
+	// joiners is the set of slots that roster assigns. It is empty while roster is nil. It contains no voter of the
+	// anchor or the view from which the round began, because those votes belong to the previous holders.
 	joiners     rules.Bitmap
 	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed roster.
 	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each holder last confirmed roster.

@@ -33,7 +33,7 @@ type failures struct {
 	// wanted is the set of dormant groups that a node waits to join.
 	wanted rules.Bitmap
 
-	// retiredAt holds, by slot, when each of those representatives left.
+	// retiredAt holds, by slot, when the representative left. An entry counts only while its slot is in retired.
 	retiredAt map[uint16]rules.Time
 	// reasons holds, by slot, why each failed member failed.
 	reasons map[uint16]string

@@ -11,7 +11,7 @@ import (
 // proposer is the part of a leader that runs the accept phase of Paxos. It knows which view is decided and which is
 // under vote.
 type proposer struct {
-	// ballot is the ballot under which this node leads.
+	// ballot is the ballot under which this node leads. It is constant for the term.
 	ballot rules.Ballot
 	// electedAt is when this node became the leader.
 	electedAt rules.Time
@@ -27,13 +27,14 @@ type proposer struct {
 	// newcomers is the set of members of a bootstrapped view that had no register when it was proposed.
 	newcomers rules.Bitmap
 
-	// view is the newest view, either proposed or decided. Its field Old is the anchor.
+	// view is the newest view, either proposed or decided. Its field Old is the anchor. Once a heartbeat has carried
+	// view, the leader proposes no other view until it is decided, so at most one view is under vote.
 	view rules.Proposal
 	// decided is set if view is decided.
 	decided bool
-	// committed is the sequence number of the last view that is known to be decided.
+	// committed is the sequence number of the last view that is known to be decided. It never exceeds view.Seq.
 	committed uint64
-	// roster names the nodes in the slots of view.
+	// roster names the node in every slot of view.New. It is replaced but never modified, because messages share it.
 	roster *rules.Roster
 	// before is the previous decided view. It is zero after an election.
 	before rules.Proposal
