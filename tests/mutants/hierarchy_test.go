@@ -182,7 +182,7 @@ var hierarchyMutants = []mutant{
 	{
 		name:    "a re-elected root keeps a successor's state from a lost proposal",
 		patches: []patch{{"internal/groupstate/children.go", "c.restore(p.New, r)", "c.keep(p.New, r)"}},
-		check:   "../control/internal/groupstate TestLostProposalLeavesNoSuccessorState", breaks: "knows only view 2",
+		check:   "../control/internal/groupstate TestNoHistoryLeavesSuccessorState", breaks: "knows only view 2",
 	},
 	{
 		name:    "a host that does not lead asks for the slot of its group",

@@ -97,25 +97,3 @@ func TestSupersededStateIsDropped(t *testing.T) {
 		t.Error("the state of the new generation was not accepted")
 	}
 }
-
-// TestLostProposalLeavesNoSuccessorState covers a root that proposes to give a group's slot to b, loses that proposal,
-// and is elected again while a still holds the slot. The next epoch must not contain a state that only b knows (G2).
-func TestLostProposalLeavesNoSuccessorState(t *testing.T) {
-	old, next := fixture.Leaf(3, 1, 2, "a", "b", "c"), fixture.Leaf(3, 1, 3, "a", "b")
-	rosterWith := func(name string) *rules.Roster {
-		return (&rules.Roster{}).With(rules.Entry{Slot: 3, Peer: fixture.Peer(name, 1), Below: rules.NewBallot(1, 1, 0)})
-	}
-	members := rules.Of(3, rules.FirstSeat)
-	report := func(uint16) *rules.Report { return &rules.Report{Generation: 1, Seq: old.Seq, Digest: old.Digest} }
-	c := &Children{Level: 1, IsTop: true}
-	c.Offer(old)
-	digest, _ := c.Compose(1, 1, 5, members, members, 0, report)
-	c.Decide(1, members)
-	c.StoreEarly(3, next, "b")
-	c.AcceptEarly(members, rosterWith("b"))
-	c.Compose(1, 1, 6, members, members, 0, report)
-	c.Adopt(&rules.Proposal{Seq: 5, Digest: digest, New: members, Old: members}, rosterWith("a"), true)
-	if _, ok := c.Compose(1, 1, 7, members, members, 0, report); !ok || c.Proposed.Of(3) != old {
-		t.Errorf("the next epoch is %+v, but the slot's holder knows only view %d", c.Proposed, old.Seq)
-	}
-}

@@ -22,6 +22,12 @@ func TestNoHistoryLeavesSuccessorState(t *testing.T) {
 	}
 	// Each history starts after the decided view, and returns the view from which the root finally continues.
 	for name, history := range map[string]func(c *Children, decided *rules.Proposal) *rules.Proposal{
+		"the root loses its proposal": func(c *Children, decided *rules.Proposal) *rules.Proposal {
+			c.StoreEarly(3, next, "b")
+			c.AcceptEarly(members, rosterWith("b"))
+			propose(c, 6)
+			return decided
+		},
 		"the root adopts its own proposal before it loses it": func(c *Children, decided *rules.Proposal) *rules.Proposal {
 			c.StoreEarly(3, next, "b")
 			c.AcceptEarly(members, rosterWith("b"))
@@ -47,7 +53,6 @@ func TestNoHistoryLeavesSuccessorState(t *testing.T) {
 			decided := propose(c, 5)
 			c.Decide(1, members)
 			c.Adopt(history(c, decided), rosterWith("a"), true)
-			c.Offer(old)
 			if propose(c, 7); c.Proposed == nil || c.Proposed.Of(3) != old {
 				t.Errorf("the next epoch has view %d of the group, but the slot's holder knows only view %d", c.At(3).Seq, old.Seq)
 			}
