@@ -76,8 +76,7 @@ func TestPingIsHarmlessWithoutMembership(t *testing.T) {
 	cluster := s.root().reg.Cluster
 	s.isolate(s.root().id, true)
 	s.hosts[4].command(control.OrderLeave, 0)
-	s.hosts[8].powerOff()
-	s.hosts[8].powerOn()
+	powerCycle(s.hosts[8])
 	s.hosts[8].killDaemon()
 	for range 50 {
 		s.Run(s.Interval)

@@ -21,9 +21,9 @@ func TestIsolatedNodeLosesLeaseFirst(t *testing.T) {
 		if victim.reg.Valid(victim.Clock()) {
 			t.Fatal("the isolated node still had a valid view when its removal was decided")
 		}
-		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(victim)) })
+		s.expectAgreement("the other nodes agree", s.except(victim))
 		s.net.heal()
-		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("the node has rejoined", s.hosts)
 		if victim.reg.Incarnation == before {
 			t.Error("the node rejoined with the incarnation that was removed")
 		}
@@ -35,9 +35,8 @@ func TestIsolatedNodeLosesLeaseFirst(t *testing.T) {
 func TestStaleNodesAreRemovedIfConfigured(t *testing.T) {
 	o := defaults(1)
 	o.Hosts, o.OnStale, o.AgentGrace = 6, true, 2*time.Second
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s := boot(t, o)
+	s.expectAgreement("all agree", s.hosts)
 	victims, removals := s.followers(2), s.removals()
 	gone := slotsOf(victims...)
 	for _, h := range victims {
@@ -45,10 +44,10 @@ func TestStaleNodesAreRemovedIfConfigured(t *testing.T) {
 		h.stopDaemon()
 	}
 	s.expectNoDecision(float64(s.AgentGrace / s.Interval))
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(victims...)) })
+	s.expectAgreement("the other nodes agree", s.except(victims...))
 	s.expectOneRemoval(removals(), 1, gone)
 	each(victims, (*host).contDaemon)
-	s.expect("the nodes have rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the nodes have rejoined", s.hosts)
 }
 
 // startWithLongLeases starts a group of five with the interval of the profile safe.

@@ -19,8 +19,7 @@ import (
 func TestFewNodesOfAGroupAskOutside(t *testing.T) {
 	faults := map[string]func(s scenario, group []*host){
 		"all daemons restart": func(s scenario, group []*host) {
-			each(group, (*host).killDaemon)
-			each(group, (*host).startDaemon)
+			restartDaemons(group...)
 		},
 		"the lowest ranks stay off": func(s scenario, group []*host) {
 			each(group, (*host).powerOff)
@@ -81,13 +80,13 @@ func TestUnansweredVMCommandsFormNoLoop(t *testing.T) {
 // send no messages.
 func TestIdleClusterIsQuiet(t *testing.T) {
 	const seconds = 10
-	w := startCluster(t, multiGroup(3, 4))
-	before := w.Steps
-	w.Run(seconds * time.Second)
-	if n := w.Steps - before; n > seconds*len(w.hosts)*5/4 {
-		t.Errorf("%d hosts took %d steps in %d s", len(w.hosts), n, seconds)
+	s := startCluster(t, multiGroup(3, 4))
+	before := s.Steps
+	s.Run(seconds * time.Second)
+	if n := s.Steps - before; n > seconds*len(s.hosts)*5/4 {
+		t.Errorf("%d hosts took %d steps in %d s", len(s.hosts), n, seconds)
 	}
-	w.expectNoMessages(seconds * time.Second)
+	s.expectNoMessages(seconds * time.Second)
 }
 
 // TestLeaderRecognizesContactsAsVoters checks that a healthy cluster sends no message (D5). The leader must announce
@@ -99,13 +98,12 @@ func TestLeaderRecognizesContactsAsVoters(t *testing.T) {
 // TestBootsWithoutSpinning checks that daemons do not step much more often than they receive messages while a cluster
 // boots. This includes the time in which the root has yet to form its own group.
 func TestBootsWithoutSpinning(t *testing.T) {
-	w := newScenario(t, multiGroup(3, 4))
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
-	seconds := int(w.Now/time.Second) + 1
-	t.Logf("%d steps, %d messages, %d s", w.Steps, w.Messages, seconds)
-	if most := 3*w.Messages + 5*seconds*len(w.hosts); w.Steps > most {
-		t.Errorf("%d hosts took %d steps for %d messages in %d s, want at most %d", len(w.hosts), w.Steps, w.Messages, seconds, most)
+	s := boot(t, multiGroup(3, 4))
+	s.agree(s.hosts, 60*time.Second)
+	seconds := int(s.Now/time.Second) + 1
+	t.Logf("%d steps, %d messages, %d s", s.Steps, s.Messages, seconds)
+	if most := 3*s.Messages + 5*seconds*len(s.hosts); s.Steps > most {
+		t.Errorf("%d hosts took %d steps for %d messages in %d s, want at most %d", len(s.hosts), s.Steps, s.Messages, seconds, most)
 	}
 }
 
@@ -115,28 +113,28 @@ func TestEpochsWhileBooting(t *testing.T) {
 	for seed := range uint64(4) {
 		o := multiGroup(12, 4)
 		o.Seed = seed
-		w := newScenario(t, o)
+		s := newScenario(t, o)
 		random := rand.New(rand.NewPCG(seed, 1))
 		epochs, last := 0, -time.Second
-		w.afterDecision = func(level uint8, p control.Proposal) {
+		s.afterDecision = func(level uint8, p control.Proposal) {
 			if level == 0 {
 				return
 			}
 			epochs++
-			if p.Old.Minus(p.New).Empty() && w.Epochs > 0 && w.Now-last < 100*time.Millisecond {
-				t.Errorf("seed %d: epoch %d at %v, the previous one at %v", seed, p.Seq, w.Now, last)
+			if p.Old.Minus(p.New).Empty() && s.Epochs > 0 && s.Now-last < 100*time.Millisecond {
+				t.Errorf("seed %d: epoch %d at %v, the previous one at %v", seed, p.Seq, s.Now, last)
 			}
-			last = w.Now
+			last = s.Now
 		}
-		for _, i := range random.Perm(len(w.hosts)) {
-			w.hosts[i].powerOn()
-			w.Run(time.Duration(random.Int64N(int64(time.Second))))
+		for _, i := range random.Perm(len(s.hosts)) {
+			s.hosts[i].powerOn()
+			s.Run(time.Duration(random.Int64N(int64(time.Second))))
 		}
-		w.agree(w.hosts, 60*time.Second)
-		w.Run(15 * time.Second) // Wait until all seats are filled.
-		t.Logf("seed %d: %d epochs, the last after %v; %d seats", seed, epochs, last, w.seats())
-		if w.seats() != 7 {
-			t.Errorf("seed %d: %d seats of 7", seed, w.seats())
+		s.agree(s.hosts, 60*time.Second)
+		s.Run(15 * time.Second) // Wait until all seats are filled.
+		t.Logf("seed %d: %d epochs, the last after %v; %d seats", seed, epochs, last, s.seats())
+		if s.seats() != 7 {
+			t.Errorf("seed %d: %d seats of 7", seed, s.seats())
 		}
 	}
 }
@@ -145,37 +143,37 @@ func TestEpochsWhileBooting(t *testing.T) {
 // cluster and its groups form, and after a whole group has failed.
 func TestDaemonsDoNotSpin(t *testing.T) {
 	for groups := 2; groups <= 5; groups++ {
-		w := newScenario(t, multiGroup(groups, 3))
-		founder, others := w.hosts[0], w.hosts[1:]
+		s := newScenario(t, multiGroup(groups, 3))
+		founder, others := s.hosts[0], s.hosts[1:]
 		each(others, (*host).powerOn)
-		w.expectNoBusyLoop(t, 20*time.Second)
+		s.expectNoBusyLoop(t, 20*time.Second)
 		founder.powerOn()
-		w.expectNoBusyLoop(t, 20*time.Second)
-		w.agree(w.hosts, 10*time.Second)
-		lost := w.hostsIn(w.hosts[len(w.hosts)-1].group)
+		s.expectNoBusyLoop(t, 20*time.Second)
+		s.agree(s.hosts, 10*time.Second)
+		lost := s.hostsIn(s.hosts[len(s.hosts)-1].group)
 		each(lost, (*host).powerOff)
-		w.expectNoBusyLoop(t, 10*time.Second)
+		s.expectNoBusyLoop(t, 10*time.Second)
 		each(lost, (*host).powerOn)
-		w.expectNoBusyLoop(t, 20*time.Second)
-		w.agree(w.hosts, 30*time.Second)
+		s.expectNoBusyLoop(t, 20*time.Second)
+		s.agree(s.hosts, 30*time.Second)
 	}
 }
 
 // TestRootDoesNotSpinWhileJoinWaits stops a successor that has asked for its group's slot before it confirms the
 // roster. The root, which also has seats to assign, must step only in response to events.
 func TestRootDoesNotSpinWhileJoinWaits(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, multiGroup(3, 4))
+	root := s.leaderOf(1, 0)
 	group := (root.group + 1) % 3
-	victim := w.leaderOf(0, group)
+	victim := s.leaderOf(0, group)
 	given := false
-	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		for i := range out.Messages {
 			m := &out.Messages[i]
 			if h != root || m.Message.Kind != control.MessageRoster || m.Message.Level != 1 {
 				continue
 			}
-			for _, other := range w.hostsIn(group) {
+			for _, other := range s.hostsIn(group) {
 				if strings.HasPrefix(m.To, other.name+":") && other != victim && other.daemon.state == daemonRunning {
 					other.stopDaemon()
 					given = true
@@ -184,10 +182,10 @@ func TestRootDoesNotSpinWhileJoinWaits(t *testing.T) {
 		}
 	}
 	victim.powerOff()
-	if !w.within(30*w.Interval, func() bool { return given }) {
+	if !s.within(30*s.Interval, func() bool { return given }) {
 		t.Fatal("invalid test setup: no successor was given the slot")
 	}
-	w.expectNoBusyLoop(t, 20*w.Interval)
+	s.expectNoBusyLoop(t, 20*s.Interval)
 }
 
 // TestLeaderSleepsAfterRemovedNodeReturns cuts a member off until it has been removed and has campaigned.
@@ -206,7 +204,7 @@ func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
 		s.isolate(member.id, true)
 		s.Run(2 * time.Second)
 		s.isolate(member.id, false)
-		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("the node has rejoined", s.hosts)
 		s.Run(time.Minute)
 		if after := steps(); after > 10*before {
 			t.Errorf("multicast %v: the idle leader took %d steps a minute before the outage, and %d a minute long after it",
@@ -218,22 +216,22 @@ func TestLeaderSleepsAfterRemovedNodeReturns(t *testing.T) {
 // TestFormerLeaderBecomesIdle checks that a former leader vacates its group's slot and stops sending messages. It
 // cannot learn of the change from heartbeats, because these now go to the new leader.
 func TestFormerLeaderBecomesIdle(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 6))
-	group := (w.leaderOf(1, 0).group + 1) % 3
+	s := startCluster(t, multiGroup(3, 6))
+	group := (s.leaderOf(1, 0).group + 1) % 3
 	var former *host
 	// Find a former leader without a seat, because voters are sent the roster anyway.
-	for former == nil || slices.Contains(w.voters(), former) {
-		former = w.leaderOf(0, group)
+	for former == nil || slices.Contains(s.voters(), former) {
+		former = s.leaderOf(0, group)
 		former.command(control.OrderResign, 0)
-		w.Run(10 * time.Second)
-		if w.leaderOf(0, group) == former {
+		s.Run(10 * time.Second)
+		if s.leaderOf(0, group) == former {
 			t.Fatalf("%s still leads", former.name)
 		}
 	}
 	if state := former.kernel.Registers[control.LeaderAt(1)].State; state != control.RegisterVacant {
-		t.Errorf("%s has not given up the slot of its group:\n%s", former.name, w.Describe())
+		t.Errorf("%s has not given up the slot of its group:\n%s", former.name, s.Describe())
 	}
-	w.expectNoMessages(10 * time.Second)
+	s.expectNoMessages(10 * time.Second)
 }
 
 // reachableBytes returns the bytes that can be reached from v, not counting those in seen.

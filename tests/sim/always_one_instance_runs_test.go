@@ -18,15 +18,11 @@ func TestFoundersRebooted(t *testing.T) {
 		founders := s.hosts[:3]
 		each(founders, (*host).powerOff)
 		if cut {
-			for i := range s.hosts {
-				for j := range s.hosts {
-					s.cut(i, j, (i < 3) != (j < 3))
-				}
-			}
+			s.partition(founders...)
 		}
 		each(founders, (*host).powerOn)
 		if cut {
-			s.expect("the other nodes agree", func() bool { return s.agreed(s.hosts[3:]) })
+			s.expectAgreement("the other nodes agree", s.hosts[3:])
 			s.Run(10 * s.FoundWait)
 			for _, h := range founders {
 				if h.reg.State != control.RegisterVacant {
@@ -35,7 +31,7 @@ func TestFoundersRebooted(t *testing.T) {
 			}
 			s.net.heal()
 		}
-		s.expect("the founders have rejoined", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("the founders have rejoined", s.hosts)
 		if s.ledger.head.instance != 1 {
 			t.Errorf("cut off %v: instance %d", cut, s.ledger.head.instance)
 		}
@@ -51,23 +47,22 @@ func TestFounderFindsGroupOfUnknownNodes(t *testing.T) {
 		s := newScenario(t, o)
 		founder, contact, late := s.hosts[0], s.hosts[1], s.hosts[5]
 		each(s.except(late), (*host).powerOn)
-		s.expect("all nodes but one agree", func() bool { return s.agreed(s.except(late)) })
+		s.expectAgreement("all nodes but one agree", s.except(late))
 		s.expectNoDecision(50) // Let the founder write the view to disk.
 
 		s.isolate(founder.id, true)
 		rest := s.except(founder, late)
-		s.expect("the founder is removed", func() bool { return s.agreed(rest) })
+		s.expectAgreement("the founder is removed", rest)
 		late.powerOn()
-		s.expect("the last node has joined", func() bool { return s.agreed(append(rest[:len(rest):len(rest)], late)) })
+		s.expectAgreement("the last node has joined", append(rest[:len(rest):len(rest)], late))
 		contact.powerOff()
-		s.expect("the contact is removed", func() bool { return s.agreed(s.except(founder, contact)) })
+		s.expectAgreement("the contact is removed", s.except(founder, contact))
 
 		if seed%2 == 0 {
-			founder.powerOff()
-			founder.powerOn()
+			powerCycle(founder)
 		}
 		s.isolate(founder.id, false)
-		s.expect("all nodes but the contact agree", func() bool { return s.agreed(s.except(contact)) })
+		s.expectAgreement("all nodes but the contact agree", s.except(contact))
 		if s.failure != nil {
 			t.Fatal(s.failure)
 		}
@@ -83,7 +78,7 @@ func TestReinstalledFoundersJoinRunningCluster(t *testing.T) {
 		h.powerOff()
 		h.disk = nil
 	}
-	s.expect("the other nodes agree", func() bool { return s.agreed(rest) })
+	s.expectAgreement("the other nodes agree", rest)
 	each(founders, (*host).powerOn)
 	s.expectInstanceWithin(s.FoundWait, 1)
 }
@@ -93,9 +88,7 @@ func TestReinstalledFoundersJoinRunningCluster(t *testing.T) {
 func TestOneReinstalledFounderStartsNoSecondCluster(t *testing.T) {
 	for name, wiped := range map[string]bool{"disk kept": false, "disk replaced": true} {
 		t.Run(name, func(t *testing.T) {
-			o := layout(9)
-			o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-			s := newScenario(t, o)
+			s := newScenario(t, withThreeFounders(9))
 			n := s.hosts
 			each(n[:3], (*host).powerOn)
 			s.agree(n[:3], time.Minute)
@@ -125,8 +118,7 @@ func TestOneReinstalledFounderStartsNoSecondCluster(t *testing.T) {
 // It must still not count, because that record may be outdated.
 func TestBlankFounderCopiesNoOtherRecord(t *testing.T) {
 	s := reinstallWhileDown(t)
-	s.hosts[1].killDaemon()
-	s.hosts[1].startDaemon()
+	restartDaemons(s.hosts[1])
 	s.expectNoDecision(2000)
 	s.hosts[0].powerOn()
 	s.agree(s.hosts, 10*time.Second)
@@ -136,9 +128,7 @@ func TestBlankFounderCopiesNoOtherRecord(t *testing.T) {
 // becomes the leader, and answers a reinstalled founder before it has updated its own record. Both fail, and boot
 // behind a broken uplink. They must not start a second cluster (G3).
 func TestBlankFounderCopiesNoOutdatedRecordOfLeader(t *testing.T) {
-	o := layout(9)
-	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-	s := newScenario(t, o)
+	s := newScenario(t, withThreeFounders(9))
 	n := s.hosts
 	reinstalled, outdated := n[1], n[2]
 	each(n[:3], (*host).powerOn)
@@ -160,10 +150,7 @@ func TestBlankFounderCopiesNoOutdatedRecordOfLeader(t *testing.T) {
 		t.Fatalf("invalid test setup: %s, record %+v", outdated.describe(), outdated.record())
 	}
 	old := s.leader()
-	s.net.send(old, outdated, control.Frame{
-		Kind: control.KindHandOver, Cluster: old.reg.Cluster, Instance: old.reg.Instance, Ballot: old.reg.Promised,
-		From: old.reg.Slot, To: outdated.reg.Slot,
-	})
+	old.askToLeadGroup(outdated)
 	s.expect("the founder leads", func() bool { return s.leader() == outdated })
 	outdated.dropMessages = false
 	s.cutBoth(reinstalled, n[0])
@@ -213,13 +200,10 @@ func TestAbandonEndsWhenTheInstanceContinues(t *testing.T) {
 	s.agree(n[1:], time.Minute)
 	n[0].contDaemon()
 	s.agree(n, time.Minute)
-	if n[0].reg.Instance != 1 {
-		t.Fatalf("the scenario needs instance 1 to continue\n%s", s.Describe())
-	}
+	s.require("instance 1 to continue", n[0].reg.Instance == 1)
 	s.Run(time.Minute)
 	s.partition(n[:2]...)
-	n[1].powerOff()
-	n[1].powerOn()
+	powerCycle(n[1])
 	s.Run(time.Minute)
 	s.expectOneValidSide(n[0], n[3])
 }
@@ -243,9 +227,7 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 		n[2].powerOn()
 		s.Run(time.Minute)
 		if first == 1 {
-			if !n[0].hasValidView() {
-				t.Fatalf("the scenario needs the proposer to continue alone\n%s", s.Describe())
-			}
+			s.require("the proposer to continue alone", n[0].hasValidView())
 			s.expectOneValidSide(n[0], n[1])
 		}
 	}

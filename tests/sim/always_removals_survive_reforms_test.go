@@ -70,8 +70,7 @@ func TestReformIgnoresNumberOfEarlierGeneration(t *testing.T) {
 			s.Run(5 * time.Second)
 			each(rest[:4], (*host).powerOff)
 			s.Run(s.intervals(2))
-			stale.killDaemon()
-			stale.startDaemon()
+			restartDaemons(stale)
 			s.agree(s.except(rest[:4]...), time.Minute)
 			if stale.reg.Incarnation == removed {
 				t.Errorf("G4: the incarnation of %s from generation 1 is a member again, in generation %d",
@@ -95,8 +94,7 @@ func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
 	leader, root := s.leaderOf(0, 3), s.leaderOf(1, 0)
 	rest := without(g, leader)
 	old, rest := rest[0], rest[1:]
-	s.partition(old)
-	s.agree(s.except(old), time.Minute)
+	s.cutOff(old)
 	s.Run(5 * time.Second)
 	var delayed []control.Envelope
 	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
@@ -128,9 +126,7 @@ func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
 	s.within(time.Minute, func() bool { return max(old.reg.Promised, rest[3].reg.Promised, rest[4].reg.Promised).Generation() > 1 })
 	s.partition()
 	s.agree(s.except(dead...), time.Minute)
-	if old.reg.Incarnation == removed {
-		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
-	}
+	s.expectOtherIncarnation(old, removed)
 }
 
 // TestLoneRemovedNodeGetsNewIncarnation reconnects a removed node after the rest of its group has lost power. Only the
@@ -138,16 +134,13 @@ func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
 func TestLoneRemovedNodeGetsNewIncarnation(t *testing.T) {
 	s, g := startWithLargeGroup(t, 1, false)
 	old := without(g, s.leaderOf(0, 3))[0]
-	s.partition(old)
-	s.agree(s.except(old), time.Minute)
+	s.cutOff(old)
 	removed, dead := old.reg.Incarnation, without(g, old)
 	each(dead, (*host).powerOff)
 	s.agree(s.except(g...), time.Minute)
 	s.partition()
 	s.agree(s.except(dead...), time.Minute)
-	if old.reg.Incarnation == removed {
-		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
-	}
+	s.expectOtherIncarnation(old, removed)
 }
 
 // TestRemovedNodeHearsFirstView reconnects a removed node while the first view of its re-formed group is
@@ -160,8 +153,7 @@ func TestRemovedNodeHearsFirstView(t *testing.T) {
 	leader := s.leaderOf(0, 3)
 	rest := without(s.hostsIn(3), leader)
 	old, dead, survivors := rest[7], append([]*host{leader}, rest[:4]...), rest[4:7]
-	s.partition(old)
-	s.agree(s.except(old), time.Minute) // The root and all other nodes know of the removal.
+	s.cutOff(old) // The root and all other nodes know of the removal.
 	s.Run(5 * time.Second)
 	removed := old.reg.Incarnation
 	each(dead, (*host).powerOff)
@@ -178,7 +170,5 @@ func TestRemovedNodeHearsFirstView(t *testing.T) {
 	}
 	appointee.powerOff()
 	s.agree(s.except(slices.Concat(dead, survivors)...), time.Minute)
-	if old.reg.Incarnation == removed {
-		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
-	}
+	s.expectOtherIncarnation(old, removed)
 }

@@ -48,8 +48,7 @@ func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
 	for run := range 6 {
 		s := startSlowGroup(t, 5, 3)
 		cut := s.hosts[run%3]
-		s.partition(cut)
-		s.agree(s.except(cut), time.Minute)
+		s.cutOff(cut)
 		s.Run(time.Minute)
 		if run >= 3 {
 			s.dropQueries(cut, 20*time.Second)
@@ -89,19 +88,15 @@ func TestDelayedRequestAfterRestart(t *testing.T) {
 	s.partition(n[4])
 	s.agree(n[:4], time.Minute)
 	s.Run(time.Second)
-	each(n[:3], (*host).powerOff)
-	each(n[:3], (*host).powerOn)
+	powerCycle(n[:3]...)
 	s.agree(n[:4], time.Minute)
 	s.Run(time.Second)
 	s.partition(n[3]) // The only other register of generation 1 would report the removal.
-	s.leader().daemon.inbox = append(s.leader().daemon.inbox, request)
-	s.leader().scheduleStep()
+	s.leader().inject(request)
 	s.Run(time.Second)
 	s.partition()
 	s.agree(n, time.Minute)
-	if n[4].reg.Incarnation == removed {
-		t.Errorf("G4: the removed incarnation of %s is a member again", n[4].name)
-	}
+	s.expectOtherIncarnation(n[4], removed)
 }
 
 // TestRestartReadmitsNoRemovedNonFounder is TestRestartReadmitsNoRemovedIncarnation for a node that is no founder. The
@@ -254,13 +249,10 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 			s.until(s.Now+time.Minute, func() bool { return proposed })
 			s.afterStep = nil
 			s.Run(s.Interval)
-			if leader.reg.Accepted.New.Len() != 3 || joiners[0].reg.State != control.RegisterJoining {
-				t.Fatalf("the scenario needs one view for both\n%s", s.Describe())
-			}
+			s.require("one view for both", leader.reg.Accepted.New.Len() == 3 && joiners[0].reg.State == control.RegisterJoining)
 			before := incarnations(joiners)
 			if s.Run(time.Second); restart {
-				each(joiners, (*host).killDaemon)
-				each(joiners, (*host).startDaemon)
+				restartDaemons(joiners...)
 			}
 			s.Run(10 * time.Second)
 			for i, h := range joiners {
@@ -293,9 +285,7 @@ func TestRemovedJoiningFounderVotesAndThenProposes(t *testing.T) {
 	s.partition()
 	each(rest, (*host).powerOn)
 	s.until(s.Now+time.Minute, func() bool { return cut.reg.Promised.Generation() == 2 })
-	if cut.reg.Promised.Generation() != 2 || cut.reg.Incarnation != removed {
-		t.Fatalf("the scenario needs a promise\n%s", s.Describe())
-	}
+	s.require("a promise", cut.reg.Promised.Generation() == 2 && cut.reg.Incarnation == removed)
 	each(rest, (*host).powerOff)
 	s.afterStep = nil
 	s.Run(time.Minute)
@@ -308,8 +298,7 @@ func TestRestartKeepsGenerationsOfGroups(t *testing.T) {
 	s := startCluster(t, multiGroup(4, 2))
 	old, root := s.leaderOf(0, 3), s.leaderOf(1, 0)
 	partner, removed := without(s.hostsIn(3), old)[0], old.reg.Incarnation
-	s.partition(old)
-	s.agree(s.except(old), time.Minute)
+	s.cutOff(old)
 	s.Run(5 * time.Second)
 	partner.powerOff()
 	each(s.except(old, partner, root), (*host).powerOff)
@@ -318,7 +307,5 @@ func TestRestartKeepsGenerationsOfGroups(t *testing.T) {
 	s.agree(s.except(old, partner), 2*time.Minute)
 	s.partition()
 	s.agree(s.except(partner), time.Minute)
-	if old.reg.Incarnation == removed {
-		t.Errorf("G4: the removed incarnation of %s is a member again", old.name)
-	}
+	s.expectOtherIncarnation(old, removed)
 }

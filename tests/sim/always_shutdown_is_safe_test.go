@@ -14,18 +14,10 @@ import (
 func TestShutdown(t *testing.T) {
 	s := startGroup(t, 4, 3)
 	s.hosts[3].command(control.OrderShutdown, 0)
-	s.expect("all nodes have left", func() bool {
-		for _, h := range s.hosts {
-			if h.reg.State != control.RegisterVacant {
-				return false
-			}
-		}
-		return true
-	})
+	s.expect("all nodes have left", func() bool { return s.vacant(s.hosts) })
 	s.expectNoDecision(1000)
 	for _, h := range s.hosts {
-		h.powerOff()
-		h.powerOn()
+		powerCycle(h)
 	}
 	s.expect("all nodes agree on the next instance", func() bool { return s.agreed(s.hosts) && s.ledger.head.instance > 1 })
 }
@@ -45,7 +37,7 @@ func TestNextInstanceWaitsForLeasesAfterShutdown(t *testing.T) {
 			s.partition(cut)
 			s.hosts[0].command(control.OrderShutdown, 0)
 			s.Run(interval)
-			each(s.except(cut), func(h *host) { h.command(control.OrderJoin, 0) })
+			command(control.OrderJoin, s.except(cut)...)
 			s.agree(s.except(cut), time.Minute)
 		})
 	}
@@ -54,16 +46,13 @@ func TestNextInstanceWaitsForLeasesAfterShutdown(t *testing.T) {
 // TestHiddenShutdownStartsNoSecondInstance cuts two founders of three off. An operator shuts the cluster down on one
 // of them, and their daemons are restarted later.
 func TestHiddenShutdownStartsNoSecondInstance(t *testing.T) {
-	o := layout(9)
-	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, withThreeFounders(9))
 	few, many := s.hosts[1:3], s.except(s.hosts[1:3]...)
 	s.partition(few...)
 	s.Run(time.Minute)
 	few[0].command(control.OrderShutdown, 0)
 	s.Run(time.Minute)
-	each(few, (*host).killDaemon)
-	each(few, (*host).startDaemon)
+	restartDaemons(few...)
 	s.Run(time.Minute)
 	if few[0].hasValidView() || !many[0].hasValidView() {
 		t.Errorf("only the side of the running cluster may have a view:\n%s", s.Describe())
@@ -103,25 +92,14 @@ func TestShutdownClosesInstanceOnlyWithQuorumOrForce(t *testing.T) {
 func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
 	s := startGroup(t, 8, 3)
 	founders, rest := s.hosts[:3], s.hosts[3:]
-	cut := func(cut bool) {
-		for _, a := range founders {
-			for _, b := range rest {
-				s.cut(a.id, b.id, cut)
-				s.cut(b.id, a.id, cut)
-			}
-		}
-	}
-	cut(true)
-	s.expect("the other nodes agree", func() bool { return s.agreed(rest) })
+	s.partition(founders...)
+	s.expectAgreement("the other nodes agree", rest)
 	founders[0].daemon.force = true
 	founders[0].command(control.OrderShutdown, 0)
 	s.expect("the founders have left", func() bool { return s.vacant(founders) })
-	for _, h := range founders {
-		h.killDaemon()
-		h.startDaemon()
-	}
+	restartDaemons(founders...)
 	s.expectNoDecision(float64(s.FoundWait/s.Interval) / 2)
-	cut(false)
+	s.partition()
 	s.expectInstanceWithin(s.FoundWait, 1)
 }
 
@@ -132,15 +110,15 @@ func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	closes, reboots := s.hosts[0], s.hosts[1]
 	s.isolate(closes.id, true)
-	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	s.expectAgreement("the first founder is removed", s.except(closes))
 	closes.daemon.force = true
 	closes.command(control.OrderShutdown, 0)
 	s.expectNoDecision(10)
 	s.isolate(closes.id, false)
 	reboots.powerOff()
-	s.expect("the second founder is removed", func() bool { return s.agreed(s.except(closes, reboots)) })
+	s.expectAgreement("the second founder is removed", s.except(closes, reboots))
 	reboots.powerOn()
-	s.expect("the second founder has rejoined", func() bool { return s.agreed(s.except(closes)) })
+	s.expectAgreement("the second founder has rejoined", s.except(closes))
 }
 
 // TestShutdownOfRemovedFounderStartsNoInstance checks that the record of such a founder is no evidence for a founder
@@ -150,25 +128,20 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	closes, other, rest := s.hosts[0], s.hosts[1], s.hosts[2:]
 	s.isolate(closes.id, true)
-	s.expect("the first founder is removed", func() bool { return s.agreed(s.except(closes)) })
+	s.expectAgreement("the first founder is removed", s.except(closes))
 	closes.daemon.force = true
 	closes.command(control.OrderShutdown, 0)
 	s.expectNoDecision(10)
 	other.powerOff()
-	s.expect("the second founder is removed", func() bool { return s.agreed(rest) })
+	s.expectAgreement("the second founder is removed", rest)
 	s.isolate(closes.id, false)
-	for _, h := range rest {
-		for _, away := range []*host{closes, other} {
-			s.cut(h.id, away.id, true)
-			s.cut(away.id, h.id, true)
-		}
-	}
+	s.cutBetween(rest, []*host{closes, other})
 	other.powerOn()
 	s.expectNoDecision(3000)
 	s.net.heal()
 	s.expect("all nodes but the first founder agree", func() bool { return s.agreed(s.except(closes)) && s.ledger.head.instance == 1 })
 	closes.command(control.OrderJoin, 0)
-	s.expect("the first founder has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the first founder has rejoined", s.hosts)
 }
 
 // TestFounderThatLeftEarlierUndoesNoShutdown shuts a cluster down while the daemon of one founder restarts. Another
@@ -179,9 +152,7 @@ func TestFounderThatLeftEarlierUndoesNoShutdown(t *testing.T) {
 	n[0].killDaemon()
 	n[3].command(control.OrderShutdown, 0)
 	s.Run(time.Second)
-	if !s.vacant(n[1:]) || !n[2].record().Closed {
-		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
-	}
+	s.require("a shutdown", s.vacant(n[1:]) && n[2].record().Closed)
 	n[0].startDaemon()
 	if s.Until(time.Minute, n[0].hasValidView) {
 		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
@@ -196,9 +167,7 @@ func TestFounderThatLeftUndoesNoShutdownThatProposerRecorded(t *testing.T) {
 	n[3].killDaemon()
 	n[0].command(control.OrderShutdown, 0)
 	s.Run(time.Second)
-	if !n[0].record().Closed {
-		t.Fatalf("the scenario needs a shutdown:\n%s", s.Describe())
-	}
+	s.require("a shutdown", n[0].record().Closed)
 	each([]*host{n[2], n[4]}, (*host).powerOff)
 	n[0].killDaemon()
 	each([]*host{n[0], n[3]}, (*host).startDaemon)

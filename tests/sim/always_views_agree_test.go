@@ -16,9 +16,7 @@ import (
 // before it learns that generation's first epoch. It later starts generation 3 with the founder n02, which was cut off.
 // The checker for G1 fails the test if both generations use the same epoch.
 func TestTwoRestartsUseDifferentEpochs(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 7, true, time.Millisecond
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, groupWithDisks(7))
 	n := s.hosts
 
 	s.partition(n[2])
@@ -32,7 +30,7 @@ func TestTwoRestartsUseDifferentEpochs(t *testing.T) {
 		proposer, voter = voter, proposer
 	}
 	voter.powerOff()
-	s.expect("generation 2 runs", func() bool { return s.agreed(s.except(voter, n[2])) })
+	s.expectAgreement("generation 2 runs", s.except(voter, n[2]))
 
 	each(s.except(n[2]), (*host).powerOff)
 	s.Run(time.Second)
@@ -74,9 +72,7 @@ func (s scenario) splitGroup(g []*host, sides ...[]*host) {
 }
 
 func reformBehindOldGeneration(t *testing.T, secondView bool) {
-	o := layout(3, 3, 3, 10)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(layout(3, 3, 3, 10)))
 	all := s.hostsIn(3)
 	extra := s.leaderOf(0, 3)
 	g := without(all, extra)
@@ -93,9 +89,7 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	}
 	s.isolate(extra.id, true)
 	s.splitGroup(all)
-	if !s.within(time.Minute, func() bool { return x != nil }) {
-		t.Fatalf("the scenario needs an appointment:\n%s", s.Describe())
-	}
+	s.require("an appointment", s.within(time.Minute, func() bool { return x != nil }))
 	loseNotices := func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
 			return e.Message.Answer != nil && e.Message.Answer.Status == control.AnswerSuperseded
@@ -114,9 +108,7 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	}
 	s.Run(s.Interval)
 	leader := s.leaderOf(0, 3)
-	if leader == nil || x.reg.Promised.Generation() != 1 {
-		t.Fatalf("the scenario needs a leader of generation 1:\n%s", s.Describe())
-	}
+	s.require("a leader of generation 1", leader != nil && x.reg.Promised.Generation() == 1)
 
 	// Generation 2 begins with nine members, of which x reaches four. It proposes to remove the other four.
 	rest = append([]*host{leader}, without(rest, leader)...)
@@ -134,9 +126,7 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 			}
 		}
 	}
-	if !s.within(10*time.Second, func() bool { return moved }) {
-		t.Fatalf("the scenario needs a removal in generation 2:\n%s", s.Describe())
-	}
+	s.require("a removal in generation 2", s.within(10*time.Second, func() bool { return moved }))
 	s.Run(30 * time.Second)
 	if p, q := a[1], b[0]; p.reg.Leased(p.Clock()) && q.reg.Leased(q.Clock()) {
 		t.Errorf("both sides have leases in one generation after 30 s:\n%s\n%s", p.describe(), q.describe())
@@ -212,16 +202,11 @@ func TestReassignedSlotIgnoresOldHolder(t *testing.T) {
 				}
 			}
 			rest := s.except(append(side, s.hosts[6:]...)...)
-			for _, a := range side {
-				for _, b := range rest {
-					s.cut(a.id, b.id, true)
-					s.cut(b.id, a.id, true)
-				}
-			}
-			s.expect("the side with the new holder agrees", func() bool { return s.agreed(rest) })
+			s.cutBetween(side, rest)
+			s.expectAgreement("the side with the new holder agrees", rest)
 			s.net.heal()
 			old.contDaemon()
-			s.expect("all nodes agree, with the old holder in its own slot", func() bool { return s.agreed(s.hosts[:6]) })
+			s.expectAgreement("all nodes agree, with the old holder in its own slot", s.hosts[:6])
 		})
 	}
 }
@@ -230,9 +215,7 @@ func TestReassignedSlotIgnoresOldHolder(t *testing.T) {
 // fails before a seat has accepted that proposal, and the previous leader leads again. Two roots later, a root acts on
 // the successor's stored request. The group's view must not go back to the one that the successor reports (G2).
 func TestLostProposalMakesNoReportBinding(t *testing.T) {
-	o := multiGroup(9, 7)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(9, 7)))
 	holder, root := s.leaderOf(0, 8), s.root()
 	rest := without(without(s.hostsIn(8), holder), s.voters()...)
 	successor, victim := rest[0], rest[1]
@@ -273,9 +256,7 @@ func TestLostProposalMakesNoReportBinding(t *testing.T) {
 // TestLeavingLeaderReportsStateThatItSends lets a leader leave together with all members, while the root lacks an
 // earlier state of the group and requests it. No epoch may contain a later view than the leader's register reports.
 func TestLeavingLeaderReportsStateThatItSends(t *testing.T) {
-	o := multiGroup(9, 7)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(9, 7)))
 	leader := s.leaderOf(0, 8)
 	rest := without(s.hostsIn(8), leader)
 	s.crash(time.Minute, rest[0])

@@ -16,27 +16,21 @@ import (
 func TestDaemonsRestarted(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	removals := s.removals()
-	incarnations := map[string]uint64{}
-	for _, h := range s.hosts {
-		incarnations[h.name] = h.reg.Incarnation
-	}
+	before := incarnations(s.hosts)
 	for _, pause := range []time.Duration{0, 20 * s.Interval} {
 		// All daemons die simultaneously. The second time, they stay down for a while.
 		each(s.hosts, (*host).killDaemon)
 		s.Run(pause)
 		each(s.hosts, (*host).startDaemon)
-		s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("all agree again", s.hosts)
 	}
 	for _, h := range s.hosts {
-		h.killDaemon()
-		h.startDaemon()
+		restartDaemons(h)
 		s.Run(3 * s.Interval)
 	}
-	s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
-	for _, h := range s.hosts {
-		if h.reg.Incarnation != incarnations[h.name] {
-			t.Errorf("%s has a new incarnation", h.name)
-		}
+	s.expectAgreement("all agree again", s.hosts)
+	if after := incarnations(s.hosts); !slices.Equal(after, before) {
+		t.Errorf("got incarnations %x, want %x", after, before)
 	}
 	if len(removals()) != 0 {
 		t.Errorf("removals %+v", removals())
@@ -44,54 +38,42 @@ func TestDaemonsRestarted(t *testing.T) {
 }
 
 func TestDaemonsOfGroupsRestarted(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 3))
-	epoch := w.hosts[0].daemon.view.Epoch()
-	for _, h := range w.hosts {
-		h.killDaemon()
-		h.startDaemon()
-	}
-	w.agree(w.hosts, 20*time.Second)
-	t.Logf("epoch %d, then %d", epoch, w.hosts[0].daemon.view.Epoch())
+	s := startCluster(t, multiGroup(3, 3))
+	epoch := s.hosts[0].daemon.view.Epoch()
+	restartDaemons(s.hosts...)
+	s.agree(s.hosts, 20*time.Second)
+	t.Logf("epoch %d, then %d", epoch, s.hosts[0].daemon.view.Epoch())
 }
 
 // TestFounderKeepsItsVoteAcrossDaemonRestart restarts the daemon of a founder that has voted for generation 2. If the
 // founder lost its vote, it could start generation 3 beside generation 2.
 func TestFounderKeepsItsVoteAcrossDaemonRestart(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, groupWithDisks(5))
 	n := s.hosts
 
 	s.partition(n[2], n[4])
 	rebooted := []*host{n[0], n[3]}
-	each(rebooted, (*host).powerOff)
-	each(rebooted, (*host).powerOn)
+	powerCycle(rebooted...)
 	s.until(s.Now+time.Minute, func() bool {
 		return slices.ContainsFunc(n[0].daemon.inbox, func(m *control.Message) bool {
 			return m.Kind == control.MessageVote && m.From.Name == n[1].name
 		})
 	})
 	s.partition(rebooted...)
-	n[1].killDaemon()
-	n[1].startDaemon()
+	restartDaemons(n[1])
 	s.Run(100 * time.Millisecond)
 	s.Run(time.Minute)
-	if n[0].hasValidView() && n[1].hasValidView() {
-		t.Errorf("both sides have a valid view:\n%s", s.Describe())
-	}
+	s.expectOneValidSide(n[0], n[1])
 }
 
 // startTwoRestarts lets n00 begin generation 2 with the votes of n01 and n03, and cuts it off before its roster leaves.
 // It returns when n01 has the vote of n03 for generation 3.
 func startTwoRestarts(t *testing.T, reboot ...int) (scenario, []*host) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, groupWithDisks(5))
 	n := s.hosts
 	s.partition(n[2], n[4])
 	for _, i := range reboot {
-		n[i].powerOff()
-		n[i].powerOn()
+		powerCycle(n[i])
 	}
 	s.until(s.Now+time.Minute, hasVotes(n[0], 2, n[1], n[3]))
 	s.partition(n[0])
@@ -107,15 +89,13 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 3)
 	learned := false
 	s.until(s.Now+time.Second, func() bool {
-		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+		n[3].dropReceived(control.MessageRoster)
 		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *control.Message) bool {
 			return m.State != nil && m.State.Record.Generation == 3
 		})
 		return learned && len(n[3].daemon.inbox) == 0
 	})
-	if !learned {
-		t.Fatal("the scenario needs n03 to hear of generation 3")
-	}
+	s.require("n03 to hear of generation 3", learned)
 	s.partition(n[0], n[3])
 	s.until(s.Now+3*time.Millisecond, func() bool {
 		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool {
@@ -138,8 +118,7 @@ func TestVoteBindsAJoiningRegister(t *testing.T) {
 	})
 	s.partition(n[0], n[3])
 	s.Run(5 * time.Millisecond)
-	n[3].daemon.inbox = append(n[3].daemon.inbox, delayed...)
-	n[3].scheduleStep()
+	n[3].inject(delayed...)
 	s.Run(time.Minute)
 	s.expectOneValidSide(n[0], n[1])
 }
@@ -149,8 +128,7 @@ func TestVoteBindsAJoiningRegister(t *testing.T) {
 func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 3)
 	s.partition(n[0], n[3])
-	n[3].killDaemon()
-	n[3].startDaemon()
+	restartDaemons(n[3])
 	s.until(s.Now+time.Second, func() bool { return n[3].reg.State != control.RegisterVacant })
 	s.Run(5 * time.Second)
 	s.expectOneValidSide(n[0], n[1])
@@ -159,13 +137,10 @@ func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
 // TestDelayedStateWithdrawsNoLaterVote lets n00 propose instance 2, withdraw it, and restart instance 1 instead. One
 // answer of n00 from between the two proposals reaches n01 after n01 has voted for the restart.
 func TestDelayedStateWithdrawsNoLaterVote(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, groupWithDisks(5))
 	n := s.hosts
 	s.partition(n[3], n[4])
-	each(n[:3], (*host).powerOff)
-	each(n[:3], (*host).powerOn)
+	powerCycle(n[:3]...)
 	s.until(s.Now+time.Minute, func() bool { return len(n[0].record().Votes) > 0 })
 	if v := n[0].record().Votes; len(v) != 1 || v[0].Instance != 2 {
 		t.Fatalf("the scenario needs a proposal of instance 2: %+v", v)
@@ -182,12 +157,9 @@ func TestDelayedStateWithdrawsNoLaterVote(t *testing.T) {
 		})
 		return voted()
 	})
-	if answer == nil || !voted() {
-		t.Fatalf("the scenario needs an answer and a restart\n%s", s.Describe())
-	}
+	s.require("an answer and a restart", answer != nil && voted())
 	s.partition(n[0], n[3])
-	n[1].daemon.inbox = append(n[1].daemon.inbox, answer)
-	n[1].scheduleStep()
+	n[1].inject(answer)
 	s.Run(time.Minute)
 	s.expectOneValidSide(n[0], n[1])
 }
@@ -209,13 +181,10 @@ func playOvertakenRestart(t *testing.T, only string) {
 	s.vmChecker.Create(n[4].machines, "vc", 5, "")
 	s.Run(3 * time.Second)
 	s.partition(n[2], n[4])
-	n[3].powerOff()
-	n[3].powerOn()
+	powerCycle(n[3])
 	voted := hasVotes(n[0], 2, n[1])
 	s.until(s.Now+time.Minute, func() bool { return dropProposalsTo(n[3]) || voted() })
-	if !voted() {
-		t.Fatalf("the scenario needs the vote of n01:\n%s", s.Describe())
-	}
+	s.require("the vote of n01", voted())
 	s.partition(n[0])
 	s.until(s.Now+10*time.Millisecond, func() bool { return dropProposalsTo(n[3]) })
 	s.agree(n[1:], time.Minute)

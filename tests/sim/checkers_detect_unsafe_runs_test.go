@@ -456,7 +456,7 @@ func TestCheckerDetectsEarlyUnfencing(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	h := s.followers(1)[0]
 	h.pauseFor(time.Hour, time.Millisecond)
-	s.expect("the other nodes remove it", func() bool { return s.agreed(s.except(h)) })
+	s.expectAgreement("the other nodes remove it", s.except(h))
 	if h.unpause(); s.failure != nil {
 		t.Fatal(s.failure)
 	}

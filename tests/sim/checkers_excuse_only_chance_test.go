@@ -20,7 +20,7 @@ func startPartOfGroup(t *testing.T, n int) scenario {
 	o.Class, o.Hosts, o.Founders, o.Contacts = BadLinks, 7, 3, 3
 	s := newScenario(t, o)
 	each(s.hosts[:n], (*host).powerOn)
-	s.expect("the first hosts agree", func() bool { return s.agreed(s.hosts[:n]) })
+	s.expectAgreement("the first hosts agree", s.hosts[:n])
 	s.expectNoDecision(50)
 	return s
 }
@@ -67,8 +67,7 @@ func TestChanceExcusesNoRebootedMember(t *testing.T) {
 		s := startPartOfGroup(t, 4)
 		s.leader().link = barelyLossy
 		h := s.hosts[3]
-		h.powerOff()
-		h.powerOn()
+		powerCycle(h)
 		h.dropMessages = silent
 		s.expectReportedRemoval(h)
 	}
@@ -88,9 +87,9 @@ func TestChanceExcusesNoVacantRegister(t *testing.T) {
 		h.powerOn()
 	}
 	s.isolate(first.id, true)
-	s.expect("slot 0 is removed", func() bool { return s.agreed(s.hosts[1:3]) })
+	s.expectAgreement("slot 0 is removed", s.hosts[1:3])
 	s.partition()
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("all agree", s.hosts)
 	s.expectCollateral(late[0])
 }
 
@@ -108,9 +107,9 @@ func TestChanceExcusesNoLaterRemoval(t *testing.T) {
 			}
 		}
 	}
-	s.expect("the leader is removed", func() bool { return s.agreed(s.hosts[1:4]) })
+	s.expectAgreement("the leader is removed", s.hosts[1:4])
 	each(s.hosts[4:], (*host).powerOn)
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(lead)) })
+	s.expectAgreement("the other nodes agree", s.except(lead))
 	if member.reg.Incarnation != incarnation {
 		t.Fatal("the scenario needs the member to survive the first proposal")
 	}

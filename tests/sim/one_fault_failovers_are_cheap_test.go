@@ -27,12 +27,12 @@ func countUpperMessages(all []sentMessage) map[control.MessageKind]int {
 // contact once, and each contact except the root redirects it. All members of level 1 get the roster, but only the
 // successor confirms it by message, because the kernels of the other members confirm it in their heartbeat replies.
 func TestSuccessorMessageCount(t *testing.T) {
-	w := startWithLeaders(t, 4, time.Millisecond, "g0n0")
+	s := startWithLeaders(t, 4, time.Millisecond, "g0n0")
 	for range 4 { // Cover leaders with and without a seat.
-		gone, epochs := w.leaderOf(0, 3), w.Epochs
-		all := w.messagesDuring(func() {
+		gone, epochs := s.leaderOf(0, 3), s.Epochs
+		all := s.messagesDuring(func() {
 			gone.powerOff()
-			w.awaitRemoval(w.Now, []*host{w.leaderOf(1, 0)})
+			s.awaitRemoval(s.Now, []*host{s.leaderOf(1, 0)})
 		})
 		// The messages that distribute the new epoch are not part of the change of leader.
 		got := countUpperMessages(slices.DeleteFunc(all, func(m sentMessage) bool {
@@ -40,7 +40,7 @@ func TestSuccessorMessageCount(t *testing.T) {
 		}))
 		delete(got, control.MessageRoster)
 		delete(got, control.MessageFetch)
-		if w.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
+		if s.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
 			delete(got, control.MessageInvite)
 		}
 		want := map[control.MessageKind]int{control.MessageJoin: 3, control.MessageAnswer: 2, control.MessageContent: 1, control.MessageHeld: 1}
@@ -48,8 +48,8 @@ func TestSuccessorMessageCount(t *testing.T) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)
 		}
 		gone.powerOn()
-		w.agree(w.hosts, 20*time.Second)
-		w.Run(5 * time.Second)
+		s.agree(s.hosts, 20*time.Second)
+		s.Run(5 * time.Second)
 	}
 }
 
@@ -72,10 +72,10 @@ func (s scenario) messagesAfterCrash(gone *host) []sentMessage {
 }
 
 func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
-	w := startWithLeaders(t, 4, interval, "g0n0", "g1n0")
-	root, next := w.hostsIn(0)[0], w.hostsIn(1)[0]
+	s := startWithLeaders(t, 4, interval, "g0n0", "g1n0")
+	root, next := s.hostsIn(0)[0], s.hostsIn(1)[0]
 	asked := 0
-	for _, m := range w.messagesAfterCrash(root) {
+	for _, m := range s.messagesAfterCrash(root) {
 		switch {
 		case m.Message.Kind == control.MessageContent && m.Message.Level == 0 && m.by.group != 0:
 			t.Errorf("%s resends old state of its group", m.by.name)
@@ -83,19 +83,19 @@ func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
 			asked++
 		}
 	}
-	if w.leaderOf(1, 0) != next || asked != 1 {
+	if s.leaderOf(1, 0) != next || asked != 1 {
 		t.Errorf("%s leads, and %s was asked %d times for the slot; want the latter to lead and to be asked once",
-			w.leaderOf(1, 0).name, next.name, asked)
+			s.leaderOf(1, 0).name, next.name, asked)
 	}
 }
 
 // TestRootSendsStateOncePerHost checks that a host gets the new group state only once, even if it is both a group
 // leader and a voter.
 func TestRootSendsStateOncePerHost(t *testing.T) {
-	w := startWithLeaders(t, 4, time.Millisecond, "g0n0")
-	root, gone := w.leaderOf(1, 0), w.followerIn(3)
+	s := startWithLeaders(t, 4, time.Millisecond, "g0n0")
+	root, gone := s.leaderOf(1, 0), s.followerIn(3)
 	var to []string
-	for _, m := range append(w.messagesAfterCrash(gone), w.messagesDuring(func() { w.Run(time.Second) })...) {
+	for _, m := range append(s.messagesAfterCrash(gone), s.messagesDuring(func() { s.Run(time.Second) })...) {
 		if m.by == root && m.Message.Kind == control.MessageContent && m.To[:2] != "g0" {
 			to = append(to, m.To)
 		}
@@ -111,11 +111,11 @@ func TestRootSendsStateOncePerHost(t *testing.T) {
 func TestStateDistributionWaitsForSlot(t *testing.T) {
 	o := multiGroup(3, 4)
 	o.setTiming(10*time.Millisecond, time.Millisecond/2)
-	w := startCluster(t, o)
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, o)
+	root := s.leaderOf(1, 0)
 	var heldUp bool
 	var early, late int
-	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
 			switch m := &e.Message; {
 			case m.Kind == control.MessageContent && m.Level == 1 && heldUp:
@@ -128,15 +128,15 @@ func TestStateDistributionWaitsForSlot(t *testing.T) {
 	}
 	heldUp = true
 	root.powerOff()
-	w.Run(200 * time.Millisecond)
+	s.Run(200 * time.Millisecond)
 	heldUp = false
-	w.agree(w.except(root), time.Second)
-	w.Run(time.Second)
+	s.agree(s.except(root), time.Second)
+	s.Run(time.Second)
 	if early > 0 || late == 0 {
 		t.Errorf("%d group states were distributed while a group waited, and %d afterward", early, late)
 	}
-	for _, h := range w.except(root) {
-		if got, want := h.daemon.view.Leader, w.leaderOf(1, 0).name; got != want {
+	for _, h := range s.except(root) {
+		if got, want := h.daemon.view.Leader, s.leaderOf(1, 0).name; got != want {
 			t.Errorf("%s reports %q as the leader, want %s", h.name, got, want)
 		}
 	}
@@ -145,26 +145,26 @@ func TestStateDistributionWaitsForSlot(t *testing.T) {
 // TestCallees checks that a daemon lists the peers that it would have to contact if a node failed, and that daemons
 // without such a role list none.
 func TestCallees(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 5))
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, multiGroup(3, 5))
+	root := s.leaderOf(1, 0)
 	var above []string // above holds the addresses of the members of level 1.
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		if h.kernel.Registers[2].State != 0 || h.kernel.Registers[3].State != 0 {
 			above = append(above, h.name+":7746")
 		}
 	}
 	var successors []string
-	for _, g := range w.Groups {
-		leader := w.leaderOf(0, g)
-		followers := slices.DeleteFunc(w.hostsIn(g), func(h *host) bool { return h == leader })
+	for _, g := range s.Groups {
+		leader := s.leaderOf(0, g)
+		followers := without(s.hostsIn(g), leader)
 		successors = append(successors, slices.MinFunc(followers, func(a, b *host) int {
 			return int((a.reg.Slot-leader.reg.Slot)%control.Slots) - int((b.reg.Slot-leader.reg.Slot)%control.Slots)
 		}).peer.RPC)
 	}
 	quiet := 0
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		var own []string
-		for _, member := range w.hostsIn(h.reg.Group) {
+		for _, member := range s.hostsIn(h.reg.Group) {
 			own = append(own, member.peer.RPC)
 		}
 		callees := h.daemon.Callees()
@@ -175,9 +175,9 @@ func TestCallees(t *testing.T) {
 			t.Errorf("the root %s lists %v, want all other members of %v", h.name, callees, above)
 		case h == root && slices.ContainsFunc(callees, func(rpc string) bool { return !slices.Contains(slices.Concat(above, successors, own), rpc) }):
 			t.Errorf("the root %s lists %v, want only %v, %v and %v", h.name, callees, above, successors, own)
-		case (h == w.leaderOf(0, h.reg.Group) || slices.Contains(successors, self)) && slices.ContainsFunc(own, lacks):
+		case (h == s.leaderOf(0, h.reg.Group) || slices.Contains(successors, self)) && slices.ContainsFunc(own, lacks):
 			t.Errorf("%s leads its group or is next in line, and lists %v; want it to include %v", h.name, callees, own)
-		case slices.Contains(w.voters(), h) && slices.ContainsFunc(successors, lacks):
+		case slices.Contains(s.voters(), h) && slices.ContainsFunc(successors, lacks):
 			t.Errorf("the voter %s lists %v, want it to include the successors of the group leaders, %v", h.name, callees, successors)
 		case h != root && slices.Contains(above, self) && !slices.Contains(callees, root.peer.RPC):
 			t.Errorf("%s lists %v, want it to include the root", h.name, callees)
@@ -188,14 +188,14 @@ func TestCallees(t *testing.T) {
 			t.Errorf("%s lists itself", h.name)
 		}
 	}
-	if want := len(w.hosts) - len(above); quiet < want-3 || quiet == 0 {
+	if want := len(s.hosts) - len(above); quiet < want-3 || quiet == 0 {
 		t.Errorf("%d hosts list no peer, want all %d hosts outside level 1 except the successors", quiet, want)
 	}
 }
 
 // In each group three followers probe all other members, and the next leader is one of them.
 func TestElectionProbesComeFromSuccessors(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 6))
+	s := startCluster(t, multiGroup(3, 6))
 	probers := func(level uint8, among []*host) (found []*host) {
 		for _, h := range among {
 			for _, p := range h.daemon.ElectionProbes() {
@@ -211,17 +211,17 @@ func TestElectionProbesComeFromSuccessors(t *testing.T) {
 		}
 		return found
 	}
-	if found := probers(1, w.hosts); len(found) != 3 {
+	if found := probers(1, s.hosts); len(found) != 3 {
 		t.Errorf("%d hosts probe the top group, want 3", len(found))
 	}
-	group := w.Groups[1]
-	leader, successors := w.leaderOf(0, group), probers(0, w.hostsIn(group))
+	group := s.Groups[1]
+	leader, successors := s.leaderOf(0, group), probers(0, s.hostsIn(group))
 	if len(successors) != 3 || slices.Contains(successors, leader) {
 		t.Fatalf("%d hosts probe group %d, want 3 followers", len(successors), group)
 	}
 	leader.powerOff()
-	w.agree(slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == leader }), 60*time.Second)
-	if next := w.leaderOf(0, group); !slices.Contains(successors, next) {
+	s.agree(slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return h == leader }), 60*time.Second)
+	if next := s.leaderOf(0, group); !slices.Contains(successors, next) {
 		t.Errorf("%s leads next, and sent no probes", next.name)
 	}
 }

@@ -72,8 +72,7 @@ func TestLateFarewellReachesEveryNode(t *testing.T) {
 		contact = s.ranked[1]
 	}
 	farewell := &control.Message{Kind: control.MessageLeft, Cluster: "sim", Group: s.Groups[3], From: group[0].peer, Left: leavers}
-	contact.daemon.inbox = append(contact.daemon.inbox, farewell)
-	contact.scheduleStep()
+	contact.inject(farewell)
 	s.Run(time.Second)
 	w.expectKnown(s.except(group...), leavers)
 }
@@ -100,9 +99,9 @@ func TestCrashSoonAfterRejoinIsNotGraceful(t *testing.T) {
 	node.command(control.OrderLeave, 0)
 	s.expect("the node has left", func() bool { return s.agreed(s.except(node)) && node.reg.State == control.RegisterVacant })
 	node.command(control.OrderJoin, 0)
-	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the node has rejoined", s.hosts)
 	node.powerOff()
-	s.expect("the node is removed", func() bool { return s.agreed(s.except(node)) })
+	s.expectAgreement("the node is removed", s.except(node))
 	w.expectKnown(s.except(node), leavers)
 }
 

@@ -58,7 +58,7 @@ func TestLeaderWithBadLinkTransfersLeadership(t *testing.T) {
 			t.Errorf("inbound %v: the new leader is %s, which the old leader could not reach directly", inbound, l.name)
 		}
 		moved := s.Elections
-		s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("all agree", s.hosts)
 		s.Run(3 * time.Second)
 		if len(removals()) != 0 || s.Elections != moved || !s.agreed(s.hosts) {
 			t.Errorf("inbound %v: removals %+v, %d more elections", inbound, removals(), s.Elections-moved)
@@ -152,9 +152,7 @@ func TestLossySuccessorDoesNotKeepTheRole(t *testing.T) {
 		o.setTiming(100*time.Millisecond, 5*time.Millisecond)
 		s := startGroupWith(t, o)
 		bad := s.hosts[1]
-		for _, h := range s.except(bad) {
-			s.net.link(0, h.id, bad.id).loss, s.net.link(0, bad.id, h.id).loss = 0.2, 0.2
-		}
+		s.setLoss(bad, 0.2)
 		s.Run(10 * time.Second)
 		s.leader().command(control.OrderResign, 0)
 		led := time.Duration(0)

@@ -85,7 +85,7 @@ func TestStoppedLeaderResigns(t *testing.T) {
 		s := newScenario(t, o)
 		late := s.hosts[5]
 		each(s.except(late), (*host).powerOn)
-		s.expect("all nodes but one agree", func() bool { return s.agreed(s.except(late)) })
+		s.expectAgreement("all nodes but one agree", s.except(late))
 		s.Run(2 * s.Interval)
 		lead, removals := s.leader(), s.removals()
 		lead.command(control.OrderResign, 0)
@@ -108,25 +108,23 @@ func TestStoppedLeaderResigns(t *testing.T) {
 // roles promptly, no node may be removed, and all views must be valid again.
 func TestRootResigns(t *testing.T) {
 	for groups := 2; groups <= 5; groups++ {
-		o := multiGroup(groups, 4)
-		o.Kernel = true
-		w := startCluster(t, o)
-		root := w.leaderOf(1, 0)
-		clear(w.ledger.epochs.liveRemoved)
+		s := startCluster(t, kernelPaced(multiGroup(groups, 4)))
+		root := s.leaderOf(1, 0)
+		clear(s.ledger.epochs.liveRemoved)
 		root.command(control.OrderResign, 0)
-		w.Run(w.Interval / 2)
+		s.Run(s.Interval / 2)
 		root.killDaemon()
-		w.Run(50 * w.Interval)
-		if above, below := w.leaderOf(1, 0), w.leaderOf(0, root.group); above == nil || below == nil || above == root || below == root {
+		s.Run(50 * s.Interval)
+		if above, below := s.leaderOf(1, 0), s.leaderOf(0, root.group); above == nil || below == nil || above == root || below == root {
 			t.Errorf("%d groups: another node leads the cluster: %v, another node leads the group: %v",
 				groups, above != nil && above != root, below != nil && below != root)
 		}
-		for _, h := range w.hosts {
+		for _, h := range s.hosts {
 			if !h.hasValidView() && h != root {
 				t.Errorf("%d groups: the view of %s is not valid", groups, h.name)
 			}
 		}
-		w.expectNoLiveRemoved("%d groups: ", groups)
+		s.expectNoLiveRemoved("%d groups: ", groups)
 	}
 }
 
@@ -134,9 +132,7 @@ func TestRootResigns(t *testing.T) {
 // must stay valid, because one kernel keeps sending heartbeats.
 func TestGroupKeepsLeaderWhenAllDaemonsStop(t *testing.T) {
 	for seed := range uint64(20) {
-		o := defaults(seed)
-		o.Kernel = true
-		s := startGroupWith(t, o)
+		s := startGroupWith(t, kernelPaced(defaults(seed)))
 		s.Run(2 * s.Interval)
 		for _, h := range s.hosts {
 			h.command(control.OrderResign, 0)
@@ -145,7 +141,7 @@ func TestGroupKeepsLeaderWhenAllDaemonsStop(t *testing.T) {
 		}
 		s.expectValidFor(time.Second, s.hosts)
 		each(s.hosts, (*host).startDaemon)
-		s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("all agree", s.hosts)
 	}
 }
 
@@ -215,7 +211,7 @@ func startWithOldKey(t *testing.T, seed uint64) scenario {
 		h.powerOn()
 		h.readKeys(oldKey, true, false)
 	}
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("all agree", s.hosts)
 	s.Noise = Noise{Loss: 0.01, Duplicate: 0.05, Preempt: 0.1, PreemptMax: 5 * o.Interval}
 	return s
 }
@@ -253,10 +249,10 @@ func TestKeyRotation(t *testing.T) {
 			t.Fatalf("seed %d: removed %+v\n%s", seed, got, s.Describe())
 		}
 		s.Noise = Noise{}
-		s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("all agree", s.hosts)
 		lead := s.leader()
 		lead.powerOff()
-		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(lead)) })
+		s.expectAgreement("the other nodes agree", s.except(lead))
 	}
 }
 
@@ -270,7 +266,7 @@ func TestKeyRotationRemovesMemberWithoutKey(t *testing.T) {
 	for _, h := range s.hosts {
 		h.readKeys(bothKeys, true, h != keyless)
 	}
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(keyless)) })
+	s.expectAgreement("the other nodes agree", s.except(keyless))
 	if got := removals(); len(got) != 1 || got[0].gone != slot {
 		t.Errorf("removals %+v, want only the member without the key", got)
 	}

@@ -54,41 +54,40 @@ func TestGroupStaysWhileSuccessorIsUnheard(t *testing.T) {
 		o := multiGroup(4, 4)
 		o.Kernel = true
 		o.setTiming(interval, interval/20)
-		w := startCluster(t, o)
-		victim := w.leaderOf(0, (w.leaderOf(1, 0).group+1)%3)
-		clear(w.ledger.epochs.liveRemoved)
+		s := startCluster(t, o)
+		victim := s.leaderOf(0, (s.leaderOf(1, 0).group+1)%3)
+		clear(s.ledger.epochs.liveRemoved)
 		victim.powerOff()
-		w.MessageLoss = 1
-		w.Run(4 * time.Second)
-		w.MessageLoss = 0
-		w.agree(w.except(victim), 20*time.Second)
-		w.expectNoLiveRemoved("%v: ", interval)
+		s.MessageLoss = 1
+		s.Run(4 * time.Second)
+		s.MessageLoss = 0
+		s.agree(s.except(victim), 20*time.Second)
+		s.expectNoLiveRemoved("%v: ", interval)
 	}
 }
 
 // TestGroupStaysWhenLeaderReleasesSlot lets a group leader release its slot at level 1, and drops the messages of its
 // successor for several seconds. The group must stay in the view.
 func TestGroupStaysWhenLeaderReleasesSlot(t *testing.T) {
-	for reason, disrupt := range map[string]func(w scenario, leader *host, others []*host){
+	for reason, disrupt := range map[string]func(s scenario, leader *host, others []*host){
 		"leaves": func(_ scenario, leader *host, _ []*host) { leader.command(control.OrderLeave, 0) },
-		"is cut off from its group": func(w scenario, leader *host, others []*host) {
+		"is cut off from its group": func(s scenario, leader *host, others []*host) {
 			for _, h := range others {
-				w.cut(leader.id, h.id, true)
-				w.cut(h.id, leader.id, true)
+				s.cutBoth(leader, h)
 			}
 		},
 	} {
-		w := startCluster(t, multiGroup(4, 4))
-		root := w.leaderOf(1, 0)
-		leader := w.leaderOf(0, (root.group+1)%3)
-		others := slices.DeleteFunc(w.hostsIn(leader.group), func(h *host) bool { return h == leader })
+		s := startCluster(t, multiGroup(4, 4))
+		root := s.leaderOf(1, 0)
+		leader := s.leaderOf(0, (root.group+1)%3)
+		others := without(s.hostsIn(leader.group), leader)
 		each(others, func(h *host) { h.dropMessages = true })
-		disrupt(w, leader, others)
-		if w.within(8*time.Second, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+		disrupt(s, leader, others)
+		if s.within(8*time.Second, func() bool { return root.daemon.view.Top.Len() < len(s.hosts)-1 }) {
 			t.Errorf("the leader %s, and its whole group was removed", reason)
 		}
 		each(others, func(h *host) { h.dropMessages = false })
-		w.agree(w.except(leader), 5*time.Second)
+		s.agree(s.except(leader), 5*time.Second)
 	}
 }
 
@@ -97,18 +96,18 @@ func TestGroupStaysWhenLeaderReleasesSlot(t *testing.T) {
 // before or after the successor has the slot. The same applies to the leader of a branch.
 func TestLeavingLeaderKeepsGroupInView(t *testing.T) {
 	for level, o := range []Options{multiGroup(4, 3), branches(4)} {
-		w := startCluster(t, o)
-		leader := w.leaderOf(uint8(level), 1)
-		if leader == w.leaderOf(w.Top, 0) {
-			leader = w.leaderOf(uint8(level), 0)
+		s := startCluster(t, o)
+		leader := s.leaderOf(uint8(level), 1)
+		if leader == s.root() {
+			leader = s.leaderOf(uint8(level), 0)
 		}
-		clear(w.ledger.epochs.liveRemoved)
+		clear(s.ledger.epochs.liveRemoved)
 		leader.command(control.OrderLeave, 0)
-		rest := w.except(leader)
-		w.agree(rest, 30*time.Second)
-		w.Run(15 * time.Second)
-		w.agree(rest, 10*time.Second)
-		w.expectNoLiveRemoved("level %d: ", level)
+		rest := s.except(leader)
+		s.agree(rest, 30*time.Second)
+		s.Run(15 * time.Second)
+		s.agree(rest, 10*time.Second)
+		s.expectNoLiveRemoved("level %d: ", level)
 	}
 }
 
@@ -124,7 +123,7 @@ func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
 			leader := s.leaderOf(0, 3)
 			joiners := without(s.hostsIn(3), leader)[1:]
 			old := without(s.hostsIn(3), joiners...)
-			each(joiners, func(h *host) { h.command(control.OrderLeave, 0) })
+			command(control.OrderLeave, joiners...)
 			s.agree(s.except(joiners...), time.Minute)
 			s.Run(2 * time.Second)
 
@@ -137,12 +136,12 @@ func TestGroupStaysWhenAllMembersKnownToRootLeave(t *testing.T) {
 						h.group == 3 && m.Kind == control.MessageJoin && m.Level == 1 && s.Now < lostUntil
 				})
 			}
-			each(joiners, func(h *host) { h.command(control.OrderJoin, 0) })
+			command(control.OrderJoin, joiners...)
 			s.expect("the nodes have joined their group", func() bool {
 				return !slices.ContainsFunc(joiners, func(h *host) bool { return h.reg.State != control.RegisterMember })
 			})
 			s.Run(2 * s.Interval)
-			each(old, func(h *host) { h.command(control.OrderLeave, 0) })
+			command(control.OrderLeave, old...)
 			lostUntil = s.Now + 4*time.Second
 			s.agree(s.except(old...), time.Minute)
 			if removed {
@@ -160,16 +159,16 @@ func TestGroupOutlivesDeafLeaderAtLongInterval(t *testing.T) {
 		o := multiGroup(4, 4)
 		o.Kernel, o.Rounds = true, rounds
 		o.setTiming(3*time.Second, time.Millisecond)
-		w := startCluster(t, o)
-		victim := w.leaderOf(0, (w.leaderOf(1, 0).group+1)%3)
-		root := w.leaderOf(1, 0)
-		for _, h := range w.except(victim) {
-			w.cut(h.id, victim.id, true)
+		s := startCluster(t, o)
+		victim := s.leaderOf(0, (s.leaderOf(1, 0).group+1)%3)
+		root := s.leaderOf(1, 0)
+		for _, h := range s.except(victim) {
+			s.cut(h.id, victim.id, true)
 		}
-		if w.within(time.Duration(5*rounds)*w.Interval, func() bool { return root.daemon.view.Top.Len() < len(w.hosts)-1 }) {
+		if s.within(time.Duration(5*rounds)*s.Interval, func() bool { return root.daemon.view.Top.Len() < len(s.hosts)-1 }) {
 			t.Errorf("with %d rounds, the whole group was removed", rounds)
 		}
-		w.agree(w.except(victim), 20*w.Interval)
+		s.agree(s.except(victim), 20*s.Interval)
 	}
 }
 
@@ -197,20 +196,20 @@ func TestSlowerGroupSurvivesItsLeader(t *testing.T) {
 // TestSuccessorFindsRootWithoutContacts crashes all contacts and the leader of a group that has no seat. That group's
 // next leader must still learn which node is the root.
 func TestSuccessorFindsRootWithoutContacts(t *testing.T) {
-	w := startCluster(t, multiGroup(9, 3))
-	gone := slices.Clone(w.ranked[:w.Founders])
-	voters := w.voters()
-	for _, h := range w.hosts {
-		if w.leaderOf(0, h.group) == h && !slices.ContainsFunc(w.hostsIn(h.group), func(m *host) bool { return slices.Contains(voters, m) }) {
+	s := startCluster(t, multiGroup(9, 3))
+	gone := slices.Clone(s.ranked[:s.Founders])
+	voters := s.voters()
+	for _, h := range s.hosts {
+		if s.leaderOf(0, h.group) == h && !slices.ContainsFunc(s.hostsIn(h.group), func(m *host) bool { return slices.Contains(voters, m) }) {
 			gone = append(gone, h)
 			break
 		}
 	}
 	if len(gone) != 4 {
-		t.Fatalf("invalid test setup: there are %d seats, and every group has one", w.seats())
+		t.Fatalf("invalid test setup: there are %d seats, and every group has one", s.seats())
 	}
 	each(gone, (*host).powerOff)
-	w.agree(w.except(gone...), 10*time.Second)
+	s.agree(s.except(gone...), 10*time.Second)
 }
 
 // TestGroupSurvivesSuccessorWithoutPathToRoot crashes a group's leader. The one path between its successor and the root
@@ -279,32 +278,32 @@ func TestSuccessorCrashesWhileJoining(t *testing.T) {
 		o := multiGroup(4, 5)
 		o.Kernel = true
 		o.setTiming(10*time.Millisecond, time.Millisecond/2)
-		w := startCluster(t, o)
-		root := w.leaderOf(1, 0)
-		first := w.leaderOf(0, (root.group+3)%4) // This leader is not a founder, whose seat would be kept free.
+		s := startCluster(t, o)
+		root := s.leaderOf(1, 0)
+		first := s.leaderOf(0, (root.group+3)%4) // This leader is not a founder, whose seat would be kept free.
 		var second *host
-		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 			isTrigger := func(e control.Envelope) bool { return e.Message.Level == 1 && matches(&e.Message) }
 			if second == nil && h.group == first.group && h.tally.Beating != 0 && slices.ContainsFunc(out.Messages, isTrigger) {
 				second = h
-				w.After(time.Microsecond, h.powerOff)
+				s.After(time.Microsecond, h.powerOff)
 			}
 		}
-		clear(w.ledger.epochs.liveRemoved)
+		clear(s.ledger.epochs.liveRemoved)
 		first.powerOff()
-		w.expect("the successor has crashed", func() bool { return second != nil && !second.up })
-		w.agree(w.except(first, second), RecoveryTime)
-		w.expectNoLiveRemoved("crashed when it %s: ", trigger)
+		s.expect("the successor has crashed", func() bool { return second != nil && !second.up })
+		s.agree(s.except(first, second), RecoveryTime)
+		s.expectNoLiveRemoved("crashed when it %s: ", trigger)
 	}
 }
 
 // TestSuccessorGetsFreshTimeout gives a group's new leader the slot just before the timeout for the old leader expires,
 // and then drops two of its rounds. The root must not remove the group for that.
 func TestSuccessorGetsFreshTimeout(t *testing.T) {
-	w := startCluster(t, multiGroup(4, 3))
-	root, last := w.leaderOf(1, 0), w.leaderOf(0, 3)
+	s := startCluster(t, multiGroup(4, 3))
+	root, last := s.leaderOf(1, 0), s.leaderOf(0, 3)
 	var next *host
-	for _, h := range w.hostsIn(3) {
+	for _, h := range s.hostsIn(3) {
 		if h != last {
 			h.stopDaemon()
 			next = h
@@ -312,28 +311,28 @@ func TestSuccessorGetsFreshTimeout(t *testing.T) {
 	}
 	slot := control.Place(2)
 	last.powerOff()
-	w.Run(13 * w.Interval) // The timeout is 14 intervals.
-	clear(w.ledger.epochs.liveRemoved)
+	s.Run(13 * s.Interval) // The timeout is 14 intervals.
+	clear(s.ledger.epochs.liveRemoved)
 	lost := false
-	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		for i := range out.Commands {
 			c := &out.Commands[i]
 			if h == root && c.Kind == control.CommandBeat && c.Level == 1 && c.Now != 0 &&
 				next.kernel.Registers[slot].State == control.RegisterJoining && !lost {
 				lost = true
-				w.mute(next, true)
-				w.After(2*w.Interval, func() { w.mute(next, false) })
+				s.mute(next, true)
+				s.After(2*s.Interval, func() { s.mute(next, false) })
 			}
 		}
 	}
 	next.contDaemon()
-	w.Run(5 * w.Interval)
+	s.Run(5 * s.Interval)
 	if !lost {
 		t.Fatal("invalid test setup: the successor was not given the slot")
 	}
-	each(w.hostsIn(3), (*host).contDaemon)
-	w.agree(w.except(last), 20*time.Second)
-	w.expectNoLiveRemoved("")
+	each(s.hostsIn(3), (*host).contDaemon)
+	s.agree(s.except(last), 20*time.Second)
+	s.expectNoLiveRemoved("")
 }
 
 // reformWithNotice cuts a group off from a cluster with VMs, and lets it return in a new generation. It returns the
@@ -356,9 +355,7 @@ func reformWithNotice(t *testing.T, size int) (s scenario, leader *host, notice 
 	s.agree(s.hosts, time.Minute)
 	s.Run(2 * time.Second)
 	leader = s.leaderOf(0, 3)
-	if notices[leader] == nil {
-		t.Fatal("the scenario needs the receiver of the notice to lead the next generation")
-	}
+	s.require("the receiver of the notice to lead the next generation", notices[leader] != nil)
 	clear(s.ledger.epochs.liveRemoved)
 	return s, leader, notices[leader]
 }
@@ -390,8 +387,7 @@ func TestLateNoticeOfEndedGenerationSparesRepresentative(t *testing.T) {
 				slot := leader.kernel.Registers[control.LeaderAt(1)]
 				incarnation := slot.Incarnation
 				fault(s, leader)
-				leader.daemon.inbox = append(leader.daemon.inbox, notice)
-				leader.scheduleStep()
+				leader.inject(notice)
 				var invalid time.Duration
 				for range 80 {
 					if s.Run(s.Interval); !leader.hasValidView() {

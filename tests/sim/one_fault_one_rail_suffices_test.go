@@ -16,9 +16,8 @@ import (
 func TestRailFailureRemovesNoNode(t *testing.T) {
 	o := defaults(1)
 	o.Hosts, o.Contacts, o.Rails = 6, 6, 2
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s := boot(t, o)
+	s.expectAgreement("all agree", s.hosts)
 	removals, leader := s.removals(), s.leader()
 	reports := func(hosts ...*host) func() bool {
 		return func() bool { return leader.lostRails()[0] == slotsOf(hosts...) }
@@ -35,7 +34,7 @@ func TestRailFailureRemovesNoNode(t *testing.T) {
 	s.expectNoDecision(300)
 	gone := slotsOf(one)
 	one.powerOff()
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(one)) })
+	s.expectAgreement("the other nodes agree", s.except(one))
 	s.expectOneRemoval(removals(), 1, gone)
 	s.net.heal()
 	s.expect("the rail is back", reports())
@@ -61,9 +60,8 @@ func (h *host) lostRails() [control.RailsMax]control.Bitmap {
 func TestLossOnTwoRails(t *testing.T) {
 	o := defaults(2)
 	o.Rails, o.Loss, o.NoRetries = 2, 0.1, true
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s := boot(t, o)
+	s.expectAgreement("all agree", s.hosts)
 	s.expectNoDecision(3000)
 }
 
@@ -93,8 +91,7 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 	s := startWithTwoRails(t)
 	s.Run(time.Minute)
 	follower := s.hosts[4]
-	follower.killDaemon()
-	follower.startDaemon() // Its first check of the rails sees a high round.
+	restartDaemons(follower) // Its first check of the rails sees a high round.
 	s.Run(100 * time.Millisecond)
 	ballot := follower.reg.BeatBallot
 
@@ -102,9 +99,7 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 	s.Run(200 * time.Millisecond)
 	command(control.OrderJoin, s.hosts...)
 	s.agree(s.hosts, time.Minute)
-	if follower.reg.Instance != 2 || follower.reg.BeatBallot != ballot {
-		t.Fatalf("the scenario needs a new instance with the same ballot:\n%s", s.Describe())
-	}
+	s.require("a new instance with the same ballot", follower.reg.Instance == 2 && follower.reg.BeatBallot == ballot)
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
 	s.cutRail(1, follower, false)

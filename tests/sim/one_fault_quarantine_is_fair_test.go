@@ -21,30 +21,30 @@ func TestSwitchStallsQuarantineNoNode(t *testing.T) {
 		o := multiGroup(3, 3+r.IntN(3))
 		o.setTiming(100*time.Millisecond, time.Millisecond)
 		o.Seed, o.Quarantine, o.Kernel, o.Virtual = seed, 1, r.IntN(2) == 0, r.IntN(2) == 0
-		w := startCluster(t, o)
-		stall, at := o.drawStall(r), w.hosts[r.IntN(len(w.hosts))]
+		s := startCluster(t, o)
+		stall, at := o.drawStall(r), s.hosts[r.IntN(len(s.hosts))]
 		if stall.Scope == ScopeLink {
 			stall.Scope = ScopeSwitch
 		}
 		longest := []time.Duration{600 * time.Millisecond, 10 * time.Second}[seed%2] // A short one may depose a leader.
 		stall.Length, stall.Skew = logUniform(r, 400*time.Millisecond, longest), min(stall.Skew, o.Interval)
-		w.stall(at, *stall)
+		s.stall(at, *stall)
 		// If the leader's port returns late from a stall that is hardly longer than an election, the members see only
 		// that their leader has failed.
-		looksLikeCrash := at == w.leaderOf(0, at.group) && stall.Length < 1400*time.Millisecond
+		looksLikeCrash := at == s.leaderOf(0, at.group) && stall.Length < 1400*time.Millisecond
 		if (stall.Scope == ScopeSwitch || stall.Scope == ScopeNetwork) && !looksLikeCrash {
-			w.stall(at, Stall{Scope: ScopeLink, Direction: stall.Direction, Length: stall.Length + 2*time.Second})
+			s.stall(at, Stall{Scope: ScopeLink, Direction: stall.Direction, Length: stall.Length + 2*time.Second})
 		}
-		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 			for _, e := range out.Events {
 				if e.Kind == control.EventQuarantined {
 					t.Errorf("G13: seed %d, %v at %s: %s quarantines %v", seed, stall, at.name, h.name, e.Nodes)
 				}
 			}
 		}
-		w.Run(stall.Length + 3*time.Second)
-		w.within(30*time.Second, func() bool { return w.agreed(w.hosts) })
-		if !w.agreed(w.hosts) {
+		s.Run(stall.Length + 3*time.Second)
+		s.within(30*time.Second, func() bool { return s.agreed(s.hosts) })
+		if !s.agreed(s.hosts) {
 			t.Errorf("G13: seed %d, %v at %s: some nodes stay out", seed, stall, at.name)
 		}
 	}

@@ -16,11 +16,11 @@ func TestCrashOne(t *testing.T) {
 	victim, removals := s.followers(1)[0], s.removals()
 	gone := slotsOf(victim)
 	victim.powerOff()
-	s.expect("the survivors agree", func() bool { return s.agreed(s.except(victim)) })
+	s.expectAgreement("the survivors agree", s.except(victim))
 	s.expectOneRemoval(removals(), 1, gone)
 	before := victim.boot
 	victim.powerOn()
-	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the node has rejoined", s.hosts)
 	if victim.boot == before || len(removals()) != 1 {
 		t.Errorf("removals %+v", removals())
 	}
@@ -31,10 +31,10 @@ func TestCrashLeader(t *testing.T) {
 	old, removals := s.leader(), s.removals()
 	gone := slotsOf(old)
 	old.powerOff()
-	s.expect("the survivors agree", func() bool { return s.agreed(s.except(old)) })
+	s.expectAgreement("the survivors agree", s.except(old))
 	s.expectOneRemoval(removals(), 2, gone)
 	old.powerOn()
-	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the node has rejoined", s.hosts)
 }
 
 // TestLateSuccessorNeedsOneExtraRound starves the followers, so the new leader has sent one probe too few when it is
@@ -60,14 +60,13 @@ func TestQuickReboot(t *testing.T) {
 	victim := s.followers(1)[0]
 	slot, removals := control.Of(victim.reg.Slot), s.removals()
 	round := s.leader().led.lastRound
-	victim.powerOff()
-	victim.powerOn()
+	powerCycle(victim)
 	s.expect("the old incarnation is removed", func() bool { return len(removals()) > 0 })
 	s.expectOneRemoval(removals(), 1, slot)
 	if n := s.leader().led.lastRound - round; n >= uint64(s.Rounds) {
 		t.Errorf("the removal took %d rounds, want fewer than k", n)
 	}
-	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the node has rejoined", s.hosts)
 }
 
 // TestOldSlotHolderDoesNotMaskCrash checks that the replies of a slot's previous holder do not prevent the removal of
@@ -75,80 +74,70 @@ func TestQuickReboot(t *testing.T) {
 func TestOldSlotHolderDoesNotMaskCrash(t *testing.T) {
 	s, _, newHolder := reassignSlot(t, "")
 	newHolder.powerOff()
-	s.expect("the new holder is removed", func() bool { return s.agreed(s.hosts[:4]) })
+	s.expectAgreement("the new holder is removed", s.hosts[:4])
 }
 
-func TestMemberCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	victim := w.followerIn(1)
-	w.expectRemoval(6.2, 1, victim)
-	victim.powerOn()
-	w.agree(w.hosts, 20*time.Second)
-}
-
-func TestLeaderCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	root := w.leaderOf(1, 0)
-	victim := w.leaderOf(0, (root.group+1)%3)
-	// The limit allows for the timing of the crash within a round, and for leases that wait for the next heartbeat.
-	w.expectRemoval(7.2, 2, victim)
-	victim.powerOn()
-	w.agree(w.hosts, 20*time.Second)
-}
-
-func TestRootCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	root := w.leaderOf(1, 0)
-	w.expectRemoval(9, 3, root)
-	root.powerOn()
-	w.agree(w.hosts, 20*time.Second)
+// TestCrashOfEachRole limits the intervals and epochs until all nodes have the new view. The limits allow for the
+// timing of the crash within a round, and for leases that wait for the next heartbeat.
+func TestCrashOfEachRole(t *testing.T) {
+	for role, c := range map[string]struct {
+		options   Options
+		intervals float64
+		epochs    int
+		victims   func(s scenario) []*host
+	}{
+		"member":       {multiGroup(3, 4), 6.2, 1, func(s scenario) []*host { return []*host{s.followerIn(1)} }},
+		"leader":       {multiGroup(3, 4), 7.2, 2, func(s scenario) []*host { return []*host{s.leaderOf(0, (s.root().group+1)%3)} }},
+		"root":         {multiGroup(3, 4), 9, 3, func(s scenario) []*host { return []*host{s.root()} }},
+		"group":        {multiGroup(4, 3), 8.5, 1, func(s scenario) []*host { return s.hostsIn((s.root().group + 1) % 4) }},
+		"root's group": {multiGroup(4, 3), 12.5, 1, func(s scenario) []*host { return s.hostsIn(s.root().group) }},
+	} {
+		t.Run(role, func(t *testing.T) {
+			s := startCluster(t, c.options)
+			victims := c.victims(s)
+			s.expectRemoval(c.intervals, c.epochs, victims...)
+			each(victims, (*host).powerOn)
+			s.agree(s.hosts, 20*time.Second)
+		})
+	}
 }
 
 // TestOneNodeSucceedsRootAtBothLevels covers a node that is next in line both in the root's group and at the top level.
 // It asks for its group's slot before it leads the top level, and is redirected to itself.
 func TestOneNodeSucceedsRootAtBothLevels(t *testing.T) {
-	w := startWithLeaders(t, 3, 10*time.Millisecond, "g0n0", "g0n1")
-	root, successor := w.hostsIn(0)[0], w.hostsIn(0)[1]
-	if w.leaderOf(1, 0) != root || w.leaderOf(0, 0) != root || !slices.Contains(w.voters(), successor) {
-		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, successor.name, w.Describe())
+	s := startWithLeaders(t, 3, 10*time.Millisecond, "g0n0", "g0n1")
+	root, successor := s.hostsIn(0)[0], s.hostsIn(0)[1]
+	if s.leaderOf(1, 0) != root || s.leaderOf(0, 0) != root || !slices.Contains(s.voters(), successor) {
+		t.Fatalf("want %s to lead, and %s to have a seat:\n%s", root.name, successor.name, s.Describe())
 	}
-	w.expectRemoval(10, 3, root)
-	if w.leaderOf(1, 0) != successor || w.leaderOf(0, 0) != successor {
-		t.Errorf("want %s to lead its group and the cluster:\n%s", successor.name, w.Describe())
+	s.expectRemoval(10, 3, root)
+	if s.leaderOf(1, 0) != successor || s.leaderOf(0, 0) != successor {
+		t.Errorf("want %s to lead its group and the cluster:\n%s", successor.name, s.Describe())
 	}
 }
 
 func TestRootAndSuccessorCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(5, 3))
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, multiGroup(5, 3))
+	root := s.leaderOf(1, 0)
 	var next *host
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		if r := h.kernel.Registers[3]; h != root && r.State != 0 && (next == nil || r.Slot < next.kernel.Registers[3].Slot) {
 			next = h
 		}
 	}
-	w.expectRemoval(10.5, 3, root, next) // The election takes up to 9.1 intervals, and a second epoch takes one more.
+	s.expectRemoval(10.5, 3, root, next) // The election takes up to 9.1 intervals, and a second epoch takes one more.
 	root.powerOn()
 	next.powerOn()
-	w.agree(w.hosts, 20*time.Second)
-}
-
-func TestGroupCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(4, 3))
-	root := w.leaderOf(1, 0)
-	group := w.hostsIn((root.group + 1) % 4)
-	w.expectRemoval(8.5, 1, group...)
-	each(group, (*host).powerOn)
-	w.agree(w.hosts, 30*time.Second)
+	s.agree(s.hosts, 20*time.Second)
 }
 
 // TestHalfTheGroupsCrash crashes two of four groups, with half of the seats, so most members of level 1 stop answering
 // the root. The root must not transfer the leadership before it is allowed to remove them.
 func TestHalfTheGroupsCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(4, 2))
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, multiGroup(4, 2))
+	root := s.leaderOf(1, 0)
 	var gone, rest []*host
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		if (h.group-root.group+4)%4 >= 2 {
 			gone = append(gone, h)
 		} else {
@@ -156,16 +145,7 @@ func TestHalfTheGroupsCrash(t *testing.T) {
 		}
 	}
 	each(gone, (*host).powerOff)
-	w.agree(rest, 10*time.Second)
-}
-
-// TestRootsGroupCrash crashes the root together with its whole group.
-func TestRootsGroupCrash(t *testing.T) {
-	w := startCluster(t, multiGroup(4, 3))
-	group := w.hostsIn(w.leaderOf(1, 0).group)
-	w.expectRemoval(12.5, 1, group...)
-	each(group, (*host).powerOn)
-	w.agree(w.hosts, 30*time.Second)
+	s.agree(rest, 10*time.Second)
 }
 
 // TestRootProbesItsOwnGroup makes the root a follower in its own group, and crashes the rest of that group. The group
@@ -173,17 +153,17 @@ func TestRootsGroupCrash(t *testing.T) {
 func TestRootProbesItsOwnGroup(t *testing.T) {
 	o := multiGroup(4, 4)
 	o.setTiming(10*time.Millisecond, time.Millisecond/2)
-	w := startCluster(t, o)
-	root := w.leaderOf(1, 0)
-	for root == w.leaderOf(0, root.group) {
+	s := startCluster(t, o)
+	root := s.leaderOf(1, 0)
+	for root == s.leaderOf(0, root.group) {
 		root.command(control.OrderResign, 0)
-		w.Run(3 * time.Second)
-		root = w.leaderOf(1, 0)
+		s.Run(3 * time.Second)
+		root = s.leaderOf(1, 0)
 	}
-	group, at := w.hostsIn(root.group), w.Now
+	group, at := s.hostsIn(root.group), s.Now
 	each(slices.DeleteFunc(slices.Clone(group), func(h *host) bool { return h == root }), (*host).powerOff)
-	w.within(10*time.Second, func() bool { return allShowSize(w.except(group...), len(w.hosts)-len(group)) })
-	if took := float64(w.Now-at) / float64(w.Interval); took > 10 {
+	s.within(10*time.Second, func() bool { return allShowSize(s.except(group...), len(s.hosts)-len(group)) })
+	if took := float64(s.Now-at) / float64(s.Interval); took > 10 {
 		t.Errorf("the group was removed after %.1f intervals", took)
 	}
 }
@@ -193,12 +173,12 @@ func TestRootProbesItsOwnGroup(t *testing.T) {
 func TestBranchLeaderCrash(t *testing.T) {
 	o := multiGroup(5, 3)
 	o.Groups, o.Founders, o.Top = []uint16{0, 1, 248, 249, 250}, 2, 2
-	w := startCluster(t, o)
-	victim := w.leaderOf(1, 1)
-	if victim == w.leaderOf(2, 0) {
-		victim = w.leaderOf(1, 0)
+	s := startCluster(t, o)
+	victim := s.leaderOf(1, 1)
+	if victim == s.leaderOf(2, 0) {
+		victim = s.leaderOf(1, 0)
 	}
-	w.expectRemoval(30, 4, victim)
+	s.expectRemoval(30, 4, victim)
 }
 
 // TestLeaderCrashesWhileSeatsAreAssigned crashes group leaders one after another, each just after the previous one has
@@ -206,16 +186,16 @@ func TestBranchLeaderCrash(t *testing.T) {
 func TestLeaderCrashesWhileSeatsAreAssigned(t *testing.T) {
 	o := multiGroup(4, 8)
 	o.setTiming(50*time.Millisecond, 2500*time.Microsecond)
-	w := startCluster(t, o)
+	s := startCluster(t, o)
 	for _, group := range []uint16{3, 3, 2, 1, 3, 2} {
-		victim := w.leaderOf(0, group)
-		at := w.Now
+		victim := s.leaderOf(0, group)
+		at := s.Now
 		victim.powerOff()
-		if took := w.awaitRemoval(at, w.except(victim)); took > 20 {
+		if took := s.awaitRemoval(at, s.except(victim)); took > 20 {
 			t.Errorf("crash of %s: the view arrived after %.1f intervals", victim.name, took)
 		}
 		victim.powerOn()
-		w.within(time.Minute, func() bool { return allShowSize(w.hosts, len(w.hosts)) })
+		s.within(time.Minute, func() bool { return allShowSize(s.hosts, len(s.hosts)) })
 	}
 }
 
@@ -228,24 +208,24 @@ func TestRemovalRoundsDoNotDependOnInterval(t *testing.T) {
 		what   string
 		rounds float64
 		calls  int // calls is the number of RPCs that replace a leader.
-		gone   func(w scenario, group uint16) []*host
+		gone   func(s scenario, group uint16) []*host
 	}{
-		{"a member", 6.9, 0, func(w scenario, group uint16) []*host {
-			return []*host{w.followerIn(group)}
+		{"a member", 6.9, 0, func(s scenario, group uint16) []*host {
+			return []*host{s.followerIn(group)}
 		}},
-		{"a group's leader", 7, 3, func(w scenario, group uint16) []*host { return []*host{w.leaderOf(0, group)} }},
-		{"the root", 12.5, 2, func(w scenario, _ uint16) []*host { return []*host{w.leaderOf(1, 0)} }},
-		{"a group", 11.5, 0, func(w scenario, group uint16) []*host { return w.hostsIn(group) }},
+		{"a group's leader", 7, 3, func(s scenario, group uint16) []*host { return []*host{s.leaderOf(0, group)} }},
+		{"the root", 12.5, 2, func(s scenario, _ uint16) []*host { return []*host{s.leaderOf(1, 0)} }},
+		{"a group", 11.5, 0, func(s scenario, group uint16) []*host { return s.hostsIn(group) }},
 	} {
 		for _, interval := range []time.Duration{time.Millisecond, 10 * time.Millisecond} {
 			o := multiGroup(3, 3)
 			o.Kernel = true
 			o.setTiming(interval, rpc)
-			w := startCluster(t, o)
-			gone := tc.gone(w, (w.leaderOf(1, 0).group+1)%3)
+			s := startCluster(t, o)
+			gone := tc.gone(s, (s.leaderOf(1, 0).group+1)%3)
 			// Two more RPCs carry the epoch from the root to the groups' leaders, and from there to the members.
 			most := time.Duration(tc.rounds*float64(interval)) + time.Duration(tc.calls+2)*rpc
-			clear(w.ledger.epochs.liveRemoved)
+			clear(s.ledger.epochs.liveRemoved)
 			each(gone, (*host).powerOff)
 			listsGone := func(h *host) bool {
 				return slices.ContainsFunc(gone, func(g *host) bool {
@@ -253,11 +233,11 @@ func TestRemovalRoundsDoNotDependOnInterval(t *testing.T) {
 					return group != nil && slices.ContainsFunc(group.Members, func(m view.Identity) bool { return m.Name == g.name })
 				})
 			}
-			if !w.within(most, func() bool { return !slices.ContainsFunc(w.except(gone...), listsGone) }) {
+			if !s.within(most, func() bool { return !slices.ContainsFunc(s.except(gone...), listsGone) }) {
 				t.Errorf("%v: crash of %s: the view has not reached all nodes after %v", interval, tc.what, most)
 			}
-			w.agree(w.except(gone...), 10*time.Second)
-			w.expectNoLiveRemoved("%v: crash of %s: ", interval, tc.what)
+			s.agree(s.except(gone...), 10*time.Second)
+			s.expectNoLiveRemoved("%v: crash of %s: ", interval, tc.what)
 		}
 	}
 }
@@ -267,11 +247,11 @@ func TestRemovalRoundsDoNotDependOnInterval(t *testing.T) {
 // must still be decided quickly, by one election for each role that the victim had.
 func TestFailoverAtOneMillisecond(t *testing.T) {
 	for name, c := range map[string]struct {
-		victim func(w scenario) *host
+		victim func(s scenario) *host
 		p90    time.Duration
 	}{
-		"root":         {func(w scenario) *host { return w.leaderOf(1, 0) }, 20 * time.Millisecond},
-		"group leader": {func(w scenario) *host { return w.leaderOf(0, (w.leaderOf(1, 0).group+1)%4) }, 15 * time.Millisecond},
+		"root":         {func(s scenario) *host { return s.leaderOf(1, 0) }, 20 * time.Millisecond},
+		"group leader": {func(s scenario) *host { return s.leaderOf(0, (s.leaderOf(1, 0).group+1)%4) }, 15 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var times []time.Duration
@@ -279,9 +259,9 @@ func TestFailoverAtOneMillisecond(t *testing.T) {
 				o := multiGroup(4, 4)
 				o.setTiming(time.Millisecond, 2*time.Millisecond)
 				o.Seed, o.Kernel, o.StepDelay, o.Disk = seed+1, true, 500*time.Microsecond, 5*time.Millisecond
-				w := startCluster(t, o)
+				s := startCluster(t, o)
 				for range 5 {
-					times = append(times, w.timeFailover(c.victim(w)))
+					times = append(times, s.timeFailover(c.victim(s)))
 				}
 			}
 			slices.Sort(times)
@@ -328,19 +308,19 @@ func (s scenario) timeFailover(victim *host) time.Duration {
 // even if the crashed partner was the root.
 func TestPairRemovesAsFastAsLargerGroups(t *testing.T) {
 	for _, root := range []bool{false, true} {
-		w := startCluster(t, layout(2, 2, 2))
-		victim := w.hostsIn(1)[1]
+		s := startCluster(t, layout(2, 2, 2))
+		victim := s.hostsIn(1)[1]
 		if root {
-			w.leaderOf(1, 0).transferRootTo(victim)
-			w.Run(2 * time.Second)
-			if w.leaderOf(1, 0) != victim || w.leaderOf(0, 1) == victim {
-				t.Fatalf("%s is not the root, or leads its group\n%s", victim.name, w.Describe())
+			s.leaderOf(1, 0).transferRootTo(victim)
+			s.Run(2 * time.Second)
+			if s.leaderOf(1, 0) != victim || s.leaderOf(0, 1) == victim {
+				t.Fatalf("%s is not the root, or leads its group\n%s", victim.name, s.Describe())
 			}
 		}
-		removals, began := w.removals(), w.Now
+		removals, began := s.removals(), s.Now
 		victim.powerOff()
-		w.Run(2 * time.Second)
-		if got := removals(); len(got) != 1 || got[0].at-began > w.intervals(float64(w.Rounds+1)) {
+		s.Run(2 * time.Second)
+		if got := removals(); len(got) != 1 || got[0].at-began > s.intervals(float64(s.Rounds+1)) {
 			t.Errorf("the partner was the root: %v; crash at %v, removals %+v, want one within k+1 intervals", root, began, got)
 		}
 	}
@@ -384,8 +364,7 @@ func TestReturningPairRemovesPartnerPromptly(t *testing.T) {
 		upper := leader.kernel.Registers[control.LeaderAt(1)]
 		s.until(s.Now+time.Minute, func() bool { return upper.State == control.RegisterJoining })
 		partner.powerOff()
-		leader.killDaemon()
-		leader.startDaemon()
+		restartDaemons(leader)
 		began := s.Now
 		s.until(began+time.Minute, func() bool { return leader.reg.Committed.Members.Len() == 1 })
 		if took := s.Now - began; took > s.intervals(float64(s.Rounds+3)) {

@@ -44,10 +44,7 @@ func TestOneWayCuts(t *testing.T) {
 func TestLossAtOneHost(t *testing.T) {
 	s := startGroup(t, 16, 3)
 	victim := s.followers(1)[0]
-	for _, h := range s.except(victim) {
-		s.net.link(0, h.id, victim.id).loss = 0.2
-		s.net.link(0, victim.id, h.id).loss = 0.2
-	}
+	s.setLoss(victim, 0.2)
 	s.expectNoDecision(float64(time.Minute / s.Interval))
 }
 
@@ -82,8 +79,7 @@ func TestAccusedMemberStaysIfItAnswers(t *testing.T) {
 	s.Kernel, s.NoRetries = true, true
 	lead, cutOff, removals := s.leader(), s.followers(1)[0], s.removals()
 	lead.stopDaemon()
-	s.cut(lead.id, cutOff.id, true)
-	s.cut(cutOff.id, lead.id, true)
+	s.cutBoth(lead, cutOff)
 	s.expect("the leader's kernel resigns", func() bool { return lead.tally.Away != 0 })
 	if b := lead.tally.Fallen; b != slotsOf(cutOff) {
 		t.Fatalf("fallen: %s", slots(b))
@@ -102,14 +98,12 @@ func TestLateJoinRequestRemovesNoNode(t *testing.T) {
 	victim, lead := s.followers(1)[0], s.leader()
 	m := control.Message{Kind: control.MessageJoin, Cluster: "sim", From: victim.peer, Keys: victim.reg.Keys}
 	m.From.Incarnation = victim.reg.Incarnation
-	victim.powerOff()
-	victim.powerOn()
+	powerCycle(victim)
 	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) && victim.reg.Incarnation != m.From.Incarnation })
 	namesake := m
 	namesake.From.RPC, namesake.From.Incarnation = s.followers(2)[1].peer.RPC, m.From.Incarnation+1<<32
 	for _, m := range []control.Message{m, namesake} {
-		lead.daemon.inbox = append(lead.daemon.inbox, &m)
-		lead.scheduleStep()
+		lead.inject(&m)
 		s.expectNoDecision(float64(2 * s.Rounds))
 	}
 }
@@ -119,23 +113,23 @@ func TestUnsentProbesAreNoEvidence(t *testing.T) {
 	o := multiGroup(4, 4)
 	o.Kernel = true
 	o.setTiming(10*time.Millisecond, time.Millisecond/2)
-	w := startCluster(t, o)
-	root := w.leaderOf(1, 0)
+	s := startCluster(t, o)
+	root := s.leaderOf(1, 0)
 	root.cannotProbe = true
 
-	leader := w.leaderOf(0, (root.group+1)%3)
-	clear(w.ledger.epochs.liveRemoved)
+	leader := s.leaderOf(0, (root.group+1)%3)
+	clear(s.ledger.epochs.liveRemoved)
 	leader.powerOff()
-	w.MessageLoss = 1 // The new leader's messages arrive late.
-	w.Run(4 * time.Second)
-	w.MessageLoss = 0
-	w.agree(w.except(leader), 20*time.Second)
-	w.expectNoLiveRemoved("")
+	s.MessageLoss = 1 // The new leader's messages arrive late.
+	s.Run(4 * time.Second)
+	s.MessageLoss = 0
+	s.agree(s.except(leader), 20*time.Second)
+	s.expectNoLiveRemoved("")
 
 	// A dead group must still be removed, although that takes longer.
-	dead := append(w.hostsIn((root.group+2)%3), leader)
+	dead := append(s.hostsIn((root.group+2)%3), leader)
 	each(dead[:len(dead)-1], (*host).powerOff)
-	w.agree(w.except(dead...), 20*time.Second)
+	s.agree(s.except(dead...), 20*time.Second)
 }
 
 // The following scenarios test, heartbeat by heartbeat, how followers react to a silent leader.

@@ -14,17 +14,17 @@ import (
 // deposed leader may give up the slot of its group either.
 func TestNetworkStallRemovesNoNode(t *testing.T) {
 	for _, sizes := range [][]int{{5}, {3, 3, 3}, {2, 2, 2}, {1, 1, 1}, {1, 2, 5}} {
-		stallScenario(t, 2, sizes, func(w scenario) {
+		stallScenario(t, 2, sizes, func(s scenario) {
 			for _, length := range []time.Duration{450 * time.Millisecond, time.Second, 10 * time.Second} {
-				for _, m := range w.messagesDuring(func() {
-					w.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: w.Interval})
-					w.Run(length)
+				for _, m := range s.messagesDuring(func() {
+					s.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: s.Interval})
+					s.Run(length)
 				}) {
 					if m.Message.Kind == control.MessageLeave {
 						t.Fatalf("groups of %v: %s gives up its slot during the stall", sizes, m.by.name)
 					}
 				}
-				w.Run(13 * time.Second)
+				s.Run(13 * time.Second)
 			}
 		})
 	}
@@ -34,20 +34,20 @@ func TestNetworkStallRemovesNoNode(t *testing.T) {
 // lasted much longer than found_wait. The top level elects slowly here, because its frames return later than TCP, and
 // its first prepares are lost.
 func TestLongStallKeepsTheGeneration(t *testing.T) {
-	stallScenario(t, 1, []int{3, 3, 3}, func(w scenario) {
-		w.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
-		w.Run(19 * time.Second)
-		w.Loss = 1
-		w.Run(4 * time.Second)
-		w.Loss, w.beforeRequest = 0, func(_ *host, f *control.Frame) {
+	stallScenario(t, 1, []int{3, 3, 3}, func(s scenario) {
+		s.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
+		s.Run(19 * time.Second)
+		s.Loss = 1
+		s.Run(4 * time.Second)
+		s.Loss, s.beforeRequest = 0, func(_ *host, f *control.Frame) {
 			if f.Kind == control.KindPrepare && f.Level == 1 && f.Ballot.Generation() == 1 {
 				f.Cluster++
 			}
 		}
-		w.Run(3 * time.Second)
-		w.beforeRequest = nil
-		w.Run(5 * time.Second)
-		if g := w.ledger.head.generation; g != 1 {
+		s.Run(3 * time.Second)
+		s.beforeRequest = nil
+		s.Run(5 * time.Second)
+		if g := s.ledger.head.generation; g != 1 {
 			t.Errorf("the top level restarted in generation %d", g)
 		}
 	})
@@ -57,17 +57,17 @@ func TestLongStallKeepsTheGeneration(t *testing.T) {
 // members return before the root has found the group gone, and may elect the same leader again.
 func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
 	reelected := 0
-	stallScenario(t, 8, []int{3, 3, 3}, func(w scenario) {
-		w.stall(nil, Stall{Scope: ScopeNetwork, Length: time.Second}) // Higher slots win, now and after the next stall.
-		w.Run(4 * time.Second)
-		group := (w.leaderOf(1, 0).group + 1) % 3
-		leader := w.leaderOf(0, group)
-		for _, h := range w.hostsIn(group) {
+	stallScenario(t, 8, []int{3, 3, 3}, func(s scenario) {
+		s.stall(nil, Stall{Scope: ScopeNetwork, Length: time.Second}) // Higher slots win, now and after the next stall.
+		s.Run(4 * time.Second)
+		group := (s.leaderOf(1, 0).group + 1) % 3
+		leader := s.leaderOf(0, group)
+		for _, h := range s.hostsIn(group) {
 			if h != leader {
-				w.stallLinks(w.intervals(29), h)
+				s.stallLinks(s.intervals(29), h)
 			}
 		}
-		if w.Run(4 * time.Second); w.leaderOf(0, group) == leader {
+		if s.Run(4 * time.Second); s.leaderOf(0, group) == leader {
 			reelected++
 		}
 	})
@@ -76,75 +76,67 @@ func TestReelectedLeaderKeepsItsGroup(t *testing.T) {
 	}
 }
 
-// TestRoundsWithoutQuorumAreNoEvidence stalls most members for almost k rounds. One of them returns a round later than
-// the others, so it misses k rounds, but a quorum has missed it for only one.
-func TestRoundsWithoutQuorumAreNoEvidence(t *testing.T) {
-	stallScenario(t, 4, []int{5}, func(w scenario) {
-		members := w.followers(3)
-		w.stallLinks(w.intervals(3.9), members[:2]...)
-		w.stallLinks(w.intervals(5.3), members[2])
-	})
+// TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf stalls three of four members for almost k rounds. One or two of them
+// return a round later, so they miss k rounds, but a quorum has missed them for only one.
+func TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf(t *testing.T) {
+	for _, early := range []int{1, 2} {
+		stallScenario(t, 8, []int{5}, func(s scenario) {
+			members := s.followers(3)
+			s.stallLinks(s.intervals(3.9), members[:early]...)
+			s.stallLinks(s.intervals(5.3), members[early:]...)
+		})
+	}
 }
 
 // TestNoRemovalIsProposedDuringANetworkStall stalls one member's link, and the whole network just before that member
 // would be removed. The leader is still waiting for a second member that is in doubt.
 func TestNoRemovalIsProposedDuringANetworkStall(t *testing.T) {
-	stallScenario(t, 4, []int{7}, func(w scenario) {
-		members := w.followers(2)
-		w.stallLinks(w.intervals(12), members[0])
-		w.Run(w.intervals(2))
-		w.stallLinks(w.intervals(10), members[1])
-		w.Run(w.intervals(3))
-		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(7)})
+	stallScenario(t, 4, []int{7}, func(s scenario) {
+		members := s.followers(2)
+		s.stallLinks(s.intervals(12), members[0])
+		s.Run(s.intervals(2))
+		s.stallLinks(s.intervals(10), members[1])
+		s.Run(s.intervals(3))
+		s.stall(nil, Stall{Scope: ScopeNetwork, Length: s.intervals(7)})
 	})
 }
 
 // TestProbesWithoutQuorumAreNoEvidence stalls the leader and two members, while the other two probe them. The leader
 // returns a little more than a round after the election.
 func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
-	stallScenario(t, 6, []int{5}, func(w scenario) {
-		w.stallLinks(w.intervals(6), w.followers(4)[2:]...)
-		w.stallLinks(w.intervals(7.4), w.leader())
+	stallScenario(t, 6, []int{5}, func(s scenario) {
+		s.stallLinks(s.intervals(6), s.followers(4)[2:]...)
+		s.stallLinks(s.intervals(7.4), s.leader())
 	})
 }
 
 // TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
 // return at the same time.
 func TestOldProbesAreNoEvidence(t *testing.T) {
-	stallScenario(t, 20, []int{4}, func(w scenario) {
-		leader := w.leader()
-		w.Run(leader.clock.When(leader.tally.DueAt) - w.Now + w.intervals(0.1))
-		w.stallLinks(w.intervals(25.5), leader)
-		w.Run(w.intervals(5.5))
-		w.stall(nil, Stall{Scope: ScopeNetwork, Length: w.intervals(20)})
+	stallScenario(t, 20, []int{4}, func(s scenario) {
+		leader := s.leader()
+		s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.1))
+		s.stallLinks(s.intervals(25.5), leader)
+		s.Run(s.intervals(5.5))
+		s.stall(nil, Stall{Scope: ScopeNetwork, Length: s.intervals(20)})
 	})
 }
 
 // TestPairWaitsForALatePort stalls all ports. One node's port returns a little later than that of its partner, which is
 // a quorum by itself and has counted missed rounds throughout.
 func TestPairWaitsForALatePort(t *testing.T) {
-	stallScenario(t, 6, []int{2, 2, 2}, func(w scenario) {
-		w.stall(nil, Stall{Scope: ScopeNetwork, Length: 3 * time.Second})
-		for _, h := range w.hosts {
+	stallScenario(t, 6, []int{2, 2, 2}, func(s scenario) {
+		s.stall(nil, Stall{Scope: ScopeNetwork, Length: 3 * time.Second})
+		for _, h := range s.hosts {
 			if h.reg.Slot == 1 {
-				w.stallLinks(3*time.Second+w.intervals(3), h)
+				s.stallLinks(3*time.Second+s.intervals(3), h)
 				break
 			}
 		}
-		w.Run(10 * time.Second)
-		if w.Removals > 0 {
-			t.Fatalf("seed %d: a node was removed for a port that returned three intervals late", w.Seed)
+		s.Run(10 * time.Second)
+		if s.Removals > 0 {
+			t.Fatalf("seed %d: a node was removed for a port that returned three intervals late", s.Seed)
 		}
-	})
-}
-
-// TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf is TestRoundsWithoutQuorumAreNoEvidence with two late members instead
-// of one.
-func TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf(t *testing.T) {
-	stallScenario(t, 8, []int{5}, func(w scenario) {
-		members := w.followers(3)
-		w.stallLinks(w.intervals(3.9), members[0])
-		w.stallLinks(w.intervals(5.3), members[1:]...)
 	})
 }
 
@@ -153,21 +145,19 @@ func TestRoundsWithoutQuorumAreNoEvidenceAgainstHalf(t *testing.T) {
 func TestLongStallWhileGroupDoubles(t *testing.T) {
 	o := layout(3, 3, 3)
 	o.Class, o.Kernel, o.FoundWait = Stalls, true, 10*time.Second
-	w := newScenario(t, o)
-	first, late := w.hosts[:7], w.hosts[7:]
+	s := newScenario(t, o)
+	first, late := s.hosts[:7], s.hosts[7:]
 	each(first, (*host).powerOn)
-	w.agree(first, time.Minute)
-	w.Run(5 * time.Second)
+	s.agree(first, time.Minute)
+	s.Run(5 * time.Second)
 	each(late, (*host).powerOn)
-	w.until(w.Now+time.Minute, func() bool { return w.hosts[6].tally.New.Len() > 1 })
-	if w.hosts[6].tally.New.Len() != 3 {
-		t.Fatal("the scenario needs both nodes in one view")
-	}
-	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, 1) })
-	w.net.stalls.end = w.Now + 15*time.Second
-	w.Run(15 * time.Second)
-	each(w.hosts, func(h *host) { w.changePort(&w.net.stalls.ports[h.id], BothWays, -1) })
-	w.outlastStalls()
+	s.until(s.Now+time.Minute, func() bool { return s.hosts[6].tally.New.Len() > 1 })
+	s.require("both nodes in one view", s.hosts[6].tally.New.Len() == 3)
+	each(s.hosts, func(h *host) { s.changePort(&s.net.stalls.ports[h.id], BothWays, 1) })
+	s.net.stalls.end = s.Now + 15*time.Second
+	s.Run(15 * time.Second)
+	each(s.hosts, func(h *host) { s.changePort(&s.net.stalls.ports[h.id], BothWays, -1) })
+	s.outlastStalls()
 }
 
 // TestSecondStallBeforeFounderIsBack stalls the switch of one of two founders. Just before it returns, the
@@ -176,18 +166,18 @@ func TestSecondStallBeforeFounderIsBack(t *testing.T) {
 	for seed := uint64(1); seed <= 2; seed++ {
 		o := layout(3, 3, 3, 3)
 		o.Seed, o.Kernel, o.FoundWait, o.Founders, o.Contacts = seed, true, 10*time.Second, 2, 2
-		w := startCluster(t, o)
+		s := startCluster(t, o)
 		lacking := uint64(0)
-		w.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 			if v := out.View; v != nil && (v.Group(0) == nil || v.Group(3) == nil) {
 				lacking = v.Epoch()
 			}
 		}
-		w.stall(w.hostsIn(1)[0], Stall{Scope: ScopeSwitch, Length: 5 * time.Second})
-		w.Run(4900 * time.Millisecond)
-		w.stall(w.hostsIn(2)[0], Stall{Scope: ScopeUplink, Length: 20 * time.Second})
-		w.Run(20 * time.Second)
-		w.agree(w.hosts, rejoinWithin)
+		s.stall(s.hostsIn(1)[0], Stall{Scope: ScopeSwitch, Length: 5 * time.Second})
+		s.Run(4900 * time.Millisecond)
+		s.stall(s.hostsIn(2)[0], Stall{Scope: ScopeUplink, Length: 20 * time.Second})
+		s.Run(20 * time.Second)
+		s.agree(s.hosts, rejoinWithin)
 		if lacking != 0 {
 			t.Errorf("seed %d: epoch %d lacks group 0 or 3, which no stall touched", seed, lacking)
 		}
@@ -220,8 +210,7 @@ func (s scenario) deliverAfterStall(h *host, notice *control.Message) {
 	}
 	s.Run(10 * time.Second)
 	s.partition()
-	h.daemon.inbox = append(h.daemon.inbox, notice)
-	h.scheduleStep()
+	h.inject(notice)
 }
 
 // TestDelayedNoticeRemovesNoLaterIncarnation delivers a copy of a notice of removal after its receiver has rejoined,
@@ -242,9 +231,7 @@ func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
 	s.Run(time.Second)
 	h.contDaemon()
 	s.agree(s.hosts, time.Minute)
-	if notice == nil {
-		t.Fatal("the scenario needs a notice of removal")
-	}
+	s.require("a notice of removal", notice != nil)
 	incarnation, rejoined := h.reg.Incarnation, s.Now
 	s.deliverAfterStall(h, notice)
 	s.Run(5 * time.Second)
@@ -256,9 +243,7 @@ func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
 // TestDelayedNoticeOfLaterInstanceRemovesNoMember is like the previous test, but the notice comes from the root and
 // concerns a register of the previous instance.
 func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
-	o := layout(2, 2, 2, 1)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(layout(2, 2, 2, 1)))
 	h := s.hosts[6]
 	var notice *control.Message
 	s.afterStep = func(at *host, in *control.HostInput, _ *control.HostOutput) {
@@ -267,23 +252,18 @@ func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
 		}
 	}
 	s.partition(h)
-	each(s.except(h), (*host).powerOff)
-	each(s.except(h), (*host).powerOn)
+	powerCycle(s.except(h)...)
 	s.agree(s.except(h), time.Minute)
 	s.partition()
 	s.agree(s.hosts, time.Minute)
 	s.Run(10 * time.Second)
-	if notice == nil {
-		t.Fatal("the scenario needs a notice of removal")
-	}
+	s.require("a notice of removal", notice != nil)
 	place := control.SeatAt(1)
 	if !notice.Seat {
 		place = control.LeaderAt(1)
 	}
 	before := *h.kernel.Registers[place]
-	if before.State != control.RegisterMember {
-		t.Fatal("the scenario needs the node to have rejoined level 1")
-	}
+	s.require("the node to have rejoined level 1", before.State == control.RegisterMember)
 	s.deliverAfterStall(h, notice)
 	s.Run(s.Interval / 10)
 	if h.kernel.Registers[place].Incarnation != before.Incarnation {

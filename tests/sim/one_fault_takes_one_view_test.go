@@ -9,26 +9,19 @@ import (
 
 // This file checks that nodes of one group that fail at about the same time are removed in the same view (G7).
 
-func TestCrashFourAtOnce(t *testing.T) {
-	s := startGroup(t, 16, 3)
-	victims, removals := s.followers(4), s.removals()
-	gone := slotsOf(victims...)
-	each(victims, (*host).powerOff)
-	s.expect("the survivors agree", func() bool { return s.agreed(s.except(victims...)) })
-	s.expectOneRemoval(removals(), 1, gone)
-}
-
-// TestCrashWithinWindow checks that hosts which crash shortly after one another are removed in one view.
+// TestCrashWithinWindow crashes four hosts simultaneously, or three hosts less than an interval apart.
 func TestCrashWithinWindow(t *testing.T) {
-	s := startGroup(t, 16, 3)
-	victims, removals := s.followers(3), s.removals()
-	gone := slotsOf(victims...)
-	for _, h := range victims {
-		h.powerOff()
-		s.Run(s.Interval * 3 / 4)
+	for count, gap := range map[int]float64{4: 0, 3: 0.75} {
+		s := startGroup(t, 16, 3)
+		victims, removals := s.followers(count), s.removals()
+		gone := slotsOf(victims...)
+		for _, h := range victims {
+			h.powerOff()
+			s.Run(s.intervals(gap))
+		}
+		s.expectAgreement("the survivors agree", s.except(victims...))
+		s.expectOneRemoval(removals(), 1, gone)
 	}
-	s.expect("the survivors agree", func() bool { return s.agreed(s.except(victims...)) })
-	s.expectOneRemoval(removals(), 1, gone)
 }
 
 // TestStaggeredCrashesTakeOneView crashes two hosts less than an interval apart, at every phase of a round (G6, G7).
@@ -70,8 +63,7 @@ func TestLeaderAndMemberFailInOneView(t *testing.T) {
 					o.Groups, o.Top = nil, 0
 				}
 				o.Kernel, o.Seed = true, uint64(victim)
-				s := newScenario(t, o)
-				each(s.hosts, (*host).powerOn)
+				s := boot(t, o)
 				s.agree(s.hosts, time.Minute)
 				s.Run(10*time.Second + s.upto(s.Interval))
 				group := s.hosts[len(s.hosts)-1].group

@@ -15,30 +15,25 @@ func TestGroupCutOffFromRootGetsEpochs(t *testing.T) {
 	o := multiGroup(4, 4)
 	o.Founders, o.Contacts = 1, 1
 	o.setTiming(100*time.Millisecond, time.Millisecond)
-	w := startCluster(t, o)
-	root := w.leaderOf(1, 0)
-	if root.group != w.ranked[0].group {
+	s := startCluster(t, o)
+	root := s.leaderOf(1, 0)
+	if root.group != s.ranked[0].group {
 		t.Fatalf("the root %s is not in the contact's group", root.name)
 	}
-	for _, a := range w.hostsIn(root.group) {
-		for _, b := range w.hostsIn(w.Groups[3]) {
-			w.cut(a.id, b.id, true)
-			w.cut(b.id, a.id, true)
-		}
-	}
-	w.Run(5 * time.Second)
+	s.cutBetween(s.hostsIn(root.group), s.hostsIn(s.Groups[3]))
+	s.Run(5 * time.Second)
 	var crashed []*host
-	for _, limit := range []time.Duration{2 * time.Second, 3 * w.Interval} { // The second epoch takes the known detour.
-		victim := w.ordinaryMemberOf(w.Groups[1+len(crashed)])
+	for _, limit := range []time.Duration{2 * time.Second, 3 * s.Interval} { // The second epoch takes the known detour.
+		victim := s.ordinaryMemberOf(s.Groups[1+len(crashed)])
 		crashed = append(crashed, victim)
 		victim.powerOff()
-		w.within(5*time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.except(crashed...)) })
-		epoch, member := root.daemon.view.Epoch(), w.ordinaryMemberOf(w.Groups[3])
-		if !w.within(limit, func() bool { return member.daemon.view.Epoch() >= epoch }) {
+		s.within(5*time.Second, func() bool { return root.daemon.view.Top.Len() == len(s.except(crashed...)) })
+		epoch, member := root.daemon.view.Epoch(), s.ordinaryMemberOf(s.Groups[3])
+		if !s.within(limit, func() bool { return member.daemon.view.Epoch() >= epoch }) {
 			t.Fatalf("%s lacks the epoch of crash %d after %v", member.name, len(crashed), limit)
 		}
-		w.agree(w.except(crashed...), 5*time.Second)
-		w.Run(5 * time.Second)
+		s.agree(s.except(crashed...), 5*time.Second)
+		s.Run(5 * time.Second)
 	}
 }
 
@@ -76,23 +71,19 @@ func TestDetourIsRememberedInLargeCluster(t *testing.T) {
 		o := multiGroup(8, size)
 		o.Founders, o.Contacts = 1, 1
 		o.setTiming(100*time.Millisecond, time.Millisecond)
-		w := startCluster(t, o)
-		root, far := w.leaderOf(1, 0), w.Groups[7]
-		for _, a := range w.hostsIn(root.group) {
-			for _, b := range w.hostsIn(far) {
-				w.cutBoth(a, b)
-			}
-		}
-		w.Run(5 * time.Second)
+		s := startCluster(t, o)
+		root, far := s.leaderOf(1, 0), s.Groups[7]
+		s.cutBetween(s.hostsIn(root.group), s.hostsIn(far))
+		s.Run(5 * time.Second)
 		for i := range 3 {
-			w.ordinaryMemberOf(w.Groups[1+i]).powerOff()
-			w.within(5*time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-i-1 })
-			epoch, member, since := root.daemon.view.Epoch(), w.ordinaryMemberOf(far), w.Now
-			w.within(time.Minute, func() bool { return member.daemon.view.Epoch() >= epoch })
-			if i > 0 && w.Now-since > 3*w.Interval {
-				t.Errorf("%d nodes: the epoch of crash %d took %v despite a known detour", len(w.hosts), i+1, w.Now-since)
+			s.ordinaryMemberOf(s.Groups[1+i]).powerOff()
+			s.within(5*time.Second, func() bool { return root.daemon.view.Top.Len() == len(s.hosts)-i-1 })
+			epoch, member, since := root.daemon.view.Epoch(), s.ordinaryMemberOf(far), s.Now
+			s.within(time.Minute, func() bool { return member.daemon.view.Epoch() >= epoch })
+			if i > 0 && s.Now-since > 3*s.Interval {
+				t.Errorf("%d nodes: the epoch of crash %d took %v despite a known detour", len(s.hosts), i+1, s.Now-since)
 			}
-			w.Run(5 * time.Second)
+			s.Run(5 * time.Second)
 		}
 	}
 }
@@ -158,9 +149,7 @@ func TestForwardingEndsAfterRepair(t *testing.T) {
 	}
 	s.cutBoth(root, leader)
 	churn(1)
-	if forwarded == 0 {
-		t.Fatal("the scenario needs forwarded messages")
-	}
+	s.require("forwarded messages", forwarded != 0)
 	s.partition()
 	churn(10)
 	forwarded = 0
@@ -182,8 +171,7 @@ func TestEpochsUseTheOnlyReachableLeader(t *testing.T) {
 			s.cutBoth(far, h)
 		}
 		s.Run(3 * time.Second)
-		far.killDaemon()
-		far.startDaemon()
+		restartDaemons(far)
 		dead := []*host{s.ordinaryMemberOf(9), s.ordinaryMemberOf(0)}
 		each(dead, (*host).powerOff)
 		if !s.Until(30*time.Second, func() bool { return allShowSize(s.except(dead...), o.Hosts-2) }) {

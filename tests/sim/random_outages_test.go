@@ -56,8 +56,7 @@ func TestOutages(t *testing.T) {
 		o.Seed, o.Kernel = seed, true
 		interval := []time.Duration{time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond}[seed%3]
 		o.setTiming(interval, interval/20)
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
+		w := boot(t, o)
 		w.agree(w.hosts, time.Minute)
 		w.Run(time.Duration(w.rng.Int64N(int64(8 * time.Second))))
 		var names []string
@@ -100,8 +99,7 @@ func playOutages(t *testing.T, seed uint64) {
 	}
 	o.Seed, o.Kernel, o.Multicast = seed, true, seed%2 == 0
 	o.setTiming(50*time.Millisecond, time.Duration(1+r.IntN(40))*time.Millisecond)
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
+	w := boot(t, o)
 	w.agree(w.hosts, time.Minute)
 	w.Run(time.Duration(r.Int64N(int64(3 * time.Second))))
 	for range 3 {

@@ -25,37 +25,37 @@ func TestGroupsOfVariousSizesBootstrap(t *testing.T) {
 }
 
 func TestBootstrapFillsSeats(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	if w.seats() != 7 {
-		t.Errorf("%d seats, want 7", w.seats())
+	s := startCluster(t, multiGroup(3, 4))
+	if s.seats() != 7 {
+		t.Errorf("%d seats, want 7", s.seats())
 	}
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		if r := h.reg; r.Epoch != h.daemon.view.Epoch() || r.EpochDigest != h.daemon.view.Hash() {
 			t.Errorf("heartbeats to %s announce epoch %d, digest %x, but it publishes %d, %x",
 				h.name, r.Epoch, r.EpochDigest, h.daemon.view.Epoch(), h.daemon.view.Hash())
 		}
 	}
-	t.Logf("stable after %v: epoch %d, %d frames, %d messages", w.Now, w.hosts[0].daemon.view.Epoch(), w.Frames, w.Messages)
+	t.Logf("stable after %v: epoch %d, %d frames, %d messages", s.Now, s.hosts[0].daemon.view.Epoch(), s.Frames, s.Messages)
 }
 
 // TestThreeLevels runs a cluster of three levels. A branch is a group of level 1 together with the groups below it.
 func TestThreeLevels(t *testing.T) {
 	o := multiGroup(5, 2)
 	o.Groups, o.Founders, o.Top = []uint16{0, 1, 248, 249, 500}, 3, 2
-	w := startCluster(t, o)
-	w.expectRemoval(8, 1, w.followerIn(249))
-	w.Run(20 * time.Second)
-	w.expectNoMessages(5 * time.Second)
+	s := startCluster(t, o)
+	s.expectRemoval(8, 1, s.followerIn(249))
+	s.Run(20 * time.Second)
+	s.expectNoMessages(5 * time.Second)
 }
 
 // TestBootstrapInReverseOrder starts the hosts several seconds apart, with the founders last.
 func TestBootstrapInReverseOrder(t *testing.T) {
-	w := newScenario(t, multiGroup(3, 4))
-	for _, h := range slices.Backward(w.hosts) {
+	s := newScenario(t, multiGroup(3, 4))
+	for _, h := range slices.Backward(s.hosts) {
 		h.powerOn()
-		w.Run(7 * time.Second)
+		s.Run(7 * time.Second)
 	}
-	w.agree(w.hosts, 60*time.Second)
+	s.agree(s.hosts, 60*time.Second)
 }
 
 // TestBootstrapDoesNotWaitIfAllAnswer checks that a group skips found_wait if all its nodes answer, both for the first
@@ -68,15 +68,11 @@ func TestBootstrapDoesNotWaitIfAllAnswer(t *testing.T) {
 		o := defaults(uint64(c.hosts))
 		o.Hosts, o.Founders, o.Contacts = c.hosts, min(c.hosts, 3), min(c.hosts, 3)
 		o.FoundWait, o.JoinWindow = 10*time.Second, 250*time.Millisecond // These are the daemon's defaults.
-		s := newScenario(t, o)
-		each(s.hosts, (*host).powerOn)
+		s := boot(t, o)
 		s.expectInstanceWithin(c.within, 1)
 		s.hosts[0].command(control.OrderShutdown, 0)
 		s.expect("all nodes have left", func() bool { return s.vacant(s.hosts) })
-		for _, h := range s.hosts {
-			h.killDaemon()
-			h.startDaemon()
-		}
+		restartDaemons(s.hosts...)
 		s.expectInstanceWithin(c.within, 2)
 	}
 }
@@ -89,12 +85,11 @@ func TestGroupsBootstrapWithoutWaiting(t *testing.T) {
 		o := multiGroup(c[0], c[1])
 		o.FoundWait = 10 * time.Second // This is the daemon's default.
 		o.setTiming(10*time.Millisecond, time.Millisecond/2)
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
-		w.agree(w.hosts, time.Minute)
-		t.Logf("%d groups of %d agreed after %v, in epoch %d", c[0], c[1], w.Now, w.hosts[0].daemon.view.Epoch())
-		if w.Now > time.Second {
-			t.Errorf("%d groups of %d agreed after %v, want at most 1s", c[0], c[1], w.Now)
+		s := boot(t, o)
+		s.agree(s.hosts, time.Minute)
+		t.Logf("%d groups of %d agreed after %v, in epoch %d", c[0], c[1], s.Now, s.hosts[0].daemon.view.Epoch())
+		if s.Now > time.Second {
+			t.Errorf("%d groups of %d agreed after %v, want at most 1s", c[0], c[1], s.Now)
 		}
 	}
 }
@@ -113,12 +108,11 @@ func TestFoundersLeadTheirGroups(t *testing.T) {
 	} {
 		o := multiGroup(5, 3)
 		o.Prefer, o.Avoid = c.prefer, c.avoid
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
-		w.agree(w.hosts, 60*time.Second)
+		s := boot(t, o)
+		s.agree(s.hosts, 60*time.Second)
 		for g, name := range c.first {
-			h := w.hostNamed(name)
-			if lead := w.leaderOf(0, uint16(g)); h.reg.Slot != 0 || lead != h {
+			h := s.hostNamed(name)
+			if lead := s.leaderOf(0, uint16(g)); h.reg.Slot != 0 || lead != h {
 				t.Errorf("%s: %s has slot %d of group %d, which is led by %s", c.what, name, h.reg.Slot, g, lead.name)
 			}
 		}
@@ -131,11 +125,11 @@ func TestFirstFounderStartsLast(t *testing.T) {
 	o := multiGroup(3, 4)
 	o.FoundWait, o.AskMost = 10*time.Second, 4*time.Second
 	o.setTiming(10*time.Millisecond, time.Millisecond/2)
-	w := newScenario(t, o)
-	each(w.hosts[1:], (*host).powerOn)
-	w.Run(5 * time.Second)
-	w.hosts[0].powerOn()
-	w.agree(w.hosts, 6*time.Second)
+	s := newScenario(t, o)
+	each(s.hosts[1:], (*host).powerOn)
+	s.Run(5 * time.Second)
+	s.hosts[0].powerOn()
+	s.agree(s.hosts, 6*time.Second)
 }
 
 // maxStartGap is the longest time between the starts of two hosts.
@@ -149,9 +143,9 @@ func TestStaggeredStartsReportStatus(t *testing.T) {
 		o := multiGroup(3, perGroup)
 		o.Seed, o.AskMost = seed, 4*time.Second
 		o.setTiming(time.Second, time.Second/20)
-		w := newScenario(t, o)
+		s := newScenario(t, o)
 		random := rand.New(rand.NewPCG(seed, 2))
-		order := random.Perm(len(w.hosts))
+		order := random.Perm(len(s.hosts))
 		// The first host of each group is a founder. Seed 0 starts the founders last, and seed 1 starts them first.
 		switch seed {
 		case 0:
@@ -160,11 +154,11 @@ func TestStaggeredStartsReportStatus(t *testing.T) {
 			slices.SortFunc(order, func(a, b int) int { return a%perGroup - b%perGroup })
 		}
 		for _, i := range order {
-			w.hosts[i].powerOn()
-			w.Run(time.Minute + time.Duration(random.Int64N(int64(maxStartGap-time.Minute))))
-			w.checkStartStatus()
+			s.hosts[i].powerOn()
+			s.Run(time.Minute + time.Duration(random.Int64N(int64(maxStartGap-time.Minute))))
+			s.checkStartStatus()
 		}
-		if w.failure != nil {
+		if s.failure != nil {
 			t.Fatalf("seed %d, order %v", seed, order)
 		}
 	}

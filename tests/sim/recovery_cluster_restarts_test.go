@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"rollcall/control"
-	"rollcall/tests/world/vms"
 )
 
 // This file checks that the founders restart a cluster that has lost power or its quorum (G8), also with new addresses
@@ -15,8 +14,7 @@ import (
 // TestAllRebooted checks that a cluster starts a new instance when only the founders' disks remember it.
 func TestAllRebooted(t *testing.T) {
 	s := startGroup(t, 5, 3)
-	each(s.hosts, (*host).powerOff)
-	each(s.hosts, (*host).powerOn)
+	powerCycle(s.hosts...)
 	s.expect("all nodes agree on the next instance", func() bool { return s.agreed(s.hosts) && s.ledger.head.instance > 1 })
 }
 
@@ -25,10 +23,7 @@ func TestAllRebooted(t *testing.T) {
 func TestSlowSurvivorsKeepIncarnations(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	founders, rest := s.hosts[:3], s.hosts[3:]
-	var before []uint64
-	for _, h := range rest {
-		before = append(before, h.reg.Incarnation)
-	}
+	before := incarnations(rest)
 	each(founders, (*host).powerOff)
 	s.expectNoDecision(20)
 	for _, h := range founders {
@@ -37,7 +32,7 @@ func TestSlowSurvivorsKeepIncarnations(t *testing.T) {
 			s.clog(slow.id, h.id, time.Second)
 		}
 	}
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("all agree", s.hosts)
 	for i, h := range rest {
 		if h.reg.Incarnation != before[i] || s.ledger.head.instance != 1 {
 			t.Errorf("%s has incarnation %x in instance %d, want %x in instance 1", h.name, h.reg.Incarnation, s.ledger.head.instance, before[i])
@@ -54,22 +49,21 @@ func TestRootRebootedEarly(t *testing.T) {
 		o.Seed += 50 + seed
 		o.setTiming(o.Interval, time.Duration(1+(50+seed)%7)*o.Interval/2)
 		o.Jitter = o.Interval / 10
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
-		w.agree(w.hosts, 60*time.Second)
-		w.Run(time.Duration((50+seed)%16) * w.Interval / 2)
-		root, before := w.leaderOf(1, 0), map[*host]uint64{}
-		for _, h := range w.hosts {
+		s := boot(t, o)
+		s.agree(s.hosts, 60*time.Second)
+		s.Run(time.Duration((50+seed)%16) * s.Interval / 2)
+		root, before := s.leaderOf(1, 0), map[*host]uint64{}
+		for _, h := range s.hosts {
 			before[h] = h.reg.Incarnation
 		}
 		root.powerOff()
-		w.Run(2 * time.Second)
+		s.Run(2 * time.Second)
 		root.powerOn()
-		w.agree(w.hosts, 60*time.Second)
-		if w.leaderOf(1, 0).kernel.Registers[3].Promised.Generation() > 1 {
+		s.agree(s.hosts, 60*time.Second)
+		if s.leaderOf(1, 0).kernel.Registers[3].Promised.Generation() > 1 {
 			again++
 		}
-		for _, h := range w.hosts {
+		for _, h := range s.hosts {
 			if h != root && h.reg.Incarnation != before[h] {
 				t.Errorf("seed %d: %s has a new incarnation", o.Seed, h.name)
 			}
@@ -82,9 +76,7 @@ func TestRootRebootedEarly(t *testing.T) {
 
 // startWithLastingGroups starts four groups of seven, and fails the test if a later epoch lacks one of them.
 func startWithLastingGroups(t *testing.T) scenario {
-	o := multiGroup(4, 7)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(4, 7)))
 	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 		if v := out.View; v != nil && len(v.Top.Below) < 4 && !t.Failed() {
 			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
@@ -112,22 +104,19 @@ func TestRestartWithOutdatedFounder(t *testing.T) {
 	o.setTiming(100*time.Millisecond, time.Millisecond)
 	s := startGroupWith(t, o)
 	founder := s.hosts[0]
-	powerCycle := func(hosts []*host) {
+	outage := func(hosts []*host) {
 		each(hosts, (*host).powerOff)
 		s.Run(time.Second)
 		each(hosts, (*host).powerOn)
 	}
-	s.partition(founder)
-	s.agree(s.except(founder), time.Minute)
-	powerCycle(s.hosts[1:4])
+	s.cutOff(founder)
+	outage(s.hosts[1:4])
 	s.agree(s.except(founder), time.Minute)
 	s.Run(5 * time.Second)
 
 	successor := slices.IndexFunc(s.hosts, func(h *host) bool { return h != founder && h.reg.Slot == founder.reg.Slot })
-	if successor < 0 {
-		t.Fatal("the scenario needs another node in the founder's slot")
-	}
-	powerCycle(s.except(founder, s.hosts[successor]))
+	s.require("another node in the founder's slot", successor >= 0)
+	outage(s.except(founder, s.hosts[successor]))
 	s.partition()
 	if !s.Until(10*time.Minute, func() bool { return s.agreed(s.hosts) }) {
 		t.Errorf("no view after ten minutes; the founders have tried generation %d", founder.record().TriedGeneration)
@@ -145,8 +134,7 @@ func TestRemovedVoterElectsNoLeader(t *testing.T) {
 	n[0].killDaemon()
 	s.partition(n[0], n[1])
 	s.agree(n[2:], time.Second)
-	each(n[1:3], (*host).powerOff)
-	each(n[1:3], (*host).powerOn)
+	powerCycle(n[1:3]...)
 	s.partition()
 	s.agree(n[1:], 2*time.Minute)
 }
@@ -224,7 +212,7 @@ func TestReplacedFounderCountsOnceItHasJoined(t *testing.T) {
 			n[2].powerOff()
 			s.agree(s.except(n[2]), time.Minute)
 			s.vmChecker.Create(n[3].machines, "vc", 1, "")
-			s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
+			s.awaitConfirmation("vc")
 			s.Run(time.Second)
 			n[1].reinstall(keepsPower)
 			s.Run(5 * time.Second)
@@ -255,10 +243,7 @@ func TestReplacedFoundersLearnFromLeader(t *testing.T) {
 // TestFounderThatHasOnlyVotedCounts cuts the power just after the first bootstrap, when the second founder has stored
 // its vote but no view. It has lost nothing, so the cluster must start without the third founder.
 func TestFounderThatHasOnlyVotedCounts(t *testing.T) {
-	o := layout(3)
-	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
+	s := boot(t, withThreeFounders(3))
 	s.until(s.Now+time.Minute, func() bool { return s.hosts[0].record().Instance == 1 && len(s.hosts[1].record().Votes) == 1 })
 	each(s.hosts, (*host).powerOff)
 	if r := s.hosts[1].record(); r.Instance != 0 || len(r.Votes) != 1 {

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,10 +16,9 @@ import (
 func startWithFailedRestart(t *testing.T) (scenario, []*host) {
 	s, n := startSeven(t)
 	s.partition(n[2], n[5], n[6])
-	each(n[:2], (*host).powerOff)
-	each(n[:2], (*host).powerOn)
+	powerCycle(n[:2]...)
 	s.until(s.Now+time.Minute, func() bool {
-		n[4].daemon.inbox = slices.DeleteFunc(n[4].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+		n[4].dropReceived(control.MessagePropose)
 		return n[3].reg.Promised.Generation() == 2
 	})
 	each(n[:2], (*host).powerOff)
@@ -70,20 +68,13 @@ func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
 			}
 			promiser, deaf := others[0], others[1]
 			s.partition(founders[2], others[2], others[3])
+			powerCycle(founders[:2]...)
+			s.until(s.Now+time.Minute, func() bool { return dropProposalsTo(deaf) || seat(promiser).Promised.Generation() == 2 })
+			s.require("a promise", seat(promiser).Promised.Generation() == 2)
 			each(founders[:2], (*host).powerOff)
-			each(founders[:2], (*host).powerOn)
-			dropProposals := func() {
-				deaf.daemon.inbox = slices.DeleteFunc(deaf.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
-			}
-			s.until(s.Now+time.Minute, func() bool { dropProposals(); return seat(promiser).Promised.Generation() == 2 })
-			if seat(promiser).Promised.Generation() != 2 {
-				t.Fatalf("the scenario needs a promise\n%s", s.Describe())
-			}
-			each(founders[:2], (*host).powerOff)
-			s.until(s.Now+20*time.Millisecond, func() bool { dropProposals(); return false })
+			s.until(s.Now+20*time.Millisecond, func() bool { return dropProposalsTo(deaf) })
 			if restartsDaemon {
-				promiser.killDaemon()
-				promiser.startDaemon()
+				restartDaemons(promiser)
 				s.Run(5 * time.Second)
 			}
 			s.partition()
@@ -107,8 +98,7 @@ func TestVoterNamesTheProposerThatItWaitsFor(t *testing.T) {
 	if got := n[3].status().Awaiting; !strings.Contains(got, "n00 to withdraw its restart") {
 		t.Errorf("the voter awaits %q", got)
 	}
-	n[3].killDaemon()
-	n[3].startDaemon()
+	restartDaemons(n[3])
 	s.agree(n[2:], time.Minute)
 }
 
@@ -121,8 +111,7 @@ func TestFoundersWithGroupsOutlastDeadProposer(t *testing.T) {
 		s := startCluster(t, o)
 		n, cut := s.ranked, append(s.hostsIn(3), s.hostsIn(4)...)
 		s.partition(cut...)
-		each(s.except(cut...), (*host).powerOff)
-		each(s.except(cut...), (*host).powerOn)
+		powerCycle(s.except(cut...)...)
 		s.until(s.Now+time.Minute, func() bool { return len(n[1].record().Votes) > 0 })
 		if v := n[1].record().Votes; len(v) != 1 || v[0].Instance != 2 || v[0].Proposer != n[0].name {
 			t.Fatalf("the scenario needs a vote for instance 2 of the first founder: %+v", v)
@@ -146,8 +135,7 @@ func TestVotersRejoinAfterOvertakenRestart(t *testing.T) {
 		n := s.hosts
 		s.partition(n[2], n[4])
 		for _, h := range []*host{n[1], n[3]} {
-			h.powerOff()
-			h.powerOn()
+			powerCycle(h)
 		}
 		n[0].starve(time.Second)
 		s.until(s.Now+time.Minute, func() bool { r := n[0].daemon.writing; return r != nil && len(r.Votes) > 0 })

@@ -17,9 +17,9 @@ import (
 func TestLostFirstRosterIsResent(t *testing.T) {
 	o := multiGroup(5, 2)
 	o.Founders = 5
-	w := newScenario(t, o)
+	s := newScenario(t, o)
 	founded, lost := 0, 0
-	w.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 		for i := range out.Events {
 			if e := &out.Events[i]; e.Kind == control.EventFounded && e.Level == 1 {
 				founded++
@@ -32,14 +32,14 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 			})
 			lost = before - len(out.Messages)
 		}
-		if founded == 1 && w.Epochs == 0 { // A request for a seat would also make the founder send the roster.
+		if founded == 1 && s.Epochs == 0 { // A request for a seat would also make the founder send the roster.
 			out.Messages = slices.DeleteFunc(out.Messages, func(l control.Envelope) bool {
 				return l.Message.Kind == control.MessageJoin && l.Message.Level == 1
 			})
 		}
 	}
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
+	each(s.hosts, (*host).powerOn)
+	s.agree(s.hosts, 60*time.Second)
 	if lost < 2 {
 		t.Fatalf("invalid test setup: only %d messages were dropped, so the founder can decide alone", lost)
 	}
@@ -53,13 +53,11 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 func TestInstanceBeginsAlthoughItsProposerDies(t *testing.T) {
 	for name, afterPowerFailure := range map[string]bool{"first bootstrap": false, "after a power failure": true} {
 		t.Run(name, func(t *testing.T) {
-			s := newScenario(t, realisticGroup(5))
-			each(s.hosts, (*host).powerOn)
+			s := boot(t, realisticGroup(5))
 			if afterPowerFailure {
 				s.agree(s.hosts, time.Minute)
 				s.Run(5 * time.Second)
-				each(s.hosts, (*host).powerOff)
-				each(s.hosts, (*host).powerOn)
+				powerCycle(s.hosts...)
 			}
 			s.awaitFirstRoster()
 			s.ranked[0].powerOff()
@@ -71,8 +69,7 @@ func TestInstanceBeginsAlthoughItsProposerDies(t *testing.T) {
 // TestFirstViewSurvivesLongStall stalls the whole network for 15 s just after the first roster has arrived. No register
 // is lost, so the cluster must not need three times FoundWait to start.
 func TestFirstViewSurvivesLongStall(t *testing.T) {
-	s := newScenario(t, realisticGroup(5))
-	each(s.hosts, (*host).powerOn)
+	s := boot(t, realisticGroup(5))
 	s.awaitFirstRoster()
 	each(s.hosts, func(h *host) { s.isolate(h.id, true) })
 	s.Run(15 * time.Second)
@@ -84,17 +81,13 @@ func TestFirstViewSurvivesLongStall(t *testing.T) {
 // group, and before it knows the decision. The group must be formed again, also if that host is the root.
 func TestGroupFormsAlthoughItsDaemonRestarts(t *testing.T) {
 	for i := range 3 {
-		o := multiGroup(3, 1)
-		o.Kernel = true
-		s := newScenario(t, o)
-		each(s.hosts, (*host).powerOn)
+		s := boot(t, kernelPaced(multiGroup(3, 1)))
 		h := s.hosts[i]
 		joining := func() bool { return h.kernel.Registers[control.SeatAt(0)].State == control.RegisterJoining }
 		if s.until(s.Now+time.Minute, joining); !joining() {
 			t.Fatalf("%s never began to form its group", h.name)
 		}
-		h.killDaemon()
-		h.startDaemon()
+		restartDaemons(h)
 		s.agree(s.hosts, time.Minute)
 	}
 }
@@ -107,8 +100,7 @@ func TestRecoveryIfProposerDiesAfterFirstRoster(t *testing.T) {
 			t.Run(fmt.Sprint(sizes, " shutdown ", shutdown), func(t *testing.T) {
 				o := layout(sizes...)
 				o.Founders, o.Contacts, o.Kernel, o.FoundWait, o.Disk = 3, 3, true, 10*time.Second, 20*time.Millisecond
-				s := newScenario(t, o)
-				each(s.hosts, (*host).powerOn)
+				s := boot(t, o)
 				if shutdown {
 					s.agree(s.hosts, time.Minute)
 					s.Run(5 * time.Second)
@@ -154,8 +146,7 @@ func TestStartingFounderGetsItsSeat(t *testing.T) {
 		t.Run(fmt.Sprint("reboot ", reboot), func(t *testing.T) {
 			s, founder := bootstrapWithoutRoster(t, time.Second, 2, 1)
 			if reboot {
-				founder.powerOff()
-				founder.powerOn()
+				powerCycle(founder)
 			}
 			s.Run(8 * time.Second)
 			if founder.kernel.Registers[control.SeatAt(1)].State != control.RegisterMember {
@@ -204,8 +195,7 @@ func TestRestartWaitsForVoterThatRebooted(t *testing.T) {
 				for _, e := range out.Messages {
 					if e.Message.Kind == control.MessagePropose && h != voter && !rebooted {
 						rebooted = true
-						voter.powerOff()
-						voter.powerOn()
+						powerCycle(voter)
 					}
 				}
 				if m := in.Message; m != nil && m.Kind == control.MessageVote && m.From.Name == voter.name && voted == 0 {

@@ -24,7 +24,7 @@ func TestDeafLeaderStopsHeartbeats(t *testing.T) {
 	s.expect("leadership moves", func() bool { l := s.leader(); return l != nil && l != inbound })
 	s.Run(100 * s.Interval)
 	s.net.heal()
-	s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("all agree again", s.hosts)
 	for _, r := range removals() {
 		if gone := r.gone.Minus(slotsOf(inbound)); !gone.Empty() {
 			t.Errorf("%s were removed", slots(gone))
@@ -37,19 +37,12 @@ func TestDeafLeaderStopsHeartbeats(t *testing.T) {
 // refusals. It must not count them as a quorum, and must stop. Otherwise the one running daemon could never be elected,
 // because members refuse a prepare while they receive heartbeats.
 func TestRefusedLeaderStopsHeartbeats(t *testing.T) {
-	o := defaults(1)
-	o.Kernel = true
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, kernelPaced(defaults(1)))
 	old, removals := s.leader(), s.removals()
 	awake := s.followers(4)[3]
 	majority := s.except(old, awake)
 	old.stopDaemon()
-	for _, h := range majority {
-		for _, other := range []*host{old, awake} {
-			s.cut(h.id, other.id, true)
-			s.cut(other.id, h.id, true)
-		}
-	}
+	s.cutBetween(majority, []*host{old, awake})
 	old.beatToken++ // Cancel the scheduled heartbeat.
 	s.runAfterLastBeat(awake, 3)
 	old.scheduleBeat()
@@ -83,7 +76,7 @@ func TestStaleLeaderIsReplaced(t *testing.T) {
 		s.Run(s.AgentGrace)
 		s.expect("leadership moves", func() bool { l := s.leader(); return l != nil && l != stale })
 		stale.contDaemon()
-		s.expect("all agree again", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("all agree again", s.hosts)
 		if len(removals()) != 0 {
 			t.Errorf("removals %+v", removals())
 		}
@@ -115,7 +108,7 @@ func TestAbsentLeaderIsReplacedOnFailure(t *testing.T) {
 		}
 		lead.contDaemon()
 		lead.startDaemon()
-		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(victim)) })
+		s.expectAgreement("the other nodes agree", s.except(victim))
 		if len(removals()) != 1 {
 			t.Errorf("%s: removals %+v", name, removals())
 		}
@@ -163,7 +156,7 @@ func TestResignedBallotStaysSilent(t *testing.T) {
 		}
 	}
 	each(others, (*host).contDaemon)
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(victim)) })
+	s.expectAgreement("the other nodes agree", s.except(victim))
 	if r := removals(); len(r) != 1 || r[0].gone != gone {
 		t.Errorf("removals %+v", r)
 	}
@@ -197,9 +190,8 @@ func TestBusyNewLeaderKeepsLeadership(t *testing.T) {
 func TestStarvedDaemonsCauseNoElection(t *testing.T) {
 	o := defaults(1)
 	o.Hosts, o.Interval, o.Kernel = 8, time.Millisecond, true
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s := boot(t, o)
+	s.expectAgreement("all agree", s.hosts)
 	elections := s.Elections
 	for range 100 {
 		for _, h := range s.hosts {
@@ -230,34 +222,32 @@ func TestContestedElectionIsRepeated(t *testing.T) {
 func TestStoppedRootIsReplacedOnDemand(t *testing.T) {
 	for _, name := range []string{"member", "leader"} {
 		t.Run(name, func(t *testing.T) {
-			o := multiGroup(5, 4)
-			o.Kernel = true
-			w := startCluster(t, o)
-			root := w.leaderOf(1, 0)
-			victim := w.leaderOf(0, (root.group+3)%5)
+			s := startCluster(t, kernelPaced(multiGroup(5, 4)))
+			root := s.leaderOf(1, 0)
+			victim := s.leaderOf(0, (root.group+3)%5)
 			within := 14.0 // The limit in intervals is the same as after a crash of the root.
 			if name == "member" {
-				victim = w.hostsIn(victim.group)[len(w.hostsIn(victim.group))-1]
+				victim = s.hostsIn(victim.group)[len(s.hostsIn(victim.group))-1]
 			}
-			epochs := w.Epochs
+			epochs := s.Epochs
 			root.stopDaemon()
-			if w.Run(50 * w.Interval); w.Epochs != epochs {
-				t.Errorf("%d epochs were decided although no group had a change to report", w.Epochs-epochs)
+			if s.Run(50 * s.Interval); s.Epochs != epochs {
+				t.Errorf("%d epochs were decided although no group had a change to report", s.Epochs-epochs)
 			}
-			clear(w.ledger.epochs.liveRemoved)
-			at := w.Now
+			clear(s.ledger.epochs.liveRemoved)
+			at := s.Now
 			victim.powerOff()
-			elsewhere := slices.DeleteFunc(w.except(victim), func(h *host) bool { return h.group == root.group })
-			if took := w.awaitRemoval(at, elsewhere); took > within {
+			elsewhere := slices.DeleteFunc(s.except(victim), func(h *host) bool { return h.group == root.group })
+			if took := s.awaitRemoval(at, elsewhere); took > within {
 				t.Errorf("the view arrived after %.1f intervals, want at most %v", took, within)
 			}
-			all := slices.DeleteFunc(w.except(victim), func(h *host) bool { return h == root })
-			if took := w.awaitRemoval(at, all); took > within+18 {
+			all := without(s.except(victim), root)
+			if took := s.awaitRemoval(at, all); took > within+18 {
 				t.Errorf("the view reached the root's group after %.1f intervals, want at most %v", took, within+18)
 			}
-			w.expectNoLiveRemoved("")
+			s.expectNoLiveRemoved("")
 			root.contDaemon()
-			w.agree(w.except(victim), 20*time.Second)
+			s.agree(s.except(victim), 20*time.Second)
 		})
 	}
 }
@@ -270,21 +260,19 @@ func TestFounderCrashesWhileAnotherIsStopped(t *testing.T) {
 			if pair/3 == pair%3 {
 				continue
 			}
-			o := multiGroup(groups, 4)
-			o.Kernel = true
-			w := startCluster(t, o)
-			away, victim := w.leaderOf(0, uint16(pair/3)), w.leaderOf(0, uint16(pair%3))
+			s := startCluster(t, kernelPaced(multiGroup(groups, 4)))
+			away, victim := s.leaderOf(0, uint16(pair/3)), s.leaderOf(0, uint16(pair%3))
 			away.stopDaemon()
-			w.Run(5 * w.Interval)
-			clear(w.ledger.epochs.liveRemoved)
-			at := w.Now
+			s.Run(5 * s.Interval)
+			clear(s.ledger.epochs.liveRemoved)
+			at := s.Now
 			victim.powerOff()
-			all := slices.DeleteFunc(w.except(victim), func(h *host) bool { return h == away })
-			if took := w.awaitRemoval(at, all); took > 28 {
+			all := without(s.except(victim), away)
+			if took := s.awaitRemoval(at, all); took > 28 {
 				t.Errorf("%d groups, leader of group %d stopped, leader of group %d crashed: the view arrived after %.1f intervals",
 					groups, away.group, victim.group, took)
 			}
-			w.expectNoLiveRemoved("%d groups, leader of group %d stopped, leader of group %d crashed: ", groups, away.group, victim.group)
+			s.expectNoLiveRemoved("%d groups, leader of group %d stopped, leader of group %d crashed: ", groups, away.group, victim.group)
 		}
 	}
 }
@@ -295,23 +283,21 @@ func TestGroupOfStoppedRootMakesProgress(t *testing.T) {
 	for groups := 2; groups <= 4; groups++ {
 		for size := 3; size <= 5; size++ {
 			t.Run(fmt.Sprintf("%d groups of %d", groups, size), func(t *testing.T) {
-				o := multiGroup(groups, size)
-				o.Kernel = true
-				w := startCluster(t, o)
-				root := w.leaderOf(w.Top, 0)
-				group := slices.DeleteFunc(w.hostsIn(root.group), func(h *host) bool { return h == root })
+				s := startCluster(t, kernelPaced(multiGroup(groups, size)))
+				root := s.root()
+				group := without(s.hostsIn(root.group), root)
 				victim := group[len(group)-1]
 				root.stopDaemon()
-				w.Run(5 * w.Interval)
-				at := w.Now
+				s.Run(5 * s.Interval)
+				at := s.Now
 				victim.powerOff()
-				if took := w.awaitRemoval(at, w.except(root, victim)); took > 30 {
+				if took := s.awaitRemoval(at, s.except(root, victim)); took > 30 {
 					t.Errorf("the view arrived after %.1f intervals", took)
 				}
-				at = w.Now
+				at = s.Now
 				victim.powerOn()
-				if !w.within(5*time.Second, func() bool { return allShowSize(w.except(root), len(w.hosts)) }) {
-					t.Errorf("the member has not rejoined after %v: %s", w.Now-at, w.Describe())
+				if !s.within(5*time.Second, func() bool { return allShowSize(s.except(root), len(s.hosts)) }) {
+					t.Errorf("the member has not rejoined after %v: %s", s.Now-at, s.Describe())
 				}
 			})
 		}

@@ -14,11 +14,11 @@ import (
 // TestGroupWithoutQuorumIsReformed crashes half of a group, so the survivors have no quorum. The root must re-form the
 // group, and the survivors must keep their incarnations.
 func TestGroupWithoutQuorumIsReformed(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	root := w.leaderOf(1, 0)
-	group := w.hostsIn((root.group + 1) % 3)
+	s := startCluster(t, multiGroup(3, 4))
+	root := s.leaderOf(1, 0)
+	group := s.hostsIn((root.group + 1) % 3)
 	var gone []*host
-	lead := w.leaderOf(0, group[0].group)
+	lead := s.leaderOf(0, group[0].group)
 	gone = append(gone, lead)
 	for _, h := range group {
 		// The replacement of a seat would be one more epoch.
@@ -28,13 +28,13 @@ func TestGroupWithoutQuorumIsReformed(t *testing.T) {
 	}
 	left := slices.DeleteFunc(slices.Clone(group), func(h *host) bool { return slices.Contains(gone, h) })
 	before := incarnations(left)
-	intervals, epochs := w.crash(60*time.Second, gone...)
+	intervals, epochs := s.crash(60*time.Second, gone...)
 	t.Logf("the view reached all nodes after %.2f intervals and %d epochs; live nodes missing from each epoch: %v",
-		intervals, epochs, w.ledger.epochs.liveRemoved)
+		intervals, epochs, s.ledger.epochs.liveRemoved)
 	// The epochs remove the group, admit the node that re-forms it, and add its members. Only the last contains all
 	// survivors.
-	if epochs != 3 || intervals > 50 || len(w.ledger.epochs.liveRemoved) != 2 {
-		t.Errorf("%.2f intervals, %d epochs, live nodes removed %v", intervals, epochs, w.ledger.epochs.liveRemoved)
+	if epochs != 3 || intervals > 50 || len(s.ledger.epochs.liveRemoved) != 2 {
+		t.Errorf("%.2f intervals, %d epochs, live nodes removed %v", intervals, epochs, s.ledger.epochs.liveRemoved)
 	}
 	for i, h := range left {
 		if h.reg.Incarnation != before[i] || h.reg.Promised.Generation() != 2 {
@@ -42,27 +42,27 @@ func TestGroupWithoutQuorumIsReformed(t *testing.T) {
 		}
 	}
 	each(gone, (*host).powerOn)
-	w.agree(w.hosts, 30*time.Second)
+	s.agree(s.hosts, 30*time.Second)
 }
 
 // TestLastSurvivorKeepsIncarnation leaves one node of a group running, so the group loses its quorum. A rebooted node
 // is the first to ask for the group to be re-formed, and the survivor must keep its incarnation in the new generation.
 func TestLastSurvivorKeepsIncarnation(t *testing.T) {
-	w := startCluster(t, multiGroup(3, 4))
-	group := w.leaderOf(1, 0).group + 1
-	members := w.hostsIn(group % 3)
+	s := startCluster(t, multiGroup(3, 4))
+	group := s.leaderOf(1, 0).group + 1
+	members := s.hostsIn(group % 3)
 	last, before := members[1], members[1].reg.Incarnation
 	for _, h := range members {
 		if h != last {
 			h.powerOff()
 		}
 	}
-	w.Run(8 * w.Interval)
+	s.Run(8 * s.Interval)
 	members[3].powerOn()
-	w.Run(time.Second)
+	s.Run(time.Second)
 	members[0].powerOn()
 	members[2].powerOn()
-	w.agree(w.hosts, 60*time.Second)
+	s.agree(s.hosts, 60*time.Second)
 	if last.reg.Incarnation != before {
 		t.Errorf("%s has a new incarnation", last.name)
 	}
@@ -91,12 +91,12 @@ func TestGroupOfClusterWithVMsIsReformedByOneNode(t *testing.T) {
 // TestGroupCutOff checks that an isolated group keeps running without a valid view, and returns with the same
 // incarnations when the network is repaired.
 func TestGroupCutOff(t *testing.T) {
-	w := startCluster(t, multiGroup(4, 3))
-	root := w.leaderOf(1, 0)
-	group := w.hostsIn((root.group + 1) % 4)
+	s := startCluster(t, multiGroup(4, 3))
+	root := s.leaderOf(1, 0)
+	group := s.hostsIn((root.group + 1) % 4)
 	before := incarnations(group)
-	w.partition(group...)
-	w.agree(w.except(group...), 30*time.Second)
+	s.partition(group...)
+	s.agree(s.except(group...), 30*time.Second)
 	for _, h := range group {
 		if h.reg.Valid(h.Clock()) || h.reg.LeaseUntil < h.Clock() {
 			t.Errorf("a node of the isolated group has a valid view or has lost its group's lease: %s", h.describe())
@@ -105,8 +105,8 @@ func TestGroupCutOff(t *testing.T) {
 			t.Errorf("%s does not report that it is isolated", h.name)
 		}
 	}
-	w.net.heal()
-	w.agree(w.hosts, 30*time.Second)
+	s.net.heal()
+	s.agree(s.hosts, 30*time.Second)
 	if after := incarnations(group); !slices.Equal(after, before) {
 		t.Errorf("got incarnations %x, want %x", after, before)
 	}
@@ -117,27 +117,27 @@ func TestGroupCutOff(t *testing.T) {
 // requests to re-form the group, which must continue unchanged.
 func TestYoungGroupIsNotReformedAfterPartition(t *testing.T) {
 	for wait := range time.Duration(16) { // The number of intervals determines which requests are pending.
-		w := newScenario(t, multiGroup(4, 3))
-		group := w.hostsIn(3)
-		others := w.except(group...)
+		s := newScenario(t, multiGroup(4, 3))
+		group := s.hostsIn(3)
+		others := s.except(group...)
 		each(others, (*host).powerOn)
-		w.agree(others, 60*time.Second)
-		w.Run(10 * time.Second)
+		s.agree(others, 60*time.Second)
+		s.Run(10 * time.Second)
 		each(group, (*host).powerOn)
-		w.agree(w.hosts, 30*time.Second)
+		s.agree(s.hosts, 30*time.Second)
 		before := incarnations(group)
-		w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
 			for _, e := range out.Messages {
 				if r := e.Message.Roster; e.Message.Level == 1 && r != nil && r.At(3) != nil && r.At(3).Below.Generation() > 1 {
 					t.Fatalf("%s appoints %s to re-form the group", h.name, r.At(3).Name)
 				}
 			}
 		}
-		w.partition(group...)
-		w.agree(others, 30*time.Second)
-		w.Run(wait * w.Interval)
-		w.net.heal()
-		w.agree(w.hosts, 30*time.Second)
+		s.partition(group...)
+		s.agree(others, 30*time.Second)
+		s.Run(wait * s.Interval)
+		s.net.heal()
+		s.agree(s.hosts, 30*time.Second)
 		for i, h := range group {
 			if h.reg.Incarnation != before[i] || h.reg.Promised.Generation() != 1 {
 				t.Errorf("%s has a new incarnation or generation: %v", h.name, h.reg.Promised)
@@ -151,9 +151,7 @@ func TestYoungGroupIsNotReformedAfterPartition(t *testing.T) {
 func TestReturningGroupShowsNoDeadNode(t *testing.T) {
 	for _, delay := range []time.Duration{0, 5 * time.Second} {
 		t.Run(fmt.Sprint("states lost for ", delay), func(t *testing.T) {
-			o := multiGroup(9, 5)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(multiGroup(9, 5)))
 			group, root, head := s.hostsIn(8), s.leaderOf(1, 0), s.ledger.head
 			rest := without(group, s.leaderOf(0, 8))
 			dead := rest[0].reg.Slot
@@ -202,47 +200,44 @@ func TestReturningGroupShowsNoDeadNode(t *testing.T) {
 // TestBranchLosesOnlyVoter crashes a branch's leader, which holds its only seat. The new leader of the group below must
 // re-form the branch.
 func TestBranchLosesOnlyVoter(t *testing.T) {
-	w := startCluster(t, branches(3))
-	victim := w.leaderOf(1, 1)
+	s := startCluster(t, branches(3))
+	victim := s.leaderOf(1, 1)
 	if victim == nil {
 		t.Fatal("the branch has no leader")
 	}
 	victim.powerOff()
-	w.agree(w.except(victim), 60*time.Second)
+	s.agree(s.except(victim), 60*time.Second)
 	victim.powerOn()
-	w.agree(w.hosts, 60*time.Second)
+	s.agree(s.hosts, 60*time.Second)
 }
 
 // TestWholeBranchReboots crashes the branch that has fewer votes at the top level. It must rejoin, although none of its
 // nodes remembers the generations of its groups.
 func TestWholeBranchReboots(t *testing.T) {
-	w := startCluster(t, branches(4))
-	branch, other := slices.Concat(w.hostsIn(248), w.hostsIn(249)), slices.Concat(w.hostsIn(0), w.hostsIn(1))
+	s := startCluster(t, branches(4))
+	branch, other := slices.Concat(s.hostsIn(248), s.hostsIn(249)), slices.Concat(s.hostsIn(0), s.hostsIn(1))
 	votes := 0
-	for _, h := range w.voters() {
+	for _, h := range s.voters() {
 		if slices.Contains(branch, h) {
 			votes++
 		}
 	}
-	if 2*votes > len(w.voters()) {
+	if 2*votes > len(s.voters()) {
 		branch = other
 	}
-	w.expectRemoval(48, 1, branch...)
+	s.expectRemoval(48, 1, branch...)
 	each(branch, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
+	s.agree(s.hosts, 60*time.Second)
 }
 
 // TestRebootedNodeJoinsGroupWithoutDaemons kills all daemons of a group, and later reboots one member. That member's
 // daemon runs, so it must get a view.
 func TestRebootedNodeJoinsGroupWithoutDaemons(t *testing.T) {
-	o := multiGroup(4, 3)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(4, 3)))
 	group := s.hostsIn(3)
 	each(group, (*host).killDaemon)
 	s.Run(time.Minute)
-	group[2].powerOff()
-	group[2].powerOn()
+	powerCycle(group[2])
 	if !s.Until(3*time.Minute, group[2].hasValidView) {
 		t.Errorf("%s has no view three minutes after its reboot", group[2].name)
 	}
@@ -266,17 +261,14 @@ func TestSeatHoldersJoinGroupWithoutDaemon(t *testing.T) {
 // TestLeaderOfRemovedGroupLeadsAnother removes a group, and adds its host to another group. That host later becomes the
 // leader there, while the root's roster still names it in the slot of the removed group.
 func TestLeaderOfRemovedGroupLeadsAnother(t *testing.T) {
-	o := layout(3, 3, 3, 2, 1)
-	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-	s := startCluster(t, o)
+	s := startCluster(t, withThreeFounders(3, 3, 3, 2, 1))
 	moved := s.hostsIn(4)[0]
 	moved.command(control.OrderLeave, 0)
 	s.agree(s.except(moved), time.Minute)
 	moved.powerOff()
 	moved.group = 3
 	for _, h := range s.except(moved) {
-		h.killDaemon()
-		h.startDaemon()
+		restartDaemons(h)
 		s.Run(time.Second)
 	}
 	moved.powerOn()

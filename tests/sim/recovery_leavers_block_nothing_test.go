@@ -21,7 +21,7 @@ func TestLeave(t *testing.T) {
 		}
 		gone := slotsOf(leaver)
 		leaver.command(control.OrderLeave, 0)
-		s.expect("the other nodes agree", func() bool { return s.agreed(s.except(leaver)) })
+		s.expectAgreement("the other nodes agree", s.except(leaver))
 		if r := removals(); len(r) != 1 || r[0].gone != gone {
 			t.Fatalf("removals %+v, want one of %s", r, slots(gone))
 		}
@@ -30,7 +30,7 @@ func TestLeave(t *testing.T) {
 			t.Errorf("%s has left, but its register is in state %d", leaver.name, leaver.reg.State)
 		}
 		leaver.command(control.OrderJoin, 0)
-		s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+		s.expectAgreement("the node has rejoined", s.hosts)
 	}
 }
 
@@ -58,18 +58,17 @@ func TestAllVotersLeave(t *testing.T) {
 	for seed := range uint64(10) {
 		o := multiGroup(3+int(seed)%3, 3)
 		o.Seed = seed
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
-		w.agree(w.hosts, time.Minute) // Only founders have seats at this point.
+		s := boot(t, o)
+		s.agree(s.hosts, time.Minute) // Only founders have seats at this point.
 		if seed%2 == 1 {
-			w.awaitBalancedSeats()
+			s.awaitBalancedSeats()
 		}
-		leavers := w.voters()
+		leavers := s.voters()
 		command(control.OrderLeave, leavers...)
-		w.agree(w.except(leavers...), 30*time.Second)
+		s.agree(s.except(leavers...), 30*time.Second)
 		command(control.OrderJoin, leavers...)
-		w.agree(w.hosts, 30*time.Second)
-		if i := w.hosts[0].daemon.view.Instance; i != 1 {
+		s.agree(s.hosts, 30*time.Second)
+		if i := s.hosts[0].daemon.view.Instance; i != 1 {
 			t.Errorf("seed %d: the cluster ended and restarted as instance %d", seed, i)
 		}
 	}
@@ -80,11 +79,11 @@ func TestAllNodesLeaveAndRejoin(t *testing.T) {
 	for seed := range uint64(10) {
 		o := multiGroup(2+int(seed)%3, 3)
 		o.Seed = seed
-		w := startCluster(t, o)
-		command(control.OrderLeave, w.hosts...)
-		w.Run(time.Duration(seed) * time.Second)
-		command(control.OrderJoin, w.hosts...)
-		w.agree(w.hosts, 30*time.Second)
+		s := startCluster(t, o)
+		command(control.OrderLeave, s.hosts...)
+		s.Run(time.Duration(seed) * time.Second)
+		command(control.OrderJoin, s.hosts...)
+		s.agree(s.hosts, 30*time.Second)
 	}
 }
 
@@ -94,38 +93,38 @@ func TestAllNodesLeaveAndRejoin(t *testing.T) {
 // other levels.
 func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 	for rounds := range 10 {
-		w := startCluster(t, multiGroup(4, 4))
-		root := w.leaderOf(1, 0)
+		s := startCluster(t, multiGroup(4, 4))
+		root := s.leaderOf(1, 0)
 		var founders, others []*host
-		for _, h := range w.voters() {
+		for _, h := range s.voters() {
 			switch {
 			case h == root:
-			case h.rank < w.Founders:
+			case h.rank < s.Founders:
 				founders = append(founders, h)
 			case h.group == root.group || h.group == 3:
 				others = append(others, h)
 			}
 		}
 		first, leaver := others[0], others[1]
-		w.afterDecision = func(level uint8, p control.Proposal) {
+		s.afterDecision = func(level uint8, p control.Proposal) {
 			if level == 1 && control.Voters(1, p.New).Len() < 7 {
-				w.After(0, func() { each(founders, (*host).powerOff) })
+				s.After(0, func() { each(founders, (*host).powerOff) })
 			}
 		}
 		first.powerOff()
-		w.expect("the founders have crashed", func() bool { return !founders[0].up })
-		w.afterDecision = nil
-		w.Run(time.Duration(rounds) * w.Interval)
+		s.expect("the founders have crashed", func() bool { return !founders[0].up })
+		s.afterDecision = nil
+		s.Run(time.Duration(rounds) * s.Interval)
 		leaver.command(control.OrderLeave, 0)
 		gone := append(founders, first)
 		// The crashes cannot have been detected yet, so the voter is released and too few voters remain.
 		if rounds < 2 {
-			w.Run(5 * time.Second)
+			s.Run(5 * time.Second)
 		} else {
-			w.expect("the crashed nodes are removed", func() bool { return root.daemon.view.Top.Len() <= len(w.except(gone...)) })
+			s.expect("the crashed nodes are removed", func() bool { return root.daemon.view.Top.Len() <= len(s.except(gone...)) })
 		}
 		each(gone, (*host).powerOn)
-		w.agree(w.except(leaver), 12*time.Second)
+		s.agree(s.except(leaver), 12*time.Second)
 	}
 }
 
@@ -140,14 +139,14 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s := startGroupWith(t, o)
 	first := s.leader()
 	first.command(control.OrderLeave, 0)
-	s.expect("another node leads", func() bool { return s.agreed(s.except(first)) })
+	s.expectAgreement("another node leads", s.except(first))
 	first.command(control.OrderJoin, 0)
 	// Its slot is lower than the leader's, so it breaks the tie in a group of these two.
-	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the node has rejoined", s.hosts)
 
 	leader, stays, knows := s.leader(), first, s.hosts[3]
 	knows.powerOff()
-	s.expect("the crashed node is removed", func() bool { return s.agreed(s.except(knows)) })
+	s.expectAgreement("the crashed node is removed", s.except(knows))
 	knows.powerOn()
 	s.Run(2 * s.Interval) // The node has asked to join, but no roster lists it yet.
 	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
@@ -173,7 +172,7 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s.isolate(stays.id, false)
 	s.Run(20 * s.Interval)
 	leader.powerOn() // One founder out of three cannot continue alone.
-	s.expect("the two remaining nodes agree", func() bool { return s.agreed([]*host{leader, stays}) })
+	s.expectAgreement("the two remaining nodes agree", []*host{leader, stays})
 }
 
 // TestLeaverDoesNotWaitForLaterLeavers lets one node after another leave, 300 ms apart. The first one must be out

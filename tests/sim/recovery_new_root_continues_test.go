@@ -19,21 +19,21 @@ func TestRootCrashesBeforeSendingView(t *testing.T) {
 		o := multiGroup(4, 3)
 		o.Kernel = true
 		o.setTiming(interval, 5*time.Millisecond)
-		w := startCluster(t, o)
-		root := w.leaderOf(1, 0)
-		back := w.followerIn((root.group + 1) % 4)
+		s := startCluster(t, o)
+		root := s.leaderOf(1, 0)
+		back := s.followerIn((root.group + 1) % 4)
 		back.powerOff()
-		w.agree(w.except(back), 20*time.Second)
-		clear(w.ledger.epochs.liveRemoved)
-		w.afterDecision = func(level uint8, p control.Proposal) {
+		s.agree(s.except(back), 20*time.Second)
+		clear(s.ledger.epochs.liveRemoved)
+		s.afterDecision = func(level uint8, p control.Proposal) {
 			if level == 1 && root.up {
-				w.After(0, root.powerOff)
+				s.After(0, root.powerOff)
 			}
 		}
 		back.powerOn()
-		w.within(20*time.Second, func() bool { return !root.up })
-		w.agree(w.except(root), 20*time.Second)
-		w.expectNoLiveRemoved("%v: ", interval)
+		s.within(20*time.Second, func() bool { return !root.up })
+		s.agree(s.except(root), 20*time.Second)
+		s.expectNoLiveRemoved("%v: ", interval)
 	}
 }
 
@@ -41,9 +41,7 @@ func TestRootCrashesBeforeSendingView(t *testing.T) {
 // successor wants to remove it, but cannot propose yet. The old root's reply to the prepare then arrives between the
 // successor's step and its command, so the tally refuses that command.
 func TestNewRootSurvivesRefusedFirstCommand(t *testing.T) {
-	o := multiGroup(3, 3)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(3, 3)))
 	var old, bystander *host
 	for _, h := range s.hosts {
 		switch seat := h.kernel.Registers[control.SeatAt(1)]; {
@@ -56,9 +54,7 @@ func TestNewRootSurvivesRefusedFirstCommand(t *testing.T) {
 	}
 	s.leaderOf(1, 0).transferRootTo(old)
 	s.Run(3 * time.Second)
-	if s.leaderOf(1, 0) != old {
-		t.Fatal("the scenario needs a root that leads no group")
-	}
+	s.require("a root that leads no group", s.leaderOf(1, 0) == old)
 
 	head := s.ledger.head
 	bystander.powerOff()
@@ -151,10 +147,7 @@ func (s scenario) makeMemberTheRoot() {
 	h := without(s.voters(), s.ranked[:3]...)[0]
 	if s.leaderOf(0, h.group) == h {
 		next := without(s.hostsIn(h.group), h)[0]
-		s.net.send(h, next, control.Frame{
-			Kind: control.KindHandOver, Cluster: h.reg.Cluster, Instance: h.reg.Instance, Group: h.group,
-			Ballot: h.reg.Promised, From: h.reg.Slot, To: next.reg.Slot,
-		})
+		h.askToLeadGroup(next)
 		s.Run(2 * time.Second)
 	}
 	s.root().transferRootTo(h)
@@ -203,8 +196,7 @@ func (s scenario) failAfterVote(fault string, former *host, otherVoters []*host)
 	case fault == "next root fails" && replaced:
 		next.powerOff()
 	case fault == "top restarts":
-		each(otherVoters, (*host).powerOff)
-		each(otherVoters, (*host).powerOn)
+		powerCycle(otherVoters...)
 		return time.Minute
 	}
 	return 6 * time.Second
@@ -215,9 +207,7 @@ func (s scenario) failAfterVote(fault string, former *host, otherVoters []*host)
 func TestDaemonsStartWithoutDeadGroup(t *testing.T) {
 	for _, down := range []time.Duration{0, time.Second, 5 * time.Second} {
 		t.Run(fmt.Sprint("down for ", down), func(t *testing.T) {
-			o := multiGroup(5, 3)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(multiGroup(5, 3)))
 			dead := s.hostsIn(4)
 			rest := s.except(dead...)
 			each(s.hosts, (*host).killDaemon)
@@ -241,9 +231,7 @@ func TestDaemonsStartWithoutDeadGroup(t *testing.T) {
 func TestLateEpochRemovesNoGroup(t *testing.T) {
 	for _, late := range []time.Duration{time.Second, 3 * time.Second, 5 * time.Second} {
 		t.Run(fmt.Sprint("epoch after ", late), func(t *testing.T) {
-			o := multiGroup(3, 7)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(multiGroup(3, 7)))
 			i := slices.IndexFunc(s.hosts, func(h *host) bool {
 				return h.kernel.Registers[control.SeatAt(1)].State == control.RegisterMember && h.reg.Slot > 1
 			})
@@ -256,8 +244,7 @@ func TestLateEpochRemovesNoGroup(t *testing.T) {
 			victim, group := s.leaderOf(0, root.group), s.hostsIn(root.group)
 			clear(s.ledger.epochs.liveRemoved)
 			each(s.except(root), func(h *host) { h.dropMessages = true })
-			root.killDaemon()
-			root.startDaemon()
+			restartDaemons(root)
 			s.Run(200 * time.Millisecond)
 			victim.powerOff()
 			s.Run(late)
@@ -276,9 +263,7 @@ func TestLateEpochRemovesNoGroup(t *testing.T) {
 // TestRootWithoutWitnessRemovesGroupOfOne crashes one of two hosts that each form a group. No witness remains, but the
 // group has no other member that could be elected.
 func TestRootWithoutWitnessRemovesGroupOfOne(t *testing.T) {
-	o := layout(1, 1)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(layout(1, 1)))
 	s.crash(3*time.Second, s.hosts[1])
 }
 
@@ -312,9 +297,7 @@ func (s scenario) expectValidView(limit time.Duration) {
 func TestStoppedGroupWithNewHolderBlocksNoRoot(t *testing.T) {
 	for _, after := range []time.Duration{2 * time.Second, time.Minute} {
 		t.Run(fmt.Sprint("after ", after), func(t *testing.T) {
-			o := multiGroup(9, 5)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(multiGroup(9, 5)))
 			s.leaderOf(0, 8).powerOff()
 			s.until(s.Now+5*time.Second, func() bool {
 				return slices.ContainsFunc(s.hostsIn(8), func(h *host) bool {
@@ -345,9 +328,7 @@ func (s scenario) replaceLeader(group uint16) *host {
 // TestRootWaitsBrieflyForLoneHolder cuts a new holder off from its group, which cannot elect another leader. A
 // root that does not know the last epoch keeps the other groups waiting only until the holder has released the slot.
 func TestRootWaitsBrieflyForLoneHolder(t *testing.T) {
-	o := multiGroup(9, 5)
-	o.Kernel = true
-	s := startCluster(t, o)
+	s := startCluster(t, kernelPaced(multiGroup(9, 5)))
 	s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
 		if h.group == 8 && in.Registers[control.LeaderAt(1)].State == control.RegisterMember && h.reg.Committed.Members.Len() == 4 {
 			s.afterStep = nil
@@ -371,14 +352,11 @@ func TestStoppedGroupAndSecondFaultBlockNoRoot(t *testing.T) {
 		"leaving group":  func(s scenario) { command(control.OrderLeave, s.hostsIn(7)...) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := multiGroup(9, 3)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(multiGroup(9, 3)))
 			each(s.hostsIn(8), (*host).killDaemon)
 			s.Run(time.Minute)
 			rest := s.except(s.hostsIn(8)...)
-			each(rest, (*host).killDaemon)
-			each(rest, (*host).startDaemon)
+			restartDaemons(rest...)
 			s.Run(2 * time.Second)
 			fault(s)
 			if !s.within(time.Minute, func() bool {

@@ -8,7 +8,6 @@ import (
 
 	"rollcall/control"
 	"rollcall/control/awaiting"
-	"rollcall/tests/world/vms"
 )
 
 // This file checks the cases in which a cluster must wait for an operator. The status must name the remedy, and the
@@ -18,14 +17,14 @@ import (
 // recover" on one node. The old voters that return still have their registers, but they are a minority. None of them
 // may lead, and all nodes must form one cluster again.
 func TestRecoverAfterQuorumLoss(t *testing.T) {
-	w := startCluster(t, multiGroup(5, 2))
-	if w.seats() != 7 {
-		t.Fatalf("%d seats, want 7", w.seats())
+	s := startCluster(t, multiGroup(5, 2))
+	if s.seats() != 7 {
+		t.Fatalf("%d seats, want 7", s.seats())
 	}
-	gone := append(w.hostsIn(1), w.hostsIn(2)...)
+	gone := append(s.hostsIn(1), s.hostsIn(2)...)
 	each(gone, (*host).powerOff)
 	var here, apart []*host
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		switch {
 		case h.group > 2:
 			apart = append(apart, h)
@@ -33,21 +32,21 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 			here = append(here, h)
 		}
 	}
-	w.partition(apart...)
-	seat := control.SeatAt(w.Top)
+	s.partition(apart...)
+	seat := control.SeatAt(s.Top)
 	var at *host // at is the host that gets the command.
 	for _, h := range here {
 		if h.kernel.Registers[seat].State == control.RegisterMember {
 			at = h
 		}
 	}
-	w.Run(10 * time.Second)
-	epochs := w.Epochs
-	w.Run(5 * time.Minute)
-	if w.Epochs != epochs {
+	s.Run(10 * time.Second)
+	epochs := s.Epochs
+	s.Run(5 * time.Minute)
+	if s.Epochs != epochs {
 		t.Fatal("invalid test setup: the cluster made progress without a quorum")
 	}
-	for _, h := range w.hosts {
+	for _, h := range s.hosts {
 		if h.up && h.reg.Valid(h.Clock()) {
 			t.Errorf("%s has a valid view without a quorum", h.name)
 		}
@@ -56,23 +55,23 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 		t.Errorf("%s awaits %q", at.name, awaits)
 	}
 
-	w.afterDecision = func(level uint8, p control.Proposal) {
-		if level == w.Top && p.Ballot.Generation() != 2 {
+	s.afterDecision = func(level uint8, p control.Proposal) {
+		if level == s.Top && p.Ballot.Generation() != 2 {
 			t.Errorf("the top level decided %v/%d after the recovery", p.Ballot, p.Seq)
 		}
 	}
 	at.command(control.OrderRecover, 0)
-	w.agree(here, 20*w.Interval) // The view excludes both the crashed and the partitioned hosts.
-	w.Run(time.Minute)
+	s.agree(here, 20*s.Interval) // The view excludes both the crashed and the partitioned hosts.
+	s.Run(time.Minute)
 	for _, h := range apart {
 		if h.reg.Valid(h.Clock()) {
 			t.Errorf("%s has a valid view although the other side has recovered", h.name)
 		}
 	}
-	w.net.heal()
-	w.agree(w.except(gone...), 60*time.Second)
+	s.net.heal()
+	s.agree(s.except(gone...), 60*time.Second)
 	each(gone, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
+	s.agree(s.hosts, 60*time.Second)
 	if g := at.kernel.Registers[seat].Promised.Generation(); g != 2 {
 		t.Errorf("the top level is in generation %d after one recovery, want 2", g)
 	}
@@ -88,9 +87,7 @@ func TestRecoveryBesidePromisedNode(t *testing.T) {
 // TestSidesMergeAfterMistakenRecovery forces a recovery on a minority whose peers are only cut off. G3 does not hold
 // during the partition, but only one side may continue after it.
 func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
-	o := defaults(1)
-	o.Kernel = true
-	s := startGroupWith(t, o)
+	s := startGroupWith(t, kernelPaced(defaults(1)))
 	n := s.hosts
 	minority, majority := n[:2], n[2:]
 	run := func(d time.Duration) {
@@ -103,9 +100,7 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 	run(5 * time.Second)
 	n[0].command(control.OrderRecover, 0)
 	run(10 * time.Second)
-	if !n[0].hasValidView() || !n[2].hasValidView() {
-		t.Fatalf("the scenario needs two valid views:\n%s", s.Describe())
-	}
+	s.require("two valid views", n[0].hasValidView() && n[2].hasValidView())
 	s.partition()
 	run(time.Minute)
 	if slices.ContainsFunc(majority, func(h *host) bool {
@@ -122,8 +117,7 @@ func TestAbandonBesideSurvivingRegister(t *testing.T) {
 		s, n := startSeven(t)
 		each(n[2:], (*host).powerOff)
 		for _, i := range rebooted {
-			n[i].powerOff()
-			n[i].powerOn()
+			powerCycle(n[i])
 		}
 		s.Run(30 * time.Second)
 		n[0].command(control.OrderAbandon, 1)
@@ -139,7 +133,7 @@ func TestAbandonWithoutAnySeat(t *testing.T) {
 	o.Virtual = true
 	s := startCluster(t, o)
 	s.vmChecker.Create(s.hosts[0].machines, "vc", 3, "")
-	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
+	s.awaitConfirmation("vc")
 	s.awaitVMs(3, s.hosts...)
 	s.Run(3 * time.Second)
 	each(s.voters(), (*host).powerOff)
@@ -165,8 +159,7 @@ func TestCancelVoteOfFounder(t *testing.T) {
 	s, n := startWithBoundFounder(t)
 	n[1].command(control.OrderRecover, 0)
 	s.agree(s.except(n[0], n[2]), time.Minute)
-	each(n[1:], (*host).powerOff)
-	each(n[1:], (*host).powerOn)
+	powerCycle(n[1:]...)
 	s.agree(n[1:], time.Minute)
 }
 
@@ -180,11 +173,10 @@ func TestVoteOfFounderWithGroupsIsShown(t *testing.T) {
 	f := s.ranked[:3]
 	seats := slices.DeleteFunc(s.voters(), func(h *host) bool { return slices.Contains(f, h) })
 	s.partition(f[2], seats[0], seats[1])
-	each(f[:2], (*host).powerOff)
-	each(f[:2], (*host).powerOn)
+	powerCycle(f[:2]...)
 	s.until(s.Now+time.Minute, func() bool {
 		for _, h := range seats {
-			h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+			h.dropReceived(control.MessagePropose)
 		}
 		return len(f[1].record().Votes) > 0
 	})
@@ -219,9 +211,7 @@ func TestBlankFounderNamesTheWayOut(t *testing.T) {
 // an operator has abandoned the instance.
 func TestMissedShutdownNamesTheWayOut(t *testing.T) {
 	for _, sizes := range [][]int{{7}, {4, 4, 4}} {
-		o := layout(sizes...)
-		o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-		s := startCluster(t, o)
+		s := startCluster(t, withThreeFounders(sizes...))
 		founders := s.ranked[:3]
 		founders[1].killDaemon()
 		s.Run(5 * time.Second)
@@ -230,7 +220,7 @@ func TestMissedShutdownNamesTheWayOut(t *testing.T) {
 		each(s.ranked[3:], (*host).powerOff)
 		founders[1].startDaemon()
 		s.Run(time.Second)
-		each(founders, func(h *host) { h.command(control.OrderJoin, 0) })
+		command(control.OrderJoin, founders...)
 		s.Run(RecoveryTime)
 		if status := founders[0].status(); status.AwaitingCode != awaiting.InstanceNotOver {
 			t.Errorf("%v: a founder awaits %s: %s", sizes, status.AwaitingCode, status.Awaiting)
@@ -245,8 +235,7 @@ func TestMissedShutdownNamesTheWayOut(t *testing.T) {
 func TestLastFounderLeavesDuringRestart(t *testing.T) {
 	s := startGroup(t, 5, 1)
 	founder, rebooted, survivor := s.ranked[0], s.ranked[:3], s.ranked[4]
-	each(rebooted, (*host).powerOff)
-	each(rebooted, (*host).powerOn)
+	powerCycle(rebooted...)
 	each(s.ranked[1:3], func(h *host) { s.isolate(h.id, true) })
 	s.until(s.Now+time.Minute, func() bool { return survivor.reg.Promised.Generation() > 1 })
 	founder.command(control.OrderLeave, 0)

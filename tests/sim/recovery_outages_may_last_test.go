@@ -39,9 +39,7 @@ func TestOutageOfRailsUsesNoGeneration(t *testing.T) {
 // probes. They may collide once, but not with every attempt, although a slow disk hides a proposal for a while.
 func TestFoundersWithoutFramesTakeTurns(t *testing.T) {
 	for _, write := range []time.Duration{time.Millisecond, 3 * time.Second, 9 * time.Second} {
-		o := layout(1, 1, 1)
-		o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-		s := startCluster(t, o)
+		s := startCluster(t, withThreeFounders(1, 1, 1))
 		s.Disk = write
 		s.hosts[0].powerOff()
 		s.dropFrames(s.hosts, false)
@@ -61,8 +59,7 @@ func TestFoundersAgreeOnTheirTurns(t *testing.T) {
 	o.Seed, o.Founders, o.Contacts, o.Kernel, o.FoundWait = 11, 5, 5, true, 10*time.Second
 	s := startCluster(t, o)
 	s.ranked[0].powerOff()
-	s.ranked[4].powerOff()
-	s.ranked[4].powerOn()
+	powerCycle(s.ranked[4])
 	s.dropFrames(s.hosts, false)
 	s.Run(11 * time.Second)
 	s.net.heal()
@@ -110,9 +107,7 @@ func TestGroupReturnsAfterLongOutageOfRails(t *testing.T) {
 // while its RPCs work.
 func TestBootstrapWithoutFramesOfFirstFounder(t *testing.T) {
 	for _, sizes := range [][]int{{7}, {3, 3, 3}} {
-		o := layout(sizes...)
-		o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-		s := newScenario(t, o)
+		s := newScenario(t, withThreeFounders(sizes...))
 		s.dropFrames(s.ranked[:1], false)
 		each(s.hosts, (*host).powerOn)
 		s.agree(s.except(s.ranked[0]), RecoveryTime)
@@ -151,16 +146,13 @@ func TestRestartWithoutFramesOfFirstFounders(t *testing.T) {
 // the two other members reboots, so the group loses its quorum. The former leader is the root's first choice for
 // re-forming it, and keeps asking.
 func TestGroupIsReformedWithoutFramesOfItsLeader(t *testing.T) {
-	o := layout(3, 3, 3, 3)
-	o.Founders, o.Contacts, o.Kernel, o.FoundWait = 3, 3, true, 10*time.Second
-	s := startCluster(t, o)
+	s := startCluster(t, withThreeFounders(3, 3, 3, 3))
 	bad := s.leaderOf(0, 3)
 	for _, h := range s.except(bad) {
 		s.net.link(0, bad.id, h.id).loss = 1
 	}
 	rebooted := without(s.hostsIn(3), bad)[1]
-	rebooted.powerOff()
-	rebooted.powerOn()
+	powerCycle(rebooted)
 	s.agree(s.except(bad), RecoveryTime)
 }
 
@@ -210,8 +202,7 @@ func TestFlappingGroupSavesItsGenerations(t *testing.T) {
 	s.awaitVMs(1, s.hosts...)
 	flapping, returns := s.hosts[3], 0
 	for ; returns < 1000; returns++ {
-		s.partition(flapping)
-		s.agree(s.except(flapping), time.Minute)
+		s.cutOff(flapping)
 		s.partition()
 		if !s.Until(time.Minute, func() bool { return s.agreed(s.hosts) }) {
 			break

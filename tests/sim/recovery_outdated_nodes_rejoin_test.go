@@ -19,7 +19,7 @@ func TestContactFindsNextInstance(t *testing.T) {
 	s := newScenario(t, o)
 	founder, contact, member, late := s.hosts[0], s.hosts[1], s.hosts[2], s.hosts[3]
 	each(s.except(late), (*host).powerOn)
-	s.expect("three nodes agree", func() bool { return s.agreed(s.except(late)) })
+	s.expectAgreement("three nodes agree", s.except(late))
 	s.isolate(contact.id, true)
 	two := []*host{founder, member}
 	each(two, (*host).powerOff) // These are a majority of the voters, so the instance ends.
@@ -27,15 +27,15 @@ func TestContactFindsNextInstance(t *testing.T) {
 	each(two, (*host).powerOn)
 	s.expect("two nodes agree on the next instance", func() bool { return s.agreed(two) && s.ledger.head.instance == 2 })
 	late.powerOn()
-	s.expect("the last node has joined", func() bool { return s.agreed(append(two, late)) })
+	s.expectAgreement("the last node has joined", append(two, late))
 	for _, h := range two {
 		h.command(control.OrderLeave, 0)
 	}
-	s.expect("one node remains", func() bool { return s.agreed([]*host{late}) })
+	s.expectAgreement("one node remains", []*host{late})
 	each(two, (*host).powerOff)
 	s.isolate(contact.id, false)
 	founder.powerOn()
-	s.expect("the nodes form one group again", func() bool { return s.agreed([]*host{founder, contact, late}) })
+	s.expectAgreement("the nodes form one group again", []*host{founder, contact, late})
 }
 
 // TestRegisterOfEndedInstanceIsDiscarded cuts a founder off while the others lose power, begin instance 2 and lose
@@ -43,18 +43,15 @@ func TestContactFindsNextInstance(t *testing.T) {
 func TestRegisterOfEndedInstanceIsDiscarded(t *testing.T) {
 	for _, o := range []Options{defaults(1), layout(1, 1, 1)} {
 		o.Hosts, o.Kernel = 3, true
-		s := newScenario(t, o)
-		each(s.hosts, (*host).powerOn)
+		s := boot(t, o)
 		s.agree(s.hosts, time.Minute)
 		s.Run(5 * time.Second)
 		others := s.hosts[1:]
 		s.partition(s.hosts[0])
-		each(others, (*host).powerOff)
-		each(others, (*host).powerOn)
+		powerCycle(others...)
 		s.agree(others, time.Minute)
 		s.Run(5 * time.Second)
-		each(others, (*host).powerOff)
-		each(others, (*host).powerOn)
+		powerCycle(others...)
 		s.partition()
 		s.agree(s.hosts, time.Minute)
 	}
@@ -71,8 +68,7 @@ func TestLeaderOfEndedInstanceRejoins(t *testing.T) {
 	founder.command(control.OrderLeave, 0)
 	s.until(s.Now+time.Minute, func() bool { return old.reg.Committed.Members.Len() == 1 })
 	s.partition(old)
-	founder.powerOff()
-	founder.powerOn()
+	powerCycle(founder)
 	founder.command(control.OrderJoin, 0)
 	s.until(s.Now+time.Minute, founder.hasValidView)
 	s.Run(2 * time.Second)
@@ -95,8 +91,7 @@ func TestOutdatedFounderRemovesNoLeader(t *testing.T) {
 	each(n[:3], (*host).powerOn)
 	s.agree(n[:3], time.Minute)
 	s.Run(time.Second)
-	each(n[:2], (*host).powerOff)
-	each(n[:2], (*host).powerOn)
+	powerCycle(n[:2]...)
 	s.agree(n[:3], time.Minute)
 	s.Run(time.Second)
 	if r := n[2].record(); r.Instance != 1 || r.Generation != 2 {
@@ -123,9 +118,7 @@ func TestOutdatedFounderRemovesNoLeader(t *testing.T) {
 // TestSurvivorJoinsReplacedFounders replaces the disks of all founders while the only other member is cut off. The
 // founders use the same instance number again, with lower epochs than the survivor knows.
 func TestSurvivorJoinsReplacedFounders(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk = 5, true, time.Millisecond
-	s := newScenario(t, o)
+	s := newScenario(t, groupWithDisks(5))
 	n := s.hosts
 	each(n, (*host).powerOn)
 	s.agree(n, time.Minute)
@@ -143,9 +136,7 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 		h.powerOn()
 	}
 	s.Run(30 * time.Second)
-	if !n[0].hasValidView() || n[0].reg.Instance != n[4].reg.Instance {
-		t.Fatalf("the scenario needs a repeated instance:\n%s", s.Describe())
-	}
+	s.require("a repeated instance", n[0].hasValidView() && n[0].reg.Instance == n[4].reg.Instance)
 	s.partition()
 	if s.Run(2 * time.Minute); !n[4].hasValidView() {
 		t.Errorf("the survivor has not joined:\n%s", s.Describe())
@@ -157,8 +148,7 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 func TestOutdatedFounderEndsNoRunningGroups(t *testing.T) {
 	o := multiGroup(3, 4)
 	s := startCluster(t, o)
-	each(s.hosts, (*host).powerOff)
-	each(s.hosts, (*host).powerOn)
+	powerCycle(s.hosts...)
 	s.agree(s.hosts, time.Minute)
 	s.Run(3 * time.Second)
 	founder := s.hostsIn(2)[0]

@@ -14,13 +14,12 @@ import (
 // TestYoungClusterSurvivesLossOfFounders crashes all founders, including the root, a second after bootstrap. Other
 // nodes must have seats by then, so that the cluster continues.
 func TestYoungClusterSurvivesLossOfFounders(t *testing.T) {
-	w := newScenario(t, multiGroup(4, 4))
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
-	w.Run(time.Second)
-	gone := w.ranked[:w.Founders]
+	s := boot(t, multiGroup(4, 4))
+	s.agree(s.hosts, 60*time.Second)
+	s.Run(time.Second)
+	gone := s.ranked[:s.Founders]
 	each(gone, (*host).powerOff)
-	w.agree(w.except(gone...), 5*time.Second)
+	s.agree(s.except(gone...), 5*time.Second)
 }
 
 // TestClusterSurvivesAnyThreeCrashes crashes three random voters, or a whole group, simultaneously. The other nodes
@@ -30,58 +29,58 @@ func TestClusterSurvivesAnyThreeCrashes(t *testing.T) {
 	for seed := range uint64(12) {
 		o := multiGroup(2+int(seed)%4, 5)
 		o.Seed = seed
-		w := startCluster(t, o)
-		w.awaitBalancedSeats()
-		w.Run(time.Second)
+		s := startCluster(t, o)
+		s.awaitBalancedSeats()
+		s.Run(time.Second)
 		var gone []*host
 		if seed%3 == 2 && len(o.Groups) > 2 {
-			gone = w.hostsIn(o.Groups[w.rng.IntN(len(o.Groups))])
+			gone = s.hostsIn(o.Groups[s.rng.IntN(len(o.Groups))])
 		} else {
-			for _, i := range w.rng.Perm(len(w.voters()))[:3] {
-				gone = append(gone, w.voters()[i])
+			for _, i := range s.rng.Perm(len(s.voters()))[:3] {
+				gone = append(gone, s.voters()[i])
 			}
 		}
 		each(gone, (*host).powerOff)
-		w.agree(w.except(gone...), 20*time.Second) // Some groups must be re-formed.
+		s.agree(s.except(gone...), 20*time.Second) // Some groups must be re-formed.
 	}
 }
 
 // TestReturningFounderRegainsSeat checks that a founder regains its seat when it returns, and that the voter which
 // gives up a seat for it stays in every view.
 func TestReturningFounderRegainsSeat(t *testing.T) {
-	w := startCluster(t, multiGroup(5, 3))
-	w.awaitBalancedSeats()
-	root := w.leaderOf(w.Top, 0)
-	founder := w.ranked[:w.Founders][0]
+	s := startCluster(t, multiGroup(5, 3))
+	s.awaitBalancedSeats()
+	root := s.root()
+	founder := s.ranked[:s.Founders][0]
 	if founder == root {
-		founder = w.ranked[:w.Founders][1]
+		founder = s.ranked[:s.Founders][1]
 	}
 	founder.powerOff()
-	w.agree(w.except(founder), 20*time.Second)
-	w.awaitBalancedSeats()
-	clear(w.ledger.epochs.liveRemoved)
+	s.agree(s.except(founder), 20*time.Second)
+	s.awaitBalancedSeats()
+	clear(s.ledger.epochs.liveRemoved)
 	founder.powerOn()
-	w.agree(w.hosts, 20*time.Second)
-	w.Until(10*time.Second, func() bool { return slices.Contains(w.voters(), founder) && len(w.voters()) == 7 })
-	w.awaitBalancedSeats()
-	if !slices.Contains(w.voters(), founder) {
+	s.agree(s.hosts, 20*time.Second)
+	s.Until(10*time.Second, func() bool { return slices.Contains(s.voters(), founder) && len(s.voters()) == 7 })
+	s.awaitBalancedSeats()
+	if !slices.Contains(s.voters(), founder) {
 		t.Errorf("%s has no seat", founder.name)
 	}
-	w.expectNoLiveRemoved("")
+	s.expectNoLiveRemoved("")
 }
 
 // TestRebootedGroupRegainsSeats checks that a group which rebooted as a whole gets its share of seats again, although
 // rosters still list the old seats of its nodes.
 func TestRebootedGroupRegainsSeats(t *testing.T) {
 	for _, group := range []uint16{0, 1, 2} {
-		w := startCluster(t, multiGroup(3, 3))
-		w.awaitBalancedSeats()
-		gone := w.hostsIn(group)
+		s := startCluster(t, multiGroup(3, 3))
+		s.awaitBalancedSeats()
+		gone := s.hostsIn(group)
 		each(gone, (*host).powerOff)
-		w.agree(w.except(gone...), 30*time.Second)
+		s.agree(s.except(gone...), 30*time.Second)
 		each(gone, (*host).powerOn)
-		w.agree(w.hosts, 30*time.Second)
-		w.awaitBalancedSeats()
+		s.agree(s.hosts, 30*time.Second)
+		s.awaitBalancedSeats()
 	}
 }
 
@@ -92,23 +91,22 @@ func TestPreferredLeaderGetsSeatFirst(t *testing.T) {
 	o := multiGroup(control.SeatsWanted+2, 2)
 	preferred := "g8n1"
 	o.Prefer = []string{preferred}
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
-	if !w.Until(60*time.Second, func() bool { return len(w.voters()) == control.SeatsWanted }) {
-		t.Fatalf("some seats are not filled:\n%s", w.Describe())
+	s := boot(t, o)
+	s.agree(s.hosts, 60*time.Second)
+	if !s.Until(60*time.Second, func() bool { return len(s.voters()) == control.SeatsWanted }) {
+		t.Fatalf("some seats are not filled:\n%s", s.Describe())
 	}
 	leads := func(level uint8, group uint16) bool {
-		h := w.leaderOf(level, group)
+		h := s.leaderOf(level, group)
 		return h != nil && h.name == preferred
 	}
-	if !slices.ContainsFunc(w.voters(), func(h *host) bool { return h.name == preferred }) {
-		t.Errorf("%s has no seat:\n%s", preferred, w.Describe())
+	if !slices.ContainsFunc(s.voters(), func(h *host) bool { return h.name == preferred }) {
+		t.Errorf("%s has no seat:\n%s", preferred, s.Describe())
 	}
-	if !w.within(60*time.Second, func() bool { return leads(0, 8) && leads(1, 0) }) {
-		t.Errorf("%s does not lead its group and the cluster:\n%s", preferred, w.Describe())
+	if !s.within(60*time.Second, func() bool { return leads(0, 8) && leads(1, 0) }) {
+		t.Errorf("%s does not lead its group and the cluster:\n%s", preferred, s.Describe())
 	}
-	w.agree(w.hosts, 10*time.Second)
+	s.agree(s.hosts, 10*time.Second)
 }
 
 // TestAvoidedLeadersStepDown configures the founders, which lead at first, as nodes to avoid. Other nodes must soon
@@ -116,25 +114,24 @@ func TestPreferredLeaderGetsSeatFirst(t *testing.T) {
 func TestAvoidedLeadersStepDown(t *testing.T) {
 	o := multiGroup(5, 3)
 	o.Avoid = []string{"g0n0", "g1n0", "g2n0"}
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
+	s := boot(t, o)
+	s.agree(s.hosts, 60*time.Second)
 	avoided := func(h *host) bool { return h == nil || slices.Contains(o.Avoid, h.name) }
-	if !avoided(w.leaderOf(1, 0)) {
+	if !avoided(s.leaderOf(1, 0)) {
 		t.Fatal("invalid test setup: the first root is not a founder")
 	}
-	yielded := w.within(60*time.Second, func() bool {
+	yielded := s.within(60*time.Second, func() bool {
 		for g := range o.Groups {
-			if avoided(w.leaderOf(0, uint16(g))) {
+			if avoided(s.leaderOf(0, uint16(g))) {
 				return false
 			}
 		}
-		return !avoided(w.leaderOf(1, 0))
+		return !avoided(s.leaderOf(1, 0))
 	})
 	if !yielded {
-		t.Errorf("avoided nodes still lead:\n%s", w.Describe())
+		t.Errorf("avoided nodes still lead:\n%s", s.Describe())
 	}
-	w.agree(w.hosts, 10*time.Second)
+	s.agree(s.hosts, 10*time.Second)
 }
 
 // TestDegradedLeaderStepsDown marks a preferred root as degraded. Other nodes must soon lead its group and the cluster,
@@ -142,25 +139,24 @@ func TestAvoidedLeadersStepDown(t *testing.T) {
 func TestDegradedLeaderStepsDown(t *testing.T) {
 	o := multiGroup(3, 3)
 	o.Prefer = []string{"g0n0"}
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
-	sick := w.hosts[0]
+	s := boot(t, o)
+	s.agree(s.hosts, 60*time.Second)
+	sick := s.hosts[0]
 	incarnation := sick.reg.Incarnation
 	await := func(leads bool, degraded ...string) {
 		t.Helper()
-		for _, h := range w.hosts {
+		for _, h := range s.hosts {
 			h.daemon.Demote(degraded)
 			h.daemon.stepRequested = true
 			h.scheduleStep()
 		}
-		if !w.within(90*time.Second, func() bool {
-			group, root := w.leaderOf(0, 0), w.leaderOf(1, 0)
+		if !s.within(90*time.Second, func() bool {
+			group, root := s.leaderOf(0, 0), s.leaderOf(1, 0)
 			return group != nil && root != nil && (group == sick) == leads && (root == sick) == leads
 		}) {
-			t.Fatalf("degraded nodes %v: want %s to lead: %v\n%s", degraded, sick.name, leads, w.Describe())
+			t.Fatalf("degraded nodes %v: want %s to lead: %v\n%s", degraded, sick.name, leads, s.Describe())
 		}
-		w.agree(w.hosts, 10*time.Second)
+		s.agree(s.hosts, 10*time.Second)
 	}
 	await(true)
 	await(false, sick.name)

@@ -35,7 +35,7 @@ func TestSlowDisk(t *testing.T) {
 	victims[0].powerOn()
 	s.expect("the leader is recording the join", func() bool { return s.leader().daemon.writing != nil })
 	crash(victims[2])
-	s.expect("the other nodes agree", func() bool { return s.agreed(s.except(victims[1], victims[2])) })
+	s.expectAgreement("the other nodes agree", s.except(victims[1], victims[2]))
 	if s.Elections != elections {
 		t.Errorf("leadership moved %d times", s.Elections-elections)
 	}
@@ -129,8 +129,7 @@ func TestProposalOutlastsWritesOfItsVoters(t *testing.T) {
 	s.Run(4600 * time.Millisecond)
 	late.powerOn()
 	s.Run(10 * time.Second)
-	proposer.killDaemon()
-	proposer.startDaemon()
+	restartDaemons(proposer)
 	s.expectRecoveryByInstance(2)
 }
 
@@ -146,8 +145,7 @@ func TestSlowFoundersStopCompeting(t *testing.T) {
 		s.After(ms*time.Millisecond, s.hosts[i].powerOn)
 	}
 	s.Run(10400 * time.Millisecond)
-	s.hosts[0].killDaemon()
-	s.hosts[0].startDaemon()
+	restartDaemons(s.hosts[0])
 	s.expectRecoveryByInstance(3)
 }
 

@@ -82,16 +82,23 @@ func TestPreferredLeaderWithoutRouteStaysReplaced(t *testing.T) {
 	s.expectNoLiveRemoved("")
 }
 
+// expectReturnWithoutRoute ends the outage of a group but leaves its leader without a route. The given member must get
+// a valid view.
+func (s scenario) expectReturnWithoutRoute(leader, member *host) {
+	s.t.Helper()
+	s.partition()
+	s.cutFromOtherGroups(leader)
+	if !s.within(30*time.Second, member.hasValidView) {
+		s.t.Error("a healthy member has no valid view 30 s after the outage")
+	}
+}
+
 // TestGroupReturnsUnderLeaderWithoutRoute ends an outage of a group, except that its leader still lacks a route.
 func TestGroupReturnsUnderLeaderWithoutRoute(t *testing.T) {
 	s, group := startWithSeatlessGroup(t)
 	s.partition(group...)
 	s.Run(20 * time.Second)
-	s.partition()
-	s.cutFromOtherGroups(group[0])
-	if !s.within(30*time.Second, group[4].hasValidView) {
-		t.Error("a healthy member has no valid view 30 s after the outage")
-	}
+	s.expectReturnWithoutRoute(group[0], group[4])
 }
 
 // TestSuccessorLosesItsRouteToo takes the route from a leader, restores it, and then takes it from the successor.
@@ -117,11 +124,7 @@ func TestGroupReturnsUnderSuccessorWithoutRoute(t *testing.T) {
 	s.Run(time.Minute)
 	s.partition(group...)
 	s.Run(20 * time.Second)
-	s.partition()
-	s.cutFromOtherGroups(s.leaderOf(0, group[0].group))
-	if !s.within(30*time.Second, group[4].hasValidView) {
-		t.Error("a healthy member has no valid view 30 s after the outage")
-	}
+	s.expectReturnWithoutRoute(s.leaderOf(0, group[0].group), group[4])
 }
 
 // TestGroupReturnsIfItsQuorumLacksRoutes takes the routes from a quorum of a group, including its leader. The root
@@ -166,11 +169,7 @@ func TestGroupReturnsToNewRootUnderLeaderWithoutRoute(t *testing.T) {
 	s.Run(10 * time.Second)
 	s.leaderOf(1, 0).powerOff()
 	s.Run(10 * time.Second)
-	s.partition()
-	s.cutFromOtherGroups(group[0])
-	if !s.within(30*time.Second, group[4].hasValidView) {
-		t.Error("a healthy member has no valid view 30 s after the outage")
-	}
+	s.expectReturnWithoutRoute(group[0], group[4])
 }
 
 // TestGroupReturnsDespiteSecondFault ends the outage of a group while another fault begins. The group must return
@@ -239,9 +238,7 @@ func TestGroupReturnsDespiteSecondFault(t *testing.T) {
 func TestChangedGroupReturnsWithoutLeaderRoute(t *testing.T) {
 	for _, change := range []string{"grown", "shrunk"} {
 		t.Run(change, func(t *testing.T) {
-			o := layout(2, 2, 2, 2, 2, 2, 2, 7)
-			o.Kernel = true
-			s := startCluster(t, o)
+			s := startCluster(t, kernelPaced(layout(2, 2, 2, 2, 2, 2, 2, 7)))
 			group, leader := s.hostsIn(7), s.leaderOf(0, 7)
 			rest := without(group, leader)
 			crash := func(h *host) {
@@ -315,8 +312,7 @@ func TestReturningLeaderLosesRouteAfterReply(t *testing.T) {
 					if s.Run(5 * time.Second); restart { // The root forgets the group's addresses.
 						voters := without(s.voters(), group...)
 						for _, h := range voters {
-							h.killDaemon()
-							h.startDaemon()
+							restartDaemons(h)
 							s.Run(time.Second)
 						}
 					}

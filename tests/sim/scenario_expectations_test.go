@@ -29,6 +29,20 @@ func (s scenario) expect(what string, holds func() bool) {
 	}
 }
 
+// require ends the test if the scenario has not reached the state that it is meant to test.
+func (s scenario) require(what string, holds bool) {
+	s.t.Helper()
+	if !holds {
+		s.t.Fatalf("the scenario needs %s\n%s", what, s.Describe())
+	}
+}
+
+// expectAgreement is like expect, with the condition that the hosts share a valid view of exactly themselves.
+func (s scenario) expectAgreement(what string, hosts []*host) {
+	s.t.Helper()
+	s.expect(what, func() bool { return s.agreed(hosts) })
+}
+
 // agree waits until the hosts share one valid view that contains exactly these hosts.
 func (s scenario) agree(hosts []*host, within time.Duration) {
 	s.t.Helper()
@@ -82,6 +96,14 @@ func (s scenario) expectNoLiveRemoved(format string, args ...any) {
 	s.t.Helper()
 	if all := s.ledger.epochs.liveRemoved; len(all) > 0 {
 		s.t.Errorf(format+"live nodes were removed (count by epoch): %v", append(args, all)...)
+	}
+}
+
+// expectOtherIncarnation fails the test if a host that has rejoined has the incarnation that was removed.
+func (s scenario) expectOtherIncarnation(h *host, removed uint64) {
+	s.t.Helper()
+	if h.reg.Incarnation == removed {
+		s.t.Errorf("G4: the removed incarnation of %s is a member again", h.name)
 	}
 }
 
@@ -158,7 +180,7 @@ func (s scenario) messagesDuring(do func()) (all []sentMessage) {
 func (s scenario) expectInstanceWithin(most time.Duration, instance uint32) {
 	s.t.Helper()
 	began := s.Now
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("all agree", s.hosts)
 	took, got := s.Now-began, s.ledger.head.instance
 	s.t.Logf("%d hosts agreed after %v on instance %d", len(s.hosts), took, got)
 	if took > most || got != instance {

@@ -17,6 +17,29 @@ func command(o control.Order, hosts ...*host) {
 	}
 }
 
+// powerCycle powers all the hosts off, and then on again.
+func powerCycle(hosts ...*host) {
+	each(hosts, (*host).powerOff)
+	each(hosts, (*host).powerOn)
+}
+
+// restartDaemons kills the daemons of all the hosts, and then starts them again.
+func restartDaemons(hosts ...*host) {
+	each(hosts, (*host).killDaemon)
+	each(hosts, (*host).startDaemon)
+}
+
+// inject passes messages to the host's daemon, regardless of the state of the network.
+func (h *host) inject(messages ...*control.Message) {
+	h.daemon.inbox = append(h.daemon.inbox, messages...)
+	h.scheduleStep()
+}
+
+// dropReceived discards the messages of one kind that the host's daemon has yet to read.
+func (h *host) dropReceived(kind control.MessageKind) {
+	h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == kind })
+}
+
 // crash powers off the hosts simultaneously and waits for the epoch without them. It returns the number of intervals
 // and of epochs that this took.
 func (s scenario) crash(within time.Duration, gone ...*host) (intervals float64, epochs int) {
@@ -47,6 +70,13 @@ func (s scenario) cutBoth(a, b *host) {
 	s.cut(b.id, a.id, true)
 }
 
+// cutBetween cuts all links between two sets of hosts, and leaves the other links as they are.
+func (s scenario) cutBetween(these, those []*host) {
+	for _, a := range these {
+		each(those, func(b *host) { s.cutBoth(a, b) })
+	}
+}
+
 // stallLinks stalls the links of some hosts, starting now.
 func (s scenario) stallLinks(length time.Duration, hosts ...*host) {
 	each(hosts, func(h *host) { s.stall(h, Stall{Scope: ScopeLink, Length: length}) })
@@ -61,13 +91,18 @@ func (h *host) transferRootTo(next *host) {
 	})
 }
 
-// transferGroupTo transfers the leadership of a group from h to next, and waits until next leads.
-func (s scenario) transferGroupTo(h, next *host) {
-	s.t.Helper()
-	s.net.send(h, next, control.Frame{
+// askToLeadGroup sends the frame by which a group's leader asks another member to lead.
+func (h *host) askToLeadGroup(next *host) {
+	h.w.net.send(h, next, control.Frame{
 		Kind: control.KindHandOver, Cluster: h.reg.Cluster, Instance: h.reg.Instance, Group: h.group,
 		Ballot: h.reg.Promised, From: h.reg.Slot, To: next.reg.Slot,
 	})
+}
+
+// transferGroupTo transfers the leadership of a group from h to next, and waits until next leads.
+func (s scenario) transferGroupTo(h, next *host) {
+	s.t.Helper()
+	h.askToLeadGroup(next)
 	s.expect("the leadership has moved", func() bool { return s.leaderOf(0, h.group) == next })
 }
 
@@ -99,7 +134,7 @@ func (s scenario) restartTopLevel(group []*host) {
 // dropProposalsTo discards the requests for votes that wait for the hosts. It returns false, for use in a condition.
 func dropProposalsTo(hosts ...*host) bool {
 	for _, h := range hosts {
-		h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+		h.dropReceived(control.MessagePropose)
 	}
 	return false
 }
@@ -128,7 +163,6 @@ func (s scenario) onProposal(leader *host, do func()) {
 func (s scenario) restartWithInterval(h *host, interval time.Duration) {
 	others := s.Interval
 	s.Interval = interval
-	h.killDaemon()
-	h.startDaemon()
+	restartDaemons(h)
 	s.Interval = others
 }

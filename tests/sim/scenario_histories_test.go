@@ -35,11 +35,10 @@ func startWithBoundFounder(t *testing.T) (scenario, []*host) {
 	s.agree(s.except(n[2]), time.Minute)
 	s.Run(5 * time.Second)
 	s.partition(n[6:]...)
-	each(n[:2], (*host).powerOff)
-	each(n[:2], (*host).powerOn)
+	powerCycle(n[:2]...)
 	dropProposals := func() bool {
 		for _, h := range n[3:] {
-			h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+			h.dropReceived(control.MessagePropose)
 		}
 		return false
 	}
@@ -92,8 +91,7 @@ func startWithPromisedSurvivor(t *testing.T) (s scenario, n []*host, seen uint64
 	s = startGroupWith(t, o)
 	n = s.hosts
 	s.partition(n[2], n[4])
-	each(n[:2], (*host).powerOff)
-	each(n[:2], (*host).powerOn)
+	powerCycle(n[:2]...)
 	voted := map[string]bool{}
 	s.until(s.Now+time.Minute, func() bool {
 		if i := slices.IndexFunc(n[0].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageVote }); i >= 0 {
@@ -138,7 +136,7 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 	// Start the first five hosts first, so that no slot below the old holder's becomes free.
 	for _, n := range []int{5, len(s.hosts)} {
 		each(s.hosts[:n], (*host).powerOn)
-		s.expect("the started hosts agree", func() bool { return s.agreed(s.hosts[:n]) })
+		s.expectAgreement("the started hosts agree", s.hosts[:n])
 	}
 	for names := len(s.hosts); names < control.Slots; names += len(temporary) {
 		s.replace(temporary, names)
@@ -146,14 +144,14 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 	for _, h := range temporary {
 		h.command(control.OrderLeave, 0)
 	}
-	s.expect("the temporary members have left", func() bool { return s.agreed(s.hosts[:5]) })
+	s.expectAgreement("the temporary members have left", s.hosts[:5])
 
 	slot := old.reg.Slot
 	old.stopDaemon()
 	s.isolate(old.id, true)
-	s.expect("the old holder is removed", func() bool { return s.agreed(s.hosts[:4]) })
+	s.expectAgreement("the old holder is removed", s.hosts[:4])
 	s.rename(newHolder, control.Slots+len(temporary))
-	s.expect("the new holder has joined", func() bool { return s.agreed(append(s.hosts[:4:4], newHolder)) })
+	s.expectAgreement("the new holder has joined", append(s.hosts[:4:4], newHolder))
 	if newHolder.reg.Slot != slot {
 		t.Fatalf("the new holder has slot %d, want %d", newHolder.reg.Slot, slot)
 	}
@@ -170,9 +168,9 @@ func (s scenario) replace(members []*host, from int) {
 	for _, h := range members {
 		h.command(control.OrderLeave, 0)
 	}
-	s.expect("the members have left", func() bool { return s.agreed(s.except(members...)) })
+	s.expectAgreement("the members have left", s.except(members...))
 	for i, h := range members {
 		s.rename(h, from+i)
 	}
-	s.expect("the renamed members have joined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the renamed members have joined", s.hosts)
 }

@@ -25,6 +25,13 @@ func newScenario(t *testing.T, o Options) scenario {
 	return s
 }
 
+// boot returns a world whose hosts have just been powered on.
+func boot(t *testing.T, o Options) scenario {
+	s := newScenario(t, o)
+	each(s.hosts, (*host).powerOn)
+	return s
+}
+
 // each calls do for all the hosts at the same simulated instant.
 func each(hosts []*host, do func(*host)) {
 	for _, h := range hosts {
@@ -43,11 +50,30 @@ func startGroup(t *testing.T, hosts, founders int) scenario {
 // startGroupWith is like startGroup, but takes the full options.
 func startGroupWith(t *testing.T, o Options) scenario {
 	t.Helper()
-	s := newScenario(t, o)
-	each(s.hosts, (*host).powerOn)
-	s.expect("all agree", func() bool { return s.agreed(s.hosts) })
+	s := boot(t, o)
+	s.expectAgreement("all agree", s.hosts)
 	s.expectNoDecision(50) // Let the founders write the view to disk, so that it becomes its own anchor.
 	return s
+}
+
+// kernelPaced returns o with heartbeats that the leader's kernel sends, even while its daemon is stopped.
+func kernelPaced(o Options) Options {
+	o.Kernel = true
+	return o
+}
+
+// groupWithDisks returns the options of one group whose founders need a millisecond for each write.
+func groupWithDisks(hosts int) Options {
+	o := kernelPaced(defaults(1))
+	o.Hosts, o.Disk = hosts, time.Millisecond
+	return o
+}
+
+// withThreeFounders returns the options of groups of the given sizes, with three founders and the default found_wait.
+func withThreeFounders(sizes ...int) Options {
+	o := kernelPaced(layout(sizes...))
+	o.Founders, o.Contacts, o.FoundWait = 3, 3, 10*time.Second
+	return o
 }
 
 // realisticGroup returns the options of one group with three founders, and with the daemon's default interval and
@@ -69,14 +95,13 @@ func startSeven(t *testing.T) (scenario, []*host) {
 // startCluster starts a cluster of several groups and waits until it is stable.
 func startCluster(t *testing.T, o Options) scenario {
 	t.Helper()
-	w := newScenario(t, o)
-	each(w.hosts, (*host).powerOn)
-	w.agree(w.hosts, 60*time.Second)
+	s := boot(t, o)
+	s.agree(s.hosts, 60*time.Second)
 	// Wait until all seats are filled.
-	w.Until(10*time.Second, func() bool { return w.seats() == min(len(w.hosts), 7) })
-	w.Run(2 * time.Second)
-	w.agree(w.hosts, 5*time.Second)
-	return w
+	s.Until(10*time.Second, func() bool { return s.seats() == min(len(s.hosts), 7) })
+	s.Run(2 * time.Second)
+	s.agree(s.hosts, 5*time.Second)
+	return s
 }
 
 // startWithLeaders starts a cluster of groups of four in which the named hosts are the preferred leaders. RPCs take up
@@ -110,8 +135,7 @@ func withEachContactForm(t *testing.T, o Options, test func(s scenario)) {
 	for name, aliases := range map[string]Aliases{"name": NameAliases, "qualified name": DomainAliases, "second rail": RailAliases} {
 		t.Run(name, func(t *testing.T) {
 			o.Rails, o.Aliases = 2, aliases
-			s := newScenario(t, o)
-			each(s.hosts, (*host).powerOn)
+			s := boot(t, o)
 			s.agree(s.hosts, time.Minute)
 			s.Run(10 * time.Second)
 			test(s)
@@ -121,18 +145,17 @@ func withEachContactForm(t *testing.T, o Options, test func(s scenario)) {
 
 // stallScenario runs a script once for each seed on a new cluster with groups of the given sizes. The checker in
 // check_stalls.go verifies every removal, and all nodes must share one view at the end.
-func stallScenario(t *testing.T, seeds uint64, sizes []int, script func(w scenario)) {
+func stallScenario(t *testing.T, seeds uint64, sizes []int, script func(s scenario)) {
 	t.Helper()
 	for seed := uint64(1); seed <= seeds; seed++ {
 		o := layout(sizes...)
 		o.Seed, o.Class, o.Kernel, o.Jitter = seed, Stalls, true, o.Latency
-		w := newScenario(t, o)
-		each(w.hosts, (*host).powerOn)
-		w.agree(w.hosts, time.Minute)
-		w.Run(5*time.Second + w.upto(w.Interval)) // Wait until all seats are filled.
-		script(w)
-		if w.outlastStalls(); w.failure != nil {
-			t.Fatalf("seed %d: %v", seed, w.takeViolation())
+		s := boot(t, o)
+		s.agree(s.hosts, time.Minute)
+		s.Run(5*time.Second + s.upto(s.Interval)) // Wait until all seats are filled.
+		script(s)
+		if s.outlastStalls(); s.failure != nil {
+			t.Fatalf("seed %d: %v", seed, s.takeViolation())
 		}
 	}
 }

@@ -8,6 +8,14 @@ import (
 
 // This file contains the helpers for scenarios with VMs.
 
+// startVMHosts starts one group whose hosts can run VMs, but run none yet.
+func startVMHosts(t *testing.T, hosts int) scenario {
+	t.Helper()
+	o := groupWithDisks(hosts)
+	o.Virtual = true
+	return startGroupWith(t, o)
+}
+
 // startGroupWithVMs starts a group of five that runs a virtual cluster with the given number of VMs.
 func startGroupWithVMs(t *testing.T, count int) scenario {
 	t.Helper()
@@ -16,9 +24,7 @@ func startGroupWithVMs(t *testing.T, count int) scenario {
 	s := startGroupWith(t, o)
 	s.vmChecker.Create(s.hosts[4].machines, "vc", count, "")
 	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, count) })
-	if s.vmChecker.Fate("vc") != vms.Exists {
-		s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
-	}
+	s.awaitConfirmation("vc")
 	return s
 }
 
@@ -27,11 +33,11 @@ func startClusterWithVMs(t *testing.T, groups, count int) scenario {
 	t.Helper()
 	o := multiGroup(groups, 3)
 	o.Virtual = true
-	w := startCluster(t, o)
-	w.vmChecker.Create(w.hosts[len(w.hosts)-1].machines, "vc", count, "")
-	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("vc") == vms.Exists })
-	w.awaitVMs(count, w.hosts...)
-	return w
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[len(s.hosts)-1].machines, "vc", count, "")
+	s.awaitConfirmation("vc")
+	s.awaitVMs(count, s.hosts...)
+	return s
 }
 
 // vmsRun reports whether the hosts run exactly count distinct VMs.
@@ -49,6 +55,12 @@ func (s scenario) vmsRun(hosts []*host, count int) bool {
 func (s scenario) awaitVMs(count int, hosts ...*host) {
 	s.t.Helper()
 	s.expect("all VMs run", func() bool { return s.vmsRun(hosts, count) })
+}
+
+// awaitConfirmation waits until the command that creates the named virtual cluster is confirmed.
+func (s scenario) awaitConfirmation(name string) {
+	s.t.Helper()
+	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate(name) == vms.Exists })
 }
 
 // placement maps the name of each VM to its host, according to the table of h.

@@ -17,8 +17,7 @@ import (
 // TestVMsSurvivePowerFailure checks that the next instance runs the VMs again after all hosts have lost power.
 func TestVMsSurvivePowerFailure(t *testing.T) {
 	s := startGroupWithVMs(t, 5)
-	each(s.hosts, (*host).powerOff)
-	each(s.hosts, (*host).powerOn)
+	powerCycle(s.hosts...)
 	s.expect("the next instance runs the VMs", func() bool {
 		return s.agreed(s.hosts) && s.ledger.head.instance == 2 && s.vmsRun(s.hosts, 5)
 	})
@@ -30,31 +29,31 @@ func TestVMsSurvivePowerFailure(t *testing.T) {
 // TestPlacementSurvivesPowerFailure checks that the next instance runs each VM on its old host after all hosts have
 // lost power, regardless of which hosts boot first.
 func TestPlacementSurvivesPowerFailure(t *testing.T) {
-	w := startClusterWithVMs(t, 3, 9)
-	before := w.placement(w.hosts[0])
-	each(w.hosts, (*host).powerOff)
-	for _, h := range w.hosts {
+	s := startClusterWithVMs(t, 3, 9)
+	before := s.placement(s.hosts[0])
+	each(s.hosts, (*host).powerOff)
+	for _, h := range s.hosts {
 		// The last group boots after the others have bootstrapped the instance.
-		w.After(time.Duration(h.group/2)*w.FoundWait*5/4, h.powerOn)
+		s.After(time.Duration(h.group/2)*s.FoundWait*5/4, h.powerOn)
 	}
-	w.agree(w.hosts, 60*time.Second)
-	w.awaitVMs(9, w.hosts...)
-	if w.vmChecker.CheckConfirmed(w.hosts[0].machines); w.failure == nil && !maps.Equal(before, w.placement(w.hosts[0])) {
-		t.Errorf("the placement changed from %v to %v", before, w.placement(w.hosts[0]))
+	s.agree(s.hosts, 60*time.Second)
+	s.awaitVMs(9, s.hosts...)
+	if s.vmChecker.CheckConfirmed(s.hosts[0].machines); s.failure == nil && !maps.Equal(before, s.placement(s.hosts[0])) {
+		t.Errorf("the placement changed from %v to %v", before, s.placement(s.hosts[0]))
 	}
 }
 
 // TestVMCommandSurvivesRootCrash crashes the root as soon as a command is confirmed.
 func TestVMCommandSurvivesRootCrash(t *testing.T) {
-	w := startClusterWithVMs(t, 4, 4)
-	root := w.leaderOf(1, 0)
-	sender := w.except(root)[5]
-	w.vmChecker.Create(sender.machines, "more", 5, "")
-	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("more") == vms.Exists })
+	s := startClusterWithVMs(t, 4, 4)
+	root := s.leaderOf(1, 0)
+	sender := s.except(root)[5]
+	s.vmChecker.Create(sender.machines, "more", 5, "")
+	s.awaitConfirmation("more")
 	root.powerOff()
-	w.agree(w.except(root), 30*time.Second)
-	w.awaitVMs(9, w.except(root)...)
-	w.vmChecker.CheckConfirmed(sender.machines)
+	s.agree(s.except(root), 30*time.Second)
+	s.awaitVMs(9, s.except(root)...)
+	s.vmChecker.CheckConfirmed(sender.machines)
 }
 
 // TestVMCommandWaitsForFounders checks that a command is confirmed only when a majority of the founders has it on disk.
@@ -67,7 +66,7 @@ func TestVMCommandWaitsForFounders(t *testing.T) {
 		t.Fatal("the command was confirmed although only one of three founders has it")
 	}
 	back()
-	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("more") == vms.Exists })
+	s.awaitConfirmation("more")
 }
 
 // freeze stops a host. Unlike the clock of a paused VM, its clock keeps running.
@@ -97,7 +96,7 @@ func TestDeposedLeaderConfirmsNoVMCommand(t *testing.T) {
 	old := s.leader()
 	s.isolate(old.id, true)
 	old.freeze()
-	s.expect("the other nodes have a new leader", func() bool { return s.agreed(s.except(old)) })
+	s.expectAgreement("the other nodes have a new leader", s.except(old))
 	if s.confirmsFromOutdatedTable(old, s.except(old)[0], []*host{old}) {
 		t.Error("a deposed leader confirmed the command")
 	}
@@ -118,7 +117,7 @@ func TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand(t *testing.T) {
 	s.agree(founders, time.Minute)
 	old := s.leader()
 	s.vmChecker.Create(old.machines, "vc", 1, "")
-	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
+	s.awaitConfirmation("vc")
 	s.Run(time.Second)
 
 	s.Disk = time.Hour
@@ -132,8 +131,7 @@ func TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand(t *testing.T) {
 	s.partition(frozen...)
 	each(frozen, (*host).freeze)
 	s.Disk = time.Millisecond
-	each(rebooted, (*host).powerOff)
-	each(rebooted, (*host).powerOn)
+	powerCycle(rebooted...)
 	s.agree(rebooted, time.Minute)
 	if s.confirmsFromOutdatedTable(old, rebooted[0], frozen) {
 		t.Error("a leader without a quorum of its anchor confirmed the command")
@@ -144,9 +142,7 @@ func TestLeaderWithoutQuorumOfAnchorConfirmsNoVMCommand(t *testing.T) {
 // command. The second misses that proposal, stores a table of its own, and fails. The third completes the proposal and
 // confirms the command. The command must survive a later power failure, although the second table has a higher ballot.
 func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
-	o := defaults(1)
-	o.Kernel, o.Disk, o.Virtual = true, time.Millisecond, true
-	s := startGroupWith(t, o)
+	s := startVMHosts(t, 5)
 	n, seq := s.hosts, s.ledger.head.seq
 	first := s.leader()
 	var second *host
@@ -169,26 +165,19 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 	}
 	s.vmChecker.Create(n[3].machines, "vc", 1, "n02,n03")
 	s.until(s.Now+time.Second, func() bool { return second != nil })
-	if second != n[1] {
-		t.Fatalf("the scenario needs n01 as the second leader\n%s", s.Describe())
-	}
+	s.require("n01 as the second leader", second == n[1])
 	s.vmChecker.Create(second.machines, "other", 1, "n02,n03")
 	s.Run(2 * s.Interval)
-	if len(second.record().Virtual) == 0 {
-		t.Fatal("the scenario needs a table on the disk of n01")
-	}
+	s.require("a table on the disk of n01", len(second.record().Virtual) != 0)
 	second.powerOff()
 	first.contDaemon()
 	s.Run(5 * time.Second)
-	if s.vmChecker.Fate("vc") != vms.Exists {
-		t.Fatalf("the scenario needs a confirmed command\n%s", s.Describe())
-	}
+	s.require("a confirmed command", s.vmChecker.Fate("vc") == vms.Exists)
 	s.partition()
 	second.powerOn()
 	s.agree(n, time.Minute)
 	s.Run(time.Minute)
-	each(n, (*host).powerOff)
-	each(n, (*host).powerOn)
+	powerCycle(n...)
 	s.agree(n, time.Minute)
 	s.Run(10 * time.Second)
 	s.vmChecker.CheckConfirmed(n[0].machines)
@@ -197,16 +186,12 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 // startWithUndecidedTable returns a group whose leader n00 is cut off. Only that leader has stored a table that creates
 // the virtual cluster vc.
 func startWithUndecidedTable(t *testing.T) scenario {
-	o := defaults(1)
-	o.Kernel, o.Disk, o.Virtual = true, time.Millisecond, true
-	s := startGroupWith(t, o)
+	s := startVMHosts(t, 5)
 	n := s.hosts
 	s.partition(n[0])
 	s.vmChecker.Create(n[0].machines, "vc", 1, "n03,n04")
 	s.Run(s.Interval)
-	if len(n[0].record().Virtual) == 0 {
-		t.Fatal("the scenario needs a table on the disk of n00")
-	}
+	s.require("a table on the disk of n00", len(n[0].record().Virtual) != 0)
 	return s
 }
 
@@ -221,7 +206,7 @@ func TestRepeatedCommandWaitsForFounders(t *testing.T) {
 	each(n[:2], (*host).powerOn)
 	// The founder n01 gets no answers to its queries, and its disk becomes slow after it has voted.
 	loseAnswers := func() bool {
-		n[1].daemon.inbox = slices.DeleteFunc(n[1].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageState })
+		n[1].dropReceived(control.MessageState)
 		return false
 	}
 	confirmed := false
@@ -255,9 +240,7 @@ func abandonCommand(s scenario, submit func()) {
 	s.partition(n[1], n[2])
 	submit()
 	s.Run(5 * time.Second)
-	if s.vmChecker.Refused == "" || s.leader() != n[0] {
-		s.t.Fatalf("the scenario needs n00 to refuse the command\n%s", s.Describe())
-	}
+	s.require("n00 to refuse the command", s.vmChecker.Refused != "" && s.leader() == n[0])
 	s.partition()
 	s.agree(n, time.Minute)
 	s.Run(5 * time.Second)
@@ -272,11 +255,8 @@ func expectCommandSurvives(s scenario, submit func(), want int) {
 	}
 	submit()
 	s.Run(5 * time.Second)
-	if !confirmed {
-		s.t.Fatalf("the scenario needs a confirmed command\n%s", s.Describe())
-	}
-	each(s.hosts, (*host).powerOff)
-	each(s.hosts, (*host).powerOn)
+	s.require("a confirmed command", confirmed)
+	powerCycle(s.hosts...)
 	s.agree(s.hosts, time.Minute)
 	s.Run(10 * time.Second)
 	if got := s.placement(s.hosts[0]); len(got) != want {
@@ -288,9 +268,7 @@ func expectCommandSurvives(s scenario, submit func(), want int) {
 // root's disk holds an abandoned table with the opposite command. The confirmed command must survive a power failure.
 func TestUnchangedCommandOutranksAbandonedTable(t *testing.T) {
 	start := func(t *testing.T) (s scenario, create, remove func()) {
-		o := defaults(1)
-		o.Kernel, o.Disk, o.Virtual = true, time.Millisecond, true
-		s = startGroupWith(t, o)
+		s = startVMHosts(t, 5)
 		root := s.hosts[0]
 		return s, func() { s.vmChecker.Create(root.machines, "vc", 1, "n03,n04") },
 			func() { s.vmChecker.Order(root.machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"}) }
@@ -331,13 +309,10 @@ func TestLateRestartKeepsConfirmedVMCommand(t *testing.T) {
 	s := startGroupWith(t, o)
 	n := s.hosts
 	s.partition(n[2], n[4], n[6])
-	n[3].powerOff()
-	n[3].powerOn()
+	powerCycle(n[3])
 	voted := hasVotes(n[0], 2, n[1], n[3])
 	s.until(s.Now+time.Minute, func() bool { return dropProposalsTo(n[5]) || voted() })
-	if !voted() {
-		t.Fatalf("the scenario needs two votes:\n%s", s.Describe())
-	}
+	s.require("two votes", voted())
 	s.partition(n[0], n[3])
 	s.vmChecker.Create(n[2].machines, "vc", 1, "")
 	s.until(s.Now+5*time.Second, func() bool { return dropProposalsTo(n[5]) })
@@ -382,7 +357,6 @@ func TestRememberedVMCommandIsDurable(t *testing.T) {
 	s.vmChecker.Create(senders[0].machines, "vc", 2, "")
 	s.expect("the root answers again", func() bool { return replies > 1 })
 	s.afterStep = nil
-	each(s.hosts, (*host).powerOff)
-	each(s.hosts, (*host).powerOn)
+	powerCycle(s.hosts...)
 	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, 2) })
 }

@@ -15,39 +15,42 @@ import (
 // TestPendingVMCommandDelaysNoSuccessor crashes a group leader while a command waits for founders whose daemons are
 // stopped. The successor must get the group's slot immediately.
 func TestPendingVMCommandDelaysNoSuccessor(t *testing.T) {
-	w := startClusterWithVMs(t, 7, 3)
-	root, stopped := w.leaderOf(1, 0), 0
-	for _, f := range w.ranked[:w.Founders] {
+	s := startClusterWithVMs(t, 7, 3)
+	root, stopped := s.leaderOf(1, 0), 0
+	for _, f := range s.ranked[:s.Founders] {
 		if f != root && stopped < 2 {
 			stopped++
 			f.stopDaemon()
 		}
 	}
-	w.vmChecker.Create(root.machines, "more", 1, "")
-	w.Run(time.Second)
-	victim := w.leaderOf(0, 5)
+	s.vmChecker.Create(root.machines, "more", 1, "")
+	s.Run(time.Second)
+	victim := s.leaderOf(0, 5)
 	victim.powerOff()
 	allValid := func() bool {
-		return !slices.ContainsFunc(w.hostsIn(5), func(h *host) bool { return h != victim && !h.reg.Valid(h.Clock()) })
+		return !slices.ContainsFunc(s.hostsIn(5), func(h *host) bool { return h != victim && !h.reg.Valid(h.Clock()) })
 	}
-	if !w.within(time.Second, func() bool { return root.daemon.view.Top.Len() == len(w.hosts)-1 && allValid() }) {
+	if !s.within(time.Second, func() bool { return root.daemon.view.Top.Len() == len(s.hosts)-1 && allValid() }) {
 		t.Error("the group is still waiting for its slot")
 	}
-	if w.vmChecker.Fate("more") != vms.Unclear {
+	if s.vmChecker.Fate("more") != vms.Unclear {
 		t.Error("invalid test setup: the command was confirmed although only one of three founders has it")
 	}
+}
+
+// startWithStoppedFounders starts a group of seven VM hosts, crashes the last one, and stops two founders' daemons.
+func startWithStoppedFounders(t *testing.T, o Options) (scenario, []*host) {
+	o.Virtual, o.Interval = true, 100*time.Millisecond
+	s := startGroupWith(t, o)
+	s.crash(time.Minute, s.hosts[6])
+	s.stopTwoFounders()
+	return s, s.hosts
 }
 
 // TestStalledCommandsBlockNoJoin keeps submitting commands while the daemons of two founders are stopped, so that none
 // can be confirmed. A host that boots must still join.
 func TestStalledCommandsBlockNoJoin(t *testing.T) {
-	o := defaults(1)
-	o.Hosts, o.Kernel, o.Disk, o.Virtual, o.Interval = 7, true, time.Millisecond, true, 100*time.Millisecond
-	s := startGroupWith(t, o)
-	n := s.hosts
-	n[6].powerOff()
-	s.agree(n[:6], time.Minute)
-	s.stopTwoFounders()
+	s, n := startWithStoppedFounders(t, groupWithDisks(7))
 	for i := range 40 {
 		s.vmChecker.Create(n[4].machines, "vc", 1, "n03,n04")
 		if s.Run(317 * time.Millisecond); i == 1 {
@@ -71,16 +74,12 @@ func TestCommandOutlastsStalledDaemons(t *testing.T) {
 	}
 	for name, stall := range stalls {
 		start := func(t *testing.T) scenario {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.Disk, o.Virtual = 7, true, time.Millisecond, true
-			s := startGroupWith(t, o)
+			s := startVMHosts(t, 7)
 			s.Run(time.Second)
 			resume := stall(s)
 			s.vmChecker.Create(s.leader().machines, "first", 1, "n03,n04")
 			s.Run(10200 * time.Millisecond)
-			if s.vmChecker.Fate("first") == vms.Exists {
-				t.Fatal("the scenario needs a table that times out")
-			}
+			s.require("a table that times out", s.vmChecker.Fate("first") != vms.Exists)
 			resume()
 			return s
 		}
@@ -109,14 +108,9 @@ func TestStalledCommandsDelayJoinBriefly(t *testing.T) {
 	for _, window := range []time.Duration{250 * time.Millisecond, 2 * time.Second, 6 * time.Second} {
 		for _, boot := range []time.Duration{time.Second, 14900 * time.Millisecond} {
 			t.Run(window.String()+"/"+boot.String(), func(t *testing.T) {
-				o := defaults(1)
-				o.Hosts, o.Kernel, o.Disk, o.Virtual, o.Interval = 7, true, time.Millisecond, true, 100*time.Millisecond
+				o := groupWithDisks(7)
 				o.JoinWindow, o.AgentGrace = window, time.Hour
-				s := startGroupWith(t, o)
-				n := s.hosts
-				n[6].powerOff()
-				s.agree(n[:6], time.Minute)
-				s.stopTwoFounders()
+				s, n := startWithStoppedFounders(t, o)
 				since := s.Now + boot
 				s.After(boot, n[6].powerOn)
 				for s.Now < since+2*time.Minute && !n[6].hasValidView() {
@@ -136,9 +130,7 @@ func TestStalledCommandsDelayJoinBriefly(t *testing.T) {
 func TestFailingJoinersStarveNoTable(t *testing.T) {
 	for name, stall := range map[string]time.Duration{"no table timed out": time.Second, "a table timed out": 11 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.Disk, o.Virtual = 8, true, time.Millisecond, true
-			s := startGroupWith(t, o)
+			s := startVMHosts(t, 8)
 			n, joiners := s.hosts, s.hosts[6:]
 			each(joiners, (*host).powerOff)
 			s.agree(n[:6], time.Minute)
@@ -146,7 +138,7 @@ func TestFailingJoinersStarveNoTable(t *testing.T) {
 			run := func(d time.Duration) {
 				s.until(s.Now+d, func() bool {
 					for _, h := range joiners {
-						h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+						h.dropReceived(control.MessageRoster)
 					}
 					return false
 				})
@@ -162,9 +154,7 @@ func TestFailingJoinersStarveNoTable(t *testing.T) {
 			run(5 * time.Second)
 			s.vmChecker.Create(n[4].machines, "second", 1, "n03,n04")
 			run(time.Minute)
-			if slices.ContainsFunc(joiners, (*host).hasValidView) {
-				t.Fatal("the scenario needs nodes that cannot join")
-			}
+			s.require("nodes that cannot join", !slices.ContainsFunc(joiners, (*host).hasValidView))
 			if s.vmChecker.Fate("second") != vms.Exists {
 				t.Errorf("all founders have worked for a minute, but the command is not confirmed: %s", s.vmChecker.Refused)
 			}
@@ -177,15 +167,11 @@ func TestFailingJoinersStarveNoTable(t *testing.T) {
 func TestUnchangedRequestBlocksNoFailover(t *testing.T) {
 	for name, repeat := range map[string]bool{"no request": false, "unchanged request": true} {
 		t.Run(name, func(t *testing.T) {
-			o := defaults(1)
-			o.Hosts, o.Kernel, o.Disk, o.Virtual = 11, true, time.Millisecond, true
-			s := startGroupWith(t, o)
+			s := startVMHosts(t, 11)
 			create := func() { s.vmChecker.Create(s.hosts[3].machines, "vc", 1, "n05,n06,n07,n08") }
 			failHost := func() {
 				i := slices.IndexFunc(s.hosts, func(h *host) bool { return len(h.machines.Running()) > 0 })
-				if i < 0 {
-					t.Fatal("the scenario needs a running VM")
-				}
+				s.require("a running VM", i >= 0)
 				s.hosts[i].powerOff()
 				s.Run(30 * time.Second)
 			}
@@ -223,8 +209,7 @@ func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
 		}
 	}
 	root := s.root()
-	root.killDaemon()
-	root.startDaemon()
+	restartDaemons(root)
 	s.vmChecker.Create(s.hostsIn(1)[2].machines, "more", 2, "")
 	s.awaitVMs(8, s.hosts...)
 }

@@ -7,7 +7,6 @@ import (
 
 	"rollcall/control"
 	"rollcall/control/virtual"
-	"rollcall/tests/world/vms"
 )
 
 // This file checks that a VM waits for the host of its local disk until the grace period ends (V5, V6).
@@ -181,7 +180,7 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 		s.vmChecker.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}})
-		s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("diskless") == vms.Exists })
+		s.awaitConfirmation("diskless")
 		for _, c := range s.hosts[0].machines.Table().Clusters {
 			for _, m := range c.Machines {
 				if (m.Next != "") != want[c.Name] {

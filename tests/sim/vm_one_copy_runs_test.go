@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -15,9 +14,9 @@ import (
 // TestVMsFailOverAcrossGroups checks that the root executes a command that was given on any host, and that the VMs of a
 // crashed host restart elsewhere.
 func TestVMsFailOverAcrossGroups(t *testing.T) {
-	w := startClusterWithVMs(t, 3, 9)
-	w.expectRemoval(12, 1, w.hosts[4])
-	w.awaitVMs(9, w.except(w.hosts[4])...)
+	s := startClusterWithVMs(t, 3, 9)
+	s.expectRemoval(12, 1, s.hosts[4])
+	s.awaitVMs(9, s.except(s.hosts[4])...)
 }
 
 // TestVMsOfLeavingHostRestartElsewhere checks that the VMs of a leaving host restart on other hosts, but not before its
@@ -39,23 +38,23 @@ func TestVMsOfLeavingHostRestartElsewhere(t *testing.T) {
 func TestVMsOfLeavingHostWaitForItsLease(t *testing.T) {
 	o := multiGroup(3, 3)
 	o.Virtual = true
-	w := startCluster(t, o)
-	leaver := w.hostsIn(1)[2]
-	if w.leaderOf(0, 1) == leaver {
+	s := startCluster(t, o)
+	leaver := s.hostsIn(1)[2]
+	if s.leaderOf(0, 1) == leaver {
 		t.Fatal("invalid test setup: the host leads its group")
 	}
-	w.vmChecker.Create(w.hosts[0].machines, "vc", 9, "")
-	w.expect("the host runs one VM", func() bool { return len(leaver.machines.Running()) == 1 })
-	leader := w.leaderOf(0, 1)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 9, "")
+	s.expect("the host runs one VM", func() bool { return len(leaver.machines.Running()) == 1 })
+	leader := s.leaderOf(0, 1)
 	cut := false
-	w.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
+	s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
 		if h == leader && !cut && in.Message != nil && in.Message.Kind == control.MessageLeave {
 			cut = true
-			w.partition(leaver)
+			s.partition(leaver)
 		}
 	}
 	leaver.command(control.OrderLeave, 0)
-	w.awaitVMs(9, w.except(leaver)...)
+	s.awaitVMs(9, s.except(leaver)...)
 	if !cut {
 		t.Error("invalid test setup: the host was never isolated")
 	}
@@ -64,15 +63,15 @@ func TestVMsOfLeavingHostWaitForItsLease(t *testing.T) {
 // TestIsolatedGroupLosesItsVMs checks that other hosts take over the VMs of an isolated group. When the group returns,
 // its hosts must run none of them, and their old fencing tokens must be invalid.
 func TestIsolatedGroupLosesItsVMs(t *testing.T) {
-	w := startClusterWithVMs(t, 3, 9)
-	far := (w.leaderOf(1, 0).group + 1) % 3
-	cut, before := w.hostsIn(far), w.hosts[0].machines.Table()
-	w.partition(cut...)
-	w.agree(w.except(cut...), 30*time.Second)
-	w.awaitVMs(9, w.except(cut...)...)
-	w.net.heal()
-	w.agree(w.hosts, 30*time.Second)
-	w.Run(5 * time.Second)
+	s := startClusterWithVMs(t, 3, 9)
+	far := (s.leaderOf(1, 0).group + 1) % 3
+	cut, before := s.hostsIn(far), s.hosts[0].machines.Table()
+	s.partition(cut...)
+	s.agree(s.except(cut...), 30*time.Second)
+	s.awaitVMs(9, s.except(cut...)...)
+	s.net.heal()
+	s.agree(s.hosts, 30*time.Second)
+	s.Run(5 * time.Second)
 	for _, h := range cut {
 		home := before.Home(h.name)
 		if home == nil || h.reg.Incarnation == home.Incarnation && h.daemon.view.Group(far).Generation == home.Generation {
@@ -90,7 +89,7 @@ func TestOldGroupIsReformedAfterRestart(t *testing.T) {
 	for _, outages := range []int{3, 64} {
 		s, group := agedCluster(t, outages)
 		s.vmChecker.Create(s.hosts[0].machines, "vc", 12, "")
-		s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("vc") == vms.Exists })
+		s.awaitConfirmation("vc")
 		s.awaitVMs(13, s.hosts...)
 		before := group[0].reg.Promised.Generation()
 
@@ -139,28 +138,28 @@ func TestVMsOfGroupWithoutDaemonsRunSomewhere(t *testing.T) {
 func TestRecoverWithVMs(t *testing.T) {
 	o := multiGroup(4, 4)
 	o.Virtual, o.Avoid = true, []string{"g0n0", "g1n0", "g2n0"}
-	w := startCluster(t, o)
-	w.vmChecker.Create(w.hosts[0].machines, "vc", 9, "")
-	w.awaitVMs(9, w.hosts...)
-	left, lost := w.hostNamed("g0n0"), []*host{w.hostNamed("g1n0"), w.hostNamed("g2n0"), w.leaderOf(0, 0), w.leaderOf(0, 3)}
+	s := startCluster(t, o)
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 9, "")
+	s.awaitVMs(9, s.hosts...)
+	left, lost := s.hostNamed("g0n0"), []*host{s.hostNamed("g1n0"), s.hostNamed("g2n0"), s.leaderOf(0, 0), s.leaderOf(0, 3)}
 	for _, h := range append(lost, left) {
 		if h.kernel.Registers[3].State != control.RegisterMember {
 			t.Fatalf("invalid test setup: %s has no seat", h.name)
 		}
 	}
-	generation := func(group uint16) uint16 { return w.leaderOf(0, group).reg.Committed.Ballot.Generation() }
+	generation := func(group uint16) uint16 { return s.leaderOf(0, group).reg.Committed.Ballot.Generation() }
 	before := []uint16{generation(0), generation(1), generation(2), generation(3)}
 	each(lost, (*host).powerOff)
 	left.killDaemon()
-	w.Run(5 * time.Second)
-	w.MessageLoss = 1
+	s.Run(5 * time.Second)
+	s.MessageLoss = 1
 	left.startDaemon()
-	w.Run(25 * time.Second)
+	s.Run(25 * time.Second)
 	left.command(control.OrderRecover, 0)
-	w.Run(5 * time.Second)
-	w.MessageLoss = 0
-	w.agree(w.except(lost...), 60*time.Second)
-	w.awaitVMs(9, w.except(lost...)...)
+	s.Run(5 * time.Second)
+	s.MessageLoss = 0
+	s.agree(s.except(lost...), 60*time.Second)
+	s.awaitVMs(9, s.except(lost...)...)
 	for group, before := range before {
 		if generation(uint16(group)) == before {
 			t.Errorf("group %d returned in generation %d, in which its hosts ran VMs", group, before)
@@ -184,7 +183,7 @@ func TestVMLiveMigrates(t *testing.T) {
 		s.vmChecker.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: to.name})
 	}
 	from := on()
-	others := slices.DeleteFunc(s.followers(3), func(h *host) bool { return h == from })
+	others := without(s.followers(3), from)
 	move(others[0])
 	s.expect("the destination runs the VM", func() bool { return on() == others[0] })
 	move(others[1])

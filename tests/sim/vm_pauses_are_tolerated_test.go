@@ -48,7 +48,7 @@ func TestVMPausedTooLongIsRemoved(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	h := s.followers(1)[0]
 	h.pauseFor(200*s.Interval, 50*s.Interval)
-	s.expect("the other nodes remove it", func() bool { return s.agreed(s.except(h)) })
+	s.expectAgreement("the other nodes remove it", s.except(h))
 	if s.Now-h.pause.since < 50*s.Interval {
 		t.Errorf("the VM was removed after only %v", s.Now-h.pause.since)
 	}
@@ -59,5 +59,5 @@ func TestVMPausedTooLongIsRemoved(t *testing.T) {
 	if h.clock.When(h.reg.LeaseUntil) > h.pause.fencedUntil {
 		t.Error("the fence opens before the VM's lease ends")
 	}
-	s.expect("the VM has rejoined", func() bool { return s.agreed(s.hosts) })
+	s.expectAgreement("the VM has rejoined", s.hosts)
 }

@@ -53,9 +53,9 @@ func TestPinnedVMReturnsWithItsHost(t *testing.T) {
 	s := startGroupWithVMs(t, 1)
 	only := s.followers(1)[0]
 	s.vmChecker.Create(s.hosts[4].machines, "own", 1, only.name)
-	s.expect("the command is confirmed", func() bool { return s.vmChecker.Fate("own") == vms.Exists })
+	s.awaitConfirmation("own")
 	s.isolate(only.id, true)
-	s.expect("the host is removed", func() bool { return s.agreed(s.except(only)) })
+	s.expectAgreement("the host is removed", s.except(only))
 	before := only.machines.Table()
 	s.isolate(only.id, false)
 	s.until(world.Never, func() bool { return only.machines.Table() != before })
@@ -149,19 +149,19 @@ func TestOldDaemonBlocksVMCommand(t *testing.T) {
 func TestOldDaemonInGroupBlocksVMCommand(t *testing.T) {
 	o := multiGroup(3, 3)
 	o.Virtual = true
-	w := startCluster(t, o)
-	old := w.except(w.voters()...)[0] // The root knows of this node only through its group.
+	s := startCluster(t, o)
+	old := s.except(s.voters()...)[0] // The root knows of this node only through its group.
 	old.daemon.missingHealth = control.HealthVirtual | control.HealthDisks
-	w.Run(25 * time.Second) // Wait until the group leader has checked its members.
-	w.vmChecker.Create(w.hosts[0].machines, "vc", 1, "")
-	w.Run(5 * time.Second)
-	leader := w.leaderOf(0, old.group).name
+	s.Run(25 * time.Second) // Wait until the group leader has checked its members.
+	s.vmChecker.Create(s.hosts[0].machines, "vc", 1, "")
+	s.Run(5 * time.Second)
+	leader := s.leaderOf(0, old.group).name
 	reason := "a rollcalld in the group of " + leader + " is an older release that does not support virtual clusters; upgrade it first"
-	if w.vmChecker.Refused != reason {
-		t.Errorf("got refusal %q, want %q", w.vmChecker.Refused, reason)
+	if s.vmChecker.Refused != reason {
+		t.Errorf("got refusal %q, want %q", s.vmChecker.Refused, reason)
 	}
 	old.daemon.missingHealth = 0
-	w.Run(25 * time.Second)
-	w.vmChecker.Create(w.hosts[0].machines, "now", 1, "")
-	w.expect("the command is confirmed", func() bool { return w.vmChecker.Fate("now") == vms.Exists })
+	s.Run(25 * time.Second)
+	s.vmChecker.Create(s.hosts[0].machines, "now", 1, "")
+	s.awaitConfirmation("now")
 }
