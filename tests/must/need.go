@@ -26,3 +26,11 @@ func NeedRoot(t testing.TB, why string) {
 		Need(t, why, errors.New("the test does not run as root"))
 	}
 }
+
+// NeedSite skips the test unless ROLLCALL_SITE is 1, which means that the software of `make test-site` is installed.
+func NeedSite(t testing.TB) {
+	t.Helper()
+	if os.Getenv("ROLLCALL_SITE") != "1" {
+		t.Skip("requires third-party software; run: make test-site")
+	}
+}

@@ -29,13 +29,6 @@ const (
 	dashboard = "../../../cmd/internal/packaging/monitoring/dashboard.json"
 )
 
-func requireSite(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
-}
-
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
 	c := exec.Command("promtool", args...)
@@ -46,7 +39,7 @@ func promtool(t *testing.T, stdin string, args ...string) {
 }
 
 func TestAlerts(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	promtool(t, "", "check", "rules", alerts)
 	promtool(t, "", "test", "rules", "alerts.yml")
 }
@@ -77,7 +70,7 @@ func queries(t *testing.T, cluster, exported string) map[string][]string {
 // TestPrometheusScrapesCrash crashes a node while Prometheus scrapes the lab. The metrics must show the crash, an alert
 // must become pending, and the dashboard's panels must have data.
 func TestPrometheusScrapesCrash(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	c := startCluster(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
 	n01, err := c.Node("n01")
 	must.Do(t, err)

@@ -14,7 +14,7 @@ import (
 // gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own cluster
 // label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	c := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
 	p := prometheus{t, c}
 	p.start("site-a")

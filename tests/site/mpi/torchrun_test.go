@@ -15,7 +15,7 @@ func pyTorch(t *testing.T) jobs.Runtime {
 	t.Helper()
 	prefix := os.Getenv("ROLLCALL_PYTORCH")
 	if prefix == "" {
-		t.Skip("requires PyTorch; run: make test-torchrun")
+		t.Skip("requires PyTorch; run: make test-applications")
 	}
 	return jobs.Runtime{
 		Commands: map[string]string{"torchrun": filepath.Join(prefix, "bin/torchrun")},

@@ -30,7 +30,7 @@ func onlyFile(t *testing.T, pattern string) string {
 // TestARM64Packages checks that both arm64 packages declare that architecture, contain commands for it, and list the
 // same files as the native packages.
 func TestARM64Packages(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	if !*arm64 {
 		t.Skip("cross-compiles every package: make test-arm64")
 	}

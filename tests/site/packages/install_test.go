@@ -15,14 +15,6 @@ import (
 
 const tree = "../../.."
 
-// requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
-func requireSite(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
-}
-
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), name, args...)
@@ -66,7 +58,7 @@ func expectManual(t *testing.T, dir string) {
 
 // TestMakeInstall installs under a custom prefix and uninstalls again. The operator's files must remain.
 func TestMakeInstall(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	root := t.TempDir()
 	where := []string{"DESTDIR=" + root, "PREFIX=/opt/rollcall", "VERSION=old"}
 	own := filepath.Join(root, "/etc/rollcall/cluster.key")

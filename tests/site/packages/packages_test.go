@@ -50,7 +50,7 @@ func build(t *testing.T, dir, name string, args ...string) {
 // TestPackages follows the life cycle of the packages. Three hosts install the .deb and upgrade it while the cluster
 // runs, and one host purges it. That host then does the same with the .rpm.
 func TestPackages(t *testing.T) {
-	requireSite(t)
+	must.NeedSite(t)
 	packages := t.TempDir()
 	build(t, packages+"/old", "make", "packages", "VERSION=old")
 	build(t, packages+"/new", "make", "packages", "VERSION=new")

@@ -51,9 +51,7 @@ type options struct {
 
 func startRig(t *testing.T, o options) *rig {
 	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
+	must.NeedSite(t)
 	r := &rig{T: t, binaries: t.TempDir(), dir: t.TempDir(), slurmds: map[string]*service{}}
 	must.Do(t, cluster.Compile(r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd"))
 	var err error

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -16,14 +15,6 @@ import (
 
 	"rollcall/tests/must"
 )
-
-// requireSite skips the test unless it runs under "make test-site", which installs the software that it needs.
-func requireSite(t testing.TB) {
-	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
-}
 
 // serve serves h on a loopback address until stop is called. If address is empty, it picks a free port.
 func serve(t testing.TB, h http.Handler, address string) (at string, stop func()) {

@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/tests/must"
 	"rollcall/view"
 )
 
 // BenchmarkWall shows the largest cluster on a wall-sized display. It measures the time to the first rendering, the
 // time from a crash to its display, and the page's memory use.
 func BenchmarkWall(b *testing.B) {
-	requireSite(b)
+	must.NeedSite(b)
 	c := NewCluster("tofu", Racks(248, 256))
 	at, _ := serve(b, c.Handler(), "")
 	var first, update, heap float64

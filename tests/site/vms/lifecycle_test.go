@@ -21,9 +21,7 @@ func hasViewOf(machines int) func(*publish.VirtualCluster) bool {
 
 // TestTrialBoot checks the trial boot with which rollcall-vmd tests whether KVM works.
 func TestTrialBoot(t *testing.T) {
-	if os.Getenv("ROLLCALL_SITE") == "" {
-		t.Skip("needs QEMU and a Debian kernel: make test-site")
-	}
+	must.NeedSite(t)
 	dir, image := t.TempDir(), kernel(t).Image()
 	must.Do(t, errors.Join(os.Chmod(dir, 0o711), os.Chmod(filepath.Dir(dir), 0o711)))
 	const user = 0x70000000

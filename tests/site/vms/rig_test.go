@@ -80,9 +80,7 @@ func startLab(t *testing.T, o cluster.Options) *host {
 // startLabWithoutImages is like startLab, but provides no kernel and no initramfs for VMs.
 func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") == "" {
-		t.Skip("needs QEMU and a Debian kernel: make test-site")
-	}
+	must.NeedSite(t)
 	h := &host{T: t}
 	h.must(build())
 	var err error
