@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -61,6 +62,10 @@ nodes = "cn[001-004]"
 
 func TestMain(m *testing.M) {
 	hostcheck.BecomeWorker()
+	// Parallel tests spend most of their time waiting for a command's timeout.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
 	os.Exit(m.Run())
 }
 

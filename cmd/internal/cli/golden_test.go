@@ -17,7 +17,9 @@ import (
 //
 // To update the files, run go test ./cmd/internal/cli -run TestGolden -rewrite.
 func TestGolden(t *testing.T) {
+	t.Parallel()
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		t.Parallel()
 		f := start(t)
 		socket := f.socket
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -46,6 +46,7 @@ func TestInterruptedCommandFails(t *testing.T) {
 
 // A script may run a command right after it has started the daemon, so no command may give up at the first attempt.
 func TestLeaveWaitsForStartingDaemon(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{"leave"}, {"leave", "--until-start"}} {
 		began := time.Now()
 		r := invoke(t.Context(), filepath.Join(t.TempDir(), "socket"), args...)

@@ -36,6 +36,7 @@ func throttleOnce(t *testing.T, path string, again func()) (socket string) {
 }
 
 func TestWaitingCommandsSurviveThrottling(t *testing.T) {
+	t.Parallel()
 	for command, path := range map[string]string{
 		"vc wait test": "/v1/virtual", "vc list --watch": "/v1/virtual", "vc show mpi --watch": "/v1/virtual",
 		"key status --watch": "/v1/verify", "wait cn001 alive": "/v1/watch", "events --watch": "/v1/events",

@@ -74,6 +74,7 @@ func ending(host string, outcome publish.MigrationOutcome, why string) func(*pub
 
 // TestMoveReportsOutcome checks the exit code and the message for each way in which a migration can end.
 func TestMoveReportsOutcome(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*publish.VirtualMachine)
 		code   int
@@ -128,6 +129,7 @@ func (w *interruptingWriter) Write(p []byte) (int, error) {
 
 // TestUnfinishedMigrationIsCanceled checks what Ctrl-C, --timeout and --cancel do to a running migration.
 func TestUnfinishedMigrationIsCanceled(t *testing.T) {
+	t.Parallel()
 	const progress = "db1: migrating from cn001 to cn002: copying, 40 of 256 MiB left, 300 MiB sent, pass 3, guest slowed by 20%"
 	stayed, moved := ending("cn001", publish.MigrationStayed, "it was canceled"), ending("cn002", publish.MigrationMoved, "")
 	for name, c := range map[string]struct {
