@@ -31,13 +31,11 @@ var addressLine = regexp.MustCompile(`(?m)^address .*\n`)
 func startWithoutAddresses(t *testing.T, o cluster.Options) *rig {
 	t.Helper()
 	r := build(t, o)
-	t.Cleanup(r.cleanup)
 	for _, n := range r.Nodes() {
 		text, err := os.ReadFile(n.Config())
 		r.must(errors.Join(err, os.WriteFile(n.Config(), addressLine.ReplaceAll(text, nil), 0o644)))
 	}
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	return r
 }
 
@@ -50,8 +48,7 @@ func TestAddressesChange(t *testing.T) {
 	})
 	for _, name := range []string{"n04", "n05", r.first.Leader} {
 		before := incarnations(r.watch.State(r.Names()[0]).View)[name]
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		old := n.IPv4.String()
 		other := strings.Replace(old, "10.77.0.", "10.77.9.", 1)
 		r.ip(name, "address", "del", old+"/16", "dev", "eth0")
@@ -81,8 +78,7 @@ func TestAddressOfRailChanges(t *testing.T) {
 	t.Parallel()
 	r := startWithoutAddresses(t, cluster.Options{Nodes: 3, Rails: 2, Interval: 50 * time.Millisecond})
 	name := r.members(1)[0]
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	old := r.status(name).Rails[1].Address
 	old, _, _ = strings.Cut(old, ":")
 	other := old + "9"
@@ -97,9 +93,7 @@ func TestAddressOfRailChanges(t *testing.T) {
 		t.Errorf("the epoch is %d, want it unchanged at %d", now.Epoch, r.first.Epoch)
 	}
 	for _, command := range []string{"leave", "join"} {
-		if out, code := r.rollcall(n, command); code != 0 {
-			t.Fatalf("%s: exit code %d: %s", command, code, out)
-		}
+		r.run(0, n.Name, command)
 	}
 	r.eventually(n, "the peers reach the node at its new address", func(d *publish.StatusDocument) bool {
 		return d.Valid && !warns(d) && d.Rails[1].Address == other+":7746" && len(d.Rails[1].LostTo) == 0

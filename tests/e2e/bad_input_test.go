@@ -91,8 +91,7 @@ func secondDaemon(t T, r *rig) {
 // other node stays in the view.
 func duplicateName(t T, r *rig) {
 	victim := r.members(1)[0]
-	n, err := r.Node(victim)
-	r.must(err)
+	n := r.named(victim)
 	namesake := r.without(victim, r.first.Leader)[0]
 	good, err := os.ReadFile(n.Config())
 	r.must(err)
@@ -252,8 +251,7 @@ func (r *rig) newInjector(t T, from, to, other string) *injector {
 func badFrames(t T, r *rig) {
 	names := r.without(r.first.Leader)
 	i := r.newInjector(t, names[0], names[1], names[2])
-	third, err := r.Node(names[2])
-	r.must(err)
+	third := r.named(names[2])
 	to := i.to.IPv4.As4()
 
 	i.sendAndCount(t, "valid probe", i.packet(i.sign(i.probe()), to), control.ReasonProbeAnswered)

@@ -17,15 +17,13 @@ import (
 func TestFoundersStartLast(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
-	t.Cleanup(r.cleanup)
 	var founders, others []string
 	for _, names := range r.Groups() {
 		founders, others = append(founders, names[0]), append(others, names[1:]...)
 	}
 	slices.Reverse(others)
 	awaits := func(name string, missing []string) {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		r.eventually(n, fmt.Sprintf("%s waits for the founders %v", name, missing), func(d *publish.StatusDocument) bool {
 			return d.AwaitingCode == "founders" && strings.Contains(d.Awaiting, hostlist.Fold(missing))
 		})

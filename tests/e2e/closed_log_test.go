@@ -25,7 +25,6 @@ func TestServicesSurviveClosedLog(t *testing.T) {
 	must.Do(t, os.WriteFile(filepath.Join(dir, "scontrol"), []byte("#!/bin/sh\nexit 1\n"), 0o755))
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Interval: 100 * time.Millisecond})
-	t.Cleanup(r.cleanup)
 	n := r.Nodes()[0]
 	n.SetBinary(filepath.Join(dir, "rollcalld"))
 	r.must(r.Start(r.Names()...))

@@ -62,15 +62,13 @@ func (r *rig) waitForInventory(what string, nodes, members []string) *publish.Do
 func TestConfigurationChanges(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 6, Interval: 50 * time.Millisecond, FoundWait: time.Second})
-	t.Cleanup(r.cleanup)
 	all, first := r.Names(), r.Names()[:5]
 	r.configure(`^nodes .*`, `nodes = "n[01-05]"`)
 	r.must(r.Start(first...))
 	before := incarnations(r.waitForInventory("five nodes form a cluster", first, first))
 
 	r.configure(`^nodes .*`, `nodes = "n[01-06]"`) // Add a node.
-	last, err := r.Node("n05")
-	r.must(err)
+	last := r.named("n05")
 	r.must(r.Signal(syscall.SIGHUP, last.Name))
 	r.eventually(last, "the daemon warns that its configuration has changed", func(d *publish.StatusDocument) bool {
 		return slices.ContainsFunc(d.Warnings, func(w string) bool { return strings.Contains(w, "(group): restart rollcalld") })
@@ -161,7 +159,6 @@ func TestGroupsChange(t *testing.T) {
 func TestNodeThatMissedTheSplitStaysOut(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 2, Interval: defaultInterval, FoundWait: 2 * time.Second})
-	t.Cleanup(r.cleanup)
 	outdated, others := r.Nodes()[1], r.without("n02")
 	r.rewrite(outdated, `(?s)\[\[group\]\].*`, "[[group]]\nid = 0\nnodes = \"n[01-06]\"\n")
 	r.must(r.Start(r.Names()...))
@@ -186,7 +183,6 @@ func TestGroupGetsAnotherNumber(t *testing.T) {
 func TestRemovedGroupIsRefused(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Groups: 4, PerGroup: 1, Interval: defaultInterval, FoundWait: 2 * time.Second})
-	t.Cleanup(r.cleanup)
 	kept, removed := r.Nodes()[:3], r.Nodes()[3]
 	for _, n := range kept {
 		r.rewrite(n, `^\[\[group\]\]\n(id += 3)\n(nodes.*)`, "#[[group]]\n#$1\n#$2")

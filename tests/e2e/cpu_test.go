@@ -30,13 +30,11 @@ func TestOneCPU(t *testing.T) {
 		t.Run(interval.String(), retryOnStall(func(t T) {
 			// At 1 ms a node may be removed any number of times, and may fail its probation.
 			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket", NoQuarantine: interval == time.Millisecond})
-			t.Cleanup(r.cleanup)
 			only := confined(t, filepath.Join(binaries, "rollcalld"))
 			for _, n := range r.Nodes() {
 				n.SetBinary(only)
 			}
-			r.must(r.Start(r.Names()...))
-			r.first = r.agreed(r.Names()...)
+			r.startAll()
 
 			began := dataplane.Now()
 			busy := exec.CommandContext(r.waitContext(), confined(t, "/bin/sh"), "-c", "while :; do :; done")
@@ -64,7 +62,6 @@ func TestLargeRequestsDelayNoHeartbeat(t *testing.T) {
 func testLargeRequestsDelayNoHeartbeat(t T) {
 	const groups, clients = 248, 16
 	r := build(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: 100 * time.Millisecond, Attach: "socket"})
-	t.Cleanup(r.cleanup)
 	n, inventory := r.Nodes()[2], ""
 	for g := 2; g < groups; g++ {
 		inventory += fmt.Sprintf("[[group]]\nid = %d\nnodes = \"r%[1]dn[001-256]\"\n", g)

@@ -49,8 +49,7 @@ func testAnswersWhileTheViewChanges(t T) {
 	defer asking.Wait()
 	defer close(over)
 	for _, name := range r.without(victim) {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		asking.Go(func() {
 			client := publish.NewClient(n.Socket())
 			for asked := 0; ; asked++ {
@@ -133,11 +132,7 @@ func testQuarantine(t T) {
 	if d := r.watch.State(other).View; state(d, victim) != "quarantined" || d.Counts[view.Quarantined] != 1 {
 		t.Errorf("%s reports the node as %s, want quarantined", other, state(d, victim))
 	}
-	n, err := r.Node(other)
-	r.must(err)
-	if out, code := r.rollcall(n, "readmit", victim); code != 0 {
-		t.Fatalf("exit %d: %s", code, out)
-	}
+	r.run(0, other, "readmit", victim)
 	r.agreed(r.Names()...)
 }
 

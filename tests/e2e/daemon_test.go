@@ -89,6 +89,7 @@ func testStaleRemoved(t T) {
 // TestKernelSendsHeartbeats checks that the leader's kernel keeps sending heartbeats while its daemon is suspended, or
 // killed and restarted. Within the grace period, neither the membership nor the leader may change.
 func TestKernelSendsHeartbeats(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		halt, resume func(r *rig, name string) error
 	}{
@@ -179,12 +180,12 @@ func testLeaderAgentStopMovesLeadership(t T) {
 // TestAgentRestartAdopts checks that a killed and restarted daemon adopts its pinned state, even at an interval of 1
 // ms. No node may be removed or get a new incarnation.
 func TestAgentRestartAdopts(t *testing.T) {
-	for name, newRig := range map[string]func(T) *rig{
+	for name, start := range map[string]func(T) *rig{
 		"10ms": sharedCluster,
 		"1ms":  func(t T) *rig { return startCluster(t, cluster.Options{Nodes: 5, Interval: time.Millisecond}) },
 	} {
 		t.Run(name, retryOnStall(func(t T) {
-			r := newRig(t)
+			r := start(t)
 			began := dataplane.Now()
 			for _, victim := range []string{r.members(1)[0], r.first.Leader} {
 				r.must(r.Terminate(syscall.SIGKILL, victim))
@@ -196,8 +197,7 @@ func TestAgentRestartAdopts(t *testing.T) {
 				})
 				r.must(r.Start(victim))
 				r.checkMembersUnchanged()
-				n, err := r.Node(victim)
-				r.must(err)
+				n := r.named(victim)
 				d, err := n.Client().Status(r.waitContext())
 				r.must(err)
 				if !d.Adopted || d.Incarnation != incarnations(r.first)[victim] {
@@ -242,8 +242,7 @@ func (r *rig) waitForDaemonExit(leader, member string) {
 	r.Helper()
 	// Poll, because there is no event for this.
 	for ctx := r.waitContext(); leader != member; time.Sleep(10 * time.Millisecond) {
-		n, err := r.Node(leader)
-		r.must(err)
+		n := r.named(leader)
 		g, err := n.Client().Group(ctx, "")
 		r.must(err)
 		m := g.Members[slices.IndexFunc(g.Members, func(m publish.GroupEntry) bool { return m.Name == member })]

@@ -87,13 +87,11 @@ func scratch(n *cluster.Node) string { return filepath.Join(n.Dir, "scratch") }
 // startCheckedCluster starts two groups whose nodes each check a file of their own.
 func startCheckedCluster(t T) *rig {
 	r := build(t, cluster.Options{Groups: 2, PerGroup: 3, Interval: defaultInterval, Extra: `check_interval = "1s"`})
-	t.Cleanup(r.cleanup)
 	for _, n := range r.Nodes() {
 		r.must(os.WriteFile(scratch(n), nil, 0o644))
 		r.rewrite(n, `^check_interval`, fmt.Sprintf("check_paths = [%q]\ncheck_interval", scratch(n)))
 	}
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	return r
 }
 
@@ -105,8 +103,7 @@ func testDegradedLeader(t T) {
 	t.Parallel()
 	r := startCheckedCluster(t)
 	began, sick := dataplane.Now(), r.first.Leader
-	n, err := r.Node(sick)
-	r.must(err)
+	n := r.named(sick)
 	r.must(os.Remove(scratch(n)))
 	want := "node " + sick + " check_failed"
 	r.awaitFindings(want, r.Names()...)
@@ -355,21 +352,18 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 		t.Skip("needs the daemon of a release: make test-upgrade")
 	}
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 5, Interval: defaultInterval})
-	t.Cleanup(r.cleanup)
 	var released, downgraded []string
 	for _, g := range r.Groups() {
 		released, downgraded = append(released, g[4]), append(downgraded, g[3])
 	}
 	useRelease := func(names []string) {
 		for _, name := range names {
-			n, err := r.Node(name)
-			r.must(err)
+			n := r.named(name)
 			n.SetBinary(*releasedDaemon)
 		}
 	}
 	useRelease(released)
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	began := dataplane.Now()
 	time.Sleep(quietSpan)
 	useRelease(downgraded)

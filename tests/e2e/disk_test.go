@@ -20,8 +20,7 @@ import (
 // fill the file system and free the space again.
 func (r *rig) smallDisk(name string) (fill, empty func()) {
 	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	dir := filepath.Join(n.Dir, "state")
 	r.must(unix.Mount("small", dir, "tmpfs", 0, "size=64k,mode=0700"))
 	r.Cleanup(func() { r.must(unix.Unmount(dir, unix.MNT_DETACH)) })
@@ -37,36 +36,31 @@ func (r *rig) smallDisk(name string) (fill, empty func()) {
 // there is space. That includes a founder that restarts in the meantime. Only changes that must first be written to
 // disk have to wait.
 func TestFullDisks(t *testing.T) {
+	t.Parallel()
 	for _, o := range []cluster.Options{
-		{Nodes: 5, Attach: "native"},
+		{Nodes: 5, Attach: "native", Interval: defaultInterval},
 		// This timeout tolerates a slow restart.
 		{Nodes: 5, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10},
 	} {
 		t.Run(o.Attach, func(t *testing.T) {
 			t.Parallel()
 			r := build(t, o)
-			t.Cleanup(r.cleanup)
 			founders, leaver := r.Names()[:3], r.Names()[4]
 			var fill, empty []func()
 			for _, name := range founders {
 				f, e := r.smallDisk(name)
 				fill, empty = append(fill, f), append(empty, e)
 			}
-			r.must(r.Start(r.Names()...))
-			r.first = r.agreed(r.Names()...)
+			r.startAll()
 			for _, f := range fill {
 				f()
 			}
-			n, err := r.Node(leaver)
-			r.must(err)
-			if out, code := r.rollcall(n, "leave"); code != 0 {
-				t.Fatalf("leave: %d, %s", code, out)
-			}
+			n := r.named(leaver)
+			r.run(0, n.Name, "leave")
 			r.agreed(r.without(leaver)...)
 			waits := func(full bool) {
 				for _, name := range founders {
-					n, err := r.Node(name)
-					r.must(err)
+					n := r.named(name)
 					r.eventually(n, "the status shows whether the disk is full", func(d *publish.StatusDocument) bool {
 						return (d.AwaitingCode == "disk") == full
 					})
@@ -86,9 +80,7 @@ func TestFullDisks(t *testing.T) {
 					return slices.ContainsFunc(s.Events, func(e publish.EventDocument) bool { return e.Kind == kind })
 				})
 			}
-			if out, code := r.rollcall(n, "join"); code != 0 {
-				t.Fatalf("join: %d, %s", code, out)
-			}
+			r.run(0, n.Name, "join")
 			if d := r.agreed(r.Names()...); d.Instance != r.first.Instance {
 				t.Errorf("the instance is %d, want it unchanged at %d", d.Instance, r.first.Instance)
 			}
@@ -116,7 +108,6 @@ func (r *rig) freezableDisk(n *cluster.Node) (freeze func()) {
 func TestHungDiskDelaysNoAnnouncement(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Interval: 100 * time.Millisecond})
-	t.Cleanup(r.cleanup)
 	var freezes []func()
 	for _, n := range r.Nodes() {
 		freezes = append(freezes, r.freezableDisk(n))

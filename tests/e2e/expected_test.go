@@ -21,17 +21,7 @@ func testExpectedDown(t T) {
 	r := startCluster(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
 	m := r.members(2)
 	victim, other := m[0], m[1]
-	run := func(on string, args ...string) string {
-		t.Helper()
-		n, err := r.Node(on)
-		r.must(err)
-		out, code := r.rollcall(n, args...)
-		if code != 0 {
-			t.Fatalf("%s: rollcall %v exited with code %d", on, args, code)
-		}
-		return out
-	}
-	run(other, "expect", "down", victim, "--for", "1h", "--reason", "new DIMMs")
+	r.run(0, other, "expect", "down", victim, "--for", "1h", "--reason", "new DIMMs")
 	fault, err := r.Crash(victim)
 	r.must(err)
 	left := r.without(victim)
@@ -42,12 +32,12 @@ func testExpectedDown(t T) {
 	r.must(r.WaitForAPI(r.waitContext(), other))
 	r.until("the restarted daemon also shows the node as planned", []string{other}, planned)
 	for _, name := range left {
-		if out := run(name, "expect"); !strings.Contains(out, "@"+other) || !strings.Contains(out, "new DIMMs") {
+		if out := r.run(0, name, "expect"); !strings.Contains(out, "@"+other) || !strings.Contains(out, "new DIMMs") {
 			t.Errorf("%s expects:\n%s", name, out)
 		}
 	}
 	for _, name := range r.without(victim, other) {
-		out := run(name, "why", victim)
+		out := r.run(0, name, "why", victim)
 		for _, part := range []string{"planned since", "removed", "missed", "verdict   by n0", "decided in 1 round"} {
 			if !strings.Contains(out, part) {
 				t.Errorf("the output of why on %s lacks %q:\n%s", name, part, out)
@@ -56,12 +46,12 @@ func testExpectedDown(t T) {
 	}
 
 	r.reboot(victim)
-	if out := run(victim, "expect", "-o", "nodeset"); strings.TrimSpace(out) != victim {
+	if out := r.run(0, victim, "expect", "-o", "nodeset"); out != victim {
 		t.Errorf("after rejoining, %s expects %q to be down, want itself", victim, out)
 	}
-	run(victim, "expect", "clear", victim)
+	r.run(0, victim, "expect", "clear", victim)
 	for _, name := range r.Names() {
-		if out := run(name, "expect", "-o", "nodeset"); out != "" {
+		if out := r.run(0, name, "expect", "-o", "nodeset"); out != "" {
 			t.Errorf("%s still expects %q to be down", name, out)
 		}
 	}

@@ -39,8 +39,7 @@ func testGroupsLoseAndRegain(t T) {
 		if slices.Contains(names, root()) {
 			names = groups[1]
 		}
-		n, err := r.Node(names[0])
-		r.must(err)
+		n := r.named(names[0])
 		d, err := n.Client().Status(r.waitContext())
 		r.must(err)
 		return slices.Insert(slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == d.Leader }), 0, d.Leader)
@@ -117,8 +116,7 @@ func testGroupsLoseAndRegain(t T) {
 func (r *rig) follower(names ...string) *cluster.Node {
 	r.Helper()
 	for _, name := range names {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		d, err := n.Client().Status(r.waitContext())
 		r.must(err)
 		if d.Leader != name && !slices.ContainsFunc(d.Places, func(p publish.Place) bool { return p.Role != "absent" }) {
@@ -134,8 +132,7 @@ func (r *rig) follower(names ...string) *cluster.Node {
 func (r *rig) waitForKernelPacing(name string) {
 	r.Helper()
 	const enough = 20
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	var before []publish.PacedLevel
 	r.eventually(n, "only the kernel sends heartbeats", func(d *publish.StatusDocument) bool {
 		now := d.Pacing.Levels

@@ -17,13 +17,6 @@ import (
 	"rollcall/view/publish"
 )
 
-func (r *rig) named(name string) *cluster.Node {
-	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
-	return n
-}
-
 // With a limit of one removal, any removal that counted would keep its node out (G13).
 func TestOutagesQuarantineNobody(t *testing.T) { retryOnStall(testOutagesQuarantineNobody)(t) }
 
@@ -132,7 +125,6 @@ func TestHangingDisksAreReported(t *testing.T) {
 // duplicates builds two clusters of three nodes with the same name and key on one Ethernet, and starts no daemon.
 func duplicates(t T) (r *rig, first, second []string) {
 	r = build(t, cluster.Options{Nodes: 6, Transport: "ether", Interval: 100 * time.Millisecond, AttachOf: map[string]string{"n05": "socket"}})
-	t.Cleanup(r.cleanup)
 	first, second = r.Names()[:3], r.Names()[3:]
 	for _, names := range [][]string{first, second} {
 		var contacts []string

@@ -28,7 +28,6 @@ import (
 // that, and joins when the interface appears.
 func TestInterfacesComeLate(t *testing.T) {
 	r := build(t, cluster.Options{Nodes: 3, AttachOf: map[string]string{"n02": "socket"}})
-	t.Cleanup(r.cleanup)
 	planes := map[string]string{"n02": "socket", "n03": "kernel"}
 	for name := range planes {
 		r.ip(name, "link", "set", "eth0", "down")
@@ -36,8 +35,7 @@ func TestInterfacesComeLate(t *testing.T) {
 	}
 	r.must(r.Start(r.Names()...))
 	for name := range planes {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		r.eventually(n, "the daemon waits for its interface", func(d *publish.StatusDocument) bool {
 			return d.AwaitingCode == "interface" && strings.Contains(d.Awaiting, "eth0") && d.Plane == ""
 		})
@@ -100,12 +98,9 @@ func TestNoEthernetHeaders(t *testing.T) { retryOnStall(testNoEthernetHeaders)(t
 func testNoEthernetHeaders(t T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "auto", Interval: 200 * time.Millisecond})
-	t.Cleanup(r.cleanup)
 	r.useTunDevices()
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
-	n, err := r.Node(r.members(1)[0])
-	r.must(err)
+	r.startAll()
+	n := r.named(r.members(1)[0])
 	if d := r.status(n.Name); d.Plane != "kernel" || d.Attach != "tc" || len(d.Refused) != 0 {
 		t.Errorf("status: plane %s, attach %s, refused %q", d.Plane, d.Attach, d.Refused)
 	}
@@ -139,8 +134,7 @@ func testEntryProgramReattached(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 3, Attach: "tc", Interval: 200 * time.Millisecond})
 	victim := r.members(1)[0]
-	n, err := r.Node(victim)
-	r.must(err)
+	n := r.named(victim)
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name: "greedy", Type: ebpf.SchedCLS, License: "GPL", Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()},
 	})

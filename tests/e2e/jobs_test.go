@@ -136,16 +136,6 @@ func (r *jobRig) expectOneCopy() {
 	}
 }
 
-func (r *jobRig) command(name string, args ...string) {
-	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
-	cmd := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		r.Fatalf("%s on %s: %v: %s", args, name, err, out)
-	}
-}
-
 // TestJobRestartsAfterCutOffRanksHaveEnded cuts a node off without a grace period, and then crashes the
 // launcher's host.
 func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
@@ -215,8 +205,7 @@ func TestJobRanksAreAsWithoutWrapper(t *testing.T) {
 // TestJobFindsNodesByAddress also hides the failure that the crash causes, as a pipe into tee does.
 func TestJobFindsNodesByAddress(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 4})
-	n, err := r.Node("n01")
-	r.must(err)
+	n := r.named("n01")
 	group, err := n.Client().Group(r.waitContext(), "")
 	r.must(err)
 	hosts := ""
@@ -265,19 +254,19 @@ func TestJobSurvivesHarmlessEvents(t *testing.T) {
 	_, err := r.Crash(r.first.Leader)
 	r.must(err)
 	r.agreed(r.without(r.first.Leader)...)
-	r.command(nodes[0], "expect", "outage", nodes[1], "--for", "10m", "--reason", "new cable")
+	r.rig.run(0, nodes[0], "expect", "outage", nodes[1], "--for", "10m", "--reason", "new cable")
 	r.must(r.Restart(nodes[0]))
 	r.must(r.WaitForAPI(r.waitContext(), nodes[0]))
 	r.must(r.Terminate(syscall.SIGKILL, nodes[2]))
 	r.must(r.Cut(netlab.Closed, nodes[1]))
-	r.command(nodes[3], "leave")
+	r.rig.run(0, nodes[3], "leave")
 	r.awaitSteps(30, 0, nodes...)
 	r.must(r.Terminate(syscall.SIGKILL, nodes[0])) // Its view stays valid, and lacks two of the job's nodes.
 	r.awaitSteps(30, 0, nodes...)
 
 	r.must(r.Heal(nodes[1]))
 	r.must(r.Start(nodes[0], nodes[2]))
-	r.command(nodes[3], "join")
+	r.rig.run(0, nodes[3], "join")
 	r.agreed(r.without(r.first.Leader)...)
 	r.awaitSteps(5, 0, nodes...)
 	r.write("finish", "")
@@ -309,7 +298,7 @@ func TestJobLosesNodeThatShutsDown(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 4})
 	launcher := r.run("n01", "--grace 0 --restart 1 --nodes n[01-04],stranger", launcherScript)
 	r.await("the launcher starts", func() bool { return r.read("job.0") != "" })
-	r.command("n04", "leave", "--until-start")
+	r.rig.run(0, "n04", "leave", "--until-start")
 	r.until("n04 has left", []string{"n01"}, func(s cluster.NodeState) bool { return state(s.View, "n04") == "left" })
 	r.write("fail", "")
 	r.await("the launcher fails", func() bool { _, err := os.Stat(filepath.Join(r.dir, "fail")); return err != nil })
@@ -327,7 +316,7 @@ func TestJobSurvivesLeaveInAnotherGroup(t *testing.T) {
 	nodes := []string{r.Groups()[0][2], r.Groups()[1][2]}
 	launcher := r.run(nodes[0], "--grace 0 --nodes "+strings.Join(nodes, ","), launcherScript)
 	ranks := r.follow(0, nodes...)
-	r.command(nodes[1], "leave")
+	r.rig.run(0, nodes[1], "leave")
 	r.awaitSteps(30, 0, nodes...)
 	r.must(r.Kill(nodes[1]))
 	r.expectExit(75, "lost "+nodes[1], launcher)

@@ -20,8 +20,7 @@ import (
 // run runs rollcall on a node, checks the exit code, and returns the output.
 func (r *rig) run(code int, name string, args ...string) string {
 	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	out, got := r.rollcall(n, args...)
 	if got != code {
 		r.Fatalf("%s on %s: exit %d, want %d: %s", strings.Join(args, " "), name, got, code, out)
@@ -31,8 +30,7 @@ func (r *rig) run(code int, name string, args ...string) string {
 
 func (r *rig) status(name string) *publish.StatusDocument {
 	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) {
 		s, err := n.Client().Status(ctx)
 		if !errors.Is(err, publish.ErrUnreachable) { // The daemon is unreachable while it starts.

@@ -17,7 +17,6 @@ func TestLargestGroup(t *testing.T) {
 		t.Skip("run `make test-256`")
 	}
 	r := build(t, cluster.Options{Nodes: *largestGroup, Interval: 100 * time.Millisecond, Attach: "tc"})
-	t.Cleanup(r.cleanup)
 	began := time.Now()
 	founders, others := r.Names()[:3], r.Names()[3:]
 	r.must(r.Start(others...))

@@ -21,8 +21,7 @@ func testLostClockFramesAreReplaced(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
 	began, leader := dataplane.Now(), r.first.Leader
-	n, err := r.Node(leader)
-	r.must(err)
+	n := r.named(leader)
 	before := r.status(leader).Pacing
 	var emptied time.Time
 	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // Poll, because there is no event for this.

@@ -26,17 +26,9 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 				r.waitForSeats()
 			}
 			founder, other := r.Names()[0], r.Names()[len(r.Names())-1]
-			command := func(name string, args ...string) {
-				t.Helper()
-				n, err := r.Node(name)
-				r.must(err)
-				if out, code := r.rollcall(n, args...); code != 0 {
-					t.Fatalf("%s on %s: %d, %s", args, name, code, out)
-				}
-			}
 			stay := r.without(founder, other)
-			command(founder, "leave")
-			command(other, "leave")
+			r.run(0, founder, "leave")
+			r.run(0, other, "leave")
 			for what, again := range map[string]func(...string) error{
 				"restart": r.Restart,
 				"reboot": func(names ...string) error {
@@ -48,8 +40,7 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 			} {
 				r.must(again(founder, other))
 				for _, name := range []string{founder, other} {
-					n, err := r.Node(name)
-					r.must(err)
+					n := r.named(name)
 					r.eventually(n, name+" stays out after a "+what, func(d *publish.StatusDocument) bool {
 						if d.Role != "left" && d.Role != "absent" {
 							t.Errorf("%s is %s after a %s", name, d.Role, what)
@@ -59,13 +50,13 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 				}
 				r.agreed(stay...)
 			}
-			command(founder, "join")
-			command(other, "join")
+			r.run(0, founder, "join")
+			r.run(0, other, "join")
 			r.agreed(r.Names()...)
 			r.must(r.Restart(other)) // After join, a restart must not keep the node out.
 			r.agreed(r.Names()...)
 
-			command(other, "leave", "--until-start")
+			r.run(0, other, "leave", "--until-start")
 			r.agreed(r.without(other)...)
 			r.must(r.Restart(other))
 			r.agreed(r.Names()...)
@@ -87,8 +78,7 @@ func testNoGroupShowsALeaverAsGone(t T) {
 	ctx, stop := context.WithCancel(r.waitContext())
 	var watching sync.WaitGroup
 	for _, name := range observers {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		watching.Go(func() {
 			for d, err := range n.Client().Watch(ctx) {
 				if err == nil && slices.ContainsFunc(leavers, func(leaver string) bool { return state(d, leaver) == "gone" }) {

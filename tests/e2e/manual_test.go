@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -30,9 +31,7 @@ func TestManualHasNoUntestedProcedure(t *testing.T) {
 	var tests []byte
 	for _, file := range []string{"manual_test.go", "manual_repairs_test.go"} {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, err)
 		tests = append(tests, text...)
 	}
 	for _, section := range strings.Split(readManual(t), "\n#")[1:] {
@@ -112,25 +111,26 @@ type manualSite struct {
 	successor     string
 }
 
-// TestManual follows each procedure of docs/operate.md for planned work, while one node is switched off.
-func TestManual(t *testing.T) {
-	t.Parallel()
-	for name, site := range map[string]manualSite{
-		"one group": {
-			options: cluster.Options{Nodes: 7}, added: []string{"n07"}, with: `"n[01-07]"`, without: `"n[01-06]"`,
-			off: "n06", founders: "n01,n02,n04", successor: "n04",
-		},
-		"several groups": {
-			options: cluster.Options{Groups: 4, PerGroup: 3}, added: []string{"n10", "n11", "n12"},
-			with: "\"n[07-09]\"\n\n[[group]]\nid          = 3\nnodes       = \"n[10-12]\"", without: `"n[07-09]"`,
-			off: "n09", founders: "n01,n05,n07", successor: "n05",
-		},
-	} {
-		t.Run(name, retryOnStall(func(t T) { followManual(t, site) }))
+func TestManualWithOneGroup(t *testing.T) {
+	site := manualSite{
+		options: cluster.Options{Nodes: 7}, added: []string{"n07"}, with: `"n[01-07]"`, without: `"n[01-06]"`,
+		off: "n06", founders: "n01,n02,n04", successor: "n04",
 	}
+	retryOnStall(site.followManual)(t)
 }
 
-func followManual(t T, site manualSite) {
+func TestManualWithSeveralGroups(t *testing.T) {
+	site := manualSite{
+		options: cluster.Options{Groups: 4, PerGroup: 3}, added: []string{"n10", "n11", "n12"},
+		with: "\"n[07-09]\"\n\n[[group]]\nid          = 3\nnodes       = \"n[10-12]\"", without: `"n[07-09]"`,
+		off: "n09", founders: "n01,n05,n07", successor: "n05",
+	}
+	retryOnStall(site.followManual)(t)
+}
+
+// followManual follows each procedure of docs/operate.md for planned work, while one node is switched off. Its callers
+// are top-level tests, because parallel subtests would start only after all other tests.
+func (site manualSite) followManual(t T) {
 	t.Parallel()
 	site.options.Interval, site.options.FoundWait = 2*defaultInterval, 3*time.Second
 	o := newOperator(t, site.options)

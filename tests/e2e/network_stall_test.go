@@ -40,11 +40,5 @@ func testNetworkStallRemovesNoRack(t T) {
 	if after := incarnations(r.agreed(r.Names()...)); !maps.Equal(before, after) {
 		t.Errorf("the incarnations changed from %v to %v", before, after)
 	}
-	for _, name := range r.Names() {
-		for _, e := range installs(r.watch.State(name), began) {
-			if len(e.Removed) > 0 {
-				t.Fatalf("%s installed view %d of level %d without %v: %s", name, e.To, e.Level, e.Removed, e.Why)
-			}
-		}
-	}
+	r.checkNoRemovals(began)
 }

@@ -20,7 +20,6 @@ func testSecondInterfaceInSubnet(t T) {
 	r := build(t, cluster.Options{
 		Nodes: 4, Attach: "tc", AttachOf: map[string]string{"n03": "native", "n04": "socket"}, Interval: 100 * time.Millisecond,
 	})
-	t.Cleanup(r.cleanup)
 	for i, n := range r.Nodes() {
 		mac := net.HardwareAddr{2, 0x77, 9, 9, 9, byte(i)}.String()
 		r.ip(n.Name, "link", "add", "second", "link", "eth0", "address", mac, "up", "type", "macvlan")
@@ -29,8 +28,7 @@ func testSecondInterfaceInSubnet(t T) {
 			r.ip(other, "neighbor", "replace", n.IPv4.String(), "lladdr", mac, "dev", "eth0")
 		}
 	}
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 
 	type finding struct{ Check, Verdict string }
 	expect := func(want finding) {

@@ -73,13 +73,11 @@ func TestLinux418(t *testing.T) {
 	hook := filepath.Join(dir, "hook")
 	must.Do(t, os.WriteFile(hook, fmt.Appendf(nil, "#!/bin/sh\ntouch %s/ran-on-$ROLLCALL_NODE\n", dir), 0o755))
 	r := build(t, cluster.Options{Nodes: 3, Interval: 100 * time.Millisecond, Attach: "auto", Extra: fmt.Sprintf("hooks = %q", hook)})
-	t.Cleanup(r.cleanup)
 	old := r.Nodes()[2]
 	old.SetBinary(onOldKernel(t, "rollcalld"))
 	r.checkDoctorPredictsFallback(old)
 
-	r.must(r.Start(r.Names()...))
-	r.agreed(r.Names()...)
+	r.startAll()
 	s := r.status(old.Name)
 	if s.Plane != "socket" || !s.Realtime || len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "instead of the kernel") {
 		t.Errorf("the data plane is %s, real-time is %v, and the warnings are %q", s.Plane, s.Realtime, s.Warnings)

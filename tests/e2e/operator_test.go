@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -50,9 +51,7 @@ var (
 func readManual(t testing.TB) (text string) {
 	for _, name := range []string{"install", "operate", "troubleshoot"} {
 		page, err := os.ReadFile("../../docs/" + name + ".md")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, err)
 		text += string(page)
 	}
 	return text
@@ -61,7 +60,6 @@ func readManual(t testing.TB) (text string) {
 // newOperator builds a cluster in which each node has its own key file. It starts no daemon.
 func newOperator(t T, options cluster.Options) *operator {
 	r := build(t, options)
-	t.Cleanup(r.cleanup)
 	key, err := os.ReadFile(r.KeyFile())
 	r.must(err)
 	for _, n := range r.Nodes() {

@@ -40,8 +40,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 		t.Run(name, retryOnStall(func(t T) {
 			r := sharedCluster(t)
 			victim := pick(r)
-			n, err := r.Node(victim)
-			r.must(err)
+			n := r.named(victim)
 			reader, err := publish.Open(n.Socket())
 			r.must(err)
 			defer reader.Close()
@@ -151,8 +150,7 @@ func TestFoundersRebooted(t *testing.T) {
 			r.must(r.Boot(founders...))
 			if apart {
 				for _, f := range founders {
-					n, err := r.Node(f)
-					r.must(err)
+					n := r.named(f)
 					r.until(f+" answers", []string{f}, func(s cluster.NodeState) bool { return s.View != nil })
 					t.Logf("%s waits for %s", f, r.awaiting(n))
 				}

@@ -28,8 +28,7 @@ type pingedRail struct {
 // result, and returns the exit code.
 func (r *rig) rollcallOn(node string, result any, args ...string) int {
 	r.Helper()
-	n, err := r.Node(node)
-	r.must(err)
+	n := r.named(node)
 	var out, errs bytes.Buffer
 	c := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append(args, "--config", n.Config(), "-o", "json")...)
 	c.Stdout, c.Stderr = &out, &errs
@@ -99,11 +98,9 @@ func TestPingBeforeClusterForms(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, o)
-			t.Cleanup(r.cleanup)
 			r.must(r.Start("n02"))
 			r.must(r.WaitForAPI(r.waitContext(), "n02"))
-			n, err := r.Node("n02")
-			r.must(err)
+			n := r.named("n02")
 			peer := []string{n.IPv4.String()}
 			if o.IPv6 {
 				peer = []string{n.IPv6.String()}

@@ -18,7 +18,6 @@ var socketRelease = flag.String("socket-release", "", "rollcalld of release 0.3,
 func TestNodesChangePlaneInPlace(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10})
-	t.Cleanup(r.cleanup)
 	r.useTunDevices()
 	current := r.Nodes()[0].Binary()
 	type step struct{ daemon, attach, plane string }

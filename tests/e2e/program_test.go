@@ -26,8 +26,7 @@ func testProgramOutlivesDaemon(t T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	host, crashed := r.members(2)[0], r.members(2)[1]
-	n, err := r.Node(host)
-	r.must(err)
+	n := r.named(host)
 	cmd := exec.CommandContext(r.waitContext(), program, n.Socket())
 	in, err := cmd.StdinPipe()
 	r.must(err)

@@ -80,8 +80,7 @@ func testDeadRailOfGroups(t T) {
 	r.must(r.CutRail(0, netlab.Closed, r.Names()...))
 	leaders := map[string]bool{}
 	for _, name := range r.Names() {
-		n, err := r.Node(name)
-		r.must(err)
+		n := r.named(name)
 		d, err := n.Client().Status(r.waitContext())
 		r.must(err)
 		leaders[d.Leader] = true
@@ -119,7 +118,6 @@ func testNodesJoinWithoutARail(t T) {
 	r := build(t, cluster.Options{
 		Nodes: 4, Rails: 2, Attach: "tc", AttachOf: map[string]string{"n03": "socket"}, Interval: 2 * defaultInterval, Extra: `grace_period = "3s"`,
 	})
-	t.Cleanup(r.cleanup)
 	late := r.Nodes()[1:]
 	for _, n := range late {
 		if n.Name != "n04" {

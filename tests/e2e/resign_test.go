@@ -21,8 +21,7 @@ func TestLeaderResigns(t *testing.T) {
 		_, err := r.Crash(victim)
 		r.must(err)
 		r.agreed(r.without(victim)...)
-		n, err := r.Node(old)
-		r.must(err)
+		n := r.named(old)
 		record := filepath.Join(n.Dir, "state", "instance")
 		if what == "graceful stop" {
 			r.must(r.Terminate(syscall.SIGTERM, old))

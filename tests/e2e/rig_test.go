@@ -40,7 +40,7 @@ var (
 func TestMain(m *testing.M) {
 	becomeOldKernel()
 	// Parallel tests spend most of their time waiting.
-	if err := flag.Set("test.parallel", "4"); err != nil {
+	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
 	flag.Parse()
@@ -111,7 +111,7 @@ const (
 func sharedCluster(t T) *rig {
 	t.Helper()
 	if shared == nil {
-		shared = build(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
+		shared = newRig(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
 		shared.must(shared.Start(shared.Names()...))
 	}
 	watchStalls(t, shared.Options().Interval)
@@ -133,8 +133,7 @@ func sharedCluster(t T) *rig {
 // below half of the previous view, and some tests crash a majority of the founders simultaneously.
 func (r *rig) waitForAnchor(d *publish.Document) {
 	r.Helper()
-	founder, err := r.Node(r.Names()[0])
-	r.must(err)
+	founder := r.named(r.Names()[0])
 	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // Poll, because there is no event for this.
 		record, err := testbridge.LoadRecord(filepath.Join(founder.Dir, "state"))
 		r.must(err)
@@ -172,27 +171,52 @@ func newLabName() string { return fmt.Sprintf("e%dx%d", os.Getpid(), labs.Add(1)
 func startCluster(t T, o cluster.Options) *rig {
 	t.Helper()
 	r := build(t, o)
-	t.Cleanup(r.cleanup)
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	return r
 }
 
-// build creates a cluster without starting any daemon.
+// build creates a cluster without starting any daemon. The cluster is removed when the test ends.
 func build(t T, o cluster.Options) *rig {
+	t.Helper()
+	r := newRig(t, o)
+	t.Cleanup(r.cleanup)
+	return r
+}
+
+// newRig is like build, but the caller must remove the cluster.
+func newRig(t T, o cluster.Options) *rig {
 	t.Helper()
 	must.Need(t, "needs root and the lab", setupErr)
 	o.Lab, o.Daemon, o.DieWithParent = newLabName(), filepath.Join(binaries, "rollcalld"), true
 	c, err := cluster.Build(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Do(t, err)
 	watchStalls(t, c.Options().Interval)
 	r := &rig{T: t, Cluster: c}
 	if r.watch, err = c.Watch(c.Names()...); err != nil {
 		t.Fatal(errors.Join(err, c.Down()))
 	}
 	return r
+}
+
+// starting limits how many clusters start simultaneously. Daemons load their BPF programs at real-time priority, which
+// delays the daemons of all other clusters.
+var starting = make(chan struct{}, 2)
+
+// startAll starts all daemons and waits until they agree on the first view.
+func (r *rig) startAll() {
+	r.Helper()
+	starting <- struct{}{}
+	defer func() { <-starting }()
+	r.must(r.Start(r.Names()...))
+	r.first = r.agreed(r.Names()...)
+}
+
+// named returns the node with the given name.
+func (r *rig) named(name string) *cluster.Node {
+	r.Helper()
+	n, err := r.Node(name)
+	r.must(err)
+	return n
 }
 
 // cleanup removes the cluster. If the test has failed, it first logs the end of each daemon's log.

@@ -86,11 +86,9 @@ func TestUnusableCPUsAreAWarning(t *testing.T) {
 func startAsLargeHost(t *testing.T, attach, extra string) *rig {
 	t.Helper()
 	r := build(t, cluster.Options{Nodes: 1, Interval: 100 * time.Millisecond, Attach: attach, Extra: extra})
-	t.Cleanup(r.cleanup)
 	script := filepath.Join(t.TempDir(), "rollcalld")
 	must.Do(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOMAXPROCS=384 exec %s \"$@\"\n", filepath.Join(binaries, "rollcalld")), 0o755))
 	r.Nodes()[0].SetBinary(script)
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	return r
 }

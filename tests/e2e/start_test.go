@@ -37,13 +37,12 @@ type serial struct{ *testing.B }
 func (serial) Parallel() {}
 
 func cpuTimeOfStart(b *testing.B, daemon string) (mean time.Duration) {
-	r := build(serial{b}, cluster.Options{Nodes: 8, Interval: 100 * time.Millisecond, Attach: "tc"})
+	r := newRig(serial{b}, cluster.Options{Nodes: 8, Interval: 100 * time.Millisecond, Attach: "tc"})
 	defer r.cleanup()
 	for _, n := range r.Nodes() {
 		n.SetBinary(daemon)
 	}
-	r.must(r.Start(r.Names()...))
-	r.agreed(r.Names()...)
+	r.startAll()
 	r.must(cost.WaitIdle(r.waitContext(), r.Cluster))
 	totals, err := cost.Totals(cost.DaemonPIDs(r.Cluster))
 	r.must(err)

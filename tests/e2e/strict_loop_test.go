@@ -19,6 +19,7 @@ import (
 func TestLoopMakesNoBlockingCall(t *testing.T) {
 	strict := filepath.Join(t.TempDir(), "rollcalld")
 	must.Do(t, cluster.Compile(strict, "-tags", "strictloop", "rollcall/cmd/rollcalld"))
+	t.Parallel() // The compiler has finished, so it cannot delay other clusters.
 	t.Run("elections, commands and restarts", func(t *testing.T) {
 		r := startStrict(t, strict, cluster.Options{Groups: 2, PerGroup: 3, EtherOf: []int{1}, AttachOf: map[string]string{"n06": "socket"}})
 		r.waitForSeats()
@@ -30,9 +31,7 @@ func TestLoopMakesNoBlockingCall(t *testing.T) {
 		for _, n := range r.Nodes()[4:] {
 			r.waitForSeats()
 			for _, command := range []string{"leave", "join"} {
-				if out, code := r.rollcall(n, command); code != 0 {
-					t.Fatalf("%s: exit code %d: %s", command, code, out)
-				}
+				r.run(0, n.Name, command)
 			}
 			r.agreed(r.Names()...)
 		}
@@ -63,15 +62,13 @@ func TestLoopMakesNoBlockingCall(t *testing.T) {
 func startStrict(t *testing.T, daemon string, o cluster.Options) *rig {
 	o.Interval, o.Attach, o.NoQuarantine, o.Extra = 100*time.Millisecond, "tc", true, `hooks = "/bin/true"`
 	r := build(t, o)
-	t.Cleanup(r.cleanup)
 	t.Cleanup(r.checkNoBlockingCalls)
 	for _, n := range r.Nodes() {
 		n.SetBinary(daemon)
 		text, err := os.ReadFile(n.Config())
 		r.must(errors.Join(err, os.WriteFile(n.Config(), addressLine.ReplaceAll(text, nil), 0o644)))
 	}
-	r.must(r.Start(r.Names()...))
-	r.agreed(r.Names()...)
+	r.startAll()
 	return r
 }
 

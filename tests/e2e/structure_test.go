@@ -132,15 +132,13 @@ func TestStructureFails(t *testing.T) {
 	})
 	step("a group is cut off", func(t *testing.T) {
 		names := r.otherGroup()
-		n, err := r.Node(names[1])
-		r.must(err)
+		n := r.named(names[1])
 		before := incarnations(r.watch.State(names[1]).View)
 		fault := dataplane.Now()
 		r.must(r.Network().SetUplink(n.Segment, netlab.Closed))
 		removal := r.removed(fault, names...)
 		for _, name := range names {
-			n, err := r.Node(name)
-			r.must(err)
+			n := r.named(name)
 			d, err := n.Client().View(r.waitContext())
 			r.must(err)
 			if d.Valid {
@@ -181,8 +179,7 @@ func TestStructureFails(t *testing.T) {
 		r.must(err)
 		survivors := r.without(victims...)
 		r.until("all views are invalid", survivors, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
-		n, err := r.Node(left[0])
-		r.must(err)
+		n := r.named(left[0])
 		r.eventually(n, "a voter waits for a quorum", func(d *publish.StatusDocument) bool {
 			return slices.ContainsFunc(d.Places, func(p publish.Place) bool { return p.AwaitingCode == "seats_quorum" })
 		})
@@ -209,8 +206,7 @@ func (r *rig) otherGroup() []string {
 	if slices.Contains(names, root) {
 		names = groups[len(groups)-2]
 	}
-	n, err := r.Node(names[0])
-	r.must(err)
+	n := r.named(names[0])
 	d, err := n.Client().Status(r.waitContext())
 	r.must(err)
 	return slices.Insert(slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == d.Leader }), 0, d.Leader)
@@ -219,8 +215,7 @@ func (r *rig) otherGroup() []string {
 // generation returns the generation of a node's group according to that node.
 func (r *rig) generation(name string) int {
 	r.Helper()
-	n, err := r.Node(name)
-	r.must(err)
+	n := r.named(name)
 	d, err := n.Client().Tree(r.waitContext())
 	r.must(err)
 	for _, g := range d.Groups {

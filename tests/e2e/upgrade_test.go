@@ -26,14 +26,12 @@ func TestMixedReleases(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 200 * time.Millisecond})
-			t.Cleanup(r.cleanup)
 			for _, n := range r.Nodes() {
 				if slices.Contains(released, n.Name) {
 					n.SetBinary(*releasedDaemon)
 				}
 			}
-			r.must(r.Start(r.Names()...))
-			r.agreed(r.Names()...)
+			r.startAll()
 			for _, name := range []string{"n02", "n06"} {
 				r.must(r.Kill(name))
 				r.agreed(r.without(name)...)
@@ -41,8 +39,7 @@ func TestMixedReleases(t *testing.T) {
 				r.agreed(r.Names()...)
 			}
 			for _, name := range []string{"n08", "n09"} { // The messages about a leaver need a conversion for a release.
-				n, err := r.Node(name)
-				r.must(err)
+				n := r.named(name)
 				// Cluster.Leave sets UntilStart, which the two oldest releases reject.
 				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Leave}))
 				r.agreed(r.without(name)...)

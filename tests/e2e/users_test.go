@@ -50,6 +50,7 @@ func TestHeartbeatsNeverLockReadersOut(t *testing.T) {
 		{Nodes: 3, Attach: "tc"}, {Nodes: 3, Attach: "socket"}, {Groups: 2, PerGroup: 3, Attach: "tc"},
 	} {
 		t.Run(fmt.Sprint(o.Attach, o.Groups), func(t *testing.T) {
+			t.Parallel()
 			o.Interval = 50 * time.Millisecond
 			r := startCluster(t, o)
 			for _, n := range r.Nodes() {

@@ -28,7 +28,6 @@ func (r *rig) vms(n *cluster.Node) (machines []publish.VirtualMachine) {
 func TestVMRequestsAreReplicated(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Interval: 50 * time.Millisecond, FoundWait: time.Second})
-	t.Cleanup(r.cleanup)
 	images, vmDir := t.TempDir(), t.TempDir()
 	r.must(os.Chmod(vmDir, 0o711))
 	held, err := os.Open(vmDir) // Lock the directory as rollcall-vmd does, because this test takes its place.
@@ -46,8 +45,7 @@ images = "`+images+`"
 dir = "`+vmDir+`"
 
 [[group]]`)
-	r.must(r.Start(r.Names()...))
-	r.first = r.agreed(r.Names()...)
+	r.startAll()
 	command := func(on int, o publish.VirtualOrder) {
 		t.Helper()
 		r.must(r.Nodes()[on].Client().Provide(r.waitContext(), o))
@@ -56,8 +54,7 @@ dir = "`+vmDir+`"
 		t.Helper()
 		r.until(what, names, func(cluster.NodeState) bool {
 			for _, name := range names {
-				n, err := r.Node(name)
-				r.must(err)
+				n := r.named(name)
 				l := r.vms(n)
 				if len(l) != count {
 					return false
