@@ -44,9 +44,14 @@ build: ## build the commands into bin/ (needs only Go)
 run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 	bin/rollcall-lab run
 
-# LONG matches the names of the long searches. `make test` skips these tests and `make test-long` runs only them, so every
-# test belongs to exactly one of the two targets. They must use simulated time, because they run at the lowest priority.
-LONG := Test(Seeds((Of|With)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|Table|CostsDoNotGrowWithGroups|DaemonsDoNotGrow)
+# LONG matches the names of the long searches, and of the sweeps over many seeds, faults or nodes. `make test` skips these
+# tests and `make test-long` runs only them, so every test belongs to exactly one of the two targets. Outside tests/e2e
+# they must use simulated time, because they run at the lowest priority.
+SEARCHES := Seeds((Of|With|That)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|RandomTCPFaults|Outages
+SWEEPS   := Table|ColdStart|SimulatedLoad|CostsDoNotGrowWithGroups|DaemonsDoNotGrow|LossyLeadersRemoveNoHealthyNode
+SWEEPS   := $(SWEEPS)|FaultsAreNamed|DisturbancesCauseNoFinding|RepeatedMessagesBreakNoGuarantee
+SWEEPS   := $(SWEEPS)|StallDuringVoteLosesNoEpoch|GroupReturnsDespiteSecondFault
+LONG     := Test($(SEARCHES)|$(SWEEPS))
 
 SIMULATED := control|cmd/internal/health/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
 
@@ -58,7 +63,8 @@ unit        = $(short) -p 4 $(shell go list ./... | grep -vE '^rollcall/($(SIMUL
 data-planes = $(short) -p 1 -v ./dataplane/...
 end-to-end  = $(short) -p 1 -v -count=1 ./tests/e2e
 simulated   = $(short) -p 1 $(shell go list ./... | grep -E '^rollcall/($(SIMULATED))(/|$$)')
-long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(LONG)\b' .)))
+long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir=e2e '^func $(LONG)\b' .)))
+stress      = -run '^$(LONG)$$' -v -count=1 ./tests/e2e
 
 # Tests with simulated time run at the lowest priority, and take the CPU time that the tests with real clocks leave idle.
 # Their heaps are so small that they would spend a fifth of their time in GC with the default GOGC.
@@ -72,7 +78,11 @@ test: bpffs-if-root ## run go vet and all tests except the long searches; withou
 		$(MAKE) $(IN_TURN) layer-unit layer-data-planes layer-end-to-end; } 3>&1
 
 .PHONY: test-long
-test-long: bpffs-if-root ## run the long searches: random simulations, the explorer, mutants and random BPF frames
+test-long: bpffs-if-root ## run the long searches: random simulations, outages and BPF frames, the explorer, mutants and load
+	@{ $(MAKE) $(IN_TURN) searches >&3 | $(MAKE) $(IN_TURN) layer-stress; } 3>&1
+
+.PHONY: searches
+searches:
 	@$(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-long
 
 # The compiler and the linker get a low priority, so that they do not delay the tests that are already running. The
@@ -104,15 +114,19 @@ bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false re
 packages: build manual ## build a .deb and an .rpm into bin/packages/
 	cmd/internal/packaging/packages.sh
 
-# RELEASE_CHECKS lists the checks that take too long for CI, or need a quiet computer.
-RELEASE_CHECKS := test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
-RELEASE_CHECKS += test-vm-differential test-fabrics test-job-scripts test-applications test-torchrun
+# PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
+PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
+PARTS += test-vm-differential test-fabrics test-job-scripts test-applications long-soak
 
 .PHONY: test-release
-test-release: ## run CI, a soak and all slow checks, which takes hours (root; installs many packages; needs micromamba)
-	.ci/run
-	ROLLCALL_REQUIRE_BPF=1 $(MAKE) $(IN_TURN) $(RELEASE_CHECKS)
-	$(MAKE) $(IN_TURN) soak SECONDS=1200
+test-release: ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
+	@set -- $(PARTS); failed=; \
+	while (($$#)); do \
+		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
+		ROLLCALL_REQUIRE_BPF=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
+		shift; \
+	done; \
+	[[ -z $$failed ]] || { echo "to repeat the parts that failed, run: make test-release PARTS='$${failed% }'"; exit 1; }
 
 ### Installation
 
@@ -213,16 +227,6 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image 
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
 		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 24m ./tests/vm/...)
 
-# The commands and files that the site tests need, each with its Debian package.
-MPICH_TOOLS := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
-SITE_TOOLS := ip:iproute2 chromium:chromium nginx:nginx-light
-SITE_TOOLS += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge
-SITE_TOOLS += qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils cpio:cpio depmod:kmod xz:xz-utils busybox:busybox-static
-SITE_TOOLS += libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
-SITE_TOOLS += promtool:prometheus
-SITE_TOOLS += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
-SITE_TOOLS += $(MPICH_TOOLS) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
-
 # The ULFM tests skip unless micromamba is available to install Open MPI 5.
 MICROMAMBA := $(shell command -v micromamba)
 export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
@@ -282,13 +286,9 @@ test-job-scripts: bpffs site-tools ## run many job scripts with and without roll
 	ROLLCALL_SITE=1 go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential
 
 .PHONY: test-applications
-test-applications: bpffs site-tools ## run GROMACS and LAMMPS through a crash, and compare their results (root; installs them)
-	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='gmx_mpi:gromacs lmp:lammps'
-	ROLLCALL_SITE=1 go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestApplications -args -applications
-
-.PHONY: test-torchrun
-test-torchrun: bpffs bin/conda/pytorch-cpu ## restart a PyTorch job after a crash (root; needs micromamba and 2 GB)
-	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu go test -v -count=1 -parallel 1 ./tests/site/mpi -run TestTorchrun
+test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
+	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu \
+		go test -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun' -args -applications
 
 ### More benchmarks
 
@@ -319,15 +319,6 @@ load: bpffs build ## measure real founders under the load of 10,000 waiting and 
 	bin/rollcall-lab load
 	bin/rollcall-lab load --direct
 
-.PHONY: ladder
-ladder: bpffs build bin/lab-memberlist ## compare the kernel data plane with the socket data plane and memberlist under the torture faults (root)
-	bin/rollcall-lab ladder --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS)
-	for interval in 10ms 1ms; do \
-		bin/rollcall-lab ladder --groups 4 --interval $$interval --seconds $(SECONDS) --peer bin/lab-memberlist $(LADDERFLAGS); \
-	done
-	@echo 'Control experiment: without real-time priority, the socket data plane is expected to remove live nodes.'
-	bin/rollcall-lab torture --seconds $(SECONDS) --interval 10ms --quarantine 0 --attach socket --priority 0 --scenario 'threads on all' --lenient
-
 .PHONY: scale
 scale: ## simulate faults in clusters of SIZES (1,950 to 63,488) nodes
 	go test ./tests/scale -count=1 -v -timeout 2h -run TestTable -args -nodes $(SIZES)
@@ -338,6 +329,12 @@ cold-start: ## simulate the cold starts of RACKS (40, at most 248) groups of 256
 
 # The remaining targets are prerequisites of the targets above.
 
+.PHONY: ci long-soak
+ci:
+	.ci/run
+long-soak:
+	$(MAKE) soak SECONDS=1200
+
 .PHONY: bin/machines
 bin/machines:
 	@rm -rf $@ # removes the leftovers of a killed run
@@ -347,37 +344,45 @@ bin/machines:
 bin/lab-memberlist:
 	go build -C tests/memberlist -buildvcs=false -o ../../$@ .
 
-.PHONY: bpffs
-bpffs:
+.PHONY: root
+root:
 	@[[ $$(id -u) = 0 ]] || { echo 'this target needs root, because it creates network namespaces and loads BPF programs'; exit 1; }
+
+.PHONY: bpffs
+bpffs: root
 	@[[ $$(stat -f -c %T /sys/fs/bpf) = bpf_fs ]] || mount -t bpf bpf /sys/fs/bpf
 
 .PHONY: bpffs-if-root
 bpffs-if-root:
 	@[[ $$(id -u) != 0 ]] || $(MAKE) --no-print-directory bpffs
 
-.PHONY: vm-tools
-vm-tools:
-	@[[ $$(id -u) = 0 ]] || { echo 'this target needs root, because it creates a network namespace for the VMs'; exit 1; }; \
-	missing=(); \
-	for tool in qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2 mke2fs:e2fsprogs gcc-12:gcc-12; do \
-		command -v $${tool%:*} >/dev/null || missing+=($${tool#*:}); \
-	done; \
-	for package in busybox-static libelf1; do \
-		dpkg-query -W -f '$${Status}' $$package 2>/dev/null | grep -q 'ok installed' || missing+=($$package); \
-	done; \
-	[[ $${#missing[@]} = 0 ]] && exit 0; \
-	echo "installing $${missing[*]}"; \
-	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
+# Each list contains the commands and files that some targets need, each with its Debian package.
+bpf-needs         := clang:clang llvm-strip:llvm /usr/include/bpf/bpf_helpers.h:libbpf-dev
+model-needs       := spin:spin gcc:gcc /usr/include/stdio.h:libc6-dev
+bench-needs       := corosync:corosync unshare:util-linux
+application-needs := gmx_mpi:gromacs lmp:lammps
+mpi-needs         := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
+qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2
+qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
+vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
+site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus
+site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge
+site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
+site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
+site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
+
+TOOL_SETS := $(addsuffix -tools,bpf model bench application mpi vm site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
-.PHONY: site-tools
-site-tools:
+.PHONY: $(TOOL_SETS)
+vm-tools: root
+$(TOOL_SETS): %-tools:
 	@missing=(); \
-	for tool in $(SITE_TOOLS); do \
+	for tool in $($*-needs); do \
 		command -v "$${tool%:*}" >/dev/null || compgen -G "$${tool%:*}" >/dev/null || missing+=($${tool#*:}); \
 	done; \
 	[[ $${#missing[@]} = 0 ]] && exit 0; \
+	[[ $$(id -u) = 0 ]] || { echo "install these packages first: $${missing[*]}"; exit 1; }; \
 	echo "installing $${missing[*]}"; \
 	policy=/usr/sbin/policy-rc.d; \
 	if [[ ! -e $$policy ]]; then \
@@ -386,32 +391,9 @@ site-tools:
 	fi; \
 	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
 
-.PHONY: mpi-tools
-mpi-tools:
-	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='$(MPICH_TOOLS)'
-
 # Debian 12 has neither Open MPI 5 nor PyTorch 2, so they come from conda-forge.
 bin/conda/openmpi:     PACKAGE := openmpi=5.0
 bin/conda/pytorch-cpu: PACKAGE := pytorch-cpu=2
 bin/conda/%:
 	@command -v micromamba >/dev/null || { echo 'this target needs micromamba, which installs $(PACKAGE) into $@'; exit 1; }
 	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge $(PACKAGE) || { rm -rf $@; exit 1; }
-
-.PHONY: model-tools
-model-tools:
-	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='spin:spin gcc:gcc /usr/include/stdio.h:libc6-dev'
-
-.PHONY: bench-tools
-bench-tools:
-	@$(MAKE) --no-print-directory site-tools SITE_TOOLS='corosync:corosync unshare:util-linux'
-
-.PHONY: bpf-tools
-bpf-tools:
-	@missing=(); \
-	command -v clang >/dev/null || missing+=(clang); \
-	command -v llvm-strip >/dev/null || missing+=(llvm); \
-	[[ -e /usr/include/bpf/bpf_helpers.h ]] || missing+=(libbpf-dev); \
-	[[ $${#missing[@]} = 0 ]] && exit 0; \
-	[[ $$(id -u) = 0 ]] || { echo "install these packages first: $${missing[*]}"; exit 1; }; \
-	echo "installing $${missing[*]}"; \
-	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null

@@ -48,7 +48,7 @@ func Program(program string) ([]string, error) {
 		return nil, nil
 	}
 	if _, err := os.Stat(words[0]); err != nil {
-		return nil, fmt.Errorf("find the membership service to compare with: %w; build it with: make ladder", err)
+		return nil, fmt.Errorf("find the membership service to compare with: %w; build it with: make bin/lab-memberlist", err)
 	}
 	path, err := filepath.Abs(words[0])
 	if err != nil {
