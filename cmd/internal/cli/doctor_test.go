@@ -70,6 +70,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestDoctorRunsHostChecks(t *testing.T) {
+	t.Parallel()
 	must.NeedRoot(t, "only root runs the checks")
 	missing := filepath.Join(t.TempDir(), "unmounted")
 	settings := config.Degraded{HostCheck: config.On, CheckPaths: []string{missing}, CheckTimeout: time.Minute}

@@ -183,6 +183,7 @@ func TestStatusRefreshes(t *testing.T) {
 // TestCommandsOutliveTheDaemon checks that commands that keep running continue after the daemon restarts, as it does
 // during an upgrade.
 func TestCommandsOutliveTheDaemon(t *testing.T) {
+	t.Parallel()
 	const looks = 4 // This is more than the refreshes that can be in flight when the daemon stops.
 	for _, c := range []struct{ command, next string }{
 		{"watch", `"epoch":99,`}, {"view --watch", `"epoch":99,`}, {"events --watch", `"number":99,`},
@@ -214,6 +215,7 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 
 // TestWaitOutlivesTheDaemon checks that a restart of the daemon ends neither wait nor vc wait.
 func TestWaitOutlivesTheDaemon(t *testing.T) {
+	t.Parallel()
 	f := start(t)
 	ended := make(chan result, 1)
 	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn001", "gone", "-t", "1m") }()
