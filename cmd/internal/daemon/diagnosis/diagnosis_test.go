@@ -173,8 +173,9 @@ func TestGrowingGroupCostsFewQueries(t *testing.T) {
 		for _, id := range far {
 			leaders.answering = append(leaders.answering, id.Name)
 		}
-		d := newDirectory(state, leaders.query, noFarPeers)
-		for screen := range far {
+		var screen int
+		d := newDirectory(state, leaders.query, func() []view.Identity { return far[:screen+1] })
+		for screen = range far {
 			for joined, id := range far[:screen+1] {
 				if age := time.Duration(screen-joined) * degraded.ScreenInterval; d.rails(t.Context(), id) == nil && age > newPeerWait {
 					t.Fatalf("%s has no address after %v", id.Name, age)
@@ -182,7 +183,7 @@ func TestGrowingGroupCostsFewQueries(t *testing.T) {
 			}
 			time.Sleep(degraded.ScreenInterval)
 		}
-		if leaders.queries > len(far)/3 {
+		if leaders.queries > len(far)/6 {
 			t.Errorf("%d new peers cost %d queries", len(far), leaders.queries)
 		}
 	})

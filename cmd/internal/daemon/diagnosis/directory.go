@@ -21,8 +21,8 @@ const (
 	// A query is repeated after retryMin at first. The delay doubles up to retryMax while the peer stays silent.
 	retryMin = 2 * time.Second
 	retryMax = 5 * time.Minute
-	// newPeerWait limits that delay for a new peer. While a cluster boots, nearly every screen has some.
-	newPeerWait = 20 * time.Second
+	// newPeerWait is the time after a query for which a few new peers cause no further one (see canWait).
+	newPeerWait = time.Minute
 	// queriesMax is the number of queries for pings that may run at the same time.
 	queriesMax = 8
 )
@@ -42,14 +42,6 @@ type target struct {
 	peer   control.Peer // peer is zero until the member's leader has listed the member.
 	silent int          // silent counts the pings that were lost since the last answer.
 	asked  bool         // asked is true once a query for pings has included the member.
-}
-
-// longestWait returns the longest delay of a query that a ping to the member needs.
-func (t *target) longestWait() time.Duration {
-	if !t.asked && t.expectation == unconfirmed {
-		return newPeerWait
-	}
-	return retryMax
 }
 
 // retry paces the queries about one group.
@@ -87,14 +79,13 @@ func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Iden
 	}
 }
 
-// rails returns the endpoints at which to ping a member, or nil if it must not be pinged now. A new member of this
-// node's group is pinged without a query, so that a join causes no RPC from every member.
+// rails returns the endpoints at which to ping a member, or nil if it must not be pinged now.
 func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.target(id)
-	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.own] == nil) {
-		d.ask(ctx, id, t.longestWait())
+	if t.expectation == ignores || t.expectation == unconfirmed && !d.canWait(id.Group) {
+		d.ask(ctx, id, !t.asked && t.expectation == unconfirmed)
 	}
 	if t.expectation == ignores {
 		return nil
@@ -108,6 +99,27 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 		}
 	}
 	return nil
+}
+
+// canWait reports whether a new peer in a group needs no query yet, so that a join causes no RPC from every node. A
+// member of this node's group is pinged without one. For another group, the other peers suffice if they are the
+// majority, and the first loss among them causes a query. The caller must hold d.mu.
+func (d *directory) canWait(group uint16) bool {
+	if r := d.retries[group]; r == nil || group == d.own {
+		return r != nil
+	} else if time.Since(r.last) >= newPeerWait {
+		return false
+	}
+	screened, known := 0, 0
+	for _, peer := range d.far() {
+		if peer.Group != group {
+			continue
+		}
+		if screened++; d.target(peer).expectation == answers {
+			known++
+		}
+	}
+	return 2*known > screened
 }
 
 // noteAnswer records that a member has answered a ping.
@@ -124,11 +136,7 @@ func (d *directory) noteLoss(ctx context.Context, id view.Identity) bool {
 	defer d.mu.Unlock()
 	t := d.target(id)
 	if t.silent++; t.expectation == unconfirmed || t.silent >= silentAfter {
-		wait := retryMax
-		if t.silent == 1 || t.silent == silentAfter { // The loss is new evidence.
-			wait = retryMin
-		}
-		d.ask(ctx, id, wait)
+		d.ask(ctx, id, t.silent == 1 || t.silent == silentAfter)
 	}
 	return t.expectation == answers
 }
@@ -216,14 +224,16 @@ func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 	return slots
 }
 
-// ask starts a query about a member, unless the last one is too recent. It first shortens the delay between
-// queries to longestWait. The caller must hold d.mu.
-func (d *directory) ask(ctx context.Context, id view.Identity, longestWait time.Duration) {
+// ask starts a query about a member, unless the last one is too recent. New evidence resets the delay between queries.
+// The caller must hold d.mu.
+func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool) {
 	if d.retries[id.Group] == nil {
 		d.retries[id.Group] = &retry{}
 	}
 	r := d.retries[id.Group]
-	r.delay = min(r.delay, longestWait)
+	if newEvidence {
+		r.delay = min(r.delay, retryMin)
+	}
 	if r.running || time.Since(r.last) < r.delay || d.running == queriesMax {
 		return
 	}
