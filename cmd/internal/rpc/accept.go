@@ -73,12 +73,18 @@ func (a *acceptor) run() {
 	}
 }
 
+var errClientGaveUp = errors.New("the client gave up before this daemon could answer; check whether this host is overloaded")
+
 // secure runs the handshake and hands the connection to the HTTP server.
 func (a *acceptor) secure(c *inboundConn) {
 	ctx, cancel := context.WithTimeout(a.ctx, handshakeTimeout)
 	defer cancel()
 	secured := tls.Server(c, a.server.Identity.serverTLSIf(func(hello *tls.ClientHelloInfo) error {
-		return a.server.admit(ctx, c, hello)
+		err := a.server.admit(ctx, c, hello)
+		if err == nil && hasHungUp(c.Conn) { // A server that is behind would otherwise compute only useless handshakes.
+			err = errClientGaveUp
+		}
+		return err
 	}))
 	err := secured.HandshakeContext(ctx)
 	c.leave()

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -181,6 +182,26 @@ func TestOnlyMutualTLS13(t *testing.T) {
 	}
 	if answer, err := post(good, "https://"+addr+Path, hello("cn002")); err != nil || answer.StatusCode != http.StatusNoContent {
 		t.Errorf("the same client with valid settings got %v, %v", answer, err)
+	}
+}
+
+// TestServerSkipsAbandonedHandshake lets a client give up while its connection waits in the server's backlog.
+func TestServerSkipsAbandonedHandshake(t *testing.T) {
+	k := key.Generate()
+	l, err := Listen("127.0.0.1:0")
+	must.Do(t, err)
+	c, err := net.Dial("tcp", l.Addr().String())
+	must.Do(t, err)
+	defer c.Close()
+	must.Do(t, c.SetReadDeadline(time.Now()))
+	_ = tls.Client(c, identity(t, k, "tofu", "cn002").clientTLS()).Handshake() // It times out after the ClientHello.
+	must.Do(t, c.(*net.TCPConn).CloseWrite())
+
+	serveOn(t, k, l)
+	must.Do(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
+	const alertLen = 7
+	if answer, err := io.ReadAll(c); err != nil || len(answer) > alertLen {
+		t.Errorf("the server sent %d bytes, want at most an alert: %v", len(answer), err)
 	}
 }
 

@@ -61,3 +61,19 @@ func setTCPOption(c syscall.RawConn, name string, option, value int) error {
 	failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value) })
 	return cmp.Or(failed, os.NewSyscallError("set "+name, err))
 }
+
+// hasHungUp reports whether the peer is known to have closed a connection.
+func hasHungUp(c net.Conn) bool {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	poll := []unix.PollFd{{Events: unix.POLLRDHUP}}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // After any failure, Revents is 0.
+			poll[0].Fd = int32(fd)
+			_, _ = unix.Poll(poll, 0)
+		})
+	}
+	return poll[0].Revents&unix.POLLRDHUP != 0
+}
