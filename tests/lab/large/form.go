@@ -3,6 +3,7 @@ package large
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"rollcall/tests/lab/cost"
@@ -32,23 +33,65 @@ func (r *run) form(ctx context.Context) (*view.View, error) {
 	return v, nil
 }
 
-// startDaemons starts the daemons at even intervals. The groups take turns, like racks that boot side by side.
-//
-// A daemon starts only when the previous one is up. Real nodes verify their BPF programs on their own CPUs, but here
-// hundreds of verifiers would leave a leader a hundredth of a CPU.
+// The cluster grows in steps, because starting and waiting daemons take their CPU time from the leaders, which they
+// could not do on real hosts. A leader with a hundredth of a CPU answers no request in time.
+const (
+	startsMax  = 4  // startsMax is the number of daemons that start simultaneously.
+	waitingMax = 48 // waitingMax is the number of daemons that may wait for their first view.
+)
+
+// startDaemons starts the daemons in small batches, at even intervals or as fast as the cluster admits them.
 func (r *run) startDaemons(ctx context.Context) error {
-	o, began, every := r.cluster.Options(), time.Now(), r.Boot/time.Duration(len(r.alive))
-	for i := range r.alive {
-		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*every))); err != nil {
-			return err
+	began, every := time.Now(), r.Boot/time.Duration(len(r.alive))
+	var waiting []string
+	for batch := range slices.Chunk(bootOrder(r.cluster.Groups(), r.SideBySide), startsMax) {
+		err := sleep(ctx, time.Until(began.Add(time.Duration(len(r.views))*every)))
+		for err == nil && len(waiting)+len(batch) > waitingMax {
+			err = sleep(ctx, pollInterval)
+			waiting = slices.DeleteFunc(waiting, func(name string) bool { return r.views[name].View() != nil })
 		}
-		n := r.cluster.Nodes()[i%o.Groups*o.PerGroup+i/o.Groups]
-		if err := r.cluster.Start(n.Name); err != nil {
-			return err
+		if err == nil {
+			err = r.start(ctx, batch)
 		}
-		if err := r.views.open(ctx, n); err != nil {
-			return fmt.Errorf("start daemon %d of %d: %w", i+1, o.Nodes, err)
+		if err != nil {
+			return fmt.Errorf("start daemon %d of %d: %w", len(r.views)+1, len(r.alive), err)
 		}
+		waiting = append(waiting, batch...)
 	}
 	return nil
+}
+
+// start starts daemons, and waits until they serve their mapped views.
+func (r *run) start(ctx context.Context, names []string) error {
+	if err := r.cluster.Start(names...); err != nil {
+		return err
+	}
+	for _, name := range names {
+		n, err := r.cluster.Node(name)
+		if err == nil {
+			err = r.views.open(ctx, n)
+		}
+		if err != nil {
+			return err
+		}
+		r.started <- n
+	}
+	return nil
+}
+
+// bootOrder lists the first node of each group, because the founders are among them, and then the other nodes.
+func bootOrder(groups [][]string, sideBySide bool) (names []string) {
+	inTurn := 1
+	if sideBySide {
+		inTurn = len(groups[0])
+	}
+	for i := range inTurn {
+		for _, group := range groups {
+			names = append(names, group[i])
+		}
+	}
+	for _, group := range groups {
+		names = append(names, group[inTurn:]...)
+	}
+	return names
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"rollcall/tests/lab/cluster"
@@ -16,11 +17,12 @@ import (
 
 // Plan describes a run.
 type Plan struct {
-	Options cluster.Options
-	Boot    time.Duration // Boot is the least time over which the daemons start.
-	Settle  time.Duration // Settle is the pause before each measurement, in which the daemons finish deferred work.
-	Rest    time.Duration // Rest is the time for which the idle cluster is measured.
-	Timeout time.Duration // Timeout limits the whole run, except for the removal of the lab.
+	Options    cluster.Options
+	Boot       time.Duration // Boot is the least time over which the daemons start.
+	SideBySide bool          // SideBySide makes all groups grow simultaneously. Otherwise they boot one after another.
+	Settle     time.Duration // Settle is the pause before each measurement, in which the daemons finish deferred work.
+	Rest       time.Duration // Rest is the time for which the idle cluster is measured.
+	Timeout    time.Duration // Timeout limits the whole run, except for the removal of the lab.
 }
 
 // A smaller cluster could lose a quorum in the crashes, because the crashed nodes stay down.
@@ -35,7 +37,8 @@ type run struct {
 	out     io.Writer
 	cluster *cluster.Cluster
 	views   mappedViews
-	alive   []string // alive lists the nodes that have not been crashed.
+	started chan *cluster.Node // started passes each node whose daemon is up to favorLeaders.
+	alive   []string           // alive lists the nodes that have not been crashed.
 }
 
 // Run carries out the plan, writes the results to out, and removes the lab. It fails if the nodes do not agree, or if
@@ -56,8 +59,12 @@ func Run(ctx context.Context, out io.Writer, p Plan) (err error) {
 	if err != nil {
 		return err
 	}
-	r := &run{Plan: p, out: out, cluster: c, views: mappedViews{}, alive: c.Names()}
+	r := &run{Plan: p, out: out, cluster: c, views: mappedViews{}, alive: c.Names(), started: make(chan *cluster.Node, len(c.Nodes()))}
+	var favoring sync.WaitGroup
+	favoring.Go(func() { favorLeaders(ctx, c, r.started) })
 	defer func() {
+		cancel()
+		favoring.Wait()
 		r.views.close()
 		err = errors.Join(err, c.Down())
 	}()

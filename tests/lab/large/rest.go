@@ -21,7 +21,7 @@ func (r *run) measureRest(ctx context.Context) error {
 		return err
 	}
 	workers = slices.DeleteFunc(workers, hasExited)
-	before, err := readHostTimes()
+	busy, err := busyCPUs(ctx, r.Rest) // Reading the usage of so many processes at the same time would count too.
 	if err != nil {
 		return err
 	}
@@ -29,16 +29,25 @@ func (r *run) measureRest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	after, err := readHostTimes()
-	if err != nil {
-		return err
-	}
 	fmt.Fprintf(r.out, "\nAt rest for %v, the whole host kept %.2f CPUs busy, including the kernel and any other work.\n",
-		r.Rest, after.busySince(before))
+		r.Rest, busy)
 	if err := r.printUsage("daemons", daemons, rates[:len(daemons)]); err != nil {
 		return err
 	}
 	return r.printUsage("host-check workers", workers, rates[len(daemons):])
+}
+
+// busyCPUs returns the average number of busy CPUs during the next span.
+func busyCPUs(ctx context.Context, span time.Duration) (float64, error) {
+	before, err := readHostTimes()
+	if err == nil {
+		err = sleep(ctx, span)
+	}
+	if err != nil {
+		return 0, err
+	}
+	after, err := readHostTimes()
+	return after.busySince(before), err
 }
 
 // printUsage prints one line about a kind of process, unless there is no such process.

@@ -16,7 +16,8 @@ func largeCommand() *cobra.Command {
 		Long: `Form a cluster of real daemons, and measure its CPU time and memory at rest. Then crash a member,
 a group leader, the root and a whole group, and print how long the survivors take to agree.
 
-The daemons run without real-time priority. Use an idle host with about 15 MB of memory per node.
+The daemons run without real-time priority, and leaders get a larger share of the CPUs. Use an idle
+host with 15 MB of memory per node and a CPU for every 250 nodes. A smaller host may stop responding.
 The exit status is 1 if the nodes do not agree, or if the formed cluster removes a healthy node.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return large.Run(c.Context(), c.OutOrStdout(), p) },
@@ -26,10 +27,11 @@ The exit status is 1 if the nodes do not agree, or if the formed cluster removes
 	f.IntVar(&p.Options.PerGroup, "per-group", 125, "number of nodes in each group")
 	f.DurationVar(&p.Options.Interval, "interval", 100*time.Millisecond, "time between heartbeat rounds")
 	f.StringVar(&p.Options.Attach, "attach", "tc", "how the data plane is attached: native, tc, generic or socket")
-	f.DurationVar(&p.Boot, "boot", 3*time.Minute, "least `time` over which the daemons start")
-	f.DurationVar(&p.Settle, "settle", 10*time.Second, "`time` to pause before each measurement")
+	f.DurationVar(&p.Boot, "boot", 0, "least `time` over which the daemons start")
+	f.BoolVar(&p.SideBySide, "side-by-side", false, "boot all groups simultaneously instead of one after another, which needs more CPUs")
+	f.DurationVar(&p.Settle, "settle", 30*time.Second, "`time` to pause before each measurement")
 	f.DurationVar(&p.Rest, "rest", 30*time.Second, "`time` for which to measure the idle cluster")
-	f.DurationVar(&p.Timeout, "timeout", 15*time.Minute, "`time` after which the run fails and the lab is removed")
+	f.DurationVar(&p.Timeout, "timeout", 30*time.Minute, "`time` after which the run fails and the lab is removed")
 	f.StringVar(&p.Options.Daemon, "daemon", "", "path of rollcalld (default: next to this program, or in PATH)")
 	nameFlag(f, &p.Options.Lab, "large")
 	return c
