@@ -40,7 +40,7 @@ var (
 func TestMain(m *testing.M) {
 	becomeOldKernel()
 	// Parallel tests spend most of their time waiting.
-	if err := flag.Set("test.parallel", "6"); err != nil {
+	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
 	flag.Parse()
