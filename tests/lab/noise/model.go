@@ -55,8 +55,8 @@ type delay struct {
 //
 // Each further copy is shifted by a random time, except for work that all recorded groups do together: that of
 // processes in shared windows, and that of kernels if the leaders send heartbeats simultaneously. Such bursts move by
-// less than one Step, which fills the gaps between the few recorded nodes. The model does not
-// extrapolate any work that grows with the number of groups.
+// less than one Step, which fills the gaps between the few recorded nodes. The model does not extrapolate any work
+// that grows with the number of groups.
 func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	m, random := &Model{span: span}, rand.New(rand.NewPCG(1, 1))
 	windows, heartbeats := sharedSlots(groups, MemberProcess|LeaderProcess), sharedSlots(groups, LeaderKernel)

@@ -15,8 +15,7 @@
 //     interval.
 //   - Every 100 s, it collects garbage, because Go would otherwise do so after two minutes, outside a window.
 //   - Every hour, it reads its leader's clock again, outside a window.
-//   - On a kernel without BPF timers, the data plane looks for a silent leader. Those wake-ups follow the heartbeats,
-//     so they are simultaneous only within a group.
+//   - On a kernel without BPF timers, the data plane looks for a silent leader. Those wake-ups follow the heartbeats.
 package window
 
 import (
