@@ -165,30 +165,6 @@ func TestQueriesDoNotGrowWithTheCluster(t *testing.T) {
 	}
 }
 
-// TestGrowingGroupCostsFewQueries screens a new far peer every 5 s, as during a slow boot.
-func TestGrowingGroupCostsFewQueries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		state, cluster := newLargeCluster(2, 60)
-		far, leaders := cluster.Groups[1].Members, &fakeLeaders{}
-		for _, id := range far {
-			leaders.answering = append(leaders.answering, id.Name)
-		}
-		var screen int
-		d := newDirectory(state, leaders.query, func() []view.Identity { return far[:screen+1] })
-		for screen = range far {
-			for joined, id := range far[:screen+1] {
-				if age := time.Duration(screen-joined) * degraded.ScreenInterval; d.rails(t.Context(), id) == nil && age > newPeerWait {
-					t.Fatalf("%s has no address after %v", id.Name, age)
-				}
-			}
-			time.Sleep(degraded.ScreenInterval)
-		}
-		if leaders.queries > len(far)/6 {
-			t.Errorf("%d new peers cost %d queries", len(far), leaders.queries)
-		}
-	})
-}
-
 // newLargeCluster returns the state of node a1 in a cluster of the given shape, and that cluster.
 func newLargeCluster(groups, size uint16) (*snapshot.State, *degraded.Cluster) {
 	var leaves []*view.Group

@@ -21,8 +21,6 @@ const (
 	// A query is repeated after retryMin at first. The delay doubles up to retryMax while the peer stays silent.
 	retryMin = 2 * time.Second
 	retryMax = 5 * time.Minute
-	// newPeerWait is the time after a query for which a few new peers cause no further one (see canWait).
-	newPeerWait = time.Minute
 	// queriesMax is the number of queries for pings that may run at the same time.
 	queriesMax = 8
 )
@@ -79,12 +77,13 @@ func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Iden
 	}
 }
 
-// rails returns the endpoints at which to ping a member, or nil if it must not be pinged now.
+// rails returns the endpoints at which to ping a member, or nil if it must not be pinged now. A new member of this
+// node's group is pinged without a query, so that a join causes no RPC from every member.
 func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.target(id)
-	if t.expectation == ignores || t.expectation == unconfirmed && !d.canWait(id.Group) {
+	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.own] == nil) {
 		d.ask(ctx, id, !t.asked && t.expectation == unconfirmed)
 	}
 	if t.expectation == ignores {
@@ -99,27 +98,6 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 		}
 	}
 	return nil
-}
-
-// canWait reports whether a new peer in a group needs no query yet, so that a join causes no RPC from every node. A
-// member of this node's group is pinged without one. For another group, the other peers suffice if they are the
-// majority, and the first loss among them causes a query. The caller must hold d.mu.
-func (d *directory) canWait(group uint16) bool {
-	if r := d.retries[group]; r == nil || group == d.own {
-		return r != nil
-	} else if time.Since(r.last) >= newPeerWait {
-		return false
-	}
-	screened, known := 0, 0
-	for _, peer := range d.far() {
-		if peer.Group != group {
-			continue
-		}
-		if screened++; d.target(peer).expectation == answers {
-			known++
-		}
-	}
-	return 2*known > screened
 }
 
 // noteAnswer records that a member has answered a ping.
