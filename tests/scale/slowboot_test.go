@@ -114,3 +114,17 @@ func TestReformedGroupWaitsForNoWave(t *testing.T) {
 	boot(w, rack[6:11])
 	w.await(t, "the return of the second half", time.Second, w.hasConverged)
 }
+
+// TestReturningNodeWaitsForNoWave stalls two ports of a switch. The first to return starts a wave.
+func TestReturningNodeWaitsForNoWave(t *testing.T) {
+	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
+	w.Start()
+	w.Run(time.Minute, nil)
+	first, second, observer := &w.groups[6].hosts[6], &w.groups[6].hosts[7], &w.groups[3].hosts[1]
+	first.setLoss(1, 1)
+	second.setLoss(1, 1)
+	w.After(5*time.Second, func() { first.setLoss(0, 0) })
+	w.After(7500*time.Millisecond, func() { second.setLoss(0, 0) })
+	w.await(t, "the removal", time.Minute, func() bool { return !observer.lists(second) })
+	w.await(t, "the return within the grace period", 10*time.Second, func() bool { return observer.lists(second) })
+}
