@@ -59,11 +59,12 @@ func (k *Plane) nextShift(now rules.Time) (at rules.Time, isLast bool) {
 	if above == 0 || interval < alignedIntervalMin || !c.complete(now) {
 		return 0, true
 	}
-	shift, isLast := shiftToward(tick, above.Add(alignedLag), interval)
+	period := c.timeFor(c.length)
+	shift, isLast := shiftToward(tick, above.Add(alignedLag), period)
 	if shift == 0 {
 		return 0, true
 	}
-	return tick.Add(interval + shift + c.spareTime()), isLast
+	return tick.Add(period + shift + c.spareTime()), isLast
 }
 
 // alignClock starts to shift the clock if it is out of phase. It checks again after a pause, because the daemon often

@@ -28,6 +28,24 @@ func TestSmallShiftsReachEveryPhase(t *testing.T) {
 	}
 }
 
+// TestAlignedClockStaysAtRoundedRates looks at a clock between the root's heartbeat and its own tick.
+func TestAlignedClockStaysAtRoundedRates(t *testing.T) {
+	const interval, length, period = 3 * time.Second, 302, 302 * time.Second / 101
+	tick := rules.Time(time.Hour)
+	k := &Plane{
+		clock: &clock{length: length, pace: &pace{IntervalNS: uint64(interval), TickAt: tick, FrameAt: [...]rules.Time{tick, tick}}},
+		pages: &pages{registers: new([rules.Places]rules.Register), tallies: new([rules.Levels]tallyPage)},
+	}
+	own, above := &k.pages.tallies[0].Asking, &k.pages.registers[planetest.LeaderPlace]
+	own.Beating, own.IntervalUS, above.IntervalUS = 1, uint32(interval.Microseconds()), uint32(interval.Microseconds())
+	for beat, wantShift := range map[time.Duration]bool{period - alignedLag: false, period / 2: true} {
+		above.BeatAt = tick.Add(beat)
+		if at, _ := k.nextShift(above.BeatAt); (at != 0) != wantShift {
+			t.Errorf("with a heartbeat %v after the tick, the next shift is at %d", beat, at)
+		}
+	}
+}
+
 // TestLeaderTicksWithTheRoot starts a group's clock shortly after the root's, and shortly before it.
 func TestLeaderTicksWithTheRoot(t *testing.T) {
 	const interval = 100 * time.Millisecond

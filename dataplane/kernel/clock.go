@@ -188,8 +188,7 @@ func (c *clock) findDevice(name string) (netlink.Link, error) {
 // installBucket installs the token bucket that releases one frame per interval. The bucket holds 10% more than one
 // frame, so a late tick does not delay the next one, which comes at most a tenth of an interval early.
 func (c *clock) installBucket(ifindex int) error {
-	interval := max(c.interval(), time.Microsecond)
-	rate := max((uint64(c.length)*uint64(time.Second)+uint64(interval)/2)/uint64(interval), 1)
+	rate := c.rate()
 	bucket := &netlink.Tbf{
 		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: ifindex, Handle: netlink.MakeHandle(0x7263, 0), Parent: netlink.HANDLE_ROOT},
 		Rate:       rate,
@@ -202,17 +201,26 @@ func (c *clock) installBucket(ifindex int) error {
 		err = netlink.QdiscReplace(bucket)
 	}
 	if err != nil {
-		return fmt.Errorf("configure the token bucket of %s for an interval of %v: %w", c.wait, interval, err)
+		return fmt.Errorf("configure the token bucket of %s for an interval of %v: %w", c.wait, c.interval(), err)
 	}
 	return nil
+}
+
+// rate returns the bucket's rate, which is a whole number of bytes per second.
+func (c *clock) rate() uint64 {
+	interval := uint64(max(c.interval(), time.Microsecond))
+	return max((uint64(c.length)*uint64(time.Second)+interval/2)/interval, 1)
+}
+
+// timeFor returns how long the bucket takes to gain so many bytes. For one frame, that is about the interval.
+func (c *clock) timeFor(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / time.Duration(c.rate())
 }
 
 // spareBytes returns what a full bucket holds besides one frame, and spareTime returns the time that this is worth.
 func (c *clock) spareBytes() int { return (c.length + 9) / 10 }
 
-func (c *clock) spareTime() time.Duration {
-	return c.interval() * time.Duration(c.spareBytes()) / time.Duration(c.length)
-}
+func (c *clock) spareTime() time.Duration { return c.timeFor(c.spareBytes()) }
 
 // tickInterval returns the time between two ticks for a heartbeat interval. Linux caps a token bucket at 4.29 s and
 // then drops every frame, so the clock ticks three times in a long interval. The two extra ticks send nothing, because
