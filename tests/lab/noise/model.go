@@ -59,7 +59,7 @@ type delay struct {
 // that grows with the number of groups.
 func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 	m, random := &Model{span: span}, rand.New(rand.NewPCG(1, 1))
-	windows, heartbeats := sharedSlots(groups, MemberProcess|LeaderProcess), sharedSlots(groups, LeaderKernel)
+	windows, heartbeats := sharedSlots(groups, false), sharedSlots(groups, true)
 	var shift, together, total time.Duration
 	group, repeated := groups[0], groups[min(1, len(groups)-1):]
 	for i := 0; m.nodes < nodes; i++ {
@@ -86,23 +86,37 @@ func NewModel(groups [][]*Node, span time.Duration, nodes int) *Model {
 // slot is the precision with which groups must agree on a window.
 const slot = 3 * time.Millisecond
 
-// sharedSlots returns the numbers of the slots in or next to which the sources work in each group. With four groups,
-// that rarely happens by chance. A single group is no evidence of a window that other groups would share.
-func sharedSlots(groups [][]*Node, sources Source) map[int]bool {
+// sharedSlots returns the numbers of the slots in or next to which every group works. With four groups, that rarely
+// happens by chance. A single group is no evidence of a window that other groups would share.
+//
+// One process suffices, but kernels must be the majority of their group, because leaders and seats answer the root
+// simultaneously even if the groups' heartbeats are not aligned.
+func sharedSlots(groups [][]*Node, kernel bool) map[int]bool {
 	shared, busyGroups := map[int]bool{}, map[int]int{}
-	for i, group := range groups {
-		for _, n := range group {
-			for _, b := range n.Bursts {
-				for s := int(b.Start/slot) - 1; n.source(b)&sources != 0 && s <= int(b.end()/slot)+1; s++ {
-					if busyGroups[s] == i {
-						busyGroups[s]++
-						shared[s] = i > 0 && i == len(groups)-1
-					}
-				}
+	for _, group := range groups {
+		for s, nodes := range busyNodes(group, kernel) {
+			if !kernel || 2*nodes > len(group) {
+				busyGroups[s]++
+				shared[s] = len(groups) > 1 && busyGroups[s] == len(groups)
 			}
 		}
 	}
 	return shared
+}
+
+// busyNodes counts, by slot, the nodes whose kernel or process works in or next to the slot.
+func busyNodes(group []*Node, kernel bool) map[int]int {
+	counts := map[int]int{}
+	for _, n := range group {
+		next := 0 // The node has been counted in the slots before next.
+		for _, b := range n.Bursts {
+			for s := max(next, int(b.Start/slot)-1); b.Kernel == kernel && s <= int(b.end()/slot)+1; s++ {
+				counts[s]++
+				next = s + 1
+			}
+		}
+	}
+	return counts
 }
 
 // Slowdown returns the fraction by which the given kinds of work prolong a job that computes for step between barriers.

@@ -34,11 +34,7 @@ func TestModelShiftsOnlyWorkThatGroupsDoNotShare(t *testing.T) {
 		n := &Node{Bursts: []Burst{{second * time.Second, length, kernel}}}
 		return []*Node{n, n}
 	}
-	led := func(second time.Duration) []*Node {
-		group := at(second, true)
-		group[0].Leader = true
-		return group
-	}
+	onlyLeader := []*Node{at(1, true)[0], {}}
 	for name, c := range map[string]struct {
 		groups [][]*Node
 		delays float64
@@ -46,9 +42,9 @@ func TestModelShiftsOnlyWorkThatGroupsDoNotShare(t *testing.T) {
 		"shared window":          {[][]*Node{at(1, false), at(1, false)}, 1},
 		"a window in each group": {[][]*Node{at(1, false), at(2, false)}, nodes / 2},
 		"only one group":         {[][]*Node{at(1, false)}, nodes / 2},
-		"aligned heartbeats":     {[][]*Node{led(1), led(1)}, 1},
-		"unaligned heartbeats":   {[][]*Node{led(1), led(2)}, nodes / 2},
-		"coinciding packets":     {[][]*Node{at(1, true), at(1, true)}, nodes / 2},
+		"aligned heartbeats":     {[][]*Node{at(1, true), at(1, true)}, 1},
+		"unaligned heartbeats":   {[][]*Node{at(1, true), at(2, true)}, nodes / 2},
+		"replies to the root":    {[][]*Node{onlyLeader, onlyLeader}, nodes / 2},
 		"only the root's group":  {[][]*Node{at(1, false), {{}, {}}}, 1},
 	} {
 		got := NewModel(c.groups, span, nodes).Slowdown(Step, All) * float64(span/length)
