@@ -6,7 +6,8 @@
 // priority (worker.go). The daemon only keeps the deadline (deadline.go). A worker runs one check at a time, so hung
 // checks cannot pile up, and the daemon can exit without waiting for a worker.
 //
-// A check that cannot run has failed. programs.go decides which files are checks.
+// A check that cannot run has failed. programs.go decides which files are checks. A built-in check needs a Kind, a
+// function in checks.go, and entries in server.run, Checker.Run and check.label.
 package hostcheck
 
 import (

@@ -478,3 +478,9 @@ func TestScriptWithCRLFGetsAHint(t *testing.T) {
 		t.Errorf("the results are %+v", results)
 	}
 }
+
+func TestUnknownCheckFails(t *testing.T) {
+	if r := new(server).run(t.Context(), request{check: check{Kind: "later"}}, nil); r.Error == "" {
+		t.Error("a check that did not run has passed")
+	}
+}

@@ -106,6 +106,8 @@ func (s *server) run(ctx context.Context, q request, onKill func(output string))
 			defer s.program.Unlock()
 			err = runProgram(ctx, q.Name, onKill)
 		}
+	default:
+		err = fmt.Errorf("the installed rollcalld does not know the check %q; restart rollcalld", q.Kind)
 	}
 	if err != nil {
 		r.Error = printable(err.Error())
