@@ -89,6 +89,11 @@ var electionMutants = []mutant{
 		check:   "../control/internal/node TestHeartbeatEndsCampaign", breaks: "sends prepare frames although heartbeats arrive",
 	},
 	{
+		name:    "candidates without a quorum outbid each other at full speed",
+		patches: []patch{{"internal/node/election.go", " + futile)", " + 0*futile)"}},
+		check:   "sim TestTermsLastAYear", breaks: "so the term wraps",
+	},
+	{
 		name:    "a candidate counts the promise of a removed node",
 		patches: []patch{{"internal/node/election.go", "promises = election.StillVoting(n.State, &a, decided, promises)", ""}},
 		check:   "sim TestRemovedVoterElectsNoLeader", breaks: "do not agree",
