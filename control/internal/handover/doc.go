@@ -10,5 +10,5 @@
 //     epoch both transfers the slot and removes the previous leader.
 //
 // The callers only supply the facts and carry out the decisions: package hierarchy for step 2, node for step 3, and
-// leader for the other steps.
+// leader for the other steps. Package leader also decides when a granted claim enters a view (isQueueDue and mayAdd).
 package handover

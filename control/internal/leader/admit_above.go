@@ -11,7 +11,7 @@ import (
 )
 
 // Above level 0, a group admits two kinds of members: voters (see seats.go) and the leaders of its child groups. Each
-// child group has a fixed slot, which its leader occupies. Package handover decides when a successor gets that slot.
+// child group has a fixed slot, which its leader occupies. Package handover decides whether a successor gets it.
 
 // AdmitAbove decides on a join request above level 0, which is either for a seat or for the slot of a child group.
 func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {

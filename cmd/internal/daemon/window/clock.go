@@ -30,7 +30,8 @@ import (
 // Period is the time between two windows.
 const Period = degraded.ScreenInterval
 
-// Clock is the time that the daemons share. It is safe for concurrent use.
+// Clock is the time that the daemons share. It is safe for concurrent use. Only the Synchronizer knows whether it has
+// been set to the root's.
 type Clock struct {
 	mu     sync.Mutex
 	origin time.Time // origin is the local time at which the clock read zero.
