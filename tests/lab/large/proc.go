@@ -4,18 +4,24 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 )
 
 // hostTimes holds the two values of /proc/uptime, in seconds. The idle time is the sum over all CPUs.
-type hostTimes struct{ up, idle float64 }
+type hostTimes struct {
+	up, idle float64
+	cpus     int // cpus includes the CPUs on which this process may not run.
+}
 
 func readHostTimes() (t hostTimes, err error) {
 	b, err := os.ReadFile("/proc/uptime")
 	if err == nil {
 		_, err = fmt.Sscan(string(b), &t.up, &t.idle)
+	}
+	if err == nil {
+		b, err = os.ReadFile("/proc/stat")
+		t.cpus = strings.Count(string(b), "\ncpu") // The first line is the total.
 	}
 	if err != nil {
 		return t, fmt.Errorf("read the host's idle time: %w", err)
@@ -25,7 +31,7 @@ func readHostTimes() (t hostTimes, err error) {
 
 // busySince returns the average number of busy CPUs since an earlier reading.
 func (t hostTimes) busySince(before hostTimes) float64 {
-	return float64(runtime.NumCPU()) - (t.idle-before.idle)/(t.up-before.up)
+	return float64(t.cpus) - (t.idle-before.idle)/(t.up-before.up)
 }
 
 // privateMemory returns the size, in bytes, of the resident pages that a process shares with no other.

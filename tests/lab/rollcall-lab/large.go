@@ -16,8 +16,8 @@ func largeCommand() *cobra.Command {
 		Long: `Form a cluster of real daemons, and measure its CPU time and memory at rest. Then crash a member,
 a group leader, the root and a whole group, and print how long the survivors take to agree.
 
-The daemons run without real-time priority, and leaders get a larger share of the CPUs. Use an idle
-host with 15 MB of memory per node and a CPU for every 250 nodes. A smaller host may stop responding.
+The daemons run without real-time priority, and leaders that use BPF get a larger share of the CPUs.
+The times include reading every node's view. Use an idle host with about 15 MB of memory per node.
 The exit status is 1 if the nodes do not agree, or if the formed cluster removes a healthy node.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return large.Run(c.Context(), c.OutOrStdout(), p) },
