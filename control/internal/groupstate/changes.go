@@ -3,6 +3,7 @@ package groupstate
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"rollcall/control/internal/protocol"
@@ -129,12 +130,10 @@ func LostMembers(g, old *view.Group) bool {
 			return true
 		}
 	}
-	for _, o := range old.Below {
-		if now := g.Of(o.Number); now == nil || now != o && LostMembers(now, o) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(old.Below, func(o *view.Group) bool {
+		now := g.Of(o.Number)
+		return now == nil || now != o && LostMembers(now, o)
+	})
 }
 
 // Contains reports whether the named node is a member of g or of a group below it.

@@ -1,6 +1,8 @@
 package handover
 
 import (
+	"cmp"
+
 	"rollcall/control/internal/member"
 	"rollcall/control/rules"
 )
@@ -54,9 +56,7 @@ func (r *Representative) Lead(n *member.State, reg *rules.Register, ballot rules
 // report whether a time is in the future, and if so request a step for it.
 func (r *Representative) Retire(n *member.State, reg, group *rules.Register, now rules.Time, waitsUntil func(rules.Time) bool) Action {
 	// Start the wait now, because a restarted daemon does not know what happened while it was down.
-	if r.notLeadingSince == 0 {
-		r.notLeadingSince = now
-	}
+	r.notLeadingSince = cmp.Or(r.notLeadingSince, now)
 	if n == nil {
 		return Wait
 	}

@@ -147,9 +147,7 @@ func (n *State) Self() rules.Peer {
 func (n *State) Emit(e protocol.Event) {
 	e.At = n.Now
 	e.Instance, e.Level, e.Group = n.Reg.Instance, n.Cfg.Level, n.Cfg.Group
-	if e.Ballot == 0 {
-		e.Ballot = n.Reg.Promised
-	}
+	e.Ballot = cmp.Or(e.Ballot, n.Reg.Promised)
 	n.Out.Events = append(n.Out.Events, e)
 }
 
