@@ -3,6 +3,11 @@ package mutants
 // largeClusterMutants disable the rules for limiting the load in a large cluster (G15).
 var largeClusterMutants = []mutant{
 	{
+		name:    "a node that returns after a stall waits for a wave",
+		patches: []patch{{"internal/leader/remove.go", "removedAt = n.Now", "removedAt = 0"}},
+		check:   "scale TestReturningNodeWaitsForNoWave", breaks: "the return within the grace period took more",
+	},
+	{
 		name:    "every waiting node asks the contacts",
 		patches: []patch{{"internal/hierarchy/host_state.go", "return c.Top > 0 && c.NodeCount() >", "return false && c.NodeCount() >"}},
 		check:   "../control/internal/hierarchy TestOneRelayAsksForEachGroup", breaks: "the founder is asked by",

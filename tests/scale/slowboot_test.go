@@ -128,3 +128,26 @@ func TestReturningNodeWaitsForNoWave(t *testing.T) {
 	w.await(t, "the removal", time.Minute, func() bool { return !observer.lists(second) })
 	w.await(t, "the return within the grace period", 10*time.Second, func() bool { return observer.lists(second) })
 }
+
+// TestSlowRebootSharesEpochs takes 128 nodes down for maintenance, and boots them one by one.
+func TestSlowRebootSharesEpochs(t *testing.T) {
+	const period, nodes = time.Minute, 128
+	w := New(Options{Shape: Shape{1, 16, 20}, Seed: *seed})
+	w.Start()
+	var down []*host
+	for i := range nodes {
+		down = append(down, &w.groups[i%w.Groups].hosts[12+i/w.Groups])
+	}
+	crash(w, down)
+	w.Run(2*time.Minute, nil)
+	before := w.root().view.Epoch()
+	for i, h := range down {
+		w.After(period*time.Duration(i)/nodes, h.boot)
+	}
+	w.Run(period, nil)
+	w.await(t, "the last join", wavePause+time.Second, w.hasConverged)
+	epochs := w.root().view.Epoch() - before
+	if t.Logf("%d epochs", epochs); epochs > nodes/2 {
+		t.Errorf("want at most %d epochs", nodes/2)
+	}
+}

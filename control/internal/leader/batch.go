@@ -107,15 +107,19 @@ func (ad *admitter) isQueueDue(n *member.State) bool {
 	return len(ad.batch.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())
 }
 
+// promptReturn is the absence after which the wait for a wave is a small part of any grace period that still runs.
+const promptReturn = time.Minute
+
 // hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
 // the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
 // complete or was re-formed, so that waves delay neither a cold start nor a recovery. A former member does not wait
-// either, because it could miss the grace period.
+// either if this leader or the previous one may have just removed it, because it could miss the grace period.
 func (ad *admitter) hasCollected(n *member.State) bool {
 	since, wave, window := ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
 	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
 	urgent := since.Since(ad.proposer.electedAt) < n.Cfg.WavePause() && (window == 0 || ad.proposer.ballot.Generation() > 1)
 	returns := slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return ad.proposer.roster.Named(p.Name) != nil })
+	returns = returns && since.Since(max(ad.proposer.electedAt, ad.proposer.removedAt)) < promptReturn
 	if growing && !urgent && !returns {
 		return since.Before(wave) || !n.WaitsUntil(wave.Add(n.Cfg.WavePause()))
 	}
