@@ -332,10 +332,10 @@ var Keys = []Key{{
 		host can have its own checks.`},
 }, {
 	Name:  "check_paths",
-	Usage: "comma-separated `LIST` of paths that must be readable, such as mount points",
+	Usage: "comma-separated `LIST` of paths that must be readable, such as one file of each mount",
 	field: listField(func(c *Config) *[]string { return &c.CheckPaths }),
 	doc: KeyDoc{Default: "none", Limits: "at most 8 absolute paths", Text: `Files or directories that the host must be
-		able to read, such as the mount point of a parallel file system. The node is degraded while one of them fails or
+		able to read, such as a file on a parallel file system. The node is degraded while one of them fails or
 		hangs.`},
 }, {
 	Name:    "check_interval",
