@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
 	"rollcall/view"
 )
 
@@ -184,76 +183,5 @@ func TestIndependentFlappersAreQuarantined(t *testing.T) {
 		if !slices.Contains(s.showingQuarantined(h), "n0") {
 			t.Errorf("G13: %s flaps, but the leader does not quarantine it", h.name)
 		}
-	}
-}
-
-// probationLength is the least time that the 14 answered probes of a probation take.
-const probationLength = 13 * interval
-
-// TestRebootExemptsFromProbation checks that a host that crashed rejoins without a test of its link.
-func TestRebootExemptsFromProbation(t *testing.T) {
-	s := quarantineHarness(t)
-	victim := s.hosts[7]
-	victim.crash()
-	s.wait(3 * time.Second)
-	victim.boot()
-	if took := s.timeAdmission(victim); took >= probationLength {
-		t.Errorf("the admission of a rebooted host took %v", took)
-	}
-}
-
-// TestRebootDoesNotExcuseFailedProbation checks that a link that has failed a test is tested again after a reboot.
-func TestRebootDoesNotExcuseFailedProbation(t *testing.T) {
-	s := quarantineHarness(t)
-	victim := s.hosts[7]
-	setLinks(false, victim)
-	s.wait(3 * time.Second)
-	setLinks(true, victim)
-	s.awaitSlot(victim)
-	s.wait(3 * interval)
-	victim.crash() // The remaining probes are lost.
-	s.wait(5 * time.Second)
-	victim.boot()
-	if took := s.timeAdmission(victim); took < probationLength {
-		t.Errorf("%s was admitted after %v, without a test of its link", victim.name, took)
-	}
-}
-
-// awaitSlot waits until the leader has given a joining host a slot.
-func (s *harness) awaitSlot(h *host) {
-	if !s.run(s.Now+time.Minute, func() bool { return h.reg.State == control.RegisterJoining }) {
-		s.t.Fatalf("%s did not get a slot", h.name)
-	}
-}
-
-// timeAdmission returns the time from when a joining host gets its slot until all hosts agree.
-func (s *harness) timeAdmission(h *host) time.Duration {
-	s.awaitSlot(h)
-	began := s.Now
-	if !s.settles(s.hosts) {
-		s.t.Fatalf("%s stays out", h.name)
-	}
-	return s.Now - began
-}
-
-// TestStallDuringProbationKeepsNoNodeOut lets a switch fail again while its nodes are on probation. They must return
-// as soon as the switch does, without the pause that a node with a bad link gets.
-func TestStallDuringProbationKeepsNoNodeOut(t *testing.T) {
-	s := quarantineHarness(t)
-	ports := s.hosts[6:]
-	setLinks(false, ports...)
-	s.wait(3 * time.Second)
-	setLinks(true, ports...)
-	onProbation := func() bool { return ports[0].reg.State == control.RegisterJoining }
-	if !s.run(s.Now+10*time.Second, onProbation) {
-		t.Fatal("the nodes did not ask to return")
-	}
-	s.wait(300 * time.Millisecond)
-	setLinks(false, ports...)
-	s.wait(2 * time.Second)
-	setLinks(true, ports...)
-	healed := s.Now
-	if !s.settles(s.hosts) || s.Now-healed > 5*time.Second {
-		t.Errorf("G13: the nodes stayed out for %v after the stall\n%s", s.Now-healed, s.transcript())
 	}
 }

@@ -146,6 +146,13 @@ func (s *harness) awaitAgreement(hosts []*host) {
 	}
 }
 
+// awaitSlot waits until the leader has given a joining host a slot.
+func (s *harness) awaitSlot(h *host) {
+	if !s.run(s.Now+time.Minute, func() bool { return h.reg.State == control.RegisterJoining }) {
+		s.t.Fatalf("%s did not get a slot", h.name)
+	}
+}
+
 // agree runs until the hosts have one valid view that contains exactly them.
 func (s *harness) agree(d *datadriven.TestData, hosts []*host) string {
 	within := time.Duration(number(s.t, d, "within", 300)) * interval

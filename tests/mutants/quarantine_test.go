@@ -25,6 +25,6 @@ var quarantineMutants = []mutant{
 	{
 		name:    "a reboot excuses a failed probation",
 		patches: []patch{{"internal/leader/probation.go", "!r.HasFailedProbation() && ", ""}},
-		check:   "../control TestRebootDoesNotExcuseFailedProbation", breaks: "was admitted",
+		check:   "../control TestTranscripts/probation-failed-reboot", breaks: "led by n0, valid",
 	},
 }
