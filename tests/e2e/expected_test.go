@@ -51,8 +51,8 @@ func testExpectedDown(t T) {
 	}
 	r.run(0, victim, "expect", "clear", victim)
 	for _, name := range r.Names() {
-		if out := r.run(0, name, "expect", "-o", "nodeset"); out != "" {
-			t.Errorf("%s still expects %q to be down", name, out)
+		if out, code := r.rollcall(r.named(name), "expect", "-o", "nodeset"); out != "" || code != 0 {
+			t.Errorf("%s printed %q and exited with %d, want no output and 0", name, out, code)
 		}
 	}
 }

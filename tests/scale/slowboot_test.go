@@ -43,9 +43,9 @@ func TestSlowBootSharesEpochs(t *testing.T) {
 			w.bootSlowly(period)
 			w.Run(period, nil)
 			w.await(t, "the last join", wavePause+time.Second, w.hasConverged)
-			epochs := w.root().view.Epoch()
-			if t.Logf("%d epochs", epochs); epochs > mostEpochs {
-				t.Errorf("want at most %d epochs", mostEpochs)
+			epochs, views := w.root().view.Epoch(), w.root().view.Group(0).Seq
+			if t.Logf("%d epochs, %d views of a group", epochs, views); max(epochs, views) > mostEpochs {
+				t.Errorf("want at most %d of each", mostEpochs)
 			}
 
 			w.Run(wavePause, nil)

@@ -53,7 +53,7 @@ func TestNoHistoryLeavesSuccessorState(t *testing.T) {
 			decided := propose(c, 5)
 			c.Decide(1, members)
 			c.Adopt(history(c, decided), rosterWith("a"), true)
-			if propose(c, 7); c.Proposed == nil || c.Proposed.Of(3) != old {
+			if _, ok := c.Compose(1, 1, 7, members, members, 0, report); !ok || c.Proposed.Of(3) != old {
 				t.Errorf("the next epoch has view %d of the group, but the slot's holder knows only view %d", c.At(3).Seq, old.Seq)
 			}
 		})

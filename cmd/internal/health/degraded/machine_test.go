@@ -23,6 +23,13 @@ func TestOutdatedVerdictIsIgnored(t *testing.T) {
 	}
 }
 
+func TestVerdictBeforeFirstViewIsIgnored(t *testing.T) {
+	m := New(testMachine("n5").config)
+	if out := m.Step(Input{Now: testStart, Message: &Message{Kind: kindVerdict, From: "n0", Seq: 1}}); out.Changed {
+		t.Error("a node without a view installed a verdict")
+	}
+}
+
 // TestPingsWithoutResultAreNoEvidence runs a node whose prober reports nothing, or only unknown IDs.
 func TestPingsWithoutResultAreNoEvidence(t *testing.T) {
 	m, now := testMachine("n5"), testStart
