@@ -189,10 +189,13 @@ func (e *evidence) groupSwitch(g *groupEvidence) []candidate {
 }
 
 // uplink blames the uplink of g if its members lose pings to all other groups, and a healthy group loses pings to g.
+// While a member of another group reports the same, the fault may turn out to be the fabric's.
 func (e *evidence) uplink(g *groupEvidence) []candidate {
 	f := Finding{Scope: ScopeUplink, Groups: []uint16{g.number}}
 	if len(g.far) > 0 && e.stands(f) || g.losesFar() && e.isAccused(g) {
-		return []candidate{newCandidate(f, g.far, claimsOf(g.accusers))}
+		c := newCandidate(f, g.far, claimsOf(g.accusers))
+		c.tentative = slices.ContainsFunc(e.groups, func(o *groupEvidence) bool { return o != g && len(o.far) > 0 })
+		return []candidate{c}
 	}
 	return nil
 }

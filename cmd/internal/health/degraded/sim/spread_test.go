@@ -298,6 +298,19 @@ func TestSpreadingLossBlamesNoNode(t *testing.T) {
 	}
 }
 
+// TestDeadECMPPathBlamesNoUplink uses seeds with which one group notices the fault well before the others.
+func TestDeadECMPPathBlamesNoUplink(t *testing.T) {
+	for _, seed := range []uint64{1467, 1713, 1720, 1813, 2107, 2336, 2353, 2568, 2762, 2897, 3837, 3862} {
+		w := newWorld(racks, seed)
+		w.run(w.between(0, 5*second))
+		w.faults = []fault{drop(1, betweenGroups, oneOf(16, true))}
+		w.run(40 * second)
+		if wrong := w.wrong([]string{"fabric flows"}); wrong != nil {
+			t.Errorf("seed %d: D2: wrong findings %q", seed, wrong)
+		}
+	}
+}
+
 // rates returns the pings, messages and steps per node and second during the given time.
 func (w *world) rates(d time.Duration) (pings, messages, steps float64) {
 	w.pings, w.messages, w.steps = 0, 0, 0
