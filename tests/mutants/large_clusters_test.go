@@ -5,7 +5,7 @@ var largeClusterMutants = []mutant{
 	{
 		name:    "a node that returns after a stall waits for a wave",
 		patches: []patch{{"internal/leader/remove.go", "removedAt = n.Now", "removedAt = 0"}},
-		check:   "scale TestReturningNodeWaitsForNoWave", breaks: "the return within the grace period took more",
+		check:   "scale TestReturningNodeWaitsForNoWave", breaks: "miss the grace period",
 	},
 	{
 		name:    "every waiting node asks the contacts",

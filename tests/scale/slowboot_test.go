@@ -115,18 +115,49 @@ func TestReformedGroupWaitsForNoWave(t *testing.T) {
 	w.await(t, "the return of the second half", time.Second, w.hasConverged)
 }
 
-// TestReturningNodeWaitsForNoWave stalls two ports of a switch. The first to return starts a wave.
+// TestReturningNodeWaitsForNoWave stalls two ports for most of the grace period. The first to return starts a wave.
 func TestReturningNodeWaitsForNoWave(t *testing.T) {
+	for name, meanwhile := range map[string]func(w *World, stalled *host){
+		"same leader":      func(*World, *host) {},
+		"restarted leader": func(w *World, _ *host) { w.leader(0, 6).restart() },
+		"new leader":       func(w *World, _ *host) { w.leader(0, 6).crash() },
+		"re-formed group": func(w *World, stalled *host) {
+			for i := range stalled.group.hosts {
+				if h := &stalled.group.hosts[i]; h != stalled {
+					h.crash()
+					w.After(time.Second, h.boot)
+				}
+			}
+		},
+	} {
+		for _, grace := range []time.Duration{10 * time.Second, 15 * time.Second, 100 * time.Second} {
+			t.Run(fmt.Sprint(name, " ", grace), func(t *testing.T) {
+				alone, afterWave := absence(t, grace, false, meanwhile), absence(t, grace, true, meanwhile)
+				if afterWave > max(alone, grace) {
+					t.Errorf("a wave made the node miss the grace period: it was out for %v instead of %v", afterWave, alone)
+				}
+			})
+		}
+	}
+}
+
+// absence stalls a port until 2.5 s before the grace period ends, and returns how long its node is out of the view.
+func absence(t *testing.T, grace time.Duration, wave bool, meanwhile func(*World, *host)) time.Duration {
 	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
 	w.Start()
-	w.Run(time.Minute, nil)
-	first, second, observer := &w.groups[6].hosts[6], &w.groups[6].hosts[7], &w.groups[3].hosts[1]
+	w.Run(2*time.Minute, nil)
+	first, second, observer := &w.groups[5].hosts[6], &w.groups[6].hosts[7], &w.groups[3].hosts[1]
 	first.setLoss(1, 1)
 	second.setLoss(1, 1)
-	w.After(5*time.Second, func() { first.setLoss(0, 0) })
-	w.After(7500*time.Millisecond, func() { second.setLoss(0, 0) })
+	w.After(time.Second, func() { meanwhile(w, second) })
+	if wave {
+		w.After(grace-5*time.Second, func() { first.setLoss(0, 0) })
+	}
+	w.After(grace-2500*time.Millisecond, func() { second.setLoss(0, 0) })
 	w.await(t, "the removal", time.Minute, func() bool { return !observer.lists(second) })
-	w.await(t, "the return within the grace period", 10*time.Second, func() bool { return observer.lists(second) })
+	removedAt := w.Now
+	w.await(t, "the return", grace+wavePause, func() bool { return observer.lists(second) })
+	return (w.Now - removedAt).Round(100 * time.Millisecond)
 }
 
 // TestSlowRebootSharesEpochs takes 128 nodes down for maintenance, and boots them one by one.

@@ -107,20 +107,20 @@ func (ad *admitter) isQueueDue(n *member.State) bool {
 	return len(ad.batch.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())
 }
 
-// promptReturn is the absence after which the wait for a wave is a small part of any grace period that still runs.
-const promptReturn = time.Minute
+// promptReturn covers the grace periods that the manual recommends. A wave is a small part of any longer one.
+const promptReturn = 2 * time.Minute
 
 // hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
 // the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
-// complete or was re-formed, so that waves delay neither a cold start nor a recovery. A former member does not wait
-// either if this leader or the previous one may have just removed it, because it could miss the grace period.
+// complete, so that waves delay no cold start. Neither does a node that may have been a member within promptReturn,
+// because it could miss the grace period. A re-formed group does not know its former members.
 func (ad *admitter) hasCollected(n *member.State) bool {
-	since, wave, window := ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
+	p, since, wave, window := ad.proposer, ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
 	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
-	urgent := since.Since(ad.proposer.electedAt) < n.Cfg.WavePause() && (window == 0 || ad.proposer.ballot.Generation() > 1)
-	returns := slices.ContainsFunc(ad.batch.queue, func(p applicant) bool { return ad.proposer.roster.Named(p.Name) != nil })
-	returns = returns && since.Since(max(ad.proposer.electedAt, ad.proposer.removedAt)) < promptReturn
-	if growing && !urgent && !returns {
+	complete := window == 0 && since.Since(p.electedAt) < n.Cfg.WavePause()
+	former := p.ballot.Generation() > 1 || slices.ContainsFunc(ad.batch.queue, func(a applicant) bool { return p.roster.Named(a.Name) != nil })
+	returns := former && since.Since(max(p.electedAt, p.removedAt)) < promptReturn
+	if growing && !complete && !returns {
 		return since.Before(wave) || !n.WaitsUntil(wave.Add(n.Cfg.WavePause()))
 	}
 	return n.Now.Since(since) >= window
