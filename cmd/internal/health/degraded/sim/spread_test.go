@@ -308,6 +308,9 @@ func TestDeadECMPPathBlamesNoUplink(t *testing.T) {
 		if wrong := w.wrong([]string{"fabric flows"}); wrong != nil {
 			t.Errorf("seed %d: D2: wrong findings %q", seed, wrong)
 		}
+		if !w.shows([]string{"fabric flows"}, anyNode) {
+			t.Errorf("seed %d: D1: the fault is not named", seed)
+		}
 	}
 }
 
