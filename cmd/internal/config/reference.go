@@ -284,7 +284,8 @@ var Keys = []Key{{
 		longer window causes fewer view changes when many nodes boot together, but delays each join. A cluster of several
 		groups and more than 64 nodes also admits nodes in waves: after a node has joined, the next nodes wait for up to 20
 		windows, but at most 5 s, so that all groups share the view changes. A group does not wait for a wave if all its
-		nodes boot together, or if a removed node returns within two minutes.
+		nodes boot together, or if a former member returns within two minutes of the group's last removal or election.
+		A re-formed group treats every node as a former member.
 		` + "`0s`" + ` turns the window and the waves off.`},
 }, {
 	Name:    "hooks",
