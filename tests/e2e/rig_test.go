@@ -357,8 +357,11 @@ func incarnations(d *publish.Document) map[string]string {
 	return m
 }
 
-// state returns the state of a node in a view.
+// state returns the state of a node in a view. The view is nil until a restarted daemon has sent its first one.
 func state(d *publish.Document, name string) string {
+	if d == nil {
+		return "no view"
+	}
 	for _, m := range d.Members {
 		if m.Name == name {
 			return m.State.String()
