@@ -141,6 +141,13 @@ func TestReturningNodeWaitsForNoWave(t *testing.T) {
 	}
 }
 
+func TestStalledNodeReturnsWithinGracePeriod(t *testing.T) {
+	const grace = 10 * time.Second
+	if out := absence(t, grace, true, func(*World, *host) {}); out >= grace {
+		t.Errorf("the node was out for %v, want less than %v", out, grace)
+	}
+}
+
 // absence stalls a port until 2.5 s before the grace period ends, and returns how long its node is out of the view.
 func absence(t *testing.T, grace time.Duration, wave bool, meanwhile func(*World, *host)) time.Duration {
 	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
