@@ -266,11 +266,11 @@ func (l *loop) iterate() error {
 		return err
 	}
 	l.changed = l.changed || out.View != nil || out.Group != nil || len(out.Events) > 0 || in.done != nil || in.keys != nil
+	if urgent { // Every step must stamp, because a leader's kernel resigns if a wake-up seems to be ignored.
+		l.plane.Stamp(l.host.Health())
+	}
 	if out.View != nil && in.done == nil {
 		return nil // The next iteration reports the view.
-	}
-	if urgent {
-		l.plane.Stamp(l.host.Health())
 	}
 	l.disk.start()
 	if in.done == nil && now.Before(l.reportAt) {

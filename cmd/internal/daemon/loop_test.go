@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +39,7 @@ type fakeNode struct {
 	watch           control.Bitmap
 	tallies         [control.Levels]*control.Tally // the tallies that the last step received
 	snapshot        *snapshot.Host
-	stamps          int
+	stamps          []int         // the length of the trace at each stamp
 	suspected       bool          // whether the member in slot 2 has missed rounds
 	installAt       control.Time  // the Install time of the last event
 	wakeups         chan struct{} // if not nil, Wait blocks on it
@@ -88,7 +89,7 @@ func (f *fakeNode) Send(out []control.Outgoing) error {
 	f.note("send %d", len(out))
 	return f.sendErr
 }
-func (f *fakeNode) Stamp(uint16)                { f.stamps++ }
+func (f *fakeNode) Stamp(uint16)                { f.stamps = append(f.stamps, len(f.trace)) }
 func (f *fakeNode) Show(*[control.Slots]uint32) { f.note("show") }
 func (f *fakeNode) Interrupt()                  { f.interrupts++; f.signal() }
 func (f *fakeNode) signal() {
@@ -202,7 +203,8 @@ func TestUrgentOutputComesFirst(t *testing.T) {
 	}
 }
 
-// If the data plane caused a step, the new view is published before any housekeeping.
+// If the data plane caused a step, the new view is published before any housekeeping. The stamp must not wait for the
+// report, because a root's kernel would resign meanwhile if the same wake-up brought a group's new digest.
 func TestViewComesBeforeHousekeeping(t *testing.T) {
 	s := &fakeNode{clock: 5, wake: dataplane.Wakes{control.WakeCommitted}}
 	l := newLoop(s, s, s)
@@ -212,8 +214,8 @@ func TestViewComesBeforeHousekeeping(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown := s.clock
-	if diff := cmp.Diff([]string{"publish 7"}, s.trace); diff != "" || s.stamps != 0 {
-		t.Errorf("stamped %d times; actions (-want +got):\n%s", s.stamps, diff)
+	if diff := cmp.Diff([]string{"publish 7"}, s.trace); diff != "" || !slices.Equal(s.stamps, []int{1}) {
+		t.Errorf("stamped after %d actions; actions (-want +got):\n%s", s.stamps, diff)
 	}
 	s.wake = dataplane.Wakes{}
 	if err := l.iterate(); err != nil {
@@ -222,8 +224,8 @@ func TestViewComesBeforeHousekeeping(t *testing.T) {
 	if s.clock != shown.Add(singleGroupReportDelay) {
 		t.Errorf("reported at %d a view that was published at %d", s.clock, shown)
 	}
-	if diff := cmp.Diff([]string{"publish 7", "follow", "view 7", "event installed", "show"}, s.trace); diff != "" || s.stamps != 1 {
-		t.Errorf("stamped %d times; actions (-want +got):\n%s", s.stamps, diff)
+	if diff := cmp.Diff([]string{"publish 7", "follow", "view 7", "event installed", "show"}, s.trace); diff != "" || len(s.stamps) != 2 {
+		t.Errorf("stamped after %d actions; actions (-want +got):\n%s", s.stamps, diff)
 	}
 	if s.installAt != shown {
 		t.Errorf("installed at %d, but readers had the view at %d", s.installAt, shown)
