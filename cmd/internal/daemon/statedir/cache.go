@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/rs/zerolog"
 
@@ -139,10 +140,10 @@ type departures struct {
 }
 
 // BootID returns the kernel's ID of the current boot. Tests replace it.
-var BootID = func() string {
+var BootID = sync.OnceValue(func() string {
 	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))
-}
+})
 
 // loadDepartures returns the saved former members, or nil if they are unreadable or from another boot. Nodes that left
 // gracefully are then shown as gone.
