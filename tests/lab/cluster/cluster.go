@@ -52,6 +52,9 @@ func (n *Node) Config() string { return filepath.Join(n.Dir, "rollcall.toml") }
 // Log returns the path of the file that receives the daemon's output.
 func (n *Node) Log() string { return filepath.Join(n.Dir, "log") }
 
+// StateDir returns the path of the node's state_dir.
+func (n *Node) StateDir() string { return filepath.Join(n.Dir, "state") }
+
 // PinDir returns the directory in which the daemon pins its BPF maps.
 func (n *Node) PinDir() string { return netlab.PinDir(n.Lab, n.Name) }
 
@@ -131,7 +134,7 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 	}
 	for _, node := range c.nodes {
 		// Jobs and VMs run as other users, which must be able to reach the sockets and files in the node's directory.
-		if err := errors.Join(makeDir(node.Dir, 0o755), makeDir(filepath.Join(node.Dir, "state"), 0o750)); err != nil {
+		if err := errors.Join(makeDir(node.Dir, 0o755), makeDir(node.StateDir(), 0o750)); err != nil {
 			return nil, fmt.Errorf("create directory of %s: %w", node.Name, err)
 		}
 		if err := os.WriteFile(node.Config(), []byte(node.config(&o, n.Nodes())), 0o644); err != nil {

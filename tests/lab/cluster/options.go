@@ -247,7 +247,7 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 	line("founders", strings.Join(founders, ","))
 	line("contacts", contacts)
 	line("socket", n.Socket())
-	line("state_dir", filepath.Join(n.Dir, "state"))
+	line("state_dir", n.StateDir())
 	line("pin_dir", n.PinDir())
 	line("found_wait", o.FoundWait.String())
 	line("quarantine", o.Quarantine)

@@ -33,7 +33,8 @@ var faults = []fault{
 
 // crashAll applies each fault in turn. formed is the view in which the cluster formed.
 func (r *run) crashAll(ctx context.Context, formed *view.View) error {
-	fmt.Fprintln(r.out, "\nTime from a crash until every survivor has a valid view without the crashed nodes:")
+	fmt.Fprintln(r.out, "\nTime from a crash until the last survivor has installed a view without the crashed nodes,\n"+
+		"and until this program, which competes for the CPUs, has found all those views valid:")
 	for _, f := range faults {
 		if err := r.crash(ctx, f, formed); err != nil {
 			return fmt.Errorf("crash %s: %w", f.name, err)
@@ -62,10 +63,16 @@ func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.out, "  %-15s %5.2f s  (%s, epoch %d)\n", f.name, dataplane.Now().Since(at).Seconds(), hostlist.Fold(victims), v.Epoch)
+	found := dataplane.Now()
 	if names := rejoined(formed, v); len(names) > 0 {
 		return fmt.Errorf("the healthy nodes %s were removed and have rejoined; check whether the host is overloaded", hostlist.Fold(names))
 	}
+	installed, err := r.lastRemoval(ctx, victims, at)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(r.out, "  %-15s %5.2f s  %5.2f s  (%s, epoch %d, root %s)\n",
+		f.name, installed.Since(at).Seconds(), found.Since(at).Seconds(), hostlist.Fold(victims), v.Epoch, v.Leader)
 	return nil
 }
 

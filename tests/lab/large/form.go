@@ -28,8 +28,8 @@ func (r *run) form(ctx context.Context) (*view.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(r.out, "All nodes agreed after %.1f s, on epoch %d of instance %d. A daemon had used %v of CPU time on average.\n",
-		took.Seconds(), v.Epoch, v.Instance, (sumCPU(used) / time.Duration(o.Nodes)).Round(time.Millisecond))
+	fmt.Fprintf(r.out, "All nodes agreed after %.1f s, on epoch %d of instance %d with the root %s. A daemon had used %v of CPU time on average.\n",
+		took.Seconds(), v.Epoch, v.Instance, v.Leader, (sumCPU(used) / time.Duration(o.Nodes)).Round(time.Millisecond))
 	return v, nil
 }
 
