@@ -48,6 +48,28 @@ func TestFewNodesOfAGroupAskOutside(t *testing.T) {
 	}
 }
 
+// TestSlowBootOfOneGroupSharesEpochs adds a node every half second to a crowded group that is the whole cluster.
+func TestSlowBootOfOneGroupSharesEpochs(t *testing.T) {
+	const first, later = 66, 40
+	s := newScenario(t, defaultTiming(realisticGroup(first+later)))
+	each(s.hosts[:first], (*host).powerOn)
+	s.agree(s.hosts[:first], time.Minute)
+	epoch := func() uint64 { return s.leader().kernel.Registers[0].Committed.Seq }
+	before := epoch()
+	for _, h := range s.hosts[first:] {
+		h.powerOn()
+		s.Run(500 * time.Millisecond)
+	}
+	s.agree(s.hosts, 6*time.Second)
+	if epochs := epoch() - before; epochs > later/4 {
+		t.Errorf("%d nodes caused %d epochs, want at most %d", later, epochs, later/4)
+	}
+
+	s.crash(time.Second, s.hosts[first])
+	s.hosts[first].powerOn()
+	s.agree(s.hosts, 2*time.Second) // A former member waits for no wave.
+}
+
 // TestLeaderIgnoresItsOwnReply delivers a founder's report to its sender, which has become the root since. The root
 // replies to itself. If it took that reply for another report, the simulator would find its daemon spinning.
 func TestLeaderIgnoresItsOwnReply(t *testing.T) {

@@ -281,9 +281,9 @@ var Keys = []Key{{
 	field:   durationField(func(c *Config) *time.Duration { return &c.JoinWindow }, 0, 10*time.Second),
 	initial: 250 * time.Millisecond,
 	doc: KeyDoc{Text: `How long a leader collects joining nodes to admit them in one view change. A
-		longer window causes fewer view changes when many nodes boot together, but delays each join. A cluster of several
-		groups and more than 64 nodes also admits nodes in waves: after a node has joined, the next nodes wait for up to 20
-		windows, but at most 5 s, so that all groups share the view changes. A group does not wait for a wave if all its
+		longer window causes fewer view changes when many nodes boot together, but delays each join. A cluster of
+		more than 64 nodes also admits nodes in waves: after a node has joined, the next nodes wait for up to 20
+		windows, but at most 5 s, so that they share the view changes. A group does not wait for a wave if all its
 		nodes boot together, or if a former member returns within two minutes of the group's last removal or election.
 		A re-formed group treats every node as a former member.
 		` + "`0s`" + ` turns the window and the waves off.`},

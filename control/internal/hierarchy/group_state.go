@@ -27,7 +27,6 @@ type distributor struct {
 	// published is the newest epoch that was published to programs, or nil while this host is no member. It contains
 	// this host's incarnation, and its number never decreases within an instance (G2).
 	published *view.ClusterView
-	waveAt    rules.Time  // waveAt is the value for member.ClusterInfo.WaveAt.
 	proposed  *view.Group // proposed is the last epoch that this host has put to the vote as the root.
 	// past holds the states of recent epochs as bases for deltas. The first is current.Top.
 	past    [8]*view.Group

@@ -15,16 +15,14 @@ func (d *distributor) publish(h *hostState) {
 		d.published = nil
 		return
 	}
-	if d.current == nil {
+	// The previous daemon may have published a later epoch, and epochs must not go backward (G2).
+	if d.current == nil || d.published == nil && d.current.Epoch() < d.known {
 		return
 	}
 	leader := d.topLeader(h)
 	isPublished := d.published != nil && d.published.Top == d.current.Top
 	if isPublished && (leader == "" || leader == d.published.Leader) {
 		return
-	}
-	if d.published == nil && d.current.Epoch() < d.known {
-		return // The previous daemon may have published a later epoch, and epochs must not go backward (G2).
 	}
 	g := d.current.Group(h.cfg.Group)
 	if g == nil {
@@ -35,10 +33,8 @@ func (d *distributor) publish(h *hostState) {
 	}
 	v := *d.current
 	v.Leader = leader
-	if d.published == nil || d.published.Top != v.Top {
-		if grew := d.emitInstalled(h, &v); grew && h.now.Since(d.waveAt) >= h.cfg.WavePause()/2 {
-			d.waveAt = h.now
-		}
+	if !isPublished {
+		d.emitInstalled(h, &v)
 		if v.Top.Virtual != 0 {
 			h.out.Virtual = d.table.Runs(h.cfg.Contents, v.Top)
 		}
@@ -61,9 +57,8 @@ func (d *distributor) publishLeavers(h *hostState) {
 	}
 }
 
-// emitInstalled emits an event that describes how v differs from the previously published epoch. It reports whether
-// v adds nodes.
-func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) bool {
+// emitInstalled emits an event that describes how v differs from the previously published epoch.
+func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) {
 	e := protocol.Event{To: v.Epoch()}
 	if n := h.leads(h.cfg.Top); n != nil && n.Leader().LastChange().To == v.Epoch() {
 		e = n.Leader().LastChange()
@@ -81,7 +76,6 @@ func (d *distributor) emitInstalled(h *hostState, v *view.ClusterView) bool {
 		e.Why = changes.Why // Name the affected groups. Only their members know the exact reasons.
 	}
 	h.out.Events = append(h.out.Events, e)
-	return len(e.Joined) > 0
 }
 
 // noteTrusted updates and returns the highest epoch that programs on this host may have trusted. After the host
@@ -118,11 +112,11 @@ func (d *distributor) topLeader(h *hostState) string {
 }
 
 // clusterInfo returns what the node at level 0 needs to know about the rest of the cluster.
-func (d *distributor) clusterInfo(h *hostState) member.ClusterInfo {
+func (d *distributor) clusterInfo(h *hostState, waveAt rules.Time) member.ClusterInfo {
 	if h.cfg.Top == 0 {
-		return member.ClusterInfo{}
+		return member.ClusterInfo{WaveAt: waveAt}
 	}
-	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), WaveAt: d.waveAt, Trusted: d.noteTrusted(h)}
+	a := member.ClusterInfo{Top: h.cfg.Top, Leader: h.leaderAbove(), WaveAt: waveAt, Trusted: d.noteTrusted(h)}
 	if h.leads(h.cfg.Top) != nil {
 		a.Leader = h.cfg.Self.RPC
 	}

@@ -187,17 +187,18 @@ func (p *requestPacer) otherLeader(h *hostState) string {
 	if leaders.Clear(r.Slot); leaders.Empty() {
 		return ""
 	}
-	slot := leaders.First()
-	for range (int(r.Slot) + p.unanswered) % leaders.Len() {
-		slot = leaders.Next(slot + 1)
-	}
-	return h.nodes[place].AddressAt(slot)
+	return h.nodes[place].AddressAt(nthSlot(leaders, (int(r.Slot)+p.unanswered)%leaders.Len()))
 }
 
 // memberAt returns the slot whose turn it is in a round. Consecutive rounds choose slots that are far apart.
 func memberAt(members rules.Bitmap, round int) uint16 {
+	return nthSlot(members, protocol.Spread(round+1, members.Len()))
+}
+
+// nthSlot returns the slot of the member that follows n others.
+func nthSlot(members rules.Bitmap, n int) uint16 {
 	slot := members.First()
-	for range protocol.Spread(round+1, members.Len()) {
+	for range n {
 		slot = members.Next(slot + 1)
 	}
 	return slot

@@ -26,6 +26,7 @@ type Host struct {
 	represented [rules.Levels]representation
 	invitations invitations
 	resendAt    rules.Time // resendAt is when re-form requests and invitations may be sent again.
+	waveAt      rules.Time // waveAt is the value for member.ClusterInfo.WaveAt.
 	prober      groupProber
 	witness     witnessCheck
 
@@ -85,11 +86,19 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 		h.witness.run(h.hostState)
 		h.prober.probe(h.hostState)
 	}
+	if slices.ContainsFunc(h.out.Events, h.isGrowth) && now.Since(h.waveAt) >= h.cfg.WavePause()/2 {
+		h.waveAt = now
+	}
 	if len(h.inbox) > 0 {
 		h.wakeAt(now)
 	}
 	h.in = nil
 	return h.out
+}
+
+// isGrowth reports whether an event is the installation of an epoch that adds nodes.
+func (h *Host) isGrowth(e protocol.Event) bool {
+	return e.Kind == protocol.EventInstalled && e.Level == h.cfg.Top && len(e.Joined) > 0
 }
 
 // superviseChildren does the work of a leader above level 0 that is not part of consensus. It requests missing group
@@ -223,7 +232,7 @@ func (h *Host) briefNode(p rules.Place) {
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:
-		b.Cluster = h.states.clusterInfo(h.hostState)
+		b.Cluster = h.states.clusterInfo(h.hostState, h.waveAt)
 		b.LacksWitness = h.cfg.Top > 0 && !h.witness.passed()
 	case 1:
 		b.Probes = h.prober.probes

@@ -62,7 +62,7 @@ type ClusterInfo struct {
 	// Epoch is the newest epoch that this host has published.
 	Epoch uint64
 	// WaveAt is when this host published the first epoch of the latest wave of admissions (see Settings.WavePause). It
-	// is zero if there was none, and in a cluster of one group.
+	// is zero if there was none.
 	WaveAt rules.Time
 
 	// Trusted is the newest epoch that programs on this host may have trusted.
