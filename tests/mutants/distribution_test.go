@@ -17,8 +17,8 @@ var distributionMutants = []mutant{
 	{
 		name: "a restarted daemon publishes an older epoch than its kernel knows",
 		patches: []patch{{"internal/hierarchy/group_state_publish.go",
-			"if d.published == nil && d.current.Epoch() < d.known {",
-			"if false {"}},
+			"d.current.Epoch() < d.known",
+			"false"}},
 		check: "../control/internal/hierarchy TestNoEarlierEpochAfterRestart", breaks: "shows epoch 7",
 	},
 	{
