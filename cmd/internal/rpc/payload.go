@@ -47,6 +47,9 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 // holds reports whether the payload contains a message equal to m. Rosters are compared by pointer, because a leader
 // sends the same one to all members.
 func (p *payload) holds(m *control.Message) bool {
+	if a, b := p.message.Content, m.Content; a != nil && b != nil && a.Seq != b.Seq {
+		return false // Reflection over the earlier epochs in the cache would delay each new one.
+	}
 	return p.message.Kind == m.Kind && p.message.Roster == m.Roster && reflect.DeepEqual(&p.message, m)
 }
 
