@@ -189,12 +189,14 @@ func (e *evidence) groupSwitch(g *groupEvidence) []candidate {
 }
 
 // uplink blames the uplink of g if its members lose pings to all other groups, and a healthy group loses pings to g.
-// While a member of another group reports the same, the fault may turn out to be the fabric's.
+// If only some flows fail, and a member of another group reports loss too, the fault may be a path of the fabric. Other
+// findings must not wait, because until two lossy uplinks are named, healthy groups take them for a lossy fabric.
 func (e *evidence) uplink(g *groupEvidence) []candidate {
 	f := Finding{Scope: ScopeUplink, Groups: []uint16{g.number}}
 	if len(g.far) > 0 && e.stands(f) || g.losesFar() && e.isAccused(g) {
 		c := newCandidate(f, g.far, claimsOf(g.accusers))
-		c.tentative = slices.ContainsFunc(e.groups, func(o *groupEvidence) bool { return o != g && len(o.far) > 0 })
+		othersLose := slices.ContainsFunc(e.groups, func(o *groupEvidence) bool { return o != g && len(o.far) > 0 })
+		c.tentative = c.Code == CodeFlows && othersLose
 		return []candidate{c}
 	}
 	return nil
