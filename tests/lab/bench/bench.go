@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -80,6 +81,9 @@ func (p *Plan) validate() error {
 		if nodes < sizeMin || nodes > control.Slots {
 			return fmt.Errorf("invalid --size or --cost-nodes %d: must be from %d to %d", nodes, sizeMin, control.Slots)
 		}
+	}
+	if _, err := exec.LookPath(p.OtherDaemon); p.OtherDaemon != "" && err != nil {
+		return fmt.Errorf("invalid --other-daemon: %w; name the rollcalld of another release", err)
 	}
 	switch {
 	case p.Trials < 1:

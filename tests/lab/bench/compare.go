@@ -19,7 +19,9 @@ import (
 // stable setting varies from run to run, so compare repeats that search, without the loads.
 func (b *benchmark) compare(ctx context.Context) {
 	for _, interval := range b.Intervals {
-		b.compareFixed(ctx, rollcall(b.Options, interval))
+		for _, c := range b.withOtherDaemon(rollcall(b.Options, interval)) {
+			b.compareFixed(ctx, c)
+		}
 	}
 	for run := range b.Runs {
 		for _, t := range b.tuned {

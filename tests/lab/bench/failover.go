@@ -31,14 +31,15 @@ func (b *benchmark) failover(ctx context.Context, c contender) (err error) {
 	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
 	for _, f := range []crashes.GroupFault{groups.MemberFault(), groups.LeaderFault(), groups.RootFault()} {
 		row := report.Failover{Victim: f.Name, Setting: c.Setting, Groups: o.Groups, PerGroup: o.PerGroup}
-		var decided, last sample
+		var decided, last, spread sample
 		for len(decided) < b.Trials && err == nil {
 			var crash report.LeaderCrash
 			if crash, err = crashInGroups(ctx, s, groups, f, recorder); err == nil {
 				row.Crashes, decided, last = append(row.Crashes, crash), append(decided, crash.Decided), append(last, crash.Last)
+				spread = append(spread, crash.Last-crash.Decided)
 			}
 		}
-		row.Decided, row.Last = decided.summary(), last.summary()
+		row.Decided, row.Last, row.Spread = decided.summary(), last.summary(), spread.summary()
 		b.report.Failover = append(b.report.Failover, row)
 		if err != nil {
 			return fmt.Errorf("crash %d of %s: %w", len(decided)+1, f.Name, err)

@@ -106,6 +106,6 @@ func (b *benchmark) withOtherDaemon(c contender) []contender {
 		return []contender{c}
 	}
 	other := c
-	other.Setting, other.options.Daemon = c.Setting+" of the other daemon", b.OtherDaemon
+	other.Setting, other.options.Daemon = c.Setting+report.OfOtherDaemon, b.OtherDaemon
 	return []contender{c, other}
 }

@@ -45,17 +45,19 @@ type chart struct {
 	taken []image.Rectangle
 }
 
-// Chart returns an SVG image that plots each service's detection time against its false removals.
+// Chart returns an SVG image that plots each service's detection time against its false removals. It omits a
+// second rollcalld, whose markers would cover those of the first.
 func (r *Report) Chart() (string, error) {
-	if len(r.Comparison) == 0 {
+	services := slices.DeleteFunc(slices.Clone(r.Comparison), func(s Comparison) bool { return strings.HasSuffix(s.Setting, OfOtherDaemon) })
+	if len(services) == 0 {
 		return "", errors.New("draw the chart: the results contain no comparison; run the benchmark with the part compare")
 	}
-	for _, s := range r.Comparison {
+	for _, s := range services {
 		if total := s.totalFalseRemovals(); s.Detection.Median <= 0 || s.Detection.P90 < s.Detection.Median || total < 0 || total > math.MaxInt32 {
 			return "", fmt.Errorf("draw the chart: the results of %v are invalid", s.Name)
 		}
 	}
-	services := slices.SortedFunc(slices.Values(r.Comparison), func(a, b Comparison) int {
+	slices.SortFunc(services, func(a, b Comparison) int {
 		return cmp.Compare(a.Detection.Median, b.Detection.Median)
 	})
 	c := newChart(services)

@@ -132,7 +132,7 @@ func (r *Report) bootTable() table {
 func (r *Report) failoverTable() table {
 	t := table{title: "Time to decide on a crash in a cluster with groups", columns: []string{
 		"Crashed node", "Crashes", "Median", "p90", "Worst", "Median relative to a member", "Median until the last survivor",
-		"Stall during the worst", "Longest stall", "Leadership changes per crash", "False removals",
+		"Median from the decision", "Stall during the worst", "Longest stall", "Leadership changes per crash", "False removals",
 	}}
 	var member Failover
 	for _, f := range r.Failover {
@@ -152,7 +152,7 @@ func (r *Report) failoverTable() table {
 		}
 		name := fmt.Sprintf("%s (%d groups of %d, %s)", capitalize(f.Victim), f.Groups, f.PerGroup, f.Setting)
 		t.add(slices.Concat([]string{name}, f.Decided.cells(), []string{
-			ratio(f.Decided.Median, member.Decided.Median), Duration(f.Last.Median),
+			ratio(f.Decided.Median, member.Decided.Median), Duration(f.Last.Median), Duration(f.Spread.Median),
 			Duration(worst.Stall), Duration(stall), span(strconv.Itoa(fewest), strconv.Itoa(most)), strconv.Itoa(removed),
 		})...)
 	}

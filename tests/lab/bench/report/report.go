@@ -92,6 +92,7 @@ type Failover struct {
 	PerGroup int           `json:"per_group"`
 	Decided  Times         `json:"decided"`
 	Last     Times         `json:"last"`
+	Spread   Times         `json:"spread"` // Spread is the time from the decision to the last survivor.
 	Crashes  []LeaderCrash `json:"crashes"`
 }
 
@@ -104,6 +105,9 @@ type LeaderCrash struct {
 	Elections     int `json:"elections"`
 	FalseRemovals int `json:"false_removals"`
 }
+
+// OfOtherDaemon ends the name of a setting that was measured with a second rollcalld.
+const OfOtherDaemon = " of the other daemon"
 
 // The values of Rest.Role.
 const (

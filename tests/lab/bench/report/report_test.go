@@ -29,7 +29,8 @@ func example() *Report {
 		},
 		Failover: []Failover{{Victim: "a member", Setting: "1 ms x 5", Decided: Times{Median: 6 * ms}}, {
 			Victim: "the root", Setting: "1 ms x 5", Groups: 4, PerGroup: 4, Decided: Times{2, 9 * ms, 30 * ms, 30 * ms},
-			Last: Times{Median: 12 * ms}, Crashes: []LeaderCrash{{9 * ms, 12 * ms, 4 * ms, 2, 0}, {30 * ms, 33 * ms, ms, 3, 1}},
+			Last: Times{Median: 12 * ms}, Spread: Times{Median: 3 * ms},
+			Crashes: []LeaderCrash{{9 * ms, 12 * ms, 4 * ms, 2, 0}, {30 * ms, 33 * ms, ms, 3, 1}},
 		}},
 		Checks:   []Check{{Check: noise.Check{Measured: 0.02, Modelled: 0.015, Interrupt: ms / 200}}},
 		Slowdown: []Slowdown{{Name{Rollcall, "defaults"}, 1950, 16, 0.07, 0.005, 0.05, 0.01, 0.04, 0.02, 0.03, 0.9, false}},
@@ -47,7 +48,7 @@ func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
 		"| Rollcall, 10 ms x 5 | 20 | 50 ms | 55 ms | 100 ms | 0.50 |",
 		"| slow, a<b | 20 | 600 ms | 660 ms | 1200 ms | 6.00 |",
 		"| Busy | 0 | 9 | 20 |",
-		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1.50 | 12 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
+		"| The root (4 groups of 4, 1 ms x 5) | 2 | 9 ms | 30 ms | 30 ms | 1.50 | 12 ms | 3 ms | 1 ms | 4 ms | 2 to 3 | 1 |",
 		"| Rollcall, 10 ms x 5 | Member of 16 | 1s | 2.5 ms | 2 ms | 0.5 ms | 100 | 1 ms | 5 MB | 24 MB |",
 		"| Leader of 64 in 4 groups (unreliable: the cluster was not at rest) |",
 		"| Rollcall, defaults | 1950 in groups of 16 | 0.5% | 7% | 5% | 1% | 4% | 2% | 3% | 90% |",
@@ -82,7 +83,9 @@ func FuzzRead(f *testing.F) {
 }
 
 func TestChartPlacesMarkersOnItsAxes(t *testing.T) {
-	text, err := example().Chart()
+	r := example()
+	r.Comparison = append(r.Comparison, comparison(Rollcall, "defaults"+OfOtherDaemon, 50*ms, 0))
+	text, err := r.Chart()
 	must.Do(t, err)
 	var svg struct {
 		Rects []struct {
