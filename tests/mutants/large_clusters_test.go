@@ -4,7 +4,7 @@ package mutants
 var largeClusterMutants = []mutant{
 	{
 		name:    "a node that returns after a stall waits for a wave",
-		patches: []patch{{"internal/leader/remove.go", "removedAt = n.Now", "removedAt = 0"}},
+		patches: []patch{{"internal/leader/admit.go", "m.Removed != 0", "false"}},
 		check:   "scale TestReturningNodeWaitsForNoWave", breaks: "miss the grace period",
 	},
 	{

@@ -102,19 +102,6 @@ func (h *host) lists(other *host) bool {
 	return false
 }
 
-// TestReformedGroupWaitsForNoWave reboots a rack in two halves. The epoch with the first half starts a wave.
-func TestReformedGroupWaitsForNoWave(t *testing.T) {
-	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
-	w.Start()
-	rack := w.rack(false)
-	crash(w, rack)
-	w.Run(4*wavePause, nil)
-	boot(w, rack[:6])
-	w.await(t, "the return of the first half", wavePause, w.hasConverged)
-	boot(w, rack[6:11])
-	w.await(t, "the return of the second half", time.Second, w.hasConverged)
-}
-
 // TestReturningNodeWaitsForNoWave stalls two ports for most of the grace period. The first to return starts a wave.
 func TestReturningNodeWaitsForNoWave(t *testing.T) {
 	for name, meanwhile := range map[string]func(w *World, stalled *host){
@@ -187,5 +174,36 @@ func TestSlowRebootSharesEpochs(t *testing.T) {
 	epochs := w.root().view.Epoch() - before
 	if t.Logf("%d epochs", epochs); epochs > nodes/2 {
 		t.Errorf("want at most %d epochs", nodes/2)
+	}
+}
+
+// TestSlowPowerCycleSharesEpochs cuts the power for five minutes, after which the nodes boot one by one. That must cost
+// no more epochs than TestSlowBootSharesEpochs allows for a first start.
+func TestSlowPowerCycleSharesEpochs(t *testing.T) {
+	const period, mostEpochs = 150 * time.Second, 70
+	for _, racks := range []int{1, 3, 8} {
+		t.Run(fmt.Sprint(racks, " of 8 racks"), func(t *testing.T) {
+			w := New(Options{Shape: Shape{1, 8, 125}, Seed: *seed})
+			w.Start()
+			var down []*host
+			for i := range racks * w.PerGroup {
+				down = append(down, &w.groups[w.Groups-racks+i%racks].hosts[i/racks])
+			}
+			crash(w, down)
+			w.Run(5*time.Minute, nil)
+			var before uint64 // A new instance counts its epochs from 0.
+			if racks < w.Groups {
+				before = w.root().view.Epoch()
+			}
+			for i, h := range down {
+				w.After(period*time.Duration(i)/time.Duration(len(down)), h.boot)
+			}
+			w.Run(period, nil)
+			w.await(t, "the last join", wavePause+time.Second, w.hasConverged)
+			epochs, generation := w.root().view.Epoch()-before, down[len(down)-1].reg.Promised.Generation()
+			if t.Logf("%d nodes caused %d epochs in generation %d", len(down), epochs, generation); epochs > mostEpochs {
+				t.Errorf("want at most %d epochs", mostEpochs)
+			}
+		})
 	}
 }

@@ -65,9 +65,17 @@ func TestSlowBootOfOneGroupSharesEpochs(t *testing.T) {
 		t.Errorf("%d nodes caused %d epochs, want at most %d", later, epochs, later/4)
 	}
 
-	s.crash(time.Second, s.hosts[first])
-	s.hosts[first].powerOn()
+	s.partition(s.hosts[first])
+	s.agree(s.except(s.hosts[first]), time.Second)
+	s.partition()
 	s.agree(s.hosts, 2*time.Second) // A former member waits for no wave.
+
+	s.crash(time.Second, s.hosts[first+1])
+	s.Run(10 * time.Second)
+	restartDaemons(s.leader())
+	s.Run(time.Second)
+	s.hosts[first+1].powerOn()
+	s.agree(s.hosts, 2*time.Second) // A daemon's first view starts no wave.
 }
 
 // TestLeaderIgnoresItsOwnReply delivers a founder's report to its sender, which has become the root since. The root

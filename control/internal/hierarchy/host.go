@@ -96,9 +96,11 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	return h.out
 }
 
-// isGrowth reports whether an event is the installation of an epoch that adds nodes.
+// isGrowth reports whether an event is the installation of an epoch that adds nodes. The event for a daemon's first
+// epoch lists all members as joined.
 func (h *Host) isGrowth(e protocol.Event) bool {
-	return e.Kind == protocol.EventInstalled && e.Level == h.cfg.Top && len(e.Joined) > 0
+	isEpoch := e.Kind == protocol.EventInstalled && e.Level == h.cfg.Top
+	return isEpoch && e.From != 0 && len(e.Joined) > 0
 }
 
 // superviseChildren does the work of a leader above level 0 that is not part of consensus. It requests missing group

@@ -180,7 +180,8 @@ func (j *Joiner) FollowRedirect(n *member.State, to string) {
 
 // Request returns a join request for this node.
 func (j *Joiner) Request(n *member.State) protocol.Message {
-	return protocol.Message{Kind: protocol.MessageJoin, Instance: max(n.Reg.Instance, n.HostInstance), Keys: n.Reg.Keys, Standing: n.Claim}
+	instance := max(n.Reg.Instance, n.HostInstance)
+	return protocol.Message{Kind: protocol.MessageJoin, Instance: instance, Removed: n.InstalledAs, Keys: n.Reg.Keys, Standing: n.Claim}
 }
 
 // nearDaemons returns the addresses that the node asks first: the hints, then the contacts.

@@ -95,7 +95,7 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		inquiry = ad.newInquiry(n)
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	default:
-		ad.enqueue(n, applicant{Peer: m.From, slot: rules.Slots})
+		ad.enqueue(n, applicant{Peer: m.From, slot: rules.Slots, wasMember: m.Removed != 0})
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))
 	}
 }

@@ -137,7 +137,7 @@ func TestStuckAdmissionYieldsToQueue(t *testing.T) {
 	n.lead.proposer.view.New.Set(1)
 	n.Cfg.Founders = nil
 	joins := rules.Entry{Slot: 2, Peer: fixture.Peer("b", 5), Below: rules.NewBallot(1, 2, 1)}
-	roster, next := n.lead.proposer.roster.With(joins), applicant{fixture.Peer("c", 6), 2, rules.NewBallot(1, 3, 2)}
+	roster, next := n.lead.proposer.roster.With(joins), applicant{Peer: fixture.Peer("c", 6), slot: 2, childBallot: rules.NewBallot(1, 3, 2)}
 	began := n.Now
 	n.lead.admitter.batch = batch{
 		roster: roster, version: roster.Version(), startedAt: began, joiners: rules.Of(2), holders: rules.Of(2, 248),

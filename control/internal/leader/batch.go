@@ -50,6 +50,8 @@ type applicant struct {
 	slot uint16
 	// childBallot is the ballot under which the node leads, or will form, the child group.
 	childBallot rules.Ballot
+	// wasMember is set if the node remembers a view, which a node that has just booted does not.
+	wasMember bool
 }
 
 // enqueue adds a node to the queue for the next roster. The request replaces a queued one from the same node. If it is
@@ -107,19 +109,15 @@ func (ad *admitter) isQueueDue(n *member.State) bool {
 	return len(ad.batch.queue) > 0 && ad.hasCollected(n) && ad.mayAdd(n, ad.awaitsLeader())
 }
 
-// promptReturn covers the grace periods that the manual recommends. A wave is a small part of any longer one.
-const promptReturn = 2 * time.Minute
-
 // hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
 // the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
-// complete, so that waves delay no cold start. Neither does a node that may have been a member within promptReturn,
-// because it could miss the grace period. A re-formed group does not know its former members.
+// complete, so that waves delay no cold start. Neither does a former member that has not rebooted, because it could
+// miss the grace period and lose its job.
 func (ad *admitter) hasCollected(n *member.State) bool {
 	p, since, wave, window := ad.proposer, ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
 	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
 	complete := window == 0 && since.Since(p.electedAt) < n.Cfg.WavePause()
-	former := p.ballot.Generation() > 1 || slices.ContainsFunc(ad.batch.queue, func(a applicant) bool { return p.roster.Named(a.Name) != nil })
-	returns := former && since.Since(max(p.electedAt, p.removedAt)) < promptReturn
+	returns := slices.ContainsFunc(ad.batch.queue, func(a applicant) bool { return a.wasMember })
 	if growing && !complete && !returns {
 		return since.Before(wave) || !n.WaitsUntil(wave.Add(n.Cfg.WavePause()))
 	}

@@ -15,8 +15,6 @@ type proposer struct {
 	ballot rules.Ballot
 	// electedAt is when this node became the leader.
 	electedAt rules.Time
-	// removedAt is when this leader last proposed a removal.
-	removedAt rules.Time
 	// noRemovalUntil delays removals after a leadership transfer, because a transfer does not wait for leases to end.
 	noRemovalUntil rules.Time
 	// formerLeader is the slot of the previous leader if it fell silent, and otherwise rules.Slots.

@@ -70,7 +70,6 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 	if l.proposer.propose(n, remaining, l.proposer.roster, e); !l.proposer.decided {
 		l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
 		l.proposer.removedAsStale = out.And(stale)
-		l.proposer.removedAt = n.Now
 	}
 }
 

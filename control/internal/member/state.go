@@ -58,6 +58,8 @@ type State struct {
 	// Children holds the states of the child groups. It is nil unless the node is a voter above level 0.
 	Children *groupstate.Children
 
+	// InstalledAs is the incarnation as which this daemon last installed a view, or 0 if it has installed none.
+	InstalledAs uint64
 	// LastProposal is the last view that this node proposed.
 	LastProposal OwnProposal
 

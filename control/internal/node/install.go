@@ -72,7 +72,7 @@ func (n *Node) publishView(v *view.View) {
 	e.Joined, e.Removed = joined, gone
 	n.Departures.NoteView(n.State, joined, gone)
 	n.Out.Left = append(n.Out.Left, n.Departures.Leavers(before, gone)...)
-	n.current = v
+	n.current, n.InstalledAs = v, n.Reg.Incarnation
 	n.Out.View = v
 	n.Emit(e)
 }

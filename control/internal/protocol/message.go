@@ -33,6 +33,7 @@ type Message struct {
 	// MessageHeld that the view Epoch is settled. The protocol reads it only through HasRegister and IsSettlement.
 	Holds bool `json:"holds,omitempty"`
 	// Removed is the incarnation that AnswerRemoved refers to. If it is zero, the answer refers to any incarnation.
+	// In a join request it is the sender's last incarnation that was a member, or zero if its daemon knows none.
 	Removed uint64       `json:"removed,omitempty"`
 	Keys    rules.KeyIDs `json:"keys,omitzero"` // Keys identifies the sender's keys, in a join request.
 	// Inquiry, in an answer, asks the receiver to repeat its join request with this value. In a join request it is the
