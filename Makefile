@@ -107,7 +107,7 @@ soak: ## run the simulators and explorers with new seeds, for SECONDS (60) in to
 	go run ./tests/soak -during $(SECONDS)s
 
 .PHONY: bench
-bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in about 25 minutes (root; installs corosync)
+bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false removals, cost and noise with memberlist and corosync, in about 30 minutes (root; installs corosync)
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
 .PHONY: packages

@@ -52,6 +52,7 @@ type Plan struct {
 	Nodes     []int         // Nodes lists the cluster sizes of PartSweep.
 	Span      time.Duration // Span is the length of each load.
 	// Settle is how long PartSlowdown waits after the start of the services, and Record is how long it records them.
+	// A stable setting must also stay at rest for Record.
 	Settle, Record time.Duration
 	Options        cluster.Options
 
@@ -133,9 +134,8 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	}
 	if slices.Contains(p.Parts, PartFailover) && p.Groups >= 3 {
 		for _, i := range p.Intervals {
-			for _, c := range b.withOtherDaemon(rollcall(b.Options, i)) {
-				b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, c) })
-			}
+			c := rollcall(b.Options, i)
+			b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, b.withOtherDaemon(c)) })
 		}
 	}
 	if slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartCost) {

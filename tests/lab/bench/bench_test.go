@@ -75,7 +75,7 @@ func TestSearchTriesOnlyAllowedIntervals(t *testing.T) {
 	const us, ms = time.Microsecond, time.Millisecond
 	b := &benchmark{Plan: Plan{Size: 16, Intervals: []time.Duration{10 * ms, ms}, Shorter: []time.Duration{200 * us, 250 * us, 2 * ms}}}
 	b.tuned = b.tunableRollcall()
-	if got := b.tuned[0].timers; !slices.Equal(got, []time.Duration{250 * us, ms}) {
+	if got := b.tuned[0].timers; !slices.Equal(got, []time.Duration{250 * us, 10 * ms, ms}) {
 		t.Errorf("the search tries %v", got)
 	}
 	b.tuned[0].stable = 250 * us
@@ -99,8 +99,19 @@ func (r *restless) removals(control.Time) []peers.Removal { return r.removed }
 
 func TestAnyChangeAtRestIsUnstable(t *testing.T) {
 	for s, want := range map[*restless]error{{}: nil, {elected: 1}: errUnstable, {removed: []peers.Removal{{Node: "n02"}}}: errUnstable} {
-		if err := staysAtRest(t.Context(), s, 0); !errors.Is(err, want) {
+		if err := staysAtRest(t.Context(), s, time.Nanosecond); !errors.Is(err, want) {
 			t.Errorf("%+v: got %v, want %v", s, err, want)
 		}
+	}
+}
+
+func TestTurnsOfOneDaemonShareARow(t *testing.T) {
+	var b benchmark
+	for _, decided := range []time.Duration{1, 5, 3} {
+		b.addCrash(report.Failover{Setting: "ours"}, report.LeaderCrash{Decided: decided, Last: 10})
+		b.addCrash(report.Failover{Setting: "other"}, report.LeaderCrash{Decided: decided, Last: 20})
+	}
+	if rows := b.report.Failover; len(rows) != 2 || len(rows[0].Crashes) != 3 || rows[0].Spread.Median != 7 || rows[1].Spread.Median != 17 {
+		t.Errorf("got the rows %+v", rows)
 	}
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 )
 
 // compare measures the detection time and the false removals of each service, one service after another. The fastest
-// stable setting varies from run to run, so compare repeats that search, without the loads.
+// stable setting varies from run to run, so compare can repeat that search, without the loads.
 func (b *benchmark) compare(ctx context.Context) {
 	for _, interval := range b.Intervals {
 		for _, c := range b.withOtherDaemon(rollcall(b.Options, interval)) {
@@ -119,7 +120,7 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 		}
 	}
 	if mustBeStable {
-		if err := staysAtRest(ctx, s, restSpan); err != nil {
+		if err := staysAtRest(ctx, s, b.Record); err != nil {
 			return row, err
 		}
 	}
@@ -134,14 +135,16 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 	return row, nil
 }
 
-// staysAtRest leaves a service alone for the span, and returns errUnstable if its leaders or members change.
+// staysAtRest leaves a service alone for the span, and returns errUnstable as soon as its leaders or members change.
 func staysAtRest(ctx context.Context, s service, span time.Duration) error {
 	defer s.unobserved()()
 	began := dataplane.Now()
-	if err := sleep(ctx, span); err != nil {
-		return err
+	for ; span > 0; span -= time.Second {
+		if err := cmp.Or(sleep(ctx, min(span, time.Second)), checkRest(s, began)); err != nil {
+			return err
+		}
 	}
-	return checkRest(s, began)
+	return nil
 }
 
 // tuningTimeout is how long a service may take to start, or to replace a node, before its setting is rejected.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -14,8 +15,24 @@ import (
 	"rollcall/view/publish"
 )
 
-// failover measures crashes of a member, of a group's leader and of the root.
-func (b *benchmark) failover(ctx context.Context, c contender) (err error) {
+// trialsPerTurn is the number of crashes of each kind after which the next daemon has its turn.
+const trialsPerTurn = 4
+
+// failover measures crashes of a member, of a group's leader and of the root. The daemons take turns, because a shared
+// host's speed can change within a minute by more than they differ.
+func (b *benchmark) failover(ctx context.Context, daemons []contender) error {
+	for left := b.Trials; left > 0; left -= trialsPerTurn {
+		for _, c := range daemons {
+			if err := b.failoverTurn(ctx, c, min(left, trialsPerTurn)); err != nil {
+				return fmt.Errorf("%v: %w", c, err)
+			}
+		}
+	}
+	return nil
+}
+
+// failoverTurn starts a cluster, and applies each kind of crash for the given number of trials.
+func (b *benchmark) failoverTurn(ctx context.Context, c contender, trials int) (err error) {
 	o := c.options
 	o.Groups, o.PerGroup = b.Groups, b.Size/b.Groups
 	if o.PerGroup < 3 {
@@ -31,21 +48,30 @@ func (b *benchmark) failover(ctx context.Context, c contender) (err error) {
 	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
 	for _, f := range []crashes.GroupFault{groups.MemberFault(), groups.LeaderFault(), groups.RootFault()} {
 		row := report.Failover{Victim: f.Name, Setting: c.Setting, Groups: o.Groups, PerGroup: o.PerGroup}
-		var decided, last, spread sample
-		for len(decided) < b.Trials && err == nil {
-			var crash report.LeaderCrash
-			if crash, err = crashInGroups(ctx, s, groups, f, recorder); err == nil {
-				row.Crashes, decided, last = append(row.Crashes, crash), append(decided, crash.Decided), append(last, crash.Last)
-				spread = append(spread, crash.Last-crash.Decided)
+		for range trials {
+			crash, err := crashInGroups(ctx, s, groups, f, recorder)
+			if err != nil {
+				return fmt.Errorf("crash %s: %w", f.Name, err)
 			}
-		}
-		row.Decided, row.Last, row.Spread = decided.summary(), last.summary(), spread.summary()
-		b.report.Failover = append(b.report.Failover, row)
-		if err != nil {
-			return fmt.Errorf("crash %d of %s: %w", len(decided)+1, f.Name, err)
+			b.addCrash(row, crash)
 		}
 	}
 	return nil
+}
+
+// addCrash adds a crash to the report's row for the victim and the setting of blank, which it creates if necessary.
+func (b *benchmark) addCrash(blank report.Failover, crash report.LeaderCrash) {
+	i := slices.IndexFunc(b.report.Failover, func(f report.Failover) bool { return f.Victim == blank.Victim && f.Setting == blank.Setting })
+	if i < 0 {
+		i, b.report.Failover = len(b.report.Failover), append(b.report.Failover, blank)
+	}
+	row := &b.report.Failover[i]
+	row.Crashes = append(row.Crashes, crash)
+	var decided, last, spread sample
+	for _, c := range row.Crashes {
+		decided, last, spread = append(decided, c.Decided), append(last, c.Last), append(spread, c.Last-c.Decided)
+	}
+	row.Decided, row.Last, row.Spread = decided.summary(), last.summary(), spread.summary()
 }
 
 // crashInGroups crashes a node once and reboots it.

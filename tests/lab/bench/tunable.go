@@ -23,7 +23,7 @@ type tunable struct {
 }
 
 // tunableRollcall returns Rollcall with those of Plan.Shorter that its configuration allows, if there are any. The
-// shortest of Plan.Intervals ends the search.
+// search ends with Plan.Intervals.
 func (p *Plan) tunableRollcall() []*tunable {
 	last := slices.Min(p.Intervals)
 	timers := slices.DeleteFunc(slices.Clone(p.Shorter), func(i time.Duration) bool { return i >= last || p.Size > testbridge.GroupNodesMaxAt(i) })
@@ -31,7 +31,7 @@ func (p *Plan) tunableRollcall() []*tunable {
 		return nil
 	}
 	with := func(interval time.Duration) contender { return rollcall(p.Options, interval) }
-	return []*tunable{{service: report.Rollcall, timers: append(timers, last), with: with}}
+	return []*tunable{{service: report.Rollcall, timers: append(timers, p.Intervals...), with: with}}
 }
 
 // findPeers returns the other services that the plan names.

@@ -61,14 +61,14 @@ func benchCommand() *cobra.Command {
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
 	f.DurationSliceVar(&p.Shorter, "shorter", []time.Duration{200 * us, 250 * us, 300 * us, 400 * us, 500 * us, 700 * us},
 		"further `intervals` to try, separated by commas; the part compare finds the lowest stable one")
-	f.IntVar(&p.Runs, "runs", 3, "number of searches for the fastest stable setting of each service")
+	f.IntVar(&p.Runs, "runs", 1, "number of searches for the fastest stable setting of each service")
 	f.IntVar(&p.Groups, "groups", 4,
 		"number of groups in the parts slowdown and failover and in the sweep's largest cluster; 0 skips the last two")
 	f.IntVar(&p.Trials, "trials", 20,
 		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
 	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load")
 	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the part slowdown lets the services finish their start")
-	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` for which the part slowdown records the services")
+	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` for which the part slowdown records the services, and a stable setting must rest")
 	f.StringVar(&p.OtherDaemon, "other-daemon", "", "`path` of a second rollcalld, to measure it too in all parts except cost and sweep")
 	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
 	f.StringVar(&p.Options.Attach, "attach", "native",
