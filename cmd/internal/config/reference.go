@@ -284,7 +284,7 @@ var Keys = []Key{{
 		longer window causes fewer view changes when many nodes boot together, but delays each join. A cluster of
 		more than 64 nodes also admits nodes in waves: after a node has joined, the next nodes wait for up to 20
 		windows, but at most 5 s, so that they share the view changes. A group does not wait for a wave if all its
-		configured nodes boot together, or if a former member returns without having rebooted.
+		configured nodes boot together, or if a former member returns whose daemon has kept running.
 		` + "`0s`" + ` turns the window and the waves off.`},
 }, {
 	Name:    "hooks",

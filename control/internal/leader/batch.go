@@ -111,8 +111,8 @@ func (ad *admitter) isQueueDue(n *member.State) bool {
 
 // hasCollected reports whether the queue has waited long enough for further requests. While a crowded cluster grows,
 // the queue waits for the next wave (see member.Settings.WavePause). A new leader does not wait if its group is
-// complete, so that waves delay no cold start. Neither does a former member that has not rebooted, because it could
-// miss the grace period and lose its job.
+// complete, so that waves delay no cold start. Neither does a former member whose daemon has kept running, because
+// it could miss the grace period and lose its job.
 func (ad *admitter) hasCollected(n *member.State) bool {
 	p, since, wave, window := ad.proposer, ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
 	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
