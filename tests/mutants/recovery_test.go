@@ -22,13 +22,13 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a group of a dead instance is admitted",
-		patches: []patch{{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"}},
+		patches: []patch{{"internal/join/join.go", "instance := max(n.Reg.Instance, n.HostInstance)", "instance := n.Reg.Instance"}},
 		check:   "../control/internal/join TestRequestNamesHostInstance", breaks: "its host is in 3",
 	},
 	{
 		name: "a group of a dead instance is admitted, and its host keeps the register",
 		patches: []patch{
-			{"internal/join/join.go", "Instance: max(n.Reg.Instance, n.HostInstance), Keys", "Instance: n.Reg.Instance, Keys"},
+			{"internal/join/join.go", "instance := max(n.Reg.Instance, n.HostInstance)", "instance := n.Reg.Instance"},
 			{"internal/hierarchy/host.go", "h.in.Registers[p].Instance < latest", "latest == 0"},
 		},
 		check: "../control/internal/hierarchy TestHostStaysInOneInstance", breaks: "it keeps its register",
