@@ -69,7 +69,8 @@ func benchCommand() *cobra.Command {
 	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load")
 	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the part slowdown lets the services finish their start")
 	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` of rest in the part slowdown, and in the test of a stable setting")
-	f.StringVar(&p.OtherDaemon, "other-daemon", "", "`path` of a second rollcalld, to measure it too, except in searches and the parts cost and sweep")
+	f.StringVar(&p.OtherDaemon, "other-daemon", "",
+		"`path` of a second rollcalld, to measure it too, except in searches and the parts cost and sweep")
 	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
 	f.StringVar(&p.Options.Attach, "attach", "native",
 		"how the data plane is attached: native, tc, generic or socket; the parts defaults, slowdown and cost use tc or socket")
