@@ -59,7 +59,8 @@ func (b *benchmark) failoverTurn(ctx context.Context, c contender, trials int) (
 	return nil
 }
 
-// addCrash adds a crash to the report's row for the victim and the setting of blank, which it creates if necessary.
+// addCrash adds a crash to the report's row that has the same victim and setting as blank. If the report has no such
+// row, addCrash appends blank first.
 func (b *benchmark) addCrash(blank report.Failover, crash report.LeaderCrash) {
 	i := slices.IndexFunc(b.report.Failover, func(f report.Failover) bool { return f.Victim == blank.Victim && f.Setting == blank.Setting })
 	if i < 0 {
