@@ -68,7 +68,7 @@ var Layers = []Layer{
 	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
 	// The prober's tests attach a pass-through XDP program to a router's port.
 	{Dir: "cmd/internal/health/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{
-		"github.com/cilium/ebpf", "golang.org/x/sys",
+		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
 	}},
 	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
 	// It derives the addresses of VMs with control/virtual.

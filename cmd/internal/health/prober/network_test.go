@@ -205,7 +205,7 @@ func (d *daemon) run(t testing.TB) {
 
 // capture opens a socket that receives a copy of the packets that arrive in the thread's namespace.
 func capture(t testing.TB) int {
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int((&rail{etherType: unix.ETH_P_ALL}).protocol()))
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(networkOrder(unix.ETH_P_ALL)))
 	must.Do(t, err)
 	t.Cleanup(func() { unix.Close(fd) })
 	// RHEL 8 lacks PACKET_IGNORE_OUTGOING, so a filter does its job.

@@ -1,6 +1,6 @@
 // Package prober sends batches of signed pings to other nodes, and reports which pings the network lost.
 //
-// A Prober has no goroutine and never waits. Replies stay in its sockets until the caller collects them, so the caller
+// A Prober never waits for a ping. Replies stay in its sockets until the caller collects them, so the caller
 // decides how often to wake up. A ping counts as lost only if neither host can have dropped it for lack of CPU time.
 //
 // The data planes of releases without pings do not answer, which looks like total loss. The caller must not ping them.
@@ -91,6 +91,7 @@ type flight struct {
 type Prober struct {
 	opt      Options
 	rails    []rail
+	resolver resolver
 	run      rules.Ballot // run distinguishes the replies to this Prober from replayed ones.
 	sequence uint64
 	flights  []flight // flights is ordered by sequence.
@@ -102,7 +103,7 @@ type Prober struct {
 
 // New returns a Prober. It opens each socket when a ping first needs it, in the calling thread's network namespace.
 func New(opt Options) *Prober {
-	p := &Prober{run: rules.Ballot(rand.Uint64())}
+	p := &Prober{run: rules.Ballot(rand.Uint64()), resolver: resolver{pinged: map[neighbor]time.Time{}}}
 	p.Configure(opt)
 	return p
 }
@@ -136,6 +137,7 @@ func (p *Prober) Close() {
 }
 
 // Send sends the pings without waiting for replies. Collect later returns exactly one Result for each of them.
+// A batch with a new peer first waits briefly for that peer's hardware address (see resolver).
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
 		r := &p.rails[i]
@@ -144,6 +146,7 @@ func (p *Prober) Send(pings []Ping) {
 			p.Close() // A socket with a link-local address receives nothing after its device has been created again.
 		}
 	}
+	p.resolver.resolve(p.resolver.requestsFor(p.rails, pings, time.Now()))
 	for _, ping := range pings {
 		p.sequence++
 		f := flight{Result: Result{Ping: ping}, sequence: p.sequence}

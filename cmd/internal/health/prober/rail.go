@@ -130,12 +130,19 @@ func (r *rail) setUpEther(fd int) error {
 	}
 	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	return cmp.Or(unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program),
-		unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: r.protocol()}))
+		unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(r.etherType)}))
 }
 
-// protocol returns the EtherType in network byte order.
-func (r *rail) protocol() uint16 {
-	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, r.etherType))
+// networkOrder returns an EtherType in network byte order.
+func networkOrder(etherType uint16) uint16 {
+	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, etherType))
+}
+
+// linkAddress returns the destination of a frame that a packet socket sends through the device with the given index.
+func linkAddress(etherType uint16, device int, mac [6]byte) *unix.SockaddrLinklayer {
+	to := &unix.SockaddrLinklayer{Protocol: networkOrder(etherType), Ifindex: device, Halen: uint8(len(mac))}
+	copy(to.Addr[:], mac[:])
+	return to
 }
 
 // device is the state of a rail's network device. It is zero if the device is missing or has not been read.
@@ -205,9 +212,7 @@ func (r *rail) send(s *socket, payload []byte, p *Ping) error {
 	if r.device.index == 0 {
 		return fmt.Errorf("send a ping on %s: %w", r.Interface, unix.ENODEV)
 	}
-	to := &unix.SockaddrLinklayer{Protocol: r.protocol(), Ifindex: r.device.index, Halen: uint8(len(p.To.MAC))}
-	copy(to.Addr[:], p.To.MAC[:])
-	if err := unix.Sendmsg(s.fd, payload, nil, to, 0); err != unix.ENOBUFS {
+	if err := unix.Sendmsg(s.fd, payload, nil, linkAddress(r.etherType, r.device.index, p.To.MAC), 0); err != unix.ENOBUFS {
 		return err
 	}
 	return nil // The device or its queue dropped the frame. That is loss, as it is for a UDP socket, which gets no error.

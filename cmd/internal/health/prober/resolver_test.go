@@ -1,0 +1,135 @@
+package prober
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/planetest"
+	"rollcall/tests/must"
+)
+
+// forgetPeer starts a network, and then makes its prober and its kernel forget the peer. It returns the prober's link.
+func forgetPeer(t *testing.T, n *network) netlink.Link {
+	n.start(t, plane.AttachSocket)
+	clear(n.resolver.pinged)
+	if e := n.peerEntry(t); e != nil {
+		must.Do(t, netlink.NeighDel(e))
+	}
+	link, err := netlink.LinkByName(planetest.Interface)
+	must.Do(t, err)
+	return link
+}
+
+// peerEntry returns the peer's entry in the neighbor table, or nil.
+func (n *network) peerEntry(t *testing.T) *netlink.Neigh {
+	list, err := netlink.NeighList(0, netlink.FAMILY_V4)
+	must.Do(t, err)
+	if i := slices.IndexFunc(list, func(e netlink.Neigh) bool { return e.IP.Equal(n.addresses[1].AsSlice()) }); i >= 0 {
+		return &list[i]
+	}
+	return nil
+}
+
+// expectARP sends pings, which must be answered, and checks how many ARP packets reach the peer meanwhile.
+func (n *network) expectARP(t *testing.T, unicasts, broadcasts int) {
+	t.Helper()
+	n.hosts.Enter(t, 1)
+	captured := capture(t)
+	n.hosts.Enter(t, 0)
+	expect(t, n.ping(t, 4, true), 4, Answered, 1500)
+	byBroadcast := map[bool]int{}
+	for {
+		_, from, err := unix.Recvfrom(captured, make([]byte, 64), 0)
+		if err != nil {
+			break
+		}
+		if at := from.(*unix.SockaddrLinklayer); at.Protocol == networkOrder(unix.ETH_P_ARP) {
+			byBroadcast[at.Pkttype == unix.PACKET_BROADCAST]++
+		}
+	}
+	if byBroadcast[false] != unicasts || byBroadcast[true] != broadcasts {
+		t.Errorf("%d unicasts and %d broadcasts, want %d and %d", byBroadcast[false], byBroadcast[true], unicasts, broadcasts)
+	}
+}
+
+func TestNewPeerCostsNoBroadcast(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	forgetPeer(t, n)
+	n.expectARP(t, 1, 0)
+	n.expectARP(t, 0, 0)
+}
+
+func TestWrongHardwareAddressLosesNoPing(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	forgetPeer(t, n)
+	n.peer.MAC[5]++
+	n.expectARP(t, 1, 1)
+}
+
+func TestPingsDoNotWaitForStuckResolver(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	forgetPeer(t, n)
+	n.resolver.busy.Store(true)
+	n.expectARP(t, 0, 1)
+}
+
+func TestResolverKeepsExistingEntry(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	link := forgetPeer(t, n)
+	must.Do(t, netlink.NeighSet(&netlink.Neigh{
+		LinkIndex: link.Attrs().Index, IP: n.addresses[1].AsSlice(), HardwareAddr: net.HardwareAddr(n.peer.MAC[:]), State: netlink.NUD_PERMANENT,
+	}))
+	n.expectARP(t, 0, 0)
+	if e := n.peerEntry(t); e == nil || e.State != netlink.NUD_PERMANENT {
+		t.Errorf("the permanent entry became %+v", e)
+	}
+}
+
+// An unresolved entry on a device without ARP would stay unresolved, and cut off all traffic to the peer.
+func TestResolverSkipsDeviceWithoutARP(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	must.Do(t, netlink.LinkSetARPOff(forgetPeer(t, n)))
+	n.Send(n.batch(1, false))
+	if e := n.peerEntry(t); e == nil || e.State != netlink.NUD_NOARP {
+		t.Errorf("the peer's entry is %+v, want the state NOARP", e)
+	}
+}
+
+func TestResolverSkipsRoutedPeer(t *testing.T) {
+	n := newRouted(t, udp4, [2]int{1500, 1500})
+	n.start(t, plane.AttachSocket)
+	if e := n.peerEntry(t); e != nil {
+		t.Errorf("a peer behind a router has the entry %+v", e)
+	}
+}
+
+func TestResolverForgetsUnusedPeers(t *testing.T) {
+	r := resolver{pinged: map[neighbor]time.Time{}}
+	rails := []rail{{Rail: plane.Rail{Address: netip.MustParseAddr("192.0.2.1")}, usesUDP: true}}
+	now := time.Now()
+	for i, step := range []struct {
+		after          time.Duration
+		peer           string
+		requests, kept int
+	}{
+		{0, "192.0.2.2:1", 1, 1},
+		{40 * time.Second, "192.0.2.2:1", 0, 1},
+		{40 * time.Second, "192.0.2.2:1", 0, 1},
+		{0, "192.0.2.3:1", 1, 2},
+		{neighborLife, "192.0.2.2:1", 1, 1},
+	} {
+		now = now.Add(step.after)
+		requests := r.requestsFor(rails, []Ping{{To: rules.Endpoint{UDP: netip.MustParseAddrPort(step.peer), MAC: [6]byte{2}}}}, now)
+		if len(requests) != step.requests || len(r.pinged) != step.kept {
+			t.Errorf("step %d: %d requests and %d peers, want %d and %d", i, len(requests), len(r.pinged), step.requests, step.kept)
+		}
+	}
+}
