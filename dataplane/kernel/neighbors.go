@@ -22,13 +22,20 @@ type neighbor struct {
 // single entries, because the table of a large network has thousands, and a change of leader waits for this. It lists
 // the whole table only if the kernel is too old for such a request.
 func (p *peers) readNeighbors(paths []*peerPath) error {
+	socket, err := nl.Subscribe(unix.NETLINK_ROUTE) // Without groups, the socket receives only answers.
+	if err != nil {
+		return fmt.Errorf("open a netlink socket to read neighbors: %w", err)
+	}
+	defer socket.Close()
+	_ = socket.SetReceiveTimeout(&nl.SocketTimeoutTv) // It only stores the value.
+	shared := map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: socket}}
 	known := map[neighbor][6]byte{}
 	for _, s := range paths {
 		hop := neighbor{s.out.Index, s.hop}
 		if _, asked := known[hop]; asked || !s.hop.IsValid() {
 			continue
 		}
-		entries, err := hop.get()
+		entries, err := hop.get(shared)
 		if err != nil {
 			// An IPv4 route may have an IPv6 gateway.
 			if entries, err = plane.Dump(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, netlink.FAMILY_ALL) }); err != nil {
@@ -57,8 +64,9 @@ func noteNeighbors(known map[neighbor][6]byte, entries []netlink.Neigh) {
 }
 
 // get returns the neighbor's entry as a list, which is empty if there is none.
-func (n neighbor) get() ([]netlink.Neigh, error) {
+func (n neighbor) get(sockets map[int]*nl.SocketHandle) ([]netlink.Neigh, error) {
 	request := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
+	request.Sockets = sockets
 	request.AddData(&netlink.Ndmsg{Family: uint8(nl.GetIPFamily(n.addr.AsSlice())), Index: uint32(n.link)})
 	request.AddData(nl.NewRtAttr(netlink.NDA_DST, n.addr.AsSlice()))
 	answers, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGH)

@@ -45,7 +45,7 @@ func TestReadNeighborsAsksForSingleEntries(t *testing.T) {
 		present, mac := neighborNumber(2)
 		absent, _ := neighborNumber(3)
 		for family := range present {
-			entries, err := neighbor{link, present[family]}.get()
+			entries, err := neighbor{link, present[family]}.get(nil)
 			if !errors.Is(err, unix.EOPNOTSUPP) && (err != nil || len(entries) != 1) {
 				t.Errorf("asking for %v returned %v, %v", present[family], entries, err)
 			}
@@ -67,7 +67,7 @@ func TestReadNeighborsAsksForSingleEntries(t *testing.T) {
 func BenchmarkReadNeighbors(b *testing.B) {
 	addresses, _ := neighborNumber(7)
 	for name, read := range map[string]func(link int) ([]netlink.Neigh, error){
-		"one": func(link int) ([]netlink.Neigh, error) { return neighbor{link, addresses[0]}.get() },
+		"one": func(link int) ([]netlink.Neigh, error) { return neighbor{link, addresses[0]}.get(nil) },
 		"all": func(int) ([]netlink.Neigh, error) { return netlink.NeighList(0, netlink.FAMILY_ALL) },
 	} {
 		b.Run(name, func(b *testing.B) {

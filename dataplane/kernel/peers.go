@@ -113,20 +113,36 @@ func (p *peers) reroute() error { return p.resolve(func(*peerPath) bool { return
 // resolve looks up the routes of the slots for which needed returns true, and updates the map. It skips the other
 // slots, because each lookup is a netlink request that a leader has to wait for.
 func (p *peers) resolve(needed func(*peerPath) bool) error {
-	var found []*peerPath
+	var selected []int
 	for slot := range p.slots {
 		if s := &p.slots[slot]; s.inRoster && needed(s) {
-			p.route(s, p.usesEthernet(slot))
-			s.routed, found = true, append(found, s)
+			selected = append(selected, slot)
 		}
 	}
-	if len(found) > 0 {
-		if err := p.readNeighbors(found); err != nil {
+	if len(selected) > 0 {
+		if err := p.readNeighbors(p.routeAll(selected)); err != nil {
 			return err
 		}
 		p.resolveMissing()
 	}
 	return p.write()
+}
+
+// routeAll updates and returns the paths to the given slots. The lookups share a socket, because opening one costs
+// several times as much as a lookup, and a joining node looks up its whole group before it confirms the roster.
+func (p *peers) routeAll(slots []int) (paths []*peerPath) {
+	tables, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	if err != nil {
+		tables = &netlink.Handle{} // Each lookup then opens a socket, and reports its own failure.
+	}
+	defer tables.Close()
+	_ = tables.SetSocketTimeout(netlink.GetSocketTimeout()) // It rejects only a timeout below 1 µs.
+	for _, slot := range slots {
+		s := &p.slots[slot]
+		p.route(tables, s, p.usesEthernet(slot))
+		s.routed, paths = true, append(paths, s)
+	}
+	return paths
 }
 
 // usesEthernet reports whether frames to a slot use the Ethernet transport, which only level 0 can.
@@ -136,10 +152,10 @@ func (p *peers) usesEthernet(slot int) bool {
 
 // route updates the path to a slot. If there is currently no route, for example while an address or a link is down, it
 // keeps the previous path, which may still deliver frames.
-func (p *peers) route(s *peerPath, ether bool) {
+func (p *peers) route(tables *netlink.Handle, s *peerPath, ether bool) {
 	s.gateway = false // Without a route, the kernel could not route for the programs.
 	previous := *s
-	p.lookUp(s, ether)
+	p.lookUp(tables, s, ether)
 	switch known := previous.hop.IsValid() && previous.err == nil; {
 	case known && s.err != nil:
 		*s = previous
@@ -149,7 +165,7 @@ func (p *peers) route(s *peerPath, ether bool) {
 }
 
 // lookUp asks the kernel for a slot's outgoing device and next hop.
-func (p *peers) lookUp(s *peerPath, ether bool) {
+func (p *peers) lookUp(tables *netlink.Handle, s *peerPath, ether bool) {
 	s.self, s.hop, s.out, s.err = false, netip.Addr{}, p.link, nil
 	if p.link.Index == 0 { // The rail is absent.
 		s.err = plane.ErrNoAddress
@@ -171,7 +187,7 @@ func (p *peers) lookUp(s *peerPath, ether bool) {
 	if addr.IsLinkLocalUnicast() {
 		how.OifIndex = p.link.Index
 	}
-	found, err := netlink.RouteGetWithOptions(addr.AsSlice(), how)
+	found, err := tables.RouteGetWithOptions(addr.AsSlice(), how)
 	if err != nil || len(found) == 0 {
 		s.err = fmt.Errorf("no route to %s: %w", addr, err)
 		return
@@ -186,7 +202,7 @@ func (p *peers) lookUp(s *peerPath, ether bool) {
 		}
 		return
 	}
-	l, err := netlink.LinkByIndex(found[0].LinkIndex)
+	l, err := tables.LinkByIndex(found[0].LinkIndex)
 	if err != nil {
 		s.err = fmt.Errorf("route to %s: %w", addr, err)
 		return
