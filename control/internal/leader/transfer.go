@@ -122,10 +122,10 @@ func (l *Leader) transfer(n *member.State, among rules.Bitmap, why string) Endin
 	return Ending{StepDown, transferred(n, to, why)}
 }
 
-// OfferLeadership asks another member to take over, because this leader's daemon is about to stop. The kernel would
-// keep sending heartbeats without the daemon, but joining nodes would have to wait until it resigns.
+// OfferLeadership asks another member to take over, because this leader's daemon is about to stop or cannot write to
+// its disk. The kernel would keep sending heartbeats, but joining nodes would have to wait.
 func (l *Leader) OfferLeadership(n *member.State) {
-	l.offer(n, l.bestConnected(n, l.reachableVoters(n)), "its daemon is about to stop")
+	l.offer(n, l.bestConnected(n, l.reachableVoters(n)), "its daemon is about to stop, or cannot write to state_dir")
 }
 
 // OfferLeadershipTo asks a member to take over, because the root reaches that member and not this leader.

@@ -19,7 +19,7 @@ const (
 	OrderAbandon        // declare the instance Input.Abandon dead, so that the next can be bootstrapped
 	OrderReadmit        // end the quarantine of the node Input.Name
 	OrderRecover        // declare the unreachable top-level voters dead, and continue without them
-	OrderResign         // transfer any leadership, because the daemon is about to stop
+	OrderResign         // transfer any leadership, because the daemon is about to stop or its disk has failed
 )
 
 // Input is the argument of Node.Step. Register and Tally must be current at the time of the step. The node keeps
