@@ -91,7 +91,7 @@ type flight struct {
 type Prober struct {
 	opt      Options
 	rails    []rail
-	resolver resolver
+	resolver *resolver
 	run      rules.Ballot // run distinguishes the replies to this Prober from replayed ones.
 	sequence uint64
 	flights  []flight // flights is ordered by sequence.
@@ -103,7 +103,7 @@ type Prober struct {
 
 // New returns a Prober. It opens each socket when a ping first needs it, in the calling thread's network namespace.
 func New(opt Options) *Prober {
-	p := &Prober{run: rules.Ballot(rand.Uint64()), resolver: resolver{pinged: map[neighbor]time.Time{}}}
+	p := &Prober{run: rules.Ballot(rand.Uint64()), resolver: newResolver()}
 	p.Configure(opt)
 	return p
 }
@@ -137,7 +137,7 @@ func (p *Prober) Close() {
 }
 
 // Send sends the pings without waiting for replies. Collect later returns exactly one Result for each of them.
-// A batch with a new peer first waits briefly for that peer's hardware address (see resolver).
+// A batch with a new peer first waits for that peer's hardware address, at most for resolveTimeout.
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
 		r := &p.rails[i]

@@ -1,10 +1,13 @@
 package prober
 
 import (
+	"errors"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -74,11 +77,76 @@ func TestWrongHardwareAddressLosesNoPing(t *testing.T) {
 	n.expectARP(t, 1, 1)
 }
 
-func TestPingsDoNotWaitForStuckResolver(t *testing.T) {
+// slowSender takes a fixed time for a batch.
+type slowSender time.Duration
+
+func (s slowSender) sendAll([]arpRequest) bool { time.Sleep(time.Duration(s)); return true }
+func (slowSender) close()                      {}
+
+func TestStuckDriverDelaysOnlyOneBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newResolver()
+		expectWait := func(driver, want time.Duration) {
+			t.Helper()
+			r.open = func() (requestSender, error) { return slowSender(driver), nil }
+			began := time.Now()
+			if r.resolve([]arpRequest{{}}); time.Since(began) != want {
+				t.Errorf("the batch waited for %v, want %v", time.Since(began), want)
+			}
+		}
+		expectWait(time.Hour, resolveTimeout)
+		expectWait(time.Hour, 0)
+		time.Sleep(2 * time.Hour)
+		expectWait(0, arpReplyWait)
+	})
+}
+
+func TestResolverClosesItsSockets(t *testing.T) {
 	n := newDirect(t, udp4, 1500)
 	forgetPeer(t, n)
-	n.resolver.busy.Store(true)
-	n.expectARP(t, 0, 1)
+	descriptors := func() int {
+		list, err := os.ReadDir("/proc/self/fd")
+		must.Do(t, err)
+		return len(list)
+	}
+	before := descriptors()
+	for range 20 {
+		clear(n.resolver.pinged)
+		n.ping(t, 1, false)
+	}
+	for end := time.Now().Add(planetest.Patience); descriptors() > before; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%d descriptors are open, want at most %d", descriptors(), before)
+		}
+	}
+}
+
+// The peer has a wider prefix than this host, and its address is this host's broadcast address.
+func TestResolverSkipsBroadcastAddress(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	forgetPeer(t, n)
+	n.addresses[1] = netip.MustParseAddr("10.77.0.255")
+	n.peer.UDP = netip.AddrPortFrom(n.addresses[1], n.peer.UDP.Port())
+	n.Send(n.batch(1, false))
+	if e := n.peerEntry(t); e != nil {
+		t.Errorf("the broadcast address has the entry %+v", e)
+	}
+}
+
+// Another interface has the preferred route to the peer, until a rule selects the rail by its source address.
+func TestResolverFollowsRouteOfPing(t *testing.T) {
+	n := newDirect(t, udp4, 1500)
+	link := forgetPeer(t, n)
+	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "other"}, PeerName: "otherport"}))
+	must.Do(t, errors.Join(planetest.LinkUp("other"), planetest.LinkUp("otherport"), planetest.AddAddress("other", "10.77.0.9/25")))
+	n.ping(t, 1, false)
+
+	rule := netlink.NewRule()
+	rule.Src, rule.Table = netlink.NewIPNet(n.addresses[0].AsSlice()), 7
+	route := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: netlink.NewIPNet(n.addresses[1].AsSlice()), Table: rule.Table}
+	must.Do(t, errors.Join(netlink.RuleAdd(rule), netlink.RouteAdd(route)))
+	clear(n.resolver.pinged)
+	n.expectARP(t, 1, 0) // There would be none if the first ping had created an entry on the rail.
 }
 
 func TestResolverKeepsExistingEntry(t *testing.T) {
@@ -112,7 +180,7 @@ func TestResolverSkipsRoutedPeer(t *testing.T) {
 }
 
 func TestResolverForgetsUnusedPeers(t *testing.T) {
-	r := resolver{pinged: map[neighbor]time.Time{}}
+	r := newResolver()
 	rails := []rail{{Rail: plane.Rail{Address: netip.MustParseAddr("192.0.2.1")}, usesUDP: true}}
 	now := time.Now()
 	for i, step := range []struct {
