@@ -82,11 +82,8 @@ func (r *Representative) Retire(n *member.State, reg, group *rules.Register, now
 // assignedBallot returns the ballot of the group below for which the newest roster gives n its slot, or 0 if it does
 // not. The ballot of an appointment has no term.
 func assignedBallot(n *member.State) rules.Ballot {
-	if n.Reg.State == rules.RegisterVacant || len(n.Rosters) == 0 {
-		return 0
-	}
 	self := n.Self()
-	if entry := n.Rosters[0].Held(&self); entry != nil {
+	if entry := n.NewestRoster().Held(&self); entry != nil && n.Reg.State != rules.RegisterVacant {
 		return entry.Below
 	}
 	return 0

@@ -204,16 +204,13 @@ func (j *Joiner) upwardDaemons(n *member.State) []string {
 // KnownDaemons returns the addresses of all daemons that may know the group: the hints, the contacts, the recorded
 // voters and the nodes in the newest roster.
 func (j *Joiner) KnownDaemons(n *member.State) []string {
-	l := j.upwardDaemons(n)
-	if len(n.Rosters) == 0 {
-		return l
-	}
+	l, seats := j.upwardDaemons(n), n.NewestRoster().Seats
 	listed := map[string]bool{"": true, n.Cfg.Self.RPC: true}
 	for _, rpc := range l {
 		listed[rpc] = true
 	}
-	for i := range n.Rosters[0].Seats {
-		if rpc := n.Rosters[0].Seats[i].RPC; !listed[rpc] {
+	for i := range seats {
+		if rpc := seats[i].RPC; !listed[rpc] {
 			listed[rpc], l = true, append(l, rpc)
 		}
 	}
