@@ -26,6 +26,16 @@ var lifetimeMutants = []mutant{
 		check: "sites", breaks: "liveness", seeds: "300",
 	},
 	{
+		name:    "a founder keeps querying only a leader that has failed",
+		patches: []patch{{"internal/bootstrap/answers.go", "s.leads(n.Now(), 2*PollInterval(n))", "s.leads(n.Now(), time.Hour)"}},
+		check:   "sim TestJoiningFounderQueriesOnlyTheLeader", breaks: "no further query",
+	},
+	{
+		name:    "an announcement hides that its sender has a lease",
+		patches: []patch{{"internal/bootstrap/answers.go", "mayBeAnnouncement := ", "mayBeAnnouncement := false && "}},
+		check:   "sim TestJoiningFoundersAbandonNoRunningInstance", breaks: "abandoned the running instance",
+	},
+	{
 		name:    "a shutdown closes the instance without a quorum",
 		patches: []patch{{"internal/node/shutdown.go", "n.leaveInstance(forced)", "n.leaveInstance(true)"}},
 		check:   "shutdowns", breaks: "G3", seeds: "400",

@@ -323,3 +323,38 @@ func TestDaemonsDoNotGrow(t *testing.T) {
 		t.Error("the daemon's state grows")
 	}
 }
+
+// TestJoiningFounderQueriesOnlyTheLeader reboots a founder whose admission is delayed. Its queries must not keep all
+// members busy. If the members then lose power, it must query them again and restart the cluster.
+func TestJoiningFounderQueriesOnlyTheLeader(t *testing.T) {
+	s := startSlowGroup(t, 12, 3)
+	founder, others := s.hosts[0], s.hosts[1:]
+	founder.powerOff()
+	s.agree(others, time.Minute)
+	queries := map[*host]int{}
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+			if h == founder && e.Message.Kind == control.MessageAsk {
+				queries[s.hostOf(e.To)]++
+			}
+			return h == founder && e.Message.Kind == control.MessageJoin
+		})
+	}
+	founder.powerOn()
+	s.Run(20 * time.Second)
+	for _, h := range others {
+		if isRepeated := queries[h] > 2; isRepeated != (h == s.leader()) {
+			t.Errorf("%s got %d queries while %s led", h.name, queries[h], s.leader().name)
+		}
+	}
+	survivors := s.except(s.leader())
+	each(others, (*host).powerOff)
+	each(survivors[1:], (*host).powerOn)
+	clear(queries)
+	s.Run(5 * time.Second)
+	if last := survivors[len(survivors)-1]; queries[last] == 0 {
+		t.Errorf("%s got no further query after the leader had failed", last.name)
+	}
+	s.afterStep = nil
+	s.agree(survivors, time.Minute)
+}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -229,6 +230,30 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 		if first == 1 {
 			s.require("the proposer to continue alone", n[0].hasValidView())
 			s.expectOneValidSide(n[0], n[1])
+		}
+	}
+}
+
+// TestJoiningFoundersAbandonNoRunningInstance delays the admission of two rebooted founders, which then query only the
+// leader. They must refuse to abandon its instance at every moment.
+func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
+	s := startSlowGroup(t, 7, 3)
+	founders, refused := s.hosts[:2], false
+	each(founders, (*host).powerOff)
+	s.agree(s.except(founders...), time.Minute)
+	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		if slices.Contains(founders, h) {
+			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return e.Message.Kind == control.MessageJoin })
+			refused = refused || hasEvent(out, control.EventRefused)
+		}
+	}
+	each(founders, (*host).powerOn)
+	s.Run(time.Second)
+	for i := range 200 {
+		refused = false
+		founders[i%2].command(control.OrderAbandon, 1)
+		if s.Run(70 * time.Millisecond); !refused {
+			t.Fatalf("%s abandoned the running instance without --force", founders[i%2].name)
 		}
 	}
 }

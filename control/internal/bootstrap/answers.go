@@ -22,6 +22,11 @@ type PeerState struct {
 	Standing *protocol.Standing
 }
 
+// leads reports whether the answer is at most age old, and its sender led with a lease.
+func (s *PeerState) leads(now rules.Time, age time.Duration) bool {
+	return s.leader == s.From.Name && now.Since(s.at) <= age
+}
+
 // PollInterval returns the time between two rounds of queries.
 func PollInterval(n Node) time.Duration {
 	return min(max(n.Config().FoundWait/8, 50*time.Millisecond), time.Second)
@@ -32,11 +37,20 @@ func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 
 // query asks the daemons that may know the cluster, and the voters of every view that may still be running, for their
 // states. It also probes the voters' kernels.
+//
+// While the leader of the newest instance answers that it has a lease, nothing can be proposed, so query asks only that
+// leader. Each voter's answer lists all voters, and those of a full group would keep this node too busy to rejoin. A
+// node that has voted still asks them all, because it must learn the outcome of that proposal.
 func (f *Founder) query(n Node) {
 	f.queriedAt = append(f.queriedAt[max(len(f.queriedAt)+1-int(turnLength(n)/PollInterval(n)), 0):], n.Now())
 	targets, known := n.KnownDaemons(), f.mergedRecord(n, answerTTL(n))
 	for _, v := range f.possibleVoters(&known) {
-		targets = n.Config().AppendPeer(targets, f.addressOf(v))
+		targets = n.Config().AppendPeer(targets, v.RPC)
+	}
+	for _, s := range f.States {
+		if s.leads(n.Now(), 2*PollInterval(n)) && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
+			targets = []string{s.From.RPC}
+		}
 	}
 	for _, to := range targets {
 		n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
@@ -45,20 +59,10 @@ func (f *Founder) query(n Node) {
 	f.silent = f.silentVoters(n, &known)
 }
 
-// addressOf returns the address from which a voter last answered. The recorded address is only a hint, because a host
-// may get another one whenever it boots.
-func (f *Founder) addressOf(v record.Voter) string {
-	if s := f.stateOf(v.Name); s != nil {
-		return s.From.RPC
-	}
-	return v.RPC
-}
-
 // silentVoters returns the voters of the views that may still be running that have not answered recently, each with the
 // address at which this node asks it.
 func (f *Founder) silentVoters(n Node, known *record.InstanceRecord) (silent []record.Voter) {
 	for _, v := range f.possibleVoters(known) {
-		v.RPC = f.addressOf(v)
 		if v.Name != n.Config().Self.Name && f.freshState(n, v.Name, answerTTL(n)) == nil && !slices.Contains(silent, v) {
 			silent = append(silent, v)
 		}
@@ -75,10 +79,17 @@ func (f *Founder) Sought(now rules.Time) *record.FoundState {
 	return &record.FoundState{Record: record.InstanceRecord{Voters: f.silent[:min(len(f.silent), record.FoundersMax)]}}
 }
 
-// possibleVoters returns the voters of every view that may still be running. A voter appears once for each such view.
+// possibleVoters returns the voters of every view that may still be running. A voter appears once for each such view,
+// with the address from which it last answered. The recorded address is only a hint, because a host may get another one
+// whenever it boots.
 func (f *Founder) possibleVoters(known *record.InstanceRecord) (voters []record.Voter) {
 	for _, old := range record.PossiblyRunning(known, f.Abandoned) {
-		voters = append(voters, old.Voters...)
+		for _, v := range old.Voters {
+			if s := f.stateOf(v.Name); s != nil {
+				v.RPC = s.From.RPC
+			}
+			voters = append(voters, v)
+		}
 	}
 	return voters
 }
@@ -110,18 +121,20 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	}
 }
 
-// NoteState stores the state that a founder or voter has reported.
+// NoteState stores the state that a founder or voter has reported. A leader's announcement says nothing about its
+// lease, so it replaces no recent answer that does. That answer keeps operators from abandoning a running instance.
 func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	heard := PeerState{From: m.From, at: now, state: *m.State, Standing: m.Standing}
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
 		heard.leader = m.Answer.Why
 	}
-	if s := f.stateOf(m.From.Name); s != nil {
+	mayBeAnnouncement := m.Answer == nil && m.State.Register != 0 && !m.State.Lost
+	if s := f.stateOf(m.From.Name); s != nil && !(mayBeAnnouncement && s.leads(now, protocol.FreshFor)) {
 		if !record.Same(&s.state.Record, &heard.state.Record) {
 			f.viableSince = 0
 		}
 		*s = heard
-	} else if len(f.States) < 2*rules.Slots {
+	} else if s == nil && len(f.States) < 2*rules.Slots {
 		f.States = append(f.States, heard)
 	}
 }

@@ -172,7 +172,7 @@ func (f *Founder) askForVotes(n Node) {
 		}
 	}
 	for _, v := range f.possibleVoters(&f.Evidence) {
-		ask(v.Name, f.addressOf(v))
+		ask(v.Name, v.RPC)
 	}
 }
 
