@@ -114,8 +114,8 @@ var agreementMutants = []mutant{
 	{
 		name: "the promise of a slot's previous holder counts for a view with a new holder",
 		patches: []patch{{"internal/election/candidate.go",
-			"\t\tif proposed, promised := r.At(s), counted.At(s); proposed != nil && (",
-			"\t\tif proposed, promised := r.At(s), counted.At(s); proposed == nil && ("}},
+			"\t\tif proposed, promised := r.At(s), n.Rosters[0].At(s); proposed != nil && (",
+			"\t\tif proposed, promised := r.At(s), n.Rosters[0].At(s); proposed == nil && ("}},
 		check: "../control/internal/node TestCandidateSwitchesToProposalsRoster", breaks: "previous holder, the node is a leader",
 	},
 	{

@@ -27,13 +27,14 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder keeps querying only a leader that has failed",
-		patches: []patch{{"internal/bootstrap/answers.go", "s.leads(n.Now(), 2*PollInterval(n))", "s.leads(n.Now(), time.Hour)"}},
+		patches: []patch{{"internal/bootstrap/answers.go", " && n.Now().Since(s.at) <= 2*PollInterval(n)", ""}},
 		check:   "sim TestJoiningFounderQueriesOnlyTheLeader", breaks: "no further query",
 	},
 	{
-		name:    "an announcement hides that its sender has a lease",
-		patches: []patch{{"internal/bootstrap/answers.go", "mayBeAnnouncement := ", "mayBeAnnouncement := false && "}},
-		check:   "sim TestJoiningFoundersAbandonNoRunningInstance", breaks: "abandoned the running instance",
+		name: "a later answer erases the report of a leader",
+		patches: []patch{{"internal/bootstrap/answers.go",
+			"\t\t*s = heard\n", "\t\tif *s = heard; m.State.Register == 0 {\n\t\t\tf.leaderReports = nil\n\t\t}\n"}},
+		check: "sim TestJoiningFoundersAbandonNoRunningInstance", breaks: "abandoned the running instance",
 	},
 	{
 		name:    "a shutdown closes the instance without a quorum",

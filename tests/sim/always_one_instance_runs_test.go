@@ -235,7 +235,7 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 }
 
 // TestJoiningFoundersAbandonNoRunningInstance delays the admission of two rebooted founders, which then query only the
-// leader. They must refuse to abandon its instance at every moment.
+// leader. They must refuse to abandon its instance at every moment, also while that leader leaves and the next reboots.
 func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
 	s := startSlowGroup(t, 7, 3)
 	founders, refused := s.hosts[:2], false
@@ -249,7 +249,13 @@ func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
 	}
 	each(founders, (*host).powerOn)
 	s.Run(time.Second)
-	for i := range 200 {
+	for i := range 400 {
+		switch i {
+		case 150:
+			command(control.OrderLeave, s.leader())
+		case 300:
+			powerCycle(s.leader())
+		}
 		refused = false
 		founders[i%2].command(control.OrderAbandon, 1)
 		if s.Run(70 * time.Millisecond); !refused {

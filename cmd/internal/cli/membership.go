@@ -190,7 +190,7 @@ instance. Run the command on a majority of the founders, while they are in no cl
 members of the old instance join the new one.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
-fails while members report that they follow a leader of that instance, unless you give --force.
+fails if a member has reported a leader of that instance in the last 4 s, unless you give --force.
 See docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall found --abandon 4",
 	}

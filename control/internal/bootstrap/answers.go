@@ -15,16 +15,11 @@ type PeerState struct {
 	From  rules.Peer
 	at    rules.Time
 	state record.FoundState
-	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is empty
-	// if the sender follows none.
+	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is set
+	// only in Founder.leaderReports.
 	leader string
 	// Standing describes the sender's register at the top level, or is nil if it has none.
 	Standing *protocol.Standing
-}
-
-// leads reports whether the answer is at most age old, and its sender led with a lease.
-func (s *PeerState) leads(now rules.Time, age time.Duration) bool {
-	return s.leader == s.From.Name && now.Since(s.at) <= age
 }
 
 // PollInterval returns the time between two rounds of queries.
@@ -47,8 +42,9 @@ func (f *Founder) query(n Node) {
 	for _, v := range f.possibleVoters(&known) {
 		targets = n.Config().AppendPeer(targets, v.RPC)
 	}
-	for _, s := range f.States {
-		if s.leads(n.Now(), 2*PollInterval(n)) && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
+	for _, s := range f.leaderReports {
+		leads := s.leader == s.From.Name && n.Now().Since(s.at) <= 2*PollInterval(n)
+		if leads && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
 			targets = []string{s.From.RPC}
 		}
 	}
@@ -121,20 +117,20 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	}
 }
 
-// NoteState stores the state that a founder or voter has reported. A leader's announcement says nothing about its
-// lease, so it replaces no recent answer that does. That answer keeps operators from abandoning a running instance.
+// NoteState stores the state that a founder or voter has reported.
 func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	heard := PeerState{From: m.From, at: now, state: *m.State, Standing: m.Standing}
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
-		heard.leader = m.Answer.Why
+		isObsolete := func(s PeerState) bool { return s.From.Name == m.From.Name || now.Since(s.at) > protocol.FreshFor }
+		report := PeerState{From: m.From, at: now, state: record.FoundState{Register: m.State.Register}, leader: m.Answer.Why}
+		f.leaderReports = append(slices.DeleteFunc(f.leaderReports, isObsolete), report)
 	}
-	mayBeAnnouncement := m.Answer == nil && m.State.Register != 0 && !m.State.Lost
-	if s := f.stateOf(m.From.Name); s != nil && !(mayBeAnnouncement && s.leads(now, protocol.FreshFor)) {
+	if s := f.stateOf(m.From.Name); s != nil {
 		if !record.Same(&s.state.Record, &heard.state.Record) {
 			f.viableSince = 0
 		}
 		*s = heard
-	} else if s == nil && len(f.States) < 2*rules.Slots {
+	} else if len(f.States) < 2*rules.Slots {
 		f.States = append(f.States, heard)
 	}
 }

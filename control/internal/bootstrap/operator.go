@@ -11,9 +11,8 @@ import (
 // LatestInstance returns the highest instance that this node has heard of, including those that were only proposed.
 func (f *Founder) LatestInstance(n Node) uint32 {
 	known := max(n.Record().Instance, n.Record().Tried, n.Register().Instance, n.Host().HostInstance)
-	for i := range f.States {
-		s := &f.States[i].state
-		known = max(known, record.LatestInstance(s), s.Record.Tried)
+	for _, s := range f.States {
+		known = max(known, record.LatestInstance(&s.state), s.state.Record.Tried)
 	}
 	return known
 }

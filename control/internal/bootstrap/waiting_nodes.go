@@ -120,8 +120,8 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 func (f *Founder) DescribeRunningInstance(now rules.Time) string {
 	leader, instance := "", uint32(0)
 	var followers []string
-	for i := range f.States {
-		if s := &f.States[i]; s.leader != "" && now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
+	for i := range f.leaderReports {
+		if s := &f.leaderReports[i]; now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
 			followers = append(followers, s.From.Name)
 			leader, instance = s.leader, max(instance, s.state.Register)
 		}

@@ -82,12 +82,11 @@ func (c *Candidate) HoldCountingRoster(n *member.State) bool {
 // missing, the node fetches it before it leads.
 func (c *Candidate) PromisesFor(n *member.State, a *rules.Proposal) rules.Bitmap {
 	b, r := n.Tally.Promises, n.RosterWithHash(a.Roster)
-	if r == nil || len(n.Rosters) == 0 {
+	if r == nil {
 		return b
 	}
-	counted := n.Rosters[0].Roster
 	for s := range b.All() {
-		if proposed, promised := r.At(s), counted.At(s); proposed != nil && (promised == nil || promised.Incarnation != proposed.Incarnation) {
+		if proposed, promised := r.At(s), n.Rosters[0].At(s); proposed != nil && (promised == nil || promised.Incarnation != proposed.Incarnation) {
 			b.Clear(s)
 		}
 	}

@@ -263,6 +263,12 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 			h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 	step(protocol.HostInput{Message: stateWithLeader("")}) // c has lost its leader
+	h.nodes[0].ForTest().Founder.Reset()                   // The founder gets a slot, but may never be admitted.
+	step(protocol.HostInput{Message: stateWithLeader("")})
+	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) {
+		t.Errorf("the refusal during a possible election is %q, want one that names the leader", why)
+	}
+	now = now.Add(protocol.FreshFor)
 	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
 		t.Errorf("the founder abandoned instance %d, want 2; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
