@@ -33,7 +33,7 @@ var lifetimeMutants = []mutant{
 	{
 		name: "a later answer erases the report of a leader",
 		patches: []patch{{"internal/bootstrap/answers.go",
-			"\t\t*s = heard\n", "\t\tif *s = heard; m.State.Register == 0 {\n\t\t\tf.leaderReports = nil\n\t\t}\n"}},
+			"\t\t*s = heard\n", "\t\tif *s = heard; m.State.Register == 0 {\n\t\t\tf.LeaderReports = nil\n\t\t}\n"}},
 		check: "sim TestJoiningFoundersAbandonNoRunningInstance", breaks: "abandoned the running instance",
 	},
 	{

@@ -215,3 +215,26 @@ func TestCancelVoteKeepsTheAnchor(t *testing.T) {
 	s.partition()
 	s.agree(n[1:], time.Minute)
 }
+
+// TestEndedLeaderCancelsNoVote shuts the cluster down just after a founder has heard of its leader. The founder then
+// votes for the next instance, and must keep that vote against `rollcall recover`.
+func TestEndedLeaderCancelsNoVote(t *testing.T) {
+	s := startSlowGroup(t, 5, 3)
+	proposer, voter := s.hosts[0], s.hosts[1]
+	voter.powerOff()
+	s.agree(s.except(voter), time.Minute)
+	voter.powerOn()
+	s.agree(s.hosts, time.Minute)
+	command(control.OrderShutdown, s.root())
+	s.Run(time.Second)
+	s.rejoinAll()
+	hasVoted := func() bool { return len(voter.record().Votes) > 0 }
+	s.until(s.Now+20*time.Second, hasVoted)
+	s.partition(proposer)
+	s.Run(100 * time.Millisecond)
+	s.require("the founder has voted", hasVoted())
+	command(control.OrderRecover, voter)
+	if s.Run(200 * time.Millisecond); !hasVoted() {
+		t.Error("the founder cancelled its vote, although no instance is running")
+	}
+}

@@ -15,8 +15,8 @@ type PeerState struct {
 	From  rules.Peer
 	at    rules.Time
 	state record.FoundState
-	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is set
-	// only in Founder.leaderReports.
+	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is empty
+	// if the sender follows none.
 	leader string
 	// Standing describes the sender's register at the top level, or is nil if it has none.
 	Standing *protocol.Standing
@@ -42,7 +42,7 @@ func (f *Founder) query(n Node) {
 	for _, v := range f.possibleVoters(&known) {
 		targets = n.Config().AppendPeer(targets, v.RPC)
 	}
-	for _, s := range f.leaderReports {
+	for _, s := range f.LeaderReports {
 		leads := s.leader == s.From.Name && n.Now().Since(s.at) <= 2*PollInterval(n)
 		if leads && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
 			targets = []string{s.From.RPC}
@@ -121,9 +121,9 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	heard := PeerState{From: m.From, at: now, state: *m.State, Standing: m.Standing}
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
-		isObsolete := func(s PeerState) bool { return s.From.Name == m.From.Name || now.Since(s.at) > protocol.FreshFor }
-		report := PeerState{From: m.From, at: now, state: record.FoundState{Register: m.State.Register}, leader: m.Answer.Why}
-		f.leaderReports = append(slices.DeleteFunc(f.leaderReports, isObsolete), report)
+		heard.leader = m.Answer.Why
+		old := slices.DeleteFunc(f.LeaderReports, func(s PeerState) bool { return s.From.Name == m.From.Name || now.Since(s.at) > protocol.FreshFor })
+		f.LeaderReports = append(old, PeerState{From: m.From, at: now, state: record.FoundState{Register: m.State.Register}, leader: heard.leader})
 	}
 	if s := f.stateOf(m.From.Name); s != nil {
 		if !record.Same(&s.state.Record, &heard.state.Record) {

@@ -52,9 +52,9 @@ type Founder struct {
 	States   []PeerState
 	silent   []record.Voter                        // silent holds the result of silentVoters at the last query.
 	election struct{ since, checkedAt rules.Time } // the period in which an election has been possible
-	// leaderReports holds each node's last answer that named a leader, without its record. These answers keep operators
+	// LeaderReports holds each node's last answer that named a leader, without its record. These answers keep operators
 	// from abandoning a running instance, so only their age invalidates them, and neither another answer nor Reset.
-	leaderReports []PeerState
+	LeaderReports []PeerState
 	// Abandoned is the highest instance that the operator has declared dead in the present outage.
 	Abandoned uint32
 	// Waiting counts the nodes that wait for a cluster.
@@ -87,7 +87,7 @@ type Founder struct {
 
 // Reset discards the proposal, the answers and the waiting nodes, once this node belongs to a group.
 func (f *Founder) Reset() {
-	*f = Founder{MemberHeardAt: f.MemberHeardAt, Abandoned: f.Abandoned, leaderReports: f.leaderReports}
+	*f = Founder{MemberHeardAt: f.MemberHeardAt, Abandoned: f.Abandoned, LeaderReports: f.LeaderReports}
 }
 
 // Poll queries the other founders and, when the rules allow it, proposes the next lifetime and asks for votes. It

@@ -23,10 +23,11 @@ func (f *Founder) Abandon(n Node, instance uint32) {
 	n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Instance <= instance })
 }
 
-// WhyBound explains that a vote keeps this node out of a running cluster. It returns the zero value if none does.
+// WhyBound explains that a vote keeps this node out of a running cluster. It returns the zero value if none does. Only
+// current answers count, because the leader in an older report may belong to the lifetime that the vote ends.
 func (f *Founder) WhyBound(n Node, now rules.Time) awaiting.Reason {
 	votes := n.Record().Votes
-	if len(votes) == 0 || n.Register().State != rules.RegisterVacant || f.DescribeRunningInstance(now) == "" {
+	if len(votes) == 0 || n.Register().State != rules.RegisterVacant || f.DescribeRunningInstance(now, f.States) == "" {
 		return awaiting.Reason{}
 	}
 	return awaiting.Vote.Reasonf("%s to withdraw its restart of the cluster, for which this node has voted; start that founder, "+

@@ -83,7 +83,7 @@ func (f *Founder) WasAnswered(n Node, now rules.Time) bool {
 
 // Awaiting returns what a node that belongs to no group is waiting for.
 func (f *Founder) Awaiting(n Node) awaiting.Reason {
-	switch running := f.DescribeRunningInstance(n.Now()); {
+	switch running := f.DescribeRunningInstance(n.Now(), f.LeaderReports); {
 	case f.WasAnswered(n, n.Now()):
 		return n.LeadersReason()
 	case running != "":
@@ -116,12 +116,12 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 }
 
 // DescribeRunningInstance describes an instance that is running without this node, and names the leader that this node
-// cannot reach. It returns "" if no such instance is known.
-func (f *Founder) DescribeRunningInstance(now rules.Time) string {
+// cannot reach. It returns "" if the answers show no such instance.
+func (f *Founder) DescribeRunningInstance(now rules.Time, answers []PeerState) string {
 	leader, instance := "", uint32(0)
 	var followers []string
-	for i := range f.leaderReports {
-		if s := &f.leaderReports[i]; now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
+	for i := range answers {
+		if s := &answers[i]; s.leader != "" && now.Since(s.at) <= protocol.FreshFor && s.state.Register > f.Abandoned {
 			followers = append(followers, s.From.Name)
 			leader, instance = s.leader, max(instance, s.state.Register)
 		}

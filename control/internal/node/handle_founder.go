@@ -40,7 +40,7 @@ func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {
 
 // DescribeRunningInstance describes an instance that is running without this node. It returns "" if none is known.
 func (f FounderHandle) DescribeRunningInstance(now rules.Time) string {
-	return f.node.Founder.DescribeRunningInstance(now)
+	return f.node.Founder.DescribeRunningInstance(now, f.node.Founder.LeaderReports)
 }
 
 // Awaiting returns why there is no cluster yet, and how many nodes wait for one.
