@@ -75,7 +75,7 @@ var recoveryMutants = []mutant{
 		patches: []patch{{"rules/sweep.go",
 			"return Decides(level, have, t.New) && Decides(level, have, t.Old)",
 			"return Decides(level, have, t.New)"}},
-		check: "blackouts", breaks: "G3", from: "380", seeds: "20",
+		check: "sim TestLeaseNeedsQuorumOfAnchor", breaks: "G3",
 	},
 	{
 		name: "a candidate that knows a view to be decided is elected without a quorum of its anchor",

@@ -145,3 +145,21 @@ func TestRecordWithoutAnchorAllowsNoRestart(t *testing.T) {
 	s.Run(time.Minute)
 	s.expectOneValidSide(n[0], n[1])
 }
+
+// TestLeaseNeedsQuorumOfAnchor removes all founders, so that the anchor keeps seven voters. One more member then
+// reboots with the founders behind a partition. They start an instance, so the other three must have no lease, although
+// they are a quorum of their view.
+func TestLeaseNeedsQuorumOfAnchor(t *testing.T) {
+	s := startSlowGroup(t, 7, 3)
+	founders, members := s.hosts[:3], s.hosts[3:]
+	each(founders, (*host).powerOff)
+	s.agree(members, time.Minute)
+	last := without(members, s.leader())[0]
+	last.powerOff()
+	rebooted := append([]*host{last}, founders...)
+	s.partition(rebooted...)
+	each(rebooted, (*host).powerOn)
+	s.agree(rebooted, time.Minute)
+	s.partition()
+	s.agree(s.hosts, time.Minute)
+}
