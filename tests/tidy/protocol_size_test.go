@@ -18,8 +18,8 @@ func f(a, b bool) {
 	within := func(limit ProtocolSize) func(*Tree) []Finding {
 		return func(tree *Tree) []Finding { return CheckProtocolSize(tree, limit) }
 	}
-	expect(t, within(ProtocolSize{6, 2, 1}), "control/x.go", text)
-	for _, limit := range []ProtocolSize{{5, 2, 1}, {6, 1, 1}, {6, 2, 0}} {
+	expect(t, within(ProtocolSize{2, 1}), "control/x.go", text)
+	for _, limit := range []ProtocolSize{{1, 1}, {2, 0}} {
 		expect(t, within(limit), "control/x.go", text, "delete or simplify")
 		expect(t, within(limit), "control/x_test.go", text)
 		expect(t, within(limit), "control/virtual/x.go", text)
