@@ -236,7 +236,7 @@ test-site: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tes
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
-RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7
+RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be
 
 .PHONY: test-upgrade
 test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)

@@ -12,10 +12,13 @@ const (
 	VersionVirtual Version = 2 // release 0.2: rosters with a VM table
 	VersionDisks   Version = 3 // release 0.3: VM disks, live migration, and generations of the top level
 	VersionSilent  Version = 4 // release 0.4, the last one that announces no number
-	VersionLeavers Version = 5 // messages name the nodes that left gracefully, and can be forwarded
+	VersionLeavers Version = 5 // releases 0.5 and 0.6: messages name the nodes that left gracefully, and can be forwarded
+
+	// VersionIdentities belongs to release 0.7, in which clusters and VMs have identities. No release announces 6.
+	VersionIdentities Version = 7
 
 	// ProtocolVersion is the version of this code. The health word has room for versions up to 15.
-	ProtocolVersion = VersionLeavers
+	ProtocolVersion = VersionIdentities
 )
 
 // The health word holds two versions of four bits each.
