@@ -33,6 +33,9 @@ type PlaceRosters = protocol.PlaceRosters
 // Order is an operator command.
 type Order = protocol.Order
 
+// CommandCheck decides whether a host accepts an operator command.
+type CommandCheck = protocol.CommandCheck
+
 // VirtualOrder is a request about virtual clusters that was submitted on this host.
 type VirtualOrder = protocol.VirtualOrder
 

@@ -256,7 +256,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "an abandoned instance stays abandoned although it continues",
-		patches: []patch{{"internal/node/node.go", "\t\tn.Founder.Abandoned = 0\n", ""}},
+		patches: []patch{{"internal/node/node.go", "n.Founder.Abandoned, n.rejoinInstance = 0, 0", "n.rejoinInstance = 0"}},
 		check:   "sim TestAbandonEndsWhenTheInstanceContinues", breaks: "G3",
 	},
 	{

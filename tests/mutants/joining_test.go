@@ -45,6 +45,11 @@ var joinMutants = []mutant{
 		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
 	},
 	{
+		name:    "a node without a disk asks only the contacts",
+		patches: []patch{{"internal/join/join.go", "j.pending = j.withSearch(n, j.pending)", ""}},
+		check:   "sim TestDisklessNodesRejoinWhileFoundersAreOff", breaks: "do not agree",
+	},
+	{
 		name:    "a node follows redirects immediately and without limit",
 		patches: []patch{{"internal/join/join.go", "j.hops < protocol.MaxRedirects", "j.hops >= 0"}},
 		check:   "../control/internal/node TestRedirectsAreLimited", breaks: "redirects in a row, want",

@@ -42,6 +42,17 @@ var lifetimeMutants = []mutant{
 		check:   "shutdowns", breaks: "G3", seeds: "400",
 	},
 	{
+		name:    "a join command outlasts the outage",
+		patches: []patch{{"internal/node/node.go", "n.Founder.Abandoned, n.rejoinInstance = 0, 0", "n.Founder.Abandoned = 0"}},
+		check:   "sim TestEarlierJoinDoesNotUndoShutdown", breaks: "has not stayed down",
+	},
+	{
+		name: "a founder that belongs to its group refuses to abandon an instance",
+		patches: []patch{{"internal/hierarchy/host.go",
+			"|| h.in.Registers[0].Valid(h.now):", "|| h.nodes[0].Role() != member.Absent:"}},
+		check: "losses", breaks: "liveness", seeds: "400",
+	},
+	{
 		name:    "an instance begins while the leases of a closed one run",
 		patches: []patch{{"internal/bootstrap/propose.go", "wait = max(wait, leaseWait(n))", ""}},
 		check:   "shutdowns", breaks: "G3", seeds: "400",

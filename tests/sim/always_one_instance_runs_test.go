@@ -77,7 +77,7 @@ func TestReinstalledFoundersJoinRunningCluster(t *testing.T) {
 	founders, rest := s.hosts[:3], s.hosts[3:]
 	for _, h := range founders {
 		h.powerOff()
-		h.disk = nil
+		h.emptyStateDir()
 	}
 	s.expectAgreement("the other nodes agree", rest)
 	each(founders, (*host).powerOn)
@@ -100,7 +100,7 @@ func TestOneReinstalledFounderStartsNoSecondCluster(t *testing.T) {
 			s.Run(time.Minute)
 			n[1].powerOff()
 			if wiped {
-				n[1].disk = nil
+				n[1].emptyStateDir()
 			}
 			s.agree(s.except(n[1], n[2]), time.Minute)
 			s.partition(n[1], n[2])
@@ -141,7 +141,7 @@ func TestBlankFounderCopiesNoOutdatedRecordOfLeader(t *testing.T) {
 	each(n[3:], (*host).powerOn)
 	s.Run(30 * time.Second)
 	reinstalled.powerOff()
-	reinstalled.disk = nil
+	reinstalled.emptyStateDir()
 	s.Run(5 * time.Second)
 
 	outdated.dropMessages = true // Its report to the leader is lost, so it keeps its record.

@@ -50,7 +50,7 @@ func TestHiddenShutdownStartsNoSecondInstance(t *testing.T) {
 	few, many := s.hosts[1:3], s.except(s.hosts[1:3]...)
 	s.partition(few...)
 	s.Run(time.Minute)
-	few[0].command(control.OrderShutdown, 0)
+	few[0].stepCommand(control.OrderShutdown)
 	s.Run(time.Minute)
 	restartDaemons(few...)
 	s.Run(time.Minute)
@@ -74,8 +74,7 @@ func TestShutdownClosesInstanceOnlyWithQuorumOrForce(t *testing.T) {
 			o.Founders, o.Contacts = 3, 3
 			s := startCluster(t, o)
 			each(s.ranked[7-c.off:], (*host).powerOff)
-			s.ranked[0].daemon.force = c.forced
-			s.ranked[0].command(control.OrderShutdown, 0)
+			s.ranked[0].mustAccept(control.HostInput{Order: control.OrderShutdown, Force: c.forced})
 			s.Run(time.Second)
 			each(s.hosts, (*host).powerOff)
 			each(s.ranked[1:3], (*host).powerOn)
@@ -94,8 +93,7 @@ func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
 	founders, rest := s.hosts[:3], s.hosts[3:]
 	s.partition(founders...)
 	s.expectAgreement("the other nodes agree", rest)
-	founders[0].daemon.force = true
-	founders[0].command(control.OrderShutdown, 0)
+	founders[0].mustAccept(control.HostInput{Order: control.OrderShutdown, Force: true})
 	s.expect("the founders have left", func() bool { return s.vacant(founders) })
 	restartDaemons(founders...)
 	s.expectNoDecision(float64(s.FoundWait/s.Interval) / 2)
@@ -111,8 +109,7 @@ func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
 	closes, reboots := s.hosts[0], s.hosts[1]
 	s.isolate(closes.id, true)
 	s.expectAgreement("the first founder is removed", s.except(closes))
-	closes.daemon.force = true
-	closes.command(control.OrderShutdown, 0)
+	closes.mustAccept(control.HostInput{Order: control.OrderShutdown, Force: true})
 	s.expectNoDecision(10)
 	s.isolate(closes.id, false)
 	reboots.powerOff()
@@ -129,8 +126,7 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 	closes, other, rest := s.hosts[0], s.hosts[1], s.hosts[2:]
 	s.isolate(closes.id, true)
 	s.expectAgreement("the first founder is removed", s.except(closes))
-	closes.daemon.force = true
-	closes.command(control.OrderShutdown, 0)
+	closes.mustAccept(control.HostInput{Order: control.OrderShutdown, Force: true})
 	s.expectNoDecision(10)
 	other.powerOff()
 	s.expectAgreement("the second founder is removed", rest)
@@ -173,5 +169,26 @@ func TestFounderThatLeftUndoesNoShutdownThatProposerRecorded(t *testing.T) {
 	each([]*host{n[0], n[3]}, (*host).startDaemon)
 	if s.Until(time.Minute, n[3].hasValidView) {
 		t.Errorf("the instance has a valid view after its shutdown:\n%s", s.Describe())
+	}
+}
+
+// TestEarlierJoinDoesNotUndoShutdown runs `rollcall join` on all nodes during an outage that ends by itself.
+func TestEarlierJoinDoesNotUndoShutdown(t *testing.T) {
+	for _, sizes := range [][]int{{5}, {3, 3, 3}} {
+		s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
+		each(s.hosts, func(h *host) { s.isolate(h.id, true) })
+		s.Run(2 * time.Second)
+		command(control.OrderJoin, s.hosts...)
+		s.Run(time.Second)
+		s.partition()
+		s.agree(s.hosts, RecoveryTime)
+		s.Run(20 * time.Second)
+		s.hosts[0].command(control.OrderShutdown, 0)
+		s.Run(time.Minute)
+		for _, h := range s.hosts {
+			if !h.wasShutDown() {
+				t.Errorf("%v: %s has not stayed down, and awaits %q", sizes, h.name, h.status().Awaiting)
+			}
+		}
 	}
 }

@@ -153,7 +153,7 @@ func TestOneReinstalledFounderRepeatsNoInstance(t *testing.T) {
 			before := late.daemon.view
 			each(s.hosts, (*host).powerOff)
 			if wiped {
-				reinstalled.disk = nil
+				reinstalled.emptyStateDir()
 			}
 			each(s.except(late), (*host).powerOn)
 			s.Run(time.Minute)
@@ -174,7 +174,7 @@ func TestOneReinstalledFounderRepeatsNoInstance(t *testing.T) {
 // TestRecoveryOnPromisedNodeBeginsAGeneration runs the recovery on the node that has only promised generation 2.
 func TestRecoveryOnPromisedNodeBeginsAGeneration(t *testing.T) {
 	s, n, seen := startWithPromisedSurvivor(t)
-	n[3].command(control.OrderRecover, 0)
+	n[3].stepCommand(control.OrderRecover)
 	s.agree(n[2:], time.Minute)
 	if v := n[3].daemon.view; v.Epoch() <= seen {
 		t.Errorf("the cluster continues with epoch %d in generation %d, after epoch %d", v.Epoch(), v.Top.Generation, seen)

@@ -233,7 +233,7 @@ func TestEndedLeaderCancelsNoVote(t *testing.T) {
 	s.partition(proposer)
 	s.Run(100 * time.Millisecond)
 	s.require("the founder has voted", hasVoted())
-	command(control.OrderRecover, voter)
+	voter.stepCommand(control.OrderRecover)
 	if s.Run(200 * time.Millisecond); !hasVoted() {
 		t.Error("the founder cancelled its vote, although no instance is running")
 	}

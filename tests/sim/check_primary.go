@@ -77,9 +77,8 @@ func (w *World) canRestart(gone []bool) bool {
 		return slices.ContainsFunc(w.hosts, func(h *host) bool { return h.name == name && !gone[h.id] })
 	}
 	var sets [][]string
-	founders, found := 0, false
+	founders := 0
 	for id, h := range w.hosts {
-		found = found || h.rank < w.Contacts && !gone[id] && !h.leaving
 		if gone[id] || h.rank >= w.Founders || h.leaving {
 			continue
 		}
@@ -95,7 +94,7 @@ func (w *World) canRestart(gone []bool) bool {
 			sets = append(sets, w.ledger.memberNames(c, rules.Voters(w.Top, members)))
 		}
 	}
-	return found && 2*founders > w.Founders && !slices.ContainsFunc(sets, func(voters []string) bool {
+	return 2*founders > w.Founders && w.hasEnoughRecords(gone) && !slices.ContainsFunc(sets, func(voters []string) bool {
 		out := 0
 		for _, name := range voters {
 			if !present(name) {
@@ -104,6 +103,12 @@ func (w *World) canRestart(gone []bool) bool {
 		}
 		return len(voters) > 0 && 2*out >= len(voters)
 	})
+}
+
+// hasEnoughRecords reports whether the founders that can answer meet G8: all are up, or half of them have records.
+func (w *World) hasEnoughRecords(gone []bool) bool {
+	founders := slices.DeleteFunc(slices.Clone(w.ranked[:w.Founders]), func(h *host) bool { return gone[h.id] && !h.leaving })
+	return len(founders) == w.Founders || 2*len(slices.DeleteFunc(founders, func(h *host) bool { return h.record().Instance == 0 })) >= w.Founders
 }
 
 // leaseRecord is the fencing checker's record of the membership of one incarnation (G4).

@@ -101,8 +101,8 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 }
 
 // awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether that
-// began by the deadline. The operator keeps asking nodes that were shut down to rejoin, because a shutdown may arrive
-// late.
+// began by the deadline. The operator keeps asking nodes to rejoin, because a shutdown may arrive late, and a host that
+// had left may have been off.
 func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 	disagreedAt := w.Now
 	return w.Until(deadline+w.Steady-w.Now, func() bool {
@@ -111,8 +111,8 @@ func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 		}
 		disagreedAt = w.Now
 		for _, h := range core {
-			if h.wasShutDown() {
-				h.command(control.OrderJoin, 0)
+			if h.wasShutDown() || h.staysOut {
+				h.try(control.OrderJoin)
 			}
 		}
 		return false
@@ -153,8 +153,8 @@ func (w *World) drawCore() (core []*host) {
 	gone := make([]bool, len(w.hosts))
 	for _, id := range rng.Perm(len(w.hosts)) {
 		h := w.hosts[id]
-		if h.leaving || rng.IntN(3) != 0 || w.ledger.head == nil || h.rank < w.Contacts {
-			continue // Contacts always stay, so that every node can find the cluster.
+		if h.leaving || rng.IntN(3) != 0 || w.ledger.head == nil {
+			continue
 		}
 		gone[id] = true
 		if !w.canProgress(gone) {
@@ -221,23 +221,20 @@ func (w *World) canProgress(gone []bool) bool {
 	return w.quorate(gone) || w.canRestart(gone)
 }
 
-// quorate reports whether the hosts that are not gone hold enough registers to decide any pending proposal, and include
-// a contact through which they can find each other.
+// quorate reports whether the hosts that are not gone hold enough registers to decide any pending proposal.
 func (w *World) quorate(gone []bool) bool {
 	c := w.ledger.head
 	var voters control.Bitmap
-	found := false
 	highest := c.proposal
 	foundersLeft := !slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return !h.leaving })
+	mayLackProposer := foundersLeft || slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return gone[h.id] && !h.leaving })
 	for id, h := range w.hosts {
 		r := h.reg
-		// Every leader announces itself to the contacts.
-		found = found || h.rank < w.Contacts && !gone[id] && !h.leaving
 		if gone[id] || !h.up || r.State == control.RegisterVacant || r.Instance != c.instance || w.ledger.replaced(h, c) {
 			continue
 		}
 		// A register that has voted for a restart votes in no election, and only a founder can complete the restart.
-		stranded := foundersLeft && r.Promised.Term() == 0 && r.Promised.Generation() > c.proposal.Ballot.Generation()
+		stranded := mayLackProposer && r.Promised.Term() == 0 && r.Promised.Generation() > c.proposal.Ballot.Generation()
 		if !h.leaving && !stranded { // A leaving node may be gone before its vote is needed.
 			voters.Set(r.Slot)
 		}
@@ -247,7 +244,7 @@ func (w *World) quorate(gone []bool) bool {
 	}
 	// A removed node vacates its register when it learns of its removal.
 	voters = voters.And(highest.New.Or(c.proposal.New))
-	return found && control.Quorum(voters, highest.New) && control.Quorum(voters, highest.Old) && w.knowsTable(gone, &highest)
+	return control.Quorum(voters, highest.New) && control.Quorum(voters, highest.Old) && w.knowsTable(gone, &highest)
 }
 
 // canBootstrap reports whether the first instance can be bootstrapped. This needs a majority of the founders. For each

@@ -64,12 +64,14 @@ func (h *host) startDaemon() {
 	if !h.up || h.daemon.state != daemonDead {
 		return
 	}
-	h.leaving = false // A leave command does not survive the daemon that received it.
+	h.leaving = false
 	life := h.daemon.id + 1
 	h.daemon = daemon{state: daemonRunning, id: life, token: h.daemon.token, due: world.Never, stepRequested: true}
 	h.w.tracef(h.id, "start", "%s", h.describe())
 	h.daemon.Host = control.NewHost(h.config())
-	h.kernel.Wakes = control.Wakes{}
+	if h.kernel.Wakes = (control.Wakes{}); h.staysOut {
+		h.deliverCommand(control.HostInput{Order: control.OrderLeave})
+	}
 	h.stamp(life)
 	h.scheduleStep()
 	h.scheduleBeat()
@@ -82,7 +84,7 @@ func (h *host) config() control.HostConfig {
 		Cluster: "sim", ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
 		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
 		AgentGrace: w.AgentGrace, Quarantine: w.Quarantine, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
-		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace,
+		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace, Departures: h.departures,
 	}
 	if h.profile != nil {
 		c.Interval, c.Rounds = h.profile.Interval, h.profile.Rounds
@@ -146,24 +148,6 @@ func (h *host) starve(d time.Duration) {
 		h.w.tracef(h.id, "stall", "%v", d)
 		h.daemon.starvedUntil = max(h.daemon.starvedUntil, h.w.Now+d)
 	}
-}
-
-// command delivers an operator command to the daemon.
-func (h *host) command(o control.Order, abandon uint32) {
-	if h.daemon.state == daemonDead {
-		return
-	}
-	h.w.tracef(h.id, "order", "%d", o)
-	switch o {
-	case control.OrderLeave:
-		h.leaving, h.announcedLeave = true, true
-	case control.OrderJoin:
-		h.leaving = false
-	case control.OrderShutdown:
-		h.w.hadShutdown = true
-	}
-	h.daemon.order, h.daemon.abandon, h.daemon.stepRequested = o, abandon, true
-	h.scheduleStep()
 }
 
 // stamp refreshes the daemon's liveness timestamp in the kernel and schedules the next refresh. It runs independently
@@ -458,6 +442,9 @@ func (h *host) KeepRosters(held control.PlaceRosters) {
 
 // ObserveOutput passes everything that a daemon publishes to the checkers.
 func (h *host) ObserveOutput(out *control.HostOutput) {
+	if out.Departures != nil {
+		h.departures = slices.Clone(out.Departures)
+	}
 	if out.Group != nil {
 		h.w.ledger.installed(h, out.Group)
 	}

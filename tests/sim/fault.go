@@ -237,7 +237,7 @@ func (w *World) inject(m Injection) {
 	case faultHeal:
 		w.net.heal()
 	case faultLeave:
-		h.command(control.OrderLeave, 0)
+		h.tryLeave(m.For < 0.5)
 	case faultJoin:
 		w.rejoinAll()
 	case faultRepair:
@@ -271,7 +271,7 @@ func (w *World) injectAtSite(h *host, m Injection) {
 			h.slowDisk = max(w.Disk, time.Duration(m.For*m.For*float64(slowestDisk)))
 		}
 	case faultShutdown:
-		h.command(control.OrderShutdown, 0)
+		h.try(control.OrderShutdown)
 	case faultLose:
 		w.hasLoss = true
 		for _, h := range some {
@@ -292,7 +292,7 @@ func (w *World) injectAtSite(h *host, m Injection) {
 func (w *World) rejoinAll() {
 	for _, h := range w.hosts {
 		if h.leaving || h.wasShutDown() {
-			h.command(control.OrderJoin, 0)
+			h.try(control.OrderJoin)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"rollcall/tests/world/vms"
 )
 
-// host is one simulated computer. Only its name and its disk survive a power failure.
+// host is one simulated computer. Only its name and the files on its disk survive a power failure.
 type host struct {
 	w     *World
 	id    int
@@ -18,19 +18,17 @@ type host struct {
 	name  string
 	peer  control.Peer
 	clock world.Clock
-	disk  []byte // disk holds a founder's encoded record.
+	stateDir
 
 	formerNames []string
 	slowDisk    time.Duration // slowDisk is the longest time of a write if the disk is slow, and otherwise 0.
 
-	up     bool
-	boot   uint32 // boot counts the boots of the host.
-	kernel *control.Kernel
-	reg    *control.Register // reg is the register of level 0.
-	tally  *control.Tally    // tally is the tally of level 0.
-	// held stores rosters next to the registers, where a restarted daemon finds them.
-	held    [control.Places][]*control.Roster
-	watched bool // watched is set while an eventSilence is scheduled.
+	up      bool
+	boot    uint32 // boot counts the boots of the host.
+	kernel  *control.Kernel
+	reg     *control.Register // reg is the register of level 0.
+	tally   *control.Tally    // tally is the tally of level 0.
+	watched bool              // watched is set while an eventSilence is scheduled.
 	// beatToken identifies the scheduled heartbeat. Events with another token are obsolete.
 	beatToken uint32
 	routes    world.Routes[host]
@@ -55,7 +53,7 @@ type host struct {
 	lease          leaseRecord
 	bootID         uint32 // bootID is the boot identity that all incarnations of this boot contain.
 	newest         uint64 // newest is the last incarnation drawn for level 0. It is kept while the host is off.
-	leaving        bool   // leaving is set if the current daemon received a leave command.
+	leaving        bool   // leaving is set if the current daemon received a leave command or found left.json.
 	announcedLeave bool   // announcedLeave is set if any daemon of the current incarnation received a leave command.
 }
 
@@ -123,7 +121,7 @@ func (h *host) powerOn() {
 	for p := range h.w.numRegisters() {
 		h.kernel.Registers[p].Incarnation = h.NewIncarnation(p)
 	}
-	h.watched, h.held, h.routes = false, [control.Places][]*control.Roster{}, world.Routes[host]{}
+	h.watched, h.routes = false, world.Routes[host]{}
 	h.led, h.lease, h.pause, h.clock.PausedAt = ballotRecord{}, leaseRecord{}, pause{}, world.Never
 	h.machines.PowerOff()
 	h.w.tracef(h.id, "boot", "incarnation %x", h.reg.Incarnation)
@@ -147,6 +145,7 @@ func (h *host) powerOff() {
 	h.w.tracef(h.id, "crash", "%s", h.describe())
 	h.killDaemon()
 	h.up = false
+	h.loseVolatileFiles()
 	for p := range h.w.numRegisters() {
 		*h.kernel.Registers[p] = control.Register{}
 	}

@@ -143,7 +143,7 @@ func TestRejoinRestoresNoDeadRail(t *testing.T) {
 				t.Errorf("away for %v: the follower reports the dead rail as restored at %v", away, s.Now)
 			}
 		}
-		command(control.OrderLeave, follower)
+		follower.leaveUntilJoin()
 		s.Run(away)
 		command(control.OrderJoin, follower)
 		s.agree(s.hosts, time.Minute)

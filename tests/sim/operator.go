@@ -48,6 +48,13 @@ func drawLosses(seed uint64) Options {
 		m.Which &^= lost
 		o.Plan = append(o.Plan, m)
 	}
+	if r.IntN(3) == 0 { // The operator first reboots the founders, which rejoin their groups.
+		founders := uint64(0)
+		for rank := range o.Founders {
+			founders |= 1 << o.founderID(rank)
+		}
+		o.Plan = append(o.Plan, Injection{At: at + 3*time.Second, Fault: faultBlackout, Which: founders &^ lost, For: r.Float64() / 2})
+	}
 	o.Safety = int((at + 21*time.Second) / o.Interval)
 	return o
 }
@@ -77,14 +84,13 @@ func (w *World) followProcedure(founders []*host) {
 	w.tracef(h.id, "operator", "%s", code)
 	switch {
 	case code == awaiting.Quorum && w.Top == 0:
-		h.daemon.force = true
-		h.command(control.OrderShutdown, 0)
+		h.tryCommand(control.HostInput{Order: control.OrderShutdown, Force: true})
 		w.Run(time.Second)
 		w.rejoinAll()
 	case code == awaiting.Quorum, code == awaiting.Isolated, code == awaiting.SeatsQuorum:
 		w.removeLostVoters(h, founders)
 	case code == awaiting.Vote:
-		h.command(control.OrderRecover, 0)
+		h.try(control.OrderRecover)
 	case code == awaiting.InstanceNotOver:
 		w.abandonInstance(founders)
 	case code == awaiting.Founders:
@@ -100,9 +106,9 @@ func (w *World) removeLostVoters(h *host, founders []*host) {
 	}
 	switch other := slices.IndexFunc(w.hosts, hasSeat); {
 	case hasSeat(h):
-		h.command(control.OrderRecover, 0)
+		h.try(control.OrderRecover)
 	case other >= 0:
-		w.hosts[other].command(control.OrderRecover, 0)
+		w.hosts[other].try(control.OrderRecover)
 	case 2*len(founders) <= w.Founders:
 		w.replaceLostFounders()
 	default:
@@ -112,14 +118,14 @@ func (w *World) removeLostVoters(h *host, founders []*host) {
 
 func (w *World) abandonInstance(founders []*host) {
 	for _, founder := range founders {
-		founder.command(control.OrderAbandon, w.ledger.head.instance)
+		founder.tryCommand(control.HostInput{Order: control.OrderAbandon, Abandon: w.ledger.head.instance})
 	}
 }
 
 func (w *World) replaceLostFounders() {
 	for _, founder := range w.ranked[:w.Founders] {
 		if !founder.up {
-			founder.disk = nil
+			founder.emptyStateDir()
 			founder.powerOn()
 		}
 	}

@@ -17,7 +17,7 @@ import (
 var verbs = map[string]func(*host){
 	"off":   (*host).powerOff,
 	"on":    (*host).powerOn,
-	"leave": func(h *host) { h.command(control.OrderLeave, 0) },
+	"leave": (*host).leaveUntilJoin,
 	"join":  func(h *host) { h.command(control.OrderJoin, 0) },
 }
 
@@ -109,7 +109,7 @@ func playOutages(t *testing.T, seed uint64) {
 			case !h.up || h.leaving:
 				h.powerOnAndRejoin()
 			case r.Float64() < leaves:
-				h.command(control.OrderLeave, 0)
+				h.leaveUntilJoin()
 			default:
 				h.powerOff()
 			}

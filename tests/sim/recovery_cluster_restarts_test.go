@@ -232,7 +232,7 @@ func TestReplacedFoundersLearnFromLeader(t *testing.T) {
 	each(lost, (*host).powerOff)
 	s.Run(20 * time.Second)
 	for _, h := range lost {
-		h.disk = nil
+		h.emptyStateDir()
 		h.powerOn()
 	}
 	s.expect("both founders have seats", func() bool {

@@ -80,7 +80,7 @@ func TestAllNodesLeaveAndRejoin(t *testing.T) {
 		o := multiGroup(2+int(seed)%3, 3)
 		o.Seed = seed
 		s := startCluster(t, o)
-		command(control.OrderLeave, s.hosts...)
+		each(s.hosts, (*host).leaveUntilJoin)
 		s.Run(time.Duration(seed) * time.Second)
 		command(control.OrderJoin, s.hosts...)
 		s.agree(s.hosts, 30*time.Second)
@@ -227,4 +227,19 @@ func TestRemovedRepresentativeCompletesLeave(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestLeaveLastsAsLongAsItsFile reboots a node that was told to stay out. Only a host with a disk remembers that.
+func TestLeaveLastsAsLongAsItsFile(t *testing.T) {
+	s, n := startSeven(t)
+	withDisk, diskless := n[5], n[6]
+	withDisk.isInMemory, diskless.isInMemory = false, true
+	withDisk.leaveUntilJoin()
+	diskless.leaveUntilJoin()
+	s.agree(n[:5], RecoveryTime)
+	powerCycle(withDisk, diskless)
+	s.Run(RecoveryTime)
+	s.agree(s.except(withDisk), time.Second)
+	withDisk.command(control.OrderJoin, 0)
+	s.agree(n, RecoveryTime)
 }

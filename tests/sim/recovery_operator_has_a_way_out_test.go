@@ -77,10 +77,10 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 }
 
-// TestRecoveryBesidePromisedNode runs the recovery on the remaining founder, as the manual suggests.
+// TestRecoveryBesidePromisedNode runs the recovery on the remaining founder.
 func TestRecoveryBesidePromisedNode(t *testing.T) {
 	s, n, _ := startWithPromisedSurvivor(t)
-	n[2].command(control.OrderRecover, 0)
+	n[2].stepCommand(control.OrderRecover)
 	s.agree(n[2:], time.Minute)
 }
 
@@ -98,7 +98,7 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 	}
 	s.partition(minority...)
 	run(5 * time.Second)
-	n[0].command(control.OrderRecover, 0)
+	n[0].stepCommand(control.OrderRecover)
 	run(10 * time.Second)
 	s.require("two valid views", n[0].hasValidView() && n[2].hasValidView())
 	s.partition()
@@ -139,11 +139,11 @@ func TestAbandonWithoutAnySeat(t *testing.T) {
 	each(s.voters(), (*host).powerOff)
 	s.Run(5 * time.Second)
 	founders := s.ranked[:2]
-	founders[1].disk = nil
+	founders[1].emptyStateDir()
 	each(founders, (*host).powerOn)
 	s.Run(operatorWait)
-	if code := founders[0].status().AwaitingCode; code != awaiting.InstanceNotOver {
-		t.Fatalf("the founder shows the code %q, want %q", code, awaiting.InstanceNotOver)
+	if code := founders[0].status().AwaitingCode; code != awaiting.Isolated {
+		t.Fatalf("the founder shows the code %q, want %q", code, awaiting.Isolated)
 	}
 	s.abandonInstance(founders)
 	remaining := slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return !h.up })
@@ -246,4 +246,44 @@ func TestLastFounderLeavesDuringRestart(t *testing.T) {
 	}
 	founder.command(control.OrderJoin, 0)
 	s.agree(s.hosts, time.Minute)
+}
+
+// TestAbandonAfterFoundersHaveRebooted loses the four seats that no founder holds. The founders are then rebooted and
+// rejoin their isolated groups, so no seat remains.
+func TestAbandonAfterFoundersHaveRebooted(t *testing.T) {
+	s := startCluster(t, defaultTiming(withThreeFounders(5, 5, 5)))
+	s.awaitBalancedSeats()
+	s.Run(5 * time.Second)
+	founders := s.ranked[:3]
+	lost := slices.DeleteFunc(s.voters(), func(h *host) bool { return slices.Contains(founders, h) })
+	each(lost, (*host).powerOff)
+	s.Run(5 * time.Second)
+	each(founders, (*host).powerOff)
+	s.Run(3 * time.Second)
+	each(founders, (*host).powerOn)
+	s.Run(25 * time.Second)
+	s.require("a founder to rejoin its group", slices.ContainsFunc(founders, func(h *host) bool { return h.reg.State == control.RegisterMember }))
+	each(founders, func(h *host) { h.command(control.OrderAbandon, 1) })
+	s.agree(s.except(lost...), RecoveryTime)
+}
+
+// TestAbandonIsRefusedInRunningCluster gives the command to a founder and to another node.
+func TestAbandonIsRefusedInRunningCluster(t *testing.T) {
+	for _, sizes := range [][]int{{9}, {3, 3, 3}} {
+		s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
+		for h, want := range map[*host]string{s.ranked[1]: "still belongs to a cluster", s.ranked[8]: "not a founder"} {
+			why := ""
+			s.afterStep = func(at *host, _ *control.HostInput, out *control.HostOutput) {
+				for _, e := range out.Events {
+					if at == h && e.Kind == control.EventRefused {
+						why = e.Why
+					}
+				}
+			}
+			h.command(control.OrderAbandon, 1)
+			if s.Run(time.Second); !strings.Contains(why, want) {
+				t.Errorf("%v: %s answers %q, want %q", sizes, h.name, why, want)
+			}
+		}
+	}
 }

@@ -132,7 +132,7 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 	s.partition(n[4])
 	each(n[:4], (*host).powerOff)
 	for _, h := range n[:3] {
-		h.disk = nil
+		h.emptyStateDir()
 		h.powerOn()
 	}
 	s.Run(30 * time.Second)
@@ -289,4 +289,27 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 		t.Error("the node keeps its register: ", joiner.describe())
 	}
 	s.agree(s.hosts, time.Minute)
+}
+
+// TestDisklessNodesRejoinWhileFoundersAreOff reboots a node, or a whole group, that then knows no running daemon.
+func TestDisklessNodesRejoinWhileFoundersAreOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		sizes  []int
+		relays bool
+	}{"one group": {sizes: []int{12}}, "groups": {sizes: []int{5, 5, 5, 1}}, "relays": {[]int{5, 5, 5, 1}, true}} {
+		t.Run(name, func(t *testing.T) {
+			o := defaultTiming(withThreeFounders(c.sizes...))
+			o.Relays, o.Aliases = c.relays, NameAliases
+			s := startCluster(t, o)
+			for i, h := range s.ranked[:3] {
+				h.powerOff()
+				s.agree(s.ranked[i+1:], time.Minute)
+				s.Run(10 * time.Second)
+			}
+			rebooted := s.hosts[len(s.hosts)-1]
+			rebooted.isInMemory = true
+			powerCycle(rebooted)
+			s.agree(s.ranked[3:], RecoveryTime)
+		})
+	}
 }

@@ -17,6 +17,13 @@ func command(o control.Order, hosts ...*host) {
 	}
 }
 
+// leaveUntilJoin runs `rollcall leave`, which creates left.json.
+func (h *host) leaveUntilJoin() { h.tryLeave(false) }
+
+// stepCommand passes a command to the protocol although the daemon's API would refuse it. The API checks a snapshot
+// that may be outdated, and other drivers need not check at all, so the protocol must stay safe by itself.
+func (h *host) stepCommand(o control.Order) { h.deliverCommand(control.HostInput{Order: o}) }
+
 // powerCycle powers all the hosts off, and then on again.
 func powerCycle(hosts ...*host) {
 	each(hosts, (*host).powerOff)

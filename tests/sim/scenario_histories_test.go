@@ -16,7 +16,7 @@ import (
 func reinstallWhileDown(t *testing.T) scenario {
 	s := startGroup(t, 5, 3)
 	each(s.hosts, (*host).powerOff)
-	s.hosts[1].disk = nil
+	s.hosts[1].emptyStateDir()
 	each(s.hosts[1:], (*host).powerOn)
 	s.expectNoDecision(2000)
 	return s

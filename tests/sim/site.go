@@ -124,7 +124,7 @@ func (h *host) reinstall(keepsPower bool) {
 		h.powerOff()
 	}
 	h.killDaemon()
-	h.disk = nil
+	h.emptyStateDir()
 	if h.startDaemon(); wasUp {
 		h.powerOn()
 	}
@@ -149,7 +149,7 @@ func (w *World) readdress(hosts []*host, reuse bool) {
 	}
 	for _, h := range w.hosts { // Frames go to whichever host has an address now.
 		for level := range w.Top + 1 {
-			if held := h.held[rules.SeatAt(level)]; len(held) > 0 {
+			if held := h.held[rules.SeatAt(level)]; len(held) > 0 && h.kernel.Registers[rules.SeatAt(level)].State != control.RegisterVacant {
 				h.Route(level, held[0])
 			}
 		}

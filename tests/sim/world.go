@@ -93,6 +93,7 @@ func New(o Options, trace func(line string)) *World {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
 	w.ranked = slices.SortedStableFunc(slices.Values(w.hosts), func(a, b *host) int { return cmp.Compare(a.rank, b.rank) })
+	w.drawDisks()
 	w.recordInstance()
 	w.setUpVMs()
 	return w

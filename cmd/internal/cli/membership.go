@@ -186,7 +186,7 @@ func (a *app) foundCommand() *cobra.Command {
 		Short: "Abandon a lost cluster instance so that the founders can bootstrap a new one",
 		Long: `Declare that an instance of the cluster is permanently lost, because a majority of its members lost
 their state and it will never have a quorum again. The founder then stops waiting for that
-instance. Run the command on a majority of the founders, while they are in no cluster. Surviving
+instance. Run the command on a majority of the founders, while they have no leader. Surviving
 members of the old instance join the new one.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command

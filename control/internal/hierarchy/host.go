@@ -123,21 +123,26 @@ func (h *Host) superviseChildren() {
 	}
 }
 
-// checkAbandon rejects OrderAbandon for an instance that has not begun, which would leave the next one unprotected
-// (G3). Unless the operator forces it, it also rejects the order while members report that they follow a leader.
+// checkAbandon rejects OrderAbandon unless the host is a founder that has no leader at the top level, on which the
+// command acts. Its own group may still run. It also rejects an instance that has not begun, which would leave the next
+// one unprotected (G3). Unless the operator forces it, it rejects the order while members report that they follow a
+// leader.
 func (h *Host) checkAbandon() {
 	if h.in.Order != protocol.OrderAbandon {
 		return
 	}
-	latest, missing, n := uint32(0), "", h.nodes[rules.SeatAt(h.cfg.Top)]
-	if n != nil {
-		latest, missing = n.Founder().LatestInstance(), n.Founder().DescribeRunningInstance(h.now)
-	}
-	why := ""
+	h.ensureNode(rules.SeatAt(h.cfg.Top))
+	n := h.nodes[rules.SeatAt(h.cfg.Top)]
+	why, latest, missing := "", n.Founder().LatestInstance(), n.Founder().DescribeRunningInstance(h.now)
 	switch {
+	case !n.Config().IsFounder():
+		why = fmt.Sprintf("this node is not a founder; run the command on one of %v", n.Config().Founders)
+	case !n.IsLeaderless(&h.in.Registers[rules.SeatAt(h.cfg.Top)]) || h.in.Registers[0].Valid(h.now):
+		why = "this node still belongs to a cluster, so there is nothing to bootstrap; if that cluster has " +
+			"permanently lost its quorum, see docs/troubleshoot.md"
 	case missing != "" && !h.in.Force:
 		why = fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing)
-	case latest == 0 && n != nil && n.Founder().DetectsDuplicate(h.now):
+	case latest == 0 && n.Founder().DetectsDuplicate(h.now):
 		h.in.Abandon = 0 // The order then only overrides the warning about a duplicate cluster.
 	case h.in.Abandon > latest:
 		why = fmt.Sprintf("instance %d has not begun: the latest that this node knows is %d; `rollcall status` shows the number",

@@ -81,7 +81,7 @@ func (s *site) deliver(envelopes []protocol.Envelope) {
 		if to == nil || s.blocked != nil && s.blocked(m.From.Name, to.h.cfg.Self.Name) {
 			continue
 		}
-		if m.Kind == protocol.MessageJoin && m.Group != to.h.cfg.Group {
+		if m.Kind == protocol.MessageJoin && m.Group != to.h.cfg.Group && to == s.hosts[0] {
 			s.callers[m.From.Name] = s.now
 		}
 		s.deliver(to.step(s.now, m))

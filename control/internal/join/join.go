@@ -23,6 +23,7 @@ type Joiner struct {
 	redirectedAt rules.Time    // redirectedAt is when the last of them arrived.
 	broadcasts   int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
 	turn         int           // turn selects the daemon to ask next.
+	searches     uint64        // searches counts the nodes of the inventory that withSearch has chosen.
 	next         string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
@@ -30,6 +31,8 @@ type Joiner struct {
 	LastReason awaiting.Reason
 	// AnsweredAt is when a request last got a final answer, or had no daemon to go to.
 	AnsweredAt rules.Time
+	// FoundAt is when a member or a founder last answered a request.
+	FoundAt rules.Time
 	// RefusedAt is when a request was last refused.
 	RefusedAt rules.Time
 	// ReportedMismatch is the sequence number of the last view whose digest was reported not to match.
@@ -100,6 +103,9 @@ func (j *Joiner) Ask(n *member.State, hasRegister bool) {
 		}
 	}
 	n.WakeAt(j.NextAt)
+	if !hasRegister {
+		j.pending = j.withSearch(n, j.pending)
+	}
 	for _, to := range j.pending {
 		n.SendMessage(to, m)
 	}

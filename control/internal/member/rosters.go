@@ -113,8 +113,8 @@ func (n *State) NamesOf(b rules.Bitmap) []string {
 	return l
 }
 
-// AddressOf returns the RPC address of a node of the own group: the address in a roster if one names the node, and
-// otherwise its name with this node's port.
+// AddressOf returns the RPC address of a node: the address in a roster if one names the node, and otherwise its
+// name with this node's port.
 func (n *State) AddressOf(name string) string {
 	for _, r := range n.Rosters {
 		if e := r.Named(name); e != nil {

@@ -19,8 +19,8 @@ import (
 // copied. The model checker copies it nonetheless, and lists these pointers in tests/explore/snapshot.go.
 type Node struct {
 	*member.State
-	// rejoinInstance is the instance in which an operator last asked this node to join. If that instance is shut down,
-	// the node asks to join again instead of leaving.
+	// rejoinInstance is the instance in which an operator has asked this node to join during the present outage, or 0.
+	// If that instance is shut down, the node asks to join again instead of leaving.
 	rejoinInstance uint32
 	started        bool
 	wake           rules.Wake // wake holds the data plane's reasons for the current step.
@@ -77,8 +77,8 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	n.syncRole()
 	n.WatchAcceptance()
 	n.dropUnsentVotes()
-	if n.FollowedLeader() != "" { // An operator abandons an instance only for the present outage (G3).
-		n.Founder.Abandoned = 0
+	if n.FollowedLeader() != "" { // An operator's command applies only to the present outage (G3).
+		n.Founder.Abandoned, n.rejoinInstance = 0, 0
 	}
 	if n.Role != member.Leader {
 		n.Cfg.Interval = n.WantedInterval()

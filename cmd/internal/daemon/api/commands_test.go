@@ -40,7 +40,6 @@ func TestCommandsAreValidated(t *testing.T) {
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Shutdown}, control.OrderShutdown, ""},
 		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "not a member"},
 		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, control.OrderAbandon, ""},
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Found}, 0, "nothing to bootstrap"},
 		{"leader", control.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
 		{"leader", control.RegisterMember, publish.Order{Verb: "dance"}, 0, "unknown command"},
 	} {

@@ -36,12 +36,6 @@ func (h *Host) UpperStatus() *control.Status {
 	return nil
 }
 
-// IsVoter reports whether this node votes at level 1.
-func (h *Host) IsVoter() bool {
-	role := h.Status.At(control.SeatAt(1)).Role
-	return role != "" && role != "absent"
-}
-
 // States returns the view.State of each slot in this node's group, in the form that the kernel's maps store. It
 // includes former members and nodes that are joining.
 func (h *Host) States() (states [control.Slots]uint32) {

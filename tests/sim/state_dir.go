@@ -1,0 +1,35 @@
+package sim
+
+import (
+	"math/rand/v2"
+
+	"rollcall/control"
+)
+
+// stateDir holds the files from which a daemon takes protocol state at its start (see docs/reference/files.md).
+type stateDir struct {
+	disk       []byte                            // disk holds a founder's encoded record.
+	held       [control.Places][]*control.Roster // held is rosters.json.
+	departures []control.Departure               // departures is departures.json, which only the same boot reads.
+	staysOut   bool                              // staysOut is set if left.json exists.
+	isInMemory bool                              // isInMemory is set if the host has no disk.
+}
+
+// drawDisks chooses the hosts that have no disk. These are none, about half or all of the hosts that are not founders.
+func (w *World) drawDisks() {
+	r := rand.New(rand.NewPCG(w.Seed, 0x6469736b73))
+	share := pick(r, 0, 0.5, 1)
+	for _, h := range w.ranked[w.Founders:] {
+		h.isInMemory = r.Float64() < share
+	}
+}
+
+// emptyStateDir deletes all files, as a reinstallation does.
+func (d *stateDir) emptyStateDir() { *d = stateDir{isInMemory: d.isInMemory} }
+
+// loseVolatileFiles discards what a power failure destroys.
+func (d *stateDir) loseVolatileFiles() {
+	if d.departures = nil; d.isInMemory {
+		d.emptyStateDir()
+	}
+}
