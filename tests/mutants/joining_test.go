@@ -45,6 +45,11 @@ var joinMutants = []mutant{
 		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
 	},
 	{
+		name:    "a leader's daemon that starts without rosters never campaigns",
+		patches: []patch{{"internal/node/election.go", "n.resumeLeadership() || ", ""}},
+		check:   "sim TestLeaderResumesWithoutRosters", breaks: "has not resumed",
+	},
+	{
 		name:    "a node without a disk asks only the contacts",
 		patches: []patch{{"internal/join/join.go", "j.pending = j.withSearch(n, j.pending)", ""}},
 		check:   "sim TestDisklessNodesRejoinWhileFoundersAreOff", breaks: "do not agree",

@@ -303,3 +303,17 @@ func TestGroupOfStoppedRootMakesProgress(t *testing.T) {
 		}
 	}
 }
+
+// TestLeaderResumesWithoutRosters restarts the daemon of a leader whose rosters.json was lost. Its kernel keeps sending
+// heartbeats, so no member takes over.
+func TestLeaderResumesWithoutRosters(t *testing.T) {
+	s, _ := startSeven(t)
+	leader := s.leader()
+	leader.killDaemon()
+	clear(leader.held[:])
+	leader.startDaemon()
+	if s.Run(5 * time.Second); leader.status().Role != "leader" {
+		t.Errorf("the node has not resumed its leadership\n%s", s.Describe())
+	}
+	s.agree(s.hosts, time.Second)
+}

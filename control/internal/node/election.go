@@ -44,7 +44,7 @@ func (n *Node) follow() {
 		n.checkMembership()
 		return
 	}
-	if n.succeedResignedLeader() {
+	if n.resumeLeadership() || n.succeedResignedLeader() {
 		return
 	}
 	if n.HasLostLeader() {
