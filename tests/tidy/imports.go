@@ -65,6 +65,8 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
+	// Only the wrapper reads shell scripts. No daemon imports the wrapper (see parts.go), so none links the parser.
+	{Dir: "cmd/internal/job/shell", Modules: []string{"mvdan.cc/sh/v3"}},
 	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
 	// The prober's tests attach a pass-through XDP program to a router's port.
 	{Dir: "cmd/internal/health/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{
