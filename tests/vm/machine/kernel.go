@@ -20,7 +20,7 @@ type metapackage struct {
 // packages maps each kernel series to its metapackage.
 var packages = map[string]metapackage{
 	"5.10": {name: "linux-image-cloud-amd64", suite: "bullseye"},
-	"6.1":  {name: "linux-image-cloud-amd64"},
+	"6.1":  {name: "linux-image-cloud-amd64", suite: "bookworm"},
 	"6.12": {name: "linux-image-6.12-cloud-amd64"},
 }
 
