@@ -232,8 +232,16 @@ MICROMAMBA := $(shell command -v micromamba)
 export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
 .PHONY: test-site
-test-site: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
+test-site: bpffs site-tools test-slurm $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 18m ./tests/site/...
+
+# NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
+NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh gcc libc6-dev pkgconf \
+	mpich libmpich-dev openmpi-bin libopenmpi-dev qemu-system-x86 cpio kmod xz-utils busybox-static --
+
+.PHONY: test-slurm
+test-slurm: bpffs site-tools ## run the tests of jobs and of rollcall slurm with Slurm 24.11 (root; installs Debian 13 into bin/)
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_SLURM) go test -v -count=1 -p 2 -timeout 18m ./tests/site/mpi ./tests/site/slurm
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
 RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be
@@ -282,8 +290,10 @@ test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of ker
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
 
 .PHONY: test-job-scripts
-test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, and compare (root; 25 minutes)
-	ROLLCALL_SITE=1 go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential
+test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, on both releases of Slurm (root; 50 minutes)
+	for slurm in '$(NEW_SLURM)' ''; do \
+		ROLLCALL_SITE=1 $$slurm go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential; \
+	done
 
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
@@ -366,7 +376,7 @@ qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz
 qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus
-site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge
+site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
 site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf

@@ -20,13 +20,16 @@ streams, signals and exit code are those of the command. The processes on a node
 are paused, and continue if the job has not been restarted. No privileges are needed.
 
 With --script, a line at the top of a Slurm batch script puts the whole script under the wrapper.
-After a loss, the job shrinks to its remaining nodes, and the script runs again from its beginning,
-as after a requeue. A batch job whose restart fails, or could do less than a requeue, is requeued.
+If the wrapper cannot take over, the script runs once and unprotected, after a warning. In tcsh,
+write that line with backquotes in place of $( ).
 
-With --restart, the command starts again on the remaining nodes. If it is srun, mpirun, mpiexec or
-torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes default to those in the
-command, and then to those of the Slurm or PBS job. Without a daemon or a valid view, the command
-runs unwatched after a warning. Each start sets these variables for other commands:
+With --restart, you state that the script or command can run again on fewer nodes, with local files
+as the last run left them. After a loss, it starts again on the remaining nodes. A batch job is
+requeued instead if the wrapper sees an obstacle, or if the restart fails. If the command is srun,
+mpirun, mpiexec or torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes
+default to those in the command, and then to those of the Slurm or PBS job. Without a daemon or a
+valid view, the command runs unwatched after a warning. Each start sets these variables for other
+commands:
 
   ROLLCALL_JOB_NODES       the nodes, separated by commas
   ROLLCALL_JOB_NNODES      their number

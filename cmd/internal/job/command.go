@@ -11,6 +11,7 @@ import (
 
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view/publish"
 )
 
@@ -72,6 +73,8 @@ func (s *setup) describeRestart() string {
 	switch {
 	case c.Restarts == 0 || s.cluster == nil:
 		return "the job does not restart after a loss"
+	case len(next.Nodes) < c.MinNodes && s.Script:
+		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes", c.MinNodes)
 	case len(next.Nodes) < c.MinNodes:
 		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes",
 			c.MinNodes)
@@ -88,6 +91,9 @@ func (s *setup) describeRestart() string {
 
 // announce says at the start what a restart would do, so that no surprise waits until the crash.
 func (s *setup) announce(ctx context.Context) {
+	if s.Script && s.guardStep > omittedStep {
+		defer s.log.printf("the step %s runs until the script ends, so the numbers of the script's steps are one higher", slurm.GuardStepName)
+	}
 	if first := s.config.FirstPlan(); s.Restarts == 0 || s.cluster == nil || !s.speaksForJob(&first) {
 		return
 	}
@@ -95,7 +101,7 @@ func (s *setup) announce(ctx context.Context) {
 		s.log.printf("warning: the job runs, but will not restart: %v", s.unclear)
 		return
 	}
-	if obstacle := s.obstacle(ctx); obstacle != "" {
+	if obstacle := s.obstacle(ctx, s.hasBatchHost); obstacle != "" {
 		s.log.printf("warning: the job runs, but will not restart, because %s", obstacle)
 		return
 	}
@@ -119,7 +125,7 @@ func (s *setup) describe(ctx context.Context) error {
 	if c := &s.config; len(c.FirstNodesExcept(c.Removed)) < c.MinNodes {
 		return fmt.Errorf("the job would not start, because Slurm has left it fewer than the %d nodes that it needs", c.MinNodes)
 	}
-	if obstacle := s.obstacle(ctx); obstacle != "" {
+	if obstacle := s.obstacle(ctx, s.hasBatchHost); obstacle != "" {
 		return fmt.Errorf("the job would not restart, because %s", obstacle)
 	}
 	if s.Restarts > 0 {

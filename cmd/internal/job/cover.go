@@ -23,6 +23,40 @@ const (
 	firstStepTimeout = 2 * time.Second
 )
 
+// guardStep is the kind of Slurm step in which a launcher's guards run.
+type guardStep int
+
+const (
+	noStep      guardStep = iota // The wrapper is no launcher of several nodes in a Slurm job.
+	omittedStep                  // A step would disturb the job, so the job runs without guards and cannot restart.
+	overlappingStep
+	externalStep
+)
+
+// chooseGuardStep finds a step that changes none of Slurm's decisions about the job's own steps. Slurm prefers nodes
+// without a step, and waits for such nodes if srun has -c but no number of tasks. It ignores only an external step,
+// which does not survive a DOWN node, and thus suits only a wrapper that gives lost nodes back before they go DOWN.
+func (s *setup) chooseGuardStep(ctx context.Context) {
+	if c := &s.config; c.Role != policy.Launcher || s.cluster == nil || !c.Scheduled || len(c.Nodes) == 1 {
+		return
+	}
+	var cause string
+	switch version := slurm.ReadVersion(ctx); {
+	case version < slurm.OverlapVersion:
+		cause = "guards would take CPUs from the job's steps before Slurm 22.05"
+	case version >= slurm.ExternalVersion && (s.Script || s.line == nil && s.ownsJob() && !s.slurm.HasNoKill(ctx)):
+		s.guardStep = externalStep
+	case s.Script && s.slurm.HasParallelSteps(ctx):
+		cause = "guards would change the nodes of the script's parallel steps before Slurm 23.11; give each step --nodelist"
+	default:
+		s.guardStep = overlappingStep
+	}
+	if cause != "" {
+		s.guardStep = omittedStep
+		s.log.printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
+	}
+}
+
 // slurmGuards keeps a guard on each node of a launcher's job, in steps of their own. Its methods accept a nil receiver.
 type slurmGuards struct {
 	*setup
@@ -44,7 +78,8 @@ func (g *slurmGuards) cover(p *policy.Plan, ranksRun bool) {
 	if g.sessions != nil {
 		h.Origins = g.sessions.origins
 	}
-	steps, err := g.slurm.StartHelpers(g.ctx, missing, g.ownCommand(GuardCommand, stepMode), []string{handoffVariable + "=" + h.encode()})
+	env := []string{handoffVariable + "=" + h.encode()}
+	steps, err := g.slurm.StartHelpers(g.ctx, missing, g.ownCommand(GuardCommand, stepMode), env, g.guardStep == externalStep)
 	g.steps = append(g.steps, steps...)
 	for began := time.Now(); err == nil && len(missing) > 0 && time.Since(began) < guardStartTimeout && !haveExited(steps); {
 		time.Sleep(10 * time.Millisecond)
@@ -67,6 +102,12 @@ func (g *slurmGuards) cover(p *policy.Plan, ranksRun bool) {
 		cause = err.Error()
 	}
 	g.warnUnguarded(missing, cause)
+}
+
+// mayHaveBeenKilled reports whether Slurm may have killed the guards of a restart's nodes before they had ended their
+// ranks.
+func (g *slurmGuards) mayHaveBeenKilled(p *policy.Plan) bool {
+	return g != nil && g.guardStep == externalStep && p.Restarts > 0 && len(g.unguarded(p)) > 0
 }
 
 // unguarded returns Slurm's names for the nodes of a plan that have no guard.
@@ -96,7 +137,7 @@ func (g *slurmGuards) awaitExit() {
 // takesFirstStep reports whether the command must get its step before the guards do, because scripts address the step
 // of their first srun as JOB.0. An inner wrapper would start a guard of its own if it found none.
 func (w *wrapper) takesFirstStep(p *policy.Plan) bool {
-	return w.guards != nil && p.Restarts == 0 && launch.IsSrun(w.Command) && !w.guardsHoldCPUs && !launch.HasInnerWrapper(w.Command)
+	return w.guards != nil && p.Restarts == 0 && launch.IsSrun(w.Command) && !launch.HasInnerWrapper(w.Command)
 }
 
 // coverRunningStep starts the guards as soon as Slurm has created the command's step, at which point srun forks.

@@ -9,8 +9,9 @@
 // guards, sessions.go helps them to find ranks that ssh has started, and environment.go passes the job to the command.
 //
 // Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
-// scheduler.go reads and shrinks the allocation, script.go repeats a whole batch script, and trial.go and standin.go
-// notice that a restart has failed. loss.go offers the rule for a lost node to other programs.
+// scheduler.go reads and shrinks the allocation, and release.go finds the nodes that the job has given back itself.
+// scriptline.go puts a whole batch script under a wrapper, and script.go ends and repeats it. trial.go, standin.go and
+// launcherrun.go notice that a restart has failed. loss.go offers the rule for a lost node to other programs.
 //
 // A waiting wrapper or guard sends nothing over the network, and a new view wakes it through the mapped view. It also
 // wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon

@@ -193,8 +193,9 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	}
 	maps.Copy(set, s.slurmVariables(p))
 	env := withVariables(os.Environ(), set)
-	// A whole script may read the variables for memory, so its stand-ins change them only for the launchers.
-	if s.config.Role == policy.Launcher && !s.Script && p.Restarts+len(s.config.Removed) > 0 {
+	// A script may run steps side by side, so its stand-ins decide for each launcher.
+	isAfterLoss := p.Restarts > 0 || len(s.released.exclude(s.config.Removed)) > 0
+	if s.config.Role == policy.Launcher && isAfterLoss && !s.Script && !s.startsAfterShrink(p) {
 		return slurm.Overlapping(env)
 	}
 	return env
@@ -215,9 +216,6 @@ func (s *setup) slurmVariables(p *policy.Plan) map[string]string {
 	if restarts := s.earlierRestarts + p.Restarts; restarts > 0 {
 		requeues, _ := strconv.Atoi(s.Getenv("SLURM_RESTART_COUNT"))
 		set["SLURM_RESTART_COUNT"] = strconv.Itoa(requeues + restarts)
-	}
-	if s.guardsHoldCPUs {
-		set["SLURM_OVERLAP"] = "1"
 	}
 	if s.Script {
 		set[scriptVariable] = s.Getenv("SLURM_JOB_ID")

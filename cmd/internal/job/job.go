@@ -60,8 +60,20 @@ func (r Result) Raise() int {
 
 // Run runs the command until the job has ended. It takes over the signals and the children of the process, so the
 // process should end afterwards. It returns an error only if it has not started the command. The context limits only
-// the preparation.
+// the preparation. If the preparation for a whole script fails, that script replaces the process.
 func Run(ctx context.Context, o Options) (Result, error) {
+	if !o.Script || len(o.Command) == 0 {
+		return run(ctx, o)
+	}
+	receiveScriptSignals()
+	result, err := run(ctx, o)
+	if err != nil && ctx.Err() == nil {
+		err = o.runUnprotected(err)
+	}
+	return result, err
+}
+
+func run(ctx context.Context, o Options) (Result, error) {
 	log := newLogger(o.Stderr)
 	defer log.flush()
 	s, err := newSetup(o, log)

@@ -127,7 +127,7 @@ func (s *setup) awaitNodeFailure(ctx context.Context, status *slurm.Status) {
 // script has handled that loss. With --no-kill, Slurm has then let the script continue after a killed step. Otherwise
 // the function records the losses that a plan handles. A whole script has no earlier part.
 func (w *wrapper) accountForLosses(p *policy.Plan) error {
-	lost := w.slurmNamesOf(slices.Concat(w.config.Removed, p.Lost))
+	lost := w.slurmNamesOf(slices.Concat(w.released.exclude(w.config.Removed), p.Lost))
 	if lost == nil || !w.hasBatchHost || !w.isBatchScript() || w.Script || w.Restarts == 0 {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (s *setup) readAllocation(ctx context.Context) policy.Allocation {
 
 // allocationOf translates what Slurm has reported about the job.
 func (s *setup) allocationOf(ctx context.Context, status *slurm.Status) (a policy.Allocation) {
-	a.Obstacle = s.obstacle(ctx)
+	a.Obstacle, a.Removed = s.obstacle(ctx, status.BatchHost != ""), s.findRemoved(ctx, status)
 	var used []string
 	if s.config.UsesSubset {
 		steps, _ := s.slurm.Steps(ctx) // The machine repeats the question.
@@ -38,14 +38,10 @@ func (s *setup) allocationOf(ctx context.Context, status *slurm.Status) (a polic
 			}
 		}
 	}
-	slices.Sort(status.Nodes)
 	slices.Sort(used)
 	for i, name := range s.slurmNames {
 		if _, found := slices.BinarySearch(used, name); found {
 			a.Used = append(a.Used, i)
-		}
-		if _, found := slices.BinarySearch(status.Nodes, name); !found || status.WasRequeued {
-			a.Removed = append(a.Removed, i)
 		}
 		if name == status.BatchHost {
 			a.Vital = append(a.Vital, i)
@@ -74,25 +70,32 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	}
 	allocation := s.allocationOf(ctx, status)
 	s.wantsNodeFailure = s.slurm.EndsAsNodeFailure(ctx, status)
-	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(allocation.Removed)), allocation.Vital != nil
+	c.Removed, s.hasBatchHost = slices.Sorted(slices.Values(slices.Concat(allocation.Removed, s.released.list()))), allocation.Vital != nil
 	c.IsBatchJob = s.hasBatchHost
 	names := s.slurmNamesOf(c.Removed)
 	if names == nil {
 		return
 	}
 	s.log.printf("Slurm has already removed %s from the job", hostlist.Fold(names))
+	if allocation.Removed == nil { // A job that has only released nodes must start, or it would be requeued forever.
+		c.MinNodes = min(c.MinNodes, len(c.FirstNodesExcept(c.Removed)))
+	}
 	if s.line != nil && s.line.IsFixed && s.MaxNodes == 0 { // The line can never restart, so it runs as in a plain job.
 		s.Restarts, c.Restarts, c.MinNodes = 0, 0, max(s.MinNodes, 1)
 	}
 }
 
 // obstacle returns the reason for which a Slurm job must be requeued instead of restarted, or "".
-func (s *setup) obstacle(ctx context.Context) string {
+func (s *setup) obstacle(ctx context.Context, isBatchJob bool) string {
 	switch doubt := s.doubt.Load(); {
 	case !s.config.Scheduled || s.Restarts == 0:
 		return ""
 	case doubt != nil:
 		return *doubt
+	case s.guardStep == omittedStep:
+		return "it has no guards"
+	case s.Script && isBatchJob && !s.runsBatchScript():
+		return "a restart would repeat only a script that its batch script has called; put the line with --script into the batch script"
 	}
 	return s.slurm.Obstacle(ctx, s.Script)
 }
@@ -168,12 +171,20 @@ func (w *wrapper) probeMissingNodes(out *policy.Output) {
 	}
 }
 
+// namesOwnNodes reports whether the command names its nodes, so that it need not wait until the job has shrunk.
+func (s *setup) namesOwnNodes() bool { return s.line != nil || s.usesJobVariables() }
+
+// startsAfterShrink reports whether a plan restarts a script or another command that takes its nodes from Slurm.
+func (s *setup) startsAfterShrink(p *policy.Plan) bool {
+	return p.Restarts > 0 && !s.namesOwnNodes() && s.ownsJob() && (s.hasBatchHost || s.Script)
+}
+
 // prepareAllocation shrinks the Slurm job for a plan. It fails if the job must be requeued instead.
 func (w *wrapper) prepareAllocation(p *policy.Plan) error {
 	if err := w.accountForLosses(p); err != nil || p.Restarts == 0 || !w.ownsJob() {
 		return err
 	}
-	if w.line != nil || w.usesJobVariables() { // The command names its nodes, so it need not wait.
+	if w.namesOwnNodes() {
 		w.requests.Go(func() {
 			ctx, cancel := slurmContext(slurmAnswerTimeout)
 			defer cancel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -38,6 +39,43 @@ func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
 	s.requeue()
 	if _, err := os.Stat("requeued"); err != nil {
 		t.Error("the job was not requeued")
+	}
+}
+
+// TestNodeStaysReleasedWhenItGoesDown lists n2 as idle and n3 as DOWN, and then both as DOWN.
+func TestNodeStaysReleasedWhenItGoesDown(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
+		"scontrol": `[ -e asked ] && state=DOWN; : >asked; echo "NodeName=n2 State=${state:-IDLE}"; echo NodeName=n3 State=DOWN`,
+	})
+	s := scriptSetup(t)
+	s.config.Role, s.slurmNames = policy.Launcher, map[int]string{0: "n1", 1: "n2", 2: "n3"}
+	for range 2 {
+		if a := s.readAllocation(t.Context()); !slices.Equal(a.Removed, []int{2}) || !slices.Equal(s.released.list(), []int{1}) {
+			t.Errorf("got the removed nodes %v and the released nodes %v", a.Removed, s.released.list())
+		}
+	}
+}
+
+func TestGuardsTakeAStepThatDisturbsNoOther(t *testing.T) {
+	const serial, parallel = "srun a", "srun -n1 a & srun -n1 b"
+	for _, c := range []struct {
+		version, script string
+		isWhole         bool
+		want            guardStep
+	}{
+		{"21.08.8", serial, true, omittedStep}, {"22.05.8", serial, true, overlappingStep}, {"23.02.7", parallel, true, omittedStep},
+		{"23.11.0", parallel, true, externalStep}, {"24.11.5", serial, false, externalStep},
+		{"24.11.5", "#SBATCH --no-kill", false, overlappingStep},
+	} {
+		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo '" + c.script + "'"})
+		s := scriptSetup(t)
+		s.Script, s.Restarts, s.cluster, s.log = c.isWhole, 1, &cluster{}, newLogger(io.Discard)
+		s.config.Scheduled, s.slurmNames = true, map[int]string{0: "n1", 1: "n2"}
+		s.chooseGuardStep(t.Context())
+		if s.log.flush(); s.guardStep != c.want || (s.obstacle(t.Context(), false) != "") != (c.want == omittedStep) {
+			t.Errorf("%+v: got the step %d and the obstacle %q", c, s.guardStep, s.obstacle(t.Context(), false))
+		}
 	}
 }
 

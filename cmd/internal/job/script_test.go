@@ -166,16 +166,6 @@ func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
 	must.Await(t, time.Minute, "a guard that is cut off has killed the session", isEmptyAfterKill)
 }
 
-func TestUnrecordedRestartFailsIfJobMayBeRequeued(t *testing.T) {
-	for flag, want := range map[string]error{"1": errInDoubt, "0": nil} {
-		fakeCommands(t, map[string]string{"squeue": "echo RUNNING 1 " + flag + " 0 n1 n1"})
-		check(t, os.Mkdir(".rollcall-restarts-7", 0o700)) // Even root cannot write to a directory.
-		if err := scriptSetup(t).countStart(t.Context(), &policy.Plan{Restarts: 1}); !errors.Is(err, want) {
-			t.Errorf("Requeue=%s: got %v, want %v", flag, err, want)
-		}
-	}
-}
-
 func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var counts []string
@@ -185,7 +175,7 @@ func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 		s.Script = true
 		for restarts := range 2 {
 			p := &policy.Plan{Restarts: restarts, Nodes: []int{0, 1}}
-			check(t, s.countStart(t.Context(), p))
+			s.countStart(p)
 			counts = append(counts, s.slurmVariables(p)["SLURM_RESTART_COUNT"])
 		}
 	}
@@ -194,7 +184,7 @@ func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 	}
 }
 
-func TestSignalFromTrapCancelsNoJob(t *testing.T) {
+func TestSignalWhileScriptEndsCausesRequeue(t *testing.T) {
 	w := &wrapper{setup: &setup{Options: Options{Script: true}}, trapEnd: time.Now()}
 	w.forward(syscall.SIGTERM)
 	if err := w.start(&policy.Plan{Restarts: 1}); w.canceled != 0 || !errors.Is(err, errInDoubt) {

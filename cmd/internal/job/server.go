@@ -71,6 +71,8 @@ type server struct {
 	// strangersMax is the length limit of strangers, so that other programs cannot use up the launcher's descriptors.
 	strangersMax int
 	writers      sync.WaitGroup
+	// guardExits receives a value when a guard exits before the launcher does. It holds at most one value.
+	guardExits chan struct{}
 
 	mutex       sync.Mutex
 	registry    *policy.Registry
@@ -102,7 +104,7 @@ func serveGuards(ctx context.Context, s *setup, ownView func(now time.Duration) 
 	v := &server{
 		secret: rand.Text(), positions: map[string]int{}, began: time.Now(), registry: policy.NewRegistry(s.config),
 		sessions: map[*session]bool{}, connections: map[string]int{}, strangersMax: strangersMin + len(s.config.Nodes),
-		ownView: ownView,
+		ownView: ownView, guardExits: make(chan struct{}, 1),
 	}
 	v.published = v.registry.Summary()
 	for i, name := range s.slurmNames {
@@ -208,6 +210,9 @@ func (v *server) close(s *session, guard string, hasExited bool) {
 	if v.connections[guard]--; v.connections[guard] == 0 && hasExited {
 		delete(v.connections, guard)
 		v.registry.Drop(guard, v.observe())
+		if !v.published.Ended && len(v.guardExits) < cap(v.guardExits) { // The mutex excludes other senders.
+			v.guardExits <- struct{}{}
+		}
 	}
 }
 

@@ -36,8 +36,8 @@ type setup struct {
 	slurmNames map[int]string
 	// hostNames maps Slurm's name for a node to its NodeHostName, if Rollcall does not know the former.
 	hostNames map[string]string
-	// guardsHoldCPUs is true if Slurm would make the command's steps wait for the CPUs of the guards' step.
-	guardsHoldCPUs bool
+	guardStep guardStep
+	released  releasedNodes
 
 	hasDefaultDir bool // hasDefaultDir is true if the wrapper has chosen Dir itself.
 	hasBatchHost  bool // hasBatchHost is true if Slurm has named the host of a batch script at a launcher's start.
@@ -100,6 +100,7 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 		s.cluster.watch(&s.config)
 	}
 	s.findRemovedNodes(ctx)
+	s.chooseGuardStep(ctx)
 	return ctx.Err()
 }
 

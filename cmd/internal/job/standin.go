@@ -20,10 +20,12 @@ import (
 
 // Most scripts continue after a launcher has failed, so a restart that cannot run on fewer nodes would count as a
 // success. A restarted script therefore finds stand-ins first in its PATH: links to this program that have the names of
-// the launchers. A stand-in runs its launcher, and reports a failure to the wrapper. Its directory also contains:
+// the launchers. A stand-in runs its launcher, and reports the result to the wrapper. Its directory also contains:
 //
-//	failed.JOB   a named pipe for those reports
-//	overlap.JOB  a file that exists if new steps must overlap an old one
+//	failed.JOB   a named pipe for the failures that end the restart
+//	good.JOB     a file that exists if a launcher has succeeded, or was ended on purpose
+//	bad.JOB      a file that exists if a launcher has failed later, or if its result is not known
+//	overlap.JOB  a file that exists if new steps must overlap an old one; the stand-in of such a step locks it
 //
 // JOB is the ID of the Slurm job, because a job that the script submits can inherit the PATH. Such a job outlasts the
 // directory, so sbatch has a stand-in too, which only takes the directory out of PATH.
@@ -42,7 +44,7 @@ var (
 
 // standIns is the wrapper's end of a directory with stand-ins.
 type standIns struct {
-	dir      string
+	dir, job string
 	failures *os.File
 }
 
@@ -55,8 +57,8 @@ func newStandIns(job string, mustOverlap bool, fail func(why string)) (*standIns
 	if err != nil {
 		return nil, fmt.Errorf("watch the script's launchers: %w", err)
 	}
-	s := &standIns{dir: dir}
-	if err := s.fill(job, mustOverlap); err != nil {
+	s := &standIns{dir: dir, job: job}
+	if err := s.fill(mustOverlap); err != nil {
 		s.close()
 		return nil, fmt.Errorf("watch the script's launchers: %w", err)
 	}
@@ -68,7 +70,7 @@ func newStandIns(job string, mustOverlap bool, fail func(why string)) (*standIns
 	return s, nil
 }
 
-func (s *standIns) fill(job string, mustOverlap bool) error {
+func (s *standIns) fill(mustOverlap bool) error {
 	self, err := os.Executable()
 	for _, name := range standInNames {
 		if _, missing := proctree.LookPath(name); missing == nil { // Scripts test which launchers exist.
@@ -76,14 +78,23 @@ func (s *standIns) fill(job string, mustOverlap bool) error {
 		}
 	}
 	if mustOverlap {
-		err = cmp.Or(err, os.WriteFile(filepath.Join(s.dir, "overlap."+job), nil, 0o600))
+		err = cmp.Or(err, os.WriteFile(s.path("overlap"), nil, 0o600))
 	}
-	pipe := filepath.Join(s.dir, "failed."+job)
+	pipe := s.path("failed")
 	if err = cmp.Or(err, syscall.Mkfifo(pipe, 0o600)); err == nil {
 		s.failures, err = os.OpenFile(pipe, os.O_RDWR, 0)
 	}
 	return err
 }
+
+// path returns the path of one of the job's files in the directory.
+func (s *standIns) path(name string) string { return filepath.Join(s.dir, name+"."+s.job) }
+
+func (s *standIns) has(name string) bool { _, err := os.Stat(s.path(name)); return err == nil }
+
+// haveAllSucceeded reports whether the script has run launchers, and none of them has failed. The script's own failure
+// then has another cause than the restart. It accepts a nil receiver.
+func (s *standIns) haveAllSucceeded() bool { return s != nil && s.has("good") && !s.has("bad") }
 
 // addTo returns an environment in which a command finds the stand-ins.
 func (s *standIns) addTo(env []string) []string {
@@ -101,51 +112,57 @@ func (s *standIns) close() {
 // IsStandIn reports whether this program was started under the name of a launcher or of sbatch.
 func IsStandIn(program string) bool { return slices.Contains(standInNames, filepath.Base(program)) }
 
-// StandIn runs the launcher that argv names. If that fails by itself, StandIn notifies the wrapper, and waits for a
-// signal, because the script must not continue.
+// StandIn runs the launcher that argv names. If the restart is to blame for a failure, StandIn notifies the wrapper,
+// and waits for a signal, because the script must not continue.
 func StandIn(argv []string, stderr io.Writer) Result {
 	runtime.LockOSThread() // proctree.Start needs this.
 	s := &setup{log: newLogger(stderr)}
 	defer s.log.flush()
-	file := func(name string) string {
-		return filepath.Join(os.Getenv(standInVariable), name+"."+os.Getenv("SLURM_JOB_ID"))
-	}
+	files := &standIns{dir: os.Getenv(standInVariable), job: os.Getenv("SLURM_JOB_ID")}
 	argv[0] = filepath.Base(argv[0])
 	if err := hideStandIns(argv[0]); err != nil {
 		return s.reportFailedStart(err)
 	}
-	env := os.Environ()
 	if !slices.Contains(launcherNames, argv[0]) {
-		return s.reportFailedStart(proctree.Become(argv, withoutStandIns(env)))
+		return s.reportFailedStart(proctree.Become(argv, withoutStandIns(os.Environ())))
 	}
-	if _, err := os.Stat(file("overlap")); err == nil {
-		mayOverlap := true
-		if launch.IsSrun(argv) {
-			argv, mayOverlap = launch.Overlap(argv)
-		}
-		if mayOverlap {
-			env = slurm.Overlapping(env)
-		}
+	signals, line := proctree.Signals(), launch.Quote(argv)
+	argv, env, err := files.overlap(argv, os.Environ())
+	if err != nil && files.reportFailure(line, "would share the resources of another step, because Slurm has not released those of an old one") {
+		return Result{Signal: (<-signals).(syscall.Signal)}
 	}
-	signals, children := proctree.Signals(), childSignals()
-	tree, err := proctree.Start(argv, env, uintptr(syscall.Stdin))
-	if err != nil {
+	l := &launcherRun{files: files, hasStep: !launch.IsSrun(argv)}
+	if err := l.run(argv, env, signals); err != nil {
 		return s.reportFailedStart(err)
 	}
-	wasSignaled := false
-	for !tree.Exited {
-		select {
-		case received := <-signals:
-			wasSignaled = true
-			tree.Forward(received.(syscall.Signal))
-		case <-children:
-			tree.Reap()
-		}
-	}
-	if tree.Status != 0 && !wasSignaled && len(signals) == 0 && reportFailure(file("failed"), argv) {
+	if l.blamesRestart() && len(signals) == 0 && files.reportFailure(line, "did not succeed") {
 		<-signals
 	}
-	return resultOf(tree)
+	return resultOf(l.tree)
+}
+
+// overlap adapts a launcher if an old step still holds resources. Such a launcher waits for no other step, so overlap
+// fails if another one runs, unless the user has asked for that. The lock lasts until the process exits.
+func (s *standIns) overlap(argv, env []string) (_, _ []string, err error) {
+	lock, missing := syscall.Open(s.path("overlap"), syscall.O_RDWR|syscall.O_CLOEXEC, 0)
+	if missing != nil {
+		return argv, env, nil
+	}
+	asks := false
+	if launch.IsSrun(argv) {
+		argv, asks = launch.Overlap(argv)
+	}
+	if !asks && os.Getenv("SLURM_OVERLAP") == "" {
+		err = syscall.Flock(lock, syscall.LOCK_EX|syscall.LOCK_NB)
+	}
+	return argv, slurm.Overlapping(env), err
+}
+
+// record creates one of the job's files. The directory is gone if the wrapper has ended.
+func (s *standIns) record(name string) {
+	if s.has("failed") {
+		_ = os.WriteFile(s.path(name), nil, 0o600)
+	}
 }
 
 // hideStandIns takes the stand-ins out of PATH. It fails unless that leaves a real launcher of the given name.
@@ -181,13 +198,13 @@ func withoutStandIns(env []string) (kept []string) {
 	return kept
 }
 
-// reportFailure reports whether a wrapper has received the failure of a launcher.
-func reportFailure(pipe string, argv []string) bool {
-	f, err := os.OpenFile(pipe, os.O_WRONLY|syscall.O_NONBLOCK, 0)
+// reportFailure reports whether a wrapper has received the failure of a launcher's command line.
+func (s *standIns) reportFailure(line, what string) bool {
+	f, err := os.OpenFile(s.path("failed"), os.O_WRONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
-	_, err = fmt.Fprintf(f, "the script's command %.200q did not succeed\n", launch.Quote(argv))
+	_, err = fmt.Fprintf(f, "the script's command %.200q %s\n", line, what)
 	return err == nil
 }

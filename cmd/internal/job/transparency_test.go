@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,11 +29,26 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	o := Options{Command: os.Args[1:], Socket: socket, Nodes: []string{"b", "a", "b"}, Getenv: os.Getenv, Stderr: io.Discard}
+	if o.Command[0] == "run" {
+		o = scriptOptions(o.Command[1:], socket)
+	}
 	result, err := Run(context.Background(), o)
 	if err != nil {
 		panic(err)
 	}
 	os.Exit(result.Raise())
+}
+
+// scriptOptions reads the arguments of rollcall run --script.
+func scriptOptions(args []string, socket string) Options {
+	o := Options{Script: true, Socket: socket, Getenv: os.Getenv, Stdout: os.Stdout, Stderr: os.Stderr}
+	if i := slices.Index(args, "--"); i >= 0 {
+		args, o.Command = args[:i], args[i+1:]
+	}
+	for _, flag := range args {
+		fmt.Sscanf(flag, "--min-nodes=%d", &o.MinNodes)
+	}
+	return o
 }
 
 // wrap returns a wrapper around a command, on a node without a daemon.

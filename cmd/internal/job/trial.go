@@ -59,7 +59,7 @@ func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
 		return env
 	}
 	var err error
-	if t.standIns, err = newStandIns(w.Getenv("SLURM_JOB_ID"), w.Script && w.isBlocked(ctx, p), fail); err != nil {
+	if t.standIns, err = newStandIns(w.Getenv("SLURM_JOB_ID"), w.startsAfterShrink(p) && w.isBlocked(ctx, p), fail); err != nil {
 		t.failure = err.Error() + "; set TMPDIR to a writable directory"
 		return env
 	}
@@ -146,7 +146,7 @@ func (w *wrapper) endFailedRestart() bool {
 		w.requeue()
 		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
 		return true
-	case w.trial != nil && w.tree.Status != 0 && !w.hasAnsweredWarning():
+	case w.trial != nil && w.tree.Status != 0 && !w.trial.standIns.haveAllSucceeded() && !w.hasAnsweredWarning():
 		w.log.printf("the restarted command has failed")
 		return w.requeue()
 	}

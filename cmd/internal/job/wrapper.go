@@ -18,7 +18,6 @@ import (
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
-	"rollcall/cmd/internal/job/slurm"
 )
 
 // lastRecordTimeout limits how long a peer tries to write to the ledger before it exits.
@@ -37,6 +36,10 @@ type wrapper struct {
 
 	terminated []int     // terminated lists the processes that existed at the last SIGTERM.
 	trapEnd    time.Time // trapEnd is trapTime after that signal. It is zero again from the next start on.
+	// isAffected is true if a whole script has run a launcher or ssh since one of its nodes went missing.
+	isAffected bool
+	// rejoinGroup is nil unless the wrapper has left its process group to a running batch script.
+	rejoinGroup func()
 
 	ctx      context.Context // ctx is done when the wrapper has finished.
 	loop     *loop
@@ -74,7 +77,9 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 		s.server.end()
 		w.guards.awaitExit()
 	}
-	if err != nil {
+	if err != nil && w.Script && w.tree == nil && w.trial == nil && !preventsRestart(err) {
+		return Result{}, err
+	} else if err != nil {
 		return w.failToStart(err), nil
 	}
 	return w.finish(exit), nil
@@ -90,9 +95,9 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 		}
 	case c.Role == policy.Launcher && w.cluster != nil:
 		w.server, err = serveGuards(ctx, w.setup, w.cluster.ownView())
-		if l.ledger = w.server; err == nil && c.Scheduled && len(c.Nodes) > 1 {
-			w.guards, w.guardsHoldCPUs = &slurmGuards{setup: w.setup, ctx: ctx}, !slurm.SharesEverything(ctx)
-			w.sessions = w.watchSessions(ctx)
+		if l.ledger = w.server; err == nil && w.guardStep > omittedStep {
+			w.guards, w.sessions = &slurmGuards{setup: w.setup, ctx: ctx}, w.watchSessions(ctx)
+			go w.watchReleases(ctx)
 		}
 	}
 	if err == nil && w.cluster != nil {
@@ -144,9 +149,9 @@ func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children
 }
 
 func (w *wrapper) forward(s syscall.Signal) {
-	// A script's trap can send the signal to its process group. A job that was really canceled is never requeued.
+	// A job that was really canceled is never requeued.
 	if s == syscall.SIGTERM && w.Script && !w.trapEnd.IsZero() {
-		w.doubt.Store(new("the wrapper got SIGTERM while it was ending the script, either from Slurm or from one of the script's traps"))
+		w.doubt.Store(new("the wrapper got SIGTERM while it was ending the script"))
 		return
 	}
 	if (s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT) && !proctree.WasIgnored(s) {
@@ -161,15 +166,18 @@ func (w *wrapper) forward(s syscall.Signal) {
 }
 
 func (w *wrapper) reap() {
-	if w.tree != nil {
-		w.tree.Reap()
+	if w.tree == nil {
+		return
+	}
+	if w.tree.Reap(); w.tree.Exited {
+		w.takeGroupBack()
 	}
 }
 
 func (w *wrapper) observe(in *policy.Input) {
-	in.Degraded, in.IsInputLost = w.findings.degraded, w.input.isLost.Load()
+	in.Degraded, in.IsInputLost, in.Released = w.findings.degraded, w.input.isLost.Load(), w.released.list()
 	if in.Canceled = w.canceled != 0; w.tree != nil {
-		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty}
+		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.Script && !w.isAffected}
 	}
 	if w.trial.hasFailed() && !in.Canceled {
 		in.Process.Exited, in.Process.Failed = true, true
@@ -194,6 +202,7 @@ func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
 // react logs the findings that have appeared or cleared, and prepares Slurm for a loss.
 func (w *wrapper) react(out *policy.Output) {
 	w.probeMissingNodes(out)
+	w.watchScript(out)
 	speaks := w.reportsFindings(&out.Plan)
 	for _, message := range w.findings.report(&out.Plan, speaks) {
 		w.log.printf("%s", message)
@@ -205,7 +214,10 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if doubt := w.doubt.Load(); doubt != nil { // It may have arisen after the machine had asked for obstacles.
 		return fmt.Errorf("%w: %s", errInDoubt, *doubt)
 	}
-	w.trapEnd = time.Time{}
+	if w.guards.mayHaveBeenKilled(p) {
+		return fmt.Errorf("%w: some of its nodes have no guard", errInDoubt)
+	}
+	w.trapEnd, w.isAffected = time.Time{}, false
 	stdin, err := w.input.open()
 	if err != nil {
 		return err
@@ -213,9 +225,7 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if err := w.prepareAllocation(p); err != nil {
 		return err
 	}
-	if err := w.countStart(w.ctx, p); err != nil {
-		return err
-	}
+	w.countStart(p)
 	command := w.Command
 	if w.outer == nil {
 		if err := w.writeHostfile(p); err != nil {
@@ -232,10 +242,28 @@ func (w *wrapper) start(p *policy.Plan) error {
 		w.guards.cover(p, false)
 		w.coverThroughLauncher(p, env)
 	}
-	if w.tree, err = proctree.Start(command, env, stdin); err == nil && isFirstStep {
+	if err = w.startCommand(command, env, stdin); err == nil && isFirstStep {
 		w.coverRunningStep(p)
 	}
 	return err
+}
+
+// startCommand leaves the wrapper's process group to a batch script, because scancel signals either the wrapper's
+// process or that group, and the script must get the signal once in both cases.
+func (w *wrapper) startCommand(command, env []string, stdin uintptr) (err error) {
+	w.takeGroupBack()
+	if w.tree, err = proctree.Start(command, env, stdin); err == nil && w.runsBatchScript() {
+		w.rejoinGroup = proctree.LeaveGroup()
+	}
+	return err
+}
+
+// takeGroupBack returns the wrapper to its own process group, in which Slurm's signals reach it.
+func (w *wrapper) takeGroupBack() {
+	if w.rejoinGroup != nil {
+		w.rejoinGroup()
+		w.rejoinGroup = nil
+	}
 }
 
 func (w *wrapper) writeHostfile(p *policy.Plan) error {
@@ -259,8 +287,13 @@ func (w *wrapper) removeHostfile() {
 	}
 }
 
+// preventsRestart reports whether the error of a start means that the job must end as after a loss.
+func preventsRestart(err error) bool {
+	return errors.Is(err, errInputLost) || errors.Is(err, errLossUnhandled) || errors.Is(err, errCannotShrink) || errors.Is(err, errInDoubt)
+}
+
 func (w *wrapper) failToStart(err error) Result {
-	if errors.Is(err, errInputLost) || errors.Is(err, errLossUnhandled) || errors.Is(err, errCannotShrink) || errors.Is(err, errInDoubt) {
+	if preventsRestart(err) {
 		w.log.printf("the job is not restarted, because %v", err)
 		return w.finish(policy.ExitLost)
 	}

@@ -205,7 +205,7 @@ func (c trial) text(t testing.TB) string {
 	}
 	switch c.form {
 	case whole:
-		top = regexp.MustCompile(`(?m)^eval .*`).FindString(documentedScript(t, wholeHeading))
+		top = documentedLine(t, wholeHeading)
 	case noKill:
 		options += " --no-kill"
 		fallthrough
@@ -258,7 +258,7 @@ func (s *slurm) inject(f fault, running map[string]*slurm) {
 	}
 }
 
-// awaitEnds returns the final state, the number of requeues and the wait status of each job.
+// awaitEnds returns the final state, the number of requeues and the exit code of each job.
 // It shortens Slurm's two long waits.
 func (s *slurm) awaitEnds(f fault, running map[string]*slurm) (states map[string][]string) {
 	const slurmdTimeout = 30 * time.Second
@@ -326,7 +326,7 @@ func (s *slurm) judge(c trial, states map[string][]string) outcome {
 		return wrongResult
 	case state == "NODE_FAIL":
 		return nodeFailure
-	case state == "CANCELLED", state == "FAILED" && states[s.id][2] == strconv.Itoa(exitLost<<8):
+	case state == "CANCELLED", state == "FAILED" && exitCode(states[s.id][2]) == strconv.Itoa(exitLost):
 		return reportedLoss
 	case state != "COMPLETED":
 		return failed

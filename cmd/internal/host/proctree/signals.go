@@ -48,3 +48,24 @@ func Die(s syscall.Signal) {
 	time.Sleep(time.Second) // The first process of a PID namespace survives the signal.
 	os.Exit(128 + int(s))
 }
+
+// AddRareSignals adds the signals of job control and the rare ones to the channel of Signals, so the wrapper no longer
+// stops with its process group. It adds SIGURG only if withURG is true. That requires GODEBUG=asyncpreemptoff=1,
+// because the Go runtime otherwise sends that signal to itself.
+func AddRareSignals(withURG bool) {
+	signal.Notify(received, unix.SIGCONT, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGVTALRM, unix.SIGIO, unix.SIGSYS, unix.SIGTRAP)
+	if withURG {
+		signal.Notify(received, unix.SIGURG)
+	}
+}
+
+// LeaveGroup moves the leader of a process group into the group of its parent. A signal to the group then reaches only
+// the leader's children, and a signal to the leader's ID reaches only the leader, which can forward it. The children
+// thus get each signal once. The function does nothing if the caller leads no group, or if it leads a session.
+func LeaveGroup() (rejoin func()) {
+	group, err := unix.Getpgid(os.Getppid())
+	if err != nil || unix.Getpgrp() != os.Getpid() || unix.Setpgid(0, group) != nil {
+		return func() {}
+	}
+	return func() { _ = unix.Setpgid(0, 0) } // This creates the group again if it is empty.
+}

@@ -96,10 +96,10 @@ func TestExportedWorldSizeFixesTheSize(t *testing.T) {
 	}
 }
 
-func TestStepsOfTaskFarmDoNotOverlap(t *testing.T) {
-	for line, want := range map[string]bool{"srun --exclusive app": true, "srun -n 4 app": true, "srun --exact -n1 app": false} {
-		if argv, got := Overlap(strings.Fields(line)); got != want || slices.Contains(argv, shareTimeout) == want {
-			t.Errorf("%s: got %q, %t", line, argv, got)
+func TestOverlapDropsMemoryPerCPU(t *testing.T) {
+	for line, want := range map[string]bool{"srun -n4 --mem-per-cpu 9 app": false, "srun --mem-per-cpu=9 --overlap app": true} {
+		if argv, asks := Overlap(strings.Fields(line)); asks != want || len(argv) != 3 {
+			t.Errorf("%s: got %q, %t", line, argv, asks)
 		}
 	}
 }

@@ -181,3 +181,18 @@ func keepHosts(list string, hosts []string) string {
 		return err != nil || !wanted[strings.ToLower(f.Hosts[0])]
 	}), ",")
 }
+
+// RankCounts returns the numbers of ranks in a command of mpirun as they are written, and its first program with the
+// arguments. If it cannot tell where the options end, it takes all words for options, and returns no program.
+func RankCounts(argv []string) (counts, program []string) {
+	list, program, err := mpirunSyntax.split(argv[1:])
+	if o := list.find(rankOptions...); o != nil {
+		return []string{o.value}, program
+	}
+	for i := 1; err != nil && i+1 < len(argv); i++ {
+		if argv[i] == "-n" || argv[i] == "-np" || argv[i] == "--np" {
+			counts = append(counts, argv[i+1])
+		}
+	}
+	return counts, program
+}

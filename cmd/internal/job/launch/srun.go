@@ -168,20 +168,24 @@ func (s *srun) adjust(start Start) []string {
 	return slices.Concat([]string{s.path}, kept, counts, s.program)
 }
 
-// shareTimeout makes srun fail if it has no step after 90 s. Slurm waits a little more than a minute for a lost node.
-const shareTimeout = "--immediate=90"
-
 // Overlap adapts a command of srun to a job in which an old step still holds resources, because it waits for a lost
-// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step. It returns
-// false if the step must not overlap, because it asks for its own share of the job, for which Slurm must queue it.
-// Such a step gets a limit for that wait, because Slurm may never release the old step's share.
-func Overlap(argv []string) ([]string, bool) {
+// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step. It also
+// reports whether the command itself asks to overlap other steps.
+func Overlap(argv []string) (adapted []string, asks bool) {
 	list, program, err := srunSyntax.split(argv[1:])
 	if err != nil {
-		return argv, true
+		return argv, false
 	}
-	if list.find("exclusive", "exact") != nil && list.find("n", "ntasks", "N", "nodes") != nil {
-		return slices.Concat(argv[:1], []string{shareTimeout}, argv[1:]), false
+	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program), list.find("overlap") != nil
+}
+
+// UnplacedCount returns the number of nodes, or else of tasks, that a command of srun asks for. It returns "" if the
+// command has no such option, if it names its nodes, or if it has an unknown option.
+func UnplacedCount(argv []string) string {
+	list, _, err := srunSyntax.split(argv[1:])
+	count := cmp.Or(list.find("N", "nodes"), list.find("n", "ntasks"))
+	if err != nil || count == nil || list.find("w", "nodelist", "F", "nodefile", "r", "relative") != nil {
+		return ""
 	}
-	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program), true
+	return count.value
 }

@@ -128,6 +128,7 @@ func (m *Machine) Step(in Input) Output {
 		m.applyAllocation(in.Allocation)
 	}
 	m.observe(in.View)
+	m.release(in.Released)
 	m.observeLease()
 	m.askForSubset()
 	m.choosePolledNodes()
@@ -199,7 +200,7 @@ func (m *Machine) supervise(in Input) {
 		m.out.Exit = ExitAsCommand
 	case in.Process.Exited && m.phase == running:
 		m.enter(exited)
-	case in.Process.Exited && m.isOwnResult(in.Process.Failed) && !m.mayHaveBeenStopped():
+	case in.Process.Exited && m.isOwnResult(in.Process) && !m.mayHaveBeenStopped():
 		m.out.Resume, m.out.Exit = m.permission.paused, ExitAsCommand
 	default:
 		m.pauseOrResume()
@@ -236,8 +237,9 @@ func (m *Machine) mustStop() bool {
 
 // isOwnResult reports whether the command has exited although no node was lost. A runtime can notice a dead node before
 // the cluster does, a host that shuts down ends its processes before it leaves, and a script can hide a failure.
-func (m *Machine) isOwnResult(failed bool) bool {
+func (m *Machine) isOwnResult(p Process) bool {
 	var wait time.Duration
+	failed := p.Failed
 	switch {
 	case !m.isWatching():
 		return true
@@ -252,7 +254,8 @@ func (m *Machine) isOwnResult(failed bool) bool {
 		wait = max(m.Recovery()/2, m.Grace)
 	}
 	isAllocationKnown := m.Role == Peer && !failed || m.hasAllocationSince(m.since)
-	return m.reached(m.since+wait) && isAllocationKnown && !m.anyNeeded(m.isInDoubt) && (m.Role != Peer || !failed || m.mayRun())
+	isExplained := !failed && p.IsUnaffected || !m.anyNeeded(m.isInDoubt)
+	return m.reached(m.since+wait) && isAllocationKnown && isExplained && (m.Role != Peer || !failed || m.mayRun())
 }
 
 func (m *Machine) awaitDeath(in Input) {

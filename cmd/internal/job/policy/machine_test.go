@@ -172,6 +172,29 @@ func TestSuccessWaitsForMissingNode(t *testing.T) {
 	}
 }
 
+func TestUnaffectedScriptNeedNotWaitAfterItsSuccess(t *testing.T) {
+	for failed, want := range map[bool]Exit{true: ExitLost, false: ExitAsCommand} {
+		b := newBench(Launcher)
+		b.show(1, 0, 1)
+		b.in.Process = Process{Exited: true, Failed: failed, Empty: true, IsUnaffected: true}
+		if out := b.awaitOutcome(); out.Exit != want {
+			t.Errorf("failed %t: got %+v, want the exit %d", failed, out, want)
+		}
+	}
+}
+
+func TestReleasedNodeIsLostOnlyIfItWasMissing(t *testing.T) {
+	for incarnation, isLost := range map[uint64]bool{1: false, 0: true} {
+		b := newBench(Launcher)
+		b.show(1, incarnation, 1)
+		b.in.Released = []int{1}
+		endsImmediately := b.run(time.Second).Terminate
+		if b.show(1, 0, 1); endsImmediately != isLost || !isLost && b.run(time.Hour).Terminate {
+			t.Errorf("incarnation %d: the job ended immediately: %t, or after the released node had failed", incarnation, endsImmediately)
+		}
+	}
+}
+
 func TestRestartFollowsTheAllocation(t *testing.T) {
 	for _, c := range []struct {
 		name    string

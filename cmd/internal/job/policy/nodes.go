@@ -21,7 +21,7 @@ type node struct {
 	incarnation uint64 // incarnation is from the last valid view that had the node, or 0.
 	present     bool   // present is true if the last valid view had the node.
 	rebooted    bool
-	removed     bool   // removed is true if the node is in Allocation.Removed.
+	removed     bool   // removed is true if the node is in Allocation.Removed or Input.Released.
 	degraded    bool   // degraded is true if the node is in Input.Degraded, and if the job avoids such nodes.
 	loss        string // loss says why the node is lost. It is empty if the node is not lost.
 	records            // records is what the last snapshot of the ledger says about the node.

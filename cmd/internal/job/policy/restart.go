@@ -39,6 +39,16 @@ func (m *Machine) remove(nodes []int) {
 	}
 }
 
+// release records that the job has given nodes back. Such a node is lost only if it was missing at that time.
+func (m *Machine) release(nodes []int) {
+	for _, i := range nodes {
+		if n := &m.nodes[i]; !n.removed && !isLost(n) && m.isReachable(n) {
+			n.needed = false
+		}
+	}
+	m.remove(nodes)
+}
+
 // askForSubset asks which nodes the command uses, but only during an outage, so that a calm job does not load the
 // scheduler. It repeats the question, because the command may still wait for its nodes.
 func (m *Machine) askForSubset() {

@@ -179,6 +179,9 @@ type Process struct {
 	Exited bool // Exited is true if the command itself has exited.
 	Failed bool // Failed is true if it did so with a code other than 0, or by a signal.
 	Empty  bool // Empty is true if neither the command nor any of its descendants exists.
+	// IsUnaffected is true if the command has used no other node since a node went missing. Its success then hides no
+	// failure, so the wrapper does not wait for that node.
+	IsUnaffected bool
 }
 
 // Input is the wrapper's knowledge at one step.
@@ -191,6 +194,9 @@ type Input struct {
 	Ledger     *Ledger     // Ledger is set once for each Sync, and for each unasked snapshot.
 	Allocation *Allocation // Allocation is set once for each ReadAllocation.
 	Degraded   []int       // Degraded lists the nodes that a finding blames, in ascending order.
+	// Released lists the nodes that have left the allocation although the scheduler considers them healthy. An
+	// Allocation does not list them as removed.
+	Released []int
 	// IsInputLost is true if another start could not read the same standard input.
 	IsInputLost bool
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/shell"
 	"rollcall/view/hostlist"
 )
 
@@ -28,6 +29,9 @@ const (
 	// attemptsMax limits how often a change is requested from a controller that answers but does not carry it out.
 	attemptsMax = 3
 )
+
+// runningStates lists the states of a job that has started and has not begun to end. Two of them last only a moment.
+var runningStates = []string{"RUNNING", "SUSPENDED", "SIGNALING", "RESIZING"}
 
 // errFailed marks the errors of commands that were started.
 var errFailed = errors.New("failed")
@@ -133,7 +137,7 @@ func parseStatus(text string, requeues int) (*Status, error) {
 		s.Nodes = append(s.Nodes, nodes...)
 		s.requeues, _ = strconv.Atoi(fields[3])
 		s.WasRequeued = s.requeues > requeues
-		s.isRunning = (fields[0] == "RUNNING" || fields[0] == "SUSPENDED") && !s.WasRequeued
+		s.isRunning = slices.Contains(runningStates, fields[0]) && !s.WasRequeued
 	}
 	if len(s.Nodes) == 0 {
 		return nil, errors.New("squeue does not list the job")
@@ -205,14 +209,13 @@ func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 // MayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
 // do the same work. Slurm records the session of the submitter, and only a caller outside a step shares that session.
 func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
-	if j.script(ctx) == "" {
+	if !j.script(ctx).exists {
 		_, _ = j.AwaitStatus(ctx) // The request is repeated when slurmctld answers again.
 	}
-	lines := codeLines(j.script(ctx))
-	switch {
-	case !slices.ContainsFunc(lines, submission.MatchString):
+	switch script := j.script(ctx); {
+	case !script.Has(func(c shell.Command) bool { return c.Find("sbatch") >= 0 }):
 		return false
-	case slices.ContainsFunc(lines, newSession.MatchString):
+	case script.Has(submitsFromOtherSession):
 		return true
 	}
 	session, _ := unix.Getsid(0)
@@ -224,6 +227,11 @@ func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
 		_, _ = j.AwaitStatus(ctx) // This waits until slurmctld answers again.
 	}
 	return true
+}
+
+func submitsFromOtherSession(c shell.Command) bool {
+	sbatch, runner := c.Find("sbatch"), c.Find("ssh", "rsh", "srun", "setsid")
+	return sbatch >= 0 && (c.IsRemote || runner >= 0 && runner < sbatch)
 }
 
 // timeLeft matches a duration of the form [[DAYS-]HOURS:]MINUTES:SECONDS. squeue prints INVALID for a negative one.
@@ -253,12 +261,39 @@ func (j *Job) Hosts(ctx context.Context, nodes []string) (map[string][]string, e
 	return hosts, err
 }
 
-// SharesEverything reports whether an overlapping step leaves all resources to other steps, as it does from Slurm
-// 22.05. Before that, another step can share its CPUs only if it also overlaps.
-func SharesEverything(ctx context.Context) bool {
+// Version is a release of Slurm. The release 24.11 has the value 2411.
+type Version int
+
+const (
+	// OverlapVersion is the first release in which an overlapping step leaves all resources to other steps.
+	OverlapVersion Version = 2205
+	// ExternalVersion is the first release that has steps for external launchers. Slurm ignores such a step when it
+	// looks for idle nodes. It kills the step if one of its nodes goes DOWN, even with --no-kill.
+	ExternalVersion Version = 2311
+)
+
+// ReadVersion returns the release of srun. It returns OverlapVersion if that is not known.
+func ReadVersion(ctx context.Context) Version {
 	text, _ := run(ctx, "srun", "--version")
 	var product string
-	var year int
-	_, err := fmt.Sscanf(text, "%s %d", &product, &year)
-	return err != nil || year >= 22
+	var year, month Version
+	if _, err := fmt.Sscanf(text, "%s %d.%d", &product, &year, &month); err != nil {
+		return OverlapVersion
+	}
+	return 100*year + month
+}
+
+// nodeState matches the name and the state of a node in a line of scontrol.
+var nodeState = regexp.MustCompile(`(?m)^NodeName=(\S+) (?:.*? )?State=(\S+)`)
+
+// Working returns those of the nodes that Slurm lists as responding and not DOWN. It returns none if Slurm does not
+// answer.
+func Working(ctx context.Context, nodes []string) (working []string) {
+	text, _ := run(ctx, "scontrol", "--all", "--oneliner", "show", "node", hostlist.Fold(nodes))
+	for _, match := range nodeState.FindAllStringSubmatch(text, -1) {
+		if state := match[2]; !strings.HasPrefix(state, "DOWN") && !shell.ContainsAny(state, "*", "NOT_RESPONDING") {
+			working = append(working, match[1])
+		}
+	}
+	return working
 }

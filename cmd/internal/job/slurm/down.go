@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rollcall/cmd/internal/job/shell"
 	"rollcall/view/hostlist"
 )
 
@@ -133,27 +134,28 @@ func parseJobList(text string) (jobs []*Job) {
 
 func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (action, error) {
 	script := j.script(ctx)
-	if script != "" && !runsWrapper(script) {
+	if script.exists && !script.Has(IsWrapper) {
 		return leave, nil
 	}
 	s, err := j.Status(ctx)
 	if err != nil || !s.isRunning {
 		return leave, err
-	} else if s.BatchHost != "" && script == "" {
+	} else if s.BatchHost != "" && !script.exists {
 		return leave, fmt.Errorf("the request for the batch script %w", errFailed)
 	}
 	steps, err := j.Steps(ctx)
-	commands, isGuarded := splitCommands(script), slices.ContainsFunc(steps, isGuardStep)
+	restarts, isGuarded := script.Has(asksForRestarts), slices.ContainsFunc(steps, isGuardStep)
+	mustShrink := !j.hasNoKill(script) || script.Has(IsScriptLine) // Slurm may otherwise kill the job or its guards.
 	switch {
-	case slices.Contains(nodes, s.BatchHost) && script != "":
+	case slices.Contains(nodes, s.BatchHost) && script.exists:
 		return requeue, nil
 	case err != nil:
 		return leave, err
-	case isGuarded && !j.hasNoKill(script) && (script == "" || asksForRestarts(script)):
+	case isGuarded && mustShrink && (!script.exists || restarts):
 		return await, nil
-	case !asksForRestarts(script), toleratesLoss(commands, code):
+	case !restarts, toleratesLoss(script.Script, code):
 		return leave, nil
-	case isGuarded, len(steps) > 0 && startsWrappersInStep(commands):
+	case isGuarded, len(steps) > 0 && script.Has(startsWrappersInStep):
 		return follow, nil
 	}
 	return requeue, nil
@@ -174,7 +176,7 @@ func (j *Job) requeueAfterFailure(ctx context.Context, logf func(format string, 
 			if _, err := run(ctx, "scontrol", "requeue", j.id()); err == nil {
 				logf("requeued the job %s, because it has failed after the loss of a node", j.id())
 			}
-		} else if state != "RUNNING" && state != "SUSPENDED" && state != "COMPLETING" {
+		} else if !slices.Contains(runningStates, state) && state != "COMPLETING" {
 			return
 		}
 	}
@@ -191,16 +193,11 @@ func (j *Job) awaitRelease(ctx context.Context, nodes []string) {
 }
 
 // startsWrappersInStep reports whether srun starts the wrappers, so that they have no guards.
-func startsWrappersInStep(commands []command) bool {
-	return slices.ContainsFunc(commands, func(c command) bool { return c.find("srun") >= 0 && c.find("srun") < c.find("rollcall") })
+func startsWrappersInStep(c shell.Command) bool {
+	return c.Find("srun") >= 0 && c.Find("srun") < c.Find("rollcall")
 }
 
 // toleratesLoss reports whether a script compares an exit code with the given one, or runs a wrapper in the background.
-func toleratesLoss(commands []command, code int) bool {
-	for i, c := range commands {
-		if c.find("rollcall") >= 0 && runsInBackground(commands, i) {
-			return true
-		}
-	}
-	return namesCode(commands, code)
+func toleratesLoss(script shell.Script, code int) bool {
+	return namesCode(script, code) || script.Has(func(c shell.Command) bool { return IsWrapper(c) && c.InBackground })
 }

@@ -1,6 +1,7 @@
 // Package slurm gives `rollcall run` access to the Slurm job that it runs in. job.go reads the environment, commands.go
-// asks and instructs slurmctld, shrink.go takes nodes out of the job, script.go reads the batch script, and steps.go
-// starts the guards and recognizes the job's tasks. down.go holds what `rollcall slurm sync` does for such jobs.
+// asks and instructs slurmctld, shrink.go takes nodes out of the job, and steps.go starts the guards and recognizes the
+// job's tasks. script.go reads the batch script, which obstacle.go and sequel.go examine. down.go holds what
+// `rollcall slurm sync` does for such jobs.
 package slurm
 
 import (
@@ -36,7 +37,7 @@ type Job struct {
 	cpus     map[string]int
 	getenv   func(string) string
 	// knownScript holds the batch script once Slurm has sent it.
-	knownScript atomic.Pointer[string]
+	knownScript atomic.Pointer[batchScript]
 }
 
 // FromEnvironment returns the caller's job, or nil outside of Slurm.

@@ -31,7 +31,7 @@ func TestLastTaskOfArrayIsNotTheWholeArray(t *testing.T) {
 }
 
 func TestStatusNeedsCompleteLines(t *testing.T) {
-	s, err := parseStatus("RUNNING 1 1 0 n1 n[1,3]\nRUNNING 1 1 0 g1 g1\n", 0)
+	s, err := parseStatus("RUNNING 1 1 0 n1 n[1,3]\nSIGNALING 1 1 0 g1 g1\n", 0)
 	if err != nil || !slices.Equal(s.Nodes, []string{"n1", "n3", "g1"}) || s.BatchHost != "n1" || !s.MayRequeue || !s.isRunning {
 		t.Errorf("got %+v, %v", s, err)
 	}
@@ -208,6 +208,15 @@ func TestServiceMarksDeadNodeBeforeItWaits(t *testing.T) {
 	err := BeforeDown(t.Context(), []string{"n2"}, 75, func(string, ...any) {})
 	if marked, _ := os.ReadFile("marked"); err != nil || string(marked) != "NodeName=n2 State=NoResp\n" {
 		t.Errorf("got %q, %v", marked, err)
+	}
+}
+
+func TestOnlyListedHealthyNodesAreWorking(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"scontrol": `printf 'NodeName=n%s Arch=x State=%s Reason=State=IDLE\n' 1 IDLE 2 DOWN+DRAIN 3 MIXED+DRAIN 4 IDLE+NOT_RESPONDING 5 'IDLE*'`,
+	})
+	if got := Working(t.Context(), []string{"n1", "n2", "n3", "n4", "n5", "n6"}); !slices.Equal(got, []string{"n1", "n3"}) {
+		t.Errorf("got %q", got)
 	}
 }
 

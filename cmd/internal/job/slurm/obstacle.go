@@ -1,180 +1,148 @@
 package slurm
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/shell"
 )
 
-// A restart must do what a requeue would do. This file finds the batch scripts for which that is in doubt. A false
-// alarm costs only the time of a requeue.
+// The user states with --restart that a script can run again on fewer nodes. This file finds the common scripts for
+// which that is a mistake. It cannot find all of them, and a false alarm costs only the time of a requeue.
 
 const scriptAdvice = "use rollcall run --script, which repeats the whole script"
 
 var (
-	wrapperCall = regexp.MustCompile(`\brollcall\b.* run\b`)
-	restartCall = regexp.MustCompile(`\brollcall\b.* run\b.* --restart\b`)
-	submission  = regexp.MustCompile(`\bsbatch\b`)
-	// newSession matches a call of sbatch from a session other than the script's. Outside quotes, ";", "&" and "|"
-	// end the command that starts the session.
-	newSession = regexp.MustCompile(`\b(ssh|rsh|setsid|srun)\b(?:[^;&|'"]|\\.|'[^']*'|"[^"]*")*(?:[\s/'"]|(?:'[^']*|"[^"]*)[^\w.])sbatch\b`)
-	// launcherCall matches a program that takes its nodes from Slurm's variables.
-	launcherCall = regexp.MustCompile(`(?:^|[\s/(;&|])(srun|mpirun|mpiexec|ibrun|orterun|prterun)(?:\.\w+)?\s`)
-	// stateTest matches a test of a file or of the number of restarts, by which scripts look for a checkpoint.
-	stateTest = regexp.MustCompile(`(?:\[|\btest)[^];\n]*\s-[defrsL]\s|SLURM_RESTART_COUNT|\b(?:if|elif)\s+(?:!\s+)?(?:ls|compgen|grep|find)\b`)
-	// substitution matches the first word of a command whose output the script uses.
-	substitution = regexp.MustCompile("\\$\\(\\s*([^\\s()]+)|`\\s*([^\\s`]+)[^`]*`")
-	// sizeOption matches a number of ranks or nodes that a launcher does not reduce, and whose failure can stay unnoticed.
-	// The submatch is a number above 1, or a word that the shell expands.
-	sizeOption = regexp.MustCompile(`(?:\b(?:mpirun|mpiexec)\S*(?:\s+--?(?:mca|g?env)\s+\S+\s+\S+|\s+-\S+(?:\s+[^-\s]\S*)?)*?\s+--?np?[ =]\s*|` +
-		`--(?:nnodes|num[-_]machines)[ =]\s*|\bWORLD_SIZE=)["']?((?:[2-9]|[1-9][0-9]+)["']?(?:\s|$)|\$\(.*\)|\$\S+)`)
-	// jobSize matches the sources of the job's current size.
-	jobSize = regexp.MustCompile(`\bSLURM_(?:NNODES|JOB_NUM_NODES|NTASKS|NPROCS|(?:JOB_)?NODELIST)\b|\bROLLCALL_JOB_|\bshow\s+hostname`)
-	// assignment matches the name of a variable or a file that a line sets.
-	assignment = regexp.MustCompile(`(\w+)\+?=|\b(?:mapfile|readarray)\s+(?:-t\s+)?(\w+)|>\s*(\w+)`)
-	identifier = regexp.MustCompile(`\w+`)
-	// taskNumber matches the variables by which a task selects its share of the work.
-	taskNumber = regexp.MustCompile(`\bSLURM_(?:PROCID|NODEID)\b`)
-	// message matches a line that only prints something.
-	message = regexp.MustCompile(`^\s*(?:echo|printf)\s[^>|;&]*$`)
-	// pathChange matches a command that may put another directory first in PATH.
-	pathChange = regexp.MustCompile(`(?:^|[\s;&])PATH=|(?:^\s*|[;&]\s*)(?:module|ml|source|\.|spack|\w*conda|\w*mamba)\s`)
-	// exitOnError matches the option with which a shell exits after a failure, and exitAfter does so for one line.
-	exitOnError = regexp.MustCompile(`(?m)^(?:#!.*|\s*set\b.*)\s(?:-[a-z]*e|-o\s+errexit)`)
-	exitAfter   = regexp.MustCompile(`\|\|.*\bexit\b.*|^\s*exec\s`)
-	// hidingOperator matches a pipe or a list, whose exit code need not be that of its first command.
-	hidingOperator = regexp.MustCompile(`\||&&|;\s*\S|[^&>]&(?:\s|$)`)
+	// launchers lists the programs that take their nodes from Slurm's variables.
+	launchers = []string{"srun", "mpirun", "mpiexec", "ibrun", "orterun", "prterun"}
+	// sizeVariables lists the variables that describe the job's current size, or their beginnings.
+	sizeVariables = []string{
+		"SLURM_NNODES", "SLURM_JOB_NUM_NODES", "SLURM_NTASKS", "SLURM_NPROCS", "SLURM_NODELIST", "SLURM_JOB_NODELIST",
+		"SLURM_STEP_NUM_", "ROLLCALL_JOB_",
+	}
+	// steadyCommands lists commands whose output does not depend on how far the job has come.
+	steadyCommands = strings.Fields(`basename cd date dirname echo expr getent hostname id mktemp nodeset nproc nvidia-smi printf pwd
+		realpath scontrol seq which whoami`)
 )
-
-// steadyCommands lists commands whose output does not depend on how far the job has come.
-var steadyCommands = strings.Fields(`basename cd date dirname echo expr getent hostname id mktemp nodeset nproc nvidia-smi printf pwd
-	realpath scontrol seq which whoami`)
-
-// codeLines returns the logical lines of a script, without comments and here-documents.
-func codeLines(script string) []string {
-	return strings.Split(shellToken.ReplaceAllStringFunc(withoutHereDocuments(script), func(token string) string {
-		switch {
-		case token == "\n":
-			return token
-		case token == "\\\n" || token[0] == '#':
-			return " "
-		}
-		return strings.ReplaceAll(token, "\n", " ")
-	}), "\n")
-}
-
-func runsWrapper(script string) bool {
-	return slices.ContainsFunc(codeLines(script), wrapperCall.MatchString)
-}
-
-func asksForRestarts(script string) bool {
-	return slices.ContainsFunc(codeLines(script), restartCall.MatchString)
-}
 
 // Obstacle returns the reason for which a restart could do less than a requeue, or "". The argument isWhole is true if
 // the restart repeats the whole batch script, and false if it repeats one line.
 func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 	switch {
 	case !isWhole:
-		return lineObstacle(codeLines(j.script(ctx)))
+		return lineObstacle(j.script(ctx).Script)
 	case len(j.Components) > 1:
 		return "Slurm cannot shrink a heterogeneous job"
 	case j.getenv("SLURM_GPUS") != "":
 		return "it requests a total number of GPUs; use --gpus-per-node or --gpus-per-task"
 	}
-	return scriptObstacle(j.script(ctx))
+	return scriptObstacle(j.script(ctx).Script)
 }
 
-func scriptObstacle(script string) string {
-	lines := slices.DeleteFunc(codeLines(script), func(line string) bool { return strings.TrimSpace(line) == "" })
-	return cmp.Or(sizeObstacle(lines), failureObstacle(lines, exitOnError.MatchString(script) && !strings.Contains(script, "set +e")))
-}
-
-// sizeObstacle finds a size that does not visibly follow the job's, and tasks that divide the work without that size.
-func sizeObstacle(lines []string) string {
-	derived := map[string]bool{} // derived holds the variables and files whose contents come from the job's size.
-	followsJob := func(text string) bool {
-		return jobSize.MatchString(text) || slices.ContainsFunc(identifier.FindAllString(text, -1), func(name string) bool { return derived[name] })
-	}
-	for _, line := range lines {
-		if followsJob(line) {
-			for _, match := range assignment.FindAllStringSubmatch(line, -1) {
-				derived[match[1]+match[2]+match[3]] = true
-			}
-		}
-		for _, match := range sizeOption.FindAllStringSubmatch(line, -1) {
-			if !followsJob(match[1]) {
-				return fmt.Sprintf("its script fixes the size with %.80q; use Slurm's variables instead", strings.TrimSpace(match[0]))
-			}
+// scriptObstacle finds a size that does not follow the job's, and tasks that divide the work without that size.
+func scriptObstacle(script shell.Script) string {
+	for _, c := range script {
+		if slices.ContainsFunc(sizesOf(c), isFixed) {
+			return fmt.Sprintf("the line %.80q may fix its size; take the size from Slurm's variables", c.Line)
 		}
 	}
-	usesSize := func(line string) bool { return jobSize.MatchString(line) && !message.MatchString(line) }
-	if name := taskNumber.FindString(strings.Join(lines, "\n")); name != "" && !slices.ContainsFunc(lines, usesSize) {
-		return fmt.Sprintf("its script uses %s but not the job's size, so fewer tasks may skip work; divide the work by SLURM_NTASKS", name)
+	usesNumber := func(c shell.Command) bool { return c.Uses("SLURM_PROCID", "SLURM_NODEID") }
+	usesSize := func(c shell.Command) bool { return c.Uses(sizeVariables...) || c.Is("scontrol") && c.Uses("hostname") }
+	if i := slices.IndexFunc(script, usesNumber); i >= 0 && !script.Has(usesSize) {
+		return fmt.Sprintf("the line %.80q uses a task's number but not the job's size, so fewer tasks may skip work; "+
+			"divide the work by SLURM_NTASKS", script[i].Line)
 	}
 	return ""
 }
 
-// failureObstacle finds a launcher whose failure would reach neither a stand-in nor the script's exit code. A script
-// bypasses the stand-in if it calls the launcher by its path or by another name, or if it first loads a library with
-// its own mpirun.
-func failureObstacle(lines []string, exitsOnError bool) string {
-	hasOwnPath, hasPipefail := false, false
-	for i, line := range lines {
-		hasOwnPath, hasPipefail = hasOwnPath || pathChange.MatchString(line), hasPipefail || strings.Contains(line, "pipefail")
-		call := launcherCall.FindStringSubmatch(line)
-		if call == nil || strings.HasPrefix(strings.TrimSpace(line), "echo ") {
-			continue
-		}
-		if name := strings.Trim(call[0], " \t(;&|"); name == "srun" || !hasOwnPath && (name == "mpirun" || name == "mpiexec") {
-			continue
-		}
-		rest := quoted.ReplaceAllString(line[strings.Index(line, call[0]):], "")
-		if hasPipefail {
-			rest = strings.ReplaceAll(rest, " | ", " ")
-		}
-		isHidden := hidingOperator.MatchString(exitAfter.ReplaceAllString(rest, ""))
-		if isHidden || !exitsOnError && i < len(lines)-1 && !exitAfter.MatchString(quoted.ReplaceAllString(line, "")) {
-			return fmt.Sprintf("a failure of %s in the line %.80q could go unnoticed; run it in the foreground after set -e -o pipefail",
-				call[1], strings.TrimSpace(line))
-		}
-	}
-	return ""
+// isFixed reports whether a number of nodes or ranks may be too large after a restart.
+func isFixed(size string) bool {
+	return size != "1" && !strings.HasPrefix(size, "1:") && !followsJob(size)
 }
 
-// quoted matches text in single or double quotes.
-var quoted = regexp.MustCompile(`'[^']*'|"[^"]*"`)
+// followsJob reports whether a value can change with the job's size.
+func followsJob(value string) bool {
+	return strings.Contains(value, shell.Output) || shell.ContainsAny(value, sizeVariables...)
+}
 
-// quotedText matches text in single quotes, which only the wrapper's command can evaluate.
-var quotedText = regexp.MustCompile(`'[^']*'`)
+// sizesOf returns the sizes in a command that Slurm does not check. If such a size is too large, the job can hang or
+// overload its nodes instead of failing.
+func sizesOf(c shell.Command) (sizes []string) {
+	for _, word := range slices.Concat(c.Assignments, c.Words) {
+		if size, found := strings.CutPrefix(word, "WORLD_SIZE="); found && c.Uses(word) {
+			sizes = append(sizes, size)
+		}
+	}
+	for i, word := range c.Words {
+		name, size, isAttached := strings.Cut(word, "=")
+		if !isAttached && i+1 < len(c.Words) {
+			size = c.Words[i+1]
+		}
+		if slices.Contains([]string{"--nnodes", "--num_machines", "--num-machines"}, name) && c.Uses(name) {
+			sizes = append(sizes, size)
+		}
+	}
+	if i := c.Find("mpirun", "mpiexec"); i >= 0 {
+		ranks, program := launch.RankCounts(c.Words[i:])
+		if ranks == nil && len(program) > 1 && shell.IsUnknown(program[0]) { // The variable may hold options.
+			ranks = program[:1]
+		}
+		sizes = append(sizes, ranks...)
+	}
+	return sizes
+}
 
-func lineObstacle(lines []string) string {
+// lineObstacle finds the parts of a script that a restart of one line would leave out or leave unchanged.
+func lineObstacle(script shell.Script) string {
 	var decision string
 	isAfterWrapper := false
-	for _, line := range lines {
-		line = quotedText.ReplaceAllString(line, "''")
-		if decision == "" && readsState(line) {
-			decision = strings.TrimSpace(line)
+	for _, c := range script {
+		if c.IsArgument {
+			continue
+		} else if decision == "" && readsState(c) {
+			decision = c.Line
 		}
-		isWrapper, launcher := wrapperCall.MatchString(line), launcherCall.FindStringSubmatch(line)
-		switch {
-		case isWrapper && decision != "":
-			return fmt.Sprintf("a restart would skip the line %.80q, which may look for a checkpoint; %s", decision, scriptAdvice)
-		case isWrapper:
+		switch launcher := c.Find(launchers...); {
+		case IsWrapper(c) && decision != "":
+			return fmt.Sprintf("a restart would skip the command %.80q, which may look for a checkpoint; %s", decision, scriptAdvice)
+		case IsWrapper(c):
 			isAfterWrapper = true
-		case isAfterWrapper && launcher != nil && !strings.HasPrefix(strings.TrimSpace(line), "echo "):
-			return fmt.Sprintf("a later %s in its script would still ask for the lost nodes; %s", launcher[1], scriptAdvice)
+		case isAfterWrapper && launcher >= 0:
+			return fmt.Sprintf("a later %s in its script would still ask for the lost nodes; %s", c.Words[launcher], scriptAdvice)
 		}
 	}
 	return ""
 }
 
-// readsState reports whether a line may depend on what an earlier start has left behind.
-func readsState(line string) bool {
-	return stateTest.MatchString(line) || slices.ContainsFunc(substitution.FindAllStringSubmatch(line, -1), func(match []string) bool {
-		return !slices.Contains(steadyCommands, match[1]+match[2])
-	})
+// readsState reports whether a command may depend on what an earlier start has left behind.
+func readsState(c shell.Command) bool {
+	testsFile := c.Is("[", "[[", "test") && hasWord(c, "-d", "-e", "-f", "-r", "-s", "-L") || c.IsCondition && c.Is("ls", "compgen", "grep", "find")
+	return testsFile || c.Uses("SLURM_RESTART_COUNT") || c.GivesOutput && !c.Is(steadyCommands...) && !IsWrapper(c)
+}
+
+// HasParallelSteps reports whether the batch script seems to run several steps side by side on nodes of Slurm's choice.
+func (j *Job) HasParallelSteps(ctx context.Context) bool {
+	return hasParallelSteps(j.script(ctx).Script)
+}
+
+func hasParallelSteps(script shell.Script) bool {
+	hasBackground := script.Has(func(c shell.Command) bool { return c.InBackground })
+	steps, isParallel := 0, false
+	for _, c := range script {
+		i := c.Find("srun")
+		if i < 0 {
+			continue
+		}
+		if count := launch.UnplacedCount(c.Words[i:]); count == "" || shell.ContainsAny(count, sizeVariables...) && !c.InLoop {
+			continue
+		}
+		if steps++; c.InLoop || c.InFunction {
+			steps++
+		}
+		isParallel = isParallel || c.InBackground || c.InFunction && hasBackground
+	}
+	return isParallel && steps > 1
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"rollcall/cmd/internal/job/shell"
 )
 
 const wrapperLine = "rollcall run --nodes 'n[1-2]' -- sh -c 'a; b\n c'"
@@ -35,7 +37,7 @@ func TestScriptThatCannotSeeTheCodeNeverHandlesIt(t *testing.T) {
 		"job() {\n" + line + "\n}\njob\ndate":        Ignores,
 		"for i in 1 2; do " + line + "; done":        Ignores,
 	} {
-		if got := sequelOf(script, "sh", 75, true); got != want {
+		if got := sequelOf(shell.Parse(script), "sh", 75, true); got != want {
 			t.Errorf("%q: got %d, want %d", script, got, want)
 		}
 	}
@@ -72,7 +74,8 @@ func TestScriptThatSeesTheCodeMustTakeOver(t *testing.T) {
 		"": false,
 	} {
 		want := map[bool]Sequel{true: Handles, false: Passes}[namesCode]
-		if plain, noKill := sequelOf(script, "sh", 75, false), sequelOf(script, "sh", 75, true); plain != want || noKill != Handles {
+		parsed := shell.Parse(script)
+		if plain, noKill := sequelOf(parsed, "sh", 75, false), sequelOf(parsed, "sh", 75, true); plain != want || noKill != Handles {
 			t.Errorf("%q: got %d, and %d with --no-kill", script, plain, noKill)
 		}
 	}
@@ -98,21 +101,21 @@ func TestNoKillCountsOnlyWhereSlurmReadsIt(t *testing.T) {
 	} {
 		variable, value, _ := strings.Cut(c.variable, "=")
 		j := &Job{StepTasks: 4, getenv: func(name string) string { return map[string]string{variable: value}[name] }}
-		if got := j.missingNoKill(c.script); got != c.want {
+		if got := j.missingNoKill(parseScript(c.script)); got != c.want {
 			t.Errorf("%q with the variable %q: got %q, want %q", c.script, c.variable, got, c.want)
 		}
 	}
 }
 
-func TestOnlyOldSlurmReservesTheCPUsOfAnOverlappingStep(t *testing.T) {
+func TestVersionIsReadFromSrun(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	for version, want := range map[string]bool{"slurm 20.11.9": false, "slurm-wlm 22.05.8": true, "unknown": true} {
+	for version, want := range map[string]Version{"slurm 21.08.8": 2108, "slurm-wlm 24.11.5": 2411, "unknown": OverlapVersion} {
 		if err := os.WriteFile(filepath.Join(dir, "srun"), []byte("#!/bin/sh\necho "+version), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if got := SharesEverything(t.Context()); got != want {
-			t.Errorf("%s: got %t", version, got)
+		if got := ReadVersion(t.Context()); got != want {
+			t.Errorf("%s: got %d", version, got)
 		}
 	}
 }
@@ -120,9 +123,10 @@ func TestOnlyOldSlurmReservesTheCPUsOfAnOverlappingStep(t *testing.T) {
 func FuzzScript(f *testing.F) {
 	f.Add("trap : EXIT; exec rollcall run -- sh -c 'a\n' \\\n \"b\\\"\" 2>&1 # c")
 	f.Fuzz(func(_ *testing.T, script string) {
-		sequelOf(script, "sh", 75, true)
-		lineObstacle(codeLines(script))
-		scriptObstacle(script)
+		sequelOf(shell.Parse(script), "sh", 75, true)
+		lineObstacle(shell.Parse(script))
+		scriptObstacle(shell.Parse(script))
+		hasParallelSteps(parseScript(script).Script)
 	})
 }
 
@@ -142,7 +146,7 @@ func TestLineRestartsOnlyIfTheScriptWouldRepeatIt(t *testing.T) {
 		line + "\ntime /usr/bin/srun ./report":                                                                 false,
 		line + "\nmpirun.openmpi ./report":                                                                     false,
 	} {
-		if obstacle := lineObstacle(codeLines(script)); (obstacle == "") != isSafe {
+		if obstacle := lineObstacle(shell.Parse(script)); (obstacle == "") != isSafe {
 			t.Errorf("%q: got %q", script, obstacle)
 		}
 	}
@@ -150,49 +154,56 @@ func TestLineRestartsOnlyIfTheScriptWouldRepeatIt(t *testing.T) {
 
 func TestScriptWithFixedSizeDoesNotRestart(t *testing.T) {
 	for script, isSafe := range map[string]bool{
-		"mpirun -np $SLURM_NTASKS ./app -n 100\nmpiexec -n 1 ./report\n# mpirun -np 8 x": true,
-		"srun torchrun --nnodes $SLURM_NNODES x\nexport WORLD_SIZE=$SLURM_NTASKS":        true,
-		"mpirun --mca pml ob1 --bind-to core -np 16 ./app":                               false,
-		"srun torchrun \\\n --nnodes=4 x":                                                false,
-		"n=3\nsrun torchrun --nnodes $n x":                                               false,
-		"mpirun -np \"$1\" ./app":                                                        false,
-		"n=$SLURM_NNODES\nranks=$((n * 4))\nmpirun -np \"$ranks\" ./app":                 true,
-		"export WORLD_SIZE=$(( 4 * $SLURM_NNODES ))":                                     true,
-		"scontrol show hostnames >hosts\nmpirun -n $(wc -l <hosts) x":                    true,
-		"srun sh -c 'cp in.$SLURM_PROCID out'":                                           false,
-		"srun sh -c './app $SLURM_PROCID $SLURM_NTASKS'":                                 true,
-		"echo $SLURM_NTASKS tasks\nsrun sh -c './app $SLURM_PROCID'":                     false,
-		"export WORLD_SIZE=8":                                                            false,
+		"mpirun -np $SLURM_NTASKS ./app -n 100\nmpiexec -n 1 ./report\n# mpirun -np 8 x":                          true,
+		"srun torchrun --nnodes $SLURM_NNODES x\nexport WORLD_SIZE=$SLURM_NTASKS":                                 true,
+		"mpirun --mca pml ob1 --bind-to core -np 16 ./app":                                                        false,
+		"srun torchrun \\\n --nnodes=4 x":                                                                         false,
+		"n=3\nsrun torchrun --nnodes $n x":                                                                        false,
+		"mpirun -np \"$1\" ./app":                                                                                 false,
+		"n=$SLURM_NNODES\nranks=$((n * 4))\nmpirun -np \"$ranks\" ./app":                                          true,
+		"export WORLD_SIZE=$(( 4 * $SLURM_NNODES ))":                                                              true,
+		"scontrol show hostnames >hosts\nmpirun -n $(wc -l <hosts) x":                                             true,
+		"srun sh -c 'cp in.$SLURM_PROCID out'":                                                                    false,
+		"srun sh -c './app $SLURM_PROCID $SLURM_NTASKS'":                                                          true,
+		"echo $SLURM_NTASKS tasks\nsrun sh -c './app $SLURM_PROCID'":                                              false,
+		"echo \"was: mpirun -np 8 --nnodes 4 WORLD_SIZE=8\"\nsrun ./app":                                          true,
+		"OPTS='-np 8'\nmpirun $OPTS ./app":                                                                        false,
+		"OPTS='--bind-to core'\nmpirun $OPTS ./app":                                                               true,
+		"mpirun $OPTS ./app":                                                                                      false,
+		"mpirun $HOME/app input\nmpirun $APP\nmpirun -np $SLURM_NTASKS $APP input":                                true,
+		"mpirun --strange x -np 8 ./app":                                                                          false,
+		"CMD=\"torchrun --nnodes 4 x\"\nsrun bash -c \"$CMD\"":                                                    false,
+		"N=${SLURM_NNODES:-1}\nCMD=\"torchrun --nnodes $N --node_rank \\$SLURM_PROCID x\"\nsrun bash -c \"$CMD\"": true,
+		"srun sh -c 'echo rank $SLURM_PROCID; ./app'":                                                             true,
+		"if ($?X) then\nmpirun -np 8 ./app\nendif":                                                                false,
+		"export WORLD_SIZE=8":                                                                                     false,
 	} {
-		if obstacle := scriptObstacle(script); (obstacle == "") != isSafe {
+		if obstacle := scriptObstacle(shell.Parse(script)); (obstacle == "") != isSafe {
 			t.Errorf("%q: got %q", script, obstacle)
 		}
 	}
 }
 
-func TestScriptThatCanHideFailedLauncherDoesNotRestart(t *testing.T) {
-	for script, isSafe := range map[string]bool{
-		"mpirun ./app\necho done":                                        true,
-		"module load mpi\nsrun ./app\necho done":                         true,
-		"module load mpi\nmpirun sh -c 'a; b' >log 2>&1\n\n# end\n":      true,
-		"module load mpi\nmpirun ./app || { a; exit 1; }\necho done":     true,
-		"#!/bin/bash -e\nmodule load mpi\nmpirun ./app\necho done":       true,
-		"set -euo pipefail\n. env.sh\nmpirun ./app | tee log\necho done": true,
-		"module load mpi\nmpirun ./app\necho done":                       false,
-		"export PATH=/opt/mpi/bin:$PATH\nmpiexec ./app | tee log":        false,
-		"set -e\nconda activate x\nmpirun ./app &\nwait":                 false,
-		"set -e\nset +e\n/usr/bin/srun ./app\necho done":                 false,
-		"mpirun.openmpi sh -c 'a || exit 1'\necho done":                  false,
-		"/usr/bin/srun ./app\necho done":                                 false,
+func TestOnlyStepsSideBySideOnNodesOfSlurmsChoiceAreParallel(t *testing.T) {
+	for script, want := range map[string]bool{
+		"for i in 1 2 3; do srun --nodes=1 --ntasks=1 --exclusive a & done; wait": true,
+		"srun -n4 a &\nsrun -n4 b &\nwait":                                        true,
+		"one() { srun -N1 a; }\nfor i in 1 2; do one & done":                      true,
+		"seq 9 | xargs -P0 -I{} srun -N1 -n1 a {}":                                true,
+		"s='srun -N1 -n1'\nparallel \"$s a {}\" ::: 1 2":                          true,
+		"srun ./train &\nwait":                                                    false,
+		"srun -N1 -n1 --overlap monitor &\nsrun -N $SLURM_NNODES ./train":         false,
+		"for n in $nodes; do srun -N1 -n1 -w $n ray start & done":                 false,
+		"monitor &\nfor i in 1 2; do srun -N1 a; done":                            false,
 	} {
-		if obstacle := scriptObstacle(script); (obstacle == "") != isSafe {
-			t.Errorf("%q: got %q", script, obstacle)
+		if got := hasParallelSteps(shell.Parse(script)); got != want {
+			t.Errorf("%q: got %t", script, got)
 		}
 	}
 }
 
 func TestWrapperInBackgroundEndsOnlyItsOwnStep(t *testing.T) {
-	const script = "for n in a b; do " + wrapperLine + " | tee log & done\n./head"
+	script := shell.Parse("for n in a b; do " + wrapperLine + " | tee log & done\n./head")
 	if noKill, plain := sequelOf(script, "sh", 75, true), sequelOf(script, "sh", 75, false); noKill != Handles || plain != Ignores {
 		t.Errorf("got %d, and %d without --no-kill", noKill, plain)
 	}

@@ -54,7 +54,8 @@ func (s *Step) readComplaint(stderr io.Reader) {
 
 // StartHelpers runs a command once on each of the given nodes, with one step for each component. The steps take no
 // resources from other steps, run outside any container, and survive the loss of a node. They end when ctx is done.
-func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string) (steps []*Step, err error) {
+// If isExternal is true, they are steps for an external launcher (see ExternalVersion).
+func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string, isExternal bool) (steps []*Step, err error) {
 	wanted := map[string]bool{}
 	for _, node := range nodes {
 		wanted[node] = true
@@ -69,6 +70,9 @@ func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string) (step
 			"--job-name=" + GuardStepName, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
 			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--mem=0", "--gres=none", "--mpi=none",
 			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
+		}
+		if isExternal {
+			options = append(options, "--external-launcher")
 		}
 		if len(j.Components) > 1 {
 			options = append(options, "--het-group="+strconv.Itoa(i))

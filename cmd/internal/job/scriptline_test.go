@@ -1,0 +1,157 @@
+package job
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/cmd/internal/job/shell"
+)
+
+const scriptLine = `eval "$(rollcall run --script --restart 3)"`
+
+func TestOnlyHarmlessCommandsMayPrecedeTheLine(t *testing.T) {
+	const refused = "refused"
+	for script, want := range map[string]string{
+		"#!/bin/sh\n#SBATCH -N2\nLINE\nmkdir x":                 "",
+		"set -eu\nf() { rm x; }\ncommand -v rollcall && LINE":   "",
+		"if [ -n \"$PROTECT\" ]; then LINE; fi":                 "",
+		"eval \"`rollcall run --script`\"\nif ($a) then\nendif": "",
+		"set -e\nmodule load rollcall\nA=1\nLINE":               "module load rollcall",
+		"mkdir run\nLINE":             refused,
+		"cd run; LINE":                refused,
+		"export A=$(date)\nLINE":      refused,
+		"exec > >(tee log)\nLINE":     refused,
+		"main() { LINE; }\nmain":      refused,
+		"{ LINE; srun a; } | tee log": refused,
+		"source protect.sh":           refused,
+	} {
+		got, err := commandAboveLine(shell.Parse(strings.Replace(script, "LINE", scriptLine, 1)))
+		if err != nil {
+			got = refused
+		}
+		if got != want {
+			t.Errorf("%q: got %q (%v), want %q", script, got, err, want)
+		}
+	}
+}
+
+// batchScript returns a command that runs a script as Slurm does, in a job with two nodes and without a daemon. The
+// script finds this test's program under the name rollcall.
+func batchScript(t *testing.T, shell, body string) *exec.Cmd {
+	if _, err := exec.LookPath(shell); err != nil {
+		t.Skip("this test needs", shell)
+	}
+	self, err := os.Executable()
+	check(t, err)
+	fakeCommands(t, map[string]string{"rollcall": `exec ` + self + ` "$@"`, batchScriptName: body})
+	cmd := wrap(t)
+	cmd.Dir, cmd.Path = "", "/bin/sh"
+	cmd.Args = []string{"sh", "-c", `export SLURM_TASK_PID=$$; exec "$@"`, "sh", shell, batchScriptName, "a 'b'"}
+	cmd.Env = append(cmd.Env, "SLURM_JOB_ID=4000000007", "SLURM_JOB_NODELIST=n[1-2]", "GODEBUG=panicnil=0")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return cmd
+}
+
+// TestScriptRunsOnceWhateverTheLineDoes compares the shell's ID with that of the batch task to notice the wrapper.
+func TestScriptRunsOnceWhateverTheLineDoes(t *testing.T) {
+	const body = "\necho \"$1\" $GODEBUG\ntest $$ = $SLURM_TASK_PID || echo wrapped\nexit 3\n"
+	for _, shell := range []string{"sh", "bash", "zsh", "tcsh"} {
+		for top, want := range map[string]string{
+			"eval \"`rollcall run --script`\"":               "a 'b' panicnil=0\nwrapped\n",
+			"eval \"`rollcall run --script --min-nodes=3`\"": "a 'b' panicnil=0\n",
+			"echo above\neval \"`rollcall run --script`\"":   "above\na 'b' panicnil=0\n",
+		} {
+			t.Run(shell, func(t *testing.T) {
+				cmd, messages := batchScript(t, shell, top+body), new(strings.Builder)
+				cmd.Stderr = messages
+				out, _ := cmd.Output()
+				isWarned := strings.Contains(messages.String(), "the script runs unprotected")
+				if string(out) != want || cmd.ProcessState.ExitCode() != 3 || isWarned == strings.HasSuffix(want, "wrapped\n") {
+					t.Errorf("%q: got %q, %v, and the messages %q", top, out, cmd.ProcessState, messages)
+				}
+			})
+		}
+	}
+}
+
+// TestBatchScriptGetsEachSignalOnce sends signals as scancel --batch and --full do. It stops the wrapper during the
+// signal to the group, so that a forwarded copy could not merge with the original.
+func TestBatchScriptGetsEachSignalOnce(t *testing.T) {
+	cmd := batchScript(t, "bash", scriptLine+`
+		for s in CONT URG TSTP USR1; do trap "echo $s" $s; done; trap exit USR2
+		until [ "$(cut -d' ' -f5 /proc/$PPID/stat)" != $PPID ]; do sleep 0.01; done
+		echo ready; `+idle)
+	out, pid := startReading(t, cmd), cmd.Process.Pid
+	expect := func(target int, s syscall.Signal, want string) {
+		t.Helper()
+		check(t, syscall.Kill(target, s))
+		if got, _ := out.ReadString('\n'); strings.TrimSpace(got) != want {
+			t.Fatalf("after %v: got %q, want %q", s, got, want)
+		}
+	}
+	expect(pid, syscall.SIGURG, "URG")
+	expect(pid, syscall.SIGTSTP, "TSTP")
+	check(t, syscall.Kill(pid, syscall.SIGSTOP))
+	expect(-pid, syscall.SIGUSR1, "USR1")
+	expect(pid, syscall.SIGCONT, "CONT")
+	expect(pid, syscall.SIGUSR2, "")
+	_ = cmd.Wait()
+}
+
+// runRestarted runs a script with stand-ins, until it ends or a stand-in stops it. The stand-in for srun runs its last
+// argument in a child, as srun does when it has a step, unless that argument is "refused".
+func runRestarted(t *testing.T, script string, age time.Duration, mustOverlap bool) (result string) {
+	fakeCommands(t, map[string]string{"srun": `for code; do :; done; [ "$code" != refused ] || exit 1; sh -c "sleep 0.5; $code"; exit`})
+	stopped := make(chan string, 1)
+	s, err := newStandIns("7", mustOverlap, func(string) { stopped <- "stopped" })
+	check(t, err)
+	defer s.close()
+	check(t, exec.Command("touch", "-h", "-d", time.Now().Add(-age).Format(time.RFC3339), filepath.Join(s.dir, "srun")).Run())
+	cmd := exec.Command("bash", "-c", script)
+	cmd.Env, cmd.SysProcAttr = append(s.addTo(os.Environ()), "SLURM_JOB_ID=7"), &syscall.SysProcAttr{Setpgid: true}
+	check(t, cmd.Start())
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	select {
+	case result = <-stopped:
+	case <-exited:
+		return map[bool]string{true: "succeeded", false: "in doubt"}[s.haveAllSucceeded()]
+	case <-time.After(time.Minute):
+	}
+	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
+		check(t, err)
+	}
+	<-exited
+	return result
+}
+
+func TestRestartIsBlamedOnlyForRefusedAndEarlySteps(t *testing.T) {
+	const late = 2 * trialTime
+	for _, c := range []struct {
+		script, want string
+		age          time.Duration
+		mustOverlap  bool
+	}{
+		{script: "true", want: "in doubt"},
+		{script: "srun true; exit 3", want: "succeeded"},
+		{script: "srun false | cat", want: "stopped"},
+		{script: "srun false & wait", want: "stopped"},
+		{script: "srun 'exit 137'", want: "stopped"},
+		{script: "srun 'exit 137' & wait", want: "succeeded"},
+		{script: "srun true; srun false", age: late, want: "in doubt"},
+		{script: "srun refused", age: late, want: "stopped"},
+		{script: "srun true; srun '[ $SLURM_OVERLAP = 1 ]'", mustOverlap: true, want: "succeeded"},
+		{script: "srun 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
+		{script: "srun --overlap 'until [ -e over ]; do sleep 0.1; done' & srun ': >over'; wait", mustOverlap: true, want: "succeeded"},
+	} {
+		if got := runRestarted(t, c.script, c.age, c.mustOverlap); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
