@@ -27,6 +27,7 @@
  * because a Rollcall frame always fits in the first buffer, and a ping's padding is never read.
  */
 #include <linux/bpf.h>
+#include <linux/if_packet.h>
 #include <linux/pkt_cls.h>
 
 #include "daemon/command.h"
@@ -92,7 +93,7 @@ int rc_xdp_serve(struct xdp_md *ctx)
 		data = (void *)(long)ctx->data;
 		data_end = (void *)(long)ctx->data_end;
 	}
-	switch (rc_serve(data, data_end, data_end - data, false, false, &ifindex)) {
+	switch (rc_serve(data, data_end, data_end - data, false, false, 0, &ifindex)) {
 	case RC_SEND:
 		return ifindex == ctx->ingress_ifindex ? XDP_TX : bpf_redirect(ifindex, 0);
 	case RC_DROP:
@@ -170,7 +171,7 @@ int rc_tc_serve(struct __sk_buff *skb)
 		return TC_ACT_SHOT;
 	rc_pull(skb, RC_HEADERS_MAX + RC_FRAME_LEN);
 	switch (rc_serve((void *)(long)skb->data, (void *)(long)skb->data_end, skb->len, skb->vlan_present, true,
-			 &ifindex)) {
+			 skb->pkt_type == PACKET_HOST ? ifindex : 0, &ifindex)) {
 	case RC_SEND:
 		return rc_transmit(skb, ifindex);
 	case RC_DROP:

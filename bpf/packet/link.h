@@ -57,9 +57,7 @@ static __always_inline bool rc_is_ip_device(__u32 ifindex)
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
-		if (!host || !host->transports)
-			break;
-		if (host->ip_device == ifindex)
+		if (host && host->device == ifindex && host->is_ip_device)
 			return true;
 	}
 	return false;
@@ -109,9 +107,9 @@ static __always_inline enum rc_reason rc_make_ethernet(struct __sk_buff *skb)
 	if (!rc_find_datagram(skb, &h, &p))
 		return RC_BAD_DESTINATION;
 	if (p.transport == RC_UDP4)
-		rail = rc_rail_by_ip4(0, h.ip4.daddr);
+		rail = rc_rail_by_ip4(0, 0, h.ip4.daddr);
 	else
-		rail = rc_rail_by_ip6(0, rc_half_ip6(to6), rc_half_ip6(to6 + 2));
+		rail = rc_rail_by_ip6(0, 0, rc_half_ip6(to6), rc_half_ip6(to6 + 2));
 	if (rail >= RC_RAILS)
 		return RC_BAD_DESTINATION;
 	/* IP devices do not pad packets, so everything that is not the IP packet is the link header. */

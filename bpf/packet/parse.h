@@ -184,40 +184,52 @@ static __always_inline const struct rc_host *rc_find_host(__u32 rail)
 }
 
 /*
+ * rc_has_mac reports whether a packet's destination MAC address belongs to a rail. accepted_by is the index of the
+ * device on which the kernel has classified the packet as addressed to this host, or 0 if it has not. That verdict
+ * covers the further addresses of a device, such as those that a balance-alb bond announces for its ports.
+ */
+static __always_inline bool rc_has_mac(const struct rc_host *host, __u64 mac, __u32 accepted_by)
+{
+	return mac == rc_mac(host->mac) || (accepted_by && accepted_by == host->device);
+}
+
+/*
  * The rc_rail_by functions return the rail that has the given addresses, or RC_RAILS if there is none. They are global
  * functions, so that the loop over the rails does not multiply the paths that the verifier explores in the caller.
  */
-__attribute__((noinline)) __u32 rc_rail_by_ether(__u64 mac)
+__attribute__((noinline)) __u32 rc_rail_by_ether(__u64 mac, __u32 accepted_by)
 {
 #pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
-		if (host && host->transports & RC_ETHER && (mac == rc_mac(host->mac) || mac == rc_mac(host->group_mac)))
+		if (host && host->transports & RC_ETHER &&
+		    (rc_has_mac(host, mac, accepted_by) || mac == rc_mac(host->group_mac)))
 			return rail;
 	}
 	return RC_RAILS;
 }
 
-__attribute__((noinline)) __u32 rc_rail_by_ip4(__u64 mac, __u32 ip)
+__attribute__((noinline)) __u32 rc_rail_by_ip4(__u64 mac, __u32 accepted_by, __u32 ip)
 {
 #pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
-		if (host && host->transports & RC_UDP4 && mac == rc_mac(host->mac) && ip == *(const __u32 *)host->ip4)
+		if (host && host->transports & RC_UDP4 && rc_has_mac(host, mac, accepted_by) &&
+		    ip == *(const __u32 *)host->ip4)
 			return rail;
 	}
 	return RC_RAILS;
 }
 
-__attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u64 first, __u64 last)
+__attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u32 accepted_by, __u64 first, __u64 last)
 {
 #pragma nounroll
 	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
 		const struct rc_host *host = rc_find_host(rail);
 
-		if (host && host->transports & RC_UDP6 && mac == rc_mac(host->mac) &&
+		if (host && host->transports & RC_UDP6 && rc_has_mac(host, mac, accepted_by) &&
 		    first == rc_half_ip6((const __u32 *)host->ip6) && last == rc_half_ip6((const __u32 *)host->ip6 + 2))
 			return rail;
 	}
@@ -228,7 +240,8 @@ __attribute__((noinline)) __u32 rc_rail_by_ip6(__u64 mac, __u64 first, __u64 las
  * rc_rail returns the rail that the packet is addressed to, or RC_RAILS if the packet is for another host. Switches
  * flood packets, and a neighbor must not answer for a dead member. p must describe an untagged packet.
  */
-static __always_inline __u32 rc_rail(const void *data, const void *data_end, const struct rc_parsed *p)
+static __always_inline __u32 rc_rail(const void *data, const void *data_end, const struct rc_parsed *p,
+				     __u32 accepted_by)
 {
 	const struct ethhdr *eth = data;
 	const struct iphdr *ip4 = data + ETH_HLEN;
@@ -236,10 +249,10 @@ static __always_inline __u32 rc_rail(const void *data, const void *data_end, con
 	__u64 mac = rc_mac(eth->h_dest);
 
 	if (p->transport == RC_UDP4 && rc_holds(data, data_end, RC_HEADER_UDP4))
-		return rc_rail_by_ip4(mac, ip4->daddr);
+		return rc_rail_by_ip4(mac, accepted_by, ip4->daddr);
 	if (p->transport == RC_UDP6 && rc_holds(data, data_end, RC_HEADER_UDP6))
-		return rc_rail_by_ip6(mac, rc_half_ip6(ip6), rc_half_ip6(ip6 + 2));
-	return rc_rail_by_ether(mac);
+		return rc_rail_by_ip6(mac, accepted_by, rc_half_ip6(ip6), rc_half_ip6(ip6 + 2));
+	return rc_rail_by_ether(mac, accepted_by);
 }
 
 static __always_inline void rc_swap_ports(struct udphdr *udp)

@@ -181,10 +181,10 @@ __attribute__((noinline)) int rc_apply_global(struct rc_frame *f, __u64 now, __u
 /*
  * rc_serve processes one packet. length is the length of the whole packet, which may extend beyond data_end. *ifindex
  * is the receiving device on entry, and the outgoing device on return. can_route is true if the caller sends with
- * rc_transmit, which XDP cannot use.
+ * rc_transmit, which XDP cannot use. accepted_by is the argument of rc_has_mac, which is always 0 for XDP.
  */
 static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u32 length, bool tagged, bool can_route,
-						__u32 *ifindex)
+						__u32 accepted_by, __u32 *ifindex)
 {
 	struct rc_outcome o = { .reply = false, .pass_on = false, .reason = RC_NONE, .wake = 0 };
 	const struct rc_host *host;
@@ -199,7 +199,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 		rc_count_frame(RC_VLAN_TAGGED);
 		return RC_PASS;
 	}
-	rail = rc_rail(data, data_end, &parsed);
+	rail = rc_rail(data, data_end, &parsed, accepted_by);
 	host = rc_find_host(rail);
 	if (!host) {
 		rc_count_frame(RC_BAD_DESTINATION);

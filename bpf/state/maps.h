@@ -349,11 +349,11 @@ enum rc_transport {
 struct rc_host {
 	__u8 mac[6];
 	__u8 group_mac[6];
-	__u32 transports; /* bits of enum rc_transport, or 0 if the rail does not exist */
+	__u32 transports; /* bits of enum rc_transport, or 0 if the rail is absent */
 	__u8 ip4[4];
 	__u8 ip6[16];
-	/* The index of the rail's device if it has no Ethernet header (see packet/link.h), otherwise 0. */
-	__u32 ip_device;
+	__u32 device;       /* the index of the rail's device */
+	__u32 is_ip_device; /* 1 if the device has no Ethernet header (see packet/link.h) */
 };
 
 #define RC_MMAPABLE 1024 /* BPF_F_MMAPABLE */
@@ -386,7 +386,7 @@ RC_ARRAY(rc_latest, RC_LEVELS, __u64, 0);	      /* the time of each lock's last 
 RC_ARRAY(rc_timer, RC_REGISTERS, struct rc_timer, 0); /* pinned, so that timers outlive the daemon */
 RC_ARRAY(rc_stats, RC_REASONS, __u64, 0);	      /* frame counts, by enum rc_reason */
 RC_ARRAY(rc_key, RC_KEYS, struct rc_key, 0);	      /* written by the daemon; never pinned */
-RC_ARRAY(rc_host, RC_RAILS, struct rc_host, 0);       /* written by the daemon; by rail, without gaps */
+RC_ARRAY(rc_host, RC_RAILS, struct rc_host, 0);       /* written by the daemon; by rail; any entry may be empty */
 RC_ARRAY(rc_clock, 1, __u64, 0);		      /* the fake time, in tests */
 
 /* rc_view is unused, and the loader never creates it. The daemon publishes views in sealed memory instead. */

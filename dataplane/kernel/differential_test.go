@@ -77,7 +77,8 @@ type differential struct {
 func newDifferential(k *testKernel, entryIndex int, seed uint64) *differential {
 	d := &differential{testKernel: k, entryIndex: entryIndex}
 	d.rng = rand.New(rand.NewPCG(seed, uint64(entryIndex)))
-	d.model, d.wholeIP = &model{}, testEntries[entryIndex].name == "tc"
+	d.model = &model{isTC: testEntries[entryIndex].name == "tc"}
+	d.changeRails()
 	d.now = rules.Time(1 << 40)
 	return d
 }
@@ -85,6 +86,9 @@ func newDifferential(k *testKernel, entryIndex int, seed uint64) *differential {
 func (d *differential) step() {
 	d.advanceTime()
 	d.setTime(d.now)
+	if d.rng.IntN(256) == 0 {
+		d.changeRails()
+	}
 	switch n := d.rng.IntN(100); {
 	case n < 76:
 		d.packet()
@@ -101,6 +105,12 @@ func (d *differential) step() {
 	if d.rng.IntN(4096) == 0 {
 		d.compareMembers()
 	}
+}
+
+// changeRails gives both implementations a new list of rails.
+func (d *differential) changeRails() {
+	d.rails = d.someRails()
+	d.setRails(d.rails)
 }
 
 // packet passes one packet to both implementations.

@@ -16,7 +16,6 @@ type generator struct {
 	rng       *rand.Rand
 	now       rules.Time
 	thawed    [8]rules.RegisterState
-	wholeIP   bool // Never truncate the IP header, because the kernel would not run a TC program.
 	last      []byte
 	echoes    uint64 // the number of heartbeat replies accepted so far
 	rail      int    // the rail of the last packet
@@ -279,9 +278,9 @@ func (g *generator) aPacket() []byte {
 		f.Flags, f.Instance = pick(g.rng, rules.FlagPing, rules.FlagPing, rules.FlagPing|f.Flags, f.Flags), pick(g.rng, 0, 0, 0, f.Instance)
 	}
 	frame := wire.AppendFrame(nil, &f, &testKeys)
-	g.rail = (g.rail + 1) % len(hosts)
+	g.nextRail()
 	if taken := g.stats[rules.ReasonEchoTaken]; taken != g.echoes || g.last != nil && g.chance(2) {
-		frame, g.echoes = g.last, taken // Repeat the last frame on the other rail.
+		frame, g.echoes = g.last, taken // Repeat the last frame on the next rail.
 	}
 	g.last = frame
 	if g.chance(4) { // garbage with a valid tag
@@ -311,7 +310,7 @@ func (g *generator) aPacket() []byte {
 		b[g.rng.IntN(over.at()+8)] = byte(g.rng.Uint32())
 	case n < 7:
 		shortest := 14
-		if g.wholeIP {
+		if g.isTC { // The kernel would not run a TC program on a truncated IP header.
 			shortest = max(shortest, over.at()-8)
 		}
 		b = b[:shortest+g.rng.IntN(len(b)-shortest)]
@@ -327,8 +326,29 @@ func (g *generator) aPacket() []byte {
 		b[g.rng.IntN(6)]++
 	case n < 13 && over == overUDP4:
 		b[30+g.rng.IntN(4)]++
+	case n < 15: // a further MAC address of the receiving device
+		clear(b[:6])
 	}
 	return b
+}
+
+// nextRail selects the rail of the next packet. It usually skips the absent ones.
+func (g *generator) nextRail() {
+	for g.rail = (g.rail + 1) % len(hosts); g.rails[g.rail].transports == 0 && g.chance(99); {
+		g.rail = (g.rail + 1) % len(hosts)
+	}
+}
+
+// someRails returns a list of rails that may have gaps anywhere. One position has the receiving device.
+func (g *generator) someRails() (rails [rules.RailsMax]host) {
+	present, receiving := 1+g.rng.IntN(1<<len(rails)-1), g.rng.IntN(len(rails))
+	for i := range rails {
+		if present>>i&1 != 0 {
+			rails[i] = hosts[i]
+			rails[i].device = testDevice + uint32(i^receiving)
+		}
+	}
+	return rails
 }
 
 // padded returns a packet with a padded frame. A test run takes less than a page, so longer packets are cut off, and

@@ -19,7 +19,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// The test host's addresses on two rails, and its two keys.
+// The test host's addresses on each rail, and its two keys. It starts with the first two rails.
 var (
 	hostMAC   = [6]byte{2, 0, 0, 0, 0, 1}
 	hostGroup = [6]byte{7, 0x52, 0x43, 0, 0, 0}
@@ -29,6 +29,10 @@ var (
 		{mac: hostMAC, groupMAC: hostGroup, transports: 7, ip4: hostIP4, ip6: hostIP6},
 		{mac: [6]byte{2, 0, 0, 0, 1, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 1},
 			transports: 7, ip4: [4]byte{10, 1, 2, 4}, ip6: [16]byte{0xfd, 0x52, 15: 4}},
+		{mac: [6]byte{2, 0, 0, 0, 2, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 2},
+			transports: 7, ip4: [4]byte{10, 1, 2, 5}, ip6: [16]byte{0xfd, 0x52, 15: 5}},
+		{mac: [6]byte{2, 0, 0, 0, 3, 1}, groupMAC: [6]byte{7, 0x52, 0x43, 0, 0, 3},
+			transports: 7, ip4: [4]byte{10, 1, 2, 6}, ip6: [16]byte{0xfd, 0x52, 15: 6}},
 	}
 	testKeys = wire.Keys{Slots: [wire.KeySlots][16]byte{{1, 2, 3}, {4, 5, 6, 15: 7}}}
 )
@@ -92,8 +96,8 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 		k.put(hook+"agent", 0, coll.Programs[hook+"serve"])
 		k.put(hook+"progs", 0, coll.Programs[hook+"enter"])
 	}
-	for rail, own := range hosts {
-		k.put("rc_host", rail, plane.BytesOf(&own))
+	k.setRails([rules.RailsMax]host{hosts[0], hosts[1]})
+	for rail := range hosts {
 		for at := range rules.Levels * rules.Slots {
 			if p, ok := testPeer(rail, uint16(at%rules.Slots)); ok {
 				k.put(mapPeer, at*rules.RailsMax+rail, p)
@@ -105,6 +109,13 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 		k.put("rc_key", i, plane.BytesOf(&key{k0: k0, k1: k1, present: 1}))
 	}
 	return k
+}
+
+// setRails replaces the host's rails. A zero entry is an absent rail.
+func (k *testKernel) setRails(rails [rules.RailsMax]host) {
+	for rail := range rails {
+		k.put(mapHost, rail, plane.BytesOf(&rails[rail]))
+	}
 }
 
 func (k *testKernel) mapped(name string) []byte {

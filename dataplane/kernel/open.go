@@ -249,7 +249,8 @@ type host struct {
 	transports uint32
 	ip4        [4]byte
 	ip6        [16]byte
-	ipDevice   uint32
+	device     uint32
+	isIPDevice uint32
 }
 
 const (
@@ -362,11 +363,14 @@ func (k *Plane) putHost(r *railState) error {
 	return nil
 }
 
-// hostOf returns the addresses that the programs accept on a rail, for the transports in use.
+// hostOf returns the addresses that the programs accept on a rail, for the transports in use. An absent rail has none.
 func hostOf(link plane.Link, opt *plane.Options, rail int) host {
-	h := host{mac: link.MAC}
+	if link.Index == 0 {
+		return host{}
+	}
+	h := host{mac: link.MAC, device: uint32(link.Index)}
 	if !link.Layer().Ethernet {
-		h.ipDevice = uint32(link.Index)
+		h.isIPDevice = 1
 	}
 	if opt.Transport == plane.TransportEther {
 		h.transports = transportEther

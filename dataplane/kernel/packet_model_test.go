@@ -107,8 +107,10 @@ type model struct {
 	tallies   [rules.Levels]rules.Tally
 	relays    [rules.Levels]rules.Relays
 	stats     [rules.Reasons]uint64
-	orphaned  uint32    // 1 if the daemon has exited
-	event     testEvent // the event that the last frame caused, or zero
+	rails     [rules.RailsMax]host // the host's rails, of which any may be absent
+	isTC      bool                 // true if the programs run on the TC hook
+	orphaned  uint32               // 1 if the daemon has exited
+	event     testEvent            // the event that the last frame caused, or zero
 }
 
 // parsed is what an entry program finds in a packet.
@@ -170,13 +172,19 @@ func hasValidLength(payload []byte, length int) bool {
 	return len(payload) >= wire.FrameLen && len(frame) == wire.FrameLen
 }
 
+// testDevice is the index of the device on which a test run presents its packet. That device's MAC address is zero.
+const testDevice = 1
+
 // railOf returns the rail that the packet is addressed to, or -1.
-func railOf(b []byte, t carrier) int {
-	return slices.IndexFunc(hosts[:], func(own host) bool {
-		switch mac := bytes.Equal(b[:6], own.mac[:]); t {
-		case overUDP4:
+func (m *model) railOf(b []byte, t carrier) int {
+	isAccepted := m.isTC && [6]byte(b) == [6]byte{} // The kernel has classified the packet as addressed to this host.
+	return slices.IndexFunc(m.rails[:], func(own host) bool {
+		switch mac := [6]byte(b) == own.mac || isAccepted && own.device == testDevice; {
+		case own.transports == 0:
+			return false
+		case t == overUDP4:
 			return mac && bytes.Equal(b[30:34], own.ip4[:])
-		case overUDP6:
+		case t == overUDP6:
 			return mac && bytes.Equal(b[38:54], own.ip6[:])
 		default:
 			return mac || bytes.Equal(b[:6], own.groupMAC[:])
@@ -233,7 +241,7 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 	count := func(why rules.Reason) { m.stats[why]++ }
 	rail := -1
 	if !f.tagged {
-		rail = railOf(b, f.carrier)
+		rail = m.railOf(b, f.carrier)
 	}
 	switch {
 	case f.tagged:

@@ -62,9 +62,18 @@ static __always_inline bool rc_send_to_peer(struct __sk_buff *skb, const struct 
 	return bpf_clone_redirect(skb, peer->ifindex, 0) == 0;
 }
 
+/* rc_has_rail reports whether this host has a rail. Any rail may be absent, including the first. */
+static __always_inline bool rc_has_rail(__u32 rail)
+{
+	const struct rc_host *host = rc_find_host(rail);
+
+	return host && host->transports;
+}
+
 /*
  * rc_send sends a copy of the packet to one slot (at = level * 256 + slot) on one rail, and counts a failure in
- * pace->unsent. If retry is true, the copy goes through the kernel's routing where possible.
+ * pace->unsent. If retry is true, the copy goes through the kernel's routing where possible. It does nothing if this
+ * host lacks the rail.
  *
  * This function and the other noinline functions below are global, so that the verifier checks each only once.
  */
@@ -73,14 +82,10 @@ __attribute__((noinline)) int rc_send(struct __sk_buff *skb, __u32 at, __u32 rai
 	const struct rc_peer *peer = rc_find_peer(at / RC_SLOTS, at % RC_SLOTS, rail);
 	struct rc_pace *pace = rc_pace_at(0);
 
-	if (!pace)
+	if (!pace || !rc_has_rail(rail))
 		return 0;
-	if (!peer || !peer->transport) {
-		if (rail == 0) /* Rails other than 0 are optional. */
-			rc_count(&pace->unsent);
-	} else if (!rc_send_to_peer(skb, peer, at * RC_RAILS + rail, sum, retry, pace)) {
+	if (!peer || !rc_send_to_peer(skb, peer, at * RC_RAILS + rail, sum, retry, pace))
 		rc_count(&pace->unsent);
-	}
 	return 0;
 }
 
@@ -109,6 +114,8 @@ __attribute__((noinline)) int rc_fan_out(struct __sk_buff *skb, __u32 level, __u
 	const struct rc_peer *all = rc_find_peer(level, own, rail);
 	__u32 first;
 
+	if (!rc_has_rail(rail))
+		return 0;
 	if (all && all->transport)
 		return rc_send(skb, level * RC_SLOTS + own, rail, sum, false);
 	if (!t)
@@ -123,24 +130,14 @@ __attribute__((noinline)) int rc_fan_out(struct __sk_buff *skb, __u32 level, __u
 	return 0;
 }
 
-static __always_inline bool rc_has_rail(__u32 rail)
-{
-	const struct rc_host *host = rc_find_host(rail);
-
-	return host && host->transports;
-}
-
 /* rc_fan_out_all_rails sends the frame f, which is in the packet, on every rail. */
 static __always_inline void rc_fan_out_all_rails(struct __sk_buff *skb, __u32 level, struct rc_frame *f)
 {
 	__u32 own = bpf_ntohs(f->h.from), sum = rc_frame_sum(f);
 
 #pragma unroll
-	for (__u32 rail = 0; rail < RC_RAILS; rail++) {
-		if (!rc_has_rail(rail))
-			break;
+	for (__u32 rail = 0; rail < RC_RAILS; rail++)
 		rc_fan_out(skb, level, own, rail, sum);
-	}
 }
 
 /* rc_last_frame returns the frame at the end of the packet, or null if the packet has the wrong length. */
@@ -179,7 +176,7 @@ __attribute__((noinline)) int rc_send_to(struct __sk_buff *skb, __u32 at, __u32 
 	sum = rc_frame_sum(f);
 	if (through)
 		at = (at & ~(RC_SLOTS - 1)) + via;
-	for (__u32 rail = 0; rail < RC_RAILS && rc_has_rail(rail); rail++)
+	for (__u32 rail = 0; rail < RC_RAILS; rail++)
 		rc_send(skb, at, rail, sum, retry && !through);
 	return 0;
 }
