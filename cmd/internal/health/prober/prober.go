@@ -31,10 +31,11 @@ const (
 
 // Options configure a Prober.
 type Options struct {
-	// Options are those of this node's data plane, with their defaults, the current keys, and each rail's current address.
+	// Options are those of this node's data plane, with their defaults, the current keys, and each rail's current
+	// address.
 	plane.Options
-	// Key is the number of the key that signs pings. It must be the key that signs the group's heartbeats, because peers
-	// may lack the other one.
+	// Key is the number of the key that signs pings. It must be the key that signs the group's heartbeats, because
+	// peers may lack the other one.
 	Key uint8
 	// Timeout is how long a reply may take. It is raised to TimeoutMin. A peer with the socket data plane answers only
 	// while its daemon runs, so Timeout must exceed the silence after which the cluster removes a node.
@@ -235,9 +236,6 @@ func (p *Prober) Collect(results []Result) []Result {
 		f := &p.flights[i]
 		if f.socket != nil && !now.Before(f.deadline) {
 			p.finish(f, p.judge(f))
-		}
-		if f.Outcome == Answered {
-			p.rails[f.Rail].confirm(&f.Ping)
 		}
 		if f.socket != nil {
 			waiting = append(waiting, *f)

@@ -140,12 +140,12 @@ func forEachIPVersion(t *testing.T, test func(t *testing.T, transport string, sm
 	}
 }
 
-// TestRepliesConfirmTheNeighbor checks that a reply spares the kernel its own probe, and that a lost ping does not.
-func TestRepliesConfirmTheNeighbor(t *testing.T) {
+// TestRepliesDoNotConfirmTheNeighbor checks that the kernel's own probes remain in force. A reply proves nothing about
+// the peer's IP stack, because the data plane also answers for an address that the peer has lost.
+func TestRepliesDoNotConfirmTheNeighbor(t *testing.T) {
 	forEachIPVersion(t, func(t *testing.T, transport string, smallSize int) {
 		n := newRouted(t, transport, [2]int{jumbo, jumbo})
 		n.start(t, plane.AttachSocket)
-		n.router.Do(t, func() error { return setMTU("port0", 1500) })
 		isConfirmedSince := func(since time.Time) bool {
 			list, err := netlink.NeighList(0, netlink.FAMILY_ALL)
 			must.Do(t, err)
@@ -155,11 +155,8 @@ func TestRepliesConfirmTheNeighbor(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		began := time.Now()
-		if expect(t, n.ping(t, 1, true), 1, Lost, jumbo); isConfirmedSince(began) {
-			t.Error("a lost ping confirmed the router")
-		}
-		if expect(t, n.ping(t, 1, false), 1, Answered, smallSize); !isConfirmedSince(began) {
-			t.Error("a reply did not confirm the router")
+		if expect(t, n.ping(t, 1, false), 1, Answered, smallSize); isConfirmedSince(began) {
+			t.Error("a reply confirmed the router")
 		}
 	})
 }

@@ -218,16 +218,6 @@ func (r *rail) send(s *socket, payload []byte, p *Ping) error {
 	return nil // The device or its queue dropped the frame. That is loss, as it is for a UDP socket, which gets no error.
 }
 
-// confirm reports to the kernel that the next hop toward a peer is reachable, as TCP does for an acknowledgment. It
-// sends nothing. The kernel would otherwise probe each peer's hardware address twice a minute, at times that interrupt
-// jobs on both hosts.
-func (r *rail) confirm(p *Ping) {
-	const probeOnly = 0x10 // MSG_PROBE in linux/socket.h
-	if s, err := r.socketFor(p); err == nil && r.usesUDP {
-		_ = unix.Sendto(s.fd, nil, unix.MSG_CONFIRM|probeOnly, r.sockaddr(p.To.UDP)) // After a failure, the kernel probes.
-	}
-}
-
 func (r *rail) close() {
 	for i, s := range r.sockets {
 		if s != nil {
