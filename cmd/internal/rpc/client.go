@@ -39,6 +39,7 @@ func (s *Sender) do(r request) (*http.Response, error) {
 }
 
 // exchange sends a request on an idle connection. It opens a new connection if there is none, or if that one is broken.
+// An idle connection is also broken if the peer has retired the key with which it was opened.
 func (s *Sender) exchange(r request, deadline time.Time) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
@@ -46,17 +47,28 @@ func (s *Sender) exchange(r request, deadline time.Time) (*http.Response, error)
 	to := r.URL.Host
 	c := s.outbound.begin(to, r.repeatable, time.Now())
 	defer s.outbound.end(to)
-	if c != nil {
-		response, err := s.exchangeOn(c, r, deadline)
-		if err == nil || r.Context().Err() != nil || !time.Now().Before(deadline) {
-			return response, err
-		}
-		s.outbound.closeTo(to) // The other connections to this peer are probably broken too.
-		if r.GetBody != nil {
-			r.Body, _ = r.GetBody() // This cannot fail for a body in memory.
-		}
+	if c == nil {
+		return s.exchangeOnNew(r, deadline)
 	}
-	c, err := s.connect(r.Context(), to, r.why, deadline)
+	response, err := s.exchangeOn(c, r, deadline)
+	isRejected := err == nil && response.StatusCode == http.StatusForbidden
+	if err == nil && !isRejected || r.Context().Err() != nil || !time.Now().Before(deadline) {
+		return response, err
+	}
+	s.outbound.closeTo(to) // The other connections to this peer are probably broken too.
+	if r.GetBody != nil {
+		r.Body, _ = r.GetBody() // This cannot fail for a body in memory.
+	}
+	repeated, err := s.exchangeOnNew(r, deadline)
+	if err != nil && isRejected {
+		return response, nil // The rejection states its reason, whereas a failed handshake does not.
+	}
+	return repeated, err
+}
+
+// exchangeOnNew sends a request on a new connection.
+func (s *Sender) exchangeOnNew(r request, deadline time.Time) (*http.Response, error) {
+	c, err := s.connect(r.Context(), r.URL.Host, r.why, deadline)
 	if err != nil {
 		return nil, err
 	}

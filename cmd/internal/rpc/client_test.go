@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,6 +85,21 @@ func TestRequestIsRepeatedIfPeerClosedIdleConnection(t *testing.T) {
 	r.echo("first", 1)
 	r.server.CloseClientConnections()
 	r.echo("second", 2)
+}
+
+func TestRequestIsRepeatedOnceIfPeerRejectsIdleConnection(t *testing.T) {
+	var rejections atomic.Int32
+	r := newClientRig(t, func(w http.ResponseWriter, _ *http.Request) {
+		if rejections.Add(-1) >= 0 { // Server.authenticated answers in this way after a key has been retired.
+			w.Header().Set("Connection", "close")
+			http.Error(w, "rejected", http.StatusForbidden)
+		}
+	})
+	r.echo("first", 1)
+	rejections.Store(1)
+	r.echo("second", 2)
+	rejections.Store(9)
+	r.expect(r.request(t.Context(), ""), "rejected\n", 3)
 }
 
 func TestUnrepeatableRequestOpensConnection(t *testing.T) {

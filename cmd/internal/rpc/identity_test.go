@@ -66,7 +66,7 @@ func TestRetiredKeyIsShutOut(t *testing.T) {
 	if err := sender.call(t.Context(), addr, &payload{message: m}); err == nil || strings.Contains(err.Error(), "retired") {
 		t.Errorf("RPC on a new connection: %v", err)
 	}
-	awaitRejections(t, server, 2)
+	awaitRejections(t, server, 3) // The sender has repeated the first RPC on a new connection.
 	if len(taken) != 0 {
 		t.Error("the server accepted a message")
 	}
