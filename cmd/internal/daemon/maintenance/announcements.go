@@ -11,16 +11,30 @@ import (
 	"rollcall/view/publish"
 )
 
-// Announcements maps each node to its newest announcement of one kind. An announcement that has ended is kept until its
-// Forget time, because a daemon that missed it could otherwise bring back the one that it replaced. The map is never
-// modified once it is in use.
+// Announcements maps each node to its newest announcement of one kind. An announcement that has ended is kept beyond
+// its Forget time, because a daemon that missed it could otherwise bring back the one that it replaced. The map is
+// never modified once it is in use.
 type Announcements map[string]*rpc.Announcement
 
-// merge returns the announcements of a and list, without those that can be forgotten.
-func (a Announcements) merge(list []rpc.Announcement, now time.Time) (Announcements, error) {
+// clockErrorMax is how far a host's clock may be ahead without any loss of announcements, even if an operator announces
+// something on that host. It exceeds the error of a hardware clock that keeps local time.
+const clockErrorMax = 24 * time.Hour
+
+// horizonOf returns the time up to which announcements can be forgotten. The local clock alone proves nothing, because
+// it may be corrected later. Daemons compare only the time of their last announcement, so a daemon would never fetch a
+// forgotten announcement again.
+func horizonOf(now, lastAnnounced time.Time) time.Time {
+	if lastAnnounced.Before(now) {
+		now = lastAnnounced
+	}
+	return now.Add(-clockErrorMax)
+}
+
+// merge returns the announcements of a and list, without those that can be forgotten at the horizon.
+func (a Announcements) merge(list []rpc.Announcement, horizon time.Time) (Announcements, error) {
 	next := make(Announcements, len(a))
 	for name, entry := range a {
-		if now.Before(entry.Forget) {
+		if horizon.Before(entry.Forget) {
 			next[name] = entry
 		}
 	}
@@ -31,7 +45,7 @@ func (a Announcements) merge(list []rpc.Announcement, now time.Time) (Announceme
 			return nil, fmt.Errorf("read the nodes of an announcement: %w", err)
 		}
 		for _, name := range names {
-			if before := next[name]; now.Before(entry.Forget) && (before == nil || before.At.Before(entry.At)) {
+			if before := next[name]; horizon.Before(entry.Forget) && (before == nil || before.At.Before(entry.At)) {
 				next[name] = entry
 			}
 		}

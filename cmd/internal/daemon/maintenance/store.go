@@ -27,7 +27,8 @@ type Store struct {
 	Fetch   func(ctx context.Context, daemon string) (*rpc.Announcements, error)
 	Push    func(ctx context.Context, daemon string, of rpc.Scope, all *rpc.Announcements) (*publish.VerifyDocument, error)
 
-	syncing atomic.Bool // whether a synchronization with a peer is in progress
+	skew    time.Duration // added to the wall clock; only tests set it
+	syncing atomic.Bool   // whether a synchronization with a peer is in progress
 
 	disk    sync.Mutex // serializes writes, which may be slow
 	mu      sync.Mutex // serializes updates
@@ -42,6 +43,7 @@ type Snapshot struct {
 	Outages       Announcements // of network outages
 	Findings      Announcements // of acknowledged findings, by ID
 	Until         time.Time     // when the next announcement ends; zero if none applies
+	from          time.Time     // the reading of the wall clock for which Until was computed
 }
 
 // New returns an empty set of announcements. It calls changed whenever the set may have changed.
@@ -86,25 +88,27 @@ func (s *Store) Load() {
 func (s *Store) Merge(all *rpc.Announcements) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, previous := time.Now(), s.Snapshot()
-	down, err := previous.Down.merge(all.Down, now)
+	now, previous := s.now(), s.Snapshot()
+	last := previous.LastAnnounced
+	if all.LastAnnounced.After(last) {
+		last = all.LastAnnounced
+	}
+	horizon := horizonOf(now, last)
+	down, err := previous.Down.merge(all.Down, horizon)
 	if err != nil {
 		return err
 	}
-	outages, err := previous.Outages.merge(all.Outages, now)
+	outages, err := previous.Outages.merge(all.Outages, horizon)
 	if err != nil {
 		return err
 	}
-	findings, err := previous.Findings.merge(all.Findings, now)
+	findings, err := previous.Findings.merge(all.Findings, horizon)
 	if err != nil {
 		return err
 	}
 	next := &Snapshot{
-		LastAnnounced: previous.LastAnnounced, Down: down, Outages: outages, Findings: findings,
+		LastAnnounced: last, Down: down, Outages: outages, Findings: findings, from: now,
 		Until: down.nextEnd(now, outages.nextEnd(now, findings.nextEnd(now, time.Time{}))),
-	}
-	if all.LastAnnounced.After(next.LastAnnounced) {
-		next.LastAnnounced = all.LastAnnounced
 	}
 	s.current.Store(next)
 	s.changed(down.active(now), outages.active(now))
@@ -112,9 +116,12 @@ func (s *Store) Merge(all *rpc.Announcements) error {
 	return nil
 }
 
-// Tick expires announcements. It does not block.
+// now reads the wall clock. It omits the monotonic reading, which would hide a step of the clock from comparisons.
+func (s *Store) now() time.Time { return time.Now().Add(s.skew).Round(0) }
+
+// Tick expires announcements, and revives them if the clock has been set back. It does not block.
 func (s *Store) Tick() {
-	if until := s.Snapshot().Until; !until.IsZero() && !time.Now().Before(until) {
+	if current, now := s.Snapshot(), s.now(); now.Before(current.from) || !current.Until.IsZero() && !now.Before(current.Until) {
 		go func() { _ = s.Merge(&rpc.Announcements{}) }()
 	}
 }

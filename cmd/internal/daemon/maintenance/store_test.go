@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/rpc"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -68,11 +69,56 @@ func TestNewestAnnouncementWins(t *testing.T) {
 		}
 	}
 	e, down := newTestStore(t, t.TempDir())
-	if err := e.Merge(say(-2*time.Hour, "cn1", time.Hour, time.Hour)); err != nil || len(*down) != 0 || len(e.All().Down) != 0 {
-		t.Errorf("error %v; an expired announcement was kept: %v", err, e.All())
+	if err := e.Merge(say(-26*time.Hour, "cn1", time.Hour, time.Hour)); err != nil || len(*down) != 0 {
+		t.Errorf("error %v; an expired announcement applies: %v", err, *down)
+	}
+	if err := e.Merge(&rpc.Announcements{LastAnnounced: began}); err != nil || len(e.All().Down) != 0 {
+		t.Errorf("error %v; an expired announcement was kept after the next one: %v", err, e.All())
 	}
 	if err := e.Merge(say(0, "cn[1-", time.Hour, time.Hour)); err == nil {
 		t.Error("an invalid hostlist was accepted")
+	}
+}
+
+func TestClockThatWasAheadLosesNoAnnouncement(t *testing.T) {
+	at := time.Now().Truncate(time.Millisecond)
+	for name, c := range map[string]struct {
+		skew time.Duration
+		last time.Time // the time of the last announcement while the clock is wrong
+	}{
+		"two hours":                        {2 * time.Hour, at},
+		"two years":                        {2 * 365 * 24 * time.Hour, at},
+		"local time, with an announcement": {14 * time.Hour, at.Add(14 * time.Hour)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, reports := t.TempDir(), make(chan []string, 1)
+			e := newStore(dir, zerolog.Nop(), func(down, _ []string) { reports <- down })
+			expect := func(when string, nodes int) {
+				select {
+				case down := <-reports:
+					if len(down) != nodes {
+						t.Fatalf("%s, the store expects %v to be down, want %d nodes", when, down, nodes)
+					}
+				case <-time.After(time.Minute):
+					t.Fatalf("%s, the store reported nothing", when)
+				}
+			}
+			end := at.Add(time.Hour)
+			one := []rpc.Announcement{{Nodes: "cn1", Expected: publish.Expected{At: at, Until: end}, Forget: end}}
+			must.Do(t, e.Merge(&rpc.Announcements{LastAnnounced: at, Down: one, Outages: one, Findings: one}))
+			expect("at first", 1)
+			e.skew = c.skew
+			must.Do(t, e.Merge(&rpc.Announcements{LastAnnounced: c.last}))
+			expect("while the clock is ahead", 0)
+			must.Do(t, e.save())
+			e.skew = 0
+			e.Tick()
+			expect("after the correction", 1)
+			next, _ := newTestStore(t, dir)
+			if all := next.All(); len(all.Down) != 1 || len(all.Outages) != 1 || len(all.Findings) != 1 {
+				t.Errorf("after a restart, the store holds %+v", all)
+			}
+		})
 	}
 }
 
