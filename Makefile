@@ -50,7 +50,7 @@ run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 SEARCHES := Seeds((Of|With|That)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|RandomTCPFaults|Outages
 SWEEPS   := Table|ColdStart|SimulatedLoad|CostsDoNotGrowWithGroups|DaemonsDoNotGrow|LossyLeadersRemoveNoHealthyNode
 SWEEPS   := $(SWEEPS)|FaultsAreNamed|DisturbancesCauseNoFinding|RepeatedMessagesBreakNoGuarantee
-SWEEPS   := $(SWEEPS)|StallDuringVoteLosesNoEpoch|GroupReturnsDespiteSecondFault
+SWEEPS   := $(SWEEPS)|StallDuringVoteLosesNoEpoch|GroupReturnsDespiteSecondFault|AllAbsentAndLateRails
 LONG     := Test($(SEARCHES)|$(SWEEPS))
 
 SIMULATED := control|cmd/internal/health/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)

@@ -191,3 +191,6 @@ func Freeze(device string, vouch time.Duration) error { return fence.Freeze(devi
 
 // Thaw marks the VM on a device as resumed. See fence.Thaw.
 func Thaw(device string) error { return fence.Thaw(device) }
+
+// NativeMTUMax is the greatest MTU, in bytes, at which drivers commonly accept native XDP.
+const NativeMTUMax = kernel.NativeMTUMax

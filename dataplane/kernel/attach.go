@@ -77,25 +77,45 @@ func (k *Plane) attachRail(dir string, r *railState) error {
 	if err != nil {
 		return err
 	}
-	if at := slices.Index(modes, d.Attach); at >= 0 {
-		r.handle.open(dir, r.number, d)
-		if r.handle.check(r.Link.Index) == nil {
-			k.removeDuplicateEntry(dir, r, &d)
-			if r.outdated || r.mayHaveEthernetEntry(dir) {
-				if err := k.replaceEntryProgram(dir, r, &d); err != nil {
-					return err
-				}
-				r.outdated = false
-			}
-			k.reportAttachMode(r, d.Attach)
-			return nil
-		}
-		modes = append([]attachMode{d.Attach}, slices.Delete(modes, at, at+1)...) // Try the previous mode first.
+	if r.kept != modeNone && r.Link.Layer().Ethernet {
+		modes = append(modes, r.kept)
 	}
+	r.handle.open(dir, r.number, d)
+	works, at := d.Attach != modeNone && r.handle.check(r.Link.Index) == nil, slices.Index(modes, d.Attach)
+	switch {
+	case works && at >= 0:
+		return k.keepAttachment(dir, r, &d)
+	case works && r.Link.Layer().Ethernet:
+		return k.changeMode(dir, r, &d, modes)
+	case at >= 0:
+		modes = append([]attachMode{d.Attach}, slices.Delete(modes, at, at+1)...) // Try the previous mode first.
+	case d.Attach != modeNone:
+		if err := detachRail(dir, r.number, &d); err != nil {
+			return err
+		}
+	}
+	return k.attachInFirstMode(dir, r, &d, modes)
+}
+
+// keepAttachment continues with a working attachment, and updates its entry program if necessary.
+func (k *Plane) keepAttachment(dir string, r *railState, d *attachRecord) error {
+	k.removeDuplicateEntry(dir, r, d)
+	if r.outdated || r.mayHaveEthernetEntry(dir) {
+		if err := k.replaceEntryProgram(dir, r, d); err != nil {
+			return err
+		}
+		r.outdated = false
+	}
+	k.reportAttachMode(r, d.Attach)
+	return nil
+}
+
+// attachInFirstMode tries the modes in their order, and records why each one failed.
+func (k *Plane) attachInFirstMode(dir string, r *railState, d *attachRecord, modes []attachMode) error {
 	r.refused = nil
 	var refused []error
 	for _, mode := range modes {
-		err := k.attachInMode(dir, r, &d, mode)
+		err := k.attachInMode(dir, r, d, mode)
 		if err == nil {
 			k.reportAttachMode(r, mode)
 			return nil
@@ -131,14 +151,10 @@ func (k *Plane) checkVethReplies(r *railState) {
 	k.report.Warn("replies of rail "+strconv.Itoa(r.number), lost)
 }
 
-// attachInMode attaches the entry program in one mode, replacing the previous attachment. It writes the record first,
-// so that the next daemon finds anything that a crash leaves attached.
+// attachInMode attaches the entry program in one mode. An entry program on the other hook is detached only afterwards,
+// and stays if the attempt fails. The record always names an attachment that may exist, so that the next daemon finds
+// anything that a crash leaves attached.
 func (k *Plane) attachInMode(dir string, r *railState, d *attachRecord, mode attachMode) error {
-	if d.Attach != mode && d.Attach != modeNone {
-		if err := detachRail(dir, r.number, d); err != nil {
-			return err
-		}
-	}
 	if mode == modeNative && k.opt.Attach == plane.AttachAuto {
 		if err := checkNativeSafe(&r.Link); err != nil {
 			return err
@@ -150,20 +166,25 @@ func (k *Plane) attachInMode(dir string, r *railState, d *attachRecord, mode att
 	if err := k.evict(r); err != nil {
 		return err
 	}
+	if d.Attach != modeNone && d.Attach.hook() != mode.hook() {
+		return k.moveToHook(dir, r, d, mode)
+	}
 	d.Ifindex, d.Attach = uint32(r.Link.Index), mode
 	if err := writeRecord(k.record, r.number, *d); err != nil {
 		return err
 	}
-	var err error
-	if mode == modeTC {
-		err = k.attachTC(dir, r, d)
-	} else {
-		err = k.attachXDP(dir, r, mode)
-	}
+	err := k.attachEntry(dir, r, d, mode)
 	if err != nil {
 		err = errors.Join(err, detachRail(dir, r.number, d))
 	}
 	return errors.Join(err, writeRecord(k.record, r.number, *d))
+}
+
+func (k *Plane) attachEntry(dir string, r *railState, d *attachRecord, mode attachMode) error {
+	if mode == modeTC {
+		return k.attachTC(dir, r, d)
+	}
+	return k.attachXDP(dir, r, mode)
 }
 
 // hook describes an attach point, XDP or TC, by the names of its programs and program arrays.

@@ -32,10 +32,11 @@ func (k *Plane) evict(r *railState) error {
 	if err != nil {
 		return err
 	}
+	isClaimed := k.opt.Claimed && (r.Link.Name == r.firstName || !k.opt.Rails[r.number].Subnet().IsValid())
 	for _, s := range found {
 		switch owner := clusterOf(k.opt.PinDir, s.program); {
 		case owner == k.opt.Cluster, owner == "" && !s.isEntry:
-		case owner != "" && k.opt.Claimed:
+		case owner != "" && isClaimed:
 			if err := Detach(k.opt.PinDir, owner); err != nil {
 				return err
 			}
@@ -43,7 +44,7 @@ func (k *Plane) evict(r *railState) error {
 		case owner != "":
 			return fmt.Errorf("interface %s already has a Rollcall program attached for cluster %s: run `rollcall detach --cluster %s`",
 				r.Link.Name, owner, owner)
-		case !k.opt.Claimed:
+		case !isClaimed:
 			return fmt.Errorf(
 				"interface %s already has a program of another rollcalld attached, %s: stop that daemon, and detach the program with %s",
 				r.Link.Name, programName(uint32(s.program)), s.detachCommand)

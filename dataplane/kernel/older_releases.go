@@ -34,12 +34,15 @@ var firstReleaseFields = plane.Layout{
 }
 
 // removeDuplicateEntry leaves exactly one entry program on a rail, and upgrades a filter to tcx if it can. Release
-// 0.1 does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. Errors are
-// ignored, because the duplicate is harmless.
+// 0.1 does not know tcx, so after a rollback it adds a filter or an XDP link next to the tcx link. A crash during
+// a change of the attach mode also leaves two. Errors are ignored, because the duplicate is harmless.
 func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) {
-	if d.Attach != modeTC {
-		removeLink(filepath.Join(dir, pinOf(pinTCXLink, r.number)))
-	} else if r.handle.link == nil && k.attachTCX(dir, r) != nil {
+	unused := pinTCXLink
+	if d.Attach == modeTC {
+		unused = pinXDPLink
+	}
+	removeLink(filepath.Join(dir, pinOf(unused, r.number)))
+	if d.Attach == modeTC && r.handle.link == nil && k.attachTCX(dir, r) != nil {
 		return
 	}
 	if removeFilter(dir, r.number, d) == nil {

@@ -252,16 +252,24 @@ func removePins(dir string) error {
 // detachRail detaches a rail's entry program in every mode, because there may be two after an upgrade or a rollback.
 // The interface may no longer exist.
 func detachRail(dir string, rail int, d *attachRecord) error {
-	for _, pin := range []string{pinXDPLink, pinTCXLink} {
-		if err := removeLink(filepath.Join(dir, pinOf(pin, rail))); err != nil {
+	for _, h := range []*hook{hookXDP, hookTC} {
+		if err := detachHook(dir, rail, d, h); err != nil {
 			return err
 		}
 	}
-	if err := removeFilter(dir, rail, d); err != nil {
-		return err
-	}
 	d.Attach = modeNone
 	return nil
+}
+
+// detachHook detaches a rail's entry program from one hook, if it is attached there.
+func detachHook(dir string, rail int, d *attachRecord, h *hook) error {
+	if h == hookXDP {
+		return removeLink(filepath.Join(dir, pinOf(pinXDPLink, rail)))
+	}
+	if err := removeLink(filepath.Join(dir, pinOf(pinTCXLink, rail))); err != nil {
+		return err
+	}
+	return removeFilter(dir, rail, d)
 }
 
 // leaveMulticast removes the multicast address of the register's group from a rail's interface.

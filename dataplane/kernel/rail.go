@@ -20,6 +20,10 @@ type railState struct {
 	outdated bool         // true if the entry program may have an old port or EtherType
 	refused  []string     // the better attach modes that failed, with the reasons
 	reattach reattachState
+	kept     attachMode // the mode that stays in use because the change to the configured one did not happen, or modeNone
+	// firstName is the name of the rail's interface when the data plane was opened. Options.Claimed covers no other
+	// interface to which a subnet may lead later.
+	firstName string
 }
 
 // findRails binds each configured rail to its device and address.
@@ -33,7 +37,7 @@ func (k *Plane) findRails() error {
 			return err
 		}
 		k.opt.Rails[number].Address = b.Address
-		k.rails = append(k.rails, &railState{Binding: b, number: number})
+		k.rails = append(k.rails, &railState{Binding: b, number: number, firstName: b.Link.Name})
 		k.report.About.Rails = append(k.report.About.Rails, plane.DescribeRail(&k.opt, number, b.Link))
 	}
 	return nil
@@ -67,7 +71,12 @@ func (k *Plane) checkSameIPVersion() error {
 // bond with a new hardware address, or a new DHCP address. The registers are not affected. Failures become warnings,
 // and are retried.
 func (k *Plane) refreshRails() {
-	k.recheckAt = plane.Follow(k.opt.Rails, func(rail int) *plane.Binding { return &k.rails[rail].Binding }, k.rebind, k.report.Warn)
+	bindingOf := func(rail int) *plane.Binding { return &k.rails[rail].Binding }
+	k.recheckAt = plane.Follow(k.opt.Rails, bindingOf, k.rebind, k.report.Warn)
+	k.report.NoteLosses(bindingOf)
+	if err := k.checkSameIPVersion(); err != nil && k.clock != nil {
+		k.report.Warn("IP versions", fmt.Errorf("%w, so this node would not lead on all rails: restart rollcalld", err))
+	}
 	k.maintainForwarders()
 }
 

@@ -112,8 +112,8 @@ func displacedError(before []string) error {
 // tcxPrograms lists an interface's tcx ingress programs in the order in which they run.
 func tcxPrograms(ifindex int) ([]link.AttachedProgram, error) {
 	found, err := link.QueryPrograms(link.QueryOptions{Target: ifindex, Attach: ebpf.AttachTCXIngress})
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENODEV) {
-		return nil, nil // The kernel is older than 6.6, or the device is gone.
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENODEV) {
+		return nil, nil // The kernel is older than 6.6 and may lack such queries altogether, or the device is gone.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list the interface's tcx programs: %w", err)

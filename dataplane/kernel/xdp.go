@@ -29,13 +29,22 @@ func (k *Plane) attachXDP(dir string, r *railState, mode attachMode) error {
 	case errors.Is(err, unix.EBUSY), errors.Is(err, unix.EEXIST):
 		program, detachCommand := describeXDP(r.Link.Name)
 		return fmt.Errorf("the XDP hook is taken by %s: detach it with %s, or choose attach %q", program, detachCommand, plane.AttachTC)
+	case err != nil && mode == modeNative && r.Link.MTU > NativeMTUMax: // Some drivers report this as EOPNOTSUPP.
+		return fmt.Errorf("driver %s refuses native XDP (%v), perhaps because of the MTU of %d, which dmesg may confirm: choose attach %q",
+			driverOf(&r.Link), err, r.Link.MTU, plane.AttachTC)
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, ebpf.ErrNotSupported):
 		return fmt.Errorf("the device or its driver does not support this XDP mode: %v", err)
+	case err != nil && mode == modeNative:
+		return fmt.Errorf("driver %s refuses native XDP (%w), and dmesg may show why: choose attach %q", driverOf(&r.Link), err, plane.AttachTC)
 	case err != nil:
 		return err
 	}
 	return r.handle.pin(l, pin)
 }
+
+// NativeMTUMax is the greatest MTU, in bytes, at which drivers commonly accept native XDP. Many of them need a packet
+// to fit into one buffer of 3 KiB.
+const NativeMTUMax = 3000
 
 // describeXDP returns the name of an interface's XDP program, and the shell command that detaches it. `ip link` cannot
 // detach a program that a BPF link holds, and finding out whether there is such a link requires CAP_SYS_ADMIN.

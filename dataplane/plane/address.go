@@ -26,17 +26,19 @@ func LocalEndpoints(opt Options) ([]rules.Endpoint, error) {
 			all[i].UDP = netip.AddrPortFrom(b.Address, opt.Port)
 		}
 	}
-	return all, checkRailsDistinct(&opt, all)
+	return all, checkRailsDistinct(&opt, bindings, all)
 }
 
 // checkRailsDistinct returns an error if two rails cannot be distinguished by a frame's destination address.
-func checkRailsDistinct(opt *Options, all []rules.Endpoint) error {
+func checkRailsDistinct(opt *Options, bindings []Binding, all []rules.Endpoint) error {
 	for i := range all {
 		for j := range i {
 			one, other := opt.Rails[j].Interface, opt.Rails[i].Interface
 			switch {
 			case one == other:
 				return fmt.Errorf("interface %s is listed twice: each rail needs its own interface", one)
+			case !bindings[i].IsAbsent() && bindings[i].Link.Index == bindings[j].Link.Index:
+				return sharedInterfaceError(one, other, &bindings[i].Link)
 			case all[i].UDP.IsValid() && all[i].UDP == all[j].UDP:
 				return fmt.Errorf("interfaces %s and %s have the same address %s: each rail needs its own address", one, other, all[i].UDP.Addr())
 			case opt.Transport == TransportEther && all[i].MAC == all[j].MAC && all[i] != rules.Endpoint{}:
@@ -47,6 +49,10 @@ func checkRailsDistinct(opt *Options, all []rules.Endpoint) error {
 		}
 	}
 	return nil
+}
+
+func sharedInterfaceError(one, other string, link *Link) error {
+	return fmt.Errorf("the entries %s and %s of interfaces both select %s: each rail needs its own interface", one, other, link.Name)
 }
 
 // addressRank rates how suitable an address is as this node's address. Higher is better, and the first of equal
@@ -87,9 +93,10 @@ func rankOf(a *netlink.Addr) addressRank {
 // localAddress returns want if it is valid and the interface has it. If want is not valid, it returns the interface's
 // best address, preferring IPv4 to IPv6. While the best address is tentative, the error is a MissingError, because the
 // node would otherwise keep a worse address.
-func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
+func (b *Binding) localAddress(want, home netip.Addr) (netip.Addr, error) {
+	link := &b.Link
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		list, err := listAddresses(link, family)
+		list, err := b.listAddresses(family)
 		if err != nil {
 			return netip.Addr{}, err
 		}
@@ -113,20 +120,26 @@ func localAddress(link Link, want, home netip.Addr) (netip.Addr, error) {
 
 // findAddress returns want, or the best address of the family if want is not valid, together with its rank. The result
 // is invalid if there is no such address. home is the address that peers know this node by, if any.
-func findAddress(link Link, family int, want, home netip.Addr) (best netip.Addr, rank addressRank, err error) {
-	list, err := listAddresses(link, family)
+func (b *Binding) findAddress(family int, want, home netip.Addr) (best netip.Addr, rank addressRank, err error) {
+	list, err := b.listAddresses(family)
 	best, rank = bestAddress(slices.DeleteFunc(list, isTentative), want, home)
 	return best, rank, err
 }
 
-func listAddresses(link Link, family int) ([]netlink.Addr, error) {
+// listAddresses returns the addresses of the device among which the rail may choose.
+func (b *Binding) listAddresses(family int) ([]netlink.Addr, error) {
 	list, err := Dump(func() ([]netlink.Addr, error) {
-		return netlink.AddrList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: link.Index}}, family)
+		return netlink.AddrList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: b.Link.Index}}, family)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read addresses of interface %s: %w", link.Name, err)
+		return nil, fmt.Errorf("read addresses of interface %s: %w", b.Link.Name, err)
 	}
-	return list, nil
+	return slices.DeleteFunc(list, func(a netlink.Addr) bool { return b.subnet.IsValid() && !b.subnet.Contains(ipOf(&a)) }), nil
+}
+
+func ipOf(a *netlink.Addr) netip.Addr {
+	ip, _ := netip.AddrFromSlice(a.IP)
+	return ip.Unmap()
 }
 
 // isTentative reports whether duplicate address detection is running or has failed. No socket can bind to such an
@@ -137,9 +150,7 @@ func isTentative(a netlink.Addr) bool { return a.Flags&unix.IFA_F_TENTATIVE != 0
 func bestAddress(list []netlink.Addr, want, home netip.Addr) (best netip.Addr, bestRank addressRank) {
 	for i := range list {
 		a := &list[i]
-		ip, _ := netip.AddrFromSlice(a.IP)
-		ip = ip.Unmap()
-		rank := rankOf(a)
+		ip, rank := ipOf(a), rankOf(a)
 		if want.IsValid() {
 			// The loopback interface has every address in 127.0.0.0/8.
 			found := want == ip || a.Scope == unix.RT_SCOPE_HOST && a.IPNet.Contains(want.AsSlice())

@@ -83,14 +83,16 @@ type Options struct {
 	ViewSize int
 	Nap      time.Duration // Nap is the maximum time between two calls of Stamp by a healthy daemon.
 	RunsVMs  bool          // RunsVMs is true if the fences of VMs may depend on the kernel's register.
-	// DeviceTimeout is how long Name and Apply wait for the Worker to look up routes or to join a multicast group. After
-	// that time they return, and the work finishes in the background.
+	// DeviceTimeout is how long Name and Apply wait for the Worker to look up routes or to join a multicast group.
+	// After that time they return, and the work finishes in the background.
 	DeviceTimeout time.Duration
 }
 
 // Rail is this node's interface on one of the networks that connect all nodes. Rails with the same index on different
 // nodes must be on the same network. control/rules/rail.go explains their purpose.
 type Rail struct {
+	// Interface is the name of the interface, or a subnet such as 10.1.0.0/16. A subnet selects the interface that has
+	// an address in it, and limits the choice of the address.
 	Interface string
 	// Address must be an address of the interface. The default is its first global address that is not a service
 	// address.

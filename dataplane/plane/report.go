@@ -42,6 +42,10 @@ type OnRail struct {
 	At rules.Endpoint `json:"-"` // the endpoint at which peers currently reach this node
 	// Absent is true while the rail has had no device or no address. Only Interface is set then.
 	Absent bool `json:"absent,omitempty"`
+	// LostAt is when the rail's device or address disappeared, or 0 if both exist or the rail is absent. The data plane
+	// continues to use a lost address, because the address may return.
+	LostAt rules.Time `json:"-"`
+	Layer  LinkLayer  `json:"-"` // the properties of the device's type
 }
 
 // DescribeRail describes a rail on a device before any entry program is attached.
@@ -49,7 +53,7 @@ func DescribeRail(opt *Options, rail int, link Link) OnRail {
 	if link.Index == 0 {
 		return OnRail{Interface: link.Name, Absent: true}
 	}
-	about := OnRail{Interface: link.Name, Address: net.HardwareAddr(link.MAC[:]).String(), Attach: AttachSocket}
+	about := OnRail{Interface: link.Name, Address: net.HardwareAddr(link.MAC[:]).String(), Attach: AttachSocket, Layer: link.Layer()}
 	about.At.MAC = link.MAC
 	if address := opt.Rails[rail].Address.Unmap(); address.IsValid() {
 		about.At.UDP = netip.AddrPortFrom(address, opt.Port)
@@ -97,6 +101,15 @@ func (r *Report) Change(how func(d *Description)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	how(&r.About)
+}
+
+// NoteLosses updates OnRail.LostAt from the bindings of all rails.
+func (r *Report) NoteLosses(bindingOf func(rail int) *Binding) {
+	r.Change(func(d *Description) {
+		for rail := range d.Rails {
+			d.Rails[rail].LostAt = bindingOf(rail).lostAt
+		}
+	})
 }
 
 // Warn sets the warning for a cause, or clears it if err is nil.

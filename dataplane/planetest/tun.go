@@ -29,18 +29,39 @@ func NewTunSwitch(t testing.TB, n int) *TunSwitch {
 	for i := range n {
 		s.hosts = append(s.hosts, NewNamespace(t))
 		s.Enter(t, i)
-		tun := &netlink.Tuntap{
-			LinkAttrs: netlink.LinkAttrs{Name: Interface}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
-		}
-		Need(t, "create a tun device", netlink.LinkAdd(tun))
-		t.Cleanup(func() { tun.Fds[0].Close() })
-		s.ports = append(s.ports, tun.Fds[0])
+		s.ports = append(s.ports, addTunPort(t, s.hosts[i], Interface))
 		must.Do(t, errors.Join(AddAddress(Interface, s.Four(i).String()+"/24"), AddAddress(Interface, s.Six(i).String()+"/64"), LinkUp(Interface)))
 	}
 	for i := range s.ports {
 		go s.forward(i)
 	}
 	return s
+}
+
+// ConnectTuns gives each host a tun device with the given name, which is down and has no address. The address of host i
+// must end in the byte i+1.
+func ConnectTuns(t testing.TB, hosts []*Namespace, name string) {
+	t.Helper()
+	s := &TunSwitch{hosts: hosts}
+	for _, host := range hosts {
+		s.ports = append(s.ports, addTunPort(t, host, name))
+	}
+	for i := range s.ports {
+		go s.forward(i)
+	}
+}
+
+// addTunPort creates a tun device on a host, and returns the file through which its packets pass.
+func addTunPort(t testing.TB, host *Namespace, name string) *os.File {
+	t.Helper()
+	tun := &netlink.Tuntap{
+		LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
+	}
+	var err error
+	host.Do(t, func() error { err = netlink.LinkAdd(tun); return nil })
+	Need(t, "create a tun device", err)
+	t.Cleanup(func() { tun.Fds[0].Close() })
+	return tun.Fds[0]
 }
 
 // Four returns the IPv4 address of a host.
@@ -77,10 +98,9 @@ func (s *TunSwitch) forward(from int) {
 		if packet[0]>>4 == 6 {
 			destination = netip.AddrFrom16([16]byte(packet[24:40]))
 		}
-		for to, port := range s.ports {
-			if _, blocked := s.blocked.Load([2]int{from, to}); !blocked && (destination == s.Four(to) || destination == s.Six(to)) {
-				_, _ = port.Write(packet[:n]) // A switch may lose packets.
-			}
+		to := int(destination.As16()[15]) - 1
+		if _, blocked := s.blocked.Load([2]int{from, to}); !blocked && destination.IsGlobalUnicast() && to >= 0 && to < len(s.ports) {
+			_, _ = s.ports[to].Write(packet[:n]) // A switch may lose packets.
 		}
 	}
 }

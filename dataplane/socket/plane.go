@@ -355,7 +355,9 @@ func (s *Plane) Trouble() error { return cmp.Or(s.sendErrs[:]...) }
 // refreshRails adapts to changed devices and addresses. It is a task of the worker.
 func (s *Plane) refreshRails() {
 	s.watcher.Clear()
-	again := plane.Follow(s.opt.Rails, func(rail int) *plane.Binding { return &s.bindings[rail] }, s.rebind, s.report.Warn)
+	bindingOf := func(rail int) *plane.Binding { return &s.bindings[rail] }
+	again := plane.Follow(s.opt.Rails, bindingOf, s.rebind, s.report.Warn)
+	s.report.NoteLosses(bindingOf)
 	s.worker.StartAt(cmp.Or(again, rules.MaxTime), "links", s.refreshRails)
 }
 

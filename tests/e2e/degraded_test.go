@@ -92,6 +92,11 @@ func startCheckedCluster(t T) *rig {
 		r.rewrite(n, `^check_interval`, fmt.Sprintf("check_paths = [%q]\ncheck_interval", scratch(n)))
 	}
 	r.startAll()
+	for _, n := range r.Nodes() { // A check that has never passed would be pending for a minute instead of failing.
+		r.eventually(n, "all checks have passed", func(d *publish.StatusDocument) bool {
+			return len(d.Checks) > 0 && !slices.ContainsFunc(d.Checks, func(c publish.CheckResult) bool { return c.Result != publish.CheckPassed })
+		})
+	}
 	return r
 }
 

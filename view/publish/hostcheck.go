@@ -12,7 +12,7 @@ type CheckResult struct {
 
 // These are the values of CheckResult.Result.
 const (
-	CheckPending = "pending" // The first run has not ended.
+	CheckPending = "pending" // The first run has not ended, or the check has not passed yet shortly after a boot.
 	CheckPassed  = "passed"
 	CheckFailed  = "failed"  // The check failed, or cannot run.
 	CheckHung    = "hung"    // The check exceeded its time limit.

@@ -52,7 +52,7 @@ follows another cluster of the same name. It is a warning if the node is degrade
 check, if it does not receive the findings, if its configuration lacks a group of the view, if it
 left at the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the
 shared storage for VM disks, if its rollcall-vmd hangs or cannot fence VMs, or if VMs that should
-run here do not. Acknowledged findings do not count.
+run here do not. A pending host check is a warning too. Acknowledged findings do not count.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -221,7 +221,7 @@ func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document
 	}
 	for _, r := range s.Checks {
 		if r.Result == publish.CheckPending {
-			f.add(healthOK, "host check %s has no result yet", r.Name)
+			f.add(healthWarning, "host check %s", describeCheck(r, false))
 		}
 		if r.Fails() && !slices.ContainsFunc(s.Findings, func(g publish.Finding) bool {
 			return g.Check == r.Name && (g.Scope == publish.ScopeNode || g.Acknowledged != nil)

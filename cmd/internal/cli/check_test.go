@@ -76,6 +76,7 @@ func TestCheckWarnsAboutWhatNoFindingNames(t *testing.T) {
 	}{
 		"wide finding":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{wide}}, healthWarning},
 		"acknowledged":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{acknowledged}}, healthOK},
+		"pending check":         {publish.StatusDocument{Checks: []publish.CheckResult{{Name: "/home", Result: publish.CheckPending}}}, healthWarning},
 		"unknown findings":      {publish.StatusDocument{FindingsUnknown: true}, healthWarning},
 		"unknown after a start": {publish.StatusDocument{FindingsUnknown: true, Started: time.Now()}, healthOK},
 	} {

@@ -25,7 +25,6 @@ import (
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/ports"
 	"rollcall/cmd/internal/packaging/version"
-	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
 )
@@ -204,15 +203,7 @@ func checkHost(c *config.Config) []finding {
 	default:
 		found = append(found, okFinding("bpffs", c.PinDir))
 	}
-	own, _ := dataplane.LocalEndpoints(railOptions(c)) // If no rail works, checkPorts reports that.
-	for i, name := range c.Interfaces {
-		f := checkInterface(c, name)
-		if len(own) > 1 && own[i] == (control.Endpoint{}) {
-			f = finding{"interface", verdictNote, name + " is missing or has no address, so the node uses only its other rails",
-				"check its driver and address"}
-		}
-		found = append(found, f)
-	}
+	found = append(found, checkRails(c)...)
 	found = append(found, checkFabric(c)...)
 	return append(found, checkVMHost(c)...)
 }
@@ -399,6 +390,8 @@ func checkInterface(c *config.Config, name string) finding {
 			"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP,
 			`set attach = "tc", which works next to it, or detach it with ` + d.XDPOff,
 		}
+	case c.Attach == dataplane.AttachNative && d.MTU > dataplane.NativeMTUMax && d.Fragile:
+		return finding{"interface", verdictNote, what + `, at which many drivers refuse attach = "native"`, `set attach = "tc"`}
 	case c.Attach == dataplane.AttachNative && d.Fragile:
 		return finding{"interface", verdictNote, what + `, attach = "native" may interrupt all its traffic when the daemon first starts`,
 			`start the daemon before anything uses the network, or set attach = "tc"`}

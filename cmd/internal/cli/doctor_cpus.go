@@ -26,7 +26,7 @@ func checkCPUs(c *config.Config, host cpuset.Host) (found []finding) {
 	if reserved.Empty() {
 		return found
 	}
-	for _, name := range c.Interfaces {
+	for _, name := range c.Devices() {
 		found = append(found, judgeReceivers(name, host.Receivers(name), reserved, online.Minus(reserved)))
 	}
 	return found

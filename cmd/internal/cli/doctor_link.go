@@ -1,12 +1,35 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
+
+// checkRails checks the interface of each rail.
+func checkRails(c *config.Config) (found []finding) {
+	opt := railOptions(c)
+	bindings, _ := plane.BindRails(&opt) // It fails if no rail works or one is unsupported, and the loop reports both.
+	for i, name := range c.Devices() {
+		_, err := opt.Rails[i].Bind(opt.UsesUDP())
+		var missing *dataplane.MissingError
+		switch {
+		case bindings != nil && errors.As(bindings[i].Absence(), &missing):
+			found = append(found, finding{"interface", verdictNote, missing.What + ", so the node uses only its other rails", missing.Remedy})
+		case err != nil && !errors.As(err, &missing):
+			found = append(found, finding{"interface", verdictFail, err.Error(), ""})
+		case err != nil && opt.Rails[i].Subnet().IsValid():
+			found = append(found, finding{"interface", verdictFail, missing.What, missing.Remedy})
+		default:
+			found = append(found, checkInterface(c, name))
+		}
+	}
+	return found
+}
 
 // checkWithoutEthernet reports how frames are answered on an interface that has no Ethernet headers, such as IPoIB.
 // what describes the interface.
@@ -28,7 +51,7 @@ func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) fi
 // checkFabric warns if the node's rails weaken the guarantees of the kernel data plane.
 func checkFabric(c *config.Config) []finding {
 	var devices []*dataplane.Device
-	for _, name := range c.Interfaces {
+	for _, name := range c.Devices() {
 		d, err := dataplane.InspectDevice(name)
 		if err != nil {
 			return nil // checkInterface reports it.

@@ -19,17 +19,10 @@ import (
 
 // railOptions returns the data plane options that say where and how this host sends frames.
 func railOptions(c *config.Config) dataplane.Options {
-	opt := dataplane.Options{
+	return dataplane.Options{
 		Cluster: c.Cluster, Port: c.Port, EtherType: c.EtherType, DSCP: int(c.DSCP), Transport: c.Transport, Routed: len(c.Groups) > 1,
+		Rails: c.Rails(),
 	}
-	for i, name := range c.Interfaces {
-		rail := dataplane.Rail{Interface: name}
-		if i < len(c.Addresses) {
-			rail.Address = c.Addresses[i]
-		}
-		opt.Rails = append(opt.Rails, rail)
-	}
-	return opt
 }
 
 // checkNetwork checks the subnets of the rails and the names of the contacts.
@@ -40,7 +33,7 @@ func (a *app) checkNetwork(ctx context.Context, c *config.Config) (found []findi
 		return nil // other checks report a missing interface or address
 	}
 	listens := []netip.Addr{c.RPC.Addr()}
-	for i, name := range c.Interfaces {
+	for i, name := range c.Devices() {
 		if !c.RPC.Addr().IsValid() {
 			listens = append(listens, own[i].UDP.Addr())
 		}

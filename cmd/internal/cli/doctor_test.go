@@ -156,13 +156,19 @@ func TestDoctorInterface(t *testing.T) {
 	runtime.LockOSThread() // The thread is never unlocked, so it and its namespace end with the test.
 	_, err := netns.New()
 	must.Need(t, "needs root, to make a network namespace", err)
-	for name, mode := range map[string]netlink.TuntapMode{"foreign0": netlink.TUNTAP_MODE_TUN, "nic0": netlink.TUNTAP_MODE_TAP} {
+	for name, mode := range map[string]netlink.TuntapMode{
+		"foreign0": netlink.TUNTAP_MODE_TUN, "nic0": netlink.TUNTAP_MODE_TAP, "jumbo0": netlink.TUNTAP_MODE_TAP,
+	} {
 		l := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
 		if err := netlink.LinkAdd(l); err != nil {
 			t.Skip("this kernel has no tun devices: ", err)
 		}
 		defer l.Fds[0].Close()
 		must.Do(t, netlink.LinkSetUp(l))
+		if name == "jumbo0" {
+			address := &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(10, 88, 0, 1), Mask: net.CIDRMask(24, 32)}}
+			must.Do(t, errors.Join(netlink.LinkSetMTU(l, 9000), netlink.AddrAdd(l, address)))
+		}
 	}
 	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}))
 	for _, c := range []struct{ name, attach, transport, verdict, message string }{
@@ -173,9 +179,12 @@ func TestDoctorInterface(t *testing.T) {
 		{"foreign0", dataplane.AttachAuto, dataplane.TransportEther, verdictFail, `transport = "udp"`},
 		{"nic0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, ""},
 		{"nic0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "interrupt all its traffic"},
+		{"jumbo0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "MTU 9000, at which many drivers refuse"},
+		{"10.88.0.0/16", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "jumbo0: tun"},
+		{"10.89.0.0/16", dataplane.AttachAuto, dataplane.TransportUDP, verdictFail, "no interface has an address in 10.89.0.0/16"},
 		{"docker0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "other hosts have a separate one"},
 	} {
-		f := checkInterface(&config.Config{Attach: c.attach, Transport: c.transport}, c.name)
+		f := checkRails(&config.Config{Attach: c.attach, Transport: c.transport, Interfaces: []string{c.name}})[0]
 		if f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.message) {
 			t.Errorf("%s, attach %s, transport %s: %+v", c.name, c.attach, c.transport, f)
 		}

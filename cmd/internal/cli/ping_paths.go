@@ -121,7 +121,7 @@ func (a *app) pingPath(ctx context.Context, rail *dataplane.Rail, peer string, e
 	case !ether:
 		return path, nil
 	}
-	link, err := dataplane.FindLink(rail.Interface)
+	link, err := rail.FindLink()
 	if err != nil {
 		return path, err
 	}

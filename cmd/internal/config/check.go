@@ -86,20 +86,13 @@ func (p *problems) atLeast(key string, d, least time.Duration) {
 func (p *problems) checkDataPlane(c *Config) {
 	switch {
 	case len(c.Interfaces) == 0:
-		p.atKey("interfaces", `missing; name the network interface for heartbeats, for example interfaces = ["eth0"]`)
+		p.atKey("interfaces", `missing; name the network interface or the subnet for heartbeats, for example interfaces = ["eth0"]`)
 	case len(c.Interfaces) > control.RailsMax:
 		p.atKey("interfaces", "%d interfaces; at most %d are allowed", len(c.Interfaces), control.RailsMax)
 	case len(c.Addresses) > 0 && len(c.Addresses) != len(c.Interfaces):
 		p.atKey("address", "%d addresses for %d interfaces; give one for each, separated by commas, or none", len(c.Addresses), len(c.Interfaces))
 	}
-	for i, name := range c.Interfaces {
-		if slices.Contains(c.Interfaces[:i], name) {
-			p.atKey("interfaces", "%.80s is listed twice; each rail needs its own interface", name)
-		}
-		if err := validInterface(name); err != nil {
-			p.atKey("interfaces", "%v", err)
-		}
-	}
+	p.checkInterfaces(c)
 	if c.Pacer == dataplane.PacerKernel && c.Attach == dataplane.AttachSocket {
 		p.atKey("pacer", "attach %q loads no BPF program, so the kernel cannot send heartbeats; set pacer to %q", c.Attach, dataplane.PacerAuto)
 	}

@@ -56,7 +56,7 @@ type Config struct {
 	File       string // File is the path from which the configuration was read.
 	Cluster    string
 	Node       string
-	Interfaces []string // Interfaces holds one name for each rail, at most control.RailsMax.
+	Interfaces []string // Interfaces holds a name or a subnet for each rail, at most control.RailsMax. See Devices.
 	Profile    string   // Profile is safe, fast or extreme, or custom if interval or rounds is set.
 	Interval   time.Duration
 	Rounds     int

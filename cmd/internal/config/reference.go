@@ -94,12 +94,13 @@ var Keys = []Key{{
 		nodes share, because a host that is named like another node rejects the file.`},
 }, {
 	Name:  "interfaces",
-	Usage: "comma-separated `LIST` of network interfaces, one for each rail",
+	Usage: "comma-separated `LIST` of network interfaces or subnets, one for each rail",
 	field: listField(func(c *Config) *[]string { return &c.Interfaces }),
-	doc: KeyDoc{Default: Required, Limits: "1 to 4 names", Text: `The network interfaces that carry heartbeats, in the
+	doc: KeyDoc{Default: Required, Limits: "1 to 4 names or subnets", Text: `The network interfaces that carry heartbeats, in the
 		same order on every node. Each one is a rail, which is a separate network that connects all nodes. Every heartbeat
 		is sent on every rail and one reply is enough, so the failure of one rail removes no node. Each rail adds to the
-		load on the leaders.`},
+		load on the leaders. A subnet such as 10.1.0.0/16 selects the interface that has an address in it, so one file fits
+		hosts whose interfaces have different names. Subnets must not overlap.`},
 }, {
 	Name:    "profile",
 	Usage:   "timing `PROFILE`: safe, fast or extreme (a heartbeat every 100ms, 10ms or 1ms)",

@@ -28,7 +28,6 @@ type addressTracker struct {
 	log        zerolog.Logger
 	loop       *loop
 	host       interface{ Move(control.Peer) }
-	plane      interface{ Describe() dataplane.Description }
 	listeners  *rpcListeners
 	sender     *rpc.Sender
 	warning    *snapshot.Notice
@@ -41,8 +40,13 @@ type addressTracker struct {
 
 func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *addressTracker {
 	m := &addressTracker{
-		cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, plane: d.plane, sender: d.sender, listeners: listeners,
-		warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self, absent: len(d.absentRails()),
+		cfg: d.plan.cfg, log: d.log, loop: d.loop, host: host, sender: d.sender, listeners: listeners,
+		warning: &d.warnings.addresses, leave: &d.warnings.leave, known: d.plan.control.Self,
+	}
+	for _, r := range d.plane.Describe().Rails {
+		if r.Absent {
+			m.absent++
+		}
 	}
 	r := d.state.Register()
 	if self := joinedAs(d.plan.control.Held[0], &r); self != nil { // The node joined under a previous daemon.
@@ -53,8 +57,7 @@ func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *
 }
 
 // check compares the data plane's current addresses with the ones that peers know. The loop calls it before a step.
-func (t *addressTracker) check() error {
-	description := t.plane.Describe()
+func (t *addressTracker) check(description *dataplane.Description) error {
 	own := t.known
 	own.Rails = make([]control.Endpoint, len(description.Rails))
 	var changed, added []string
@@ -262,15 +265,9 @@ func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
 			}
 		}
 	}
-	list := make([]dataplane.Rail, len(cfg.Interfaces))
-	for i, name := range cfg.Interfaces {
-		list[i].Interface = name
-		if i < len(known) {
-			list[i].Known = known[i].UDP.Addr()
-		}
-		if i < len(cfg.Addresses) {
-			list[i].Address = cfg.Addresses[i]
-		}
+	list := cfg.Rails()
+	for i := range min(len(list), len(known)) {
+		list[i].Known = known[i].UDP.Addr()
 	}
 	return list
 }

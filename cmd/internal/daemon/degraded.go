@@ -22,7 +22,7 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 		State: d.state, Transport: d.sender, Clock: d.clock, Log: d.log,
 		Plane:        func() dataplane.Options { return d.withCurrentValues(options) },
 		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
-		AbsentRails:  d.absentRails,
+		Rails:        func() []dataplane.OnRail { return d.plane.Describe().Rails },
 		Accepted:     func() uint64 { return d.server.Connections() },
 		IsUnreached:  func() bool { return d.warnings.inboundFailure(d.plan.cfg.GracePeriod) != "" },
 		IsAnnounced:  d.isAnnounced,
@@ -34,23 +34,13 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 	}), nil
 }
 
-// withCurrentValues returns the data plane's options with the keys and addresses that it uses now.
+// withCurrentValues returns the data plane's options with the keys, interfaces and addresses that it uses now.
 func (d *daemon) withCurrentValues(o dataplane.Options) dataplane.Options {
 	o.Keys, o.Rails = d.frameKeys.Load(), slices.Clone(o.Rails)
 	for i, rail := range d.plane.Describe().Rails {
-		o.Rails[i].Address = rail.At.UDP.Addr()
+		o.Rails[i].Interface, o.Rails[i].Address = rail.Interface, rail.At.UDP.Addr()
 	}
 	return o
-}
-
-// absentRails returns the configured interfaces that have been missing, or without an address, since the start.
-func (d *daemon) absentRails() (names []string) {
-	for _, rail := range d.plane.Describe().Rails {
-		if rail.Absent {
-			names = append(names, rail.Interface)
-		}
-	}
-	return names
 }
 
 // setFrameKeys replaces the keys of the data plane and of the probes.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
@@ -112,7 +113,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 			l.close()
 		}
 	}()
-	for _, name := range p.cfg.Interfaces {
+	for _, name := range config.Devices(p.options.Rails) {
 		c, isAlone, err := lockInterface(name, listSockets)
 		if err != nil {
 			return nil, err

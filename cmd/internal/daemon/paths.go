@@ -33,14 +33,9 @@ type pathWarmer struct {
 	roster [control.Places]uint64 // the roster versions when they were sent
 }
 
-// newPathWarmer returns nil if none of the interfaces depends on a subnet manager.
-func newPathWarmer(interfaces []string, l *loop, plane dataplane.Plane) *pathWarmer {
-	for _, name := range interfaces {
-		if link, err := dataplane.FindLink(name); err == nil && link.Layer().SubnetManager {
-			return &pathWarmer{probes: l.electionProbes, send: plane.Send}
-		}
-	}
-	return nil
+// needsWarmPaths reports whether a rail depends on a subnet manager.
+func needsWarmPaths(rails []dataplane.OnRail) bool {
+	return slices.ContainsFunc(rails, func(r dataplane.OnRail) bool { return r.Layer.SubnetManager })
 }
 
 // warm sends the probes if warmInterval may end before the next call, or if the leader, the members or their addresses

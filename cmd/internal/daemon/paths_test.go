@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 func TestPathWarmerProbesPeriodicallyAndAfterChanges(t *testing.T) {
@@ -36,18 +38,12 @@ func TestPathWarmerProbesPeriodicallyAndAfterChanges(t *testing.T) {
 	}
 }
 
-func TestPathWarmerIsOffWithoutInfiniBand(t *testing.T) {
-	if w := newPathWarmer([]string{"lo"}, nil, nil); w != nil {
-		t.Error("a daemon on the loopback device sends probes")
+func TestOnlyInfiniBandNeedsWarmPaths(t *testing.T) {
+	rails := []dataplane.OnRail{{Absent: true}, {Layer: plane.LinkLayer{Ethernet: true}}}
+	if needsWarmPaths(rails) {
+		t.Error("a node without InfiniBand would send probes")
 	}
-}
-
-// A node that leaves under its previous identity gets a new state machine, and the probes must come from that one.
-func TestElectionProbesComeFromTheCurrentHost(t *testing.T) {
-	l := newLoop(&fakeNode{}, &fakeNode{}, &fakeNode{})
-	probes := l.electionProbes
-	l.host = &fakeNode{out: control.HostOutput{Frames: make([]control.Outgoing, 1)}}
-	if got := len(probes()); got != 1 {
-		t.Errorf("got %d probes, want the 1 of the new state machine", got)
+	if rails[0] = (dataplane.OnRail{Layer: plane.LinkLayer{SubnetManager: true}}); !needsWarmPaths(rails) {
+		t.Error("a node whose InfiniBand rail has appeared would send no probes")
 	}
 }

@@ -146,13 +146,14 @@ func (d *daemon) buildLoop(listeners *rpcListeners) {
 		d.loop.reportDelay = multiGroupReportDelay
 	}
 	d.addresses = newAddressTracker(d, host, listeners)
-	d.loop.beforeStep = d.addresses.check
-	if paths := newPathWarmer(p.cfg.Interfaces, d.loop, d.plane); paths != nil {
-		d.loop.maxSleep = min(d.loop.maxSleep, warmCheck)
-		d.loop.beforeStep = func() error {
+	paths := &pathWarmer{probes: d.loop.electionProbes, send: d.plane.Send}
+	d.loop.beforeStep = func() error {
+		description := d.plane.Describe()
+		if needsWarmPaths(description.Rails) { // An InfiniBand rail may appear at any time.
+			d.loop.maxSleep = min(d.loop.maxSleep, warmCheck)
 			paths.warm(d.plane.Now(), &d.loop.registers)
-			return d.addresses.check()
 		}
+		return d.addresses.check(&description)
 	}
 }
 

@@ -54,12 +54,12 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	out.emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
 	out.emit(virtualGauge, boolValue(m.Config.IsVirtualCluster()))
 	out.emit(warnings, float64(len(h.Warnings)))
-	for _, r := range m.rails(about.Rails) {
+	for i, r := range m.rails(about.Rails) {
 		out.emit(railInfo, 1, r.Interface, r.Attach)
 		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
 			r.LostTo = nil
 		}
-		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool { return m.isRailLossAcknowledged(r.Interface, member) })
+		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool { return m.isRailLossAcknowledged(m.Config.Interfaces[i], member) })
 		out.emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)

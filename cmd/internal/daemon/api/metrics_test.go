@@ -58,6 +58,7 @@ func scrape(t *testing.T, s *Source) string {
 func busyLeader(t *testing.T) *Source {
 	t.Helper()
 	s := vmHostSource(t)
+	s.Config.Interfaces = []string{"hsn0", "eth1"}
 	s.Daemon.(*fakeDaemon).health.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
 	}}

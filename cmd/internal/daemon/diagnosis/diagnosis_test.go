@@ -19,6 +19,7 @@ import (
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
+	"rollcall/dataplane"
 	"rollcall/tests/must"
 	"rollcall/view"
 )
@@ -418,4 +419,36 @@ func TestMissingInterfaceIsNotPinged(t *testing.T) {
 	if got := withoutMissingRails(slices.Clone(pings), []degraded.Finding{missing}, []string{"ib0", "eth0"}); !slices.Equal(got, pings[1:]) {
 		t.Errorf("the pings are %+v", got)
 	}
+}
+
+func TestMissingRailBecomesAFaultAfterTheGracePeriod(t *testing.T) {
+	const grace = time.Hour
+	for name, c := range map[string]struct {
+		rail               dataplane.OnRail
+		running            time.Duration
+		isFault, isPending bool
+	}{
+		"present":              {rail: dataplane.OnRail{Interface: "eth1"}, running: 2 * grace},
+		"absent at the start":  {rail: dataplane.OnRail{Absent: true}, isPending: true},
+		"absent for long":      {rail: dataplane.OnRail{Absent: true}, running: grace, isFault: true},
+		"lost its address now": {rail: dataplane.OnRail{LostAt: dataplane.Now()}, running: 2 * grace, isPending: true},
+	} {
+		s := newRailService(grace, c.rail)
+		if faults, pending := s.railFaults(s.started.Add(c.running)); (len(faults) == 1) != c.isFault || pending != c.isPending {
+			t.Errorf("%s: the faults are %+v, and pending is %v", name, faults, pending)
+		}
+	}
+	s := newRailService(0, dataplane.OnRail{Interface: "eth1", Address: "10.2.0.4:7746", LostAt: dataplane.Now()})
+	want := degraded.HostFault{Code: "no_interface", Check: "10.2.0.0/16", Detail: "it was eth1 with the address 10.2.0.4:7746"}
+	if faults, _ := s.railFaults(s.started); len(faults) != 1 || faults[0] != want {
+		t.Errorf("a lost address causes the faults %+v", faults)
+	}
+}
+
+// newRailService returns a service whose second rail is selected by a subnet.
+func newRailService(grace time.Duration, second dataplane.OnRail) *Service {
+	return &Service{started: time.Now(), Options: Options{
+		State: &snapshot.State{Config: &config.Config{Interfaces: []string{"ib0", "10.2.0.0/16"}, GracePeriod: grace}},
+		Rails: func() []dataplane.OnRail { return []dataplane.OnRail{{Interface: "ib0"}, second} },
+	}}
 }

@@ -9,19 +9,33 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/hostcheck"
+	"rollcall/dataplane"
 	"rollcall/view/publish"
 )
 
-// hostFaults returns the failed checks and the absent rails, and whether some results are still pending. A rail may
-// appear up to a grace period after the daemon has started.
-func (s *Service) hostFaults(now time.Time) (faults []degraded.HostFault, pending bool) {
-	for _, name := range s.AbsentRails() {
-		if pending = now.Sub(s.started) < s.State.Config.GracePeriod; !pending {
-			faults = append(faults, degraded.HostFault{
-				Code: degraded.Code(publish.CodeNoInterface), Check: name, Detail: "the node uses only its other rails",
-			})
+// railFaults returns the rails that have lacked their interface or address for the grace period, and whether that
+// period is still running for any rail. A fault names the rail's entry in the configuration, which is the same on all
+// nodes.
+func (s *Service) railFaults(now time.Time) (faults []degraded.HostFault, pending bool) {
+	for i, r := range s.Rails() {
+		missingFor, detail := now.Sub(s.started), "the node uses only its other rails"
+		if r.LostAt != 0 {
+			missingFor, detail = dataplane.Now().Since(r.LostAt), "it was "+r.Interface+" with the address "+r.Address
+		} else if !r.Absent {
+			continue
 		}
+		if missingFor < s.State.Config.GracePeriod {
+			pending = true
+			continue
+		}
+		faults = append(faults, degraded.HostFault{Code: degraded.Code(publish.CodeNoInterface), Check: railName(s.State.Config, i), Detail: detail})
 	}
+	return faults, pending
+}
+
+// hostFaults returns the failed checks and the missing rails, and whether some results are still pending.
+func (s *Service) hostFaults(now time.Time) (faults []degraded.HostFault, pending bool) {
+	faults, pending = s.railFaults(now)
 	results := s.checked.Load()
 	if results == nil {
 		return faults, pending || s.State.Config.HostCheck == config.On

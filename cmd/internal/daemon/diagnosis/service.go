@@ -47,8 +47,8 @@ type Options struct {
 
 	// Plane returns the data plane's options with the current keys and addresses.
 	Plane func() dataplane.Options
-	// AbsentRails returns the configured interfaces that this node has not been able to use since the daemon started.
-	AbsentRails func() []string
+	// Rails describes the current state of each rail.
+	Rails func() []dataplane.OnRail
 	// Accepted returns the number of TCP connections that the daemon has accepted.
 	Accepted func() uint64
 	// IsUnreached reports whether a peer has been answering for the grace period that it cannot connect back.
@@ -87,6 +87,7 @@ type Service struct {
 
 	// The remaining fields belong to the goroutine of Run.
 	started    time.Time
+	isResumed  bool // isResumed is true if the node was a member when the daemon started, so the host has not just booted.
 	machine    *degraded.Machine
 	membership membership
 	pinger     *pinger
@@ -106,9 +107,10 @@ func New(o Options) *Service {
 	s.membership = membership{state: o.State, isAnnounced: o.IsAnnounced}
 	s.pinger = newPinger(o.State, s.directory, o.Plane)
 	s.courier = &courier{transport: o.Transport, find: s.directory.find, log: o.Log}
+	s.isResumed = register.State == control.RegisterMember
 	settings := degraded.Config{
 		Self: cfg.Node, Grace: cfg.GracePeriod, ReplyTimeout: replyTimeout(cfg), Seed: rand.Uint64(),
-		Resumed: register.State == control.RegisterMember, CheckPeriod: cfg.CheckInterval + cfg.CheckTimeout,
+		Resumed: s.isResumed, CheckPeriod: cfg.CheckInterval + cfg.CheckTimeout,
 	}
 	if cfg.Probes == config.On {
 		settings.Rails = len(cfg.Interfaces)
@@ -159,6 +161,9 @@ func (s *Service) Run(ctx context.Context) {
 	if cfg := s.State.Config; cfg.HostCheck == config.On {
 		options := hostcheck.OptionsOf(cfg)
 		options.LockFile, options.Align = cfg.Socket+".checks", s.Clock.Align
+		if !s.isResumed {
+			options.Grace = hostcheck.BootGrace
+		}
 		hostCheck.Go(func() { s.checker.Run(ctx, options) })
 	}
 	timer := quiet.NewTimer(0)

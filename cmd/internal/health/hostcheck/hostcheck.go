@@ -52,12 +52,23 @@ const (
 	readsPerStart = 4
 )
 
+// BootGrace is how long the site's checks may take to pass for the first time after a boot, because file systems and
+// drivers often come after the daemon. It must stay below the default of the Slurm service's resume_delay. Otherwise a
+// reboot would end the drain of a node whose fault remains.
+const BootGrace = time.Minute
+
+// bootRetryPause is the pause between the runs of a check that is pending because of Options.Grace.
+const bootRetryPause = 2 * time.Second
+
 // Options configures the site's checks. The checks Disk and Start need no configuration.
 type Options struct {
 	Programs string        // Programs is a program, a directory of programs, or empty.
 	Paths    []string      // Paths lists at most config.CheckPathsMax files or directories.
 	Interval time.Duration // Interval is the pause between two runs of a check. Zero means config.DefaultCheckInterval.
 	Timeout  time.Duration // Timeout is the time limit of one run. Zero means config.DefaultCheckTimeout.
+	// Grace is the time from the start of Run in which a site's check that has never passed is pending instead of
+	// failed.
+	Grace time.Duration
 	// LockFile is a file through which a worker waits for the hung worker of a previous daemon, instead of hanging as
 	// well. It must not be on a disk. If it is empty, workers do not wait.
 	LockFile string
@@ -95,6 +106,8 @@ type Checker struct {
 
 	mu      sync.Mutex
 	results map[check]publish.CheckResult
+	// proven holds the checks that have passed. It is nil outside Options.Grace.
+	proven map[check]bool
 }
 
 // New returns a Checker. Whenever the results change in more than their times, it calls report with all of them. The
@@ -114,9 +127,25 @@ func (c *Checker) sorted() (list []publish.CheckResult) {
 	for _, k := range slices.SortedFunc(maps.Keys(c.results), func(a, b check) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	}) {
-		list = append(list, c.results[k])
+		r := c.results[k]
+		if r.Fails() && c.isExcused(k) {
+			r.Result = publish.CheckPending
+		}
+		list = append(list, r)
 	}
 	return list
+}
+
+// isExcused reports whether a failure of the check counts as pending. The caller must hold c.mu.
+func (c *Checker) isExcused(k check) bool {
+	return c.proven != nil && !c.proven[k] && (k.Kind == Path || k.Kind == Program)
+}
+
+// isRetryDue reports whether the check is pending although it has run.
+func (c *Checker) isRetryDue(k check) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.results[k].Fails() && c.isExcused(k)
 }
 
 // IsComplete reports whether every check has a result.
@@ -150,6 +179,10 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 	programs := siteChecks{Checker: c, options: o, kind: Program, stops: map[string]func(){}}
 	defer paths.running.Wait()
 	defer programs.running.Wait()
+	if o.Grace > 0 {
+		c.update(func() { c.proven = map[check]bool{} })
+		defer time.AfterFunc(o.Grace, func() { c.update(func() { c.proven = nil }) }).Stop()
+	}
 	c.update(func() {
 		c.expect(diskCheck)
 		c.expect(startCheck)
@@ -233,9 +266,13 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 		w := &worker{lockFile: s.options.LockFile}
 		defer w.close()
 		// The first pause is random, so that nodes that start together do not load a file server together.
-		for pause := rand.N(s.options.Interval); ctx.Err() == nil; pause = s.options.Interval {
-			s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout)
+		for pause := rand.N(s.options.Interval); ctx.Err() == nil; {
+			if s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout); s.isRetryDue(k) {
+				sleep(ctx, min(bootRetryPause, s.options.Interval))
+				continue
+			}
 			sleep(ctx, max(s.options.Align(pause), pause/2)) // A slow check must not run without pauses.
+			pause = s.options.Interval
 		}
 	})
 	return func() { cancel(); <-ended }
@@ -245,7 +282,7 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 // late is repeated as well, so that its failure ends with the stall instead of an interval later.
 func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Duration) (r reply, passed bool) {
 	hung := false
-	record := func(result, message string) { c.update(func() { c.results[q.check] = q.result(result, message) }) }
+	record := func(result, message string) { c.record(q.check, result, message) }
 	onHang := func(output string) {
 		hung = true
 		record(publish.CheckHung, strings.TrimSuffix("did not finish within "+timeout.String()+"; last output: "+output, "; last output: "))
@@ -268,6 +305,15 @@ func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Du
 	return r, false
 }
 
+// record stores the result of a check.
+func (c *Checker) record(k check, result, message string) {
+	c.update(func() {
+		if c.results[k] = k.result(result, message); result == publish.CheckPassed && c.proven != nil {
+			c.proven[k] = true
+		}
+	})
+}
+
 // result returns a result of the check at the current time.
 func (k check) result(result, message string) publish.CheckResult {
 	return publish.CheckResult{Name: printable(k.label()), Result: result, At: time.Now(), Message: printable(message)}
@@ -280,14 +326,17 @@ func (c *Checker) expect(k check) {
 	}
 }
 
-// update calls change, which may modify c.results, and reports the results if they differ.
+// update calls change, which may modify c.results and c.proven, and reports the results if they differ.
 func (c *Checker) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := maps.Clone(c.results)
+	before := c.sorted()
 	change()
-	if !maps.EqualFunc(before, c.results, func(a, b publish.CheckResult) bool { return a.Result == b.Result && a.Message == b.Message }) {
-		c.report(c.sorted())
+	isSame := func(a, b publish.CheckResult) bool {
+		return a.Name == b.Name && a.Result == b.Result && a.Message == b.Message
+	}
+	if after := c.sorted(); !slices.EqualFunc(before, after, isSame) {
+		c.report(after)
 	}
 }
 

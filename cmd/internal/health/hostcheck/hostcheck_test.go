@@ -484,3 +484,56 @@ func TestUnknownCheckFails(t *testing.T) {
 		t.Error("a check that did not run has passed")
 	}
 }
+
+// resultOf returns the last result of the check with the given name.
+func (s *site) resultOf(name string) publish.CheckResult {
+	results := s.checker.Results()
+	if i := slices.IndexFunc(results, func(r publish.CheckResult) bool { return r.Name == name }); i >= 0 {
+		return results[i]
+	}
+	return publish.CheckResult{}
+}
+
+// awaitExcuse waits until a check has failed and is still pending.
+func (s *site) awaitExcuse(name string) {
+	s.Helper()
+	s.until(name+" to be pending", func() bool { r := s.resultOf(name); return r.Result == publish.CheckPending && r.Message != "" })
+}
+
+func TestLateMountIsPendingAndNeverFails(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Paths, s.Grace, s.Interval = []string{s.path("mounted")}, time.Hour, 1000*time.Hour // Only a retry can pass.
+	s.start()
+	s.awaitExcuse(s.Paths[0])
+	if IsComplete(s.checker.Results()) {
+		t.Error("the results are complete although a check has never passed")
+	}
+	must.Do(t, os.WriteFile(s.Paths[0], nil, 0o600))
+	s.until("the check to pass", func() bool { return s.resultOf(s.Paths[0]).Result == publish.CheckPassed })
+	if h := s.history(); len(h) > 0 {
+		t.Errorf("reports: %+v", h)
+	}
+}
+
+func TestCheckThatHasPassedFailsWithinTheGrace(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Grace = time.Hour
+	once, never := s.program("once", "[ ! -e flag ] && touch flag"), s.program("never", "exit 1")
+	s.start()
+	s.awaitExcuse(never)
+	s.expect(failure{once, false, "exit status 1"})
+}
+
+func TestPendingChecksFailWhenTheGraceEnds(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Paths, s.Grace, s.Interval = []string{s.path("mounted")}, 3*time.Second, 1000*time.Hour
+	began := time.Now()
+	s.start()
+	s.expect(failure{s.Paths[0], false, "open " + s.Paths[0] + ": no such file or directory"})
+	if took := time.Since(began); took < s.Grace {
+		t.Errorf("the check failed after %v, within its grace of %v", took, s.Grace)
+	}
+}

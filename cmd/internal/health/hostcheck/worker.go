@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
-	"runtime/debug"
 	"sync"
 	"syscall"
 
@@ -19,10 +18,6 @@ import (
 
 // workerName is the argv[0] with which the daemon or systemd starts the daemon's executable as a worker.
 const workerName = "rollcalld-check"
-
-// workerMemory is the size, in bytes, at which a worker collects garbage. Periodic collections would cost more CPU time
-// than the checks.
-const workerMemory = 12 << 20
 
 // canBecomeWorker is true if this executable calls BecomeWorker. Any other executable would start its own work again in
 // place of a worker, and would so multiply without end.
@@ -36,8 +31,6 @@ func BecomeWorker() {
 	}
 	_ = schedule.BecomeOrdinary() // The checks are valid even if this fails.
 	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-	debug.SetGCPercent(-1)
-	debug.SetMemoryLimit(workerMemory)
 	// A blocking read would keep the runtime's monitor thread polling.
 	_ = syscall.SetNonblock(syscall.Stdin, true)
 	(&server{}).serve(os.NewFile(uintptr(syscall.Stdin), "daemon"))

@@ -56,7 +56,7 @@ func addressesOf(c *config.Config) (all []netip.Addr) {
 	if len(c.Addresses) > 0 {
 		return append(all, c.Addresses...)
 	}
-	for _, name := range c.Interfaces {
+	for _, name := range c.Devices() {
 		link, err := net.InterfaceByName(name)
 		if err != nil {
 			continue // other checks report a missing interface

@@ -53,7 +53,7 @@ func openUDP(opt plane.Options, rail int) (*socket, error) {
 }
 
 func openEther(opt plane.Options, rail int) (*socket, error) {
-	link, err := plane.FindLink(opt.Rails[rail].Interface)
+	link, err := opt.Rails[rail].FindLink()
 	if err != nil {
 		return nil, err
 	}

@@ -30,6 +30,7 @@ const (
 // use.
 type Guard struct {
 	config           *config.Config
+	devices          []string // the interfaces of the rails when the daemon started
 	host             cpuset.Host
 	release, version string // the kernel's, as uname reports them
 	raise            func([]thread) error
@@ -55,7 +56,7 @@ func NewGuard(c *config.Config, record string) *Guard {
 	var kernel unix.Utsname
 	_ = unix.Uname(&kernel) // This fails only for a bad pointer.
 	g := &Guard{
-		config: c, host: cpuset.Local, raise: func(low []thread) error { return raise(record, low) },
+		config: c, devices: c.Devices(), host: cpuset.Local, raise: func(low []thread) error { return raise(record, low) },
 		release: unix.ByteSliceToString(kernel.Release[:]), version: unix.ByteSliceToString(kernel.Version[:]),
 	}
 	g.permanent = g.findPermanent()
@@ -69,7 +70,7 @@ func (g *Guard) findPermanent() (risks []Risk) {
 		risks = append(risks, Risk{silences + "with PREEMPT_RT, packets wait for the irq/* threads, which have priority 50",
 			"give jobs a lower priority, or give the interface's threads a higher one"})
 	}
-	for _, name := range g.config.Interfaces {
+	for _, name := range g.devices {
 		threaded, err := fs.ReadFile(g.host.Root, "sys/class/net/"+name+"/threaded")
 		if err != nil || strings.TrimSpace(string(threaded)) == "0" {
 			continue
@@ -124,7 +125,7 @@ func (g *Guard) Check(now time.Time) []Risk {
 func (g *Guard) refresh() error {
 	receiving := g.host.Online()
 	if g.config.Ksoftirqd != config.KsoftirqdRaise {
-		receiving = receiving.Minus(g.host.NeverReceiving(g.config.CPUs, cpuset.Affinity(), g.config.Interfaces))
+		receiving = receiving.Minus(g.host.NeverReceiving(g.config.CPUs, cpuset.Affinity(), g.devices))
 	}
 	if receiving == g.receiving && g.threads != nil {
 		for i, t := range g.threads {

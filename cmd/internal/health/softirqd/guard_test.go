@@ -55,7 +55,7 @@ func newFake(mode string) (*Guard, fakeHost) {
 		return nil
 	}
 	c := &config.Config{Ksoftirqd: mode, Interfaces: []string{"eth0"}}
-	return &Guard{config: c, host: cpuset.Host{Root: h}, release: "5.14.0", raise: raise}, h
+	return &Guard{config: c, devices: c.Interfaces, host: cpuset.Host{Root: h}, release: "5.14.0", raise: raise}, h
 }
 
 // expect fails the test unless there is one risk for each text, which contains it.
