@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"runtime"
 	"sync"
 	"syscall"
 
@@ -60,7 +61,13 @@ func (s *server) serve(daemon io.ReadWriter) {
 			ctx, cancel := context.WithCancel(context.Background())
 			kill = cancel
 			onKill := func(output string) { _ = out.Encode(reply{PID: os.Getpid(), Output: output}) }
-			go func() { _ = out.Encode(s.run(ctx, q, onKill)) }()
+			go func() {
+				_ = out.Encode(s.run(ctx, q, onKill))
+				// The runtime would let 4 MB of garbage accumulate. Disk is frequent, and shares its worker with Start.
+				if q.Kind != Disk {
+					runtime.GC()
+				}
+			}()
 		}
 	}
 }
