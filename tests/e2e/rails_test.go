@@ -155,3 +155,45 @@ func testNodesJoinWithoutARail(t T) {
 		t.Errorf("the incarnations were %v, then %v, and on the first rail alone %v", before, both, after)
 	}
 }
+
+// TestOneFileFitsHostsThatDiffer runs a cluster whose nodes select their rails by subnet, although the founder has
+// other names for its interfaces. The last three nodes are normally off. One of them never starts, one leaves, and one
+// first loses an address and then crashes.
+func TestOneFileFitsHostsThatDiffer(t *testing.T) { retryOnStall(testOneFileFitsHostsThatDiffer)(t) }
+
+func testOneFileFitsHostsThatDiffer(t T) {
+	t.Parallel()
+	r := build(t, cluster.Options{
+		Nodes: 6, Rails: 2, Attach: "tc", Interval: 2 * defaultInterval, Extra: "grace_period = \"2s\"\nnormally_off = \"n[04-06]\"",
+	})
+	for _, n := range r.Nodes() {
+		r.rewrite(n, `^interfaces.*\naddress.*`, `interfaces = ["10.77.0.0/16", "10.78.0.0/16"]`)
+	}
+	r.ip("n01", "link", "set", "eth1", "down")
+	r.ip("n01", "link", "set", "eth1", "name", "eno2", "up")
+	running, head := r.without("n06"), r.named("n01")
+	r.must(r.Start(running...))
+	r.agreed(running...)
+	if rails := r.status("n01").Rails; rails[0].Interface != "eth0" || rails[1].Interface != "eno2" || rails[1].Attach != "tc" {
+		t.Errorf("the founder has the rails %+v", rails)
+	}
+	r.must(r.Leave(r.waitContext(), "n05"))
+	running = r.without("n05", "n06")
+	r.agreed(running...)
+
+	r.ip("n04", "address", "flush", "dev", "eth1")
+	r.awaitFindings("node n04 no_interface", running...)
+	if check := r.watch.State("n01").View.Findings[0].Check; check != "10.78.0.0/16" {
+		t.Errorf("the finding names the rail %q", check)
+	}
+	if out, code := r.rollcall(head, "check", "--critical", "0"); strings.Contains(out, "nodes missing") || code > 1 {
+		t.Errorf("while two nodes are off, rollcall check exits with %d: %s", code, out)
+	}
+	fault, err := r.Crash("n04")
+	r.must(err)
+	_, err = r.watch.Removed(r.waitContext(), fault, []string{"n04"}, running[:3])
+	r.must(err)
+	if out, code := r.rollcall(head, "check", "--critical", "0"); !strings.Contains(out, "1 of 4 nodes missing: n04") || code != 2 {
+		t.Errorf("after a crash, rollcall check exits with %d: %s", code, out)
+	}
+}

@@ -74,6 +74,10 @@ type Member struct {
 	// Degraded is the oldest finding that blames this node, or nil. It is set only for a member of the view, and does
 	// not affect State.
 	Degraded *Finding `json:"degraded,omitempty"`
+
+	// Off is true if the configuration declares the node as normally off, and the node is absent or has left. It is
+	// false for such a node after a crash.
+	Off bool `json:"off,omitempty"`
 }
 
 // NewDocument builds the Document for v. The function state returns the state of each member. If it is nil, all members

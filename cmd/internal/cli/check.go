@@ -115,9 +115,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	if err != nil {
 		return healthCritical, err.Error(), ""
 	}
-	if s.Virtual {
-		d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.State == view.Absent })
-	}
+	d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Off || s.Virtual && m.State == view.Absent })
 	var f checkResult
 	missing := missingNodes(d)
 	if d.Valid && s.Role != "left" {

@@ -35,6 +35,18 @@ func TestCheckIgnoresUncreatedVMs(t *testing.T) {
 	}
 }
 
+func TestCheckIgnoresNodesThatAreOff(t *testing.T) {
+	f := start(t)
+	f.set(func(d *publish.Document) {
+		d.Members = append(d.Members, publish.Member{Name: "cloud1", State: view.Absent, Off: true},
+			publish.Member{Name: "cloud2", State: view.Left, Off: true}, publish.Member{Name: "cn005", State: view.Absent})
+	})
+	r := invoke(t.Context(), f.socket, "check", "--warning", "0")
+	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: 2 of 5 nodes missing: cn[004-005];") {
+		t.Error(r)
+	}
+}
+
 // TestCheckWarnsOfFailedVMs checks that a host warns about VMs that should run on it but do not.
 func TestCheckWarnsOfFailedVMs(t *testing.T) {
 	f := start(t)
@@ -67,6 +79,7 @@ func FuzzLimit(f *testing.F) {
 
 func TestCheckWarnsAboutWhatNoFindingNames(t *testing.T) {
 	failed := []publish.CheckResult{{Name: "/gpu", Result: publish.CheckFailed, Message: "7 of 8"}}
+	pending := []publish.CheckResult{{Name: "/home", Result: publish.CheckPending}}
 	wide := publish.Finding{Scope: publish.ScopeGroup, Check: "/gpu"}
 	acknowledged := wide
 	acknowledged.Acknowledged = &publish.Expected{}
@@ -76,7 +89,7 @@ func TestCheckWarnsAboutWhatNoFindingNames(t *testing.T) {
 	}{
 		"wide finding":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{wide}}, healthWarning},
 		"acknowledged":          {publish.StatusDocument{Checks: failed, Findings: []publish.Finding{acknowledged}}, healthOK},
-		"pending check":         {publish.StatusDocument{Checks: []publish.CheckResult{{Name: "/home", Result: publish.CheckPending}}}, healthWarning},
+		"pending check":         {publish.StatusDocument{Checks: pending}, healthWarning},
 		"unknown findings":      {publish.StatusDocument{FindingsUnknown: true}, healthWarning},
 		"unknown after a start": {publish.StatusDocument{FindingsUnknown: true, Started: time.Now()}, healthOK},
 	} {

@@ -51,7 +51,7 @@ func (c *Config) withoutSpelling() Config {
 	effect := *c
 	effect.written, effect.host, effect.named = nil, "", false
 	effect.founders, effect.prefer, effect.avoid, effect.Virtual.hosts = "", "", "", ""
-	effect.contacts, effect.rpc = nil, ""
+	effect.contacts, effect.rpc, effect.normallyOff = nil, "", ""
 	effect.Groups = slices.Clone(c.Groups)
 	for i := range effect.Groups {
 		effect.Groups[i].nodes = ""

@@ -34,6 +34,7 @@ func (p *problems) check(c *Config) {
 	p.checkRootLoad(c)
 	p.checkFounders(c, inventory)
 	p.checkLeaders(c)
+	p.checkNormallyOff(c)
 	p.checkRPC(c)
 	p.checkVirtual(c)
 }
@@ -252,6 +253,14 @@ func (p *problems) checkLeaders(c *Config) {
 		if preferred[name] {
 			p.atKey("avoid", "%s is also in prefer; remove it from one of the two", name)
 		}
+	}
+}
+
+// checkNormallyOff expands normally_off.
+func (p *problems) checkNormallyOff(c *Config) {
+	c.NormallyOff = map[string]bool{}
+	for _, name := range p.expandKnownNodes("normally_off", c.normallyOff) {
+		c.NormallyOff[name] = true
 	}
 }
 

@@ -3,6 +3,7 @@ package config
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -40,6 +41,7 @@ func (c *Config) Shared() map[string]string {
 		"group": sorted(groups), "founders": hostlist.Fold(c.Founders), "prefer": hostlist.Fold(c.Prefer), "avoid": hostlist.Fold(c.Avoid),
 		"interfaces": len(c.Interfaces), "transport": c.transport, "rpc": c.RPC.Port(), "contacts": sorted(c.contacts),
 		"check_paths": sorted(c.CheckPaths), "virtual.hosts": hostlist.Fold(c.Virtual.Hosts),
+		"normally_off": hostlist.Fold(slices.Collect(maps.Keys(c.NormallyOff))),
 	} {
 		shared[key] = fmt.Sprint(value)
 	}

@@ -53,28 +53,29 @@ const (
 // Config is the configuration of one node. All durations are whole microseconds. reference.go describes each key in
 // full.
 type Config struct {
-	File       string // File is the path from which the configuration was read.
-	Cluster    string
-	Node       string
-	Interfaces []string // Interfaces holds a name or a subnet for each rail, at most control.RailsMax. See Devices.
-	Profile    string   // Profile is safe, fast or extreme, or custom if interval or rounds is set.
-	Interval   time.Duration
-	Rounds     int
-	Attach     string
-	Pacer      string // Pacer is auto, kernel or thread.
-	Transport  string // Transport applies to this node's group. Higher levels always use UDP.
-	KeyFile    string
-	Founders   []string // Founders holds node names in the order of the file.
-	Prefer     []string // Prefer names the nodes that should lead.
-	Avoid      []string // Avoid names the nodes that should lead only if no other node can.
-	Contacts   []string // Contacts holds HOST:PORT addresses. It is never empty.
-	RPC        netip.AddrPort
-	Socket     string
-	HTTP       string // HTTP is the [ADDRESS]:PORT of the read-only server, or empty to disable it.
-	StateDir   string
-	PinDir     string
-	AgentGrace time.Duration
-	OnStale    string // OnStale is report or remove.
+	File        string // File is the path from which the configuration was read.
+	Cluster     string
+	Node        string
+	Interfaces  []string // Interfaces holds a name or a subnet for each rail, at most control.RailsMax. See Devices.
+	Profile     string   // Profile is safe, fast or extreme, or custom if interval or rounds is set.
+	Interval    time.Duration
+	Rounds      int
+	Attach      string
+	Pacer       string // Pacer is auto, kernel or thread.
+	Transport   string // Transport applies to this node's group. Higher levels always use UDP.
+	KeyFile     string
+	Founders    []string        // Founders holds node names in the order of the file.
+	Prefer      []string        // Prefer names the nodes that should lead.
+	Avoid       []string        // Avoid names the nodes that should lead only if no other node can.
+	NormallyOff map[string]bool // NormallyOff holds the nodes whose absence is no fault.
+	Contacts    []string        // Contacts holds HOST:PORT addresses. It is never empty.
+	RPC         netip.AddrPort
+	Socket      string
+	HTTP        string // HTTP is the [ADDRESS]:PORT of the read-only server, or empty to disable it.
+	StateDir    string
+	PinDir      string
+	AgentGrace  time.Duration
+	OnStale     string // OnStale is report or remove.
 	// Quarantine is the number of removals within ten minutes that quarantines a node. 0 disables quarantine.
 	Quarantine  int
 	FoundWait   time.Duration
@@ -102,6 +103,7 @@ type Config struct {
 	named                   bool   // named is true if the file or a flag sets the node's name.
 	transport               string // transport is the cluster-wide default transport.
 	founders, prefer, avoid string // These are the unexpanded hostlists.
+	normallyOff             string // normallyOff is an unexpanded hostlist too.
 	contacts                []string
 	rpc                     string
 	written                 map[string]string // written holds the text of each key that is set, for Changed.

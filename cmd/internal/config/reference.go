@@ -187,6 +187,12 @@ var Keys = []Key{{
 	doc: KeyDoc{Type: "hostlist", Default: "none", Text: `The nodes that should lead only if no other node can, for example
 		because their jobs are sensitive to jitter. A node cannot be in both prefer and avoid.`},
 }, {
+	Name:  "normally_off",
+	Usage: "`NODESET` of the nodes that raise no alert while they are absent or have left",
+	field: stringField(func(c *Config) *string { return &c.normallyOff }),
+	doc: KeyDoc{Type: "hostlist", Default: "none", Text: `The nodes that run only on demand, as in a cloud or with power
+		saving. They do not count as missing while they are absent or have left gracefully. Their crashes are still reported.`},
+}, {
 	Name:  "contacts",
 	Usage: "comma-separated `HOST:PORT` addresses to contact first (default: the founders)",
 	field: listField(func(c *Config) *[]string { return &c.contacts }),

@@ -43,6 +43,46 @@ tests:
               summary: "cn002:7747 does not answer Prometheus"
               description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
+  - name: of seven nodes, four are normally off; one of those runs and crashes, and another has left
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="cloud001:7747"}', values: '1x10 0x20'}
+      - {series: 'up{job="rollcall",instance="cloud002:7747"}', values: '0x30'}
+      - {series: 'up{job="rollcall",instance="cloud003:7747"}', values: '0x30'}
+      - {series: 'rollcall_virtual{cluster="tofu",job="rollcall",instance="head"}', values: '0x30'}
+      - {series: 'rollcall_nodes{cluster="tofu",job="rollcall",instance="head"}', values: '7x30'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head",group="g",state="absent"}', values: '2x30'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head",group="g",state="left"}', values: '1x30'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head",group="g",state="gone"}', values: '0x10 1x20'}
+      - {series: 'rollcall_off{cluster="tofu",job="rollcall",instance="head",group="g",node="cloud002",state="left"}', values: '1x30'}
+      - {series: 'rollcall_off{cluster="tofu",job="rollcall",instance="head",group="g",node="cloud003",state="absent"}', values: '1x30'}
+      - {series: 'rollcall_off{cluster="tofu",job="rollcall",instance="head",group="g",node="cloud004",state="absent"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RollcallNodesGone}
+      - {eval_time: 10m, alertname: RollcallManyNodesMissing}
+      - {eval_time: 10m, alertname: RollcallDaemonUnreachable}
+      - eval_time: 20m
+        alertname: RollcallNodesGone
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: tofu, group: g}
+            exp_annotations:
+              summary: "tofu: 1 missing in g"
+              description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
+      - eval_time: 20m
+        alertname: RollcallManyNodesMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: tofu}
+            exp_annotations:
+              summary: "tofu: 25% of the nodes are not in the view"
+              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+      - eval_time: 20m
+        alertname: RollcallDaemonUnreachable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rollcall, instance: "cloud001:7747"}
+            exp_annotations:
+              summary: "cloud001:7747 does not answer Prometheus"
+              description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+
   - name: a node is cut off, and another is behind
     interval: 1m
     input_series:

@@ -155,6 +155,9 @@ func (m metrics) group(out sink, g *config.Group) {
 		if member.State != view.Alive {
 			out.emit(memberState, 1, member.Name, member.State.String())
 		}
+		if member.Off {
+			out.emit(offGauge, 1, name, member.Name, member.State.String())
+		}
 		if member.Expected != nil || member.Outage != nil {
 			out.emit(expectedDown, 1, name, member.Name, member.State.String())
 		}
@@ -254,6 +257,8 @@ var (
 	expectedDown = gauge("expected_down",
 		"1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.",
 		"group", "node", "state")
+	offGauge = gauge("off",
+		"1 for each node in normally_off that is absent or has left. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
 	findingsGauge = gauge("findings", "Number of unacknowledged findings in the cluster. It is missing while the daemon does not know them.")

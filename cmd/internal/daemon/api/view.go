@@ -57,6 +57,10 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 		m.Since = o.Host.Since(m.Name, m.State, joinedAt)
 	}
 	s.markAnnounced(&d)
+	for i := range d.Members {
+		m := &d.Members[i]
+		m.Off = (m.State == view.Absent || m.State == view.Left) && s.Config.NormallyOff[m.Name]
+	}
 	known := s.KnownFindings()
 	d.SetFindings(known.List)
 	d.FindingsOmitted = known.Omitted

@@ -7,12 +7,21 @@ groups:
     rules:
       # The nodes that should be in the view but are not. Virtual clusters are excluded, because they reserve more names
       # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes are not counted
-      # if the daemon is too old to export rollcall_virtual.
+      # if the daemon is too old to export rollcall_virtual. Absent nodes that are normally off are subtracted.
       - record: rollcall:missing_nodes
         expr: |
           sum by (cluster, exported_cluster, group) (
             rollcall_members{state=~"gone|quarantined|probation"} unless on (job, instance) rollcall_virtual == 1
               or rollcall_members{state="absent"} and on (job, instance) rollcall_virtual == 0
+              or -rollcall_off{state="absent"}
+          )
+
+      # The configured nodes, except for those that are off as intended.
+      - record: rollcall:wanted_nodes
+        expr: |
+          max by (cluster, exported_cluster) (rollcall_nodes) - (
+            count by (cluster, exported_cluster) (max by (cluster, exported_cluster, node, exported_node) (rollcall_off))
+              or 0 * max by (cluster, exported_cluster) (rollcall_nodes)
           )
 
       - alert: RollcallNodesGone
@@ -26,7 +35,7 @@ groups:
       # If no node has a valid view, all nodes count as missing.
       - alert: RollcallManyNodesMissing
         expr: |
-          sum by (cluster, exported_cluster) (rollcall:missing_nodes) / max by (cluster, exported_cluster) (rollcall_nodes) > 0.1
+          sum by (cluster, exported_cluster) (rollcall:missing_nodes) / rollcall:wanted_nodes > 0.1
             or 1 + (max by (cluster, exported_cluster) (rollcall_view_members * rollcall_view_valid unless rollcall_left == 1) == 0)
         for: 1m
         labels: {severity: critical}
@@ -104,10 +113,11 @@ groups:
           description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."
 
       # A planned reboot causes two views, and also two changes in the count of left or planned nodes, which cancel out.
+      # So does the first start of a node, such as one that is normally off.
       - alert: RollcallUnsteady
         expr: |
           max by (cluster, exported_cluster) (changes(rollcall_view_epoch[1h]))
-            - (sum by (cluster, exported_cluster) (changes(rollcall_members{state=~"left|planned"}[1h])) or 0 * max by (cluster, exported_cluster) (rollcall_view_epoch)) > 60
+            - (sum by (cluster, exported_cluster) (changes(rollcall_members{state=~"left|planned|absent"}[1h])) or 0 * max by (cluster, exported_cluster) (rollcall_view_epoch)) > 60
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} new views within an hour"
@@ -170,7 +180,7 @@ groups:
         expr: |
           up{job="rollcall"} == 0 unless on (job, instance) (
             label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*")
-              and on (node) label_replace(rollcall_expected_down or rollcall_member_state{state="left"}, "node", "$1", "exported_node", "(.+)")
+              and on (node) label_replace(rollcall_expected_down or rollcall_off or rollcall_member_state{state="left"}, "node", "$1", "exported_node", "(.+)")
           )
         for: 5m
         labels: {severity: warning}
