@@ -18,6 +18,7 @@ RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
 TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+PYTHON_SOURCES := rollcall setup.py $(abspath $(wildcard docs/*.py tests/python/*.py tests/e2e/testdata/*.py))
 
 # list prints the targets of the first $1 sections.
 list = awk -F ':.*\#\# ' '/^\#\#\# / { if (++n > $1) exit; print (n > 1 ? "\n" : "") substr($$0, 5) } \
@@ -91,7 +92,7 @@ layer-%:
 	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
 .PHONY: lint
-lint: vet ## check format, go.mod, vet and staticcheck
+lint: vet lint-python ## check format, go.mod, vet, staticcheck, flake8 and mypy
 	@unformatted=$$(gofmt -l .); \
 	if [[ -n $$unformatted ]]; then printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; fi
 	go mod tidy -diff
@@ -116,7 +117,7 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
-PARTS += test-vm-differential test-fabrics test-job-scripts test-applications long-soak
+PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python long-soak
 
 .PHONY: test-release
 test-release: ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
@@ -183,6 +184,12 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 vet: ## run go vet
 	go vet ./...
 	cd tests/memberlist && go vet ./...
+
+# Debian's interpreter runs the tools, because another python3 may come first in PATH.
+.PHONY: lint-python
+lint-python: python-tools ## run flake8 and mypy on the Python module, its tests and its example (installs both)
+	cd view/python && /usr/bin/python3 -m flake8 $(PYTHON_SOURCES)
+	cd view/python && /usr/bin/python3 -m mypy $(PYTHON_SOURCES)
 
 .PHONY: check-generate
 check-generate: bpf-tools ## check that the committed BPF objects match their source
@@ -298,7 +305,11 @@ test-job-scripts: bpffs site-tools ## run many job scripts with and without roll
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
 	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu \
-		go test -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun' -args -applications
+		go test -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun|TestTraining' -args -applications
+
+.PHONY: test-python
+test-python: python-tools bin/conda/python3.6 bin/conda/python3.13 ## test and install the Python module with Python 3.6 and 3.13 (needs micromamba)
+	for prefix in $(filter bin/%,$^); do ROLLCALL_PYTHON=$(CURDIR)/$$prefix/bin/python go test -count=1 ./tests/python; done
 
 ### More benchmarks
 
@@ -370,6 +381,7 @@ bpffs-if-root:
 bpf-needs         := clang:clang llvm-strip:llvm /usr/include/bpf/bpf_helpers.h:libbpf-dev
 model-needs       := spin:spin gcc:gcc /usr/include/stdio.h:libc6-dev
 bench-needs       := corosync:corosync unshare:util-linux
+python-needs      := /usr/bin/flake8:flake8 /usr/bin/mypy:mypy /usr/bin/pip3:python3-pip
 application-needs := gmx_mpi:gromacs lmp:lammps
 mpi-needs         := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
 qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2
@@ -381,7 +393,7 @@ site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon v
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model bench application mpi vm site)
+TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)
@@ -401,9 +413,10 @@ $(TOOL_SETS): %-tools:
 	fi; \
 	apt-get update -qq --error-on=any && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$${missing[@]}" >/dev/null
 
-# Debian 12 has neither Open MPI 5 nor PyTorch 2, so they come from conda-forge.
+# Debian 12 lacks Open MPI 5, PyTorch 2 and these versions of Python, so they come from conda-forge.
 bin/conda/openmpi:     PACKAGE := openmpi=5.0
 bin/conda/pytorch-cpu: PACKAGE := pytorch-cpu=2
+bin/conda/python3.%:   PACKAGE = python=$(@F:python%=%) pip setuptools wheel
 bin/conda/%:
 	@command -v micromamba >/dev/null || { echo 'this target needs micromamba, which installs $(PACKAGE) into $@'; exit 1; }
 	micromamba create --yes --quiet --prefix $(CURDIR)/$@ --override-channels --channel conda-forge $(PACKAGE) || { rm -rf $@; exit 1; }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"rollcall/tests/must"
-	"rollcall/view"
 )
 
 // manualProgram writes the manual's program in the given language to a file, and returns the file's path.
@@ -69,26 +68,4 @@ func TestManualInC(t *testing.T) {
 	h.grantLease(1, 41, time.Hour)
 	h.WakeWatchers()
 	expect("n2 is gone")
-}
-
-func TestManualInPython(t *testing.T) {
-	_, err := exec.LookPath("python3")
-	must.Need(t, "needs python3", err)
-	socket := filepath.Join(t.TempDir(), "rollcall.sock")
-	f := &fakeSource{doc: sample(1)}
-	stop := serve(t, f, socket)
-	expect := runManualProgram(t, socket, "python3", "-I", manualProgram(t, "python"), "cn001", "cn002")
-	expect("epoch 1 is valid")
-	stop()
-
-	f = &fakeSource{doc: sample(2)}
-	f.doc.Valid, f.doc.Members[1] = false, Member{Name: "cn002", State: view.Left}
-	defer serve(t, f, socket)()
-	expect("epoch 2 is invalid")
-	f.mu.Lock()
-	f.doc.Valid = true
-	f.mu.Unlock()
-	f.Raise()
-	expect("epoch 2 is valid")
-	expect("cn002 is out, with the state left")
 }

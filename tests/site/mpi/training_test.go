@@ -1,0 +1,110 @@
+package mpi
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/must"
+)
+
+// trainingDriver runs the manual's example unchanged, but pauses between steps while the file "hold" exists. It imports
+// the example, so the test can also stop a rank at a chosen moment: with the file "stall.NODE", that rank does not join
+// its next group.
+const trainingDriver = `
+import os, socket, sys, time
+import example
+
+def before(function, action):
+    return lambda *args: (action(), function(*args))[1]
+
+def stall():
+    while os.path.exists("stall." + socket.gethostname()):
+        print("stalling", flush=True)
+        time.sleep(1)
+
+example.Trainer.train_step = before(example.Trainer.train_step, lambda: os.path.exists("hold") and time.sleep(0.2))
+example.form_group = before(example.form_group, stall)
+example.main(int(sys.argv[1]), sys.argv[2:])
+`
+
+// trainingSteps is large enough that a job cannot finish within the tests' timeouts while it is held.
+const trainingSteps = 1500
+
+// TestTrainingSurvivesTwoCrashes runs the manual's example on five nodes. The first of them hosts the store. The
+// survivors must continue in the same processes, and compute the same model as one undisturbed process.
+func TestTrainingSurvivesTwoCrashes(t *testing.T) {
+	for name, crash := range map[string]func(*rig){
+		"in turn": func(r *rig) {
+			r.crash("n04")
+			r.expectTraining("n01", "n02", "n03", "n05")
+			r.crash("n01")
+		},
+		"within one grace period": func(r *rig) {
+			r.crash("n01")
+			time.Sleep(shortGrace / 3)
+			r.crash("n04")
+		},
+		"while the survivors meet": func(r *rig) {
+			must.Do(r, r.Write("stall.n01", ""))
+			r.crash("n04")
+			r.expectOutput("stalling")
+			r.crash("n01")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := startTrainingRig(t)
+			ranks := map[string]*jobs.Script{}
+			for _, node := range r.site.Names() {
+				ranks[node] = r.start(node, fmt.Sprintf("python driver.py %d %s", trainingSteps, strings.Join(r.site.Names(), " ")))
+			}
+			r.expectTraining(r.site.Names()...)
+			time.Sleep(time.Second) // The ranks complete some steps.
+			crash(r)
+			crashed := time.Now()
+			r.expectTraining("n02", "n03", "n05")
+			t.Logf("the ranks trained again %.1f s after the second crash, with a grace period of %v", time.Since(crashed).Seconds(), shortGrace)
+			if strings.Contains(r.Printed(), "n02,n03,n05 from step 0\n") {
+				t.Error("the survivors started from the beginning")
+			}
+			must.Do(t, r.Release())
+			for _, node := range []string{"n02", "n03", "n05"} {
+				r.expectExit(ranks[node], 0)
+			}
+			r.expectExit(r.start("n02", fmt.Sprintf("python example.py %d n02", trainingSteps)), 0)
+			results := regexp.MustCompile(`finished step .*\n`).FindAllString(r.Printed(), -1)
+			if len(results) != 4 || strings.Join(results, "") != strings.Repeat(results[0], 4) {
+				t.Errorf("the three survivors and the undisturbed process printed %q", results)
+			}
+		})
+	}
+}
+
+// startTrainingRig starts five nodes, and copies the module and its example into the job's directory.
+func startTrainingRig(t *testing.T) *rig {
+	t.Helper()
+	runtime := pyTorch(t)
+	runtime.Commands = map[string]string{"python": filepath.Join(os.Getenv("ROLLCALL_PYTORCH"), "bin/python")}
+	r := newJob(t, launchSite(t, runtime, cluster.Options{Nodes: 5}, shortGrace))
+	must.Do(t, r.Write("driver.py", trainingDriver))
+	for name, source := range map[string]string{"example.py": "docs/train-through-crashes.py", "rollcall.py": "view/python/rollcall/__init__.py"} {
+		text, err := os.ReadFile("../../../" + source)
+		must.Do(t, err)
+		must.Do(t, r.Write(name, string(text)))
+	}
+	return r
+}
+
+// expectTraining waits until each of the nodes trains in a group of exactly these nodes.
+func (r *rig) expectTraining(nodes ...string) {
+	r.Helper()
+	for _, node := range nodes {
+		r.expectOutput(node + ": training on " + strings.Join(nodes, ",") + " from step")
+	}
+}
