@@ -105,7 +105,9 @@ case ${1-} in
 	[[ $PREFIX = /usr ]] || ! packaged /usr/sbin/rollcalld || package=yes
 	[[ $package ]] || run_hook "$PREFIX" removing.sh remove
 	each remove
-	[[ ! -d $DESTDIR$PREFIX/share/doc/rollcall ]] || find "$DESTDIR$PREFIX/share/doc/rollcall" -type d -empty -delete
+	for dir in "$DESTDIR$PREFIX"/share/{doc/rollcall,rollcall}; do
+		[[ ! -d $dir ]] || find "$dir" \( -path '*/rollcall/__pycache__/__init__.*.pyc' -o -type d -empty \) -delete
+	done
 	if [[ $package ]]; then
 		for unit in /etc/systemd/system/*.wants/rollcall{d,-slurm,-vmd}.service; do
 			[[ ! -L $unit || -e $unit ]] || systemctl --quiet reenable "${unit##*/}"

@@ -26,4 +26,5 @@ contents:
   - { dst: /etc/clustershell, type: dir, packager: rpm, file_info: { mode: 0755 } }
   - { dst: /etc/clustershell/groups.conf.d, type: dir, packager: rpm, file_info: { mode: 0755 } }
   - { src: cmd/internal/packaging/lintian-overrides, dst: /usr/share/lintian/overrides/rollcall, packager: deb, file_info: { mode: 0644 } }
+  - { src: ../../../share/rollcall/python/rollcall, dst: /usr/lib/python3/dist-packages/rollcall, type: symlink, packager: deb }
   - { src: bin/staging/doc, dst: /usr/share/doc/rollcall, type: tree, packager: deb }

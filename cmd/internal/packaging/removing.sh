@@ -4,6 +4,9 @@
 # Packages also run it before an upgrade, with $1 set to "upgrade" (dpkg) or 1 (rpm). It then does nothing.
 set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
+# Python compiles the module when root imports it, and no package lists the result.
+compiled=${DPKG_ROOT-}${ROLLCALL_INSTALL_PREFIX:-/usr}/share/rollcall/python/rollcall/__pycache__
+[ ! -d "$compiled" ] || find "$compiled" \( -name '__init__.*.pyc' -o -type d -empty \) -delete
 unset ROLLCALL_SOCKET # The operator's environment may name the daemon of a lab.
 zones=$(grep -lsE 'service name="rollcall(-migration)?"' /etc/firewalld/zones/*.xml /etc/firewalld/policies/*.xml || true)
 [ -z "$zones" ] || echo "rollcall: firewalld will reject these files, because they use a service that is being removed:" $zones "

@@ -75,6 +75,8 @@ func TestMakeInstall(t *testing.T) {
 		t.Errorf("the unit starts the wrong command:\n%s", unit)
 	}
 	expectManual(t, filepath.Join(root, "/opt/rollcall/share/doc/rollcall/manual"))
+	// The import also leaves a compiled file, which the uninstallation must remove.
+	run(t, "env", "-i", "PYTHONPATH="+root+"/opt/rollcall/share/rollcall/python", "/usr/bin/python3", "-c", "from rollcall import Watch")
 	const notes = "/opt/rollcall/share/doc/rollcall/manual/site.md"
 	must.Do(t, os.WriteFile(root+notes, nil, 0o644))
 	run(t, "make", append(where, "uninstall")...)

@@ -95,6 +95,7 @@ func TestPackages(t *testing.T) {
 	first.run("install -d /etc/rollcall/hooks.d; mkfifo /run/hook-output")
 	first.writeFile("/etc/rollcall/hooks.d/10-report", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+
 		"systemd-run --quiet --collect sh -c \"echo $ROLLCALL_REMOVED is gone >/run/hook-output\"\n")
+	last.imitateImport("/usr/lib/python3/dist-packages")
 	last.run("dpkg --purge rollcall")
 	if out := first.run("timeout 60 cat /run/hook-output"); out != "n3 is gone\n" {
 		t.Errorf("unexpected output of the hook after the removal: %q", out)
@@ -124,6 +125,7 @@ func TestPackages(t *testing.T) {
 	if !strings.Contains(out, "\n/usr/share/doc/rollcall/manual/README.md\n") {
 		t.Errorf("rpm does not list the manual: %s", out)
 	}
+	last.imitateImport("/usr/share/rollcall/python")
 	last.run("rpm --force-debian -e rollcall")
 	first.run("rollcall wait n3 left -t 60s")
 	left := strings.Fields(last.run(
@@ -147,6 +149,12 @@ func (h *host) upgrade(command string) {
 	if out := h.run("rollcall version"); strings.Contains(out, "old") {
 		h.Errorf("%s still runs the old version: %s", h.name, out)
 	}
+}
+
+// imitateImport checks that a directory contains the Python module, and leaves the file that Python would compile.
+func (h *host) imitateImport(dir string) {
+	h.Helper()
+	h.run("cd " + dir + "/rollcall && ls __init__.py py.typed && mkdir __pycache__ && touch __pycache__/__init__.cpython-311.pyc")
 }
 
 // view returns the instance, epoch and hash of the host's view.
