@@ -1,6 +1,7 @@
 package mpi
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,12 +12,12 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
 
-// trainingDriver runs the manual's example unchanged, but pauses between steps while the file "hold" exists. It imports
-// the example, so the test can also stop a rank at a chosen moment: with the file "stall.NODE", that rank does not join
-// its next group.
+// trainingDriver runs the manual's example, but slows it down while the file "hold" exists. While the file "stall.NODE"
+// exists, the rank on that node does not join its next group.
 const trainingDriver = `
 import os, socket, sys, time
 import example
@@ -50,6 +51,12 @@ func TestTrainingSurvivesTwoCrashes(t *testing.T) {
 			r.crash("n01")
 			time.Sleep(shortGrace / 3)
 			r.crash("n04")
+		},
+		"after a lost node has returned": func(r *rig) {
+			must.Do(r, r.site.Cut(netlab.Closed, "n04"))
+			r.expectTraining("n01", "n02", "n03", "n05")
+			must.Do(r, errors.Join(r.site.Heal("n04"), r.site.AwaitAllAlive()))
+			r.crash("n01")
 		},
 		"while the survivors meet": func(r *rig) {
 			must.Do(r, r.Write("stall.n01", ""))
