@@ -91,6 +91,8 @@ def form_group(nodes: List[str], me: str, watch: rollcall.Watch) -> None:
 
 def main(steps: int, all_nodes: List[str]) -> None:
     me, trainer = socket.gethostname(), Trainer()
+    if me not in all_nodes:
+        sys.exit(f"{me}: this host is not among {all_nodes}; give the names that the command hostname prints")
     with rollcall.Watch(all_nodes, on_lost=rollcall.disconnect) as watch:
         while True:
             nodes = watch.survivors(TIMEOUT)

@@ -58,7 +58,6 @@ class DaemonTest(unittest.TestCase):
 
         self.responses: List[Tuple[int, bytes]] = []  # The daemon sends these before it sends documents again.
         self.addresses: Dict[str, List[str]] = {"n2": []}
-        self.requests = 0
         self.publish("n1 n2 n3 n4")
         self.start_daemon()
         self.addCleanup(self.stop_daemon)
@@ -89,7 +88,6 @@ class DaemonTest(unittest.TestCase):
                      "grace_period_ms": 60000, **fields}
 
     def respond(self, route: str) -> Tuple[int, bytes]:
-        self.requests += 1
         if self.responses:
             return self.responses.pop(0)
         documents = {"/v1/view": self.view, "/v1/status": {"valid": self.view["valid"]}, "/v1/group": {"group": 0}}
@@ -136,11 +134,3 @@ class DaemonTest(unittest.TestCase):
         self.until(lambda: len(self.reporters) > number)
         self.assertEqual(self.reporters[number].nodes, nodes)
         return self.reporters[number]
-
-    def await_idle(self) -> None:
-        """Wait until the daemon no longer gets requests."""
-        def is_idle() -> bool:
-            before = self.requests
-            time.sleep(MOMENT)
-            return self.requests == before
-        self.until(is_idle)

@@ -22,10 +22,14 @@ class WatchTest(DaemonTest):
         self.addCleanup(watch.close)
         return watch
 
+    def await_idle(self, watch: rollcall.Watch) -> None:
+        """Wait until the watch relies on its reporter alone, so that it no longer requests the view."""
+        self.until(lambda: not watch._detector._must_poll)
+
     def watch_and_lose_n2(self, nodes: str) -> rollcall.Watch:
         """Start a watch, install a view of the given nodes, and let the watch lose n2."""
         watch = self.watch()
-        self.await_idle()
+        self.await_idle(watch)
         self.publish(nodes)
         self.reporter(0, "n1,n2,n3,n4").send("lost n2\n")
         self.assertEqual(watch.wait(TIMEOUT), ["n2"])
@@ -91,7 +95,7 @@ class WatchTest(DaemonTest):
 
     def test_survivors_need_valid_view(self) -> None:
         watch = self.watch()
-        self.await_idle()
+        self.await_idle(watch)
         self.publish("n1 n2 n3 n4", valid=False)
         self.assertRaisesRegex(rollcall.Timeout, "no valid view", watch.survivors, MOMENT)
         self.stop_daemon()
@@ -111,7 +115,7 @@ class WatchTest(DaemonTest):
     def check_reinstalled_cluster(self, instance: int, epoch: int) -> None:
         """Reinstall the founder n1 after the view 7.9. The new cluster does not know n4 at first."""
         watch = self.watch()
-        self.await_idle()
+        self.await_idle(watch)
         self.publish("n1@b2 n2 n3 n4=absent", instance=instance, epoch=epoch)
         self.reporter(0, "n1,n2,n3,n4").send("lost n1\n")
         self.reporter(1, "n2,n3")
@@ -128,7 +132,7 @@ class WatchTest(DaemonTest):
 
     def test_watch_outlasts_its_process_and_daemon(self) -> None:
         watch = self.watch()
-        self.await_idle()
+        self.await_idle(watch)
         self.stop_daemon()
         with self.assertLogs("rollcall") as log:
             self.reporter(0, "n1,n2,n3,n4").send("lost n1")  # The process is killed in the middle of its line.

@@ -23,20 +23,25 @@ import os, socket, sys, time
 import example
 
 def before(function, action):
-    return lambda *args: (action(), function(*args))[1]
+    return lambda *args: (action(*args), function(*args))[1]
 
-def stall():
+def slow_down(trainer):
+    if os.path.exists("hold"):
+        print(f"step {trainer.step} begins", flush=True)
+        time.sleep(0.4)
+
+def stall(*args):
     while os.path.exists("stall." + socket.gethostname()):
         print("stalling", flush=True)
         time.sleep(1)
 
-example.Trainer.train_step = before(example.Trainer.train_step, lambda: os.path.exists("hold") and time.sleep(0.2))
+example.Trainer.train_step = before(example.Trainer.train_step, slow_down)
 example.form_group = before(example.form_group, stall)
 example.main(int(sys.argv[1]), sys.argv[2:])
 `
 
-// trainingSteps is large enough that a job cannot finish within the tests' timeouts while it is held.
-const trainingSteps = 1500
+// trainingSteps makes a job last two minutes while it is slowed down.
+const trainingSteps = 300
 
 // TestTrainingSurvivesTwoCrashes runs the manual's example on five nodes. The first of them hosts the store. The
 // survivors must continue in the same processes, and compute the same model as one undisturbed process.
@@ -72,7 +77,7 @@ func TestTrainingSurvivesTwoCrashes(t *testing.T) {
 				ranks[node] = r.start(node, fmt.Sprintf("python driver.py %d %s", trainingSteps, strings.Join(r.site.Names(), " ")))
 			}
 			r.expectTraining(r.site.Names()...)
-			time.Sleep(time.Second) // The ranks complete some steps.
+			r.expectOutput("step 3 begins") // All ranks have then completed a step.
 			crash(r)
 			crashed := time.Now()
 			r.expectTraining("n02", "n03", "n05")

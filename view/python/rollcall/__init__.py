@@ -334,7 +334,7 @@ class _Detector:
 
     def _check_view(self) -> Set[str]:
         """Return the nodes that have rebooted. If there are none, make sure that a reporter watches all known nodes."""
-        view = read_view(timeout=1.0, socket_path=self._socket_path)
+        view = read_view(socket_path=self._socket_path)
         if not view.valid:
             return set()
         rebooted = {name for name in self._remaining if self._has_rebooted(name, view)}
