@@ -6,6 +6,7 @@ import random
 import socket
 import threading
 import time
+import unittest.mock
 from typing import List
 
 import rollcall
@@ -22,6 +23,12 @@ class ViewTest(DaemonTest):
         self.responses, state = [(503, b"{}")] * 3, random.getstate()
         self.assertEqual(rollcall.read_view(timeout=TIMEOUT).epoch, 9)
         self.assertEqual(random.getstate(), state)
+
+    def test_large_view_is_read_up_to_limit(self) -> None:
+        self.publish(" ".join(f"n{number}" for number in range(3000)))
+        self.assertEqual(len(rollcall.read_view().members), 3000)
+        self.patch(unittest.mock.patch("rollcall._RESPONSE_MAX", 100000))
+        self.assertRaisesRegex(rollcall.Error, "larger than", rollcall.read_view)
 
     def test_refusal_is_reported(self) -> None:
         self.responses = [(403, b'{"error": "not allowed"}')]

@@ -93,6 +93,16 @@ class WatchTest(DaemonTest):
         self.publish("n1 n2 n3=left n4", grace_period_ms=100)
         self.assertEqual(self.watch().survivors(TIMEOUT), NODES)
 
+    def test_survivors_do_not_include_absent_node_that_no_reporter_watches(self) -> None:
+        self.patch(unittest.mock.patch("rollcall._LOSS_MARGIN", 0))
+        watch = self.watch()
+        self.await_idle(watch)
+        self.greeting = ""  # The next process gets no CPU time.
+        self.publish("n1 n2=gone n3=gone n4", grace_period_ms=0)
+        self.reporter(0, "n1,n2,n3,n4").send("lost n2\n")
+        self.assertEqual(watch.wait(TIMEOUT), ["n2"])
+        self.assertRaises(rollcall.Timeout, watch.survivors, MOMENT)
+
     def test_survivors_need_valid_view(self) -> None:
         watch = self.watch()
         self.await_idle(watch)

@@ -2,6 +2,7 @@
 
 import socket
 import sys
+import time
 
 import rollcall
 
@@ -10,4 +11,6 @@ with rollcall.Watch(sys.argv[2:], on_lost=rollcall.disconnect) as watch:
         print("blocked with", len(rollcall.read_view().members), "members", rollcall.valid(), flush=True)
         connection.recv(1)
     print("freed", flush=True)
+    while "n04" in rollcall.read_view().members and "n04" not in watch.lost:
+        time.sleep(0.05)  # On a busy computer, the test can crash the second node late.
     print("the survivors are", *watch.survivors(60), flush=True)

@@ -197,9 +197,9 @@ class Watch:
         crash.
         """
         missing: Set[str] = set()
-        since = math.inf  # since is the time from which valid views have lacked exactly the missing nodes.
+        since = math.inf  # From this time on, a reporter has watched the missing nodes, and they were missing.
         for left in _poll(timeout):
-            view = None
+            view, now = None, time.monotonic()
             with contextlib.suppress(Error):
                 view = read_view(timeout=left, socket_path=self._socket_path)
             with self._changed:
@@ -210,9 +210,9 @@ class Watch:
                     continue
                 nodes = [name for name in self._nodes if name not in self._lost]
                 absent = {name for name in nodes if not self._detector.is_present(self._members[name], view)}
-                if absent != missing:
+                if absent != missing or not self._detector.is_watching({self._members[name] for name in absent}):
                     missing, since = absent, time.monotonic()
-                if not missing or time.monotonic() - since > view.grace_period + _LOSS_MARGIN:
+                if not missing or now - since > view.grace_period + _LOSS_MARGIN:
                     self._take_pending()
                     return nodes
         cause = "this node has no valid view; rollcall status shows the reason"
@@ -293,6 +293,11 @@ class _Detector:
         """Report whether a node is in the view and has not rebooted. Any thread may make this call."""
         return name in view.members and not self._has_rebooted(name, view)
 
+    def is_watching(self, nodes: Set[str]) -> bool:
+        """Report whether the grace period of absent nodes is being counted. Any thread may make this call."""
+        reporter = self._reporter
+        return reporter is not None and reporter.is_watching and nodes <= reporter.nodes
+
     def losses(self, stop: int) -> Iterator[Set[str]]:
         """Yield each set of newly lost nodes, until none remains or the descriptor stop is readable."""
         pause = 0.0
@@ -344,7 +349,7 @@ class _Detector:
             self._boots[name] = self._boots[name] or view.members.get(name, "")
         known = self._remaining & _known_nodes(view)
         if self._reporter is not None and known <= self._reporter.nodes:
-            self._must_poll = not (self._reporter.is_watching and self._remaining.issubset(view.members))
+            self._must_poll = not (self.is_watching(self._remaining) and self._remaining.issubset(view.members))
         elif known:
             self.close()
             self._reporter = _Reporter(known, self._socket_path)
@@ -431,7 +436,7 @@ def _request(route: str, parse: Callable[[Any], _T], timeout: float, socket_path
                 connection.sock.connect(path)
                 connection.request("GET", route)
                 with connection.getresponse() as response:
-                    status, body = response.status, response.read(_RESPONSE_MAX)
+                    status, body = response.status, _read_body(response)
             if status == http.client.OK:
                 return parse(json.loads(body))
             cause = f"status {status}: {body[:300].decode(errors='replace').strip()}"
@@ -444,6 +449,15 @@ def _request(route: str, parse: Callable[[Any], _T], timeout: float, socket_path
         if not (may_recover and time.monotonic() < deadline):
             raise Error(f"request {route} from {path}: {cause}")
         time.sleep(_POLL_TIME * random.SystemRandom().random())  # The shared generator belongs to the program.
+
+
+def _read_body(response: http.client.HTTPResponse) -> bytearray:
+    body = bytearray()
+    for part in iter(lambda: response.read(1 << 16), b""):  # Python 3.6 allocates the whole size that a read requests.
+        body += part
+        if len(body) > _RESPONSE_MAX:
+            raise ValueError(f"the response is larger than {_RESPONSE_MAX} bytes")
+    return body
 
 
 def _parse_view(document: Any) -> View:
