@@ -52,21 +52,21 @@ func TestManualHasNoUntestedProcedure(t *testing.T) {
 // TestManualInstalls follows docs/install.md with the page's own files, names and defaults.
 func TestManualInstalls(t *testing.T) {
 	t.Parallel()
-	t.Run("one group", retryOnStall(func(t T) {
-		o := startInstallation(t, cluster.Options{Nodes: 3}, "Install a cluster", "cn[001-003]")
-		o.expect("rollcall view", `alive +3 `).follow("Install a cluster")
+	t.Run("one rack", retryOnStall(func(t T) {
+		o := startInstallation(t, cluster.Options{Nodes: 4}, "Install a cluster", "head1,cn[001-003]")
+		o.expect("rollcall view", `alive +4 `).follow("Install a cluster")
 	}))
 	t.Run("several groups", func(t *testing.T) {
 		needWholeManual(t)
 		const heading = "Divide the nodes into groups"
-		o := startInstallation(t, cluster.Options{Groups: 3, PerGroup: 2}, heading, "cn[001-002,065-066,129-130]")
+		o := startInstallation(t, cluster.Options{Groups: 3, PerGroup: 2}, heading, "head1,cn[001,065-066,129-130]")
 		slurm := filepath.Join(o.Nodes()[0].Dir, "slurm")
 		o.must(os.Mkdir(slurm, 0o755))
 		o.must(os.WriteFile(filepath.Join(slurm, "topology.conf"), []byte("SwitchName=s1 Nodes=cn[001-064]\nSwitchName=s2 Nodes=cn[065-128]\n"+
 			"SwitchName=s3 Nodes=cn[129-192]\nSwitchName=top Switches=s[1-3]\n"), 0o644))
 		o.follow(heading)
 		o.follow(heading) // A second attempt must not duplicate the groups.
-		o.expect("rollcall config check", "192 nodes in 3 groups").expect("rollcall view", `alive +6 `).follow("Install a cluster")
+		o.expect("rollcall config check", "193 nodes in 4 groups").expect("rollcall view", `alive +6 `).follow("Install a cluster")
 	})
 }
 

@@ -42,6 +42,21 @@ var lifetimeMutants = []mutant{
 		check:   "shutdowns", breaks: "G3", seeds: "400",
 	},
 	{
+		name:    "the root gives seats to compute nodes although the founders should hold all",
+		patches: []patch{{"internal/leader/seats.go", "return n.Cfg.FoundersHoldSeats && ", "return n.Now == 0 && "}},
+		check:   "service-nodes", breaks: "G18", seeds: "20",
+	},
+	{
+		name:    "a compute node stays the root although the founders should hold all seats",
+		patches: []patch{{"internal/leader/transfer.go", "onlyFoundersVote(n) && !n.Cfg.IsFounder()", "n.Now == 0"}},
+		check:   "sim TestFoundersTakeOverAllSeats", breaks: "do not hold all seats",
+	},
+	{
+		name:    "the root takes seats back although most founders are off",
+		patches: []patch{{"internal/leader/seats.go", " && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters)", " && n.Now == 0"}},
+		check:   "sim TestSeatsStayWhileMostFoundersAreOff", breaks: "seats remain",
+	},
+	{
 		name:    "a join command outlasts the outage",
 		patches: []patch{{"internal/node/node.go", "n.Founder.Abandoned, n.rejoinInstance = 0, 0", "n.Founder.Abandoned = 0"}},
 		check:   "sim TestEarlierJoinDoesNotUndoShutdown", breaks: "has not stayed down",

@@ -29,7 +29,8 @@ func (w *World) isAtRest() bool {
 		return false
 	}
 	voters := rules.Voters(w.Top, w.ledger.head.proposal.New)
-	return voters.Len() >= min(len(w.hosts), control.SeatsWanted) && !slices.ContainsFunc(w.hosts, func(h *host) bool {
+	isFull := voters.Len() >= min(len(w.hosts), control.SeatsWanted) || w.ServiceNodes && w.foundersHoldAllSeats()
+	return isFull && !slices.ContainsFunc(w.hosts, func(h *host) bool {
 		a := &h.kernel.Registers[control.SeatAt(w.Top)].Accepted
 		return h.daemon.state != daemonRunning || h.daemon.starvedUntil > w.Now || h.link != BadLink{} ||
 			rules.Voters(w.Top, a.New) != rules.Voters(w.Top, a.Old)

@@ -85,6 +85,7 @@ func (h *host) config() control.HostConfig {
 		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
 		AgentGrace: w.AgentGrace, Quarantine: w.Quarantine, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
 		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace, Departures: h.departures,
+		FoundersHoldSeats: w.ServiceNodes && !h.spreadsSeats,
 	}
 	if h.profile != nil {
 		c.Interval, c.Rounds = h.profile.Interval, h.profile.Rounds

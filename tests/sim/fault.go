@@ -49,6 +49,8 @@ const (
 	faultLose                     // Some hosts lose power, and return only after an operator has forced a recovery.
 	faultShatter                  // The hosts of a group lose each other, but not the other groups.
 	faultRegroup                  // A group is partitioned into two sides, and may also lose its uplink.
+	faultPowerOff                 // Some hosts lose power, and stay off.
+	faultSeats                    // Some daemons restart with the other value of the key seats.
 	numFaults                     // numFaults is the number of kinds.
 )
 
@@ -57,6 +59,7 @@ var faultNames = [numFaults]string{
 	"split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
 	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
 	"reinstall", "readdress", "rename", "mute", "slowdisk", "shutdown", "lose", "shatter", "regroup",
+	"poweroff", "seats",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -255,7 +258,7 @@ func (w *World) inject(m Injection) {
 	}
 }
 
-// injectAtSite applies the injections of site.go, operator.go and reforms.go.
+// injectAtSite applies the injections of site.go, operator.go, reforms.go and service_nodes.go.
 func (w *World) injectAtSite(h *host, m Injection) {
 	switch some := w.hostsOf(m.Which); m.Fault {
 	case faultReinstall:
@@ -276,6 +279,14 @@ func (w *World) injectAtSite(h *host, m Injection) {
 		w.hasLoss = true
 		for _, h := range some {
 			h.powerOff()
+		}
+	case faultPowerOff:
+		for _, h := range some {
+			h.powerOff()
+		}
+	case faultSeats:
+		for _, h := range some {
+			h.setSeats(!h.spreadsSeats)
 		}
 	case faultShatter:
 		w.regroup(h.group, func(_, _ *host) bool { return false })

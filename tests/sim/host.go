@@ -39,6 +39,8 @@ type host struct {
 
 	profile *Profile // profile is the timing in the host's configuration file. If it is nil, Options sets the timing.
 
+	spreadsSeats bool // spreadsSeats is set if the host's file lacks the setting of Options.ServiceNodes.
+
 	link         BadLink // link is the zero value while the host's port works.
 	hadBadLink   bool    // hadBadLink is set if the port has ever been bad.
 	pause        pause

@@ -35,6 +35,7 @@ var Kinds = []Kind{
 	{"shutdowns", "TestSeedsOfShutdowns", drawShutdowns},
 	{"losses", "TestSeedsOfLosses", drawLosses},
 	{"reforms", "TestSeedsOfReforms", drawReforms},
+	{"service-nodes", "TestSeedsWithServiceNodes", drawServiceNodes},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

@@ -185,6 +185,7 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 	l.checkFencingOfAll(c)
 	l.checkReturns(c)
 	l.checkAppointments(c)
+	l.checkSeats(c)
 }
 
 // removedBy returns the members of the previous view that a proposal lacks. A view that was decided under a higher

@@ -106,6 +106,11 @@ type Options struct {
 	// LacksFounder keeps one founder off or without frames during the liveness phase, if G8 allows that.
 	LacksFounder bool `json:",omitzero"`
 
+	// ServiceNodes makes the first hosts the founders, and gives them all seats.
+	ServiceNodes bool `json:",omitzero"`
+	// SparesServiceNodes promises that the only faults are power failures of other hosts.
+	SparesServiceNodes bool `json:",omitzero"`
+
 	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.
 
 	hooks
@@ -124,7 +129,7 @@ type hooks struct {
 }
 
 // identify returns the rank, group and name of a host. The first hosts of all groups rank before the second host of any
-// group.
+// group, except with ServiceNodes.
 func (o *Options) identify(id int) (rank int, group uint16, name string) {
 	n := len(o.Groups)
 	if n == 0 {
@@ -136,6 +141,9 @@ func (o *Options) identify(id int) (rank int, group uint16, name string) {
 		for at, i = 0, id; i >= o.Sizes[at]; at++ {
 			i -= o.Sizes[at]
 		}
+	}
+	if o.ServiceNodes {
+		return id, o.Groups[at], nameIn(o.Groups[at], i)
 	}
 	return i*n + at, o.Groups[at], nameIn(o.Groups[at], i)
 }

@@ -124,6 +124,9 @@ func TestSeedsOfLosses(t *testing.T) { playSeeds(t, drawLosses, 60) }
 // TestSeedsOfReforms plays random runs in which a group is re-formed while its old generation may continue.
 func TestSeedsOfReforms(t *testing.T) { playSeeds(t, drawReforms, 30) }
 
+// TestSeedsWithServiceNodes plays random runs in which the founders hold all seats, and compute nodes lose power.
+func TestSeedsWithServiceNodes(t *testing.T) { playSeeds(t, drawServiceNodes, 60) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)

@@ -74,6 +74,7 @@ func Run(o Options, trace func(line string)) (res Result) {
 		w.schedulePlan()
 		w.scheduleVMCommands()
 		w.schedulePauses()
+		w.watchServiceNodes()
 		res.Options = w.Options
 		if w.until(end, nil); w.failure != nil {
 			res.Outcome = w.failToAgree("")
@@ -83,7 +84,9 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Outcome, res.Took = w.outlastStalls()
 			break
 		}
-		res.Outcome, res.Took = w.runLivenessPhase()
+		if res.Outcome, res.Took = w.runLivenessPhase(); res.Outcome == Passed && o.ServiceNodes {
+			res.Outcome = w.outlastComputeNodes()
+		}
 	}
 	if err := w.decoded.verify(); err != nil && w.failure == nil {
 		if w.fail("contract", "%v", err); w.failure != nil {

@@ -48,6 +48,7 @@ type World struct {
 	// them.
 	formerAddresses []string
 	hadShutdown     bool // hadShutdown is set once an operator has shut the cluster down.
+	seatsWereSpread bool // seatsWereSpread is set if any host has had a file without the setting of ServiceNodes.
 	hasLoss         bool // hasLoss is set if the liveness phase must begin with a forced recovery.
 	// founderLacksFrames is set if a founder passes messages but no frames during the liveness phase.
 	founderLacksFrames bool

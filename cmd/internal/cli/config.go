@@ -77,7 +77,8 @@ func (a *app) printInventory(c *config.Config) error {
 		Prefer   string         `json:"prefer,omitempty"`
 		Avoid    string         `json:"avoid,omitempty"`
 		Groups   []checkedGroup `json:"groups"`
-	}{c.Cluster, 0, c.NodeSpecificKeys(), hostlist.Fold(c.Founders), hostlist.Fold(c.Prefer), hostlist.Fold(c.Avoid), nil}
+		Seats    string         `json:"seats"`
+	}{c.Cluster, 0, c.NodeSpecificKeys(), hostlist.Fold(c.Founders), hostlist.Fold(c.Prefer), hostlist.Fold(c.Avoid), nil, c.Seats}
 	rows := make([][]string, len(c.Groups))
 	for i := range c.Groups {
 		g := &c.Groups[i]
@@ -98,7 +99,11 @@ func (a *app) printInventory(c *config.Config) error {
 		good = fmt.Sprintf("valid only for %s, because it sets %s (remove that from a file that all nodes share)", c.Node, strings.Join(keys, ", "))
 	}
 	a.note("%s: %s: cluster %s, %d nodes in %d %s, founders %s", c.File, good, c.Cluster, doc.Count, len(doc.Groups), groups, doc.Founders)
-	if cost := foundersWarning(c); cost != "" {
+	if c.Seats == config.SeatsFounders {
+		for _, line := range describeSurvival(c.Founders, c.Groups) {
+			a.note("%s: %s", c.File, line)
+		}
+	} else if cost := foundersWarning(c); cost != "" {
 		a.note("%s: %s", c.File, cost)
 	}
 	return a.rows([]string{"ID", "NAME", "TRANSPORT", "NNODES", "NODELIST"}, rows)
@@ -135,8 +140,8 @@ func foundersWarning(c *config.Config) string {
 
 func (a *app) configGenerateCommand() *cobra.Command {
 	var (
-		from, topology, keep, to string
-		size                     int
+		from, topology, keep, to, service string
+		size                              int
 	)
 	c := &cobra.Command{
 		Use:   "generate --from slurm-topology FILE | --from hostlist NODESET",
@@ -149,6 +154,10 @@ slurm.conf, in which case the file that Slurm would read is used. If a topology.
 several topologies, the cluster's default is used unless --topology names another.
 
 With hostlist, the nodes are divided into groups of equal size.
+
+With --service, the named nodes get a group of their own, even if the source does not list them.
+Make them the founders, and set seats = "founders". With --keep, a file that has this setting names
+the service nodes by itself.
 
 With --keep, the command updates an existing file and preserves its other keys and its comments.
 Nodes never change their group and groups keep their ids. A new node joins the group of its switch
@@ -163,7 +172,14 @@ or a new group. Changes are reported on standard error. An invalid result is nev
 				if err != nil {
 					return "", err
 				}
-				return a.generate(racks, size, keep)
+				if service == "" {
+					return a.generate(racks, size, keep, nil)
+				}
+				apart, err := inventory.ReadHostlist(service)
+				if err != nil {
+					return "", fmt.Errorf("--service: %w", err)
+				}
+				return a.generate(racks, size, keep, apart[0].Nodes)
 			})
 			if err != nil {
 				return err
@@ -182,6 +198,7 @@ or a new group. Changes are reported on standard error. An invalid result is nev
 	completeFlag(c, "from", oneOf("slurm-topology", "hostlist"))
 	c.Flags().StringVar(&topology, "topology", "", "`NAME` of the topology to use from a topology.yaml")
 	c.Flags().IntVar(&size, "size", 64, "maximum `NUMBER` of nodes in a group, 1 to 256")
+	c.Flags().StringVar(&service, "service", "", "`NODESET` of the service nodes, which get a group of their own")
 	c.Flags().StringVar(&keep, "keep", "", "existing configuration `FILE` whose groups and other keys are kept")
 	c.Flags().StringVar(&to, "write", "", "write to `FILE` instead of standard output, keeping its mode, owner and links")
 	completeFlag(c, "keep", files)
@@ -190,26 +207,23 @@ or a new group. Changes are reported on standard error. An invalid result is nev
 }
 
 // generate returns the new groups as text. If keep names a file, it returns the whole updated file.
-func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, error) {
+func (a *app) generate(racks []inventory.Rack, size int, keep string, service []string) (string, error) {
 	if keep == "" {
-		groups, err := inventory.Plan(racks, size)
-		if err != nil {
-			return "", err
-		}
-		text := inventory.Format(groups)
-		head := fmt.Sprintf("cluster = \"some\"\ninterfaces = [\"some\"]\nfounders = %q\n", groups[0].Nodes[0])
-		if err := config.Check("generated", []byte(head+text)); err != nil {
-			return "", fmt.Errorf("the generated groups are not valid:\n%w", err)
-		}
-		return text, nil
+		return a.generateGroups(racks, size, service)
 	}
-	old, err := config.Groups(keep)
+	old, voters, err := config.Groups(keep)
 	if err != nil {
 		return "", err
 	}
-	groups, notes, err := inventory.Extend(old, racks, size)
+	if service == nil {
+		service = voters
+	}
+	groups, notes, err := inventory.Extend(old, inventory.SetApart(racks, service), size)
 	if err != nil {
 		return "", err
+	}
+	if voters != nil {
+		notes = append(notes, describeSurvival(voters, groups)...)
 	}
 	head, sections, err := config.Sections(keep)
 	if err != nil {
@@ -227,6 +241,24 @@ func (a *app) generate(racks []inventory.Rack, size int, keep string) (string, e
 	}
 	for _, note := range append(notes, lost...) {
 		a.note("%s", note)
+	}
+	return text, nil
+}
+
+// generateGroups returns the groups of a new cluster as text.
+func (a *app) generateGroups(racks []inventory.Rack, size int, service []string) (string, error) {
+	groups, err := inventory.Plan(inventory.SetApart(racks, service), size)
+	if err != nil {
+		return "", err
+	}
+	text := inventory.Format(groups)
+	head := fmt.Sprintf("cluster = \"some\"\ninterfaces = [\"some\"]\nfounders = %q\n", groups[0].Nodes[0])
+	if err := config.Check("generated", []byte(head+text)); err != nil {
+		return "", fmt.Errorf("the generated groups are not valid:\n%w", err)
+	}
+	if service != nil {
+		a.note("with founders = %q and seats = %q: %s", hostlist.Fold(service), config.SeatsFounders,
+			strings.Join(describeSurvival(service, groups), "; "))
 	}
 	return text, nil
 }

@@ -209,7 +209,7 @@ func (p *problems) checkGroupNodes(c *Config, i int, owner map[string]int) (list
 }
 
 // checkFounders expands and validates the founders. In a cluster of several groups they must be spread as evenly as
-// possible, unless a majority of them survives the loss of any group.
+// possible, unless a majority of them survives the loss of any group, or they hold all seats.
 func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	if c.founders == "" {
 		p.atKey("founders", `missing; list the nodes that may bootstrap the cluster, for example founders = "cn[001-003]"`)
@@ -224,7 +224,10 @@ func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 		p.atKey("founders", "%d nodes, but at most %d are allowed; %s", len(c.Founders), most, why)
 		return
 	}
-	if len(c.Groups) < 2 {
+	if len(c.Groups) < 2 && c.Seats == SeatsFounders {
+		p.atKey("seats", "a cluster of one group has no seats, because all its nodes vote; give the founders a group of their own")
+	}
+	if len(c.Groups) < 2 || c.Seats == SeatsFounders {
 		return
 	}
 	in := make([][]string, len(c.Groups))
@@ -236,7 +239,8 @@ func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	fewest := slices.MinFunc(in, func(a, b []string) int { return len(a) - len(b) })
 	for group, names := range in {
 		if len(names) > len(fewest)+1 && 2*len(names) >= len(c.Founders) {
-			p.atKey("founders", "%s and %s are both in group %d; choose founders from different groups", names[0], names[1], c.Groups[group].ID)
+			p.atKey("founders", `%s and %s are both in group %d; choose founders from different groups, or set seats = "founders"`,
+				names[0], names[1], c.Groups[group].ID)
 		}
 	}
 }

@@ -50,6 +50,12 @@ const (
 	KsoftirqdLeave = "leave"
 )
 
+// The values of the key seats. The root spreads the seats over the groups, or gives them only to the founders.
+const (
+	SeatsSpread   = "spread"
+	SeatsFounders = "founders"
+)
+
 // Config is the configuration of one node. All durations are whole microseconds. reference.go describes each key in
 // full.
 type Config struct {
@@ -65,6 +71,7 @@ type Config struct {
 	Transport   string // Transport applies to this node's group. Higher levels always use UDP.
 	KeyFile     string
 	Founders    []string        // Founders holds node names in the order of the file.
+	Seats       string          // Seats is spread or founders.
 	Prefer      []string        // Prefer names the nodes that should lead.
 	Avoid       []string        // Avoid names the nodes that should lead only if no other node can.
 	NormallyOff map[string]bool // NormallyOff holds the nodes whose absence is no fault.
@@ -183,13 +190,17 @@ func Inventory(path string) (*Config, error) {
 
 // Groups reads the groups of a file to which more groups are about to be added. Other keys may therefore name nodes
 // that are in no group yet.
-func Groups(path string) ([]Group, error) {
+// If the founders hold all seats, it also returns them as the service nodes.
+func Groups(path string) (groups []Group, service []string, err error) {
 	text, err := read(path)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c, err := parse(path, text, nil, forGroups)
-	return c.Groups, err
+	if err == nil && c.Seats == SeatsFounders {
+		service, _ = expand(c.founders) // Check reports an invalid list.
+	}
+	return c.Groups, service, err
 }
 
 // Check validates the text of a configuration without requiring this host to be a node. It uses path only in error

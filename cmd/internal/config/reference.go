@@ -172,7 +172,17 @@ var Keys = []Key{{
 	doc: KeyDoc{Type: "hostlist", Default: Required, Limits: "at most 7 nodes if there are several groups", Text: `The
 		nodes that bootstrap the cluster and record its voters on disk. A majority of them must be running to start the
 		cluster or to recover from a power failure. Choose three or five nodes with disks that do not fail together. If
-		there are several groups, the founders must be spread over them evenly, unless no group has half of them.`},
+		there are several groups, the founders must be spread over them evenly, unless no group has half of them or
+		they hold all seats.`},
+}, {
+	Name:    "seats",
+	Usage:   "`POLICY` for the nodes that vote on the cluster's view: spread or founders",
+	field:   choiceField(func(c *Config) *string { return &c.Seats }, SeatsSpread, SeatsFounders),
+	initial: SeatsSpread,
+	doc: KeyDoc{Text: `Which nodes vote on the cluster's view if there are several groups. With spread, up to seven nodes
+		of different groups vote, and a lost seat goes to another node. With founders, only the founders vote, so the cluster
+		continues however many other nodes lose power, but stops without a quorum of the founders. That value needs at
+		least two groups. The file of the cluster leader decides.`},
 }, {
 	Name:  "prefer",
 	Usage: "`NODESET` of the nodes that should lead",

@@ -106,6 +106,7 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 	}
 	h.VirtualHosts, h.VirtualNetwork = vms.Offers(&cfg.Virtual), vms.NetworkOf(&cfg.Virtual)
 	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()
+	h.FoundersHoldSeats = cfg.Seats == config.SeatsFounders
 	h.Unlisted = unlistedNumbers(cfg)
 	for i := range cfg.Groups {
 		h.Inventory = append(h.Inventory, cfg.Groups[i].Nodes)

@@ -17,6 +17,14 @@ import (
 // seat again, because a restart of the cluster depends on its record. The node that it replaces keeps its seat until
 // the founder votes. The leader then withholds that node's lease and removes it (see withhold.go).
 
+// With Config.FoundersHoldSeats, the root wants no other seats. It takes any back once a majority of the founders
+// votes, and a root that is no founder transfers its leadership.
+
+// onlyFoundersVote reports whether the node's level has seats, and these are reserved for the founders.
+func onlyFoundersVote(n *member.State) bool {
+	return n.Cfg.FoundersHoldSeats && n.Children != nil && n.Children.IsTop
+}
+
 // admitSeat decides on a request for a seat.
 func (ad *admitter) admitSeat(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
 	seat := n.Cfg.VoterNamed(ad.proposer.roster, m.From.Name)
@@ -48,6 +56,9 @@ func (ad *admitter) mayHaveSeat(n *member.State, name string) bool {
 		if p.slot == rules.Slots && p.Name != name {
 			s.add(n, ad.groupOf(n, p.Name), p.Name, rules.Slots)
 		}
+	}
+	if onlyFoundersVote(n) {
+		return n.Cfg.IsClusterFounder(name) && s.all < rules.SeatsMax
 	}
 	if s.all < ad.SeatsWanted(n) {
 		return true
@@ -128,6 +139,9 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.suspects.Or(ad.failures.failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
+	if onlyFoundersVote(n) && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters) {
+		return rules.Bitmap{}
+	}
 	// Compute this only once per view, because it searches thousands of names.
 	if ad.proposer.decided && ad.surplusOf != ad.proposer.view.Seq {
 		ad.surplusOf, ad.surplus = ad.proposer.view.Seq, rules.Bitmap{}
@@ -143,8 +157,12 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 }
 
 // SeatsWanted returns how many voters the group should have. A group below the top needs only one for each child,
-// because the level above re-forms it if it loses its quorum.
+// because the level above re-forms it if it loses its quorum. The result is 0 if only founders vote, because they ask
+// for their seats without an invitation.
 func (ad *admitter) SeatsWanted(n *member.State) int {
+	if onlyFoundersVote(n) {
+		return 0
+	}
 	if n.Children != nil && !n.Children.IsTop {
 		groups := ad.proposer.InView().Minus(rules.Voters(n.Cfg.Level, ad.proposer.InView()))
 		return min(max(groups.Len(), 1), protocol.SeatsWanted)

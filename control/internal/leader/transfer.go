@@ -27,11 +27,24 @@ func (l *Leader) considerTransfer(n *member.State) Ending {
 		reachable := l.reachableVoters(n)
 		l.offer(n, cmp.Or(lossy(n, reachable), reachable), "a majority of the members does not answer this node reliably")
 	}
+	if onlyFoundersVote(n) && !n.Cfg.IsFounder() {
+		l.offer(n, founders(n, l.reachableVoters(n)), "only founders may hold seats")
+	}
 	if l.shouldYield(n) {
 		n.YieldedAt = n.Now
 		return l.transfer(n, l.preferred, "that node is preferred as the leader")
 	}
 	return Ending{}
+}
+
+// founders returns the members of a set that are founders.
+func founders(n *member.State, of rules.Bitmap) (b rules.Bitmap) {
+	for s := range of.All() {
+		if n.Cfg.IsClusterFounder(n.NameOf(s)) {
+			b.Set(s)
+		}
+	}
+	return b
 }
 
 // lossyGaps is the number of gaps (rules.Tally.Gaps) that shows a lossy or flapping path.
@@ -94,7 +107,7 @@ func (l *Leader) leave(n *member.State) Ending {
 	case !l.proposer.decided: // Their removal is still under vote.
 	// Keep sending heartbeats, because no other node is left to notify the removed members.
 	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
-	case !l.childGroupsHaveOthers(n): // Otherwise the leader stays until one of those members has a seat.
+	case onlyFoundersVote(n), !l.childGroupsHaveOthers(n): // Otherwise it stays until another node has a seat.
 		return Ending{Next: Close}
 	}
 	return Ending{}

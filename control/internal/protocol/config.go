@@ -45,8 +45,11 @@ type Config struct {
 	// quarantine and probation.
 	Quarantine int
 	Founders   []string // Founders lists the names of the nodes that may bootstrap the cluster.
-	Prefer     []string // Prefer lists the nodes that should lead and, above level 0, vote.
-	Avoid      []string // Avoid lists the nodes that should lead or hold a seat only if no other node can.
+	// FoundersHoldSeats makes this node, while it is the root, give seats only to founders. It has no effect on a
+	// cluster of one group. Nodes may disagree on it, because it only guides whom a root admits and removes.
+	FoundersHoldSeats bool
+	Prefer            []string // Prefer lists the nodes that should lead and, above level 0, vote.
+	Avoid             []string // Avoid lists the nodes that should lead or hold a seat only if no other node can.
 	// Contacts lists the RPC addresses that a joining node asks first. It includes the founders.
 	Contacts []string
 	Record   record.InstanceRecord

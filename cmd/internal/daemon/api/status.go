@@ -171,7 +171,7 @@ func (s *Source) clusterReason(ctx context.Context, host *snapshot.Host, in *sna
 	var absent, unseated []*config.Group
 	seated := map[string]bool{}
 	free := 0
-	if at := host.UpperStatus(); at != nil {
+	if at := host.UpperStatus(); at != nil && s.Config.Seats != config.SeatsFounders {
 		free = control.SeatsWanted
 		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 			if seat.Slot >= control.FirstSeat {

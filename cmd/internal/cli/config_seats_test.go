@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+const serviceHead = "cluster = \"tofu\"\ninterfaces = [\"eth0\"]\nseats = \"founders\"\n"
+
+func TestConfigCheckSaysWhatServiceNodesSurvive(t *testing.T) {
+	for _, c := range []struct{ founders, first, want, unwanted string }{
+		{"h1", "h1", "no view is valid while h1 is down", "their own"},
+		{"h[1-2]", "h[1-2]", "a crash of either founder", "cut off"},
+		{"h[1-3]", "h[1-3]", "without any 1 of the 3 founders", "their own"},
+		{"h[1-3]", "h[1-3]", "while group 0 is cut off", "recover"},
+		{"h1", "h1,cn9", "give the founders a group of their own", "cut off"},
+	} {
+		file := write(t, "rollcall.toml", serviceHead+"founders = \""+c.founders+"\"\n[[group]]\nid = 0\nnodes = \""+c.first+
+			"\"\n[[group]]\nid = 1\nnodes = \"cn[1-4]\"\n")
+		r := invoke(t.Context(), "/nowhere", "config", "check", file)
+		said := strings.ReplaceAll(r.errors, file, "")
+		if r.code != 0 || !strings.Contains(said, "however many other nodes") || !strings.Contains(said, c.want) || strings.Contains(said, c.unwanted) {
+			t.Errorf("%+v: exit code %d: %s", c, r.code, r.errors)
+		}
+	}
+}
+
+func TestSeatsOfFoundersNeedGroups(t *testing.T) {
+	file := write(t, "rollcall.toml", serviceHead+"founders = \"h1\"\n[[group]]\nid = 0\nnodes = \"h1,cn[1-4]\"\n")
+	if r := invoke(t.Context(), "/nowhere", "config", "check", file); r.code == 0 || !strings.Contains(r.errors, "a group of their own") {
+		t.Errorf("exit code %d: %s", r.code, r.errors)
+	}
+}
+
+// The service nodes keep their own group when the file is updated, whether or not the source lists them.
+func TestConfigGenerateSetsServiceNodesApart(t *testing.T) {
+	const service = "id    = 0\nname  = \"service\"\nnodes = \"h[1-3]\"\n"
+	r := invoke(t.Context(), "/nowhere", "config", "generate", "--from", "hostlist", "cn[1-4],h1", "--service", "h[1-3]")
+	if r.code != 0 || !strings.Contains(r.out, service) || !strings.Contains(r.out, `"cn[1-4]"`) || !strings.Contains(r.errors, "any 1 of the 3") {
+		t.Fatalf("%+v", r)
+	}
+	file := write(t, "rollcall.toml", serviceHead+"founders = \"h[1-3]\"\n"+r.out)
+	for _, source := range []string{"cn[1-6]", "cn[1-6],h[1-3]"} {
+		r = invoke(t.Context(), "/nowhere", "config", "generate", "--from", "hostlist", source, "--keep", file)
+		if r.code != 0 || !strings.Contains(r.out, service) || !strings.Contains(r.out, `"cn[1-6]"`) || !strings.Contains(r.errors, "any 1 of the 3") {
+			t.Errorf("%s: %+v", source, r)
+		}
+	}
+}
