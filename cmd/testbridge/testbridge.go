@@ -32,6 +32,7 @@ type (
 const (
 	DefaultPriority   = config.DefaultPriority
 	DefaultQuarantine = config.DefaultQuarantine
+	PersistentSuffix  = disk.PersistentSuffix
 	PingAnswered      = prober.Answered
 	RecordFile        = statedir.RecordFile
 	StateFileMode     = statedir.Mode

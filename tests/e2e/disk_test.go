@@ -6,12 +6,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/testbridge"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view/publish"
 )
@@ -128,5 +130,28 @@ func TestHungDiskDelaysNoAnnouncement(t *testing.T) {
 				t.Errorf("%s has %d announcements, want %d: %v", n.Name, len(list), i+1, err)
 			}
 		}
+	}
+}
+
+// TestFounderInMemoryStartsWithWarning keeps the state of a founder and of another node on tmpfs.
+func TestFounderInMemoryStartsWithWarning(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Nodes: 4, Interval: 200 * time.Millisecond})
+	founder, other := r.named("n01"), r.named("n04")
+	for _, n := range []*cluster.Node{founder, other} {
+		r.must(unix.Mount("memory", n.StateDir(), "tmpfs", 0, "mode=0700"))
+		r.Cleanup(func() { r.must(unix.Unmount(n.StateDir(), unix.MNT_DETACH)) })
+		r.must(os.Remove(n.StateDir() + testbridge.PersistentSuffix))
+	}
+	r.must(r.Start(r.Names()...))
+	r.agreed(r.Names()...)
+	for _, command := range [][]string{{"status"}, {"check"}, {"doctor", "--config", founder.Config()}} {
+		out, code := r.rollcall(founder, command...)
+		if strings.Count(out, "it is on tmpfs") != 1 || command[0] != "status" && code != 1 {
+			t.Errorf("%s exits with %d: %s", command[0], code, out)
+		}
+	}
+	if s := r.status(other.Name); s.StateDirProblem != "" {
+		t.Errorf("a node that is no founder warns: %s", s.StateDirProblem)
 	}
 }

@@ -143,6 +143,7 @@ func (g *group) checkKernelHeartbeats(t *testing.T) {
 
 // checkDoctor checks that doctor predicts the kernel data plane, and notices whether the kernel has BPF timers.
 func (g *group) checkDoctor(t *testing.T) {
+	g.run(t, g.machines[0], "sh", "-c", "mkdir -p /var/lib; : >/var/lib/rollcall.persistent") // The guest has no disk.
 	out := g.run(t, g.machines[0], "rollcall", "doctor")
 	hasTimers := g.series[0] != "5.10"
 	if g.series[0] == givenKernel { // A vendor's release number does not show its backports.

@@ -41,6 +41,7 @@ func TestService(t *testing.T) {
 	h := &host{rig: newRig(t, nil), disk: debianDisk(t)}
 	h.start()
 	h.installService()
+	h.shell(": >/var/lib/rollcall.persistent") // The guest's root file system may be in memory.
 	h.shell("systemctl daemon-reload; systemctl enable --now rollcalld")
 
 	dir := t.TempDir()

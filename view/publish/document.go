@@ -301,6 +301,9 @@ type StatusDocument struct {
 	// ConfigProblem explains why this node's configuration does not fit the view. It is empty if it does.
 	ConfigProblem string `json:"config_problem,omitempty"`
 
+	// StateDirProblem explains why this founder's record will not survive a reboot. It is otherwise empty.
+	StateDirProblem string `json:"state_dir_problem,omitempty"`
+
 	// FindingsUnknown is true if the daemon has no current list of findings, so that an empty Findings proves nothing.
 	FindingsUnknown bool `json:"findings_unknown,omitempty"`
 	// Checks lists the host checks of this node. It is empty if they are turned off.

@@ -50,9 +50,10 @@ is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
 follows another cluster of the same name. It is a warning if the node is degraded or fails a host
 check, if it does not receive the findings, if its configuration lacks a group of the view, if it
-left at the operator's request, if it is a founder whose disk fails or hangs, if it cannot use the
-shared storage for VM disks, if its rollcall-vmd hangs or cannot fence VMs, or if VMs that should
-run here do not. A pending host check is a warning too. Acknowledged findings do not count.
+left at the operator's request, if it is a founder whose disk fails or hangs or whose state_dir is
+in memory, if it cannot use the shared storage for VM disks, if its rollcall-vmd hangs or cannot
+fence VMs, or if VMs that should run here do not. A pending host check is a warning too.
+Acknowledged findings do not count.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -233,6 +234,9 @@ func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document
 func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	if s.ConfigProblem != "" {
 		f.add(healthWarning, "%s", s.ConfigProblem)
+	}
+	if s.StateDirProblem != "" {
+		f.add(healthWarning, "%s", s.StateDirProblem)
 	}
 	if s.VMDProblem != "" {
 		f.add(healthWarning, "%s", s.VMDProblem)

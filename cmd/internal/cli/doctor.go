@@ -77,8 +77,9 @@ that concern this node, such as a lossy link.
 The check "interval" measures the host's stalls for a second, and says which heartbeat interval the
 host can sustain. Stalls depend on the load, so run it while typical jobs are running.
 
-The verdict "fail" means that the daemon cannot run, and makes the exit code 1. The verdict "note"
-reports a risk or a slowdown that does not prevent the daemon from running.`,
+The verdict "fail" means that the daemon cannot run, or that a founder's state_dir will not survive
+a reboot. It makes the exit code 1. The verdict "note" reports a risk or a slowdown that does not
+prevent the daemon from running.`,
 		Example: "  rollcall doctor\n  rollcall doctor --config ./rollcall.toml -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -94,7 +95,9 @@ reports a risk or a slowdown that does not prevent the daemon from running.`,
 			found = append(found, checkKernel(conf)...)
 			found = append(found, checkCapabilities()...)
 			found = append(found, checkUnits(unitDirs)...)
+			found = append(found, checkClock(os.DirFS("/"))...)
 			if conf != nil {
+				found = append(found, checkPersistence(conf)...)
 				found = append(found, checkHost(conf)...)
 				found = append(found, a.checkNetwork(c.Context(), conf)...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
@@ -129,6 +132,9 @@ func (a *app) showFindings(found []finding) error {
 		err = a.json(found)
 	} else {
 		err = a.rows([]string{"VERDICT", "CHECK", "WHAT"}, rows)
+	}
+	if err == nil && slices.Equal(failed, []string{persistenceCheck}) {
+		return errors.New("this host is not safe as a founder; failed checks: " + persistenceCheck)
 	}
 	if err == nil && len(failed) > 0 {
 		return errors.New("this host cannot run rollcalld; failed checks: " + strings.Join(failed, ", "))

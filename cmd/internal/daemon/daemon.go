@@ -189,6 +189,7 @@ func (d *daemon) SetHTTPWarning(why string) { d.warnings.http.Set(why) }
 func (d *daemon) Reload() error {
 	d.warnings.outdated.Set(d.plan.args.describeChanges(d.plan.cfg))
 	d.warnings.checkPermissions()
+	d.warnings.checkStateDir()
 	return d.keys.reload(d.context)
 }
 

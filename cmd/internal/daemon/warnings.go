@@ -10,8 +10,10 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/health/softirqd"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/trusted"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
@@ -47,6 +49,7 @@ func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log ze
 	}
 	s.leave.load()
 	s.checkPermissions()
+	s.checkStateDir()
 	return s
 }
 
@@ -54,7 +57,7 @@ func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log ze
 func (s *warningSet) all(description *dataplane.Description) []string {
 	list := slices.Concat(description.Warnings, s.host.warnings(), s.limits.list(),
 		[]string{s.addresses.Text(), s.outdated.Text(), s.permissions.Text(), s.http.Text(), s.leave.unsaved.Text(), s.leave.cloned.Text()},
-		s.unreachableMembers(), []string{s.inboundFailure(unreachableAfter), s.ConfigProblem.Text()})
+		s.unreachableMembers(), []string{s.inboundFailure(unreachableAfter), s.ConfigProblem.Text(), s.StateDirProblem.Text()})
 	return slices.DeleteFunc(list, func(w string) bool { return w == "" })
 }
 
@@ -86,6 +89,15 @@ func (s *warningSet) checkPermissions() {
 		}
 	}
 	s.permissions.Set("")
+}
+
+// checkStateDir warns if this node is a founder whose state_dir is in memory.
+func (s *warningSet) checkStateDir() {
+	problem := ""
+	if err := s.Config.CheckStateDir(); errors.Is(err, disk.ErrVolatile) {
+		problem = err.Error() + "; " + config.StateDirRemedy
+	}
+	s.StateDirProblem.Set(problem)
 }
 
 // unreachableAfter is how long RPCs must keep failing before they cause a warning. It is measured up to the latest

@@ -54,6 +54,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Findings = s.findingsOf(s.Config.Node, s.Config.OwnGroup().ID)
 	d.StorageProblem, _ = s.StorageProblem()
 	d.VMDProblem, d.ConfigProblem = s.VMDProblem(), s.ConfigProblem.Text()
+	d.StateDirProblem = s.StateDirProblem.Text()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)

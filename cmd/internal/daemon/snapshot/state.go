@@ -26,6 +26,8 @@ type State struct {
 	Stuck    Notice // Stuck describes what blocks the event loop, if anything does.
 	// ConfigProblem describes why the configuration does not fit the view, if it does not.
 	ConfigProblem Notice
+	// StateDirProblem describes why a founder's record will not survive a reboot, if it will not.
+	StateDirProblem Notice
 
 	host     atomic.Pointer[Host]
 	view     atomic.Pointer[View]
