@@ -48,13 +48,23 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a compute node stays the root although the founders should hold all seats",
-		patches: []patch{{"internal/leader/transfer.go", "onlyFoundersVote(n) && !n.Cfg.IsFounder()", "n.Now == 0"}},
+		patches: []patch{{"internal/leader/transfer.go", "OnlyFoundersVote(n) && !n.Cfg.IsFounder()", "n.Now == 0"}},
 		check:   "sim TestFoundersTakeOverAllSeats", breaks: "do not hold all seats",
 	},
 	{
 		name:    "the root takes seats back although most founders are off",
 		patches: []patch{{"internal/leader/seats.go", " && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters)", " && n.Now == 0"}},
 		check:   "sim TestSeatsStayWhileMostFoundersAreOff", breaks: "seats remain",
+	},
+	{
+		name:    "the last founder that leaves closes the instance while the leases of its groups run",
+		patches: []patch{{"internal/node/lead.go", "!leader.OnlyFoundersVote(n.State)", "true"}},
+		check:   "sim TestServiceNodesWaitForLeasesOfGroups", breaks: "G3",
+	},
+	{
+		name:    "a founder rejoins its group in the instance that it has abandoned",
+		patches: []patch{{"internal/hierarchy/route.go", " || h.hasAbandoned(m.Instance)", ""}},
+		check:   "losses", breaks: "liveness", seeds: "100",
 	},
 	{
 		name:    "a join command outlasts the outage",
@@ -65,7 +75,7 @@ var lifetimeMutants = []mutant{
 		name: "a founder that belongs to its group refuses to abandon an instance",
 		patches: []patch{{"internal/hierarchy/host.go",
 			"|| h.in.Registers[0].Valid(h.now):", "|| h.nodes[0].Role() != member.Absent:"}},
-		check: "losses", breaks: "liveness", seeds: "400",
+		check: "losses", breaks: "liveness", seeds: "100",
 	},
 	{
 		name:    "an instance begins while the leases of a closed one run",

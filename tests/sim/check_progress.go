@@ -101,8 +101,8 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 }
 
 // awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether that
-// began by the deadline. The operator keeps asking nodes to rejoin, because a shutdown may arrive late, and a host that
-// had left may have been off.
+// began by the deadline. The operator keeps asking nodes to rejoin, because a shutdown may arrive late, and a node may
+// have been off or have refused the command before it had left.
 func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 	disagreedAt := w.Now
 	return w.Until(deadline+w.Steady-w.Now, func() bool {
@@ -111,7 +111,7 @@ func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 		}
 		disagreedAt = w.Now
 		for _, h := range core {
-			if h.wasShutDown() || h.staysOut {
+			if h.wasShutDown() || h.leaving {
 				h.try(control.OrderJoin)
 			}
 		}

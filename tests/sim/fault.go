@@ -49,6 +49,7 @@ const (
 	faultLose                     // Some hosts lose power, and return only after an operator has forced a recovery.
 	faultShatter                  // The hosts of a group lose each other, but not the other groups.
 	faultRegroup                  // A group is partitioned into two sides, and may also lose its uplink.
+	faultLoseSeats                // All voters of the top level except the founders lose power.
 	faultPowerOff                 // Some hosts lose power, and stay off.
 	faultSeats                    // Some daemons restart with the other value of the key seats.
 	numFaults                     // numFaults is the number of kinds.
@@ -59,7 +60,7 @@ var faultNames = [numFaults]string{
 	"split", "flip", "clog", "lossy", "swizzle", "heal", "leave", "join", "blackout",
 	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
 	"reinstall", "readdress", "rename", "mute", "slowdisk", "shutdown", "lose", "shatter", "regroup",
-	"poweroff", "seats",
+	"loseseats", "poweroff", "seats",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -279,6 +280,12 @@ func (w *World) injectAtSite(h *host, m Injection) {
 		w.hasLoss = true
 		for _, h := range some {
 			h.powerOff()
+		}
+	case faultLoseSeats:
+		for _, h := range w.ranked[w.Founders:] {
+			if h.kernel.Registers[control.SeatAt(w.Top)].State != control.RegisterVacant {
+				h.powerOff()
+			}
 		}
 	case faultPowerOff:
 		for _, h := range some {

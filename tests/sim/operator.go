@@ -40,19 +40,29 @@ func drawLosses(seed uint64) Options {
 	r := rand.New(rand.NewPCG(seed, 0x6c6f73736573))
 	o := drawSite(r, seed)
 	const at = 5 * time.Second
+	losesSeats := o.Top > 0 && seed%4 == 0
+	if losesSeats { // The groups must be large enough to keep their quorums without the voters.
+		o.Hosts = 5 * len(o.Groups)
+	}
+	founders := uint64(0)
+	for rank := range o.Founders {
+		founders |= 1 << o.founderID(rank)
+	}
 	lost := o.drawSide(r)
 	lost = (lost | o.drawSide(r)) &^ (1 << o.founderID(r.IntN(o.Founders))) // One record must survive.
+	if losesSeats {
+		lost = 0
+		o.Plan = append(o.Plan, Injection{At: at, Fault: faultLoseSeats})
+	}
 	o.Plan = append(o.Plan, Injection{At: at, Fault: faultLose, Which: lost})
 	for range r.IntN(4) {
 		m := o.drawSiteFault(r, pick(r, faultBlackout, faultBlackout, faultRestart, faultStall), at+logUniform(r, time.Millisecond, 10*time.Second))
-		m.Which &^= lost
+		if m.Which &^= lost; losesSeats {
+			m.Which &= founders // The plan does not know which other hosts are lost.
+		}
 		o.Plan = append(o.Plan, m)
 	}
 	if r.IntN(3) == 0 { // The operator first reboots the founders, which rejoin their groups.
-		founders := uint64(0)
-		for rank := range o.Founders {
-			founders |= 1 << o.founderID(rank)
-		}
 		o.Plan = append(o.Plan, Injection{At: at + 3*time.Second, Fault: faultBlackout, Which: founders &^ lost, For: r.Float64() / 2})
 	}
 	o.Safety = int((at + 21*time.Second) / o.Interval)

@@ -113,3 +113,23 @@ func TestSeatsStayWhileMostFoundersAreOff(t *testing.T) {
 		t.Errorf("%d of %d seats remain", s.seats(), before)
 	}
 }
+
+// TestServiceNodesWaitForLeasesOfGroups closes the instance without the knowledge of the other groups, and starts the
+// cluster again immediately. The checker of G3 verifies that their leases have ended by then.
+func TestServiceNodesWaitForLeasesOfGroups(t *testing.T) {
+	for _, order := range []control.Order{control.OrderLeave, control.OrderShutdown} {
+		withEachServiceLayout(t, func(s scenario, service, compute []*host) {
+			command(order, service...)
+			s.until(s.Now+15*time.Second, func() bool {
+				each(compute, func(h *host) { h.dropReceived(control.MessageShutdown) })
+				return !slices.ContainsFunc(service, func(h *host) bool { return h.reg.State != control.RegisterVacant })
+			})
+			for range 10 {
+				s.Run(5 * time.Millisecond)
+				s.rejoinAll()
+			}
+			s.awaitSteadyView(s.hosts, s.Now+RecoveryTime)
+			s.agree(s.hosts, time.Second)
+		})
+	}
+}

@@ -33,7 +33,8 @@ func drawServiceNodes(seed uint64) Options {
 	o.setTiming(o.Interval, time.Duration(1+r.IntN(int(o.Interval/10))))
 	faults, spared := []Fault{faultPowerOff, faultPowerOff, faultBlackout, faultBoot}, uint64(1)<<founders-1
 	if o.SparesServiceNodes = seed%2 == 0; !o.SparesServiceNodes {
-		faults, spared = append(faults, faultCrash, faultRepair, faultSplit, faultLeave, faultRestart, faultSeats, faultSeats), 0
+		faults = append(faults, faultCrash, faultRepair, faultSplit, faultLeave, faultRestart, faultShutdown, faultJoin, faultSeats, faultSeats)
+		spared = 0
 	}
 	at := 3 * time.Second
 	for range 2 + r.IntN(8) {

@@ -26,8 +26,8 @@ func describeSurvival(founders []string, groups []config.Group) []string {
 				"if most of them lose power together; give the founders a group of their own", g.ID, hostlist.Fold(in)))
 		}
 		if len(founders) > 2 && 2*len(in) >= len(founders) {
-			lines = append(lines, fmt.Sprintf("the other groups have no valid view while group %d is cut off, because it contains %d of the %d founders",
-				g.ID, len(in), len(founders)))
+			lines = append(lines, fmt.Sprintf("the other groups have no valid view while group %d is cut off, "+
+				"because it contains %d of the %d founders", g.ID, len(in), len(founders)))
 		}
 	}
 	return lines

@@ -19,7 +19,8 @@ func TestConfigCheckSaysWhatServiceNodesSurvive(t *testing.T) {
 			"\"\n[[group]]\nid = 1\nnodes = \"cn[1-4]\"\n")
 		r := invoke(t.Context(), "/nowhere", "config", "check", file)
 		said := strings.ReplaceAll(r.errors, file, "")
-		if r.code != 0 || !strings.Contains(said, "however many other nodes") || !strings.Contains(said, c.want) || strings.Contains(said, c.unwanted) {
+		if r.code != 0 || !strings.Contains(said, "however many other nodes") || !strings.Contains(said, c.want) ||
+			strings.Contains(said, c.unwanted) {
 			t.Errorf("%+v: exit code %d: %s", c, r.code, r.errors)
 		}
 	}
@@ -42,7 +43,8 @@ func TestConfigGenerateSetsServiceNodesApart(t *testing.T) {
 	file := write(t, "rollcall.toml", serviceHead+"founders = \"h[1-3]\"\n"+r.out)
 	for _, source := range []string{"cn[1-6]", "cn[1-6],h[1-3]"} {
 		r = invoke(t.Context(), "/nowhere", "config", "generate", "--from", "hostlist", source, "--keep", file)
-		if r.code != 0 || !strings.Contains(r.out, service) || !strings.Contains(r.out, `"cn[1-6]"`) || !strings.Contains(r.errors, "any 1 of the 3") {
+		if r.code != 0 || !strings.Contains(r.out, service) || !strings.Contains(r.out, `"cn[1-6]"`) ||
+			!strings.Contains(r.errors, "any 1 of the 3") {
 			t.Errorf("%s: %+v", source, r)
 		}
 	}

@@ -69,10 +69,11 @@ func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 }
 
 // RouteRoster selects both of the host's nodes at the roster's level. The roster of another group at level 0 only
-// provides addresses for TCP probes.
+// provides addresses for TCP probes. So does a roster of an abandoned instance. A founder's group would otherwise admit
+// it again each time that it gives up its registers for the next instance.
 func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 	slot, seat, ours := rules.LeaderAt(m.Level), rules.SeatAt(m.Level), h.isOwnGroup(m)
-	if m.Level == 0 && !ours {
+	if m.Level == 0 && (!ours || h.hasAbandoned(m.Instance)) {
 		h.prober.storeAddresses(h.hostState, m)
 		return 0
 	}
@@ -80,6 +81,12 @@ func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 		h.ensureNode(slot)
 	}
 	return h.nodeAt(slot) | h.nodeAt(seat)
+}
+
+// hasAbandoned reports whether an operator has declared the instance dead on this host.
+func (h *Host) hasAbandoned(instance uint32) bool {
+	top := h.nodes[rules.SeatAt(h.cfg.Top)]
+	return top != nil && top.Founder().HasAbandoned(instance)
 }
 
 // RouteShutdown turns the message into an operator command for all of the host's nodes, which pass it on to every host

@@ -20,8 +20,8 @@ import (
 // With Config.FoundersHoldSeats, the root wants no other seats. It takes any back once a majority of the founders
 // votes, and a root that is no founder transfers its leadership.
 
-// onlyFoundersVote reports whether the node's level has seats, and these are reserved for the founders.
-func onlyFoundersVote(n *member.State) bool {
+// OnlyFoundersVote reports whether the node's level has seats, and these are reserved for the founders.
+func OnlyFoundersVote(n *member.State) bool {
 	return n.Cfg.FoundersHoldSeats && n.Children != nil && n.Children.IsTop
 }
 
@@ -57,7 +57,7 @@ func (ad *admitter) mayHaveSeat(n *member.State, name string) bool {
 			s.add(n, ad.groupOf(n, p.Name), p.Name, rules.Slots)
 		}
 	}
-	if onlyFoundersVote(n) {
+	if OnlyFoundersVote(n) {
 		return n.Cfg.IsClusterFounder(name) && s.all < rules.SeatsMax
 	}
 	if s.all < ad.SeatsWanted(n) {
@@ -139,7 +139,7 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.suspects.Or(ad.failures.failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
-	if onlyFoundersVote(n) && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters) {
+	if OnlyFoundersVote(n) && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters) {
 		return rules.Bitmap{}
 	}
 	// Compute this only once per view, because it searches thousands of names.
@@ -160,7 +160,7 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 // because the level above re-forms it if it loses its quorum. The result is 0 if only founders vote, because they ask
 // for their seats without an invitation.
 func (ad *admitter) SeatsWanted(n *member.State) int {
-	if onlyFoundersVote(n) {
+	if OnlyFoundersVote(n) {
 		return 0
 	}
 	if n.Children != nil && !n.Children.IsTop {

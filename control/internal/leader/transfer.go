@@ -27,7 +27,7 @@ func (l *Leader) considerTransfer(n *member.State) Ending {
 		reachable := l.reachableVoters(n)
 		l.offer(n, cmp.Or(lossy(n, reachable), reachable), "a majority of the members does not answer this node reliably")
 	}
-	if onlyFoundersVote(n) && !n.Cfg.IsFounder() {
+	if OnlyFoundersVote(n) && !n.Cfg.IsFounder() {
 		l.offer(n, founders(n, l.reachableVoters(n)), "only founders may hold seats")
 	}
 	if l.shouldYield(n) {
@@ -107,7 +107,7 @@ func (l *Leader) leave(n *member.State) Ending {
 	case !l.proposer.decided: // Their removal is still under vote.
 	// Keep sending heartbeats, because no other node is left to notify the removed members.
 	case n.Tally.Round < l.proposer.notifyUntil && !l.proposer.recentlyRemoved.Empty():
-	case onlyFoundersVote(n), !l.childGroupsHaveOthers(n): // Otherwise it stays until another node has a seat.
+	case OnlyFoundersVote(n), !l.childGroupsHaveOthers(n): // Otherwise it stays until another node has a seat.
 		return Ending{Next: Close}
 	}
 	return Ending{}

@@ -21,7 +21,8 @@ func (n *Node) endTerm(e leader.Ending) {
 		if n.Cfg.Level == 0 { // No view will ever report that the last member has left.
 			n.Out.Left = append(n.Out.Left, protocol.Leaver{Group: n.Cfg.Group, Slot: n.Reg.Slot, Incarnation: n.Reg.Incarnation})
 		}
-		n.leaveInstance(true)
+		// If only founders vote, the groups still run and hold leases, for which a restart must wait (G3).
+		n.leaveInstance(!leader.OnlyFoundersVote(n.State))
 	}
 }
 
