@@ -2,7 +2,7 @@
 # Checks the models in this directory with Spin. See docs/internals/safety.md.
 #
 #   check.sh          runs all checks, in two simultaneous parts
-#   check.sh MODEL    checks protocol, hierarchy, lives or reform, and requires that each of its switches is caught
+#   check.sh MODEL    checks protocol, hierarchy, lives, founders or reform, and requires that its switches are caught
 #   check.sh top      searches all states of protocol.pml for a top level with four slots
 #   check.sh SWITCH   prints a shortest counterexample for one switch
 #   check.sh split    prints the split brain of four nodes that ProposeWithoutOwnQuorum allows
@@ -34,7 +34,7 @@ fail() {
 # prove requires a complete search without a violation. Spin also reports 0 errors if it runs out of depth or memory.
 prove() { # arguments: the model's definitions
 	definitions=("$@")
-	verify -O2
+	verify "${optimization:--O2}"
 	if [[ -e $model.pml.trail ]]; then
 		print_counterexample | tail -n 100
 		fail "the search of $model.pml $* found a violation"
@@ -46,8 +46,10 @@ prove() { # arguments: the model's definitions
 }
 
 # switches prints each switch of the model with a guarantee that it must violate, once for each such guarantee.
+# If the switch needs a variant of the model, the definition of that variant follows.
 switches() {
-	sed -nE 's|^\s+(\w+), +// ([GV0-9 ]+):.*|\1 \2|p' "$model.pml" | awk '{ for (i = 2; i <= NF; i++) print $1, $i }'
+	sed -nE 's|^\s+(\w+), +// ([GV0-9 ]+)( in (\w+))?:.*|\1 -D\4 \2|p' "$model.pml" |
+		awk '{ for (i = 3; i <= NF; i++) print $1, $i, ($2 == "-D" ? "" : $2) }'
 }
 
 # catch requires that a switch violates a guarantee.
@@ -59,7 +61,7 @@ catch() { # arguments: the switch, the guarantee, then further definitions
 }
 
 # small holds, by model, the definitions of the smallest size at which all of its switches are caught.
-declare -A small=([protocol]=-DNODES=3 [hierarchy]=-DVIEWS=2 [lives]='' [reform]=-DVIEWS=2)
+declare -A small=([protocol]=-DNODES=3 [hierarchy]=-DVIEWS=2 [lives]='' [founders]='' [reform]=-DVIEWS=2)
 
 # catch_split requires a split brain of four nodes that needs no lost register. Node 3 joins {0, 1, 2}, and node 0 is
 # removed, so the views are the sets 7, 15 and 14.
@@ -72,10 +74,15 @@ check() { # arguments: the models
 		case $model in
 		protocol) prove -DNODES=4 -DFOUNDERS=0; prove -DNODES=3 -DFOUNDERS=1 -DKEEP=1; catch_split ;;
 		hierarchy) prove; prove -DOLD=1 -DHOSTS=3 -DVIEWS=2 ;;
+		lives)
+			prove; prove -DCOPIES; prove -DREPLACE; prove -DGROW
+			optimization=-O0 prove -DONE_HEAD; optimization=-O0 prove -DTWO_HEADS
+			;;
+		founders) prove; optimization=-O0 prove -DTERMS=2 ;;
 		*) prove ;;
 		esac
-		switches | while read -r name guarantee; do
-			catch "$name" "$guarantee" ${small[$model]}
+		switches | while read -r name guarantee variant; do
+			catch "$name" "$guarantee" ${small[$model]} $variant
 		done
 	done
 }
@@ -83,8 +90,8 @@ check() { # arguments: the models
 # explain prints a counterexample for a switch.
 explain() {
 	for model in "${!small[@]}"; do
-		if read -r name guarantee < <(switches | grep "^$1 "); then
-			catch "$name" "$guarantee" ${small[$model]}
+		if read -r name guarantee variant < <(switches | grep "^$1 "); then
+			catch "$name" "$guarantee" ${small[$model]} $variant
 			print_counterexample
 			return
 		fi
@@ -98,9 +105,9 @@ explain() {
 order=()
 model=protocol
 case ${1:-} in
-'') { { "$self" top && "$self" lives; } >&3 | "$self" protocol hierarchy reform; } 3>&1 ;;
+'') { { "$self" top && "$self" lives; } >&3 | "$self" protocol hierarchy founders reform; } 3>&1 ;;
 top) prove -DNODES=4 -DFOUNDERS=1 ;;
-protocol | hierarchy | lives | reform) check "$@" ;;
+protocol | hierarchy | lives | founders | reform) check "$@" ;;
 split) order=(-DBFS); catch_split; print_counterexample ;;
 *) order=(-DBFS); explain "$1" ;;
 esac
