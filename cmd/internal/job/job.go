@@ -65,7 +65,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if !o.Script || len(o.Command) == 0 {
 		return run(ctx, o)
 	}
-	receiveScriptSignals()
+	o.receiveScriptSignals()
 	result, err := run(ctx, o)
 	if err != nil && ctx.Err() == nil {
 		err = o.runUnprotected(err)

@@ -82,7 +82,22 @@ func (s *setup) scriptCode(command []string) (string, error) {
 	if repeated != "" {
 		s.log.printf("warning: the commands above the line with --script run twice, such as %.80q; move that line to the top", repeated)
 	}
+	if readsProfile(command) {
+		s.log.printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
+	}
 	return code, nil
+}
+
+// readsProfile reports whether a shell's command runs the user's startup files. A C shell does that unless it has -f.
+// The command must name a script.
+func readsProfile(command []string) bool {
+	options := command[1 : 1+slices.Index(command[1:], scriptPath(command))]
+	hasOption := func(letter string) bool {
+		return slices.ContainsFunc(options, func(word string) bool {
+			return strings.HasPrefix(word, "-") && !strings.HasPrefix(word, "--") && strings.Contains(word, letter)
+		})
+	}
+	return hasOption("l") || slices.Contains(options, "--login") || isCShell(command) && !hasOption("f")
 }
 
 // commandAboveLine returns the first command above the line that changes the environment, or "". It fails if running
@@ -168,19 +183,22 @@ func readScript(command []string) (shell.Script, error) {
 
 // runsBatchScript reports whether the wrapper has replaced the shell that Slurm started for the batch script. Only then
 // does a restart repeat everything that the job has left to do.
-func (s *setup) runsBatchScript() bool {
-	return s.Script && s.Getenv("SLURM_TASK_PID") == strconv.Itoa(os.Getpid()) && filepath.Base(scriptPath(s.Command)) == batchScriptName
+func (o *Options) runsBatchScript() bool {
+	return o.Script && o.Getenv("SLURM_TASK_PID") == strconv.Itoa(os.Getpid()) && filepath.Base(scriptPath(o.Command)) == batchScriptName
 }
 
-// receiveScriptSignals makes the wrapper forward all signals, and gives GODEBUG the value that it had in the shell.
-func receiveScriptSignals() {
+// receiveScriptSignals gives GODEBUG the value that it had in the shell, and makes the wrapper of a batch script
+// forward all signals. Any other script may have a terminal, so its wrapper must stop with it.
+func (o *Options) receiveScriptSignals() {
 	own, hasSuffix := strings.CutSuffix(os.Getenv("GODEBUG"), noPreemption)
 	if own == "" {
 		_ = os.Unsetenv("GODEBUG")
 	} else {
 		_ = os.Setenv("GODEBUG", own)
 	}
-	proctree.AddRareSignals(hasSuffix)
+	if o.runsBatchScript() {
+		proctree.AddRareSignals(hasSuffix)
+	}
 }
 
 // runUnprotected replaces a wrapper that could not start its script with that script.

@@ -41,6 +41,17 @@ func TestOnlyHarmlessCommandsMayPrecedeTheLine(t *testing.T) {
 	}
 }
 
+func TestOnlyLoginAndCShellsReadTheirProfile(t *testing.T) {
+	fakeCommands(t, map[string]string{"job": ""})
+	for command, want := range map[string]bool{
+		"bash -el job": true, "bash --login job": true, "bash --noprofile job -l": false, "tcsh job": true, "tcsh -xf job": false,
+	} {
+		if got := readsProfile(strings.Fields(command)); got != want {
+			t.Errorf("%s: got %t", command, got)
+		}
+	}
+}
+
 // batchScript returns a command that runs a script as Slurm does, in a job with two nodes and without a daemon. The
 // script finds this test's program under the name rollcall.
 func batchScript(t *testing.T, shell, body string) *exec.Cmd {
