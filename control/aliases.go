@@ -152,6 +152,7 @@ const (
 	EventVMStarted   = protocol.EventVMStarted
 	EventVMFailed    = protocol.EventVMFailed
 	EventBug         = protocol.EventBug
+	EventVMLostData  = protocol.EventVMLostData
 	EventKinds       = protocol.EventKinds
 )
 

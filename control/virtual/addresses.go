@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Network is the IPv4 network from which VMs get their addresses. An address is derived from the VM's ID, so every node
-// can compute it. A new VM gets the next ID whose address is free.
+// Network is the IPv4 network from which VMs get their addresses. A new VM gets the next ID whose address, as
+// AddressOf derives it, is free. Its Record keeps that address if the network changes.
 type Network struct {
 	Addresses netip.Prefix // Addresses is an IPv4 prefix. If it is the zero Prefix, VMs have no addresses.
 	Reserved  []Span       // Reserved lists the addresses that must not be given to new VMs.
@@ -25,8 +25,8 @@ func SpanOf(network netip.Prefix) Span {
 
 func (s Span) contains(a netip.Addr) bool { return s.First.Compare(a) <= 0 && a.Compare(s.Last) <= 0 }
 
-// AddressOf returns the address of the VM with the given ID. IDs cycle through the usable addresses of the network. It
-// returns the zero Addr if the network is invalid.
+// AddressOf returns the address for a new VM with the given ID. IDs cycle through the usable addresses of the network.
+// It returns the zero Addr if the network is invalid.
 func AddressOf(id uint64, network netip.Prefix) netip.Addr {
 	if !network.IsValid() {
 		return netip.Addr{}
@@ -66,7 +66,8 @@ func (t *Table) newIDAllocator(in *Network, taken []netip.Addr) *idAllocator {
 	}
 	for i := range t.Clusters {
 		for _, m := range t.Clusters[i].Machines {
-			n.taken[AddressOf(m.ID, in.Addresses)] = true
+			r, _ := t.Records.find(m.ID)
+			n.taken[r.Address(m.ID, in.Addresses).Addr()] = true
 		}
 	}
 	return n

@@ -49,8 +49,15 @@
 //
 // A host that cannot use the shared storage gets no VMs with disks (see storage.go).
 //
+// # Records
+//
+// Table.Records holds what must outlast names and numbers: each VM's identity and address, its newest disk, and
+// whether it has lost data. It also remembers the VMs that have ended, and whether their disks may be deleted. Hosts
+// keep the records current with OrderDisk and OrderFound (see records.go).
+//
 // # Failures
 //
 // A host that cannot keep a VM running gives up on it (OrderFail). The VM is then stopped, and another host tries once
 // the first has released it. After FailuresMax hosts have given up, the VM stays stopped until an operator starts it.
+// A stable run resets the count (OrderStable), and a fault of the host does not add to it (OrderYield).
 package virtual

@@ -13,11 +13,23 @@ type Grace struct {
 	Protects func(host string) bool
 	// Awaits reports whether VMs with a disk on the host may currently start on no other host.
 	Awaits func(host string) bool
+	// Holds is like Awaits, but is asked only about a VM whose record shows a local disk.
+	Holds func(host string, r *Record) bool
+	// SharedStorage is set if new disks are shared. The policy then covers only VMs whose records show a local disk.
+	SharedStorage bool
+
+	records *Records // PlaceWithGrace sets records to those of its table.
+}
+
+// covers reports whether the VM has a local disk, or will get one.
+func (g Grace) covers(c *Cluster, m *Machine) bool {
+	r, _ := g.records.find(m.ID)
+	return c.Image != "" && (!g.SharedStorage || r.Disk.IsLocal())
 }
 
 // deniesStandby reports whether the VM must have no standby host.
 func (g Grace) deniesStandby(c *Cluster, m *Machine) bool {
-	mayProtect := c.Image != "" && g.Protects != nil
+	mayProtect := g.covers(c, m) && g.Protects != nil
 	protectsDisk := mayProtect && m.Disk != "" && g.Protects(m.Disk)
 	protected := mayProtect && g.Protects(m.Host) || protectsDisk
 	return c.Wait != 0 || protected
@@ -28,7 +40,10 @@ func (g Grace) pins(c *Cluster, m *Machine) bool {
 	if m.Disk == "" || m.Anew {
 		return false
 	}
-	awaited := c.Image != "" && g.Awaits != nil && g.Awaits(m.Disk)
+	r, _ := g.records.find(m.ID)
+	held := r.Disk.IsLocal() && g.Holds != nil && g.Holds(m.Disk, &r)
+	held = held || g.Awaits != nil && g.Awaits(m.Disk)
+	awaited := g.covers(c, m) && held
 	return c.Wait != 0 || awaited
 }
 
@@ -53,6 +68,12 @@ func (t *Table) DiskHosts() (hosts []string) {
 // if the host is drained or full. VMs that an operator started after the table version agreed are left to Place,
 // and so are VMs that the host gave up on.
 func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
+	return t.ReuniteWithGrace(back, agreed, Grace{})
+}
+
+// ReuniteWithGrace is like Reunite, but only for the VMs that the grace policy covers.
+func (t *Table) ReuniteWithGrace(back map[string]Home, agreed uint64, grace Grace) *Table {
+	grace.records = t.Records
 	n, changed := *t, false
 	n.Clusters, n.Hosts = slices.Clone(t.Clusters), slices.Clone(t.Hosts)
 	for i := range n.Clusters {
@@ -62,8 +83,9 @@ func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
 			m := &c.Machines[j]
 			home, isBack := back[m.Disk]
 			waits := m.Host == "" && !m.Stopped && !m.Anew
-			hasDisk := isBack && c.Image != ""
-			superseded := m.Since > agreed || m.Failed.Last == m.Disk
+			hasDisk := isBack && grace.covers(c, m)
+			r, _ := t.Records.find(m.ID)
+			superseded := m.Since > agreed || r.Marks.Has(MarkQueued) || m.Failed.Last == m.Disk
 			if !hasDisk || !waits || superseded {
 				continue
 			}

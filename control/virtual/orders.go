@@ -23,12 +23,13 @@ const (
 	// VMs with the lowest free numbers.
 	OrderScale OrderKind = "scale"
 	OrderStart OrderKind = "start" // OrderStart starts the VMs in Names.
-	OrderStop  OrderKind = "stop"  // OrderStop stops the VMs in Names.
+	// OrderStop stops the VMs in Names. Their guests get Count seconds to shut down.
+	OrderStop OrderKind = "stop"
 	// OrderDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
 	OrderDelete OrderKind = "delete"
-	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM without
-	// a host stops waiting for its disk. A host may also submit the order for its own VMs by setting Host. An empty To
-	// then means any other host, for draining, and a non-empty To requests a balancing move.
+	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM stops
+	// waiting for its disk. A host may also submit the order for its own VMs by setting Host. An empty To then means
+	// any other host, for draining, and a non-empty To requests a balancing move.
 	OrderMove OrderKind = "move"
 	// OrderDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
 	OrderDrain   OrderKind = "drain"
@@ -52,6 +53,19 @@ const (
 
 	// OrderRestore stops the VMs in Names, and records that the disk to use from now on is on the host To.
 	OrderRestore OrderKind = "restore"
+
+	// OrderDisk reports the state of the disks of the VMs in Names on Host. It requires Disk.
+	OrderDisk OrderKind = "disk"
+	// OrderFound reports that Host has the newest disks of the VMs in Names, which the table expects on the host To,
+	// for example because To is its former name. It requires Disk.
+	OrderFound OrderKind = "found"
+	// OrderDismiss clears MarkLostData of the VMs in Names.
+	OrderDismiss OrderKind = "dismiss"
+	// OrderStable reports that the VMs in Names have run stably on Host, so earlier failures no longer count. It
+	// requires Version.
+	OrderStable OrderKind = "stable"
+	// OrderYield is like OrderFail, but the fault is that of Host, so it does not count towards FailuresMax.
+	OrderYield OrderKind = "yield"
 )
 
 // Order is a request to change the table. It is a command from an operator or, if Host is set, a host's report on its
@@ -61,7 +75,8 @@ type Order struct {
 	Spec  *Spec     `json:"spec,omitempty"`
 	Names string    `json:"names,omitempty"`
 	Count int       `json:"count,omitempty"`
-	// Key is the secret key for the VMs of a new cluster. An existing cluster keeps its key.
+	// Key is the secret key for the VMs of a new cluster. An existing cluster keeps its key. The identities of
+	// new VMs are derived from Key too, so every order that may create VMs should have a random one.
 	Key  string `json:"key,omitempty"`
 	Host string `json:"host,omitempty"`
 	To   string `json:"to,omitempty"` // To is the name of a destination host.
@@ -69,8 +84,8 @@ type Order struct {
 	// Version lets Give ignore a delayed report from a host, such as one about an earlier run of a VM. Its meaning
 	// depends on Kind:
 	//
-	//   - For OrderRelease and OrderAway, it is the version of the table on which the report is based.
-	//   - For OrderFail, OrderMoved and OrderStay, it is the VM's Since in that table.
+	//   - For OrderRelease, OrderAway and OrderStable, it is the version of the table on which the report is based.
+	//   - For OrderFail, OrderYield, OrderMoved and OrderStay, it is the VM's Since in that table.
 	//   - For OrderRun, it is the incarnation of Host. If Host has rejoined since, other hosts may have run the VM.
 	Version uint64 `json:"version,omitempty"`
 	Why     string `json:"why,omitempty"`
@@ -79,6 +94,8 @@ type Order struct {
 	// addresses in Taken, which hosts use on their bridges. Release 0.2 rejects an order that contains Taken.
 	Network Network      `json:"-"`
 	Taken   []netip.Addr `json:"taken,omitempty"`
+
+	Disk *DiskReport `json:"disk,omitempty"` // Releases up to 0.6 reject an order that contains Disk.
 }
 
 // About returns keys for the objects that the order affects, so that the leader can keep a delayed duplicate from
@@ -109,7 +126,21 @@ func (o *Order) About() []string {
 
 // Give applies an order and returns the resulting table. It returns t itself if the order changes nothing.
 func (t *Table) Give(o *Order) (*Table, error) {
+	if o.Kind == OrderStop && (o.Count < 0 || o.Count > ShutdownMax) {
+		return nil, fmt.Errorf("stop VMs: %d seconds for the shutdown: must be 0 to %d", o.Count, ShutdownMax)
+	}
+	next, err := t.give(o)
+	if err != nil {
+		return nil, err
+	}
+	return next.updateRecords(t, o), nil
+}
+
+// give is Give without the effect that orders about the placement have on the records.
+func (t *Table) give(o *Order) (*Table, error) {
 	switch o.Kind {
+	case OrderDisk, OrderFound, OrderDismiss:
+		return t.giveToRecords(o)
 	case OrderCreate, OrderApply:
 		return t.applySpec(o)
 	case OrderScale:
@@ -120,7 +151,7 @@ func (t *Table) Give(o *Order) (*Table, error) {
 		s := c.Spec
 		s.Count = o.Count
 		return t.applySpec(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
-	case OrderStart, OrderStop, OrderDelete, OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderRun:
+	case OrderStart, OrderStop, OrderDelete, OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderYield, OrderRun, OrderStable:
 		return t.applyToNamed(o)
 	case OrderRestore:
 		if o.To == "" || len(o.To) > HostsMax || !printable(o.To) {
@@ -208,6 +239,8 @@ type selection struct {
 	machines map[int]bool
 }
 
+func (c *selection) isEmpty() bool { return !c.whole && c.machines == nil }
+
 func (c *selection) contains(m *Machine) bool { return c.whole || c.machines[m.Number] }
 
 // resolve expands a hostlist into one selection for each cluster, and also returns the names that match nothing.
@@ -278,7 +311,7 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 			changed = true
 			continue
 		}
-		if machines := o.applyToCluster(&c, &chosen[i], n.Version); machines != nil {
+		if machines := o.applyToCluster(&c, &chosen[i], t.Records, n.Version); machines != nil {
 			changed = true
 			c.Machines, c.Count = machines, len(machines)
 		}
@@ -328,7 +361,7 @@ func (m *Machine) stop(version uint64) {
 
 // applyToCluster applies the order to the selected VMs of one cluster, for a new table with the given version. It
 // returns the cluster's new list of VMs, or nil if nothing changes.
-func (o *Order) applyToCluster(c *Cluster, chosen *selection, version uint64) []Machine {
+func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, version uint64) []Machine {
 	machines := c.Machines
 	var updated []Machine // updated is nil until the first change, and a copy from then on.
 	for i := range machines {
@@ -358,6 +391,18 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, version uint64) []
 		case OrderAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
 			if !m.Stopped && m.Host == o.Host && m.Since <= o.Version {
 				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, o.Host, o.Why}
+			}
+		case OrderYield:
+			if !m.Stopped && o.Host == m.Host && o.Version == m.Since {
+				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, o.Host, o.Why}
+			}
+		case OrderStable:
+			if !m.Stopped && m.Host == o.Host && m.Since <= o.Version {
+				m.Failed = Failure{}
+			}
+		case OrderFound:
+			if r, _ := records.find(m.ID); o.Disk.IsDiskOf(&r, &m, o.To) {
+				m.followDisk(o, version)
 			}
 		case OrderRelease:
 			if m.Stopped && m.Host == o.Host && o.Version >= m.Since {

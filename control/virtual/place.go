@@ -23,7 +23,7 @@ func (t *Table) Place(hosts []Host) *Table { return t.PlaceWithGrace(hosts, Grac
 // PlaceWithGrace is like Place, but keeps VMs with their disks as far as the grace policy requires.
 func (t *Table) PlaceWithGrace(hosts []Host, grace Grace) *Table {
 	p := newPlacement(hosts)
-	p.grace = grace
+	p.grace, p.grace.records = grace, t.Records
 	n := *t.withValidDestinations(p.index).At(func(h Home) bool { i, found := p.index[h.Name]; return found && p.hosts[i].Home == h })
 	n.Clusters = slices.Clone(n.Clusters)
 	for i := range n.Clusters {

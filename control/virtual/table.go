@@ -17,6 +17,8 @@ type Table struct {
 	Clusters []Cluster // Clusters is sorted by name.
 	Away     []string  // Away lists the hosts that cannot start VMs, sorted by name. See also StorageOf.
 	Drained  []string  // Drained lists the hosts that an operator has drained, sorted by name.
+	// Records holds the identities, addresses and disks of the VMs. It is nil until WithRecords is called.
+	Records *Records
 }
 
 // Drawn identifies the leader that created a table.
@@ -43,7 +45,7 @@ type Cluster struct {
 
 // Machine is one VM of a virtual cluster.
 type Machine struct {
-	// ID is never reused, even for a VM with the same name. It determines the VM's address and identifies its disk.
+	// ID is not reused in later versions of the table, even for a VM with the same name. See also Record.Identity.
 	ID      uint64
 	Number  int  // Number is the suffix of the VM's name. It starts at 1.
 	Stopped bool // Stopped is set if an operator has stopped the VM, or if a host has given up on it.
@@ -63,7 +65,8 @@ type Machine struct {
 	Failed Failure // Failed records the hosts that have given up on the VM.
 }
 
-// Failure describes the hosts that have given up on a VM since an operator last started or stopped it.
+// Failure describes the hosts that have given up on a VM since it last ran stably, or since an operator last started
+// or stopped it.
 type Failure struct {
 	Hosts int    // Hosts is how many hosts have given up.
 	Last  string // Last is the name of the most recent one.
@@ -158,9 +161,10 @@ func (t *Table) nextVersion() *Table {
 }
 
 // Plain reports whether release 0.2 can read the table. That requires that no host is away or drained, no VM has a
-// Disk or is migrating, and no cluster waits for hosts.
+// Disk or is migrating, no cluster waits for hosts, and there are no records.
 func (t *Table) Plain() bool {
-	return len(t.Away) == 0 && !t.Bound() && !slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
+	noEntries := len(t.Away) == 0 && t.Records == nil
+	return noEntries && !t.Bound() && !slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
 		return slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Disk != "" })
 	})
 }
@@ -176,7 +180,7 @@ func (t *Table) Bound() bool {
 // AsPlain returns a copy of the table without the fields that release 0.2 cannot read. The table must not be Bound.
 func (t *Table) AsPlain() *Table {
 	n := *t
-	n.Away = nil
+	n.Away, n.Records = nil, nil
 	n.Clusters = slices.Clone(t.Clusters)
 	for i := range n.Clusters {
 		c := &n.Clusters[i]

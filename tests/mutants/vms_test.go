@@ -44,8 +44,38 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "wait_for_host ends during network maintenance",
-		patches: []patch{{"internal/placement/scheduler.go", "!l.inGrace(n, m.Disk)", "true"}},
+		patches: []patch{{"internal/placement/grace_period.go", "!l.inGrace(n, m.Disk)", "true"}},
 		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a VM leaves its disk on a host that is in the view",
+		patches: []patch{{"internal/placement/grace_period.go", "return present || ", "return "}},
+		check:   "sim TestVMWaitsForItsUnavailableHost", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a VM does not wait for its host to boot",
+		patches: []patch{{"internal/placement/grace_period.go", "&& !a.bootOver", "&& a.bootOver"}},
+		check:   "sim TestVMWaitsForSlowHostAfterPowerFailure", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a file that removes a VM also deletes its disk",
+		patches: []patch{{"virtual/records_orders.go", "o.Kind != OrderApply", "true"}},
+		check:   "../control/virtual TestOnlyNamedDeletionsAreRecordedAsSuch", breaks: "apply leaves the record",
+	},
+	{
+		name:    "a cluster that continues from an older table reuses identities",
+		patches: []patch{{"virtual/records.go", "r.Identity.Salt = salt", "r.Identity.Salt = 0 * salt"}},
+		check:   "../control/virtual TestOlderTableGivesNewIdentities", breaks: "have the identity",
+	},
+	{
+		name:    "a disk makes its predecessor expire before the VM has run with it",
+		patches: []patch{{"virtual/records_orders.go", "case cmp.Or(m.Disk, m.Host) == host &&", "case m.Host == host &&"}},
+		check:   "../control/virtual TestDiskIsRecordedOnlyByItsHost", breaks: "counts as the newest",
+	},
+	{
+		name:    "a VM follows a disk that is not its newest",
+		patches: []patch{{"virtual/records_orders.go", " && d.Disk.Serial == r.Disk.Serial", ""}},
+		check:   "../control/virtual TestVMFollowsItsDisk", breaks: "follows an old disk",
 	},
 	{
 		name: "a host that cannot run VMs gets more",

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// RetainedDisk is a local disk that its VM no longer uses, because the VM was restarted from its image or returned to
-// another disk. The host keeps it until it expires or an operator deletes it.
+// RetainedDisk is a disk that no VM uses. It is kept until it expires or an operator deletes it.
 type RetainedDisk struct {
 	Name      string    `json:"name"`    // identifies the disk in the cluster
 	Machine   string    `json:"machine"` // the name of the VM
@@ -20,14 +19,31 @@ type RetainedDisk struct {
 	Expires   time.Time `json:"expires,omitzero"` // the earliest time at which Host deletes it; zero means never
 
 	Maintenance    bool `json:"maintenance,omitempty"`     // Host is under network maintenance, which suspends expiry
-	MachineDeleted bool `json:"machine_deleted,omitempty"` // the VM no longer exists, so the disk cannot be restored
+	MachineDeleted bool `json:"machine_deleted,omitempty"` // the VM no longer exists, so a restore needs DiskRequest.To
+
+	Reason RetentionReason `json:"reason,omitempty"` // empty if Host runs release 0.6 or older
+	Serial uint32          `json:"serial,omitempty"` // see VirtualDisk.Serial; 0 if it is unknown
+	Shared bool            `json:"shared,omitempty"` // the disk is on shared storage, which Host and other hosts see
 }
+
+// RetentionReason says what the cluster has recorded about a retained disk.
+type RetentionReason string
+
+// The reasons. Only a disk with one of the first two expires.
+const (
+	RetainedReplaced RetentionReason = "replaced" // the VM has since run with a newer disk
+	RetainedRemoved  RetentionReason = "removed"  // the VM was removed
+	RetainedUnused   RetentionReason = "unused"   // the VM exists, and is not known to have a newer disk
+	RetainedUnknown  RetentionReason = "unknown"  // the cluster has no record of the VM
+)
 
 // DisksDocument lists retained disks, sorted by VM and then by age.
 type DisksDocument struct {
 	Schema int            `json:"schema"`
 	Disks  []RetainedDisk `json:"disks"`
 	Silent []string       `json:"silent,omitempty"` // hosts that did not answer, and whose disks are not listed
+	// LostData lists the VMs with VirtualMachine.LostData.
+	LostData []string `json:"lost_data,omitempty"`
 }
 
 // The kinds of DiskRequest.
@@ -41,6 +57,9 @@ type DiskRequest struct {
 	Kind string `json:"kind"`
 	Host string `json:"host"` // RetainedDisk.Host
 	Disk string `json:"disk"` // RetainedDisk.Name
+	// To names the VM that gets a restored disk. If it is empty, the disk returns to its own VM.
+	To   string `json:"to,omitempty"`
+	ToID uint64 `json:"to_id,omitempty"` // the ID of To, which the daemon fills in for rollcall-vmd
 }
 
 // DiskManager is implemented by a Source that manages retained disks.

@@ -284,6 +284,10 @@ type StatusDocument struct {
 	StorageProblem string `json:"storage_problem,omitempty"`
 	// VMDProblem says that this host's rollcall-vmd hangs or cannot fence VMs, and what to do. It is empty otherwise.
 	VMDProblem string `json:"vmd_problem,omitempty"`
+	// the VMs of this host that have started without their data
+	VMsLostData []string `json:"vms_lost_data,omitempty"`
+	// the VMs that run on this host but are not connected to its bridge, each with its reason
+	VMsOffline []string `json:"vms_offline,omitempty"`
 	// the VMs that should be running on this host but are not, each with its reason
 	Amiss    []string  `json:"amiss,omitempty"`
 	Pacing   Pacing    `json:"pacing"`

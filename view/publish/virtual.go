@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -42,9 +43,22 @@ type VirtualSpec struct {
 	Wait int `json:"wait_for_host,omitempty"`
 }
 
+// ImagePath returns a path of a VirtualSpec in the form in which the cluster stores it. images is the directory to
+// which a relative path refers.
+func ImagePath(images, path string) string {
+	switch {
+	case path == "":
+		return ""
+	case filepath.IsAbs(path):
+		return filepath.Clean(path)
+	}
+	return filepath.Join(images, path)
+}
+
 // VirtualOrder is an operator command for virtual clusters.
 type VirtualOrder struct {
-	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain or undrain. cancel ends live migrations.
+	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain, undrain or dismiss. cancel ends live
+	// migrations, and dismiss clears VirtualMachine.LostData.
 	Kind string `json:"kind"`
 	// Spec is the definition for create and apply.
 	Spec *VirtualSpec `json:"spec,omitempty"`
@@ -53,8 +67,10 @@ type VirtualOrder struct {
 	Names string `json:"names,omitempty"`
 	// To is the host to which move live-migrates the VMs.
 	To string `json:"to,omitempty"`
-	// Count is the new number of VMs for scale.
+	// Count is the new number of VMs for scale. For stop, it is the number of seconds that the guests get to shut down.
 	Count int `json:"count,omitempty"`
+	// DryRun only checks the command.
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 // VirtualDocument describes all virtual clusters.
@@ -64,6 +80,11 @@ type VirtualDocument struct {
 	Hosts    []VirtualHost    `json:"hosts,omitempty"`    // the VM hosts in the view, sorted by name
 	Drained  []string         `json:"drained,omitempty"`  // the hosts that an operator has drained
 	Outdated bool             `json:"outdated,omitempty"` // true if the local node has no valid view
+
+	Images      string `json:"images,omitempty"`       // the directory to which the relative paths of a VirtualSpec refer
+	SharedDisks bool   `json:"shared_disks,omitempty"` // true if new disks are on shared storage
+	// GracePeriod is the number of seconds for which any VM with a local disk waits for its failed host.
+	GracePeriod float64 `json:"grace_period,omitempty"`
 }
 
 // VirtualHost describes the total and the free capacity that a host offers to VMs.
@@ -88,7 +109,7 @@ type VirtualCluster struct {
 
 // VirtualMachine describes one VM.
 type VirtualMachine struct {
-	// ID identifies the VM and is never reused.
+	// ID identifies the VM. Only a cluster that has lost its newest VM table reuses an ID. See also Identity.
 	ID   uint64 `json:"id"`
 	Name string `json:"name"`
 	// Address is the VM's IP address with its prefix length.
@@ -123,6 +144,16 @@ type VirtualMachine struct {
 	WaitsFor WaitReason `json:"waits_for,omitempty"` // why it waits for the host in Disk instead of starting elsewhere
 
 	Migration *Migration `json:"migration,omitempty"` // the current or the latest live migration, if its host reports one
+
+	Identity   VirtualIdentity `json:"identity,omitempty"`    // together with ID, it is never reused
+	NewestDisk *VirtualDisk    `json:"newest_disk,omitempty"` // the disk with which the VM ran last, if it has had one
+	// LostData is true if the VM has started from its image although it had a disk, until an operator has restored,
+	// deleted or dismissed that disk.
+	LostData bool `json:"lost_data,omitempty"`
+	// ReplaceDisk is true if an operator has allowed Host to replace a disk that is missing or whose image has changed.
+	ReplaceDisk bool `json:"replace_disk,omitempty"`
+	// Offline explains why the running VM is not connected to its host's bridge.
+	Offline string `json:"offline,omitempty"`
 }
 
 // WaitReason says why a VM without a host does not start from its image on another host.
@@ -133,6 +164,8 @@ const (
 	WaitGracePeriod WaitReason = "grace_period" // the grace period runs, or it is over and no other host has capacity
 	WaitMaintenance WaitReason = "maintenance"  // the host is under announced network maintenance
 	WaitHost        WaitReason = "host"         // the virtual cluster has wait_for_host
+	WaitBoot        WaitReason = "boot"         // the cluster has restarted, and the host may still be booting
+	WaitUnavailable WaitReason = "unavailable"  // the host is in the view, but cannot run the VM
 )
 
 // MachineState is the state of a VM as its host reports it.
@@ -189,6 +222,10 @@ type HostedDocument struct {
 
 	// Storage is true if the daemon accepts a StorageReport and MachineReport.NeedsStorage.
 	Storage bool `json:"storage,omitempty"`
+
+	// Records describes the VMs of all hosts. It is nil if the daemon has no view, or does not accept the fields Disk,
+	// HostFault and Offline of MachineReport.
+	Records VirtualRecords `json:"records,omitzero"`
 }
 
 // VirtualIDs is the set of the IDs of all existing VMs.
@@ -234,6 +271,13 @@ type MachineReport struct {
 	Migration *Migration `json:"migration,omitempty"`
 	// the destination's report at the end of a migration; sent only if HostedDocument.Handovers is set
 	Handover *Handover `json:"handover,omitempty"`
+
+	// The remaining fields are sent only if HostedDocument.Records is not nil.
+
+	// Disk describes a disk of the VM on this host. A report with an empty State says nothing else about the VM.
+	Disk      *MachineDisk `json:"disk,omitempty"`
+	HostFault bool         `json:"host_fault,omitempty"` // whether the latest start failed through a fault of the host
+	Offline   string       `json:"offline,omitempty"`    // see VirtualMachine.Offline
 }
 
 // MachineMove is the result of a finished live migration. Over is the time at which it ended.

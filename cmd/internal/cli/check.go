@@ -244,6 +244,12 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	if s.StorageProblem != "" {
 		f.add(healthWarning, "%s cannot start VMs with disks: %s", s.Node, s.StorageProblem)
 	}
+	if len(s.VMsLostData) > 0 {
+		f.add(healthWarning, "VMs have started without their data: %s; see rollcall vc disks", truncateList(hostlist.Fold(s.VMsLostData)))
+	}
+	if len(s.VMsOffline) > 0 {
+		f.add(healthWarning, "VMs have no network: %s", truncateList(strings.Join(s.VMsOffline, "; ")))
+	}
 	if len(s.Amiss) > 0 {
 		f.add(healthWarning, "VMs are not running: %s", truncateList(strings.Join(s.Amiss, "; ")))
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,9 +30,9 @@ named mpi are called mpi1, mpi2 and so on.`,
 	c.AddCommand(a.vcListCommand(), a.vcShowCommand(), a.vcWaitCommand(), a.vcRoomCommand(),
 		a.vcConsoleCommand(), a.vcCreateCommand(), a.vcApplyCommand(), a.vcScaleCommand(),
 		a.vcNamesCommand("start", "Start VMs that are stopped or have failed", "'mpi[3-5]'"),
-		a.vcNamesCommand("stop", "Power off VMs and keep their disks", "'mpi[3-5]'"),
+		a.vcStopCommand(),
 		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(),
-		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs", "mpi"))
+		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs, with their disks", "mpi"))
 	return c
 }
 
@@ -128,7 +129,8 @@ the last line on its console.
 -o wide adds the number of starts, the number of frames dropped because of a spoofed source address
 (up to a minute old), and RESTART, which is the reason for the last restart.
 
-Given the name of a VM, show all its details, including more of its last console output.`,
+Given the name of a VM, show all its details, including its disk, the image on which that depends,
+and more of its last console output.`,
 		Example:           "  rollcall vc show mpi\n  rollcall vc show mpi --watch\n  rollcall vc show mpi3",
 		SuggestFor:        []string{"status", "info"},
 		Args:              exactly(1),
@@ -166,7 +168,8 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 		if !m.Since.IsZero() {
 			since = m.Since.UTC().Format(time.RFC3339)
 		}
-		row := []string{m.Name, dash(m.Host), m.Address, string(m.State), since, dash(held[m.Name]), dash(lastLine(m.Why))}
+		why := cmp.Or(lastLine(m.Offline), lastLine(m.Why))
+		row := []string{m.Name, dash(m.Host), m.Address, string(m.State), since, dash(held[m.Name]), dash(why)}
 		if a.output == outputWide {
 			row = append(row, strconv.Itoa(m.Starts), strconv.FormatUint(m.Strange, 10), dash(lastLine(m.Anew)))
 		}
@@ -176,7 +179,24 @@ func (a *app) vcShow(ctx context.Context, name string) error {
 	if a.output == outputWide {
 		header = append(header, "STARTS", "DROPPED", "RESTART")
 	}
-	return a.rows(header, rows)
+	err = a.rows(header, rows)
+	var lost []string
+	for _, m := range c.Machines {
+		if m.LostData {
+			lost = append(lost, m.Name)
+		}
+	}
+	a.noteLostData(lost)
+	return err
+}
+
+// lostDataRemedy follows the statement that VMs have started without their data.
+const lostDataRemedy = "rollcall vc disks lists old disks to restore or delete, and rollcall vc disks dismiss accepts the loss"
+
+func (a *app) noteLostData(vms []string) {
+	if len(vms) > 0 {
+		a.note("%s started without the earlier data; %s", hostlist.Fold(vms), lostDataRemedy)
+	}
 }
 
 // findVirtualCluster finds a virtual cluster.
@@ -258,7 +278,18 @@ func (a *app) printVM(c *publish.VirtualCluster, m *publish.VirtualMachine) erro
 		{"machine", m.Name}, {"host", m.Host}, {"address", m.Address}, {"state", string(m.State)}, {"since", publish.When(m.Since)},
 		{"starts", strconv.Itoa(m.Starts)}, {"view", epochsIn(c)[m.Name]}, {"dropped", strconv.FormatUint(m.Strange, 10)},
 	}
-	for _, words := range [][2]string{{"restart", m.Anew}, {"why", m.Why}} {
+	if d := m.NewestDisk; d != nil {
+		where := "on " + cmp.Or(m.Disk, m.Host)
+		if d.Shared {
+			where = "on shared storage"
+		}
+		lines = append(lines, [2]string{"disk", fmt.Sprintf("number %d, %s, %s", d.Serial, exactSize(d.Bytes), where)},
+			[2]string{"image", d.Image}, [2]string{"sha256", d.Checksum})
+	}
+	if m.LostData {
+		lines = append(lines, [2]string{"data", "it started without its earlier data; " + lostDataRemedy})
+	}
+	for _, words := range [][2]string{{"network", m.Offline}, {"restart", m.Anew}, {"why", m.Why}} {
 		title := words[0]
 		for line := range strings.Lines(words[1]) {
 			lines = append(lines, [2]string{title, lastLine(line)})

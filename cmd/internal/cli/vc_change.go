@@ -5,19 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
-	"github.com/BurntSushi/toml"
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/host/names"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -47,8 +43,7 @@ virtual cluster has the same name.`,
 			if spec.Wait, err = parseWait(wait); err != nil {
 				return fmt.Errorf("--wait-for-host: %w", err)
 			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "create", Spec: &spec},
-				"rollcall vc show "+spec.Name+" shows the state of its VMs")
+			return a.vcCreate(c.Context(), &spec)
 		},
 	}
 	f := c.Flags()
@@ -73,6 +68,40 @@ virtual cluster has the same name.`,
 	return c
 }
 
+func (a *app) vcCreate(ctx context.Context, spec *publish.VirtualSpec) error {
+	var site *publish.VirtualDocument
+	if spec.Image != "" { // The query precedes the request, because it would otherwise wait for the new guests.
+		ctx, cancel := context.WithTimeout(ctx, siteQueryTimeout)
+		defer cancel()
+		site, _ = a.client().Virtual(ctx)
+	}
+	err := a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "create", Spec: spec}, "rollcall vc show "+spec.Name+" shows the state of its VMs")
+	if err == nil {
+		a.noteDataPolicy(site, spec)
+	}
+	return err
+}
+
+// siteQueryTimeout limits how long a note may delay a command.
+const siteQueryTimeout = time.Second
+
+// noteDataPolicy says what happens to the data of a new cluster's VMs if their host fails. site may be nil.
+func (a *app) noteDataPolicy(site *publish.VirtualDocument, spec *publish.VirtualSpec) {
+	const remedy = "; --wait-for-host forever prevents that"
+	switch {
+	case spec.Image == "":
+	case site != nil && site.SharedDisks:
+		a.note("the disks are on shared storage, so a VM keeps its data if its host fails")
+	case spec.Wait < 0:
+		a.note("if a host fails, its VMs keep their data and stay down until it returns, or until you run rollcall vc move")
+	case site == nil || site.Images == "":
+		a.note("if a host stays away, its VMs with local disks restart elsewhere without their data" + remedy)
+	default:
+		wait := time.Duration(max(site.GracePeriod, float64(spec.Wait)) * float64(time.Second))
+		a.note("if a host is away for %v, its VMs restart elsewhere without their data"+remedy, wait)
+	}
+}
+
 // parseWait parses --wait-for-host into the value of VirtualSpec.Wait, which is in seconds, or -1 for forever.
 func parseWait(s string) (int, error) {
 	if s = strings.ToLower(strings.TrimSpace(s)); s == "forever" {
@@ -90,7 +119,7 @@ func (a *app) vcScaleCommand() *cobra.Command {
 		Use:   "scale NAME COUNT",
 		Short: "Change the number of VMs in a virtual cluster",
 		Long: `Change the number of VMs in a virtual cluster. New VMs get the lowest free numbers. Scaling down
-deletes the VMs with the highest numbers.`,
+deletes the VMs with the highest numbers, and their disks.`,
 		Example:           "  rollcall vc scale mpi 16",
 		Args:              exactly(2),
 		ValidArgsFunction: positional(a.completeVirtualCluster),
@@ -132,6 +161,26 @@ func (a *app) vcNamesCommand(kind, short, example string) *cobra.Command {
 	}
 }
 
+func (a *app) vcStopCommand() *cobra.Command {
+	var limit time.Duration
+	c := a.vcNamesCommand("stop", "Power off VMs and keep their disks", "'mpi[3-5]'")
+	c.Long += `
+
+With --shutdown, each guest is first asked to shut down, as if its power button were pressed. The
+command does not wait for that. Repeat it without the flag to power the VMs off immediately.`
+	c.Example += "\n  rollcall vc stop db --shutdown 2m"
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if limit < 0 || limit > config.MaxShutdownTimeout {
+			return fmt.Errorf("--shutdown: %v is out of range; give 0s to %v", limit, config.MaxShutdownTimeout)
+		}
+		seconds := int((limit + time.Second - 1) / time.Second)
+		return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "stop", Names: args[0], Count: seconds},
+			"rollcall vc list shows what is running")
+	}
+	c.Flags().DurationVar(&limit, "shutdown", 0, "give the guests this `DURATION` to shut down before they are powered off")
+	return c
+}
+
 // unknownVMs returns the names in a hostlist that match no virtual cluster and no VM. It returns nothing if the daemon
 // does not answer or the list is invalid.
 func (a *app) unknownVMs(ctx context.Context, list string) []string {
@@ -154,17 +203,21 @@ func (a *app) unknownVMs(ctx context.Context, list string) []string {
 const vmRequestTimeout = 20 * time.Second
 
 func (a *app) sendVMRequest(ctx context.Context, o publish.VirtualOrder, done string) error {
+	err := a.submitVMRequest(ctx, o)
+	if err == nil {
+		a.note("accepted; %s", done)
+	}
+	return err
+}
+
+func (a *app) submitVMRequest(ctx context.Context, o publish.VirtualOrder) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, vmRequestTimeout))
 	defer cancel()
 	err := a.client().Provide(ctx, o)
-	if errors.Is(err, context.Canceled) || errors.Is(err, publish.ErrTimeout) {
+	if !o.DryRun && (errors.Is(err, context.Canceled) || errors.Is(err, publish.ErrTimeout)) {
 		a.note("the request may still take effect; repeat the command to be sure")
 	}
-	if err != nil {
-		return err
-	}
-	a.note("accepted; %s", done)
-	return nil
+	return err
 }
 
 // lastLine returns the last line of console output without control characters, so that it fits in a table.
@@ -177,98 +230,4 @@ func lastLine(output string) string {
 		}
 		return r
 	}, output)
-}
-
-// specMax limits the size in bytes of a virtual cluster's file, because the TOML decoder is extremely slow on long
-// dotted keys.
-const specMax = config.LineMax
-
-func (a *app) vcApplyCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "apply FILE",
-		Short: "Create or update a virtual cluster from a file",
-		Long: `Create or update a virtual cluster from a TOML file, or from standard input if FILE is -. Running
-VMs are not restarted, so changes to files, CPUs and memory apply when a VM next starts.
-
-The keys are name and the flags of rollcall vc create, with underscores for dashes:
-
-  name      = "mpi"
-  count     = 8
-  image     = "debian.qcow2"
-  disk      = "20G"
-  user_data = "mpi.yaml"
-  memory    = "2G"`,
-		Example:           "  rollcall vc apply mpi.toml",
-		Args:              exactly(1),
-		ValidArgsFunction: positional(files),
-		RunE: func(c *cobra.Command, args []string) error {
-			f := os.Stdin
-			if args[0] != "-" {
-				var err error
-				if f, err = os.Open(args[0]); err != nil {
-					return fmt.Errorf("read virtual cluster: %w", err)
-				}
-				defer f.Close()
-			}
-			spec, err := readSpec(f)
-			if err != nil {
-				return fmt.Errorf("%s: %w", args[0], err)
-			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "apply", Spec: spec},
-				"rollcall vc show "+spec.Name+" shows the state of its VMs")
-		},
-	}
-}
-
-// readSpec parses the file that describes a virtual cluster.
-func readSpec(from io.Reader) (*publish.VirtualSpec, error) {
-	text, err := io.ReadAll(io.LimitReader(from, specMax+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > specMax {
-		return nil, fmt.Errorf("longer than %d bytes", specMax)
-	}
-	file := struct {
-		Name, Image, Disk, Kernel, Initrd, Append, Memory, Hosts string
-
-		UserData    string `toml:"user_data"`
-		Wait        string `toml:"wait_for_host"`
-		Count, CPUs int
-		MaxPerHost  int `toml:"max_per_host"`
-	}{Count: 1, CPUs: 1, Memory: defaultMemory, Disk: "0", Wait: "0s"}
-	meta, err := toml.Decode(string(text), &file)
-	if syntax := (toml.ParseError{}); errors.As(err, &syntax) {
-		return nil, fmt.Errorf("line %d: %s", syntax.Position.Line, syntax.Message)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		keys := []string{
-			"name", "count", "image", "disk", "user_data", "kernel", "initrd",
-			"append", "cpus", "memory", "max_per_host", "hosts", "wait_for_host",
-		}
-		return nil, fmt.Errorf("unknown key %.80s%s", unknown[0], names.Suggest(unknown[0].String(), keys))
-	}
-	if file.Name == "" {
-		return nil, errors.New(`no name; set for example name = "mpi"`)
-	}
-	memory, err := config.ParseSize(file.Memory)
-	if err != nil {
-		return nil, fmt.Errorf("memory: %w", err)
-	}
-	disk, err := config.ParseSize(file.Disk)
-	if err != nil {
-		return nil, fmt.Errorf("disk: %w", err)
-	}
-	wait, err := parseWait(file.Wait)
-	if err != nil {
-		return nil, fmt.Errorf("wait_for_host: %w", err)
-	}
-	return &publish.VirtualSpec{
-		Name: file.Name, Count: file.Count, Image: file.Image, Disk: disk, UserData: file.UserData,
-		Kernel: file.Kernel, Initrd: file.Initrd, Append: file.Append, CPUs: file.CPUs, Memory: memory,
-		MaxPerHost: file.MaxPerHost, Hosts: file.Hosts, Wait: wait,
-	}, nil
 }

@@ -22,23 +22,45 @@ func (a *app) vcDisksCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "disks",
 		Short: "List, restore or delete the retained disks of VMs",
-		Long: `List the retained disks of all hosts. A host retains the disk of a VM when that VM is restarted
-elsewhere from its image, and deletes it after retain_disks in [virtual]. -o wide adds the path
-of each disk on its host, and -o nodeset lists the hosts.`,
+		Long: `List the disks that no VM uses, and the VMs that have started without their data. REASON is one of:
+
+  replaced  The VM has since run with a newer disk.
+  removed   The VM was removed.
+  unused    The VM exists, and is not known to have a newer disk.
+  unknown   The cluster has no record of the VM.
+
+Only replaced and removed disks expire, after retain_disks in [virtual]. -o wide adds the path of
+each disk on its host, and -o nodeset lists the hosts.`,
 		Example: "  rollcall vc disks\n  rollcall vc disks restore db1.3f9a1c2e",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.vcDisks(c.Context()) },
 	}
-	c.AddCommand(&cobra.Command{
+	to := ""
+	restore := &cobra.Command{
 		Use:   "restore DISK",
 		Short: "Restart a VM with one of its retained disks",
 		Long: `Restart a VM with one of its retained disks. The VM is powered off, and starts on the host that
-has the disk. The disk that it used until now is retained, so you can go back to it.`,
-		Example:           "  rollcall vc disks restore db1.3f9a1c2e",
+has the disk. The disk that it used until now is retained, so you can go back to it. With
+--to, another VM gets the disk, for example a new one that replaces a removed VM.`,
+		Example:           "  rollcall vc disks restore db1.3f9a1c2e\n  rollcall vc disks restore db3.77c01b5d --to db1",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeDisks),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeDisks(c.Context(), publish.DiskRestore, args)
+			return a.changeDisks(c.Context(), publish.DiskRequest{Kind: publish.DiskRestore, To: to}, args)
+		},
+	}
+	restore.Flags().StringVar(&to, "to", "", "`NAME` of the VM that gets the disk (default: the disk's own VM)")
+	completeFlag(restore, "to", a.completeVMs)
+	c.AddCommand(restore, &cobra.Command{
+		Use:   "dismiss NODESET",
+		Short: "Accept that VMs have started without their data",
+		Long: `Accept that VMs have started without their data, which ends the warnings about them. Their retained
+disks stay until they expire. NODESET names VMs or whole virtual clusters.`,
+		Example:           "  rollcall vc disks dismiss 'mpi[3-5]'",
+		Args:              exactly(1),
+		ValidArgsFunction: positional(a.completeVMs),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "dismiss", Names: args[0]}, "rollcall vc disks lists what is left")
 		},
 	}, &cobra.Command{
 		Use:               "delete DISK...",
@@ -48,7 +70,7 @@ has the disk. The disk that it used until now is retained, so you can go back to
 		Args:              arguments(1, disksPerCommandMax),
 		ValidArgsFunction: a.completeDisks,
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeDisks(c.Context(), publish.DiskDelete, args)
+			return a.changeDisks(c.Context(), publish.DiskRequest{Kind: publish.DiskDelete}, args)
 		},
 	})
 	return c
@@ -74,7 +96,7 @@ func (a *app) vcDisks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	header := []string{"DISK", "MACHINE", "HOST", "SIZE", "SINCE", "EXPIRES"}
+	header := []string{"DISK", "MACHINE", "HOST", "SIZE", "SINCE", "EXPIRES", "REASON"}
 	if a.output == outputWide {
 		header = append(header, "PATH")
 	}
@@ -83,10 +105,13 @@ func (a *app) vcDisks(ctx context.Context) error {
 	for i := range d.Disks {
 		disk := &d.Disks[i]
 		machine := disk.Machine
-		if disk.MachineDeleted {
+		if disk.MachineDeleted && disk.Reason != publish.RetainedUnknown {
 			machine += " (deleted)"
 		}
-		row := []string{disk.Name, machine, disk.Host, diskSize(disk.Bytes), disk.Since.UTC().Format(time.RFC3339), expiry(disk), disk.Path}
+		row := []string{
+			disk.Name, machine, disk.Host, diskSize(disk.Bytes), disk.Since.UTC().Format(time.RFC3339), expiry(disk),
+			dash(string(disk.Reason)), disk.Path,
+		}
 		rows, hosts = append(rows, row[:len(header)]), append(hosts, disk.Host)
 	}
 	switch a.output {
@@ -95,7 +120,9 @@ func (a *app) vcDisks(ctx context.Context) error {
 	case outputNodeset:
 		return a.nodeset(slices.Compact(slices.Sorted(slices.Values(hosts))))
 	}
-	return a.rows(header, rows)
+	err = a.rows(header, rows)
+	a.noteLostData(d.LostData)
+	return err
 }
 
 // diskSize formats a size in gigabytes or, if it is smaller than one, in megabytes rounded up.
@@ -118,7 +145,7 @@ func expiry(d *publish.RetainedDisk) string {
 }
 
 // changeDisks restores or deletes the named disks. It changes nothing unless every name is known.
-func (a *app) changeDisks(ctx context.Context, kind string, names []string) error {
+func (a *app) changeDisks(ctx context.Context, r publish.DiskRequest, names []string) error {
 	d, err := a.retainedDisks(ctx)
 	if err != nil {
 		return err
@@ -132,21 +159,22 @@ func (a *app) changeDisks(ctx context.Context, kind string, names []string) erro
 		disks = append(disks, d.Disks[i])
 	}
 	for i := range disks {
-		if err := a.changeDisk(ctx, kind, &disks[i]); err != nil {
+		if err := a.changeDisk(ctx, r, &disks[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *app) changeDisk(ctx context.Context, kind string, d *publish.RetainedDisk) error {
+func (a *app) changeDisk(ctx context.Context, r publish.DiskRequest, d *publish.RetainedDisk) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTimeout))
 	defer cancel()
-	if err := a.client().ChangeDisk(ctx, publish.DiskRequest{Kind: kind, Host: d.Host, Disk: d.Name}); err != nil {
+	r.Host, r.Disk = d.Host, d.Name
+	if err := a.client().ChangeDisk(ctx, r); err != nil {
 		return err
 	}
-	if kind == publish.DiskRestore {
-		a.note("%s starts on %s with the restored disk; rollcall vc disks lists the disk that it replaced", d.Machine, d.Host)
+	if r.Kind == publish.DiskRestore {
+		a.note("%s starts with the restored disk; rollcall vc disks lists the disk that it replaced", cmp.Or(r.To, d.Machine))
 	} else {
 		a.note("deleted %s on %s", d.Name, d.Host)
 	}

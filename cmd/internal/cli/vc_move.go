@@ -28,8 +28,8 @@ disks or no disks. HOST must have the same CPU model, and all CPU features that 
 Ctrl-C and --timeout cancel the migrations that are not complete, and those guests keep running on
 their old hosts. --cancel does the same for migrations that this command did not start.
 
-Without HOST, end the wait of VMs whose host is gone, and restart them elsewhere from their image.
-With HOST, the command refuses such VMs and changes nothing.
+Without HOST, end the wait of VMs that cannot get at their disk, and restart them from their image,
+without their data. With HOST, the command refuses VMs that have no host, and changes nothing.
 
 ` + migrationExitCodes,
 		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move --cancel mpi3\n  rollcall vc move db1",

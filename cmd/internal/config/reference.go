@@ -466,7 +466,8 @@ var virtualKeys = []key[Virtual]{{
 	Name:  "hosts",
 	field: stringField(func(v *Virtual) *string { return &v.hosts }),
 	doc: KeyDoc{Type: "hostlist", Default: Required, Text: `The nodes that run VMs. Each needs QEMU, the bridge and a running
-		rollcall-vmd. If you remove a host, keep its rollcall-vmd running until it reports that no VM is left.`},
+		rollcall-vmd. If you remove a host, keep its rollcall-vmd running until it reports that no VM is left. VMs with a
+		local disk there wait until you run rollcall vc move.`},
 }, {
 	Name:  "bridge",
 	field: stringField(func(v *Virtual) *string { return &v.Bridge }),
@@ -476,7 +477,8 @@ var virtualKeys = []key[Virtual]{{
 	Name:  "addresses",
 	field: field[Virtual]{set: setPrefix, show: func(v *Virtual) string { return v.Addresses.String() }},
 	doc: KeyDoc{Type: "IPv4 network", Default: Required, Limits: "prefix length 8 to 29", Text: `The network of the VMs. A
-		new VM gets the next free address and keeps it.`},
+		new VM gets the next free address, and keeps it if you enlarge the network. If the network no longer contains that address, the
+		VM gets a new one when you next stop and start it.`},
 }, {
 	Name:  "reserved",
 	field: field[Virtual]{set: setReserved, show: showReserved},
@@ -516,7 +518,7 @@ var virtualKeys = []key[Virtual]{{
 	initial: VirtualDir,
 	doc: KeyDoc{Limits: "at most 64 bytes", Text: `The directory in which a host keeps the sockets and
 		local disks of its VMs. Disks are sparse and can fill it, so a separate file system is best. Only its owner may be able to
-		write to it.`},
+		write to it. If you change it, existing VMs stay in the former directory until you move them.`},
 }, {
 	Name:  "disks",
 	field: pathField(func(v *Virtual) *string { return &v.Disks }),
@@ -558,7 +560,12 @@ var virtualKeys = []key[Virtual]{{
 	Name:    "retain_disks",
 	field:   field[Virtual]{set: setRetainDisks, show: showRetainDisks},
 	initial: DefaultRetainDisks,
-	doc: KeyDoc{Type: "duration", Limits: "1s to 8760h, or `forever`", Text: `How long a host keeps the old disk of a
-		VM that was restarted elsewhere. A longer time gives you longer to run rollcall vc disks restore, and uses more disk
+	doc: KeyDoc{Type: "duration", Limits: "1s to 8760h, or `forever`", Text: `How long a host keeps a disk once its
+		VM has run with a newer one or was removed. A longer time gives you longer to run rollcall vc disks restore, and uses more disk
 		space. A change also applies to disks that are already retained.`},
+}, {
+	Name:  "shutdown_timeout",
+	field: durationField(func(v *Virtual) *time.Duration { return &v.ShutdownTimeout }, 0, MaxShutdownTimeout),
+	doc: KeyDoc{Type: "duration", Default: "`0s`, so guests are powered off", Limits: "at most 1h", Text: `How long a host that
+		systemd shuts down waits for its guests to shut down first. A guest that ignores the request delays the host by that time.`},
 }}

@@ -40,8 +40,10 @@ type Virtual struct {
 	// Balance is how long the set of hosts must be stable before VMs are rebalanced. 0 disables rebalancing.
 	Balance time.Duration
 
-	// RetainDisks is how long a host keeps the old disk of a VM that has been restarted elsewhere. 0 means forever.
+	// RetainDisks is how long a host keeps a disk whose VM has a newer one or was removed. 0 means forever.
 	RetainDisks time.Duration
+	// ShutdownTimeout is how long guests get to shut down when their host does. With 0, they are powered off.
+	ShutdownTimeout time.Duration
 
 	hosts string         // hosts is the unexpanded hostlist.
 	grace *time.Duration // grace overrides Config.GracePeriod. It is nil if the key is not set.
@@ -52,6 +54,9 @@ const (
 	DefaultRetainDisks = 7 * 24 * time.Hour
 	maxRetainDisks     = 365 * 24 * time.Hour
 )
+
+// MaxShutdownTimeout limits the time that guests get to shut down.
+const MaxShutdownTimeout = virtual.ShutdownMax * time.Second
 
 // VirtualGracePeriod returns how long a host must be out of the view before its VMs start without their disks.
 func (c *Config) VirtualGracePeriod() time.Duration {

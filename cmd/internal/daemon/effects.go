@@ -63,7 +63,10 @@ func (fx *effectRunner) probe(addresses []string, answered func(string)) {
 	fx.sender.Probe(addresses, answered)
 }
 
-func (fx *effectRunner) publish(v *view.ClusterView) { fx.viewPublisher.publish(v, fx.topMembers()) }
+func (fx *effectRunner) publish(v *view.ClusterView) {
+	fx.hosting.BeforeView(v)
+	fx.viewPublisher.publish(v, fx.topMembers())
+}
 
 func (fx *effectRunner) setVMTable(t *virtual.Table) { fx.hosting.SetTable(t) }
 

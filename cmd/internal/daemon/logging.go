@@ -51,7 +51,7 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 	switch e.Kind {
 	case control.EventLost, control.EventMismatch, control.EventRemoved, control.EventRefused, control.EventSuspect,
 		control.EventQuarantined, control.EventProbation, control.EventRailLost, control.EventSpent, control.EventDiskLost, control.EventVMFailed,
-		control.EventBug:
+		control.EventVMLostData, control.EventBug:
 		line = log.Warn()
 	}
 	if e.Kind == control.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
@@ -120,4 +120,5 @@ var eventMessages = map[control.EventKind]string{
 	control.EventVMStarted:   "a VM was started",
 	control.EventBug:         "the daemon has broken one of its own invariants; report this as a bug, and restart rollcalld if it repeats",
 	control.EventVMFailed:    "a VM failed",
+	control.EventVMLostData:  "a VM has started without its data",
 }

@@ -24,9 +24,9 @@ purge_vms() {
 		else
 			[ "$(stat -c %A "$vm" | tr s x)" = drwx--x--x ] || continue
 		fi
-		purge "$vm" 'rollcall-vm|right|anew|used|migration|initrd|disk\.qcow2|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration)\.[0-9]+'
+		purge "$vm" 'rollcall-vm|right|anew|used|migration|identity|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration|disk\.qcow2\.json)\.[0-9]+'
 	done
-	purge "$1/retained" '[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2'
+	purge "$1/retained" '\.?[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2(\.json(\.[0-9]+)?)?'
 	purge "$1" '\.?(shared-storage|local-locks)(\.[0-9]+)?|rollcall-vmd\.lock'
 }
 
@@ -45,7 +45,7 @@ purge)
 	purge "$root/var/lib/rollcall-slurm" "($cluster)\.json|\.($cluster)\.json\.[0-9]+"
 	rmdir "$root/etc/rollcall/hooks.d" "$root/etc/rollcall/checks.d" 2>/dev/null || true
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
-	state='(record|reserved|rosters|departures|expected|left|since)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
+	state='(record|reserved|rosters|departures|expected|left|since|vm-dirs)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
 	purge_vms "$root/var/lib/rollcall-vmd"
 	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.

@@ -22,7 +22,8 @@ type Settings struct {
 	protocol.Config
 	// ConfiguredInterval is the original value of Interval, which follows the root (see State.WantedInterval).
 	ConfiguredInterval time.Duration
-	// Preferences is derived from Prefer, Avoid, the degraded nodes and the announcements. All nodes of a host share it.
+	// Preferences is derived from Prefer, Avoid, the degraded nodes and the announcements. All nodes of a host share
+	// it.
 	Preferences Preferences
 	// AllFounders lists the cluster's founders, even for a node whose level has none and whose Founders is empty.
 	AllFounders []string
@@ -69,9 +70,9 @@ func (s *Settings) CountNonFounders(names []string) (count int) {
 // IsFounder reports whether this node is a founder of its own group.
 func (s *Settings) IsFounder() bool { return slices.Contains(s.Founders, s.Self.Name) }
 
-// ProtectsDisks reports whether a grace period or network maintenance applies to the disks on a host.
+// ProtectsDisks reports whether a grace period or network maintenance applies to the local disks on a host.
 func (s *Settings) ProtectsDisks(host string) bool {
-	return s.VirtualLocalDisks && (s.VirtualGrace > 0 || s.Announced.Maintenance[host])
+	return s.VirtualGrace > 0 || s.Announced.Maintenance[host]
 }
 
 // FirstVoterSlot returns the lowest slot that a voter can have at this level.

@@ -36,6 +36,16 @@ func missingFeature(o *virtual.Order) string {
 	return ""
 }
 
+// withRecords returns t with a record for each VM. It returns t itself if a daemon cannot read a table with records, or
+// if a table from an older release has no room for them.
+func (l *Scheduler) withRecords(n *member.State, t *virtual.Table) *virtual.Table {
+	recorded := t.WithRecords(n.Cfg.VirtualNetwork.Addresses)
+	if recorded == t || l.describeOutdated(n, rules.VersionDisks) != "" || whyTooLarge(recorded) != "" {
+		return t
+	}
+	return recorded
+}
+
 // compatibleTable converts t to the plain format if a daemon is below rules.VersionDisks, because such a daemon
 // cannot read any other. In that format, a VM loses its disk as soon as it is assigned to another host, even if it
 // never starts there.

@@ -16,6 +16,10 @@ import (
 //
 // The root measures that time on its own clock, and only while the host could have rejoined. The grace period starts
 // again if another node becomes the root, if the root loses its lease or stalls, and when network maintenance ends.
+//
+// Two further rules apply once a VM's record shows that it has a local disk. The VM waits for as long as the disk's
+// host is in the view, even if that host cannot run it. After a restart of the whole cluster, it waits for
+// virtual.BootWait.
 
 // While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
 // between two checks, the root has stalled or has lost its quorum.
@@ -37,6 +41,9 @@ type absence struct {
 	name  string
 	since rules.Time // when the period started; 0 if it has not
 	over  bool
+	// bootOver is set once virtual.BootWait has passed too. It is tracked only if booting is set.
+	bootOver bool
+	booting  bool // booting is set if a VM with virtual.MarkBooting waits for the host.
 }
 
 // of returns the absence of a host, and false if the host is not absent.
@@ -49,7 +56,7 @@ func (a *absences) of(host string) (absence, bool) {
 
 // TrackAbsences advances the grace periods, and schedules a new placement when one of them ends.
 func (l *Scheduler) TrackAbsences(n *member.State) {
-	if !n.Cfg.VirtualLocalDisks || len(l.proposer.Roster().Virtual) == 0 {
+	if t, _ := n.VMTable(l.proposer.Roster()); t == nil || !mayHaveLocalDisks(n, t) {
 		return
 	}
 	a := &l.State.absent
@@ -65,19 +72,34 @@ func (l *Scheduler) TrackAbsences(n *member.State) {
 		host := &a.hosts[i]
 		switch {
 		case n.Cfg.Announced.Maintenance[host.name]:
-			host.since, host.over = 0, false
+			host.since, host.over, host.bootOver = 0, false, false
 			continue
-		case host.over:
+		case host.over && (host.bootOver || !host.booting):
 			continue
 		case host.since == 0 || interrupted:
 			host.since = n.Now
 		}
-		if end := host.since.Add(n.Cfg.VirtualGrace); n.Now.Before(end) {
-			n.WakeAt(min(end, n.Now.Add(absenceCheckEvery)))
-		} else {
-			host.over, l.State.placed = true, 0
+		l.advanceWait(n, host.since.Add(n.Cfg.VirtualGrace), &host.over)
+		if host.booting {
+			l.advanceWait(n, host.since.Add(virtual.BootWait), &host.bootOver)
 		}
 	}
+}
+
+// advanceWait sets over and schedules a new placement if the time end has come, and otherwise schedules the next check.
+func (l *Scheduler) advanceWait(n *member.State, end rules.Time, over *bool) {
+	switch {
+	case *over:
+	case n.Now.Before(end):
+		n.WakeAt(min(end, n.Now.Add(absenceCheckEvery)))
+	default:
+		*over, l.State.placed = true, 0
+	}
+}
+
+// mayHaveLocalDisks reports whether VMs get local disks, or still have some from before the storage was shared.
+func mayHaveLocalDisks(n *member.State, t *virtual.Table) bool {
+	return n.Cfg.VirtualLocalDisks || t.HasLocalDisks()
 }
 
 // findAbsentHosts updates the set of absent hosts from the newly decided view.
@@ -93,9 +115,11 @@ func (l *Scheduler) findAbsentHosts(n *member.State) {
 	t := l.tableNow(n)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
+	booting := member.NameSet(t.BootingHosts())
 	for _, name := range wanted {
 		if _, in := present[name]; !in {
 			host, _ := before.of(name)
+			host.booting = booting[name]
 			a.hosts = append(a.hosts, host)
 		}
 	}
@@ -127,16 +151,66 @@ func (l *Scheduler) inGrace(n *member.State, host string) bool {
 	return n.Cfg.ProtectsDisks(host) && expectedBack
 }
 
-// place assigns hosts to the VMs of t for a view with the given groups. The VMs of a host that has returned go back to
-// it, and the VMs of a host that is within its grace period stay unassigned.
+// holds reports whether a VM whose record shows a local disk must wait for the disk's host, whatever the grace period.
+func (l *Scheduler) holds(n *member.State, host string, present bool, r *virtual.Record) bool {
+	a, _ := l.State.absent.of(host)
+	mayBeBooting := r.Marks.Has(virtual.MarkBooting) && !a.bootOver
+	return present || mayBeBooting && n.Cfg.ProtectsDisks(host)
+}
+
+// mayLeaveDisk reports whether a VM whose own time to wait is over may start without its disk.
+func (l *Scheduler) mayLeaveDisk(n *member.State, t *virtual.Table, c *virtual.Cluster, m *virtual.Machine) bool {
+	r := t.RecordOf(c, m)
+	if !r.Disk.IsLocal() && !n.Cfg.VirtualLocalDisks {
+		return true
+	}
+	if r.Disk.IsLocal() {
+		_, absent := l.State.absent.of(m.Disk)
+		r.Marks = r.Marks.With(virtual.MarkBooting, r.Marks.Has(virtual.MarkBooting) || t.Instance != n.Reg.Instance)
+		if l.holds(n, m.Disk, !absent, &r) {
+			return false
+		}
+	}
+	return !l.inGrace(n, m.Disk)
+}
+
+// place assigns hosts to the VMs of t for a view with the given groups.
 func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Group) *virtual.Table {
+	t = l.placeWithGrace(n, t, groups)
+	freed := t.WithoutNeedlessWaits(func(host string) bool {
+		return slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == host })
+	})
+	if freed == t {
+		return t
+	}
+	return l.placeWithGrace(n, freed, groups)
+}
+
+// placeWithGrace returns the VMs of a host that has returned to that host, and leaves the VMs of a host that is within
+// its grace period unassigned.
+func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*view.Group) *virtual.Table {
 	cfg := &n.Cfg
 	// A table for daemons below VersionDisks cannot record which host has the disk of an unassigned VM.
-	if !cfg.VirtualLocalDisks || l.describeOutdated(n, rules.VersionDisks) != "" {
+	if !mayHaveLocalDisks(n, t) || l.describeOutdated(n, rules.VersionDisks) != "" {
 		return t.Place(HostsIn(groups, cfg.VirtualHosts, t))
 	}
 	next := t.At(Presence(groups, t))
 	present := homesOf(next.DiskHosts(), groups, t)
+	isPresent := func(host string) bool { _, in := present[host]; return in }
+	grace := virtual.Grace{
+		SharedStorage: !cfg.VirtualLocalDisks,
+		Protects:      cfg.ProtectsDisks,
+		Holds:         func(host string, r *virtual.Record) bool { return l.holds(n, host, isPresent(host), r) },
+		Awaits: func(host string) bool {
+			a, _ := l.State.absent.of(host)
+			inGrace := cfg.VirtualGrace > 0 && !isPresent(host) && !a.over
+			return cfg.Announced.Maintenance[host] || inGrace
+		},
+	}
+	if marked := next.WithWaitsUpdated(t.Instance != n.Reg.Instance, isPresent); marked != next && whyTooLarge(marked) == "" {
+		withMarks := *t
+		withMarks.Records, t, next = marked.Records, &withMarks, marked
+	}
 	back := map[string]virtual.Home{}
 	for _, h := range cfg.VirtualHosts {
 		if home, in := present[h.Name]; in && cfg.ProtectsDisks(h.Name) {
@@ -144,17 +218,9 @@ func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Grou
 		}
 	}
 	if agreed, _ := n.VMTable(l.proposer.Roster()); agreed != nil && len(back) > 0 {
-		if reunited := next.Reunite(back, agreed.Version); reunited != next {
+		if reunited := next.ReuniteWithGrace(back, agreed.Version, grace); reunited != next {
 			t = reunited
 		}
 	}
-	return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), virtual.Grace{
-		Protects: cfg.ProtectsDisks,
-		Awaits: func(host string) bool {
-			_, in := present[host]
-			a, _ := l.State.absent.of(host)
-			inGrace := cfg.VirtualGrace > 0 && !in && !a.over
-			return cfg.Announced.Maintenance[host] || inGrace
-		},
-	})
+	return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace).WithWaitsUpdated(false, isPresent)
 }

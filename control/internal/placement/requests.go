@@ -99,6 +99,11 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if old := l.describeOutdated(n, rules.VersionDisks); old != "" && missingFeature(o) != "" {
 		return old + missingFeature(o) + "; upgrade it first"
 	}
+	if o.Kind == virtual.OrderStop && o.Count > 0 {
+		if old := l.describeOutdated(n, rules.VersionIdentities); old != "" {
+			return old + "cannot shut guests down; upgrade it first"
+		}
+	}
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
 		return n.Cfg.Self.Name + " lists " + o.Host + " as a VM host in its configuration; give all nodes the same configuration"
 	}
@@ -112,6 +117,9 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	next, err := before.Give(o)
 	if err != nil {
 		return err.Error()
+	}
+	if o.OnlyRecords() { // Every host sends such reports, so they must not cost a placement each.
+		return whyTooLarge(next)
 	}
 	groups, _ := l.groupsNow(n)
 	hosts := HostsIn(groups, n.Cfg.VirtualHosts, before)
@@ -131,7 +139,12 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 			return err.Error()
 		}
 	}
-	if size := len(next.Place(hosts).Encode()); size > rules.VirtualMax {
+	return whyTooLarge(next.Place(hosts))
+}
+
+// whyTooLarge explains that a table exceeds the size limit, or returns "" if it does not.
+func whyTooLarge(t *virtual.Table) string {
+	if size := len(t.Encode()); size > rules.VirtualMax {
 		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", size, rules.VirtualMax)
 	}
 	return ""
@@ -141,7 +154,7 @@ const tooFewFounders = "a majority of the founders must be in the view, or a pow
 
 // tableWithPending returns the current placement with all pending requests applied.
 func (l *Scheduler) tableWithPending(n *member.State) (*virtual.Table, error) {
-	t := l.tableNow(n)
+	t := l.withRecords(n, l.tableNow(n))
 	for _, w := range l.State.Pending {
 		next, err := t.Give(w.Order)
 		if err != nil {

@@ -178,7 +178,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 	if unapplied || overdue != "" {
 		last = l.tableNow(n)
 	}
-	t := last
+	t := l.withRecords(n, last)
 	hasFounders := n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes
@@ -250,7 +250,7 @@ func (l *Scheduler) overdueVMs(n *member.State) string {
 			hostless[m.ID] = since
 			if due := since.Add(time.Duration(c.Wait) * time.Second); n.Now.Before(due) {
 				n.WakeAt(due)
-			} else if !l.inGrace(n, m.Disk) {
+			} else if l.mayLeaveDisk(n, t, c, m) {
 				names = append(names, c.MachineName(m))
 			}
 		}

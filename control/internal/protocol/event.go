@@ -72,13 +72,15 @@ const (
 	EventVMStarted // from the driver: this host started or restarted the VM in Nodes
 	EventVMFailed  // from the driver: a VM exited unexpectedly or failed to start
 	EventBug       // the code has broken one of its own invariants, and has left out the step that Why describes
-	EventKinds     // the number of kinds, including the unused value 0
+	// from the driver: this host started the VM in Nodes from its image, although the VM had a disk
+	EventVMLostData
+	EventKinds // the number of kinds, including the unused value 0
 )
 
 var eventNames = [EventKinds]string{
 	"", "installed", "elected", "deposed", "suspect", "removed", "lost", "founded",
 	"left", "quarantined", "readmitted", "refused", "mismatch", "rail_lost", "rail_back",
-	"probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed", "bug",
+	"probation", "spent", "disk_lost", "disk_back", "machine_started", "machine_failed", "bug", "machine_lost_data",
 }
 
 // String returns the name of the kind in logs and in the history.

@@ -25,6 +25,10 @@ func (m *Message) ForVersion(v rules.Version) Message {
 			state.Record.Reserved, older.State = record.Lifetime{}, &state
 		}
 	}
+	if v < rules.VersionIdentities && m.Order != nil { // The receiver then refuses the order's kind, and says so.
+		order := *m.Order
+		order.Disk, older.Order = nil, &order
+	}
 	if first, ok := older.InFirstForm(); ok && v < rules.VersionDisks {
 		older = first
 	}

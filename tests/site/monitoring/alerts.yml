@@ -310,6 +310,7 @@ tests:
       - {series: 'rollcall_machines{cluster="tofu",virtual="mpi",state="runs",instance="b"}', values: '2x30'}
       - {series: 'rollcall_machines{cluster="tofu",virtual="mpi",state="failed",instance="b"}', values: '1x30'}
       - {series: 'rollcall_machines{cluster="tofu",virtual="mpi",state="waits",instance="a"}', values: '1x30'}
+      - {series: 'rollcall_machines_lost_data{cluster="tofu",virtual="mpi",instance="a"}', values: '0x20 1x10'}
       - {series: 'rollcall_machines_alone{cluster="tofu",virtual="mpi",instance="a"}', values: '0x30'}
       - {series: 'rollcall_machines_alone{cluster="tofu",virtual="mpi",instance="b"}', values: '1x60'}
       - {series: 'rollcall_view_members{cluster="mpi",instance="m"}', values: '5x30'}
@@ -322,6 +323,14 @@ tests:
             exp_annotations:
               summary: "tofu: 2 VMs of mpi are not running"
               description: "Run rollcall vc show for their names and the reasons."
+      - {eval_time: 15m, alertname: RollcallMachinesLostData}
+      - eval_time: 25m
+        alertname: RollcallMachinesLostData
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
+            exp_annotations:
+              summary: "tofu: 1 VMs of mpi have started without their data"
+              description: "Run rollcall vc disks, and restore, delete or dismiss their old disks before these expire."
       - {eval_time: 29m, alertname: RollcallMachinesAlone}
       - eval_time: 40m
         alertname: RollcallMachinesAlone

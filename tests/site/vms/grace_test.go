@@ -89,6 +89,8 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	h.awaitCluster("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "drain", other)
 	h.rollcall("vc", "start", "db")
+	h.awaitWait(publish.WaitUnavailable)
+	h.rollcall("vc", "move", "db")
 	h.awaitRetained(other)
 	h.rollcall("expect", "outage", other, "--for", "1h", "--reason", "switch upgrade")
 	h.restartVMDWith(other, `retain_disks = "1s"`)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -36,6 +37,10 @@ exec rollcalld --http :7747
 `
 
 func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == standInName {
+		fmt.Fprintln(os.Stderr, runStandIn(os.Args[1:]))
+		os.Exit(1)
+	}
 	status := m.Run()
 	if binDir != "" {
 		_ = os.RemoveAll(binDir)
@@ -50,7 +55,17 @@ var build = sync.OnceValue(func() (err error) {
 	if binDir, err = os.MkdirTemp("", "rollcall-commands"); err != nil {
 		return err
 	}
+	if *commands != "" {
+		return os.CopyFS(binDir, os.DirFS(*commands))
+	}
 	return machine.Build(context.Background(), binDir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd")
+})
+
+// standInDir returns a directory in which the users of VMs find this program under standInName.
+var standInDir = sync.OnceValues(func() (string, error) {
+	dir := filepath.Join(binDir, "stand-in")
+	self, err := os.ReadFile("/proc/self/exe")
+	return dir, errors.Join(err, os.Chmod(binDir, 0o755), os.Mkdir(dir, 0o755), os.WriteFile(filepath.Join(dir, standInName), self, 0o755))
 })
 
 // host is the first node of a lab. Commands run in its network namespace.

@@ -175,6 +175,9 @@ func (m metrics) machines(out sink) {
 	for virtual, n := range m.CountWithoutStandby() {
 		out.emit(vmsWithoutStandby, float64(n), virtual)
 	}
+	for virtual, n := range m.CountLostData() {
+		out.emit(vmsLostData, float64(n), virtual)
+	}
 	if problem, known := m.StorageProblem(); known {
 		out.emit(vmStorage, boolValue(problem == ""))
 	}
@@ -282,7 +285,9 @@ var (
 		"Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.",
 		"virtual", "state")
 	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
-	vmStorage         = gauge("machine_storage_usable",
+	vmsLostData       = gauge("machines_lost_data",
+		"Number of VMs on this host that have started without their data, until an operator restores, deletes or dismisses the old disk.", "virtual")
+	vmStorage = gauge("machine_storage_usable",
 		"1 if this host can use its image directory and any shared storage for VM disks, and 0 if either hangs, or if the storage is not the one that the other hosts use or has no working locks.")
 	vmCPUs = gauge("machine_cpus_left",
 		"Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")

@@ -50,7 +50,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	if len(d.Warnings) > 0 {
 		d.Warning = d.Warnings[0]
 	}
-	d.Amiss = s.Problems()
+	d.Amiss, d.VMsLostData, d.VMsOffline = s.Problems(), s.LostData(), s.Offline()
 	d.Findings = s.findingsOf(s.Config.Node, s.Config.OwnGroup().ID)
 	d.StorageProblem, _ = s.StorageProblem()
 	d.VMDProblem, d.ConfigProblem = s.VMDProblem(), s.ConfigProblem.Text()

@@ -105,6 +105,7 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 		s.mu.Lock()
 		if vmdRunning {
 			orders = append(orders, s.storageOrders(t)...)
+			s.recordDisks()
 		}
 		s.submitAsync(orders)
 		s.mu.Unlock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"rollcall/cmd/internal/config/key"
@@ -16,6 +15,7 @@ import (
 // hostOnlyOrders are the kinds of order with which hosts report on their VMs. Operators must not submit them.
 var hostOnlyOrders = []virtual.OrderKind{
 	virtual.OrderRelease, virtual.OrderFail, virtual.OrderRun, virtual.OrderAway, virtual.OrderBack, virtual.OrderMoved, virtual.OrderStay,
+	virtual.OrderDisk, virtual.OrderFound, virtual.OrderStable, virtual.OrderYield,
 }
 
 // Provide implements publish.Provider. It validates an operator's command, submits it, and waits for the outcome.
@@ -29,7 +29,7 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	case s.GroupStatus().Role == "left":
 		return errors.New("this node has left the cluster: run the command on a member")
 	}
-	if o.Kind == cancelKind {
+	if o.Kind == cancelKind && !o.DryRun {
 		return s.cancelMigrations(ctx, o.Names)
 	}
 	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
@@ -42,24 +42,24 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if o.Spec != nil {
 		spec := virtual.Spec(*o.Spec)
 		for _, path := range []*string{&spec.Image, &spec.UserData, &spec.Kernel, &spec.Initrd} {
-			if *path != "" && !filepath.IsAbs(*path) {
-				*path = filepath.Join(s.Config.Virtual.Images, *path)
-			}
+			*path = publish.ImagePath(s.Config.Virtual.Images, *path)
 		}
-		order.Spec, order.Key = &spec, string(key.Ring{key.Generate()}.Text())
+		order.Spec = &spec
 	}
 	if order.Spec != nil || order.Kind == virtual.OrderScale {
+		order.Key, order.Taken = string(key.Ring{key.Generate()}.Text()), s.hostAddresses(ctx, in.Cluster.Top)
+	} else if order.Kind == virtual.OrderStart && hasForeignAddresses(s.Table(), s.Config.Virtual.Addresses) {
 		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
 	}
 	unknown := ""
-	if order.Kind == virtual.OrderStart || order.Kind == virtual.OrderStop || order.Kind == virtual.OrderMove {
+	if slices.Contains([]virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}, order.Kind) {
 		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
 		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
 			order.Names, unknown = known, others
 		}
 	}
 	before := s.Table()
-	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
+	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil || o.DryRun {
 		return err
 	}
 	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.

@@ -49,9 +49,9 @@ func TestDescribeStoppedVM(t *testing.T) {
 	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 2))
 	c := table.Cluster("mpi")
 	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
-	described := func() publish.VirtualMachine { return describeVMs(c, v.Addresses, reports)[1] }
+	described := func() publish.VirtualMachine { return describeVMs(table, c, v.Addresses, reports)[1] }
 
-	if m := describeVMs(c, v.Addresses, nil)[1]; m.Name != "mpi2" ||
+	if m := describeVMs(table, c, v.Addresses, nil)[1]; m.Name != "mpi2" ||
 		m.Address != "10.78.0.2/29" || m.Host != "cn1" || m.State != publish.MachineWaits {
 		t.Errorf("before the start: %+v", m)
 	}
@@ -79,7 +79,9 @@ func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	reports := map[uint64]publish.MachineReport{1: {
 		ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n",
 	}}
-	described := func() publish.VirtualMachine { return describeVMs(table.Cluster("mpi"), v.Addresses, reports)[0] }
+	described := func() publish.VirtualMachine {
+		return describeVMs(new(virtual.Table), table.Cluster("mpi"), v.Addresses, reports)[0]
+	}
 	orders := func() []virtual.Order { return ordersFromReports("cn1", table, reports) }
 	if o := orders(); len(o) != 0 {
 		t.Errorf("orders while the host still retries: %+v", o)

@@ -28,7 +28,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Keep, d.Moves, d.Handovers = keptDisks(t, s.Config.Node), true, true
-	d.Storage = true
+	d.Storage, d.Records = true, recordsIn(t, s.Config.Virtual.Addresses)
 	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
 	if d.Valid {
 		d.Listen = s.migrationAddresses(s.Config.Node)
@@ -48,7 +48,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	}
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
-		machines := describeVMs(c, s.Config.Virtual.Addresses, nil)
+		machines := describeVMs(t, c, s.Config.Virtual.Addresses, nil)
 		var here, coming, unavailable []string
 		for j := range machines {
 			switch m := &machines[j]; {

@@ -15,7 +15,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// Retained disks are not part of the table. Each rollcall-vmd knows its own, and any daemon asks the hosts for them.
+// Retained disks are not part of the table. Each rollcall-vmd knows its own and those on shared storage, and any daemon
+// asks the hosts for them.
 
 // RemoteDisks reaches the retained disks of another host, given the RPC address of its daemon.
 type RemoteDisks interface {
@@ -72,6 +73,7 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 		return d, snapshot.ErrNoView
 	}
 	members, ids := memberNames(in.Cluster.Top), idsIn(s.Table())
+	d.LostData = lostData(s.Table(), func(*virtual.Machine) bool { return true })
 	var hosts []control.Entry
 	for _, name := range s.Config.Virtual.Hosts {
 		if members[name] {
@@ -92,14 +94,16 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 			d.Silent = append(d.Silent, host.Name)
 		}
 		for _, disk := range a.disks {
-			disk.Host, disk.Maintenance, disk.MachineDeleted = host.Name, s.inMaintenance(host.Name), ids.Deleted(disk.MachineID)
+			disk.Host, disk.Maintenance = host.Name, s.inMaintenance(host.Name)
+			disk.MachineDeleted = disk.MachineDeleted || disk.Reason == "" && ids.Deleted(disk.MachineID)
 			d.Disks = append(d.Disks, disk)
 		}
 	})
 	slices.Sort(d.Silent)
 	slices.SortFunc(d.Disks, func(a, b publish.RetainedDisk) int {
-		return cmp.Or(cmp.Compare(a.MachineID, b.MachineID), a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(a.MachineID, b.MachineID), a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host))
 	})
+	d.Disks = slices.CompactFunc(d.Disks, func(a, b publish.RetainedDisk) bool { return a.Shared && b.Shared && a.Name == b.Name })
 	return d, nil
 }
 
@@ -121,7 +125,7 @@ func (s *Hosting) ChangeDisk(ctx context.Context, r publish.DiskRequest) (err er
 	case r.Kind == publish.DiskRestore:
 		err = s.restoreDisk(ctx, r)
 	default:
-		err = s.changeDiskOnHost(ctx, r)
+		err = s.deleteDisk(ctx, r)
 	}
 	if err != nil {
 		return fmt.Errorf("%s the retained disk %.80s: %w", r.Kind, r.Disk, err)
@@ -129,10 +133,47 @@ func (s *Hosting) ChangeDisk(ctx context.Context, r publish.DiskRequest) (err er
 	return nil
 }
 
+// findDisk returns the retained disk that a request names.
+func (s *Hosting) findDisk(ctx context.Context, r *publish.DiskRequest) (*publish.RetainedDisk, error) {
+	disks, err := s.disksOf(ctx, r.Host)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(disks, func(d publish.RetainedDisk) bool { return d.Name == r.Disk })
+	if i < 0 {
+		return nil, fmt.Errorf("%s does not have it: rollcall vc disks lists the retained disks", r.Host)
+	}
+	return &disks[i], nil
+}
+
+// deleteDisk deletes a retained disk. If a VM has lost the data on that disk, the operator has thereby accepted the
+// loss.
+func (s *Hosting) deleteDisk(ctx context.Context, r publish.DiskRequest) error {
+	d, err := s.findDisk(ctx, &r)
+	if err == nil {
+		err = s.changeDiskOnHost(ctx, r)
+	}
+	if err != nil {
+		return err
+	}
+	t := s.Table()
+	c, m := t.Machine(d.Machine)
+	if m == nil || d.Reason != publish.RetainedReplaced {
+		return nil
+	}
+	if record := t.RecordOf(c, m); !record.Marks.Has(virtual.MarkLostData) || record.Disk.Serial != d.Serial+1 {
+		return nil
+	}
+	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderDismiss, Names: d.Machine}); err != nil {
+		return fmt.Errorf("it is deleted, but %s still shows the loss: run rollcall vc disks dismiss %[1]s: %w", d.Machine, err)
+	}
+	return nil
+}
+
 // restoreDisk restarts a VM with a retained disk. No step deletes a disk, so the operator can repeat the request after
 // a failure.
 func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error {
-	name, err := s.checkRestore(ctx, r)
+	name, err := s.checkRestore(ctx, &r)
 	if err != nil {
 		return err
 	}
@@ -151,29 +192,38 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	return nil
 }
 
-// checkRestore returns the name of the VM that a retained disk belongs to, or an error if a restore would fail or lose
-// the VM's current disk.
-func (s *Hosting) checkRestore(ctx context.Context, r publish.DiskRequest) (name string, err error) {
+// checkRestore returns the name of the VM that should get a retained disk, or an error if a restore would fail or lose
+// the VM's current disk. It completes the request for the host that will carry it out.
+func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (name string, err error) {
 	in := s.Installed()
 	if in == nil {
 		return "", snapshot.ErrNoView
 	}
-	disks, err := s.disksOf(ctx, r.Host)
+	d, err := s.findDisk(ctx, r)
 	if err != nil {
 		return "", err
 	}
-	i := slices.IndexFunc(disks, func(d publish.RetainedDisk) bool { return d.Name == r.Disk })
-	if i < 0 {
-		return "", fmt.Errorf("%s does not have it: rollcall vc disks lists the retained disks", r.Host)
-	}
-	t, name := s.Table(), disks[i].Machine
+	t, name := s.Table(), cmp.Or(r.To, d.Machine)
 	c, m := t.Machine(name)
 	switch {
-	case m == nil || m.ID != disks[i].MachineID:
-		return "", fmt.Errorf("its VM %s was deleted: copy %s on %s if you need the data", name, disks[i].Path, r.Host)
+	case r.To == "" && (m == nil || m.ID != d.MachineID || d.MachineDeleted):
+		return "", fmt.Errorf("its VM %s was deleted, or the cluster does not know it: name another VM with --to", name)
+	case m == nil:
+		return "", fmt.Errorf("no such VM: %.80s", name)
 	case c.Image == "":
-		return "", fmt.Errorf("virtual cluster %s no longer has an image, so its VMs use no disk", c.Name)
-	case !t.Accepts(name, r.Host, hostsIn(&s.Config.Virtual, in.Cluster.Top, t)):
+		return "", fmt.Errorf("virtual cluster %s has no image, so its VMs use no disk", c.Name)
+	case d.Shared && new(t.RecordOf(c, m).Disk).IsLocal():
+		return "", fmt.Errorf("it is on shared storage, but %s has a local disk: restore it to a new VM with --to", name)
+	case r.To != "" && d.Reason == "":
+		return "", fmt.Errorf("rollcall-vmd on %s is too old to restore a disk to another VM: upgrade it", r.Host)
+	case r.To != "":
+		r.ToID = m.ID
+	}
+	hosts := hostsIn(&s.Config.Virtual, in.Cluster.Top, t)
+	for i := 0; d.Shared && i < len(hosts) && !t.Accepts(name, r.Host, hosts); i++ {
+		r.Host = hosts[i].Name
+	}
+	if !t.Accepts(name, r.Host, hosts) {
 		return "", fmt.Errorf("%s cannot run %s because it is drained, full or not allowed to: see rollcall vc room", r.Host, name)
 	}
 	for _, holder := range []string{m.Host, m.Disk} {

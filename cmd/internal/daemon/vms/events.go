@@ -24,6 +24,9 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 				continue
 			}
 			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
+			if isNewlyBlank(t.RecordOf(c, &c.Machines[j]), &previous, &r) {
+				events = append(events, control.Event{Kind: control.EventVMLostData, Nodes: e.Nodes, Why: "rollcall vc disks lists its old disk"})
+			}
 			crashLoop := r.Starts > eventStartsMax
 			switch ran := previous.State == publish.MachineRuns || previous.State == publish.MachinePaused; {
 			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop && !arrivedByMigration(&r):
@@ -37,4 +40,12 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 		}
 	}
 	return events
+}
+
+// isNewlyBlank reports whether now is the first report on a disk that has taken the place of a VM's data.
+func isNewlyBlank(r virtual.Record, before, now *publish.MachineReport) bool {
+	if now.Disk == nil || !now.Disk.Blank || now.Disk.Serial <= r.Disk.Serial {
+		return false
+	}
+	return before.Disk == nil || before.Disk.Serial != now.Disk.Serial
 }

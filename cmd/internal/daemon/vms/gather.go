@@ -31,7 +31,7 @@ func (s *Hosting) localReports(t *virtual.Table) map[uint64]publish.MachineRepor
 		switch {
 		case m.Host != s.Config.Node || vmdRunning && reported:
 			continue
-		case !vmdRunning && s.Local.VMRunning(m.ID):
+		case (!vmdRunning || m.Stopped) && s.Local.VMRunning(m.ID):
 			if r.State != publish.MachineRuns && r.State != publish.MachinePaused {
 				r = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
 			}
@@ -155,7 +155,7 @@ func (s *Hosting) machinesHere(ctx context.Context) []publish.MachineReport {
 	guests := map[*guestQuery]context.Context{} // The context limits the wait for each query.
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
-		for _, m := range describeVMs(c, s.Config.Virtual.Addresses, reports) {
+		for _, m := range describeVMs(t, c, s.Config.Virtual.Addresses, reports) {
 			if m.State == publish.MachineRuns && m.Host == s.Config.Node {
 				g, repeated := s.queryGuest(c, &m)
 				guests[g] = longWait

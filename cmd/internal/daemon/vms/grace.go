@@ -2,6 +2,7 @@ package vms
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"rollcall/control/virtual"
@@ -24,28 +25,50 @@ func waitingFor(t *virtual.Table, host string) (ids []uint64) {
 
 // explainWaits says of each VM that waits for the host with its local disk why it waits. The entries of described
 // correspond to c.Machines.
-func (s *Hosting) explainWaits(c *virtual.Cluster, described []publish.VirtualMachine) {
+func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described []publish.VirtualMachine) {
 	in, grace := s.Installed(), s.Config.VirtualGracePeriod()
-	if in == nil || !hasLocalDisks(&s.Config.Virtual, c) {
+	if in == nil || c.Image == "" {
 		return
 	}
 	members := sync.OnceValue(func() map[string]bool { return memberNames(in.Cluster.Top) })
 	for i := range c.Machines {
 		m, d := &c.Machines[i], &described[i]
-		switch {
+		switch r := t.RecordOf(c, m); {
 		case m.Host != "" || m.Disk == "" || m.Stopped || m.Anew:
+		case !r.Disk.IsLocal() && !hasLocalDisks(&s.Config.Virtual, c):
 		case s.inMaintenance(m.Disk):
 			d.WaitsFor = publish.WaitMaintenance
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is under network maintenance", m.Disk)
+		case members()[m.Disk] && r.Disk.IsLocal():
+			d.WaitsFor = publish.WaitUnavailable
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk but %s; rollcall vc move %s starts it elsewhere without its data",
+				m.Disk, s.whyUnavailable(t, m.Disk), d.Name)
 		case members()[m.Disk]:
 		case c.Wait != 0:
 			d.WaitsFor = publish.WaitHost
+		case grace > 0 && r.Marks.Has(virtual.MarkBooting):
+			d.WaitsFor = publish.WaitBoot
+			d.Why = fmt.Sprintf("it waits up to %v for %s, which has its disk, to boot; rollcall vc move %s starts it elsewhere without its data",
+				max(grace, virtual.BootWait), m.Disk, d.Name)
 		case grace > 0:
 			d.WaitsFor = publish.WaitGracePeriod
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image",
 				m.Disk, grace)
 		}
 	}
+}
+
+// whyUnavailable says why a host that is in the view does not run a VM whose disk it has.
+func (s *Hosting) whyUnavailable(t *virtual.Table, host string) string {
+	switch {
+	case !slices.Contains(s.Config.Virtual.Hosts, host):
+		return "is no longer a VM host"
+	case isDrained(t, host):
+		return "is drained"
+	case isUnavailable(t, host):
+		return "lacks rollcall-vmd or its storage"
+	}
+	return "is full or not eligible"
 }
 
 // standbys caches the result of Hosting.withStandbys, because a placement of all VMs is expensive.

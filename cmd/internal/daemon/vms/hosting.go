@@ -8,7 +8,8 @@
 //
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
-//   - the orders and events that follow from this host's state: reports.go, events.go, availability.go and storage.go
+//   - the orders and events that follow from this host's state: reports.go, records.go, events.go, availability.go and
+//     storage.go
 //   - migration, draining and balancing: migration.go, handover.go, stranded.go, cancel.go, drain.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
 package vms
@@ -32,6 +33,7 @@ import (
 	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/control"
 	"rollcall/control/virtual"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -42,8 +44,8 @@ type Hosting struct {
 	client tableClient
 	fenced func() bool // fenced reports whether this host's kernel can fence VMs off when the lease expires.
 
-	// AskMachines, AskBridge and AskConsole query the daemon at an RPC address for the status of the VMs in a scope, for
-	// its host's bridge addresses, and for the console of a VM.
+	// AskMachines, AskBridge and AskConsole query the daemon at an RPC address for the status of the VMs in a scope,
+	// for its host's bridge addresses, and for the console of a VM.
 	AskMachines func(ctx context.Context, daemon string, of rpc.Scope) ([]publish.MachineReport, error)
 	AskBridge   func(ctx context.Context, daemon string) ([]netip.Addr, error)
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
@@ -73,6 +75,7 @@ type Hosting struct {
 	frames     map[string]uint64
 	submitting bool // submitting is set while the orders of submitAsync are in flight.
 	storage    storageStatus
+	recorder   diskRecorder
 }
 
 // New returns the Hosting of a node. offer must pass an input to the daemon's event loop.
@@ -91,6 +94,14 @@ func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) err
 func (s *Hosting) SetTable(t *virtual.Table) {
 	s.client.table.Store(t)
 	s.client.changed.Raise()
+}
+
+// BeforeView must be called before a view is published. If the view has no table, this node has joined a cluster that
+// does not know the VMs of its former one.
+func (s *Hosting) BeforeView(v *view.ClusterView) {
+	if v.Top.Virtual == 0 && s.client.table.Load() != nil {
+		s.SetTable(nil)
+	}
 }
 
 // Table returns the latest table of virtual clusters that this node knows. It is never nil.

@@ -163,7 +163,7 @@ func TestVMsAvoidHostAddresses(t *testing.T) {
 	o.Network = NetworkOf(&s.Config.Virtual)
 	next, err := s.Table().Give(o)
 	must.Do(t, err)
-	if m := describeVMs(next.Cluster("test"), s.Config.Virtual.Addresses, nil)[0]; m.Address != "10.78.0.4/29" {
+	if m := describeVMs(new(virtual.Table), next.Cluster("test"), s.Config.Virtual.Addresses, nil)[0]; m.Address != "10.78.0.4/29" {
 		t.Errorf("the hosts have %v, and the VM got %s", taken, m.Address)
 	}
 }

@@ -54,7 +54,8 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 			t.Errorf("the outcome of an earlier migration produced %+v", orders)
 		}
 	}
-	described := describeVMs(&s.Table().Clusters[0], v.Addresses, map[uint64]publish.MachineReport{m.ID: {ID: m.ID, State: publish.MachineRuns}})[0]
+	reports := map[uint64]publish.MachineReport{m.ID: {ID: m.ID, State: publish.MachineRuns}}
+	described := describeVMs(s.Table(), &s.Table().Clusters[0], v.Addresses, reports)[0]
 	if described.State != publish.MachineMigrates {
 		t.Errorf("during the migration, the VM is described as %+v", described)
 	}
@@ -66,7 +67,7 @@ func TestDrainWithLibvirtIsExplained(t *testing.T) {
 	s.Config.Virtual.Driver = config.DriverLibvirt
 	drained, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn001"})
 	must.Do(t, err)
-	described := describeVMs(&drained.Clusters[0], s.Config.Virtual.Addresses, nil)
+	described := describeVMs(new(virtual.Table), &drained.Clusters[0], s.Config.Virtual.Addresses, nil)
 	s.explainUndrainable(&drained.Clusters[0], drained, described)
 	if described[0].Stays != "VMs that run under libvirt cannot be live-migrated" || described[1].Stays != "" {
 		t.Errorf("got %+v", described)
@@ -81,7 +82,7 @@ func TestDrainWithoutDestinationIsExplained(t *testing.T) {
 	drained, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn[001-002]"})
 	must.Do(t, err)
 	drained = drained.Place(hostsIn(v, s.Installed().Cluster.Top, drained))
-	described := describeVMs(&drained.Clusters[0], v.Addresses, nil)
+	described := describeVMs(new(virtual.Table), &drained.Clusters[0], v.Addresses, nil)
 	s.explainUndrainable(&drained.Clusters[0], drained, described)
 	if want := "no other eligible host has capacity; not in the view: cn099; drained: cn002"; described[0].Stays != want {
 		t.Errorf("got %q, want %q", described[0].Stays, want)

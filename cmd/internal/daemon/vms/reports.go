@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
@@ -21,22 +22,44 @@ func (s *Hosting) copyReports() map[uint64]publish.MachineReport {
 // them, such as releasing a stopped VM that has exited, or stopping a VM on which this host has given up.
 func (s *Hosting) Report(machines []publish.MachineReport) error {
 	reports := make(map[uint64]publish.MachineReport, len(machines))
+	var disks []publish.MachineReport
 	for _, m := range machines {
-		reports[m.ID] = m
+		if m.Disk != nil {
+			disks = append(disks, m)
+		}
+		if m.Disk == nil || m.State != "" {
+			reports[m.ID] = m
+		}
 	}
+	t := s.Table()
+	withTaps := s.withUnreportedTaps(t, reports)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countFrames(reports)
-	for _, e := range vmEvents(s.Table(), s.reports, reports, s.started) {
+	for _, e := range vmEvents(t, s.reports, reports, s.started) {
 		if s.OnEvent != nil {
 			s.OnEvent(&e)
 		}
 	}
 	s.reports = reports
 	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, reported := reports[id]; return !reported })
-	s.submitAsync(ordersFromReports(s.Config.Node, s.Table(), reports))
+	s.submitAsync(ordersFromReports(s.Config.Node, t, withTaps))
+	s.recorder.reports = disks
+	s.recordDisks()
 	s.Raise()
 	return nil
+}
+
+// withUnreportedTaps returns a copy of reports that also lists the stopped VMs of this host whose tap device still
+// exists. Their process may run outside the directories that rollcall-vmd knows, so they must not be released (V1).
+func (s *Hosting) withUnreportedTaps(t *virtual.Table, reports map[uint64]publish.MachineReport) map[uint64]publish.MachineReport {
+	all := maps.Clone(reports)
+	for _, m := range allVMs(t) {
+		if _, reported := reports[m.ID]; m.Stopped && m.Host == s.Config.Node && !reported && s.Local.VMRunning(m.ID) {
+			all[m.ID] = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
+		}
+	}
+	return all
 }
 
 // submitAsync submits this host's orders in the background. If earlier orders are still in flight it drops the new
@@ -103,17 +126,33 @@ func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish
 	if ended := releasableVMs(t, node, reports); len(ended) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRelease, Names: strings.Join(ended, ","), Host: node, Version: t.Version})
 	}
-	for c, m := range allVMs(t) {
-		if r := reports[m.ID]; r.GivenUp && r.Ordered == m.Since && !m.Stopped && m.Host == node {
-			orders = append(orders, virtual.Order{
-				Kind: virtual.OrderFail, Names: c.MachineName(m), Host: node, Version: m.Since, Why: shortReason(r.Why),
-			})
-		}
-	}
+	orders = append(orders, failureOrders(node, t, reports)...)
 	orders = append(orders, migrationOrders(node, t, reports)...)
 	// This order comes last, because a leader of release 0.2 rejects it.
 	if moved := takenOverVMs(t, node, reports); len(moved) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation})
+	}
+	return orders
+}
+
+// failureOrders returns the orders with which a host gives up on VMs, and with which it ends the count of failures of
+// VMs that run stably.
+func failureOrders(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+	for c, m := range allVMs(t) {
+		if m.Stopped || m.Host != node {
+			continue
+		}
+		r, o := reports[m.ID], virtual.Order{Names: c.MachineName(m), Host: node, Version: m.Since}
+		add := func(kind virtual.OrderKind) { o.Kind = kind; orders = append(orders, o) }
+		switch {
+		case r.GivenUp && r.Ordered == m.Since:
+			if o.Why = shortReason(r.Why); r.HostFault {
+				add(virtual.OrderYield) // The next order then has no effect, unless an older leader has refused this one.
+			}
+			add(virtual.OrderFail)
+		case m.Failed.Hosts > 0 && r.State == publish.MachineRuns && time.Since(r.Since) > vmhost.StableUptime:
+			add(virtual.OrderStable)
+		}
 	}
 	return orders
 }

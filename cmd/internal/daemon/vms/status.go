@@ -27,13 +27,14 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 		valid, _ := s.Lease(in.Cluster)
 		d.Outdated, d.Hosts = !valid, s.capacities(t, in.Cluster.Top)
 	}
-	d.Drained = t.Drained
+	d.Drained, d.Images, d.SharedDisks = t.Drained, s.Config.Virtual.Images, s.Config.Virtual.Disks != ""
+	d.GracePeriod = s.Config.VirtualGracePeriod().Seconds()
 	reports := s.gatherReports(ctx, rpc.ScopeCluster)
 	for i := range t.Clusters {
 		c := publish.VirtualCluster{VirtualSpec: publish.VirtualSpec(t.Clusters[i].Spec)}
-		c.Machines = describeVMs(&t.Clusters[i], s.Config.Virtual.Addresses, reports)
+		c.Machines = describeVMs(t, &t.Clusters[i], s.Config.Virtual.Addresses, reports)
 		s.explainUndrainable(&t.Clusters[i], t, c.Machines)
-		s.explainWaits(&t.Clusters[i], c.Machines)
+		s.explainWaits(t, &t.Clusters[i], c.Machines)
 		held := &publish.VerifyDocument{}
 		for _, m := range c.Machines {
 			if v := reports[m.ID].Holds; v != nil {
@@ -51,14 +52,15 @@ func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) 
 
 // describeVMs describes the VMs of a cluster, with their status from reports. If reports is nil, no host was asked, and
 // a missing report is not treated as a problem.
-func describeVMs(c *virtual.Cluster, network netip.Prefix, reports map[uint64]publish.MachineReport) []publish.VirtualMachine {
+func describeVMs(t *virtual.Table, c *virtual.Cluster, network netip.Prefix, reports map[uint64]publish.MachineReport) []publish.VirtualMachine {
 	described := make([]publish.VirtualMachine, len(c.Machines))
 	for i := range c.Machines {
 		m := &c.Machines[i]
 		described[i] = publish.VirtualMachine{
-			ID: m.ID, Name: c.MachineName(m), Address: netip.PrefixFrom(virtual.AddressOf(m.ID, network), network.Bits()).String(),
+			ID: m.ID, Name: c.MachineName(m),
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
+		describeRecord(&described[i], new(t.RecordOf(c, m)), network)
 		describeState(&described[i], c, m, reports)
 	}
 	return described
@@ -72,7 +74,7 @@ func describeState(d *publish.VirtualMachine, c *virtual.Cluster, m *virtual.Mac
 	switch r := reports[m.ID]; {
 	case r.State != "" && m.Host != "":
 		d.State, d.Since, d.Starts, d.Why, d.Anew, d.Strange = r.State, r.Since, r.Starts, r.Why, r.Anew, r.Frames["strange"]
-		d.Migration = r.Migration
+		d.Migration, d.Offline = r.Migration, r.Offline
 		describeMigration(d, r.Move)
 	case m.Stopped && m.Failed.Hosts > 0:
 		d.State = publish.MachineFailed
@@ -106,12 +108,26 @@ func (s *Hosting) Problems() (list []string) {
 			}
 		}
 		c.Machines = own
-		described := describeVMs(&c, s.Config.Virtual.Addresses, reports)
-		s.explainWaits(&c, described)
+		described := describeVMs(t, &c, s.Config.Virtual.Addresses, reports)
+		s.explainWaits(t, &c, described)
 		for _, m := range described {
 			if m.State != publish.MachineRuns && m.State != publish.MachineMigrates && m.Why != "" {
 				list = append(list, m.Name+": "+shortReason(m.Why))
 			}
+		}
+	}
+	return list
+}
+
+// Offline lists the VMs that run on this host but are not connected to its bridge, with the reasons.
+func (s *Hosting) Offline() (list []string) {
+	reports := s.copyReports()
+	if len(reports) == 0 {
+		return nil
+	}
+	for c, m := range allVMs(s.Table()) {
+		if why := reports[m.ID].Offline; why != "" && m.Host == s.Config.Node {
+			list = append(list, c.MachineName(m)+": "+shortReason(why))
 		}
 	}
 	return list
@@ -125,7 +141,7 @@ func (s *Hosting) CountStates(root bool) map[string]map[publish.MachineState]int
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		all[c.Name] = map[publish.MachineState]int{}
-		for _, one := range describeVMs(c, s.Config.Virtual.Addresses, reports) {
+		for _, one := range describeVMs(t, c, s.Config.Virtual.Addresses, reports) {
 			if one.Host == s.Config.Node || one.Host == "" && root {
 				all[c.Name][one.State]++
 			}

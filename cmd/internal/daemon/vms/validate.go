@@ -3,7 +3,6 @@ package vms
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -24,7 +23,7 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 	if o.Spec != nil {
 		count = o.Spec.Count
 	}
-	if count > publish.VirtualMachinesMax {
+	if count > publish.VirtualMachinesMax && o.Kind != virtual.OrderStop {
 		return fmt.Errorf("%s a virtual cluster: %d VMs requested, but at most %d are allowed", o.Kind, count, publish.VirtualMachinesMax)
 	}
 	next, err := t.Give(&withNetwork)
@@ -79,16 +78,14 @@ func checkBootFiles(images string, isHost bool, s *virtual.Spec) error {
 		if !isHost {
 			continue
 		}
-		if info, err := os.Stat(path); err != nil {
+		if info, err := image.Stat(images, path); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
-		} else if !info.Mode().IsRegular() {
-			return fmt.Errorf("virtual cluster %s: %s is not a regular file", s.Name, path)
 		} else if info.Mode()&0o004 == 0 && (path == s.Image || path == s.Kernel) {
 			return fmt.Errorf("virtual cluster %s: %s must be world-readable because each VM runs as its own user: run chmod a+r on it", s.Name, path)
 		}
 	}
 	if s.UserData != "" && isHost {
-		text, err := image.UserData(s.UserData)
+		text, err := image.UserData(images, s.UserData)
 		if err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
 		}

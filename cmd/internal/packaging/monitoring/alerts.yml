@@ -154,6 +154,13 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are not running"
           description: "Run rollcall vc show for their names and the reasons."
 
+      - alert: RollcallMachinesLostData
+        expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_lost_data) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} have started without their data"
+          description: "Run rollcall vc disks, and restore, delete or dismiss their old disks before these expire."
+
       - alert: RollcallMachinesAlone
         expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_alone) > 0
         for: 30m

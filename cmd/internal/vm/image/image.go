@@ -12,8 +12,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"rollcall/cmd/internal/host/disk"
 )
 
 // Image describes a disk image.
@@ -21,6 +19,34 @@ type Image struct {
 	Format Format
 	Size   uint64 // Size is the virtual size of the disk in bytes.
 	Boots  bool   // Boots is false if the image is known to have no boot loader. Only raw images are checked.
+}
+
+// backingMax is the longest name of a backing file that the qcow2 format allows, in bytes.
+const backingMax = 1023
+
+// Backing returns the name of the image on which a qcow2 disk depends, or "" if there is none, and the disk's size.
+func Backing(path string) (name string, size uint64, _ error) {
+	head, _, err := readHead(path, headSectors)
+	if err != nil {
+		return "", 0, err
+	}
+	name, size = parseBacking(head)
+	return name, size, nil
+}
+
+// headSectors covers the first cluster of a disk that qemu-img has created, which contains the backing file's name.
+const headSectors = 128
+
+// parseBacking reads the header of a qcow2 file, which has the offset of the name at byte 8 and its length at byte 16.
+func parseBacking(head []byte) (name string, size uint64) {
+	if len(head) < sector || string(head[:4]) != "QFI\xfb" {
+		return "", 0
+	}
+	at, length := binary.BigEndian.Uint64(head[8:]), uint64(binary.BigEndian.Uint32(head[16:]))
+	if at > 0 && at < uint64(len(head)) && length <= min(backingMax, uint64(len(head))-at) {
+		name = string(head[at : at+length])
+	}
+	return name, binary.BigEndian.Uint64(head[24:])
 }
 
 // Format is QEMU's name for an image format.
@@ -91,9 +117,17 @@ const (
 
 var userDataKinds = []string{cloudConfig, "#!", "#include", "#cloud-boothook", "#part-handler", "## template: jinja"}
 
-// UserData reads a cloud-init user data file. It returns an error if cloud-init would ignore the contents.
-func UserData(path string) ([]byte, error) {
-	text, err := disk.ReadAtMost(path, UserDataMax)
+// UserData reads a cloud-init user data file as Open does. It returns an error if cloud-init would ignore the contents.
+func UserData(images, path string) ([]byte, error) {
+	f, err := Open(images, path)
+	if err != nil {
+		return nil, fmt.Errorf("read user data: %w", err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, UserDataMax+1))
+	if err == nil && len(text) > UserDataMax {
+		err = fmt.Errorf("%s is larger than %d bytes", path, UserDataMax)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read user data: %w", err)
 	}

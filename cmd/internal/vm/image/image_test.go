@@ -57,7 +57,7 @@ func TestUserData(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "user-data")
 	read := func(text string) ([]byte, error) {
 		must.Do(t, os.WriteFile(path, []byte(text), 0o600))
-		return UserData(path)
+		return UserData(filepath.Dir(path), path)
 	}
 	var packed bytes.Buffer
 	z := gzip.NewWriter(&packed)

@@ -1,9 +1,9 @@
 package vmd
 
 import (
+	"net"
 	"time"
 
-	"rollcall/control/virtual"
 	"rollcall/dataplane/fence"
 )
 
@@ -13,7 +13,11 @@ var announceDelays = []time.Duration{50 * time.Millisecond, 100 * time.Milliseco
 // announce makes the network learn that a VM is on this host. Otherwise switches would send its traffic to its previous
 // host until the guest happened to send a packet.
 func (e *qemuDriver) announce(id uint64) {
-	device, mac := deviceOf(id), macOf(virtual.AddressOf(id, e.Virtual.Addresses))
+	known, fenced := e.macs.Load(id)
+	if !fenced {
+		return
+	}
+	device, mac := deviceOf(id), known.(net.HardwareAddr)
 	if err := fence.Announce(device, mac); err != nil {
 		e.log.Warn().Err(err).Msg("failed to announce a VM; it may be unreachable until it sends a packet")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cavaliergopher/cpio"
 
+	"rollcall/cmd/internal/vm/image"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 )
 
@@ -29,9 +30,9 @@ const (
 	seedFile   = "seed.iso"
 )
 
-// prepareBootFiles creates the files that a VM boots from. An existing disk, local or shared, is left unchanged. It
-// blocks if the storage hangs, so it must run in callStorage.
-func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network *siteNetwork, shared *sharedDisks) (*bootFiles, error) {
+// prepareBootFiles creates the files that a VM boots from. images is the directory of the user's files. It blocks
+// if the storage hangs, so it must run in callStorage.
+func prepareBootFiles(ctx context.Context, vmDir, images string, a *assignment, network *siteNetwork, shared *sharedDisks) (*bootFiles, error) {
 	c, m := a.cluster, a.spec
 	addr, err := netip.ParsePrefix(m.Address)
 	if err != nil {
@@ -44,12 +45,12 @@ func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network 
 	p := &bootFiles{kernel: c.Kernel}
 	if c.Kernel != "" {
 		p.initrd, p.command = initrdFile, qemu.Address(m.Name, addr, network.gateway, network.nameservers...)+" "+c.Append
-		if err := writeInitramfs(filepath.Join(vmDir, p.initrd), c.Initrd, addHosts(files, network.hosts)); err != nil {
+		if err := writeInitramfs(filepath.Join(vmDir, p.initrd), images, c.Initrd, addHosts(files, network.hosts)); err != nil {
 			return nil, err
 		}
 	}
 	if c.Image == "" {
-		return p, nil
+		return p, retainDisk(vmDir) // The VM may have had an image before.
 	}
 	p.seed = seedFile
 	if p.disk, err = provideDisk(ctx, vmDir, a, shared); err != nil {
@@ -57,20 +58,20 @@ func prepareBootFiles(ctx context.Context, vmDir string, a *assignment, network 
 	}
 	p.directIO = p.disk != diskFile && supportsDirectIO(p.disk)
 	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
-		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, userData: c.UserData,
+		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, images: images, userData: c.UserData,
 	})
 }
 
 // writeInitramfs writes the user's initrd, if there is one, followed by a cpio archive of files. The kernel unpacks
 // concatenated archives in order, compressed or not, so these files replace any in the user's initrd.
-func writeInitramfs(to, userInitrd string, files []guestFile) (err error) {
+func writeInitramfs(to, images, userInitrd string, files []guestFile) (err error) {
 	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write initramfs: %w", err)
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	if userInitrd != "" {
-		in, err := os.Open(userInitrd)
+		in, err := image.Open(images, userInitrd)
 		if err != nil {
 			return fmt.Errorf("read initramfs: %w", err)
 		}

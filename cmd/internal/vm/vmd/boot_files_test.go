@@ -35,7 +35,7 @@ func TestExistingDiskIsKept(t *testing.T) {
 		text := make([]byte, 512*min(1, len(step.had)))
 		copy(text, step.had)
 		must.Do(t, os.WriteFile(step.path, text, 0o600))
-		if _, err := prepareBootFiles(t.Context(), vmDir, &assignment{c, &c.Machines[0], nil}, &siteNetwork{}, nil); err != nil {
+		if _, err := prepareBootFiles(t.Context(), vmDir, "/", &assignment{c, &c.Machines[0], nil}, &siteNetwork{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if has, err := os.ReadFile(disk); err != nil || len(has) == 0 || (string(has) == string(text)) != step.stays {
@@ -53,7 +53,7 @@ func TestSeed(t *testing.T) {
 	s := &seed{
 		id: 8, name: "mpi2", addr: netip.MustParsePrefix("10.78.0.8/16"),
 		siteNetwork: siteNetwork{netip.MustParseAddr("10.78.255.254"), []netip.Addr{netip.MustParseAddr("10.1.1.1")}, []string{"site.example"}, ""},
-		files:       files, userData: filepath.Join(dir, "users"),
+		files:       files, images: dir, userData: filepath.Join(dir, "users"),
 	}
 	must.Do(t, os.WriteFile(s.userData, []byte(users), 0o600))
 	path := filepath.Join(dir, "seed.iso")

@@ -153,6 +153,8 @@ func (rec *reconciler) recordOwnership(ctx context.Context, p *pass, m *vm) {
 	if m.ownsDisk = err == nil; err != nil {
 		rec.log.Warn().Err(err).Str("folder", m.dir).Msg("failed to record this host as the owner of the VM's shared disk")
 		p.repeatWithin(storageProbeInterval)
+		m.ownerIsStale = true
+		_ = os.Remove(filepath.Join(m.dir, markerFile))
 		return
 	}
 	if m.ownerIsStale {

@@ -11,18 +11,23 @@ import (
 	"syscall"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/cmd/internal/vm/image"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 )
 
-// A VM gets a new disk only if it has never had one in that place. Two records show that it has: the seed in the VM's
-// directory, which is written after the disk has been created, and the file in createdDir on shared storage.
+// A VM gets a new disk only if it has never had one, if the table has placed it away from its local disk, or if an
+// operator allows that. The VM's record shows whether it has had a disk. For the time until the cluster has recorded a
+// disk, two files show that too: the seed in the VM's directory, which is written after the disk has been created, and
+// the file in createdDir on shared storage.
 
-// missingDiskError means that a VM has had a disk, which is gone.
-type missingDiskError struct{ path string }
+// unusableDiskError means that a VM has had a disk, and that the disk or its image is gone.
+type unusableDiskError struct{ problem string }
 
-func (e *missingDiskError) Error() string {
-	return "its disk " + e.path + " is missing: put the file back, or delete the VM and create it again to start from the image"
+func (e *unusableDiskError) Error() string {
+	return e.problem + ": put it back, or run rollcall vc move to start without the data"
 }
+
+func missingDisk(path string) error { return &unusableDiskError{"its disk " + path + " is missing"} }
 
 // errDisksUnset means that a VM's disk may be on shared storage that the configuration no longer names.
 var errDisksUnset = errors.New("this host has used shared storage, but disks in [virtual] is not set")
@@ -50,25 +55,78 @@ func (rec *reconciler) usesSharedDisk(m *vm) bool {
 }
 
 // provideDisk returns the path of a VM's disk, which is relative to vmDir for a local disk. It creates the disk if the
-// VM has never had one. shared is nil if the hosts share no storage.
+// VM may have a new one. shared is nil if the hosts share no storage.
 func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *sharedDisks) (string, error) {
 	path := filepath.Join(vmDir, diskFile)
 	info, err := statCurrent(path)
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case info != nil && info.Size() > 0:
-		return diskFile, nil
-	case shared != nil:
+	}
+	if info != nil && info.Size() > 0 {
+		if usable, err := checkDisk(ctx, path, a); usable || err != nil {
+			return diskFile, err
+		}
+		if err := retainDisk(vmDir); err != nil {
+			return "", err
+		}
+	}
+	if shared != nil {
 		return shared.path(vmDir), shared.provide(ctx, vmDir, a)
-	case info == nil && hadDisk(vmDir):
-		return "", &missingDiskError{path}
+	}
+	if !mayCreateDisk(a, info == nil && hadDisk(vmDir)) && !hasSharedDisk(a) {
+		return "", missingDisk(path)
+	}
+	if hasSharedDisk(a) && !a.spec.ReplaceDisk {
+		return "", &unusableDiskError{"its disk is on shared storage, but disks in [virtual] is not set"}
 	}
 	token := filepath.Join(filepath.Dir(vmDir), storageTokenFile)
 	if _, err := os.Stat(token); err == nil {
 		return "", fmt.Errorf("%w: set it again, or delete %s to give VMs new local disks", errDisksUnset, token)
 	}
-	return diskFile, createDisk(ctx, path, a)
+	return diskFile, createDisk(ctx, path, a, retainedDisks{dir: filepath.Dir(vmDir)}, false)
+}
+
+// checkDisk reports whether the existing disk at path is the one with which the VM must start. If it is not, the caller
+// must retain it. It returns an error if the VM must wait.
+func checkDisk(ctx context.Context, path string, a *assignment) (usable bool, _ error) {
+	l, err := readLabel(path)
+	if err != nil || l == nil {
+		return err == nil, err
+	}
+	isForeign := a.spec.Identity != "" && !a.spec.Identity.Matches(l.Identity)
+	if isForeign || l.Serial < recordedSerial(a) {
+		return false, nil
+	}
+	before := *l
+	err = l.checkImage(ctx, checksumWait)
+	if a.spec.ReplaceDisk && errors.As(err, new(*unusableDiskError)) {
+		return false, nil
+	}
+	if *l != before {
+		_ = l.save(path) // Otherwise the next process reads the image again.
+	}
+	return err == nil, err
+}
+
+// recordedSerial returns the serial number of the VM's newest disk, or 0 if the cluster knows of none.
+func recordedSerial(a *assignment) uint32 {
+	if a.spec.NewestDisk == nil {
+		return 0
+	}
+	return a.spec.NewestDisk.Serial
+}
+
+func hasSharedDisk(a *assignment) bool { return a.spec.NewestDisk != nil && a.spec.NewestDisk.Shared }
+
+// hasDataHere reports whether the table says that the VM's newest disk is a local disk of this host.
+func hasDataHere(a *assignment) bool {
+	return a.cluster.Image != "" && a.spec.NewestDisk != nil && !a.spec.NewestDisk.Shared && a.spec.Disk == ""
+}
+
+// mayCreateDisk reports whether a VM whose disk this host cannot find may get a new one. hadOne is set if files show
+// that the VM has had a disk in this place.
+func mayCreateDisk(a *assignment, hadOne bool) bool {
+	return a.spec.ReplaceDisk || !hadOne && !hasSharedDisk(a) && !hasDataHere(a)
 }
 
 // supportsDirectIO reports whether a file can be opened with O_DIRECT.
@@ -77,8 +135,37 @@ func supportsDirectIO(path string) bool {
 	return err == nil && f.Close() == nil
 }
 
-func createDisk(ctx context.Context, path string, a *assignment) error {
-	return qemu.CreateDisk(ctx, path, a.cluster.Image, a.cluster.Disk, userOf(a.spec.ID))
+// createDisk labels and creates a new disk. retained holds the earlier disks in the same place.
+func createDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) error {
+	err := removeIfExists(path + labelSuffix)
+	if err == nil && a.spec.Identity != "" { // A daemon up to release 0.6 supplies no identity.
+		err = labelNewDisk(ctx, path, a, retained, shared)
+	}
+	if err == nil {
+		err = qemu.CreateDisk(ctx, path, a.cluster.Image, a.cluster.Disk, userOf(a.spec.ID))
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(syncDir(filepath.Dir(path)), syncDir(retained.dir))
+}
+
+func labelNewDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) error {
+	base, err := image.Inspect(a.cluster.Image)
+	if err != nil {
+		return fmt.Errorf("create disk: %w", err)
+	}
+	l := &diskLabel{Identity: a.spec.Identity, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
+	if l.Image, l.Bytes, l.Shared = a.cluster.Image, max(a.cluster.Disk, base.Size), shared; !shared {
+		l.Host = a.spec.Host
+	}
+	if l.Serial, err = retained.nextSerial(a.spec.ID, l.Identity, recordedSerial(a)); err != nil {
+		return err
+	}
+	if err := l.checkImage(ctx, checksumWait); err != nil {
+		return err
+	}
+	return l.save(path)
 }
 
 // provide makes sure that a VM's shared disk exists and is recorded.
@@ -92,19 +179,28 @@ func (d *sharedDisks) provide(ctx context.Context, vmDir string, a *assignment) 
 	if err != nil {
 		return &storageError{err}
 	}
-	if info == nil || info.Size() == 0 {
+	usable := info != nil && info.Size() > 0
+	if usable {
+		if usable, err = checkDisk(ctx, path, a); err == nil && !usable {
+			err = d.retainUnlocked(path)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !usable {
 		if err := d.checkIsNew(vmDir, a, confirmed); err != nil {
 			return err
 		}
-		if err := createDisk(ctx, path, a); err != nil {
+		if err := createDisk(ctx, path, a, d.retained(), true); err != nil {
 			return err
 		}
 	}
 	return d.recordCreation(filepath.Base(path))
 }
 
-// checkIsNew returns an error unless a VM without a disk on the storage is known never to have had one. confirmed is
-// the result of verify.
+// checkIsNew returns an error unless a VM without a disk on the storage may get a new one. confirmed is the result of
+// verify.
 func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) error {
 	if !confirmed {
 		return fmt.Errorf("cannot create its disk: %w", d.unconfirmedError())
@@ -113,12 +209,16 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 	if err != nil {
 		return &storageError{err}
 	}
-	if record != nil || hadDisk(vmDir) {
-		return &missingDiskError{d.path(vmDir)}
+	switch {
+	case mayCreateDisk(a, record != nil || hadDisk(vmDir)):
+	case hasDataHere(a):
+		return missingDisk(filepath.Join(vmDir, diskFile))
+	default:
+		return missingDisk(d.path(vmDir))
 	}
 	// Two sets of hosts may each share a different storage. The records of the VM are then on the other one. A
 	// previous host that is unavailable is exempt, because it may have given the VM up without ever seeing the storage.
-	if previous := a.spec.Disk; previous != "" && !slices.Contains(a.cluster.Unavailable, previous) {
+	if previous := a.spec.Disk; previous != "" && a.spec.NewestDisk == nil && !slices.Contains(a.cluster.Unavailable, previous) {
 		if proof, err := statCurrent(filepath.Join(d.dir, hostsDir, previous)); err != nil {
 			return &storageError{err}
 		} else if proof == nil {

@@ -12,11 +12,11 @@
 // step.go explains how a pass avoids waiting for a VM that hangs, and liveness.go what happens if the loop itself
 // hangs. The other files cover:
 //
-//   - the state and the directory of each VM: vm.go, vm_dirs.go and pauses.go
+//   - the state and the directory of each VM: vm.go, vm_dirs.go, former_dirs.go, links.go, pauses.go and shutdown.go
 //   - starting a VM: driver.go, qemu_driver.go, accelerator.go, scope.go, boot_files.go, seed.go and guest_files.go
-//   - disks: disk.go, retained.go and retention.go
-//   - shared storage: shared_disks.go, claims.go, storage_identity.go, storage_locks.go, storage_monitor.go and
-//     storage_calls.go
+//   - disks: disk.go, disk_label.go, disk_records.go, image_check.go, retained.go and retention.go
+//   - shared storage: shared_disks.go, shared_retention.go, claims.go, storage_identity.go, storage_locks.go,
+//     storage_monitor.go and storage_calls.go
 //   - live migration: migration.go, migration_source.go and migration_destination.go
 //   - consoles: console_output.go and console_server.go
 package vmd

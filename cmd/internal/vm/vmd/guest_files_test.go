@@ -60,7 +60,7 @@ func TestInitramfsIsAppended(t *testing.T) {
 	users, to := filepath.Join(dir, "users"), filepath.Join(dir, "to")
 	must.Do(t, os.WriteFile(users, []byte("seven b"), 0o644))
 	files := []guestFile{{"etc", cpio.TypeDir | 0o755, ""}, {"etc/a", 0o400, "some text"}, {"etc/b", 0o644, ""}}
-	must.Do(t, writeInitramfs(to, users, files))
+	must.Do(t, writeInitramfs(to, dir, users, files))
 	all, err := os.ReadFile(to)
 	must.Do(t, err)
 	archive, ok := bytes.CutPrefix(all, []byte("seven b\x00"))
@@ -85,7 +85,7 @@ func TestInitramfsIsAppended(t *testing.T) {
 			t.Errorf("cpio lists %q, %v", out, err)
 		}
 	}
-	if err := writeInitramfs(to, filepath.Join(dir, "none"), nil); err == nil {
+	if err := writeInitramfs(to, dir, filepath.Join(dir, "none"), nil); err == nil {
 		t.Error("writeInitramfs succeeded with a missing initrd")
 	}
 }

@@ -50,15 +50,26 @@ Exit codes: 0 success, 1 error.`,
 		SilenceErrors: true,
 		RunE:          func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).run) },
 	}
-	c.AddCommand(&cobra.Command{
+	var shutdown time.Duration
+	end := &cobra.Command{
 		Use:   "end",
 		Short: "Power off all virtual machines on this host",
 		Long: `Power off all virtual machines on this host. Their disks are kept. Stop the rollcall-vmd service
 first. When the service is started again, it restarts the VMs that are still assigned to this host.`,
 		Example: "  systemctl stop rollcall-vmd && rollcall-vmd end",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return run(c.Context(), path, (*reconciler).stopAll) },
-	})
+		RunE: func(c *cobra.Command, _ []string) error {
+			if shutdown < 0 || shutdown > config.MaxShutdownTimeout {
+				return fmt.Errorf("--shutdown: %v is out of range: give 0s to %v", shutdown, config.MaxShutdownTimeout)
+			}
+			return run(c.Context(), path, func(rec *reconciler, ctx context.Context) error {
+				rec.shutdownTimeout = shutdown
+				return rec.stopAll(ctx)
+			})
+		},
+	}
+	end.Flags().DurationVar(&shutdown, "shutdown", 0, "ask the guests to shut down, and wait up to this `DURATION` for them")
+	c.AddCommand(end)
 	c.CompletionOptions.DisableDefaultCmd = true
 	c.SetHelpCommand(&cobra.Command{Hidden: true})
 	c.SetVersionTemplate("rollcall-vmd {{.Version}}\n")
@@ -105,7 +116,9 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
 	}
 	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, heartbeat, rec.confirmAssignment
-	rec.retention.period = cfg.Virtual.RetainDisks
+	former, unlockFormer := lockFormerDirs(cfg.StateDir, dir, log)
+	defer unlockFormer()
+	rec.retention.period, rec.retention.former, rec.shutdownTimeout = cfg.Virtual.RetainDisks, former, cfg.Virtual.ShutdownTimeout
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
 		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)
 	}

@@ -39,8 +39,9 @@ type migrationGate struct {
 
 	mu         sync.Mutex
 	vms        *publish.VirtualIDs
-	guests     map[netip.Addr]bool // guests holds the addresses of vms. It is nil until it is needed.
-	handshakes []net.Conn          // handshakes holds the unauthenticated connections, oldest first.
+	records    publish.VirtualRecords // records is nil if the daemon is of release 0.6 or older.
+	guests     map[netip.Addr]bool    // guests holds the addresses of vms. It is nil until it is needed.
+	handshakes []net.Conn             // handshakes holds the unauthenticated connections, oldest first.
 }
 
 func newMigrationGate(identity *identityCache, network netip.Prefix, serve func(context.Context, *tls.Conn), log zerolog.Logger) *migrationGate {
@@ -52,11 +53,11 @@ func newMigrationGate(identity *identityCache, network netip.Prefix, serve func(
 }
 
 // setVMs records the VMs that exist on any host. It ignores nil, which means that the daemon has no view.
-func (g *migrationGate) setVMs(all *publish.VirtualIDs) {
+func (g *migrationGate) setVMs(all *publish.VirtualIDs, records publish.VirtualRecords) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if all != nil {
-		g.vms, g.guests = all, nil
+		g.vms, g.records, g.guests = all, records, nil
 	}
 }
 
@@ -65,13 +66,18 @@ func (g *migrationGate) setVMs(all *publish.VirtualIDs) {
 func (g *migrationGate) isGuest(addr netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.network.Contains(addr) || g.vms == nil {
+	if g.vms == nil {
 		return false
 	}
 	if g.guests == nil {
 		g.guests = map[netip.Addr]bool{}
+		for _, r := range g.records {
+			for id, at := r.First, r.Address; id <= r.Last && at.IsValid(); id, at = id+1, at.Next() {
+				g.guests[at] = true
+			}
+		}
 		for _, span := range g.vms.Are {
-			for id := span[0]; id <= span[1]; id++ {
+			for id := span[0]; id <= span[1] && g.records == nil; id++ {
 				g.guests[virtual.AddressOf(id, g.network)] = true
 			}
 		}

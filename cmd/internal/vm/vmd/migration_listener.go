@@ -36,7 +36,7 @@ func newMigrationPort(number int, gate *migrationGate, log zerolog.Logger) *migr
 
 // update makes the port follow a new desired state. The listeners and their connections end when ctx is canceled.
 func (p *migrationPort) update(ctx context.Context, desired *publish.HostedDocument) {
-	p.gate.setVMs(desired.All)
+	p.gate.setVMs(desired.All, desired.Records)
 	addresses := desired.Listen
 	switch {
 	case !desired.Valid:

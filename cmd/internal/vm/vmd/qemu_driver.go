@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strconv"
+	"sync"
 
 	"github.com/rs/zerolog"
 
@@ -29,6 +30,8 @@ type qemuDriver struct {
 	// confirm returns an error unless the VM with the given ID is still assigned to this host (see liveness.go).
 	confirm func(ctx context.Context, id uint64) error
 
+	macs sync.Map // macs maps the ID of each VM that this process has fenced to its net.HardwareAddr.
+
 	accelerators accelerators
 	libvirt      libvirt.Host
 }
@@ -36,6 +39,10 @@ type qemuDriver struct {
 // The reconciler detects these optional capabilities with type assertions, which would silently fail after a rename.
 var (
 	_ migrationDriver = (*qemuDriver)(nil)
+	_ connector       = (*qemuDriver)(nil)
+	_ powerButton     = (*qemu.Machine)(nil)
+	_ powerButton     = (*libvirt.Machine)(nil)
+	_ supervised      = (*qemu.Machine)(nil)
 	_ migratable      = (*qemu.Machine)(nil)
 	_ pauseNotifier   = (*qemu.Machine)(nil)
 	_ pauseNotifier   = (*libvirt.Machine)(nil)
@@ -77,7 +84,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 				return nil, fmt.Errorf("the destination cannot use the VM's disk: %w", err)
 			}
 		}
-		return prepareBootFiles(ctx, vmDir, a, readSiteNetwork(&e.Virtual), e.disks)
+		return prepareBootFiles(ctx, vmDir, e.Virtual.Images, a, readSiteNetwork(&e.Virtual), e.disks)
 	})
 	if err != nil {
 		return nil, err
@@ -151,6 +158,14 @@ func (e *qemuDriver) Plug(id uint64) error {
 	return err
 }
 
+// Connect implements connector.
+func (e *qemuDriver) Connect(id uint64) (repaired bool, err error) {
+	if repaired, err = qemu.Connect(deviceOf(id), e.Virtual.Bridge); repaired {
+		e.announce(id)
+	}
+	return repaired, err
+}
+
 // Unplug implements migrationDriver.
 func (e *qemuDriver) Unplug(id uint64) error { return qemu.Unplug(deviceOf(id)) }
 
@@ -197,6 +212,7 @@ func (e *qemuDriver) Fence(a *assignment) error {
 		return fmt.Errorf("address of %s: %w", a.spec.Name, err)
 	}
 	f := dataplane.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
+	e.macs.Store(a.spec.ID, f.MAC)
 	ring, err := key.Parse([]byte(a.cluster.Key))
 	if err == nil {
 		f.Keys, err = ring.FrameKeys()

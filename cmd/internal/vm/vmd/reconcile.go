@@ -53,8 +53,9 @@ func (rec *reconciler) reconcile(ctx context.Context, desired *publish.HostedDoc
 // returns the time until the next pass.
 func (rec *reconciler) advance(ctx context.Context) time.Duration {
 	p := *rec.pass
+	rec.reclaimDisks(&p)
 	awaitTasks(rec.beginDueTasks(ctx, &p), cmp.Or(rec.stepWait, stepWait))
-	var reports []publish.MachineReport
+	reports := rec.reclaimDisks(&p) // The steps may have retained further disks.
 	for _, id := range slices.Sorted(maps.Keys(rec.vms)) {
 		s := &rec.vms[id].steps
 		if !s.isBusy() && p.isGone(s) {
@@ -63,6 +64,8 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 		} else if r := p.latestReport(s); r != nil {
 			rec.explainStorageWait(&p, s, r)
 			reports = append(reports, *r)
+		} else if s.result.disk != nil && p.desired.Records != nil {
+			reports = append(reports, publish.MachineReport{ID: id, Disk: s.result.disk})
 		}
 		if s.task == nil && !s.result.next.IsZero() {
 			p.repeatWithin(max(0, time.Until(s.result.next)))
@@ -125,17 +128,22 @@ func (p *pass) isGone(s *stepper) bool { return s.result.removed && p.assigned[s
 // step does one VM's share of a pass.
 func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	m.removed = false
+	if err := rec.evictForeign(p, m); err != nil {
+		rec.retryAfterError(p, filepath.Base(m.dir), err, "failed to remove a VM that the cluster does not know")
+		m.recordWait(err.Error())
+		return stepResult{report: m.fullReport(), next: time.Now().Add(p.next)}
+	}
 	if a := p.assigned[m.report.ID]; a != nil {
 		rec.reconcileAssigned(ctx, p, m, a)
 	}
 	if !p.desired.Valid || rec.daemonLost.Load() {
 		rec.stopIfClaimed(ctx, p, m)
 	}
-	if rec.retireIfUnassigned(p, m) {
-		return stepResult{removed: m.removed}
+	if rec.retireIfUnassigned(ctx, p, m) {
+		return stepResult{removed: m.removed, disk: rec.reportDisk(ctx, p, m), next: time.Now().Add(p.next)}
 	}
 	rec.poll(ctx, p, m)
-	return stepResult{report: m.fullReport(), next: time.Now().Add(p.next)}
+	return stepResult{disk: rec.reportDisk(ctx, p, m), report: m.fullReport(), next: time.Now().Add(p.next)}
 }
 
 // assignments returns the VMs that this host should run.
@@ -155,6 +163,7 @@ func (p *pass) assignments() []*assignment {
 // reconcileAssigned handles one VM that this host should run.
 func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a *assignment) {
 	m.setOrdered(a.spec.Ordered)
+	m.shutdownBegan = time.Time{}
 	m.checkExit(ctx)
 	if p.desired.Valid {
 		undecided, err := rec.settleMigration(ctx, p, m, a)
@@ -224,6 +233,7 @@ func (rec *reconciler) reconcileRunning(p *pass, m *vm, a *assignment) {
 			rec.log.Error().Err(err).Str("machine", a.spec.Name).Msg("failed to update the VM's fence; keeping the previous one")
 		}
 	}
+	rec.reconcileTap(m, a)
 }
 
 // mayStart reports whether an assigned VM that is not running should be started in this pass.
@@ -281,13 +291,16 @@ func (rec *reconciler) stopIfClaimed(ctx context.Context, p *pass, m *vm) {
 }
 
 // retireIfUnassigned retires a VM that this host should no longer run, and reports whether it did.
-func (rec *reconciler) retireIfUnassigned(p *pass, m *vm) bool {
+func (rec *reconciler) retireIfUnassigned(ctx context.Context, p *pass, m *vm) bool {
 	id := m.report.ID
 	if p.assigned[id] != nil || !p.desired.Valid {
 		return false
 	}
 	if m.guest != nil && m.hasStaleToken(p.token) && slices.Contains(p.desired.Wait, id) {
 		return false // The VM is fenced off and has no other host, so it may yet continue here.
+	}
+	if rec.awaitsShutdown(ctx, p, m) {
+		return false
 	}
 	if rec.keepsHandedOver(p, m) {
 		return true // The destination reports on the VM.
@@ -300,7 +313,7 @@ func (rec *reconciler) retireIfUnassigned(p *pass, m *vm) bool {
 }
 
 // retire stops a VM that this host should not run. The disk stays in place if the VM may use it again, is deleted if
-// the VM is known to have been deleted, and is retained in every other case.
+// an operator has deleted the VM, and is retained in every other case.
 func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 	name, wasRunning := filepath.Base(m.dir), m.guest != nil
 	if slices.Contains(desired.Keep, m.report.ID) {
@@ -313,7 +326,7 @@ func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 		return nil
 	}
 	remove := m.discard
-	if desired.All != nil && desired.All.Deleted(m.report.ID) {
+	if isDeleted(desired.Records, m) {
 		remove = m.remove
 	}
 	if err := remove(); err != nil {
@@ -354,6 +367,9 @@ func (p *pass) latestReport(s *stepper) *publish.MachineReport {
 	}
 	if !p.desired.Handovers {
 		r.Migration, r.Handover = nil, nil
+	}
+	if r.Disk = s.result.disk; p.desired.Records == nil {
+		r.Disk, r.HostFault, r.Offline = nil, false, ""
 	}
 	return &r
 }

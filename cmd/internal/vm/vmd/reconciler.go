@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -56,6 +55,9 @@ type reconciler struct {
 	daemonLost atomic.Bool
 	consoles   consoles
 
+	// shutdownTimeout is how long guests get to shut down when this host does. With 0, they are not asked to.
+	shutdownTimeout time.Duration
+
 	retention retention
 	storage   storageState
 
@@ -88,6 +90,8 @@ func (rec *reconciler) run(ctx context.Context) error {
 	updates := make(chan update)
 	go rec.followDaemon(ctx, updates)
 	go rec.monitorStorage(ctx)
+	go rec.watchLinks(ctx)
+	defer rec.leaveGuests(context.WithoutCancel(ctx))
 	defer rec.awaitSteps(stepLimit)
 	return rec.loop(ctx, updates)
 }
@@ -180,10 +184,10 @@ func (rec *reconciler) followDaemon(ctx context.Context, updates chan<- update) 
 func (rec *reconciler) adopt(ctx context.Context) error {
 	rec.vms, rec.wakeup, rec.incoming = map[uint64]*vm{}, make(chan struct{}, 1), map[uint64]*incomingMigration{}
 	rec.finished, rec.storage.changed = make(chan struct{}, 1), make(chan struct{}, 1)
-	rec.retention.dir, rec.retention.requests = rec.dir, make(chan diskRequest)
-	dirs, err := listVMDirs(rec.dir)
+	rec.retention.dir, rec.retention.requests, rec.retention.reclaimed = rec.dir, make(chan diskRequest), map[uint64]string{}
+	dirs, err := rec.listAllVMDirs()
 	if err != nil {
-		return fmt.Errorf("list the VM directories: %w", err)
+		return err
 	}
 	// The VMs are adopted concurrently, because each QEMU process that hangs takes a timeout.
 	errs := make(chan error, len(dirs))
@@ -230,6 +234,7 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 // stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk.
 func (rec *reconciler) stopAll(ctx context.Context) error {
 	err := rec.adopt(ctx)
+	rec.shutDownGuests(ctx)
 	for _, in := range rec.listIncoming() {
 		err = errors.Join(err, rec.discardIncoming(in))
 	}

@@ -1,13 +1,16 @@
 package vmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -18,8 +21,8 @@ import (
 // retainedDir is the directory of retained disks, next to the directories of the VMs. Its name contains no dot, so no
 // release mistakes it for the directory of a VM.
 //
-// The name of each file in it holds all that is known about the disk: VM.ID.SECONDS.TAG.qcow2. A disk is therefore
-// retained or restored by a single rename, which copies no data and is atomic across a power cut.
+// Each disk in it is named VM.ID.SECONDS.TAG.qcow2, and has its label next to it. A disk is retained or restored by a
+// rename, which copies no data and is atomic across a power cut. The shared storage has such a directory too.
 const retainedDir = "retained"
 
 var retainedFile = regexp.MustCompile(`^([a-z][a-z0-9-]*)\.([0-9]{1,19})\.([0-9]{1,12})\.([0-9a-f]{8})\.qcow2$`)
@@ -37,18 +40,21 @@ func retainDisk(vmDir string) error {
 	if _, own := ownDirMode(vmDir); !own {
 		return nil
 	}
-	disk := filepath.Join(vmDir, diskFile)
-	if info, err := os.Lstat(disk); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	return retainedDisks{dir: filepath.Dir(vmDir)}.add(filepath.Join(vmDir, diskFile), filepath.Base(vmDir))
+}
+
+// add retains the disk at path, if there is one. vm is NAME.ID of its VM.
+func (r retainedDisks) add(path, vm string) error {
+	if info, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
 	}
-	dir := filepath.Join(filepath.Dir(vmDir), retainedDir)
-	name := fmt.Sprintf("%s.%d.%08x.qcow2", filepath.Base(vmDir), time.Now().Unix(), rand.Uint32())
+	dir := filepath.Join(r.dir, retainedDir)
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
-		err = renameDurably(disk, filepath.Join(dir, name))
+		err = moveDisk(path, filepath.Join(dir, fmt.Sprintf("%s.%d.%08x.qcow2", vm, time.Now().Unix(), rand.Uint32())))
 	}
 	if err != nil {
-		return fmt.Errorf("retain the disk %s: %w", disk, err)
+		return fmt.Errorf("retain the disk %s: %w", path, err)
 	}
 	return nil
 }
@@ -71,34 +77,75 @@ func syncDir(path string) error {
 	return dir.Sync()
 }
 
-// retainedDisks is the set of disks that a host retains.
+// retainedDisks is the set of disks that a host retains, or that the shared storage does.
 type retainedDisks struct {
-	dir    string        // dir contains the directories of the VMs.
-	period time.Duration // period is the time after which a disk expires, or 0 for never.
+	dir    string        // dir contains retainedDir.
+	former []string      // former lists the earlier values of dir, whose retained disks stay where they are.
+	period time.Duration // period is the time after which an obsolete disk expires, or 0 for never.
 }
 
-// list returns the retained disks. It ignores files that retainDisk did not name.
-func (r retainedDisks) list() ([]publish.RetainedDisk, error) {
-	dir := filepath.Join(r.dir, retainedDir)
-	files, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("list the retained disks: %w", err)
-	}
-	disks := []publish.RetainedDisk{}
-	for _, f := range files {
-		d, named := parseRetained(f.Name())
-		info, err := f.Info()
-		if !named || err != nil || !info.Mode().IsRegular() {
-			continue
+// retainedDisk is a retained disk with its label, which is nil if there is none or if it is damaged.
+type retainedDisk struct {
+	publish.RetainedDisk
+	label *diskLabel
+}
+
+// list returns the retained disks, as the given records describe them. It ignores files that add did not name.
+func (r retainedDisks) list(records publish.VirtualRecords) (disks []retainedDisk, _ error) {
+	for _, dir := range append([]string{r.dir}, r.former...) {
+		dir = filepath.Join(dir, retainedDir)
+		names, err := listCurrent(dir)
+		if err != nil {
+			return nil, fmt.Errorf("list the retained disks: %w", err)
 		}
-		const blockSize = 512 // This is the unit of st_blocks.
-		d.Path, d.Bytes = filepath.Join(dir, f.Name()), uint64(info.Sys().(*syscall.Stat_t).Blocks)*blockSize
-		if r.period != 0 {
-			d.Expires = d.Since.Add(r.period)
+		for _, name := range names {
+			if d, named := parseRetained(name); named {
+				d.Path = filepath.Join(dir, name)
+				disks = r.appendDisk(disks, d, records)
+			}
 		}
-		disks = append(disks, d)
 	}
 	return disks, nil
+}
+
+// appendDisk completes the description of a disk and appends it, unless the disk has disappeared.
+func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, records publish.VirtualRecords) []retainedDisk {
+	info, err := os.Lstat(d.Path)
+	if err != nil {
+		return disks
+	}
+	const blockSize = 512 // This is the unit of st_blocks.
+	d.Bytes = uint64(info.Sys().(*syscall.Stat_t).Blocks) * blockSize
+	l, _ := readLabel(d.Path)
+	d.Reason = retentionReason(&d, l, records)
+	d.MachineDeleted = records != nil && (d.Reason == publish.RetainedRemoved || d.Reason == publish.RetainedUnknown)
+	if l != nil {
+		d.Serial = l.Serial
+	}
+	if isObsolete(d.Reason) && r.period != 0 {
+		d.Expires = cmp.Or(l.Obsolete, time.Now().UTC().Truncate(time.Second)).Add(r.period)
+	}
+	return append(disks, retainedDisk{d, l})
+}
+
+// retentionReason says what the records show about a disk with the label l, which may be nil.
+func retentionReason(d *publish.RetainedDisk, l *diskLabel, records publish.VirtualRecords) publish.RetentionReason {
+	switch r := records.Find(d.MachineID); {
+	case l == nil && recordNamed(records, d.Machine, d.MachineID) != nil:
+		return publish.RetainedUnused
+	case !l.belongsTo(r):
+		return publish.RetainedUnknown
+	case r.Cluster == "":
+		return publish.RetainedRemoved
+	case l.Serial < r.Serial:
+		return publish.RetainedReplaced
+	}
+	return publish.RetainedUnused
+}
+
+// isObsolete reports whether a disk that is retained for the given reason may expire (V5).
+func isObsolete(reason publish.RetentionReason) bool {
+	return reason == publish.RetainedReplaced || reason == publish.RetainedRemoved
 }
 
 // parseRetained reads the name of a file in retainedDir.
@@ -112,40 +159,101 @@ func parseRetained(file string) (publish.RetainedDisk, bool) {
 	return publish.RetainedDisk{Name: parts[1] + "." + parts[4], Machine: parts[1], MachineID: id, Since: time.Unix(seconds, 0).UTC()}, true
 }
 
-// find returns the retained disk with the given name.
-func (r retainedDisks) find(name string) (*publish.RetainedDisk, error) {
-	disks, err := r.list()
-	if err != nil {
-		return nil, err
+// findDisk returns the disk with the given name, or nil.
+func findDisk(disks []retainedDisk, name string) *retainedDisk {
+	if i := slices.IndexFunc(disks, func(d retainedDisk) bool { return d.Name == name }); i >= 0 {
+		return &disks[i]
 	}
-	for i := range disks {
-		if disks[i].Name == name {
-			return &disks[i], nil
+	return nil
+}
+
+// nextSerial returns the serial number for a new disk of a VM. It exceeds recorded and the numbers of the VM's retained
+// disks, which the cluster may not know.
+func (r retainedDisks) nextSerial(id uint64, identity publish.VirtualIdentity, recorded uint32) (uint32, error) {
+	disks, err := r.list(nil)
+	for _, d := range disks {
+		if d.MachineID == id && d.label != nil && identity.Matches(d.label.Identity) {
+			recorded = max(recorded, d.Serial)
 		}
 	}
-	return nil, fmt.Errorf("there is no retained disk %.80q: rollcall vc disks lists them", name)
+	return recorded + 1, err
+}
+
+// expire deletes a disk if it has expired, but not before earliest. It returns the time that the disk has left, which
+// is 0 if it is deleted. The period begins when the disk becomes obsolete, however long it has been retained by then.
+func (d *retainedDisk) expire(now, earliest time.Time) (left time.Duration, _ error) {
+	const never = time.Duration(math.MaxInt64)
+	if d.label != nil && isObsolete(d.Reason) == d.label.Obsolete.IsZero() {
+		if d.label.Obsolete = (time.Time{}); isObsolete(d.Reason) {
+			d.label.Obsolete = now.UTC()
+		}
+		return retryMin, d.label.save(d.Path)
+	}
+	if d.Expires.IsZero() {
+		return never, nil
+	}
+	if left := max(d.Expires.Sub(now), earliest.Sub(now)); left > 0 {
+		return left, nil
+	}
+	return 0, d.remove()
 }
 
 // remove deletes a retained disk.
-func (r retainedDisks) remove(d *publish.RetainedDisk) error {
-	if err := os.Remove(d.Path); err != nil {
+func (d *retainedDisk) remove() error {
+	if err := removeDisk(d.Path); err != nil {
 		return fmt.Errorf("delete the retained disk %s: %w", d.Name, err)
 	}
-	r.removeDirIfEmpty()
+	d.removeDirIfEmpty()
 	return nil
 }
 
-// restore makes a retained disk the disk of its VM, which must not run. A disk that the VM has here is retained.
-func (r retainedDisks) restore(d *publish.RetainedDisk) error {
-	vmDir := vmDirPath(r.dir, d.Machine, d.MachineID)
+// moveTo puts a retained disk at path, where there must be no disk, under a new label.
+func (d *retainedDisk) moveTo(path string, label *diskLabel) error {
+	err := label.save(path)
+	if err == nil {
+		err = renameDurably(d.Path, path)
+	}
+	if err != nil {
+		return fmt.Errorf("restore the retained disk %s: %w", d.Name, err)
+	}
+	_ = os.Remove(d.Path + labelSuffix) // A label without a disk means nothing.
+	d.removeDirIfEmpty()
+	return nil
+}
+
+// labelFor returns the label with which a retained disk becomes the newest disk of the VM with the given record.
+// The VM's present disk must already be among the disks in r.
+func (r retainedDisks) labelFor(d *retainedDisk, id uint64, to *publish.VirtualRecord) (*diskLabel, error) {
+	serial, err := r.nextSerial(id, to.Identity, to.Serial)
+	if err != nil {
+		return nil, err
+	}
+	if d.label == nil {
+		return describeUnlabeled(d.Path, to.Identity, serial, d.Shared)
+	}
+	l := &diskLabel{Identity: to.Identity, VirtualDisk: d.label.VirtualDisk, ImageStamp: d.label.ImageStamp}
+	l.Serial, l.Shared = serial, d.Shared
+	return l, nil
+}
+
+func (d *retainedDisk) removeDirIfEmpty() {
+	if dir := filepath.Dir(d.Path); filepath.Base(dir) == retainedDir {
+		_ = syscall.Rmdir(dir)
+	}
+}
+
+// takeDisk makes a local retained disk the disk of the VM with the given name, which must not run. The VM's directory
+// moves next to the disk, which may be in a former directory on another file system.
+func (m *vm) takeDisk(d *retainedDisk, name string, label *diskLabel) error {
+	vmDir := vmDirPath(filepath.Dir(filepath.Dir(d.Path)), name, m.report.ID)
+	if vmDir != m.dir {
+		if err := discardVMDir(m.dir); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(retainDisk(vmDir), makeVMDir(vmDir)); err != nil {
 		return err
 	}
-	if err := renameDurably(d.Path, filepath.Join(vmDir, diskFile)); err != nil {
-		return fmt.Errorf("restore the retained disk %s: %w", d.Name, err)
-	}
-	r.removeDirIfEmpty()
-	return nil
+	m.dir, m.label, m.retryAt = vmDir, nil, time.Time{}
+	return d.moveTo(filepath.Join(vmDir, diskFile), label)
 }
-
-func (r retainedDisks) removeDirIfEmpty() { _ = syscall.Rmdir(filepath.Join(r.dir, retainedDir)) }

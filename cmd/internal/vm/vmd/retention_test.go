@@ -26,7 +26,21 @@ func newDiskHost(t *testing.T) *diskHost {
 	h.apply(assigned(1, ""))
 	h.disk = filepath.Join(h.vms[8].dir, diskFile)
 	must.Do(t, os.WriteFile(h.disk, []byte("data"), 0o600))
+	h.apply(assigned(1, "")) // This labels the disk.
 	return h
+}
+
+// testIdentity is the identity of all VMs in tests, unless a test needs a second one.
+const testIdentity publish.VirtualIdentity = "0123456789abcdef00000001"
+
+// existingVM returns the record of a VM whose name ends with a single digit.
+func existingVM(name string, id uint64) publish.VirtualRecord {
+	last := len(name) - 1
+	return publish.VirtualRecord{First: id, Last: id, Identity: testIdentity, Cluster: name[:last], Number: int(name[last] - '0')}
+}
+
+func deletedVM(id uint64) publish.VirtualRecord {
+	return publish.VirtualRecord{First: id, Last: id, Identity: testIdentity, Deleted: true}
 }
 
 func (h *diskHost) apply(d *publish.HostedDocument) { h.reconcile(h.t.Context(), d, false) }
@@ -35,6 +49,7 @@ func (h *diskHost) apply(d *publish.HostedDocument) { h.reconcile(h.t.Context(),
 func unassigned(incarnation uint64) *publish.HostedDocument {
 	return &publish.HostedDocument{
 		Valid: true, Stay: &publish.Right{Incarnation: publish.Hex(incarnation)}, All: &publish.VirtualIDs{Last: 8, Are: [][2]uint64{{7, 8}}},
+		Records: publish.VirtualRecords{existingVM("mpi2", 8)},
 	}
 }
 
@@ -47,9 +62,9 @@ func assigned(incarnation uint64, ranOn string) *publish.HostedDocument {
 }
 
 // expectRetained checks the contents of the retained disks, and returns the disks.
-func (h *diskHost) expectRetained(want ...string) []publish.RetainedDisk {
+func (h *diskHost) expectRetained(want ...string) []retainedDisk {
 	h.t.Helper()
-	disks, err := h.retention.list()
+	disks, err := h.retention.list(h.records())
 	must.Do(h.t, err)
 	var got []string
 	for _, d := range disks {
@@ -74,7 +89,18 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 	for name, event := range map[string]func(h *diskHost){
 		"the VM runs elsewhere":            func(h *diskHost) { h.apply(unassigned(2)) },
 		"the daemon does not list the IDs": func(h *diskHost) { h.apply(&publish.HostedDocument{Valid: true}) },
-		"the cluster lost its table":       func(h *diskHost) { h.apply(&publish.HostedDocument{Valid: true, All: &publish.VirtualIDs{}}) },
+		"the cluster lost its table":       func(h *diskHost) { h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{}}) },
+		"the ID of the VM is missing from the table": func(h *diskHost) {
+			h.apply(&publish.HostedDocument{Valid: true, All: &publish.VirtualIDs{Last: 8}, Records: publish.VirtualRecords{}})
+		},
+		"another VM with its ID was deleted": func(h *diskHost) {
+			other := deletedVM(8)
+			other.Identity = otherIdentity
+			h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{other}})
+		},
+		"a file removed the VM": func(h *diskHost) {
+			h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{{First: 8, Last: 8, Identity: testIdentity}}})
+		},
 		"the VM returns from another host": func(h *diskHost) { h.apply(assigned(2, "n3")) },
 		"the VM returns after a power cut": func(h *diskHost) {
 			clear(h.fake.runs)
@@ -104,7 +130,7 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 
 func TestDeletedVMLeavesNoDisk(t *testing.T) {
 	h := newDiskHost(t)
-	h.apply(&publish.HostedDocument{Valid: true, All: &publish.VirtualIDs{Last: 8}})
+	h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{deletedVM(8)}})
 	h.expectDisk("")
 	h.expectRetained()
 }
@@ -152,7 +178,9 @@ func TestGuestContinuesWhileItsVMWaits(t *testing.T) {
 func TestRetainedDisksExpire(t *testing.T) {
 	h := newDiskHost(t)
 	h.apply(unassigned(2))
-	allowed, maintenance, now := &publish.HostedDocument{ExpireDisks: true}, &publish.HostedDocument{}, time.Now()
+	replaced := publish.VirtualRecords{existingVM("mpi2", 8)}
+	replaced[0].Serial = 2
+	allowed, maintenance, now := &publish.HostedDocument{ExpireDisks: true, Records: replaced}, &publish.HostedDocument{Records: replaced}, time.Now()
 	after := func(d time.Duration, desired *publish.HostedDocument) { now = now.Add(d); h.expireDisks(desired, now) }
 
 	after(0, allowed)
@@ -185,6 +213,9 @@ func TestRestoreSwapsDisks(t *testing.T) {
 	must.Do(t, h.applyDiskRequest(restore, stopped))
 	h.apply(assigned(2, ""))
 	h.expectDisk("data")
+	if l, err := readLabel(h.disk); err != nil || l.Serial != 2 {
+		t.Errorf("the restored disk has the label %+v, want the serial number 2: %v", l, err)
+	}
 	replaced := h.expectRetained("newer")[0]
 	if err := h.applyDiskRequest(publish.DiskRequest{Kind: publish.DiskDelete, Disk: "../mpi2.8/" + diskFile}, stopped); err == nil {
 		t.Error("a path is accepted as the name of a disk")

@@ -50,6 +50,7 @@ func confine(ctx context.Context, pid int, c *publish.HostedCluster, m *publish.
 	done := make(chan string, 1)
 	_, err = conn.StartTransientUnitContext(ctx, fmt.Sprintf("rollcall-vm-%s-%d.scope", m.Name, pid), "fail", []systemd.Property{
 		systemd.PropDescription("Virtual machine " + m.Name), systemd.PropSlice("rollcall.slice"), systemd.PropPids(uint32(pid)),
+		systemd.PropBefore("rollcall-vmd.service"), // At a shutdown, the service stops first, and may shut the guest down.
 		{Name: "CollectMode", Value: dbus.MakeVariant("inactive-or-failed")},
 		{Name: "MemoryMax", Value: dbus.MakeVariant(memoryLimit(c.Memory, accel))},
 		{Name: "CPUQuotaPerSecUSec", Value: dbus.MakeVariant(uint64(c.CPUs+overheadCPU) * 1e6)},

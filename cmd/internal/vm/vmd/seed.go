@@ -23,6 +23,7 @@ type seed struct {
 	addr netip.Prefix
 	siteNetwork
 	files    []guestFile
+	images   string // images is the directory that may contain userData.
 	userData string // userData is the path of the user data file, or empty.
 }
 
@@ -31,7 +32,7 @@ type seed struct {
 func writeSeed(to string, s *seed) (err error) {
 	userData := []byte("#cloud-config\n{}\n") // cloud-init requires the file even if it is empty.
 	if s.userData != "" {
-		if userData, err = image.UserData(s.userData); err != nil {
+		if userData, err = image.UserData(s.images, s.userData); err != nil {
 			return err
 		}
 	}

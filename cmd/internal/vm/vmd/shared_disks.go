@@ -2,21 +2,19 @@ package vmd
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/view/publish"
 )
 
 // sharedDisks is the directory of VM disks on storage that all hosts share, so that a VM finds its disk on any host.
@@ -24,9 +22,12 @@ import (
 // The directory contains:
 //
 //	NAME.ID.qcow2          the disk of a VM
+//	NAME.ID.qcow2.json     its label (see disk_label.go)
 //	NAME.ID.qcow2.claimed  another host's request for the disk (see claims.go)
 //	created/NAME.ID.qcow2  the record that the VM has had a disk (see disk.go), with the host that ran it last
 //	hosts/HOST             the proof that a host sees this storage (see storage_identity.go)
+//	tokens/TOKEN           the same proof, for a host that has been renamed
+//	retained/              the disks that no VM uses (see shared_retention.go)
 //	locks/HOST             a file that the host keeps locked (see storage_locks.go)
 //
 // Every method except the paths blocks if the storage hangs, so it must run in callStorage.
@@ -35,6 +36,8 @@ type sharedDisks struct {
 	local  string   // local contains the directories of this host's VMs.
 	node   string   // node is the name of this host.
 	others []string // others lists the other configured VM hosts.
+	// period is the time after which an obsolete disk expires, or 0 for never.
+	period time.Duration
 
 	verifyMu sync.Mutex // verifyMu serializes the calls of verify.
 	locks    lockTest
@@ -46,6 +49,7 @@ const (
 	createdDir = "created"
 	hostsDir   = "hosts"
 	locksDir   = "locks"
+	tokensDir  = "tokens"
 )
 
 // sharedDisksOf returns the configured shared storage, or nil if there is none. local contains the VMs' directories.
@@ -54,7 +58,7 @@ func sharedDisksOf(c *config.Config, local string) *sharedDisks {
 		return nil
 	}
 	return &sharedDisks{
-		dir: filepath.Join(c.Virtual.Disks, c.Cluster), local: local, node: c.Node,
+		dir: filepath.Join(c.Virtual.Disks, c.Cluster), local: local, node: c.Node, period: c.Virtual.RetainDisks,
 		others: slices.DeleteFunc(slices.Clone(c.Virtual.Hosts), func(host string) bool { return host == c.Node }),
 	}
 }
@@ -105,8 +109,9 @@ func listCurrent(dir string) (names []string, _ error) {
 	return names, err
 }
 
-// sharedFile matches the names of a VM's files on the storage: the disk, a claim, and a disk that is being created.
-var sharedFile = regexp.MustCompile(`^` + vmNamePattern + `\.qcow2(?:\.claimed|\.new[0-9]+)?$`)
+// sharedFile matches the names of a VM's files on the storage: the disk, its label, a claim, and a disk that is being
+// created.
+var sharedFile = regexp.MustCompile(`^` + vmNamePattern + `\.qcow2(?:\.json|\.claimed|\.new[0-9]+)?$`)
 
 // idInName returns the ID of the VM that a file on the storage is named after. found is false for any other name.
 func idInName(name string) (id uint64, found bool) {
@@ -129,65 +134,11 @@ func namesByID(names []string) map[uint64][]string {
 	return byID
 }
 
-// sweep removes the files of deleted VMs. It keeps those of VMs that this host has not heard of yet. It also records
-// the creation of each disk that has no such record, because release 0.3 creates disks without one.
-func (d *sharedDisks) sweep(all *publish.VirtualIDs) error {
-	names, listErr := listCurrent(d.dir)
-	recordNames, err := listCurrent(filepath.Join(d.dir, createdDir))
-	if err := errors.Join(listErr, err); err != nil {
-		return err
-	}
-	files, records := namesByID(names), namesByID(recordNames)
-	for id, names := range files {
-		for _, name := range names {
-			if all.Deleted(id) && !d.holdsData(name) {
-				err = errors.Join(err, removeIfExists(filepath.Join(d.dir, name)))
-			}
-		}
-		// Of several disks with one ID, all but one are an operator's copies, and only a start shows which one is not.
-		disks := slices.DeleteFunc(names, func(name string) bool {
-			return records[id] != nil || !d.holdsData(name) || !d.belongsToVM(name, id)
-		})
-		if len(disks) == 1 && !all.Deleted(id) {
-			err = errors.Join(err, d.recordCreation(disks[0]))
-		}
-	}
-	for id, names := range records {
-		for _, name := range names {
-			if all.Deleted(id) {
-				err = errors.Join(err, d.removeRecorded(name))
-			}
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("remove the disks of deleted VMs, and record the others: %w", err)
-	}
-	return nil
-}
-
-// holdsData reports whether a name that idInName accepts may be that of a disk with data. Such a file is deleted only
-// if createdDir shows that a host has created it.
-func (d *sharedDisks) holdsData(name string) bool {
-	if !strings.HasSuffix(name, diskSuffix) {
-		return false
-	}
-	info, err := os.Stat(filepath.Join(d.dir, name))
-	return err != nil || info.Size() > 0
-}
-
 // belongsToVM reports whether a file belongs to the user of a VM, as every disk does that a host has created. An
 // operator's file with a similar name, such as rocky9.4.qcow2, does not.
 func (d *sharedDisks) belongsToVM(name string, id uint64) bool {
 	info, err := os.Stat(filepath.Join(d.dir, name))
 	return err == nil && info.Sys().(*syscall.Stat_t).Uid == userOf(id)
-}
-
-// removeRecorded deletes a disk and then its record, so that a later sweep finishes an interrupted removal.
-func (d *sharedDisks) removeRecorded(name string) error {
-	if err := removeIfExists(filepath.Join(d.dir, name)); err != nil {
-		return err
-	}
-	return removeIfExists(filepath.Join(d.dir, createdDir, name))
 }
 
 // removeIfExists removes a file that another host may have removed first.

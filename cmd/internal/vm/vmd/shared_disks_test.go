@@ -65,7 +65,7 @@ func TestOnlyDeletedVMsLoseSharedDisks(t *testing.T) {
 	for _, name := range []string{"mpi1.7.qcow2", "mpi2.8.qcow2", "mpi2.8.qcow2.claimed", "new1.12.qcow2", "notes.txt"} {
 		must.Do(t, os.WriteFile(filepath.Join(shared.dir, name), nil, 0o600))
 	}
-	must.Do(t, shared.sweep(&publish.VirtualIDs{Last: 11, Are: [][2]uint64{{1, 5}, {7, 7}, {9, 11}}}))
+	must.Do(t, shared.sweep(publish.VirtualRecords{existingVM("mpi1", 7), deletedVM(8)}, false))
 	left, err := filepath.Glob(filepath.Join(shared.dir, "*"))
 	for i := range left {
 		left[i] = filepath.Base(left[i])

@@ -93,6 +93,7 @@ type stepper struct {
 // stepResult is what a step leaves for the loop.
 type stepResult struct {
 	report  *publish.MachineReport // report is nil if the host has retired the VM.
+	disk    *publish.MachineDisk   // disk is the report on the VM's disk, or nil.
 	removed bool                   // removed is set if nothing of the VM is left on this host.
 	next    time.Time              // next is when the VM needs another step, or zero if it needs none.
 }

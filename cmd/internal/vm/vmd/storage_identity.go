@@ -3,6 +3,7 @@ package vmd
 import (
 	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -72,11 +73,35 @@ func (d *sharedDisks) checkToken(token []byte) error {
 	revalidate(d.dir)
 	revalidate(filepath.Dir(d.ownFile()))
 	found, err := disk.ReadAtMost(d.ownFile(), 1024)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(found, token) {
+	if err == nil && bytes.Equal(found, token) {
+		d.indexToken(token)
+	} else if err == nil || errors.Is(err, fs.ErrNotExist) {
+		if d.hasTokenElsewhere(token) {
+			return disk.ReplaceDurably(d.ownFile(), token, 0o600)
+		}
 		return fmt.Errorf("%s is not the storage that this host used before: mount that storage, or delete %s if it was replaced",
 			filepath.Dir(d.dir), filepath.Join(d.local, storageTokenFile))
 	}
 	return err
+}
+
+// tokenPath returns the path of the file that shows a token to belong to this storage, whatever its host is called.
+func (d *sharedDisks) tokenPath(token []byte) string {
+	return filepath.Join(d.dir, tokensDir, fmt.Sprintf("%.16x", sha256.Sum256(token)))
+}
+
+// indexToken creates the file at tokenPath. If that fails, the next probe tries again.
+func (d *sharedDisks) indexToken(token []byte) {
+	path := d.tokenPath(token)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && os.MkdirAll(filepath.Dir(path), 0o700) == nil {
+		_ = os.WriteFile(path, nil, 0o600)
+	}
+}
+
+// hasTokenElsewhere reports whether this host has stored its token on the storage under another name.
+func (d *sharedDisks) hasTokenElsewhere(token []byte) bool {
+	info, _ := statCurrent(d.tokenPath(token))
+	return info != nil
 }
 
 // confirm looks for proof that other hosts see the storage, and stores a token if it finds any.
@@ -155,5 +180,6 @@ func (d *sharedDisks) storeToken() error {
 			return fmt.Errorf("failed to write %s: %w", path, err)
 		}
 	}
+	d.indexToken(token)
 	return nil
 }

@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,8 @@ const (
 type storageState struct {
 	// problem is the result of the latest probe. It is nil if the storage works or has not been probed yet.
 	problem atomic.Pointer[publish.StorageReport]
-	// all lists the existing VMs. It is nil while the host has no lease.
-	all     atomic.Pointer[publish.VirtualIDs]
+	// desired is the latest desired state. It is nil while the host has no lease or no records.
+	desired atomic.Pointer[publish.HostedDocument]
 	changed chan struct{} // changed requests a sweep.
 }
 
@@ -110,35 +111,37 @@ func (rec *reconciler) probe(ctx context.Context, timeout time.Duration) error {
 	return fmt.Errorf("%s does not answer: check the storage server and the network to it", hung)
 }
 
-// reconcileStorage passes the list of VMs on to sweepStorage, and requests a sweep if the list has changed.
+// reconcileStorage passes the desired state on to sweepStorage, and requests a sweep if the set of VMs has changed.
 func (rec *reconciler) reconcileStorage(desired *publish.HostedDocument) {
-	all := desired.All
-	if !desired.Valid || rec.daemonLost.Load() {
-		all = nil
+	if !desired.Valid || desired.Records == nil || desired.All == nil || rec.daemonLost.Load() {
+		rec.storage.desired.Store(nil)
+		return
 	}
-	if before := rec.storage.all.Swap(all); all != nil && (before == nil || before.Last != all.Last || !slices.Equal(before.Are, all.Are)) {
+	before := rec.storage.desired.Swap(desired)
+	if before == nil || before.All.Last != desired.All.Last || !slices.Equal(before.All.Are, desired.All.Are) {
 		notify(rec.storage.changed)
 	}
 }
 
-// sweepStorage deletes the shared disks of deleted VMs, until ctx is canceled.
+// sweepStorage tends the shared disks that no VM uses, until ctx is canceled.
 func (rec *reconciler) sweepStorage(ctx context.Context) {
+	interval := min(sweepInterval, cmp.Or(rec.disks.period, sweepInterval))
 	for {
 		select {
 		case <-rec.storage.changed:
-		case <-time.After(sweepInterval):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return
 		}
-		all := rec.storage.all.Load()
-		if all == nil || rec.storage.problem.Load() != nil {
+		desired := rec.storage.desired.Load()
+		if desired == nil || rec.storage.problem.Load() != nil {
 			continue
 		}
 		_, err := callStorage(ctx, "sweep "+rec.dir, func() (bool, error) {
 			if _, err := rec.disks.verify(); err != nil {
 				return false, nil // The probe reports this.
 			}
-			return true, rec.disks.sweep(all)
+			return true, rec.disks.sweep(desired.Records, desired.ExpireDisks)
 		})
 		if err != nil && ctx.Err() == nil {
 			rec.log.Warn().Err(err).Msg("failed to clean up the shared storage")
@@ -148,7 +151,7 @@ func (rec *reconciler) sweepStorage(ctx context.Context) {
 
 // needsSharedStorage reports whether an assigned VM can start only if the shared storage works.
 func (rec *reconciler) needsSharedStorage(m *vm, a *assignment) bool {
-	return rec.disks != nil && a != nil && a.cluster.Image != "" && !hasLocalDisk(m.dir)
+	return rec.disks != nil && a != nil && a.cluster.Image != "" && !hasLocalDisk(m.dir) && (!hasDataHere(a) || a.spec.ReplaceDisk)
 }
 
 // explainStorageWait puts the storage's problem, if there is one, into the report on a VM that cannot start because of

@@ -132,7 +132,7 @@ func TestDiskIsCreatedOnlyOnce(t *testing.T) {
 
 	writeFile(t, n1.path("old1.10"), "created by release 0.3")
 	must.Do(t, os.Chown(n1.path("old1.10"), int(userOf(10)), -1))
-	must.Do(t, n1.sweep(&publish.VirtualIDs{Last: 10, Are: [][2]uint64{{8, 10}}}))
+	must.Do(t, n1.sweep(publish.VirtualRecords{deletedVM(7), existingVM("db2", 8), existingVM("db3", 9), existingVM("old1", 10)}, false))
 	must.Do(t, os.Remove(n1.path("old1.10")))
 	expect("a deleted disk of a release", n2, "old1.10", diskAssignment(image, "n1"), "is missing")
 	if _, err := os.Stat(filepath.Join(n1.dir, createdDir, "db1.7.qcow2")); err == nil {

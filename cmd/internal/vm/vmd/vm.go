@@ -9,10 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/vm/vmd/qemu"
+	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/view/publish"
 )
 
@@ -33,10 +36,14 @@ type vm struct {
 	removed      bool               // removed is set if the latest step removed the VM from this host.
 	spaceRetry   spaceRetry
 	ownsDisk     bool // ownsDisk is set once recordOwnership has succeeded under the current fencing token.
-	// ownerIsStale is set for a running VM that a release up to 0.4 has started, until recordOwnership succeeds.
-	// Those releases record no owner, so the record may still name the VM's previous host. The VM's directory gets
-	// its marker only then, so that the next process knows this too.
+	// ownerIsStale is set while the record may still name the VM's previous host, because recordOwnership has failed or
+	// because a release up to 0.4 has started the VM. The VM's directory lacks its marker meanwhile, so that the next
+	// process knows this too.
 	ownerIsStale bool
+
+	label          *diskLabel // label is that of the VM's disk, or nil until it is read after a start.
+	diskIsUnusable bool       // diskIsUnusable is set while the VM waits because of an unusableDiskError.
+	shutdownBegan  time.Time  // shutdownBegan is when the guest was asked to shut down, or zero if it was not.
 
 	steps stepper
 }
@@ -50,7 +57,7 @@ func newVM(dir string, id uint64) *vm {
 const (
 	retryMin     = time.Second
 	retryMax     = time.Minute
-	stableUptime = 5 * time.Minute
+	stableUptime = vmhost.StableUptime
 	// These starts take about two minutes, which allows time for bridges and shared storage to appear.
 	startsMax = 8
 )
@@ -71,13 +78,20 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	if err == nil {
 		m.guest, err = d.Start(ctx, m.dir, a)
 	}
+	m.label, m.diskIsUnusable = nil, errors.As(err, new(*unusableDiskError))
 	if why := m.reasonToWait(a, err); why != "" {
 		m.recordWait(why)
+		return err
+	}
+	if err != nil && hasDataHere(a) { // Only a guest that has run can make this host give up the VM's data.
+		m.recordWait(err.Error())
+		m.retryAt = time.Now().Add(min(max(retryMin, time.Since(m.report.Since)/4), retryMax/4))
 		return err
 	}
 	m.report.Starts++
 	if err != nil {
 		m.recordFailure(err.Error())
+		m.report.HostFault = isHostFault(err)
 		return err
 	}
 	_ = m.recordStart(m.restartReason(a)) // The VM runs even if the reason cannot be saved.
@@ -100,17 +114,28 @@ const lockPatience = 3 * time.Minute
 // reasonToWait returns why the VM must wait after a start returned err, or "" if it need not. Such a start does not
 // count towards startsMax, because the VM is not at fault.
 func (m *vm) reasonToWait(a *assignment, err error) string {
-	const locked = "its disk is still locked by its previous host"
-	var missing *missingDiskError
+	const locked = "its disk is still locked by its previous host or by another program"
 	switch {
 	case qemu.Locked(err) && m.report.State == publish.MachineWaits && time.Since(m.report.Since) > lockPatience:
 		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
 	case qemu.Locked(err):
 		return locked
-	case errors.As(err, &missing), errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
+	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse),
+		errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}
 	return ""
+}
+
+// isHostFault reports whether a start has failed for a reason that would hit any VM on this host.
+func isHostFault(err error) bool {
+	text := strings.ToLower(err.Error()) // QEMU and qemu-img report their errors only as text.
+	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ENOMEM} {
+		if strings.Contains(text, errno.Error()) {
+			return true
+		}
+	}
+	return errors.Is(err, qemu.ErrNetwork)
 }
 
 // useToken records the fencing token of the assignment in the VM's directory. If the token has changed and another host
@@ -195,7 +220,7 @@ func (m *vm) recordFailure(why string) {
 		m.report.Starts = 1
 	}
 	m.report.State, m.report.Since, m.report.Why = publish.MachineFailed, time.Now(), why
-	m.report.GivenUp = m.report.Starts >= startsMax
+	m.report.GivenUp, m.report.HostFault, m.report.Offline = m.report.Starts >= startsMax, false, ""
 	m.retryAt = time.Now().Add(min(retryMin<<min(m.report.Starts-1, 10), retryMax))
 }
 
@@ -233,7 +258,7 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
-	m.ownerIsStale = false
+	m.ownerIsStale, m.diskIsUnusable, m.shutdownBegan = false, false, time.Time{}
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil
@@ -249,6 +274,7 @@ func (m *vm) discard() error {
 	if err := m.stop(); err != nil {
 		return err
 	}
+	m.label = nil
 	return discardVMDir(m.dir)
 }
 

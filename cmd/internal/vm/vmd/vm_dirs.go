@@ -61,10 +61,11 @@ var vmDirName = regexp.MustCompile(`^(?:` + vmNamePattern + `|` + trialName + `\
 // for the original.
 const markerFile = "rollcall-vm"
 
-// vmFiles matches the files that any release of rollcall-vmd, QEMU or libvirt creates in a VM's directory.
+// vmFiles matches the files that any release of rollcall-vmd, QEMU or libvirt creates in a VM's directory. Those
+// in the last line are rotated or temporary.
 var vmFiles = regexp.MustCompile(`^(?:` +
-	`rollcall-vm|right|anew|used|migration|initrd|disk\.qcow2|seed\.iso|monitor|qmp|said|process|device|console|` +
-	`console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(?:process|migration)\.[0-9]+)$`) // These are rotated or temporary.
+	`rollcall-vm|right|anew|used|migration|identity|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|` +
+	`console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(?:process|migration|disk\.qcow2\.json)\.[0-9]+)$`)
 
 func isVMFile(e fs.DirEntry) bool { return !e.IsDir() && vmFiles.MatchString(e.Name()) }
 
@@ -117,6 +118,9 @@ func markVMDir(path string) {
 func removeVMDir(path string) error {
 	if _, own := ownDirMode(path); !own {
 		return nil
+	}
+	if err := removeDisk(filepath.Join(path, diskFile)); err != nil { // A disk must never outlive its label.
+		return fmt.Errorf("remove the directory %s: %w", path, err)
 	}
 	files, err := os.ReadDir(path)
 	for _, f := range files {

@@ -39,7 +39,7 @@ func writeDir(t *testing.T, path string, mode fs.FileMode, files ...string) {
 }
 
 // allDeleted is a desired state in which every VM has been deleted.
-var allDeleted = &publish.HostedDocument{Valid: true, All: &publish.VirtualIDs{Last: 10000}}
+var allDeleted = &publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{{First: 1, Last: 10000, Identity: testIdentity, Deleted: true}}}
 
 func TestForeignDirectoriesAreLeftAlone(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
@@ -132,6 +132,8 @@ func TestDirectoriesOfReleasesAreAdopted(t *testing.T) {
 	if len(rec.vms) != 4 || rec.vms[1].guest == nil {
 		t.Fatalf("adopted %v, want 4 VMs of which the first runs", rec.vms)
 	}
+	records := publish.VirtualRecords{existingVM("old1", 1), existingVM("old1", 2), existingVM("old1", 3), existingVM("old1", 4)}
+	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Keep: []uint64{1, 2, 3, 4}, Records: records}, false)
 	rec.reconcile(t.Context(), allDeleted, false)
 	left := describeTree(t, dir)
 	for _, path := range []string{"", "/old1.4", "/old1.4/disk.qcow2.backup", "/old1.4/snapshots", "/old1.4/snapshots/console"} {
@@ -156,15 +158,15 @@ func TestCopiesOnSharedStorageAreKept(t *testing.T) {
 	delete(want, "/created/db1.1.qcow2")
 	writeDir(t, d.dir, 0o755, "db1.1.qcow2.claimed", "db1.1.qcow2.new123")
 
-	must.Do(t, d.sweep(&publish.VirtualIDs{Last: 1, Are: [][2]uint64{{1, 1}}}))
+	must.Do(t, d.sweep(publish.VirtualRecords{existingVM("db1", 1)}, false))
 	for range 2 {
-		must.Do(t, d.sweep(&publish.VirtualIDs{Last: 1}))
+		must.Do(t, d.sweep(publish.VirtualRecords{deletedVM(1)}, false))
 	}
 	if got := describeTree(t, d.dir); !maps.Equal(got, want) {
 		t.Errorf("the storage contains\n%v\nwant\n%v", got, want)
 	}
 	writeDir(t, d.dir, 0o755, "db1.1.qcow2")
-	if must.Do(t, d.sweep(&publish.VirtualIDs{Last: 1})); !diskExists(d.path("db1.1")) {
+	if must.Do(t, d.sweep(publish.VirtualRecords{deletedVM(1)}, false)); !diskExists(d.path("db1.1")) {
 		t.Error("a disk that was restored from a backup after the VM's deletion is gone")
 	}
 }
@@ -192,7 +194,9 @@ func TestBackupBeforeUpgradeIsNotAdopted(t *testing.T) {
 	writeReleasedDir(t, dir+"/db1.2026", dirMode)
 	want := describeTree(t, dir)
 	writeReleasedDir(t, dir+"/db1.1", dirMode)
-	newTestReconciler(t, dir, &fakeDriver{}).reconcile(t.Context(), allDeleted, false)
+	rec := newTestReconciler(t, dir, &fakeDriver{})
+	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Keep: []uint64{1}, Records: publish.VirtualRecords{existingVM("db1", 1)}}, false)
+	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{deletedVM(1)}}, false)
 	if got := describeTree(t, dir); !maps.Equal(got, want) {
 		t.Errorf("after the VM's deletion, the directory contains\n%v\nwant\n%v", got, want)
 	}
@@ -210,8 +214,8 @@ func TestReleasedDirectoryIsAdoptedAfterChmod(t *testing.T) {
 func TestImageOnSharedStorageIsKept(t *testing.T) {
 	d := &sharedDisks{dir: t.TempDir()}
 	writeDir(t, d.dir, 0o755, "rocky9.4.qcow2")
-	for _, all := range []publish.VirtualIDs{{Last: 3}, {Last: 4, Are: [][2]uint64{{4, 4}}}, {Last: 4}} {
-		must.Do(t, d.sweep(&all))
+	for _, records := range []publish.VirtualRecords{{}, {existingVM("rocky9", 4)}, {deletedVM(4)}} {
+		must.Do(t, d.sweep(records, true))
 	}
 	if !diskExists(d.path("rocky9.4")) {
 		t.Error("the image was deleted together with the VM that had the ID 4")

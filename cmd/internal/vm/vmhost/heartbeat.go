@@ -19,6 +19,9 @@ const HeartbeatInterval = 5 * time.Second
 // HungAfter is the time without a heartbeat after which rollcall-vmd counts as hung.
 const HungAfter = 20 * time.Second
 
+// StableUptime is how long a VM must run until its earlier failures no longer count.
+const StableUptime = 5 * time.Minute
+
 // HeartbeatPath returns the path of the heartbeat file, given the path of the daemon's socket.
 func HeartbeatPath(socket string) string { return filepath.Join(filepath.Dir(socket), "vmd.heartbeat") }
 

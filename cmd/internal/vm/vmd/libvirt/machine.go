@@ -203,6 +203,14 @@ func (m *Machine) Resume(ctx context.Context) error {
 	return m.host.do(ctx, func(l *rpc.Libvirt) error { return l.DomainResume(m.domain) })
 }
 
+// PressPowerButton sends the guest the ACPI event that asks it to shut down.
+func (m *Machine) PressPowerButton(ctx context.Context) error {
+	// Canceling a call would close the connection that all VMs share.
+	return m.host.do(context.WithoutCancel(ctx), func(l *rpc.Libvirt) error {
+		return l.DomainShutdownFlags(m.domain, rpc.DomainShutdownAcpiPowerBtn)
+	})
+}
+
 // Ended returns a channel that is closed when the VM powers off, reboots, panics or is destroyed.
 func (m *Machine) Ended() <-chan struct{} { return m.ended }
 

@@ -68,8 +68,8 @@ func (o *Options) arguments() []string {
 		"-chardev", fmt.Sprintf("ringbuf,id=console,size=%d", consoleSize), "-serial", "chardev:console",
 		"-chardev", fmt.Sprintf("socket,id=monitor,fd=%d,server=on,wait=off", monitorFD), "-mon", "chardev=monitor,mode=control",
 		"-chardev", fmt.Sprintf("socket,id=operator,fd=%d,server=on,wait=off", operatorFD), "-mon", "chardev=operator,mode=control",
-		// QEMU stays alive after the guest powers off or reboots, so that the console output can still be read. Only
-		// rollcall-vmd restarts a VM.
+		// QEMU stays alive after the guest powers off or reboots, so that the console output can still be read. See
+		// also Machine.Unsupervise.
 		"-action", "reboot=shutdown,shutdown=pause",
 		"-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny",
 	}

@@ -46,7 +46,12 @@ func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32
 	return nil
 }
 
-// Locked reports whether a start failed because another QEMU process still holds the lock on the VM's disk.
+// Locked reports whether a start failed because another process holds a lock on the VM's disk. QEMU has one message for
+// the locks of another QEMU, and one for those of other programs (raw_apply_lock_bytes in block/file-posix.c).
 func Locked(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "Failed to get ") && strings.Contains(err.Error(), "\" lock")
+	if err == nil {
+		return false
+	}
+	text := err.Error()
+	return strings.Contains(text, "Failed to get ") && strings.Contains(text, "\" lock") || strings.Contains(text, "Failed to lock byte")
 }

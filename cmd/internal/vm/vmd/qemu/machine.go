@@ -192,6 +192,9 @@ func Adopt(ctx context.Context, dir string) (*Machine, error) {
 			return nil, ErrNotRunning
 		}
 	}
+	if m != nil {
+		go func() { _ = m.setActions(context.Background(), "shutdown", "pause") }() // This undoes Unsupervise.
+	}
 	// QEMU hangs, for example on unreachable storage, and may recover.
 	if errors.Is(err, context.DeadlineExceeded) && m != nil {
 		return m, nil
@@ -287,6 +290,21 @@ func (m *Machine) DiskFull(ctx context.Context) bool {
 
 // Resume resumes a paused VM.
 func (m *Machine) Resume(ctx context.Context) error { return m.monitor.do(ctx, "cont", nil, nil) }
+
+// PressPowerButton sends the guest the ACPI event that asks it to shut down.
+func (m *Machine) PressPowerButton(ctx context.Context) error {
+	return m.monitor.do(ctx, "system_powerdown", nil, nil)
+}
+
+// Unsupervise lets the guest reboot by itself, and makes QEMU exit if the guest powers off, until the next Adopt.
+// Otherwise QEMU would keep a halted guest, which looks like a running one from the outside.
+func (m *Machine) Unsupervise(ctx context.Context) error {
+	return m.setActions(ctx, "reset", "poweroff")
+}
+
+func (m *Machine) setActions(ctx context.Context, reboot, shutdown string) error {
+	return m.monitor.do(ctx, "set-action", map[string]any{"reboot": reboot, "shutdown": shutdown}, nil)
+}
 
 // Ended returns a channel that is closed when the guest powers off, reboots or panics, or when QEMU exits.
 func (m *Machine) Ended() <-chan struct{} { return m.ended }

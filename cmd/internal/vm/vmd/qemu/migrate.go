@@ -103,11 +103,20 @@ func (m *Machine) activateDisks(ctx context.Context) (err error) {
 	const name = "activate"
 	var disks []struct {
 		Inserted struct {
-			Node string `json:"node-name"`
+			Node     string `json:"node-name"`
+			File     string `json:"file"`
+			ReadOnly bool   `json:"ro"`
 		}
 	}
 	if err := m.monitor.do(ctx, "query-block", nil, &disks); err != nil || len(disks) == 0 {
 		return err
+	}
+	for _, d := range disks {
+		if !d.Inserted.ReadOnly {
+			if err := m.checkNoOtherWriter(ctx, d.Inserted.File); err != nil {
+				return err
+			}
+		}
 	}
 	path := filepath.Join(m.dir, "nbd")
 	socket, err := listen(path)

@@ -14,6 +14,13 @@ import (
 // contact.
 var tapMAC = net.HardwareAddr{0xfe, 0xff, 0xff, 0xff, 0xff, 0xff}
 
+// ErrNetwork matches the errors of Tap.
+var ErrNetwork = errors.New("the host's network is not ready for VMs")
+
+type networkError struct{ error }
+
+func (e networkError) Unwrap() []error { return []error{e.error, ErrNetwork} }
+
 // Tap creates a tap device for a VM and attaches it to a bridge. The device exists as long as a process has the
 // returned file open. It gets the bridge's MTU, because a bridge adopts the lowest MTU among its ports.
 func Tap(name, bridge string) (*os.File, error) {
@@ -27,7 +34,7 @@ func Tap(name, bridge string) (*os.File, error) {
 	}
 	to, err := netlink.LinkByName(bridge)
 	if err != nil {
-		return nil, fmt.Errorf("find bridge %s: %w", bridge, err)
+		return nil, networkError{fmt.Errorf("find bridge %s: %w", bridge, err)}
 	}
 	if err = netlink.LinkAdd(tap); err == nil {
 		err = errors.Join(netlink.LinkSetHardwareAddr(tap, tapMAC), netlink.LinkSetMTU(tap, to.Attrs().MTU))
@@ -41,7 +48,7 @@ func Tap(name, bridge string) (*os.File, error) {
 	for _, f := range tap.Fds {
 		f.Close()
 	}
-	return nil, fmt.Errorf("create tap device %s on bridge %s: %w", name, bridge, err)
+	return nil, networkError{fmt.Errorf("create tap device %s on bridge %s: %w", name, bridge, err)}
 }
 
 // Unplug detaches a tap device from its bridge.
@@ -70,4 +77,26 @@ func Plug(name, bridge string) error {
 		return fmt.Errorf("attach %s to bridge %s: %w", name, bridge, err)
 	}
 	return nil
+}
+
+// Connect brings a tap device up and attaches it to a bridge, if that is necessary, and reports whether it was. It
+// returns an error if the device still has no network.
+func Connect(name, bridge string) (repaired bool, _ error) {
+	tap, err := netlink.LinkByName(name)
+	if err != nil {
+		return false, fmt.Errorf("find its tap device %s: %w: stop and start the VM", name, err)
+	}
+	to, err := netlink.LinkByName(bridge)
+	if err != nil {
+		return false, fmt.Errorf("find bridge %s: %w: create it", bridge, err)
+	}
+	if repaired = tap.Attrs().MasterIndex != to.Attrs().Index || tap.Attrs().Flags&net.FlagUp == 0; repaired {
+		if err := errors.Join(netlink.LinkSetMaster(tap, to), netlink.LinkSetUp(tap)); err != nil {
+			return false, fmt.Errorf("attach %s to bridge %s: %w", name, bridge, err)
+		}
+	}
+	if to.Attrs().Flags&net.FlagUp == 0 {
+		return repaired, fmt.Errorf("bridge %s is down: run ip link set %[1]s up", bridge)
+	}
+	return repaired, nil
 }

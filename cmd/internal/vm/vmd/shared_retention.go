@@ -1,0 +1,222 @@
+package vmd
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/cmd/internal/host/disk"
+	"rollcall/cmd/internal/vm/vmhost"
+	"rollcall/view/publish"
+)
+
+// All hosts tend the shared storage, and some of them may have an outdated table. A host therefore moves or deletes a
+// disk only on the record that its VM has ended, or if it is about to start a VM under that disk's name. Any other disk
+// that no VM uses is listed as retained, but stays where it is.
+
+func (d *sharedDisks) retained() retainedDisks { return retainedDisks{dir: d.dir, period: d.period} }
+
+// sweep removes or retains the disks of VMs that have ended, and expires retained disks if expire is set. It also
+// records and labels the disks that older releases have created.
+func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
+	names, listErr := listCurrent(d.dir)
+	createdNames, err := listCurrent(filepath.Join(d.dir, createdDir))
+	if err := errors.Join(listErr, err); err != nil {
+		return err
+	}
+	created := namesByID(createdNames)
+	for id, files := range namesByID(append(names, createdNames...)) {
+		files = slices.Compact(slices.Sorted(slices.Values(files)))
+		if r := records.Find(id); r != nil && r.Cluster == "" {
+			err = errors.Join(err, d.sweepEnded(files, created[id], r))
+		} else if r != nil {
+			err = errors.Join(err, d.labelReleased(files, created[id], id, records))
+		}
+	}
+	disks, listErr := d.retained().list(records)
+	for i := 0; i < len(disks) && expire; i++ {
+		_, expireErr := disks[i].expire(time.Now(), time.Time{})
+		err = errors.Join(err, expireErr)
+	}
+	if err = errors.Join(err, listErr); err != nil {
+		return fmt.Errorf("remove the disks of deleted VMs, and record the others: %w", err)
+	}
+	return nil
+}
+
+// sweepEnded handles the files that are named after the ID of a VM that has ended. created lists those in
+// createdDir, which lacks a disk that an operator has put back.
+func (d *sharedDisks) sweepEnded(names, created []string, r *publish.VirtualRecord) (err error) {
+	for _, name := range names {
+		path := filepath.Join(d.dir, name)
+		switch l, _ := readLabel(path); {
+		case strings.HasSuffix(name, labelSuffix):
+			if !d.holdsData(strings.TrimSuffix(name, labelSuffix)) {
+				err = errors.Join(err, removeIfExists(path))
+			}
+		case !d.holdsData(name), l.belongsTo(r) && r.Deleted && slices.Contains(created, name):
+			err = errors.Join(err, d.removeRecorded(name))
+		case l.belongsTo(r):
+			err = errors.Join(err, d.retain(name))
+		}
+	}
+	return err
+}
+
+// labelReleased records and labels the disk of an existing VM if an older release has created it. names lists the files
+// that are named after the VM's ID, and created those in createdDir.
+func (d *sharedDisks) labelReleased(names, created []string, id uint64, records publish.VirtualRecords) error {
+	disks := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		isLabeled := slices.Contains(names, name+labelSuffix)
+		if isLabeled || recordNamed(records, name, id) == nil || !d.holdsData(name) {
+			return true
+		}
+		return !slices.Contains(created, name) && (created != nil || !d.belongsToVM(name, id))
+	})
+	// Of several disks with one ID, all but one are an operator's copies, and only a start shows which one is not.
+	if len(disks) != 1 {
+		return nil
+	}
+	r, path := records.Find(id), filepath.Join(d.dir, disks[0])
+	l, err := describeUnlabeled(path, r.Identity, max(r.Serial, 1), true)
+	if err == nil {
+		err = l.write(path, disk.Create)
+	}
+	if errors.Is(err, os.ErrExist) { // Another host was faster.
+		err = nil
+	}
+	return errors.Join(err, d.recordCreation(disks[0]))
+}
+
+// holdsData reports whether a name that idInName accepts may be that of a disk with data.
+func (d *sharedDisks) holdsData(name string) bool {
+	if !strings.HasSuffix(name, diskSuffix) {
+		return false
+	}
+	info, err := os.Stat(filepath.Join(d.dir, name))
+	return err == nil && info.Size() > 0 || err != nil && !errors.Is(err, os.ErrNotExist)
+}
+
+// removeRecorded deletes a disk and then its record, so that a later sweep finishes an interrupted removal.
+func (d *sharedDisks) removeRecorded(name string) error {
+	if err := removeDisk(filepath.Join(d.dir, name)); err != nil {
+		return err
+	}
+	return removeIfExists(filepath.Join(d.dir, createdDir, name))
+}
+
+// retain retains the disk with the given file name, and removes the record of its creation.
+func (d *sharedDisks) retain(name string) error {
+	err := d.retained().add(filepath.Join(d.dir, name), strings.TrimSuffix(name, diskSuffix))
+	if err != nil && d.holdsData(name) { // Otherwise another host was faster.
+		return err
+	}
+	return removeIfExists(filepath.Join(d.dir, createdDir, name))
+}
+
+// errDiskInUse means that a shared disk must stay where it is for now.
+var errDiskInUse = errors.New("is still locked by a VM or by another program")
+
+// checkUnlocked returns an error unless no process has locked the disk at path.
+func checkUnlocked(path string) error {
+	f, err := os.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if locked, _ := vmhost.IsLocked(f); locked {
+		return fmt.Errorf("the disk %s %w", path, errDiskInUse)
+	}
+	return nil
+}
+
+// retainUnlocked is like retain for the disk at path, but fails if the disk is in use.
+func (d *sharedDisks) retainUnlocked(path string) error {
+	if err := checkUnlocked(path); err != nil {
+		return err
+	}
+	return d.retain(filepath.Base(path))
+}
+
+// listRetained returns the disks on the storage that no VM uses. d may be nil.
+func (d *sharedDisks) listRetained(records publish.VirtualRecords) ([]retainedDisk, error) {
+	if d == nil || records == nil {
+		return nil, nil
+	}
+	disks, err := d.retained().list(records)
+	names, listErr := d.listDisks()
+	for _, name := range names {
+		disks = d.appendIfUnused(disks, name, records)
+	}
+	for i := range disks {
+		disks[i].Shared = true
+	}
+	return disks, errors.Join(err, listErr)
+}
+
+// appendIfUnused appends the disk with the given file name if a host has created it, and no VM uses it.
+func (d *sharedDisks) appendIfUnused(disks []retainedDisk, name string, records publish.VirtualRecords) []retainedDisk {
+	id, found := idInName(name)
+	if r := recordNamed(records, name, id); !found || r != nil && r.Shared {
+		return disks
+	}
+	path := filepath.Join(d.dir, name)
+	info, err := os.Stat(path)
+	if err != nil || info.Size() == 0 || !diskExists(path+labelSuffix) && !d.belongsToVM(name, id) {
+		return disks
+	}
+	machine, _, _ := strings.Cut(name, ".")
+	tag := sha256.Sum256(fmt.Appendln(nil, name, info.ModTime().UnixNano())) // The name expires if the disk is used again.
+	listed := retainedDisks{}.appendDisk(nil, publish.RetainedDisk{
+		Name: fmt.Sprintf("%s.%x", machine, tag[:4]), Machine: machine, MachineID: id, Path: path, Since: info.ModTime().UTC().Truncate(time.Second),
+	}, records)
+	return append(disks, slices.DeleteFunc(listed, func(d retainedDisk) bool { return d.Reason == publish.RetainedUnused })...)
+}
+
+// deleteRetained deletes a disk that listRetained has returned.
+func (d *sharedDisks) deleteRetained(old *retainedDisk) error {
+	if err := checkUnlocked(old.Path); err != nil {
+		return err
+	}
+	if filepath.Dir(old.Path) == d.dir {
+		return d.removeRecorded(filepath.Base(old.Path))
+	}
+	return old.remove()
+}
+
+// restore makes a disk that listRetained has returned the disk of a stopped VM, and retains that VM's present disk.
+func (d *sharedDisks) restore(old *retainedDisk, name string, id uint64, to *publish.VirtualRecord) error {
+	path, from := d.path(vmDirPath("", name, id)), old.Path
+	err := checkUnlocked(from)
+	if err == nil && from != path {
+		err = d.retainUnlocked(path)
+	}
+	if err != nil {
+		return err
+	}
+	label, err := d.retained().labelFor(old, id, to)
+	if err == nil {
+		err = os.Chown(from, int(userOf(id)), int(userOf(id)))
+	}
+	switch {
+	case err != nil:
+	case from == path:
+		err = label.save(path)
+	default:
+		if err = old.moveTo(path, label); err == nil && filepath.Dir(from) == d.dir {
+			err = removeIfExists(filepath.Join(d.dir, createdDir, filepath.Base(from)))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return d.recordCreation(filepath.Base(path))
+}

@@ -1,0 +1,118 @@
+package vmd
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"rollcall/cmd/internal/host/sdnotify"
+)
+
+// powerButton is implemented by a runningVM whose guest can be asked to shut down.
+type powerButton interface {
+	// PressPowerButton sends the guest an ACPI event, which the guest may ignore.
+	PressPowerButton(ctx context.Context) error
+}
+
+// requestShutdown asks a running guest to shut down, and reports whether it is worth waiting for that.
+func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) bool {
+	guest, ok := m.guest.(powerButton)
+	if !ok || m.pausedSince != nil && m.pausedSince.Load() != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	defer cancel()
+	if err := guest.PressPowerButton(ctx); err != nil { // A busy QEMU may still carry the request out.
+		rec.log.Warn().Err(err).Str("machine", filepath.Base(m.dir)).Msg("failed to ask the guest to shut down")
+	}
+	return true
+}
+
+// awaitsShutdown reports whether a VM that an operator has stopped must keep running, because its guest has time left
+// to shut down.
+func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm) bool {
+	r := p.desired.Records.Find(m.report.ID)
+	mayRun := m.guest != nil && m.outgoing == nil && !m.hasStaleToken(p.token)
+	if r == nil || r.Shutdown == 0 || !mayRun || isClosed(m.guest.Ended()) {
+		return false
+	}
+	if m.shutdownBegan.IsZero() {
+		if !rec.requestShutdown(ctx, m) {
+			return false
+		}
+		m.shutdownBegan = time.Now()
+	}
+	left := time.Duration(r.Shutdown)*time.Second - time.Since(m.shutdownBegan)
+	if left <= 0 {
+		rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time; powering it off")
+		return false
+	}
+	p.repeatWithin(left)
+	return true
+}
+
+// eachGuest calls f concurrently for the running VMs that have no running step, and waits for the calls.
+func (rec *reconciler) eachGuest(f func(*vm)) {
+	var calls sync.WaitGroup
+	for _, m := range rec.vms {
+		if !m.steps.isBusy() && m.guest != nil {
+			calls.Go(func() { f(m) })
+		}
+	}
+	calls.Wait()
+}
+
+// shutDownGuests asks all guests to shut down, and waits for them for up to rec.shutdownTimeout.
+func (rec *reconciler) shutDownGuests(ctx context.Context) {
+	if rec.shutdownTimeout == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, rec.shutdownTimeout)
+	defer cancel()
+	rec.eachGuest(func(m *vm) {
+		if !rec.requestShutdown(ctx, m) {
+			return
+		}
+		select {
+		case <-m.guest.Ended():
+			rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("the guest has shut down")
+		case <-ctx.Done():
+			rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time")
+		}
+	})
+}
+
+// supervised is implemented by a runningVM that needs rollcall-vmd in order to reboot.
+type supervised interface {
+	// Unsupervise makes the VM reboot and power off by itself, until it is adopted.
+	Unsupervise(ctx context.Context) error
+}
+
+// leaveGuests prepares the running VMs for the exit of this process. If the host is shutting down, it shuts them down.
+func (rec *reconciler) leaveGuests(ctx context.Context) {
+	if rec.shutdownTimeout > 0 && isHostStopping(ctx) {
+		_ = sdnotify.Send(fmt.Sprint("EXTEND_TIMEOUT_USEC=", (rec.shutdownTimeout+time.Minute).Microseconds()), time.Second)
+		_ = feedWatchdogDuring(func() error { rec.shutDownGuests(ctx); return nil })
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	rec.eachGuest(func(m *vm) {
+		if guest, ok := m.guest.(supervised); ok {
+			if err := guest.Unsupervise(ctx); err != nil {
+				rec.log.Warn().Err(err).Str("machine", filepath.Base(m.dir)).Msg("the guest cannot reboot until this service runs again")
+			}
+		}
+	})
+}
+
+// isHostStopping reports whether systemd is shutting the host down.
+func isHostStopping(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
+	defer cancel()
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails in every state but one.
+	return strings.TrimSpace(string(state)) == "stopping"
+}

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/control/virtual"
+)
+
+// This file checks the rules for VMs whose local disks the table has recorded (V6).
+
+// recordDisks makes each host report the local disks of its VMs.
+func (s scenario) recordDisks() {
+	s.t.Helper()
+	table := s.hosts[0].machines.Table()
+	for _, h := range s.hosts {
+		for _, m := range table.Clusters[0].Machines {
+			if c := &table.Clusters[0]; m.Host == h.name {
+				report := &virtual.DiskReport{Identity: table.RecordOf(c, &m).Identity, Disk: virtual.Disk{Serial: 1}}
+				s.vmChecker.Order(h.machines, c.Name, virtual.Order{Kind: virtual.OrderDisk, Names: c.MachineName(&m), Host: h.name, Disk: report})
+			}
+		}
+	}
+	s.expect("the disks are recorded", func() bool {
+		runs := s.hosts[0].machines.Table().Records.Runs
+		return len(runs) == 1 && runs[0].Disk.IsLocal()
+	})
+}
+
+// restartWithout switches all hosts off, and all but one on again.
+func (s scenario) restartWithout(late *host) {
+	each(s.hosts, (*host).powerOff)
+	each(s.except(late), (*host).powerOn)
+	s.agree(s.except(late), time.Minute)
+}
+
+func TestVMWaitsForSlowHostAfterPowerFailure(t *testing.T) {
+	inEachLayout(t, testGrace, func(_ *testing.T, s scenario) {
+		s.recordDisks()
+		late := s.hosts[len(s.hosts)-1]
+		s.keepsVMsInPlace(func() {
+			s.restartWithout(late)
+			s.Run(3*s.FoundWait + 2*testGrace)
+			root := s.root() // The next root must learn from the table that the host may be booting.
+			root.powerOff()
+			s.Run(testGrace / 2)
+			root.powerOn()
+			s.Run(3 * testGrace)
+			late.powerOn()
+		})
+		late.powerOff()
+		s.restartsAfter(testGrace, late)
+	})
+}
+
+func TestWaitForBootEnds(t *testing.T) {
+	s := withLocalDisks(t, 1, testGrace)
+	s.recordDisks()
+	late := s.hosts[len(s.hosts)-1]
+	s.restartWithout(late)
+	restarted := func() bool { return s.vmsRun(s.except(late), len(s.hosts)) }
+	if s.Run(virtual.BootWait - time.Minute); restarted() {
+		t.Fatal("the VM has lost its disk too early")
+	}
+	if !s.Until(2*time.Minute, restarted) {
+		t.Fatalf("the VM still waits: %v", s.failure)
+	}
+}
+
+func TestVMWaitsForItsUnavailableHost(t *testing.T) {
+	inEachLayout(t, testGrace, func(t *testing.T, s scenario) {
+		s.recordDisks()
+		h, name := s.bystander(), ""
+		for vm, at := range s.placement(h) {
+			if at == h.name {
+				name = vm
+			}
+		}
+		order := func(o virtual.Order) { s.vmChecker.Order(h.machines, "vc", o); s.Run(2 * testGrace) }
+		s.keepsVMsInPlace(func() {
+			order(virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
+			order(virtual.Order{Kind: virtual.OrderBack, Host: h.name})
+			order(virtual.Order{Kind: virtual.OrderStop, Names: name})
+			order(virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
+			order(virtual.Order{Kind: virtual.OrderStart, Names: name})
+			order(virtual.Order{Kind: virtual.OrderDrain, Names: s.root().name}) // This causes another placement.
+			if at := s.placement(h)[name]; at != "" {
+				t.Errorf("VMs lost their disks, or a drained host got one: %s is on %s", name, at)
+			}
+			order(virtual.Order{Kind: virtual.OrderUndrain, Names: h.name})
+		})
+	})
+}

@@ -1,0 +1,212 @@
+package vms
+
+import (
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/view/publish"
+)
+
+// expectedVM is what the administrator believes about a VM.
+type expectedVM struct {
+	marker  string // marker identifies the VM's data. It is empty until the VM has run.
+	address string
+	stopped bool
+	mayLose bool // mayLose is set if the present step allows a start from the image.
+}
+
+// fate is what may have become of the data with a marker.
+type fate int
+
+const (
+	mustExist fate = iota // The data must be in its VM, or be listed as retained.
+	mayExpire             // Its VM was removed, or has since run with other data.
+	deleted               // A command has deleted it, and has said so.
+	destroyed             // The administrator has destroyed its file system.
+)
+
+// do performs a step, waits until the VMs have settled, and audits them.
+func (s *site) do(name string, step func()) {
+	s.Helper()
+	s.Logf("%s: %s", time.Now().Format(time.TimeOnly), name)
+	step()
+	s.settle()
+}
+
+// settleTimeout limits the wait for the VMs after a step.
+const settleTimeout = 90 * time.Second
+
+// settle waits until the VMs and the disks are as expected. It fails immediately if data is lost.
+func (s *site) settle() {
+	s.Helper()
+	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(200 * time.Millisecond) {
+		problem := s.auditVMs()
+		if problem == "" {
+			problem = s.auditDisks()
+		}
+		if problem == "" {
+			break
+		}
+		if time.Now().After(deadline) {
+			s.Fatalf("after %v: %s", settleTimeout, problem)
+		}
+	}
+	for _, vm := range s.vms {
+		vm.mayLose = false
+	}
+}
+
+// describe returns the cluster's description of its VMs, by name.
+func (s *site) describe() map[string]publish.VirtualMachine {
+	var d publish.VirtualDocument
+	s.must(json.Unmarshal([]byte(s.rollcall("vc", "list", "-o", "json", "-t", "30s")), &d))
+	vms := map[string]publish.VirtualMachine{}
+	for _, c := range d.Clusters {
+		for _, m := range c.Machines {
+			vms[m.Name] = m
+		}
+	}
+	return vms
+}
+
+func (s *site) retained() (d publish.DisksDocument) {
+	s.must(json.Unmarshal([]byte(s.rollcall("vc", "disks", "-o", "json")), &d))
+	return d
+}
+
+// auditVMs returns a difference between the expected and the real VMs that may still disappear, or "" if there is none.
+func (s *site) auditVMs() (problem string) {
+	s.Helper()
+	described, copies := s.describe(), map[string][]string{}
+	for _, g := range guestsBelow(s.root) {
+		copies[g.name] = append(copies[g.name], g.marker)
+	}
+	for name, markers := range copies {
+		if vm := s.vms[name]; len(markers) > 1 || vm == nil || vm.stopped {
+			return fmt.Sprintf("%s runs %d times, and is expected as %+v", name, len(markers), vm)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.vms)) {
+		vm, m := s.vms[name], described[name]
+		switch {
+		case m.Name == "":
+			s.auditDisks()
+			problem = name + " has disappeared"
+		case vm.stopped:
+			if m.Host != "" {
+				problem = name + " has not been released"
+			}
+		case m.State == publish.MachineWaits && s.fates[vm.marker] == destroyed && strings.Contains(m.Why, "is missing"):
+			s.rollcall("vc", "move", name)
+			vm.mayLose, problem = true, name+" still waits for a disk that was destroyed"
+		case m.State != publish.MachineRuns || len(copies[name]) == 0 || copies[name][0] == "":
+			problem = fmt.Sprintf("%s does not run: %+v", name, m)
+		default:
+			if p := s.auditRunning(vm, &m, copies[name][0]); p != "" {
+				problem = p
+			}
+		}
+	}
+	return problem
+}
+
+// auditRunning checks a VM that runs with the given marker, and adopts a new marker if the VM may have one.
+func (s *site) auditRunning(vm *expectedVM, m *publish.VirtualMachine, marker string) (problem string) {
+	s.Helper()
+	_, known := s.fates[marker]
+	address, _, _ := strings.Cut(m.Address, "/")
+	switch {
+	case vm.address != "" && vm.address != address:
+		s.Fatalf("ADDRESS CHANGED: %s had %s, and has %s", m.Name, vm.address, address)
+	case marker == vm.marker:
+		return ""
+	case known:
+		s.Fatalf("WRONG DATA: %s runs with %s instead of %q", m.Name, marker, vm.marker)
+	case vm.marker != "" && !vm.mayLose:
+		s.Fatalf("DATA LOST: %s has started from its image: %+v", m.Name, m)
+	case s.hasOldNodes:
+	case m.NewestDisk == nil:
+		return "the disk of " + m.Name + " is not recorded"
+	case vm.marker != "" && !m.LostData:
+		return m.Name + " does not show that it has lost its data"
+	case vm.marker != "":
+		s.expectWarningAndDismiss(m)
+	}
+	s.letExpire(vm.marker)
+	vm.marker, vm.address, s.fates[marker], s.owners[marker] = marker, address, mustExist, vm
+	return ""
+}
+
+// expectWarningAndDismiss checks every place that must show the loss of a VM's data.
+func (s *site) expectWarningAndDismiss(m *publish.VirtualMachine) {
+	s.Helper()
+	node := s.hosts[slices.Index(s.names, m.Host)]
+	s.poll("the loss of data shows everywhere", func() string {
+		check, _ := s.run(binDir+"/rollcall", "--socket", node.Socket(), "check")
+		events := s.rollcall("--socket", node.Socket(), "events")
+		isListed := slices.Contains(s.retained().LostData, m.Name)
+		if isListed && strings.Contains(check, "without their data") && strings.Contains(events, "machine_lost_data") {
+			return ""
+		}
+		return check + events
+	})
+	s.rollcall("vc", "disks", "dismiss", m.Name)
+}
+
+func (s *site) letExpire(marker string) {
+	if f, known := s.fates[marker]; known && f == mustExist {
+		s.fates[marker] = mayExpire
+	}
+}
+
+// filesByMarker returns the disk files below dir.
+func filesByMarker(dir string) map[string]string {
+	files := map[string]string{}
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // Files come and go meanwhile.
+		if strings.HasSuffix(path, ".qcow2") {
+			files[markerIn(path)] = path
+		}
+		return nil
+	})
+	return files
+}
+
+// auditDisks is like auditVMs, for all data that has ever existed.
+func (s *site) auditDisks() (problem string) {
+	s.Helper()
+	files, accounted := filesByMarker(s.root), map[string]bool{}
+	for _, d := range s.retained().Disks {
+		accounted[markerIn(d.Path)] = true
+	}
+	for _, vm := range s.vms {
+		accounted[vm.marker] = true
+	}
+	for marker, f := range s.fates {
+		switch path := files[marker]; {
+		case f == destroyed, path == "" && (f == deleted || f == mayExpire && s.expires):
+		case f == deleted:
+			problem = path + " has not been deleted"
+		case path == "" && s.isGone(marker):
+			s.Fatalf("DISK DESTROYED: no file contains %s any more", marker)
+		case !accounted[marker]:
+			problem = fmt.Sprintf("UNLISTED: %s is neither in a VM nor listed as retained", path)
+		}
+	}
+	return problem
+}
+
+// isGone searches for a marker several times, because a search misses a file that is being renamed.
+func (s *site) isGone(marker string) bool {
+	for range 3 {
+		if time.Sleep(100 * time.Millisecond); filesByMarker(s.root)[marker] != "" {
+			return false
+		}
+	}
+	return true
+}

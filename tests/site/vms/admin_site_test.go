@@ -1,0 +1,173 @@
+package vms
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
+)
+
+// siteGrace is the grace period of a site, and siteRetention its retain_disks if disks expire.
+const (
+	siteGrace     = 3 * time.Second
+	siteRetention = time.Second
+)
+
+type siteOptions struct {
+	shared   bool // shared puts the disks on shared storage.
+	expires  bool // expires lets retained disks expire within a step.
+	realQEMU bool
+	random   *rand.Rand
+	// firstCommands is the directory of the release with which the site starts, or empty for this one.
+	firstCommands string
+}
+
+// site is a lab with one founder and two VM hosts, together with what its administrator expects of it.
+type site struct {
+	*host
+	siteOptions
+	root  string          // root contains all files of the lab.
+	hosts []*cluster.Node // Each host has a small file system of its own at dataDir.
+	names []string        // names holds the present names of hosts.
+
+	vms         map[string]*expectedVM
+	waits       map[string]bool // waits has an entry for each virtual cluster, which is true if it waits forever.
+	fates       map[string]fate
+	owners      map[string]*expectedVM // owners holds the latest VM of each marker.
+	hasOldNodes bool                   // hasOldNodes is set while a node may run release 0.6 or older.
+	counter     int                    // counter makes new names unique.
+}
+
+func dataDir(n *cluster.Node) string { return filepath.Join(n.Dir, "data") }
+
+func startSite(t *testing.T, o siteOptions) *site {
+	t.Helper()
+	must.NeedSite(t)
+	s := &site{
+		host: &host{T: t}, siteOptions: o, names: []string{"n02", "n03"}, hasOldNodes: *released || o.firstCommands != "",
+		vms: map[string]*expectedVM{}, waits: map[string]bool{}, fates: map[string]fate{}, owners: map[string]*expectedVM{},
+	}
+	s.must(build())
+	lab, err := cluster.Build(cluster.Options{
+		Lab: fmt.Sprintf("site%d", os.Getpid()), Daemon: cmp.Or(o.firstCommands, binDir) + "/rollcalld", DieWithParent: true, NoQuarantine: true,
+		Nodes: 3, VMHosts: []string{"n02", "n03"}, Disks: o.shared, Interval: 100 * time.Millisecond,
+		Extra: fmt.Sprintf("grace_period = %q", siteGrace),
+	})
+	s.must(err)
+	t.Cleanup(func() { s.must(lab.Down()) })
+	first := lab.Nodes()[0]
+	s.lab, s.Network, s.name, s.dir, s.images = lab, lab.Network(), first.Name, first.Dir, lab.Images()
+	s.root, s.hosts = filepath.Dir(first.Dir), lab.Nodes()[1:]
+	s.prepareFiles()
+	s.set("founders", first.Name)
+	s.setDirs("vmd")
+	if o.expires {
+		s.editConfigs(func(_ *cluster.Node, text string) string {
+			return text + fmt.Sprintf("retain_disks = %q\n", siteRetention)
+		})
+	}
+	s.must(lab.Start(lab.Names()...))
+	s.must(lab.WaitForAPI(t.Context(), lab.Names()...))
+	s.awaitView()
+	s.startVMD(s.names...)
+	return s
+}
+
+// prepareFiles creates the images and the hosts' file systems, and installs the stand-in for QEMU.
+func (s *site) prepareFiles() {
+	s.must(os.MkdirAll(s.images, 0o755))
+	for version, name := range []string{"a.img", "b.img"} {
+		s.must(os.WriteFile(filepath.Join(s.images, name), markerImage(version), 0o644))
+	}
+	for _, n := range s.hosts {
+		s.must(os.Mkdir(dataDir(n), 0o755))
+		s.must(unix.Mount("tmpfs", dataDir(n), "tmpfs", 0, "size=48M,mode=755"))
+		s.Cleanup(func() { s.must(unix.Unmount(dataDir(n), unix.MNT_DETACH)) })
+	}
+	if !s.realQEMU {
+		dir, err := standInDir()
+		s.must(err)
+		s.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	}
+}
+
+func (s *site) editConfigs(edit func(n *cluster.Node, text string) string) {
+	for _, n := range s.lab.Nodes() {
+		text, err := os.ReadFile(n.Config())
+		s.must(err)
+		s.must(os.WriteFile(n.Config(), []byte(edit(n, string(text))), 0o644))
+	}
+}
+
+func withKey(config, key, value string) string {
+	return regexp.MustCompile(`(?m)^`+key+` +=.*$`).ReplaceAllLiteralString(config, fmt.Sprintf("%s = %q", key, value))
+}
+
+// set changes a key in the files of all nodes.
+func (s *site) set(key, value string) {
+	s.editConfigs(func(_ *cluster.Node, text string) string { return withKey(text, key, value) })
+}
+
+func (s *site) setDirs(name string) {
+	s.editConfigs(func(n *cluster.Node, text string) string {
+		return withKey(text, "dir", filepath.Join(dataDir(n), name))
+	})
+}
+
+func (s *site) awaitView() {
+	s.Helper()
+	all := s.name + "," + strings.Join(s.names, ",")
+	for _, n := range s.lab.Nodes() {
+		s.rollcall("--socket", n.Socket(), "wait", all, "alive")
+	}
+}
+
+// restartServices restarts rollcalld on all nodes, and rollcall-vmd on the hosts.
+func (s *site) restartServices() {
+	s.Helper()
+	s.must(s.lab.Restart(s.lab.Names()...))
+	s.must(s.lab.WaitForAPI(s.Context(), s.lab.Names()...))
+	for _, n := range s.hosts {
+		s.must(s.lab.StopVMD(n.Name))
+		s.must(s.lab.StartVMD(n.Name))
+	}
+	s.awaitView()
+}
+
+// boot switches nodes on.
+func (s *site) boot(nodes ...*cluster.Node) {
+	s.Helper()
+	for _, n := range nodes {
+		s.must(s.lab.Boot(n.Name))
+	}
+	for _, n := range nodes {
+		if s.must(s.lab.WaitForAPI(s.Context(), n.Name)); n.Name != s.name {
+			s.must(s.lab.StartVMD(n.Name))
+		}
+	}
+}
+
+// order runs a VM command. As the manual advises, it repeats a command that has not been confirmed.
+func (s *site) order(args ...string) (out string) {
+	s.Helper()
+	s.Logf("    rollcall %s", strings.Join(args, " "))
+	for attempt := 1; ; attempt++ {
+		out, err := s.run(binDir+"/rollcall", args...)
+		if err == nil {
+			return out
+		}
+		if attempt == 3 || !strings.Contains(out, "repeat") {
+			s.Fatalf("rollcall %s: %v: %s", strings.Join(args, " "), err, out)
+		}
+	}
+}

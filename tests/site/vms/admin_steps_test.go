@@ -1,0 +1,418 @@
+package vms
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/view/publish"
+)
+
+// Each step is a whole procedure, after which all nodes run again.
+
+type step struct {
+	name string
+	run  func()
+}
+
+func (s *site) steps() []step {
+	return []step{
+		{"create", s.createAny}, {"scale", s.scaleAny}, {"delete", s.deleteAny}, {"apply an edited file", s.applyAny},
+		{"stop or start", s.toggleAny}, {"stop or start", s.toggleAny}, {"migrate", s.migrateAny},
+		{"restart the services", s.restartServices}, {"start on a drained host", s.startOnDrainedHost},
+		{"power failure", func() { s.failPower(s.random.IntN(2) == 0) }}, {"crash a host", s.crashHost}, {"reinstall a host", s.reinstallHost},
+		{"rename the hosts", s.renameAny}, {"replace an image", s.replaceImage}, {"fill a directory", s.fillDirectory},
+		{"change dir", s.changeDir}, {"enlarge the network", s.enlargeNetwork}, {"recreate a bridge", s.recreateBridge},
+		{"return to an older table", s.returnToOlderTable}, {"lose the table", s.loseTable},
+		{"restore a disk", s.restoreDisk}, {"delete a retained disk", s.deleteDisk},
+	}
+}
+
+func pickFrom[T any](s *site, from ...T) T { return from[s.random.IntN(len(from))] }
+
+func clusterOf(vm string) string { return strings.TrimRight(vm, "0123456789") }
+
+// anyVM returns the name of a random VM. The site always has one.
+func (s *site) anyVM() string { return pickFrom(s, slices.Sorted(maps.Keys(s.vms))...) }
+
+func (s *site) anyHost() (*cluster.Node, string) {
+	i := s.random.IntN(len(s.hosts))
+	return s.hosts[i], s.names[i]
+}
+
+// freeName returns a name that no virtual cluster has, or "" if there is none.
+func (s *site) freeName() string {
+	free := slices.DeleteFunc([]string{"db", "web", "job"}, func(name string) bool { _, exists := s.waits[name]; return exists })
+	if len(free) == 0 {
+		return ""
+	}
+	return pickFrom(s, free...)
+}
+
+func (s *site) createAny() {
+	if name := s.freeName(); name != "" {
+		s.create(name, 1+s.random.IntN(2), pickFrom(s, nil, []string{"--wait-for-host", "forever"})...)
+	}
+}
+
+func (s *site) create(name string, count int, args ...string) {
+	s.order(append([]string{"vc", "create", name, "--count", strconv.Itoa(count), "--image", "a.img", "--memory", "32M"}, args...)...)
+	s.waits[name] = slices.Contains(args, "forever")
+	s.resize(name, count, deleted)
+}
+
+// resize makes the expected VMs of a cluster those with the numbers up to count. The data of the others gets the fate
+// f.
+func (s *site) resize(name string, count int, f fate) {
+	for number := 1; number <= 3; number++ {
+		switch vmName := name + strconv.Itoa(number); {
+		case number <= count && s.vms[vmName] == nil:
+			s.vms[vmName] = &expectedVM{}
+		case number > count && s.vms[vmName] != nil:
+			if marker := s.vms[vmName].marker; marker != "" && s.fates[marker] != destroyed {
+				s.fates[marker] = f
+			}
+			delete(s.vms, vmName)
+		}
+	}
+}
+
+func (s *site) scaleAny() {
+	name, count := clusterOf(s.anyVM()), 1+s.random.IntN(3)
+	s.order("vc", "scale", name, strconv.Itoa(count))
+	s.resize(name, count, deleted)
+}
+
+func (s *site) deleteAny() {
+	s.delete(clusterOf(s.anyVM()))
+	if len(s.vms) == 0 {
+		s.settle()
+		s.createAny()
+	}
+}
+
+func (s *site) delete(name string) {
+	s.order("vc", "delete", name)
+	s.resize(name, 0, deleted)
+	delete(s.waits, name)
+}
+
+func (s *site) apply(file string, flags ...string) string {
+	path := filepath.Join(s.root, "cluster.toml")
+	s.must(os.WriteFile(path, []byte(file), 0o644))
+	s.Logf("    %q", file)
+	return s.order(append([]string{"vc", "apply", path}, flags...)...)
+}
+
+func (s *site) applyCount(name, file string, count int) {
+	out := s.apply(fmt.Sprintf("%scount = %d\n", file, count))
+	if removes := s.vms[name+strconv.Itoa(count+1)] != nil; removes != strings.Contains(out, "removes "+name) && !s.hasOldNodes {
+		s.Errorf("vc apply prints %q", out)
+	}
+	s.resize(name, count, mayExpire)
+}
+
+func (s *site) applyAny() {
+	name := clusterOf(s.anyVM())
+	file := fmt.Sprintf("name = %q\nimage = %q\nmemory = %q\n", name, pickFrom(s, "a.img", "b.img"), pickFrom(s, "32M", "48M"))
+	if s.random.IntN(2) == 0 {
+		s.apply(file)
+	} else {
+		s.applyCount(name, file, 1+s.random.IntN(3))
+	}
+}
+
+func (s *site) stop(name string) {
+	s.order("vc", "stop", name)
+	s.vms[name].stopped = true
+}
+
+func (s *site) start(name string) {
+	s.order("vc", "start", name)
+	s.vms[name].stopped = false
+}
+
+func (s *site) toggleAny() {
+	if name := s.anyVM(); s.vms[name].stopped {
+		s.start(name)
+	} else {
+		s.stop(name)
+	}
+}
+
+func (s *site) startAll() {
+	for _, name := range slices.Sorted(maps.Keys(s.vms)) {
+		s.start(name)
+	}
+}
+
+func (s *site) restartVM(name string) {
+	s.stop(name)
+	s.settle()
+	s.start(name)
+}
+
+// observeWait gives the cluster the time to do something wrong while a VM must wait.
+func observeWait() { time.Sleep(1500 * time.Millisecond) }
+
+func (s *site) migrateAny() {
+	if name := s.anyVM(); s.shared && s.realQEMU && !s.vms[name].stopped {
+		s.order("vc", "move", name, s.names[1-slices.Index(s.names, s.describe()[name].Host)])
+	}
+}
+
+// stopAny stops a VM, and returns its name and the host of its disk.
+func (s *site) stopAny() (name, host string) {
+	name = s.anyVM()
+	s.stop(name)
+	s.settle()
+	return name, s.describe()[name].Disk
+}
+
+func (s *site) startOnDrainedHost() {
+	name, host := s.stopAny()
+	if !slices.Contains(s.names, host) {
+		return
+	}
+	_, _ = s.run(binDir+"/rollcall", "vc", "drain", host) // The command fails if VMs must stay on the host.
+	_, _ = s.run(binDir+"/rollcall", "vc", "start", name) // The cluster may refuse this, but must not lose the disk.
+	observeWait()
+	s.order("vc", "undrain", host)
+	s.start(name)
+}
+
+// failPower switches all nodes off and on. If slow is set, one host boots long after the others.
+func (s *site) failPower(slow bool) {
+	s.must(s.lab.Kill(s.lab.Names()...))
+	nodes := s.lab.Nodes()
+	if late, _ := s.anyHost(); slow {
+		s.boot(slices.DeleteFunc(slices.Clone(nodes), func(n *cluster.Node) bool { return n == late })...)
+		s.rollcall("wait", s.name, "alive")
+		time.Sleep(3*s.lab.Options().FoundWait + siteGrace + 2*time.Second)
+		nodes = []*cluster.Node{late}
+	}
+	s.boot(nodes...)
+	s.awaitView()
+}
+
+func (s *site) crashHost() {
+	n, name := s.anyHost()
+	for vm, m := range s.describe() {
+		s.vms[vm].mayLose = m.Host == name && !s.shared && !s.waits[clusterOf(vm)]
+	}
+	s.must(s.lab.Kill(n.Name))
+	time.Sleep(siteGrace + 2*time.Second)
+	s.boot(n)
+	s.awaitView()
+}
+
+func (s *site) reinstallHost() {
+	n, name := s.anyHost()
+	s.order("expect", "outage", name, "--for", "1h", "--reason", "reinstall")
+	s.must(s.lab.Kill(n.Name))
+	for marker := range filesByMarker(dataDir(n)) {
+		if marker != "" {
+			s.fates[marker] = destroyed
+		}
+	}
+	s.empty(dataDir(n))
+	s.empty(n.StateDir())
+	s.boot(n)
+	s.awaitView()
+	s.order("expect", "clear", "--outage", name)
+}
+
+// empty removes the contents of a directory, except the names in keep.
+func (s *site) empty(dir string, keep ...string) {
+	entries, err := os.ReadDir(dir)
+	s.must(err)
+	for _, e := range entries {
+		if !slices.Contains(keep, e.Name()) {
+			s.must(os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+}
+
+func (s *site) renameAny() {
+	s.counter++
+	s.renameHosts(pickFrom(s, []string{fmt.Sprint("r", s.counter), s.names[1]}, []string{s.names[1], s.names[0]})...)
+}
+
+func (s *site) renameHosts(names ...string) {
+	s.order("shutdown", "--confirm", s.lab.Options().Lab)
+	s.Logf("    %v become %v", s.names, names)
+	s.names = names
+	s.editConfigs(func(n *cluster.Node, text string) string {
+		if i := slices.Index(s.hosts, n); i >= 0 {
+			text = withKey(text, "node", names[i])
+		}
+		return withKey(withKey(text, "hosts", strings.Join(names, ",")), "nodes", s.name+","+strings.Join(names, ","))
+	})
+	s.restartServices()
+	if s.expires {
+		time.Sleep(3 * siteRetention)
+	}
+}
+
+// replaceImage replaces both images, starts a VM, which must wait, and puts the images back.
+func (s *site) replaceImage() {
+	name, _ := s.stopAny()
+	write := func(firstVersion int) {
+		for i, image := range []string{"/a.img", "/b.img"} {
+			s.must(os.WriteFile(s.images+"/new", markerImage(firstVersion+i), 0o644))
+			s.must(os.Rename(s.images+"/new", s.images+image))
+		}
+	}
+	write(2)
+	s.start(name)
+	s.poll(name+" waits for its image", func() string {
+		m := s.describe()[name]
+		if m.State == publish.MachineRuns {
+			s.Fatalf("DISK CORRUPTED: %s runs with another image", name)
+		}
+		if strings.Contains(m.Why, "has changed") || s.fates[s.vms[name].marker] == destroyed {
+			return ""
+		}
+		return fmt.Sprintf("%+v", m)
+	})
+	write(0)
+}
+
+// fillDirectory starts a VM while the file system of its host's dir is full.
+func (s *site) fillDirectory() {
+	name, host := s.stopAny()
+	if i := slices.Index(s.names, host); i >= 0 {
+		filler := filepath.Join(dataDir(s.hosts[i]), "filler")
+		if err := os.WriteFile(filler, make([]byte, 48<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+			s.Fatalf("fill the file system: %v", err)
+		}
+		s.start(name)
+		time.Sleep(*fullFor)
+		s.must(os.Remove(filler))
+	}
+}
+
+// changeDir gives the hosts a new dir, and then starts a VM where it can.
+func (s *site) changeDir() {
+	s.counter++
+	s.setDirs(fmt.Sprint("vmd", s.counter))
+	s.restartServices()
+	s.restartVM(s.anyVM())
+}
+
+func (s *site) enlargeNetwork() {
+	s.set("addresses", "10.64.0.0/10")
+	s.restartServices()
+}
+
+func (s *site) recreateBridge() {
+	n, name := s.anyHost()
+	on := &host{T: s.T, Network: s.Network, name: n.Name, dir: n.Dir}
+	on.mustRun("sh", "-c", "ip link del machines && ip link add machines type bridge && ip link set eth1 master machines && ip link set machines up")
+	s.poll("the VMs are connected", func() string {
+		ports := on.mustRun("ip", "-o", "link", "show", "master", "machines")
+		for _, m := range s.describe() {
+			if m.Host == name && !strings.Contains(ports, fmt.Sprintf(" vm%d:", m.ID)) {
+				return ports
+			}
+		}
+		return ""
+	})
+}
+
+// replaceState switches all nodes off, replaces their state with the given copies, and boots them. The cluster thereby
+// forgets the named virtual clusters. An administrator then tests it with a VM.
+func (s *site) replaceState(copies string, forgotten ...string) {
+	s.must(s.lab.Kill(s.lab.Names()...))
+	for _, n := range s.lab.Nodes() {
+		s.empty(n.StateDir(), "vm-dirs.json")
+		if copies != "" {
+			s.must(copyFiles(filepath.Join(copies, n.Name), n.StateDir()))
+		}
+	}
+	for _, name := range forgotten {
+		s.resize(name, 0, mustExist)
+		delete(s.waits, name)
+	}
+	s.boot(s.lab.Nodes()...)
+	s.awaitView()
+	name := s.freeName()
+	s.create(name, 1)
+	if s.settle(); s.random.IntN(2) == 0 && len(s.vms) > 1 {
+		s.delete(name)
+	}
+}
+
+func (s *site) returnToOlderTable() {
+	name, copies := s.freeName(), s.TempDir()
+	if name == "" {
+		return
+	}
+	for _, n := range s.lab.Nodes() {
+		s.must(copyFiles(n.StateDir(), filepath.Join(copies, n.Name)))
+	}
+	s.create(name, 1)
+	s.settle()
+	s.replaceState(copies, name)
+}
+
+func (s *site) loseTable() { s.replaceState("", slices.Sorted(maps.Keys(s.waits))...) }
+
+// anyRetained returns a retained disk that does not expire within this step, or nil if there is none.
+func (s *site) anyRetained() (*publish.RetainedDisk, string) {
+	disks := slices.DeleteFunc(s.retained().Disks, func(d publish.RetainedDisk) bool {
+		f, known := s.fates[markerIn(d.Path)]
+		return !known || s.expires && f != mustExist
+	})
+	if len(disks) == 0 {
+		return nil, ""
+	}
+	d := pickFrom(s, disks...)
+	return &d, markerIn(d.Path)
+}
+
+func (s *site) restoreDisk() {
+	d, marker := s.anyRetained()
+	if d == nil {
+		return
+	}
+	name, args := d.Machine, []string{"vc", "disks", "restore", d.Name}
+	if s.vms[name] != s.owners[marker] || s.vms[name] == nil {
+		if name = s.anyVM(); s.hasOldNodes {
+			return
+		}
+		args = append(args, "--to", name)
+	}
+	s.order(args...)
+	vm := s.vms[name]
+	s.letExpire(vm.marker)
+	vm.marker, vm.stopped, s.fates[marker], s.owners[marker] = marker, false, mustExist, vm
+}
+
+func (s *site) deleteDisk() {
+	if d, marker := s.anyRetained(); d != nil {
+		s.order("vc", "disks", "delete", d.Name)
+		s.fates[marker] = deleted
+	}
+}
+
+// copyFiles copies the files in a directory of state. It skips temporary files.
+func copyFiles(from, to string) error {
+	entries, err := os.ReadDir(from)
+	err = errors.Join(err, os.MkdirAll(to, 0o750))
+	for _, e := range entries {
+		if e.Type().IsRegular() && !strings.HasPrefix(e.Name(), ".") {
+			data, readErr := os.ReadFile(filepath.Join(from, e.Name()))
+			err = errors.Join(err, readErr, os.WriteFile(filepath.Join(to, e.Name()), data, 0o600))
+		}
+	}
+	return err
+}

@@ -1,0 +1,147 @@
+package vms
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/view/publish"
+)
+
+// acpiGuest is a boot sector that prints "up", waits for the power button, writes to its disk and powers off. SeaBIOS
+// puts the ACPI registers of a q35 machine at port 0x600.
+const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov es,ax; push dx
+	"\xba\x02\x06\xb8\x00\x01\xef" + // mov dx,PM1_EN; mov ax,PWRBTN; out dx,ax
+	"\xba\xf8\x03\xb0u\xee\xb0p\xee\xb0!\xee" + // print "up!"
+	"\xba\x00\x06" + // mov dx,PM1_STS
+	"\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // wait: sti; hlt; in ax,dx; test ah,PWRBTN; jz wait
+	"\x5a\xb8\x01\x03\xb9\x02\x00\x30\xf6\xbb\x00\x7d\xcd\x13" + // pop dx; int 0x13: write 0x7d00 to sector 2
+	"\xba\x04\x06\xb8\x00\x20\xef\xf4" // mov dx,PM1_CNT; mov ax,SLP_EN; out dx,ax; hlt
+
+// startShutdownHost starts a host with the VM polite1, which obeys the power button, and deaf1, which ignores it.
+func startShutdownHost(t *testing.T) *host {
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
+	for name, code := range map[string]string{"polite": acpiGuest, "deaf": bootCounter} {
+		image := make([]byte, 1<<20)
+		copy(image, code)
+		copy(image[510:], "\x55\xaa")
+		h.must(os.WriteFile(filepath.Join(h.images, name), image, 0o644))
+	}
+	h.startVMD()
+	for name, output := range map[string]string{"polite": "up!", "deaf": "boot 1"} {
+		h.rollcall("vc", "create", name, "--image", name, "--memory", "32M")
+		h.awaitOutput(name, output)
+	}
+	return h
+}
+
+func (h *host) awaitOutput(name, output string) {
+	h.Helper()
+	h.awaitCluster(name+" prints "+output, name, func(c *publish.VirtualCluster) bool {
+		return c.Machines[0].State == publish.MachineRuns && strings.Contains(c.Machines[0].Why, output)
+	})
+}
+
+// diskOf returns the contents of a VM's disk file.
+func (h *host) diskOf(name string) string {
+	disks, _ := filepath.Glob(h.dir + "/vmd/" + name + ".*/disk.qcow2")
+	data, err := os.ReadFile(disks[0])
+	h.must(err)
+	return string(data)
+}
+
+// hasShutDown reports whether the guest of polite1 has copied the end of its boot sector, which it does at a shutdown.
+func (h *host) hasShutDown() bool { return strings.Count(h.diskOf("polite1"), "\x55\xaa") >= 2 }
+
+func isReleased(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" }
+
+func TestStopShutsGuestsDown(t *testing.T) {
+	h := startShutdownHost(t)
+	h.rollcall("vc", "stop", "polite")
+	if h.awaitCluster("it is off", "polite", isReleased); h.hasShutDown() {
+		t.Fatal("a plain stop has asked the guest to shut down")
+	}
+	h.rollcall("vc", "start", "polite")
+	h.awaitOutput("polite", "up!")
+	h.rollcall("vc", "stop", "polite,deaf", "--shutdown", "1h")
+	if h.awaitCluster("it has shut down", "polite", isReleased); !h.hasShutDown() {
+		t.Error("the guest was powered off")
+	}
+	h.awaitOutput("deaf", "boot 1")
+	h.rollcall("vc", "stop", "deaf")
+	h.awaitCluster("a plain stop has ended the wait", "deaf", isReleased)
+	h.rollcall("vc", "start", "deaf")
+	h.awaitOutput("deaf", "boot 2")
+	began := time.Now()
+	h.rollcall("vc", "stop", "deaf", "--shutdown", "2s")
+	if h.awaitCluster("the limit has passed", "deaf", isReleased); time.Since(began) < 2*time.Second {
+		t.Errorf("the guest was powered off after %v", time.Since(began))
+	}
+}
+
+func TestStoppingHostShutsGuestsDown(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	h := startShutdownHost(t)
+	h.restartVMDWith(h.name, `shutdown_timeout = "3s"`)
+	for _, state := range []string{"running", "stopping"} {
+		h.must(os.WriteFile(dir+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755))
+		h.awaitVMD()
+		if h.must(h.lab.StopVMD(h.name)); h.hasShutDown() != (state == "stopping") {
+			t.Errorf("the system is %s, and the guest has shut down: %v", state, h.hasShutDown())
+		}
+		h.must(h.lab.StartVMD(h.name))
+	}
+}
+
+func TestGuestRebootsWithoutVMD(t *testing.T) {
+	h := startShutdownHost(t)
+	reset := func() {
+		sockets, _ := filepath.Glob(h.dir + "/vmd/deaf1.*/qmp")
+		h.must(sendQMP(sockets[0], "system_reset"))
+	}
+	h.must(h.lab.StopVMD(h.name))
+	reset()
+	h.poll("the guest has counted its second boot", func() string {
+		if strings.Contains(h.diskOf("deaf1"), "\x55\xaa\x02") {
+			return ""
+		}
+		return "it has not"
+	})
+	h.must(h.lab.StartVMD(h.name))
+	h.awaitOutput("deaf", "boot 2")
+	if m := h.awaitCluster("it runs", "deaf", func(*publish.VirtualCluster) bool { return true }).Machines[0]; m.Anew != "" {
+		t.Errorf("rollcall-vmd had to restart the guest: %+v", m)
+	}
+	reset()
+	h.awaitCluster("rollcall-vmd has noticed the next reboot", "deaf", func(c *publish.VirtualCluster) bool { return c.Machines[0].Starts == 2 })
+}
+
+// awaitVMD waits until this host's rollcall-vmd serves requests, and so has adopted its VMs.
+func (h *host) awaitVMD() {
+	h.Helper()
+	h.awaitRetained()
+}
+
+// sendQMP runs a command on the operator's socket of a VM.
+func sendQMP(socket, command string) error {
+	conn, err := net.Dial("unix", socket)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
+	_, err = fmt.Fprintf(conn, `{"execute":"qmp_capabilities"}{"execute":%q,"id":1}`, command)
+	for answers, id := json.NewDecoder(conn), 0; err == nil && id == 0; {
+		var answer struct{ ID int }
+		err = answers.Decode(&answer)
+		id = answer.ID
+	}
+	return err
+}

@@ -1,0 +1,73 @@
+package publish
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// VirtualDisk describes a disk of a VM.
+type VirtualDisk struct {
+	// Serial numbers the disks of a VM from 1. It increases whenever the VM gets a new or a restored disk.
+	Serial   uint32 `json:"serial"`
+	Shared   bool   `json:"shared,omitempty"`   // whether the disk is on shared storage
+	Image    string `json:"image,omitempty"`    // the path of the image on which the disk depends
+	Checksum string `json:"checksum,omitempty"` // the image's SHA-256 in hex, or empty if that is unknown
+	Bytes    uint64 `json:"bytes,omitempty"`    // the size that the guest sees
+}
+
+// MachineDisk is the report of rollcall-vmd on a disk.
+type MachineDisk struct {
+	Identity VirtualIdentity `json:"identity"`
+	VirtualDisk
+	Blank    bool `json:"blank,omitempty"`    // whether the disk was created from the image in place of an earlier disk
+	Unusable bool `json:"unusable,omitempty"` // whether the VM waits because its disk is missing or its image has changed
+	// UsedOn is set if the disk is retained although it may be the VM's newest. It is the name that the host had when
+	// it last used the disk.
+	UsedOn string `json:"used_on,omitempty"`
+}
+
+// VirtualIdentity distinguishes a VM from all other VMs that have ever had the same ID. It has 16 hex digits that
+// identify the virtual cluster, and 8 that identify the command which created the VM, or are zeros if that is unknown.
+type VirtualIdentity string
+
+// Matches reports whether a file with the stored identity belongs to the VM with the identity i.
+func (i VirtualIdentity) Matches(stored VirtualIdentity) bool {
+	cluster, unsalted := strings.CutSuffix(string(i), "00000000")
+	return i == stored || unsalted && strings.HasPrefix(string(stored), cluster)
+}
+
+// VirtualRecord is what the cluster has recorded about the VMs with the IDs from First to Last.
+type VirtualRecord struct {
+	First    uint64          `json:"first"`
+	Last     uint64          `json:"last"`
+	Identity VirtualIdentity `json:"identity"`
+	// Cluster is the name of the virtual cluster. It is empty if the VMs no longer exist.
+	Cluster string     `json:"cluster,omitempty"`
+	Number  int        `json:"number,omitempty"`  // the number in the name of the first VM, which the others follow
+	Deleted bool       `json:"deleted,omitempty"` // whether an operator has deleted the VMs together with their disks
+	Address netip.Addr `json:"address,omitzero"`  // the address of the first VM, which the others follow
+	Serial  uint32     `json:"serial,omitempty"`  // VirtualDisk.Serial of the newest disk, or 0 if none is known
+	Shared  bool       `json:"shared,omitempty"`  // whether that disk is on shared storage
+	// Shutdown is the number of seconds that the guests of these stopped VMs get to shut down.
+	Shutdown uint32 `json:"shutdown,omitempty"`
+}
+
+// NameOf returns the name of the existing VM with the given ID.
+func (r *VirtualRecord) NameOf(id uint64) string {
+	return r.Cluster + strconv.Itoa(r.Number+int(id-r.First))
+}
+
+// VirtualRecords lists the records of all VMs that exist or have recently ended, sorted by ID.
+type VirtualRecords []VirtualRecord
+
+// Find returns the record for an ID, or nil if there is none.
+func (l VirtualRecords) Find(id uint64) *VirtualRecord {
+	i, _ := slices.BinarySearchFunc(l, id, func(r VirtualRecord, id uint64) int { return cmp.Compare(r.Last, id) })
+	if i == len(l) || l[i].First > id {
+		return nil
+	}
+	return &l[i]
+}
