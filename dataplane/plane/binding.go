@@ -1,6 +1,7 @@
 package plane
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -42,16 +43,15 @@ func (b *Binding) Absence() error { return b.absence }
 // rails are, the error is the first one's MissingError.
 func BindRails(opt *Options) ([]Binding, error) {
 	bindings, errs := make([]Binding, len(opt.Rails)), make([]error, len(opt.Rails))
-	needsAddress := opt.UsesUDP()
 	for i := range opt.Rails {
-		if bindings[i], errs[i] = opt.Rails[i].Bind(needsAddress); errs[i] != nil && !isMissing(errs[i]) {
+		if bindings[i], errs[i] = opt.Rails[i].BindFor(opt); errs[i] != nil && !isMissing(errs[i]) {
 			return nil, errs[i]
 		}
 	}
 	if len(errs) > 0 && !slices.Contains(errs, nil) {
 		return nil, errs[0]
 	}
-	usesIPv4 := needsAddress && slices.ContainsFunc(bindings, func(b Binding) bool { return b.Address.Is4() })
+	usesIPv4 := opt.UsesUDP() && slices.ContainsFunc(bindings, func(b Binding) bool { return b.Address.Is4() })
 	for i, r := range opt.Rails {
 		if errs[i] == nil && usesIPv4 {
 			errs[i] = bindings[i].awaitIPv4(rankHost)
@@ -60,7 +60,7 @@ func BindRails(opt *Options) ([]Binding, error) {
 			continue
 		}
 		bindings[i] = Binding{Link: Link{Name: r.Interface}, absence: errs[i], awaited: func() (Binding, error) {
-			b, err := r.Bind(needsAddress)
+			b, err := r.BindFor(opt)
 			if err == nil && usesIPv4 {
 				err = b.awaitIPv4(rankKnown)
 			}
@@ -125,13 +125,19 @@ const BindingChanges = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_
 // managers briefly remove addresses when they renew a lease or reload their configuration.
 const addressGrace = time.Second
 
+// BindFor is like Bind, but also returns an error if the options cannot work on the rail's device.
+func (r *Rail) BindFor(opt *Options) (Binding, error) {
+	b, err := r.Bind(opt.UsesUDP())
+	if err != nil || !opt.UsesUDP() {
+		return b, err
+	}
+	return b, cmp.Or(checkNotInVRF(&b.Link), checkBonds(&b.Link, opt))
+}
+
 // Bind creates a rail's initial binding. The error is a MissingError if the device or the address may still appear.
 func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 	link, err := r.FindLink()
 	if err != nil {
-		return Binding{}, err
-	}
-	if err := checkNotInVRF(&link); err != nil && needsAddress {
 		return Binding{}, err
 	}
 	b := Binding{Link: link, configured: r.Address.IsValid(), subnet: r.Subnet()}

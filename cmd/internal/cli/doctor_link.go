@@ -15,7 +15,7 @@ func checkRails(c *config.Config) (found []finding) {
 	opt := railOptions(c)
 	bindings, _ := plane.BindRails(&opt) // It fails if no rail works or one is unsupported, and the loop reports both.
 	for i, name := range c.Devices() {
-		_, err := opt.Rails[i].Bind(opt.UsesUDP())
+		_, err := opt.Rails[i].BindFor(&opt)
 		var missing *dataplane.MissingError
 		switch {
 		case bindings != nil && errors.As(bindings[i].Absence(), &missing):
