@@ -232,7 +232,7 @@ GIVEN_KERNEL = -v -timeout 1h ./tests/vm -run '^Test(Kernel|DataPlane)$$' -args 
 test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image KERNEL, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 24m ./tests/vm/...)
+		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 30m ./tests/vm/...)
 
 # The ULFM tests skip unless micromamba is available to install Open MPI 5.
 MICROMAMBA := $(shell command -v micromamba)

@@ -97,8 +97,8 @@ func TestUnsupportedInterfacesAreRefusedByName(t *testing.T) {
 	const ip = "/opt/ip -n n1 "
 	for _, step := range []struct{ change, want string }{
 		{ip + "link set bond0 type bond all_slaves_active 0", "interface top: the balance-tlb bond bond0 drops"},
-		{ip + "address flush top; " + ip + "link add br0 up type bridge; " + ip + "link set top master br0; " + ip + "address add 10.9.0.1/24 dev br0",
-			"interface br0: the balance-tlb bond bond0 drops"},
+		{ip + "address flush top; " + ip + "link add br0 up type bridge; " + ip + "link set top master br0; " +
+			ip + "address add 10.9.0.1/24 dev br0", "interface br0: the balance-tlb bond bond0 drops"},
 		{ip + "link del br0; " + ip + "link add alb up type bond mode balance-alb; " + ip + "address add 10.9.0.1/24 dev alb; " +
 			`sed -i '1i attach = "generic"' /run/n1/conf`, "does not work on the balance-alb bond alb"},
 		{ip + "link add red up type vrf table 10; " + ip + "link set alb master red", "interface alb belongs to the VRF red"},
