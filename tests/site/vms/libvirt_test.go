@@ -172,6 +172,13 @@ func TestLibvirt(t *testing.T) {
 		t.Errorf("the domain ID is still %s", current)
 	}
 	l.rollcall("vc", "delete", "mpi")
+
+	l.createShutdownGuests()
+	l.rollcall("vc", "stop", "polite", "--shutdown", "1h")
+	if l.awaitCluster("it has shut down", "polite", isReleased); !l.hasShutDown() {
+		t.Error("the guest was powered off")
+	}
+	l.rollcall("vc", "delete", "polite,deaf")
 	l.awaitCleanup()
 	if left := l.virsh("list", "--all", "--name"); strings.TrimSpace(left) != "" {
 		t.Errorf("libvirt still has %s", left)

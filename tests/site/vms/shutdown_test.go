@@ -27,18 +27,24 @@ const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov 
 // startShutdownHost starts a host with the VM polite1, which obeys the power button, and deaf1, which ignores it.
 func startShutdownHost(t *testing.T) *host {
 	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
+	h.startVMD()
+	h.createShutdownGuests()
+	return h
+}
+
+// createShutdownGuests creates the VMs of startShutdownHost, and waits until they have booted.
+func (h *host) createShutdownGuests() {
+	h.Helper()
 	for name, code := range map[string]string{"polite": acpiGuest, "deaf": bootCounter} {
 		image := make([]byte, 1<<20)
 		copy(image, code)
 		copy(image[510:], "\x55\xaa")
 		h.must(os.WriteFile(filepath.Join(h.images, name), image, 0o644))
 	}
-	h.startVMD()
 	for name, output := range map[string]string{"polite": "up!", "deaf": "boot 1"} {
 		h.rollcall("vc", "create", name, "--image", name, "--memory", "32M")
 		h.awaitOutput(name, output)
 	}
-	return h
 }
 
 func (h *host) awaitOutput(name, output string) {
