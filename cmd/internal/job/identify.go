@@ -161,8 +161,8 @@ func (c *cluster) groupAddresses(ctx context.Context) map[netip.Addr]string {
 	}
 	for _, m := range group.Members {
 		for _, text := range m.Addresses {
-			if address, err := netip.ParseAddr(text); err == nil {
-				known[address.Unmap()] = m.Name
+			if address, err := netip.ParseAddrPort(text); err == nil { // A rail without UDP has a MAC address.
+				known[address.Addr().Unmap()] = m.Name
 			}
 		}
 	}
