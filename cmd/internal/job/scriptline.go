@@ -85,11 +85,17 @@ func (s *setup) scriptCode(command []string) (string, error) {
 	if readsProfile(command) {
 		s.log.printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
 	}
+	if script.Has(signalsOwnGroup) {
+		s.log.printf("warning: kill -- -$$ fails, because the script does not lead its process group below the wrapper; use kill 0 instead")
+	}
 	return code, nil
 }
 
-// readsProfile reports whether a shell's command runs the user's startup files. A C shell does that unless it has -f.
-// The command must name a script.
+// signalsOwnGroup reports whether a command uses the shell's process ID as that of a process group.
+func signalsOwnGroup(c shell.Command) bool { return c.Is("kill") && slices.Contains(c.Words, "-${$}") }
+
+// readsProfile reports whether a shell's command runs the user's startup files. Zsh and the C shells do that unless
+// they have -f. The command must name a script.
 func readsProfile(command []string) bool {
 	options := command[1 : 1+slices.Index(command[1:], scriptPath(command))]
 	hasOption := func(letter string) bool {
@@ -97,7 +103,8 @@ func readsProfile(command []string) bool {
 			return strings.HasPrefix(word, "-") && !strings.HasPrefix(word, "--") && strings.Contains(word, letter)
 		})
 	}
-	return hasOption("l") || slices.Contains(options, "--login") || isCShell(command) && !hasOption("f")
+	readsByDefault := isCShell(command) || filepath.Base(command[0]) == "zsh"
+	return hasOption("l") || slices.Contains(options, "--login") || readsByDefault && !hasOption("f")
 }
 
 // commandAboveLine returns the first command above the line that changes the environment, or "". It fails if running

@@ -41,13 +41,33 @@ func TestOnlyHarmlessCommandsMayPrecedeTheLine(t *testing.T) {
 	}
 }
 
-func TestOnlyLoginAndCShellsReadTheirProfile(t *testing.T) {
+func TestOnlyLoginShellsZshAndCShellsReadTheirProfile(t *testing.T) {
 	fakeCommands(t, map[string]string{"job": ""})
 	for command, want := range map[string]bool{
 		"bash -el job": true, "bash --login job": true, "bash --noprofile job -l": false, "tcsh job": true, "tcsh -xf job": false,
+		"/bin/zsh job": true, "zsh -f job": false,
 	} {
 		if got := readsProfile(strings.Fields(command)); got != want {
 			t.Errorf("%s: got %t", command, got)
+		}
+	}
+}
+
+func TestLineWarnsOfSignalsToTheScriptsOwnGroup(t *testing.T) {
+	for body, want := range map[string]bool{
+		`trap 'kill -- -$$' EXIT`:                 true,
+		`trap "trap - TERM && kill -- -$$" EXIT`:  true,
+		`cleanup() { /bin/kill -TERM "-${$}"; }`:  true,
+		`trap 'kill 0' EXIT; kill -USR1 $$`:       false,
+		`kill -- -$child; echo -$$; mkdir tmp-$$`: false,
+	} {
+		fakeCommands(t, map[string]string{"job": scriptLine + "\n" + body})
+		messages := new(strings.Builder)
+		s := &setup{Options: Options{Getenv: os.Getenv}, log: newLogger(messages)}
+		_, err := s.scriptCode([]string{"bash", "job"})
+		check(t, err)
+		if s.log.flush(); strings.Contains(messages.String(), "process group") != want {
+			t.Errorf("%s: got the messages %q", body, messages)
 		}
 	}
 }
