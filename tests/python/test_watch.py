@@ -170,6 +170,13 @@ class WatchTest(DaemonTest):
         self.until(lambda: len(os.listdir("/proc/self/fd")) <= before)
         self.assertRaisesRegex(rollcall.Error, "closed", watch.survivors, TIMEOUT)
 
+    def test_wait_accepts_infinite_timeout(self) -> None:
+        watch = self.watch()
+        closer = threading.Timer(MOMENT, watch.close)
+        closer.start()
+        self.addCleanup(closer.join)
+        self.assertEqual(watch.wait(float("inf")), [])
+
     def test_callback_can_close_watch(self) -> None:
         watch: rollcall.Watch = self.watch(on_lost=lambda lost: watch.close())
         self.reporter(0, "n1,n2,n3,n4").send("lost n2\n")

@@ -181,6 +181,8 @@ class Watch:
 
         The list is empty if the timeout expires or the watch is closed. None means no timeout.
         """
+        if timeout is not None and timeout >= threading.TIMEOUT_MAX:
+            timeout = None  # A lock refuses such a timeout, including math.inf.
         with self._changed:
             self._changed.wait_for(lambda: self._pending or self._is_closed, timeout)
             return self._take_pending()
