@@ -286,8 +286,9 @@ test-256: bpffs ## start one group of 256 real daemons, crash a member and the l
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
 
 .PHONY: test-arm64
-test-arm64: site-tools ## build the arm64 packages, and check their architecture and contents
+test-arm64: site-tools arm64-tools ## build and check the arm64 packages, and run their commands in a VM (root; installs QEMU)
 	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -timeout 30m ./tests/vm -run TestARM64Guest -args -arm64-packages $(CURDIR)/bin/arm64/packages
 
 .PHONY: test-host-check
 test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
@@ -391,6 +392,7 @@ application-needs := gmx_mpi:gromacs lmp:lammps
 mpi-needs         := cc:gcc mpiexec.mpich:mpich /usr/include/*/mpich/mpi.h:libmpich-dev
 qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz:xz-utils ip:iproute2
 qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
+arm64-needs       := $(qemu-needs) qemu-system-aarch64:qemu-system-arm
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
@@ -398,7 +400,7 @@ site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon v
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm site)
+TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm arm64 site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -53,13 +54,17 @@ func (k *Kernel) stage(ctx context.Context, stage string, files Files) error {
 		}
 		return os.Symlink(from, to)
 	}
-	if err := Build(ctx, stage, "rollcall/tests/vm/guestinit"); err != nil {
+	arch, busybox := runtime.GOARCH, "/bin/busybox"
+	if k.isARM64 {
+		arch, busybox = "arm64", filepath.Join(k.Root, "usr/bin/busybox")
+	}
+	if err := buildFor(ctx, arch, stage, "rollcall/tests/vm/guestinit"); err != nil {
 		return err
 	}
 	if err := os.Rename(filepath.Join(stage, "guestinit"), filepath.Join(stage, "init")); err != nil {
 		return err
 	}
-	if err := put("/bin/busybox", "/bin/busybox"); err != nil {
+	if err := put("/bin/busybox", busybox); err != nil {
 		return err
 	}
 	for _, dir := range []string{"etc", "tmp", Modules} {
@@ -107,7 +112,12 @@ func (k *Kernel) stageModules(ctx context.Context, dir string) error {
 
 // Build builds commands of this Go module as static executables in dir.
 func Build(ctx context.Context, dir string, packages ...string) error {
-	_, err := command(ctx, "", "env", append([]string{"CGO_ENABLED=0", "go", "build", "-buildvcs=false", "-o", dir + "/"}, packages...)...)
+	return buildFor(ctx, runtime.GOARCH, dir, packages...)
+}
+
+func buildFor(ctx context.Context, arch, dir string, packages ...string) error {
+	build := []string{"CGO_ENABLED=0", "GOARCH=" + arch, "go", "build", "-buildvcs=false", "-o", dir + "/"}
+	_, err := command(ctx, "", "env", append(build, packages...)...)
 	return err
 }
 

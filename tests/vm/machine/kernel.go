@@ -13,8 +13,9 @@ import (
 
 // metapackage is a Debian package that depends on the newest kernel of a series.
 type metapackage struct {
-	name  string
-	suite string // suite is the code name of the Debian release that contains it, or empty for this host's release.
+	name    string
+	suite   string // suite is the code name of the Debian release that contains it, or empty for this host's release.
+	isARM64 bool   // isARM64 selects the package for arm64, and needs a suite.
 }
 
 // packages maps each kernel series to its metapackage.
@@ -33,6 +34,7 @@ type Kernel struct {
 	Root    string // Root is the directory that contains lib/modules/, or empty if the kernel has no modules.
 
 	image        string
+	isARM64      bool     // isARM64 is true for a kernel from FetchARM64, whose Root also contains busybox.
 	extraModules []string // extraModules names the packaged modules that guests load in addition to the usual ones.
 	// builtModules lists the files of modules that were built for this kernel. Guests load them last.
 	builtModules []string
@@ -41,6 +43,15 @@ type Kernel struct {
 // Fetch returns the cached kernel of a series: 5.10, 6.1 or 6.12. The first call downloads the newest one.
 func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
 	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, packages)
+}
+
+// FetchARM64 is like Fetch, but returns Debian 13's arm64 kernel with pages of 16 KiB.
+// Its guests need qemu-system-aarch64.
+func FetchARM64(ctx context.Context, cache string) (*Kernel, error) {
+	const series = "arm64-16k"
+	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, map[string]metapackage{
+		series: {name: "linux-image-" + series, suite: "trixie", isARM64: true},
+	})
 }
 
 // fetch returns the kernel in the directory root. If root does not exist, fetch downloads the kernel on which the
@@ -60,7 +71,7 @@ func fetch(ctx context.Context, root, series string, metapackages map[string]met
 		return nil, fmt.Errorf("kernel %s: remove %s to download it again: found %d releases, %w", series, root, len(releases), err)
 	}
 	release := releases[0].Name()
-	return &Kernel{Release: release, Root: root, image: filepath.Join(root, "boot", "vmlinuz-"+release)}, nil
+	return &Kernel{Release: release, Root: root, image: filepath.Join(root, "boot", "vmlinuz-"+release), isARM64: metapackages[series].isARM64}, nil
 }
 
 // download unpacks the kernel package next to root, and renames it to root once it is complete.
@@ -84,12 +95,10 @@ func download(ctx context.Context, root string, meta metapackage) error {
 			return err
 		}
 	}
-	archives, err := filepath.Glob(scratch + "/*.deb")
-	if err != nil || len(archives) != 1 {
-		return fmt.Errorf("downloading %s yielded %d archives, %w", meta.name, len(archives), err)
-	}
 	unpacked := scratch + "/unpacked"
-	if _, err := command(ctx, scratch, "dpkg-deb", "--extract", archives[0], unpacked); err != nil {
+	// Since Debian 13, packages expect /lib to be a link to /usr/lib.
+	const unpack = `for archive in *.deb; do dpkg-deb --extract "$archive" unpacked; done; [ -e unpacked/lib ] || ln -s usr/lib unpacked/lib`
+	if _, err := command(ctx, scratch, "bash", "-euc", unpack); err != nil {
 		return err
 	}
 	releases, err := filepath.Glob(unpacked + "/lib/modules/*")
@@ -104,7 +113,7 @@ func download(ctx context.Context, root string, meta metapackage) error {
 
 // downloadPackage downloads the package on which a metapackage depends.
 func downloadPackage(ctx context.Context, dir string, meta metapackage) error {
-	options, err := aptOptions(ctx, dir, meta.suite)
+	options, err := aptOptions(ctx, dir, meta)
 	if err != nil {
 		return err
 	}
@@ -117,15 +126,18 @@ func downloadPackage(ctx context.Context, dir string, meta metapackage) error {
 		return fmt.Errorf("package %s depends on no kernel", meta.name)
 	}
 	image, _, _ = strings.Cut(image, "\n")
-	_, err = command(ctx, dir, "apt-get", append(options, "download", image)...)
+	if options = append(options, "download", image); meta.isARM64 {
+		options = append(options, "busybox-static") // The guests cannot run this host's busybox.
+	}
+	_, err = command(ctx, dir, "apt-get", options...)
 	return err
 }
 
-// aptOptions returns the options with which apt sees only the given suite, on the Debian mirror that this host uses.
+// aptOptions returns the options with which apt sees only a package's suite, on the Debian mirror that this host uses.
 // It downloads the suite's package list into dir, so the host's own lists stay unchanged. The empty suite needs no
 // options.
-func aptOptions(ctx context.Context, dir, suite string) ([]string, error) {
-	if suite == "" {
+func aptOptions(ctx context.Context, dir string, meta metapackage) ([]string, error) {
+	if meta.suite == "" {
 		return nil, nil
 	}
 	mirrors, err := command(ctx, dir, "apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian")
@@ -136,13 +148,16 @@ func aptOptions(ctx context.Context, dir, suite string) ([]string, error) {
 	if !ok {
 		return nil, errors.New("apt has no package list from a Debian mirror")
 	}
-	source := fmt.Sprintf("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] %s %s main\n", mirror, suite)
+	source := fmt.Sprintf("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] %s %s main\n", mirror, meta.suite)
 	if err := errors.Join(os.WriteFile(dir+"/sources.list", []byte(source), 0o644), os.MkdirAll(dir+"/lists/partial", 0o755)); err != nil {
 		return nil, err
 	}
 	options := []string{
 		"-o", "Dir::Etc::SourceList=" + dir + "/sources.list", "-o", "Dir::Etc::SourceParts=-",
 		"-o", "Dir::State::Lists=" + dir + "/lists", "-o", "Dir::State::status=/dev/null", "-o", "Dir::Cache=" + dir,
+	}
+	if meta.isARM64 {
+		options = append(options, "-o", "APT::Architecture=arm64", "-o", "APT::Architectures=arm64")
 	}
 	_, err = command(ctx, dir, "apt-get", append(options, "update", "--error-on=any")...)
 	return options, err

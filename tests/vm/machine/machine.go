@@ -59,7 +59,7 @@ func (n *Network) Start(o Options) (*Machine, error) {
 	ours, theirs := os.NewFile(uintptr(ends[0]), "machine"), os.NewFile(uintptr(ends[1]), "host")
 	defer theirs.Close()
 
-	c := exec.Command("qemu-system-x86_64", o.arguments()...)
+	c := exec.Command(o.Kernel.board().emulator, o.arguments()...)
 	c.ExtraFiles = []*os.File{tap, theirs} // These become file descriptors 3 and 4.
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	m := &Machine{Name: name(o.Number), exited: make(chan struct{})}
@@ -94,6 +94,16 @@ func (m *Machine) supervise(c *exec.Cmd, started chan<- error) {
 	close(m.exited)
 }
 
+// board describes the computer that QEMU emulates.
+type board struct{ emulator, machine, cpu, console string }
+
+func (k *Kernel) board() board {
+	if k.isARM64 { // The CPU "max" has pointer authentication, which is slow under emulation.
+		return board{"qemu-system-aarch64", "virt", "neoverse-n1", "ttyAMA0"}
+	}
+	return board{"qemu-system-x86_64", "q35", "max", "ttyS0"}
+}
+
 // arguments returns QEMU's command line.
 func (o *Options) arguments() []string {
 	processors, megabytes, log := max(o.Processors, 1), o.Megabytes, "null,id=console"
@@ -110,10 +120,11 @@ func (o *Options) arguments() []string {
 	if o.VirtualTime {
 		clock = "no_timer_check tsc=reliable tsc_early_khz=1000000" // The counter then counts nanoseconds.
 	}
-	boot := "console=ttyS0 quiet oops=panic panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
+	b := o.Kernel.board()
+	boot := "console=" + b.console + " quiet oops=panic panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
 		testbridge.QEMUAddress(name(o.Number), at, netip.Addr{})
 	args := []string{
-		"-machine", "q35", "-accel", "tcg", "-cpu", "max", "-nodefaults", "-display", "none", "-no-reboot",
+		"-machine", b.machine, "-accel", "tcg", "-cpu", b.cpu, "-nodefaults", "-display", "none", "-no-reboot",
 		"-smp", fmt.Sprint(processors), "-m", fmt.Sprint(megabytes),
 		"-kernel", o.Kernel.Image(), "-initrd", o.Initramfs,
 		"-netdev", "tap,id=net,fd=3", "-device", "virtio-net-pci,netdev=net,romfile=,mac=" + mac(o.Number).String(),
