@@ -352,6 +352,22 @@ func (t *Table) setAvailability(o *Order) (*Table, error) {
 	return n, nil
 }
 
+// start starts the VM at an operator's request. If the VM is still assigned to a host that lacks its local disk, that
+// host would start it from the image. The VM then stays stopped as if that host had given up, so that it is placed again
+// once the host has released it.
+func (m *Machine) start(r *Record, version uint64) {
+	switch isAwayFromDisk := m.Host != "" && m.Disk != "" && r.Disk.IsLocal(); {
+	case !m.Stopped:
+	case isAwayFromDisk:
+		m.Since, m.Failed = max(m.Since, 1), Failure{1, m.Host, diskIsElsewhere}
+	default:
+		m.Stopped, m.Since, m.Failed = false, version, Failure{}
+	}
+}
+
+// diskIsElsewhere is the Failure.Why of a VM that must leave its host in order to follow its disk.
+const diskIsElsewhere = "its disk is on another host"
+
 // stop stops the VM at an operator's request, in the table of the given version.
 func (m *Machine) stop(version uint64) {
 	if !m.Stopped || m.Failed.Hosts > 0 {
@@ -375,9 +391,8 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 		previous, deleted := m, false
 		switch o.Kind {
 		case OrderStart:
-			if m.Stopped {
-				m.Stopped, m.Since, m.Failed = false, version, Failure{}
-			}
+			r, _ := records.find(m.ID)
+			m.start(&r, version)
 		case OrderStop:
 			m.stop(version)
 		case OrderRestore:

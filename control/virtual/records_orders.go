@@ -176,7 +176,7 @@ func (d *DiskReport) IsDiskOf(r *Record, m *Machine, usedOn string) bool {
 // followDisk applies an OrderFound to the VM. If another host has the VM, that host must release it first.
 func (m *Machine) followDisk(o *Order, version uint64) {
 	if m.Host != "" && m.Host != o.Host && !m.Stopped {
-		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, m.Host, "its disk was found on another host"}
+		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, m.Host, diskIsElsewhere}
 	}
 	m.Disk = o.Host
 	m.normalizeDisk()

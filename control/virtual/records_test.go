@@ -162,6 +162,12 @@ func TestVMFollowsItsDisk(t *testing.T) {
 	if _, m := table.Machine("db1"); m.Host != found.To || !m.Stopped {
 		t.Errorf("the VM has left its host before a release: %+v", m)
 	}
+	for _, kind := range []OrderKind{OrderStart, OrderStop, OrderStart} {
+		table = mustApply(t, table, Order{Kind: kind, Names: "db1"}).Place(hosts)
+		if _, m := table.Machine("db1"); !m.Stopped {
+			t.Fatalf("after a %s, the VM runs without its disk: %+v", kind, m)
+		}
+	}
 	table = mustApply(t, table, Order{Kind: OrderRelease, Names: "db1", Host: found.To, Version: table.Version}).Place(hosts)
 	if _, m := table.Machine("db1"); m.Host != found.Host || m.Stopped || m.Disk != "" {
 		t.Errorf("the VM is not with its disk: %+v", m)
