@@ -353,8 +353,8 @@ func (t *Table) setAvailability(o *Order) (*Table, error) {
 }
 
 // start starts the VM at an operator's request. If the VM is still assigned to a host that lacks its local disk, that
-// host would start it from the image. The VM then stays stopped as if that host had given up, so that it is placed again
-// once the host has released it.
+// host would start it from the image. The VM then stays stopped as if that host had given up, so that it is placed
+// again once the host has released it.
 func (m *Machine) start(r *Record, version uint64) {
 	switch isAwayFromDisk := m.Host != "" && m.Disk != "" && r.Disk.IsLocal(); {
 	case !m.Stopped:
