@@ -89,15 +89,18 @@ func Rewrite(path string, text []byte, mode fs.FileMode) error {
 
 const keepOwner = -1 // keepOwner makes Chown leave the owner or group unchanged.
 
-// replace writes a temporary file and renames it. The temporary name is unique, because two writers may replace the
-// same file concurrently.
 func replace(path string, text []byte, mode fs.FileMode, sync bool, owner, group int) error {
+	return replaceWith(path, func(f *os.File) error { return errors.Join(f.Chown(owner, group), fill(f, text, mode, sync)) })
+}
+
+// replaceWith lets write fill and close a temporary file, and renames that. The temporary name is unique, because two
+// writers may replace the same file concurrently.
+func replaceWith(path string, write func(*os.File) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*")
 	if err != nil {
 		return err
 	}
-	err = errors.Join(f.Chown(owner, group), fill(f, text, mode, sync))
-	if err == nil {
+	if err = write(f); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
