@@ -66,6 +66,18 @@ type Leaver = protocol.Leaver
 // LeaverOf returns the Leaver that stands for a member.
 func LeaverOf(m view.Identity) Leaver { return protocol.LeaverOf(m) }
 
+// Identity distinguishes a cluster from all others, even from one with the same name and key.
+type Identity = record.Identity
+
+// FounderList is the identity of a cluster and the founders on which it has agreed.
+type FounderList = record.FounderList
+
+// Owner says which founder an InstanceRecord belongs to.
+type Owner = record.Owner
+
+// OtherCluster describes a cluster with the same name and key, but another identity.
+type OtherCluster = protocol.OtherCluster
+
 // Departure is what a node saves about a former member for the next daemon.
 type Departure = protocol.Departure
 
@@ -179,6 +191,7 @@ const (
 	MessageLeft     = protocol.MessageLeft
 	MessageForward  = protocol.MessageForward
 	MessageUnheard  = protocol.MessageUnheard
+	MessageFounders = protocol.MessageFounders
 )
 
 // The values of AnswerStatus.

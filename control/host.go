@@ -5,6 +5,7 @@ import (
 
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/hierarchy"
+	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/virtual"
@@ -63,6 +64,10 @@ func (h *Host) Callees() []string { return h.host.Callees() }
 // protocol does not need them. A driver sends them on networks on which the first packet to a peer is slow, so that
 // the paths are resolved before an election.
 func (h *Host) ElectionProbes() []Outgoing { return h.host.ElectionProbes() }
+
+// Recall returns the record with which a host of this configuration starts, and whether it is a founder. That is the
+// case if the configuration names it as one, or if its own record still does.
+func Recall(c *Config) (r InstanceRecord, isFounder bool) { return member.Recall(c) }
 
 // Nap returns the longest time that a driver may sleep, whatever the deadline. It lets the driver show twice within
 // Config.AgentGrace that it is running.

@@ -69,6 +69,7 @@ type Version = rules.Version
 const (
 	VersionVirtual  = rules.VersionVirtual
 	VersionSilent   = rules.VersionSilent
+	VersionLeavers  = rules.VersionLeavers
 	ProtocolVersion = rules.ProtocolVersion
 )
 

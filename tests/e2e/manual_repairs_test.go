@@ -16,6 +16,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/hostlist"
+	"rollcall/view/publish"
 )
 
 // onEachShape runs a test on one group and on several, with nodes that find each other by name.
@@ -187,11 +188,46 @@ func loseProposer(o *operator) (code, procedure string) {
 	record.Votes, record.TriedGeneration = slices.Grow(record.Votes, 1)[:1], record.Generation+1
 	vote := &record.Votes[0]
 	vote.Instance, vote.Generation, vote.Proposer, vote.Voters = record.Instance, record.TriedGeneration, proposer, record.Voters
-	text, err := json.Marshal(record)
+	text, err := json.Marshal(record.WithoutIdentity())
 	o.must(err)
 	o.must(os.WriteFile(filepath.Join(dir, "record.json"), text, 0o600))
 	o.must(os.Remove(filepath.Join(dir, testbridge.RecordFile)))
 	o.start([]string{voter})
 	o.about(voter).on = append([]string{voter}, cluster.Without(o.on, voter)...)
 	return "vote", "Cancel a vote"
+}
+
+// TestManualUnitesTwoClusters lets two founders lose their records and boot behind a partition. Both clusters must
+// raise the alarm once they meet.
+func TestManualUnitesTwoClusters(t *testing.T) {
+	retryOnStall(func(t T) {
+		t.Parallel()
+		o := newOperator(t, cluster.Options{Nodes: 5, Interval: 2 * defaultInterval, FoundWait: 3 * time.Second})
+		o.start(o.on)
+		o.waitForAnchor(o.agreed(o.on...))
+		identity, blank := o.waitForFounders("n01,n02,n03", o.on...), []string{"n01", "n02"}
+		o.must(o.Kill(blank...))
+		o.agreed(o.without(blank...)...)
+		o.must(o.Partition(blank))
+		for _, name := range blank {
+			o.must(os.RemoveAll(stateOf(o.named(name))))
+		}
+		o.start(blank)
+		o.agreed(blank...)
+		o.must(o.Heal(o.Names()...))
+		for _, name := range o.founders() {
+			o.eventually(o.named(name), name+" is alarmed", func(d *publish.StatusDocument) bool { return d.AwaitingCode == "duplicate_cluster" })
+			if out := o.run(2, name, "check"); !strings.Contains(out, "rollcall shutdown") {
+				t.Errorf("check does not say what to do: %s", out)
+			}
+		}
+		o.about("n01").on = blank
+		o.expect("rollcall status", "identity +[0-9a-f]{16}").follow("Two clusters have one name")
+		o.agreed(o.Names()...)
+		if now := o.waitForFounders("n01,n02,n03", o.Names()...); now != identity {
+			t.Errorf("the cluster %s remains, want %s", now, identity)
+		}
+		_, err := os.Stat(filepath.Join(stateOf(o.named("n01")), "former-record.json"))
+		o.must(err)
+	})(t)
 }

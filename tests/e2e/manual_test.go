@@ -153,7 +153,8 @@ func (site manualSite) followManual(t T) {
 	o.edit = add
 	o.about(site.added...).follow("Add nodes or groups")
 	o.edit = o.replacing(`^founders.*`, `founders = "`+site.founders+`"`)
-	o.about(site.successor).expect("cut", `"instance":[1-9]`).follow("Replace a founder")
+	folded := hostlist.Fold(strings.Split(site.founders, ","))
+	o.about(site.successor).expect("rollcall status", `founders +`+regexp.QuoteMeta(folded)).follow("Replace a founder")
 	o.edit = remove
 	o.about(site.added...).follow("Remove a node permanently")
 	for name, now := range incarnations(r.agreed(o.on...)) {

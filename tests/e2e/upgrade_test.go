@@ -47,18 +47,46 @@ func TestMixedReleases(t *testing.T) {
 				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Join}))
 				r.agreed(r.Names()...)
 			}
-			for _, daemon := range []string{*releasedDaemon, filepath.Join(binaries, "rollcalld"), *releasedDaemon} {
-				r.rollTo(daemon)
-			}
+			r.rollTo(*releasedDaemon, r.Names()...)
+			r.rollTo(current(), r.Names()...)
+			r.waitForFounders("n01,n04,n07", r.Names()...)
+			r.rollTo(*releasedDaemon, r.Names()...)
 		})
 	}
 }
 
-// rollTo installs a daemon on one node after the other, and fails the test if any node gets a new incarnation.
-func (r *rig) rollTo(daemon string) {
+// TestMixedReleasesSurviveAPowerFailure upgrades one founder after the other, and cuts all power after each. The
+// cluster must end up with one identity.
+func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
+	if *releasedDaemon == "" {
+		t.Skip("needs the daemon of a release: make test-upgrade")
+	}
+	r := build(t, cluster.Options{Nodes: 5, Interval: 200 * time.Millisecond, FoundWait: 3 * time.Second})
+	for _, n := range r.Nodes() {
+		n.SetBinary(*releasedDaemon)
+	}
+	r.startAll()
+	for _, founder := range []string{"n02", "n01", "n03"} {
+		r.rollTo(current(), founder)
+		before := r.agreed(r.Names()...)
+		r.must(r.Kill(r.Names()...))
+		r.must(r.Boot(r.Names()...))
+		if after := r.agreed(r.Names()...); after.Instance <= before.Instance {
+			t.Fatalf("instance %d follows instance %d", after.Instance, before.Instance)
+		}
+	}
+	r.rollTo(current(), r.Names()...)
+	r.waitForFounders("n01,n02,n03", r.Names()...)
+}
+
+func current() string { return filepath.Join(binaries, "rollcalld") }
+
+// rollTo installs a daemon on one of the named nodes after the other, and fails the test if any node gets a new
+// incarnation.
+func (r *rig) rollTo(daemon string, names ...string) {
 	before := r.agreed(r.Names()...)
 	for _, n := range r.Nodes() {
-		if n.Binary() == daemon {
+		if n.Binary() == daemon || !slices.Contains(names, n.Name) {
 			continue
 		}
 		n.SetBinary(daemon)

@@ -48,12 +48,12 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a compute node stays the root although the founders should hold all seats",
-		patches: []patch{{"internal/leader/transfer.go", "OnlyFoundersVote(n) && !n.Cfg.IsFounder()", "n.Now == 0"}},
+		patches: []patch{{"internal/leader/transfer.go", "OnlyFoundersVote(n) && !n.IsNamedFounder(n.Cfg.Self.Name)", "n.Now == 0"}},
 		check:   "sim TestFoundersTakeOverAllSeats", breaks: "do not hold all seats",
 	},
 	{
 		name:    "the root takes seats back although most founders are off",
-		patches: []patch{{"internal/leader/seats.go", " && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters)", " && n.Now == 0"}},
+		patches: []patch{{"internal/leader/seats.go", " && !n.HasFounderMajority(ad.proposer.roster, voters)", " && n.Now == 0"}},
 		check:   "sim TestSeatsStayWhileMostFoundersAreOff", breaks: "seats remain",
 	},
 	{
@@ -63,7 +63,7 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder rejoins its group in the instance that it has abandoned",
-		patches: []patch{{"internal/hierarchy/route.go", " || h.hasAbandoned(m.Instance)", ""}},
+		patches: []patch{{"internal/hierarchy/route.go", " || m.Instance <= h.abandoned()", ""}},
 		check:   "losses", breaks: "liveness", seeds: "100",
 	},
 	{
@@ -89,7 +89,7 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder without a record copies the record of any node",
-		patches: []patch{{"internal/bootstrap/blank.go", "if leads || ", "if true || leads || "}},
+		patches: []patch{{"internal/bootstrap/blank.go", "if leads {", "if true || leads {"}},
 		check:   "sim TestBlankFounderCopiesNoOtherRecord", breaks: "unexpectedly decided",
 	},
 	{
@@ -99,12 +99,12 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder without a record never learns from the leader",
-		patches: []patch{{"internal/bootstrap/blank.go", "if leads || ", "if false && leads || "}},
+		patches: []patch{{"internal/bootstrap/blank.go", "if leads {", "if false && leads {"}},
 		check:   "sim TestReplacedFoundersLearnFromLeader", breaks: "both founders have seats",
 	},
 	{
 		name:    "a founder that has stored only its vote counts as reinstalled",
-		patches: []patch{{"internal/bootstrap/blank.go", "|| voted ||", "|| false && voted ||"}},
+		patches: []patch{{"internal/bootstrap/blank.go", "if voted ||", "if false && voted ||"}},
 		check:   "sim TestFounderThatHasOnlyVotedCounts", breaks: "do not agree",
 	},
 	{

@@ -38,7 +38,7 @@ type patch struct{ file, old, new string }
 var allMutants = slices.Concat(
 	agreementMutants, leaseMutants, detectionMutants, electionMutants, joinMutants, bootstrapMutants, recoveryMutants,
 	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants,
-	degradedMutants, lifetimeMutants,
+	degradedMutants, lifetimeMutants, founderMutants,
 )
 
 // oracle is the command that checks a mutant if no single test does.

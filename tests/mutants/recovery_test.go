@@ -40,7 +40,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a proposer gives up on a voter that is storing its vote",
-		patches: []patch{{"internal/bootstrap/propose.go", "nil && f.mayVote(n, name, turnLength(n))", "nil && f.mayVote(n, name, answerTTL(n))"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "return f.mayVote(n, name, turnLength(n))", "return f.mayVote(n, name, answerTTL(n))"}},
 		check:   "sim TestProposalOutlastsWritesOfItsVoters", breaks: "want at most 2",
 	},
 	{
@@ -86,7 +86,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a view becomes its own anchor as soon as one founder has it on disk",
-		patches: []patch{{"internal/leader/anchor.go", "if 2*len(w.founders) > len(n.Cfg.Founders) &&", "if len(w.founders) > 0 &&"}},
+		patches: []patch{{"internal/leader/anchor.go", "if n.FounderQuorums().AreMetBy(w.founders) &&", "if len(founder.Name) > 0 &&"}},
 		check:   "../control/internal/leader TestAnchorMoves", breaks: "after a recorded view 6, the next view is 7",
 	},
 	{
@@ -102,7 +102,7 @@ var recoveryMutants = []mutant{
 	{
 		name: "a node that released its seat but is still leaving its group reports the cluster as running",
 		patches: []patch{{"internal/member/state.go",
-			"(n.Role == Absent || n.Role == Left)",
+			"n.IsOutside()",
 			"n.Role == Absent"}},
 		check: "sim TestLeavingVoterBlocksNoRemoval", breaks: "15 hosts do not agree",
 	},

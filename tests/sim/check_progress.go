@@ -63,6 +63,7 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 	w.net.heal()
 	w.Class = Chaos // Hosts outside the core may now be removed.
 	for _, h := range w.hosts {
+		h.updateFile()
 		if h.slowDisk = min(h.slowDisk, w.FoundWait); h.up {
 			h.recover()
 		}
@@ -93,7 +94,11 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 		if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
 			return Safety, 0
 		}
-		return Passed, w.Now - w.Steady - began
+		took := w.Now - w.Steady - began
+		if w.Administered && !w.Until(w.recoveryTime(), w.hasNewestFounders) {
+			return w.failToAgree("the founders did not change"), took
+		}
+		return Passed, took
 	case w.failure == nil && (!required || w.hasSparedProposer()):
 		return Excused, w.Now - began
 	}
@@ -146,7 +151,7 @@ func (w *World) drawCore() (core []*host) {
 			return w.keepAway(away, rng.IntN(2) == 0)
 		}
 	}
-	if w.Top > 0 {
+	if w.Top > 0 || w.Administered {
 		w.rejoinAll()
 		return w.hosts
 	}
@@ -212,7 +217,7 @@ func (w *World) keepAway(away *host, off bool) []*host {
 // canProgress reports whether the hosts that are not gone can make progress, either with their registers or by starting
 // a new generation or instance.
 func (w *World) canProgress(gone []bool) bool {
-	if w.Top > 0 { // No host is gone that the cluster needs.
+	if w.Top > 0 || w.Administered { // No host is gone that the cluster needs.
 		return true
 	}
 	if w.ledger.head == nil {

@@ -77,11 +77,13 @@ func (h *host) startDaemon() {
 	h.scheduleBeat()
 }
 
+const clusterName = "sim"
+
 // config returns the configuration for a new daemon.
 func (h *host) config() control.HostConfig {
 	w := h.w
 	c := control.Config{
-		Cluster: "sim", ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
+		Cluster: clusterName, ClusterID: 0x73696d, Self: h.peer, Group: h.group, Prefer: w.Prefer, Avoid: w.Avoid,
 		Interval: w.Interval, Rounds: w.Rounds, JoinWindow: w.JoinWindow, FoundWait: w.FoundWait, AskMost: w.AskMost,
 		AgentGrace: w.AgentGrace, Quarantine: w.Quarantine, RemoveStale: w.OnStale, WriteBehind: w.Disk > 0, VirtualHosts: w.offers(),
 		VirtualLocalDisks: w.LocalDisks, VirtualGrace: w.Grace, Departures: h.departures,
@@ -101,17 +103,11 @@ func (h *host) config() control.HostConfig {
 		own := slices.IndexFunc(c.Inventory, func(names []string) bool { return slices.Contains(names, h.name) })
 		c.Allowed, c.RelayAbove = c.Inventory[own], 1
 	}
-	for _, h := range w.ranked[:w.Founders] {
-		c.Founders = append(c.Founders, h.name)
-	}
-	for _, contact := range w.ranked[:w.Contacts] {
+	c.Founders = namesOfHosts(h.founders())
+	for _, contact := range h.contacts() {
 		c.Contacts = append(c.Contacts, h.contactAddress(contact))
 	}
-	if h.disk != nil {
-		if err := json.Unmarshal(h.disk, &c.Record); err != nil {
-			w.fail("contract", "%s cannot read its record: %v", h.name, err)
-		}
-	}
+	h.recall(&c)
 	return control.HostConfig{Config: c, Top: w.Top, Held: h.held}
 }
 
@@ -446,6 +442,12 @@ func (h *host) ObserveOutput(out *control.HostOutput) {
 	if out.Departures != nil {
 		h.departures = slices.Clone(out.Departures)
 	}
+	if out.Withdrawn {
+		h.daemon.view = nil
+	}
+	if out.Founders != nil {
+		h.lastFounders = *out.Founders
+	}
 	if out.Group != nil {
 		h.w.ledger.installed(h, out.Group)
 	}
@@ -520,6 +522,15 @@ func (h *host) write(r *control.InstanceRecord) {
 	before := h.record()
 	h.checkRecord(&before, r)
 	h.checkAttempts(&before, r)
+	h.checkIdentity(r)
+	h.store(r)
+}
+
+// store is write without the checks.
+func (h *host) store(r *control.InstanceRecord) {
 	h.disk, _ = json.Marshal(r) // A struct of plain fields always encodes.
+	if h.isCopy, h.lastFounders = false, (control.FounderList{}); h.w.Administered {
+		h.backups = append(h.backups, h.disk)
+	}
 	h.w.tracef(h.id, "record", "%s", h.disk)
 }

@@ -52,6 +52,11 @@ const (
 	faultLoseSeats                // All voters of the top level except the founders lose power.
 	faultPowerOff                 // Some hosts lose power, and stay off.
 	faultSeats                    // Some daemons restart with the other value of the key seats.
+	faultFounders                 // An operator names other founders, and gives some hosts the new file.
+	faultUpdate                   // Some hosts get the newest file.
+	faultLeftover                 // A host returns with the record of another cluster.
+	faultClone                    // A host returns with a copy of a founder's record.
+	faultRestore                  // A founder returns with an earlier record of its own.
 	numFaults                     // numFaults is the number of kinds.
 )
 
@@ -61,6 +66,7 @@ var faultNames = [numFaults]string{
 	"network", "repair", "profile", "badlink", "terms", "generations", "restart", "oust", "defect",
 	"reinstall", "readdress", "rename", "mute", "slowdisk", "shutdown", "lose", "shatter", "regroup",
 	"loseseats", "poweroff", "seats",
+	"founders", "update", "leftover", "clone", "restore",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -259,7 +265,7 @@ func (w *World) inject(m Injection) {
 	}
 }
 
-// injectAtSite applies the injections of site.go, operator.go, reforms.go and service_nodes.go.
+// injectAtSite applies the injections of site.go, operator.go, reforms.go, service_nodes.go and founders.go.
 func (w *World) injectAtSite(h *host, m Injection) {
 	switch some := w.hostsOf(m.Which); m.Fault {
 	case faultReinstall:
@@ -303,6 +309,8 @@ func (w *World) injectAtSite(h *host, m Injection) {
 		if m.For < 0.6 {
 			w.cutUplink(last)
 		}
+	default:
+		w.administer(h, m)
 	}
 }
 

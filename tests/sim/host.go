@@ -20,6 +20,9 @@ type host struct {
 	clock world.Clock
 	stateDir
 
+	oldFile []*host  // oldFile lists the founders in the host's configuration file, or is nil if that is the newest.
+	backups [][]byte // backups holds all earlier records, if Options.Administered is set.
+
 	formerNames []string
 	slowDisk    time.Duration // slowDisk is the longest time of a write if the disk is slow, and otherwise 0.
 

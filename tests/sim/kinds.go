@@ -36,6 +36,8 @@ var Kinds = []Kind{
 	{"losses", "TestSeedsOfLosses", drawLosses},
 	{"reforms", "TestSeedsOfReforms", drawReforms},
 	{"service-nodes", "TestSeedsWithServiceNodes", drawServiceNodes},
+	{"founders", "TestSeedsOfFounders", drawFounders},
+	{"records", "TestSeedsOfRecords", drawRecords},
 }
 
 // drawRelays returns the options of a run under the rules of a large cluster, in which nodes join through relays and

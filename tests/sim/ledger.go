@@ -417,6 +417,9 @@ func (h *host) checkMonotonic(r *control.Register, before mark) {
 // checkRecord checks that a founder's new record is not older than the one that it replaces. A closed instance is
 // open again only if the founder takes a slot in it, because members that missed the shutdown have continued.
 func (h *host) checkRecord(before, after *control.InstanceRecord) {
+	if before.Founders.Identity().Contradicts(h.w.administration.identity) {
+		return // The record belongs to another cluster.
+	}
 	reopened := before.Closed && !after.Closed && !h.daemon.recordOfJoin
 	if after.Instance < before.Instance ||
 		after.Instance == before.Instance && (after.Epoch < before.Epoch || after.Epoch == before.Epoch && reopened) {

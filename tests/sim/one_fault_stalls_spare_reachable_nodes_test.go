@@ -32,9 +32,9 @@ func TestNetworkStallRemovesNoNode(t *testing.T) {
 
 // TestLongStallKeepsTheGeneration checks that the founders leave the seats time to elect a leader after a stall that
 // lasted much longer than found_wait. The top level elects slowly here, because its frames return later than TCP, and
-// its first prepares are lost.
+// its first prepares are lost for almost as long as the founders wait.
 func TestLongStallKeepsTheGeneration(t *testing.T) {
-	stallScenario(t, 1, []int{3, 3, 3}, func(s scenario) {
+	stallScenario(t, 4, []int{3, 3, 3}, func(s scenario) {
 		s.stall(nil, Stall{Scope: ScopeSpine, Length: 20 * time.Second})
 		s.Run(19 * time.Second)
 		s.Loss = 1
@@ -44,7 +44,7 @@ func TestLongStallKeepsTheGeneration(t *testing.T) {
 				f.Cluster++
 			}
 		}
-		s.Run(3 * time.Second)
+		s.Run(s.FoundWait)
 		s.beforeRequest = nil
 		s.Run(5 * time.Second)
 		if g := s.ledger.head.generation; g != 1 {

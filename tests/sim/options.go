@@ -111,6 +111,9 @@ type Options struct {
 	// SparesServiceNodes promises that the only faults are power failures of other hosts.
 	SparesServiceNodes bool `json:",omitzero"`
 
+	// Administered is set if the plan has the faults of founders.go. All hosts then stay for the liveness phase.
+	Administered bool `json:",omitzero"`
+
 	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.
 
 	hooks

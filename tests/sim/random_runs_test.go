@@ -127,6 +127,12 @@ func TestSeedsOfReforms(t *testing.T) { playSeeds(t, drawReforms, 30) }
 // TestSeedsWithServiceNodes plays random runs in which the founders hold all seats, and compute nodes lose power.
 func TestSeedsWithServiceNodes(t *testing.T) { playSeeds(t, drawServiceNodes, 60) }
 
+// TestSeedsOfFounders plays random runs in which the founders change, while some nodes keep their old files.
+func TestSeedsOfFounders(t *testing.T) { playSeeds(t, drawFounders, 60) }
+
+// TestSeedsOfRecords plays random runs with leftover, cloned and restored records.
+func TestSeedsOfRecords(t *testing.T) { playSeeds(t, drawRecords, 60) }
+
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
@@ -321,6 +327,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		"sites":       {128864941092530, 10126673057817, 281097929584986, 147651223980922},
 		"outages":     {180704596821128, 21755924391794, 229846817175319, 117107194133607},
 		"losses":      {147651223980932, 147651223981816, 265721741038064},
+		"founders":    {203149997401701},
 		"short":       {88216150125485},
 		"restarts":    {3121576810605, 116126511881032, 117678569020310},
 		"bad-links":   {65411912236865, 257917288514514, 257917288514702, 257917288514853, 34766311239342, 220381426945539},

@@ -142,18 +142,21 @@ func TestRestartWithoutFramesOfFirstFounders(t *testing.T) {
 	}
 }
 
-// TestGroupIsReformedWithoutFramesOfItsLeader drops the frames that a group's leader sends, while its RPCs work. One of
-// the two other members reboots, so the group loses its quorum. The former leader is the root's first choice for
-// re-forming it, and keeps asking.
+// TestGroupIsReformedWithoutFramesOfItsLeader drops the frames that a group's leader sends, while its RPCs work. Two of
+// the four other members reboot, so the group loses its quorum. The former leader is the root's first choice for
+// re-forming it, and keeps asking. With only one other survivor, it could be a quorum by itself, which G8 excludes.
 func TestGroupIsReformedWithoutFramesOfItsLeader(t *testing.T) {
-	s := startCluster(t, withThreeFounders(3, 3, 3, 3))
-	bad := s.leaderOf(0, 3)
-	for _, h := range s.except(bad) {
-		s.net.link(0, bad.id, h.id).loss = 1
+	for seed := range uint64(4) {
+		o := withThreeFounders(3, 3, 3, 5)
+		o.Seed = seed
+		s := startCluster(t, o)
+		bad := s.leaderOf(0, 3)
+		for _, h := range s.except(bad) {
+			s.net.link(0, bad.id, h.id).loss = 1
+		}
+		powerCycle(without(s.hostsIn(3), bad)[:2]...)
+		s.agree(s.except(bad), RecoveryTime)
 	}
-	rebooted := without(s.hostsIn(3), bad)[1]
-	powerCycle(rebooted)
-	s.agree(s.except(bad), RecoveryTime)
 }
 
 // TestTermsLastAYear measures how fast the survivors of a lost quorum use up the 32-bit term at an interval of 1 ms.

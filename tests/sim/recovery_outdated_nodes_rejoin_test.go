@@ -97,7 +97,7 @@ func TestOutdatedFounderRemovesNoLeader(t *testing.T) {
 	if r := n[2].record(); r.Instance != 1 || r.Generation != 2 {
 		t.Fatalf("the scenario needs generation 2: %+v", r)
 	}
-	outdated := n[2].disk
+	outdated := n[2].olderReleasesRecord()
 
 	o.Prefer = []string{"n03"}
 	s = newScenario(t, o) // The checkers must forget the first cluster.
@@ -131,6 +131,7 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 	s.Only = "liveness" // The other checkers would report the repeated numbers.
 	s.partition(n[4])
 	each(n[:4], (*host).powerOff)
+	s.Run(time.Second) // A message in transit would name the old cluster.
 	for _, h := range n[:3] {
 		h.emptyStateDir()
 		h.powerOn()
@@ -155,7 +156,7 @@ func TestOutdatedFounderEndsNoRunningGroups(t *testing.T) {
 	if r := founder.record(); r.Instance != 2 {
 		t.Fatalf("the scenario needs instance 2: %+v", r)
 	}
-	outdated := founder.disk
+	outdated := founder.olderReleasesRecord()
 
 	s = newScenario(t, o) // The checkers must forget the first cluster.
 	founder = s.hostsIn(2)[0]

@@ -89,7 +89,8 @@ func (w *World) foundersHoldAllSeats() bool {
 }
 
 // outlastComputeNodes follows the liveness phase. All hosts get the setting, and then most compute nodes lose power
-// permanently, perhaps together with one of three service nodes. The rest must agree, and must admit a node.
+// permanently, perhaps together with one of three service nodes. The rest must agree, and must admit a node. A
+// single service node is then reinstalled.
 func (w *World) outlastComputeNodes() Outcome {
 	for _, h := range w.hosts {
 		if h.spreadsSeats {
@@ -115,6 +116,15 @@ func (w *World) outlastComputeNodes() Outcome {
 	off[w.rng.IntN(len(off))].powerOn()
 	if w.changedAt = w.Now; !w.Until(w.recoveryTime(), agree) {
 		return w.failToAgree("the service nodes did not admit a node")
+	}
+	if head := w.ranked[0]; w.Founders == 1 {
+		w.SparesServiceNodes = false
+		head.powerOff()
+		head.emptyStateDir()
+		head.powerOn()
+		if w.changedAt = w.Now; !w.Until(w.recoveryTime(), agree) {
+			return w.failToAgree("the running nodes did not join the reinstalled service node")
+		}
 	}
 	return Passed
 }

@@ -164,14 +164,19 @@ func (h *host) rename() {
 		return
 	}
 	h.powerOff()
-	w.formerAddresses = append(w.formerAddresses, h.aliases[:]...)
-	h.formerNames, h.name = append(h.formerNames, h.name), h.name+"x"
-	h.peer.Name, h.aliases[NoAliases], h.aliases[NameAliases] = h.name, h.name+":7746", h.name+":7746"
+	h.takeNewName()
 	for _, other := range w.hosts {
 		other.killDaemon()
 		other.startDaemon()
 	}
 	h.powerOn()
+}
+
+// takeNewName changes the name of a host that is off.
+func (h *host) takeNewName() {
+	h.w.formerAddresses = append(h.w.formerAddresses, h.aliases[:]...)
+	h.formerNames, h.name = append(h.formerNames, h.name), h.name+"x"
+	h.peer.Name, h.aliases[NoAliases], h.aliases[NameAliases] = h.name, h.name+":7746", h.name+":7746"
 }
 
 // dropFrames drops all frames that the hosts send or receive. Messages and TCP probes still pass, as they do if they

@@ -47,6 +47,7 @@ type World struct {
 	// formerAddresses lists the addresses that hosts have given up. Messages to them are lost unless another host has
 	// them.
 	formerAddresses []string
+	administration  administration
 	hadShutdown     bool // hadShutdown is set once an operator has shut the cluster down.
 	seatsWereSpread bool // seatsWereSpread is set if any host has had a file without the setting of ServiceNodes.
 	hasLoss         bool // hasLoss is set if the liveness phase must begin with a forced recovery.

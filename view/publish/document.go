@@ -308,6 +308,13 @@ type StatusDocument struct {
 	// StateDirProblem explains why this founder's record will not survive a reboot. It is otherwise empty.
 	StateDirProblem string `json:"state_dir_problem,omitempty"`
 
+	// Identity distinguishes the cluster from any other with the same name, as 16 hex digits. Instances and epochs of
+	// different identities are unrelated. It is empty, like Founders, until the node has learned it.
+	Identity string `json:"identity,omitempty"`
+	// Founders lists the founders on which the cluster has agreed. NextFounders is set while other nodes replace them.
+	Founders     []string `json:"founders,omitempty"`
+	NextFounders []string `json:"next_founders,omitempty"`
+
 	// FindingsUnknown is true if the daemon has no current list of findings, so that an empty Findings proves nothing.
 	FindingsUnknown bool `json:"findings_unknown,omitempty"`
 	// Checks lists the host checks of this node. It is empty if they are turned off.

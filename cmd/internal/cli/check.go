@@ -48,7 +48,7 @@ func (a *app) checkCommand() *cobra.Command {
 is that of a Nagios or Icinga plugin: 0 ok, 1 warning, 2 critical, 3 unknown.
 
 The result is critical if the daemon does not answer, if this node has no valid view, or if it
-follows another cluster of the same name. It is a warning if the node is degraded or fails a host
+meets another cluster of the same name. It is a warning if the node is degraded or fails a host
 check, if it does not receive the findings, if its configuration lacks a group of the view, if it
 left at the operator's request, if it is a founder whose disk fails or hangs or whose state_dir is
 in memory, if it cannot use the shared storage for VM disks, if its rollcall-vmd hangs or cannot

@@ -55,6 +55,8 @@ func (a *app) status(ctx context.Context) error {
 	lines := [][2]string{
 		{"node", s.Node},
 		{"cluster", s.Cluster},
+		{"identity", s.Identity},
+		{"founders", hostlist.Fold(s.Founders)},
 		{"role", s.Role},
 		{"awaiting", describeAwaiting(s)},
 		{"view", describeView(s)},

@@ -173,7 +173,8 @@ var Keys = []Key{{
 		nodes that bootstrap the cluster and record its voters on disk. A majority of them must be running to start the
 		cluster or to recover from a power failure. Choose three or five nodes with disks that do not fail together. If
 		there are several groups, the founders must be spread over them evenly, unless no group has half of them or
-		they hold all seats.`},
+		they hold all seats. A running cluster keeps its own list, and changes it once its leader and majorities of the old
+		and new founders have this value.`},
 }, {
 	Name:    "seats",
 	Usage:   "`POLICY` for the nodes that vote on the cluster's view: spread or founders",

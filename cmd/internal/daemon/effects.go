@@ -34,7 +34,7 @@ type effectRunner struct {
 }
 
 func (fx *effectRunner) writeRecord(r *control.InstanceRecord) error {
-	return statedir.OpenFounder(fx.state.Config, r)
+	return statedir.OpenFounder(fx.state.Config.StateDir, r)
 }
 
 func (fx *effectRunner) reportDiskError(diskErr error) {
@@ -54,6 +54,8 @@ func (fx *effectRunner) setRosters(r control.PlaceRosters) {
 }
 
 func (fx *effectRunner) setDepartures(d []control.Departure) { fx.cache.Departures = d }
+
+func (fx *effectRunner) setFounders(l *control.FounderList) { fx.cache.Founders = *l }
 
 func (fx *effectRunner) saveCache() { fx.cache.Schedule() }
 

@@ -53,10 +53,12 @@ type effects interface {
 	writeRecord(*control.InstanceRecord) error
 	setRosters(control.PlaceRosters)
 	setDepartures([]control.Departure)
+	setFounders(*control.FounderList)
 	send(control.Envelope)
 	probe(addresses []string, answered func(address string))
 	setVMTable(*virtual.Table) // setVMTable supplies the VM placement for the view that is published next.
 	publish(*view.ClusterView)
+	withdraw()
 
 	saveCache()                   // saveCache saves the rosters and departures for the next daemon.
 	noteLeavers([]control.Leaver) // noteLeavers precedes install if both belong to one step.
@@ -419,6 +421,12 @@ func (l *loop) Publish(out *control.HostOutput) error {
 	if out.Departures != nil {
 		l.effects.setDepartures(out.Departures)
 	}
+	if out.Founders != nil {
+		l.effects.setFounders(out.Founders)
+	}
+	if out.Withdrawn {
+		l.effects.withdraw()
+	}
 	// The table comes first, because a reader of the view assumes that the current table belongs to it.
 	if out.Virtual != nil {
 		l.effects.setVMTable(out.Virtual)
@@ -524,7 +532,8 @@ func (l *loop) report() {
 	all := l.pending
 	l.pending, l.reportAt = nil, 0
 	l.disk.start()
-	if slices.ContainsFunc(all, func(output pendingOutput) bool { return len(output.Rosters) > 0 || output.Departures != nil }) {
+	changesCache := func(o pendingOutput) bool { return len(o.Rosters) > 0 || o.Departures != nil || o.Founders != nil }
+	if slices.ContainsFunc(all, changesCache) {
 		l.effects.saveCache()
 	}
 	for _, output := range all {

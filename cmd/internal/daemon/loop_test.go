@@ -141,6 +141,8 @@ func (f *fakeNode) writeRecord(*control.InstanceRecord) error {
 	return nil
 }
 func (f *fakeNode) setRosters(r control.PlaceRosters)           { f.note("hold %d", r.Place) }
+func (f *fakeNode) setFounders(*control.FounderList)            {}
+func (f *fakeNode) withdraw()                                   { f.note("withdraw") }
 func (f *fakeNode) setDepartures(l []control.Departure)         { f.note("depart %d", len(l)) }
 func (f *fakeNode) probe(addresses []string, _ func(string))    { f.note("probe %v", addresses) }
 func (f *fakeNode) send(l control.Envelope)                     { f.note("message to %s", l.To) }

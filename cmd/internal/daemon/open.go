@@ -67,12 +67,11 @@ func (p *plan) open() error {
 // The caller must hold the locks. What prepare has read may be outdated, because another daemon may have been running.
 func (p *plan) openState() (diskFull bool, err error) {
 	statedir.RemoveAbandoned(p.cfg.StateDir)
-	if p.control.Record, err = statedir.LoadRecord(p.cfg.StateDir); err != nil {
+	if p.isFounder, err = statedir.Recall(p.cfg, &p.control); err != nil || !p.isFounder {
+		_ = os.MkdirAll(p.cfg.StateDir, 0o700) // Other nodes work without the directory.
 		return false, err
 	}
-	cache := statedir.LoadCache(p.cfg)
-	p.control.Held, p.control.Departures = cache.Held, cache.Departures
-	if err = statedir.OpenFounder(p.cfg, &p.control.Record); isDiskFull(err) {
+	if err = statedir.OpenFounder(p.cfg.StateDir, &p.control.Record); isDiskFull(err) {
 		return true, nil
 	}
 	return false, err
@@ -136,7 +135,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 		}
 		l.daemons = append(l.daemons, daemons)
 	}
-	if p.cfg.Founder() {
+	if p.isFounder {
 		c, err := lockStateDir(p.cfg.StateDir)
 		if err != nil {
 			return nil, err

@@ -23,6 +23,7 @@ type plan struct {
 	identity     *rpc.Identity
 	options      dataplane.Options
 	control      control.HostConfig
+	isFounder    bool             // whether the file or the cluster's list names this node as a founder
 	rpcAddresses []string         // the addresses at which the daemon first listens for RPCs
 	maxSleep     time.Duration    // the longest time that the idle loop sleeps
 	args         arguments        // the command line from which the plan was built
@@ -61,10 +62,6 @@ func prepare(cfg *config.Config) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	record, err := statedir.LoadRecord(cfg.StateDir)
-	if err != nil {
-		return nil, err
-	}
 	p.options.ViewSize = viewSize(cfg)
 	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own})
 	for i, r := range p.options.Rails { // If an absent rail returns with its usual address, peers can use it immediately.
@@ -73,7 +70,9 @@ func prepare(cfg *config.Config) (*plan, error) {
 		}
 	}
 	p.control = hostConfig(cfg, control.Peer{Name: cfg.Node, RPC: rpc.String(), Rails: own})
-	p.control.Record = record
+	if p.isFounder, err = statedir.Recall(cfg, &p.control); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 

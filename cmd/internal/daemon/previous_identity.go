@@ -105,9 +105,10 @@ func (d *daemon) leaveAsPrevious(ctx context.Context, previous *previousIdentity
 	d.effectRunner.sender = sender
 	d.cache.Clear()
 	// Leaving may have updated the voters in the record.
-	d.plan.control.Record, err = statedir.LoadRecord(d.plan.cfg.StateDir)
-	if err != nil {
-		return err
+	if d.plan.isFounder {
+		if d.plan.control.Record, err = statedir.LoadRecord(d.plan.cfg.StateDir); err != nil {
+			return err
+		}
 	}
 	host := control.NewHost(d.plan.control)
 	d.loop.host, d.addresses.host = host, host

@@ -276,7 +276,7 @@ func TestRecordIsUsedOnlyUnderLock(t *testing.T) {
 	second, err := prepare(cfg)
 	must.Do(t, err)
 	must.Do(t, first.open())
-	must.Do(t, statedir.OpenFounder(cfg, &control.InstanceRecord{Instance: 2}))
+	must.Do(t, statedir.OpenFounder(cfg.StateDir, &control.InstanceRecord{Instance: 2}))
 	checkRecord := func(when string) {
 		t.Helper()
 		if r, err := statedir.LoadRecord(cfg.StateDir); err != nil || r.Instance != 2 {

@@ -26,9 +26,10 @@ type viewPublisher struct {
 	hooks     *hooks.Hooks
 	notifier  *notifier
 	records   *history.Records
-	unlisted  control.Bitmap  // the group numbers that the configuration lacks
-	published []publishedView // the views that are published but not installed yet, in order
-	summary   string          // a one-line description of the last installed view
+	unlisted  control.Bitmap    // the group numbers that the configuration lacks
+	published []publishedView   // the views that are published but not installed yet, in order
+	last      *view.ClusterView // the view that was published last
+	summary   string            // a one-line description of the last installed view
 }
 
 // publishedView is a view between the two stages.
@@ -42,7 +43,14 @@ type publishedView struct {
 func (p *viewPublisher) publish(v *view.ClusterView, placed history.TopMembers) {
 	next := publishedView{View: snapshot.NewView(v), topMembers: placed}
 	next.err = p.publisher.PublishCluster(v, layoutFor(v))
-	p.published = append(p.published, next)
+	p.published, p.last = append(p.published, next), v
+}
+
+// withdraw removes the view of a cluster that the node has given up. The next cluster may use the same numbers, so its
+// leases would otherwise make that view look valid.
+func (p *viewPublisher) withdraw() {
+	p.state.Withdrawn.Store(p.last)
+	_ = p.publisher.Publish(nil, 0, registerLayout) // Readers see no view even if this fails.
 }
 
 func (p *viewPublisher) noteLeavers(leavers []control.Leaver) { p.records.NoteLeavers(leavers) }

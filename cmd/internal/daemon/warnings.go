@@ -55,7 +55,7 @@ func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log ze
 
 // all returns the current warnings of the data plane and of the daemon.
 func (s *warningSet) all(description *dataplane.Description) []string {
-	list := slices.Concat(description.Warnings, s.host.warnings(), s.limits.list(),
+	list := slices.Concat(s.FounderWarnings(), description.Warnings, s.host.warnings(), s.limits.list(),
 		[]string{s.addresses.Text(), s.outdated.Text(), s.permissions.Text(), s.http.Text(), s.leave.unsaved.Text(), s.leave.cloned.Text()},
 		s.unreachableMembers(), []string{s.inboundFailure(unreachableAfter), s.ConfigProblem.Text(), s.StateDirProblem.Text()})
 	return slices.DeleteFunc(list, func(w string) bool { return w == "" })

@@ -56,7 +56,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 				Path: p.cfg.Hooks, Timeout: p.cfg.HookTimeout, Node: p.cfg.Node, Socket: p.cfg.Socket, Log: log, Ran: instruments.ObserveHook,
 			}),
 		},
-		cache:       statedir.NewCacheWriter(p.cfg, log, statedir.Cache{Held: p.control.Held, Departures: p.control.Departures}),
+		cache:       statedir.NewCacheWriter(p.cfg, log, &p.control),
 		plane:       plane,
 		sender:      sender,
 		instruments: instruments,

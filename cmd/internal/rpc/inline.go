@@ -4,13 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"rollcall/control"
 )
 
 // inlineHeader marks a join whose sender accepts the answer in the HTTP response. That saves the server a connection
-// back to the sender. A server that ignores the header sends the answer as a separate message.
+// back to the sender. A server that ignores the header sends the answer as a separate message. The value is
+// the sender's protocol version, except that all releases before 0.7 send 1.
 const inlineHeader = "Rollcall-Inline-Answer"
 
 // inlineWait is how long a response waits for the daemon to process the join. A later answer is sent separately.
@@ -66,7 +68,8 @@ func (s *Server) deliver(r *http.Request, m control.Message) (answer *control.Me
 		}
 	})
 	if answer != nil { // it may answer an earlier join, and must not be lost with this one
-		return answer, nil
+		v, _ := strconv.ParseUint(r.Header.Get(inlineHeader), 10, 8)
+		return new(answer.ForVersion(max(control.Version(v), control.VersionLeavers))), nil
 	}
 	return nil, err
 }

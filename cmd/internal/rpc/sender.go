@@ -45,6 +45,7 @@ type Sender struct {
 	peers           peers
 	attempts        attempts
 	payloads        payloads
+	older           olderPeers
 	failing         failureTable
 	inboundFailures failureTable // the peers that report that they cannot connect to this daemon
 
@@ -235,13 +236,14 @@ func (s *Sender) post(ctx context.Context, to string, p *payload) error {
 	}
 	inline := p.message.Kind == control.MessageJoin && s.Deliver != nil
 	if inline {
-		r.Header.Set(inlineHeader, "1")
+		r.Header.Set(inlineHeader, ownVersion)
 	}
 	response, err := s.do(request{Request: r, why: s.purposeOf(to, &p.message), responseMax: control.MessageMax, repeatable: true})
 	if err != nil {
 		return err // The error already names the method and the address.
 	}
 	s.readUnreachedHeader(to, response)
+	s.older.note(to, possibleVersions(response)[0], time.Now())
 	switch {
 	case response.StatusCode == http.StatusNoContent:
 		return nil

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"reflect"
 	"strconv"
+	"sync"
+	"time"
 
 	"rollcall/control"
 )
@@ -13,11 +15,12 @@ import (
 // versionHeader is the response header in which a daemon announces its protocol version.
 const versionHeader = "Rollcall-Protocol"
 
+var ownVersion = strconv.Itoa(int(control.ProtocolVersion))
+
 // withVersionHeader adds versionHeader to every response.
 func withVersionHeader(h http.Handler) http.Handler {
-	version := strconv.Itoa(int(control.ProtocolVersion))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(versionHeader, version)
+		w.Header().Set(versionHeader, ownVersion)
 		h.ServeHTTP(w, r)
 	})
 }
@@ -30,10 +33,51 @@ func possibleVersions(response *http.Response) []control.Version {
 	return unannouncedVersions
 }
 
-// call sends one message. If a peer with an older version rejects the message as malformed, call converts the message
-// to that version and sends it again. The sender remembers no versions, so an upgrade or a downgrade of the peer takes
-// effect with the next message. Only the few messages that use a newer feature cost a second request.
+// olderPeers remembers the peers whose last response announced an older version. Every message has fields that they
+// would reject, so each would otherwise cost two requests during an upgrade.
+type olderPeers struct {
+	mu    sync.Mutex
+	peers lru[string, olderPeer] // by RPC address
+}
+
+type olderPeer struct {
+	version control.Version
+	at      time.Time
+}
+
+// The sender remembers this many older peers, each for this time after its last response.
+const (
+	olderPeersMax = 4096
+	olderPeerFor  = 20 * time.Second
+)
+
+// note records the version that a peer has announced.
+func (o *olderPeers) note(to string, v control.Version, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.peers.remove(to); v < control.ProtocolVersion {
+		o.peers.put(to, olderPeer{v, now})
+		o.peers.trim(olderPeersMax)
+	}
+}
+
+// versionOf returns the version of a peer, and false unless that is known to be older.
+func (o *olderPeers) versionOf(to string, now time.Time) (control.Version, bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	p, ok := o.peers.get(to)
+	return p.version, ok && now.Sub(p.at) < olderPeerFor
+}
+
+// call sends one message in the version of the peer's last response. If a peer with an older version rejects the
+// message as malformed, call converts the message to that version and sends it again.
 func (s *Sender) call(ctx context.Context, to string, p *payload) error {
+	if v, isOlder := s.older.versionOf(to, time.Now()); isOlder {
+		if !p.message.IsKnownIn(v) {
+			return nil
+		}
+		p = s.payloads.of(new(p.message.ForVersion(v)))
+	}
 	err := s.post(ctx, to, p)
 	for _, v := range versionsOfRejecter(err) {
 		if !p.message.IsKnownIn(v) {

@@ -49,7 +49,7 @@ func TestRejectedMessageIsConvertedToThePeersVersion(t *testing.T) {
 		"a release gets the message without the new field": {"", control.MessageContent, 2, false},
 		"so does a daemon that announces an older version": {"4", control.MessageContent, 2, false},
 		"a new kind is dropped without an error":           {"", control.MessageLeft, 1, false},
-		"a rejection by the same version is an error":      {"5", control.MessageContent, 1, true},
+		"a rejection by the same version is an error":      {ownVersion, control.MessageContent, 1, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := key.Generate()
@@ -62,6 +62,29 @@ func TestRejectedMessageIsConvertedToThePeersVersion(t *testing.T) {
 				t.Errorf("%d requests, error %v; want %d requests, and an error: %v", len(requests), err, c.requests, c.fails)
 			}
 		})
+	}
+}
+
+// TestOlderPeerRejectsOnlyTheFirstMessage checks that an upgrade does not double the requests.
+func TestOlderPeerRejectsOnlyTheFirstMessage(t *testing.T) {
+	k := key.Generate()
+	address, requests := serveWithoutLeavers(t, k, "4")
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	m := hello("cn002")
+	m.Kind, m.Left = control.MessageContent, []control.Leaver{{Group: 1, Slot: 2, Incarnation: 3}}
+	for range 3 {
+		must.Do(t, sender.call(t.Context(), address, &payload{message: m}))
+	}
+	if len(requests) != 4 {
+		t.Errorf("three messages took %d requests, want 4", len(requests))
+	}
+	if _, isOlder := sender.older.versionOf(address, time.Now().Add(olderPeerFor)); isOlder {
+		t.Error("the sender never tries the newer version again")
+	}
+	sender.older.note(address, control.ProtocolVersion, time.Now())
+	if _, isOlder := sender.older.versionOf(address, time.Now()); isOlder {
+		t.Error("the sender ignores that the peer was upgraded")
 	}
 }
 

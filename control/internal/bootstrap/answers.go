@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -42,6 +43,9 @@ func (f *Founder) query(n Node) {
 	for _, v := range f.possibleVoters(&known) {
 		targets = n.Config().AppendPeer(targets, v.RPC)
 	}
+	for _, p := range f.outgoingFounders(n, &known) {
+		targets = n.Config().AppendPeer(targets, p.RPC)
+	}
 	for _, s := range f.LeaderReports {
 		leads := s.leader == s.From.Name && n.Now().Since(s.at) <= 2*PollInterval(n)
 		if leads && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
@@ -81,9 +85,7 @@ func (f *Founder) Sought(now rules.Time) *record.FoundState {
 func (f *Founder) possibleVoters(known *record.InstanceRecord) (voters []record.Voter) {
 	for _, old := range record.PossiblyRunning(known, f.Abandoned) {
 		for _, v := range old.Voters {
-			if s := f.stateOf(v.Name); s != nil {
-				v.RPC = s.From.RPC
-			}
+			v.RPC = cmp.Or(f.answerOf(v.Name).From.RPC, v.RPC)
 			voters = append(voters, v)
 		}
 	}
@@ -94,6 +96,7 @@ func (f *Founder) possibleVoters(known *record.InstanceRecord) (voters []record.
 func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	s := record.FoundState{
 		Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quietTime(n), 0) / time.Millisecond), Left: n.Role() == member.Left,
+		Volatile: !n.Config().IsFounder(),
 	}
 	if held := max(n.Register().Instance, n.Host().HostInstance); held != 0 {
 		s.Register, s.QuietMS = held, 0
@@ -110,8 +113,7 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 		reply.Standing = &protocol.Standing{Slot: n.Register().Slot, Ballot: n.Register().Promised, Seq: n.Register().Accepted.Seq}
 	}
 	n.SendMessage(m.From.RPC, reply)
-	if n.Role() == member.Absent && n.Config().IsFounder() && slices.Contains(n.Config().Founders, m.From.Name) &&
-		f.freshState(n, m.From.Name, protocol.FreshFor) == nil {
+	if n.Role() == member.Absent && n.Config().IsFounder() && f.freshState(n, m.From.Name, protocol.FreshFor) == nil {
 		// The sender has probably just started, so query it without waiting for the next round.
 		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageAsk})
 	}
@@ -141,6 +143,15 @@ func (f *Founder) freshState(n Node, name string, age time.Duration) *PeerState 
 		return s
 	}
 	return nil
+}
+
+// answerOf is like stateOf, but returns the zero value for a node that has not answered. That reads like the answer of
+// a node without an incarnation, a register or a record.
+func (f *Founder) answerOf(name string) PeerState { return *cmp.Or(f.stateOf(name), new(PeerState)) }
+
+// freshAnswer is like freshState, with the zero value of answerOf.
+func (f *Founder) freshAnswer(n Node, name string, age time.Duration) PeerState {
+	return *cmp.Or(f.freshState(n, name, age), new(PeerState))
 }
 
 // stateOf returns the last answer of the named node, or nil.
@@ -173,15 +184,14 @@ func (f *Founder) isWithdrawn(n Node, v *record.FoundVote) bool {
 	if v.Proposer == n.Config().Self.Name {
 		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
 	}
-	s := f.stateOf(v.Proposer)
-	return s != nil && record.Withdrew(&s.state, v)
+	s := f.answerOf(v.Proposer)
+	return record.Withdrew(&s.state, v)
 }
 
-// NoteAnnouncement records the voters that a leader has announced, if this node is a founder but not a member. The
-// node confirms the announcement once the record is on disk.
+// NoteAnnouncement stores the record that a leader has announced, if this node is a founder. The node confirms the
+// announcement once the record is on disk.
 func (f *Founder) NoteAnnouncement(n Node, m *protocol.Message) {
-	if n.Config().IsFounder() && n.Register().State != rules.RegisterMember && m.Instance != 0 &&
-		m.State.Record.Instance == m.Instance && m.State.Register == m.Instance {
+	if n.Config().IsFounder() && m.Instance != 0 && m.State.Record.Instance == m.Instance && m.State.Register == m.Instance {
 		Learn(n, m)
 		f.Announcement = m
 	}

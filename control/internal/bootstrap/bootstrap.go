@@ -20,9 +20,9 @@ import (
 //     the last instance has ended (see hasWaitedEnough).
 //   - Propose. The first eligible founder in the configured list proposes the next lifetime.
 //   - Vote. A voter stores its vote before it sends it, and from then on takes part in no earlier lifetime.
-//   - Start. The proposer needs the votes of a majority of the founders (see blank.go). In addition, in every view
-//     from which an earlier lifetime may continue (record.PossiblyRunning), the voters that have not voted must be no
-//     quorum.
+//   - Start. The proposer needs the votes of a majority of the founders (see founders.go and blank.go). In addition, in
+//     every view from which an earlier lifetime may continue (record.PossiblyRunning), the voters that have not voted
+//     must be no quorum.
 //
 // The answers to the query cannot replace the votes. A node that reports that it has no register could still receive a
 // delayed roster of the old lifetime and join it. A vote rules that out.
@@ -45,9 +45,10 @@ type Founder struct {
 	everyoneAnswered bool // everyoneAnswered caches the result of allAnswered.
 	// votesProveEnd is set if the last instance may still be running. The votes then prove that it has ended, so there
 	// is no need to wait for FoundWait.
-	votesProveEnd     bool
-	closed            bool // closed is set if the last instance was shut down.
-	joinerHasRegister bool // joinerHasRegister is set if a node that asked to join holds a register.
+	votesProveEnd bool
+	closed        bool // closed is set if the last instance was shut down.
+	// joinersInstance is the highest instance in which a node that asked to join holds a register, or 0 if none does.
+	joinersInstance uint32
 	// States holds the newest answer of each founder or voter.
 	States   []PeerState
 	silent   []record.Voter                        // silent holds the result of silentVoters at the last query.
@@ -93,10 +94,11 @@ func (f *Founder) Reset() {
 // Poll queries the other founders and, when the rules allow it, proposes the next lifetime and asks for votes. It
 // reports whether the proposal has enough votes.
 func (f *Founder) Poll(n Node) bool {
-	if len(n.Config().Founders) == 0 || !n.Config().IsFounder() && len(n.Record().Votes) == 0 {
+	if !n.Config().IsFounder() && len(n.Record().Votes) == 0 {
 		// Other nodes query only if they have voted, to learn the outcome.
 		return false
 	}
+	f.abandonIfOnlyRecordIsLost(n)
 	if n.Host().HostLeader != "" {
 		f.NoteMember(n, n.Host().HostInstance)
 	}
@@ -105,7 +107,11 @@ func (f *Founder) Poll(n Node) bool {
 		f.query(n)
 	}
 	n.WakeAt(f.nextQueryAt)
-	if !n.Config().IsFounder() || n.Role() == member.Left || n.WaitsUntil(f.pausedUntil) {
+	if !slices.Contains(n.Config().Founders, n.Config().Self.Name) || n.Role() == member.Left {
+		f.WithdrawProposal(n) // The previous daemon's file may have named this node as a founder.
+		return false
+	}
+	if n.WaitsUntil(f.pausedUntil) {
 		return false
 	}
 	if f.shouldKeepProposal(n) {
@@ -115,7 +121,8 @@ func (f *Founder) Poll(n Node) bool {
 			return true
 		}
 		// A founder's vote lasts only as long as its disk, so the other founders must confirm theirs.
-		f.Votes = slices.DeleteFunc(f.Votes, func(name string) bool { return name != n.Config().Self.Name && n.Config().IsClusterFounder(name) })
+		founders := f.quorums(n, &f.Evidence).Names()
+		f.Votes = slices.DeleteFunc(f.Votes, func(name string) bool { return name != n.Config().Self.Name && slices.Contains(founders, name) })
 		f.askForVotes(n)
 		return false
 	}

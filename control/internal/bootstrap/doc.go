@@ -8,5 +8,6 @@
 //   - wait.go: how long a founder waits for signs of a running instance.
 //   - propose.go and votes.go: proposing a lifetime, voting, and which votes suffice.
 //   - next_generation.go: what differs if registers of the last instance survive.
+//   - founders.go: which founders count, and the cluster's identity.
 //   - blank.go: what differs if a founder has lost its record.
 package bootstrap

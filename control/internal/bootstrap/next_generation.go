@@ -24,7 +24,8 @@ import (
 // registersSurvive reports whether some node holds a register of the last instance, that instance is not abandoned, and
 // no node has voted for a later one.
 func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
-	if known.Instance <= f.Abandoned || slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
+	if known.Instance <= f.Abandoned || lacksOnlyRecord(n) ||
+		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
@@ -45,8 +46,8 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 	holds := func(name string) bool {
 		promised := n.Register().Promised
 		if name != n.Config().Self.Name {
-			s := f.freshState(n, name, answerTTL(n))
-			if s == nil || s.Standing == nil || s.state.Register != known.Instance {
+			s := f.freshAnswer(n, name, answerTTL(n))
+			if s.Standing == nil || s.state.Register != known.Instance {
 				return false
 			}
 			promised = s.Standing.Ballot
@@ -60,8 +61,8 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 
 // missesProbes reports whether the named node holds a register that answers queries, but no frames.
 func (f *Founder) missesProbes(n Node, name string) bool {
-	s := f.freshState(n, name, answerTTL(n))
-	return s != nil && s.Standing != nil && n.MissesProbes(&s.From, s.Standing.Slot, s.at.Add(-answerTTL(n)))
+	s := f.freshAnswer(n, name, answerTTL(n))
+	return s.Standing != nil && n.MissesProbes(&s.From, s.Standing.Slot, s.at.Add(-answerTTL(n)))
 }
 
 // awaitsElection reports whether the voters that hold registers should still be left to elect a leader. They may fail
@@ -139,15 +140,15 @@ func (f *Founder) rosterOfAnswers(n Node, founders []rules.Peer) *rules.Roster {
 // isOmitted reports whether a node that answered may vote, but gets no slot in the next generation. That is the case if
 // it has left, or if the evidence shows that its register has been removed.
 func (f *Founder) isOmitted(name string) bool {
-	s := f.stateOf(name)
-	removed := s != nil && s.Standing != nil && record.ShowsRemoval(&f.Evidence, name, s.Standing.Seq)
-	return removed || s != nil && s.state.Left
+	s := f.answerOf(name)
+	removed := s.Standing != nil && record.ShowsRemoval(&f.Evidence, name, s.Standing.Seq)
+	return removed || s.state.Left
 }
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.
 func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
 	for _, e := range r.Seats {
-		if s := f.stateOf(e.Name); e.Name != n.Config().Self.Name && (s == nil || s.Standing == nil) {
+		if e.Name != n.Config().Self.Name && f.answerOf(e.Name).Standing == nil {
 			b.Set(e.Slot)
 		}
 	}

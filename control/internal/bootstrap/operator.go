@@ -10,9 +10,9 @@ import (
 
 // LatestInstance returns the highest instance that this node has heard of, including those that were only proposed.
 func (f *Founder) LatestInstance(n Node) uint32 {
-	known := max(n.Record().Instance, n.Record().Tried, n.Register().Instance, n.Host().HostInstance)
+	known := max(lastInstance(&n.Record().InstanceRecord), f.joinersInstance, n.Record().Tried, n.Register().Instance, n.Host().HostInstance)
 	for _, s := range f.States {
-		known = max(known, record.LatestInstance(&s.state), s.state.Record.Tried)
+		known = max(known, s.state.Register, lastInstance(&s.state.Record), s.state.Record.Tried)
 	}
 	return known
 }

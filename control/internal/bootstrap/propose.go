@@ -45,15 +45,24 @@ func (f *Founder) propose(n Node) bool {
 	if ready := f.readyFounders(n); f.Restarts {
 		f.Proposed, f.Roster = f.nextGeneration(n, &known), f.rosterOfAnswers(n, ready)
 	} else {
-		f.Proposed, f.Roster = record.Lifetime{Instance: max(known.Instance, known.Tried) + 1, Generation: 1}, f.rosterOfFounders(n, ready)
+		f.Proposed, f.Roster = f.nextInstance(&known), f.rosterOfFounders(n, ready)
 	}
+	f.proposeIdentity(n)
 	f.Roster.Virtual = known.Virtual
-	n.Record().Merge(&known) // A blank founder proposes only if no other can.
+	// A blank founder proposes only if no other can, and stays blank until its proposal succeeds.
+	n.Record().Owner.Copied = f.isBlank(n, n.Config().Self.Name)
+	n.Record().Merge(&f.Evidence)
 	n.Record().VoteFor(f.Proposed, n.Config().Self.Name, f.Roster)
 	f.Promise(n, f.Proposed)
 	f.Votes = append(f.Votes, n.Config().Self.Name)
 	f.askForVotes(n)
 	return true
+}
+
+// nextInstance returns the instance after all those that are known to have been started or voted for. Frames carry no
+// identity, so it also skips the instances of nodes that still run without any founder's record.
+func (f *Founder) nextInstance(known *record.InstanceRecord) record.Lifetime {
+	return record.Lifetime{Instance: max(lastInstance(known), known.Tried, f.joinersInstance, f.Abandoned) + 1, Generation: 1}
 }
 
 // isProposalViable reports whether the founder has waited long enough, and the votes of the nodes that answer would
@@ -87,7 +96,7 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 		wait += slowAnswerTime
 	}
 	// Only a voter that has recorded a running instance waits for its lease itself (see oldLeaseMayRun).
-	if known.Closed || len(known.Votes) > 0 {
+	if f.closed || len(known.Votes) > 0 {
 		wait = max(wait, leaseWait(n))
 	}
 	return place < 0 || n.WaitsUntil(f.viableSince.Add(wait))
@@ -143,14 +152,14 @@ func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 // Proposer returns the address of the founder that should propose the first instance. It returns "" if that is this
 // node, or if that founder is silent.
 func (f *Founder) Proposer(n Node) string {
-	if s := f.freshState(n, n.Config().Founders[0], protocol.FreshFor); s != nil && s.From.Name != n.Config().Self.Name && s.state.Register == 0 {
+	if s := f.freshAnswer(n, n.Config().Founders[0], protocol.FreshFor); s.From.Name != n.Config().Self.Name && s.state.Register == 0 {
 		return s.From.RPC
 	}
 	return ""
 }
 
-// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the nodes that
-// the roster omits and the voters of the views that may still be running.
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the founders,
+// the nodes that the roster omits and the voters of the views that may still be running.
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
@@ -170,6 +179,9 @@ func (f *Founder) askForVotes(n Node) {
 		if p := &f.States[i].From; f.isOmitted(p.Name) {
 			ask(p.Name, p.RPC)
 		}
+	}
+	for _, p := range f.outgoingFounders(n, &f.Evidence) {
+		ask(p.Name, p.RPC)
 	}
 	for _, v := range f.possibleVoters(&f.Evidence) {
 		ask(v.Name, v.RPC)
@@ -202,8 +214,8 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 	// A founder was asked only if the proposed roster has its current incarnation, or omits it on purpose. It
 	// answers nothing while it stores its vote, so its last answer counts for a whole turn.
 	asked := func(name string) bool {
-		s, isFounder := f.stateOf(name), slices.Contains(n.Config().Founders, name)
-		return s != nil && f.mayVote(n, name, turnLength(n)) && (!isFounder || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
+		s, isFounder := f.answerOf(name), slices.Contains(n.Config().Founders, name)
+		return f.mayVote(n, name, turnLength(n)) && (!isFounder || f.Roster.Held(&s.From) != nil || f.isOmitted(name))
 	}
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) || asked(name) }) ||
 		!f.Suffices(n, &known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })

@@ -48,6 +48,7 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 		return false // The proposer is unaware of an instance that may be running, or of its current voters.
 	}
 	f.viableSince = 0
+	n.Record().LearnFounders(&m.State.Record.Founders)
 	n.Record().VoteFor(l, m.From.Name, m.Roster)
 	return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) // The record may be full.
 }
@@ -84,24 +85,17 @@ func (f *Founder) votesSuffice(n Node) bool {
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
 // an instance, nor to undo a shutdown.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
-	founders := 0
-	for _, name := range n.Config().Founders {
-		counts := !f.hasLeft(name) || f.Restarts && !f.closed
-		if votes(name) && counts {
-			founders++
-		}
-	}
+	founders := f.holders(n, func(name string) bool { return votes(name) && (!f.hasLeft(name) || f.Restarts && !f.closed) })
 	mayContinue := func(old record.FoundVote) bool {
 		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
 	}
-	return 2*founders > len(n.Config().Founders) && f.coversLastMajority(n, known, votes) &&
+	return f.quorums(n, known).AreMetBy(founders) && f.coversLastMajority(n, known, votes) &&
 		!slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), mayContinue)
 }
 
 // hasLeft reports whether the named node has answered that it left at the operator's request.
 func (f *Founder) hasLeft(name string) bool {
-	s := f.stateOf(name)
-	return s != nil && s.state.Left
+	return f.answerOf(name).state.Left
 }
 
 // mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an
@@ -111,9 +105,9 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if name == n.Config().Self.Name {
 		return true
 	}
-	s := f.freshState(n, name, maxAge)
-	hasLeader := s != nil && s.state.Register != 0 && !s.state.Lost
-	if s == nil || s.From.Incarnation == 0 || hasLeader {
+	s := f.freshAnswer(n, name, maxAge)
+	hasLeader := s.state.Register != 0 && !s.state.Lost
+	if s.From.Incarnation == 0 || hasLeader {
 		return false
 	}
 	return f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||

@@ -21,7 +21,7 @@ func (f *Founder) quietTime(n Node) time.Duration {
 
 // NoteMember records that a member of the given instance has just been heard, unless that instance is abandoned.
 func (f *Founder) NoteMember(n Node, instance uint32) {
-	if instance > f.Abandoned {
+	if instance > max(f.Abandoned, n.Host().Abandoned) {
 		f.MemberHeardAt = n.Now()
 	}
 }
@@ -56,8 +56,8 @@ func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 		return false
 	}
 	vacant := func(name string) bool {
-		s := f.freshState(n, name, answerTTL(n))
-		answeredVacant := s != nil && s.state.Register == 0 && s.From.Incarnation != 0
+		s := f.freshAnswer(n, name, answerTTL(n))
+		answeredVacant := s.state.Register == 0 && s.From.Incarnation != 0
 		return name == n.Config().Self.Name || answeredVacant
 	}
 	if slices.ContainsFunc(n.Config().Founders, func(name string) bool { return !vacant(name) }) {
@@ -75,7 +75,7 @@ func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 // NoteJoinRequest records whether the sender of a join request holds a register.
 func (f *Founder) NoteJoinRequest(m *protocol.Message) {
 	if m.Instance != 0 {
-		f.joinerHasRegister, f.Duplicate.memberAskedAt = true, f.Duplicate.polledAt
+		f.joinersInstance, f.Duplicate.memberAskedAt = max(f.joinersInstance, m.Instance), f.Duplicate.polledAt
 	}
 }
 
@@ -83,7 +83,7 @@ func (f *Founder) NoteJoinRequest(m *protocol.Message) {
 // them holds a register.
 func (f *Founder) allNodesWait(n Node) bool {
 	w, nodes := &f.Waiting, n.Config().NodeCount()
-	if f.joinerHasRegister || nodes == 0 || f.WaitingAt(n, n.Now())+len(n.Config().Founders) < nodes {
+	if f.joinersInstance != 0 || nodes == 0 || f.WaitingAt(n, n.Now())+len(n.Config().Founders) < nodes {
 		return false
 	}
 	return !slices.ContainsFunc(n.Config().Inventory, func(group []string) bool { return !w.WholeGroupWaits(n, group) })

@@ -153,9 +153,14 @@ func (f *Founder) missingFounders(n Node, names []string) (silent, left []string
 // voters that must answer before another can start. It returns "" if there is no such instance.
 func (f *Founder) describeUnendedInstance(n Node) string {
 	known := f.asEvidence(n, f.mergedRecord(n, protocol.FreshFor))
-	if !f.coversLastMajority(n, &known, func(name string) bool { return f.mayVote(n, name, protocol.FreshFor) }) {
+	answers, last := func(name string) bool { return f.mayVote(n, name, protocol.FreshFor) }, lastInstance(&known)
+	if recorded := f.recordedQuorums(n, &known); !recorded.AreMetBy(f.holders(n, answers)) {
+		return fmt.Sprintf("; the recorded founders are %s, and a majority of them must answer too; "+
+			"start them, or if they are lost permanently, run `rollcall found --abandon %d`", hostlist.Fold(recorded.Names()), last)
+	}
+	if !f.coversLastMajority(n, &known, answers) {
 		return fmt.Sprintf("; too few of them have a record, so a missing founder may know of a later instance than %d; "+
-			"start it, or if it is lost permanently, run `rollcall found --abandon %d`", known.Instance, known.Instance)
+			"start it, or if it is lost permanently, run `rollcall found --abandon %d`", last, last)
 	}
 	for _, old := range record.PossiblyRunning(&known, f.Abandoned) {
 		silent := func(name string) bool { return name != "" && !f.mayVote(n, name, protocol.FreshFor) }

@@ -24,9 +24,14 @@ func (f forwarder) hasExpired(now rules.Time) bool {
 	return now.Since(f.neededAt) >= protocol.GroupElectionTimeout
 }
 
+// isDetour reports whether via is the address of a third daemon, besides this one and the destination.
+func (h *hostState) isDetour(via, to string) bool {
+	return h.cfg.IsPeer(via) && via != to
+}
+
 // forwardThrough makes the next messages to a daemon also go through another one.
 func (h *hostState) forwardThrough(via, to string) {
-	if via == "" || via == to || via == h.cfg.Self.RPC {
+	if !h.isDetour(via, to) {
 		return
 	}
 	h.stopForwarding(to)
@@ -40,7 +45,7 @@ func (h *hostState) stopForwarding(to string) {
 
 // forwardCopy sends a copy of a message through the forwarder for its destination, if there is one.
 func (h *hostState) forwardCopy(to string, m protocol.Message) {
-	if via := h.forwarderFor(to, &m); via != "" && via != to && via != h.cfg.Self.RPC {
+	if via := h.forwarderFor(to, &m); h.isDetour(via, to) {
 		m.Kind, m.Forward = protocol.MessageForward, &protocol.Forward{To: to, Kind: m.Kind, From: m.From}
 		h.post(via, m)
 	}

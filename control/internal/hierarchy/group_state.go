@@ -53,6 +53,16 @@ type distributor struct {
 
 const maxStateBytes = protocol.PartMax * protocol.PartsMax
 
+// knowsEpochOf reports whether the newest known epoch belongs to the given instance.
+func (d *distributor) knowsEpochOf(instance uint32) bool {
+	return d.current != nil && d.current.Instance == instance
+}
+
+// isPublished reports whether the newest known epoch has been published.
+func (d *distributor) isPublished() bool {
+	return d.published != nil && d.published.Top == d.current.Top
+}
+
 // send sends the difference between base and g to the given daemons. If base is nil, it sends all of g. The
 // first part also names the leavers in left.
 func (d *distributor) send(h *hostState, base, g *view.Group, left []protocol.Leaver, to ...string) {
@@ -110,7 +120,7 @@ func (d *distributor) receive(h *hostState, m *protocol.Message) {
 	var base *view.Group
 	child := m.Level < h.cfg.Top
 	switch {
-	case !child && d.current != nil && d.current.Instance == m.Instance:
+	case !child && d.knowsEpochOf(m.Instance):
 		base = d.current.Top
 	case child:
 		// A seat that does not lead stores the state too, because it may be the next leader.
@@ -194,7 +204,7 @@ func (d *distributor) answerRequest(h *hostState, m *protocol.Message, decided *
 		return
 	}
 	if m.Level == h.cfg.Top {
-		if current := d.current; current != nil && current.Instance == m.Instance && current.Top.Digest != m.Version {
+		if current := d.current; d.knowsEpochOf(m.Instance) && current.Top.Digest != m.Version {
 			base := d.pastOf(m.Version)
 			d.send(h, base, current.Top, h.leavers.missedBy(base, current.Top, h.leavers.total), m.From.RPC)
 		}
@@ -228,7 +238,7 @@ func (d *distributor) pastOf(digest uint64) *view.Group {
 // learn makes g the current epoch, unless it is outdated, contradicts the heartbeats or needs an unknown VM table. The
 // argument table is the encoded VM table that arrived with g, if any.
 func (d *distributor) learn(h *hostState, instance uint32, g *view.Group, table []byte) {
-	if d.current != nil && d.current.Instance == instance && !g.Newer(d.current.Top) {
+	if d.knowsEpochOf(instance) && !g.Newer(d.current.Top) {
 		return
 	}
 	if h.refuted(instance, g) {
@@ -238,7 +248,7 @@ func (d *distributor) learn(h *hostState, instance uint32, g *view.Group, table 
 	if !d.table.Find(h.cfg.Contents, g.Virtual, table, h.topRosters()) {
 		return // catchUp requests the state again, and the reply includes the table.
 	}
-	if d.current == nil || d.current.Instance != instance {
+	if !d.knowsEpochOf(instance) {
 		d.past = [8]*view.Group{}
 	}
 	copy(d.past[1:], d.past[:])
@@ -284,7 +294,7 @@ func (d *distributor) update(h *hostState) {
 // then continue without waiting for a report from every group.
 func (d *distributor) informRoot(h *hostState) {
 	n := h.leads(h.cfg.Top)
-	lacksState := n != nil && n.Leader().Decided() && n.Children().Decided == nil
+	lacksState := h.mayPropose(h.cfg.Top) && n.Children().Decided == nil
 	if lacksState && d.current != nil && d.current.Hash() == n.Leader().Proposal().Digest {
 		n.Children().Learn(d.current.Instance, d.current.Top)
 		h.wakeLeader(h.cfg.Top)

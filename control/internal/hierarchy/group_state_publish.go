@@ -20,7 +20,7 @@ func (d *distributor) publish(h *hostState) {
 		return
 	}
 	leader := d.topLeader(h)
-	isPublished := d.published != nil && d.published.Top == d.current.Top
+	isPublished := d.isPublished()
 	if isPublished && (leader == "" || leader == d.published.Leader) {
 		return
 	}
@@ -52,7 +52,7 @@ func (d *distributor) publishLeavers(h *hostState) {
 		return
 	}
 	h.leavers.settle(d.current.Top)
-	if d.published != nil && d.published.Top == d.current.Top {
+	if d.isPublished() {
 		h.out.Left, d.leaversPublished = h.leavers.since(d.leaversPublished), h.leavers.total
 	}
 }

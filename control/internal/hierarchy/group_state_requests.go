@@ -103,7 +103,7 @@ func (d *distributor) catchUp(h *hostState) {
 	w.unanswered++
 	contact, neighbor := w.otherSources(h)
 	for _, to := range []string{contact, neighbor, w.otherLeader(h), stateSource(h)} {
-		if to != "" && to != h.cfg.Self.RPC {
+		if h.cfg.IsPeer(to) {
 			d.request(h, to, h.cfg.Top, h.groupAt(h.cfg.Top), base)
 		}
 	}

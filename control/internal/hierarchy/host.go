@@ -29,6 +29,7 @@ type Host struct {
 	waveAt      rules.Time // waveAt is the value for member.ClusterInfo.WaveAt.
 	prober      groupProber
 	witness     witnessCheck
+	identity    identityWatch
 
 	// down and degraded hold the arguments of the last Expect and the last Demote.
 	down, degraded []string
@@ -40,9 +41,14 @@ type Host struct {
 // NewHost returns a host that belongs to no group. If the registers in the first Step show a membership, the host
 // continues where the previous daemon stopped.
 func NewHost(c protocol.HostConfig) *Host {
-	h := &Host{hostState: &hostState{cfg: hostSettings{member.NewSettings(c.Config), c.Top, c.Held}}, groupVersion: rules.ProtocolVersion}
+	return newHost(hostSettings{member.NewSettings(c.Config), c.Top, c.Held})
+}
+
+func newHost(c hostSettings) *Host {
+	h := &Host{hostState: &hostState{cfg: c}, groupVersion: rules.ProtocolVersion}
+	h.identity.reported = c.LastFounders
 	h.ensureNode(0)
-	if slices.Contains(c.Founders, c.Self.Name) {
+	if c.KeepsRecord {
 		h.ensureNode(rules.SeatAt(c.Top))
 	}
 	return h
@@ -55,6 +61,7 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	h.deadline = rules.MaxTime
 	h.checkAbandon()
 	h.syncNodes()
+	h.noteRunning()
 	if in.Message != nil {
 		h.inbox = append(h.inbox, in.Message)
 		h.stopForwarding(in.Message.From.RPC)
@@ -62,6 +69,7 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	var m *protocol.Message
 	if len(h.inbox) > 0 {
 		m, h.inbox = h.inbox[0], h.inbox[1:]
+		m = h.screen(m)
 	}
 	to := h.route(m)
 	for p := rules.Place(0); p < rules.Places; p++ {
@@ -89,6 +97,7 @@ func (h *Host) Step(now rules.Time, in protocol.HostInput) protocol.HostOutput {
 	if slices.ContainsFunc(h.out.Events, h.isGrowth) && now.Since(h.waveAt) >= h.cfg.WavePause()/2 {
 		h.waveAt = now
 	}
+	h.shareIdentity()
 	if len(h.inbox) > 0 {
 		h.wakeAt(now)
 	}
@@ -235,7 +244,7 @@ func (h *Host) briefNode(p rules.Place) {
 	above := h.leads(p.Level())
 	h.states.noteStateInEpoch(h.hostState, n)
 	leaderIsLocal := above != nil && above != n
-	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: first.MemberHeardAt()}
+	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.prevailedAt)}
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:
@@ -247,8 +256,10 @@ func (h *Host) briefNode(p rules.Place) {
 	if r := &h.in.Registers[0]; p != 0 && r.Valid(h.now) {
 		b.HostLeader = cmp.Or(h.states.topLeader(h.hostState), first.NameOf(r.Leader()))
 	}
-	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil && top != n {
-		b.TopVoters = top.RecordedVoters()
+	if p == rules.SeatAt(h.cfg.Top) {
+		b.Founders, b.RunningAt = h.cfg.Record.Founders, h.identity.runningAt
+	} else {
+		b.TopVoters, b.Abandoned = h.topRecord().Voters, h.abandoned()
 	}
 	for q := range h.in.Registers {
 		if r := &h.in.Registers[q]; rules.Place(q) != p && r.State != rules.RegisterVacant {

@@ -96,6 +96,12 @@ func (h *hostState) leads(level uint8) *node.Handle {
 	return nil
 }
 
+// mayPropose reports whether this host leads a level, and has no view under vote there.
+func (h *hostState) mayPropose(level uint8) bool {
+	n := h.leads(level)
+	return n != nil && n.Leader().Decided()
+}
+
 // failoverPending reports whether a group that this host leads still lacks its slot in the level above, or has a child
 // group whose leader is silent.
 func (h *hostState) failoverPending() bool {
@@ -132,7 +138,7 @@ func (h *hostState) tally(level uint8) *rules.Tally {
 
 // wakeLeader schedules an immediate step if this host leads the level and is free to propose a view.
 func (h *hostState) wakeLeader(level uint8) {
-	if n := h.leads(level); n != nil && n.Leader().Decided() {
+	if h.mayPropose(level) {
 		h.wakeAt(h.now)
 	}
 }
@@ -166,7 +172,7 @@ func (h *hostState) leaderAbove() string {
 		if n == nil || r.State != rules.RegisterMember || r.BeatAt == 0 || h.now.Since(r.BeatAt) >= 2*r.Calm() {
 			continue
 		}
-		if to := n.AddressAt(r.Leader()); to != "" && to != h.cfg.Self.RPC {
+		if to := n.AddressAt(r.Leader()); h.cfg.IsPeer(to) {
 			return to
 		}
 	}

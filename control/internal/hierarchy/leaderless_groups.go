@@ -208,7 +208,7 @@ func (l *leaderlessNodes) appoint(h *hostState, candidates []leaderlessNode) {
 	level, group := candidates[0].level, candidates[0].group
 	n := h.leads(level + 1)
 	_, slot := rules.Parent(group)
-	if n == nil || !n.Leader().Decided() || n.Leader().IsAdmitting() || n.Leader().InView().Has(slot) {
+	if !h.mayPropose(level+1) || n.Leader().IsAdmitting() || n.Leader().InView().Has(slot) {
 		return
 	}
 	best, since, hasSurvivor := -1, h.now, false

@@ -34,7 +34,7 @@ type representation struct {
 func (r *representation) decided(h *hostState, level uint8) *view.Group {
 	n := h.leads(level)
 	switch {
-	case n == nil || !n.Leader().Decided():
+	case !h.mayPropose(level):
 		return nil
 	case level > 0:
 		return h.children[level].Decided

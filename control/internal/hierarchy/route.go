@@ -23,7 +23,7 @@ func (h *Host) route(m *protocol.Message) protocol.PlaceSet {
 		// The sender's group has missed a whole instance, and would delay the next one. The founder's state ends it.
 		h.inbox = append(h.inbox, &protocol.Message{Kind: protocol.MessageAsk, Cluster: m.Cluster, Level: h.cfg.Top, From: m.From})
 		return 0
-	case h.cfg.Top > 0:
+	case h.cfg.Top > 0, kind.ForHost:
 		return kind.Route(h, m)
 	case kind.NeedsHierarchy:
 		return 0
@@ -73,7 +73,7 @@ func (h *Host) RouteAnswer(m *protocol.Message) protocol.PlaceSet {
 // it again each time that it gives up its registers for the next instance.
 func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 	slot, seat, ours := rules.LeaderAt(m.Level), rules.SeatAt(m.Level), h.isOwnGroup(m)
-	if m.Level == 0 && (!ours || h.hasAbandoned(m.Instance)) {
+	if m.Level == 0 && (!ours || m.Instance <= h.abandoned()) {
 		h.prober.storeAddresses(h.hostState, m)
 		return 0
 	}
@@ -83,10 +83,12 @@ func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 	return h.nodeAt(slot) | h.nodeAt(seat)
 }
 
-// hasAbandoned reports whether an operator has declared the instance dead on this host.
-func (h *Host) hasAbandoned(instance uint32) bool {
-	top := h.nodes[rules.SeatAt(h.cfg.Top)]
-	return top != nil && top.Founder().HasAbandoned(instance)
+// abandoned returns the highest instance that was declared dead on this host, or 0 if none was.
+func (h *Host) abandoned() uint32 {
+	if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil {
+		return top.Founder().Abandoned()
+	}
+	return 0
 }
 
 // RouteShutdown turns the message into an operator command for all of the host's nodes, which pass it on to every host

@@ -22,6 +22,10 @@ func (h *Host) Status(now rules.Time, r *[rules.Places]rules.Register) protocol.
 	}
 	s.Group = h.nodes[0].Status(now, &r[0])
 	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
+	s.Founders, s.Copied = h.topRecord().Founders, h.topRecord().Owner.Copied
+	if now.Since(h.identity.otherAt) < h.cfg.FoundWait+protocol.RefusedRetryInterval {
+		s.Other = h.identity.other
+	}
 	reason := h.awaiting(now, r, &s)
 	switch founder := h.waitingFounder(); {
 	case founder != nil && founder.Founder().DetectsDuplicate(now):
@@ -87,7 +91,7 @@ func (h *Host) waiting(now rules.Time) int {
 	switch f := h.nodes[rules.SeatAt(h.cfg.Top)]; {
 	case clusterRuns || f != nil && f.Role() != member.Absent:
 		return 0
-	case f != nil && f.Config().IsFounder():
+	case h.waitingFounder() != nil:
 		return f.Founder().Waiting(now)
 	case h.hasFounderAnswered(now):
 		return h.founder.waiting

@@ -175,7 +175,7 @@ func (j *Joiner) FollowRedirect(n *member.State, to string) {
 	if slices.Contains(j.pending, to) && n.Now.Since(j.askedAt) < j.pendingFor {
 		return
 	}
-	if to == "" || to == n.Cfg.Self.RPC { // A member of this node's group may redirect it to itself.
+	if !n.Cfg.IsPeer(to) { // A member of this node's group may redirect it to itself.
 		return
 	}
 	if j.next = to; j.hops < protocol.MaxRedirects {
@@ -226,7 +226,7 @@ func (j *Joiner) KnownDaemons(n *member.State) []string {
 // Hint records the address of a daemon that probably knows the group, and reports whether it was not already the
 // newest hint.
 func (j *Joiner) Hint(n *member.State, rpc string) bool {
-	if rpc == "" || rpc == n.Cfg.Self.RPC || slices.Index(j.Hints, rpc) == 0 {
+	if !n.Cfg.IsPeer(rpc) || slices.Index(j.Hints, rpc) == 0 {
 		return false
 	}
 	older := slices.DeleteFunc(slices.Clone(j.Hints), func(h string) bool { return h == rpc })

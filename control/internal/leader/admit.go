@@ -28,7 +28,7 @@ type admitter struct {
 	// surplus is the set of seats to take back, as computed for the view surplusOf. This field and the following ones
 	// are used only above level 0.
 	surplus   rules.Bitmap
-	surplusOf uint64
+	surplusOf surplusKey
 	spent     rules.Bitmap // spent is the set of child groups that have been reported as having no generation left.
 	// firstRoster is the roster with which the term began.
 	firstRoster *rules.Roster
@@ -59,7 +59,7 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 		answer(protocol.AnswerRefused, protocol.EncodeReason(why))
 		return
 	}
-	if p := ad.proposer; slices.Contains(n.Cfg.Founders, m.From.Name) && !n.SameVoters(p.view.New, p.view.Old) {
+	if p := ad.proposer; n.IsNamedFounder(m.From.Name) && !n.SameVoters(p.view.New, p.view.Old) {
 		p.announceAt = 0 // The anchor may wait for this founder's record, and holds its previous slot.
 	}
 	if n.Cfg.Level > 0 {

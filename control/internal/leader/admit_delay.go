@@ -39,7 +39,7 @@ func (ad *admitter) obstacle(n *member.State) string {
 		silent := n.NamesOf(rules.Voters(n.Cfg.Level, ad.proposer.view.New).Minus(b.holders))
 		return "too few members have confirmed the next roster; check the daemons, and the disks of founders, on " + hostlist.Fold(silent)
 	case ad.proposer.awaitsFounders(n, ad.proposer.view.New.Or(b.joiners)):
-		return "a majority of founders has yet to store the last view; check the daemons and disks of " + hostlist.Fold(n.Cfg.Founders)
+		return "a majority of founders has yet to store the last view; check the daemons and disks of " + hostlist.Fold(n.FounderQuorums().Names())
 	}
 	return ""
 }

@@ -34,7 +34,9 @@ import (
 type recordProgress struct {
 	// since is the sequence number of the first view with the current voters.
 	since    uint64
-	founders []string
+	founders []record.Holder
+	// founderList tracks a change of the founders. Its confirmations also apply to these voters only.
+	founderList listProgress
 }
 
 // nextAnchor returns the sequence number of the next view, and the members of that view's anchor.
@@ -75,18 +77,21 @@ func (p *proposer) updateAnchor(n *member.State) {
 
 // NoteRecorded notes that a founder has the voters of the given epoch on disk. Once a majority of the founders does,
 // the view becomes its own anchor. The result reports whether the founder's record needs no older anchor.
-func (p *proposer) NoteRecorded(n *member.State, name string, epoch uint64) (settled bool) {
+func (p *proposer) NoteRecorded(n *member.State, founder record.Holder, epoch uint64) (settled bool) {
 	w := &p.recorded
-	if !p.decided || w.since == 0 || epoch < w.since || epoch > p.view.Seq {
+	if !p.hasPresentVoters(epoch) {
 		return false
 	}
-	if slices.Contains(n.Cfg.Founders, name) && !slices.Contains(w.founders, name) {
-		w.founders = append(w.founders, name)
-	}
-	if 2*len(w.founders) > len(n.Cfg.Founders) && !n.SameVoters(p.view.New, p.view.Old) {
+	w.founders = record.WithHolder(w.founders, founder)
+	if n.FounderQuorums().AreMetBy(w.founders) && !n.SameVoters(p.view.New, p.view.Old) {
 		p.view.Old, p.heartbeatChanged = p.view.New, true
 	}
 	return p.isAnchorSettled(n)
+}
+
+// hasPresentVoters reports whether the view of an epoch is known to have the same voters as the leader's decided view.
+func (p *proposer) hasPresentVoters(epoch uint64) bool {
+	return p.decided && p.recorded.since != 0 && p.recorded.since <= epoch && epoch <= p.view.Seq
 }
 
 // isAnchorSettled reports whether a quorum of the voters knows that the leader's view is its own anchor. No later
@@ -102,26 +107,28 @@ func (p *proposer) isAnchorSettled(n *member.State) bool {
 }
 
 // announce sends the voters of this cluster to the contacts that are not voters, to show that it is running. Joining
-// nodes ask the contacts first, and a founder among them must not bootstrap another instance.
+// nodes ask the contacts first, and a founder among them must not bootstrap another instance. While the founders
+// change, it also sends the record to all of them.
 func (p *proposer) announce(n *member.State) {
 	// Only the root announces the cluster. Its record follows its register, which learns of a decision from a
 	// heartbeat.
 	if n.Upper != nil || !p.decided || n.Reg.Committed.Seq != p.view.Seq {
 		return
 	}
+	receivers := p.changeFounders(n)
 	if n.WaitsUntil(p.announceAt) {
 		return
 	}
 	p.announceAt = 0
 	voters := rules.Voters(n.Cfg.Level, p.view.New)
 	for _, to := range n.Cfg.Contacts[:min(len(n.Cfg.Contacts), rules.Slots)] {
-		if slices.ContainsFunc(p.roster.Seats, func(s rules.Entry) bool { return voters.Has(s.Slot) && isContact(&s.Peer, to, n.Cfg.Founders) }) {
-			continue
+		if !slices.ContainsFunc(p.roster.Seats, func(s rules.Entry) bool { return voters.Has(s.Slot) && isContact(&s.Peer, to, n.Cfg.Founders) }) {
+			receivers = append(receivers, to)
 		}
-		n.SendMessage(to, protocol.Message{
-			Kind: protocol.MessageState, Instance: n.Reg.Instance,
-			State: &record.FoundState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord},
-		})
+	}
+	for _, to := range receivers {
+		state := &record.FoundState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord}
+		n.SendMessage(to, protocol.Message{Kind: protocol.MessageState, Instance: n.Reg.Instance, State: state})
 		p.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
 		n.WakeAt(p.announceAt)
 	}

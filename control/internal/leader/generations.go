@@ -75,7 +75,7 @@ func (b *batch) appointees() (slots rules.Bitmap) {
 func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitmap) bool {
 	p := ad.proposer
 	return !n.HasFounders() || owner <= max(p.ballot.Generation(), 1, record.OwnerOfGenerations(p.roster)) ||
-		n.Cfg.HasFounderMajority(p.roster, holders)
+		n.HasFounderMajority(p.roster, holders)
 }
 
 // displaces reports whether an applicant must wait until the holder of its slot has been removed.

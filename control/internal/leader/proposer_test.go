@@ -9,6 +9,7 @@ import (
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -49,12 +50,12 @@ func TestReassignedSlotWaitsForEpoch(t *testing.T) {
 func TestAnchorMoves(t *testing.T) {
 	n := leaderAfterRemoval()
 	for _, wrote := range []string{"nobody", "a", "a", "d"} {
-		n.lead.proposer.NoteRecorded(n.State, wrote, 6)
+		n.lead.proposer.NoteRecorded(n.State, record.Holder{Name: wrote}, 6)
 		if seq, anchor := n.lead.proposer.nextAnchor(n.State); seq != 8 || anchor != rules.Of(0, 1, 2, 3, 4) {
 			t.Errorf("after %s recorded view 6, the next view is %d with anchor %v, want 8 with the old anchor", wrote, seq, anchor)
 		}
 	}
-	n.lead.proposer.NoteRecorded(n.State, "b", 6)
+	n.lead.proposer.NoteRecorded(n.State, record.Holder{Name: "b"}, 6)
 	if seq, anchor := n.lead.proposer.nextAnchor(n.State); seq != 7 || anchor != rules.Of(0, 1, 2, 3) {
 		t.Errorf("after two of three founders recorded view 6, the next view is %d with anchor %v, want 7 with view 6 as its anchor", seq, anchor)
 	}
@@ -64,8 +65,8 @@ func TestAnchorMoves(t *testing.T) {
 // that the view is its own anchor.
 func TestAnchorSettles(t *testing.T) {
 	n := leaderAfterRemoval()
-	n.lead.proposer.NoteRecorded(n.State, "a", 6)
-	n.lead.proposer.NoteRecorded(n.State, "b", 6)
+	n.lead.proposer.NoteRecorded(n.State, record.Holder{Name: "a"}, 6)
+	n.lead.proposer.NoteRecorded(n.State, record.Holder{Name: "b"}, 6)
 	for i, s := range []uint16{3, 2, 1} {
 		if n.lead.proposer.isAnchorSettled(n.State) {
 			t.Errorf("the anchor is settled although only %d of 4 voters know it", i)

@@ -109,7 +109,7 @@ func (ad *admitter) SendFirstRoster(n *member.State) {
 
 // RosterMessage returns the message that asks a daemon to hold r.
 func (ad *admitter) RosterMessage(n *member.State, r *rules.Roster) protocol.Message {
-	return ad.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r})
+	return ad.withDecided(n, protocol.Message{Kind: protocol.MessageRoster, Roster: r, Founders: new(n.Record.Founders)})
 }
 
 // withDecided adds the voters of the last decided view to a message.

@@ -1,11 +1,10 @@
 package leader
 
 import (
-	"slices"
-
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -58,14 +57,14 @@ func (ad *admitter) mayHaveSeat(n *member.State, name string) bool {
 		}
 	}
 	if OnlyFoundersVote(n) {
-		return n.Cfg.IsClusterFounder(name) && s.all < rules.SeatsMax
+		return n.IsNamedFounder(name) && s.all < rules.SeatsMax
 	}
 	if s.all < ad.SeatsWanted(n) {
 		return true
 	}
 	most, removable := s.Largest()
 	canSwap := s.all < rules.SeatsMax && removable
-	return canSwap && (slices.Contains(n.Cfg.Founders, name) || s.ByGroup[ad.groupOf(n, name)]+2 <= most)
+	return canSwap && (n.IsNamedFounder(name) || s.ByGroup[ad.groupOf(n, name)]+2 <= most)
 }
 
 // SeatCount describes how the voters are spread over the child groups.
@@ -81,7 +80,7 @@ type SeatCount struct {
 func (s *SeatCount) add(n *member.State, g uint16, name string, slot uint16) {
 	s.all++
 	s.ByGroup[g]++
-	if slot < rules.Slots && slot != n.Reg.Slot && !slices.Contains(n.Cfg.Founders, name) {
+	if slot < rules.Slots && slot != n.Reg.Slot && !n.IsNamedFounder(name) {
 		s.spare[g] = slot
 	}
 }
@@ -132,6 +131,12 @@ func (ad *admitter) groupOf(n *member.State, name string) uint16 {
 	return rules.Slots
 }
 
+// surplusKey identifies a view and a list of founders.
+type surplusKey struct {
+	seq      uint64
+	founders record.Stamp
+}
+
 // surplusSeats returns a seat to take back if there are too many, from the child group that has the most. It returns
 // none while a voter is suspected, because that voter may fail.
 func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
@@ -139,12 +144,12 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.suspects.Or(ad.failures.failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
-	if OnlyFoundersVote(n) && !n.Cfg.HasFounderMajority(ad.proposer.roster, voters) {
+	if OnlyFoundersVote(n) && !n.HasFounderMajority(ad.proposer.roster, voters) {
 		return rules.Bitmap{}
 	}
 	// Compute this only once per view, because it searches thousands of names.
-	if ad.proposer.decided && ad.surplusOf != ad.proposer.view.Seq {
-		ad.surplusOf, ad.surplus = ad.proposer.view.Seq, rules.Bitmap{}
+	if key := (surplusKey{ad.proposer.view.Seq, n.Record.Founders.Version}); ad.proposer.decided && ad.surplusOf != key {
+		ad.surplusOf, ad.surplus = key, rules.Bitmap{}
 		s := ad.SeatsGiven(n)
 		most, _ := s.Largest()
 		for g, seat := range s.spare {

@@ -27,7 +27,7 @@ func (l *Leader) considerTransfer(n *member.State) Ending {
 		reachable := l.reachableVoters(n)
 		l.offer(n, cmp.Or(lossy(n, reachable), reachable), "a majority of the members does not answer this node reliably")
 	}
-	if OnlyFoundersVote(n) && !n.Cfg.IsFounder() {
+	if OnlyFoundersVote(n) && !n.IsNamedFounder(n.Cfg.Self.Name) {
 		l.offer(n, founders(n, l.reachableVoters(n)), "only founders may hold seats")
 	}
 	if l.shouldYield(n) {

@@ -14,14 +14,21 @@ type Briefing struct {
 	HostInstance uint32
 	// HostLeader is the name of the leader that the host follows through another register with a valid lease, or empty.
 	HostLeader string
-	// HeardBelowAt is when the host's node at level 0 last heard from a member of any group.
+	// HeardBelowAt is when the host's node at level 0 last heard from a member of any group, or of another cluster.
 	HeardBelowAt rules.Time
+	// RunningAt is when the host last had a valid view or heard from a node of its cluster that has one, or else when it
+	// started.
+	RunningAt rules.Time
+	// Abandoned is the highest instance that the host's founder has declared dead in the present outage.
+	Abandoned uint32
 	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.
 	LeaderIsLocal bool
 	// LeadsBelow is set above level 0 if this host leads its group at the level below.
 	LeadsBelow bool
 	// TopVoters lists the voters of the top level, as recorded by this host's node there.
 	TopVoters []record.Voter
+	// Founders is the latest list of founders in the host's messages. It is set only for the voter at the top level.
+	Founders record.FounderList
 	// Cluster describes the rest of the cluster. It is set only at level 0.
 	Cluster ClusterInfo
 	// LacksWitness is set at level 0 if the cluster has other groups and the host has not confirmed that it can reach

@@ -81,6 +81,7 @@ func (k *RecordKeeper) Settle(epoch uint64) {
 		settled := k.InstanceRecord
 		settled.Settled = true
 		k.learn(&settled)
+		k.Vouch()
 	case k.node.Reg.Accepted.Seq == epoch:
 		k.learnView(nil)
 	}
@@ -102,7 +103,29 @@ func (k *RecordKeeper) learnView(anchor []record.Voter) {
 		record.NoteAttempt(&r, record.Current(&r))
 		k.StoreRoster(n.AcceptedRoster()) // A founder that has lost its record has also lost the VM table.
 		k.learn(&r)
+		k.Vouch()
 	}
+}
+
+// Vouch notes that the record is up to date, even if it began as a copy.
+func (k *RecordKeeper) Vouch() {
+	if k.Owner.Copied {
+		k.Owner.Copied = false
+		k.Write()
+	}
+}
+
+// LearnFounders merges a list of founders into the record.
+func (k *RecordKeeper) LearnFounders(l *record.FounderList) {
+	k.learn(&record.InstanceRecord{Founders: *l})
+}
+
+// Holder returns this node as a founder. The result is zero if it is none.
+func (k *RecordKeeper) Holder() record.Holder {
+	if !k.node.Cfg.IsFounder() {
+		return record.Holder{}
+	}
+	return record.Holder{Name: k.node.Cfg.Self.Name, Former: k.Owner.Node}
 }
 
 // votersIn returns the voters among the members of the register's view or of its anchor. A voter that the view's roster
@@ -122,7 +145,8 @@ func (k *RecordKeeper) votersIn(members rules.Bitmap) (l []record.Voter) {
 func (k *RecordKeeper) IsSettled() bool {
 	n, a := k.node, &k.node.Reg.Accepted
 	voters := rules.Voters(n.Cfg.Level, a.New)
-	if !k.Settled || record.Current(&k.InstanceRecord) != record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()) || len(k.Voters) != voters.Len() {
+	isComplete, life := k.Settled && !k.Owner.Copied, record.NewLifetime(n.Reg.Instance, a.Ballot.Generation())
+	if !isComplete || record.Current(&k.InstanceRecord) != life || len(k.Voters) != voters.Len() {
 		return false
 	}
 	for i, s := 0, voters.First(); s < rules.Slots; i, s = i+1, voters.Next(s+1) {
@@ -147,7 +171,9 @@ func (k *RecordKeeper) learn(o *record.InstanceRecord) {
 // node may be unreachable when it matters. It ignores that the instance was closed, because members that missed the
 // shutdown may continue, and this node may join them.
 func (k *RecordKeeper) Merge(o *record.InstanceRecord) {
-	heard := record.InstanceRecord{Instance: o.Instance, Tried: o.Instance, TriedGeneration: o.Generation, Reserved: o.Reserved, Virtual: o.Virtual}
+	heard := record.InstanceRecord{
+		Instance: o.Instance, Tried: o.Instance, TriedGeneration: o.Generation, Reserved: o.Reserved, Virtual: o.Virtual, Founders: o.Founders,
+	}
 	record.CopyView(&heard, o)
 	k.learn(&heard)
 }
@@ -161,10 +187,11 @@ func (k *RecordKeeper) IsUnsaved() bool {
 
 // Begin replaces the record with that of a lifetime that this node is about to begin with the nodes in r. The record
 // must reach the disk before anything else happens.
-func (k *RecordKeeper) Begin(l record.Lifetime, epoch uint64, r *rules.Roster) {
+func (k *RecordKeeper) Begin(l record.Lifetime, epoch uint64, r *rules.Roster, founders record.FounderList) {
 	k.InstanceRecord = record.InstanceRecord{
 		Instance: l.Instance, Generation: l.Generation, Epoch: epoch, Settled: true,
 		Tried: k.Tried, TriedGeneration: l.Generation, Virtual: k.Virtual,
+		Founders: founders, Owner: record.Owner{Node: k.Owner.Node},
 	}
 	for i := range r.Seats {
 		k.Voters = append(k.Voters, record.Voter{Name: r.Seats[i].Name, RPC: r.Seats[i].RPC})
@@ -175,7 +202,9 @@ func (k *RecordKeeper) Begin(l record.Lifetime, epoch uint64, r *rules.Roster) {
 
 // Write asks the driver to write the record to disk, if this node is a founder.
 func (k *RecordKeeper) Write() {
-	if r := k.InstanceRecord; k.node.Cfg.IsFounder() {
+	if k.node.Cfg.IsFounder() {
+		k.Owner.Cluster, k.Owner.Node = k.node.Cfg.Cluster, k.Holder().In(k.Founders.Names)
+		r := k.InstanceRecord
 		k.node.Out.Record = &r
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -27,6 +28,8 @@ type Settings struct {
 	Preferences Preferences
 	// AllFounders lists the cluster's founders, even for a node whose level has none and whose Founders is empty.
 	AllFounders []string
+	// KeepsRecord is set if the host is a founder (see Recall). It does not change while the daemon runs.
+	KeepsRecord bool
 	// UsesRelays is set if this node joins through a relay, which happens only at level 0.
 	UsesRelays bool
 	// Announced holds the operator's current announcements.
@@ -38,7 +41,9 @@ func NewSettings(c protocol.Config) Settings {
 	if c.Contents == nil {
 		c.Contents = new(groupstate.Codec)
 	}
-	return Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil, nil), AllFounders: c.Founders}
+	s := Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil, nil), AllFounders: c.Founders}
+	s.Record, s.KeepsRecord = Recall(&c)
+	return s
 }
 
 // Place returns the register that a node with these settings uses.
@@ -68,7 +73,12 @@ func (s *Settings) CountNonFounders(names []string) (count int) {
 }
 
 // IsFounder reports whether this node is a founder of its own group.
-func (s *Settings) IsFounder() bool { return slices.Contains(s.Founders, s.Self.Name) }
+func (s *Settings) IsFounder() bool { return s.KeepsRecord && len(s.Founders) > 0 }
+
+// WantedFounders returns a hash of the founders for which this node's file asks. It is never 0.
+func (s *Settings) WantedFounders() uint64 {
+	return protocol.HashNames(record.Quorums{s.Founders}.Names())
+}
 
 // ProtectsDisks reports whether a grace period or network maintenance applies to the local disks on a host.
 func (s *Settings) ProtectsDisks(host string) bool {
@@ -94,17 +104,6 @@ func (s *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
 	return nil
 }
 
-// HasFounderMajority reports whether r gives slots in the set to a majority of all founders.
-func (s *Settings) HasFounderMajority(r *rules.Roster, slots rules.Bitmap) bool {
-	count := 0
-	for _, name := range s.Founders {
-		if entry := s.VoterNamed(r, name); entry != nil && slots.Has(entry.Slot) {
-			count++
-		}
-	}
-	return 2*count > len(s.Founders)
-}
-
 // LeaseLength returns the length of a lease at this level.
 func (s *Settings) LeaseLength() time.Duration { return rules.LeaseLength(s.Interval, s.Rounds) }
 
@@ -118,9 +117,12 @@ func (s *Settings) CandidateRank(name string) int {
 	return rank
 }
 
+// IsPeer reports whether an RPC address is neither empty nor this host's own.
+func (s *Settings) IsPeer(rpc string) bool { return rpc != "" && rpc != s.Self.RPC }
+
 // AppendPeer appends an RPC address to a list, unless the address is empty, is this host's own or is already listed.
 func (s *Settings) AppendPeer(l []string, rpc string) []string {
-	if rpc == "" || rpc == s.Self.RPC || slices.Contains(l, rpc) {
+	if !s.IsPeer(rpc) || slices.Contains(l, rpc) {
 		return l
 	}
 	return append(l, rpc)

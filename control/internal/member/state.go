@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"rollcall/control/internal/groupstate"
@@ -187,8 +188,30 @@ func (n *State) WantedInterval() time.Duration {
 	return max(i, (n.Reg.Calm()/math.MaxUint16 + time.Microsecond - 1).Truncate(time.Microsecond))
 }
 
+// IsOutside reports whether the node belongs to no group, whether or not it wants to.
+func (n *State) IsOutside() bool { return n.Role == Absent || n.Role == Left }
+
 // HasFounders reports whether founders bootstrap this group. Otherwise the level above forms it.
 func (n *State) HasFounders() bool { return len(n.Cfg.Founders) > 0 }
+
+// FounderQuorums returns the lists of founders of which each must have a majority for anything to be durable.
+func (n *State) FounderQuorums() record.Quorums { return n.Record.Founders.Quorums(n.Cfg.Founders) }
+
+// IsNamedFounder reports whether the cluster's list or this node's file names a node as a founder.
+func (n *State) IsNamedFounder(name string) bool {
+	return n.Record.Founders.Has(name) || slices.Contains(n.Cfg.Founders, name)
+}
+
+// HasFounderMajority reports whether r gives slots in the set to a majority of the founders.
+func (n *State) HasFounderMajority(r *rules.Roster, slots rules.Bitmap) bool {
+	var holders []record.Holder
+	for _, name := range n.FounderQuorums().Names() {
+		if entry := n.Cfg.VoterNamed(r, name); entry != nil && slots.Has(entry.Slot) {
+			holders = append(holders, record.Holder{Name: name})
+		}
+	}
+	return n.FounderQuorums().AreMetBy(holders)
+}
 
 // IsQuorum reports whether have contains a quorum of the voters among members.
 func (n *State) IsQuorum(have, members rules.Bitmap) bool {
@@ -214,7 +237,7 @@ func (n *State) FollowedLeader() string {
 func (n *State) HasLostLeader() bool {
 	if n.Reg.State == rules.RegisterVacant {
 		hostIsLeaderless := n.HostInstance != 0 && n.HostLeader == ""
-		return (n.Role == Absent || n.Role == Left) && hostIsLeaderless
+		return n.IsOutside() && hostIsLeaderless
 	}
 	return n.HearsNoLeader() && n.FollowedLeader() == ""
 }

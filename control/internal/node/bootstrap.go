@@ -205,8 +205,9 @@ func (n *Node) startLifetime() {
 		why = "restarted because the members could not elect a leader"
 	}
 	newcomers, complete := n.Founder.Newcomers(n.ForBootstrap(), roster), n.withChildGroups(roster, l)
+	founders := n.Founder.FirstFounders(n.ForBootstrap())
 	n.takeSlot(l, entry.Slot)
-	n.Record.Begin(l, seq-1, roster) // From here on, the proposal cannot be withdrawn.
+	n.Record.Begin(l, seq-1, roster, founders) // From here on, the proposal cannot be withdrawn.
 	n.Record.StoreRoster(roster)
 	n.Rosters = nil
 	n.leadFirstView(l.Generation, seq, slotsIn(roster), newcomers, complete, why)
@@ -253,15 +254,31 @@ func (n *Node) admitWaitingNodes(l []protocol.PendingJoin) {
 	}
 }
 
-// confirmAnnouncement reports to the leader that this founder, which is not a member, has the announced view on disk.
+// confirmAnnouncement reports to the leader that this founder has the announced view on disk.
 func (n *Node) confirmAnnouncement() {
 	r, m := &n.Record, n.Founder.Announcement
-	if m == nil || n.Reg.State == rules.RegisterMember || r.IsUnsaved() {
+	if m == nil || r.IsUnsaved() {
 		return
 	}
 	n.Founder.Announcement = nil
-	if r.Instance == m.Instance && r.Epoch == m.State.Record.Epoch && !record.Forbids(&r.InstanceRecord, record.Current(&r.InstanceRecord)) {
-		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: r.Instance, Version: 1, Epoch: r.Epoch})
+	hasView := r.Instance == m.Instance && r.Epoch >= m.State.Record.Epoch
+	// A copy may lack a vote that has ended the announced lifetime.
+	if hasView && !r.Owner.Copied && !record.Forbids(&r.InstanceRecord, record.Current(&m.State.Record)) {
+		report := n.reportOf(r.Instance, 1, r.Epoch)
+		if r.Founders.Equal(&m.State.Record.Founders) {
+			report.Wanted = n.Cfg.WantedFounders()
+		}
+		n.SendMessage(m.From.RPC, report)
+	}
+}
+
+// reportOf returns a founder's report that it has a view on disk. The report contains the founder's list of founders,
+// so that the leader counts no majority of an outdated list.
+func (n *Node) reportOf(instance uint32, roster, epoch uint64) protocol.Message {
+	founders := n.Record.Founders
+	return protocol.Message{
+		Kind: protocol.MessageHeld, Instance: instance, Version: roster, Epoch: epoch,
+		Name: n.Record.Owner.Node, Founders: &founders,
 	}
 }
 
@@ -289,13 +306,11 @@ func (n *Node) reportRecordedView() {
 		t.attempts++
 		switch {
 		case n.Role == member.Leader:
-			if n.Leader.NoteRecorded(n.State, n.Cfg.Self.Name, a.Seq) {
+			if n.Leader.NoteRecorded(n.State, r.Holder(), a.Seq) {
 				r.Settle(a.Seq)
 			}
 		case len(n.Rosters) > 0:
-			n.SendMessage(n.AddressAt(n.Reg.Leader()), protocol.Message{
-				Kind: protocol.MessageHeld, Instance: n.Reg.Instance, Version: n.Rosters[0].Hash, Epoch: a.Seq,
-			})
+			n.SendMessage(n.AddressAt(n.Reg.Leader()), n.reportOf(n.Reg.Instance, n.Rosters[0].Hash, a.Seq))
 		}
 	}
 	n.WakeAt(t.retryAt)

@@ -565,7 +565,9 @@ func TestLeaderLearnsOfRestart(t *testing.T) {
 		Kind: protocol.MessageState, Instance: 1, From: old.Cfg.Self, State: &record.FoundState{Register: 1, Record: old.Record.InstanceRecord},
 	})
 	for _, sent := range founder.Out.Messages {
-		old.HandleBootstrapState(&sent.Message)
+		if sent.Message.Kind == protocol.MessageState {
+			old.HandleBootstrapState(&sent.Message)
+		}
 	}
 	if old.Role == member.Leader {
 		t.Error("the leader of the ended generation still leads")

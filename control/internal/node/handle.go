@@ -94,8 +94,8 @@ func (h *Handle) SenderOf(slot uint16, reply *rules.Member) string {
 // AddressAt returns the RPC address of the node in a slot, or "" if no roster names it.
 func (h *Handle) AddressAt(slot uint16) string { return h.node.AddressAt(slot) }
 
-// RecordedVoters returns the voters of the top level according to the node's record.
-func (h *Handle) RecordedVoters() []record.Voter { return h.node.Record.Voters }
+// Record returns the node's record.
+func (h *Handle) Record() *record.InstanceRecord { return &h.node.Record.InstanceRecord }
 
 // HasVMRequests reports whether a request about virtual clusters awaits its outcome.
 func (h *Handle) HasVMRequests() bool { return len(h.node.vmRequests) > 0 }

@@ -20,10 +20,8 @@ func (f FounderHandle) Overhear(now rules.Time, count uint64) {
 // HasYielded reports whether the node's last step gave up the host's registers for a new instance.
 func (f FounderHandle) HasYielded() bool { return f.node.yielded }
 
-// HasAbandoned reports whether an operator has declared the instance dead in the present outage.
-func (f FounderHandle) HasAbandoned(instance uint32) bool {
-	return instance <= f.node.Founder.Abandoned
-}
+// Abandoned returns the highest instance that was declared dead in the present outage, or 0 if none was.
+func (f FounderHandle) Abandoned() uint32 { return f.node.Founder.Abandoned }
 
 // RecordedInstance returns the instance in the founder's record, which has ended all earlier ones. It returns 0 if the
 // node is no founder. The record may come from an earlier cluster of the same name, so the result is also 0 during the

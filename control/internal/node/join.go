@@ -267,7 +267,8 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	if protocol.IsSettlement(m) || n.Role != member.Leader {
 		return
 	}
-	if n.Leader.NoteRecorded(n.State, m.From.Name, m.Epoch) {
+	n.Leader.NoteConfirmation(n.State, m)
+	if n.Leader.NoteRecorded(n.State, protocol.HolderOf(m), m.Epoch) {
 		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageHeld, Instance: m.Instance, Version: m.Version, Epoch: m.Epoch, Holds: true})
 	}
 	n.Leader.NoteHeld(n.State, m)

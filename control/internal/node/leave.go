@@ -11,7 +11,7 @@ import (
 
 // handleRemoval reports that the node is no longer a member, and gives up its register, whose votes no longer count.
 func (n *Node) handleRemoval(why string) {
-	if n.Role == member.Absent || n.Role == member.Left {
+	if n.IsOutside() {
 		return
 	}
 	n.Emit(protocol.Event{Kind: protocol.EventRemoved, From: n.Reg.Committed.Seq, Why: why})

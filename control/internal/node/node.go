@@ -75,6 +75,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	if n.Children != nil && n.Reg.Instance != 0 {
 		n.Children.EnterInstance(n.Reg.Instance)
 	}
+	n.Record.LearnFounders(&n.Briefing.Founders)
 	n.Record.FollowRegister()
 	n.syncRole()
 	n.WatchAcceptance()
@@ -180,7 +181,7 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 func (n *Node) syncRole() {
 	switch n.Reg.State {
 	case rules.RegisterVacant:
-		if n.Role != member.Left && n.Role != member.Absent {
+		if !n.IsOutside() {
 			n.becomeAbsent()
 		}
 	case rules.RegisterOut:

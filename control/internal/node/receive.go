@@ -14,6 +14,7 @@ func (n *Node) receive(m *protocol.Message) {
 	}
 	loopback := kind.Loopback >= protocol.LoopbackAccepted || kind.Loopback == protocol.LoopbackAbove && n.Cfg.Level > 0
 	if m.From.Name != n.Cfg.Self.Name || loopback {
+		n.Record.LearnFounders(protocol.FoundersIn(m))
 		kind.Receive(n, m)
 	}
 }

@@ -107,7 +107,7 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 	if o.HostIsUnlisted() && slices.ContainsFunc(n.Cfg.VirtualHosts, func(h virtual.Host) bool { return h.Name == o.Host }) {
 		return n.Cfg.Self.Name + " lists " + o.Host + " as a VM host in its configuration; give all nodes the same configuration"
 	}
-	if !n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New) {
+	if !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New) {
 		return tooFewFounders
 	}
 	before, err := l.tableWithPending(n)
@@ -252,5 +252,5 @@ func (l *Scheduler) DropRequests() bool {
 // The next instance of the cluster starts from the newest table that a majority of the founders knows.
 func (l *Scheduler) RequestsDurable(n *member.State, holders rules.Bitmap) bool {
 	hasRequests := slices.ContainsFunc(l.State.Pending, func(w PendingRequest) bool { return w.InVersion != 0 })
-	return !hasRequests || n.Cfg.HasFounderMajority(l.proposer.Roster(), holders)
+	return !hasRequests || n.HasFounderMajority(l.proposer.Roster(), holders)
 }

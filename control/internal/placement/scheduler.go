@@ -179,7 +179,7 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		last = l.tableNow(n)
 	}
 	t := l.withRecords(n, last)
-	hasFounders := n.Cfg.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
+	hasFounders := n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes
 	for _, w := range v.Pending {

@@ -44,15 +44,19 @@ type Config struct {
 	// Quarantine is the number of removals within ten minutes after which a node is quarantined. Zero disables both
 	// quarantine and probation.
 	Quarantine int
-	Founders   []string // Founders lists the names of the nodes that may bootstrap the cluster.
-	// FoundersHoldSeats makes this node, while it is the root, give seats only to founders. It has no effect on a
+	Founders   []string // Founders lists the nodes that should be the founders (see FounderList).
+	// FoundersHoldSeats makes this node, while it is the root, give seats only to founders. It must be false in a
 	// cluster of one group. Nodes may disagree on it, because it only guides whom a root admits and removes.
 	FoundersHoldSeats bool
 	Prefer            []string // Prefer lists the nodes that should lead and, above level 0, vote.
 	Avoid             []string // Avoid lists the nodes that should lead or hold a seat only if no other node can.
 	// Contacts lists the RPC addresses that a joining node asks first. It includes the founders.
 	Contacts []string
-	Record   record.InstanceRecord
+	// Record is the last Output.Record on this host. The node ignores it unless it is a founder.
+	Record record.InstanceRecord
+	// LastFounders is the last HostOutput.Founders on this host under the cluster's present name. It is zero if there
+	// has been an Output.Record since.
+	LastFounders record.FounderList
 	// Contents encodes and decodes group states. If it is nil, the host uses its own codec.
 	Contents Contents
 	Rosters  []*rules.Roster // Rosters is the last Output.Rosters of the previous daemon on this host.

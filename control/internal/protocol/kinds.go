@@ -64,6 +64,9 @@ const (
 	MessageForward MessageKind = "forward"
 	// MessageUnheard says that the root gets no replies from the leader of the group Group, which is called Name.
 	MessageUnheard MessageKind = "unheard"
+	// MessageFounders offers the sender's list of founders. A receiver that has a later one answers with it. Without a
+	// list, the message only shows the receiver that a cluster with another identity is running.
+	MessageFounders MessageKind = "founders"
 )
 
 // Forced is a value of Message.Version in MessageShutdown.
@@ -82,6 +85,8 @@ type KindInfo struct {
 	AnyLevel bool
 	// NeedsHierarchy is set if a cluster of one group ignores the message.
 	NeedsHierarchy bool
+	// ForHost is set if the host handles the message even in a cluster of one group.
+	ForHost bool
 	// SeatOfReceiver is set if Message.Seat describes the receiver. Otherwise it describes the sender.
 	SeatOfReceiver bool
 	// Since is the protocol version that added the kind. It is 0 for the kinds of the releases.
@@ -178,6 +183,8 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 			Route: Router.RouteToVoter, Receive: Receiver.HandleUnheard, needs: needsName,
 			NeedsHierarchy: true, Since: rules.VersionLeavers,
 		}
+	case MessageFounders:
+		row = KindInfo{Route: Router.RouteFounders, ForHost: true, Since: rules.VersionIdentities}
 	}
 	return row, row.Route != nil
 }
@@ -203,6 +210,7 @@ type Router interface {
 	RouteVMOutcome(*Message) PlaceSet
 	RouteLeavers(*Message) PlaceSet
 	RouteForward(*Message) PlaceSet
+	RouteFounders(*Message) PlaceSet
 }
 
 // Receiver is implemented by a node. Each method handles one kind of message.

@@ -21,7 +21,7 @@ type Message struct {
 	From     rules.Peer    `json:"from"`
 	Instance uint32        `json:"instance,omitempty"`
 	Version  uint64        `json:"version,omitempty"`
-	Name     string        `json:"name,omitempty"` // Name is the node to readmit.
+	Name     string        `json:"name,omitempty"` // Name is the node to readmit, or a founder's former name.
 	Roster   *rules.Roster `json:"roster,omitempty"`
 	// Epoch is the number of the last view that the sender knows to be decided.
 	Epoch uint64 `json:"epoch,omitempty"`
@@ -53,6 +53,24 @@ type Message struct {
 	Left []Leaver `json:"left,omitempty"`
 	// Forward is set in MessageForward. All other fields except Kind and From are those of the original message.
 	Forward *Forward `json:"forward,omitempty"`
+
+	// Identity is that of the sender's cluster, or 0 if the sender knows none. Running is set if the sender has a valid
+	// view. A host sets both in every message.
+	Identity record.Identity `json:"identity,omitzero"`
+	Running  bool            `json:"running,omitempty"`
+	// Founders is the sender's list of founders. It accompanies every roster, and every report of a founder.
+	Founders *record.FounderList `json:"founders,omitempty"`
+	// Wanted is the hash of the founders in the sender's file. It is set only if the sender confirms an announcement,
+	// and has exactly the announced list of founders on disk.
+	Wanted uint64 `json:"wanted,omitempty"`
+}
+
+// FoundersIn returns the list of founders in a message, which is zero if there is none. The caller must not modify it.
+func FoundersIn(m *Message) *record.FounderList { return cmp.Or(m.Founders, new(record.FounderList)) }
+
+// HolderOf returns the founder that has sent a MessageHeld.
+func HolderOf(held *Message) record.Holder {
+	return record.Holder{Name: held.From.Name, Former: held.Name}
 }
 
 // HasRegister reports whether the sender of a join request has a register but receives no heartbeats. Such a node asks
@@ -202,10 +220,9 @@ func (m *Message) Validate() error {
 	if s := m.Standing; s != nil && s.Slot >= rules.Slots {
 		return fmt.Errorf("message %q from %s: slot %d exceeds the maximum of %d", m.Kind, m.From.Name, s.Slot, rules.Slots-1)
 	}
-	if s := m.State; s != nil {
-		if err := s.Record.Validate(); err != nil {
-			return fmt.Errorf("message %q from %s: %w", m.Kind, m.From.Name, err)
-		}
+	state, roster := cmp.Or(m.State, new(record.FoundState)), cmp.Or(m.Roster, new(rules.Roster))
+	if err := cmp.Or(state.Record.Validate(), FoundersIn(m).Validate(), roster.Validate(), record.ValidateVMTable(roster.Virtual)); err != nil {
+		return fmt.Errorf("message %q from %s: %w", m.Kind, m.From.Name, err)
 	}
 	if f := m.Forward; f != nil {
 		if len(f.To) > rules.RPCMax {
@@ -213,11 +230,6 @@ func (m *Message) Validate() error {
 		}
 		if err := m.Original().Validate(); err != nil {
 			return fmt.Errorf("forwarded by %s: %w", m.From.Name, err)
-		}
-	}
-	if m.Roster != nil {
-		if err := cmp.Or(m.Roster.Validate(), record.ValidateVMTable(m.Roster.Virtual)); err != nil {
-			return fmt.Errorf("message %q from %s: %w", m.Kind, m.From.Name, err)
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"rollcall/control/awaiting"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -20,6 +21,20 @@ type HostStatus struct {
 
 	RPC     string   // RPC is this host's RPC address.
 	Callees []string // Callees is the result of Host.Callees.
+
+	// Founders is the cluster's identity and list of founders, as far as the host knows them.
+	Founders record.FounderList
+	// Copied is set while the host's record is a copy that no running cluster has brought up to date.
+	Copied bool
+	// Other describes another cluster with the same name and key that the host has recently heard, or is zero.
+	Other OtherCluster
+}
+
+// OtherCluster describes a message from a cluster with the same name and key, but another identity.
+type OtherCluster struct {
+	Identity record.Identity
+	Node     string // Node is the sender's name.
+	Running  bool   // Running is set if the sender had a valid view.
 }
 
 // At returns the status of the node at place p.

@@ -122,11 +122,17 @@ type HostOutput struct {
 	// Departures is the history of the group at level 0, and is set only if it has changed. The driver stores it for
 	// the next daemon.
 	Departures []Departure
-	Group      *view.View // Group is the newly installed view of this host's group at level 0, or nil.
+	// Founders is the cluster's identity and list of founders. It is set only if that has changed and the host is no
+	// founder. The driver stores it for the next daemon, also beyond a reboot if it can.
+	Founders *record.FounderList
+	Group    *view.View // Group is the newly installed view of this host's group at level 0, or nil.
 
 	// View is the newly installed view of the cluster, or nil. Programs may trust it while the register of place 0 is
 	// Valid and knows no later epoch, because each heartbeat extends the lease for one specific epoch.
 	View *view.ClusterView
+	// Withdrawn is set if the host has given up its cluster for one with another identity. The driver must withdraw the
+	// last View, because the other cluster may use the same numbers.
+	Withdrawn bool
 	// Left lists former members that left gracefully. A node is normally listed together with the first View that lacks
 	// it, and never earlier.
 	Left   []Leaver

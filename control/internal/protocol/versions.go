@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"cmp"
+
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
@@ -17,13 +19,17 @@ func (m *Message) IsKnownIn(v rules.Version) bool {
 
 // ForVersion returns the message without the fields that daemons of a version do not know. It does not modify m.
 func (m *Message) ForVersion(v rules.Version) Message {
-	older := *m
+	older, state := *m, *cmp.Or(m.State, new(record.FoundState))
+	if m.State != nil {
+		older.State = &state
+	}
+	if v < rules.VersionIdentities {
+		older.Identity, older.Running, older.Founders, older.Wanted = 0, false, nil, 0
+		state.Volatile, state.Record = false, state.Record.WithoutIdentity()
+	}
 	if v < rules.VersionLeavers {
 		older.Left, older.Removed = nil, 0
-		if m.State != nil {
-			state := *m.State
-			state.Record.Reserved, older.State = record.Lifetime{}, &state
-		}
+		state.Record.Reserved = record.Lifetime{}
 	}
 	if v < rules.VersionIdentities && m.Order != nil { // The receiver then refuses the order's kind, and says so.
 		order := *m.Order

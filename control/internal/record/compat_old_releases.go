@@ -4,10 +4,17 @@ package record
 // generations nor anchors, and always recover by bootstrapping the next instance. A record that is meant for them must
 // therefore be converted.
 
+// WithoutIdentity returns the record without the fields that releases before 0.7 reject.
+func (r *InstanceRecord) WithoutIdentity() InstanceRecord {
+	older := *r
+	older.Founders, older.Owner = FounderList{}, Owner{}
+	return older
+}
+
 // InFirstForm returns the record in the form that releases 0.1 and 0.2 accept. It omits the generation, the
 // anchor, and all votes for generations after the first.
 func (r *InstanceRecord) InFirstForm() InstanceRecord {
-	first := *r
+	first := r.WithoutIdentity()
 	first.Generation, first.Anchor, first.Settled, first.TriedGeneration = 0, nil, false, 0
 	first.Votes, first.Reserved = nil, Lifetime{}
 	for _, v := range r.Votes {

@@ -44,7 +44,14 @@ type InstanceRecord struct {
 	Reserved Lifetime `json:"reserved,omitzero"`
 	// Virtual is the newest encoded VM table seen in any roster, of any instance.
 	Virtual []byte `json:"virtual,omitempty"`
+	// Founders says which cluster the record belongs to, and who its founders are.
+	Founders FounderList `json:"founders,omitzero"`
+	// Owner says which founder the record belongs to.
+	Owner Owner `json:"owner,omitzero"`
 }
+
+// IsBlank reports whether the owner of r may have forgotten what it has confirmed (see package bootstrap).
+func IsBlank(r *InstanceRecord) bool { return r.Instance == 0 || r.Owner.Copied }
 
 // FoundVote is a vote for a proposed lifetime of the cluster. Like a Paxos promise, it binds the voter: the voter takes
 // part in no earlier lifetime unless the proposer reports that it has withdrawn the proposal.
@@ -135,12 +142,16 @@ func compareViews(a, b *InstanceRecord) int {
 }
 
 // Learn merges o into r. The result has the highest instance, the voters of that instance's newest view, the newest VM
-// table, and all votes for later lifetimes.
+// table and list of founders, and all votes for later lifetimes. Learn ignores the record of another cluster.
 //
 // The instance counts as closed only if it was closed with the newest voters. A node that closed it with other voters
 // had been removed, and the other members continued without it. The epochs do not matter, because a founder records
 // only the first view of each set of voters that it sees.
 func (r *InstanceRecord) Learn(o *InstanceRecord) {
+	if r.Founders.Identity().Contradicts(o.Founders.Identity()) {
+		return
+	}
+	r.Founders = r.Founders.Merge(&o.Founders)
 	if virtual.Later(o.Virtual, r.Virtual) {
 		r.Virtual = o.Virtual
 	}
@@ -195,11 +206,13 @@ func CopyView(r *InstanceRecord, o *InstanceRecord) {
 	r.Generation, r.Epoch, r.Voters, r.Anchor, r.Settled, r.Joiners = o.Generation, o.Epoch, o.Voters, o.Anchor, o.Settled, o.Joiners
 }
 
-// Covers reports whether r contains everything that o contains.
+// Covers reports whether r contains everything that o contains. A record without a list of founders may come from an
+// older release, which cannot know one.
 func Covers(r *InstanceRecord, o *InstanceRecord) bool {
+	laterList := r.Founders.Drawn != 0 && r.Founders.IsOlder(&o.Founders)
 	laterView := o.Instance > r.Instance || o.Instance == r.Instance && compareViews(o, r) > 0
 	laterRange := r.Reserved.Before(o.Reserved) && Current(r).Before(o.Reserved)
-	if laterView || virtual.Later(o.Virtual, r.Virtual) || laterRange {
+	if laterView || virtual.Later(o.Virtual, r.Virtual) || laterRange || laterList {
 		return false
 	}
 	moreVoters := len(o.Joiners) > len(r.Joiners) || len(o.Anchor) > len(r.Anchor) && !r.Settled
@@ -256,9 +269,21 @@ func PossiblyRunning(r *InstanceRecord, abandoned uint32) (l []FoundVote) {
 
 // Same reports whether two records are so alike that replacing one with the other needs no disk write.
 func Same(a, b *InstanceRecord) bool {
-	return a.Instance == b.Instance && a.Epoch == b.Epoch && a.Closed == b.Closed && len(a.Votes) == len(b.Votes) &&
-		slices.Equal(a.Voters, b.Voters) && slices.Equal(a.Joiners, b.Joiners) && bytes.Equal(a.Virtual, b.Virtual) &&
-		a.Settled == b.Settled && slices.Equal(a.Anchor, b.Anchor) && a.Generation == b.Generation && a.Reserved == b.Reserved
+	sameVoters := slices.Equal(a.Voters, b.Voters) && slices.Equal(a.Anchor, b.Anchor) && slices.Equal(a.Joiners, b.Joiners)
+	return summarize(a) == summarize(b) && sameVoters && bytes.Equal(a.Virtual, b.Virtual)
+}
+
+// summary holds the fields of a record that Same can compare directly.
+type summary struct {
+	life, reserved          Lifetime
+	epoch                   uint64
+	votes                   int
+	closed, settled, copied bool
+	founders                listKey
+}
+
+func summarize(r *InstanceRecord) summary {
+	return summary{Lifetime{r.Instance, r.Generation}, r.Reserved, r.Epoch, len(r.Votes), r.Closed, r.Settled, r.Owner.Copied, r.Founders.key()}
 }
 
 // These constants limit the size of a record.
@@ -280,8 +305,10 @@ type FoundState struct {
 	// founders.
 	Left bool `json:"left,omitempty"`
 	// Lost is set if the node holds a register but hears no leader that it could follow.
-	Lost   bool           `json:"lost,omitempty"`
-	Record InstanceRecord `json:"record"`
+	Lost bool `json:"lost,omitempty"`
+	// Volatile is set if the node does not keep its record on disk. It is then no founder, whichever list names it.
+	Volatile bool           `json:"volatile,omitempty"`
+	Record   InstanceRecord `json:"record"`
 }
 
 // LatestInstance returns the latest instance that the sender of s knows to have begun. All earlier ones have ended,

@@ -1,7 +1,9 @@
 package record
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
@@ -23,7 +25,18 @@ func (r *InstanceRecord) Validate() error {
 			return fmt.Errorf("vote for instance %d has %d voters, at most %d are allowed", r.Votes[i].Instance, n, FoundersMax)
 		}
 	}
-	return ValidateVMTable(r.Virtual)
+	return cmp.Or(r.Founders.Validate(), ValidateVMTable(r.Virtual))
+}
+
+// Validate checks a list of founders that came from the network or from disk.
+func (l *FounderList) Validate() (err error) {
+	if n := max(len(l.Names), len(l.Next)); n > FoundersMax {
+		return fmt.Errorf("list has %d founders, at most %d are allowed", n, FoundersMax)
+	}
+	for _, name := range slices.Concat(l.Names, l.Next) {
+		err = cmp.Or(err, rules.ValidName(name))
+	}
+	return err
 }
 
 // ValidateVMTable checks an encoded table of virtual clusters that came from the network or from disk. An empty

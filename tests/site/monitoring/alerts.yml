@@ -83,6 +83,21 @@ tests:
               summary: "cloud001:7747 does not answer Prometheus"
               description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
+  - name: two clusters with one name meet
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_two_clusters{cluster="tofu",instance="a"}', values: '0x5 1x5'}
+      - {series: 'rollcall_two_clusters{cluster="tofu",instance="b"}', values: '0x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RollcallTwoClusters}
+      - eval_time: 6m
+        alertname: RollcallTwoClusters
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: tofu}
+            exp_annotations:
+              summary: "tofu: two clusters with this name and key are running"
+              description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and then rollcall join on its nodes."
+
   - name: a node is cut off, and another is behind
     interval: 1m
     input_series:

@@ -98,6 +98,7 @@ func (m metrics) roles(out sink) {
 	}
 	own := &host.Status.Group
 	out.emit(awaitingGauge, boolValue(own.Awaiting != ""))
+	out.emit(twoClusters, boolValue(m.TwoClusters() != ""))
 	out.emit(leftGauge, boolValue(own.Role == "left"))
 	for p := range control.Place(control.Places) {
 		if at := host.Status.At(p); p.Votes() && at.Role != "" {
@@ -239,6 +240,7 @@ var (
 		"node", "group", "plane", "transport")
 	awaitingGauge = gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
 	leftGauge     = gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
+	twoClusters   = gauge("two_clusters", "1 while this node runs and hears another running cluster with the same name and key, otherwise 0.")
 	virtualGauge  = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
 	warnings      = gauge("warnings", "Number of warnings that rollcall status shows.")
 	unreached     = gauge("unreached_daemons", "Number of daemons to which RPCs from this daemon have failed recently.")

@@ -70,6 +70,9 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
 		d.Roster = publish.Hex(host.Register.Rosters[0])
 		d.Waiting, d.Places = host.Status.Waiting, upperMemberships(&host.Status)
+		if l := &host.Status.Founders; l.Identity() != 0 {
+			d.Identity, d.Founders, d.NextFounders = l.Identity().String(), l.Names, l.Next
+		}
 	}
 	d.Unreached = unreachedPeers(h.Failing, s.RosterEntries())
 	if in != nil {
@@ -89,7 +92,9 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	// These refusals are answers of the leader, and a lossy link explains failed connections too.
 	isExcluded := slices.Contains([]awaiting.Code{awaiting.Link, awaiting.Quarantine, awaiting.Key, awaiting.Inventory}, own.Code)
 	lacksKey := h.LacksNextKey && !d.Valid && d.Role != "left"
-	switch diskError := s.Stuck.Text(); {
+	switch diskError, two := s.Stuck.Text(), s.TwoClusters(); {
+	case two != "":
+		return awaiting.DuplicateCluster.Reason("an operator: " + two)
 	case lacksKey && slices.Contains(recoveryCodes, own.Code):
 		return own.Append("; this node also lacks " + nextKey)
 	case lacksKey: // Without that key, frames seem to be lost.

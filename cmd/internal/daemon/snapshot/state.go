@@ -29,6 +29,9 @@ type State struct {
 	// StateDirProblem describes why a founder's record will not survive a reboot, if it will not.
 	StateDirProblem Notice
 
+	// Withdrawn is the last view of a cluster that this node has given up. No lease makes it valid again.
+	Withdrawn atomic.Pointer[view.ClusterView]
+
 	host     atomic.Pointer[Host]
 	view     atomic.Pointer[View]
 	findings atomic.Pointer[Findings]
@@ -73,7 +76,7 @@ func (state *State) ReplaceView(current, extended *View) {
 // learns the current epoch from heartbeats.
 func (state *State) Lease(v *view.ClusterView) (valid bool, left time.Duration) {
 	r, now := state.Register(), state.Now()
-	if v == nil || !r.Valid(now) || r.Instance != v.Instance {
+	if v == nil || v == state.Withdrawn.Load() || !r.Valid(now) || r.Instance != v.Instance {
 		return false, 0
 	}
 	if v.Top.Level == 0 && r.Committed.Seq > v.Epoch() || v.Top.Level > 0 && r.Outdates(v.Epoch(), v.Hash()) {

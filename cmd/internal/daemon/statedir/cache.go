@@ -21,6 +21,8 @@ import (
 type Cache struct {
 	Held       [control.Places][]*control.Roster
 	Departures []control.Departure
+	// Founders is zero on a founder. It is the only part that still applies after a reboot.
+	Founders control.FounderList
 }
 
 // CacheWriter holds the current Cache and writes it to disk in the background.
@@ -29,8 +31,9 @@ type CacheWriter struct {
 	*Writer[Cache]
 }
 
-// NewCacheWriter returns a CacheWriter with the initial state m.
-func NewCacheWriter(cfg *config.Config, log zerolog.Logger, m Cache) *CacheWriter {
+// NewCacheWriter returns a CacheWriter that begins with what Recall has read into c.
+func NewCacheWriter(cfg *config.Config, log zerolog.Logger, c *control.HostConfig) *CacheWriter {
+	m := Cache{c.Held, c.Departures, c.LastFounders}
 	return &CacheWriter{m, NewWriter(func(c Cache) error { return c.save(cfg) }, func(err error) {
 		log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
 	})}
@@ -39,9 +42,9 @@ func NewCacheWriter(cfg *config.Config, log zerolog.Logger, m Cache) *CacheWrite
 // Schedule queues the current state for writing.
 func (w *CacheWriter) Schedule() { w.Put(w.Cache) }
 
-// Clear discards the cache in memory and on disk.
+// Clear discards the rosters and the former members, in memory and on disk.
 func (w *CacheWriter) Clear() {
-	w.Cache = Cache{}
+	w.Cache = Cache{Founders: w.Founders}
 	w.Schedule()
 }
 
@@ -51,19 +54,19 @@ func LoadCache(cfg *config.Config) Cache {
 	if _, err := os.Stat(filepath.Join(runDir(cfg), rostersFile)); err == nil {
 		dir = runDir(cfg)
 	}
-	return Cache{loadRosters(dir), loadDepartures(dir)}
+	return Cache{loadRosters(dir), loadDepartures(dir), loadFounders(dir, cfg.Cluster)}
 }
 
 func (c *Cache) save(cfg *config.Config) error {
 	run := runDir(cfg)
-	full := c.saveIn(cfg.StateDir)
+	full := c.saveIn(cfg.StateDir, cfg.Cluster)
 	if full != nil {
-		if err := c.saveIn(run); err != nil {
+		if err := c.saveIn(run, cfg.Cluster); err != nil {
 			return errors.Join(full, err)
 		}
 		return nil
 	}
-	for _, file := range []string{rostersFile, departuresFile} { // Copies in the run directory are now outdated.
+	for _, file := range []string{rostersFile, departuresFile, foundersFile} { // These copies are now outdated.
 		if err := os.Remove(filepath.Join(run, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -71,8 +74,8 @@ func (c *Cache) save(cfg *config.Config) error {
 	return nil
 }
 
-func (c *Cache) saveIn(dir string) error {
-	return errors.Join(saveRosters(dir, &c.Held), saveDepartures(dir, c.Departures))
+func (c *Cache) saveIn(dir, cluster string) error {
+	return errors.Join(saveFounders(dir, cluster, &c.Founders), saveRosters(dir, &c.Held), saveDepartures(dir, c.Departures))
 }
 
 // runDir returns the directory of the API socket, which a reboot empties.

@@ -15,23 +15,27 @@ import (
 
 // These constants describe the files in state_dir.
 const (
-	RecordFile      = "instance"             // the founder's record in the old format; see compat.go
-	WholeRecordFile = "record.json"          // the complete founder's record
-	ReservedFile    = "reserved.json"        // one rare field of that record; see compat.go
-	rostersFile     = "rosters.json"         // the rosters, which map slots to nodes
-	departuresFile  = "departures.json"      // the former members of the group, and why they left
-	ExpectedFile    = "expected.json"        // the maintenance announcements
-	LeftFile        = "left.json"            // exists if an operator asked this node to leave and stay out
-	SinceFile       = "since.json"           // the times at which nodes joined and left
-	EventsFile      = "events.jsonl"         // the event log
-	SizeMax         = 8 * control.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits
-	Mode            = 0o600                  // the permissions of all files
+	RecordFile       = "instance"             // the founder's record in the old format; see compat.go
+	WholeRecordFile  = "record.json"          // the complete founder's record
+	ReservedFile     = "reserved.json"        // one rare field of that record; see compat.go
+	IdentityFile     = "identity.json"        // the record's identity, founders and owner; see identity.go
+	FormerRecordFile = "former-record.json"   // the record that a founder had before it joined another cluster
+	foundersFile     = "founders.json"        // the identity and the founders, on a node that is no founder
+	rostersFile      = "rosters.json"         // the rosters, which map slots to nodes
+	departuresFile   = "departures.json"      // the former members of the group, and why they left
+	ExpectedFile     = "expected.json"        // the maintenance announcements
+	LeftFile         = "left.json"            // exists if an operator asked this node to leave and stay out
+	SinceFile        = "since.json"           // the times at which nodes joined and left
+	EventsFile       = "events.jsonl"         // the event log
+	SizeMax          = 8 * control.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits
+	Mode             = 0o600                  // the permissions of all files
 )
 
 // RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.
 func RemoveAbandoned(dir string) {
 	for _, file := range []string{
-		RecordFile, WholeRecordFile, ReservedFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile,
+		RecordFile, WholeRecordFile, ReservedFile, IdentityFile, FormerRecordFile,
+		foundersFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile,
 	} {
 		disk.RemoveAbandoned(filepath.Join(dir, file))
 	}

@@ -4,6 +4,7 @@ package statedir
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -12,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 )
@@ -48,7 +48,10 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 	if reserved.Reserved.Instance != 0 {
 		whole.Learn(&reserved)
 	}
-	return whole.InstanceRecord, err
+	if err = cmp.Or(err, loadIdentity(dir, &whole.InstanceRecord)); err != nil {
+		return control.InstanceRecord{}, err
+	}
+	return whole.InstanceRecord, nil
 }
 
 // loadRecordFile decodes one of the record's files and validates the record. It returns the file's content, or nil if
@@ -62,7 +65,7 @@ func loadRecordFile(dir, file string, into any, record *control.InstanceRecord) 
 		err = parseRecord(text, into, record)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load the founder's record: %w; restore %s, or remove it if the other founders still have their records",
+		return nil, fmt.Errorf("load the founder's record: %w; repair the disk, or remove %s if the other founders still have their records",
 			err, filepath.Join(dir, file))
 	}
 	return text, nil
@@ -84,7 +87,25 @@ func saveRecord(dir string, r *control.InstanceRecord) error {
 	return nil
 }
 
+// writeRecord writes the files in such an order that a crash between two of them never makes a copy look original.
 func writeRecord(dir string, r *control.InstanceRecord) error {
+	if r.Instance == 0 {
+		if err := setAside(dir); err != nil {
+			return err
+		}
+	}
+	if r.Owner.Copied {
+		if err := saveIdentity(dir, r); err != nil {
+			return err
+		}
+	}
+	if err := writeViewAndVotes(dir, new(r.WithoutIdentity())); err != nil {
+		return err
+	}
+	return saveIdentity(dir, r)
+}
+
+func writeViewAndVotes(dir string, r *control.InstanceRecord) error {
 	old, err := encodeOldFormat(r)
 	if err != nil {
 		return err
@@ -101,7 +122,7 @@ func writeRecord(dir string, r *control.InstanceRecord) error {
 	if err != nil {
 		return err
 	}
-	if err := disk.ReplaceDurably(filepath.Join(dir, WholeRecordFile), append(whole, '\n'), Mode); err != nil || bytes.Equal(before, old) {
+	if err := disk.ReplaceOriginal(filepath.Join(dir, WholeRecordFile), append(whole, '\n'), Mode); err != nil || bytes.Equal(before, old) {
 		return err
 	}
 	return disk.ReplaceDurably(filepath.Join(dir, RecordFile), old, Mode)
@@ -112,14 +133,14 @@ func sum(text []byte) []byte {
 	return s[:]
 }
 
-// OpenFounder creates the state directory. On a founder it also writes the record. The daemon calls it at startup, so
-// that a disk problem shows then and not when the cluster is waiting for this node's vote.
-func OpenFounder(cfg *config.Config, record *control.InstanceRecord) error {
-	if err := os.MkdirAll(cfg.StateDir, 0o700); err != nil && cfg.Founder() {
+// OpenFounder writes a founder's record at startup, so that a disk problem shows then and not when the cluster is
+// waiting for this node's vote. The record replaces what the node has stored as an ordinary member.
+func OpenFounder(dir string, record *control.InstanceRecord) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create the founder's state_dir: %w", err)
 	}
-	if !cfg.Founder() {
-		return nil
+	if err := saveRecord(dir, record); err != nil {
+		return err
 	}
-	return saveRecord(cfg.StateDir, record)
+	return disk.Remove(filepath.Join(dir, foundersFile))
 }

@@ -113,13 +113,13 @@ func TestRecordSurvivesRestart(t *testing.T) {
 		}
 	}
 	files, err := os.ReadDir(dir)
-	if err != nil || len(files) != 2 {
+	if err != nil || len(files) != 3 {
 		t.Errorf("left behind %v, %v", files, err)
 	}
 }
 
 func TestDamagedRecordIsAnError(t *testing.T) {
-	for _, file := range []string{RecordFile, WholeRecordFile} {
+	for _, file := range []string{RecordFile, WholeRecordFile, IdentityFile} {
 		testDamagedRecord(t, t.TempDir(), file)
 	}
 }
@@ -127,7 +127,7 @@ func TestDamagedRecordIsAnError(t *testing.T) {
 func testDamagedRecord(t *testing.T, dir, file string) {
 	for _, text := range []string{"", "{", `{"instance":-1}`, `{"wizard":1}`, "{} {}", strings.Repeat(" ", SizeMax+1)} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
-		if _, err := LoadRecord(dir); err == nil || !strings.Contains(err.Error(), "restore "+filepath.Join(dir, file)) {
+		if _, err := LoadRecord(dir); err == nil || !strings.Contains(err.Error(), "remove "+filepath.Join(dir, file)) {
 			t.Errorf("%.20q: got %v, want an error that names the remedy", text, err)
 		}
 	}
@@ -222,7 +222,7 @@ func TestClearDiscardsSavedCache(t *testing.T) {
 	if err := saved.save(cfg); err != nil || LoadCache(cfg).Held[0] == nil {
 		t.Fatalf("kept %+v, %v", LoadCache(cfg), err)
 	}
-	p := NewCacheWriter(cfg, zerolog.Nop(), saved)
+	p := NewCacheWriter(cfg, zerolog.Nop(), &control.HostConfig{Held: saved.Held})
 	p.Clear()
 	p.Close()
 	p.Run()

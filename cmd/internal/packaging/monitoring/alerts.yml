@@ -78,6 +78,13 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} is {{ $value }} views behind"
           description: "Run rollcall verify to see which view each daemon holds."
 
+      - alert: RollcallTwoClusters
+        expr: max by (cluster, exported_cluster) (rollcall_two_clusters) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: two clusters with this name and key are running"
+          description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and then rollcall join on its nodes."
+
       - alert: RollcallViewsDisagree
         expr: |
           max by (cluster, exported_cluster) (rollcall_view_hash unless rollcall_view_valid == 0)

@@ -1,0 +1,100 @@
+package statedir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/host/disk"
+	"rollcall/control"
+)
+
+// identity is the content of IdentityFile. These fields of the record have a file of their own, because releases before
+// 0.7 would reject them in WholeRecordFile.
+type identity struct {
+	Founders control.FounderList `json:"founders"`
+	Owner    control.Owner       `json:"owner"`
+}
+
+// loadIdentity adds the identity, the founders and the owner to a record. It also notices if the record is a copy.
+func loadIdentity(dir string, r *control.InstanceRecord) error {
+	var stored control.InstanceRecord
+	text, err := loadRecordFile(dir, IdentityFile, &stored, &stored)
+	if text == nil { // Only an older release has written the record, so it has no mark either.
+		return err
+	}
+	r.Founders, r.Owner = stored.Founders, stored.Owner
+	r.Owner.Copied = r.Owner.Copied || disk.IsCopy(filepath.Join(dir, WholeRecordFile))
+	return nil
+}
+
+// saveIdentity writes IdentityFile if it has changed.
+func saveIdentity(dir string, r *control.InstanceRecord) error {
+	text, err := json.Marshal(identity{r.Founders, r.Owner})
+	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) {
+		return err
+	}
+	return disk.ReplaceDurably(filepath.Join(dir, IdentityFile), text, Mode)
+}
+
+// setAside keeps a copy of the stored record before a blank one replaces it, which happens if the founder joins another
+// cluster. The record may contain the only copy of a VM table.
+func setAside(dir string) error {
+	var stored wholeRecord
+	text, err := loadRecordFile(dir, WholeRecordFile, &stored, &stored.InstanceRecord)
+	if err != nil || stored.Instance == 0 {
+		return err
+	}
+	if err := disk.ReplaceDurably(filepath.Join(dir, FormerRecordFile), text, Mode); err != nil {
+		return err
+	}
+	return disk.Remove(filepath.Join(dir, ReservedFile))
+}
+
+// lastFounders is the content of foundersFile, which only nodes other than founders write.
+type lastFounders struct {
+	Cluster  string              `json:"cluster"`
+	Founders control.FounderList `json:"founders"`
+}
+
+// loadFounders returns the list of founders that the node has last known under the cluster's present name, or zero.
+func loadFounders(dir, cluster string) control.FounderList {
+	var last lastFounders
+	text, err := Read(dir, foundersFile)
+	if err != nil || decodeStrict(text, &last) != nil || last.Cluster != cluster || last.Founders.Validate() != nil {
+		return control.FounderList{}
+	}
+	return last.Founders
+}
+
+// saveFounders writes the list of founders, or deletes the file if there is no list.
+func saveFounders(dir, cluster string, l *control.FounderList) (err error) {
+	if l.Drawn != 0 {
+		err = Save(dir, foundersFile, lastFounders{cluster, *l})
+	} else if err = os.Remove(filepath.Join(dir, foundersFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("save the list of founders: %w", err)
+	}
+	return nil
+}
+
+// Recall reads what earlier daemons have stored into the protocol's configuration, and reports whether the node is a
+// founder (see control.Recall). A damaged record is an error only if the file names this node as a founder.
+func Recall(cfg *config.Config, c *control.HostConfig) (isFounder bool, err error) {
+	if c.Record, err = LoadRecord(cfg.StateDir); err != nil && cfg.Founder() {
+		return false, err
+	}
+	cache := LoadCache(cfg)
+	c.Held, c.Departures, c.LastFounders = cache.Held, cache.Departures, cache.Founders
+	r, isFounder := control.Recall(&c.Config)
+	if isFounder {
+		c.Record, c.LastFounders = r, control.FounderList{}
+	}
+	return isFounder, nil
+}

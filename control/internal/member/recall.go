@@ -1,0 +1,31 @@
+package member
+
+import (
+	"slices"
+
+	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
+)
+
+// Recall returns the record with which a daemon starts, and whether the node is a founder, which keeps it on disk.
+//
+// A node is a founder if its file says so, or if the cluster still lists it as one. Any other node may have found the
+// record of an earlier life on its disk, or that of another host, so it takes only the list of founders from it. Even
+// that is left over if it was written under another cluster's name. A record also stops counting once its node has
+// been an ordinary member.
+func Recall(c *protocol.Config) (r record.InstanceRecord, isFounder bool) {
+	r, isFounder = c.Record, slices.Contains(c.Founders, c.Self.Name)
+	if c.LastFounders.Identity() != 0 || !isFounder && r.Owner.Cluster != c.Cluster {
+		r = record.InstanceRecord{}
+	}
+	r.Founders = r.Founders.Merge(&c.LastFounders)
+	isOwn := r.Owner.Node == c.Self.Name
+	if !isFounder && !(isOwn && r.Founders.Has(c.Self.Name)) {
+		return record.InstanceRecord{Founders: r.Founders}, false
+	}
+	// A copy must not count under the name of the founder that has the original.
+	if r.Owner.Copied || !isOwn && slices.Contains(c.Founders, r.Owner.Node) {
+		r.Owner.Copied, r.Owner.Node = true, c.Self.Name
+	}
+	return r, true
+}

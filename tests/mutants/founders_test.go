@@ -1,0 +1,79 @@
+package mutants
+
+// founderMutants break the rules for the cluster's identity and its list of founders. Random runs find the faults that
+// an administrator can cause without a script.
+var founderMutants = []mutant{
+	{
+		name:    "a restart counts the founders in the proposer's file",
+		patches: []patch{{"internal/bootstrap/founders.go", "return known.Founders.Quorums(", "return new(record.FounderList).Quorums("}},
+		check:   "founders", breaks: "G1", from: "250", seeds: "1000",
+	},
+	{
+		name:    "a member forgets the list of founders",
+		patches: []patch{{"internal/member/recall.go", "r.Founders = r.Founders.Merge(&c.LastFounders)", ""}},
+		check:   "founders", breaks: "G3", from: "250", seeds: "1000",
+	},
+	{
+		name:    "the new founders count alone at once",
+		patches: []patch{{"internal/record/founders.go", "Quorums{l.Names, l.Next}, func", "Quorums{l.Next}, func"}},
+		check:   "founders", breaks: "G1", from: "250", seeds: "1000",
+	},
+	{
+		name: "every node loads a record",
+		patches: []patch{
+			{"internal/member/recall.go", " || !isFounder && r.Owner.Cluster != c.Cluster", ""},
+			{"internal/member/recall.go", "return record.InstanceRecord{Founders: r.Founders}, false", "return r, false"},
+		},
+		check: "records", breaks: "liveness", seeds: "400",
+	},
+	{
+		name:    "numbers of different identities are compared",
+		patches: []patch{{"internal/record/identity.go", "return min(i, o) != 0 && i != o", "return false"}},
+		check:   "records", breaks: "liveness", seeds: "400",
+	},
+	{
+		name:    "a copied record is trusted",
+		patches: []patch{{"internal/record/record.go", "return r.Instance == 0 || r.Owner.Copied", "return r.Instance == 0"}},
+		check:   "records", breaks: "G1", seeds: "400",
+	},
+	{
+		name:    "the record of another cluster starts that cluster",
+		patches: []patch{{"internal/bootstrap/founders.go", "append(f.recordedQuorums(n, known), ", "known.Founders.Quorums("}},
+		check:   "records", breaks: "G3", seeds: "400",
+	},
+	{
+		name:    "a founder with a foreign record waits for a running cluster",
+		patches: []patch{{"internal/hierarchy/identity.go", "m.Running || record.Quorums{h.cfg.Founders}.AreMetBy(w.senders[m.Identity])", "m.Running"}},
+		check:   "sim TestFounderWithForeignRecordHelpsARestart", breaks: "do not agree",
+	},
+	{
+		name:    "restored founders keep the identity",
+		patches: []patch{{"internal/bootstrap/founders.go", "case !isVouched && ", "case false && !isVouched && "}},
+		check:   "sim TestRestoringAllFoundersBeginsAnotherCluster", breaks: "a new identity",
+	},
+	{
+		name:    "a renamed founder does not count",
+		patches: []patch{{"internal/record/founders.go", "return h.Former", "return h.Name"}},
+		check:   "sim TestRenamedFoundersKeepTheirCluster", breaks: "do not agree",
+	},
+	{
+		name:    "an earlier root finishes its change of the founders",
+		patches: []patch{{"internal/record/founders.go", "case l.Promised != term || ", "case "}},
+		check:   "../control/internal/record TestCompetingRootsAgreeOnFounders", breaks: "have replaced the first founders",
+	},
+	{
+		name:    "a root finishes an inherited change without proposing it again",
+		patches: []patch{{"internal/record/founders.go", "case isOwn:", "case isOwn || true:"}},
+		check:   "../control/internal/record TestInheritedChangeIsProposedAgain", breaks: "the inherited change",
+	},
+	{
+		name:    "a reinstalled head node waits for an operator",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.abandonIfOnlyRecordIsLost(n)", ""}},
+		check:   "sim TestRunningNodesJoinReinstalledHeadNode", breaks: "do not agree",
+	},
+	{
+		name:    "a restored head node restarts the last instance",
+		patches: []patch{{"internal/bootstrap/next_generation.go", " || lacksOnlyRecord(n)", ""}},
+		check:   "sim TestRunningNodesJoinReinstalledHeadNode", breaks: "G1",
+	},
+}

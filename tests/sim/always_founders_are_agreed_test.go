@@ -1,0 +1,177 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that the cluster agrees on its founders, so that an old file starts no second cluster (G1, G3).
+
+// withEachLayout runs a test on a started cluster of nine hosts with disks, once with one group and once with three.
+func withEachLayout(t *testing.T, test func(s scenario, n []*host)) {
+	for name, sizes := range map[string][]int{"one group": {9}, "three groups": {3, 3, 3}} {
+		t.Run(name, func(t *testing.T) {
+			o := defaultTiming(withThreeFounders(sizes...))
+			o.Aliases = NameAliases
+			s := startCluster(t, o)
+			each(s.hosts, func(h *host) { h.isInMemory = false })
+			test(s, slices.Clone(s.ranked))
+		})
+	}
+}
+
+func (h *host) founderList() control.FounderList {
+	return h.daemon.Status(h.Clock(), h.registers()).Founders
+}
+
+func (h *host) identity() control.Identity {
+	l := h.founderList()
+	return l.Identity()
+}
+
+// expectFounders waits until the given hosts all know the newest list of founders.
+func (s scenario) expectFounders(hosts []*host) {
+	s.t.Helper()
+	differs := func(h *host) bool { l := h.founderList(); return !l.Is(namesOfHosts(s.ranked[:s.Founders])) }
+	if !s.Until(30*time.Second, func() bool { return !slices.ContainsFunc(hosts, differs) }) {
+		s.t.Fatalf("%s has the list %+v", hosts[slices.IndexFunc(hosts, differs)].name, hosts[slices.IndexFunc(hosts, differs)].founderList())
+	}
+}
+
+// expectNoValidView fails if any of the hosts has a valid view within a minute.
+func (s scenario) expectNoValidView(hosts ...*host) {
+	s.t.Helper()
+	if s.Until(time.Minute, func() bool { return slices.ContainsFunc(hosts, (*host).hasValidView) }) {
+		s.t.Fatalf("G3: one of %v has a valid view", namesOfHosts(hosts))
+	}
+}
+
+func TestAllFoundersAreReplacedWithoutARemoval(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		identity, removals := n[0].identity(), s.Removals
+		s.nameFounders(n[3:6]...)
+		each(s.hosts, (*host).updateFile)
+		s.expectFounders(s.hosts)
+		s.require("no removal", s.Removals == removals)
+
+		each(n[:3], (*host).powerOff)
+		powerCycle(n[3:]...)
+		s.agree(n[3:], time.Minute)
+		s.require("the same identity", n[3].identity() == identity)
+	})
+}
+
+// TestReplacedFoundersStartNoSecondCluster replaces a founder that is off, and then another one. Both boot with their
+// old files, behind a partition, and together with a majority of the voters that the first one has recorded.
+func TestReplacedFoundersStartNoSecondCluster(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		first := slices.Clone(n[:3])
+		for i, founders := range [][]*host{{n[3], n[1], n[2]}, {n[3], n[4], n[2]}} {
+			n[i].powerOff()
+			s.agree(n[i+1:], time.Minute)
+			s.nameFounders(founders...)
+			each(n[i+1:], (*host).updateFile)
+			s.expectFounders(n[i+1:])
+		}
+		for i := 5; i < len(n); i++ {
+			n[i].powerOff()
+			s.agree(slices.Concat(n[2:5], n[i+1:]), time.Minute)
+			s.Run(5 * time.Second)
+		}
+		others := slices.Concat(n[:2], n[5:])
+		s.partition(others...)
+		each(others, func(h *host) { h.oldFile = first; h.powerOn() })
+		s.expectNoValidView(others...)
+		s.net.heal()
+		s.agree(s.hosts, time.Minute)
+	})
+}
+
+// TestNewFoundersWaitForTheRecordedOnes changes the founders while the cluster is shut down. The new ones return first.
+func TestNewFoundersWaitForTheRecordedOnes(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		identity := n[0].identity()
+		n[0].command(control.OrderShutdown, 0)
+		s.Run(2 * time.Second)
+		each(s.hosts, (*host).powerOff)
+		s.nameFounders(n[0], n[4], n[5])
+		each(s.hosts, (*host).updateFile)
+		each(n[3:], (*host).powerOn)
+		s.expectNoValidView(n[3:]...)
+		each(n[1:3], (*host).powerOn)
+		s.agree(n[1:], time.Minute)
+		n[0].powerOn()
+		s.agree(s.hosts, time.Minute)
+		s.expectFounders(s.hosts)
+		s.require("the next instance of the same cluster", n[4].daemon.view.Instance == 2 && n[4].identity() == identity)
+	})
+}
+
+// TestAbandonReplacesLostFounders covers recorded founders that never return.
+func TestAbandonReplacesLostFounders(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		each(s.hosts, (*host).powerOff)
+		s.nameFounders(n[3:6]...)
+		each(n[3:], func(h *host) { h.updateFile(); h.powerOn() })
+		s.expectNoValidView(n[3:]...)
+		each(n[3:6], func(h *host) { h.command(control.OrderAbandon, 1) })
+		s.agree(n[3:], time.Minute)
+		s.expectFounders(n[3:])
+	})
+}
+
+func TestRenamedFoundersKeepTheirCluster(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		identity := n[0].identity()
+		n[0].command(control.OrderShutdown, 0)
+		s.Run(2 * time.Second)
+		each(s.hosts, (*host).powerOff)
+		each(s.hosts, (*host).takeNewName)
+		each(s.hosts, (*host).powerOn)
+		s.agree(s.hosts, 30*time.Second)
+		s.expectFounders(s.hosts)
+		n[0].powerOff()
+		powerCycle(n[1:]...)
+		s.agree(n[1:], time.Minute)
+		s.require("the same identity", n[1].identity() == identity)
+	})
+}
+
+// TestOneFileChangesNoFounder gives the new file to the root and to the founders that it names, but not to the present
+// founders. They may have a later file than the root.
+func TestOneFileChangesNoFounder(t *testing.T) {
+	withEachLayout(t, func(s scenario, n []*host) {
+		before := n[0].founderList()
+		s.nameFounders(n[0], n[4], n[5])
+		each(slices.Concat(n[:1], n[3:]), (*host).updateFile)
+		s.Run(time.Minute)
+		s.require("a root with the new file", s.root().oldFile == nil)
+		after := n[1].founderList()
+		s.require("the same founders", after.Is(before.Names))
+		n[1].updateFile()
+		s.expectFounders(s.hosts)
+	})
+}
+
+// TestChangeOfFoundersSurvivesAPowerFailure cuts all power after each of the records that a change writes.
+func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
+	for writes := 1; writes <= 24; writes++ {
+		s := startCluster(t, defaultTiming(withThreeFounders(6)))
+		n, written := slices.Clone(s.ranked), 0
+		each(n, func(h *host) { h.isInMemory = false })
+		s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+			if out.Record != nil {
+				written++
+			}
+		}
+		s.nameFounders(n[3:]...)
+		each(n, (*host).updateFile)
+		s.until(s.Now+20*time.Second, func() bool { return written >= writes })
+		powerCycle(n...)
+		s.agree(n, 30*time.Second)
+		s.expectFounders(n)
+	}
+}
