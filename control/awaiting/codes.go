@@ -85,7 +85,7 @@ var Table = []Section{
 		{LeaderUnreachable, "Other nodes report that the cluster is running, but this node cannot reach its leader.",
 			"Repair the network between this node and the leader that the message names."},
 		{DuplicateCluster, "Another cluster with the same name and key is running on this network.",
-			"If they are meant to be one cluster, shut one of them down, and run `rollcall join` on its nodes. Otherwise rename one."},
+			"If they are meant to be one cluster, end one of them, as docs/troubleshoot.md describes. Otherwise rename one."},
 		{Vote,
 			"The cluster is running, but this node has voted for a restart whose proposer does not answer. The node cannot be a top-level voter meanwhile.",
 			"Start the founder that the message names. If it is lost permanently, [cancel the vote](../troubleshoot.md#cancel-a-vote)."},

@@ -221,7 +221,7 @@ func TestManualUnitesTwoClusters(t *testing.T) {
 				t.Errorf("check does not say what to do: %s", out)
 			}
 		}
-		o.about("n01").on = blank
+		o.about(blank...).on, o.values["INSTANCE"] = blank, "1"
 		o.expect("rollcall status", "identity +[0-9a-f]{16}").follow("Two clusters have one name")
 		o.agreed(o.Names()...)
 		if now := o.waitForFounders("n01,n02,n03", o.Names()...); now != identity {

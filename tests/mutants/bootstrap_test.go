@@ -157,7 +157,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder bootstraps although a member of its group answers",
-		patches: []patch{{"internal/hierarchy/host.go", ", HeardBelowAt: max(first.MemberHeardAt(), h.identity.prevailedAt)", ""}},
+		patches: []patch{{"internal/hierarchy/host.go", ", HeardBelowAt: max(first.MemberHeardAt(), h.identity.otherRanAt)", ""}},
 		check:   "../control/internal/hierarchy TestLiveGroupPreventsBootstrap", breaks: "proposes an instance: true",
 	},
 	{

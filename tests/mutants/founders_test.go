@@ -42,9 +42,9 @@ var founderMutants = []mutant{
 		check:   "records", breaks: "G3", seeds: "400",
 	},
 	{
-		name:    "a founder with a foreign record waits for a running cluster",
-		patches: []patch{{"internal/hierarchy/identity.go", "m.Running || record.Quorums{h.cfg.Founders}.AreMetBy(w.senders[m.Identity])", "m.Running"}},
-		check:   "sim TestFounderWithForeignRecordHelpsARestart", breaks: "do not agree",
+		name:    "a founder gives up its record for any running cluster",
+		patches: []patch{{"internal/hierarchy/identity.go", "&& !keepsRecord &&", "&& (!keepsRecord || true) &&"}},
+		check:   "sim TestFoundersKeepTheirRecordsBesideAnotherCluster", breaks: "has a valid view",
 	},
 	{
 		name:    "restored founders keep the identity",

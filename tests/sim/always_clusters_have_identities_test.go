@@ -35,8 +35,9 @@ func (h *host) olderReleasesRecord() []byte {
 	return text
 }
 
-// TestLeftoverRecordChangesNothing reuses a host of another cluster. It must join, must not let two founders that are
-// cut off with it start a second instance, and must not keep the cluster down after a power failure.
+// TestLeftoverRecordChangesNothing reuses a host of another cluster. It must join (a founder, once the operator
+// agrees), must not let two founders that are cut off with it start a second instance, and must not keep the cluster
+// down after a power failure.
 func TestLeftoverRecordChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		rank     int
@@ -58,6 +59,10 @@ func TestLeftoverRecordChangesNothing(t *testing.T) {
 				reused.emptyStateDir()
 				reused.disk = leftoverRecord(reused, c.instance, c.closed, c.identity)
 				reused.powerOn()
+				if s.Run(time.Second); reused.rank < s.Founders {
+					s.expectNoValidView(reused)
+					reused.command(control.OrderAbandon, 1)
+				}
 				s.agree(s.hosts, 30*time.Second)
 				s.Run(10 * time.Second)
 				s.partition(n[1], n[2], n[3])
@@ -71,14 +76,55 @@ func TestLeftoverRecordChangesNothing(t *testing.T) {
 	}
 }
 
-// TestFounderWithForeignRecordHelpsARestart needs the vote of that founder, so no cluster runs that it could join.
-func TestFounderWithForeignRecordHelpsARestart(t *testing.T) {
-	s := startCluster(t, defaultTiming(withThreeFounders(4)))
-	n := s.hosts
+// TestFoundersKeepTheirRecordsBesideAnotherCluster reinstalls the first head node with a file in which it is the only
+// founder. It boots first after a power failure. The other founders must neither join its cluster nor run beside it.
+func TestFoundersKeepTheirRecordsBesideAnotherCluster(t *testing.T) {
+	o := defaultTiming(withThreeFounders(5))
+	o.Only = "none" // The checkers know no identities.
+	s := startGroupWith(t, o)
+	n, identity := s.hosts, s.hosts[0].identity()
 	each(n, (*host).powerOff)
-	n[0].disk = leftoverRecord(n[0], 1, false, 7)
-	each(n[:3], (*host).powerOn)
-	s.agree(n[:3], 30*time.Second)
+	n[0].emptyStateDir()
+	n[0].oldFile = n[:1]
+	n[0].powerOn()
+	s.agree(n[:1], RecoveryTime)
+	each(n[1:], (*host).powerOn)
+	s.expectNoValidView(n[1:3]...)
+
+	n[0].command(control.OrderShutdown, 0)
+	s.Run(time.Second)
+	n[0].powerOff()
+	powerCycle(n[3:]...)
+	s.agree(n[1:], RecoveryTime)
+	s.require("the first cluster", n[1].identity() == identity)
+}
+
+// TestSecondAttemptWithoutRecordsBeginsAnotherCluster replaces all founders by members, which know only the first
+// instance. Their first proposer loses power after each of the first votes.
+func TestSecondAttemptWithoutRecordsBeginsAnotherCluster(t *testing.T) {
+	for votes := 1; votes <= 3; votes++ {
+		o := realisticGroup(6)
+		o.Only = "none"
+		s := startGroupWith(t, o)
+		next, identity, stored := slices.Clone(s.hosts[3:]), s.hosts[0].identity(), 0
+		each(next, func(h *host) { h.isInMemory = false })
+		each(s.hosts, (*host).powerOff)
+		s.nameFounders(next...)
+		each(next, func(h *host) { h.updateFile(); h.powerOn() })
+		s.Run(10 * time.Second)
+		each(next, func(h *host) { h.command(control.OrderAbandon, 1) })
+		s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+			if out.Record != nil && len(out.Record.Votes) > 0 {
+				stored++
+			}
+		}
+		s.until(s.Now+RecoveryTime, func() bool { return stored >= votes })
+		next[0].powerOff()
+		s.Run(40 * time.Second) // The first view may have only two voters, so the others may need the proposer.
+		next[0].powerOn()
+		s.agree(next, time.Minute)
+		s.require("a new identity", next[1].identity().Contradicts(identity))
+	}
 }
 
 // TestRestoredFoundersRepeatNoInstance restores two founders from a backup during a power failure. The third boots
@@ -140,6 +186,8 @@ func TestTwoClustersNoticeEachOther(t *testing.T) {
 	n[0].command(control.OrderShutdown, 0)
 	s.Run(time.Second)
 	command(control.OrderJoin, n[:2]...)
+	s.expectNoValidView(n[:2]...)
+	each(n[:2], func(h *host) { h.command(control.OrderAbandon, 1) })
 	s.agree(n, 30*time.Second)
 	s.Run(30 * time.Second)
 	for _, h := range n {

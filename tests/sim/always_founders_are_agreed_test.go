@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -129,7 +130,7 @@ func TestRenamedFoundersKeepTheirCluster(t *testing.T) {
 		n[0].command(control.OrderShutdown, 0)
 		s.Run(2 * time.Second)
 		each(s.hosts, (*host).powerOff)
-		each(s.hosts, (*host).takeNewName)
+		each(s.hosts, func(h *host) { h.takeName(h.name + "x") })
 		each(s.hosts, (*host).powerOn)
 		s.agree(s.hosts, 30*time.Second)
 		s.expectFounders(s.hosts)
@@ -138,6 +139,24 @@ func TestRenamedFoundersKeepTheirCluster(t *testing.T) {
 		s.agree(n[1:], time.Minute)
 		s.require("the same identity", n[1].identity() == identity)
 	})
+}
+
+// TestRenumberedFoundersKeepTheirCluster gives each host the name of the next one.
+func TestRenumberedFoundersKeepTheirCluster(t *testing.T) {
+	o := realisticGroup(5)
+	o.Aliases, o.Only = NameAliases, "none" // The checkers know hosts by their former names too.
+	s := startGroupWith(t, o)
+	identity := s.hosts[0].identity()
+	s.hosts[0].command(control.OrderShutdown, 0)
+	s.Run(2 * time.Second)
+	each(s.hosts, (*host).powerOff)
+	for i, h := range s.hosts {
+		h.takeName(fmt.Sprintf("n%02d", i+1))
+	}
+	each(s.hosts, (*host).powerOn)
+	s.agree(s.hosts, RecoveryTime)
+	s.expectFounders(s.hosts)
+	s.require("the same identity", s.hosts[0].identity() == identity)
 }
 
 // TestOneFileChangesNoFounder gives the new file to the root and to the founders that it names, but not to the present

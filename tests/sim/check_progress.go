@@ -64,6 +64,7 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 	w.Class = Chaos // Hosts outside the core may now be removed.
 	for _, h := range w.hosts {
 		h.updateFile()
+		h.dropForeignRecord()
 		if h.slowDisk = min(h.slowDisk, w.FoundWait); h.up {
 			h.recover()
 		}

@@ -173,6 +173,14 @@ func (h *host) replaceFiles(record []byte, isCopy bool) {
 	h.powerOn()
 }
 
+// dropForeignRecord empties the state_dir of a founder that has the record of another cluster, as the manual says.
+func (h *host) dropForeignRecord() {
+	if r := h.record(); h.w.Administered && h.rank < h.w.Founders && r.Founders.Identity().Contradicts(h.w.administration.identity) {
+		h.killDaemon()
+		h.emptyStateDir()
+	}
+}
+
 // pilotRecord returns what the host has stored as a founder of another cluster. That cluster may have had the same
 // name, or an older release, whose record has no identity. A founder cannot tell the latter from its own record.
 func (h *host) pilotRecord(r *rand.Rand) []byte {

@@ -164,7 +164,7 @@ func (h *host) rename() {
 		return
 	}
 	h.powerOff()
-	h.takeNewName()
+	h.takeName(h.name + "x")
 	for _, other := range w.hosts {
 		other.killDaemon()
 		other.startDaemon()
@@ -172,10 +172,10 @@ func (h *host) rename() {
 	h.powerOn()
 }
 
-// takeNewName changes the name of a host that is off.
-func (h *host) takeNewName() {
+// takeName changes the name of a host that is off.
+func (h *host) takeName(name string) {
 	h.w.formerAddresses = append(h.w.formerAddresses, h.aliases[:]...)
-	h.formerNames, h.name = append(h.formerNames, h.name), h.name+"x"
+	h.formerNames, h.name = append(h.formerNames, h.name), name
 	h.peer.Name, h.aliases[NoAliases], h.aliases[NameAliases] = h.name, h.name+":7746", h.name+":7746"
 }
 

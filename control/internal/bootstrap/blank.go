@@ -55,8 +55,8 @@ func (f *Founder) withRecords(n Node, names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return f.isBlank(n, name) })
 }
 
-// lacksOnlyRecord reports whether this node is the only founder and the only voter, and is blank. No other node can then
-// lead the last instance, and no record tells which of its generations have begun.
+// lacksOnlyRecord reports whether this node is the only founder and the only voter, and is blank. No other node can
+// then lead the last instance, and no record tells which of its generations have begun.
 func lacksOnlyRecord(n Node) bool {
 	c := n.Config()
 	founders := append(n.Record().Founders.Quorums(nil), c.Founders).Names()

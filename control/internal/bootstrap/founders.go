@@ -79,8 +79,10 @@ func drawIdentity(n Node) record.Identity { return record.Identity(n.Register().
 // have voted for a new instance, its number may have been used before, so it begins a cluster with a new identity.
 func (f *Founder) FirstFounders(n Node) record.FounderList {
 	known := &f.Evidence
-	switch isVouched := f.Restarts || len(f.withRecords(n, f.Votes)) > 0; {
-	case !isVouched && known.Founders.Identity() != 0 && len(known.Votes) == 0:
+	// A vote for the instance in which the list began is as good as a record, because the voter has forgotten nothing.
+	isForFirst := func(v record.FoundVote) bool { return v.Instance == known.Founders.Version.Instance }
+	switch isVouched := f.Restarts || len(f.withRecords(n, f.Votes)) > 0 || slices.ContainsFunc(known.Votes, isForFirst); {
+	case !isVouched && known.Founders.Identity() != 0:
 		return record.FirstList(drawIdentity(n), n.Config().Founders, f.Proposed)
 	case f.startsAfresh(known):
 		return record.FirstList(cmp.Or(known.Founders.Drawn, drawIdentity(n)), n.Config().Founders, f.Proposed)

@@ -29,8 +29,13 @@ func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
-		return s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n)
+		return s.holdsRegister(n, known.Instance)
 	})
+}
+
+// holdsRegister reports whether the peer has recently answered that it holds a register of the instance.
+func (s *PeerState) holdsRegister(n Node, instance uint32) bool {
+	return s.state.Register == instance && n.Now().Since(s.at) <= answerTTL(n)
 }
 
 // canElectLeader reports whether the voters that hold registers are a quorum in every view that may still be running,
@@ -92,7 +97,7 @@ func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord) record.Lifetime {
 	last := n.Register().Promised.Generation()
 	for i := range f.States {
-		if s := &f.States[i]; s.Standing != nil && s.state.Register == known.Instance && n.Now().Since(s.at) <= answerTTL(n) {
+		if s := &f.States[i]; s.Standing != nil && s.holdsRegister(n, known.Instance) {
 			last = max(last, s.Standing.Ballot.Generation())
 		}
 	}

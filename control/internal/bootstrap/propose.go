@@ -19,9 +19,8 @@ func (f *Founder) propose(n Node) bool {
 	if f.closed != known.Closed {
 		f.closed, f.viableSince = known.Closed, 0
 	}
-	// If the instance was closed, some members missed the shutdown.
 	f.Restarts = f.registersSurvive(n, &known)
-	known.Closed = known.Closed && !f.Restarts
+	known.Closed = f.staysClosed(&known)
 	f.votesProveEnd = len(record.PossiblyRunning(&known, 0)) > 0
 	switch {
 	case !f.isProposalViable(n, &known):
@@ -224,7 +223,7 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 // asEvidence returns known in the form in which it can be compared with Evidence. It omits the vote for this node's
 // current proposal, and a restart ignores that the instance was closed.
 func (f *Founder) asEvidence(n Node, known record.InstanceRecord) record.InstanceRecord {
-	known.Closed = known.Closed && !f.Restarts
+	known.Closed = f.staysClosed(&known)
 	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool {
 		return record.VotedFor(&v) == f.Proposed && v.Proposer == n.Config().Self.Name
 	})
@@ -237,3 +236,7 @@ func (f *Founder) WithdrawProposal(n Node) bool {
 	f.Proposed, f.Votes = record.Lifetime{}, nil
 	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })
 }
+
+// staysClosed reports whether a shutdown has ended the instance. If registers survive, some members missed the
+// shutdown, and the instance restarts.
+func (f *Founder) staysClosed(known *record.InstanceRecord) bool { return known.Closed && !f.Restarts }

@@ -244,7 +244,7 @@ func (h *Host) briefNode(p rules.Place) {
 	above := h.leads(p.Level())
 	h.states.noteStateInEpoch(h.hostState, n)
 	leaderIsLocal := above != nil && above != n
-	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.prevailedAt)}
+	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.otherRanAt)}
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:

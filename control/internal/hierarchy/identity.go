@@ -12,7 +12,8 @@ import (
 
 // Every message names the identity of its sender's cluster, and says whether the sender has a valid view. A host passes
 // no message of another cluster to its nodes, so they never compare numbers of different identities. If both sides have
-// valid views, only an operator can choose between them. A host whose own cluster does not run joins one that does.
+// valid views, only an operator can choose between them. A host whose own cluster does not run joins one that does,
+// unless it is a founder with a record.
 
 // identityWatch is what a host knows about other clusters with its name and key.
 type identityWatch struct {
@@ -22,11 +23,8 @@ type identityWatch struct {
 	// other describes the last message of another cluster that the operator should know of. It arrived at otherAt.
 	other   protocol.OtherCluster
 	otherAt rules.Time
-	// senders lists the senders of such messages since the host last ran. Its only key is the identity in other.
-	senders map[record.Identity][]record.Holder
-	// prevailedAt is when the host last heard a cluster that it will join unless its own returns. A founder starts no
-	// instance meanwhile.
-	prevailedAt rules.Time
+	// otherRanAt is when the host last heard that another cluster runs. A founder starts no instance beside that one.
+	otherRanAt rules.Time
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster
 	// one by one, each after winning an election.
@@ -55,14 +53,8 @@ func (h *Host) noteRunning() {
 		w.isRunning = w.isRunning || h.in.Registers[p].Valid(h.now)
 	}
 	if w.isRunning || w.runningAt == 0 {
-		w.runningAt, w.senders = h.now, nil
+		w.runningAt = h.now
 	}
-}
-
-// note records a message from another cluster.
-func (w *identityWatch) note(now rules.Time, m *protocol.Message) {
-	w.other, w.otherAt = protocol.OtherCluster{Identity: m.Identity, Node: m.From.Name, Running: m.Running}, now
-	w.senders = map[record.Identity][]record.Holder{m.Identity: record.WithHolder(w.senders[m.Identity], record.Holder{Name: m.From.Name})}
 }
 
 // screen returns a message if it may belong to this host's cluster, and otherwise nil.
@@ -78,10 +70,10 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 	// Any other sender only remembers a cluster, which may have ended long ago.
 	isCredible := m.Running || slices.Contains(h.cfg.Founders, m.From.Name)
 	if isCredible {
-		w.note(h.now, m)
+		w.other, w.otherAt = protocol.OtherCluster{Identity: m.Identity, Node: m.From.Name, Running: m.Running}, h.now
 	}
-	// The host's own cluster could not restart without a majority of the founders in its file.
-	prevails := m.Running || record.Quorums{h.cfg.Founders}.AreMetBy(w.senders[m.Identity])
+	// The other cluster may be the accident, so only an operator can make a founder give up its record.
+	keepsRecord := slices.Contains(h.cfg.Founders, h.cfg.Self.Name) && !record.IsBlank(own) && h.abandoned() == 0
 	// No cluster relies on a host that holds neither a register nor a record. A blank founder still needs a reason to
 	// forget the recorded founders, because it could then bootstrap a cluster without them.
 	isFree := h.instance() == 0 && (!h.cfg.KeepsRecord || record.IsBlank(own) && isCredible)
@@ -91,14 +83,14 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 			h.sendMessage(m.From.RPC, 0, h.cfg.Group, protocol.Message{Kind: protocol.MessageFounders})
 		}
 	case h.nodes[0].Role() == member.Left:
-	case isFree, prevails && h.now.Since(w.runningAt) >= h.cfg.FoundWait:
+	case isFree, m.Running && !keepsRecord && h.now.Since(w.runningAt) >= h.cfg.FoundWait:
 		w.switchTo = m
 		if n := h.leads(0); n != nil {
 			w.members = n.Leader().Roster().Seats
 		}
 		h.discardRegisters()
-	case prevails:
-		w.prevailedAt = h.now
+	case m.Running:
+		w.otherRanAt = h.now
 	}
 	return nil
 }

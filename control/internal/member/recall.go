@@ -23,8 +23,10 @@ func Recall(c *protocol.Config) (r record.InstanceRecord, isFounder bool) {
 	if !isFounder && !(isOwn && r.Founders.Has(c.Self.Name)) {
 		return record.InstanceRecord{Founders: r.Founders}, false
 	}
-	// A copy must not count under the name of the founder that has the original.
-	if r.Owner.Copied || !isOwn && slices.Contains(c.Founders, r.Owner.Node) {
+	// A record of another founder is a clone, unless the hosts have exchanged names, which takes a shutdown. A copy
+	// must not count under the name of the founder that has the original.
+	isClone := !isOwn && !r.Closed && slices.Contains(c.Founders, r.Owner.Node)
+	if r.Owner.Copied || isClone {
 		r.Owner.Copied, r.Owner.Node = true, c.Self.Name
 	}
 	return r, true

@@ -96,7 +96,7 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: two clusters with this name and key are running"
-              description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and then rollcall join on its nodes."
+              description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and continue as docs/troubleshoot.md describes."
 
   - name: a node is cut off, and another is behind
     interval: 1m

@@ -95,6 +95,8 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	switch diskError, two := s.Stuck.Text(), s.TwoClusters(); {
 	case two != "":
 		return awaiting.DuplicateCluster.Reason("an operator: " + two)
+	case s.AwaitsOtherCluster() != "":
+		return awaiting.DuplicateCluster.Reason(s.AwaitsOtherCluster())
 	case lacksKey && slices.Contains(recoveryCodes, own.Code):
 		return own.Append("; this node also lacks " + nextKey)
 	case lacksKey: // Without that key, frames seem to be lost.

@@ -16,7 +16,20 @@ func (state *State) TwoClusters() string {
 	}
 	s := &host.Status
 	return fmt.Sprintf("two clusters with this name and key are running: this node belongs to %v, and %s to %v; run `rollcall shutdown` on "+
-		"a node of the one that must end, and then `rollcall join` on its nodes", s.Founders.Identity(), s.Other.Node, s.Other.Identity)
+		"a node of the one that must end, and continue with \"Two clusters have one name\" in docs/troubleshoot.md",
+		s.Founders.Identity(), s.Other.Node, s.Other.Identity)
+}
+
+// AwaitsOtherCluster explains that this founder has no valid view while a cluster with another identity runs, which it
+// will not join by itself. It returns "" if that is not the case.
+func (state *State) AwaitsOtherCluster() string {
+	host := state.Host()
+	if host == nil || !state.Config.Founder() || !host.Status.Other.Running || host.Status.Group.Role != "absent" {
+		return ""
+	}
+	s := &host.Status
+	return fmt.Sprintf("an operator: %s runs in the cluster %v, but this founder has the record of %v; shut the other cluster down, or "+
+		"give this one up as \"Two clusters have one name\" in docs/troubleshoot.md describes", s.Other.Node, s.Other.Identity, s.Founders.Identity())
 }
 
 // FounderWarnings returns the warnings about the cluster's identity and its founders. Some of them may be empty.

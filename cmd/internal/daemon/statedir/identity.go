@@ -28,17 +28,19 @@ func loadIdentity(dir string, r *control.InstanceRecord) error {
 		return err
 	}
 	r.Founders, r.Owner = stored.Founders, stored.Owner
-	r.Owner.Copied = r.Owner.Copied || disk.IsCopy(filepath.Join(dir, WholeRecordFile))
+	// After a downgrade, an older release replaces the record without marking it, and leaves IdentityFile alone.
+	whole := filepath.Join(dir, WholeRecordFile)
+	r.Owner.Copied = r.Owner.Copied || disk.IsCopy(filepath.Join(dir, IdentityFile)) || disk.IsCopy(whole) && !disk.IsNew(whole)
 	return nil
 }
 
 // saveIdentity writes IdentityFile if it has changed.
 func saveIdentity(dir string, r *control.InstanceRecord) error {
 	text, err := json.Marshal(identity{r.Founders, r.Owner})
-	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) {
+	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) && !disk.IsCopy(filepath.Join(dir, IdentityFile)) {
 		return err
 	}
-	return disk.ReplaceDurably(filepath.Join(dir, IdentityFile), text, Mode)
+	return disk.ReplaceOriginal(filepath.Join(dir, IdentityFile), text, Mode)
 }
 
 // setAside keeps a copy of the stored record before a blank one replaces it, which happens if the founder joins another

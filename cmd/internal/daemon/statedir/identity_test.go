@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 	"rollcall/tests/must"
 )
@@ -95,5 +96,17 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 		if got, _ := control.Recall(&host.Config); err != nil || isFounder != c.isFounder || (got.Instance != 0) != c.hasRecord {
 			t.Errorf("%s is a founder: %v; it has the record of instance %d; error %v", name, isFounder, got.Instance, err)
 		}
+	}
+}
+
+// TestRecordOfADowngradedDaemonIsNoCopy lets an older release replace the record, which it does not mark.
+func TestRecordOfADowngradedDaemonIsNoCopy(t *testing.T) {
+	dir, r := t.TempDir(), recordWithIdentity()
+	must.Do(t, saveRecord(dir, &r))
+	text, err := Read(dir, WholeRecordFile)
+	must.Do(t, err)
+	must.Do(t, disk.ReplaceDurably(filepath.Join(dir, WholeRecordFile), text, Mode))
+	if got, err := LoadRecord(dir); err != nil || got.Owner.Copied {
+		t.Errorf("the next daemon finds %+v, %v", got.Owner, err)
 	}
 }

@@ -83,7 +83,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: two clusters with this name and key are running"
-          description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and then rollcall join on its nodes."
+          description: "Run rollcall status on each founder to see its cluster's identity. Run rollcall shutdown in the cluster that must end, and continue as docs/troubleshoot.md describes."
 
       - alert: RollcallViewsDisagree
         expr: |
