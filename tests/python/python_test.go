@@ -66,7 +66,7 @@ func TestModulePassesItsUnitTests(t *testing.T) {
 // finds the server's repository in a directory, and pip builds with the installed setuptools.
 func TestPipInstallsModule(t *testing.T) {
 	t.Parallel()
-	python := interpreter(t, "pip, setuptools, wheel")
+	python := interpreter(t, "setuptools, wheel, pip") // Importing setuptools after pip fails.
 	_, err := exec.LookPath("git")
 	must.Need(t, "needs git", err)
 	version := find(t, "cmd/internal/packaging/version/version.go", `const Number = "(.*)"`)[0]

@@ -16,7 +16,10 @@ import (
 // group.
 func TestRemovedNodeSuppliesRoster(t *testing.T) {
 	r := fixture.Roster("a", "b")
-	n := New(protocol.Config{Cluster: "c", Self: r.Seats[0].Peer, Rosters: []*rules.Roster{r}, Record: record.InstanceRecord{Instance: 4}})
+	n := New(protocol.Config{
+		Cluster: "c", Self: r.Seats[0].Peer, Founders: []string{"a", "b"}, Rosters: []*rules.Roster{r},
+		Record: record.InstanceRecord{Instance: 4},
+	})
 	for instance := uint32(3); instance <= 4; instance++ {
 		out := n.Step(1, protocol.Input{Register: &rules.Register{Incarnation: 7}, Tally: new(rules.Tally), Message: &protocol.Message{
 			Kind: protocol.MessageFetch, Cluster: "c", Instance: instance, Version: r.Version(), From: r.Seats[1].Peer,
