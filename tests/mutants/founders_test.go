@@ -67,13 +67,11 @@ var founderMutants = []mutant{
 		check:   "../control/internal/record TestInheritedChangeIsProposedAgain", breaks: "the inherited change",
 	},
 	{
-		name:    "a reinstalled head node waits for an operator",
-		patches: []patch{{"internal/bootstrap/bootstrap.go", "f.abandonIfOnlyRecordIsLost(n)", ""}},
-		check:   "sim TestRunningNodesJoinReinstalledHeadNode", breaks: "do not agree",
-	},
-	{
-		name:    "a restored head node restarts the last instance",
-		patches: []patch{{"internal/bootstrap/next_generation.go", " || lacksOnlyRecord(n)", ""}},
-		check:   "sim TestRunningNodesJoinReinstalledHeadNode", breaks: "G1",
+		name: "a head node without its record waits for the last instance",
+		patches: []patch{
+			{"internal/bootstrap/bootstrap.go", "f.abandonIfOnlyRecordIsLost(n)", ""},
+			{"internal/bootstrap/next_generation.go", " || lacksOnlyRecord(n)", ""},
+		},
+		check: "service-nodes", breaks: "liveness", seeds: "400",
 	},
 }

@@ -138,7 +138,7 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 			return nil, fmt.Errorf("create directory of %s: %w", node.Name, err)
 		}
 		// The directory may be in memory, but it outlives the node's simulated reboots.
-		if err := os.WriteFile(node.StateDir()+testbridge.PersistentSuffix, nil, 0o644); err != nil {
+		if err := os.WriteFile(node.StateDir()+testbridge.PersistentSuffix, nil, 0o600); err != nil {
 			return nil, fmt.Errorf("mark the state_dir of %s as persistent: %w", node.Name, err)
 		}
 		if err := os.WriteFile(node.Config(), []byte(node.config(&o, n.Nodes())), 0o644); err != nil {
