@@ -106,6 +106,7 @@ func TestConfigurationChanges(t *testing.T) {
 	left := []string{"n01", "n02", "n04", "n05"}
 	r.restart(true, left...)
 	r.waitForInventory("no node lists the old founder", left, []string{"n01", "n02", "n04", "x05"})
+	r.waitForFounders("n01,n02,n04", "n01", "n02", "n04")
 	r.must(r.Kill(left...))
 	left = []string{"n01", "n04", "n05"}
 	r.must(r.Boot(left...)) // A bootstrap now depends on the new founder.

@@ -140,9 +140,12 @@ var hierarchyMutants = []mutant{
 		check:   "sim TestLastSurvivorKeepsIncarnation", breaks: "has a new incarnation",
 	},
 	{
-		name:    "a group's new leader that lost its contacts is not told which node is the root",
-		patches: []patch{{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""}},
-		check:   "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
+		name: "a group's new leader that lost its contacts neither is told of the root nor searches for it",
+		patches: []patch{
+			{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""},
+			{"internal/join/search.go", "if isAnswered ||", "if true || isAnswered ||"},
+		},
+		check: "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
 	},
 	{
 		name:    "a re-formed branch assigns the same generations again",

@@ -57,9 +57,12 @@ var lifetimeMutants = []mutant{
 		check:   "sim TestSeatsStayWhileMostFoundersAreOff", breaks: "seats remain",
 	},
 	{
-		name:    "the last founder that leaves closes the instance while the leases of its groups run",
-		patches: []patch{{"internal/node/lead.go", "!leader.OnlyFoundersVote(n.State)", "true"}},
-		check:   "sim TestServiceNodesWaitForLeasesOfGroups", breaks: "G3",
+		name: "the last founder closes the instance, and restarts it while the leases of its groups run",
+		patches: []patch{
+			{"internal/node/lead.go", "!leader.OnlyFoundersVote(n.State)", "true"},
+			{"internal/bootstrap/propose.go", "if f.closed ||", "if known.Closed ||"},
+		},
+		check: "sim TestServiceNodesWaitForLeasesOfGroups", breaks: "G3",
 	},
 	{
 		name:    "a founder rejoins its group in the instance that it has abandoned",

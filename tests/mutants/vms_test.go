@@ -236,7 +236,7 @@ var vmMutants = []mutant{
 	{
 		name:    "a recovery keeps groups whose members are unknown",
 		patches: []patch{{"internal/node/recovery.go", "if len(r.Virtual) > 0 {", "if false {"}},
-		check:   "sim TestRecoverWithVMs", breaks: "in which its hosts ran VMs",
+		check:   "sim TestRecoverWithVMs", breaks: "V1",
 	},
 	{
 		name:    "after a power failure the hosts that boot first get all VMs",
