@@ -104,7 +104,7 @@ func (t *Table) takeRecords() bool {
 	return !r.failed && len(r.rest) == 0
 }
 
-// runs reads what Records.encode wrote. No ID may exceed lastID.
+// runs decodes the output of Records.encode. No ID may exceed lastID.
 func (r *reader) runs(lastID uint64) (runs []Run) {
 	texts, last, now := []string{""}, uint64(0), recordFields{}
 	for range r.count(math.MaxInt32) {

@@ -29,7 +29,7 @@ func (w *World) drawDisks() {
 // emptyStateDir deletes all files, as a reinstallation does.
 func (d *stateDir) emptyStateDir() { *d = stateDir{isInMemory: d.isInMemory} }
 
-// loseVolatileFiles discards what a power failure destroys.
+// loseVolatileFiles discards the files that a power failure destroys.
 func (d *stateDir) loseVolatileFiles() {
 	if d.departures = nil; d.isInMemory {
 		d.emptyStateDir()

@@ -17,7 +17,7 @@ const (
 	stepPollTime = 10 * time.Millisecond
 )
 
-// launcherRun is what a stand-in observes of its launcher.
+// launcherRun holds a stand-in's observations of its launcher.
 type launcherRun struct {
 	files       *standIns
 	tree        *proctree.Tree

@@ -15,7 +15,7 @@ import (
 // valid views, only an operator can choose between them. A host whose own cluster does not run joins one that does,
 // unless it is a founder with a record.
 
-// identityWatch is what a host knows about other clusters with its name and key.
+// identityWatch tracks other clusters that have this host's cluster name and key.
 type identityWatch struct {
 	// isRunning is set while the host has a valid view. runningAt is the value for Briefing.RunningAt.
 	isRunning bool

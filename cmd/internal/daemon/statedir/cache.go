@@ -31,7 +31,7 @@ type CacheWriter struct {
 	*Writer[Cache]
 }
 
-// NewCacheWriter returns a CacheWriter that begins with what Recall has read into c.
+// NewCacheWriter returns a CacheWriter that begins with the state that Recall has read into c.
 func NewCacheWriter(cfg *config.Config, log zerolog.Logger, c *control.HostConfig) *CacheWriter {
 	m := Cache{c.Held, c.Departures, c.LastFounders}
 	return &CacheWriter{m, NewWriter(func(c Cache) error { return c.save(cfg) }, func(err error) {

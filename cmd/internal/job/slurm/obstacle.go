@@ -117,7 +117,7 @@ func lineObstacle(script shell.Script) string {
 	return ""
 }
 
-// readsState reports whether a command may depend on what an earlier start has left behind.
+// readsState reports whether a command may depend on state that an earlier start has left behind.
 func readsState(c shell.Command) bool {
 	testsFile := c.Is("[", "[[", "test") && hasWord(c, "-d", "-e", "-f", "-r", "-s", "-L") || c.IsCondition && c.Is("ls", "compgen", "grep", "find")
 	return testsFile || c.Uses("SLURM_RESTART_COUNT") || c.GivesOutput && !c.Is(steadyCommands...) && !IsWrapper(c)

@@ -8,7 +8,7 @@ import (
 	"rollcall/cmd/internal/job/shell"
 )
 
-// batchScript is what the text of a job's batch script shows.
+// batchScript holds the facts that the text of a job's batch script shows.
 type batchScript struct {
 	shell.Script
 	exists    bool // exists is false if the job has no script, as under salloc, or if Slurm did not answer.
