@@ -45,9 +45,14 @@ var joinMutants = []mutant{
 		check: "../control/internal/join TestKnownDaemonsIncludeTopVoters", breaks: "want the top-level voter b",
 	},
 	{
-		name:    "a leader's daemon that starts without rosters never campaigns",
-		patches: []patch{{"internal/node/election.go", "n.resumeLeadership() || ", ""}},
-		check:   "sim TestLeaderResumesWithoutRosters", breaks: "has not resumed",
+		name:    "a leader's daemon that starts without rosters leaves its heartbeats running",
+		patches: []patch{{"internal/node/node.go", "default: // The first view", "case n.Reg.State == rules.RegisterJoining: // The first view"}},
+		check:   "sim TestRecoveryIfNoDaemonHasTheRoster", breaks: "do not agree",
+	},
+	{
+		name:    "a daemon that starts without rosters fetches none above level 0",
+		patches: []patch{{"internal/node/election.go", " || len(n.Rosters) == 0 {", " {"}},
+		check:   "sim TestRecoveryIfNoDaemonHasTheRoster", breaks: "do not agree",
 	},
 	{
 		name:    "a node without a disk asks only the contacts",

@@ -304,16 +304,47 @@ func TestGroupOfStoppedRootMakesProgress(t *testing.T) {
 	}
 }
 
-// TestLeaderResumesWithoutRosters restarts the daemon of a leader whose rosters.json was lost. Its kernel keeps sending
-// heartbeats, so no member takes over.
-func TestLeaderResumesWithoutRosters(t *testing.T) {
+// TestLeaderWithoutRostersIsReplaced restarts the daemon of a leader whose rosters.json was lost. No member would take
+// over if its kernel kept sending heartbeats.
+func TestLeaderWithoutRostersIsReplaced(t *testing.T) {
 	s, _ := startSeven(t)
-	leader := s.leader()
+	leader, before := s.leader(), incarnations(s.hosts)
 	leader.killDaemon()
 	clear(leader.held[:])
 	leader.startDaemon()
-	if s.Run(5 * time.Second); leader.status().Role != "leader" {
-		t.Errorf("the node has not resumed its leadership\n%s", s.Describe())
-	}
+	s.Run(time.Second)
+	s.require("a node leads", s.leader() != nil)
 	s.agree(s.hosts, time.Second)
+	s.require("no node was removed", slices.Equal(before, incarnations(s.hosts)))
+}
+
+// TestRecoveryIfNoDaemonHasTheRoster restarts all daemons of a group without their rosters. The registers survive, but
+// no node can lead them. A rebooted host of another group then needs a new epoch.
+func TestRecoveryIfNoDaemonHasTheRoster(t *testing.T) {
+	for name, c := range map[string]struct {
+		options Options
+		groups  []uint16
+	}{
+		"only group":      {groupWithDisks(5), []uint16{0}},
+		"group of one":    {multiGroup(3, 1), []uint16{2}},
+		"group of three":  {multiGroup(3, 3), []uint16{2}},
+		"root's group":    {multiGroup(3, 3), []uint16{0}},
+		"all groups":      {multiGroup(3, 3), []uint16{0, 1, 2}},
+		"default timings": {defaultTiming(multiGroup(3, 3)), []uint16{2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startCluster(t, c.options)
+			for _, group := range c.groups {
+				each(s.hostsIn(group), func(h *host) {
+					h.killDaemon()
+					clear(h.held[:])
+					h.startDaemon()
+				})
+			}
+			s.Run(time.Second)
+			s.agree(s.hosts, 30*time.Second)
+			powerCycle(s.hosts[len(s.hosts)/2])
+			s.agree(s.hosts, 30*time.Second)
+		})
+	}
 }

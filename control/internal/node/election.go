@@ -27,7 +27,7 @@ func (n *Node) follow() {
 		}
 		return
 	}
-	if n.wake&rules.WakeRoster != 0 {
+	if n.wake&rules.WakeRoster != 0 || len(n.Rosters) == 0 { // The register does not know that a daemon lost its rosters.
 		n.Joiner.FetchRoster(n.State, 0)
 	}
 	if n.AwaitsNextGeneration() {
@@ -44,7 +44,7 @@ func (n *Node) follow() {
 		n.checkMembership()
 		return
 	}
-	if n.resumeLeadership() || n.succeedResignedLeader() {
+	if n.succeedResignedLeader() {
 		return
 	}
 	if n.HasLostLeader() {

@@ -31,7 +31,7 @@ func (n *Node) vacate() {
 func (n *Node) becomeAbsent() {
 	n.ResetLeader(leader.Term{})
 	n.candidate, n.Follower = election.Candidate{}, election.Follower{}
-	n.current, n.claims, n.adoptedBallot = nil, nil, 0
+	n.current, n.claims = nil, nil
 	n.rails.forgetRounds()
 	if n.Children != nil {
 		n.Children.Reset()

@@ -22,11 +22,9 @@ type Node struct {
 	// rejoinInstance is the instance in which an operator has asked this node to join during the present outage, or 0.
 	// If that instance is shut down, the node asks to join again instead of leaving.
 	rejoinInstance uint32
-	// adoptedBallot is the ballot under which the previous daemon led, until this one campaigns. It is otherwise 0.
-	adoptedBallot rules.Ballot
-	started       bool
-	wake          rules.Wake // wake holds the data plane's reasons for the current step.
-	current       *view.View // current is the installed view, or nil if there is none.
+	started        bool
+	wake           rules.Wake // wake holds the data plane's reasons for the current step.
+	current        *view.View // current is the installed view, or nil if there is none.
 	// yielded is set if the last step called YieldRegisters, so the host must discard its other registers.
 	yielded bool
 
@@ -210,24 +208,12 @@ func (n *Node) adoptRegister() {
 	n.Since = n.Now
 	wasLeader := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
 	switch {
-	case wasLeader && n.Reg.State == rules.RegisterJoining:
-		n.stopTally() // The heartbeats of an undecided first view never end by themselves.
-	case wasLeader:
-		n.adoptedBallot = n.Reg.Promised
-		n.resumeLeadership()
+	case !wasLeader:
+	case n.Reg.State == rules.RegisterMember && n.AcceptedRoster() != nil:
+		n.startCampaign(n.Reg.Promised, "the leader's daemon was restarted")
+	default: // The first view is undecided, or the rosters are lost.
+		n.stopTally() // The heartbeats would keep every other node from taking over.
 	}
-}
-
-// resumeLeadership campaigns if the register still leads under the previous daemon's ballot, and reports whether it
-// did. A daemon that has lost its rosters must fetch them first. No other member would take over meanwhile, because the
-// kernel keeps sending heartbeats.
-func (n *Node) resumeLeadership() bool {
-	if n.adoptedBallot != n.Reg.Promised || n.AcceptedRoster() == nil {
-		return false
-	}
-	n.adoptedBallot = 0
-	n.startCampaign(n.Reg.Promised, "the leader's daemon was restarted")
-	return true
 }
 
 // seekGroup is the step of a node without a register. The node asks to join, and a founder also tries to bootstrap the

@@ -16,8 +16,8 @@ import (
 )
 
 // Cache is the protocol state that a restarted daemon reuses within the same boot. Safety does not depend on it, but
-// availability does: if all daemons restart simultaneously and none has the roster of the committed view, the cluster
-// is lost. If state_dir is full, the cache is therefore written to the run directory.
+// availability does: if no daemon of a group has the roster of its view, the group has no valid view until it is
+// re-formed. If state_dir is full, the cache is therefore written to the run directory.
 type Cache struct {
 	Held       [control.Places][]*control.Roster
 	Departures []control.Departure
