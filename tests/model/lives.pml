@@ -12,6 +12,7 @@ mtype = {
 	CopyStaleRecord,        // G3: A founder without a record copies that of another founder.
 	CloseWithoutQuorum,     // G3: A founder closes the instance although no quorum has acknowledged the shutdown.
 	CloseLaterView,         // G3: An outdated record that is closed also closes a later view with other voters.
+	CloseReturnedView,      // G3: A closed record also closes a view that has returned to its voters since.
 	VoteDuringLease,        // G4: A node votes while a lease runs that its previous register has extended.
 	BeginDuringLease,       // G4: The life after a shutdown does not wait for leases.
 	CompareIdentities,      // G3 in COPIES: A proposer merges the record of another cluster.
@@ -28,7 +29,6 @@ mtype = {
 	// The remaining switches each drop an assumption.
 	LoseSecondDisk,         // G1: A founder loses its disk while another founder has no record.
 	LoseDiskDuringVote,     // G3: A proposal stays open while a founder that has voted for it loses its disk.
-	ReturnToClosedView,     // G3: The voters return to exactly those of an outdated record that is closed.
 	LoseDiskDuringChange,   // G1 in REPLACE: A founder loses its disk while another founder has an outdated list.
 	NameStrangers,          // G3 in GROW: A majority of the founders in a new file has never heard of the cluster.
 	NameLeftover,           // G3 in GROW: A leftover record and blank founders are a majority of a new file.
@@ -117,6 +117,7 @@ typedef Record {
 	unsigned rank : 3;
 	unsigned voters : 4;
 	bit closed;
+	unsigned closedAt : 3; // closedAt is the rank of the view that was the newest when the record was closed.
 	bit namesInstance; // namesInstance is 0 for a founder that has stored no view, even if that founder has voted.
 	bit copied;
 	bit hasAlias; // hasAlias is set if node 3 counts as founder 2 in OLD (Holder.In).
@@ -150,12 +151,17 @@ byte i, set; // i and set are scratch variables, which are zero between steps.
 #define knowsAList(r) (r.list != NO_LIST)
 
 inline erase(r) {
-	r.rank = NOTHING; r.voters = 0; r.closed = 0; r.namesInstance = 0; r.copied = 0; r.hasAlias = 0; r.list = NO_LIST
+	r.rank = NOTHING; r.voters = 0; r.closed = 0; r.closedAt = 0;
+	r.namesInstance = 0; r.copied = 0; r.hasAlias = 0; r.list = NO_LIST
 }
 
-// learn merges o into r (InstanceRecord.Learn). The result is closed if it was closed with the newest voters.
-#define closes(x, y) (x.closed && (x.rank > y.rank || x.voters == y.voters || broken(CloseLaterView)))
+// learn merges o into r (InstanceRecord.Learn). The result is closed if it was closed with the newest voters, and
+// not before the newest view (record.mergeShutdowns).
+#define precedes(y, x) (y.rank <= x.closedAt || y.rank == x.rank || broken(CloseReturnedView))
+#define closes(x, y) (x.closed && (x.rank > y.rank || x.voters == y.voters && precedes(y, x) || broken(CloseLaterView)))
+#define closesAt(x, y) (closes(x, y) -> x.closedAt : 0)
 inline learn(r, o) {
+	r.closedAt = (closesAt(r, o) > closesAt(o, r) -> closesAt(r, o) : closesAt(o, r));
 	r.closed = closes(r, o) || closes(o, r);
 	r.namesInstance = r.namesInstance || o.namesInstance;
 	r.list = (o.list > r.list -> o.list : r.list);
@@ -182,16 +188,14 @@ inline extendLeases() {
 }
 
 // changeView decides a view that adds or removes this node. A founder that joins reopens its record (Node.takeSlot).
-#define closesNextView(r) (r.closed && !isLeftover(r) && r.voters == (view ^ me))
 #define mayJoin (has(SEATS & ~bound, _pid) && !isLeftover(mine))
-#define mayChangeView (runs && view == anchor && view != me && (has(view, _pid) || mayJoin) && \
-	((nodesWith(closesNextView) & ~(me & ~view)) == 0 || broken(ReturnToClosedView)))
+#define mayChangeView (runs && view == anchor && view != me && (has(view, _pid) || mayJoin))
 inline changeView() {
 	view = view ^ me;
 	printf("the view %c%c%c%c is decided\n", digits(view));
 	alive = alive | me & view;
 	if
-	:: has(view, _pid) -> mine.closed = 0
+	:: has(view, _pid) -> mine.closed = 0; mine.closedAt = 0
 	:: else
 	fi
 }
@@ -214,6 +218,7 @@ inline moveAnchor() {
 	alive = alive & view;
 	for (i : 0 .. NODES - 1) {
 		record[i].rank = record[i].rank - (record[i].rank == OF_ANCHOR || hasTheView(record[i]));
+		record[i].closedAt = record[i].closedAt - (record[i].closedAt >= OF_ANCHOR);
 		record[i].voters = (PLAIN || record[i].rank != BEFORE_ANCHOR -> record[i].voters : 0)
 	}
 }
@@ -302,7 +307,10 @@ active [NODES] proctype node() {
 	:: d_step { mayCopy(1) -> copy(1) }
 	:: d_step { mayCopy(2) -> copy(2) }
 	:: d_step { mayCopy(3) -> copy(3) }
-	:: d_step { mayClose -> printf("founder %d closes the instance\n", _pid); mine.closed = 1 }
+	:: d_step {
+		mayClose -> printf("founder %d closes the instance\n", _pid);
+		mine.closed = 1; mine.closedAt = (view == anchor -> OF_ANCHOR : AFTER_ANCHOR)
+	}
 	:: d_step { mayLoseDisk -> printf("founder %d loses its disk\n", _pid); erase(mine); bound = bound & ~me }
 	:: d_step { mayReplaceDisk && OLD == NEW -> restore() }
 	:: d_step {
@@ -375,11 +383,12 @@ inline begin() {
 	for (i : 0 .. NODES - 1) {
 		if
 		:: has(bound, i) ->
-			record[i].rank = OF_ANCHOR; record[i].voters = view; record[i].closed = 0; record[i].copied = 0;
+			record[i].rank = OF_ANCHOR; record[i].voters = view; record[i].copied = 0;
+			record[i].closed = 0; record[i].closedAt = 0;
 			record[i].list = (PLAIN -> record[i].list : (OLD == NEW -> evidence.list : firstList));
 			record[i].namesInstance = record[i].namesInstance || OLD != NEW
 		:: !has(bound, i) && record[i].rank != NOTHING && !isLeftover(record[i]) ->
-			record[i].rank = EARLIER_LIFE; record[i].voters = 0; record[i].closed = 0
+			record[i].rank = EARLIER_LIFE; record[i].voters = 0; record[i].closed = 0; record[i].closedAt = 0
 		:: else
 		fi
 	}

@@ -213,11 +213,14 @@ var bootstrapMutants = []mutant{
 		check:   "sim TestFirstViewSurvivesLongStall", breaks: "do not agree",
 	},
 	{
-		name: "a later epoch of the same voters reopens a closed instance",
-		patches: []patch{{"internal/record/record.go",
-			"sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)",
-			"sameVoters := false"}},
-		check: "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
+		name:    "a later epoch of the same voters reopens a closed instance",
+		patches: []patch{{"internal/record/record.go", "b.Epoch <= a.ClosedAt", "false"}},
+		check:   "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
+	},
+	{
+		name:    "a shutdown closes a view that returned to the same voters after it",
+		patches: []patch{{"internal/record/record.go", " && b.Epoch <= a.ClosedAt", ""}},
+		check:   "../control/internal/record TestShutdownAppliesOnlyToViewsBeforeIt", breaks: "the same voters after the shutdown",
 	},
 	{
 		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",
@@ -313,5 +316,4 @@ var bootstrapMutants = []mutant{
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.
-var closedForAll = patch{"internal/record/record.go",
-	"sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)", "sameVoters := true"}
+var closedForAll = patch{"internal/record/record.go", "sameVoters && b.Epoch <= a.ClosedAt", "sameVoters || true"}

@@ -295,9 +295,9 @@ func TestVoterDelaysOwnProposal(t *testing.T) {
 // a running instance has ruled one out. It must wait longer if an answer is missing or suggests a running instance.
 func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 	voters := []record.Voter{{Name: "a", RPC: "a:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "m", RPC: "m:7746"}}
-	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, Tried: 3}
+	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, ClosedAt: 8, Tried: 3}
 	open := closed
-	open.Closed = false
+	open.Closed, open.ClosedAt = false, 0
 	state := func(name string, s record.FoundState) *protocol.Message {
 		return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer(name, 6), State: &s}
 	}
@@ -329,6 +329,9 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"a founder recorded the same voters at a later epoch", closed, []*protocol.Message{state("b", record.FoundState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
 		}), c, join(0)}, 4},
+		{"the cluster returned to the same voters after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
+			Record: record.InstanceRecord{Instance: 3, Epoch: 9, Voters: voters},
+		}), c, join(0)}, 0},
 	} {
 		n := New(protocol.Config{
 			Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond,

@@ -222,7 +222,7 @@ func (n *Node) takeSlot(l record.Lifetime, slot uint16) {
 		n.Rosters = nil
 	}
 	if n.Record.Closed && n.Record.Instance == l.Instance { // Some members missed the shutdown and continued.
-		n.Record.Closed = false
+		n.Record.Closed, n.Record.ClosedAt = false, 0
 		n.Record.Write()
 	}
 }

@@ -18,6 +18,7 @@ import (
 type closing struct {
 	lifetime record.Lifetime
 	epoch    uint64
+	decided  uint64 // decided is the last epoch that the register knew to be decided.
 	names    []string
 }
 
@@ -37,8 +38,9 @@ func (n *Node) shutdown(forced bool, notify func(name string) bool) {
 			n.SendMessage(e.RPC, m)
 		}
 	}
+	decided := n.Reg.Committed.Seq
 	n.leaveInstance(forced)
-	n.closing = closing{lifetime: record.Current(&n.Record.InstanceRecord), epoch: n.Record.Epoch}
+	n.closing = closing{lifetime: record.Current(&n.Record.InstanceRecord), epoch: n.Record.Epoch, decided: decided}
 	n.countShutdown(m.Instance, n.Cfg.Self.Name)
 }
 
@@ -63,6 +65,7 @@ func (n *Node) countShutdown(instance uint32, name string) {
 		return !record.IsQuorum(&v, func(name string) bool { return slices.Contains(c.names, name) })
 	}
 	if r.Closed = !slices.ContainsFunc(record.PossiblyRunning(&r.InstanceRecord, 0), mayContinue); r.Closed {
+		r.ClosedAt = c.decided
 		r.Write()
 	}
 }
@@ -75,7 +78,9 @@ func (n *Node) leaveInstance(closed bool) {
 	}
 	if closed && n.HasFounders() {
 		n.Record.Learn(&record.InstanceRecord{Instance: n.Reg.Instance}) // The node may never have learned the voters.
-		n.Record.Closed = n.Record.Closed || n.Record.Instance == n.Reg.Instance
+		if n.Record.Instance == n.Reg.Instance {
+			n.Record.Closed, n.Record.ClosedAt = true, n.Reg.Committed.Seq
+		}
 		n.Record.Write()
 	}
 	n.Leaving = true

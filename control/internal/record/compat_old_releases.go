@@ -7,7 +7,7 @@ package record
 // WithoutIdentity returns the record without the fields that releases before 0.7 reject.
 func (r *InstanceRecord) WithoutIdentity() InstanceRecord {
 	older := *r
-	older.Founders, older.Owner = FounderList{}, Owner{}
+	older.Founders, older.Owner, older.ClosedAt = FounderList{}, Owner{}, 0
 	return older
 }
 

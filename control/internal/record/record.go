@@ -33,6 +33,8 @@ type InstanceRecord struct {
 	Joiners []Voter `json:"joiners,omitempty"`
 	// Closed is set if the instance was shut down, or if its last member left gracefully.
 	Closed bool `json:"closed"`
+	// ClosedAt is the last epoch that the node which closed the instance knew to be decided. It may be later than Epoch.
+	ClosedAt uint64 `json:"closed_at,omitempty"`
 	// Votes lists the votes for later lifetimes of the cluster in ascending order, except those whose proposals are
 	// known to be withdrawn. Tried is the highest instance that this founder has ever voted for, and TriedGeneration is
 	// the highest generation of Instance that it has voted for. A proposer therefore uses no number twice.
@@ -143,10 +145,6 @@ func compareViews(a, b *InstanceRecord) int {
 
 // Learn merges o into r. The result has the highest instance, the voters of that instance's newest view, the newest VM
 // table and list of founders, and all votes for later lifetimes. Learn ignores the record of another cluster.
-//
-// The instance counts as closed only if it was closed with the newest voters. A node that closed it with other voters
-// had been removed, and the other members continued without it. The epochs do not matter, because a founder records
-// only the first view of each set of voters that it sees.
 func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	if r.Founders.Identity().Contradicts(o.Founders.Identity()) {
 		return
@@ -157,17 +155,15 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	}
 	switch {
 	case o.Instance > r.Instance:
-		r.Instance, r.Closed, r.TriedGeneration = o.Instance, o.Closed, 0
+		r.Instance, r.Closed, r.ClosedAt, r.TriedGeneration = o.Instance, o.Closed, o.ClosedAt, 0
 		CopyView(r, o)
 	case o.Instance == r.Instance:
-		sameVoters := Current(r) == Current(o) && slices.Equal(r.Voters, o.Voters)
+		r.Closed, r.ClosedAt = mergeShutdowns(r, o)
 		if compareViews(o, r) > 0 {
 			generation := max(r.Generation, o.Generation)
 			CopyView(r, o)
-			r.Generation, r.Closed = generation, r.Closed && sameVoters
+			r.Generation = generation
 		}
-		closes := o.Closed && (sameVoters || compareViews(o, r) == 0)
-		r.Closed = r.Closed || closes
 		if compareViews(o, r) == 0 {
 			if len(r.Joiners) < len(o.Joiners) {
 				r.Joiners = o.Joiners
@@ -199,6 +195,22 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 	slices.SortStableFunc(r.Votes, func(a, b FoundVote) int {
 		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Generation, b.Generation))
 	})
+}
+
+// mergeShutdowns returns Closed and ClosedAt for the newer view in two records of one instance.
+//
+// A node that closed the instance with an older view may have been removed, while the other members continued. Its
+// shutdown applies to the newer view only if that has the same voters, and was decided before the node left. That is
+// common, because a founder records only the first view of each set of voters that it sees.
+func mergeShutdowns(a, b *InstanceRecord) (closed bool, at uint64) {
+	sameVoters := Current(a) == Current(b) && slices.Equal(a.Voters, b.Voters)
+	for range 2 {
+		if a.Closed && (compareViews(a, b) >= 0 || sameVoters && b.Epoch <= a.ClosedAt) {
+			closed, at = true, max(at, a.ClosedAt)
+		}
+		a, b = b, a
+	}
+	return closed, at
 }
 
 // CopyView replaces the view in r, including its voters and its anchor, with the view in o.

@@ -42,3 +42,28 @@ func TestLaterGenerationWinsWithLowerEpoch(t *testing.T) {
 		t.Error("the record of generation 2 covers that of generation 3")
 	}
 }
+
+// TestShutdownAppliesOnlyToViewsBeforeIt merges a record that was closed at epoch 9 with open ones, in both orders.
+func TestShutdownAppliesOnlyToViewsBeforeIt(t *testing.T) {
+	same, others := []Voter{{Name: "a"}}, []Voter{{Name: "b"}}
+	closed := InstanceRecord{Instance: 1, Generation: 1, Epoch: 5, Voters: same, Closed: true, ClosedAt: 9}
+	for _, c := range []struct {
+		what   string
+		epoch  uint64
+		voters []Voter
+		closed bool
+	}{
+		{"an earlier view", 4, others, true},
+		{"the same view", 5, same, true},
+		{"the last view before the shutdown", 9, same, true},
+		{"other voters before the shutdown", 7, others, false},
+		{"the same voters after the shutdown", 10, same, false},
+	} {
+		open := InstanceRecord{Instance: 1, Generation: 1, Epoch: c.epoch, Voters: c.voters}
+		for _, order := range [][2]InstanceRecord{{closed, open}, {open, closed}} {
+			if order[0].Learn(&order[1]); order[0].Closed != c.closed || (order[0].ClosedAt == 9) != c.closed {
+				t.Errorf("a record with %s gives %+v", c.what, order[0])
+			}
+		}
+	}
+}

@@ -18,16 +18,17 @@ import (
 type identity struct {
 	Founders control.FounderList `json:"founders"`
 	Owner    control.Owner       `json:"owner"`
+	ClosedAt uint64              `json:"closed_at,omitempty"`
 }
 
-// loadIdentity adds the identity, the founders and the owner to a record. It also notices if the record is a copy.
+// loadIdentity adds the fields in IdentityFile to a record. It also notices if the record is a copy.
 func loadIdentity(dir string, r *control.InstanceRecord) error {
 	var stored control.InstanceRecord
 	text, err := loadRecordFile(dir, IdentityFile, &stored, &stored)
 	if text == nil { // Only an older release has written the record, so it has no mark either.
 		return err
 	}
-	r.Founders, r.Owner = stored.Founders, stored.Owner
+	r.Founders, r.Owner, r.ClosedAt = stored.Founders, stored.Owner, stored.ClosedAt
 	// After a downgrade, an older release replaces the record without marking it, and leaves IdentityFile alone.
 	whole := filepath.Join(dir, WholeRecordFile)
 	r.Owner.Copied = r.Owner.Copied || disk.IsCopy(filepath.Join(dir, IdentityFile)) || disk.IsCopy(whole) && !disk.IsNew(whole)
@@ -36,7 +37,7 @@ func loadIdentity(dir string, r *control.InstanceRecord) error {
 
 // saveIdentity writes IdentityFile if it has changed.
 func saveIdentity(dir string, r *control.InstanceRecord) error {
-	text, err := json.Marshal(identity{r.Founders, r.Owner})
+	text, err := json.Marshal(identity{r.Founders, r.Owner, r.ClosedAt})
 	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) && !disk.IsCopy(filepath.Join(dir, IdentityFile)) {
 		return err
 	}

@@ -19,6 +19,7 @@ func recordWithIdentity() control.InstanceRecord {
 	r.Founders = control.FounderList{Drawn: 1<<63 + 7, Names: []string{"cn001", "cn002"}, Next: []string{"cn003"}}
 	r.Founders.Version.Instance, r.Founders.Promised.Instance = 3, 4
 	r.Owner = control.Owner{Cluster: "tofu", Node: "cn001"}
+	r.Closed, r.ClosedAt = true, r.Epoch+2
 	return r
 }
 
