@@ -27,8 +27,9 @@ type Binding struct {
 	subnet     netip.Prefix // subnet selects the device and its address. It is invalid if the rail names a device.
 	rank       addressRank  // rank rates the rail's first address. It is rankKnown if the options select that address.
 
-	// awaited is set while the rail is absent. It tries to create the rail's first binding.
-	awaited func() (Binding, error)
+	// awaited is set while the rail is absent. It tries to create the rail's first binding. It is a pointer, because
+	// released programs may compare bindings.
+	awaited *func() (Binding, error)
 	absence error // absence says why the rail was absent when BindRails ran.
 }
 
@@ -59,13 +60,14 @@ func BindRails(opt *Options) ([]Binding, error) {
 		if errs[i] == nil {
 			continue
 		}
-		bindings[i] = Binding{Link: Link{Name: r.Interface}, absence: errs[i], awaited: func() (Binding, error) {
+		bind := func() (Binding, error) {
 			b, err := r.BindFor(opt)
 			if err == nil && usesIPv4 {
 				err = b.awaitIPv4(rankKnown)
 			}
 			return b, err
-		}}
+		}
+		bindings[i] = Binding{Link: Link{Name: r.Interface}, absence: errs[i], awaited: &bind}
 	}
 	return bindings, nil
 }
@@ -161,7 +163,7 @@ func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 // its remedy. In that case the binding changes as little as possible, because the lost device or address may return.
 func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 	if b.IsAbsent() {
-		next, err := b.awaited()
+		next, err := (*b.awaited)()
 		if err != nil {
 			return b, err
 		}

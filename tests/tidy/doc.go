@@ -3,7 +3,7 @@
 //   - Each directory imports only what the table in imports.go allows.
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go), and gets no more long conditions (long_conditions.go).
-//   - Released packages stay compatible (released.go).
+//   - The public packages stay compatible with all releases (released.go, flatten.go).
 //   - Releases are named by their version numbers, not by their commits (release_names.go).
 //   - Packages and exported names have comments, and comments fit the line width (comments.go).
 //   - Go code fits a wider limit (code_width.go).

@@ -105,7 +105,7 @@ const everyTest = "tests/must"
 var testModules = []string{
 	"github.com/chromedp/cdproto", "github.com/chromedp/chromedp",
 	"github.com/cockroachdb/datadriven", "github.com/google/go-cmp", "github.com/vishvananda/netlink",
-	"github.com/vishvananda/netns", "pgregory.net/rapid",
+	"github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "pgregory.net/rapid",
 }
 
 // onlyIn maps a module to the only files that may import it.

@@ -17,10 +17,21 @@ var (
 	releaseEntry = regexp.MustCompile(`([0-9.]+):([0-9a-f]{7})`)
 )
 
+// Release is a released version and the first seven digits of its commit.
+type Release struct{ Version, Commit string }
+
+// Releases returns the releases that the text of the Makefile lists.
+func Releases(makefile string) (releases []Release) {
+	for _, entry := range releaseEntry.FindAllStringSubmatch(releasesLine.FindString(makefile), -1) {
+		releases = append(releases, Release{entry[1], entry[2]})
+	}
+	return releases
+}
+
 // CheckReleaseNames rejects the commit hash of a release in the path or the text of a file, except on the upgrade page
 // and in the Makefile's list of releases. files maps the path of each file to its text.
 func CheckReleaseNames(files map[string]string) []Finding {
-	releases := releaseEntry.FindAllStringSubmatch(releasesLine.FindString(files["Makefile"]), -1)
+	releases := Releases(files["Makefile"])
 	if len(releases) == 0 {
 		return []Finding{{"Makefile", "has no line RELEASES := version:commit ..."}}
 	}
@@ -33,7 +44,7 @@ func CheckReleaseNames(files map[string]string) []Finding {
 			text = releasesLine.ReplaceAllString(text, "")
 		}
 		for _, release := range releases {
-			version, commit := release[1], release[2]
+			version, commit := release.Version, release.Commit
 			advice := fmt.Sprintf("names the commit %s: use the version %s", commit, version)
 			if strings.Contains(path, commit) {
 				found = append(found, Finding{path, advice})

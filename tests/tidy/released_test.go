@@ -1,76 +1,83 @@
 package tidy
 
 import (
-	"flag"
+	"bytes"
+	"go/types"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/exp/apidiff"
+
+	"rollcall/tests/must"
 )
 
-var release = flag.Bool("release", false, "record the current exports as the released API")
-
-// TestReleased checks that programs written for the last release still compile.
+// TestReleased checks that programs written for any release still compile.
 func TestReleased(t *testing.T) {
-	var paths []string
-	for _, dir := range released {
-		paths = append(paths, "./"+dir)
+	if shallow, _ := git("rev-parse", "--is-shallow-repository"); string(shallow) != "false\n" {
+		t.Skip("the sources of the releases are in the git history, which this tree lacks")
 	}
-	imports := exports(t, paths...)
-	for _, dir := range released {
-		p, err := imports.Import(Module + "/" + dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		list := filepath.Join("testdata", "released", strings.ReplaceAll(dir, "/", "_")+".txt")
-		if *release {
-			if err := os.WriteFile(list, []byte(strings.Join(Exported(p), "\n")+"\n"), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		text, err := os.ReadFile(list)
-		if err != nil {
-			t.Fatal(err)
-		}
-		expectNone(t, CheckReleased(p, strings.Split(strings.TrimSpace(string(text)), "\n")))
+	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
+	must.Do(t, err)
+	now, err := PublicAPI(root)
+	must.Do(t, err)
+	for _, release := range Releases(string(makefile)) {
+		released, err := PublicAPI(sourceOf(t, release))
+		must.Do(t, err)
+		expectNone(t, CheckReleased(release.Version, released, now))
 	}
+}
+
+// sourceOf returns a temporary directory with the source of a release.
+func sourceOf(t *testing.T, release Release) string {
+	archive, err := git("archive", release.Commit)
+	must.Do(t, err)
+	extract := exec.Command("tar", "-x")
+	extract.Dir, extract.Stdin = t.TempDir(), bytes.NewReader(archive)
+	must.Do(t, extract.Run())
+	return extract.Dir
+}
+
+func git(arguments ...string) ([]byte, error) {
+	return exec.Command("git", append([]string{"-C", root}, arguments...)...).Output()
 }
 
 func TestReleasedRule(t *testing.T) {
 	const original = `package x
-		import "time"
-		const C = 1
-		const Typed T = 2
 		type T uint8
-		func (T) String() string { return "" }
 		type S struct { F T; g int }
-		func (s *S) M(a int) (b T, err error) { panic(a) }
-		type I interface { Do(time.Duration) }
-		type hidden struct { F int }
-		func F(l ...T) {}
-		func f() {}
-		var V [2]S`
-	imports := exports(t, "time")
-	old := Exported(check(t, original, imports))
-	for _, c := range []struct{ from, to, finding string }{
-		{"g int", "g, More string", ""},
-		{"M(a int) (b T, err error)", "M(a int) (T, error)", ""},
-		{"type T uint8", "type T = Other; type Other uint8", ""},
-		{"const C = 1", "", "const C untyped int"},
-		{"F T;", "F uint8;", "field S.F T"},
-		{"F T;", "", "field S.F T"},
-		{"func (T) String", "func (T) Text", "method T.String() string"},
-		{"M(a int)", "M(a int64)", "method S.M(int) (T, error)"},
-		{"Do(", "Undo(", "method I.Do(time.Duration)"},
-		{"l ...T", "l []T", "func F(...T)"},
-		{"func f() {}", "", ""},
-		{"struct { F int }", "struct{}", ""},
+		func F(l ...T) {}`
+	api := func(text string) *apidiff.Module {
+		return &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(check(t, text, nil))}}
+	}
+	for _, c := range []struct {
+		from, to string
+		findings []string
+	}{
+		{"g int", "g, More string", nil},
+		{"type T uint8", "type T = Other; type Other uint8", nil},
+		{"F T;", "", []string{"S.F: removed"}},
+		{"l ...T", "l []T", []string{"F: changed"}},
+		{"g int", "g func()", []string{"old is comparable, new is not"}},
 	} {
 		text := strings.Replace(original, c.from, c.to, 1)
-		var words []string
-		if c.finding != "" {
-			words = []string{c.finding}
-		}
-		compare(t, text, CheckReleased(check(t, text, imports), old), words)
+		compare(t, text, CheckReleased("0.1", api(original), api(text)), c.findings)
 	}
+}
+
+// TestReleasedRuleFollowsAliases moves a type to an internal package, and then changes it there.
+func TestReleasedRuleFollowsAliases(t *testing.T) {
+	api := func(fields string) *apidiff.Module {
+		inner := types.NewPackage(Module+"/control/internal/inner", "inner")
+		declared := check(t, "package x; type S struct { "+fields+" }", nil).Scope().Lookup("S").Type().Underlying()
+		moved := types.NewNamed(types.NewTypeName(0, inner, "S", nil), declared, nil)
+		p := types.NewPackage(Module+"/control", "x")
+		p.Scope().Insert(types.NewTypeName(0, p, "S", moved))
+		return &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(p)}}
+	}
+	original := &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(check(t, "package x; type S struct { F int }", nil))}}
+	compare(t, "the move", CheckReleased("0.1", original, api("F int")), nil)
+	compare(t, "the change", CheckReleased("0.2", api("F int"), api("G int")), []string{"S.F: removed"})
 }
