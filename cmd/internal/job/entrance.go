@@ -104,7 +104,8 @@ func (a *applicant) admit(tag uint64) { fmt.Fprintln(a.conn, tag) }
 
 func (a *applicant) reject() { a.admit(0) }
 
-// dialGuard connects to the job's guard on this node, and starts the guard if there is none.
+// dialGuard connects to the job's guard on this node, and starts the guard if there is none. Without the job's
+// secret, it waits for the guard instead.
 func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 	address := entranceAddress(h)
 	for began := time.Now(); time.Since(began) < contactTimeout; time.Sleep(10 * time.Millisecond) {
@@ -113,6 +114,8 @@ func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 		} else if err == nil {
 			unixconn.Release(conn)
 			return nil, fmt.Errorf("another user holds the socket %s", address)
+		} else if h.Secret == "" {
+			continue
 		}
 		if entrance, err := net.ListenUnix("unix", address); err == nil { // Only one rank succeeds.
 			if err := o.startGuard(entrance); err != nil {

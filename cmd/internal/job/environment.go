@@ -51,7 +51,9 @@ type handoff struct {
 	Restarts  int    `json:"restarts"`
 	Batch     string `json:"batch,omitempty"` // Batch is the ID of the Slurm or PBS job.
 	Port      string `json:"port"`            // Port is the daemons' RPC port.
-	// Addresses lists where the launcher serves its guards. It is empty if the outer wrapper is not such a launcher.
+	// ID is the result of publicID if every node gets a guard before the user's programs need one. Otherwise it is empty.
+	ID string `json:"id,omitempty"`
+	// Addresses lists where the launcher serves its guards. It is empty if the reader cannot start a guard.
 	Addresses []string `json:"addresses,omitempty"`
 	Secret    string   `json:"secret,omitempty"`     // Secret identifies the job, and admits a guard to the launcher.
 	FirstHost string   `json:"first_host,omitempty"` // FirstHost can replace the first of Hosts for connections.
@@ -117,7 +119,17 @@ func decodeHandoff(text string) (*handoff, error) {
 func (h *handoff) mark(restarts int) string { return fmt.Sprintf("%s.%d", h.publicID(), restarts) }
 
 // publicID identifies the job without revealing its secret.
-func (h *handoff) publicID() string { return fmt.Sprintf("%.12x", sha256.Sum256([]byte(h.Secret))) }
+func (h *handoff) publicID() string {
+	return cmp.Or(h.ID, fmt.Sprintf("%.12x", sha256.Sum256([]byte(h.Secret))))
+}
+
+// withoutSecret returns the handoff for a program of the user, which may print its environment into a log that other
+// users can read. With the result, an inner wrapper can join a guard, but cannot start one.
+func (h *handoff) withoutSecret() *handoff {
+	public := *h
+	public.Addresses, public.Secret = nil, ""
+	return &public
+}
 
 func (h *handoff) nodes() ([]policy.Node, error) {
 	all, err1 := hostlist.Expand(h.Nodes)
@@ -162,6 +174,9 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 	}
 	if s.server != nil {
 		h.Addresses, h.Secret = s.server.addresses, s.server.secret
+		if s.guardStep > omittedStep || h.Replace {
+			h.ID = h.publicID()
+		}
 	}
 	return h
 }
@@ -181,6 +196,9 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	if s.cluster != nil {
 		h := s.newHandoff(p)
 		text := h.encode()
+		if s.config.Scheduled && !h.Replace { // The inner wrappers of an adjusted mpirun remove the secret themselves.
+			text = h.withoutSecret().encode()
+		}
 		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
 		if s.slurm != nil {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
@@ -230,7 +248,15 @@ func (h *handoff) rankEnvironment(self int) []string {
 	}
 	set := jobVariables(h.hosts, self, h.Restarts)
 	set["ROLLCALL_JOB_FIRST_NODE"] = cmp.Or(h.FirstHost, h.hosts[0])
+	if h.ID != "" {
+		h = h.withoutSecret()
+	}
 	set[handoffVariable] = h.encode()
+	for _, name := range []string{openMPIPrefix + handoffVariable, slurmPrefix + handoffVariable} {
+		if h.ID != "" && os.Getenv(name) != "" {
+			set[name] = set[handoffVariable]
+		}
+	}
 	return withVariables(os.Environ(), set)
 }
 

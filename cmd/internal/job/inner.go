@@ -25,7 +25,7 @@ var errPlanEnded = errors.New("this start of the job has ended")
 // false if it must stay around its command. It does not return if it has replaced the process.
 func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
 	// No guard can signal the first process of its own PID namespace.
-	if len(s.outer.Addresses) == 0 || os.Getpid() == 1 {
+	if len(s.outer.Addresses) == 0 && s.outer.ID == "" || os.Getpid() == 1 {
 		return Result{}, false
 	}
 	conn, err := s.awaitAdmission(ctx)

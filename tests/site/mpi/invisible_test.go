@@ -97,6 +97,26 @@ await child; await USR2; exit 0`},
 	}
 }
 
+// TestSlurmJobCannotPrintItsSecret also runs inner wrappers, which must join their guards without the secret.
+func TestSlurmJobCannotPrintItsSecret(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{Commands: jobs.MPICH.Commands, Env: slices.Concat(jobs.MPICH.Env, []string{"SLURM_MPI_TYPE=none"})})
+	for name, body := range map[string]string{
+		"whole script":  threeNodes + "\nLINE\nenv >>results; srun env >>results",
+		"one node":      "LINE\nenv >>results; rollcall run -- env >>results",
+		"inner wrapper": threeNodes + "\nLINE\nsrun rollcall run -- env >>results",
+		"srun":          threeNodes + "\nrollcall run -- srun env >>results",
+		"mpiexec":       threeNodes + "\nrollcall run -- mpiexec env >>results",
+	} {
+		j := s.startJob("#!/bin/bash\n"+body, `eval "$(rollcall run --script)"`)
+		if got := j.summary(); !strings.HasPrefix(got, "COMPLETED") || !strings.Contains(got, "ROLLCALL_JOB=") || revealsSecret([]byte(got)) {
+			t.Errorf("%s: the job has failed, lacks its variable, or has printed its secret: %.40q", name, got)
+		}
+		if strings.Contains(j.Printed(), "rollcall run: warning") {
+			t.Errorf("%s: the wrapper printed a warning", name)
+		}
+	}
+}
+
 // TestCrashRepeatsOnlyUnfinishedWork crashes one node of several jobs. Slurm never notices the crash, so only a wrapper
 // can requeue a job. The rank "work" blocks until the crash.
 func TestCrashRepeatsOnlyUnfinishedWork(t *testing.T) {

@@ -2,9 +2,12 @@ package mpi
 
 import (
 	"bytes"
+	"encoding/base64"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,19 +112,26 @@ func TestFailingJobKeepsItsExitCode(t *testing.T) {
 	})
 }
 
-// expectPrivateSecret checks that the launcher has put ROLLCALL_JOB on no command line, which all users can read.
+// revealsSecret reports whether a text contains ROLLCALL_JOB, or one of its copies, with the job's secret.
+func revealsSecret(text []byte) bool {
+	return slices.ContainsFunc(regexp.MustCompile(`ROLLCALL_JOB=([\w-]+)`).FindAllSubmatch(text, -1), func(match [][]byte) bool {
+		decoded, _ := base64.RawURLEncoding.DecodeString(string(match[1]))
+		return bytes.Contains(decoded, []byte(`"secret":`))
+	})
+}
+
+// expectPrivateSecret checks that the job's secret is neither in a rank's environment, which programs print, nor on a
+// command line, which all users can read.
 func (r *rig) expectPrivateSecret() {
 	r.Helper()
 	environment, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", r.Events().Of(jobs.Start)[0].PID))
 	must.Do(r, err)
-	_, rest, found := bytes.Cut(environment, []byte("OMPI_ROLLCALL_JOB="))
-	if !found {
-		r.Fatal("a rank lacks the job's variable")
+	if !bytes.Contains(environment, []byte("OMPI_ROLLCALL_JOB=")) || revealsSecret(environment) {
+		r.Fatal("a rank lacks the job's variable, or has the job's secret")
 	}
-	value, _, _ := bytes.Cut(rest, []byte{0})
 	paths, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range paths {
-		if line, _ := os.ReadFile(path); bytes.Contains(line, value) {
+		if line, _ := os.ReadFile(path); revealsSecret(line) {
 			r.Errorf("the command line %q reveals the job's secret", line)
 		}
 	}
