@@ -135,6 +135,7 @@ until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
 		"own failure":     {header + "LINE\n" + work + done + "exit 3", "FAILED 3: 2\n"},
 		"refused step":    {header + "LINE\n" + work + "srun -N3 true\n" + done, "requeued"},
 		"called script":   {header + "cat >inner <<'END'\nLINE\n" + work + "END\nbash inner\nsrun true\n" + done, "requeued"},
+		"successor":       {header + "LINE\n" + work + "sbatch --hold --wrap true\n" + done, "requeued"},
 		"finished script": {header + "LINE\nsrun true\n" + done + awaitRemoval, "COMPLETED 0: 3\n"},
 		"hidden failure": {header + "LINE\n[ $SLURM_NNODES = 2 ] || {\n" + work[:len(work)-1] + " &\n" + awaitRemoval +
 			"sleep 0.5; exit 0; }\n" + done, "COMPLETED 0: 2\n"},
