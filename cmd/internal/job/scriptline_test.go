@@ -179,7 +179,7 @@ func TestRestartIsBlamedOnlyForRefusedAndEarlySteps(t *testing.T) {
 		{script: "srun refused", age: late, want: "stopped"},
 		{script: "srun true; srun '[ $SLURM_OVERLAP = 1 ]'", mustOverlap: true, want: "succeeded"},
 		{script: "srun 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
-		{script: "srun --overlap 'until [ -e over ]; do sleep 0.1; done' & srun ': >over'; wait", mustOverlap: true, want: "succeeded"},
+		{script: "srun --overlap 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
 	} {
 		if got := runRestarted(t, c.script, c.age, c.mustOverlap); got != c.want {
 			t.Errorf("%+v: got %q", c, got)

@@ -142,20 +142,16 @@ func StandIn(argv []string, stderr io.Writer) Result {
 }
 
 // overlap adapts a launcher if an old step still holds resources. Such a launcher waits for no other step, so overlap
-// fails if another one runs, unless the user has asked for that. The lock lasts until the process exits.
-func (s *standIns) overlap(argv, env []string) (_, _ []string, err error) {
+// fails if another one runs. The lock lasts until the process exits.
+func (s *standIns) overlap(argv, env []string) (_, _ []string, _ error) {
 	lock, missing := syscall.Open(s.path("overlap"), syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	if missing != nil {
 		return argv, env, nil
 	}
-	asks := false
 	if launch.IsSrun(argv) {
-		argv, asks = launch.Overlap(argv)
+		argv = launch.Overlap(argv)
 	}
-	if !asks && os.Getenv("SLURM_OVERLAP") == "" {
-		err = syscall.Flock(lock, syscall.LOCK_EX|syscall.LOCK_NB)
-	}
-	return argv, slurm.Overlapping(env), err
+	return argv, slurm.Overlapping(env), syscall.Flock(lock, syscall.LOCK_EX|syscall.LOCK_NB)
 }
 
 // record creates one of the job's files. The directory is gone if the wrapper has ended.

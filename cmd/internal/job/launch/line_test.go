@@ -97,9 +97,9 @@ func TestExportedWorldSizeFixesTheSize(t *testing.T) {
 }
 
 func TestOverlapDropsMemoryPerCPU(t *testing.T) {
-	for line, want := range map[string]bool{"srun -n4 --mem-per-cpu 9 app": false, "srun --mem-per-cpu=9 --overlap app": true} {
-		if argv, asks := Overlap(strings.Fields(line)); asks != want || len(argv) != 3 {
-			t.Errorf("%s: got %q, %t", line, argv, asks)
+	for line, want := range map[string]string{"srun -n4 --mem-per-cpu 9 app": "srun -n4 app", "srun --mem-per-cpu=9 -l app": "srun -l app"} {
+		if got := strings.Join(Overlap(strings.Fields(line)), " "); got != want {
+			t.Errorf("%s: got %s", line, got)
 		}
 	}
 }

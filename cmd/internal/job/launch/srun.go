@@ -169,14 +169,13 @@ func (s *srun) adjust(start Start) []string {
 }
 
 // Overlap adapts a command of srun to a job in which an old step still holds resources, because it waits for a lost
-// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step. It also
-// reports whether the command itself asks to overlap other steps.
-func Overlap(argv []string) (adapted []string, asks bool) {
+// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step.
+func Overlap(argv []string) []string {
 	list, program, err := srunSyntax.split(argv[1:])
 	if err != nil {
-		return argv, false
+		return argv
 	}
-	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program), list.find("overlap") != nil
+	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program)
 }
 
 // UnplacedCount returns the number of nodes, or else of tasks, that a command of srun asks for. It returns "" if the
