@@ -2,6 +2,7 @@ package job
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -205,6 +206,18 @@ func (o *Options) receiveScriptSignals() {
 	}
 	if o.runsBatchScript() {
 		proctree.AddRareSignals(hasSuffix)
+	}
+}
+
+// checkSignals warns if a batch script will get a signal both from Slurm and from its wrapper. The wrapper must forward
+// that signal, because it cannot distinguish it from one that scancel --batch sends only to the wrapper.
+func (s *setup) checkSignals(ctx context.Context) {
+	if s.slurm == nil || !s.runsBatchScript() {
+		return
+	}
+	if setting := s.slurm.SignalsAllProcesses(ctx); setting != "" {
+		s.log.printf("warning: the script can get SIGTERM twice when Slurm ends the job, because Slurm has %s; "+
+			"make a trap for that signal ignore the second one", setting)
 	}
 }
 

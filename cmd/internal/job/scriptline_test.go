@@ -80,7 +80,7 @@ func batchScript(t *testing.T, shell, body string) *exec.Cmd {
 	}
 	self, err := os.Executable()
 	check(t, err)
-	fakeCommands(t, map[string]string{"rollcall": `exec ` + self + ` "$@"`, batchScriptName: body})
+	fakeCommands(t, map[string]string{"rollcall": `exec ` + self + ` "$@"`, batchScriptName: body, "scontrol": `echo "$TEST_SLURM_CONFIG"`})
 	cmd := wrap(t)
 	cmd.Dir, cmd.Path = "", "/bin/sh"
 	cmd.Args = []string{"sh", "-c", `export SLURM_TASK_PID=$$; exec "$@"`, "sh", shell, batchScriptName, "a 'b'"}
@@ -107,6 +107,23 @@ func TestScriptRunsOnceWhateverTheLineDoes(t *testing.T) {
 					t.Errorf("%q: got %q, %v, and the messages %q", top, out, cmd.ProcessState, messages)
 				}
 			})
+		}
+	}
+}
+
+func TestBatchScriptIsWarnedIfSlurmSignalsAllProcesses(t *testing.T) {
+	for _, c := range []struct {
+		plugin, cgroupConf string
+		want               bool
+	}{
+		{"linuxproc", "", true}, {"pgid", "", false}, {"cgroup", "ConstrainCores=yes\r\n signalchildrenprocesses = Yes # all", true},
+		{"cgroup", "#SignalChildrenProcesses=yes\nSignalChildrenProcesses=no", false},
+	} {
+		cmd := batchScript(t, "bash", scriptLine)
+		check(t, os.WriteFile("cgroup.conf", []byte(c.cgroupConf), 0o600))
+		cmd.Env = append(cmd.Env, "SLURM_CONF=./slurm.conf", "TEST_SLURM_CONFIG=ProctrackType           = proctrack/"+c.plugin)
+		if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "SIGTERM twice") != c.want {
+			t.Errorf("%+v: got %q, %v", c, out, err)
 		}
 	}
 }

@@ -111,8 +111,8 @@ func TestSlurmJobCannotPrintItsSecret(t *testing.T) {
 		if got := j.summary(); !strings.HasPrefix(got, "COMPLETED") || !strings.Contains(got, "ROLLCALL_JOB=") || revealsSecret([]byte(got)) {
 			t.Errorf("%s: the job has failed, lacks its variable, or has printed its secret: %.40q", name, got)
 		}
-		if strings.Contains(j.Printed(), "rollcall run: warning") {
-			t.Errorf("%s: the wrapper printed a warning", name)
+		if strings.Contains(j.Printed(), "no guard") {
+			t.Errorf("%s: an inner wrapper has not found its guard", name)
 		}
 	}
 }

@@ -2,11 +2,14 @@ package slurm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -260,6 +263,24 @@ func ReadVersion(ctx context.Context) Version {
 		return OverlapVersion
 	}
 	return 100*year + month
+}
+
+// configMax is the number of bytes at the beginning of cgroup.conf that SignalsAllProcesses reads.
+const configMax = 1 << 20
+
+// allProcessesSetting matches the settings by which Slurm signals every process of a step, and not only its tasks.
+var allProcessesSetting = regexp.MustCompile(`(?mi)^\s*(ProctrackType\s*=\s*proctrack/linuxproc|SignalChildrenProcesses\s*=\s*(yes|true|1))\b`)
+
+// SignalsAllProcesses returns the setting by which Slurm signals every process of a job that it ends, or "" if it finds
+// none. scontrol omits SignalChildrenProcesses, so the function also reads the cgroup.conf next to slurm.conf.
+func (j *Job) SignalsAllProcesses(ctx context.Context) string {
+	text, _ := run(ctx, "scontrol", "show", "config")
+	if f, err := os.Open(filepath.Join(filepath.Dir(cmp.Or(j.getenv("SLURM_CONF"), "/etc/slurm/slurm.conf")), "cgroup.conf")); err == nil {
+		defer f.Close()
+		settings, _ := io.ReadAll(io.LimitReader(f, configMax))
+		text += string(settings)
+	}
+	return strings.Join(strings.Fields(allProcessesSetting.FindString(text)), "")
 }
 
 // nodeState matches the name and the state of a node in a line of scontrol.
