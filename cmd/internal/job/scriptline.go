@@ -87,13 +87,17 @@ func (s *setup) scriptCode(command []string) (string, error) {
 		s.log.printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
 	}
 	if script.Has(signalsOwnGroup) {
-		s.log.printf("warning: kill -- -$$ fails, because the script does not lead its process group below the wrapper; use kill 0 instead")
+		s.log.printf("warning: the script does not lead its process group below the wrapper, so $$ names no group; use kill 0 instead")
 	}
 	return code, nil
 }
 
 // signalsOwnGroup reports whether a command uses the shell's process ID as that of a process group.
-func signalsOwnGroup(c shell.Command) bool { return c.Is("kill") && slices.Contains(c.Words, "-${$}") }
+func signalsOwnGroup(c shell.Command) bool {
+	words := " " + strings.ReplaceAll(strings.Join(c.Words, " "), "${BASHPID}", "${$}") + " "
+	return c.Is("kill") && strings.Contains(words, " -${$} ") ||
+		c.Is("pkill", "pgrep") && shell.ContainsAny(words, " -g ${$} ", " --pgroup ${$} ")
+}
 
 // readsProfile reports whether a shell's command runs the user's startup files. Zsh and the C shells do that unless
 // they have -f. The command must name a script.

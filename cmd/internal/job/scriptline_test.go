@@ -58,6 +58,9 @@ func TestLineWarnsOfSignalsToTheScriptsOwnGroup(t *testing.T) {
 		`trap 'kill -- -$$' EXIT`:                 true,
 		`trap "trap - TERM && kill -- -$$" EXIT`:  true,
 		`cleanup() { /bin/kill -TERM "-${$}"; }`:  true,
+		`trap 'pkill -TERM -g $$' EXIT`:           true,
+		`kill -- -$BASHPID`:                       true,
+		`pkill -P $$`:                             false,
 		`trap 'kill 0' EXIT; kill -USR1 $$`:       false,
 		`kill -- -$child; echo -$$; mkdir tmp-$$`: false,
 	} {
