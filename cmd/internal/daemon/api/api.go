@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"rollcall/cmd/internal/config"
@@ -21,6 +22,7 @@ import (
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -34,6 +36,9 @@ type Source struct {
 	Maintenance *maintenance.Store
 	Instruments *Instruments
 	Daemon      Daemon
+
+	// overdue is the last view whose successor was not installed before the timeout of Look.
+	overdue atomic.Pointer[view.ClusterView]
 }
 
 // Daemon is the part of the daemon that the API may call.
@@ -137,33 +142,3 @@ func (*idle) Reload() error { return errIdle }
 func (*idle) Order(context.Context, publish.Order, control.HostInput) error { return errIdle }
 
 var errIdle = errors.New("the daemon cannot accept commands yet because it is waiting to start")
-
-// Look implements publish.Looker. It wakes the event loop if the published state is stale. If the kernel already knows
-// of a newer view, Look also waits for the loop to install it, because the older one is no longer valid.
-func (s *Source) Look(ctx context.Context) {
-	host, timeout := s.Host(), refreshTimeout
-	switch {
-	case s.Stuck.Text() != "": // The loop may be blocked, so use the short timeout.
-	case host == nil, s.Installed() == nil && s.Behind():
-		timeout = startupTimeout // Without a longer wait, all nodes would be shown as absent.
-	case s.Now().Since(host.At) < freshFor && !s.Behind():
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	// An error means that the loop is busy, so it is already awake.
-	_ = s.Daemon.Order(ctx, publish.Order{}, control.HostInput{})
-	for changed := s.Changed(); s.Host() == nil || s.Behind(); changed = s.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-const (
-	freshFor       = time.Second            // how long a snapshot is served without a refresh
-	refreshTimeout = 250 * time.Millisecond // how long a request waits for a refresh
-	startupTimeout = 2 * time.Second        // replaces refreshTimeout while a new daemon loads the kernel's state
-)

@@ -118,7 +118,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 	next := *old.Flat()
 	next.Epoch++
 	r.Committed.Seq = next.Epoch
-	if s.View().Valid {
+	if valid, _ := s.Lease(old.Cluster); valid {
 		t.Fatal("a view is valid though the kernel knows of a newer one")
 	}
 	daemon.onOrder = func(control.HostInput) error {

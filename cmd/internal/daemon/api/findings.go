@@ -11,10 +11,8 @@ import (
 func (s *Source) Findings() publish.FindingsDocument {
 	known := s.KnownFindings()
 	d := publish.FindingsDocument{Schema: publish.Schema, Cluster: s.Config.Cluster, Findings: known.List, Omitted: known.Omitted}
-	if in := s.Installed(); in != nil {
-		d.Valid, _ = s.Lease(in.Cluster)
-	}
-	d.BlockedBy = s.blockedBy(known.List)
+	_, l := s.currentView()
+	d.Valid, d.BlockedBy = l.valid, s.blockedBy(known.List)
 	return d
 }
 

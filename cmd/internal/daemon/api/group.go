@@ -108,7 +108,7 @@ func addReplyDetails(e *publish.GroupEntry, m *snapshot.Member, host *snapshot.H
 
 // otherGroup describes another group, from the cluster's view.
 func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
-	in := s.Installed()
+	in, l := s.currentView()
 	if in == nil {
 		return publish.GroupDocument{}, snapshot.ErrNoView
 	}
@@ -120,8 +120,7 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 	if inView == nil {
 		return d, nil
 	}
-	valid, _ := s.Lease(in.Cluster)
-	o := s.observer(in, valid)
+	o := s.observer(in, l.valid)
 	var members control.Bitmap
 	for _, m := range inView.Members {
 		joinedAt, _ := in.JoinedAt(m)

@@ -74,13 +74,11 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 
 func (m metrics) view(out sink) {
 	out.emit(nodes, float64(m.Config.Size()))
-	in := m.Installed()
+	in, l := m.currentView()
+	out.emit(viewValid, boolValue(l.valid))
 	if in == nil {
-		out.emit(viewValid, 0)
 		return
 	}
-	valid, _ := m.Lease(in.Cluster)
-	out.emit(viewValid, boolValue(valid))
 	out.emit(viewInstance, float64(in.Cluster.Instance))
 	out.emit(viewEpoch, float64(in.Cluster.Epoch()))
 	out.emit(viewHash, float64(in.Cluster.Hash()>>hashShift))

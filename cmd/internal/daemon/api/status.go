@@ -63,8 +63,8 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	if r.State != control.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
-	host, in := s.Host(), s.Installed()
-	reason := awaitingStart
+	in, current := s.currentView()
+	host, reason := s.Host(), awaitingStart
 	if host != nil {
 		own := &host.Status.Group
 		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
@@ -77,9 +77,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Unreached = unreachedPeers(h.Failing, s.RosterEntries())
 	if in != nil {
 		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
-		var left time.Duration
-		d.Valid, left = s.Lease(in.Cluster)
-		d.LeaseMS = left.Milliseconds()
+		d.Valid, d.LeaseMS = current.valid, current.left.Milliseconds()
 	}
 	reason = s.awaiting(ctx, reason, &d, &h)
 	d.Awaiting, d.AwaitingCode = reason.Text, string(reason.Code)

@@ -14,28 +14,28 @@ import (
 
 // View implements publish.Source.
 func (s *Source) View() publish.Document {
-	in := s.Installed()
+	in, l := s.currentView()
 	if in == nil {
 		in = &snapshot.View{}
 	}
-	return s.document(in, s.Config.Groups)
+	return s.document(in, l, s.Config.Groups)
 }
 
 // membersOf returns the entries of View for one group.
 func (s *Source) membersOf(g *config.Group) []publish.Member {
 	part := &snapshot.View{}
-	if in := s.Installed(); in != nil {
+	in, l := s.currentView()
+	if in != nil {
 		part = in.Of(g.ID)
 	}
-	d := s.document(part, []config.Group{*g})
+	d := s.document(part, l, []config.Group{*g})
 	// document also lists nodes that are joining this node's group.
 	return slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Group != g.ID })
 }
 
 // document describes a view, and the nodes of the given groups that are not in it.
-func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Document {
-	valid, left := s.Lease(in.Cluster)
-	o := s.observer(in, valid)
+func (s *Source) document(in *snapshot.View, l lease, groups []config.Group) publish.Document {
+	o := s.observer(in, l.valid)
 	var group *view.Group // The members are ordered by group.
 	state := func(m view.Identity) view.State {
 		if group == nil || group.Number != m.Group {
@@ -65,7 +65,7 @@ func (s *Source) document(in *snapshot.View, groups []config.Group) publish.Docu
 	d.SetFindings(known.List)
 	d.FindingsOmitted = known.Omitted
 	d.GracePeriodMS = new(s.Config.GracePeriod.Milliseconds())
-	d.Cluster, d.Valid, d.LeaseMS, d.At, d.MonoNS = s.Config.Cluster, valid, left.Milliseconds(), in.At, in.MonoNS
+	d.Cluster, d.Valid, d.LeaseMS, d.At, d.MonoNS = s.Config.Cluster, l.valid, l.left.Milliseconds(), in.At, in.MonoNS
 	return d
 }
 

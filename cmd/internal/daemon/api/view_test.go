@@ -39,6 +39,9 @@ func (d *fakeDaemon) Frames() (n [control.Reasons]uint64) {
 }
 
 func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostInput) error {
+	if d.onOrder == nil {
+		return errors.New("the test has no event loop")
+	}
 	err := d.onOrder(in)
 	if err == nil && in.Order == control.OrderLeave && !o.UntilStart {
 		d.health.LeftAt = time.Now()
