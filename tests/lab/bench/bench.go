@@ -41,8 +41,8 @@ type Plan struct {
 	Intervals []time.Duration
 	// Shorter lists further intervals, of which the benchmark uses the lowest that is stable. It may be empty.
 	Shorter []time.Duration
-	Runs    int // Runs is how often PartCompare searches for each service's fastest stable setting.
-	Trials  int // Trials is the number of crashes of each kind. Other services and repeated searches get fewer.
+	Runs    int // Runs is the number of consecutive runs that a setting must pass to count as stable.
+	Trials  int // Trials is the number of crashes of each kind. Other services and the searches get fewer.
 	// Size is the number of nodes in the parts that crash nodes, and the size of a group in PartSlowdown.
 	Size int
 	// Groups is the number of groups in PartFailover and in PartSweep's largest cluster. Values below 3 skip both.

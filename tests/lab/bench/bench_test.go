@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -73,9 +74,10 @@ func TestFailedStepIsReported(t *testing.T) {
 
 func TestSearchTriesOnlyAllowedIntervals(t *testing.T) {
 	const us, ms = time.Microsecond, time.Millisecond
-	b := &benchmark{Plan: Plan{Size: 16, Intervals: []time.Duration{10 * ms, ms}, Shorter: []time.Duration{200 * us, 250 * us, 2 * ms}}}
+	b := &benchmark{Plan: Plan{Size: 16, Intervals: []time.Duration{10 * ms, ms}, Shorter: []time.Duration{200 * us, 250 * us}}}
+	b.Shorter = append(b.Shorter, ms, 2*ms, 20*ms)
 	b.tuned = b.tunableRollcall()
-	if got := b.tuned[0].timers; !slices.Equal(got, []time.Duration{250 * us, 10 * ms, ms}) {
+	if got := b.tuned[0].timers; !slices.Equal(got, []time.Duration{250 * us, 2 * ms, 10 * ms, ms}) {
 		t.Errorf("the search tries %v", got)
 	}
 	b.tuned[0].stable = 250 * us
@@ -83,6 +85,26 @@ func TestSearchTriesOnlyAllowedIntervals(t *testing.T) {
 		if got := b.intervalsAt(nodes); !slices.Equal(got, want) || len(b.peersAt(nodes)) > 0 {
 			t.Errorf("the cost of %d nodes is measured at %v, want %v and no peer", nodes, got, want)
 		}
+	}
+}
+
+func TestSettingMustBeStableInEveryRun(t *testing.T) {
+	const ms = time.Millisecond
+	b := &benchmark{Plan: Plan{Runs: 3, Size: 16, Intervals: []time.Duration{10 * ms, ms}, Shorter: []time.Duration{5 * ms, 2 * ms}}}
+	tuned := b.tunableRollcall()[0]
+	failsIn, runs, loaded := map[time.Duration]int{ms: 1, 2 * ms: 2}, map[time.Duration]int{}, 0
+	must.Do(t, b.tune(tuned, func(timer time.Duration, applied []load) (report.Comparison, error) {
+		loaded += len(applied)
+		if runs[timer]++; runs[timer] == failsIn[timer] {
+			return report.Comparison{}, errUnstable
+		}
+		return report.Comparison{Name: tuned.with(timer).Name}, nil
+	}))
+	if want := map[time.Duration]int{ms: 1, 2 * ms: 2, 5 * ms: 3}; tuned.stable != 5*ms || !maps.Equal(runs, want) || loaded != len(loads) {
+		t.Errorf("chose %v after the runs %v with %d loads, want 5ms after %v with %d", tuned.stable, runs, loaded, want, len(loads))
+	}
+	if r := &b.report; len(r.Rejected) != 2 || len(r.Searches) != 3 || len(r.Comparison) != 1 {
+		t.Errorf("got the report %+v", r)
 	}
 }
 

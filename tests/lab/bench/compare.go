@@ -16,19 +16,19 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// compare measures the detection time and the false removals of each service, one service after another. The fastest
-// stable setting varies from run to run, so compare can repeat that search, without the loads.
+// compare measures the detection time and the false removals of each service, one service after another.
 func (b *benchmark) compare(ctx context.Context) {
 	for _, interval := range b.Intervals {
 		for _, c := range b.withOtherDaemon(rollcall(b.Options, interval)) {
 			b.compareFixed(ctx, c)
 		}
 	}
-	for run := range b.Runs {
-		for _, t := range b.tuned {
-			name := fmt.Sprintf("the fastest stable setting of %s, run %d", t.service, run+1)
-			b.step(ctx, name, func(ctx context.Context) error { return b.tune(ctx, t, run == 0) })
-		}
+	for _, t := range b.tuned {
+		b.step(ctx, "the fastest stable setting of "+t.service, func(ctx context.Context) error {
+			return b.tune(t, func(timer time.Duration, applied []load) (report.Comparison, error) {
+				return b.compareOne(ctx, t.with(timer), (b.Trials+2)/3, timer != 0, applied) // A timer of 0 leaves nothing to tune.
+			})
+		})
 	}
 }
 
@@ -54,32 +54,42 @@ func (b *benchmark) addComparison(row report.Comparison) {
 	}
 }
 
-// tune measures a service with the lowest timer at which it is stable without load. Only the first run applies the
-// loads and enters the comparison.
-func (b *benchmark) tune(ctx context.Context, t *tunable, first bool) error {
-	timers, trials := slices.Sorted(slices.Values(t.timers)), (b.Trials+2)/3
-	var applied []load
-	if first {
-		applied = loads
-	}
-	for _, timer := range timers {
-		c := t.with(timer)
-		row, err := b.compareOne(ctx, c, trials, timer != 0, applied) // A timer of 0 leaves nothing to tune.
+// tune finds the lowest timer at which a service is stable without load in Plan.Runs consecutive runs. Only the last of
+// those runs applies the loads and enters the comparison.
+func (b *benchmark) tune(t *tunable, measure func(timer time.Duration, applied []load) (report.Comparison, error)) error {
+	for _, timer := range slices.Sorted(slices.Values(t.timers)) {
+		rows, err := b.repeat(func(applied []load) (report.Comparison, error) { return measure(timer, applied) })
 		if errors.Is(err, errUnstable) {
-			b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("%v was %v", c, err))
+			b.report.Rejected = append(b.report.Rejected, fmt.Sprintf("In run %d, %v was %v", len(rows)+1, t.with(timer), err))
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		b.report.Searches = append(b.report.Searches, report.Search{Name: c.Name, Timer: timer, Detection: row.Detection})
-		if first {
-			t.stable = timer
-			b.addComparison(row)
+		for _, row := range rows {
+			b.report.Searches = append(b.report.Searches, report.Search{Name: row.Name, Timer: timer, Detection: row.Detection})
 		}
+		t.stable = timer
+		b.addComparison(rows[len(rows)-1])
 		return nil
 	}
 	return errors.New("no setting was stable; add a slower one")
+}
+
+// repeat calls measure Plan.Runs times or until it fails, and returns the rows of the runs that passed.
+func (b *benchmark) repeat(measure func(applied []load) (report.Comparison, error)) (rows []report.Comparison, err error) {
+	for run := 1; run <= b.Runs; run++ {
+		var applied []load
+		if run == b.Runs {
+			applied = loads
+		}
+		row, err := measure(applied)
+		if err != nil {
+			return rows, err
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
 }
 
 // compareOne measures one service. If mustBeStable is set, it returns errUnstable as soon as the service removes a live

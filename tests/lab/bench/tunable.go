@@ -23,10 +23,11 @@ type tunable struct {
 }
 
 // tunableRollcall returns Rollcall with those of Plan.Shorter that its configuration allows, if there are any. The
-// search ends with Plan.Intervals.
+// search also tries Plan.Intervals, and ends with the longest of them.
 func (p *Plan) tunableRollcall() []*tunable {
-	last := slices.Min(p.Intervals)
-	timers := slices.DeleteFunc(slices.Clone(p.Shorter), func(i time.Duration) bool { return i >= last || p.Size > testbridge.GroupNodesMaxAt(i) })
+	timers := slices.DeleteFunc(slices.Clone(p.Shorter), func(i time.Duration) bool {
+		return i > slices.Max(p.Intervals) || slices.Contains(p.Intervals, i) || p.Size > testbridge.GroupNodesMaxAt(i)
+	})
 	if len(timers) == 0 {
 		return nil
 	}

@@ -59,9 +59,9 @@ func benchCommand() *cobra.Command {
 	f.IntSliceVar(&p.CostNodes, "cost-nodes", []int{16, 64}, "numbers of nodes in the part cost, separated by commas")
 	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes in the sweep, separated by commas")
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
-	f.DurationSliceVar(&p.Shorter, "shorter", []time.Duration{200 * us, 250 * us, 300 * us, 400 * us, 500 * us, 700 * us},
-		"further `intervals` to try, separated by commas; the part compare finds the lowest stable one")
-	f.IntVar(&p.Runs, "runs", 1, "number of searches for the fastest stable setting of each service")
+	f.DurationSliceVar(&p.Shorter, "shorter", []time.Duration{200 * us, 250 * us, 300 * us, 400 * us, 500 * us, 700 * us, 2 * ms, 5 * ms},
+		"further `intervals` to try below the longest --interval, separated by commas; the part compare finds the lowest stable one")
+	f.IntVar(&p.Runs, "runs", 1, "number of consecutive runs that a setting must pass to count as stable")
 	f.IntVar(&p.Groups, "groups", 4,
 		"number of groups in the parts slowdown and failover and in the sweep's largest cluster; 0 skips the last two")
 	f.IntVar(&p.Trials, "trials", 20,

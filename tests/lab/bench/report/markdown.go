@@ -74,9 +74,9 @@ func (r *Report) detectionTable() table {
 	return t
 }
 
-// searchTable shows the range of each service's results over all searches.
+// searchTable shows the range of each service's results over the runs at its fastest stable setting.
 func (r *Report) searchTable() table {
-	t := table{title: "Fastest stable setting in each run", columns: []string{"Service", "Runs", "Settings", "Medians"}}
+	t := table{title: "Fastest setting that was stable in every run", columns: []string{"Service", "Runs", "Settings", "Medians"}}
 	var services []string
 	found := map[string][]Search{}
 	for _, s := range r.Searches {

@@ -64,7 +64,7 @@ type Comparison struct {
 	FalseRemovals []FalseRemovals `json:"false_removals"`
 }
 
-// Search is the result of one search for a service's fastest stable setting.
+// Search is the result of one run at a service's fastest stable setting.
 type Search struct {
 	Name
 	Timer     time.Duration `json:"timer_ns"` // Timer is the value that the search varies.
