@@ -59,7 +59,7 @@ func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
 	if err != nil {
 		return err
 	}
-	v, err := r.views.await(ctx, r.alive)
+	v, err := r.views.await(ctx, r.alive, sleep)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
 
 // findTargets looks up the current leaders.
 func (r *run) findTargets(ctx context.Context) (t targets, err error) {
-	v, err := r.views.await(ctx, r.alive)
+	v, err := r.views.await(ctx, r.alive, sleep)
 	if err != nil {
 		return t, err
 	}

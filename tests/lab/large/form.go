@@ -15,11 +15,12 @@ func (r *run) form(ctx context.Context) (*view.View, error) {
 	o := r.cluster.Options()
 	fmt.Fprintf(r.out, "Starting %d daemons in %d groups, at %v x %d.\n", o.Nodes, o.Groups, o.Interval, o.Rounds)
 	began := time.Now()
-	if err := r.startDaemons(ctx); err != nil {
+	p := &progress{out: r.out, views: r.views, nodes: o.Nodes, began: began, printedAt: began}
+	if err := r.startDaemons(ctx, p.sleep); err != nil {
 		return nil, err
 	}
 	fmt.Fprintf(r.out, "The last daemon was up after %.1f s.\n", time.Since(began).Seconds())
-	v, err := r.views.await(ctx, r.alive)
+	v, err := r.views.await(ctx, r.alive, p.sleep)
 	if err != nil {
 		return nil, err
 	}
@@ -41,13 +42,13 @@ const (
 )
 
 // startDaemons starts the daemons in small batches, at even intervals or as fast as the cluster admits them.
-func (r *run) startDaemons(ctx context.Context) error {
+func (r *run) startDaemons(ctx context.Context, pause sleeper) error {
 	began, every := time.Now(), r.Boot/time.Duration(len(r.alive))
 	var waiting []string
 	for batch := range slices.Chunk(bootOrder(r.cluster.Groups(), r.SideBySide), startsMax) {
-		err := sleep(ctx, time.Until(began.Add(time.Duration(len(r.views))*every)))
+		err := pause(ctx, time.Until(began.Add(time.Duration(len(r.views))*every)))
 		for err == nil && len(waiting)+len(batch) > waitingMax {
-			err = sleep(ctx, pollInterval)
+			err = pause(ctx, pollInterval)
 			waiting = slices.DeleteFunc(waiting, func(name string) bool { return r.views[name].View() != nil })
 		}
 		if err == nil {

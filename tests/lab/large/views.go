@@ -50,7 +50,7 @@ func (m mappedViews) close() {
 // await waits until each named node has had a valid view with the same members, which are exactly those nodes. It
 // returns the view of the last node. The epochs may differ, because an epoch that moves a seat changes no member. The
 // names must be sorted.
-func (m mappedViews) await(ctx context.Context, names []string) (agreed *view.View, err error) {
+func (m mappedViews) await(ctx context.Context, names []string, pause sleeper) (agreed *view.View, err error) {
 	for next := 0; next < len(names); {
 		reader := m[names[next]]
 		switch v := reader.View(); {
@@ -65,7 +65,7 @@ func (m mappedViews) await(ctx context.Context, names []string) (agreed *view.Vi
 		default:
 			err = fmt.Errorf("the %d members of epoch %d on %s are not the %d running nodes", len(v.Members), v.Epoch, names[next], len(names))
 		}
-		if ended := sleep(ctx, pollInterval); ended != nil {
+		if ended := pause(ctx, pollInterval); ended != nil {
 			return nil, fmt.Errorf("%w: %w", err, ended)
 		}
 	}
