@@ -88,6 +88,11 @@ const diskFiller = "\x31\xc0\x8e\xd8" + // xor ax,ax; mov ds,ax
 // TestFullDiskPausesVM fills the host's file system from inside a VM. It checks that the VM is reported as paused, and
 // resumes when there is space again.
 func TestFullDiskPausesVM(t *testing.T) {
+	t.Run("qemu", func(t *testing.T) { testFullDisk(t, func(h *host) { h.startVMD() }) })
+	t.Run("libvirt", func(t *testing.T) { testFullDisk(t, func(h *host) { h.startLibvirt().startVMD() }) })
+}
+
+func testFullDisk(t *testing.T, startVMD func(*host)) {
 	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
 	disk, vmDir := make([]byte, 1<<20), h.dir+"/vmd"
 	copy(disk, diskFiller)
@@ -96,7 +101,7 @@ func TestFullDiskPausesVM(t *testing.T) {
 	h.must(os.MkdirAll(vmDir, 0o711))
 	h.must(unix.Mount("tmpfs", vmDir, "tmpfs", 0, "size=16M,mode=711"))
 	t.Cleanup(func() { h.must(unix.Unmount(vmDir, unix.MNT_DETACH)) })
-	h.startVMD()
+	startVMD(h)
 	h.rollcall("vc", "create", "full", "--image", "writer.img", "--disk", "1G", "--memory", "64M")
 	h.awaitCluster("the VM is paused by its full disk", "full", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachinePaused && strings.Contains(c.Machines[0].Why, "no space for its disk")

@@ -3,6 +3,7 @@ package vms
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -27,8 +28,8 @@ done
 exec "$@"
 `
 
-// daemonScript runs libvirtd and restarts it for each line of input. At EOF the PID namespace ends, which also kills
-// the VMs. As PID 1, bash reaps the QEMU processes that exit, which libvirt waits for.
+// daemonScript runs libvirtd. Each line of input stops it, and the next line starts it again. At EOF the PID namespace
+// ends, which also kills the VMs. As PID 1, bash reaps the QEMU processes that exit, which libvirt waits for.
 const daemonScript = `#!/bin/bash -e
 virtlogd --daemon --pid-file /run/libvirt/virtlogd.pid
 while
@@ -37,6 +38,7 @@ while
 do
 	kill $daemon
 	wait $daemon
+	read -r || exit 0
 done
 `
 
@@ -53,7 +55,8 @@ type libvirt struct {
 	*host
 	// unshareArgs are the arguments with which unshare runs a command that can reach this libvirt.
 	unshareArgs []string
-	restart     func() (back func()) // restart restarts libvirtd. The returned function waits until it answers again.
+	root        string    // root contains the private copies of libvirt's directories.
+	script      io.Writer // script is the input of daemonScript.
 }
 
 func (h *host) startLibvirt() *libvirt {
@@ -82,29 +85,49 @@ func (h *host) startLibvirt() *libvirt {
 			h.Logf("libvirt of %s: %v\n%s", h.name, err, output.String())
 		}
 	})
-	l := &libvirt{host: h, unshareArgs: []string{"--mount", root + "/places", root}}
-	daemon := func() string {
-		pid, _ := os.ReadFile(root + "/run/libvirt/libvirtd.pid")
-		return string(pid)
-	}
-	l.restart = func() (back func()) {
-		before := daemon()
-		_, err := io.WriteString(stdin, "\n")
-		h.must(err)
-		return func() {
-			h.Helper()
-			h.poll("libvirt answers again", func() string {
-				if now := daemon(); now == "" || now == before {
-					return "process " + now
-				}
-				if output, err := l.run("unshare", l.virshArgs("list")...); err != nil {
-					return output
-				}
-				return ""
-			})
-		}
-	}
+	l := &libvirt{host: h, unshareArgs: []string{"--mount", root + "/places", root}, root: root, script: stdin}
+	l.editConfig("[virtual]\n", "[virtual]\ndriver = \"libvirt\"\n")
+	l.awaitDaemon()
 	return l
+}
+
+// editConfig replaces text in the host's configuration file.
+func (l *libvirt) editConfig(from, to string) {
+	l.Helper()
+	text, err := os.ReadFile(l.dir + "/rollcall.toml")
+	l.must(err)
+	if !bytes.Contains(text, []byte(from)) {
+		l.Fatalf("the configuration lacks %q:\n%s", from, text)
+	}
+	l.must(os.WriteFile(l.dir+"/rollcall.toml", bytes.Replace(text, []byte(from), []byte(to), 1), 0o644))
+}
+
+// stopDaemon stops libvirtd, and waits until it has exited. The VMs keep running.
+func (l *libvirt) stopDaemon() {
+	l.Helper()
+	_, err := io.WriteString(l.script, "\n")
+	l.must(err)
+	l.poll("libvirtd has exited", func() string {
+		pid, _ := os.ReadFile(l.root + "/run/libvirt/libvirtd.pid")
+		return string(pid)
+	})
+}
+
+// startDaemon starts libvirtd after stopDaemon. It does not wait for the daemon.
+func (l *libvirt) startDaemon() {
+	l.Helper()
+	_, err := io.WriteString(l.script, "\n")
+	l.must(err)
+}
+
+func (l *libvirt) awaitDaemon() {
+	l.Helper()
+	l.poll("libvirtd answers", func() string {
+		if output, err := l.run("unshare", l.virshArgs("list")...); err != nil {
+			return fmt.Sprint(err, output)
+		}
+		return ""
+	})
 }
 
 // virshArgs returns the arguments with which unshare runs virsh against this libvirt.
@@ -140,10 +163,6 @@ func (l *libvirt) pause(name string) *publish.VirtualCluster {
 // virsh destroy.
 func TestLibvirt(t *testing.T) {
 	l := startHost(t).startLibvirt()
-	text, err := os.ReadFile(l.host.dir + "/rollcall.toml")
-	l.must(err)
-	text = bytes.Replace(text, []byte("[virtual]\n"), []byte("[virtual]\ndriver = \"libvirt\"\n"), 1)
-	l.must(os.WriteFile(l.host.dir+"/rollcall.toml", text, 0o644))
 	stopVMD := l.startVMD()
 	l.rollcall("vc", "create", "mpi", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
 	l.awaitCluster("the VM's own daemon has a view", "mpi", hasViewOf(1))
@@ -155,9 +174,10 @@ func TestLibvirt(t *testing.T) {
 	l.typeLine("mpi1", "hello")
 
 	stopVMD()
-	back := l.restart()
+	l.stopDaemon()
 	l.startVMD()
-	back()
+	l.startDaemon()
+	l.awaitDaemon()
 	l.pause("mpi") // Pauses must also be detected for an adopted VM.
 	now := l.awaitCluster("the VM's daemon answers after the restarts", "mpi", hasViewOf(1))
 	if current := l.virsh("domid", "mpi1"); current != id || now.Views[0].Epoch != first.Views[0].Epoch {

@@ -21,7 +21,7 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 		group = groups[0] // For a user ID without a passwd entry, libvirt sets only one group.
 	}
 	d := xml.Domain{
-		Type: kind, Name: o.Name, UUID: fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:]),
+		Type: kind, Name: o.Name, UUID: formatUUID(id),
 		Description: "Managed by Rollcall, which restarts this VM if it exits. To stop it, run: rollcall vc stop " + o.Name,
 		Memory:      &xml.DomainMemory{Value: uint(o.Megabytes), Unit: "MiB"},
 		VCPU:        &xml.DomainVCPU{Value: uint(o.CPUs)},
@@ -80,6 +80,10 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 		return "", fmt.Errorf("build the libvirt domain XML of VM %s: %w", o.Name, err)
 	}
 	return text, nil
+}
+
+func formatUUID(id rpc.UUID) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
 // absPath resolves path relative to the VM's directory. Empty and absolute paths are returned unchanged.

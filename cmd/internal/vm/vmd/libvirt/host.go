@@ -61,19 +61,46 @@ func (l *connection) Write(b []byte) (int, error) {
 // a call took effect.
 var ErrUnavailable = errors.New("libvirt is not responding")
 
-// do calls f with a connected client, and gives up after callTimeout.
-func (h *Host) do(ctx context.Context, f func(*rpc.Libvirt) error) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+// do calls f with a connected client, and gives up after callTimeout. It cannot be canceled, because only closing the
+// connection ends a call, and that would also end the calls for all other VMs.
+func (h *Host) do(f func(*rpc.Libvirt) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	l, err := h.connect(ctx)
 	if err != nil {
 		return err
 	}
-	// Closing the connection is the only way to cancel a call.
 	defer context.AfterFunc(ctx, func() { l.Conn.Close() })()
 	if err = f(l.Libvirt); err != nil && l.ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
+	return err
+}
+
+// query is like do, but stops waiting when ctx is canceled. The call may still take effect after that.
+func query[T any](ctx context.Context, h *Host, f func(*rpc.Libvirt) (T, error)) (none T, _ error) {
+	if ctx.Err() != nil {
+		return none, ctx.Err()
+	}
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		done <- h.do(func(l *rpc.Libvirt) (err error) {
+			result, err = f(l)
+			return err
+		})
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}
+
+// command is query for a call without a result.
+func (h *Host) command(ctx context.Context, f func(*rpc.Libvirt) error) error {
+	_, err := query(ctx, h, func(l *rpc.Libvirt) (struct{}, error) { return struct{}{}, f(l) })
 	return err
 }
 
@@ -113,23 +140,23 @@ func (h *Host) connect(ctx context.Context) (*connection, error) {
 	return l, nil
 }
 
-// watchEvents refreshes all VMs once, because events may have been missed before this connection, and then refreshes
+// watchEvents requests a refresh of all VMs, because events may have been missed before this connection, and then of
 // each VM for which libvirt sends a lifecycle event. When the connection ends, it retries until it has reconnected.
 func (h *Host) watchEvents(events <-chan rpc.DomainEventLifecycleMsg) {
 	h.machines.Range(func(_, m any) bool {
-		m.(*Machine).refresh()
+		m.(*Machine).requestRefresh()
 		return true
 	})
 	for e := range events {
 		if m, ours := h.machines.Load(e.Dom.UUID); ours {
 			m := m.(*Machine)
 			if e.Event == int32(rpc.DomainEventSuspended) {
-				m.SetPaused(true) // Record the pause now, because the VM may have resumed by the time of the refresh.
+				m.wasSuspended.Store(true)
 			}
-			m.refresh()
+			m.requestRefresh()
 		}
 	}
-	for h.do(context.Background(), func(*rpc.Libvirt) error { return nil }) != nil {
+	for h.do(func(*rpc.Libvirt) error { return nil }) != nil {
 		time.Sleep(reconnectInterval)
 	}
 }

@@ -61,7 +61,7 @@ func TestWriteErrorMeansUnavailable(t *testing.T) {
 	l.ctx, l.fail = context.WithCancel(t.Context())
 	theirs.Close()
 	h := Host{conn: l}
-	err := h.do(t.Context(), func(*rpc.Libvirt) error {
+	err := h.do(func(*rpc.Libvirt) error {
 		_, err := l.Write([]byte("x"))
 		return err
 	})

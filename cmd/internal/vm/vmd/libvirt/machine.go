@@ -2,7 +2,8 @@
 //
 // The domains are transient, so libvirt forgets a domain when it exits and never starts one by itself. A VM's UUID is
 // derived from the path of its directory. The VM can therefore be found again after rollcall-vmd or libvirt restarts,
-// and libvirt refuses to run two copies of it.
+// and libvirt refuses to run two copies of it. libvirt can also forget a domain whose QEMU process still runs, so Kill
+// checks the host's processes too.
 //
 // The caller creates the VM's tap device, which persists until Kill removes it. Without that device, the domain cannot
 // be restarted by hand from a copy of its XML or from a saved state.
@@ -19,8 +20,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
-	"time"
 
 	rpc "github.com/digitalocean/go-libvirt"
 	"github.com/vishvananda/netlink"
@@ -45,6 +46,9 @@ type Machine struct {
 	ended     chan struct{}
 	markEnded func() // markEnded closes ended, and may be called more than once.
 	qemu.Pauses
+
+	refreshDue   chan struct{} // refreshDue signals that the domain's state may have changed.
+	wasSuspended atomic.Bool   // wasSuspended is set if libvirt has reported a pause since the latest refresh began.
 }
 
 // Start starts a VM. Its directory must exist, be searchable by all users, and belong to no other VM. If the VM has a
@@ -54,23 +58,23 @@ func (h *Host) Start(ctx context.Context, dir string, o qemu.Options, device str
 	m := h.newMachine(dir, o.Name)
 	runs, err := m.isAlive(ctx) // This also ensures that nothing is set up while libvirt is unreachable.
 	if runs {
-		err = m.Kill() // An earlier start with an unknown outcome left this domain behind.
+		err = h.newMachine(dir, o.Name).Kill() // An earlier start with an unknown outcome left this domain behind.
 	}
 	if err == nil {
-		if err = m.start(ctx, &o, device, tap); err != nil && m.Kill() != nil {
+		if err = m.start(&o, device, tap); err != nil && m.Kill() != nil {
 			err = nil // The domain may be running. Its state will be known when libvirt is reachable again.
 		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start VM %s: %w", o.Name, err)
 	}
-	h.machines.Store(m.domain.UUID, m)
-	m.refresh() // The domain may have exited before it was registered for events.
+	m.register()
 	return m, nil
 }
 
 func (h *Host) newMachine(dir, name string) *Machine {
 	m := &Machine{host: h, dir: dir, domain: rpc.Domain{Name: name, UUID: uuidOf(dir), ID: -1}, ended: make(chan struct{})}
+	m.refreshDue = make(chan struct{}, 1)
 	m.markEnded = sync.OnceFunc(func() { close(m.ended) })
 	return m
 }
@@ -96,7 +100,7 @@ func uuidOf(dir string) (id rpc.UUID) {
 	return id
 }
 
-func (m *Machine) start(ctx context.Context, o *qemu.Options, device string, tap *os.File) error {
+func (m *Machine) start(o *qemu.Options, device string, tap *os.File) error {
 	if err := o.Chown(m.dir); err != nil {
 		return err
 	}
@@ -113,101 +117,30 @@ func (m *Machine) start(ctx context.Context, o *qemu.Options, device string, tap
 	if err != nil {
 		return err
 	}
-	return m.host.do(ctx, func(l *rpc.Libvirt) error {
+	return m.host.do(func(l *rpc.Libvirt) error {
 		_, err := l.DomainCreateXML(text, 0)
 		return err
 	})
 }
 
-// Adopt takes over a VM that an earlier process started. Only libvirt knows whether the VM is running, so Adopt waits
-// until libvirt answers and calls onWait with each new error meanwhile. If the VM is not running, Adopt removes its tap
-// device and returns qemu.ErrNotRunning.
-func (h *Host) Adopt(ctx context.Context, dir string, onWait func(error)) (*Machine, error) {
-	if _, err := os.Stat(filepath.Join(dir, deviceFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil, qemu.ErrNotRunning
-	}
-	name, _, _ := strings.Cut(filepath.Base(dir), ".")
-	m := h.newMachine(dir, name)
-	for lastErr := ""; ; {
-		runs, err := m.isAlive(ctx)
-		switch {
-		case err == nil && runs:
-			h.machines.Store(m.domain.UUID, m)
-			m.refresh()
-			return m, nil
-		case err == nil:
-			return nil, errors.Join(qemu.ErrNotRunning, m.Kill())
-		case err.Error() != lastErr:
-			lastErr = err.Error()
-			onWait(err)
-		}
-		select {
-		case <-time.After(reconnectInterval):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-}
-
-// refresh marks the VM as ended if libvirt reports that it is not running. Without an answer, the VM counts as running.
-func (m *Machine) refresh() {
-	if runs, err := m.isAlive(context.Background()); err == nil && !runs {
-		m.markEnded()
-	}
-}
-
-// isAlive reports whether the VM is running or paused, and records which of the two applies.
-func (m *Machine) isAlive(ctx context.Context) (bool, error) {
-	state, reason, err := m.state(ctx)
-	if rpc.IsNotFound(err) {
-		return false, nil
-	}
-	if err == nil && state == rpc.DomainPaused && reason == rpc.DomainPausedUnknown && m.hasInternalError(ctx) {
-		return false, nil
-	}
-	if err == nil {
-		m.SetPaused(state == rpc.DomainPaused)
-	}
-	return err == nil && state != rpc.DomainShutoff && state != rpc.DomainCrashed, err
-}
-
-// state returns the state of the domain and, if it is paused, the reason.
-func (m *Machine) state(ctx context.Context) (state rpc.DomainState, reason rpc.DomainPausedReason, err error) {
-	err = m.host.do(ctx, func(l *rpc.Libvirt) error {
-		s, r, err := l.DomainGetState(m.domain, 0)
-		state, reason = rpc.DomainState(s), rpc.DomainPausedReason(r)
-		return err
-	})
-	return state, reason, err
-}
-
-// hasInternalError asks QEMU whether it stopped the VM because of an internal error. libvirt reports that only as a
-// pause for an unknown reason.
-func (m *Machine) hasInternalError(ctx context.Context) (failed bool) {
-	_ = m.host.do(ctx, func(l *rpc.Libvirt) error {
-		status, err := l.QEMUDomainMonitorCommand(m.domain, `{"execute": "query-status"}`, 0)
-		failed = strings.Contains(status, qemu.StatusInternalError)
-		return err
-	})
-	return failed
-}
-
-// DiskFull reports whether the VM is paused because of an I/O error, which usually means that the file system is full.
-func (m *Machine) DiskFull(ctx context.Context) bool {
-	state, reason, err := m.state(ctx)
-	return err == nil && state == rpc.DomainPaused && reason == rpc.DomainPausedIoerror
-}
-
 // Resume resumes a paused VM.
 func (m *Machine) Resume(ctx context.Context) error {
-	return m.host.do(ctx, func(l *rpc.Libvirt) error { return l.DomainResume(m.domain) })
+	return m.host.command(ctx, func(l *rpc.Libvirt) error { return l.DomainResume(m.domain) })
 }
 
 // PressPowerButton sends the guest the ACPI event that asks it to shut down.
 func (m *Machine) PressPowerButton(ctx context.Context) error {
-	// Canceling a call would close the connection that all VMs share.
-	return m.host.do(context.WithoutCancel(ctx), func(l *rpc.Libvirt) error {
-		return l.DomainShutdownFlags(m.domain, rpc.DomainShutdownAcpiPowerBtn)
+	return m.host.command(ctx, func(l *rpc.Libvirt) error { return l.DomainShutdownFlags(m.domain, rpc.DomainShutdownAcpiPowerBtn) })
+}
+
+// Unsupervise lets the guest reboot by itself, until the next Adopt.
+func (m *Machine) Unsupervise(ctx context.Context) error {
+	return m.setRebootAction(ctx, rpc.DomainLifecycleActionRestart)
+}
+
+func (m *Machine) setRebootAction(ctx context.Context, action rpc.DomainLifecycleAction) error {
+	return m.host.command(ctx, func(l *rpc.Libvirt) error {
+		return l.DomainSetLifecycleAction(m.domain, uint32(rpc.DomainLifecycleReboot), uint32(action), rpc.DomainAffectLive)
 	})
 }
 
@@ -233,12 +166,16 @@ func (m *Machine) ConsoleOutput(context.Context) string {
 
 // Kill powers the VM off, waits for it to exit, and removes its tap device.
 func (m *Machine) Kill() error {
-	err := m.host.do(context.Background(), func(l *rpc.Libvirt) error { return l.DomainDestroy(m.domain) })
+	err := m.host.do(func(l *rpc.Libvirt) error { return l.DomainDestroy(m.domain) })
 	if err != nil {
 		if runs, unknown := m.isAlive(context.Background()); runs || unknown != nil {
 			return fmt.Errorf("end %s: %w", m.domain.Name, err)
 		}
 	}
+	if err := killProcesses(m.domain.UUID); err != nil {
+		return fmt.Errorf("end %s: %w", m.domain.Name, err)
+	}
+	m.markEnded()
 	m.host.machines.CompareAndDelete(m.domain.UUID, m)
 	return m.removeTap()
 }
@@ -288,16 +225,8 @@ func (m *Machine) Console(ctx context.Context) (output string, _ console.Conn, e
 }
 
 // ptyPath returns the path of the console's pty.
-func (m *Machine) ptyPath(ctx context.Context) (path string, err error) {
-	text := ""
-	err = m.host.do(ctx, func(l *rpc.Libvirt) (err error) {
-		text, err = l.DomainGetXMLDesc(m.domain, 0)
-		return err
-	})
-	var d xml.Domain
-	if err == nil {
-		err = d.Unmarshal(text)
-	}
+func (m *Machine) ptyPath(ctx context.Context) (string, error) {
+	d, err := m.host.describe(ctx, m.domain)
 	if err != nil {
 		return "", err
 	}
@@ -305,4 +234,13 @@ func (m *Machine) ptyPath(ctx context.Context) (path string, err error) {
 		return "", errors.New("the domain has no serial pty")
 	}
 	return d.Devices.Serials[0].Source.Pty.Path, nil
+}
+
+// describe returns the definition of a domain.
+func (h *Host) describe(ctx context.Context, domain rpc.Domain) (d xml.Domain, _ error) {
+	text, err := query(ctx, h, func(l *rpc.Libvirt) (string, error) { return l.DomainGetXMLDesc(domain, 0) })
+	if err == nil {
+		err = d.Unmarshal(text)
+	}
+	return d, err
 }
