@@ -4,6 +4,11 @@ package mutants
 // an administrator can cause without a script.
 var founderMutants = []mutant{
 	{
+		name:    "a reinstalled head node waits again after it has given up a register of the old instance",
+		patches: []patch{{"internal/node/leave.go", "n.Founder.NoteMember(n.ForBootstrap(), n.Reg.Instance)", "n.Founder.MemberHeardAt = n.Now"}},
+		check:   "sim TestReinstalledHeadNodeWaitsOnlyOnce", breaks: "the next instance",
+	},
+	{
 		name:    "a restart counts the founders in the proposer's file",
 		patches: []patch{{"internal/bootstrap/founders.go", "return known.Founders.Quorums(", "return new(record.FounderList).Quorums("}},
 		check:   "founders", breaks: "G1", from: "250", seeds: "1000",

@@ -133,3 +133,19 @@ func TestServiceNodesWaitForLeasesOfGroups(t *testing.T) {
 		})
 	}
 }
+
+// TestReinstalledHeadNodeWaitsOnlyOnce lets the compute nodes of its group admit the head node to the old instance. It
+// must not wait for FoundWait again after it has given up that register.
+func TestReinstalledHeadNodeWaitsOnlyOnce(t *testing.T) {
+	o := defaultTiming(withServiceNodes(1, 4, 3))
+	o.Relays, o.Aliases = true, NameAliases
+	s := boot(t, o)
+	s.agree(s.hosts, time.Minute)
+	head, began := s.ranked[0], s.Now
+	head.powerOff()
+	head.emptyStateDir()
+	head.powerOn()
+	s.expect("the old group admits the head node", func() bool { return head.reg.Instance == 1 })
+	s.require("the next instance", s.within(began+2*s.FoundWait-s.Now, func() bool { return head.record().Instance == 2 }))
+	s.agree(s.hosts, s.FoundWait)
+}

@@ -22,6 +22,7 @@ func (n *Node) handleRemoval(why string) {
 func (n *Node) vacate() {
 	n.stopTally()
 	n.Out.RecordFirst = true // The node must know the last voters when it returns.
+	n.Founder.NoteMember(n.ForBootstrap(), n.Reg.Instance)
 	n.Command(rules.Command{Kind: rules.CommandVacate})
 	n.becomeAbsent()
 }
@@ -37,7 +38,6 @@ func (n *Node) becomeAbsent() {
 		n.Children.Reset()
 	}
 	n.Since, n.Joiner = n.Now, join.Joiner{Hints: n.Joiner.Hints, Invited: n.Joiner.Invited}
-	n.Founder.MemberHeardAt = n.Now
 	n.Role = member.Absent
 	if n.Leaving {
 		n.Leaving = false

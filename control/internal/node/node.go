@@ -156,6 +156,7 @@ func (n *Node) handleOperatorCommand(in protocol.Input) {
 	case protocol.OrderJoin:
 		n.Leaving, n.rejoinInstance = false, n.Reg.Instance
 		if n.Role == member.Left {
+			n.Founder.MemberHeardAt = n.Now
 			n.becomeAbsent()
 		}
 	case protocol.OrderShutdown:
@@ -180,6 +181,7 @@ func (n *Node) syncRole() {
 	switch n.Reg.State {
 	case rules.RegisterVacant:
 		if !n.IsOutside() {
+			n.Founder.MemberHeardAt = n.Now
 			n.becomeAbsent()
 		}
 	case rules.RegisterOut:
