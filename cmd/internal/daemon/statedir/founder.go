@@ -30,15 +30,16 @@ type wholeRecord struct {
 func LoadRecord(dir string) (control.InstanceRecord, error) {
 	var whole wholeRecord
 	var old control.InstanceRecord
-	if _, err := loadRecordFile(dir, WholeRecordFile, &whole, &whole.InstanceRecord); err != nil {
+	wholeText, err := loadRecordFile(dir, WholeRecordFile, &whole, whole.Validate)
+	if err != nil {
 		return control.InstanceRecord{}, err
 	}
-	text, err := loadRecordFile(dir, RecordFile, &old, &old)
+	text, err := loadRecordFile(dir, RecordFile, &old, old.Validate)
 	if err != nil {
 		return control.InstanceRecord{}, err
 	}
 	var reserved control.InstanceRecord
-	if _, err := loadRecordFile(dir, ReservedFile, &reserved, &reserved); err != nil {
+	if _, err := loadRecordFile(dir, ReservedFile, &reserved, reserved.Validate); err != nil {
 		return control.InstanceRecord{}, err
 	}
 	own, err := encodeOldFormat(&whole.InstanceRecord)
@@ -48,7 +49,7 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 	if reserved.Reserved.Instance != 0 {
 		whole.Learn(&reserved)
 	}
-	if err = cmp.Or(err, loadIdentity(dir, &whole.InstanceRecord)); err != nil {
+	if err = cmp.Or(err, loadIdentity(dir, wholeText, &whole.InstanceRecord)); err != nil {
 		return control.InstanceRecord{}, err
 	}
 	return whole.InstanceRecord, nil
@@ -56,26 +57,26 @@ func LoadRecord(dir string) (control.InstanceRecord, error) {
 
 // loadRecordFile decodes one of the record's files and validates the record. It returns the file's content, or nil if
 // the file does not exist.
-func loadRecordFile(dir, file string, into any, record *control.InstanceRecord) ([]byte, error) {
+func loadRecordFile(dir, file string, into any, validate func() error) ([]byte, error) {
 	text, err := Read(dir, file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err == nil {
-		err = parseRecord(text, into, record)
+		err = parseRecord(text, into, validate)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load the founder's record: %w; repair the disk, or remove %s if the other founders still have their records",
-			err, filepath.Join(dir, file))
+		return nil, fmt.Errorf("load the founder's record from %s: %w; repair the disk, or remove %s, %s, %s and %s in that directory if "+
+			"the other founders still have their records", filepath.Join(dir, file), err, WholeRecordFile, RecordFile, ReservedFile, IdentityFile)
 	}
 	return text, nil
 }
 
-func parseRecord(text []byte, into any, record *control.InstanceRecord) error {
+func parseRecord(text []byte, into any, validate func() error) error {
 	if err := decodeStrict(text, into); err != nil {
 		return err
 	}
-	return record.Validate()
+	return validate()
 }
 
 // saveRecord writes the record durably and atomically. After a crash, the disk holds either this record or the previous
@@ -87,14 +88,15 @@ func saveRecord(dir string, r *control.InstanceRecord) error {
 	return nil
 }
 
-// writeRecord writes the files in such an order that a crash between two of them never makes a copy look original.
+// writeRecord writes the files in such an order that a crash between two of them never makes a copy look original, nor
+// the record of release 0.3 to 0.6 look like a copy.
 func writeRecord(dir string, r *control.InstanceRecord) error {
 	if r.Instance == 0 {
 		if err := setAside(dir); err != nil {
 			return err
 		}
 	}
-	if r.Owner.Copied {
+	if _, err := os.Stat(filepath.Join(dir, IdentityFile)); err != nil || r.Owner.Copied {
 		if err := saveIdentity(dir, r); err != nil {
 			return err
 		}
@@ -122,10 +124,11 @@ func writeViewAndVotes(dir string, r *control.InstanceRecord) error {
 	if err != nil {
 		return err
 	}
-	if err := disk.ReplaceOriginal(filepath.Join(dir, WholeRecordFile), append(whole, '\n'), Mode); err != nil || bytes.Equal(before, old) {
+	whole = append(whole, markedEnding...)
+	if err := disk.ReplaceOriginal(filepath.Join(dir, WholeRecordFile), whole, Mode); err != nil || bytes.Equal(before, old) {
 		return err
 	}
-	return disk.ReplaceDurably(filepath.Join(dir, RecordFile), old, Mode)
+	return disk.ReplaceOriginal(filepath.Join(dir, RecordFile), old, Mode)
 }
 
 func sum(text []byte) []byte {

@@ -18,26 +18,34 @@ import (
 type identity struct {
 	Founders control.FounderList `json:"founders"`
 	Owner    control.Owner       `json:"owner"`
-	ClosedAt uint64              `json:"closed_at,omitempty"`
+	// ClosedAt applies only to the instance ClosedIn, because an older release may have begun and closed another one.
+	ClosedAt uint64 `json:"closed_at,omitempty"`
+	ClosedIn uint32 `json:"closed_in,omitempty"`
+	Hardware string `json:"hardware,omitempty"` // Hardware is the hardwareID of the computer that wrote the file.
 }
 
-// loadIdentity adds the fields in IdentityFile to a record. It also notices if the record is a copy.
-func loadIdentity(dir string, r *control.InstanceRecord) error {
-	var stored control.InstanceRecord
-	text, err := loadRecordFile(dir, IdentityFile, &stored, &stored)
-	if text == nil { // Only an older release has written the record, so it has no mark either.
-		return err
+// loadIdentity adds the fields in IdentityFile to a record. It also notices if the record is no original. The argument
+// whole is the content of WholeRecordFile.
+func loadIdentity(dir string, whole []byte, r *control.InstanceRecord) error {
+	id := new(identity)
+	text, err := loadRecordFile(dir, IdentityFile, id, id.Founders.Validate)
+	if r.Founders, r.Owner = id.Founders, id.Owner; id.ClosedIn == r.Instance {
+		r.ClosedAt = id.ClosedAt
 	}
-	r.Founders, r.Owner, r.ClosedAt = stored.Founders, stored.Owner, stored.ClosedAt
-	// After a downgrade, an older release replaces the record without marking it, and leaves IdentityFile alone.
-	whole := filepath.Join(dir, WholeRecordFile)
-	r.Owner.Copied = r.Owner.Copied || disk.IsCopy(filepath.Join(dir, IdentityFile)) || disk.IsCopy(whole) && !disk.IsNew(whole)
-	return nil
+	if text == nil {
+		id = nil
+	}
+	r.Owner.Copied = r.Owner.Copied || !isOriginal(dir, whole, id)
+	return err
 }
 
 // saveIdentity writes IdentityFile if it has changed.
 func saveIdentity(dir string, r *control.InstanceRecord) error {
-	text, err := json.Marshal(identity{r.Founders, r.Owner, r.ClosedAt})
+	id := identity{Founders: r.Founders, Owner: r.Owner, Hardware: hardwareID()}
+	if r.Closed {
+		id.ClosedAt, id.ClosedIn = r.ClosedAt, r.Instance
+	}
+	text, err := json.Marshal(id)
 	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) && !disk.IsCopy(filepath.Join(dir, IdentityFile)) {
 		return err
 	}
@@ -48,7 +56,7 @@ func saveIdentity(dir string, r *control.InstanceRecord) error {
 // cluster. The record may contain the only copy of a VM table.
 func setAside(dir string) error {
 	var stored wholeRecord
-	text, err := loadRecordFile(dir, WholeRecordFile, &stored, &stored.InstanceRecord)
+	text, err := loadRecordFile(dir, WholeRecordFile, &stored, stored.Validate)
 	if err != nil || stored.Instance == 0 {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 	"rollcall/tests/must"
 )
@@ -100,14 +99,13 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 	}
 }
 
-// TestRecordOfADowngradedDaemonIsNoCopy lets an older release replace the record, which it does not mark.
-func TestRecordOfADowngradedDaemonIsNoCopy(t *testing.T) {
+// TestEpochOfShutdownAppliesOnlyToItsInstance lets an older release close the next instance.
+func TestEpochOfShutdownAppliesOnlyToItsInstance(t *testing.T) {
 	dir, r := t.TempDir(), recordWithIdentity()
 	must.Do(t, saveRecord(dir, &r))
-	text, err := Read(dir, WholeRecordFile)
-	must.Do(t, err)
-	must.Do(t, disk.ReplaceDurably(filepath.Join(dir, WholeRecordFile), text, Mode))
-	if got, err := LoadRecord(dir); err != nil || got.Owner.Copied {
-		t.Errorf("the next daemon finds %+v, %v", got.Owner, err)
+	r.Instance++
+	saveAsOlderRelease(t, dir, r)
+	if got, err := LoadRecord(dir); err != nil || got.Instance != r.Instance || got.ClosedAt != 0 {
+		t.Errorf("the next daemon finds %+v, %v", got, err)
 	}
 }

@@ -127,7 +127,8 @@ func TestDamagedRecordIsAnError(t *testing.T) {
 func testDamagedRecord(t *testing.T, dir, file string) {
 	for _, text := range []string{"", "{", `{"instance":-1}`, `{"wizard":1}`, "{} {}", strings.Repeat(" ", SizeMax+1)} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
-		if _, err := LoadRecord(dir); err == nil || !strings.Contains(err.Error(), "remove "+filepath.Join(dir, file)) {
+		_, err := LoadRecord(dir)
+		if err == nil || !strings.Contains(err.Error(), filepath.Join(dir, file)) || !strings.Contains(err.Error(), "remove "+WholeRecordFile) {
 			t.Errorf("%.20q: got %v, want an error that names the remedy", text, err)
 		}
 	}
@@ -199,7 +200,7 @@ func FuzzState(f *testing.F) {
 		`[{"place":3,"rosters":[{"seats":[{"slot":1,"name":"a","incarnation":1,"rpc":"b:1","rails":[{"udp":"10.0.0.1:1","mac":[1,2,3,4,5,6]}]}]}]}]`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r control.InstanceRecord
-		if err := parseRecord(b, &r, &r); err == nil && len(r.Voters) > control.FoundersMax {
+		if err := parseRecord(b, &r, r.Validate); err == nil && len(r.Voters) > control.FoundersMax {
 			t.Errorf("accepted a record with %d voters", len(r.Voters))
 		}
 		if held, err := parseRosters(b); err == nil {

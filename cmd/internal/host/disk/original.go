@@ -36,12 +36,13 @@ func IsCopy(path string) bool {
 	return ok && !modified.Equal(mark)
 }
 
-// IsNew reports whether a file was last modified when it was created, as are those that ReplaceDurably writes. A copy
-// that preserves the times is not, and neither is a file that was overwritten later.
-func IsNew(path string) bool {
+// MayBeNew reports whether a file was last modified when it was created, as are those that ReplaceDurably writes. A
+// copy that preserves the times was not, and neither was a file that was overwritten later or has the mark. The result
+// is true if the file does not exist, or if its file system does not record when files are created.
+func MayBeNew(path string) bool {
 	mark, modified, ok := markOf(path)
 	age := modified.Sub(mark) - markOffset
-	return ok && 0 <= age && age < time.Second
+	return !ok || 0 <= age && age < time.Second
 }
 
 // markOf returns the time of modification that marks a file as an original, and the one that it has.
