@@ -2,8 +2,10 @@ package snapshot
 
 import (
 	"fmt"
+	"slices"
 
 	"rollcall/control"
+	"rollcall/view"
 	"rollcall/view/hostlist"
 )
 
@@ -40,6 +42,9 @@ func (state *State) FounderWarnings() []string {
 	}
 	s := &host.Status
 	list := []string{state.TwoClusters(), pendingFounders(&s.Founders, state.Config.Founders)}
+	if v := state.Installed(); list[1] != "" && v != nil && v.Cluster != nil {
+		list = append(list, strangersAsFounders(v.Cluster.Top, &s.Founders, state.Config.Founders))
+	}
 	if list[0] == "" && s.Other.Identity != 0 {
 		list[0] = fmt.Sprintf("%s belongs to the cluster %v, but this node to %v; if that lasts, see \"Two clusters have one name\" "+
 			"in docs/troubleshoot.md", s.Other.Node, s.Other.Identity, s.Founders.Identity())
@@ -62,4 +67,18 @@ func pendingFounders(l *control.FounderList, configured []string) string {
 	}
 	return fmt.Sprintf("the founders are %s, but this node's file asks for %s; they change once the cluster leader and a majority "+
 		"of each list run with that file", hostlist.Fold(l.Names), hostlist.Fold(configured))
+}
+
+// strangersAsFounders warns of a file in which nodes that may never have heard of the cluster are a majority of the
+// founders. It returns "" for any other file.
+func strangersAsFounders(members *view.Group, l *control.FounderList, configured []string) string {
+	strangers := slices.DeleteFunc(slices.Clone(configured), l.Has)
+	for m := range members.All() {
+		strangers = slices.DeleteFunc(strangers, func(name string) bool { return name == m.Name })
+	}
+	if 2*len(strangers) <= len(configured) {
+		return ""
+	}
+	return fmt.Sprintf("most founders in this node's file are not members (%s), and would start a second cluster if they did not reach "+
+		"this one; add them with the present founders first, and make them founders afterwards", hostlist.Fold(strangers))
 }
