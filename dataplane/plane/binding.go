@@ -169,7 +169,7 @@ func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 		}
 		return next, nil
 	}
-	link, err := b.currentLink(name)
+	link, err := b.currentLink(name, now)
 	if isMissing(err) {
 		l, lookupErr := netlink.LinkByIndex(b.Link.Index)
 		if lookupErr != nil {
@@ -177,6 +177,9 @@ func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 			return b, err
 		}
 		b.Link = LinkOf(l)
+		if err := b.refreshAddress(now); err != nil {
+			return b, err
+		}
 		return b, fmt.Errorf(
 			"interface %s was renamed to %s: the daemon still uses it, but will not find it after a restart; set interface to %s, or restore the old name: `ip link property add dev %[2]s altname %[1]s`",
 			name, b.Link.Name, b.Link.Name)

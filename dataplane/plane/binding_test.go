@@ -2,9 +2,11 @@ package plane_test
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -178,5 +180,95 @@ func TestSubnetFollowsItsAddressButNotOntoAnotherRail(t *testing.T) {
 		r.follow()
 		r.expect(to, "10.78.0.1")
 		from = to
+	}
+}
+
+// TestSubnetPrefersAnInterfaceThatWorks gives two interfaces an address in one subnet, and makes the first unusable.
+func TestSubnetPrefersAnInterfaceThatWorks(t *testing.T) {
+	setDown := func(r *railRig, name string) { planetest.Change(r.T, name, netlink.LinkSetDown) }
+	for name, spoil := range map[string]func(r *railRig){
+		"down":       func(r *railRig) { setDown(r, "second") },
+		"no carrier": func(r *railRig) { setDown(r, "secondpeer") },
+		"port of a bridge": func(r *railRig) {
+			bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+			must.Do(r, netlink.LinkAdd(bridge))
+			planetest.Change(r.T, "second", func(l netlink.Link) error { return netlink.LinkSetMaster(l, bridge) })
+		},
+	} {
+		for _, address := range []string{"10.78.0.1", "10.78.0.2"} {
+			t.Run(name+"/"+address, func(t *testing.T) {
+				r := newRailRig(t)
+				must.Do(t, errors.Join(planetest.AddVeth("third"),
+					planetest.AddAddress("second", "10.78.0.1/24"), planetest.AddAddress("third", address+"/24")))
+				spoil(r)
+				r.bind(plane.Rail{Interface: "10.78.0.0/16"})
+				r.expect("third", address)
+				r.follow()
+				r.expect("third", address)
+			})
+		}
+	}
+}
+
+// A restart during an outage of the link must not change the node's address.
+func TestSubnetKeepsTheKnownAddressWithoutCarrier(t *testing.T) {
+	r := newRailRig(t)
+	must.Do(t, errors.Join(planetest.AddVeth("third"), planetest.AddAddress("second", "10.78.0.1/24"), planetest.AddAddress("third", "10.78.0.2/24")))
+	planetest.Change(t, "secondpeer", netlink.LinkSetDown)
+	r.bind(plane.Rail{Interface: "10.78.0.0/16", Known: netip.MustParseAddr("10.78.0.1")})
+	r.expect("second", "10.78.0.1")
+}
+
+// TestSubnetFindsANewAddressOnAnotherInterface moves a network as a new bridge or bond does that gets its own lease.
+func TestSubnetFindsANewAddressOnAnotherInterface(t *testing.T) {
+	bySubnet := plane.Rail{Interface: "10.78.0.0/16"}
+	for name, c := range map[string]struct {
+		rail  plane.Rail
+		added string
+		moves bool
+	}{
+		"host address":       {bySubnet, "10.78.0.2/24", true},
+		"service address":    {bySubnet, "10.78.0.2/32", false},
+		"configured address": {plane.Rail{Interface: "10.78.0.0/16", Address: netip.MustParseAddr("10.78.0.1")}, "10.78.0.2/24", false},
+	} {
+		for _, isDeleted := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/deleted=%v", name, isDeleted), func(t *testing.T) {
+				t.Parallel()
+				r := newRailRig(t)
+				must.Do(t, errors.Join(planetest.AddVeth("third"), planetest.AddAddress("second", "10.78.0.1/24")))
+				r.bind(c.rail)
+				if r.remove("second", "10.78.0.1/24"); isDeleted {
+					planetest.Change(t, "second", netlink.LinkDel)
+				}
+				must.Do(t, planetest.AddAddress("third", c.added))
+				r.follow()
+				r.expect("second", "10.78.0.1") // The address may return.
+				time.Sleep(plane.LookAgain)
+				if isLost := r.follow(); isLost == c.moves {
+					t.Errorf("the rail counts as lost: %v", isLost)
+				}
+				if c.moves {
+					r.expect("third", "10.78.0.2")
+				} else {
+					r.expect("second", "10.78.0.1")
+				}
+			})
+		}
+	}
+}
+
+func TestRenamedInterfaceStillFollowsItsAddress(t *testing.T) {
+	r := newRailRig(t)
+	must.Do(t, planetest.AddAddress("second", "10.78.0.1/24"))
+	r.bind(plane.Rail{Interface: "second"})
+	planetest.Change(t, "second", func(l netlink.Link) error {
+		return errors.Join(netlink.LinkSetDown(l), netlink.LinkSetName(l, "renamed"), netlink.LinkSetUp(l))
+	})
+	if r.remove("renamed", "10.78.0.1/24"); !r.follow() {
+		t.Error("the rail does not count as lost without its address")
+	}
+	must.Do(t, planetest.AddAddress("renamed", "10.78.0.1/24"))
+	if isLost, warning := r.follow(), r.report.Description().Warning; isLost || !strings.Contains(warning, "was renamed to renamed") {
+		t.Errorf("with its address, the rail counts as lost: %v; the warning is %q", isLost, warning)
 	}
 }

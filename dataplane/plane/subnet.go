@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+
+	"rollcall/control/rules"
 )
 
 // Subnet returns the subnet that selects the rail's interface. It is invalid if the rail names its interface. The two
@@ -17,40 +19,77 @@ func (r *Rail) Subnet() netip.Prefix {
 }
 
 // FindLink looks up the rail's interface. If several interfaces have an address in the rail's subnet, it returns the
-// one with the best address, or the oldest one among equals. The error is a MissingError if there is no such interface.
+// one with the best address. Among equals it prefers one that can carry packets, and then the oldest. The error is a
+// MissingError if there is no such interface.
 func (r *Rail) FindLink() (Link, error) {
-	subnet := r.Subnet()
-	if !subnet.IsValid() {
+	if !r.Subnet().IsValid() {
 		return FindLink(r.Interface)
 	}
+	link, _, err := r.findLinkInSubnet()
+	return link, err
+}
+
+// findLinkInSubnet implements FindLink for a rail with a subnet. It also returns the rank of the best address.
+func (r *Rail) findLinkInSubnet() (Link, addressRank, error) {
+	subnet := r.Subnet()
 	all, err := Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, familyOf(subnet.Addr())) })
 	if err != nil {
-		return Link{}, fmt.Errorf("list the addresses of this host: %w", err)
+		return Link{}, rankUnusable, fmt.Errorf("list the addresses of this host: %w", err)
 	}
-	all = slices.DeleteFunc(all, func(a netlink.Addr) bool { return !subnet.Contains(ipOf(&a)) })
-	slices.SortStableFunc(all, func(a, b netlink.Addr) int { return cmp.Compare(a.LinkIndex, b.LinkIndex) })
-	best, _ := bestAddress(all, r.Address, r.Known)
-	if i := slices.IndexFunc(all, func(a netlink.Addr) bool { return ipOf(&a) == best }); i >= 0 {
-		if l, err := netlink.LinkByIndex(all[i].LinkIndex); err == nil { // Otherwise the interface was removed just now.
-			return LinkOf(l), nil
+	var candidates []netlink.Addr
+	links := map[int]netlink.Link{}
+	for _, a := range all {
+		if !subnet.Contains(ipOf(&a)) {
+			continue
 		}
+		if l, err := netlink.LinkByIndex(a.LinkIndex); err == nil { // Otherwise the interface was removed just now.
+			candidates, links[a.LinkIndex] = append(candidates, a), l
+		}
+	}
+	slices.SortStableFunc(candidates, func(a, b netlink.Addr) int {
+		return cmp.Or(cmp.Compare(fitnessOf(links[b.LinkIndex]), fitnessOf(links[a.LinkIndex])), cmp.Compare(a.LinkIndex, b.LinkIndex))
+	})
+	best, rank := bestAddress(candidates, r.Address, r.Known)
+	if i := slices.IndexFunc(candidates, func(a netlink.Addr) bool { return ipOf(&a) == best }); i >= 0 {
+		return LinkOf(links[candidates[i].LinkIndex]), rank, nil
 	}
 	what := "no interface has an address in " + subnet.String()
 	if r.Address.IsValid() {
 		what = fmt.Sprintf("no interface has the address %s in %s", r.Address, subnet)
 	}
-	return Link{}, &MissingError{what, "choose a subnet that `ip -br address` lists"}
+	return Link{}, rankUnusable, &MissingError{what, "choose a subnet that `ip -br address` lists"}
+}
+
+// fitnessOf rates whether an interface can carry a rail. Higher is better. A port of a bond or bridge may keep an old
+// address, but its packets go to its master.
+func fitnessOf(l netlink.Link) int {
+	switch link := LinkOf(l); {
+	case l.Attrs().MasterIndex != 0:
+		return 0
+	case !link.Up:
+		return 1
+	case !link.Carrier:
+		return 2
+	}
+	return 3
 }
 
 // currentLink looks up the device of a rail that is not absent. A rail with a subnet follows its address to another
-// device, such as a new bridge. While no device has that address, the rail keeps its device for as long as it exists.
-func (b *Binding) currentLink(name string) (Link, error) {
+// device, such as a new bridge. If no device has had that address for addressGrace, the rail moves to the device of an
+// address that may replace it. Otherwise it keeps its device.
+func (b *Binding) currentLink(name string, now rules.Time) (Link, error) {
 	link, err := (&Rail{Interface: name, Address: b.Address}).FindLink()
 	if !b.subnet.IsValid() || !isMissing(err) {
 		return link, err
 	}
+	if !b.configured && b.lostAt != 0 && now.Since(b.lostAt) >= addressGrace {
+		link, rank, err := (&Rail{Interface: name, Known: b.home}).findLinkInSubnet()
+		if err == nil && (rank > rankService || !b.home.IsValid()) {
+			return link, nil
+		}
+	}
 	if l, err := netlink.LinkByIndex(b.Link.Index); err == nil {
 		return LinkOf(l), nil
 	}
-	return (&Rail{Interface: name, Known: b.home}).FindLink()
+	return link, err
 }
