@@ -196,13 +196,16 @@ func (c *Checker) Run(ctx context.Context, o Options) {
 	defer w.close()
 	timer := quiet.NewTimer(o.Align(diskInterval))
 	defer timer.Close()
-	for round := 0; ctx.Err() == nil; round++ {
+	for round, isRetry := 0, false; ctx.Err() == nil; round++ {
 		c.run(ctx, w, request{check: diskCheck}, diskTimeout)
-		if round%readsPerStart == 0 {
+		if round%readsPerStart == 0 || isRetry {
 			// The worker also lists the programs, because the daemon must not read a directory.
 			if r, passed := c.run(ctx, w, request{check: startCheck, List: o.Programs}, diskTimeout); passed {
 				programs.set(ctx, r.listing)
 			}
+		}
+		if isRetry = c.isRetryDue(check{Program, o.Programs}); isRetry { // The programs' file system may be late too.
+			timer.Reset(bootRetryPause)
 		}
 		select {
 		case <-ctx.Done():

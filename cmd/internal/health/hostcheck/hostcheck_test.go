@@ -516,6 +516,22 @@ func TestLateMountIsPendingAndNeverFails(t *testing.T) {
 	}
 }
 
+// The programs are otherwise listed once a minute, so they would get none of the grace.
+func TestLateDirectoryOfProgramsIsListedAgainSoon(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Grace = time.Hour
+	program := s.program("gpu", "exit 0")
+	must.Do(t, os.Rename(s.Programs, s.path("unmounted")))
+	s.start()
+	s.awaitExcuse(s.Programs)
+	must.Do(t, os.Rename(s.path("unmounted"), s.Programs))
+	s.until("the program to pass", func() bool { return s.resultOf(program).Result == publish.CheckPassed })
+	if h := s.history(); len(h) > 0 {
+		t.Errorf("reports: %+v", h)
+	}
+}
+
 func TestCheckThatHasPassedFailsWithinTheGrace(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
