@@ -73,12 +73,9 @@ func (k *Plane) attachRail(dir string, r *railState) error {
 	if err != nil {
 		return err
 	}
-	modes, err := attachModesFor(&r.Link, &k.opt)
+	modes, err := k.allowedModes(r)
 	if err != nil {
 		return err
-	}
-	if r.kept != modeNone && r.Link.Layer().Ethernet {
-		modes = append(modes, r.kept)
 	}
 	r.handle.open(dir, r.number, d)
 	works, at := d.Attach != modeNone && r.handle.check(r.Link.Index) == nil, slices.Index(modes, d.Attach)

@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"rollcall/dataplane/plane"
 )
@@ -34,6 +35,26 @@ func attachModesFor(l *plane.Link, opt *plane.Options) ([]attachMode, error) {
 			l.Name, l.Header, ErrNoEthernet, opt.Attach, plane.AttachAuto)
 	}
 	return []attachMode{modeTC}, nil
+}
+
+// allowedModes returns the modes in which a rail may be attached, the preferred one first. TC replaces XDP, with a
+// warning, if XDP would lose frames.
+func (k *Plane) allowedModes(r *railState) ([]attachMode, error) {
+	modes, err := attachModesFor(&r.Link, &k.opt)
+	if err != nil {
+		return nil, err
+	}
+	var unfit error
+	if !slices.Contains(modes, modeTC) {
+		if unfit = r.Link.CheckXDP(); unfit != nil {
+			modes = []attachMode{modeTC}
+		}
+	}
+	k.report.Warn(fmt.Sprint("XDP on rail ", r.number), unfit)
+	if r.kept != modeNone && r.Link.Layer().Ethernet {
+		modes = append(modes, r.kept)
+	}
+	return modes, nil
 }
 
 // tcEntryProgram returns the name of the TC entry program for the rail's device.

@@ -12,7 +12,7 @@ import (
 // changeMode replaces a working attachment whose mode the options no longer allow. Some entry program answers at all
 // times. If the change fails or would remove the node, the rail continues in a mode that works, with a warning.
 func (k *Plane) changeMode(dir string, r *railState, d *attachRecord, modes []attachMode) error {
-	err := k.checkChangeIsSafe(r, d.Attach)
+	err := k.checkChangeIsSafe(r, d.Attach, modes)
 	if err == nil && d.Attach != modeTC { // A device takes XDP programs in only one mode at a time.
 		err = k.attachInFirstMode(dir, r, d, []attachMode{modeTC})
 	}
@@ -29,12 +29,13 @@ func (k *Plane) changeMode(dir string, r *railState, d *attachRecord, modes []at
 	return k.keepAttachment(dir, r, d)
 }
 
-// checkChangeIsSafe returns an error if a change from a mode to the configured one could remove this node. Many drivers
+// checkChangeIsSafe returns an error if a change from a mode to one of modes could remove this node. Many drivers
 // reset the link, for longer than the detection time, when native XDP is turned on or off.
-func (k *Plane) checkChangeIsSafe(r *railState, from attachMode) error {
+func (k *Plane) checkChangeIsSafe(r *railState, from attachMode, modes []attachMode) error {
 	var own rules.Register
 	snapshot(&own, &k.pages.registers[0])
-	if own.State == rules.RegisterVacant || !nativeMayDisrupt(&r.Link) || from != modeNative && k.opt.Attach != plane.AttachNative {
+	toNative := k.opt.Attach == plane.AttachNative && slices.Contains(modes, modeNative)
+	if own.State == rules.RegisterVacant || !nativeMayDisrupt(&r.Link) || from != modeNative && !toNative {
 		return nil
 	}
 	return fmt.Errorf("driver %s may reset the link for this change, which would remove this node and interrupt its jobs: "+

@@ -39,6 +39,7 @@ func (k *Plane) findRails() error {
 		k.opt.Rails[number].Address = b.Address
 		k.rails = append(k.rails, &railState{Binding: b, number: number, firstName: b.Link.Name})
 		k.report.About.Rails = append(k.report.About.Rails, plane.DescribeRail(&k.opt, number, b.Link))
+		plane.WarnOfStacking(number, &b.Link, k.report.Warn)
 	}
 	return nil
 }

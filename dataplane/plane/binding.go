@@ -1,7 +1,6 @@
 package plane
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -45,7 +44,7 @@ func (b *Binding) Absence() error { return b.absence }
 func BindRails(opt *Options) ([]Binding, error) {
 	bindings, errs := make([]Binding, len(opt.Rails)), make([]error, len(opt.Rails))
 	for i := range opt.Rails {
-		if bindings[i], errs[i] = opt.Rails[i].BindFor(opt); errs[i] != nil && !isMissing(errs[i]) {
+		if bindings[i], errs[i] = opt.Rails[i].Bind(opt.UsesUDP()); errs[i] != nil && !isMissing(errs[i]) {
 			return nil, errs[i]
 		}
 	}
@@ -61,7 +60,7 @@ func BindRails(opt *Options) ([]Binding, error) {
 			continue
 		}
 		bind := func() (Binding, error) {
-			b, err := r.BindFor(opt)
+			b, err := r.Bind(opt.UsesUDP())
 			if err == nil && usesIPv4 {
 				err = b.awaitIPv4(rankKnown)
 			}
@@ -116,6 +115,7 @@ func Follow(
 			again = now.Add(LookAgain)
 		}
 		warn(fmt.Sprintf("rail %d", rail), problem)
+		WarnOfStacking(rail, &bindingOf(rail).Link, warn)
 	}
 	return again
 }
@@ -127,15 +127,6 @@ const BindingChanges = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_
 // managers briefly remove addresses when they renew a lease or reload their configuration.
 const addressGrace = time.Second
 
-// BindFor is like Bind, but also returns an error if the options cannot work on the rail's device.
-func (r *Rail) BindFor(opt *Options) (Binding, error) {
-	b, err := r.Bind(opt.UsesUDP())
-	if err != nil || !opt.UsesUDP() {
-		return b, err
-	}
-	return b, cmp.Or(checkNotInVRF(&b.Link), checkBonds(&b.Link, opt))
-}
-
 // Bind creates a rail's initial binding. The error is a MissingError if the device or the address may still appear.
 func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 	link, err := r.FindLink()
@@ -146,6 +137,9 @@ func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 	b.Address, err = b.localAddress(r.Address, r.Known)
 	if isMissing(err) && !needsAddress && !b.configured {
 		err = nil // RPCs can use another address.
+	}
+	if err == nil && needsAddress {
+		err = link.checkAddressIsUsable(b.Address)
 	}
 	if b.Address.IsValid() {
 		if _, rank, failed := b.findAddress(familyOf(b.Address), b.Address, netip.Addr{}); failed == nil {

@@ -118,6 +118,7 @@ func (s *Plane) open(opt *plane.Options) (err error) {
 		}
 		s.out.Add(t)
 		s.report.About.Rails = append(s.report.About.Rails, plane.DescribeRail(opt, rail, b.Link))
+		plane.WarnOfStacking(rail, &b.Link, s.report.Warn)
 	}
 	if s.shared, err = plane.NewPage("rollcall-register", os.Getpagesize()); err != nil {
 		return err

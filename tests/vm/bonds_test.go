@@ -2,6 +2,7 @@ package vm
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -91,23 +92,45 @@ func TestBonds(t *testing.T) {
 	}
 }
 
-// TestUnsupportedInterfacesAreRefusedByName changes one node step by step. The daemon and doctor must name each fault.
-func TestUnsupportedInterfacesAreRefusedByName(t *testing.T) {
+// startAndStop starts the daemon of n1 behind a prefix, and prints its status once it has bootstrapped the cluster.
+// It then runs a command, prints the status again, and stops the daemon.
+const startAndStop = `
+on 1 %s rollcalld --config /run/n1/conf >/run/n1/log 2>&1 &
+timeout 60 sh -c 'until on 1 rollcall wait n1 alive -t 5s; do sleep 1; done' >/dev/null 2>&1
+on 1 rollcall status; on 1 rollcall doctor || true
+%s
+sleep 2; echo AFTERWARDS; on 1 rollcall status
+kill $(pidof rollcalld); wait`
+
+// TestDoubtfulInterfacesAreNamed changes one node step by step. The daemon must start whenever it can run, and both
+// its status and doctor must name each fault.
+func TestDoubtfulInterfacesAreNamed(t *testing.T) {
 	b := bootBondedNodes(t, "balance-tlb vlan")
 	const ip = "/opt/ip -n n1 "
-	for _, step := range []struct{ change, want string }{
-		{ip + "link set bond0 type bond all_slaves_active 0", "interface top: the balance-tlb bond bond0 drops"},
-		{ip + "address flush top; " + ip + "link add br0 up type bridge; " + ip + "link set top master br0; " +
-			ip + "address add 10.9.0.1/24 dev br0", "interface br0: the balance-tlb bond bond0 drops"},
-		{ip + "link del br0; " + ip + "link add alb up type bond mode balance-alb; " + ip + "address add 10.9.0.1/24 dev alb; " +
-			`sed -i '1i attach = "generic"' /run/n1/conf`, "does not work on the balance-alb bond alb"},
-		{ip + "link add red up type vrf table 10; " + ip + "link set alb master red", "interface alb belongs to the VRF red"},
+	const spoilTLB, repairTLB = ip + "link set bond0 type bond all_slaves_active 0; ", ip + "link set bond0 type bond all_slaves_active 1"
+	const inVRF = "interface alb belongs to the VRF red"
+	for _, step := range []struct{ change, prefix, want, repair string }{
+		{change: spoilTLB, want: "interface top: the balance-tlb bond bond0 drops", repair: repairTLB},
+		{change: spoilTLB + ip + "address flush top; " + ip + "link add br0 up type bridge; " + ip + "link set top master br0; " +
+			ip + "address add 10.9.0.1/24 dev br0", want: "interface br0: the balance-tlb bond bond0 drops", repair: repairTLB},
+		{change: ip + "link del br0; " + ip + "link add alb up type bond mode balance-alb; " + ip + "address add 10.9.0.1/24 dev alb; " +
+			`sed -i '1i attach = "generic"' /run/n1/conf`, want: "the balance-alb bond alb, so the node uses TC"},
+		{change: "sed -i s/generic/native/ /run/n1/conf", want: "the balance-alb bond alb, so the node uses TC"},
+		{change: ip + "link add red up type vrf table 10; " + ip + "link set alb master red; " +
+			"mkdir /run/cgroup; mount -t cgroup2 none /run/cgroup", prefix: "/opt/ip vrf exec red", want: inVRF},
 	} {
 		b.shell(step.change)
-		for _, command := range []string{"rollcalld --config /run/n1/conf", "rollcall doctor"} {
-			if out := b.shell("! on 1 timeout 60 " + command + " 2>&1"); !strings.Contains(out, step.want) {
-				t.Errorf("the output of %s lacks %q:\n%s", command, step.want, out)
-			}
+		before, after, _ := strings.Cut(b.shell(fmt.Sprintf(startAndStop, step.prefix, step.repair)), "AFTERWARDS")
+		if strings.Count(before, step.want) != 2 || !strings.Contains(before, "kernel tc") {
+			t.Errorf("the node does not use TC, or status or doctor lacks %q:\n%s", step.want, before)
+		}
+		if step.repair != "" && strings.Contains(after, step.want) {
+			t.Errorf("the warning outlasts its cause:\n%s", after)
+		}
+	}
+	for _, command := range []string{"rollcalld --config /run/n1/conf", "rollcall doctor"} {
+		if out := b.shell("! on 1 timeout 60 " + command + " 2>&1"); !strings.Contains(out, inVRF) {
+			t.Errorf("outside the VRF, the output of %s lacks %q:\n%s", command, inVRF, out)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func checkRails(c *config.Config) (found []finding) {
 	opt := railOptions(c)
 	bindings, _ := plane.BindRails(&opt) // It fails if no rail works or one is unsupported, and the loop reports both.
 	for i, name := range c.Devices() {
-		_, err := opt.Rails[i].BindFor(&opt)
+		b, err := opt.Rails[i].Bind(opt.UsesUDP())
 		var missing *dataplane.MissingError
 		switch {
 		case bindings != nil && errors.As(bindings[i].Absence(), &missing):
@@ -25,8 +25,19 @@ func checkRails(c *config.Config) (found []finding) {
 		case err != nil && opt.Rails[i].Subnet().IsValid():
 			found = append(found, finding{"interface", verdictFail, missing.What, missing.Remedy})
 		default:
-			found = append(found, checkInterface(c, name))
+			found = append(append(found, checkInterface(c, name)), checkStacking(c, &b.Link)...)
 		}
+	}
+	return found
+}
+
+// checkStacking checks the bonds below an interface, and the VRF above it.
+func checkStacking(c *config.Config, link *plane.Link) (found []finding) {
+	if err := link.CheckStacking(); err != nil {
+		found = append(found, finding{"interface", verdictFail, err.Error(), ""})
+	}
+	if err := link.CheckXDP(); err != nil && (c.Attach == dataplane.AttachNative || c.Attach == dataplane.AttachGeneric) {
+		found = append(found, finding{"interface", verdictNote, err.Error(), ""})
 	}
 	return found
 }

@@ -21,7 +21,7 @@ import (
 func railOptions(c *config.Config) dataplane.Options {
 	return dataplane.Options{
 		Cluster: c.Cluster, Port: c.Port, EtherType: c.EtherType, DSCP: int(c.DSCP), Transport: c.Transport, Routed: len(c.Groups) > 1,
-		Rails: c.Rails(), Attach: c.Attach,
+		Rails: c.Rails(),
 	}
 }
 
