@@ -4,6 +4,17 @@ package mutants
 // an administrator can cause without a script.
 var founderMutants = []mutant{
 	{
+		name: "a compute node that has voted abandons the instance of a single founder",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif n.Host().HostLeader != \"\" {",
+			"f.abandonIfOnlyRecordIsLost(n)\nif n.Host().HostLeader != \"\" {"}},
+		check: "sim TestComputeNodeAbandonsNoInstance", breaks: "did not agree",
+	},
+	{
+		name:    "the root frees no seat for a founder if all are taken",
+		patches: []patch{{"internal/leader/seats.go", " && voters.Len() < rules.SeatsMax", ""}},
+		check:   "sim TestFounderGetsASeatIfAllAreTaken", breaks: "did not get all seats",
+	},
+	{
 		name:    "a reinstalled head node waits again after it has given up a register of the old instance",
 		patches: []patch{{"internal/node/leave.go", "n.Founder.NoteMember(n.ForBootstrap(), n.Reg.Instance)", "n.Founder.MemberHeardAt = n.Now"}},
 		check:   "sim TestReinstalledHeadNodeWaitsOnlyOnce", breaks: "the next instance",

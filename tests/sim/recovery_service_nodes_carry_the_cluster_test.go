@@ -149,3 +149,15 @@ func TestReinstalledHeadNodeWaitsOnlyOnce(t *testing.T) {
 	s.require("the next instance", s.within(began+2*s.FoundWait-s.Now, func() bool { return head.record().Instance == 2 }))
 	s.agree(s.hosts, s.FoundWait)
 }
+
+// TestComputeNodeAbandonsNoInstance replays a run in which a compute node votes for a restart, while its file names a
+// single founder with the only seat. Only that founder may conclude that the record is lost.
+func TestComputeNodeAbandonsNoInstance(t *testing.T) {
+	playSeed(t, drawServiceNodes, 73101862763301, nil)
+}
+
+// TestFounderGetsASeatIfAllAreTaken replays a run in which the setting changes while an extra seat is taken, and one of
+// two founders has none.
+func TestFounderGetsASeatIfAllAreTaken(t *testing.T) {
+	playSeed(t, drawServiceNodes, 73101862763313, nil)
+}

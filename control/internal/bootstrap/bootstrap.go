@@ -98,7 +98,6 @@ func (f *Founder) Poll(n Node) bool {
 		// Other nodes query only if they have voted, to learn the outcome.
 		return false
 	}
-	f.abandonIfOnlyRecordIsLost(n)
 	if n.Host().HostLeader != "" {
 		f.NoteMember(n, n.Host().HostInstance)
 	}
@@ -111,6 +110,7 @@ func (f *Founder) Poll(n Node) bool {
 		f.WithdrawProposal(n) // The previous daemon's file may have named this node as a founder.
 		return false
 	}
+	f.abandonIfOnlyRecordIsLost(n)
 	if n.WaitsUntil(f.pausedUntil) {
 		return false
 	}

@@ -144,7 +144,8 @@ func (ad *admitter) surplusSeats(n *member.State) rules.Bitmap {
 	if n.Children == nil || voters.Len() <= ad.SeatsWanted(n) || !ad.failures.suspects.Or(ad.failures.failed).And(voters).Empty() {
 		return rules.Bitmap{}
 	}
-	if OnlyFoundersVote(n) && !n.HasFounderMajority(ad.proposer.roster, voters) {
+	// The other seats stay until a majority of the founders votes, but one must be free for the next founder.
+	if OnlyFoundersVote(n) && voters.Len() < rules.SeatsMax && !n.HasFounderMajority(ad.proposer.roster, voters) {
 		return rules.Bitmap{}
 	}
 	// Compute this only once per view, because it searches thousands of names.
