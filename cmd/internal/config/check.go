@@ -239,7 +239,8 @@ func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 	fewest := slices.MinFunc(in, func(a, b []string) int { return len(a) - len(b) })
 	for group, names := range in {
 		if len(names) > len(fewest)+1 && 2*len(names) >= len(c.Founders) {
-			p.atKey("founders", `%s and %s are both in group %d; choose founders from different groups, or set seats = "founders"`,
+			p.atKey("founders", `%s and %s are both in group %d; choose founders from different groups, or set seats = "founders"; `+
+				"in a running cluster, only its members may become founders",
 				names[0], names[1], c.Groups[group].ID)
 		}
 	}

@@ -125,7 +125,8 @@ func writeViewAndVotes(dir string, r *control.InstanceRecord) error {
 		return err
 	}
 	whole = append(whole, markedEnding...)
-	if err := disk.ReplaceOriginal(filepath.Join(dir, WholeRecordFile), whole, Mode); err != nil || bytes.Equal(before, old) {
+	isUpToDate := bytes.Equal(before, old) && !disk.IsCopy(filepath.Join(dir, RecordFile))
+	if err := disk.ReplaceOriginal(filepath.Join(dir, WholeRecordFile), whole, Mode); err != nil || isUpToDate {
 		return err
 	}
 	return disk.ReplaceOriginal(filepath.Join(dir, RecordFile), old, Mode)

@@ -1,6 +1,7 @@
 package statedir
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ type identity struct {
 	// ClosedAt applies only to the instance ClosedIn, because an older release may have begun and closed another one.
 	ClosedAt uint64 `json:"closed_at,omitempty"`
 	ClosedIn uint32 `json:"closed_in,omitempty"`
-	Hardware string `json:"hardware,omitempty"` // Hardware is the hardwareID of the computer that wrote the file.
+	Hardware string `json:"hardware,omitempty"` // Hardware is the last hardwareID that a daemon could read.
 }
 
 // loadIdentity adds the fields in IdentityFile to a record. It also notices if the record is no original. The argument
@@ -41,7 +42,7 @@ func loadIdentity(dir string, whole []byte, r *control.InstanceRecord) error {
 
 // saveIdentity writes IdentityFile if it has changed.
 func saveIdentity(dir string, r *control.InstanceRecord) error {
-	id := identity{Founders: r.Founders, Owner: r.Owner, Hardware: hardwareID()}
+	id := identity{Founders: r.Founders, Owner: r.Owner, Hardware: cmp.Or(hardwareID(), storedHardware(dir))}
 	if r.Closed {
 		id.ClosedAt, id.ClosedIn = r.ClosedAt, r.Instance
 	}
@@ -101,6 +102,7 @@ func Recall(cfg *config.Config, c *control.HostConfig) (isFounder bool, err erro
 	if c.Record, err = LoadRecord(cfg.StateDir); err != nil && cfg.Founder() {
 		return false, err
 	}
+	c.Record.Owner.Copied = c.Record.Owner.Copied || isClone(cfg.StateDir, c.Record.Owner, cfg.Node)
 	cache := LoadCache(cfg)
 	c.Held, c.Departures, c.LastFounders = cache.Held, cache.Departures, cache.Founders
 	r, isFounder := control.Recall(&c.Config)

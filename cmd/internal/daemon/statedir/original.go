@@ -7,10 +7,11 @@ import (
 	"sync"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/control"
 )
 
 // The record consists of several files, which an operator can remove, restore or clone separately. It counts as an
-// original only if all of them still are what a daemon on this computer has written last.
+// original only if all of them still are what a daemon has written last.
 
 // markedEnding ends a WholeRecordFile that was written together with IdentityFile, and with the mark of an original.
 // Releases before 0.7 ignore the space, and omit it when they replace the file after a downgrade.
@@ -29,16 +30,26 @@ func isOriginal(dir string, whole []byte, id *identity) bool {
 	isMarked := func(file string) bool { return !disk.IsCopy(filepath.Join(dir, file)) }
 	isFromOlderRelease := func(file string) bool { return disk.MayBeNew(filepath.Join(dir, file)) }
 	switch {
-	case id != nil && (whole == nil || !isMarked(IdentityFile) || id.isFromOtherHardware()):
+	case id != nil && (whole == nil || !isMarked(IdentityFile)):
 		return false
 	case bytes.HasSuffix(whole, []byte(markedEnding)):
 		return id != nil && isMarked(WholeRecordFile)
 	case whole != nil:
-		return isFromOlderRelease(WholeRecordFile)
+		return isFromOlderRelease(WholeRecordFile) && bytes.Count(whole, []byte("\n")) == 1
 	}
 	return isFromOlderRelease(RecordFile)
 }
 
-func (id *identity) isFromOtherHardware() bool {
-	return id.Hardware != "" && hardwareID() != "" && id.Hardware != hardwareID()
+// storedHardware returns the hardwareID in IdentityFile, or "" if there is none.
+func storedHardware(dir string) string {
+	var id identity
+	_, _ = loadRecordFile(dir, IdentityFile, &id, id.Founders.Validate) // LoadRecord reports a damaged file.
+	return id.Hardware
+}
+
+// isClone reports whether the record in dir belongs to a founder with another name and other hardware. A renamed host
+// changes only the first, and a repaired one only the second.
+func isClone(dir string, owner control.Owner, node string) bool {
+	stored := storedHardware(dir)
+	return owner.Node != node && stored != "" && hardwareID() != "" && stored != hardwareID()
 }

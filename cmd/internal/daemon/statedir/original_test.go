@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/control"
 	"rollcall/tests/must"
@@ -44,6 +45,8 @@ func TestOnlyAnUntouchedRecordIsOriginal(t *testing.T) {
 		{[]bool{current}, "rm identity.json", false},
 		{[]bool{current}, "rm record.json identity.json", false},
 		{[]bool{current}, "sed -i s/x/x/ record.json", false},
+		{[]bool{current}, "sed -i 's/ $//; s/,/,\\n/g' record.json", false},
+		{[]bool{older, current}, "rm *.json", false},
 		{[]bool{current, current}, "rm *; cp -a ../backup/* .", false},
 		{[]bool{current, current}, "rm *; cp ../backup/* .", false},
 		{[]bool{current, current}, "rm record.json instance; cp ../backup/record.json ../backup/instance .", false},
@@ -61,7 +64,7 @@ func TestOnlyAnUntouchedRecordIsOriginal(t *testing.T) {
 			t.Skip("the file system of the temporary directory does not record when files are created")
 		}
 		for _, isCurrent := range c.writers {
-			if r.Epoch++; isCurrent {
+			if r.TriedGeneration++; isCurrent {
 				must.Do(t, saveRecord(dir, &r))
 			} else {
 				saveAsOlderRelease(t, dir, r)
@@ -75,19 +78,32 @@ func TestOnlyAnUntouchedRecordIsOriginal(t *testing.T) {
 	}
 }
 
-// TestImageOfADiskIsACopy moves a record to other hardware. An image preserves the marks of its files.
+// TestImageOfADiskIsACopy starts a daemon on each of some computers in turn, the last time perhaps under another name.
+// An image preserves the marks of its files. A daemon without root knows no hardware.
 func TestImageOfADiskIsACopy(t *testing.T) {
 	defer func(real func() string) { hardwareID = real }(hardwareID)
 	for _, c := range []struct {
-		writer, reader string
-		isCopy         bool
-	}{{"a", "a", false}, {"a", "b", true}, {"", "b", false}, {"a", "", false}} {
+		hardware []string
+		node     string
+		isCopy   bool
+	}{
+		{[]string{"a", "a"}, "renamed", false},
+		{[]string{"a", "repaired"}, "cn001", false},
+		{[]string{"a", "b"}, "clone", true},
+		{[]string{"a", "", "b"}, "clone", true},
+		{[]string{"", "b"}, "renamed", false},
+		{[]string{"a", ""}, "renamed", false},
+	} {
 		dir, r := t.TempDir(), recordWithIdentity()
-		hardwareID = func() string { return c.writer }
-		must.Do(t, saveRecord(dir, &r))
-		hardwareID = func() string { return c.reader }
-		if got, err := LoadRecord(dir); err != nil || got.Owner.Copied != c.isCopy {
-			t.Errorf("the record of %q counts as a copy on %q: %v; error %v", c.writer, c.reader, got.Owner.Copied, err)
+		for i, hardware := range c.hardware {
+			if hardwareID = func() string { return hardware }; i < len(c.hardware)-1 {
+				must.Do(t, saveRecord(dir, &r))
+			}
+		}
+		cfg := &config.Config{Cluster: "tofu", Node: c.node, Founders: []string{c.node}, StateDir: dir, Socket: filepath.Join(dir, "run", "s")}
+		host := control.HostConfig{Config: control.Config{Cluster: "tofu", Self: control.Peer{Name: c.node}, Founders: cfg.Founders}}
+		if _, err := Recall(cfg, &host); err != nil || host.Record.Owner.Copied != c.isCopy {
+			t.Errorf("on the hardware %q, the record of %s counts as a copy: %v; error %v", c.hardware, c.node, host.Record.Owner.Copied, err)
 		}
 	}
 }
