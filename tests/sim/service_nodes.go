@@ -84,7 +84,7 @@ func (w *World) foundersHoldAllSeats() bool {
 	c := w.ledger.head
 	names := w.ledger.memberNames(c, rules.Voters(w.Top, c.proposal.New))
 	return len(names) == w.Founders && !slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool {
-		return !slices.Contains(names, h.name) || !h.record().Settled
+		return !slices.Contains(names, h.name) || !h.record().Settled || len(h.record().Voters) != w.Founders
 	})
 }
 
