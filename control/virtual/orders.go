@@ -59,7 +59,7 @@ const (
 	// OrderFound reports that Host has the newest disks of the VMs in Names, which the table expects on the host To,
 	// for example because To is its former name. It requires Disk.
 	OrderFound OrderKind = "found"
-	// OrderDismiss clears MarkLostData of the VMs in Names.
+	// OrderDismiss clears Record.Lost of the VMs in Names.
 	OrderDismiss OrderKind = "dismiss"
 	// OrderStable reports that the VMs in Names have run stably on Host, so earlier failures no longer count. It
 	// requires Version.
@@ -416,7 +416,7 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 				m.Failed = Failure{}
 			}
 		case OrderFound:
-			if r, _ := records.find(m.ID); o.Disk.IsDiskOf(&r, &m, o.To) {
+			if r, _ := records.find(m.ID); o.Finds(&r, &m) {
 				m.followDisk(o, version)
 			}
 		case OrderRelease:

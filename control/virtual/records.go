@@ -39,7 +39,10 @@ type Identity struct {
 type Disk struct {
 	// Serial numbers the disks of a VM. It increases whenever the VM gets a new or a restored disk, and is 0 if the VM
 	// is not known to have had one.
-	Serial   uint32 `json:"serial"`
+	Serial uint32 `json:"serial"`
+	// Revision distinguishes the copies of a local disk. It increases at each start of the VM, and whenever a copy may
+	// have become outdated in another way.
+	Revision uint32 `json:"revision,omitempty"`
 	Shared   bool   `json:"shared,omitempty"`   // Shared is set if the disk is on shared storage.
 	Image    string `json:"image,omitempty"`    // Image is the path of the image on which the disk depends.
 	Checksum string `json:"checksum,omitempty"` // Checksum identifies the image's contents. It is empty if unknown.
@@ -49,18 +52,28 @@ type Disk struct {
 // IsLocal reports whether the VM is known to have a disk that only one host can access.
 func (d *Disk) IsLocal() bool { return d.Serial > 0 && !d.Shared }
 
+// IsOlderThan reports whether d is an earlier disk of the same VM than o, or an earlier revision of the same disk.
+func (d *Disk) IsOlderThan(o *Disk) bool {
+	return cmp.Or(cmp.Compare(d.Serial, o.Serial), cmp.Compare(d.Revision, o.Revision)) < 0
+}
+
 // Record is what the cluster durably knows about a VM, besides its placement.
 type Record struct {
 	Identity Identity
 	Disk     Disk
 	Marks    Marks
+	// Lost is the serial number of the first disk that the VM has run without, until an operator has dealt with that
+	// loss. It is 0 otherwise.
+	Lost uint32
 	// Shutdown is how many seconds the guest of a stopped VM gets to shut down. With 0, it is powered off.
 	Shutdown uint32
 	// Ended is the table version in which the VM ceased to exist, or 0 if the VM exists.
 	Ended uint64
 
-	offset uint32 // offset is the VM's address minus its ID, so that consecutive VMs have the same value.
-	bits   uint8  // bits is the prefix length of the network from which the address came, or 0 if there was none.
+	// highest is the highest serial number of a disk that has proved this record to be outdated, or 0.
+	highest uint32
+	offset  uint32 // offset is the VM's address minus its ID, so that consecutive VMs have the same value.
+	bits    uint8  // bits is the prefix length of the network from which the address came, or 0 if there was none.
 }
 
 // Marks is a set of facts about a VM.
@@ -69,12 +82,13 @@ type Marks uint8
 // These are the marks.
 const (
 	// MarkDeleted means that an operator has ended the VM with a command that also deletes its disk.
-	MarkDeleted Marks = 1 << iota
-	// MarkLostData means that the VM has started from its image although it had a disk, and that no operator has dealt
-	// with that yet.
-	MarkLostData
-	MarkUnusable // MarkUnusable means that the VM's host misses the disk, or has a different image.
-	MarkReplace  // MarkReplace means that an operator allows the VM's host to replace the unusable disk.
+	MarkDeleted  Marks = 1 << iota
+	MarkUnusable       // MarkUnusable means that the VM's host cannot start it because of its disk or its image.
+	MarkMissing        // MarkMissing means that the host on which the table expects the newest disk does not have it.
+	// MarkCopied means that another host has a copy of the newest disk. The disk's host then raises the revision.
+	MarkCopied
+	MarkRestoring // MarkRestoring means that the VM was stopped for a restore, so its disk may not be in place yet.
+	MarkReplace   // MarkReplace means that an operator allows the VM's host to replace the unusable disk.
 	// MarkQueued means that an operator has started the VM, which has had no host since. It therefore has no capacity
 	// on the host of its disk.
 	MarkQueued
@@ -279,6 +293,15 @@ func (t *Table) WithWaitsUpdated(restarted bool, isPresent func(host string) boo
 				edits.set(m.ID, r)
 			}
 		}
+	}
+	return t.withEdits(edits)
+}
+
+// WithAllBooting returns the table with MarkBooting set for every VM, which takes no space, unlike exact marks.
+func (t *Table) WithAllBooting() *Table {
+	edits := recordEdits(slices.Clone(t.Records.Runs))
+	for i := range edits {
+		edits[i].Marks = edits[i].Marks.With(MarkBooting, edits[i].Ended == 0)
 	}
 	return t.withEdits(edits)
 }

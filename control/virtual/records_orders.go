@@ -1,7 +1,6 @@
 package virtual
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,11 +12,17 @@ import (
 type DiskReport struct {
 	Identity Identity `json:"identity"` // The report applies only to VMs with this identity.
 	Disk     Disk     `json:"disk"`
-	// Blank is set if the disk was created from the image in place of an earlier disk.
+	Ran      bool     `json:"ran,omitempty"` // Ran is set if the guests run with the disk.
+	// Blank is set if the disk may lack data that the VM had before, for example because it was created from the image.
 	Blank bool `json:"blank,omitempty"`
-	// Unusable is set if the host cannot start the VMs because the disk is missing or its image has changed. Disk is
-	// then ignored.
+	// From is the serial number that the disk had before the VM got it back, or 0.
+	From uint32 `json:"from,omitempty"`
+	// Retained is set if the host has the disk although the table expects it on another host.
+	Retained bool `json:"retained,omitempty"`
+	// Unusable is set if the host cannot start the VMs because of the disk or its image, and Missing if the host does
+	// not have the newest disk. With either, Disk is ignored.
 	Unusable bool `json:"unusable,omitempty"`
+	Missing  bool `json:"missing,omitempty"`
 }
 
 // These are the limits on records.
@@ -81,7 +86,7 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 			salt = uint32(hashOfKey("command", o.Key))
 		}
 		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, o.Kind != OrderApply))
-	case OrderStart, OrderStop, OrderRestore, OrderMove:
+	case OrderStart, OrderStop, OrderRestore, OrderMove, OrderRun, OrderFound:
 		edits = t.editsForNamed(before, o)
 	}
 	n := t.withEdits(edits)
@@ -104,6 +109,9 @@ func (t *Table) editsForNamed(before *Table, o *Order) (edits recordEdits) {
 				continue
 			}
 			r.apply(o, m)
+			if o.Kind == OrderRun && t.Clusters[i].Machines[j].Disk == "" && r.isLeftBehind(&t.Clusters[i], m) {
+				r.leaveDisk()
+			}
 			if o.Kind == OrderStart && m.Host == "" && r.isOutside(m.ID, &o.Network) {
 				if addresses == nil {
 					addresses = t.newIDAllocator(&o.Network, o.Taken)
@@ -128,58 +136,29 @@ func (r *Record) isOutside(id uint64, in *Network) bool {
 func (r *Record) apply(o *Order, m *Machine) {
 	switch o.Kind {
 	case OrderStart:
-		r.Shutdown = 0
+		r.Shutdown, r.Marks = 0, r.Marks&^MarkRestoring
 		if m.Stopped && m.Host == "" && r.Disk.IsLocal() {
 			r.Marks |= MarkQueued
 		}
 	case OrderStop:
-		if m.Host != "" {
+		if r.Marks &^= MarkReplace; m.Host != "" {
 			r.Shutdown = uint32(o.Count)
 		}
 	case OrderRestore:
-		r.Shutdown, r.Marks = 0, r.Marks&^MarkReplace
+		r.Shutdown, r.Marks = 0, r.Marks&^marksOfPlace|MarkRestoring
 	case OrderMove:
 		if !o.startsMigrations() && m.Host != "" && r.Marks.Has(MarkUnusable) {
 			r.Marks |= MarkReplace
 		}
 	case OrderDismiss:
-		r.Marks &^= MarkLostData
+		r.Lost = 0
+	case OrderFound:
+		if o.Finds(r, m) {
+			r.followDisk(o.Disk)
+		}
 	case OrderDisk:
 		*r = r.WithReport(o.Disk, o.Host, m)
 	}
-}
-
-// WithReport returns the record of the VM m after a host's report on its disk. Only the host that the table names as
-// the disk's location can record a disk, so a disk counts as the newest only after the VM has run with it.
-func (r Record) WithReport(d *DiskReport, host string, m *Machine) Record {
-	switch {
-	case d.Identity != r.Identity:
-	case d.Unusable:
-		if m.Host == host {
-			r.Marks |= MarkUnusable
-		}
-	case cmp.Or(m.Disk, m.Host) == host && d.Disk.Serial >= r.Disk.Serial:
-		if d.Disk.Serial > r.Disk.Serial {
-			r.Marks = r.Marks.With(MarkLostData, d.Blank)
-		}
-		r.Disk, r.Marks = d.Disk, r.Marks&^(MarkUnusable|MarkReplace)
-	}
-	return r
-}
-
-// IsDiskOf reports whether a local disk that was last used under the host name usedOn is the newest disk of m.
-func (d *DiskReport) IsDiskOf(r *Record, m *Machine, usedOn string) bool {
-	isNewest := r.Disk.IsLocal() && d.Identity == r.Identity && d.Disk.Serial == r.Disk.Serial
-	return isNewest && cmp.Or(m.Disk, m.Host) == usedOn
-}
-
-// followDisk applies an OrderFound to the VM. If another host has the VM, that host must release it first.
-func (m *Machine) followDisk(o *Order, version uint64) {
-	if m.Host != "" && m.Host != o.Host && !m.Stopped {
-		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, m.Host, diskIsElsewhere}
-	}
-	m.Disk = o.Host
-	m.normalizeDisk()
 }
 
 // OnlyRecords reports whether the order can change nothing but records, and so has no effect on the placement.

@@ -25,7 +25,8 @@ func recordNamed(table *Table, name string) Record { return table.RecordOf(table
 func reportDisk(table *Table, name string, serial uint32, blank bool) Order {
 	_, m := table.Machine(name)
 	disk := Disk{Serial: serial, Image: "/i", Checksum: strings.Repeat("0", ChecksumMax), Bytes: 20 << 30}
-	return Order{Kind: OrderDisk, Names: name, Host: m.Host, Disk: &DiskReport{Identity: recordNamed(table, name).Identity, Disk: disk, Blank: blank}}
+	report := &DiskReport{Identity: recordNamed(table, name).Identity, Disk: disk, Ran: true, Blank: blank}
+	return Order{Kind: OrderDisk, Names: name, Host: m.Host, Disk: report}
 }
 
 func TestOnlyNamedDeletionsAreRecordedAsSuch(t *testing.T) {
@@ -134,15 +135,17 @@ func TestDiskIsRecordedOnlyByItsHost(t *testing.T) {
 		t.Error("the disk of another VM was recorded")
 	}
 	table = mustApply(t, table, blank, reportDisk(table, "db1", 1, false))
-	if r := recordNamed(table, "db1"); r.Disk.Serial != 2 || !r.Marks.Has(MarkLostData) {
+	if r := recordNamed(table, "db1"); r.Disk.Serial != 2 || r.Lost != 1 {
 		t.Errorf("after a start from the image, the record is %+v", r)
 	}
-	for _, remedy := range []Order{{Kind: OrderDismiss, Names: "db"}, reportDisk(table, "db1", 3, false)} {
-		if r := recordNamed(mustApply(t, table, remedy), "db1"); r.Marks != 0 {
+	restored := reportDisk(table, "db1", 3, false)
+	restored.Disk.From = 1
+	for _, remedy := range []Order{{Kind: OrderDismiss, Names: "db"}, restored} {
+		if r := recordNamed(mustApply(t, table, remedy), "db1"); r.Lost != 0 {
 			t.Errorf("after %s, the record is %+v", remedy.Kind, r)
 		}
 	}
-	if r := recordNamed(mustApply(t, table, Order{Kind: OrderDismiss, Names: "db1"}, blank), "db1"); r.Marks != 0 {
+	if r := recordNamed(mustApply(t, table, Order{Kind: OrderDismiss, Names: "db1"}, blank), "db1"); r.Lost != 0 {
 		t.Errorf("a repeated report undoes the dismissal: %+v", r)
 	}
 }
@@ -221,6 +224,7 @@ func TestRecordEditsMatchAModel(t *testing.T) {
 }
 
 // TestTableOfDocumentedSizeFits has 40,000 VMs with recorded disks on 5,000 hosts, and a full history of ended VMs.
+// The hosts report in random order.
 func TestTableOfDocumentedSizeFits(t *testing.T) {
 	in := Network{Addresses: netip.MustParsePrefix("10.64.0.0/12")}
 	table := new(Table).WithRecords(in.Addresses)
@@ -235,21 +239,36 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 	for i := range 160 {
 		create(fmt.Sprintf("c%dx", i), 250)
 	}
-	table = table.PlaceWithGrace(hostsOf(5000, 250, 16, 64<<30), Grace{Protects: func(string) bool { return true }})
-	var edits recordEdits
-	for _, c := range table.Clusters {
-		for _, m := range c.Machines {
-			r := table.RecordOf(&c, &m)
-			r.Disk = Disk{Serial: 1, Image: c.Image, Checksum: strings.Repeat("0", ChecksumMax), Bytes: 20 << 30}
-			edits.set(m.ID, r)
+	hosts, random, rank := hostsOf(5000, 250, 16, 64<<30), rand.New(rand.NewPCG(1, 0)), map[string]int{}
+	table = table.PlaceWithGrace(hosts, Grace{Protects: func(string) bool { return true }})
+	for _, h := range hosts {
+		rank[h.Name] = random.IntN(100)
+	}
+	check := func(what string, n *Table) {
+		encoded := n.Encode()
+		if _, err := Parse(encoded); err != nil || len(encoded) > 256<<10 {
+			t.Errorf("%s, the table has %d bytes: %v", what, len(encoded), err)
 		}
+		t.Logf("%s, the records take %d of %d bytes", what, len(n.Records.encode()), len(encoded))
 	}
-	table = table.withEdits(edits)
-	encoded := table.Encode()
-	if _, err := Parse(encoded); err != nil || len(encoded) > 256<<10 || table.Waiting() > 0 {
-		t.Errorf("the table has %d bytes and %d waiting VMs: %v", len(encoded), table.Waiting(), err)
+	if table.Waiting() > 0 {
+		t.Fatalf("%d VMs wait", table.Waiting())
 	}
-	t.Logf("the records take %d of %d bytes", len(table.Records.encode()), len(encoded))
+	checksum := strings.Repeat("0", ChecksumMax)
+	for _, percent := range []int{10, 50, 100} {
+		var edits recordEdits
+		for _, c := range table.Clusters {
+			for _, m := range c.Machines {
+				if r := table.RecordOf(&c, &m); rank[m.Host] < percent {
+					r.Disk = Disk{Serial: 1, Image: c.Image, Checksum: checksum, Bytes: 20 << 30}
+					edits.set(m.ID, r)
+				}
+			}
+		}
+		table = table.withEdits(edits)
+		check(fmt.Sprint("when ", percent, "% of the hosts have reported"), table)
+	}
+	check("while 5% of the hosts boot", table.At(func(h Home) bool { return rank[h.Name] >= 5 }).WithAllBooting())
 }
 
 func FuzzParseRecords(f *testing.F) {

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// mutant is a variant of package control in which one rule is disabled. Its name describes the faulty behavior.
+// mutant is a variant of package control, or of rollcall-vmd, in which one rule is disabled. Its name
+// describes the faulty behavior.
 type mutant struct {
 	name    string
 	patches []patch
@@ -37,7 +38,7 @@ type patch struct{ file, old, new string }
 // allMutants lists the mutants of all areas.
 var allMutants = slices.Concat(
 	agreementMutants, leaseMutants, detectionMutants, electionMutants, joinMutants, bootstrapMutants, recoveryMutants,
-	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants,
+	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants, diskMutants,
 	degradedMutants, lifetimeMutants, founderMutants,
 )
 

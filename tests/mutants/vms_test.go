@@ -69,12 +69,12 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a disk makes its predecessor expire before the VM has run with it",
-		patches: []patch{{"virtual/records_orders.go", "case cmp.Or(m.Disk, m.Host) == host &&", "case m.Host == host &&"}},
+		patches: []patch{{"virtual/records_disks.go", "m.DiskHost() == host", "m.Host == host"}},
 		check:   "../control/virtual TestDiskIsRecordedOnlyByItsHost", breaks: "counts as the newest",
 	},
 	{
 		name:    "a VM follows a disk that is not its newest",
-		patches: []patch{{"virtual/records_orders.go", " && d.Disk.Serial == r.Disk.Serial", ""}},
+		patches: []patch{{"virtual/records_disks.go", " && !o.Disk.Disk.IsOlderThan(&r.Disk)", ""}},
 		check:   "../control/virtual TestVMFollowsItsDisk", breaks: "follows an old disk",
 	},
 	{

@@ -91,3 +91,25 @@ func TestVMWaitsForItsUnavailableHost(t *testing.T) {
 		})
 	})
 }
+
+func TestVMWaitsForSlowHostWithoutGracePeriod(t *testing.T) {
+	s := withLocalDisks(t, 1, 0)
+	s.recordDisks()
+	late := s.hosts[len(s.hosts)-1]
+	s.keepsVMsInPlace(func() {
+		s.restartWithout(late)
+		s.Run(3*s.FoundWait + 2*testGrace)
+		late.powerOn()
+	})
+}
+
+func TestVMKeepsItsDiskWithoutFounders(t *testing.T) {
+	s := withLocalDisks(t, 1, testGrace)
+	s.recordDisks()
+	founders := s.hosts[:2] // These are two of the three founders, and a minority of the group.
+	s.keepsVMsInPlace(func() {
+		each(founders, (*host).powerOff)
+		s.Run(3 * testGrace)
+		each(founders, (*host).powerOn)
+	})
+}

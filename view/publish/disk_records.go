@@ -11,7 +11,9 @@ import (
 // VirtualDisk describes a disk of a VM.
 type VirtualDisk struct {
 	// Serial numbers the disks of a VM from 1. It increases whenever the VM gets a new or a restored disk.
-	Serial   uint32 `json:"serial"`
+	Serial uint32 `json:"serial"`
+	// Revision increases at each start with a local disk, so that a copy of that disk is known to be outdated.
+	Revision uint32 `json:"revision,omitempty"`
 	Shared   bool   `json:"shared,omitempty"`   // whether the disk is on shared storage
 	Image    string `json:"image,omitempty"`    // the path of the image on which the disk depends
 	Checksum string `json:"checksum,omitempty"` // the image's SHA-256 in hex, or empty if that is unknown
@@ -22,11 +24,12 @@ type VirtualDisk struct {
 type MachineDisk struct {
 	Identity VirtualIdentity `json:"identity"`
 	VirtualDisk
-	Blank    bool `json:"blank,omitempty"`    // whether the disk was created from the image in place of an earlier disk
-	Unusable bool `json:"unusable,omitempty"` // whether the VM waits because its disk is missing or its image has changed
-	// UsedOn is set if the disk is retained although it may be the VM's newest. It is the name that the host had when
-	// it last used the disk.
-	UsedOn string `json:"used_on,omitempty"`
+	Ran      bool   `json:"ran,omitempty"`      // whether the guest runs with the disk
+	Blank    bool   `json:"blank,omitempty"`    // whether the disk may lack data that the VM had before
+	From     uint32 `json:"from,omitempty"`     // the serial number that the disk had before the VM got it back, or 0
+	Unusable bool   `json:"unusable,omitempty"` // whether the VM waits because of its disk or its image
+	Missing  bool   `json:"missing,omitempty"`  // whether the host lacks the VM's newest disk
+	Retained bool   `json:"retained,omitempty"` // whether the disk is retained although it may be the VM's newest
 }
 
 // VirtualIdentity distinguishes a VM from all other VMs that have ever had the same ID. It has 16 hex digits that
@@ -45,12 +48,15 @@ type VirtualRecord struct {
 	Last     uint64          `json:"last"`
 	Identity VirtualIdentity `json:"identity"`
 	// Cluster is the name of the virtual cluster. It is empty if the VMs no longer exist.
-	Cluster string     `json:"cluster,omitempty"`
-	Number  int        `json:"number,omitempty"`  // the number in the name of the first VM, which the others follow
-	Deleted bool       `json:"deleted,omitempty"` // whether an operator has deleted the VMs together with their disks
-	Address netip.Addr `json:"address,omitzero"`  // the address of the first VM, which the others follow
-	Serial  uint32     `json:"serial,omitempty"`  // VirtualDisk.Serial of the newest disk, or 0 if none is known
-	Shared  bool       `json:"shared,omitempty"`  // whether that disk is on shared storage
+	Cluster  string     `json:"cluster,omitempty"`
+	Number   int        `json:"number,omitempty"`   // the number in the name of the first VM, which the others follow
+	Deleted  bool       `json:"deleted,omitempty"`  // whether an operator has deleted the VMs together with their disks
+	Address  netip.Addr `json:"address,omitzero"`   // the address of the first VM, which the others follow
+	Serial   uint32     `json:"serial,omitempty"`   // VirtualDisk.Serial of the newest disk, or 0 if none is known
+	Shared   bool       `json:"shared,omitempty"`   // whether that disk is on shared storage
+	Revision uint32     `json:"revision,omitempty"` // VirtualDisk.Revision of that disk
+	Copied   bool       `json:"copied,omitempty"`   // whether another host has a copy of that disk with the same revision
+	Unusable bool       `json:"unusable,omitempty"` // whether that disk is missing, or the VM cannot start with it
 	// Shutdown is the number of seconds that the guests of these stopped VMs get to shut down.
 	Shutdown uint32 `json:"shutdown,omitempty"`
 }

@@ -24,6 +24,8 @@ type RetainedDisk struct {
 	Reason RetentionReason `json:"reason,omitempty"` // empty if Host runs release 0.6 or older
 	Serial uint32          `json:"serial,omitempty"` // see VirtualDisk.Serial; 0 if it is unknown
 	Shared bool            `json:"shared,omitempty"` // the disk is on shared storage, which Host and other hosts see
+	// MissingImage is the path of the image on which the disk depends, if Host does not have that image.
+	MissingImage string `json:"missing_image,omitempty"`
 }
 
 // RetentionReason says what the cluster has recorded about a retained disk.

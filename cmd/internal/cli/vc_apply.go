@@ -92,9 +92,10 @@ func (a *app) vcApply(ctx context.Context, spec *publish.VirtualSpec, given []st
 	}
 	if dryRun {
 		a.note("this was a dry run, and nothing was changed")
-		return err
+	} else {
+		a.note("accepted; %s", done)
 	}
-	if a.note("accepted; %s", done); existing == nil {
+	if existing == nil {
 		a.noteDataPolicy(d, spec)
 	}
 	return err

@@ -17,9 +17,9 @@ import (
 // The root measures that time on its own clock, and only while the host could have rejoined. The grace period starts
 // again if another node becomes the root, if the root loses its lease or stalls, and when network maintenance ends.
 //
-// Two further rules apply once a VM's record shows that it has a local disk. The VM waits for as long as the disk's
-// host is in the view, even if that host cannot run it. After a restart of the whole cluster, it waits for
-// virtual.BootWait.
+// Further rules apply once a VM's record shows that it has a local disk. The VM waits for as long as the disk's host
+// is in the view, even if that host cannot run it. It waits while most founders are missing, because a power failure
+// would erase the record of its loss. After a restart of the whole cluster, it waits for virtual.BootWait.
 
 // While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
 // between two checks, the root has stalled or has lost its quorum.
@@ -155,7 +155,7 @@ func (l *Scheduler) inGrace(n *member.State, host string) bool {
 func (l *Scheduler) holds(n *member.State, host string, present bool, r *virtual.Record) bool {
 	a, _ := l.State.absent.of(host)
 	mayBeBooting := r.Marks.Has(virtual.MarkBooting) && !a.bootOver
-	return present || mayBeBooting && n.Cfg.ProtectsDisks(host)
+	return present || mayBeBooting || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 }
 
 // mayLeaveDisk reports whether a VM whose own time to wait is over may start without its disk.
@@ -207,7 +207,7 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			return cfg.Announced.Maintenance[host] || inGrace
 		},
 	}
-	if marked := next.WithWaitsUpdated(t.Instance != n.Reg.Instance, isPresent); marked != next && whyTooLarge(marked) == "" {
+	if marked := withWaits(next, t.Instance != n.Reg.Instance, isPresent); marked != next {
 		withMarks := *t
 		withMarks.Records, t, next = marked.Records, &withMarks, marked
 	}
@@ -222,5 +222,17 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			t = reunited
 		}
 	}
-	return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace).WithWaitsUpdated(false, isPresent)
+	return withWaits(t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), false, isPresent)
+}
+
+// withWaits is like t.WithWaitsUpdated. If the table has no room for the exact marks, more VMs wait than need to.
+func withWaits(t *virtual.Table, restarted bool, isPresent func(host string) bool) *virtual.Table {
+	exact := t.WithWaitsUpdated(restarted, isPresent)
+	switch {
+	case exact == t || whyTooLarge(exact) == "":
+		return exact
+	case restarted:
+		return t.WithAllBooting()
+	}
+	return t
 }

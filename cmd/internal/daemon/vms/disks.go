@@ -158,11 +158,15 @@ func (s *Hosting) deleteDisk(ctx context.Context, r publish.DiskRequest) error {
 	}
 	t := s.Table()
 	c, m := t.Machine(d.Machine)
-	if m == nil || d.Reason != publish.RetainedReplaced {
+	if m == nil || m.ID != d.MachineID || d.MachineDeleted || d.Serial == 0 || t.RecordOf(c, m).Lost != d.Serial {
 		return nil
 	}
-	if record := t.RecordOf(c, m); !record.Marks.Has(virtual.MarkLostData) || record.Disk.Serial != d.Serial+1 {
-		return nil
+	left, _ := s.RetainedDisks(ctx)
+	isCopy := func(o publish.RetainedDisk) bool {
+		return o.MachineID == m.ID && o.Serial == d.Serial && !o.MachineDeleted
+	}
+	if slices.ContainsFunc(left.Disks, isCopy) {
+		return nil // The deleted disk was one of several copies.
 	}
 	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderDismiss, Names: d.Machine}); err != nil {
 		return fmt.Errorf("it is deleted, but %s still shows the loss: run rollcall vc disks dismiss %[1]s: %w", d.Machine, err)
@@ -212,6 +216,8 @@ func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (nam
 		return "", fmt.Errorf("no such VM: %.80s", name)
 	case c.Image == "":
 		return "", fmt.Errorf("virtual cluster %s has no image, so its VMs use no disk", c.Name)
+	case d.MissingImage != "":
+		return "", fmt.Errorf("its image %s is missing on %s: put the image back first", d.MissingImage, r.Host)
 	case d.Shared && new(t.RecordOf(c, m).Disk).IsLocal():
 		return "", fmt.Errorf("it is on shared storage, but %s has a local disk: restore it to a new VM with --to", name)
 	case r.To != "" && d.Reason == "":

@@ -44,7 +44,7 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 
 // isNewlyBlank reports whether now is the first report on a disk that has taken the place of a VM's data.
 func isNewlyBlank(r virtual.Record, before, now *publish.MachineReport) bool {
-	if now.Disk == nil || !now.Disk.Blank || now.Disk.Serial <= r.Disk.Serial {
+	if now.Disk == nil || !now.Disk.Blank || !now.Disk.Ran || now.Disk.Serial <= r.Disk.Serial {
 		return false
 	}
 	return before.Disk == nil || before.Disk.Serial != now.Disk.Serial

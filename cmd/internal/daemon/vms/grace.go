@@ -46,7 +46,7 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 		case members()[m.Disk]:
 		case c.Wait != 0:
 			d.WaitsFor = publish.WaitHost
-		case grace > 0 && r.Marks.Has(virtual.MarkBooting):
+		case r.Marks.Has(virtual.MarkBooting):
 			d.WaitsFor = publish.WaitBoot
 			d.Why = fmt.Sprintf("it waits up to %v for %s, which has its disk, to boot; rollcall vc move %s starts it elsewhere without its data",
 				max(grace, virtual.BootWait), m.Disk, d.Name)
@@ -54,6 +54,11 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.WaitsFor = publish.WaitGracePeriod
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image",
 				m.Disk, grace)
+			if r.Disk.IsLocal() {
+				d.Why += ", if a majority of the founders is in the view"
+			}
+		case r.Disk.IsLocal():
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk, or for a majority of the founders and a host with capacity", m.Disk)
 		}
 	}
 }

@@ -42,6 +42,7 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 		before, records = r, append(records, publish.VirtualRecord{
 			First: m.ID, Last: m.ID, Identity: identityText(r.Identity), Cluster: c.Name, Number: m.Number,
 			Address: r.Address(m.ID, network).Addr(), Serial: r.Disk.Serial, Shared: r.Disk.Shared, Shutdown: r.Shutdown,
+			Revision: r.Disk.Revision, Copied: r.Marks.Has(virtual.MarkCopied), Unusable: r.Marks.Has(virtual.MarkUnusable | virtual.MarkMissing),
 		})
 	}
 	slices.SortFunc(records, func(a, b publish.VirtualRecord) int { return cmp.Compare(a.First, b.First) })
@@ -51,7 +52,7 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 // describeRecord adds a VM's record to its description.
 func describeRecord(d *publish.VirtualMachine, r *virtual.Record, network netip.Prefix) {
 	d.Identity, d.Address = identityText(r.Identity), r.Address(d.ID, network).String()
-	d.LostData, d.ReplaceDisk = r.Marks.Has(virtual.MarkLostData), r.Marks.Has(virtual.MarkReplace)
+	d.ReplaceDisk = r.Marks.Has(virtual.MarkReplace)
 	if r.Disk.Serial > 0 {
 		d.NewestDisk = new(publish.VirtualDisk(r.Disk))
 	}
@@ -107,7 +108,7 @@ func diskOrders(t *virtual.Table, node string, hosts []string, reports []publish
 	for c, m := range allVMs(t) {
 		for _, d := range byID[m.ID] {
 			o, due := diskOrder(t.RecordOf(c, m), m, node, hosts, d)
-			if !due {
+			if !due || c.Image == "" && d.Retained {
 				continue
 			}
 			i := slices.IndexFunc(orders, func(e virtual.Order) bool { return e.Kind == o.Kind && e.To == o.To && *e.Disk == *o.Disk })
@@ -123,18 +124,19 @@ func diskOrders(t *virtual.Table, node string, hosts []string, reports []publish
 // diskOrder returns the order, without Names, for a report on a disk of the VM m with the record r. due is false if
 // the order would change nothing, or must not be given.
 func diskOrder(r virtual.Record, m *virtual.Machine, node string, hosts []string, d *publish.MachineDisk) (_ virtual.Order, due bool) {
-	report := &virtual.DiskReport{Identity: r.Identity, Disk: virtual.Disk(d.VirtualDisk), Blank: d.Blank, Unusable: d.Unusable}
-	o := virtual.Order{Kind: virtual.OrderDisk, Host: node, Disk: report}
+	report := &virtual.DiskReport{
+		Identity: r.Identity, Disk: virtual.Disk(d.VirtualDisk), Ran: d.Ran && !m.Stopped, Blank: d.Blank, From: d.From,
+		Retained: d.Retained, Unusable: d.Unusable, Missing: d.Missing,
+	}
+	o, expectedOn := virtual.Order{Kind: virtual.OrderDisk, Host: node, Disk: report}, m.DiskHost()
+	// As long as the expected host may have the disk, this one could be a clone with an outdated copy.
+	isVacant := !slices.Contains(hosts, expectedOn) || r.Marks.Has(virtual.MarkMissing)
 	switch {
-	case d.Identity != identityText(r.Identity):
+	case d.Identity != identityText(r.Identity), d.Retained && expectedOn == node:
 		return o, false
-	case d.UsedOn != "":
-		// As long as a host of that name may have the disk, this one could be a clone with an outdated copy.
-		isVacant := !slices.Contains(hosts, d.UsedOn) || r.Marks.Has(virtual.MarkUnusable)
-		o.Kind, o.To = virtual.OrderFound, d.UsedOn
-		return o, d.UsedOn != node && isVacant && report.IsDiskOf(&r, m, d.UsedOn)
-	case m.Stopped && m.Failed.Hosts > 0: // The VM may never have run with this disk.
-		return o, false
+	case d.Retained && (isVacant || m.Host == node && !m.Stopped): // A copy serves the VM better than a blank disk.
+		o.Kind, o.To, report.Blank = virtual.OrderFound, expectedOn, !isVacant || d.Serial != r.Disk.Serial
+		return o, o.Finds(&r, m)
 	}
 	return o, r.WithReport(report, node, m) != r
 }
@@ -145,7 +147,7 @@ func lostData(t *virtual.Table, include func(*virtual.Machine) bool) (names []st
 		return nil
 	}
 	for c, m := range allVMs(t) {
-		if include(m) && t.RecordOf(c, m).Marks.Has(virtual.MarkLostData) {
+		if include(m) && t.HasLostData(c, m) {
 			names = append(names, c.MachineName(m))
 		}
 	}

@@ -48,7 +48,7 @@ func TestLostDataShowsUntilDismissed(t *testing.T) {
 	if events := report(publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 1}}); len(events) > 0 || s.CountLostData()["mpi"] != 0 {
 		t.Errorf("the first disk counts as a loss: %+v", events)
 	}
-	blank := publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 2}, Blank: true}
+	blank := publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 2}, Ran: true, Blank: true}
 	if events := report(blank); len(events) != 1 || events[0].Kind != control.EventVMLostData || s.CountLostData()["mpi"] != 1 {
 		t.Errorf("the events are %+v, and the metric is %v", events, s.CountLostData())
 	}
@@ -62,14 +62,19 @@ func TestCloneDoesNotTakeTheDiskOfItsOriginal(t *testing.T) {
 	s := withRecords(t)
 	first := publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 1}}
 	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, first))...)
-	first.UsedOn = "cn001"
+	first.Retained = true
 	claims := func(hosts ...string) bool {
-		return len(diskOrders(s.Table(), "clone", hosts, diskReport(s, 1, first))) > 0
+		orders := diskOrders(s.Table(), "clone", hosts, diskReport(s, 1, first))
+		return len(orders) > 0 && orders[0].Kind == virtual.OrderFound
 	}
 	if claims("cn001", "clone") || !claims("clone") {
 		t.Error("a host must claim a disk exactly if the disk's former host name is no longer configured")
 	}
 	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Unusable: true}))...)
+	if claims("cn001", "clone") {
+		t.Error("a clone claims the disk because the image is missing")
+	}
+	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Missing: true}))...)
 	if !claims("cn001", "clone") {
 		t.Error("a host does not claim a disk that the host with its former name misses")
 	}

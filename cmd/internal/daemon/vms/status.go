@@ -61,6 +61,7 @@ func describeVMs(t *virtual.Table, c *virtual.Cluster, network netip.Prefix, rep
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
 		describeRecord(&described[i], new(t.RecordOf(c, m)), network)
+		described[i].LostData = t.HasLostData(c, m)
 		describeState(&described[i], c, m, reports)
 	}
 	return described

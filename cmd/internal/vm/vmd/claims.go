@@ -141,7 +141,7 @@ func (rec *reconciler) recordOwnership(ctx context.Context, p *pass, m *vm) {
 	d, vmDir := rec.disks, m.dir
 	_, err := rec.accessClaim(ctx, m, func(path string) (_ bool, err error) {
 		if d.ownerOf(vmDir) != d.node {
-			if err = os.MkdirAll(filepath.Dir(d.recordPath(vmDir)), 0o700); err == nil {
+			if err = errors.Join(makeDir(d.dir), os.MkdirAll(filepath.Dir(d.recordPath(vmDir)), 0o700)); err == nil {
 				err = disk.ReplaceDurably(d.recordPath(vmDir), []byte(d.node), 0o600)
 			}
 		}

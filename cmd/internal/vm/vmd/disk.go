@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/image"
 	"rollcall/cmd/internal/vm/vmd/qemu"
+	"rollcall/view/publish"
 )
 
 // A VM gets a new disk only if it has never had one, if the table has placed it away from its local disk, or if an
@@ -20,14 +22,23 @@ import (
 // disk, two files show that too: the seed in the VM's directory, which is written after the disk has been created, and
 // the file in createdDir on shared storage.
 
-// unusableDiskError means that a VM has had a disk, and that the disk or its image is gone.
-type unusableDiskError struct{ problem string }
-
-func (e *unusableDiskError) Error() string {
-	return e.problem + ": put it back, or run rollcall vc move to start without the data"
+// unusableDiskError means that a VM has had a disk, and cannot start with it until an operator acts.
+type unusableDiskError struct {
+	problem string
+	remedy  string // remedy is empty if a file must be put back.
+	missing bool   // missing is set if the VM's newest disk is known not to be in its place.
 }
 
-func missingDisk(path string) error { return &unusableDiskError{"its disk " + path + " is missing"} }
+func (e *unusableDiskError) Error() string {
+	return e.problem + ": " + cmp.Or(e.remedy, "put it back, or run rollcall vc move to start without the data")
+}
+
+func missingDisk(path string) error {
+	return &unusableDiskError{problem: "its disk " + path + " is missing", missing: true}
+}
+
+// errDiskRetained delays a start until the table has followed the VM's disk to this host.
+var errDiskRetained = errors.New("its newest disk is retained on this host: if the VM does not get it back, run rollcall vc disks restore")
 
 // errDisksUnset means that a VM's disk may be on shared storage that the configuration no longer names.
 var errDisksUnset = errors.New("this host has used shared storage, but disks in [virtual] is not set")
@@ -63,12 +74,15 @@ func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *share
 		return "", err
 	}
 	if info != nil && info.Size() > 0 {
-		if usable, err := checkDisk(ctx, path, a); usable || err != nil {
+		if usable, err := checkDisk(ctx, path, a, retainedNear(vmDir), false); usable || err != nil {
 			return diskFile, err
 		}
 		if err := retainDisk(vmDir); err != nil {
 			return "", err
 		}
+	}
+	if !a.spec.ReplaceDisk && retainedNear(vmDir).holdNewestOf(a) {
+		return "", errDiskRetained
 	}
 	if shared != nil {
 		return shared.path(vmDir), shared.provide(ctx, vmDir, a)
@@ -77,36 +91,72 @@ func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *share
 		return "", missingDisk(path)
 	}
 	if hasSharedDisk(a) && !a.spec.ReplaceDisk {
-		return "", &unusableDiskError{"its disk is on shared storage, but disks in [virtual] is not set"}
+		return "", &unusableDiskError{problem: "its disk is on shared storage, but disks in [virtual] is not set"}
 	}
 	token := filepath.Join(filepath.Dir(vmDir), storageTokenFile)
 	if _, err := os.Stat(token); err == nil {
 		return "", fmt.Errorf("%w: set it again, or delete %s to give VMs new local disks", errDisksUnset, token)
 	}
-	return diskFile, createDisk(ctx, path, a, retainedDisks{dir: filepath.Dir(vmDir)}, false)
+	return diskFile, createDisk(ctx, path, a, retainedNear(vmDir), false)
 }
 
 // checkDisk reports whether the existing disk at path is the one with which the VM must start. If it is not, the caller
 // must retain it. It returns an error if the VM must wait.
-func checkDisk(ctx context.Context, path string, a *assignment) (usable bool, _ error) {
-	l, err := readLabel(path)
-	if err != nil || l == nil {
+func checkDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) (usable bool, _ error) {
+	stored, err := readLabel(path)
+	if err != nil || stored == nil && a.spec.NewestDisk == nil {
 		return err == nil, err
 	}
-	isForeign := a.spec.Identity != "" && !a.spec.Identity.Matches(l.Identity)
-	if isForeign || l.Serial < recordedSerial(a) {
-		return false, nil
+	l, err := labelForStart(path, stored, a, retained, shared)
+	if l == nil || err != nil {
+		return false, err
 	}
-	before := *l
-	err = l.checkImage(ctx, checksumWait)
-	if a.spec.ReplaceDisk && errors.As(err, new(*unusableDiskError)) {
-		return false, nil
+	if err := l.checkImage(ctx, checksumWait); err != nil {
+		if _, noImage := image.Inspect(a.cluster.Image); a.spec.ReplaceDisk && noImage == nil && errors.As(err, new(*unusableDiskError)) {
+			return false, nil
+		}
+		return false, err
 	}
-	if *l != before {
-		_ = l.save(path) // Otherwise the next process reads the image again.
+	if newest := a.spec.NewestDisk; newest != nil && !shared && l.Serial == newest.Serial {
+		l.Revision = max(l.Revision, newest.Revision+1)
 	}
-	return err == nil, err
+	if stored == nil || *l != *stored {
+		// A new stamp alone need not be stored, because the next process can read the image again.
+		if err := l.save(path); err != nil && (stored == nil || l.VirtualDisk != stored.VirtualDisk) {
+			return false, err
+		}
+	}
+	return true, nil
 }
+
+// labelForStart compares the disk at path, whose label is stored, with the VM's record. It returns a copy of the label
+// under which the VM may use the disk, or nil if the disk must make way.
+func labelForStart(path string, stored *diskLabel, a *assignment, retained retainedDisks, shared bool) (l *diskLabel, err error) {
+	newest := cmp.Or(a.spec.NewestDisk, &publish.VirtualDisk{})
+	isExpected := shared && hasSharedDisk(a) || !shared && hasDataHere(a)
+	const remedy = "put back the newest disk with its label, or run rollcall vc move to start with this one"
+	switch {
+	case stored != nil && a.spec.Identity != "" && !a.spec.Identity.Matches(stored.Identity):
+		return nil, nil
+	case stored != nil && !stored.isOlderThan(newest.Serial, newest.Revision):
+		l = new(*stored)
+	case stored != nil && !isExpected:
+		return nil, nil
+	case a.spec.ReplaceDisk || !isExpected:
+		l, err = retained.labelAsNewest(path, stored, ownerIn(a), newest.Serial, shared)
+		l.Blank = true
+	case stored == nil:
+		return nil, &unusableDiskError{problem: "its disk " + path + " has no label of its own, so it may be outdated", remedy: remedy}
+	default:
+		return nil, &unusableDiskError{problem: "its disk " + path + " is older than the one with which it ran last", remedy: remedy, missing: true}
+	}
+	if l.Checksum == "" && l.Image == newest.Image {
+		l.Checksum = newest.Checksum
+	}
+	return l, err
+}
+
+func ownerIn(a *assignment) diskOwner { return diskOwner{a.spec.Name, a.spec.ID, a.spec.Identity} }
 
 // recordedSerial returns the serial number of the VM's newest disk, or 0 if the cluster knows of none.
 func recordedSerial(a *assignment) uint32 {
@@ -137,12 +187,13 @@ func supportsDirectIO(path string) bool {
 
 // createDisk labels and creates a new disk. retained holds the earlier disks in the same place.
 func createDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) error {
-	err := removeIfExists(path + labelSuffix)
+	id, err := "", removeIfExists(path+labelSuffix)
 	if err == nil && a.spec.Identity != "" { // A daemon up to release 0.6 supplies no identity.
-		err = labelNewDisk(ctx, path, a, retained, shared)
+		id = image.NewDiskID()
+		err = labelNewDisk(ctx, path, id, a, retained, shared)
 	}
 	if err == nil {
-		err = qemu.CreateDisk(ctx, path, a.cluster.Image, a.cluster.Disk, userOf(a.spec.ID))
+		err = qemu.CreateDisk(ctx, path, a.cluster.Image, id, a.cluster.Disk, userOf(a.spec.ID))
 	}
 	if err != nil {
 		return err
@@ -150,15 +201,13 @@ func createDisk(ctx context.Context, path string, a *assignment, retained retain
 	return errors.Join(syncDir(filepath.Dir(path)), syncDir(retained.dir))
 }
 
-func labelNewDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) error {
+func labelNewDisk(ctx context.Context, path, id string, a *assignment, retained retainedDisks, shared bool) error {
 	base, err := image.Inspect(a.cluster.Image)
 	if err != nil {
 		return fmt.Errorf("create disk: %w", err)
 	}
-	l := &diskLabel{Identity: a.spec.Identity, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
-	if l.Image, l.Bytes, l.Shared = a.cluster.Image, max(a.cluster.Disk, base.Size), shared; !shared {
-		l.Host = a.spec.Host
-	}
+	l := &diskLabel{Identity: a.spec.Identity, Machine: a.spec.Name, DiskID: id, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
+	l.Image, l.Bytes, l.Shared = a.cluster.Image, max(a.cluster.Disk, base.Size), shared
 	if l.Serial, err = retained.nextSerial(a.spec.ID, l.Identity, recordedSerial(a)); err != nil {
 		return err
 	}
@@ -181,7 +230,7 @@ func (d *sharedDisks) provide(ctx context.Context, vmDir string, a *assignment) 
 	}
 	usable := info != nil && info.Size() > 0
 	if usable {
-		if usable, err = checkDisk(ctx, path, a); err == nil && !usable {
+		if usable, err = checkDisk(ctx, path, a, d.retained(), true); err == nil && !usable {
 			err = d.retainUnlocked(path)
 		}
 		if err != nil {
@@ -214,7 +263,7 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 	case hasDataHere(a):
 		return missingDisk(filepath.Join(vmDir, diskFile))
 	default:
-		return missingDisk(d.path(vmDir))
+		return d.explainMissing(d.path(vmDir), a)
 	}
 	// Two sets of hosts may each share a different storage. The records of the VM are then on the other one. A
 	// previous host that is unavailable is exempt, because it may have given the VM up without ever seeing the storage.
@@ -227,6 +276,21 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 		}
 	}
 	return nil
+}
+
+// explainMissing returns the error for a shared disk that is not at path. It searches the directories of other
+// clusters on the storage, because this cluster may have been renamed.
+func (d *sharedDisks) explainMissing(path string, a *assignment) error {
+	clusters, _ := os.ReadDir(filepath.Dir(d.dir))
+	for _, c := range clusters {
+		other := filepath.Join(filepath.Dir(d.dir), c.Name(), filepath.Base(path))
+		if l, _ := readLabel(other); l != nil && a.spec.Identity.Matches(l.Identity) {
+			return &unusableDiskError{
+				problem: "its disk is " + other + ", in the directory of another cluster name", remedy: "move it with its label to " + d.dir,
+			}
+		}
+	}
+	return missingDisk(path)
 }
 
 // recordCreation durably records that the disk with the given file name has been created.

@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +18,8 @@ import (
 
 // Every disk has a label, which is a file next to it that says whose disk it is. A host compares the label with the
 // cluster's records, and never relies on the name of a file or of a host. A label is written before its disk appears,
-// and means nothing without that disk.
+// and means nothing without that disk. It repeats the ID that the disk's file contains, so it never passes to another
+// disk that takes the same path.
 //
 // Releases up to 0.6 write no labels. Such a disk gets one when the table shows a VM with the same name and ID whose
 // disk is in that place. Until then it is never deleted, and does not expire.
@@ -29,9 +31,13 @@ const labelSuffix = ".json"
 type diskLabel struct {
 	Identity publish.VirtualIdentity `json:"identity"`
 	publish.VirtualDisk
-	Blank bool `json:"blank,omitempty"` // Blank is set if the disk was created in place of an earlier disk.
-	// Host is the name under which this host last used a local disk. It is empty if a copy has taken the disk's place.
-	Host string `json:"host,omitempty"`
+	Machine string `json:"machine"`           // Machine is the name of the VM.
+	DiskID  string `json:"disk_id,omitempty"` // DiskID is the ID in the disk, or empty if it has none.
+	Blank   bool   `json:"blank,omitempty"`   // Blank is set if the disk may lack data that the VM had before.
+	From    uint32 `json:"from,omitempty"`    // From is the serial number before the disk was restored, or 0.
+	// Recorded is set from when the host has seen that the cluster records this local disk as the newest, until the
+	// host knows of a better one. A retained disk returns to its VM without a command only if Recorded is set.
+	Recorded bool `json:"recorded,omitempty"`
 	// ImageStamp is the stamp that the image had when it last matched Checksum.
 	ImageStamp string `json:"image_stamp,omitempty"`
 	// Obsolete is when a host first saw the record that lets this retained disk expire. It is zero until then.
@@ -50,6 +56,12 @@ func readLabel(path string) (*diskLabel, error) {
 	var l *diskLabel
 	if err == nil {
 		l, err = parseLabel(text)
+	}
+	if err == nil {
+		var header *diskLabel
+		if header, err = describeDisk(path); errors.Is(err, fs.ErrNotExist) || err == nil && !l.matches(header) {
+			return nil, nil
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the label of a disk: %w: if %s is damaged, delete it", err, path+labelSuffix)
@@ -82,13 +94,45 @@ func (l *diskLabel) write(path string, write func(string, []byte, fs.FileMode) e
 	return nil
 }
 
-// describeUnlabeled returns a label for the disk at path, with the image and the size that the disk's header names.
-func describeUnlabeled(path string, identity publish.VirtualIdentity, serial uint32, shared bool) (*diskLabel, error) {
+// describeDisk returns the part of a label that the header of the disk at path shows.
+func describeDisk(path string) (*diskLabel, error) {
+	id, idErr := image.DiskID(path)
 	backing, size, err := image.Backing(path)
 	if !filepath.IsAbs(backing) {
 		backing = ""
 	}
-	return &diskLabel{Identity: identity, VirtualDisk: publish.VirtualDisk{Serial: serial, Shared: shared, Image: backing, Bytes: size}}, err
+	return &diskLabel{DiskID: id, VirtualDisk: publish.VirtualDisk{Image: backing, Bytes: size}}, cmp.Or(err, idErr)
+}
+
+// matches reports whether l is the label of the disk that describeDisk has described as header.
+func (l *diskLabel) matches(header *diskLabel) bool {
+	return l.DiskID == header.DiskID && l.Image == header.Image
+}
+
+// diskOwner names the VM to which a disk is given.
+type diskOwner struct {
+	name     string
+	id       uint64
+	identity publish.VirtualIdentity
+}
+
+// relabel returns the label with which the disk at path becomes the disk of a VM with the given serial number. old is
+// the disk's present label, or nil.
+func relabel(path string, old *diskLabel, to diskOwner, serial uint32, shared bool) (*diskLabel, error) {
+	l, err := describeDisk(path)
+	l.Identity, l.Machine, l.Serial, l.Shared = to.identity, to.name, serial, shared
+	if old != nil {
+		l.Checksum, l.ImageStamp = old.Checksum, old.ImageStamp
+		if old.Machine == to.name && to.identity.Matches(old.Identity) {
+			l.From = old.Serial
+		}
+	}
+	return l, err
+}
+
+// isOlderThan reports whether the cluster has recorded a later disk, or a later revision of this one.
+func (l *diskLabel) isOlderThan(serial, revision uint32) bool {
+	return cmp.Or(cmp.Compare(l.Serial, serial), cmp.Compare(l.Revision, revision)) < 0
 }
 
 // belongsTo reports whether the disk is one of the VM with the given record. Both l and r may be nil.
@@ -98,7 +142,7 @@ func (l *diskLabel) belongsTo(r *publish.VirtualRecord) bool {
 
 // report returns the report on a disk of the VM with the given record.
 func (l *diskLabel) report(r *publish.VirtualRecord) *publish.MachineDisk {
-	return &publish.MachineDisk{Identity: r.Identity, VirtualDisk: l.VirtualDisk, Blank: l.Blank}
+	return &publish.MachineDisk{Identity: r.Identity, VirtualDisk: l.VirtualDisk, Blank: l.Blank, From: l.From}
 }
 
 // recordNamed returns the record of the existing VM with the given name and ID, or nil if there is none. The name

@@ -1,8 +1,10 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -58,8 +60,8 @@ func (rec *reconciler) reportDisk(ctx context.Context, p *pass, m *vm) *publish.
 	switch {
 	case r == nil || !p.desired.Valid:
 		return nil
-	case a != nil && m.diskIsUnusable:
-		return &publish.MachineDisk{Identity: r.Identity, Unusable: true}
+	case a != nil && m.unusable != nil:
+		return &publish.MachineDisk{Identity: r.Identity, Unusable: true, Missing: m.unusable.missing}
 	case !runs && !slices.Contains(p.desired.Keep, id):
 		return nil
 	}
@@ -67,27 +69,42 @@ func (rec *reconciler) reportDisk(ctx context.Context, p *pass, m *vm) *publish.
 	if stored, _ := os.ReadFile(path); len(stored) == 0 && isVMDir(m.dir) {
 		_ = os.WriteFile(path, []byte(r.Identity), 0o600) // The next pass tries again.
 	}
-	if m.label == nil || m.label.Checksum == "" {
-		rec.loadLabel(ctx, p, m, r, a == nil || a.spec.Disk == "")
+	isHere := a == nil || a.spec.Disk == ""
+	if l := m.label; l == nil || l.Checksum == "" || isHere && (l.isOlderThan(r.Serial, r.Revision) || l.confirmed(r) != *l) {
+		rec.loadLabel(ctx, p, m, r, isHere, runs)
 	}
 	if !m.label.belongsTo(r) {
 		return nil
 	}
-	return m.label.report(r)
+	report := m.label.report(r)
+	report.Ran = runs
+	return report
+}
+
+// confirmed returns the label as the host that the table names must store it, given the VM's record.
+func (l diskLabel) confirmed(r *publish.VirtualRecord) diskLabel {
+	if !l.Shared && l.Serial == r.Serial && l.Revision >= r.Revision {
+		if l.Recorded = true; r.Copied {
+			l.Revision = max(l.Revision, r.Revision+1)
+		}
+	}
+	return l
 }
 
 // labelWait is how long a step waits for the checksum for a disk that an older release has created.
 const labelWait = 50 * time.Millisecond
 
 // loadLabel sets m.label to the label of the VM's disk, and completes that label. isHere is set if the table names this
-// host as the location of the VM's newest disk.
-func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish.VirtualRecord, isHere bool) {
-	path, shared, node := filepath.Join(m.dir, diskFile), rec.usesSharedDisk(m), rec.node
+// host as the location of the VM's newest disk, and runs if the guest runs.
+func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish.VirtualRecord, isHere, runs bool) {
+	path, shared, retained := filepath.Join(m.dir, diskFile), rec.usesSharedDisk(m), rec.retention.retainedDisks
 	if shared {
-		path = rec.disks.path(m.dir)
+		path, retained = rec.disks.path(m.dir), rec.disks.retained()
 	} else if !hasLocalDisk(m.dir) {
+		m.label = nil
 		return
 	}
+	owner := diskOwner{r.NameOf(m.report.ID), m.report.ID, r.Identity}
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	l, err := callStorage(ctx, m.dir, func() (*diskLabel, error) {
@@ -96,17 +113,21 @@ func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish
 		if err != nil || !isHere || l != nil && !l.belongsTo(r) || !diskExists(path) {
 			return l, err
 		}
-		var before diskLabel
-		if l != nil {
-			before = *l
-		} else if l, err = describeUnlabeled(path, r.Identity, max(r.Serial, 1), shared); err != nil {
+		before := *cmp.Or(l, &diskLabel{})
+		switch isUnproven := l == nil || l.isOlderThan(r.Serial, r.Revision); {
+		case l == nil && r.Serial == 0:
+			l, err = relabel(path, nil, owner, 1, shared)
+		case isUnproven && runs: // A release that keeps no labels has started the guest.
+			l, err = retained.labelAsNewest(path, l, owner, r.Serial, shared)
+			l.Blank = true
+		case isUnproven:
+			return nil, nil
+		}
+		if err != nil {
 			return nil, err
 		}
-		if !shared {
-			l.Host = node
-		}
 		var pending error
-		if l.Checksum == "" {
+		if *l = l.confirmed(r); l.Checksum == "" && (runs || l.Serial == max(r.Serial, 1)) {
 			pending = l.checkImage(ctx, labelWait)
 		}
 		if *l != before {
@@ -128,25 +149,48 @@ func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish
 
 // reclaimDisks handles the retained disks that are the newest of their VMs, for example because this host was renamed.
 // If the table expects such a disk on this host, the VM gets it back. For the others, reclaimDisks returns the reports
-// that let the table follow them.
+// that let the table follow them, together with the reports on the disks that this host should keep and does not have.
 func (rec *reconciler) reclaimDisks(p *pass) (reports []publish.MachineReport) {
+	if !p.desired.Valid {
+		return nil
+	}
 	disks, _ := rec.retention.list(p.desired.Records) // expireDisks logs any error.
 	for i := range disks {
 		d := &disks[i]
 		r, a := p.desired.Records.Find(d.MachineID), p.assigned[d.MachineID]
-		wasInUse := d.Reason == publish.RetainedUnused && d.label != nil && d.label.Host != ""
-		if !p.desired.Valid || !wasInUse || r.Shared || d.Serial != r.Serial {
+		if d.Reason != publish.RetainedUnused || !d.mayReturn(r.Serial, r.Revision) {
 			continue
 		}
 		if isExpected := a != nil && a.spec.Disk == "" || slices.Contains(p.desired.Keep, d.MachineID); !isExpected {
 			report := d.label.report(r)
-			report.UsedOn = d.label.Host
+			report.Retained = true
 			reports = append(reports, publish.MachineReport{ID: d.MachineID, Disk: report})
-		} else if m := rec.track(d.Machine, d.MachineID); !m.steps.isBusy() && m.guest == nil && !hasLocalDisk(m.dir) {
+		} else if m := rec.track(d.Machine, d.MachineID); !r.Shared && !m.steps.isBusy() && m.guest == nil && !hasLocalDisk(m.dir) {
 			rec.reclaim(p, m, d)
 		}
 	}
+	for _, id := range p.desired.Keep {
+		if r := p.desired.Records.Find(id); r != nil && r.Serial > 0 && !r.Shared && rec.lacksDisk(id, r) {
+			reports = append(reports, publish.MachineReport{ID: id, Disk: &publish.MachineDisk{Identity: r.Identity, Missing: true}})
+		}
+	}
 	return reports
+}
+
+// lacksDisk reports whether the newest disk of a VM that does not run here is known not to be in its place.
+func (rec *reconciler) lacksDisk(id uint64, r *publish.VirtualRecord) bool {
+	m := rec.vms[id]
+	if m == nil || m.steps.isBusy() || m.guest != nil {
+		return m == nil
+	}
+	path := filepath.Join(m.dir, diskFile)
+	_, err := os.Stat(path)
+	l, _ := readLabel(path)
+	if !errors.Is(err, fs.ErrNotExist) && (l == nil || !l.isOlderThan(r.Serial, r.Revision)) {
+		return false
+	}
+	m.label, m.steps.result.disk = nil, nil // An earlier report on the disk would contradict this one.
+	return true
 }
 
 // reclaim gives a VM its newest disk back, unless its start would set that disk aside again.
@@ -154,9 +198,7 @@ func (rec *reconciler) reclaim(p *pass, m *vm, d *retainedDisk) {
 	if a := p.assigned[d.MachineID]; a != nil && (a.spec.ReplaceDisk || a.cluster.Image == "") {
 		return
 	}
-	label := *d.label
-	label.Host = rec.node
-	if err := m.takeDisk(d, d.Machine, &label); err != nil {
+	if err := m.takeDisk(d, d.Machine, d.label); err != nil {
 		rec.retryAfterError(p, d.Machine, err, "failed to give the VM its retained disk")
 		return
 	}

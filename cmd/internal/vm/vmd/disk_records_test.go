@@ -27,8 +27,11 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 		record publish.VirtualRecord
 		want   publish.RetentionReason
 	}{
-		"a newer disk has run":     {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2}, publish.RetainedReplaced},
-		"the VM was removed":       {publish.VirtualRecord{Identity: testIdentity}, publish.RetainedRemoved},
+		"a newer disk has run": {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2}, publish.RetainedReplaced},
+		"the VM was removed":   {publish.VirtualRecord{Identity: testIdentity}, publish.RetainedRemoved},
+		"the newer disk is missing": {
+			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Unusable: true}, publish.RetainedUnused,
+		},
 		"it is the newest disk":    {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 1}, publish.RetainedUnused},
 		"no disk is recorded":      {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2}, publish.RetainedUnused},
 		"another VM has the ID":    {publish.VirtualRecord{Identity: otherIdentity, Cluster: "mpi", Number: 2, Serial: 2}, publish.RetainedUnknown},
@@ -79,14 +82,14 @@ func TestRenamedHostOffersAndReclaimsItsDisk(t *testing.T) {
 	restart("old", assigned(1, ""))
 	restart("new", unassigned(2))
 	h.expectRetained("data")
-	if r := h.reclaimDisks(h.pass); len(r) != 1 || r[0].State != "" || r[0].Disk.UsedOn != "old" || r[0].Disk.Serial != 1 {
+	if r := h.reclaimDisks(h.pass); len(r) != 1 || r[0].State != "" || !r[0].Disk.Retained || r[0].Disk.Serial != 1 {
 		t.Fatalf("the host offers %+v", r)
 	}
 	followed := unassigned(2)
 	followed.Keep = []uint64{8}
 	restart("new", followed)
 	h.expectDisk("data")
-	if l, err := readLabel(h.disk); err != nil || l.Host != "new" || l.Serial != 1 {
+	if l, err := readLabel(h.disk); err != nil || !l.Recorded || l.Serial != 1 {
 		t.Errorf("the label is %+v: %v", l, err)
 	}
 }
@@ -182,7 +185,7 @@ func TestStartChecksImageAndSerial(t *testing.T) {
 	a.spec.ReplaceDisk = true
 	expect("the operator's consent", "<nil>", 1)
 	a.spec.NewestDisk.Serial, a.spec.ReplaceDisk = 3, false
-	expect("a restore of dir from a backup", "is missing", 2)
+	expect("a restore of dir from a backup", "is older than", 1)
 }
 
 func TestSharedDiskOfForgottenVMIsKeptAndRestored(t *testing.T) {
@@ -202,9 +205,7 @@ func TestSharedDiskOfForgottenVMIsKeptAndRestored(t *testing.T) {
 		return &disks[0]
 	}
 	other := publish.VirtualRecords{{First: 7, Last: 7, Identity: otherIdentity, Deleted: true, Number: 1}}
-	expect(other, publish.RetainedUnknown)
-	db3 := publish.VirtualRecord{First: 7, Last: 7, Identity: otherIdentity, Cluster: "db", Number: 3, Serial: 1, Shared: true}
-	expect(publish.VirtualRecords{db3}, publish.RetainedUnknown)
+	expect(publish.VirtualRecords{}, publish.RetainedUnknown)
 
 	a.spec.Identity, other[0].Cluster, other[0].Deleted = otherIdentity, "db", false
 	lock, err := lockDisk(d.path(vmDir))
@@ -301,6 +302,8 @@ func TestVMStaysInFormerDir(t *testing.T) {
 	if restart(stopped); h.vms[8].dir != filepath.Dir(h.disk) {
 		t.Errorf("the VM uses the outdated copy %s", h.vms[8].dir)
 	}
+	must.Do(t, h.expectRetained("data")[0].remove())
+	must.Do(t, exec.CommandContext(t.Context(), "cp", "-a", filepath.Dir(h.disk), next).Run())
 	must.Do(t, os.Chtimes(h.disk, time.Time{}, time.Now().Add(-time.Minute)))
 	if restart(stopped); filepath.Dir(h.vms[8].dir) != next {
 		t.Errorf("the VM uses %s instead of its current copy", h.vms[8].dir)

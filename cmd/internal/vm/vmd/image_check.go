@@ -9,14 +9,19 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"rollcall/cmd/internal/vm/image"
 )
 
 // A disk stores only its differences from its image, so a changed image corrupts it. Each start and each incoming
 // migration therefore compares the image with the checksum in the disk's label. An image is read only if its stamp,
-// which consists of the inode number, the size and both change times, is new to the label and to this process.
+// which consists of the inode number, the size and both change times, is new to the label and to this process. The
+// checksum and the stamp also cover the backing files of an image.
 
 // checksumWait is how long a start waits for a checksum. The computation continues after that.
 const checksumWait = 20 * time.Second
@@ -38,13 +43,34 @@ type checksum struct {
 	err   error
 }
 
-func stampOf(path string) (string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return "", err
+// chainMax limits the number of files of an image.
+const chainMax = 32
+
+// chainOf returns the files of an image and their stamp. It omits a backing file that is not a regular file which all
+// users can read, because QEMU cannot open such a file for a VM, or does not read it from the file system.
+func chainOf(path string) (files []string, stamp string, _ error) {
+	for path != "" && len(files) < chainMax {
+		info, err := os.Stat(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, "", &unusableDiskError{problem: "its image " + path + " is missing"}
+		}
+		if err != nil || files != nil && (!info.Mode().IsRegular() || info.Mode()&0o004 == 0) {
+			return files, stamp, err
+		}
+		stat := info.Sys().(*syscall.Stat_t)
+		files, stamp = append(files, path), stamp+fmt.Sprintln(stat.Ino, stat.Size, stat.Mtim.Nano(), stat.Ctim.Nano())
+		backing, _, err := image.Backing(path)
+		switch first, _, _ := strings.Cut(backing, "/"); {
+		case err != nil || backing == "" || strings.Contains(first, ":"): // A colon marks a protocol, such as nbd.
+			return files, stamp, err
+		case filepath.IsAbs(backing):
+			path = backing
+		default:
+			dir, _ := filepath.Split(path)
+			path = dir + backing // Join would resolve ".." without regard to symbolic links.
+		}
 	}
-	stat := info.Sys().(*syscall.Stat_t)
-	return fmt.Sprint(stat.Ino, stat.Size, stat.Mtim.Nano(), stat.Ctim.Nano()), nil
+	return files, stamp, nil
 }
 
 // checksumOf returns the SHA-256 of the image with the given stamp, or errChecksumPending if that takes longer than
@@ -57,7 +83,7 @@ func checksumOf(ctx context.Context, path, stamp string, wait time.Duration) (st
 		checksums.byPath[path] = c
 		go func() {
 			defer close(c.done)
-			c.sum, c.err = hashFile(path, stamp)
+			c.sum, c.err = hashImage(path, stamp)
 		}()
 	}
 	checksums.Unlock()
@@ -72,17 +98,20 @@ func checksumOf(ctx context.Context, path, stamp string, wait time.Duration) (st
 	return "", errChecksumPending
 }
 
-func hashFile(path, stamp string) (string, error) {
-	f, err := os.Open(path)
+func hashImage(path, stamp string) (string, error) {
+	files, _, err := chainOf(path)
+	hash := sha256.New()
+	for i := 0; i < len(files) && err == nil; i++ {
+		var f *os.File
+		if f, err = os.Open(files[i]); err == nil {
+			_, err = io.Copy(hash, f)
+			f.Close()
+		}
+	}
 	if err != nil {
 		return "", err
 	}
-	defer f.Close()
-	hash := sha256.New()
-	if _, err := io.Copy(hash, f); err != nil {
-		return "", err
-	}
-	if now, _ := stampOf(path); now != stamp { // The image is still being written.
+	if _, now, _ := chainOf(path); now != stamp { // The image is still being written.
 		return "", errChecksumPending
 	}
 	return hex.EncodeToString(hash.Sum(nil)), nil
@@ -94,10 +123,7 @@ func (l *diskLabel) checkImage(ctx context.Context, wait time.Duration) error {
 	if l.Image == "" {
 		return nil
 	}
-	stamp, err := stampOf(l.Image)
-	if errors.Is(err, fs.ErrNotExist) {
-		return &unusableDiskError{"its image " + l.Image + " is missing"}
-	}
+	_, stamp, err := chainOf(l.Image)
 	if err != nil || stamp == l.ImageStamp {
 		return err
 	}
@@ -106,7 +132,7 @@ func (l *diskLabel) checkImage(ctx context.Context, wait time.Duration) error {
 		return err
 	}
 	if l.Checksum != "" && l.Checksum != sum {
-		return &unusableDiskError{"its image " + l.Image + " has changed"}
+		return &unusableDiskError{problem: "its image " + l.Image + " has changed"}
 	}
 	l.Checksum, l.ImageStamp = sum, stamp
 	return nil

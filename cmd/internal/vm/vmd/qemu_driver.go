@@ -86,6 +86,9 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 		}
 		return prepareBootFiles(ctx, vmDir, e.Virtual.Images, a, readSiteNetwork(&e.Virtual), e.disks)
 	})
+	if unusable, is := errors.AsType[*unusableDiskError](err); is && from != nil { // The remedies are for a VM that waits.
+		return nil, fmt.Errorf("the destination cannot use the VM's disk: %s", unusable.problem)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -84,6 +84,29 @@ type retainedDisks struct {
 	period time.Duration // period is the time after which an obsolete disk expires, or 0 for never.
 }
 
+// retainedNear returns the retained disks of the host that has the VM's directory.
+func retainedNear(vmDir string) retainedDisks {
+	dir := filepath.Dir(vmDir)
+	return retainedDisks{dir: dir, former: slices.DeleteFunc(readDirs(dir), func(d string) bool { return d == dir })}
+}
+
+// holdNewestOf reports whether the VM's newest disk is among the retained disks, and the table expects it elsewhere.
+func (r retainedDisks) holdNewestOf(a *assignment) bool {
+	newest := a.spec.NewestDisk
+	if newest == nil || newest.Shared || a.spec.Disk == "" {
+		return false
+	}
+	disks, _ := r.list(nil)
+	return slices.ContainsFunc(disks, func(d retainedDisk) bool {
+		return d.MachineID == a.spec.ID && d.mayReturn(newest.Serial, newest.Revision) && a.spec.Identity.Matches(d.label.Identity)
+	})
+}
+
+// mayReturn reports whether a VM whose record has the given numbers may get the disk back without a command.
+func (d *retainedDisk) mayReturn(serial, revision uint32) bool {
+	return d.label != nil && d.label.Recorded && !d.label.isOlderThan(serial, revision)
+}
+
 // retainedDisk is a retained disk with its label, which is nil if there is none or if it is damaged.
 type retainedDisk struct {
 	publish.RetainedDisk
@@ -123,7 +146,9 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 		d.Serial = l.Serial
 	}
 	if isObsolete(d.Reason) && r.period != 0 {
-		d.Expires = cmp.Or(l.Obsolete, time.Now().UTC().Truncate(time.Second)).Add(r.period)
+		// The clock may have been far behind when the disk became obsolete.
+		times := []time.Time{cmp.Or(l.Obsolete, time.Now().Truncate(time.Second)), d.Since, info.ModTime()}
+		d.Expires = slices.MaxFunc(times, time.Time.Compare).UTC().Add(r.period)
 	}
 	return append(disks, retainedDisk{d, l})
 }
@@ -133,11 +158,11 @@ func retentionReason(d *publish.RetainedDisk, l *diskLabel, records publish.Virt
 	switch r := records.Find(d.MachineID); {
 	case l == nil && recordNamed(records, d.Machine, d.MachineID) != nil:
 		return publish.RetainedUnused
-	case !l.belongsTo(r):
+	case !l.belongsTo(r) || l.Machine != d.Machine:
 		return publish.RetainedUnknown
 	case r.Cluster == "":
 		return publish.RetainedRemoved
-	case l.Serial < r.Serial:
+	case l.Serial < r.Serial && !r.Unusable:
 		return publish.RetainedReplaced
 	}
 	return publish.RetainedUnused
@@ -185,7 +210,7 @@ func (d *retainedDisk) expire(now, earliest time.Time) (left time.Duration, _ er
 	const never = time.Duration(math.MaxInt64)
 	if d.label != nil && isObsolete(d.Reason) == d.label.Obsolete.IsZero() {
 		if d.label.Obsolete = (time.Time{}); isObsolete(d.Reason) {
-			d.label.Obsolete = now.UTC()
+			d.label.Obsolete, d.label.Recorded = now.UTC(), false
 		}
 		return retryMin, d.label.save(d.Path)
 	}
@@ -214,26 +239,19 @@ func (d *retainedDisk) moveTo(path string, label *diskLabel) error {
 		err = renameDurably(d.Path, path)
 	}
 	if err != nil {
-		return fmt.Errorf("restore the retained disk %s: %w", d.Name, err)
+		return err
 	}
 	_ = os.Remove(d.Path + labelSuffix) // A label without a disk means nothing.
 	d.removeDirIfEmpty()
 	return nil
 }
 
-// labelFor returns the label with which a retained disk becomes the newest disk of the VM with the given record.
-// The VM's present disk must already be among the disks in r.
-func (r retainedDisks) labelFor(d *retainedDisk, id uint64, to *publish.VirtualRecord) (*diskLabel, error) {
-	serial, err := r.nextSerial(id, to.Identity, to.Serial)
-	if err != nil {
-		return nil, err
-	}
-	if d.label == nil {
-		return describeUnlabeled(d.Path, to.Identity, serial, d.Shared)
-	}
-	l := &diskLabel{Identity: to.Identity, VirtualDisk: d.label.VirtualDisk, ImageStamp: d.label.ImageStamp}
-	l.Serial, l.Shared = serial, d.Shared
-	return l, nil
+// labelAsNewest is like relabel, with a serial number above recorded and above those of the VM's disks in r. The label
+// is never nil.
+func (r retainedDisks) labelAsNewest(path string, old *diskLabel, to diskOwner, recorded uint32, shared bool) (*diskLabel, error) {
+	serial, listErr := r.nextSerial(to.id, to.identity, recorded)
+	l, err := relabel(path, old, to, serial, shared)
+	return l, cmp.Or(listErr, err)
 }
 
 func (d *retainedDisk) removeDirIfEmpty() {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -103,9 +105,24 @@ func (rec *reconciler) RetainedDisks(ctx context.Context) (publish.DisksDocument
 	local, err := rec.retention.list(rec.records())
 	shared, sharedErr := rec.listSharedRetained(ctx)
 	for _, disk := range append(local, shared...) {
+		disk.MissingImage = missingImageOf(ctx, &disk)
 		d.Disks = append(d.Disks, disk.RetainedDisk)
 	}
 	return d, errors.Join(err, sharedErr)
+}
+
+// missingImageOf returns the path of a disk's image if that is known not to exist, and "" otherwise.
+func missingImageOf(ctx context.Context, d *retainedDisk) string {
+	if d.label == nil || d.label.Image == "" {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, labelWait)
+	defer cancel()
+	path := d.label.Image
+	if _, err := callStorage(ctx, "image "+path, func() (fs.FileInfo, error) { return os.Stat(path) }); errors.Is(err, fs.ErrNotExist) {
+		return path
+	}
+	return ""
 }
 
 // ChangeDisk implements publish.DiskManager.
@@ -205,10 +222,9 @@ func (rec *reconciler) applyDiskRequest(r publish.DiskRequest, desired *publish.
 	if err := discardVMDir(m.dir); err != nil {
 		return err
 	}
-	label, err := rec.retention.labelFor(d, id, to)
+	label, err := rec.retention.labelAsNewest(d.Path, d.label, diskOwner{name, id, to.Identity}, to.Serial, false)
 	if err != nil {
 		return err
 	}
-	label.Host = rec.node
 	return m.takeDisk(d, name, label)
 }

@@ -15,9 +15,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// All hosts tend the shared storage, and some of them may have an outdated table. A host therefore moves or deletes a
-// disk only on the record that its VM has ended, or if it is about to start a VM under that disk's name. Any other disk
-// that no VM uses is listed as retained, but stays where it is.
+// All hosts tend the shared storage, and some of them may have an outdated table. A host therefore deletes a disk only
+// on the record that its VM has ended, and moves it only on the record that another VM has its ID, or in order to start
+// a VM under its name. Any other disk that no VM uses, such as an operator's copy, is listed but stays where it is.
 
 func (d *sharedDisks) retained() retainedDisks { return retainedDisks{dir: d.dir, period: d.period} }
 
@@ -32,9 +32,10 @@ func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 	created := namesByID(createdNames)
 	for id, files := range namesByID(append(names, createdNames...)) {
 		files = slices.Compact(slices.Sorted(slices.Values(files)))
+		err = errors.Join(err, d.retainForgotten(files, id, records))
 		if r := records.Find(id); r != nil && r.Cluster == "" {
 			err = errors.Join(err, d.sweepEnded(files, created[id], r))
-		} else if r != nil {
+		} else if r != nil && r.Serial == 0 {
 			err = errors.Join(err, d.labelReleased(files, created[id], id, records))
 		}
 	}
@@ -49,12 +50,38 @@ func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 	return nil
 }
 
+// ownLabel returns the label of the disk with the given file name, or nil if that label names another VM.
+func (d *sharedDisks) ownLabel(name string) *diskLabel {
+	if !strings.HasSuffix(name, diskSuffix) {
+		return nil
+	}
+	if l, _ := readLabel(filepath.Join(d.dir, name)); l != nil && strings.HasPrefix(name, l.Machine+".") {
+		return l
+	}
+	return nil
+}
+
+// retainForgotten retains those of the named disks whose ID now belongs to another VM, because releases up to 0.6 would
+// delete them together with that VM. A disk under that VM's own name is left to its host, which may be replacing it.
+func (d *sharedDisks) retainForgotten(names []string, id uint64, records publish.VirtualRecords) (err error) {
+	r := records.Find(id)
+	for _, name := range names {
+		if r == nil || recordNamed(records, name, id) != nil {
+			continue
+		}
+		if l := d.ownLabel(name); l != nil && !l.belongsTo(r) && checkUnlocked(filepath.Join(d.dir, name)) == nil {
+			err = errors.Join(err, d.retain(name))
+		}
+	}
+	return err
+}
+
 // sweepEnded handles the files that are named after the ID of a VM that has ended. created lists those in
 // createdDir, which lacks a disk that an operator has put back.
 func (d *sharedDisks) sweepEnded(names, created []string, r *publish.VirtualRecord) (err error) {
 	for _, name := range names {
 		path := filepath.Join(d.dir, name)
-		switch l, _ := readLabel(path); {
+		switch l := d.ownLabel(name); {
 		case strings.HasSuffix(name, labelSuffix):
 			if !d.holdsData(strings.TrimSuffix(name, labelSuffix)) {
 				err = errors.Join(err, removeIfExists(path))
@@ -83,7 +110,7 @@ func (d *sharedDisks) labelReleased(names, created []string, id uint64, records 
 		return nil
 	}
 	r, path := records.Find(id), filepath.Join(d.dir, disks[0])
-	l, err := describeUnlabeled(path, r.Identity, max(r.Serial, 1), true)
+	l, err := relabel(path, nil, diskOwner{r.NameOf(id), id, r.Identity}, 1, true)
 	if err == nil {
 		err = l.write(path, disk.Create)
 	}
@@ -202,7 +229,7 @@ func (d *sharedDisks) restore(old *retainedDisk, name string, id uint64, to *pub
 	if err != nil {
 		return err
 	}
-	label, err := d.retained().labelFor(old, id, to)
+	label, err := d.retained().labelAsNewest(from, old.label, diskOwner{name, id, to.Identity}, to.Serial, true)
 	if err == nil {
 		err = os.Chown(from, int(userOf(id)), int(userOf(id)))
 	}

@@ -41,9 +41,9 @@ type vm struct {
 	// process knows this too.
 	ownerIsStale bool
 
-	label          *diskLabel // label is that of the VM's disk, or nil until it is read after a start.
-	diskIsUnusable bool       // diskIsUnusable is set while the VM waits because of an unusableDiskError.
-	shutdownBegan  time.Time  // shutdownBegan is when the guest was asked to shut down, or zero if it was not.
+	label         *diskLabel         // label is that of the VM's disk, or nil until it is read after a start.
+	unusable      *unusableDiskError // unusable is set while the VM waits because of its disk or its image.
+	shutdownBegan time.Time          // shutdownBegan is when the guest was asked to shut down, or zero if it was not.
 
 	steps stepper
 }
@@ -78,7 +78,8 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	if err == nil {
 		m.guest, err = d.Start(ctx, m.dir, a)
 	}
-	m.label, m.diskIsUnusable = nil, errors.As(err, new(*unusableDiskError))
+	m.label = nil
+	m.unusable, _ = errors.AsType[*unusableDiskError](err)
 	if why := m.reasonToWait(a, err); why != "" {
 		m.recordWait(why)
 		return err
@@ -120,7 +121,7 @@ func (m *vm) reasonToWait(a *assignment, err error) string {
 		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
 	case qemu.Locked(err):
 		return locked
-	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse),
+	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse), errors.Is(err, errDiskRetained),
 		errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}
@@ -258,7 +259,7 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
-	m.ownerIsStale, m.diskIsUnusable, m.shutdownBegan = false, false, time.Time{}
+	m.ownerIsStale, m.unusable, m.shutdownBegan = false, nil, time.Time{}
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil

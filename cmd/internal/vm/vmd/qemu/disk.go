@@ -17,8 +17,8 @@ import (
 
 // CreateDisk creates a copy-on-write qcow2 disk at path, backed by the image from and owned by user. The disk has the
 // given size, or that of the image if the image is larger. The file appears atomically. If another host creates it
-// first, that host's file is kept.
-func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32) error {
+// first, that host's file is kept. The disk gets the given ID, unless that is empty.
+func CreateDisk(ctx context.Context, path, from, id string, size uint64, user uint32) error {
 	base, err := image.Inspect(from)
 	if err != nil {
 		return fmt.Errorf("create disk: %w", err)
@@ -34,6 +34,11 @@ func CreateDisk(ctx context.Context, path, from string, size uint64, user uint32
 		temp, strconv.FormatUint(max(size, base.Size), 10))
 	if output, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("create disk: %w: %s", err, bytes.TrimSpace(output))
+	}
+	if id != "" {
+		if err := image.SetDiskID(f, id); err != nil {
+			return fmt.Errorf("create disk: %w", err)
+		}
 	}
 	// A power cut during an earlier start left an empty file.
 	if info, err := os.Stat(path); err == nil && info.Size() == 0 {

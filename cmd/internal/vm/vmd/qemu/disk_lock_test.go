@@ -28,7 +28,7 @@ func newDisk(t *testing.T) (Options, func() string) {
 	image, disk := filepath.Join(storage, "image"), filepath.Join(storage, "disk.qcow2")
 	must.Do(t, os.WriteFile(image, make([]byte, 1<<20), 0o644))
 	o := Options{Name: "db1", User: 0x70000001, Disk: disk, CPUs: 1, Megabytes: 32, Accelerator: Emulated}
-	must.Do(t, CreateDisk(t.Context(), disk, image, 0, o.User))
+	must.Do(t, CreateDisk(t.Context(), disk, image, "00112233445566778899aabbccddeeff", 0, o.User))
 	return o, dir
 }
 

@@ -27,7 +27,7 @@ func TestFailedWritePausesVM(t *testing.T) {
 	copy(image, writingGuest)
 	copy(image[510:], "\x55\xaa")
 	must.Do(t, os.WriteFile(filepath.Join(dir, "image"), image, 0o644))
-	must.Do(t, CreateDisk(t.Context(), filepath.Join(dir, "disk"), filepath.Join(dir, "image"), 0, 0))
+	must.Do(t, CreateDisk(t.Context(), filepath.Join(dir, "disk"), filepath.Join(dir, "image"), "", 0, 0))
 	m, err := Start(t.Context(), dir, Options{Name: "db1", Disk: "disk", CPUs: 1, Megabytes: 32, Accelerator: Emulated, OnSpawn: func(pid int) {
 		must.Do(t, unix.Prlimit(pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
 	}}, nil)

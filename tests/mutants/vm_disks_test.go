@@ -1,0 +1,121 @@
+package mutants
+
+// These prefixes name the files and the tests of rollcall-vmd.
+const (
+	vmd     = "../cmd/internal/vm/vmd/"
+	vmdTest = "../cmd/internal/vm/vmd "
+)
+
+// diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
+var diskMutants = []mutant{
+	{
+		name:    "a disk with which no guest has run becomes the newest",
+		patches: []patch{{"virtual/records_disks.go", "(d.Ran || ", "(true || "}},
+		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "a disk that has not run",
+	},
+	{
+		name:    "a report changes the checksum of a recorded disk",
+		patches: []patch{{"virtual/records_disks.go", "cmp.Or(r.Disk.Checksum, next.Checksum)", "cmp.Or(next.Checksum)"}},
+		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "another checksum",
+	},
+	{
+		name:    "a missing image counts as a missing disk",
+		patches: []patch{{"virtual/records_disks.go", "d.Missing && isDiskHost", "isDiskHost"}},
+		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "a missing image",
+	},
+	{
+		name:    "a second loss hides the first",
+		patches: []patch{{"virtual/records_disks.go", "cmp.Or(r.Lost, serial)", "serial"}},
+		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "two losses",
+	},
+	{
+		name:    "an older table rolls data back without a warning",
+		patches: []patch{{"virtual/records_disks.go", "d.Serial > r.highest", "false"}},
+		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "proof of an older table",
+	},
+	{
+		name:    "a loss shows only if the new host reports it",
+		patches: []patch{{"virtual/records_disks.go", "\tr.noteLoss(r.Disk.Serial)\n\tr.Disk.Revision++", "\tr.Disk.Revision++"}},
+		check:   "../control/virtual TestLossShowsWithoutAnyReport", breaks: "does not show",
+	},
+	{
+		name:    "a VM returns to a disk that it has left",
+		patches: []patch{{"virtual/records_disks.go", "r.Disk.Revision++", ""}},
+		check:   "../control/virtual TestLossShowsWithoutAnyReport", breaks: "has left",
+	},
+	{
+		name:    "a VM gives up its disk while no majority of the founders can record that",
+		patches: []patch{{"internal/placement/grace_period.go", "|| !n.HasFounderMajority", "|| false && !n.HasFounderMajority"}},
+		check:   "sim TestVMKeepsItsDiskWithoutFounders", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a VM returns to its previous disk during a restore",
+		patches: []patch{{"virtual/records_disks.go", "o.To && !r.isRestoring(m)", "o.To"}},
+		check:   "../control/virtual TestDiskIsNotMissingDuringItsRestore", breaks: "previous disk",
+	},
+	{
+		name:    "a label passes to another disk",
+		patches: []patch{{vmd + "disk_label.go", "l.DiskID == header.DiskID && ", ""}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "the label of another disk",
+	},
+	{
+		name:    "a VM starts with an outdated copy",
+		patches: []patch{{vmd + "disk.go", "(newest.Serial, newest.Revision)", "(newest.Serial, 0)"}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "an outdated copy",
+	},
+	{
+		name:    "a start leaves the copies of a disk current",
+		patches: []patch{{vmd + "disk.go", "newest.Revision+1", "newest.Revision"}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "no change",
+	},
+	{
+		name:    "a disk makes way although no new one can be created",
+		patches: []patch{{vmd + "disk.go", "noImage == nil &&", "(noImage == nil || true) &&"}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "without a usable image",
+	},
+	{
+		name:    "a disk without a label takes its image's present checksum",
+		patches: []patch{{vmd + "disk.go", "l.Checksum = newest.Checksum", ""}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "no label and a changed image",
+	},
+	{
+		name:    "the checksum omits the backing file of an image",
+		patches: []patch{{vmd + "image_check.go", "len(files) < chainMax", "len(files) < 1"}},
+		check:   vmdTest + "TestVMStartsOnlyWithItsNewestDisk", breaks: "a changed backing file",
+	},
+	{
+		name:    "a host that has the newest disk creates a blank one",
+		patches: []patch{{vmd + "disk.go", "!a.spec.ReplaceDisk && retainedNear", "false && retainedNear"}},
+		check:   vmdTest + "TestHostWithNewestDiskCreatesNoBlankOne", breaks: "creates a blank",
+	},
+	{
+		name:    "a disk expires while the newer one is missing",
+		patches: []patch{{vmd + "retained.go", " && !r.Unusable", ""}},
+		check:   vmdTest + "TestDiskExpiresOnlyOnARecord", breaks: "the_newer_disk_is_missing",
+	},
+	{
+		name:    "an older table brings a replaced disk back",
+		patches: []patch{{vmd + "retained.go", "d.label.Recorded && ", ""}},
+		check:   vmdTest + "TestReplacedDiskNeverReturnsByItself", breaks: "the retained disks contain",
+	},
+	{
+		name:    "the clone of a running host stays current",
+		patches: []patch{{vmd + "disk_records.go", "true; r.Copied", "true; false"}},
+		check:   vmdTest + "TestHostOutdatesCopiesOfItsDisk", breaks: "as new as",
+	},
+	{
+		name:    "a sweep takes an operator's copy",
+		patches: []patch{{vmd + "shared_retention.go", " && strings.HasPrefix(name, l.Machine+\".\")", ""}},
+		check:   vmdTest + "TestSweepMovesOnlyTheDisksOfVMs", breaks: "an operator's copy",
+	},
+	{
+		name:    "the shared disk of a forgotten VM stays where release 0.6 deletes it",
+		patches: []patch{{vmd + "shared_retention.go", "if r == nil || recordNamed", "if true || recordNamed"}},
+		check:   vmdTest + "TestSweepMovesOnlyTheDisksOfVMs", breaks: "a forgotten VM",
+	},
+	{
+		name:    "a larger disk outranks the process of a VM",
+		patches: []patch{{vmd + "former_dirs.go", "os.Stat(runsIn)", "os.Stat(\"\")"}},
+		check:   vmdTest + "TestDirectoryWithProcessOutranksOthers", breaks: "must win",
+	},
+}
