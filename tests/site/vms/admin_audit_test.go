@@ -17,6 +17,7 @@ import (
 type expectedVM struct {
 	marker  string // marker identifies the VM's data. It is empty until the VM has run.
 	address string
+	serial  uint32 // serial is the recorded number of the disk with that marker.
 	stopped bool
 	mayLose bool // mayLose is set if the present step allows a start from the image.
 }
@@ -42,9 +43,13 @@ func (s *site) do(name string, step func()) {
 // settleTimeout limits the wait for the VMs after a step.
 const settleTimeout = 90 * time.Second
 
+// secondCopyTimeout is how long a host that has returned may take to stop its copy of a VM.
+const secondCopyTimeout = 15 * time.Second
+
 // settle waits until the VMs and the disks are as expected. It fails immediately if data is lost.
 func (s *site) settle() {
 	s.Helper()
+	s.stepEnded = time.Now()
 	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(200 * time.Millisecond) {
 		problem := s.auditVMs()
 		if problem == "" {
@@ -88,6 +93,9 @@ func (s *site) auditVMs() (problem string) {
 		copies[g.name] = append(copies[g.name], g.marker)
 	}
 	for name, markers := range copies {
+		if len(markers) > 1 && time.Since(s.stepEnded) > secondCopyTimeout {
+			s.Fatalf("SECOND COPY: %s runs with %v", name, markers)
+		}
 		if vm := s.vms[name]; len(markers) > 1 || vm == nil || vm.stopped {
 			return fmt.Sprintf("%s runs %d times, and is expected as %+v", name, len(markers), vm)
 		}
@@ -125,20 +133,25 @@ func (s *site) auditRunning(vm *expectedVM, m *publish.VirtualMachine, marker st
 	case vm.address != "" && vm.address != address:
 		s.Fatalf("ADDRESS CHANGED: %s had %s, and has %s", m.Name, vm.address, address)
 	case marker == vm.marker:
+		if m.NewestDisk != nil {
+			vm.serial = m.NewestDisk.Serial
+		}
 		return ""
 	case known:
 		s.Fatalf("WRONG DATA: %s runs with %s instead of %q", m.Name, marker, vm.marker)
 	case vm.marker != "" && !vm.mayLose:
 		s.Fatalf("DATA LOST: %s has started from its image: %+v", m.Name, m)
 	case s.hasOldNodes:
-	case m.NewestDisk == nil:
+	case m.NewestDisk == nil || m.NewestDisk.Serial <= vm.serial:
 		return "the disk of " + m.Name + " is not recorded"
 	case vm.marker != "" && !m.LostData:
 		return m.Name + " does not show that it has lost its data"
 	case vm.marker != "":
 		s.expectWarningAndDismiss(m)
 	}
-	s.letExpire(vm.marker)
+	if s.letExpire(vm.marker); m.NewestDisk != nil {
+		vm.serial = m.NewestDisk.Serial
+	}
 	vm.marker, vm.address, s.fates[marker], s.owners[marker] = marker, address, mustExist, vm
 	return ""
 }

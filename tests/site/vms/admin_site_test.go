@@ -45,7 +45,8 @@ type site struct {
 	fates       map[string]fate
 	owners      map[string]*expectedVM // owners holds the latest VM of each marker.
 	hasOldNodes bool                   // hasOldNodes is set while a node may run release 0.6 or older.
-	counter     int                    // counter makes new names unique.
+	stepEnded   time.Time
+	counter     int // counter makes new names unique.
 }
 
 func dataDir(n *cluster.Node) string { return filepath.Join(n.Dir, "data") }

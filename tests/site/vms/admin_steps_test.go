@@ -28,7 +28,10 @@ func (s *site) steps() []step {
 		{"create", s.createAny}, {"scale", s.scaleAny}, {"delete", s.deleteAny}, {"apply an edited file", s.applyAny},
 		{"stop or start", s.toggleAny}, {"stop or start", s.toggleAny}, {"migrate", s.migrateAny},
 		{"restart the services", s.restartServices}, {"start on a drained host", s.startOnDrainedHost},
-		{"power failure", func() { s.failPower(s.random.IntN(2) == 0) }}, {"crash a host", s.crashHost}, {"reinstall a host", s.reinstallHost},
+		{"power failure", func() { s.failPower(s.random.IntN(2) == 0) }}, {"crash a host", func() { s.crashHost(true) }},
+		{"reinstall a host", s.reinstallHost}, {"clone a host", s.cloneAny}, {"put an outdated copy back", s.putOutdatedCopyBack},
+		{"remove the images", s.removeImages}, {"restore into a full directory", s.restoreIntoFullDirectory},
+		{"swap the names and crash", s.swapAndCrash}, {"fail over twice", s.failOverTwice},
 		{"rename the hosts", s.renameAny}, {"replace an image", s.replaceImage}, {"fill a directory", s.fillDirectory},
 		{"change dir", s.changeDir}, {"enlarge the network", s.enlargeNetwork}, {"recreate a bridge", s.recreateBridge},
 		{"return to an older table", s.returnToOlderTable}, {"lose the table", s.loseTable},
@@ -203,18 +206,43 @@ func (s *site) failPower(slow bool) {
 	s.awaitView()
 }
 
-func (s *site) crashHost() {
+// crashHost keeps a host off for longer than the grace period. If start is set, the administrator meanwhile starts the
+// stopped VMs whose disks are on the other host.
+func (s *site) crashHost(start bool) {
 	n, name := s.anyHost()
 	for vm, m := range s.describe() {
 		s.vms[vm].mayLose = m.Host == name && !s.shared && !s.waits[clusterOf(vm)]
 	}
 	s.must(s.lab.Kill(n.Name))
-	time.Sleep(siteGrace + 2*time.Second)
+	time.Sleep(siteGrace + time.Second)
+	for _, vm := range slices.Sorted(maps.Keys(s.vms)) {
+		if path := s.pathOf(s.vms[vm].marker); start && s.vms[vm].stopped && path != "" && !strings.HasPrefix(path, dataDir(n)) {
+			s.start(vm)
+		}
+	}
+	time.Sleep(time.Second)
 	s.boot(n)
 	s.awaitView()
 }
 
-func (s *site) reinstallHost() {
+func (s *site) swapAndCrash() {
+	s.stopAny()
+	s.renameHosts(s.names[1], s.names[0])
+	s.settle()
+	observeWait() // The table follows the disks meanwhile.
+	s.crashHost(true)
+}
+
+func (s *site) failOverTwice() {
+	s.crashHost(false)
+	s.settle()
+	s.crashHost(false)
+}
+
+func (s *site) reinstallHost() { s.reinstall(func(*cluster.Node) {}) }
+
+// reinstall empties the directories of a host, and calls prepare before that host boots.
+func (s *site) reinstall(prepare func(*cluster.Node)) {
 	n, name := s.anyHost()
 	s.order("expect", "outage", name, "--for", "1h", "--reason", "reinstall")
 	s.must(s.lab.Kill(n.Name))
@@ -225,19 +253,18 @@ func (s *site) reinstallHost() {
 	}
 	s.empty(dataDir(n))
 	s.empty(n.StateDir())
+	prepare(n)
 	s.boot(n)
 	s.awaitView()
 	s.order("expect", "clear", "--outage", name)
 }
 
-// empty removes the contents of a directory, except the names in keep.
-func (s *site) empty(dir string, keep ...string) {
+// empty removes the contents of a directory.
+func (s *site) empty(dir string) {
 	entries, err := os.ReadDir(dir)
 	s.must(err)
 	for _, e := range entries {
-		if !slices.Contains(keep, e.Name()) {
-			s.must(os.RemoveAll(filepath.Join(dir, e.Name())))
-		}
+		s.must(os.RemoveAll(filepath.Join(dir, e.Name())))
 	}
 }
 
@@ -290,14 +317,20 @@ func (s *site) replaceImage() {
 func (s *site) fillDirectory() {
 	name, host := s.stopAny()
 	if i := slices.Index(s.names, host); i >= 0 {
-		filler := filepath.Join(dataDir(s.hosts[i]), "filler")
-		if err := os.WriteFile(filler, make([]byte, 48<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-			s.Fatalf("fill the file system: %v", err)
-		}
+		filler := s.fill(s.hosts[i])
 		s.start(name)
 		time.Sleep(*fullFor)
 		s.must(os.Remove(filler))
 	}
+}
+
+// fill fills the file system of a host's dir, and returns the file that does so.
+func (s *site) fill(n *cluster.Node) string {
+	filler := filepath.Join(dataDir(n), "filler")
+	if err := os.WriteFile(filler, make([]byte, 48<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		s.Fatalf("fill the file system: %v", err)
+	}
+	return filler
 }
 
 // changeDir gives the hosts a new dir, and then starts a VM where it can.
@@ -333,7 +366,7 @@ func (s *site) recreateBridge() {
 func (s *site) replaceState(copies string, forgotten ...string) {
 	s.must(s.lab.Kill(s.lab.Names()...))
 	for _, n := range s.lab.Nodes() {
-		s.empty(n.StateDir(), "vm-dirs.json")
+		s.empty(n.StateDir())
 		if copies != "" {
 			s.must(copyFiles(filepath.Join(copies, n.Name), n.StateDir()))
 		}
@@ -360,7 +393,10 @@ func (s *site) returnToOlderTable() {
 		s.must(copyFiles(n.StateDir(), filepath.Join(copies, n.Name)))
 	}
 	s.create(name, 1)
-	s.settle()
+	if s.settle(); s.random.IntN(2) == 0 {
+		s.crashHost(false)
+		s.settle()
+	}
 	s.replaceState(copies, name)
 }
 
@@ -380,21 +416,29 @@ func (s *site) anyRetained() (*publish.RetainedDisk, string) {
 }
 
 func (s *site) restoreDisk() {
-	d, marker := s.anyRetained()
-	if d == nil {
-		return
+	if d, marker := s.anyRetained(); d != nil {
+		s.restore(d, marker, false)
 	}
+}
+
+// restore gives a disk to a VM, and returns the name of that VM, or "" if no VM can get the disk.
+func (s *site) restore(d *publish.RetainedDisk, marker string, mayFail bool) string {
 	name, args := d.Machine, []string{"vc", "disks", "restore", d.Name}
 	if s.vms[name] != s.owners[marker] || s.vms[name] == nil {
 		if name = s.anyVM(); s.hasOldNodes {
-			return
+			return ""
 		}
 		args = append(args, "--to", name)
 	}
-	s.order(args...)
+	if !mayFail {
+		s.order(args...)
+	} else if _, err := s.try(args...); err != nil {
+		return name
+	}
 	vm := s.vms[name]
 	s.letExpire(vm.marker)
 	vm.marker, vm.stopped, s.fates[marker], s.owners[marker] = marker, false, mustExist, vm
+	return name
 }
 
 func (s *site) deleteDisk() {

@@ -1,0 +1,167 @@
+package vms
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/view/publish"
+)
+
+// These tests check that a disk expires only after its VM has run with a newer one (V5).
+
+func TestRestoreThatNeverRanKeepsTheGoodDisk(t *testing.T) {
+	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	good := s.running("db1")
+	s.order("vc", "create", "old", "--image", "b.img", "--memory", "32M")
+	s.require("old1 is recorded", func() bool { return s.describe()["old1"].NewestDisk != nil })
+	old := s.running("old1")
+	s.apply("name = \"old\"\ncount = 0\n")
+	name := s.retainedName(old)
+	s.must(os.Remove(s.images + "/b.img"))
+	if out, err := s.try("vc", "disks", "restore", name, "--to", "db1"); err == nil || !strings.Contains(out, "b.img is missing") {
+		t.Error("a restore is not refused although the disk's image is missing")
+	}
+	s.must(os.WriteFile(s.images+"/b.img", markerImage(7), 0o644))
+	s.order("vc", "disks", "restore", name, "--to", "db1")
+	s.require("db1 waits", func() bool { return strings.Contains(s.db1().Why, "has changed") })
+	s.retainFor("2s")
+	if within(10, func() bool { return s.pathOf(good) == "" }) {
+		s.show()
+		t.Error("the only usable disk of db1 has expired, although db1 has never run with another disk")
+	}
+}
+
+func TestRestoreUnderOldReleaseSurvivesUpgrade(t *testing.T) {
+	needPrevious(t)
+	s := startWithDB1(t, siteOptions{})
+	data := s.running("db1")
+	home, _ := s.homeAndOther()
+	s.install(*previous, home)
+	s.failOver()
+	_, _ = s.try("vc", "disks", "restore", s.retainedName(data))
+	s.require("db1 has its data", func() bool { return s.running("db1") == data })
+	s.install(binDir, home)
+	s.retainFor("3s")
+	s.show()
+	s.halt()
+	s.order("vc", "start", "db1")
+	if !within(10, func() bool { return s.running("db1") == data }) {
+		s.show()
+		t.Errorf("db1 refuses the disk with which it ran last; deleted: %v", within(15, func() bool { return s.pathOf(data) == "" }))
+	}
+}
+
+func TestDowngradeIgnoresRetainedSharedDisks(t *testing.T) {
+	needPrevious(t)
+	s := startWithDB1(t, siteOptions{shared: true})
+	data := s.running("db1")
+	s.must(s.lab.Kill(s.lab.Names()...))
+	for _, n := range s.lab.Nodes() {
+		s.empty(n.StateDir())
+	}
+	s.boot(s.lab.Nodes()...)
+	s.awaitView()
+	s.order("vc", "create", "test", "--image", "a.img", "--memory", "32M")
+	s.require("test1 runs", func() bool { return s.running("test1") != "" })
+	s.order("vc", "delete", "test")
+	s.retainedName(data)
+	_, _ = s.try("vc", "disks", "-o", "wide")
+	s.install(*previous, s.hosts[0])
+	if within(30, func() bool { return s.pathOf(data) == "" }) {
+		t.Error("a host of 0.6 has deleted a retained disk on shared storage")
+	}
+}
+
+func TestBackupWithItsLabelCanBePutBack(t *testing.T) {
+	s := startWithDB1(t, siteOptions{expires: true}, "--wait-for-host", "forever")
+	data, backup := s.running("db1"), t.TempDir()
+	path := s.pathOf(data)
+	s.halt()
+	s.shell("mv %s* %s", path, backup)
+	s.order("vc", "start", "db1")
+	s.moveAfter("is missing")
+	s.require("the loss shows", func() bool { return s.db1().LostData })
+	s.halt()
+	s.shell("mv %s/* %s", backup, filepath.Dir(path))
+	s.order("vc", "start", "db1")
+	time.Sleep(3 * siteRetention)
+	s.moveAfter("is older than")
+	if !within(10, func() bool { return s.running("db1") == data }) {
+		s.show()
+		t.Errorf("db1 refuses the disk that was put back; deleted: %v", s.pathOf(data) == "")
+	}
+}
+
+func TestOperatorsCopyOnSharedStorageStays(t *testing.T) {
+	s := startWithDB1(t, siteOptions{shared: true, expires: true})
+	path := s.pathOf(s.running("db1"))
+	s.halt()
+	backup := filepath.Dir(path) + "/backup1.1.qcow2"
+	s.shell("cp -a %s %s; cp -a %[1]s.json %[2]s.json", path, backup)
+	s.order("vc", "delete", "db")
+	if within(20, func() bool { return len(filesByMarker(s.root)) == 0 }) {
+		t.Error("the operator's copy has been deleted")
+	}
+}
+
+func TestMoveWithoutAnyImageKeepsTheDisk(t *testing.T) {
+	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	data := s.running("db1")
+	s.halt()
+	s.must(os.Rename(s.images+"/a.img", s.images+"/away"))
+	s.order("vc", "start", "db1")
+	s.moveAfter("is missing")
+	time.Sleep(4 * time.Second)
+	s.show()
+	s.must(os.Rename(s.images+"/away", s.images+"/a.img"))
+	s.require("db1 runs", func() bool { return s.running("db1") != "" })
+	if s.running("db1") != data {
+		t.Error("vc move could not start db1, and cost it its intact disk once the image was back")
+	}
+}
+
+func TestMigrationsWithEditsAndRestores(t *testing.T) {
+	s := startWithDB1(t, siteOptions{shared: true, realQEMU: true})
+	data := s.running("db1")
+	move := func() error {
+		_, other := s.homeAndOther()
+		_, err := s.try("vc", "move", "db1", other.Name)
+		return err
+	}
+	check := func(what string) {
+		s.require(what, func() bool {
+			return len(guestsBelow(s.root)) == 1 && s.running("db1") == data && s.db1().State == publish.MachineRuns && !s.db1().Moving
+		})
+	}
+	s.apply("name = \"db\"\nimage = \"b.img\"\ndisk = \"1G\"\n")
+	s.must(move())
+	check("db1 has moved after an edit")
+	s.shell("cd %s; mv a.img away; cp b.img a.img", s.images)
+	if move() == nil {
+		t.Error("db1 has moved onto a changed image")
+	}
+	s.shell("cd %s; mv away a.img", s.images)
+	check("db1 has stayed")
+	done := make(chan error)
+	_, other := s.homeAndOther()
+	go func() { _, err := s.try("vc", "move", "db1", other.Name); done <- err }()
+	time.Sleep(150 * time.Millisecond)
+	s.apply("name = \"db\"\ncount = 0\n")
+	<-done
+	s.retainedName(data)
+	s.order("vc", "scale", "db", "1")
+	s.require("the new db1 runs", func() bool { return s.running("db1") != "" && s.running("db1") != data })
+	name := s.retainedName(data)
+	_, _ = s.try("vc", "disks", "restore", name, "--to", "db1")
+	check("db1 has its data")
+	s.must(move())
+	check("db1 has moved after a restore")
+	home, _ := s.homeAndOther()
+	s.must(s.lab.Kill(home.Name))
+	time.Sleep(2 * time.Second)
+	check("db1 has failed over")
+	s.show()
+}

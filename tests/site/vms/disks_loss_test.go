@@ -1,0 +1,213 @@
+package vms
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/view/publish"
+)
+
+// These tests check that a VM waits for its data, or else shows the loss (V6).
+
+func TestVMKeepsItsDiskWithoutFounders(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	home, other := s.homeAndOther()
+	s.set("founders", home.Name)
+	s.restartServices()
+	s.require("the host is the founder", func() bool {
+		return slices.ContainsFunc(strings.Split(s.rollcall("status"), "\n"), func(l string) bool {
+			return strings.HasPrefix(l, "founders") && strings.Contains(l, home.Name) && !strings.Contains(l, s.name)
+		})
+	})
+	before := s.running("db1")
+	s.must(s.lab.Kill(home.Name))
+	if within(20, func() bool { return s.running("db1") != "" }) {
+		s.show()
+		t.Error("db1 has given up its disk, although no founder can record that")
+	}
+	s.must(s.lab.Kill(s.name, other.Name))
+	s.boot(s.lab.Nodes()...)
+	s.require("db1 has its data", func() bool { return s.running("db1") == before })
+}
+
+func TestSecondLossDoesNotHideTheFirst(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	data := s.running("db1")
+	blank := s.failOver()
+	s.retainedName(data)
+	s.failOver()
+	s.require("the loss shows", func() bool { return s.db1().LostData })
+	_, _ = s.try("vc", "disks", "delete", s.retainedName(blank))
+	time.Sleep(time.Second)
+	if s.show(); !s.db1().LostData {
+		t.Error("deleting the blank interim disk has ended the warning, although the disk with the data still expires")
+	}
+}
+
+func TestLossOnOldHostShowsAfterUpgrade(t *testing.T) {
+	needPrevious(t)
+	s := startWithDB1(t, siteOptions{})
+	_, other := s.homeAndOther()
+	s.install(*previous, other)
+	s.failOver()
+	s.install(binDir, other)
+	if !within(10, func() bool { return s.db1().LostData }) {
+		s.show()
+		t.Error("db1 has left its recorded disk behind, and never shows that")
+	}
+}
+
+func TestOlderTableNeverRollsDataBackQuietly(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	first, copies := s.running("db1"), t.TempDir()
+	for _, n := range s.lab.Nodes() {
+		s.must(copyFiles(n.StateDir(), filepath.Join(copies, n.Name)))
+	}
+	second := s.failOver()
+	s.retainedName(first)
+	s.order("vc", "disks", "dismiss", "db1")
+	s.must(s.lab.Kill(s.lab.Names()...))
+	for _, n := range s.lab.Nodes() {
+		s.empty(n.StateDir())
+		s.must(copyFiles(filepath.Join(copies, n.Name), n.StateDir()))
+	}
+	s.boot(s.lab.Nodes()...)
+	s.awaitView()
+	s.require("db1 has its newest disk", func() bool { return s.running("db1") == second && s.db1().LostData })
+}
+
+func TestPowerFailureWaitsWithoutGracePeriod(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	s.set("grace_period", "0s")
+	s.restartServices()
+	_, other := s.homeAndOther()
+	s.must(s.lab.Kill(s.lab.Names()...))
+	s.boot(s.lab.Nodes()[0], other)
+	s.rollcall("wait", s.name, "alive")
+	if within(15, func() bool { return s.running("db1") != "" }) {
+		s.show()
+		t.Error("db1 did not wait 15 minutes for its host")
+	}
+}
+
+func TestLocalDiskAfterStorageIsShared(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	data := s.running("db1")
+	s.must(os.Mkdir(s.root+"/shared", 0o755))
+	s.editConfigs(func(_ *cluster.Node, text string) string { return text + fmt.Sprintf("disks = %q\n", s.root+"/shared") })
+	s.restartServices()
+	time.Sleep(16 * time.Second)
+	blank := s.failOver()
+	s.require("the loss shows", func() bool { return s.db1().LostData })
+	_, _ = s.try("vc", "disks", "restore", s.retainedName(data))
+	s.require("db1 has its data", func() bool { return s.running("db1") == data && !s.db1().LostData })
+	_, _ = s.try("vc", "disks", "restore", s.retainedName(blank))
+	s.show()
+}
+
+func TestLossShowsEverywhere(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	data := s.running("db1")
+	s.failOver()
+	s.require("the loss shows", func() bool { return s.db1().LostData })
+	s.failPower(false)
+	s.require("db1 runs", func() bool { return s.running("db1") != "" && s.db1().LostData })
+	home, _ := s.homeAndOther()
+	if out, _ := s.try("--socket", home.Socket(), "check"); !strings.Contains(out, "without their data") {
+		t.Error("rollcall check shows no loss")
+	}
+	metrics := s.mustRun("curl", "-s", "--unix-socket", home.Socket(), "http://localhost/metrics")
+	if !slices.ContainsFunc(strings.Split(metrics, "\n"), func(l string) bool {
+		return strings.HasPrefix(l, "rollcall_machines_lost_data") && strings.HasSuffix(l, " 1")
+	}) {
+		t.Error("the metrics show no loss")
+	}
+	_, _ = s.try("vc", "show", "db")
+	_, _ = s.try("vc", "list")
+	s.order("vc", "disks", "delete", s.retainedName(data))
+	s.require("the warning ends", func() bool { return !s.db1().LostData })
+	s.recreateBridge()
+}
+
+func TestChangedBaseOfImageIsNoticed(t *testing.T) {
+	s := startSite(t, siteOptions{realQEMU: true})
+	s.shell("cd %s; qemu-img create -q -f qcow2 -b a.img -F raw site.qcow2; chmod 644 site.qcow2", s.images)
+	s.order("vc", "create", "db", "--image", "site.qcow2", "--memory", "32M")
+	s.require("db1 runs", func() bool { return s.running("db1") != "" && s.db1().NewestDisk != nil })
+	s.halt()
+	s.must(os.WriteFile(s.images+"/a.img", markerImage(7), 0o644))
+	s.order("vc", "start", "db1")
+	if within(8, func() bool { return s.db1().State == publish.MachineRuns }) {
+		t.Error("db1 runs although the backing file of its image has changed")
+	}
+}
+
+func TestRecordedChecksumProtectsADiskThatWasPutBack(t *testing.T) {
+	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	before, path, backup := s.db1().NewestDisk.Checksum, s.pathOf(s.running("db1")), t.TempDir()
+	home, _ := s.homeAndOther()
+	s.must(s.lab.Kill(home.Name))
+	s.shell("cp -a %s* %s", path, backup)
+	s.empty(dataDir(home))
+	s.must(os.WriteFile(s.images+"/a.img", markerImage(7), 0o644)) // The new installation has a newer image.
+	s.boot(home)
+	s.require("db1 waits", func() bool { return strings.Contains(s.db1().Why, "is missing") })
+	s.show()
+	s.shell("cp -a %s/disk.qcow2 %s", backup, path)
+	s.require("db1 waits", func() bool { return strings.Contains(s.db1().Why, "has no label") })
+	s.shell("cp -a %s/disk.qcow2.json %s.json", backup, path)
+	s.require("db1 waits", func() bool { return strings.Contains(s.db1().Why, "has changed") })
+	if now := s.db1().NewestDisk.Checksum; now != before {
+		t.Errorf("the recorded checksum %.8s is now %.8s", before, now)
+	}
+}
+
+func TestLabelOfEarlierDiskIsNotInherited(t *testing.T) {
+	needPrevious(t)
+	s := startWithDB1(t, siteOptions{})
+	s.install(*previous, s.lab.Nodes()...)
+	s.apply("name = \"db\"\nimage = \"b.img\"\n")
+	s.failOver()
+	data := s.failOver()
+	s.must(os.Remove(s.images + "/a.img")) // No VM uses it now.
+	s.install(binDir, s.lab.Nodes()...)
+	s.halt()
+	s.order("vc", "start", "db1")
+	if !within(10, func() bool { return s.running("db1") == data }) {
+		s.show()
+		t.Error("db1 waits for an image that its disk does not use")
+	}
+}
+
+func TestWaitingVMsAndPrivateFiles(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	home, _ := s.homeAndOther()
+	s.shell("cd %s; echo '#cloud-config' >private; chmod 600 private; ln -s ../private images/link", s.root)
+	if _, err := s.try("--socket", home.Socket(), "vc", "create", "x", "--image", "a.img", "--memory", "32M", "--user-data", "link"); err == nil {
+		t.Error("a host accepts a link to a private file")
+	}
+	_, _ = s.try("vc", "create", "x", "--image", "a.img", "--memory", "32M", "--user-data", "link")
+	_, _ = s.try("vc", "create", "y", "--image", "typo.img", "--memory", "32M")
+	path := s.pathOf(s.running("db1"))
+	s.halt()
+	s.must(os.Rename(path, path+".away"))
+	s.order("vc", "start", "db1")
+	time.Sleep(4 * time.Second)
+	_, _ = s.try("vc", "show", "x")
+	if s.running("x1") != "" {
+		t.Error("a VM has started with a private file")
+	}
+	_, _ = s.try("vc", "delete", "x,y")
+	time.Sleep(time.Second)
+	if _, err := s.try("--socket", home.Socket(), "check"); err == nil {
+		t.Error("rollcall check reports OK although a VM misses its disk")
+	}
+	s.must(os.Rename(path+".away", path))
+	s.require("db1 runs", func() bool { return s.running("db1") != "" })
+}
