@@ -40,6 +40,7 @@ type eventLog struct {
 	file    string                  // the path of the events file; empty if events are not saved
 	cluster string                  // the name of the cluster
 	unsaved []publish.EventDocument // the events that are not in the file yet
+	stored  int                     // the number of lines in the file, at most; only load and flush use it
 	more    publish.Signal          // raised when unsaved grows
 }
 
@@ -123,6 +124,10 @@ func (l *eventLog) installed(instance uint32, number uint64, hash string) *publi
 // eventsMax is the size in bytes above which the file is rewritten with only the newest events, at most half that size.
 const eventsMax = statedir.SizeMax / 2
 
+// storedMax is the number of lines above which the file is rewritten too. No daemon loads the older events, and on a
+// diskless node they would use memory.
+const storedMax = 2 * eventsInMemoryMax
+
 // storedEvent is one line of the events file. Its nanosecond times use the boot clock, so it is only loaded within the
 // same boot and the same cluster.
 type storedEvent struct {
@@ -139,6 +144,7 @@ func (l *eventLog) load(dir, cluster string, now time.Time) {
 	b, _ := statedir.Read(dir, statedir.EventsFile)
 	boot := statedir.BootID()
 	for line := range bytes.Lines(b) {
+		l.stored++
 		var e storedEvent
 		if json.Unmarshal(line, &e) != nil || e.Number == 0 {
 			continue
@@ -190,14 +196,16 @@ func (l *eventLog) flush() error {
 		return nil
 	}
 	info, err := os.Stat(l.file)
-	if err == nil && info.Size() > eventsMax {
-		err = disk.Replace(l.file, newest(l.lines(all), eventsMax/2), statedir.Mode)
+	stored := l.stored + len(unsaved)
+	if err == nil && (info.Size() > eventsMax || stored > storedMax) {
+		stored, err = len(all), disk.Replace(l.file, newest(l.lines(all), eventsMax/2), statedir.Mode)
 	} else if err = disk.LeaveRoom(filepath.Dir(l.file)); err == nil {
 		err = appendTo(l.file, l.lines(unsaved))
 	}
 	if err != nil {
 		return fmt.Errorf("save events: %w", err)
 	}
+	l.stored = stored
 	return nil
 }
 

@@ -14,6 +14,24 @@ import (
 	"rollcall/view/publish"
 )
 
+func TestEventsFileHoldsLittleMoreThanADaemonLoads(t *testing.T) {
+	dir := t.TempDir()
+	for range 3 { // The count must survive a restart.
+		var h eventLog
+		h.load(dir, "tofu", time.Now())
+		for i := range 3 * eventsInMemoryMax / 2 {
+			if h.add(publish.EventDocument{}); i%64 == 63 {
+				must.Do(t, h.flush())
+			}
+		}
+		content, err := os.ReadFile(h.file)
+		must.Do(t, err)
+		if n := strings.Count(string(content), "\n"); n < len(h.events) || n > 2*eventsInMemoryMax {
+			t.Fatalf("the file has %d lines, and the daemon holds %d events", n, len(h.events))
+		}
+	}
+}
+
 func TestHistoryKeepsTheNewest(t *testing.T) {
 	var h eventLog
 	if got := h.since(0); len(got) != 0 {
