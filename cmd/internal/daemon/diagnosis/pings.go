@@ -88,5 +88,9 @@ func (p *pinger) collect(ctx context.Context) []degraded.Result {
 		}
 		p.results = append(p.results, degraded.Result{ID: uint32(r.ID), Outcome: outcome})
 	}
-	return p.results
+	results := p.results
+	if len(p.peers) == 0 && cap(p.collected) > prober.IdleBufferMax { // A map does not shrink either.
+		p.peers, p.pings, p.collected, p.results = map[uint64]view.Identity{}, nil, nil, nil
+	}
+	return results
 }

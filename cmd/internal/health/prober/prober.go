@@ -25,6 +25,9 @@ const (
 	Flows = 16
 	// PendingMax is the greatest number of pings that can await a reply. Further pings have the outcome Unknown.
 	PendingMax = 4096
+	// IdleBufferMax is the number of pings for which buffers are kept while no ping awaits a reply. It covers the
+	// routine pings on all rails. The test of a lossy path needs several times as many, but is rare.
+	IdleBufferMax = 256
 	// TimeoutMin is the shortest time after which a ping counts as lost.
 	TimeoutMin = time.Second
 )
@@ -243,7 +246,9 @@ func (p *Prober) Collect(results []Result) []Result {
 			results = append(results, f.Result)
 		}
 	}
-	p.flights = waiting
+	if p.flights = waiting; len(waiting) == 0 && cap(waiting) > IdleBufferMax {
+		p.flights = nil
+	}
 	return results
 }
 

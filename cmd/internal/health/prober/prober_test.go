@@ -387,6 +387,15 @@ func TestPingsThatCannotBeSentAreUnknown(t *testing.T) {
 
 // BenchmarkScreen measures the CPU time of sending 32 full-size pings and collecting their replies, each after a pause
 // that cools the caches. On a veth device, that includes the time of the peer's BPF program.
+func TestIdleProberHoldsNoLargeBuffer(t *testing.T) {
+	p := New(Options{})
+	defer p.Close()
+	p.Send(make([]Ping, PendingMax))
+	if results := p.Collect(nil); len(results) != PendingMax || cap(p.flights) > IdleBufferMax {
+		t.Errorf("after %d results, the prober has space for %d pings", len(results), cap(p.flights))
+	}
+}
+
 func BenchmarkScreen(b *testing.B) {
 	for _, mtu := range []int{1500, jumbo} {
 		b.Run(fmt.Sprint("mtu=", mtu), func(b *testing.B) {
