@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +36,7 @@ func (w *hostWatcher) tick() {
 
 // run checks the host after each tick until ctx ends, and sometimes collects garbage.
 func (w *hostWatcher) run(ctx context.Context) {
+	var garbage periodicCollector
 	for last, collected := time.Now(), time.Now(); ; {
 		select {
 		case <-w.ticks:
@@ -49,7 +49,7 @@ func (w *hostWatcher) run(ctx context.Context) {
 		}
 		if last.Sub(collected) >= collectGap {
 			collected = last
-			runtime.GC()
+			garbage.collect()
 		}
 	}
 }

@@ -103,12 +103,40 @@ type memoryReleaser struct {
 
 // release returns all unused memory, unless the process has allocated little since the last release.
 func (r *memoryReleaser) release() {
-	var stats runtime.MemStats
-	runtime.ReadMemStats(&stats)
-	if stats.TotalAlloc-r.allocated < releaseAfter {
+	allocated := allocatedBytes()
+	if allocated-r.allocated < releaseAfter {
 		return
 	}
-	r.allocated = stats.TotalAlloc
+	r.allocated = allocated
 	runtime.GC() // Pooled buffers survive one collection.
 	debug.FreeOSMemory()
+}
+
+// allocatedBytes returns the number of bytes that the process has allocated since its start.
+func allocatedBytes() uint64 {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.TotalAlloc
+}
+
+// periodicCollector runs the periodic garbage collections. The first one after a busy time also returns the unused
+// memory to the kernel. That covers work without events, such as the test of a lossy path or a series of requests.
+type periodicCollector struct {
+	allocated uint64 // allocated is the result of allocatedBytes at the last collection.
+	wasBusy   bool   // wasBusy is true if the process allocated releaseAfter bytes in the period before that collection.
+}
+
+func (c *periodicCollector) collect() {
+	if c.hasCalmedDown(allocatedBytes()) {
+		debug.FreeOSMemory() // This includes a collection.
+	} else {
+		runtime.GC()
+	}
+}
+
+// hasCalmedDown ends a period, and reports whether it was a quiet one that followed a busy one.
+func (c *periodicCollector) hasCalmedDown(allocated uint64) bool {
+	wasBusy := c.wasBusy
+	c.allocated, c.wasBusy = allocated, allocated-c.allocated >= releaseAfter
+	return wasBusy && !c.wasBusy
 }

@@ -9,6 +9,20 @@ import (
 	"rollcall/view/publish"
 )
 
+func TestMemoryIsReleasedOnceAfterWorkWithoutEvents(t *testing.T) {
+	const quiet, busy = releaseAfter - 1, releaseAfter
+	var c periodicCollector
+	var total uint64
+	for i, period := range []struct {
+		allocated uint64
+		releases  bool
+	}{{quiet, false}, {quiet, false}, {busy, false}, {busy, false}, {quiet, true}, {quiet, false}, {busy, false}, {0, true}} {
+		if total += period.allocated; c.hasCalmedDown(total) != period.releases {
+			t.Errorf("after period %d, memory is released: %v", i, !period.releases)
+		}
+	}
+}
+
 func TestMemoryIsReleasedOnceAfterEachBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var events publish.Signal
