@@ -28,6 +28,9 @@ func checkRails(c *config.Config) (found []finding) {
 			found = append(append(found, checkInterface(c, name)), checkStacking(c, &b.Link)...)
 		}
 	}
+	if _, err := dataplane.LocalEndpoints(opt); bindings != nil && err != nil { // Each rail works, but not together.
+		found = append(found, finding{"interface", verdictFail, err.Error(), ""})
+	}
 	return found
 }
 

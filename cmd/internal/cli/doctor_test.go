@@ -189,6 +189,10 @@ func TestDoctorInterface(t *testing.T) {
 			t.Errorf("%s, attach %s, transport %s: %+v", c.name, c.attach, c.transport, f)
 		}
 	}
+	twice := checkRails(&config.Config{Transport: dataplane.TransportUDP, Interfaces: []string{"jumbo0", "10.88.0.0/16"}})
+	if f := twice[len(twice)-1]; f.Verdict != verdictFail || !strings.Contains(f.What, "both select jumbo0") {
+		t.Errorf("two rails on one interface: %+v", twice)
+	}
 }
 
 func TestDoctorReportsLowDiskSpace(t *testing.T) {
