@@ -38,7 +38,7 @@ func (l *Link) checkNotInVRF() error {
 	if err == nil && vrf.Type() != "vrf" && vrf.Attrs().MasterIndex != 0 {
 		vrf, err = netlink.LinkByIndex(vrf.Attrs().MasterIndex)
 	}
-	if err != nil || vrf.Type() != "vrf" { // If an interface was removed just now, the search for its address reports that.
+	if err != nil || vrf.Type() != "vrf" { // The search for its address reports an interface that was just removed.
 		return nil
 	}
 	return fmt.Errorf("interface %s belongs to the VRF %s, and Rollcall does not support VRFs: list an interface that is in no VRF",
