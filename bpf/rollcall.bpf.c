@@ -149,8 +149,13 @@ static __always_inline int rc_tc_pass(const struct __sk_buff *skb)
 SEC("tc")
 int rc_tc_enter(struct __sk_buff *skb)
 {
-	enum rc_reason refused = rc_is_ip_device(skb->ifindex) ? rc_make_ethernet(skb) : RC_NONE;
+	enum rc_reason refused = RC_NONE;
 
+	if (rc_is_ip_device(skb->ifindex)) {
+		if (rc_is_for_daemon(skb)) /* The stack could not read the packet with another link header. */
+			return TC_ACT_UNSPEC;
+		refused = rc_make_ethernet(skb);
+	}
 	if (refused) {
 		rc_count_frame(refused);
 		return refused == RC_BAD_DESTINATION ? TC_ACT_UNSPEC : TC_ACT_SHOT;

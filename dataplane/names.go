@@ -26,6 +26,8 @@ type (
 	Link         = plane.Link
 	MissingError = plane.MissingError
 
+	DatagramCarrier = plane.DatagramCarrier
+
 	Keys          = wire.Keys
 	KeySignsError = wire.KeySignsError
 

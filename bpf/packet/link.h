@@ -51,6 +51,18 @@ static __always_inline bool rc_find_datagram(struct __sk_buff *skb, union rc_ip_
 	return four ? rc_find_ip4(h, h + 1, p) : rc_find_ip6(h, h + 1, p);
 }
 
+/* rc_is_for_daemon reports whether a packet from an IP device begins with RC_DATAGRAM_MAGIC. */
+static __always_inline bool rc_is_for_daemon(struct __sk_buff *skb)
+{
+	union rc_ip_headers h;
+	struct rc_parsed p;
+	__be32 magic = 0;
+
+	/* IP devices do not pad packets, so the payload is at the end. */
+	return rc_find_datagram(skb, &h, &p) && !bpf_skb_load_bytes(skb, skb->len - p.payload, &magic, sizeof(magic)) &&
+	       magic == bpf_htonl(RC_DATAGRAM_MAGIC);
+}
+
 /* rc_is_ip_device reports whether a device is one of this host's rails and has no Ethernet header. */
 static __always_inline bool rc_is_ip_device(__u32 ifindex)
 {

@@ -207,6 +207,9 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 	}
 	f = data + parsed.at;
 	length = parsed.transport == RC_ETHER ? length - ETH_HLEN : parsed.payload;
+	if (parsed.payload >= sizeof(f->h.magic) && rc_holds(f, data_end, sizeof(f->h.magic)) &&
+	    f->h.magic == bpf_htonl(RC_DATAGRAM_MAGIC))
+		return RC_PASS; /* to the daemon, which verifies and counts it */
 	if ((void *)(f + 1) > data_end || (length != RC_FRAME_LEN && !rc_may_be_padded(f, length))) {
 		o.reason = RC_BAD_LENGTH;
 	} else if (f->h.magic != bpf_htonl(RC_MAGIC) || f->h.version != RC_WIRE_VERSION) {

@@ -15,6 +15,7 @@
 #include <linux/types.h>
 
 #define RC_MAGIC 0x52434c31 /* "RCL1" */
+#define RC_DATAGRAM_MAGIC 0x52434550 /* "RCEP", which begins a UDP packet for the daemon (plane.DatagramMagic) */
 #define RC_WIRE_VERSION 1
 #define RC_FRAME_LEN 288
 #define RC_PADDED_LEN_MAX 9216 /* the greatest length of a ping with its padding */

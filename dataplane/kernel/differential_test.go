@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -116,6 +117,9 @@ func (d *differential) changeRails() {
 // packet passes one packet to both implementations.
 func (d *differential) packet() {
 	b := d.aPacket()
+	if f := find(b); f.ours && len(b) >= f.carrier.at()+4 && d.chance(1) {
+		binary.BigEndian.PutUint32(b[f.carrier.at():], plane.DatagramMagic)
+	}
 	d.input = b
 	d.frames++
 	verdict, want := d.serve(d.now, b)

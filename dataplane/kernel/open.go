@@ -233,7 +233,7 @@ func (k *Plane) openHandles() (err error) {
 		return err
 	}
 	for _, r := range k.rails {
-		t, err := plane.DeafSockets(r.Link, &k.opt, r.number).OpenRail(&k.opt, &r.Binding)
+		t, err := k.sockets(r.Link, r.number).OpenRail(&k.opt, &r.Binding)
 		if err != nil {
 			return err
 		}

@@ -250,6 +250,8 @@ func (m *model) serve(now rules.Time, b []byte) (verdict, []byte) {
 	case rail < 0:
 		count(rules.ReasonBadDestination)
 		return passed, b
+	case f.carrier != overEther && f.length >= 4 && plane.IsDatagram(b[f.carrier.at():]):
+		return passed, b
 	case !hasValidLength(b[f.carrier.at():], f.length):
 		count(rules.ReasonBadLength)
 		return dropped, b

@@ -57,7 +57,7 @@ type Plane struct {
 	report      plane.Report
 	opt         plane.Options
 	rails       []*railState
-	transport   plane.Senders // the send-only sockets of the rails
+	transport   plane.Senders // the sockets of the rails, which receive no frames
 	worker      *plane.Worker // makes all requests about devices once the data plane is open (upkeep.go)
 	lock        *os.File
 	coll        *ebpf.Collection
@@ -87,6 +87,7 @@ type Plane struct {
 	clockRemoved bool // true once removeUnusedClock has succeeded
 
 	forwarders forwarders
+	datagrams  datagramInput
 
 	// timerPending marks the places whose silence timers have not started yet. The kernel may temporarily refuse to
 	// start a timer (seen on Linux 6.18), so Stamp retries until it succeeds.
@@ -224,13 +225,14 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		deadline = min(deadline, k.Now().Add(plane.LookAgain))
 	}
 	for {
-		interrupted, err := k.poller.Wait(min(deadline, k.due(), checkAt))
+		interrupted, err := k.poller.Wait(min(deadline, k.due(), checkAt, k.datagramsDue()))
 		if err != nil {
 			return plane.Wakes{}, fmt.Errorf("wait for events: %w", err)
 		}
 		k.followNotifications()
 		k.sendDueBeats(k.Now())
 		checkAt = k.watchSilence()
+		interrupted = k.serveDatagrams() || interrupted
 		// The ring may be readable while its event is still being written, in which case the loop continues.
 		if wakes := k.takeWakes(); wakes.Any() || interrupted || k.Now() >= deadline {
 			return wakes, nil

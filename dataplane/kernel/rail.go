@@ -98,7 +98,7 @@ func (k *Plane) rebind(rail int, next plane.Binding) (err error) {
 	if err := k.putHost(r); err != nil {
 		return err
 	}
-	if err := k.transport.Reopen(rail, plane.DeafSockets(next.Link, &k.opt, rail), &previous, &next); err != nil {
+	if err := k.transport.Reopen(rail, k.sockets(next.Link, rail), &previous, &next); err != nil {
 		return err
 	}
 	if group, joined := k.transport.Group(); joined {

@@ -17,6 +17,10 @@
 // currently has the configured name. Its Description carries a warning for as long as a problem lasts, and gives the
 // endpoints at which peers can now reach the node.
 //
+// # Datagrams
+//
+// The daemons also exchange packets of their own through the UDP sockets of the rails (see datagram.go).
+//
 // # Wakes
 //
 // A wake is a reason for the daemon to read the register and the tally, which hold the details. Wakes may be merged or

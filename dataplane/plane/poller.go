@@ -67,16 +67,28 @@ func NewPoller() (*Poller, error) {
 }
 
 // Watch makes Wait return whenever the descriptor is readable. Closing the descriptor ends the watch.
-func (p *Poller) Watch(fd int) error { return p.watch(fd, unix.EPOLLIN) }
+func (p *Poller) Watch(fd int) error { return p.watch(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN) }
 
 // WatchArrivals is like Watch, but Wait returns only once for each arrival. Another goroutine can therefore read the
 // descriptor later.
-func (p *Poller) WatchArrivals(fd int) error { return p.watch(fd, unix.EPOLLIN|unix.EPOLLET) }
+func (p *Poller) WatchArrivals(fd int) error {
+	return p.watch(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN|unix.EPOLLET)
+}
 
-func (p *Poller) watch(fd int, events uint32) error {
+// Mute suspends or resumes the effect of WatchArrivals. Resuming counts as an arrival if input is waiting. Mute does
+// nothing for a descriptor that is not watched.
+func (p *Poller) Mute(fd int, isMuted bool) {
+	events := uint32(unix.EPOLLIN | unix.EPOLLET)
+	if isMuted {
+		events = 0
+	}
+	_ = p.watch(unix.EPOLL_CTL_MOD, fd, events) // This fails only for such a descriptor.
+}
+
+func (p *Poller) watch(operation, fd int, events uint32) error {
 	var err error
 	failed := p.conn.Control(func(epoll uintptr) {
-		err = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
+		err = unix.EpollCtl(int(epoll), operation, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
 	})
 	if err = errors.Join(failed, err); err != nil {
 		return fmt.Errorf("watch descriptor %d: %w", fd, err)

@@ -119,13 +119,7 @@ func (u *UDP) setOptions(dscp int) error {
 
 // dropInput attaches a filter that drops all input, for use when a BPF program receives the frames.
 func (u *UDP) dropInput() error {
-	drop := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
-	err := unix.SetsockoptSockFprog(u.Socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
-		&unix.SockFprog{Len: uint16(len(drop)), Filter: &drop[0]})
-	if err != nil {
-		return fmt.Errorf("attach a drop-all filter to the udp socket: %w", err)
-	}
-	return nil
+	return u.attachFilter([]unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}})
 }
 
 // sockaddr converts an address for this socket. It returns nil if the address is invalid or of another family.

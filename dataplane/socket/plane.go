@@ -50,6 +50,9 @@ type Plane struct {
 	receiveBuf [receiveBufferLen]byte
 	frame      []byte            // a buffer for encoding frames
 	drops      map[int]dropWatch // keyed by the descriptor of a receiver
+
+	datagrams      plane.DatagramGate
+	hasNewDatagram bool // whether a new datagram has arrived since Wait last returned
 }
 
 var _ plane.Plane = (*Plane)(nil)
@@ -429,7 +432,8 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 		now := plane.Now()
 		s.sendDueBeats(now)
 		s.kernel.TellSilence(now)
-		if s.kernel.Wakes.Any() || interrupted || now >= deadline {
+		if s.kernel.Wakes.Any() || interrupted || s.hasNewDatagram || now >= deadline {
+			s.hasNewDatagram = false
 			return s.kernel.Wakes.Take(), nil
 		}
 	}
@@ -463,6 +467,8 @@ func (s *Plane) drain(in receiver) error {
 			return fmt.Errorf("receive frames: %w", err)
 		case why != rules.ReasonNone:
 			s.stats[why].Add(1)
+			continue
+		case s.serveDatagram(in, frame, from):
 			continue
 		}
 		p, o, reply := Serve(plane.Now(), in.railNumber(), s.kernel, s.keys, frame, s.frame[:0])
