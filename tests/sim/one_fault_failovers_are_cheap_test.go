@@ -187,6 +187,16 @@ func TestCallees(t *testing.T) {
 		if slices.Contains(callees, self) {
 			t.Errorf("%s lists itself", h.name)
 		}
+		status := h.daemon.Status(0, new([control.Places]control.Register))
+		both := slices.Compact(slices.Sorted(slices.Values(slices.Concat(status.Partners, status.Recipients))))
+		if !slices.Equal(both, slices.Sorted(slices.Values(callees))) {
+			t.Errorf("%s has the partners %v and the recipients %v, want %v together", h.name, status.Partners, status.Recipients, callees)
+		}
+		for _, rpc := range status.Partners {
+			if !slices.Contains(slices.Concat(above, successors), rpc) {
+				t.Errorf("%s lists %s as a partner, but would send it only epochs", h.name, rpc)
+			}
+		}
 	}
 	if want := len(s.hosts) - len(above); quiet < want-3 || quiet == 0 {
 		t.Errorf("%d hosts list no peer, want all %d hosts outside level 1 except the successors", quiet, want)

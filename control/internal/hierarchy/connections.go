@@ -17,10 +17,18 @@ import (
 // every other member lists the leader. A group's leader and its successor also list the contacts, which a new leader
 // asks for the group's slot. It may be redirected to any seat, whose address it does not know yet, so each seat lists
 // the successors of all groups.
-func (h *Host) Callees() (all []string) {
+func (h *Host) Callees() []string {
+	all, _, _ := h.callees()
+	return all
+}
+
+// callees returns the result of Callees, and the values of HostStatus.Partners and HostStatus.Recipients.
+func (h *Host) callees() (all, partners, recipients []string) {
 	if h.cfg.Top == 0 {
-		return nil
+		return nil, nil, nil
 	}
+	var contacts []string
+	var byPlace [rules.Places][]string
 	for p, n := range h.nodes {
 		settled := n != nil && (n.Role() == member.Follower || n.Role() == member.Leader)
 		if !settled || n.Register().State != rules.RegisterMember {
@@ -28,22 +36,29 @@ func (h *Host) Callees() (all []string) {
 		}
 		next := rules.Place(p).Votes() && (n.Role() == member.Leader || n.Rank() == 0)
 		if p == 0 && next {
-			all = append(all, h.cfg.Contacts[:min(len(h.cfg.Contacts), rules.SeatsMax)]...)
+			contacts = h.cfg.Contacts[:min(len(h.cfg.Contacts), rules.SeatsMax)]
 		}
 		switch members := n.Register().Committed.Members; {
 		case next:
 			for s := range members.All() {
-				all = append(all, n.AddressAt(s))
+				byPlace[p] = append(byPlace[p], n.AddressAt(s))
 			}
+			recipients = append(recipients, byPlace[p]...)
 		case p > 0:
-			all = append(all, n.AddressAt(n.Register().Leader()))
+			byPlace[p] = append(byPlace[p], n.AddressAt(n.Register().Leader()))
 		}
 		if rules.Place(p) == rules.SeatAt(1) {
-			all = append(all, h.childSuccessors(n)...)
+			byPlace[p] = append(byPlace[p], h.childSuccessors(n)...)
 		}
 	}
+	above := slices.Concat(byPlace[1:]...)
+	return h.otherDaemons(contacts, byPlace[0], above), h.otherDaemons(contacts, above), h.otherDaemons(recipients)
+}
+
+// otherDaemons joins lists of addresses, and omits duplicates, unknown addresses and this host's own.
+func (h *Host) otherDaemons(lists ...[]string) []string {
 	named := map[string]bool{"": true, h.cfg.Self.RPC: true}
-	return slices.DeleteFunc(all, func(rpc string) (duplicate bool) {
+	return slices.DeleteFunc(slices.Concat(lists...), func(rpc string) (duplicate bool) {
 		duplicate, named[rpc] = named[rpc], true
 		return duplicate
 	})

@@ -21,7 +21,8 @@ func (h *Host) Status(now rules.Time, r *[rules.Places]rules.Register) protocol.
 		}
 	}
 	s.Group = h.nodes[0].Status(now, &r[0])
-	s.Waiting, s.RPC, s.Callees = h.waiting(now), h.cfg.Self.RPC, h.Callees()
+	s.Waiting, s.RPC = h.waiting(now), h.cfg.Self.RPC
+	s.Callees, s.Partners, s.Recipients = h.callees()
 	s.Founders, s.Copied = h.topRecord().Founders, h.topRecord().Owner.Copied
 	if now.Since(h.identity.otherAt) < h.cfg.FoundWait+protocol.RefusedRetryInterval {
 		s.Other = h.identity.other

@@ -21,6 +21,9 @@ type HostStatus struct {
 
 	RPC     string   // RPC is this host's RPC address.
 	Callees []string // Callees is the result of Host.Callees.
+	// Recipients lists the callees to which this host sends epochs, or would as the next leader. Partners lists the
+	// callees with which it would exchange other messages. A callee can be in both lists.
+	Recipients, Partners []string
 
 	// Founders is the cluster's identity and list of founders, as far as the host knows them.
 	Founders record.FounderList
