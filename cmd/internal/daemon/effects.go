@@ -12,6 +12,7 @@ import (
 	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/rpc/datagram"
 	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/dataplane"
@@ -24,6 +25,7 @@ type effectRunner struct {
 	cache       *statedir.CacheWriter
 	plane       dataplane.Plane
 	sender      *rpc.Sender
+	datagrams   *datagram.Transport
 	hosting     *vms.Hosting
 	diagnosis   *diagnosis.Service
 	maintenance *maintenance.Store
@@ -58,8 +60,6 @@ func (fx *effectRunner) setDepartures(d []control.Departure) { fx.cache.Departur
 func (fx *effectRunner) setFounders(l *control.FounderList) { fx.cache.Founders = *l }
 
 func (fx *effectRunner) saveCache() { fx.cache.Schedule() }
-
-func (fx *effectRunner) send(l control.Envelope) { fx.sender.Send(l) }
 
 func (fx *effectRunner) probe(addresses []string, answered func(string)) {
 	fx.sender.Probe(addresses, answered)
@@ -110,7 +110,7 @@ func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
 	fx.state.SetHost(s)
 	fx.diagnosis.Notice()
 	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
-		fx.sender.KeepConnections(s.Status.RPC, s.Status.Callees)
+		fx.prepareFailover(&s.Status)
 	}
 	if fx.state.Config.Size() <= history.SmallCluster {
 		fx.records.FetchMemberTimes(fx.state.Installed())

@@ -54,7 +54,9 @@ type effects interface {
 	setRosters(control.PlaceRosters)
 	setDepartures([]control.Departure)
 	setFounders(*control.FounderList)
+	observe(*control.Message) // observe precedes the step that handles a received message.
 	send(control.Envelope)
+	flush() // flush follows the last send of a step.
 	probe(addresses []string, answered func(address string))
 	setVMTable(*virtual.Table) // setVMTable supplies the VM placement for the view that is published next.
 	publish(*view.ClusterView)
@@ -157,12 +159,20 @@ func (l *loop) electionProbes() []control.Outgoing { return l.host.ElectionProbe
 
 // offer queues an input for the loop, or returns errBusy. Any goroutine may call it.
 func (l *loop) offer(in input) error {
+	err := l.enqueue(in)
+	if err == nil {
+		l.plane.Interrupt()
+	}
+	return err
+}
+
+// enqueue is like offer, but does not wake the loop.
+func (l *loop) enqueue(in input) error {
 	if in.Message != nil && rpc.Deferrable(in.Message) && len(l.inbox) >= deferrableMax {
 		return errBusy
 	}
 	select {
 	case l.inbox <- &in:
-		l.plane.Interrupt()
 		return nil
 	default:
 		return errBusy
@@ -289,6 +299,9 @@ func (l *loop) iterate() error {
 // step runs one step of the protocol and performs its urgent results. It queues the rest for report.
 func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput, error) {
 	in.Registers, in.Tallies = &l.registers, &l.tallies
+	if in.Message != nil {
+		l.effects.observe(in.Message)
+	}
 	out := l.host.Step(now, in)
 	l.counts.steps.Add(1)
 	err := l.perform(out)
@@ -415,8 +428,9 @@ func (l *loop) Knock(addresses []string) error {
 	return nil
 }
 
-// Publish implements control.Driver. It only publishes the view; report does the rest later.
+// Publish implements control.Driver. It only flushes the messages and publishes the view; report does the rest later.
 func (l *loop) Publish(out *control.HostOutput) error {
+	l.effects.flush()
 	l.noteSendError(cmp.Or(l.lastSendErr, l.plane.Trouble()))
 	if out.Departures != nil {
 		l.effects.setDepartures(out.Departures)

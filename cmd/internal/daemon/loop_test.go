@@ -91,6 +91,8 @@ func (f *fakeNode) Send(out []control.Outgoing) error {
 }
 func (f *fakeNode) Stamp(uint16)                { f.stamps = append(f.stamps, len(f.trace)) }
 func (f *fakeNode) Show(*[control.Slots]uint32) { f.note("show") }
+func (f *fakeNode) observe(*control.Message)    {}
+func (f *fakeNode) flush()                      {}
 func (f *fakeNode) Interrupt()                  { f.interrupts++; f.signal() }
 func (f *fakeNode) signal() {
 	if f.wakeups != nil {

@@ -22,8 +22,8 @@ var allowedCalls = []uint32{
 	// Clocks, waiting and CPUs:
 	unix.SYS_CLOCK_GETTIME, unix.SYS_TIMERFD_SETTIME, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_CTL, unix.SYS_GETCPU,
 	unix.SYS_SCHED_GETAFFINITY, unix.SYS_SCHED_SETAFFINITY, unix.SYS_SCHED_GETSCHEDULER,
-	// Frames, and the listener for a new address. No socket of the loop blocks, and none is a netlink socket.
-	unix.SYS_SENDTO, unix.SYS_RECVFROM, unix.SYS_GETSOCKOPT, unix.SYS_SETSOCKOPT,
+	// Frames, datagrams, and the listener for a new address. No socket of the loop blocks, and none is a netlink socket.
+	unix.SYS_SENDTO, unix.SYS_SENDMMSG, unix.SYS_RECVFROM, unix.SYS_GETSOCKOPT, unix.SYS_SETSOCKOPT,
 	unix.SYS_BIND, unix.SYS_LISTEN, unix.SYS_GETSOCKNAME, unix.SYS_CLOSE,
 }
 

@@ -65,7 +65,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		warnings:    newWarningSet(state, sender, p.args.scheduler, log),
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
-	d.hosting = d.newHosting(surveyor)
+	d.datagrams, d.hosting = d.newDatagrams(), d.newHosting(surveyor)
 	if d.diagnosis, err = d.newDiagnosis(); err != nil {
 		return nil, err
 	}
@@ -164,8 +164,9 @@ func (d *daemon) announcementsChanged(down, outages []string) {
 	d.state.Raise()
 }
 
-// setRPCKeys replaces the keys that authenticate RPCs, and closes the idle connections that used the old ones.
+// setRPCKeys replaces the keys that protect RPCs and datagrams, and closes the idle connections that used the old ones.
 func (d *daemon) setRPCKeys(r key.Ring) error {
 	defer d.sender.Reconnect()
+	d.datagrams.UseKeys(r)
 	return d.plan.identity.Use(r)
 }

@@ -1,5 +1,5 @@
 // Package rpc is the transport between daemons. It uses HTTPS with mutual TLS 1.3, and also sends TCP probes. Read
-// sender.go and server.go first.
+// sender.go and server.go first. Small epochs take a faster way if they can (package datagram).
 //
 // # Messages and queries
 //

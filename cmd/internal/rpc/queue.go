@@ -119,6 +119,12 @@ func (q *queue) addPart(p *payload) {
 	}
 }
 
+// hasContent reports whether any transfer is a group state.
+func (q *queue) hasContent() bool {
+	isContent := func(t *transfer) bool { return t != nil && t.topic.kind == control.MessageContent }
+	return isContent(q.current) || slices.ContainsFunc(q.waiting, isContent)
+}
+
 // next returns the transfer to send from, or nil if no part is ready.
 func (q *queue) next() *transfer {
 	if q.current != nil && q.current.unsent() > 0 {

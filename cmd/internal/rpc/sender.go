@@ -118,6 +118,14 @@ func (s *Sender) Send(envelope control.Envelope) {
 	}
 }
 
+// HasQueuedContent reports whether a group state for a daemon is waiting or in transit.
+func (s *Sender) HasQueuedContent(to string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	box := s.outboxes.find(to)
+	return box != nil && box.hasContent()
+}
+
 // isLowPriorityReply reports whether a message answers a node outside this host's groups. Only such messages can have
 // as many destinations as the cluster has nodes.
 func (s *Sender) isLowPriorityReply(to string, m *control.Message) bool {

@@ -48,6 +48,8 @@ type Link struct {
 	Flip      uint64 // Flip is the time in nanoseconds after which the link alternates between down and up, or 0.
 	FlipBegan uint64 // FlipBegan is the start of the first down period, in nanoseconds of CLOCK_BOOTTIME.
 	Selective
+	// DatagramLoss is the rate of random loss of the daemons' datagrams to the node, in thousandths. Frames pass.
+	DatagramLoss uint64
 }
 
 // TotalLoss is the loss rate that drops every frame.
@@ -67,6 +69,9 @@ func (l Link) String() string {
 	}
 	if l.LossFrom != 0 {
 		faults = append(faults, fmt.Sprintf("loses %g%% from it", float64(l.LossFrom)/10))
+	}
+	if l.DatagramLoss != 0 {
+		faults = append(faults, fmt.Sprintf("loses %g%% of the datagrams to it", float64(l.DatagramLoss)/10))
 	}
 	if l.Flip != 0 {
 		faults = append(faults, fmt.Sprintf("flips every %v", time.Duration(l.Flip)))
@@ -266,6 +271,7 @@ func inProgram(table *ebpf.Map) asm.Instructions {
 	code = append(code, asm.Mov.Reg(asm.R8, asm.R0))
 	code = append(code, faults(ClosedIn, linkLossTo)...)
 	code = append(code, selectiveFaults("to_")...)
+	code = append(code, datagramLoss()...)
 	code = append(code, asm.LoadMem(asm.R2, asm.R6, skbIngressIfindex, asm.Word))
 	code = append(code, lookup(table, "pass")...)
 	code = append(code,

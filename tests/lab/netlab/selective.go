@@ -9,6 +9,8 @@ import (
 
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
+
+	"rollcall/dataplane/plane"
 )
 
 // Selective describes the faults of a link that drop only certain IP packets. They apply to both directions.
@@ -119,6 +121,34 @@ func selectiveFaults(prefix string) asm.Instructions {
 
 		asm.Mov.Imm(asm.R0, 0).WithSymbol(end),
 	})
+}
+
+// datagramLoss returns TC code that jumps to the label "drop" if the packet in R6 is a datagram between daemons, and
+// the Link in R8 randomly loses it.
+func datagramLoss() asm.Instructions {
+	const udp4, udp6 = ethernetSize + 20 + 8, ethernetSize + 40 + 8 // the offsets of a UDP payload
+	code := asm.Instructions{
+		asm.LoadMem(asm.R7, asm.R8, int16(unsafe.Offsetof(Link{}.DatagramLoss)), asm.DWord),
+		asm.JEq.Imm(asm.R7, 0, "datagram_end"),
+		asm.FnGetPrandomU32.Call(),
+		asm.Mod.Imm(asm.R0, TotalLoss),
+		asm.JGE.Reg(asm.R0, asm.R7, "datagram_end"),
+	}
+	for _, offset := range []int32{udp4, udp6} {
+		code = append(code,
+			asm.Mov.Reg(asm.R1, asm.R6),
+			asm.Mov.Imm(asm.R2, offset),
+			asm.Mov.Reg(asm.R3, asm.RFP),
+			asm.Add.Imm(asm.R3, ipHeader),
+			asm.Mov.Imm(asm.R4, 4),
+			asm.FnSkbLoadBytes.Call(),
+			asm.JNE.Imm(asm.R0, 0, "datagram_end"),
+			asm.LoadMem(asm.R1, asm.RFP, ipHeader, asm.Word),
+			asm.HostTo(asm.BE, asm.R1, asm.Word),
+			asm.JEq.Imm(asm.R1, plane.DatagramMagic, "drop"),
+		)
+	}
+	return append(code, asm.Mov.Imm(asm.R0, 0).WithSymbol("datagram_end"))
 }
 
 // parseIP returns code that loads the DSCP into R3, the sender's host number into R4, and the sum of the ports and of

@@ -20,6 +20,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/rpc/datagram"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
@@ -71,6 +72,7 @@ type Health struct {
 	// These are the RPC counters: inbound messages that were accepted or rejected, and outbound ones that were
 	// delivered or failed.
 	Accepted, Refused, Sent, Failed uint64
+	Datagrams                       datagram.Counts
 }
 
 // Waiting serves the API of a daemon that cannot start yet and has no data plane. It shows the node as absent.

@@ -198,6 +198,10 @@ func (m metrics) counters(out sink, h *Health) {
 	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
 		out.emit(rpcs, float64(n), result)
 	}
+	d := &h.Datagrams
+	for result, n := range map[string]uint64{"sent": d.Sent, "taken": d.Accepted, "repeated": d.Repeated, "refused": d.Refused} {
+		out.emit(datagrams, float64(n), result)
+	}
 	out.emit(wakes, float64(h.Wakes))
 	out.emit(unreached, float64(len(h.Failing)))
 }
@@ -295,6 +299,8 @@ var (
 		"Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
 	rpcs = counter("calls_total",
 		"Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
+	datagrams = counter("datagrams_total",
+		"Number of datagrams between daemons, by result: sent or taken (epochs), and repeated or refused (any kind).", "result")
 )
 
 // sink receives the samples of one scrape.
