@@ -175,3 +175,15 @@ func TestLibvirtWaitsForLockedDisk(t *testing.T) {
 	l.must(disk.Close())
 	l.awaitOutput("deaf", "boot 2")
 }
+
+// TestLibvirtShutdownSurvivesRestart asks for a clean shutdown while libvirtd is being restarted.
+func TestLibvirtShutdownSurvivesRestart(t *testing.T) {
+	l, _ := startLibvirtGuests(t)
+	l.stopDaemon()
+	l.rollcall("vc", "stop", "polite", "--shutdown", "15s")
+	time.Sleep(2 * time.Second)
+	l.startDaemon()
+	if l.awaitCluster("it is off", "polite", isReleased); !l.hasShutDown() {
+		t.Error("the guest was powered off without having been asked to shut down")
+	}
+}

@@ -163,7 +163,7 @@ func (p *pass) assignments() []*assignment {
 // reconcileAssigned handles one VM that this host should run.
 func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a *assignment) {
 	m.setOrdered(a.spec.Ordered)
-	m.shutdownBegan = time.Time{}
+	m.shutdown = shutdown{}
 	m.checkExit(ctx)
 	if p.desired.Valid {
 		undecided, err := rec.settleMigration(ctx, p, m, a)

@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -18,18 +19,27 @@ type powerButton interface {
 	PressPowerButton(ctx context.Context) error
 }
 
-// requestShutdown asks a running guest to shut down, and reports whether it is worth waiting for that.
+// shutdown is the progress of a guest's clean shutdown.
+type shutdown struct {
+	began       time.Time
+	isRequested bool // isRequested is set once the guest has got the request.
+}
+
+// canShutDown reports whether a VM's guest could react to its power button.
+func (m *vm) canShutDown() bool {
+	_, ok := m.guest.(powerButton)
+	return ok && (m.pausedSince == nil || m.pausedSince.Load() == nil)
+}
+
+// requestShutdown presses the power button of a VM that can shut down, and reports whether that is known to have worked.
 func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) bool {
-	guest, ok := m.guest.(powerButton)
-	if !ok || m.pausedSince != nil && m.pausedSince.Load() != nil {
-		return false
-	}
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
-	if err := guest.PressPowerButton(ctx); err != nil { // A busy QEMU may still carry the request out.
+	err := m.guest.(powerButton).PressPowerButton(ctx)
+	if err != nil { // A busy QEMU may still carry the request out.
 		rec.log.Warn().Err(err).Str("machine", filepath.Base(m.dir)).Msg("failed to ask the guest to shut down")
 	}
-	return true
+	return err == nil
 }
 
 // awaitsShutdown reports whether a VM that an operator has stopped must keep running, because its guest has time left
@@ -40,13 +50,14 @@ func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm) bool 
 	if r == nil || r.Shutdown == 0 || !mayRun || isClosed(m.guest.Ended()) {
 		return false
 	}
-	if m.shutdownBegan.IsZero() {
-		if !rec.requestShutdown(ctx, m) {
+	if !m.shutdown.isRequested {
+		if !m.canShutDown() {
 			return false
 		}
-		m.shutdownBegan = time.Now()
+		m.shutdown = shutdown{cmp.Or(m.shutdown.began, time.Now()), rec.requestShutdown(ctx, m)}
+		p.repeatWithin(time.Second) // The request may have failed, for example while libvirt restarts.
 	}
-	left := time.Duration(r.Shutdown)*time.Second - time.Since(m.shutdownBegan)
+	left := time.Duration(r.Shutdown)*time.Second - time.Since(m.shutdown.began)
 	if left <= 0 {
 		rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time; powering it off")
 		return false
@@ -74,9 +85,10 @@ func (rec *reconciler) shutDownGuests(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rec.shutdownTimeout)
 	defer cancel()
 	rec.eachGuest(func(m *vm) {
-		if !rec.requestShutdown(ctx, m) {
+		if !m.canShutDown() {
 			return
 		}
+		rec.requestShutdown(ctx, m)
 		select {
 		case <-m.guest.Ended():
 			rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("the guest has shut down")

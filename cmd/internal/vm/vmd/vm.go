@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/vm/vmd/libvirt"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/view/publish"
@@ -41,9 +42,9 @@ type vm struct {
 	// process knows this too.
 	ownerIsStale bool
 
-	label         *diskLabel         // label is that of the VM's disk, or nil until it is read after a start.
-	unusable      *unusableDiskError // unusable is set while the VM waits because of its disk or its image.
-	shutdownBegan time.Time          // shutdownBegan is when the guest was asked to shut down, or zero if it was not.
+	label    *diskLabel         // label is that of the VM's disk, or nil until it is read after a start.
+	unusable *unusableDiskError // unusable is set while the VM waits because of its disk or its image.
+	shutdown shutdown           // shutdown is zero unless an operator has asked the guest to shut down.
 
 	steps stepper
 }
@@ -136,7 +137,7 @@ func isHostFault(err error) bool {
 			return true
 		}
 	}
-	return errors.Is(err, qemu.ErrNetwork)
+	return errors.Is(err, qemu.ErrNetwork) || errors.Is(err, libvirt.ErrUnavailable)
 }
 
 // useToken records the fencing token of the assignment in the VM's directory. If the token has changed and another host
@@ -259,7 +260,7 @@ func (m *vm) stop() error {
 	if m.outgoing != nil {
 		m.outgoing.cancel()
 	}
-	m.ownerIsStale, m.unusable, m.shutdownBegan = false, nil, time.Time{}
+	m.ownerIsStale, m.unusable, m.shutdown = false, nil, shutdown{}
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil
