@@ -89,9 +89,9 @@ func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
 // TestWarnedJobIsRequeuedUnlessItHasASuccessor loses a node after SIGTERM. A requeue beside the job that the script's
 // trap has submitted would run the work twice.
 func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
-	for line, requeues := range map[string]bool{"srun app": true, "sbatch next.sh": false, "ssh login sbatch next.sh": false} {
+	for line, requeues := range map[string]bool{"srun app": true, "'srun app && sbatch post.sh'": true, "ssh login sbatch next.sh": false} {
 		fakeCommands(t, map[string]string{
-			"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
+			"squeue":   `case "$*" in *AllocSID*) ;; *) echo 'RUNNING 1 1 0 n1 n1' ;; esac`,
 			"scontrol": `if [ "$1 $2" = "requeue Incomplete" ]; then : >requeued; kill $PPID; else echo ` + line + `; fi`,
 		})
 		w := startScript(t, idle)

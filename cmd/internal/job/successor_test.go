@@ -4,9 +4,46 @@ import (
 	"io"
 	"syscall"
 	"testing"
+	"time"
 
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/tests/must"
 )
+
+// TestWarnedRestartIsNotRequeuedBesideItsSuccessor ends a restarted script with 138, which is the code of a wait that
+// SIGUSR1 has interrupted. A job that got no warning, or has no successor, must still be requeued. So must a job
+// whose step was stuck, because it has not ended as an answer to the warning.
+func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
+	for name, c := range map[string]struct {
+		line, failure      string
+		isWarned, requeues bool
+	}{
+		"successor":    {"ssh login sbatch next.sh", "", true, false},
+		"no successor": {"srun app", "", true, true},
+		"no warning":   {"ssh login sbatch next.sh", "", false, true},
+		"stuck step":   {"ssh login sbatch next.sh", "a step is stuck", true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fakeCommands(t, map[string]string{
+				"squeue":   `case "$*" in *AllocSID*) ;; *) echo 'RUNNING 1 1 0 n1 n1' ;; esac`,
+				"scontrol": `if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ` + c.line + `; fi`,
+			})
+			w := startScript(t, `trap 'exit 138' USR1; `+idle)
+			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{failure: c.failure}
+			w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+			if c.isWarned {
+				w.forward(syscall.SIGUSR1)
+			} else {
+				w.tree.Forward(syscall.SIGUSR1)
+			}
+			must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Exited })
+			w.finish(policy.ExitAsCommand)
+			if w.log.flush(); exists("requeued") != c.requeues {
+				t.Errorf("the job was requeued: %t", !c.requeues)
+			}
+		})
+	}
+}
 
 // TestSignalDuringSearchForSuccessorPreventsRequeue sends SIGTERM while the wrapper waits for slurmctld.
 func TestSignalDuringSearchForSuccessorPreventsRequeue(t *testing.T) {
@@ -15,10 +52,12 @@ func TestSignalDuringSearchForSuccessorPreventsRequeue(t *testing.T) {
 		"scontrol": `[ -e up ] || { echo 'Socket timed out' >&2; exit 1; }
 			if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ssh login sbatch next.sh; fi`,
 	})
-	w := startScript(t, idle)
-	w.ctx, w.log, w.canceled = t.Context(), newLogger(io.Discard), syscall.SIGTERM
+	w := startScript(t, `trap 'exit 138' USR1; `+idle)
+	w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{}
 	w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
-	w.finish(policy.ExitLost)
+	w.forward(syscall.SIGUSR1)
+	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Exited })
+	w.finish(policy.ExitAsCommand)
 	if w.log.flush(); exists("requeued") {
 		t.Error("the job was requeued beside its successor")
 	}

@@ -23,6 +23,7 @@ type trial struct {
 	cancel   context.CancelFunc
 	standIns *standIns // standIns is nil unless the command may run launchers whose failure it hides.
 	failure  string    // failure says why the restart has failed although the command may still run, or is empty.
+	isWarned bool      // isWarned is true after SIGUSR1 or SIGUSR2, with which jobs are warned of their time limit.
 }
 
 func (t *trial) hasFailed() bool { return t != nil && t.failure != "" }
@@ -145,7 +146,7 @@ func (w *wrapper) endFailedRestart() bool {
 		w.requeue()
 		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
 		return true
-	case w.trial != nil && w.tree.Status != 0 && !w.trial.standIns.haveAllSucceeded():
+	case w.trial != nil && w.tree.Status != 0 && !w.trial.standIns.haveAllSucceeded() && !w.hasAnsweredWarning():
 		w.log.printf("the restarted command has failed")
 		return w.requeue()
 	}

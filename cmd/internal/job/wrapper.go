@@ -157,6 +157,9 @@ func (w *wrapper) forward(s syscall.Signal) {
 	if (s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGHUP || s == syscall.SIGQUIT) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
+	if w.trial != nil && (s == syscall.SIGUSR1 || s == syscall.SIGUSR2) {
+		w.trial.isWarned = true
+	}
 	if w.tree != nil {
 		w.tree.Forward(s)
 	}
@@ -318,7 +321,7 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 	case w.wasEndedByGuard():
 		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
 		return Result{Code: CodeLost}
-	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.hasAnsweredWarning():
+	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.canceled != 0 && w.hasAnsweredWarning():
 		return Result{Signal: w.canceled}
 	case exit == policy.ExitLost && (w.requeue() || !w.isReplaced()):
 		return Result{Code: CodeLost}
@@ -339,7 +342,8 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 func (w *wrapper) hasAnsweredWarning() bool {
 	ctx, cancel := slurmContext(slurmAnswerTimeout)
 	defer cancel()
-	return w.canceled != 0 && w.config.IsBatchJob && (w.slurm.MayHaveSuccessor(ctx) || ctx.Err() != nil)
+	isWarned := w.canceled != 0 || w.trial != nil && w.trial.isWarned
+	return isWarned && w.config.IsBatchJob && (w.slurm.MayHaveSuccessor(ctx) || ctx.Err() != nil)
 }
 
 // resultOf returns the result of a command that has exited.

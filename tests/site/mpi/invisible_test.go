@@ -125,6 +125,7 @@ func TestCrashRepeatsOnlyUnfinishedWork(t *testing.T) {
 		header = "#!/bin/bash\n" + threeNodes + " --ntasks-per-node=2\n"
 		work   = `srun sh -c '[ $SLURM_NNODES = 2 ] || { echo >>blocked; exec sleep 600; }'` + "\n"
 		done   = "echo $SLURM_NNODES >>results\n"
+		submit = "sbatch --hold --dependency=afterany:$SLURM_JOB_ID --wrap true && echo submitted >>results\n"
 		// awaitRemoval returns when the node has left the view, which is a grace period before it is lost.
 		awaitRemoval = "echo >blocked; rollcall wait n03 gone\n"
 	)
@@ -135,7 +136,10 @@ until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
 		"own failure":     {header + "LINE\n" + work + done + "exit 3", "FAILED 3: 2\n"},
 		"refused step":    {header + "LINE\n" + work + "srun -N3 true\n" + done, "requeued"},
 		"called script":   {header + "cat >inner <<'END'\nLINE\n" + work + "END\nbash inner\nsrun true\n" + done, "requeued"},
-		"successor":       {header + "LINE\n" + work + "sbatch --hold --wrap true\n" + done, "requeued"},
+		"evaluation job":  {header + "LINE\n" + work + submit + done, "COMPLETED 0: 2\nsubmitted\n"},
+		"chain of a line": {header + submit + "rollcall run --restart 1 -- " + work + done, "COMPLETED 0: 3\nsubmitted\n"},
+		"chain of a trap": {header + "LINE\ntrap '" + submit + done + "exit 138' USR1\n" +
+			"[ $SLURM_NNODES = 2 ] || " + work + "sleep 600 &\nkill -USR1 $PPID; wait", "FAILED 138: 2\nsubmitted\n"},
 		"finished script": {header + "LINE\nsrun true\n" + done + awaitRemoval, "COMPLETED 0: 3\n"},
 		"hidden failure": {header + "LINE\n[ $SLURM_NNODES = 2 ] || {\n" + work[:len(work)-1] + " &\n" + awaitRemoval +
 			"sleep 0.5; exit 0; }\n" + done, "COMPLETED 0: 2\n"},
@@ -152,7 +156,9 @@ until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
 	}
 	s.crash("n03")
 	for _, j := range running {
-		j.until("the wrapper has decided", func() bool { return j.read("results") != "" || strings.Contains(j.Printed(), "requeued") })
+		j.until("the wrapper has decided", func() bool {
+			return strings.ContainsAny(j.read("results"), "23") || strings.Contains(j.Printed(), "requeued")
+		})
 	}
 	// A job that has kept the node is COMPLETING until the node is DOWN.
 	s.query("scontrol update nodename=n03 state=down reason=test")

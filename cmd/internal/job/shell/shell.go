@@ -55,6 +55,8 @@ type Context struct {
 	InSubshell   bool // InSubshell is true in parentheses, in a pipeline and in the background.
 	// IsArgument is true for code that another command gets as text, as in sh -c, eval, trap and ssh.
 	IsArgument bool
+	// IsRemote is true for such code if it runs in another session, below ssh, srun or setsid.
+	IsRemote bool
 	// GivesOutput is true for the first command of a command substitution.
 	GivesOutput bool
 	IsCondition bool // IsCondition is true in the condition of if, while or until.

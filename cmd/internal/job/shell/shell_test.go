@@ -54,7 +54,7 @@ func TestParseReportsTheContext(t *testing.T) {
 		"f() { x; }":               {InFunction: true},
 		"a $(x)":                   {GivesOutput: true},
 		"eval 'x y'":               {IsArgument: true},
-		`trap 'ssh h "a; x"' TERM`: {IsArgument: true},
+		`trap 'ssh h "a; x"' TERM`: {IsArgument: true, IsRemote: true},
 		"parallel 'x {}' ::: 1":    {IsArgument: true, InLoop: true, InBackground: true},
 	} {
 		s := Parse(script)

@@ -105,7 +105,7 @@ func (r *reader) compound(n syntax.Command, c Context) {
 		}
 		r.list(n.Do, body)
 	case *syntax.FuncDecl:
-		r.statement(n.Body, Context{InFunction: true, IsArgument: c.IsArgument})
+		r.statement(n.Body, Context{InFunction: true, IsArgument: c.IsArgument, IsRemote: c.IsRemote})
 	}
 }
 
@@ -133,6 +133,7 @@ func (r *reader) add(command Command) {
 	}
 	inner := command.Context
 	inner.IsArgument, inner.IsLast = true, false
+	inner.IsRemote = inner.IsRemote || command.Find("ssh", "rsh", "srun", "setsid") >= 0
 	positions := command.codePositions()
 	r.commands = append(r.commands, command)
 	for _, i := range positions {

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/shell"
 	"rollcall/view/hostlist"
@@ -186,8 +188,8 @@ func (j *Job) EndsAsNodeFailure(ctx context.Context, s *Status) bool {
 	return s.BatchHost != "" && !s.MayRequeue && !j.HasNoKill(ctx)
 }
 
-// AwaitTimeLimit waits until the job is about to reach its time limit. It returns false if ctx is done first, or if
-// the job has no limit.
+// AwaitTimeLimit waits until the job is about to reach its time limit. It returns false if ctx is done first, if the
+// job has no limit, or if its script may have submitted the rest of the work itself.
 func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 	const margin, recheckTime = 5 * time.Second, 10 * time.Minute // An operator can change the limit.
 	for pause := margin; sleep(ctx, pause); {
@@ -201,19 +203,38 @@ func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 		case left > margin:
 			pause = min(left-margin, recheckTime)
 		default:
-			return true
+			return !j.MayHaveSuccessor(ctx)
 		}
 	}
 	return false
 }
 
 // MayHaveSuccessor reports whether the batch script may have submitted another job, beside which a requeued job would
-// do the same work.
+// do the same work. Slurm records the session of the submitter, and only a caller outside a step shares that session.
 func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
 	if !j.script(ctx).exists {
 		_, _ = j.AwaitStatus(ctx) // The request is repeated when slurmctld answers again.
 	}
-	return j.script(ctx).Has(submitsJob)
+	switch script := j.script(ctx); {
+	case !script.Has(func(c shell.Command) bool { return c.Find("sbatch") >= 0 }):
+		return false
+	case script.Has(submitsFromOtherSession):
+		return true
+	}
+	session, _ := unix.Getsid(0)
+	for range attemptsMax {
+		text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")
+		if err == nil {
+			return j.StepNodes != nil || slices.Contains(strings.Fields(text), strconv.Itoa(session))
+		}
+		_, _ = j.AwaitStatus(ctx) // This waits until slurmctld answers again.
+	}
+	return true
+}
+
+func submitsFromOtherSession(c shell.Command) bool {
+	sbatch, runner := c.Find("sbatch"), c.Find("ssh", "rsh", "srun", "setsid")
+	return sbatch >= 0 && (c.IsRemote || runner >= 0 && runner < sbatch)
 }
 
 // timeLeft matches a duration of the form [[DAYS-]HOURS:]MINUTES:SECONDS. squeue prints INVALID for a negative one.

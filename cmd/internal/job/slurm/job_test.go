@@ -6,8 +6,11 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
+
+	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
 )
@@ -223,15 +226,51 @@ func TestNodeThatSlurmDoesNotListIsNotAvoided(t *testing.T) {
 	}
 }
 
-func TestWaitForTimeLimitEndsShortlyBeforeIt(t *testing.T) {
-	for left, want := range map[string]bool{"0:03": true, "UNLIMITED": false} {
-		fakeCommands(t, map[string]string{"squeue": "echo " + left})
+func TestTimeLimitIsLeftOnlyToScriptThatHasSubmittedAJob(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": `case "$*" in *AllocSID*) cat sessions;; *) echo 0:03;; esac`, "scontrol": "echo sbatch next.sh"})
+	own, _ := unix.Getsid(0)
+	for session, requeues := range map[int]bool{own: false, own + 1: true} {
+		if err := os.WriteFile("sessions", []byte(strconv.Itoa(session)+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		synctest.Test(t, func(t *testing.T) {
-			if got := jobWithoutVariables().AwaitTimeLimit(t.Context()); got != want {
-				t.Errorf("%s: got %t", left, got)
+			if got := (&Job{getenv: func(string) string { return "" }}).AwaitTimeLimit(t.Context()); got != requeues {
+				t.Errorf("with a job from the script's session: %t; got %t", session == own, got)
 			}
 		})
 	}
+}
+
+func TestOnlySbatchInAnotherSessionCountsAsSuccessorUnseen(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": "", "scontrol": "cat script"})
+	for line, want := range map[string]bool{
+		`srun ./app && sbatch post.sh`:                   false,
+		`srun ./app "a b"; sbatch post.sh`:               false,
+		`srun bash worker.sbatch`:                        false,
+		`srun -n1 sbatch next.sh`:                        true,
+		`ssh login /usr/bin/sbatch next.sh`:              true,
+		`trap 'ssh login "cd $PWD && sbatch n.sh"' TERM`: true,
+		`trap "ssh login \"cd $PWD; sbatch n.sh\"" TERM`: true,
+	} {
+		if err := os.WriteFile("script", []byte(line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := (&Job{getenv: func(string) string { return "" }}).MayHaveSuccessor(t.Context()); got != want {
+			t.Errorf("%s: got %t", line, got)
+		}
+	}
+}
+
+func TestQuestionForSuccessorIsRepeatedUntilAnswered(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue":   `[ -e asked ] || { : >asked; echo 'Socket timed out' >&2; exit 1; }`,
+		"scontrol": "echo sbatch next.sh",
+	})
+	synctest.Test(t, func(t *testing.T) {
+		if (&Job{getenv: func(string) string { return "" }}).MayHaveSuccessor(t.Context()) {
+			t.Error("one unanswered request counts as a successor")
+		}
+	})
 }
 
 // TestFederatedJobIsRequeued imitates the job's origin cluster, where a job that runs on a sibling is pending.

@@ -32,8 +32,6 @@ var (
 // the restart repeats the whole batch script, and false if it repeats one line.
 func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 	switch {
-	case j.script(ctx).Has(submitsJob):
-		return "its script runs sbatch, so a restart that fails could be requeued beside the job's successor"
 	case !isWhole:
 		return lineObstacle(j.script(ctx).Script)
 	case len(j.Components) > 1:
@@ -43,8 +41,6 @@ func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 	}
 	return scriptObstacle(j.script(ctx).Script)
 }
-
-func submitsJob(c shell.Command) bool { return c.Find("sbatch") >= 0 }
 
 // scriptObstacle finds a size that does not follow the job's, and tasks that divide the work without that size.
 func scriptObstacle(script shell.Script) string {
