@@ -135,9 +135,9 @@ func (g *slurmGuards) awaitExit() {
 }
 
 // takesFirstStep reports whether the command must get its step before the guards do, because scripts address the step
-// of their first srun as JOB.0. An inner wrapper would start a guard of its own if it found none.
-func (w *wrapper) takesFirstStep(p *policy.Plan) bool {
-	return w.guards != nil && p.Restarts == 0 && launch.IsSrun(w.Command) && !launch.HasInnerWrapper(w.Command)
+// of their first srun as JOB.0. An inner wrapper would then have to wait for its guard.
+func (s *setup) takesFirstStep(p *policy.Plan) bool {
+	return s.guardStep > omittedStep && p.Restarts == 0 && launch.IsSrun(s.Command) && !launch.HasInnerWrapper(s.Command)
 }
 
 // coverRunningStep starts the guards as soon as Slurm has created the command's step, at which point srun forks.

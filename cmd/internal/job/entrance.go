@@ -105,7 +105,7 @@ func (a *applicant) admit(tag uint64) { fmt.Fprintln(a.conn, tag) }
 func (a *applicant) reject() { a.admit(0) }
 
 // dialGuard connects to the job's guard on this node, and starts the guard if there is none. Without the job's
-// secret, it waits for the guard instead.
+// secret, it can only wait for a guard that is about to start.
 func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 	address := entranceAddress(h)
 	for began := time.Now(); time.Since(began) < contactTimeout; time.Sleep(10 * time.Millisecond) {
@@ -114,6 +114,8 @@ func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 		} else if err == nil {
 			unixconn.Release(conn)
 			return nil, fmt.Errorf("another user holds the socket %s", address)
+		} else if h.Secret == "" && !h.GuardsStartLate && errors.Is(err, syscall.ECONNREFUSED) {
+			return nil, errors.New("no guard runs in its namespaces; put rollcall run outside the container")
 		} else if h.Secret == "" {
 			continue
 		}

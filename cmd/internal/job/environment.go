@@ -53,6 +53,8 @@ type handoff struct {
 	Port      string `json:"port"`            // Port is the daemons' RPC port.
 	// ID is the result of publicID if every node gets a guard before the user's programs need one. Otherwise it is empty.
 	ID string `json:"id,omitempty"`
+	// GuardsStartLate is true if the command starts before the guards, so that an inner wrapper must wait for its guard.
+	GuardsStartLate bool `json:"guards_start_late,omitempty"`
 	// Addresses lists where the launcher serves its guards. It is empty if the reader cannot start a guard.
 	Addresses []string `json:"addresses,omitempty"`
 	Secret    string   `json:"secret,omitempty"`     // Secret identifies the job, and admits a guard to the launcher.
@@ -167,7 +169,7 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
 		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
-		WantsNodeFailure: s.wantsNodeFailure,
+		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p),
 	}
 	if s.Script {
 		h.ScriptParents = map[string]proctree.Process{s.Getenv("SLURMD_NODENAME"): proctree.Process(os.Getpid())}

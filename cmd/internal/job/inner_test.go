@@ -1,0 +1,40 @@
+package job
+
+import (
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/policy"
+)
+
+// slurmHandoff returns the handoff that the tasks of a launcher's command get in a Slurm job that may restart.
+func slurmHandoff(command string) *handoff {
+	s := &setup{
+		Options: Options{Command: strings.Fields(command), Getenv: func(string) string { return "" }}, cluster: &cluster{},
+		server: &server{addresses: []string{"127.0.0.1:1"}, secret: strconv.Itoa(os.Getpid())}, guardStep: overlappingStep,
+	}
+	s.hosts, _ = hostfile.FromNames([]string{"n1", "n2"})
+	s.config.Nodes, s.config.Restarts = []policy.Node{{Name: "n1"}, {Name: "n2"}}, 1
+	return s.newHandoff(&policy.Plan{Nodes: []int{0, 1}}).withoutSecret()
+}
+
+// TestInnerWrapperWaitsOnlyForGuardThatStartsLater finds no guard, as in a container with its own PID namespace.
+func TestInnerWrapperWaitsOnlyForGuardThatStartsLater(t *testing.T) {
+	for command, want := range map[string]time.Duration{
+		"bash slurm_script": 0,
+		"srun apptainer exec --pid image rollcall run -- app": 0,
+		"srun ./task": contactTimeout,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			if _, err := new(Options).dialGuard(slurmHandoff(command)); err == nil || time.Since(began) != want {
+				t.Errorf("%s: got %v after %v", command, err, time.Since(began))
+			}
+		})
+	}
+}
