@@ -128,7 +128,7 @@ func (s *setup) prepareNested(ctx context.Context) error {
 			return nil
 		}
 		err = fmt.Errorf("the outer wrapper does not watch %s", c.self)
-	} else if s.outer.MayRestart && len(s.outer.Addresses) > 0 {
+	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "" && os.Getpid() == 1) {
 		return fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
 			"put rollcall run outside the container", err)
 	}

@@ -2,6 +2,7 @@ package job
 
 import (
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/tests/must"
 )
 
 // slurmHandoff returns the handoff that the tasks of a launcher's command get in a Slurm job that may restart.
@@ -36,5 +38,16 @@ func TestInnerWrapperWaitsOnlyForGuardThatStartsLater(t *testing.T) {
 				t.Errorf("%s: got %v after %v", command, err, time.Since(began))
 			}
 		})
+	}
+}
+
+// TestFirstProcessOfContainerNeedsDaemon imitates Docker, whose processes no guard can find.
+func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
+	must.NeedRoot(t, "needs root to create a PID namespace")
+	inner := wrap(t, "true")
+	cmd := exec.Command("unshare", append([]string{"--pid", "--fork", "--mount-proc"}, inner.Args...)...)
+	cmd.Env = append(inner.Env, handoffVariable+"="+slurmHandoff("bash slurm_script").encode())
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "neither a guard nor a daemon") {
+		t.Errorf("got %.200q, %v", out, err)
 	}
 }
