@@ -31,7 +31,7 @@ func (m *vm) canShutDown() bool {
 	return ok && (m.pausedSince == nil || m.pausedSince.Load() == nil)
 }
 
-// requestShutdown presses the power button of a VM that can shut down, and reports whether that is known to have worked.
+// requestShutdown presses the power button of a VM that can shut down, and reports whether that has worked.
 func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) bool {
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
