@@ -173,8 +173,36 @@ type removal struct {
 	back time.Time // back is when the node rejoined, or zero if it has not.
 }
 
+func isEpoch(e *publish.EventDocument) bool {
+	return e.Top && e.Kind == control.EventInstalled.String()
+}
+
+// collectRemovals returns the removals in a daemon's events. The daemon saw no crash while its own host was down, as in
+// a power failure of the whole site. Each node that was a member until then counts as removed at the boot of that host.
+func collectRemovals(events []publish.EventDocument) removals {
+	r := removals{}
+	var previous, boot *publish.EventDocument
+	for i := range events {
+		e := &events[i]
+		if !isEpoch(e) {
+			continue
+		}
+		if booted := e.At.Add(-time.Duration(e.AtNS)); previous != nil && booted.After(previous.At) {
+			boot = &publish.EventDocument{At: booted, To: e.To, Why: "failed while " + e.Node + " was down"}
+		}
+		for _, name := range e.Joined {
+			if boot != nil && r.of(name) == nil && r[name].back.Before(boot.At) {
+				r[name] = removal{EventDocument: boot}
+			}
+		}
+		r.add(e)
+		previous = e
+	}
+	return r
+}
+
 func (r removals) add(e *publish.EventDocument) {
-	if !e.Top || e.Kind != control.EventInstalled.String() {
+	if !isEpoch(e) {
 		return
 	}
 	for _, name := range e.Joined {
@@ -200,8 +228,8 @@ func (r removals) includeAll(nodes []string) bool {
 	return !slices.ContainsFunc(nodes, func(name string) bool { return r.of(name) == nil })
 }
 
-// explainsDown reports whether Slurm set a node DOWN because of a crash that Rollcall saw and from which the node has
-// returned. A graceful departure is not a crash.
+// explainsDown reports whether Slurm set a node DOWN because of a crash that Rollcall knows of and from which the node
+// has returned. A graceful departure is not a crash.
 func (r removals) explainsDown(j *JudgedNode) bool {
 	out := r[j.Member]
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
@@ -239,11 +267,7 @@ func fetchRemovals(ctx context.Context, client *publish.Client) removals {
 	if err != nil {
 		return nil
 	}
-	r := removals{}
-	for i := range events {
-		r.add(&events[i])
-	}
-	return r
+	return collectRemovals(events)
 }
 
 // reasonFor returns the reason for setting a node DOWN. All nodes that one epoch removed get the same reason. If the

@@ -142,6 +142,43 @@ func TestNodeDownedBySlurmIsResumedAfterCrash(t *testing.T) {
 	}
 }
 
+// TestNodeIsResumedAfterPowerFailureOfSite checks the nodes that rebooted while the service's own host was down.
+func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
+	boot := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
+	earlierBoot := boot.Add(-24 * time.Hour)
+	join := func(boot time.Time, uptime time.Duration, names ...string) publish.EventDocument {
+		return publish.EventDocument{Top: true, Kind: "installed", At: boot.Add(uptime), AtNS: uint64(uptime), Joined: names}
+	}
+	remove := func(boot time.Time, uptime time.Duration, left bool) publish.EventDocument {
+		e := join(boot, uptime)
+		e.Removed, e.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: left}}
+		return e
+	}
+	type events = []publish.EventDocument
+	before, left := join(earlierBoot, time.Minute, "head", "n1"), remove(earlierBoot, time.Hour, true)
+	restart, back := join(boot, time.Minute, "head"), join(boot, 5*time.Minute, "n1")
+	for _, c := range []struct {
+		name   string
+		events events
+		set    time.Duration // set is the time from the boot until Slurm set the node DOWN.
+		want   Verdict
+	}{
+		{"in the first view", events{before, join(boot, time.Minute, "head", "n1")}, 30 * time.Second, Resume},
+		{"in a later view", events{before, restart, back}, 6 * time.Minute, Resume},
+		{"after an earlier departure", events{before, left, join(earlierBoot, 2*time.Hour, "n1"), restart, back}, time.Minute, Resume},
+		{"DOWN before the failure", events{before, restart, back}, -time.Hour, OutOfUse},
+		{"left before the failure", events{before, left, restart, back}, 6 * time.Minute, OutOfUse},
+		{"left after the failure", events{before, restart, back, remove(boot, time.Hour, true), join(boot, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
+		{"this host is new", events{restart, back}, 6 * time.Minute, OutOfUse},
+	} {
+		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
+		k := facts{answers: map[string]probeResult{"c1": {answers: true}}, removed: collectRemovals(c.events)}
+		if got := j.judge(&k); got != c.want {
+			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
 // TestResumeReplacesSlurmsReason checks that resuming replaces Slurm's own reason, which would hide the next crash.
 func TestResumeReplacesSlurmsReason(t *testing.T) {
 	crash := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
