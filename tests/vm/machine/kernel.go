@@ -23,6 +23,8 @@ var packages = map[string]metapackage{
 	"5.10": {name: "linux-image-cloud-amd64", suite: "bullseye"},
 	"6.1":  {name: "linux-image-cloud-amd64", suite: "bookworm"},
 	"6.12": {name: "linux-image-6.12-cloud-amd64"},
+	// Unlike the kernels for clouds, Debian 13's standard kernel has the drivers of real network cards.
+	"debian13": {name: "linux-image-amd64", suite: "trixie"},
 }
 
 // modules lists the modules that VMs load, together with their dependencies. A kernel may have some of them built in.
@@ -40,7 +42,7 @@ type Kernel struct {
 	builtModules []string
 }
 
-// Fetch returns the cached kernel of a series: 5.10, 6.1 or 6.12. The first call downloads the newest one.
+// Fetch returns the cached kernel of a series: 5.10, 6.1, 6.12 or debian13. The first call downloads the newest one.
 func Fetch(ctx context.Context, cache, series string) (*Kernel, error) {
 	return fetch(ctx, filepath.Join(cache, "linux-"+series), series, packages)
 }

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,15 @@ type Options struct {
 	Megabytes int // The defaults are 1 CPU and 512 MiB.
 	Log string // Log is the path of a file for the console output, or empty.
 
+	Name string // Name is the host name, or empty for n1, n2 and so on.
+	// Cards lists the network cards as for QEMU's -device. All connect to the network. The default is one virtio card.
+	Cards      []string
+	CPU        string // CPU is QEMU's model of the CPU, or empty for the default.
+	Parameters string // Parameters holds further words for the kernel's command line.
+
+	// OwnSession starts QEMU in a new session. Linux can divide CPU time by session, so busy VMs then delay this one less.
+	OwnSession bool
+
 	// VirtualTime makes the guest's clock count instructions, and skip the time in which the guest is idle. A busy host
 	// then slows the guest down without the guest noticing. Such a guest cannot keep time with other machines.
 	VirtualTime bool
@@ -35,7 +45,7 @@ type Options struct {
 
 // Machine is a VM that has been started.
 type Machine struct {
-	Name    string // Name is n1, n2 and so on.
+	Name    string // Name is the host name.
 	process *os.Process
 	exited  chan struct{} // exited is closed when QEMU has exited.
 	err     error         // err describes the exit, and may be read after exited is closed.
@@ -47,11 +57,19 @@ func (n *Network) Start(o Options) (*Machine, error) {
 	if o.Number < 1 || o.Number > MaxNumber {
 		return nil, fmt.Errorf("VM number %d: must be 1 to %d", o.Number, MaxNumber)
 	}
-	tap, err := n.plug(o.Number)
-	if err != nil {
-		return nil, err
+	o.Name = cmp.Or(o.Name, name(o.Number))
+	if len(o.Cards) == 0 {
+		o.Cards = []string{"virtio-net-pci"}
 	}
-	defer tap.Close()
+	var taps []*os.File
+	for card := range o.Cards {
+		tap, err := n.plug(o.Number, card)
+		if err != nil {
+			return nil, err
+		}
+		defer tap.Close()
+		taps = append(taps, tap)
+	}
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("create the command socket of VM %d: %w", o.Number, err)
@@ -60,9 +78,9 @@ func (n *Network) Start(o Options) (*Machine, error) {
 	defer theirs.Close()
 
 	c := exec.Command(o.Kernel.board().emulator, o.arguments()...)
-	c.ExtraFiles = []*os.File{tap, theirs} // These become file descriptors 3 and 4.
-	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	m := &Machine{Name: name(o.Number), exited: make(chan struct{})}
+	c.ExtraFiles = append([]*os.File{theirs}, taps...) // These become the file descriptors from 3 on.
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: o.OwnSession}
+	m := &Machine{Name: o.Name, exited: make(chan struct{})}
 	started := make(chan error)
 	go m.supervise(c, started)
 	if err := <-started; err != nil {
@@ -122,15 +140,18 @@ func (o *Options) arguments() []string {
 	}
 	b := o.Kernel.board()
 	boot := "console=" + b.console + " quiet oops=panic panic=-1 mitigations=off net.ifnames=0 " + clock + " " +
-		testbridge.QEMUAddress(name(o.Number), at, netip.Addr{})
+		testbridge.QEMUAddress(o.Name, at, netip.Addr{})
 	args := []string{
-		"-machine", b.machine, "-accel", "tcg", "-cpu", b.cpu, "-nodefaults", "-display", "none", "-no-reboot",
+		"-machine", b.machine, "-accel", "tcg", "-cpu", cmp.Or(o.CPU, b.cpu), "-nodefaults", "-display", "none", "-no-reboot",
 		"-smp", fmt.Sprint(processors), "-m", fmt.Sprint(megabytes),
 		"-kernel", o.Kernel.Image(), "-initrd", o.Initramfs,
-		"-netdev", "tap,id=net,fd=3", "-device", "virtio-net-pci,netdev=net,romfile=,mac=" + mac(o.Number).String(),
-		"-chardev", "socket,id=command,fd=4", "-device", "virtio-serial-pci",
+		"-chardev", "socket,id=command,fd=3", "-device", "virtio-serial-pci",
 		"-device", "virtserialport,chardev=command,name=" + Port,
 		"-chardev", log, "-serial", "chardev:console",
+	}
+	for card, model := range o.Cards {
+		args = append(args, "-netdev", fmt.Sprintf("tap,id=net%d,fd=%d", card, 4+card),
+			"-device", fmt.Sprintf("%s,netdev=net%d,romfile=,mac=%s", model, card, mac(o.Number, card)))
 	}
 	if o.VirtualTime {
 		args = append(args, "-icount", "shift=2,sleep=off") // An instruction takes 4 ns.
@@ -139,7 +160,7 @@ func (o *Options) arguments() []string {
 		boot += fmt.Sprintf(" %s=/dev/vda", DiskKey)
 		args = append(args, "-drive", "if=virtio,format=raw,cache=unsafe,file="+o.Disk)
 	}
-	return append(args, "-append", boot)
+	return append(args, "-append", boot+" "+o.Parameters)
 }
 
 // Run waits until the VM is up, runs a command in it, and returns the command's output. If the exit status is not 0,

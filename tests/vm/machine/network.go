@@ -95,12 +95,12 @@ func (n *Network) Close() error {
 }
 
 // plug creates a tap device on the bridge. The device exists as long as the file is open.
-func (n *Network) plug(number int) (tap *os.File, err error) {
+func (n *Network) plug(number, card int) (tap *os.File, err error) {
 	err = onOwnThread(func() (err error) {
 		if err := netns.Set(n.namespace); err != nil {
 			return err
 		}
-		tap, err = testbridge.QEMUTap(fmt.Sprintf("tap%d", number), bridge)
+		tap, err = testbridge.QEMUTap(fmt.Sprintf("tap%d-%d", number, card), bridge)
 		return err
 	})
 	return tap, err
@@ -129,5 +129,7 @@ func onOwnThread(f func() error) error {
 	return <-done
 }
 
-// mac returns the MAC address of a VM.
-func mac(number int) net.HardwareAddr { return net.HardwareAddr{0x02, 0x77, 0, 0, 0, byte(number)} }
+// mac returns the MAC address of a VM's network card.
+func mac(number, card int) net.HardwareAddr {
+	return net.HardwareAddr{0x02, 0x77, 0, 0, byte(card), byte(number)}
+}
