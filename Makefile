@@ -117,7 +117,7 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
-PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python long-soak
+PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site long-soak
 
 .PHONY: test-release
 test-release: ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
@@ -269,6 +269,12 @@ test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to 
 		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$binaries/rollcalld; \
 	done
 
+.PHONY: test-reference-site
+test-reference-site: root debian13-tools packages bin/packages-0.6 ## run a site with Slurm in four VMs through an upgrade and power failures (root; installs Debian 13 into bin/)
+	ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh qemu-system-x86 mmdebstrap e2fsprogs cpio kmod xz-utils busybox-static gcc libmpich-dev -- \
+		go test -count=1 -v -timeout 2h ./tests/site/reference \
+		-args -old-packages $(CURDIR)/bin/packages-0.6 -packages $(CURDIR)/bin/packages $(SITEFLAGS)
+
 .PHONY: test-manual
 test-manual: bpffs ## follow the procedures for installing, operating and troubleshooting, on one group and on several (root)
 	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
@@ -371,6 +377,12 @@ bin/machines:
 bin/lab-memberlist:
 	go build -C tests/memberlist -buildvcs=false -o ../../$@ .
 
+bin/packages-0.%:
+	source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
+	git archive $(patsubst 0.$*:%,%,$(filter 0.$*:%,$(RELEASES))) | tar -x -C $$source; \
+	$(MAKE) -C $$source packages; \
+	mkdir -p bin; mv $$source/bin/packages $@
+
 .PHONY: root
 root:
 	@[[ $$(id -u) = 0 ]] || { echo 'this target needs root, because it creates network namespaces and loads BPF programs'; exit 1; }
@@ -394,13 +406,14 @@ qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz
 qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
 arm64-needs       := $(qemu-needs) qemu-system-aarch64:qemu-system-arm
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
+debian13-needs    := mmdebstrap:mmdebstrap
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
 site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm arm64 site)
+TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm arm64 debian13 site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)

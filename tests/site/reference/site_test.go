@@ -1,0 +1,227 @@
+package reference
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/tests/must"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+var (
+	oldPackages = flag.String("old-packages", "", "install the Debian package of 0.6 from this `directory`")
+	newPackages = flag.String("packages", "", "upgrade to the Debian package in this `directory`")
+	interval    = flag.Duration("interval", 500*time.Millisecond, "the heartbeat interval, which must outlast the stalls of the VMs")
+)
+
+// TestReferenceSite takes one site through its life. Each stage builds on the previous ones.
+func TestReferenceSite(t *testing.T) {
+	if *newPackages == "" {
+		t.Skip("needs the packages and Debian 13: make test-reference-site")
+	}
+	s := newSite(t, os.Getenv("ROLLCALL_VM"), packageIn(t, *oldPackages), packageIn(t, *newPackages))
+	for _, stage := range []struct {
+		name string
+		run  func()
+	}{
+		{"install 0.6", s.install},
+		{"upgrade while a job runs", s.upgrade},
+		{"cut the power of one node", s.crashNode},
+		{"save power", s.savePower},
+		{"cut the power of the site", s.crashSite},
+	} {
+		s.note("=== %s", stage.name)
+		stage.run()
+		s.expectHealthy()
+		if s.Failed() {
+			return
+		}
+	}
+}
+
+// examples returns the code blocks in one language below a heading of the manual.
+func examples(t *testing.T, page, heading, language string) (blocks []string) {
+	t.Helper()
+	text, err := os.ReadFile("../../../docs/" + page)
+	must.Do(t, err)
+	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, match[1])
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no %s example below %q", page, language, heading)
+	}
+	return blocks
+}
+
+// configuration returns the first example of the installation guide, for native XDP on the given interface.
+func (s *site) configuration(rail string) string {
+	example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
+	return fmt.Sprintf("attach = \"native\"\ninterval = %q\n", *interval) + strings.Replace(example, "eth0", rail, 1)
+}
+
+var interfaceOf = map[string]string{head: "eth0", "cn001": "eth0", "cn002": "ens1", "cn003": "bond0"}
+
+// install follows "Install a cluster" with 0.6, and then "Set up the service" for Slurm. That release knows neither
+// seats nor subnets, so each node gets a file with its own interface.
+func (s *site) install() {
+	must.Do(s, s.powerOn(allNodes...))
+	s.run(head, "dpkg -i rollcall_0.6*.deb; rm rollcall_0.6*.deb")
+	for node, name := range interfaceOf {
+		s.run(head, "mkdir "+node)
+		s.write(head, node+"/rollcall.toml", "644", regexp.MustCompile(`(?m)^ *seats .*\n`).ReplaceAllString(s.configuration(name), ""))
+	}
+	s.run(head, `cp head1/rollcall.toml /etc/rollcall/; rollcall config check; rollcall keygen /etc/rollcall/cluster.key
+		setpriv --reuid munge --regid munge --clear-groups mungekey
+		for node in cn*; do cp -p /etc/rollcall/cluster.key /etc/munge/munge.key $node; mv $node /srv/overlays/; done
+		rollcall doctor; systemctl enable --now rollcalld
+		usermod --append --groups rollcall slurm; systemctl enable --now munge slurmctld`)
+	s.runOn(computeNodes, "stat --file-system --format=%T / | grep -x tmpfs")
+	s.awaitAllNodes()
+	s.run(head, "rollcall slurm status 2>&1 | grep '^3 Slurm nodes are known'; systemctl enable --now rollcall-slurm")
+}
+
+// upgrade follows "Upgrade from 0.6", and then "Change the configuration" to adopt one file for all nodes, in which the
+// head node holds all seats. Neither may remove a node or disturb a job.
+func (s *site) upgrade() {
+	j := s.submit("upgrade")
+	j.awaitProgress(1)
+	before := s.incarnations()
+
+	s.upgradeImage()
+	s.run(head, "dpkg -i rollcall_*.deb")
+	s.runOn(computeNodes, "dpkg -i rollcall_*.deb")
+	for i, report := range s.runOn(allNodes, "sysctl --quiet --system; rollcall doctor") {
+		s.note("%s: %s", allNodes[i], regexp.MustCompile(`the longest stall.*`).FindString(report))
+	}
+
+	s.write(head, "/etc/rollcall/rollcall.toml", "644", s.configuration("10.77.0.0/24"))
+	s.run(head, "rollcall config check; for dir in /srv/overlays/*; do cp -p /etc/rollcall/rollcall.toml $dir; done")
+	s.runOn(computeNodes, "site-provision")
+	s.runOn(allNodes, "systemctl restart rollcalld")
+	s.await("rollcall verify >report; ! grep -E 'differs|not compared|silent' report", "")
+	s.await("rollcall tree | grep -o 'seats .*'", "seats head1")
+	s.runOn(allNodes, "rollcall status >report; ! grep '^version *0\\.6' report")
+
+	j.awaitProgress(1)
+	if after := s.incarnations(); !maps.Equal(before, after) {
+		s.Errorf("the incarnations changed from %v to %v", before, after)
+	}
+	j.finish(0, "3")
+}
+
+// crashNode checks that a job continues without a node that loses power, and that the node later returns to Slurm.
+func (s *site) crashNode() {
+	const victim = "cn003"
+	j := s.submit("crash")
+	j.awaitProgress(1)
+	s.powerOff(victim)
+	j.awaitProgress(2)
+	s.await("sinfo --noheader --states=down --format='%N %.9E'", victim+" rollcall:")
+	must.Do(s, s.powerOn(victim))
+	j.finish(0, "3", "2")
+	s.awaitAllNodes()
+}
+
+// savePower lets Slurm switch all compute nodes off with the manual's scripts, and on again for a job.
+func (s *site) savePower() {
+	s.servePower()
+	before := s.incarnations()[head]
+	s.run(head, "scontrol update SuspendExcNodes=")
+	s.awaitSlurm("idle~")
+	s.run(head, "rollcall wait 'cn[001-003]' planned -t 60s; rollcall check --warning 0 --critical 0")
+	s.run(head, "scontrol update SuspendExcNodes='cn[001-003]'")
+
+	j := s.submit("power-saving")
+	s.awaitBootWithoutAlert()
+	j.awaitProgress(1)
+	j.finish(0, "3")
+	s.awaitAllNodes()
+	if after := s.incarnations()[head]; after != before {
+		s.Errorf("the head node's incarnation changed from %s to %s", before, after)
+	}
+}
+
+// awaitBootWithoutAlert waits until all nodes are alive, and checks that none counts as crashed meanwhile.
+func (s *site) awaitBootWithoutAlert() {
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(3 * pollInterval) {
+		switch counts := query[publish.Document](s, head, "view").Counts; {
+		case counts[view.Gone] > 0:
+			s.Fatalf("nodes that Slurm switches on count as gone, which raises alerts:\n%s", s.run(head, "rollcall view; rollcall check --critical 5% || true"))
+			return
+		case counts[view.Alive] == len(allNodes):
+			return
+		}
+	}
+	s.Fatalf("the nodes are not alive after %v", timeout)
+}
+
+// crashSite cuts the power of all hosts while a job runs. The site must recover without an operator. As at a real site,
+// the compute nodes boot so long after the head node that Slurm sets them DOWN.
+func (s *site) crashSite() {
+	j := s.submit("blackout")
+	j.awaitProgress(1)
+	before := query[publish.StatusDocument](s, head, "status")
+	s.powerOff(allNodes...)
+	must.Do(s, s.powerOn(head))
+	s.await("sinfo --noheader --states=down --format='%N %E'", "cn[001-003] Not responding")
+	s.note("Slurm has set the compute nodes DOWN")
+	must.Do(s, s.powerOn(computeNodes...))
+	s.await("rollcall wait 'head1,cn[001-003]' alive -t 60s >report", "")
+	after := query[publish.StatusDocument](s, head, "status")
+	s.note("the cluster is back")
+	if before.Identity == "" || after.Identity != before.Identity || after.Instance <= before.Instance {
+		s.Errorf("instance %d of the cluster %q follows instance %d of %q", after.Instance, after.Identity, before.Instance, before.Identity)
+	}
+	j.awaitProgress(2)
+	s.note("%s", s.run(head, "journalctl --boot --output=cat --unit=slurmctld --unit=rollcall-slurm | grep -E 'rebooted|RESUME'"))
+	j.finish(1, "3", "3")
+	s.awaitAllNodes()
+}
+
+// awaitAllNodes waits until all nodes are in the view, and Slurm can use the compute nodes.
+func (s *site) awaitAllNodes() {
+	s.Helper()
+	s.await("rollcall wait 'head1,cn[001-003]' alive -t 60s >report", "")
+	s.awaitSlurm("idle")
+	s.note("all nodes are alive and idle")
+}
+
+// awaitSlurm waits until sinfo shows all compute nodes in a state.
+func (s *site) awaitSlurm(state string) {
+	s.Helper()
+	s.await("sinfo --noheader --format='%N %T'", "cn[001-003] "+state)
+}
+
+// incarnations returns the incarnation of each node by its name.
+func (s *site) incarnations() map[string]string {
+	s.Helper()
+	all := map[string]string{}
+	for _, m := range query[publish.Document](s, head, "view").Members {
+		all[m.Name] = m.Incarnation
+	}
+	return all
+}
+
+// expectHealthy checks that all nodes agree, use native XDP on their own interface, and give no cause for an alert.
+func (s *site) expectHealthy() {
+	s.Helper()
+	s.await("rollcall verify >report && rollcall check --warning 0 >report || cat report", "")
+	for node, name := range interfaceOf {
+		status := query[publish.StatusDocument](s, node, "status")
+		// An emulated CPU on a busy computer can need seconds for a few TLS handshakes.
+		warnings := slices.DeleteFunc(status.Warnings, func(w string) bool { return strings.Contains(w, "kept a CPU busy") })
+		if status.Attach != "native" || status.Interface != name || status.Pacing.Pacer != "kernel" || len(warnings) > 0 {
+			s.Errorf("%s should use native XDP on %s without a warning: %+v", node, name, status)
+		}
+	}
+}
