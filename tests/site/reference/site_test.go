@@ -156,8 +156,7 @@ func (s *site) awaitBootWithoutAlert() {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(3 * pollInterval) {
 		switch counts := query[publish.Document](s, head, "view").Counts; {
 		case counts[view.Gone] > 0:
-			s.Fatalf("nodes that Slurm switches on count as gone, which raises alerts:\n%s", s.run(head, "rollcall view; rollcall check --critical 5% || true"))
-			return
+			s.Fatalf("nodes that Slurm switches on count as gone, which raises alerts:\n%s", s.run(head, "rollcall view"))
 		case counts[view.Alive] == len(allNodes):
 			return
 		}

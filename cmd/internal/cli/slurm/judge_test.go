@@ -149,14 +149,14 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	join := func(boot time.Time, uptime time.Duration, names ...string) publish.EventDocument {
 		return publish.EventDocument{Top: true, Kind: "installed", At: boot.Add(uptime), AtNS: uint64(uptime), Joined: names}
 	}
-	remove := func(boot time.Time, uptime time.Duration, left bool) publish.EventDocument {
+	leave := func(boot time.Time, uptime time.Duration) publish.EventDocument {
 		e := join(boot, uptime)
-		e.Removed, e.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: left}}
+		e.Removed, e.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: true}}
 		return e
 	}
 	type events = []publish.EventDocument
-	before, left := join(earlierBoot, time.Minute, "head", "n1"), remove(earlierBoot, time.Hour, true)
-	restart, back := join(boot, time.Minute, "head"), join(boot, 5*time.Minute, "n1")
+	before, left := join(earlierBoot, time.Minute, "head", "n1"), leave(earlierBoot, time.Hour)
+	restart, back, leftLater := join(boot, time.Minute, "head"), join(boot, 5*time.Minute, "n1"), leave(boot, time.Hour)
 	for _, c := range []struct {
 		name   string
 		events events
@@ -168,7 +168,7 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"after an earlier departure", events{before, left, join(earlierBoot, 2*time.Hour, "n1"), restart, back}, time.Minute, Resume},
 		{"DOWN before the failure", events{before, restart, back}, -time.Hour, OutOfUse},
 		{"left before the failure", events{before, left, restart, back}, 6 * time.Minute, OutOfUse},
-		{"left after the failure", events{before, restart, back, remove(boot, time.Hour, true), join(boot, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
+		{"left after the failure", events{before, restart, back, leftLater, join(boot, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
 		{"this host is new", events{restart, back}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
