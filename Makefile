@@ -333,6 +333,10 @@ bench-1000: bpffs build ## form a cluster of 1,000 real daemons, and crash a mem
 bench-256: bpffs build ## measure the cost of a member and of the leader in a group of 256 nodes (root)
 	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
 
+.PHONY: bench-lasting
+bench-lasting: bpffs build ## measure a member's memory and CPU time after the work of one day, in about 30 minutes (root)
+	bin/rollcall-lab bench --parts lasting --groups 2 --size 8 --settle 4m --json bin/bench-lasting.json $(BENCHFLAGS)
+
 .PHONY: bench-priority
 bench-priority: vm-tools ## measure view changes under busy jobs with three policies of the daemon, in a VM (root; installs QEMU)
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run 'TestHost$$' \

@@ -7,6 +7,7 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/statuspage"
+	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/prober"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/names"
@@ -30,14 +31,17 @@ type (
 
 // The constants that tests use.
 const (
-	DefaultPriority   = config.DefaultPriority
-	DefaultQuarantine = config.DefaultQuarantine
-	PersistentSuffix  = disk.PersistentSuffix
-	PingAnswered      = prober.Answered
-	RecordFile        = statedir.RecordFile
-	StateFileMode     = statedir.Mode
-	QEMUEmulated      = qemu.Emulated
-	QEMUOperatorFile  = qemu.OperatorFile
+	DefaultCheckPrograms = config.DefaultCheckPrograms
+	ScreenInterval       = degraded.ScreenInterval
+	ScreenPings          = degraded.ScreenPings
+	DefaultPriority      = config.DefaultPriority
+	DefaultQuarantine    = config.DefaultQuarantine
+	PersistentSuffix     = disk.PersistentSuffix
+	PingAnswered         = prober.Answered
+	RecordFile           = statedir.RecordFile
+	StateFileMode        = statedir.Mode
+	QEMUEmulated         = qemu.Emulated
+	QEMUOperatorFile     = qemu.OperatorFile
 )
 
 // The functions that read and write a daemon's files.

@@ -88,7 +88,7 @@ var Layers = []Layer{
 	// End-to-end tests inspect bridges and pins as an operator would.
 	{Dir: "tests", Ours: []string{"view", "control", "dataplane", "cmd", "tests"}, Modules: []string{
 		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/vishvananda/netlink",
-		"github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "golang.org/x/sys",
+		"github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "golang.org/x/sync", "golang.org/x/sys",
 	}},
 	// The benchmark peer has its own module, so that no shipped code depends on memberlist.
 	{Dir: "tests/memberlist", Modules: []string{"github.com/hashicorp/memberlist", "golang.org/x/sys"}},

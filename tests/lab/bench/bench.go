@@ -28,11 +28,12 @@ const (
 	PartCompare  = "compare"  // PartCompare measures the same at faster settings.
 	PartFailover = "failover" // PartFailover compares crashes of members and leaders in a cluster with several groups.
 	PartSlowdown = "slowdown" // PartSlowdown measures the cost at the default settings, and models a large job.
+	PartLasting  = "lasting"  // PartLasting is like PartSlowdown, but first gives Rollcall the work of one day.
 	PartCost     = "cost"     // PartCost measures the cost at faster settings.
 	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
 )
 
-var parts = []string{PartDefaults, PartCompare, PartFailover, PartSlowdown, PartCost, PartSweep}
+var parts = []string{PartDefaults, PartCompare, PartFailover, PartSlowdown, PartLasting, PartCost, PartSweep}
 
 // Plan describes a benchmark.
 type Plan struct {
@@ -72,6 +73,9 @@ const sizeMin = 4
 // recordMax limits Plan.Record, because the model keeps every burst of every node in memory.
 const recordMax = 5 * time.Minute
 
+// settleMax limits Plan.Settle. It allows a measurement after a real day.
+const settleMax = 48 * time.Hour
+
 func (p *Plan) validate() error {
 	for _, part := range p.Parts {
 		if !slices.Contains(parts, part) {
@@ -95,8 +99,8 @@ func (p *Plan) validate() error {
 		return fmt.Errorf("invalid --span %v: must be from 1s to %v", p.Span, noise.SpanMax)
 	case p.Record < time.Second || p.Record > recordMax:
 		return fmt.Errorf("invalid --record %v: must be from 1s to %v", p.Record, recordMax)
-	case p.Settle < 0 || p.Settle > time.Hour:
-		return fmt.Errorf("invalid --settle %v: must be from 0 to 1h", p.Settle)
+	case p.Settle < 0 || p.Settle > settleMax:
+		return fmt.Errorf("invalid --settle %v: must be from 0 to %v", p.Settle, settleMax)
 	case len(p.Intervals) == 0 || len(p.Probes) == 0 || len(p.Tokens) == 0:
 		return errors.New("--interval, --memberlist-probe and --corosync-token must not be empty")
 	}
@@ -138,10 +142,11 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 			b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, b.withOtherDaemon(c)) })
 		}
 	}
-	if slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartCost) {
-		b.checkModel(ctx, nil) // Both parts need the cost of an interrupt.
+	models := slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartLasting)
+	if models || slices.Contains(p.Parts, PartCost) {
+		b.checkModel(ctx, nil) // These parts need the cost of an interrupt.
 	}
-	if slices.Contains(p.Parts, PartSlowdown) && len(b.report.Checks) > 0 {
+	if models && len(b.report.Checks) > 0 {
 		b.slowdown(ctx)
 	}
 	if slices.Contains(p.Parts, PartCost) && len(b.report.Checks) > 0 {

@@ -79,6 +79,7 @@ type restingLab struct {
 	name      report.Name
 	nodes     map[string]*noise.Node
 	groups    [][]*noise.Node // groups starts with the root's group.
+	aged      []string        // aged lists the members that have done the work of one day.
 	disturbed bool            // disturbed is set if a node was removed or a leader changed during the recording.
 }
 
@@ -106,7 +107,7 @@ func (b *benchmark) record(ctx context.Context, settle, span time.Duration, labs
 		if err := l.assignRoles(ctx); err != nil {
 			return err
 		}
-		for _, role := range []string{report.Member, report.Leader} {
+		for _, role := range []string{report.Member, report.AgedMember, report.Leader} {
 			if err := b.reportCost(l, role, span); err != nil {
 				return err
 			}
@@ -131,12 +132,22 @@ func (l *restingLab) assignRoles(ctx context.Context) error {
 	return err
 }
 
+func (l *restingLab) roleOf(node string) string {
+	switch {
+	case l.nodes[node].Leader:
+		return report.Leader
+	case slices.Contains(l.aged, node):
+		return report.AgedMember
+	}
+	return report.Member
+}
+
 // reportCost reports the mean cost of the nodes in a role, if there are any.
 func (b *benchmark) reportCost(l *restingLab, role string, span time.Duration) error {
 	row := report.Rest{Name: l.name, Nodes: len(l.nodes), Groups: len(l.groups), Role: role, Span: span, Disturbed: l.disturbed}
 	var longest sample
 	for name, n := range l.nodes {
-		if n.Leader != (role == report.Leader) {
+		if l.roleOf(name) != role {
 			continue
 		}
 		memory, err := cost.ReadFootprint(l.pid(name))

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/noise"
 )
@@ -35,6 +37,9 @@ func (b *benchmark) slowdown(ctx context.Context) {
 	if len(labs) == 0 {
 		return
 	}
+	if slices.Contains(b.Parts, PartLasting) {
+		b.step(ctx, "the work of one day", func(ctx context.Context) error { return ageAll(ctx, labs) })
+	}
 	b.step(ctx, "the services at rest", func(ctx context.Context) error {
 		if err := b.record(ctx, b.Settle, b.Record, labs...); err != nil {
 			return err
@@ -50,6 +55,20 @@ func (b *benchmark) slowdown(ctx context.Context) {
 			b.report.Failures = append(b.report.Failures, fmt.Sprintf("stop %v: %v", l.name, err))
 		}
 	}
+}
+
+// ageAll gives the labs that run Rollcall the work of one day, simultaneously.
+func ageAll(ctx context.Context, labs []*restingLab) error {
+	var work errgroup.Group
+	for _, l := range labs {
+		if l.name.Service == report.Rollcall {
+			work.Go(func() (err error) {
+				l.aged, err = age(ctx, l.service)
+				return err
+			})
+		}
+	}
+	return work.Wait()
 }
 
 func (l *restingLab) model(span time.Duration) report.Slowdown {

@@ -23,6 +23,7 @@ const benchHelp = `Measure Rollcall, and compare it with other membership servic
   compare   the same at each interval, and at each service's fastest stable setting
   failover  crashes of a member, of a group's leader and of the root, at each interval
   slowdown  CPU time and memory at the default settings, and the modelled slowdown of a job on 1,950 nodes
+  lasting   the same after the epochs, pings and host checks of one day, without their pauses
   cost      CPU time and memory at the settings of the part compare
   sweep     details for each combination of --nodes and --interval; takes over ten minutes
 

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	ScreenInterval = 5 * time.Second // ScreenInterval is the time between two screens, and between wake-ups at rest.
-	screenPings    = 32              // screenPings is the number of pings per rail in a screen.
+	ScreenPings    = 32              // ScreenPings is the number of pings per rail in a screen.
 )
 
 // screen pings the next peers in rotation. Its cost does not depend on the size of the cluster.
@@ -18,16 +18,16 @@ func (m *Machine) screen() {
 		return
 	}
 	// A ping tests both directions, so in a large group each node needs to cover only the half that follows it.
-	span := min(len(members)-1, max(screenPings, len(members)/2))
+	span := min(len(members)-1, max(ScreenPings, len(members)/2))
 	near := nearShare(len(members), len(far))
-	probes := make([]probe, 0, screenPings*m.config.Rails)
+	probes := make([]probe, 0, ScreenPings*m.config.Rails)
 	for rail := range m.config.Rails {
-		for i := range screenPings {
+		for i := range ScreenPings {
 			p := probe{rail: uint8(rail), full: true}
 			if i < near {
 				p.peer = &members[(r.position+1+(m.screens*near+i)%span)%len(members)]
 			} else {
-				p.peer = &far[(m.screens*(screenPings-near)+i)%len(far)]
+				p.peer = &far[(m.screens*(ScreenPings-near)+i)%len(far)]
 			}
 			probes = append(probes, p)
 		}
@@ -42,11 +42,11 @@ func nearShare(members, far int) int {
 	case members == 1:
 		return 0
 	case far == 0:
-		return screenPings
+		return ScreenPings
 	case members > 128:
-		return screenPings * 3 / 4
+		return ScreenPings * 3 / 4
 	}
-	return screenPings / 2
+	return ScreenPings / 2
 }
 
 // evaluateScreen selects at most one suspect per rail. A sentinel also suspects the paths that a wide finding covers,
@@ -77,7 +77,7 @@ func (m *Machine) evaluateScreen(probes []probe) {
 		}
 		if m.phase.noteLoss(); !waits {
 			// The loss that selected the suspect says nothing about the rate.
-			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer, expected: float64(max(lost[p.rail]-1, 0)) / screenPings})
+			m.suspect(suspicion{rail: int(p.rail), peer: *p.peer, expected: float64(max(lost[p.rail]-1, 0)) / ScreenPings})
 		}
 	}
 }

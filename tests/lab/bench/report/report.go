@@ -113,6 +113,8 @@ const OfOtherDaemon = " of the other daemon"
 const (
 	Member = "member"
 	Leader = "leader"
+	// AgedMember is a member that has had the epochs, pings and host checks of one day.
+	AgedMember = "day-old member"
 )
 
 // Rest describes the average node in one role, in a cluster in which nothing fails. It includes child processes.
