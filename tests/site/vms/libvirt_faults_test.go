@@ -77,6 +77,17 @@ func TestLibvirtAdoptsVMInRenamedDir(t *testing.T) {
 	l.expectCleanStop("deaf")
 }
 
+// TestLibvirtVMIsFoundInUnrecordedDir changes dir on a host that has no list of its former directories.
+func TestLibvirtVMIsFoundInUnrecordedDir(t *testing.T) {
+	l, stopVMD := startLibvirtGuests(t)
+	stopVMD()
+	l.must(os.Remove(l.lab.Nodes()[0].StateDir() + "/vm-dirs.json"))
+	l.editConfig(l.dir+"/vmd", l.dir+"/new")
+	l.startVMD()
+	l.awaitVMD()
+	l.expectCleanStop("deaf")
+}
+
 // TestLibvirtDropsVMWithoutEvent lets QEMU die while a restarted libvirt is still connecting to it. libvirt reports the
 // domain as running until then, and sends no event afterwards.
 func TestLibvirtDropsVMWithoutEvent(t *testing.T) {

@@ -1,13 +1,13 @@
 package vmd
 
 import (
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+
+	"rollcall/cmd/internal/vm/vmhost"
 )
 
 // dirsOfProcesses returns, by ID, the directories of the VMs that run on this host, whatever the configuration says. A
@@ -24,24 +24,15 @@ func dirsOfProcesses() map[uint64]string {
 		if namespace, _ := os.Readlink(p + "/ns/net"); namespace != own {
 			continue
 		}
-		if user := userOfProcess(p); user >= firstUser {
+		if user, _ := vmhost.UserOfProcess(p); user >= firstUser {
 			for _, dir := range dirsUsedBy(p) {
-				id, _ := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(dir), "."), 10, 64)
-				if userOf(id) == user && isVMDir(dir) {
+				if id := idOfDir(dir); userOf(id) == user && isVMDir(dir) {
 					dirs[id] = dir
 				}
 			}
 		}
 	}
 	return dirs
-}
-
-// userOfProcess returns the real user of the process with the given directory in /proc, or 0 if that is unknown.
-func userOfProcess(proc string) (user uint32) {
-	status, _ := os.ReadFile(proc + "/status")
-	_, line, _ := strings.Cut(string(status), "\nUid:")
-	_, _ = fmt.Sscan(line, &user)
-	return user
 }
 
 // dirsUsedBy returns the working directory of a process, and the directories of its open files.

@@ -261,7 +261,7 @@ func deviceOf(id uint64) string { return config.VMDevice(id) }
 func (e *qemuDriver) Adopt(ctx context.Context, vmDir string) (runningVM, error) {
 	m, err := asRunningVM(qemu.Adopt(ctx, vmDir))
 	if errors.Is(err, qemu.ErrNotRunning) {
-		m, err = asRunningVM(e.libvirt.Adopt(ctx, vmDir, func(why error) {
+		m, err = asRunningVM(e.libvirt.Adopt(ctx, vmDir, userOf(idOfDir(vmDir)), func(why error) {
 			e.log.Warn().Err(why).Str("folder", vmDir).Msg("waiting for libvirt to report whether the VM is running")
 		}))
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -50,6 +51,12 @@ const trialName = "try"
 // vmDirPath returns the path of a VM's directory. The name is there for operators, and adoption uses the ID.
 func vmDirPath(dir, name string, id uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%s.%d", name, id))
+}
+
+// idOfDir returns the ID in the path of a VM's directory. The result means nothing for any other path.
+func idOfDir(path string) uint64 {
+	id, _ := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(path), "."), 10, 64)
+	return id
 }
 
 // vmNamePattern matches NAME.ID for a real VM, and captures the ID. The name of a VM ends with its number.
@@ -146,8 +153,7 @@ func listVMDirs(dir string) (map[uint64]string, error) {
 	dirs := map[uint64]string{}
 	for _, f := range entries {
 		if path := filepath.Join(dir, f.Name()); isVMDir(path) {
-			id, _ := strconv.ParseUint(filepath.Ext(path)[1:], 10, 64) // vmDirName admits only valid numbers.
-			dirs[id] = path
+			dirs[idOfDir(path)] = path
 		}
 	}
 	return dirs, err

@@ -21,10 +21,10 @@ import (
 // superviseTimeout is how long Adopt waits for QEMU. It is short, because no VM is managed in the meantime.
 const superviseTimeout = 3 * time.Second
 
-// Adopt takes over a VM that an earlier process started. If the VM may be running, Adopt waits until libvirt answers,
-// and calls onWait with each new error meanwhile. If the VM is not running, Adopt removes its tap device and returns
-// qemu.ErrNotRunning.
-func (h *Host) Adopt(ctx context.Context, dir string, onWait func(error)) (*Machine, error) {
+// Adopt takes over a VM that an earlier process started as the given user. If the VM may be running, Adopt waits until
+// libvirt answers, and calls onWait with each new error meanwhile. If the VM is not running, Adopt removes its tap
+// device and returns qemu.ErrNotRunning.
+func (h *Host) Adopt(ctx context.Context, dir string, user uint32, onWait func(error)) (*Machine, error) {
 	device, err := os.ReadFile(filepath.Join(dir, deviceFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, qemu.ErrNotRunning
@@ -32,7 +32,7 @@ func (h *Host) Adopt(ctx context.Context, dir string, onWait func(error)) (*Mach
 		return nil, fmt.Errorf("adopt the VM in %s: %w", dir, err)
 	}
 	name, _, _ := strings.Cut(filepath.Base(dir), ".")
-	m := h.newMachine(dir, name)
+	m := h.newMachine(dir, name, user)
 	for lastErr := ""; ; {
 		runs, err := m.find(ctx, string(device))
 		switch {
@@ -46,7 +46,7 @@ func (h *Host) Adopt(ctx context.Context, dir string, onWait func(error)) (*Mach
 			}
 			m.markEnded() // The process or the tap device may be left, so the caller must repeat Kill.
 			return m, nil
-		case hasLeftNoTrace(name, string(device)):
+		case m.hasLeftNoTrace(string(device)):
 			return nil, errors.Join(qemu.ErrNotRunning, m.removeTap())
 		case err.Error() != lastErr:
 			lastErr = err.Error()
@@ -92,13 +92,13 @@ func (m *Machine) supervise(ctx context.Context) {
 
 // hasLeftNoTrace reports whether both the tap device and the process of a VM are known to be gone, as they are after a
 // reboot of the host. Without the device, libvirt cannot complete a pending start either.
-func hasLeftNoTrace(name, device string) bool {
+func (m *Machine) hasLeftNoTrace(device string) bool {
 	if device == "" {
 		return false
 	}
 	if _, err := netlink.LinkByName(device); !errors.As(err, new(netlink.LinkNotFoundError)) {
 		return false
 	}
-	all, err := listProcesses()
-	return err == nil && !slices.ContainsFunc(all, func(p process) bool { return p.name == name })
+	all, err := listProcesses(m.user)
+	return err == nil && !slices.ContainsFunc(all, func(p process) bool { return p.name == m.domain.Name })
 }

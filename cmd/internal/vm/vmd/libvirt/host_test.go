@@ -25,7 +25,7 @@ func TestUnavailableLibvirt(t *testing.T) {
 	if _, err := h.Start(t.Context(), dir, qemu.Options{Name: "mpi1"}, "", nil); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("Start: %v, want ErrUnavailable", err)
 	}
-	if _, err := h.Adopt(t.Context(), dir, nil); !errors.Is(err, qemu.ErrNotRunning) {
+	if _, err := h.Adopt(t.Context(), dir, 7, nil); !errors.Is(err, qemu.ErrNotRunning) {
 		t.Errorf("Adopt after the failed start: %v, want ErrNotRunning", err)
 	}
 
@@ -37,10 +37,10 @@ func TestUnavailableLibvirt(t *testing.T) {
 		}
 		cancel()
 	}
-	if m, err := h.Adopt(ctx, dir, onWait); !errors.Is(err, context.Canceled) {
+	if m, err := h.Adopt(ctx, dir, 7, onWait); !errors.Is(err, context.Canceled) {
 		t.Errorf("Adopt returned without an answer from libvirt: %v, %v", m, err)
 	}
-	m := h.newMachine(dir, "mpi1")
+	m := h.newMachine(dir, "mpi1", 7)
 	m.refresh()
 	select {
 	case <-m.Ended():

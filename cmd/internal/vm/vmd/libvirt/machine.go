@@ -42,6 +42,7 @@ const (
 type Machine struct {
 	host      *Host
 	dir       string
+	user      uint32 // user is the UID under which the VM runs.
 	domain    rpc.Domain
 	ended     chan struct{}
 	markEnded func() // markEnded closes ended, and may be called more than once.
@@ -55,10 +56,10 @@ type Machine struct {
 // network interface, device and tap are the name and the open file of its tap device. The device persists after the VM
 // exits.
 func (h *Host) Start(ctx context.Context, dir string, o qemu.Options, device string, tap *os.File) (*Machine, error) {
-	m := h.newMachine(dir, o.Name)
+	m := h.newMachine(dir, o.Name, o.User)
 	runs, err := m.isAlive(ctx) // This also ensures that nothing is set up while libvirt is unreachable.
 	if runs {
-		err = h.newMachine(dir, o.Name).Kill() // An earlier start with an unknown outcome left this domain behind.
+		err = h.newMachine(dir, o.Name, o.User).Kill() // An earlier start with an unknown outcome left this domain behind.
 	}
 	if err == nil {
 		if err = m.start(&o, device, tap); err != nil && m.Kill() != nil {
@@ -72,8 +73,8 @@ func (h *Host) Start(ctx context.Context, dir string, o qemu.Options, device str
 	return m, nil
 }
 
-func (h *Host) newMachine(dir, name string) *Machine {
-	m := &Machine{host: h, dir: dir, domain: rpc.Domain{Name: name, UUID: uuidOf(dir), ID: -1}, ended: make(chan struct{})}
+func (h *Host) newMachine(dir, name string, user uint32) *Machine {
+	m := &Machine{host: h, dir: dir, user: user, domain: rpc.Domain{Name: name, UUID: uuidOf(dir), ID: -1}, ended: make(chan struct{})}
 	m.refreshDue = make(chan struct{}, 1)
 	m.markEnded = sync.OnceFunc(func() { close(m.ended) })
 	return m
@@ -172,7 +173,7 @@ func (m *Machine) Kill() error {
 			return fmt.Errorf("end %s: %w", m.domain.Name, err)
 		}
 	}
-	if err := killProcesses(m.domain.UUID); err != nil {
+	if err := m.killProcesses(); err != nil {
 		return fmt.Errorf("end %s: %w", m.domain.Name, err)
 	}
 	m.markEnded()

@@ -11,24 +11,30 @@ import (
 	"syscall"
 	"time"
 
-	rpc "github.com/digitalocean/go-libvirt"
+	"rollcall/cmd/internal/vm/vmhost"
 )
 
 // process is a QEMU process that libvirt has started.
 type process struct {
 	pid        int
+	user       uint32
 	name, uuid string // name and uuid are those of the domain.
 }
 
-// inspect returns the domain that a process runs. It returns the zero process if the process runs none, or has exited.
-func inspect(pid int) (process, error) {
-	// Reading a command line can block, for example on hung storage, so only those of QEMU are read.
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	if err == nil && !strings.HasPrefix(string(text), "qemu") {
+func procDir(pid int) string { return "/proc/" + strconv.Itoa(pid) }
+
+// inspect returns the domain that a process runs as the given user. It returns the zero process if the process runs
+// none, belongs to another user, or has exited.
+func inspect(pid int, user uint32) (process, error) {
+	// Any user can choose a process's name and arguments, and reading the arguments can block, for example on hung
+	// storage. The user is therefore checked first.
+	owner, err := vmhost.UserOfProcess(procDir(pid))
+	if err == nil && owner != user {
 		return process{}, nil
 	}
+	var text []byte
 	if err == nil {
-		text, err = os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		text, err = os.ReadFile(procDir(pid) + "/cmdline")
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
 		return process{}, nil
@@ -45,11 +51,11 @@ func inspect(pid int) (process, error) {
 		return process{}, err
 	}
 	name, _, _ = strings.Cut(name, ",")
-	return process{pid, name, value("-uuid")}, err
+	return process{pid, user, name, value("-uuid")}, err
 }
 
-// listProcesses returns the QEMU processes of all domains, whether or not libvirt still knows them.
-func listProcesses() (all []process, _ error) {
+// listProcesses returns the QEMU processes of a VM's user, whether or not libvirt still knows their domains.
+func listProcesses(user uint32) (all []process, _ error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, err
@@ -59,7 +65,7 @@ func listProcesses() (all []process, _ error) {
 		if err != nil {
 			continue
 		}
-		if p, err := inspect(pid); err != nil {
+		if p, err := inspect(pid, user); err != nil {
 			return nil, err
 		} else if p.pid != 0 {
 			all = append(all, p)
@@ -68,12 +74,12 @@ func listProcesses() (all []process, _ error) {
 	return all, nil
 }
 
-// killProcesses kills any QEMU process of a domain. libvirt leaves such a process running if it cannot load the
+// killProcesses kills any QEMU process of the domain. libvirt leaves such a process running if it cannot load the
 // domain's status file at its start (virDomainObjListLoadAllConfigs in its src/conf/virdomainobjlist.c).
-func killProcesses(id rpc.UUID) error {
-	all, err := listProcesses()
+func (m *Machine) killProcesses() error {
+	all, err := listProcesses(m.user)
 	for _, p := range all {
-		if p.uuid == formatUUID(id) {
+		if p.uuid == formatUUID(m.domain.UUID) {
 			err = errors.Join(err, p.kill())
 		}
 	}
@@ -93,7 +99,7 @@ func (p process) kill() error {
 	}
 	defer func() { _ = handle.Release() }()
 	for began := time.Now(); time.Since(began) < exitTimeout; time.Sleep(exitPollInterval) {
-		if now, err := inspect(p.pid); now != p {
+		if now, err := inspect(p.pid, p.user); now != p {
 			return err
 		}
 		if err := handle.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
