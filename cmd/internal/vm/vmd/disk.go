@@ -27,6 +27,7 @@ type unusableDiskError struct {
 	problem string
 	remedy  string // remedy is empty if a file must be put back.
 	missing bool   // missing is set if the VM's newest disk is known not to be in its place.
+	noImage bool   // noImage is set if this host lacks a file of the disk's image.
 }
 
 func (e *unusableDiskError) Error() string {

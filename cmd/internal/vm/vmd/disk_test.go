@@ -97,6 +97,35 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 	}
 }
 
+func TestHostWithoutImageGivesUpOnlyVMsThatCanRunElsewhere(t *testing.T) {
+	_, _, noImage := chainOf(filepath.Join(t.TempDir(), "image"))
+	local, shared := &publish.VirtualDisk{Serial: 1}, &publish.VirtualDisk{Serial: 1, Shared: true}
+	for name, c := range map[string]struct {
+		err              error
+		recorded         *publish.VirtualDisk
+		hasDisk, givesUp bool
+	}{
+		"a shared disk":            {noImage, shared, false, true},
+		"no disk yet":              {noImage, nil, false, true},
+		"a local disk":             {noImage, local, true, false},
+		"an unrecorded local disk": {noImage, nil, true, false},
+		"a missing shared disk":    {missingDisk("db1.7.qcow2"), shared, false, false},
+	} {
+		m, a, d := newVM(t.TempDir(), 7), diskAssignment("image", ""), &failingDriver{err: c.err}
+		if a.spec.NewestDisk = c.recorded; c.hasDisk {
+			writeFile(t, filepath.Join(m.dir, diskFile), "data")
+		}
+		if _ = m.start(t.Context(), d, a); m.report.GivenUp {
+			t.Errorf("with %s, the host does not wait for the image", name)
+		}
+		m.report.Since = m.report.Since.Add(-time.Hour)
+		_ = m.start(t.Context(), d, a)
+		if r := m.report; r.State != publish.MachineWaits || r.GivenUp != c.givesUp || r.HostFault != c.givesUp {
+			t.Errorf("with %s, the report after an hour is %+v", name, r)
+		}
+	}
+}
+
 func TestHostWithNewestDiskCreatesNoBlankOne(t *testing.T) {
 	vmDir := filepath.Join(t.TempDir(), "db1.7")
 	d := newRecordedDisk(t, filepath.Join(vmDir, diskFile))

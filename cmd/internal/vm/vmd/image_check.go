@@ -52,7 +52,7 @@ func chainOf(path string) (files []string, stamp string, _ error) {
 	for path != "" && len(files) < chainMax {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, "", &unusableDiskError{problem: "its image " + path + " is missing"}
+			return nil, "", &unusableDiskError{problem: "its image " + path + " is missing", noImage: true}
 		}
 		if err != nil || files != nil && (!info.Mode().IsRegular() || info.Mode()&0o004 == 0) {
 			return files, stamp, err

@@ -83,6 +83,8 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	m.unusable, _ = errors.AsType[*unusableDiskError](err)
 	if why := m.reasonToWait(a, err); why != "" {
 		m.recordWait(why)
+		m.report.GivenUp = m.shouldYieldForImage(a)
+		m.report.HostFault = m.report.GivenUp
 		return err
 	}
 	if err != nil && hasDataHere(a) { // Only a guest that has run can make this host give up the VM's data.
@@ -108,6 +110,16 @@ func (m *vm) recordWait(why string) {
 		m.report.State, m.report.Since = publish.MachineWaits, time.Now()
 	}
 	m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
+}
+
+// imageTimeout is how long a VM waits for a missing image if another host could run it. It allows time for a mount.
+const imageTimeout = 2 * time.Minute
+
+// shouldYieldForImage reports whether a waiting VM should try another host, because this host lacks the VM's image and
+// holds none of its data.
+func (m *vm) shouldYieldForImage(a *assignment) bool {
+	isOverdue := m.unusable != nil && m.unusable.noImage && time.Since(m.report.Since) > imageTimeout
+	return isOverdue && !hasDataHere(a) && !hasLocalDisk(m.dir)
 }
 
 // lockPatience is how long a lock may outlast a crashed host. It exceeds the 90 s for which NFS 4 keeps such locks.
