@@ -18,7 +18,9 @@ type OrderKind string
 const (
 	// OrderCreate creates the cluster that Spec describes. It fails if the cluster exists with a different spec.
 	OrderCreate OrderKind = "create"
-	OrderApply  OrderKind = "apply" // OrderApply creates the cluster that Spec describes, or updates it to match.
+	// OrderApply creates the cluster that Spec describes, or updates it to match. If Count is not 0, the order fails
+	// unless the cluster has that many VMs, so that it never undoes a command that its sender has not seen.
+	OrderApply OrderKind = "apply"
 	// OrderScale resizes the one cluster in Names to Count VMs. It removes the VMs with the highest numbers, and adds
 	// VMs with the lowest free numbers.
 	OrderScale OrderKind = "scale"
@@ -190,6 +192,10 @@ func (t *Table) applySpec(o *Order) (*Table, error) {
 		had = len(t.Clusters[at].Machines)
 	case len(t.Clusters) >= ClustersMax:
 		return nil, fmt.Errorf("virtual cluster %s: the limit of %d virtual clusters has been reached", s.Name, ClustersMax)
+	}
+	if o.Kind == OrderApply && o.Count != 0 && o.Count != had {
+		return nil, fmt.Errorf("virtual cluster %s: another command has changed the number of VMs from %d to %d: repeat this command",
+			s.Name, o.Count, had)
 	}
 	if n := t.countVMs() - had + s.Count; n > MachinesMax {
 		return nil, fmt.Errorf("virtual cluster %s: there would be %d VMs in total, but at most %d are allowed", s.Name, n, MachinesMax)

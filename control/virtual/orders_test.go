@@ -115,6 +115,22 @@ func TestOrdersRefused(t *testing.T) {
 	}
 }
 
+func TestApplyNeverUndoesAConcurrentCommand(t *testing.T) {
+	read := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
+	read = mustApply(t, read, Order{Kind: OrderDelete, Names: "mpi1"})
+	apply := Order{Kind: OrderApply, Spec: spec("mpi", 2), Count: 2}
+	apply.Spec.CPUs++
+	for _, o := range []Order{{Kind: OrderScale, Names: "mpi", Count: 3}, {Kind: OrderDelete, Names: "mpi2"}, {Kind: OrderDelete, Names: "mpi"}} {
+		if next, err := mustApply(t, read, o).Give(&apply); err == nil {
+			t.Errorf("after %s %s, the apply leaves the VMs %s", o.Kind, o.Names, names(next))
+		}
+	}
+	apply.Spec.Count = 1
+	if once := mustApply(t, read, apply); names(once) != "mpi2" || mustApply(t, once, apply) != once {
+		t.Errorf("the apply leaves the VMs %s, or its repetition changes the table", names(once))
+	}
+}
+
 func TestKnown(t *testing.T) {
 	table := mustApply(t, &Table{}, Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
 	for list, want := range map[string][2]string{

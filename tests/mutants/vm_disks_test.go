@@ -9,6 +9,11 @@ const (
 // diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
 var diskMutants = []mutant{
 	{
+		name:    "a file undoes a concurrent command",
+		patches: []patch{{"virtual/orders.go", "o.Count != had", "false"}},
+		check:   "../control/virtual TestApplyNeverUndoesAConcurrentCommand", breaks: "the apply leaves the VMs",
+	},
+	{
 		name:    "a disk with which no guest has run becomes the newest",
 		patches: []patch{{"virtual/records_disks.go", "(d.Ran || ", "(true || "}},
 		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "a disk that has not run",

@@ -68,6 +68,7 @@ type VirtualOrder struct {
 	// To is the host to which move live-migrates the VMs.
 	To string `json:"to,omitempty"`
 	// Count is the new number of VMs for scale. For stop, it is the number of seconds that the guests get to shut down.
+	// For apply, a Count other than 0 makes the command fail unless the cluster has that many VMs beforehand.
 	Count int `json:"count,omitempty"`
 	// DryRun only checks the command.
 	DryRun bool `json:"dry_run,omitempty"`

@@ -80,6 +80,8 @@ func (a *app) vcApply(ctx context.Context, spec *publish.VirtualSpec, given []st
 	existing, _ := findVirtualCluster(d, spec.Name)
 	if existing == nil {
 		order.Kind = "create" // This fails if the cluster has been created meanwhile, instead of resetting its settings.
+	} else {
+		order.Count = len(existing.Machines) // The plan is true only for these VMs.
 	}
 	plan, done := planApply(d, existing, spec, given), "rollcall vc show "+spec.Name+" shows the state of its VMs"
 	if err := a.submitVMRequest(ctx, order); err != nil {

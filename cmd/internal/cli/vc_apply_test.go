@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -31,5 +33,13 @@ func TestApplyChangesOnlyGivenKeys(t *testing.T) {
 		if out.String() != want+"\n" || (*spec == old) != (want == "changes nothing") {
 			t.Errorf("%q prints %q and requests %+v, want %q", file, out.String(), spec, want)
 		}
+	}
+}
+
+func TestApplySendsTheNumberOfVMsThatItRead(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "mpi.toml")
+	must.Do(t, os.WriteFile(file, []byte("name = 'mpi'\ncount = 1"), 0o600))
+	if r := invoke(t.Context(), start(t).socket, "vc", "apply", file); !strings.Contains(r.errors, `requested: apply "" 3 `) {
+		t.Error(r)
 	}
 }
