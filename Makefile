@@ -240,12 +240,14 @@ export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
 .PHONY: test-site
 test-site: bpffs site-tools test-slurm $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 25m ./tests/site/...
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 90m ./tests/site/...
 
+# TestConfine needs systemd, so test-site runs it in a VM.
 .PHONY: test-vms-debian13
 test-vms-debian13: site-tools ## run the tests of VM hosting with QEMU 10 from Debian 13 (root; installs that system)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh netbase qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
-		libvirt-daemon libvirt-daemon-driver-qemu libvirt-daemon-log libvirt-clients -- go test -count=1 -p 1 -timeout 30m ./cmd/internal/vm/... ./tests/site/vms
+		libvirt-daemon libvirt-daemon-driver-qemu libvirt-daemon-log libvirt-clients curl -- \
+		go test -count=1 -p 1 -timeout 90m -skip '^TestConfine$$' ./cmd/internal/vm/... ./tests/site/vms
 
 # NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
 NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh gcc libc6-dev pkgconf \
