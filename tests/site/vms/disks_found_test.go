@@ -220,3 +220,22 @@ func TestStoppedVMFollowsSwappedNames(t *testing.T) {
 		t.Error("db1 does not get its disk, although the host of that disk never failed")
 	}
 }
+
+func TestVMWithoutDirectoryNeverRunsTwice(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
+	home, _ := s.homeAndOther()
+	s.setDirs("new")
+	s.restartServices()
+	s.must(os.RemoveAll(filepath.Join(dataDir(home), "vmd")))
+	s.restartVMD(home)
+	time.Sleep(3 * time.Second)
+	s.require("db1 keeps running", func() bool { return len(guestsBelow(s.root)) == 1 })
+	s.rollcall("--socket", home.Socket(), "leave")
+	s.require("db1 starts elsewhere", func() bool { m := s.db1(); return m.Host != home.Name && m.State == publish.MachineRuns })
+	s.rollcall("--socket", home.Socket(), "join")
+	s.awaitView()
+	if !within(20, func() bool { return len(guestsBelow(s.root)) == 1 }) {
+		_, _ = s.try("--socket", home.Socket(), "check")
+		t.Errorf("db1 runs on two hosts with a valid view: %v", guestsBelow(s.root))
+	}
+}

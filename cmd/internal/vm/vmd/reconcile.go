@@ -45,6 +45,7 @@ func (rec *reconciler) reconcile(ctx context.Context, desired *publish.HostedDoc
 		m.steps.due, m.steps.reconnected = true, m.steps.reconnected || reconnected
 	}
 	rec.pass, rec.discardDue = p, desired.Valid
+	rec.endStrays(p)
 	rec.reconcileStorage(desired)
 	return rec.advance(ctx)
 }

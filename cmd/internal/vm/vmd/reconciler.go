@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,8 @@ type reconciler struct {
 
 	// vms is keyed by the VM's ID. Only the goroutine of run uses the map.
 	vms map[uint64]*vm
+	// strays holds the processes of the VMs that could not be adopted, by ID (see strays.go).
+	strays map[uint64][]*os.Process
 	// pass is the latest pass, or nil until rollcalld has answered.
 	pass *pass
 	// stepWait, if not zero, replaces the constant of the same name.
@@ -189,6 +192,7 @@ func (rec *reconciler) adopt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	rec.strays = findStrays(dirs)
 	// The VMs are adopted concurrently, because each QEMU process that hangs takes a timeout.
 	errs := make(chan error, len(dirs))
 	for id, dir := range dirs {
