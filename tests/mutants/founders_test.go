@@ -4,6 +4,11 @@ package mutants
 // an administrator can cause without a script.
 var founderMutants = []mutant{
 	{
+		name:    "a node that the cluster lists as a founder stays an ordinary member",
+		patches: []patch{{"internal/member/recall.go", "Cluster: c.Cluster, Node: c.Self.Name", ""}},
+		check:   "sim TestListedNodeBecomesAFounderAgain", breaks: "did not agree",
+	},
+	{
 		name: "a compute node that has voted abandons the instance of a single founder",
 		patches: []patch{{"internal/bootstrap/bootstrap.go", "\tif n.Host().HostLeader != \"\" {",
 			"f.abandonIfOnlyRecordIsLost(n)\nif n.Host().HostLeader != \"\" {"}},

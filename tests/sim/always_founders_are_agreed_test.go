@@ -194,3 +194,9 @@ func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
 		s.expectFounders(n)
 	}
 }
+
+// TestListedNodeBecomesAFounderAgain replays a run in which a new founder gets another file just before the cluster
+// adds it to the list. No restart is possible without that node.
+func TestListedNodeBecomesAFounderAgain(t *testing.T) {
+	playSeed(t, drawFounders, 51034118934339, nil)
+}

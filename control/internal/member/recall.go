@@ -12,11 +12,11 @@ import (
 // A node is a founder if its file says so, or if the cluster still lists it as one. Any other node may have found the
 // record of an earlier life on its disk, or that of another host, so it takes only the list of founders from it. Even
 // that is left over if it was written under another cluster's name. A record also stops counting once its node has
-// been an ordinary member.
+// been an ordinary member. If that member has learned that the cluster lists it, it becomes a blank founder.
 func Recall(c *protocol.Config) (r record.InstanceRecord, isFounder bool) {
 	r, isFounder = c.Record, slices.Contains(c.Founders, c.Self.Name)
 	if c.LastFounders.Identity() != 0 || !isFounder && r.Owner.Cluster != c.Cluster {
-		r = record.InstanceRecord{}
+		r = record.InstanceRecord{Owner: record.Owner{Cluster: c.Cluster, Node: c.Self.Name}}
 	}
 	r.Founders = r.Founders.Merge(&c.LastFounders)
 	isOwn := r.Owner.Node == c.Self.Name

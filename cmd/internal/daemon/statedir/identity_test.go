@@ -80,6 +80,7 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 		"a reused host":                       {cluster: "miso", node: "cn001", named: "io1"},
 		"a clone":                             {cluster: "tofu", node: "cn009", named: "cn001"},
 		"a clone that later became a founder": {cluster: "tofu", node: "cn009", named: "cn009", wasMember: true, isFounder: true},
+		"a member that the cluster lists":     {cluster: "tofu", node: "cn003", named: "io1", wasMember: true, isFounder: true},
 		"a damaged record of another node":    {cluster: "tofu", node: "cn009", named: "cn001", damaged: true},
 	} {
 		dir, r := t.TempDir(), recordWithIdentity()
@@ -93,7 +94,8 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 		cfg := &config.Config{Cluster: c.cluster, Node: c.node, Founders: []string{c.named}, StateDir: dir, Socket: filepath.Join(t.TempDir(), "s")}
 		host := control.HostConfig{Config: control.Config{Cluster: c.cluster, Self: control.Peer{Name: c.node}, Founders: cfg.Founders}}
 		isFounder, err := Recall(cfg, &host)
-		if got, _ := control.Recall(&host.Config); err != nil || isFounder != c.isFounder || (got.Instance != 0) != c.hasRecord {
+		got, keepsRecord := control.Recall(&host.Config)
+		if err != nil || isFounder != c.isFounder || keepsRecord != c.isFounder || (got.Instance != 0) != c.hasRecord {
 			t.Errorf("%s is a founder: %v; it has the record of instance %d; error %v", name, isFounder, got.Instance, err)
 		}
 	}
