@@ -138,8 +138,12 @@ func (s *site) stop(name string) {
 	s.vms[name].stopped = true
 }
 
+// start starts a VM. The leader refuses that until a host that has just returned has reported its capacity.
 func (s *site) start(name string) {
-	s.order("vc", "start", name)
+	var err error
+	if !within(15, func() bool { _, err = s.try("vc", "start", name); return err == nil }) {
+		s.Fatalf("rollcall vc start %s: %v", name, err)
+	}
 	s.vms[name].stopped = false
 }
 
@@ -327,7 +331,7 @@ func (s *site) fillDirectory() {
 // fill fills the file system of a host's dir, and returns the file that does so.
 func (s *site) fill(n *cluster.Node) string {
 	filler := filepath.Join(dataDir(n), "filler")
-	if err := os.WriteFile(filler, make([]byte, 48<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+	if err := os.WriteFile(filler, make([]byte, 49<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 		s.Fatalf("fill the file system: %v", err)
 	}
 	return filler
@@ -404,9 +408,12 @@ func (s *site) loseTable() { s.replaceState("", slices.Sorted(maps.Keys(s.waits)
 
 // anyRetained returns a retained disk that does not expire within this step, or nil if there is none.
 func (s *site) anyRetained() (*publish.RetainedDisk, string) {
+	isListed := map[string]bool{}
 	disks := slices.DeleteFunc(s.retained().Disks, func(d publish.RetainedDisk) bool {
 		f, known := s.fates[markerIn(d.Path)]
-		return !known || s.expires && f != mustExist
+		isRepeated := isListed[d.Name] // A cloned host has the same retained disks, and a name selects the first.
+		isListed[d.Name] = true
+		return !known || isRepeated || s.expires && f != mustExist
 	})
 	if len(disks) == 0 {
 		return nil, ""
