@@ -177,26 +177,25 @@ func isEpoch(e *publish.EventDocument) bool {
 	return e.Top && e.Kind == control.EventInstalled.String()
 }
 
-// collectRemovals returns the removals in a daemon's events. The daemon saw no crash while its own host was down, as in
-// a power failure of the whole site. Each node that was a member until then counts as removed at the boot of that host.
+// collectRemovals returns the removals in a daemon's events, which begin with the boot of its host. The daemon saw no
+// crash before that boot, as in a power failure of the whole site. If the cluster has restarted, each node therefore
+// counts as removed at that boot, until the events show another removal.
 func collectRemovals(events []publish.EventDocument) removals {
 	r := removals{}
-	var previous, boot *publish.EventDocument
+	var boot *publish.EventDocument
+	if i := slices.IndexFunc(events, func(e publish.EventDocument) bool { return isEpoch(&e) }); i >= 0 {
+		if first := &events[i]; first.From == 0 && first.Instance > 1 {
+			boot = &publish.EventDocument{At: first.At.Add(-time.Duration(first.AtNS)), To: first.To, Why: "the cluster restarted"}
+		}
+	}
 	for i := range events {
 		e := &events[i]
-		if !isEpoch(e) {
-			continue
-		}
-		if booted := e.At.Add(-time.Duration(e.AtNS)); previous != nil && booted.After(previous.At) {
-			boot = &publish.EventDocument{At: booted, To: e.To, Why: "failed while " + e.Node + " was down"}
-		}
 		for _, name := range e.Joined {
-			if boot != nil && r.of(name) == nil && r[name].back.Before(boot.At) {
+			if _, known := r[name]; boot != nil && isEpoch(e) && !known {
 				r[name] = removal{EventDocument: boot}
 			}
 		}
 		r.add(e)
-		previous = e
 	}
 	return r
 }

@@ -145,31 +145,26 @@ func TestNodeDownedBySlurmIsResumedAfterCrash(t *testing.T) {
 // TestNodeIsResumedAfterPowerFailureOfSite checks the nodes that rebooted while the service's own host was down.
 func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	boot := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
-	earlierBoot := boot.Add(-24 * time.Hour)
-	join := func(boot time.Time, uptime time.Duration, names ...string) publish.EventDocument {
-		return publish.EventDocument{Top: true, Kind: "installed", At: boot.Add(uptime), AtNS: uint64(uptime), Joined: names}
+	join := func(instance uint32, from uint64, uptime time.Duration, names ...string) publish.EventDocument {
+		return publish.EventDocument{
+			Top: true, Kind: "installed", Instance: instance, From: from, At: boot.Add(uptime), AtNS: uint64(uptime), Joined: names,
+		}
 	}
-	leave := func(boot time.Time, uptime time.Duration) publish.EventDocument {
-		e := join(boot, uptime)
-		e.Removed, e.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: true}}
-		return e
-	}
+	restart, back, left := join(2, 0, time.Minute, "head"), join(2, 3, 5*time.Minute, "n1"), join(2, 4, time.Hour)
+	left.Removed, left.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: true}}
 	type events = []publish.EventDocument
-	before, left := join(earlierBoot, time.Minute, "head", "n1"), leave(earlierBoot, time.Hour)
-	restart, back, leftLater := join(boot, time.Minute, "head"), join(boot, 5*time.Minute, "n1"), leave(boot, time.Hour)
 	for _, c := range []struct {
 		name   string
 		events events
 		set    time.Duration // set is the time from the boot until Slurm set the node DOWN.
 		want   Verdict
 	}{
-		{"in the first view", events{before, join(boot, time.Minute, "head", "n1")}, 30 * time.Second, Resume},
-		{"in a later view", events{before, restart, back}, 6 * time.Minute, Resume},
-		{"after an earlier departure", events{before, left, join(earlierBoot, 2*time.Hour, "n1"), restart, back}, time.Minute, Resume},
-		{"DOWN before the failure", events{before, restart, back}, -time.Hour, OutOfUse},
-		{"left before the failure", events{before, left, restart, back}, 6 * time.Minute, OutOfUse},
-		{"left after the failure", events{before, restart, back, leftLater, join(boot, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
-		{"this host is new", events{restart, back}, 6 * time.Minute, OutOfUse},
+		{"in the first view", events{join(2, 0, time.Minute, "head", "n1")}, 30 * time.Second, Resume},
+		{"in a later view", events{restart, back}, 6 * time.Minute, Resume},
+		{"DOWN before the failure", events{restart, back}, -time.Hour, OutOfUse},
+		{"left after the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
+		{"the oldest events are lost", events{back}, 6 * time.Minute, OutOfUse},
+		{"the cluster is new", events{join(1, 0, time.Minute, "head", "n1")}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
 		k := facts{answers: map[string]probeResult{"c1": {answers: true}}, removed: collectRemovals(c.events)}
