@@ -4,6 +4,11 @@ package mutants
 // an administrator can cause without a script.
 var founderMutants = []mutant{
 	{
+		name:    "a new founder gives up its record although the root may have listed it",
+		patches: []patch{{"internal/member/recall.go", "r.Founders.MayChange()", "false"}},
+		check:   "sim TestRecoveryAfterAChangeOfFoundersIsUndone", breaks: "do not agree",
+	},
+	{
 		name:    "a node that the cluster lists as a founder stays an ordinary member",
 		patches: []patch{{"internal/member/recall.go", "Cluster: c.Cluster, Node: c.Self.Name", ""}},
 		check:   "sim TestListedNodeBecomesAFounderAgain", breaks: "did not agree",

@@ -200,3 +200,32 @@ func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
 func TestListedNodeBecomesAFounderAgain(t *testing.T) {
 	playSeed(t, drawFounders, 51034118934339, nil)
 }
+
+// TestRecoveryAfterAChangeOfFoundersIsUndone restores the old file after each of the first records that a change
+// writes. The new founders may have lost power before they could learn of the root's proposal.
+func TestRecoveryAfterAChangeOfFoundersIsUndone(t *testing.T) {
+	for _, losePower := range []bool{false, true} {
+		for writes := 1; writes <= 16; writes++ {
+			s := startCluster(t, defaultTiming(withThreeFounders(6)))
+			n, written := slices.Clone(s.ranked), 0
+			each(n, func(h *host) { h.isInMemory = false })
+			s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+				if out.Record != nil {
+					written++
+				}
+			}
+			s.nameFounders(n[0], n[4], n[5])
+			each(n, (*host).updateFile)
+			s.until(s.Now+20*time.Second, func() bool { return written >= writes })
+			if losePower {
+				each(n[4:], (*host).powerOff)
+				s.Run(time.Second)
+			}
+			s.nameFounders(n[:3]...)
+			each(n, (*host).updateFile)
+			s.Run(10 * time.Second)
+			powerCycle(n...)
+			s.agree(n, RecoveryTime)
+		}
+	}
+}

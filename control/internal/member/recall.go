@@ -18,9 +18,11 @@ func Recall(c *protocol.Config) (r record.InstanceRecord, isFounder bool) {
 	if c.LastFounders.Identity() != 0 || !isFounder && r.Owner.Cluster != c.Cluster {
 		r = record.InstanceRecord{Owner: record.Owner{Cluster: c.Cluster, Node: c.Self.Name}}
 	}
+	mayBeAdded := r.Founders.MayChange() // The root may have listed this node after its last write.
 	r.Founders = r.Founders.Merge(&c.LastFounders)
 	isOwn := r.Owner.Node == c.Self.Name
-	if !isFounder && !(isOwn && r.Founders.Has(c.Self.Name)) {
+	isNeeded := isOwn && (mayBeAdded || r.Founders.Has(c.Self.Name))
+	if !isFounder && !isNeeded {
 		return record.InstanceRecord{Founders: r.Founders}, false
 	}
 	// A record of another founder is a clone, unless the hosts have exchanged names, which takes a shutdown. A copy

@@ -63,6 +63,9 @@ func (l *FounderList) Has(name string) bool {
 	return slices.Contains(l.Names, name) || slices.Contains(l.Next, name)
 }
 
+// MayChange reports whether a root has begun a change whose proposal this list does not show yet.
+func (l *FounderList) MayChange() bool { return l.Promised.compare(l.Version) > 0 }
+
 // Equal reports whether two lists have the same value and the same promise.
 func (l *FounderList) Equal(o *FounderList) bool { return l.key() == o.key() }
 
