@@ -46,9 +46,10 @@ func knownDirs(stateDir, dir string) []string {
 	return all
 }
 
-// hasVMDirs reports whether the directory of any VM is left on this host.
-func hasVMDirs(stateDir, dir string) bool {
-	return slices.ContainsFunc(knownDirs(stateDir, dir), func(d string) bool { left, _ := listVMDirs(d); return len(left) > 0 })
+// hasVMsLeft reports whether the directory or the process of any VM is left on this host.
+func hasVMsLeft(stateDir, dir string) bool {
+	return len(findStrays(nil)) > 0 ||
+		slices.ContainsFunc(knownDirs(stateDir, dir), func(d string) bool { left, _ := listVMDirs(d); return len(left) > 0 })
 }
 
 // lockFormerDirs records dir, and locks and returns the directories that this host has used before.

@@ -88,7 +88,7 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	var exitErr error
 	if !cfg.VirtualHost() {
 		exitErr = errors.New(cfg.Node + " is not a VM host: add it to hosts in the [virtual] section of " + cfg.File + ", or stop this service")
-		if !hasVMDirs(cfg.StateDir, dir) {
+		if !hasVMsLeft(cfg.StateDir, dir) {
 			return exitErr
 		}
 	}

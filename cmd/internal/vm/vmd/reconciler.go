@@ -135,7 +135,7 @@ func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 		default:
 			nextPass.Reset(rec.advance(ctx))
 		}
-		if rec.exitErr != nil && len(rec.vms) == 0 {
+		if rec.exitErr != nil && len(rec.vms)+len(rec.strays) == 0 {
 			return rec.exitErr
 		}
 	}
@@ -207,6 +207,11 @@ func (rec *reconciler) adopt(ctx context.Context) error {
 	for range dirs {
 		err = errors.Join(err, <-errs)
 	}
+	for id := range rec.strays {
+		if m := rec.vms[id]; m != nil && m.guest != nil || rec.incoming[id] != nil {
+			delete(rec.strays, id)
+		}
+	}
 	return err
 }
 
@@ -239,6 +244,9 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 func (rec *reconciler) stopAll(ctx context.Context) error {
 	err := rec.adopt(ctx)
 	rec.shutDownGuests(ctx)
+	for id := range rec.strays {
+		rec.endStray(id)
+	}
 	for _, in := range rec.listIncoming() {
 		err = errors.Join(err, rec.discardIncoming(in))
 	}
