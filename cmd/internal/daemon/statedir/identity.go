@@ -103,7 +103,10 @@ func Recall(cfg *config.Config, c *control.HostConfig) (isFounder bool, err erro
 		return false, err
 	}
 	c.Record.Owner.Copied = c.Record.Owner.Copied || isClone(cfg.StateDir, c.Record.Owner, cfg.Node)
-	cache := LoadCache(cfg)
+	isDamaged, cache := err != nil, LoadCache(cfg)
+	if isDamaged { // A founder could not replace the record, so the node must stay an ordinary member.
+		cache.Founders = control.FounderList{}
+	}
 	c.Held, c.Departures, c.LastFounders = cache.Held, cache.Departures, cache.Founders
 	r, isFounder := control.Recall(&c.Config)
 	if isFounder {

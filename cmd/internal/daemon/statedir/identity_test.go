@@ -73,15 +73,16 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 		wasMember, damaged   bool
 		isFounder, hasRecord bool
 	}{
-		"a founder":                           {cluster: "tofu", node: "cn001", named: "cn001", isFounder: true, hasRecord: true},
-		"a founder of a renamed cluster":      {cluster: "miso", node: "cn001", named: "cn001", isFounder: true, hasRecord: true},
-		"a renamed founder":                   {cluster: "tofu", node: "io1", named: "io1", isFounder: true, hasRecord: true},
-		"a founder that is being replaced":    {cluster: "tofu", node: "cn001", named: "io1", isFounder: true, hasRecord: true},
-		"a reused host":                       {cluster: "miso", node: "cn001", named: "io1"},
-		"a clone":                             {cluster: "tofu", node: "cn009", named: "cn001"},
-		"a clone that later became a founder": {cluster: "tofu", node: "cn009", named: "cn009", wasMember: true, isFounder: true},
-		"a member that the cluster lists":     {cluster: "tofu", node: "cn003", named: "io1", wasMember: true, isFounder: true},
-		"a damaged record of another node":    {cluster: "tofu", node: "cn009", named: "cn001", damaged: true},
+		"a founder":                             {cluster: "tofu", node: "cn001", named: "cn001", isFounder: true, hasRecord: true},
+		"a founder of a renamed cluster":        {cluster: "miso", node: "cn001", named: "cn001", isFounder: true, hasRecord: true},
+		"a renamed founder":                     {cluster: "tofu", node: "io1", named: "io1", isFounder: true, hasRecord: true},
+		"a founder that is being replaced":      {cluster: "tofu", node: "cn001", named: "io1", isFounder: true, hasRecord: true},
+		"a reused host":                         {cluster: "miso", node: "cn001", named: "io1"},
+		"a clone":                               {cluster: "tofu", node: "cn009", named: "cn001"},
+		"a clone that later became a founder":   {cluster: "tofu", node: "cn009", named: "cn009", wasMember: true, isFounder: true},
+		"a member that the cluster lists":       {cluster: "tofu", node: "cn003", named: "io1", wasMember: true, isFounder: true},
+		"a listed member with a damaged record": {cluster: "tofu", node: "cn003", named: "io1", wasMember: true, damaged: true},
+		"a damaged record of another node":      {cluster: "tofu", node: "cn009", named: "cn001", damaged: true},
 	} {
 		dir, r := t.TempDir(), recordWithIdentity()
 		must.Do(t, saveRecord(dir, &r))
