@@ -65,9 +65,12 @@ var lifetimeMutants = []mutant{
 		check: "sim TestServiceNodesWaitForLeasesOfGroups", breaks: "G3",
 	},
 	{
-		name:    "a founder rejoins its group in the instance that it has abandoned",
-		patches: []patch{{"internal/hierarchy/route.go", " || m.Instance <= h.abandoned()", ""}},
-		check:   "losses", breaks: "liveness", seeds: "100",
+		name: "a founder rejoins its group in the instance that it has abandoned, and then waits again",
+		patches: []patch{
+			{"internal/hierarchy/route.go", " || m.Instance <= h.abandoned()", ""},
+			{"internal/node/leave.go", "n.Founder.NoteMember(n.ForBootstrap(), n.Reg.Instance)", "n.Founder.MemberHeardAt = n.Now"},
+		},
+		check: "losses", breaks: "liveness", seeds: "100",
 	},
 	{
 		name:    "a join command outlasts the outage",
