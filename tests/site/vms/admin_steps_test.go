@@ -138,12 +138,8 @@ func (s *site) stop(name string) {
 	s.vms[name].stopped = true
 }
 
-// start starts a VM. The leader refuses that until a host that has just returned has reported its capacity.
 func (s *site) start(name string) {
-	var err error
-	if !within(15, func() bool { _, err = s.try("vc", "start", name); return err == nil }) {
-		s.Fatalf("rollcall vc start %s: %v", name, err)
-	}
+	s.order("vc", "start", name)
 	s.vms[name].stopped = false
 }
 
