@@ -375,8 +375,9 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 	s := sourceFor(snapshottest.ThreeGroups("a2", false))
 	s.Config.Groups[1].ID, s.Config.Groups[2].ID = 1, 2
 	s.Config.Groups[1].Nodes, s.Config.Groups[2].Nodes = []string{"b1", "b2"}, []string{"c1", "c2"}
-	asked := 0
+	asked, mayAnswer := 0, make(chan struct{})
 	s.QueryChange = func(_ context.Context, leader string, c rpc.Change) (*publish.EventDocument, error) {
+		<-mayAnswer
 		asked++
 		return &publish.EventDocument{To: c.To, CommitNS: 5, Evidence: []publish.Evidence{{Name: "b2", Left: true}, {Name: "c2"}}}, nil
 	}
@@ -396,6 +397,7 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 	if of := states(); of["b2"] != view.Gone || of["c2"] != view.Gone {
 		t.Errorf("before the query: %v", of)
 	}
+	close(mayAnswer)
 	<-reported
 	if of := states(); of["b2"] != view.Left || of["c2"] != view.Gone || asked != 1 {
 		t.Errorf("after %d queries: %v", asked, of)
