@@ -175,20 +175,27 @@ func TestOneFileChangesNoFounder(t *testing.T) {
 	})
 }
 
+// beginChangeOfFounders starts six hosts, and asks for the hosts with the given ranks as founders. It returns the hosts
+// by rank as soon as the change has written the given number of records.
+func beginChangeOfFounders(t *testing.T, writes int, ranks [3]int) (scenario, []*host) {
+	s := startCluster(t, defaultTiming(withThreeFounders(6)))
+	n, written := slices.Clone(s.ranked), 0
+	each(n, func(h *host) { h.isInMemory = false })
+	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		if out.Record != nil {
+			written++
+		}
+	}
+	s.nameFounders(n[ranks[0]], n[ranks[1]], n[ranks[2]])
+	each(n, (*host).updateFile)
+	s.until(s.Now+20*time.Second, func() bool { return written >= writes })
+	return s, n
+}
+
 // TestChangeOfFoundersSurvivesAPowerFailure cuts all power after each of the records that a change writes.
 func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
 	for writes := 1; writes <= 24; writes++ {
-		s := startCluster(t, defaultTiming(withThreeFounders(6)))
-		n, written := slices.Clone(s.ranked), 0
-		each(n, func(h *host) { h.isInMemory = false })
-		s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-			if out.Record != nil {
-				written++
-			}
-		}
-		s.nameFounders(n[3:]...)
-		each(n, (*host).updateFile)
-		s.until(s.Now+20*time.Second, func() bool { return written >= writes })
+		s, n := beginChangeOfFounders(t, writes, [3]int{3, 4, 5})
 		powerCycle(n...)
 		s.agree(n, 30*time.Second)
 		s.expectFounders(n)
@@ -206,17 +213,7 @@ func TestListedNodeBecomesAFounderAgain(t *testing.T) {
 func TestRecoveryAfterAChangeOfFoundersIsUndone(t *testing.T) {
 	for _, losePower := range []bool{false, true} {
 		for writes := 1; writes <= 16; writes++ {
-			s := startCluster(t, defaultTiming(withThreeFounders(6)))
-			n, written := slices.Clone(s.ranked), 0
-			each(n, func(h *host) { h.isInMemory = false })
-			s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-				if out.Record != nil {
-					written++
-				}
-			}
-			s.nameFounders(n[0], n[4], n[5])
-			each(n, (*host).updateFile)
-			s.until(s.Now+20*time.Second, func() bool { return written >= writes })
+			s, n := beginChangeOfFounders(t, writes, [3]int{0, 4, 5})
 			if losePower {
 				each(n[4:], (*host).powerOff)
 				s.Run(time.Second)
