@@ -11,8 +11,8 @@ import (
 )
 
 // A stray is a VM that runs although its directory was deleted, so that no driver can adopt it. It keeps running for as
-// long as it is assigned to this host, because its process holds the only copy of a local disk. It must end once it is
-// not, because another host may then run the VM (V1).
+// long as it is assigned to this host or waits for it, because its process holds the only copy of a local disk.
+// Otherwise it must end, because another host may run the VM (V1).
 
 // findStrays returns, by ID, the processes of the VMs that have a tap device, and use no VM directory other than
 // their own in dirs. The caller must drop those that a driver adopts.
