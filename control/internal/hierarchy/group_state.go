@@ -40,6 +40,8 @@ type distributor struct {
 	requests      requestPacer
 	// lastSent holds, by level, the epoch that this host as the leader last sent to its members.
 	lastSent [rules.Levels]*view.Group
+	// beforeTerm holds, by level, the last epoch that this host knew while it did not lead.
+	beforeTerm [rules.Levels]*view.Group
 	// resendAt holds, by level, when a postponed epoch is sent (see postponesResend), or 0 if there is none.
 	resendAt [rules.Levels]rules.Time
 	table    placement.EpochTable // table is the VM table of the current epoch.
@@ -312,15 +314,14 @@ func (d *distributor) sendToMembers(h *hostState) {
 		n := h.leads(level)
 		if n == nil {
 			d.lastSent[level], d.resendAt[level], d.leaversSent[level] = nil, 0, h.leavers.total
+			d.beforeTerm[level] = d.current.Top
 			continue
 		}
 		isSent := d.lastSent[level] == d.current.Top && d.leaversSent[level] == h.leavers.total
 		if !n.Leader().Decided() || isSent || d.postponesResend(h, level, n) {
 			continue
 		}
-		// A newly started daemon has no earlier state, so it sends an empty delta. Members that lack the epoch then
-		// request it.
-		base := cmp.Or(d.lastSent[level], d.past[1], d.current.Top)
+		base := d.heldByMembers(level)
 		left := h.leavers.missedBy(base, d.current.Top, d.leaversSent[level])
 		d.lastSent[level], d.leaversSent[level] = d.current.Top, h.leavers.total
 		var to []string
@@ -333,6 +334,14 @@ func (d *distributor) sendToMembers(h *hostState) {
 		}
 		d.send(h, base, d.current.Top, left, to...)
 	}
+}
+
+// heldByMembers returns the epoch that the members at a level probably hold if they lack the current one. A new leader
+// assumes that they hold what it held before its election, however many epochs have followed. A newly started daemon has
+// no earlier state, so it sends an empty delta, and members that lack the epoch then request it.
+func (d *distributor) heldByMembers(level uint8) *view.Group {
+	age := max(1, slices.Index(d.past[:], d.beforeTerm[level]))
+	return cmp.Or(d.lastSent[level], d.past[age], d.current.Top)
 }
 
 // resendDelay is how long a new leader delays resending an epoch that its members probably have already. It is shorter

@@ -171,6 +171,27 @@ func TestFullStateIsSentOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// TestFirstDeltaOfNewLeaderApplies covers a new leader that learns some epochs before it can send one, as a root does
+// that removes its predecessor and then the predecessor's seat. Its members must not need to ask.
+func TestFirstDeltaOfNewLeaderApplies(t *testing.T) {
+	for last := uint64(8); last <= 14; last++ {
+		leader, follower := twoLevelHost("a"), twoLevelHost("b")
+		for _, h := range []*Host{leader, follower} {
+			h.states.learn(h.hostState, 3, full(2, 7), nil)
+			h.states.update(h.hostState)
+		}
+		makeLeader(leader, "a", "b")
+		for seq := uint64(8); seq <= last; seq++ {
+			leader.states.learn(leader.hostState, 3, full(2, seq), nil)
+		}
+		leader.states.update(leader.hostState)
+		follower.states.receive(follower.hostState, messages(t, leader)[0])
+		if got := follower.states.current.Epoch(); got != last || len(follower.out.Messages) != 0 {
+			t.Errorf("the follower has epoch %d and sent %d messages, want epoch %d and none", got, len(follower.out.Messages), last)
+		}
+	}
+}
+
 // TestCorruptFullStateIsNotRequestedImmediately checks that a full state with a wrong digest causes no loop of
 // requests.
 func TestCorruptFullStateIsNotRequestedImmediately(t *testing.T) {
