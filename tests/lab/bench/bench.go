@@ -27,13 +27,14 @@ const (
 	PartDefaults = "defaults" // PartDefaults measures detection times and false removals at the default settings.
 	PartCompare  = "compare"  // PartCompare measures the same at faster settings.
 	PartFailover = "failover" // PartFailover compares crashes of members and leaders in a cluster with several groups.
+	PartEpochs   = "epochs"   // PartEpochs measures the CPU time for one epoch at the default settings.
 	PartSlowdown = "slowdown" // PartSlowdown measures the cost at the default settings, and models a large job.
 	PartLasting  = "lasting"  // PartLasting is like PartSlowdown, but first gives Rollcall the work of one day.
 	PartCost     = "cost"     // PartCost measures the cost at faster settings.
 	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
 )
 
-var parts = []string{PartDefaults, PartCompare, PartFailover, PartSlowdown, PartLasting, PartCost, PartSweep}
+var parts = []string{PartDefaults, PartCompare, PartFailover, PartEpochs, PartSlowdown, PartLasting, PartCost, PartSweep}
 
 // Plan describes a benchmark.
 type Plan struct {
@@ -44,7 +45,8 @@ type Plan struct {
 	Shorter []time.Duration
 	Runs    int // Runs is the number of consecutive runs that a setting must pass to count as stable.
 	Trials  int // Trials is the number of crashes of each kind. Other services and the searches get fewer.
-	// Size is the number of nodes in the parts that crash nodes, and the size of a group in PartSlowdown.
+	// Size is the number of nodes in the parts that crash nodes, and the size of a group in PartEpochs and
+	// PartSlowdown.
 	Size int
 	// Groups is the number of groups in PartFailover and in PartSweep's largest cluster. Values below 3 skip both.
 	// It is also the number of Rollcall's groups in PartSlowdown.
@@ -52,8 +54,8 @@ type Plan struct {
 	CostNodes []int         // CostNodes lists the cluster sizes of PartCost.
 	Nodes     []int         // Nodes lists the cluster sizes of PartSweep.
 	Span      time.Duration // Span is the length of each load.
-	// Settle is how long PartSlowdown waits after the start of the services, and Record is how long it records them.
-	// A stable setting must also stay at rest for Record.
+	// Settle is how long PartEpochs and PartSlowdown wait after the start of the services. Record is how long
+	// PartSlowdown records them. A stable setting must also stay at rest for Record.
 	Settle, Record time.Duration
 	Options        cluster.Options
 
@@ -141,6 +143,9 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 			c := rollcall(b.Options, i)
 			b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, b.withOtherDaemon(c)) })
 		}
+	}
+	if slices.Contains(p.Parts, PartEpochs) {
+		b.epochs(ctx)
 	}
 	models := slices.Contains(p.Parts, PartSlowdown) || slices.Contains(p.Parts, PartLasting)
 	if models || slices.Contains(p.Parts, PartCost) {

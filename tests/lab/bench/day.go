@@ -85,17 +85,8 @@ func causeEpochs(ctx context.Context, visitor, member *cluster.Node) error {
 		if err != nil || stats.Views >= epochsPerDay {
 			return err
 		}
-		for _, step := range []struct {
-			order publish.Order
-			state view.State
-		}{{publish.Order{Verb: publish.Leave, UntilStart: true}, view.Left}, {publish.Order{Verb: publish.Join}, view.Alive}} {
-			if err := visitor.Client().Do(ctx, step.order); err != nil {
-				return err
-			}
-			err := awaitView(ctx, visitor, "the state "+step.state.String(), func(d *publish.Document) bool {
-				return slices.ContainsFunc(d.Members, func(m publish.Member) bool { return m.Name == visitor.Name && m.State == step.state })
-			})
-			if err != nil {
+		for _, step := range leaveAndJoin {
+			if err := step.apply(ctx, visitor); err != nil {
 				return err
 			}
 		}

@@ -22,6 +22,7 @@ const benchHelp = `Measure Rollcall, and compare it with other membership servic
   defaults  detection time and false removals of each service at its default settings
   compare   the same at each interval, and at each service's fastest stable setting
   failover  crashes of a member, of a group's leader and of the root, at each interval
+  epochs    CPU time of a leader and of a member for one epoch, at the default settings
   slowdown  CPU time and memory at the default settings, and the modelled slowdown of a job on 1,950 nodes
   lasting   the same after the epochs, pings and host checks of one day, without their pauses
   cost      CPU time and memory at the settings of the part compare
@@ -56,7 +57,7 @@ func benchCommand() *cobra.Command {
 	f.StringSliceVar(&p.Parts, "parts", []string{bench.PartDefaults, bench.PartCompare, bench.PartFailover, bench.PartSlowdown, bench.PartCost},
 		"`names` of the measurements to run, separated by commas")
 	f.StringVar(&p.JSON, "json", "", "also write the results to this `file`, for the report command")
-	f.IntVar(&p.Size, "size", 16, "number of nodes in the parts defaults, compare and failover, and in each group of the part slowdown")
+	f.IntVar(&p.Size, "size", 16, "number of nodes in the parts defaults, compare and failover, and in each group of epochs and slowdown")
 	f.IntSliceVar(&p.CostNodes, "cost-nodes", []int{16, 64}, "numbers of nodes in the part cost, separated by commas")
 	f.IntSliceVar(&p.Nodes, "nodes", []int{8, 16, 32}, "numbers of nodes in the sweep, separated by commas")
 	f.DurationSliceVar(&p.Intervals, "interval", []time.Duration{10 * ms, ms}, "`time` between heartbeat rounds; separate several values with commas")
@@ -68,7 +69,7 @@ func benchCommand() *cobra.Command {
 	f.IntVar(&p.Trials, "trials", 20,
 		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
 	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load")
-	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the part slowdown lets the services finish their start")
+	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the parts epochs and slowdown let the services finish their start")
 	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` of rest in the part slowdown, and in the test of a stable setting")
 	f.StringVar(&p.OtherDaemon, "other-daemon", "",
 		"`path` of a second rollcalld, to measure it too, except in searches and the parts cost and sweep")

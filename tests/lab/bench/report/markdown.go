@@ -15,7 +15,7 @@ func (r *Report) Markdown() string {
 	fmt.Fprintf(&b, "Measured on Linux %s with %d CPUs, in %v.\n", r.Kernel, r.CPUs, r.Took.Round(time.Second))
 	for _, t := range []table{
 		r.detectionTable(), r.searchTable(), r.falseRemovalTable(), r.bootTable(), r.failoverTable(),
-		r.costTable(), r.slowdownTable(), r.checkTable(),
+		r.epochTable(), r.costTable(), r.slowdownTable(), r.checkTable(),
 	} {
 		t.write(&b)
 	}
@@ -155,6 +155,14 @@ func (r *Report) failoverTable() table {
 			ratio(f.Decided.Median, member.Decided.Median), Duration(f.Last.Median), Duration(f.Spread.Median),
 			Duration(worst.Stall), Duration(stall), span(strconv.Itoa(fewest), strconv.Itoa(most)), strconv.Itoa(removed),
 		})...)
+	}
+	return t
+}
+
+func (r *Report) epochTable() table {
+	t := table{title: "CPU time for one epoch", columns: []string{"Service", "Nodes in the group", "Epochs", "Leader's median", "Member's median"}}
+	for _, e := range r.EpochCosts {
+		t.add(e.Name.String(), strconv.Itoa(e.PerGroup), strconv.Itoa(e.Leader.Count), Duration(e.Leader.Median), Duration(e.Member.Median))
 	}
 	return t
 }

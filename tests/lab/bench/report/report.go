@@ -23,6 +23,7 @@ type Report struct {
 	Searches   []Search     `json:"searches,omitempty"`
 	Rejected   []string     `json:"rejected,omitempty"` // Rejected explains why faster settings were not used.
 	Failover   []Failover   `json:"failover,omitempty"`
+	EpochCosts []EpochCost  `json:"epoch_costs,omitempty"`
 	Slowdown   []Slowdown   `json:"slowdown,omitempty"`
 	Checks     []Check      `json:"checks,omitempty"` // Checks starts with the check without any service.
 	Rest       []Rest       `json:"rest,omitempty"`
@@ -104,6 +105,14 @@ type LeaderCrash struct {
 	// Elections counts the leadership changes at all levels.
 	Elections     int `json:"elections"`
 	FalseRemovals int `json:"false_removals"`
+}
+
+// EpochCost holds the CPU time that a daemon needs for one epoch which changes another group than its own.
+type EpochCost struct {
+	Name
+	PerGroup int   `json:"per_group"`
+	Leader   Times `json:"leader"`
+	Member   Times `json:"member"`
 }
 
 // OfOtherDaemon ends the name of a setting that was measured with a second rollcalld.
