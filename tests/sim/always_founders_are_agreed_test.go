@@ -179,17 +179,22 @@ func TestOneFileChangesNoFounder(t *testing.T) {
 // by rank as soon as the change has written the given number of records.
 func beginChangeOfFounders(t *testing.T, writes int, ranks [3]int) (scenario, []*host) {
 	s := startCluster(t, defaultTiming(withThreeFounders(6)))
-	n, written := slices.Clone(s.ranked), 0
+	n := slices.Clone(s.ranked)
 	each(n, func(h *host) { h.isInMemory = false })
+	s.askForFounders(writes, n[ranks[0]], n[ranks[1]], n[ranks[2]])
+	return s, n
+}
+
+// askForFounders gives all hosts a file with the given founders, and waits until they have written that many records.
+func (s scenario) askForFounders(writes int, founders ...*host) {
 	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
 		if out.Record != nil {
-			written++
+			writes--
 		}
 	}
-	s.nameFounders(n[ranks[0]], n[ranks[1]], n[ranks[2]])
-	each(n, (*host).updateFile)
-	s.until(s.Now+20*time.Second, func() bool { return written >= writes })
-	return s, n
+	s.nameFounders(founders...)
+	each(s.hosts, (*host).updateFile)
+	s.until(s.Now+20*time.Second, func() bool { return writes <= 0 })
 }
 
 // TestChangeOfFoundersSurvivesAPowerFailure cuts all power after each of the records that a change writes.
@@ -224,5 +229,18 @@ func TestRecoveryAfterAChangeOfFoundersIsUndone(t *testing.T) {
 			powerCycle(n...)
 			s.agree(n, RecoveryTime)
 		}
+	}
+}
+
+// TestRecoveryAfterASecondChangeOfFoundersIsUndone lets a root inherit one change and begin another in the same term.
+// The operator restores the previous file after each of the records that this root's changes write.
+func TestRecoveryAfterASecondChangeOfFoundersIsUndone(t *testing.T) {
+	for writes := 1; writes <= 48; writes++ {
+		s, n := beginChangeOfFounders(t, 0, [3]int{0, 1, 3})
+		s.until(s.Now+20*time.Second, func() bool { return len(n[0].record().Founders.Next) > 0 })
+		s.askForFounders(writes, n[0], n[4], n[5])
+		s.askForFounders(0, n[0], n[1], n[3])
+		powerCycle(n...)
+		s.agree(n, RecoveryTime)
 	}
 }
