@@ -11,7 +11,7 @@ var founderMutants = []mutant{
 	{
 		name:    "a node that the cluster lists as a founder stays an ordinary member",
 		patches: []patch{{"internal/member/recall.go", "Cluster: c.Cluster, Node: c.Self.Name", ""}},
-		check:   "../cmd/internal/daemon/statedir TestOnlyFoundersLoadARecord", breaks: "a member that the cluster lists",
+		check:   "sim TestListedNodeBecomesAFounderAgain", breaks: "do not agree",
 	},
 	{
 		name: "a compute node that has voted abandons the instance of a single founder",

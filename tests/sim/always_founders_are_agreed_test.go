@@ -207,10 +207,22 @@ func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
 	}
 }
 
-// TestListedNodeBecomesAFounderAgain replays a run in which a new founder gets another file just before the cluster
-// adds it to the list. No restart is possible without that node.
+// TestListedNodeBecomesAFounderAgain reinstalls a founder from an image whose file does not name it yet. From its next
+// boot on, the node must keep a record, so that the cluster can restart without one of the other founders.
 func TestListedNodeBecomesAFounderAgain(t *testing.T) {
-	playSeed(t, drawFounders, 51034118934339, nil)
+	s, n := beginChangeOfFounders(t, 0, [3]int{0, 1, 3})
+	s.expectFounders(n)
+	n[3].powerOff()
+	n[3].emptyStateDir()
+	n[3].oldFile = n[:3]
+	for range 2 {
+		powerCycle(n[3])
+		s.agree(n, RecoveryTime)
+		s.Run(5 * time.Second)
+	}
+	n[0].powerOff()
+	powerCycle(n[1:]...)
+	s.agree(n[1:], RecoveryTime)
 }
 
 // TestRecoveryAfterAChangeOfFoundersIsUndone restores the old file after each of the first records that a change
