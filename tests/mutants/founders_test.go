@@ -4,6 +4,11 @@ package mutants
 // an administrator can cause without a script.
 var founderMutants = []mutant{
 	{
+		name:    "a new founder overlooks the second change in a root's term",
+		patches: []patch{{"internal/record/founders.go", "l.Promised.compare(l.Version) > 0", "l.Promised.Ballot > l.Version.Ballot"}},
+		check:   "sim TestRecoveryAfterASecondChangeOfFoundersIsUndone", breaks: "do not agree",
+	},
+	{
 		name:    "a new founder gives up its record although the root may have listed it",
 		patches: []patch{{"internal/member/recall.go", "r.Founders.MayChange()", "false"}},
 		check:   "sim TestRecoveryAfterAChangeOfFoundersIsUndone", breaks: "do not agree",

@@ -199,7 +199,7 @@ func (s scenario) askForFounders(writes int, founders ...*host) {
 
 // TestChangeOfFoundersSurvivesAPowerFailure cuts all power after each of the records that a change writes.
 func TestChangeOfFoundersSurvivesAPowerFailure(t *testing.T) {
-	for writes := 1; writes <= 24; writes++ {
+	for writes := 1; writes <= 30; writes++ {
 		s, n := beginChangeOfFounders(t, writes, [3]int{3, 4, 5})
 		powerCycle(n...)
 		s.agree(n, 30*time.Second)

@@ -22,11 +22,11 @@ type FounderList struct {
 	Next []string `json:"next,omitempty"`
 	// Version orders the values of the fields above.
 	Version Stamp `json:"version,omitzero"`
-	// Promised is the latest term in which a root has begun to change the list. Earlier roots cannot finish a change.
+	// Promised is the latest version that a root has prepared to propose. Earlier roots cannot finish a change.
 	Promised Stamp `json:"promised,omitzero"`
 }
 
-// Stamp identifies the term of a root and, unless Serial is 0, a value that this root has proposed.
+// Stamp identifies the term of a root and, unless Serial is 0, a value that this root proposes.
 type Stamp struct {
 	Instance uint32       `json:"instance"`
 	Ballot   rules.Ballot `json:"ballot"`
@@ -108,13 +108,15 @@ func (l *FounderList) Quorums(configured []string) Quorums {
 // is the root's term, and identity is for a cluster that has none. The holders are the founders that have l on disk
 // together with the voters of the root's view, and the supporters are those of them whose files ask for wanted.
 //
-// Each step needs majorities for the one before:
-//  1. The founders promise the term, and reveal any later value. This is the first phase of Paxos.
-//  2. The root proposes wanted as Next, if majorities of the old and the new founders ask for it. If it has inherited
+// Before each value, majorities of the founders promise its version and reveal any later value. This is the first phase
+// of Paxos. One promise for the whole term would be safe, but a new founder could then not tell that the root may have
+// listed it (see MayChange). A change takes two values:
+//  1. The root proposes wanted as Next, if majorities of the old and the new founders ask for it. If it has inherited
 //     a Next, it proposes that again in its own term instead.
-//  3. Next becomes Names.
+//  2. Next becomes Names.
 func (l FounderList) Advance(term Stamp, identity Identity, wanted []string, holders, supporters []Holder) FounderList {
 	quorums, isOwn := l.Quorums(wanted), l.Version.compare(term) > 0
+	term.Serial = max(l.Version.Serial+1, l.Promised.Serial) // From here on, term is the version of the next value.
 	switch {
 	case l.Promised.compare(term) < 0:
 		l.Promised = term
@@ -129,7 +131,6 @@ func (l FounderList) Advance(term Stamp, identity Identity, wanted []string, hol
 	case isOwn:
 		l.Names, l.Next = l.Next, nil
 	}
-	term.Serial = l.Version.Serial + 1
 	l.Version = term
 	return l
 }

@@ -92,8 +92,9 @@ func TestRecordOfAnotherClusterIsIgnored(t *testing.T) {
 // still replace the one that a majority holds.
 func TestInheritedChangeIsProposedAgain(t *testing.T) {
 	term, all := Stamp{Instance: 1, Ballot: rules.NewBallot(1, 3, 0)}, []Holder{{Name: "a"}, {Name: "b"}}
-	l := FounderList{Drawn: 1, Names: []string{"a"}, Next: []string{"b"}, Promised: term}
+	l := FounderList{Drawn: 1, Names: []string{"a"}, Next: []string{"b"}}
 	l.Version = Stamp{Instance: 1, Ballot: rules.NewBallot(1, 1, 0), Serial: 1}
+	l = l.Advance(term, 0, l.Next, all, all) // The founders promise.
 	if l = l.Advance(term, 0, l.Next, all, all); len(l.Next) == 0 || l.Version.Ballot != term.Ballot {
 		t.Errorf("the inherited change has become %+v", l)
 	}
