@@ -30,7 +30,9 @@ type path struct {
 	// awaitsAnswer is set while the node waits for an epoch that it has asked for. That epoch is sent by RPC.
 	awaitsAnswer bool
 
-	// lastEpoch is the plaintext of the last epoch, or nil if that was sent by RPC. lastEpochCounter is its counter.
+	lastSeq uint64 // lastSeq is the number of the last epoch that was sent to the node, in a datagram or by RPC.
+	// lastEpoch is the plaintext of that epoch, or nil if it was sent by RPC. lastEpochCounter is its counter. Maintain
+	// forgets the plaintext, because a later welcome may answer a replay.
 	lastEpoch        []byte
 	lastEpochCounter uint64
 }
@@ -61,7 +63,7 @@ func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreach
 		if p == nil || p.peer.Name != peer.Name || !slices.Equal(p.peer.Rails, peer.Rails) {
 			p = &path{since: t.counter}
 		}
-		t.paths[peer.RPC], p.peer = p, peer
+		t.paths[peer.RPC], p.peer, p.lastEpoch = p, peer, nil
 		if p.hasFailed(now) {
 			p.session, unreached = session{}, append(unreached, peer.RPC)
 		}

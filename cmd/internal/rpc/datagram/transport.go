@@ -80,8 +80,10 @@ func (t *Transport) Queue(e *control.Envelope) bool {
 	if p == nil || !isEpoch(m) {
 		return false
 	}
-	p.lastEpoch = nil
-	if p.awaitsAnswer || p.session == (session{}) || m.From.Name != t.config.Node || t.config.IsQueued(e.To) {
+	// A node that already has this epoch would not notice the loss of the datagram, and would never learn of the leavers.
+	hasLateLeavers := len(m.Left) > 0 && m.Content.Seq == p.lastSeq
+	p.lastSeq, p.lastEpoch = m.Content.Seq, nil
+	if hasLateLeavers || p.awaitsAnswer || p.session == (session{}) || m.From.Name != t.config.Node || t.config.IsQueued(e.To) {
 		p.awaitsAnswer = false
 		return false
 	}

@@ -316,3 +316,33 @@ func TestHellosAreSentInBatches(t *testing.T) {
 		}
 	}
 }
+
+// A restarted daemon answers a recorded epoch with a welcome, which must not make the leader send that epoch again.
+func TestEpochReplayedAfterRestartIsNotSentAgain(t *testing.T) {
+	w, leader, a, _ := newNetwork(t)
+	w.maintain(0)
+	w.send(a, 1)
+	recorded := w.last()
+	w.maintain(time.Second)
+	w.start(a, "test")
+	w.deliver(leader, a, recorded)
+	w.expect(a)
+}
+
+// A node that has an epoch never asks for it, so it would show the leavers of a lost datagram as failed (G17).
+func TestLateLeaversAreSentByRPC(t *testing.T) {
+	w, leader, a, _ := newNetwork(t)
+	w.maintain(0)
+	if !w.send(a, 1) || w.send(a, 1) {
+		t.Error("leavers must travel in a datagram with a new epoch, and by RPC with a repeated one")
+	}
+	leader.Observe(&control.Message{Kind: control.MessageWant, Level: 1, From: *a.peer})
+	w.send(a, 2)
+	if w.maintain(0); w.send(a, 2) {
+		t.Error("leavers were sent in a datagram after their epoch was sent by RPC")
+	}
+	e := control.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 2)}
+	if e.Message.Left = nil; !leader.Queue(&e) {
+		t.Error("a repeated epoch without leavers was not taken")
+	}
+}
