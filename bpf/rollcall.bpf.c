@@ -152,7 +152,8 @@ int rc_tc_enter(struct __sk_buff *skb)
 	enum rc_reason refused = RC_NONE;
 
 	if (rc_is_ip_device(skb->ifindex)) {
-		if (rc_is_for_daemon(skb)) /* The stack could not read the packet with another link header. */
+		/* The stack could not read a datagram with another link header. */
+		if (rc_is_for_daemon(skb) && rc_admit_datagram(rc_now()))
 			return TC_ACT_UNSPEC;
 		refused = rc_make_ethernet(skb);
 	}

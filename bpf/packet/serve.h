@@ -9,6 +9,7 @@
 #ifndef RC_SERVE_H
 #define RC_SERVE_H
 
+#include "packet/datagram.h"
 #include "packet/parse.h"
 #include "packet/ping.h"
 #include "state/progs.h"
@@ -208,7 +209,7 @@ static __always_inline enum rc_verdict rc_serve(void *data, void *data_end, __u3
 	f = data + parsed.at;
 	length = parsed.transport == RC_ETHER ? length - ETH_HLEN : parsed.payload;
 	if (parsed.payload >= sizeof(f->h.magic) && rc_holds(f, data_end, sizeof(f->h.magic)) &&
-	    f->h.magic == bpf_htonl(RC_DATAGRAM_MAGIC))
+	    f->h.magic == bpf_htonl(RC_DATAGRAM_MAGIC) && rc_admit_datagram(rc_now()))
 		return RC_PASS; /* to the daemon, which verifies and counts it */
 	if ((void *)(f + 1) > data_end || (length != RC_FRAME_LEN && !rc_may_be_padded(f, length))) {
 		o.reason = RC_BAD_LENGTH;
