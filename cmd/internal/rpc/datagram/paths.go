@@ -16,6 +16,8 @@ const (
 	// helloBatch is the largest number of hellos that one call of Maintain sends. Their welcomes fit into a socket's
 	// default buffer.
 	helloBatch = 64
+	// smallTableMax is the length in bytes of the largest VM table that leaves room for the rest of an epoch.
+	smallTableMax = plaintextMax / 2
 )
 
 // path is what this daemon knows about sending datagrams to one node.
@@ -51,7 +53,8 @@ func (p *path) needsHello(now time.Time) bool {
 }
 
 // Maintain replaces the set of nodes to which this daemon sends epochs or would after a failover, and sends the hellos
-// that are due. It must be called periodically. It returns the RPC addresses of the nodes that datagrams do not reach.
+// that are due. It must be called periodically. It returns the RPC addresses of the nodes that need a persistent
+// connection, because the epoch after a failure may not reach them in a datagram.
 func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreached []string) {
 	before, hellos := t.paths, 0
 	t.paths = make(map[string]*path, len(recipients))
@@ -65,7 +68,10 @@ func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreach
 		}
 		t.paths[peer.RPC], p.peer, p.lastEpoch = p, peer, nil
 		if p.hasFailed(now) {
-			p.session, unreached = session{}, append(unreached, peer.RPC)
+			p.session = session{}
+		}
+		if p.hasFailed(now) || t.hasLargeTable {
+			unreached = append(unreached, peer.RPC)
 		}
 		if hellos < helloBatch && p.needsHello(now) {
 			hellos, p.helloAt, p.unanswered = hellos+1, now, p.unanswered+1
@@ -79,8 +85,16 @@ func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreach
 // Observe must be called for each received message before the protocol handles it. A node that asks for an epoch may
 // have lost a datagram, or may now run another release, so its path must be confirmed again.
 func (t *Transport) Observe(m *control.Message) {
+	t.noteTable(m)
 	if p := t.paths[m.From.RPC]; p != nil && m.Kind == control.MessageWant && m.Level > 0 {
 		*p = path{peer: p.peer, since: t.counter, awaitsAnswer: true}
+	}
+}
+
+// noteTable updates hasLargeTable if a sent or received message carries a VM table.
+func (t *Transport) noteTable(m *control.Message) {
+	if isEpoch(m) && m.Content.Table > 0 {
+		t.hasLargeTable = m.Content.Table > smallTableMax
 	}
 }
 

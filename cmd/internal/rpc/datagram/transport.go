@@ -40,6 +40,8 @@ type Transport struct {
 	// encoded is the plaintext of encodedOf, or nil if that does not fit. All messages of an epoch share their Content.
 	encoded   []byte
 	encodedOf *control.Content
+	// hasLargeTable is set if the last VM table exceeded smallTableMax. The failure of a VM host changes that table.
+	hasLargeTable bool
 
 	sent, accepted, repeated, refused atomic.Uint64
 }
@@ -77,6 +79,7 @@ func (t *Transport) Counts() Counts {
 // the caller must send the message by RPC.
 func (t *Transport) Queue(e *control.Envelope) bool {
 	p, m := t.paths[e.To], &e.Message
+	t.noteTable(m)
 	if p == nil || !isEpoch(m) {
 		return false
 	}

@@ -346,3 +346,24 @@ func TestLateLeaversAreSentByRPC(t *testing.T) {
 		t.Error("a repeated epoch without leavers was not taken")
 	}
 }
+
+// The epoch that removes a VM host carries the whole VM table, and must not wait for a handshake with each member.
+func TestLargeVMTableKeepsConnections(t *testing.T) {
+	for role, handle := range map[string]func(*node, *control.Envelope){
+		"leader":    func(n *node, e *control.Envelope) { n.Queue(e) },
+		"successor": func(n *node, e *control.Envelope) { n.Observe(&e.Message) },
+	} {
+		w, sender, a, b := newNetwork(t)
+		for i, step := range []struct{ table, connections int }{{plaintextMax, 2}, {0, 2}, {100, 0}} {
+			e := control.Envelope{To: a.peer.RPC, Message: epochFrom(sender.peer, uint64(i+1))}
+			e.Message.Content.Table, e.Message.Content.Body = step.table, make([]byte, step.table+1)
+			handle(sender, &e)
+			if kept := w.maintain(0); len(kept) != step.connections {
+				t.Errorf("after a table of %d bytes, the %s keeps connections to %v", step.table, role, kept)
+			}
+			if e.To = b.peer.RPC; step.table == 0 && !sender.Queue(&e) {
+				t.Errorf("the %s did not take a small epoch", role)
+			}
+		}
+	}
+}
