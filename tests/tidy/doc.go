@@ -1,6 +1,7 @@
 // Package tidy enforces the rules of the source tree that the compiler does not check:
 //
-//   - Each directory imports only what the table in imports.go allows.
+//   - Each directory imports only what the tables in imports.go and areas.go allow.
+//   - Membership imports none of the three parts that build on it, and those do not import each other (parts.go).
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go), and gets no more long conditions (long_conditions.go).
 //   - The public packages stay compatible with all releases (released.go, flatten.go).

@@ -1,36 +1,39 @@
 package tidy
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
-// partImports lists the directories directly below cmd/internal, each with the others that it may import. Each line
-// names only earlier lines, so the imports point one way.
-var partImports = map[string][]string{
-	"host":      {},
-	"config":    {"host"},
-	"packaging": {"config"},
-	"health":    {"host", "config"},
-	"rpc":       {"host", "config", "health"},
-	"job":       {"host"},
-	"vm":        {"host", "config", "packaging", "rpc"},
-	"daemon":    {"host", "config", "packaging", "health", "rpc", "vm"},
-	"cli":       {"host", "config", "packaging", "health", "job", "vm"},
+// core is the part that all other parts build on. It includes the placement of VMs, because one view decides both.
+const core = "membership"
+
+// partDirs lists the directories of the other parts, as docs/internals/architecture.md describes them.
+var partDirs = map[string][]string{
+	"VMs":                       {"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"},
+	"jobs":                      {"cmd/internal/job", "cmd/internal/cli/slurm"},
+	"the search for sick nodes": {"cmd/internal/health", "cmd/internal/daemon/diagnosis"},
 }
 
-// partOf returns the directory directly below cmd/internal that contains dir, or "" if there is none.
-func partOf(dir string) string {
-	below, ok := strings.CutPrefix(dir, "cmd/internal/")
-	if !ok {
-		return ""
+// assemblers lists the files and directories that put the parts together, and may therefore import all of them.
+var assemblers = []string{
+	"cmd/internal/daemon/parts.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
+	"dataplane/names.go", // It keeps the released names of the VM fence.
+}
+
+// partOf returns the part to which a file or directory belongs.
+func partOf(path string) string {
+	for part, dirs := range partDirs {
+		if withinAny(path, dirs) {
+			return part
+		}
 	}
-	part, _, _ := strings.Cut(below, "/")
-	return part
+	return core
 }
 
-// partMayImport reports whether partImports lets code in the directory from import the directory to.
-func partMayImport(from, to string) bool {
-	from, to = partOf(from), partOf(to)
-	return from == "" || to == "" || from == to || slices.Contains(partImports[from], to)
+// partMayImport reports whether a file may import a directory. Each part may import only itself and the core.
+func partMayImport(file, dir string) bool {
+	from, to := partOf(file), partOf(dir)
+	return to == core || to == from || from == core && withinAny(file, assemblers)
+}
+
+func withinAny(path string, roots []string) bool {
+	return slices.ContainsFunc(roots, func(root string) bool { return within(path, root) })
 }

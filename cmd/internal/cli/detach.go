@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/health/softirqd"
+	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/dataplane"
 )
 

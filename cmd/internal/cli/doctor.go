@@ -19,12 +19,12 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
-	"rollcall/cmd/internal/health/hostlimits"
-	"rollcall/cmd/internal/health/softirqd"
 	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/ports"
 	"rollcall/cmd/internal/packaging/version"
+	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
 )

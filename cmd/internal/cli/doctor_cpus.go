@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/health/softirqd"
 	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/dataplane"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing/fstest"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/health/softirqd"
 	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/tests/must"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/health/hostlimits"
+	"rollcall/cmd/internal/tuning/hostlimits"
 )
 
 func TestDoctorSaysWhichLimitToRaise(t *testing.T) {

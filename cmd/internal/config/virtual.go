@@ -285,3 +285,20 @@ func showReserved(v *Virtual) string {
 	}
 	return strings.Join(parts, ",")
 }
+
+// Offers returns the configured VM hosts with the CPUs and memory that each provides.
+func (v *Virtual) Offers() (hosts []virtual.Host) {
+	for _, name := range v.Hosts {
+		hosts = append(hosts, virtual.Host{Home: virtual.Home{Name: name}, CPUs: v.CPUs, Memory: v.Memory})
+	}
+	return hosts
+}
+
+// Network returns the network from which VMs get their addresses. The gateway's address is reserved.
+func (v *Virtual) Network() virtual.Network {
+	n := virtual.Network{Addresses: v.Addresses, Reserved: v.Reserved}
+	if v.Gateway.IsValid() {
+		n.Reserved = append(slices.Clip(n.Reserved), virtual.Span{First: v.Gateway, Last: v.Gateway})
+	}
+	return n
+}

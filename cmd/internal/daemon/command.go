@@ -14,7 +14,6 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
-	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/host/service"
 	"rollcall/cmd/internal/packaging/version"
 )
@@ -29,7 +28,7 @@ const (
 // daemon restarts itself.
 func Main() {
 	hooks.BecomeRunner()
-	hostcheck.BecomeWorker()
+	becomeWorkerOfPart()
 	service.SurviveClosedLog()
 	if err := commandWith(&scheduler{}).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)

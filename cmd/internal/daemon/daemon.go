@@ -134,9 +134,8 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	for _, run := range []func(context.Context){
-		d.notifier.run, d.records.Run, d.hosting.RunHostChecks, d.hooks.Run, d.warnings.host.run, d.diagnosis.Run, d.clockSync.Run,
-	} {
+	own := []func(context.Context){d.notifier.run, d.records.Run, d.hooks.Run, d.warnings.host.run, d.clockSync.Run}
+	for _, run := range append(own, d.parts.Services...) {
 		services.Go(func() error { run(ctx); return nil })
 	}
 	services.Go(func() error { d.keys.reloadOnSignal(ctx, d.plan.hangups, d.Reload); return nil })
@@ -170,7 +169,7 @@ func (d *daemon) Health() api.Health {
 	h := api.Health{
 		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
 		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0),
-		LeftAt: d.warnings.leave.leftAt(), LeaveUnsaved: d.warnings.leave.isUnsaved(), Failing: d.sender.Failing(), Checks: d.diagnosis.Checks(),
+		LeftAt: d.warnings.leave.leftAt(), LeaveUnsaved: d.warnings.leave.isUnsaved(), Failing: d.sender.Failing(),
 		LacksNextKey: d.plan.identity.LacksNextKey(),
 		Wakes:        n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}

@@ -2,9 +2,9 @@
 // I/O, to the data plane, the network, the disk and the API.
 //
 // Read loop.go first. The event loop is the only goroutine that steps the protocol. It hands the results to effects.go,
-// and publishes immutable snapshots that all other goroutines read. wiring.go builds the parts, and daemon.go starts
-// them. Before that, command.go parses the flags, plan.go interprets the configuration, and startup.go waits for
-// anything that is missing.
+// and publishes immutable snapshots that all other goroutines read. wiring.go builds the services, parts.go plugs
+// in VMs and the search for sick nodes, and daemon.go starts them all. Before that, command.go parses the flags,
+// plan.go interprets the configuration, and startup.go waits for anything that is missing.
 //
 // The subpackages are:
 //
@@ -13,6 +13,8 @@
 //   - history: the event log, and the times at which nodes joined and left
 //   - hooks: the site's programs that run when the view changes
 //   - maintenance: announcements of planned downtime
+//   - metric: the declaration of metrics
+//   - part: the interface through which diagnosis and vms plug into the daemon
 //   - snapshot: the state that the loop publishes
 //   - statedir: the files in state_dir
 //   - statuspage: the page that draws the cluster in a browser
@@ -23,6 +25,5 @@
 // Package rpc carries the messages between daemons. Functions that exist only for releases 0.1 to 0.4 are in the
 // compat.go files of history, statedir and rpc. Other files contain only single fields and conditions for them.
 //
-// The daemon owns the node's registers and its state_dir. It may import all other parts of cmd/internal except cli and
-// job.
+// The daemon owns the node's registers and its state_dir. It may import all of cmd/internal except cli and job.
 package daemon

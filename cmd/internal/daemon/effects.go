@@ -4,17 +4,15 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/api"
-	"rollcall/cmd/internal/daemon/diagnosis"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/maintenance"
+	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/datagram"
 	"rollcall/control"
-	"rollcall/control/virtual"
 	"rollcall/dataplane"
 	"rollcall/view"
 )
@@ -26,8 +24,7 @@ type effectRunner struct {
 	plane       dataplane.Plane
 	sender      *rpc.Sender
 	datagrams   *datagram.Transport
-	hosting     *vms.Hosting
-	diagnosis   *diagnosis.Service
+	parts       *part.Registry
 	maintenance *maintenance.Store
 	warnings    *warningSet
 	clock       *window.Clock
@@ -65,16 +62,11 @@ func (fx *effectRunner) probe(addresses []string, answered func(string)) {
 	fx.sender.Probe(addresses, answered)
 }
 
-func (fx *effectRunner) publish(v *view.ClusterView) {
-	fx.hosting.BeforeView(v)
-	fx.viewPublisher.publish(v, fx.topMembers())
-}
+func (fx *effectRunner) beforePublish(out *control.HostOutput) { fx.parts.BeforePublish.Call(out) }
 
-func (fx *effectRunner) setVMTable(t *virtual.Table) { fx.hosting.SetTable(t) }
+func (fx *effectRunner) publish(v *view.ClusterView) { fx.viewPublisher.publish(v, fx.topMembers()) }
 
-func (fx *effectRunner) finishVMCommands(outcomes []control.VirtualOutcome) {
-	fx.hosting.CompleteOrders(outcomes)
-}
+func (fx *effectRunner) afterInstall(out *control.HostOutput) { fx.parts.AfterInstall.Call(out) }
 
 func (fx *effectRunner) event(e *control.Event, hash uint64) {
 	fx.instruments.ObserveEvent(e)
@@ -108,7 +100,7 @@ func (fx *effectRunner) reportSendError(err error) {
 func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
 	s.TrackStates(fx.state.Host(), snapshot.MomentOf(time.Now()))
 	fx.state.SetHost(s)
-	fx.diagnosis.Notice()
+	fx.parts.OnSnapshot.Call()
 	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
 		fx.prepareFailover(&s.Status)
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/internal/health/hostlimits"
+	"rollcall/cmd/internal/tuning/hostlimits"
 )
 
 func TestLimitWarningEndsWhenLimitIsRaised(t *testing.T) {

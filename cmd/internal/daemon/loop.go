@@ -14,7 +14,6 @@ import (
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/control/virtual"
 	"rollcall/dataplane"
 	"rollcall/view"
 )
@@ -58,14 +57,14 @@ type effects interface {
 	send(control.Envelope)
 	flush() // flush follows the last send of a step.
 	probe(addresses []string, answered func(address string))
-	setVMTable(*virtual.Table) // setVMTable supplies the VM placement for the view that is published next.
+	beforePublish(*control.HostOutput) // beforePublish passes the output of every step to the other parts.
 	publish(*view.ClusterView)
 	withdraw()
 
 	saveCache()                   // saveCache saves the rosters and departures for the next daemon.
 	noteLeavers([]control.Leaver) // noteLeavers precedes install if both belong to one step.
 	install(*view.ClusterView)
-	finishVMCommands([]control.VirtualOutcome)
+	afterInstall(*control.HostOutput)    // afterInstall passes that output to them again.
 	event(e *control.Event, hash uint64) // hash is that of the installed view, or 0 for other events.
 	reportValidity(valid bool)
 	reportSendError(sending error) // called with nil when sending works again
@@ -441,10 +440,7 @@ func (l *loop) Publish(out *control.HostOutput) error {
 	if out.Withdrawn {
 		l.effects.withdraw()
 	}
-	// The table comes first, because a reader of the view assumes that the current table belongs to it.
-	if out.Virtual != nil {
-		l.effects.setVMTable(out.Virtual)
-	}
+	l.effects.beforePublish(out)
 	if out.View != nil {
 		l.effects.publish(out.View)
 		l.publishedAt = l.plane.Now()
@@ -562,9 +558,7 @@ func (l *loop) reportOutput(out *pendingOutput) {
 	if out.View != nil {
 		l.effects.install(out.View)
 	}
-	if len(out.Outcomes) > 0 {
-		l.effects.finishVMCommands(out.Outcomes)
-	}
+	l.effects.afterInstall(out.HostOutput)
 	for i := range out.Events {
 		e := &out.Events[i]
 		if out.View != nil && e.Kind == control.EventInstalled && e.Level == out.View.Top.Level {

@@ -13,7 +13,6 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/control"
-	"rollcall/control/virtual"
 	"rollcall/dataplane"
 	"rollcall/view"
 )
@@ -142,18 +141,29 @@ func (f *fakeNode) writeRecord(*control.InstanceRecord) error {
 	f.note("record")
 	return nil
 }
-func (f *fakeNode) setRosters(r control.PlaceRosters)           { f.note("hold %d", r.Place) }
-func (f *fakeNode) setFounders(*control.FounderList)            {}
-func (f *fakeNode) withdraw()                                   { f.note("withdraw") }
-func (f *fakeNode) setDepartures(l []control.Departure)         { f.note("depart %d", len(l)) }
-func (f *fakeNode) probe(addresses []string, _ func(string))    { f.note("probe %v", addresses) }
-func (f *fakeNode) send(l control.Envelope)                     { f.note("message to %s", l.To) }
-func (f *fakeNode) publish(v *view.ClusterView)                 { f.note("publish %d", v.Epoch()) }
-func (f *fakeNode) saveCache()                                  { f.note("remember") }
-func (f *fakeNode) noteLeavers(l []control.Leaver)              { f.note("%d left", len(l)) }
-func (f *fakeNode) install(v *view.ClusterView)                 { f.note("view %d", v.Epoch()) }
-func (f *fakeNode) setVMTable(t *virtual.Table)                 { f.note("provide %d", t.Version) }
-func (f *fakeNode) finishVMCommands(o []control.VirtualOutcome) { f.note("ordered %d", len(o)) }
+func (f *fakeNode) setRosters(r control.PlaceRosters)        { f.note("hold %d", r.Place) }
+func (f *fakeNode) setFounders(*control.FounderList)         {}
+func (f *fakeNode) withdraw()                                { f.note("withdraw") }
+func (f *fakeNode) setDepartures(l []control.Departure)      { f.note("depart %d", len(l)) }
+func (f *fakeNode) probe(addresses []string, _ func(string)) { f.note("probe %v", addresses) }
+func (f *fakeNode) send(l control.Envelope)                  { f.note("message to %s", l.To) }
+func (f *fakeNode) publish(v *view.ClusterView)              { f.note("publish %d", v.Epoch()) }
+func (f *fakeNode) saveCache()                               { f.note("remember") }
+func (f *fakeNode) noteLeavers(l []control.Leaver)           { f.note("%d left", len(l)) }
+func (f *fakeNode) install(v *view.ClusterView)              { f.note("view %d", v.Epoch()) }
+
+func (f *fakeNode) beforePublish(out *control.HostOutput) {
+	if out.Virtual != nil {
+		f.note("provide %d", out.Virtual.Version)
+	}
+}
+
+func (f *fakeNode) afterInstall(out *control.HostOutput) {
+	if len(out.Outcomes) > 0 {
+		f.note("ordered %d", len(out.Outcomes))
+	}
+}
+
 func (f *fakeNode) event(e *control.Event, _ uint64) {
 	f.note("event %v", e.Kind)
 	f.installAt = e.Install

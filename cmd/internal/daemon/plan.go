@@ -10,7 +10,6 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"
@@ -103,7 +102,7 @@ func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
 		AgentGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
 		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.ContactsOf(self.RPC), WriteBehind: true,
 	}
-	h.VirtualHosts, h.VirtualNetwork = vms.Offers(&cfg.Virtual), vms.NetworkOf(&cfg.Virtual)
+	h.VirtualHosts, h.VirtualNetwork = cfg.Virtual.Offers(), cfg.Virtual.Network()
 	h.VirtualLocalDisks, h.VirtualGrace = cfg.Virtual.Disks == "", cfg.VirtualGracePeriod()
 	h.FoundersHoldSeats = cfg.Seats == config.SeatsFounders
 	h.Unlisted = unlistedNumbers(cfg)

@@ -190,6 +190,7 @@ func (r *waitReporter) serveAPI(ctx context.Context, cfg *config.Config, what st
 		return err
 	}
 	s := api.NewWaiting(cfg, what, r.code, r.since)
+	plugIdleParts(s.Source)
 	ctx, cancel := context.WithCancel(ctx)
 	var served sync.WaitGroup
 	served.Go(func() {

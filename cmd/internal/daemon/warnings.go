@@ -12,10 +12,10 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/health/softirqd"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/trusted"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"

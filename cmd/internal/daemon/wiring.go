@@ -16,7 +16,6 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
-	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
@@ -65,12 +64,13 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		warnings:    newWarningSet(state, sender, p.args.scheduler, log),
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
-	d.datagrams, d.hosting = d.newDatagrams(), d.newHosting(surveyor)
-	if d.diagnosis, err = d.newDiagnosis(); err != nil {
+	d.datagrams = d.newDatagrams()
+	d.api = &api.Source{Survey: surveyor, Records: d.records, Maintenance: d.maintenance, Instruments: instruments, Daemon: d}
+	d.parts = &d.api.Registry
+	if err := d.plugParts(); err != nil {
 		return nil, err
 	}
 	d.server = d.newServer(surveyor)
-	d.api = &api.Source{Survey: surveyor, Records: d.records, Hosting: d.hosting, Maintenance: d.maintenance, Instruments: instruments, Daemon: d}
 	d.buildLoop(&rpcListeners{context: ctx, services: services, serve: d.server.Serve, cancels: map[string]context.CancelFunc{}})
 	d.keys = &keyring{
 		file: p.cfg.KeyFile, log: log, register: page.read, wait: withdrawalDelay, held: p.keys,
@@ -94,21 +94,7 @@ func newSender(p *plan, log zerolog.Logger) *rpc.Sender {
 	return sender
 }
 
-// newHosting returns the daemon's part in running VMs.
-func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
-	usesKernel := func() bool { return d.plane.Describe().Plane == "kernel" }
-	h := vms.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
-	h.OnEvent = func(e *control.Event) {
-		e.At = d.state.Now()
-		d.event(e, 0)
-	}
-	h.AskMachines, h.AskBridge, h.AskConsole = d.sender.QueryVMs, d.sender.QueryBridge, d.sender.OpenConsole
-	h.RemoteDisks = d.sender
-	h.Maintenance = func(host string) bool { return d.maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
-	return h
-}
-
-// newServer returns the RPC server, connected to the parts that answer each query.
+// newServer returns the RPC server, connected to the services that answer each query.
 func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 	return &rpc.Server{
 		Cluster:             d.plan.cfg.Cluster,
@@ -121,17 +107,12 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		Announcements:       d.maintenance.All,
 		LastAnnounced:       d.maintenance.LastAnnounced,
 		SpreadAnnouncements: d.maintenance.Spread,
-		VMs:                 d.hosting.Machines,
-		Console:             d.hosting.ConsoleHere,
 		LastError:           d.sender.LastError,
-		Bridge:              d.hosting.BridgeAddresses,
-		Disks:               d.hosting.LocalDisks,
 		ConnectBack:         d.sender.ConnectBack,
 		Sender:              d.sender,
 		Deliver:             d.deliver,
-		DeliverDegraded:     d.diagnosis.Deliver,
-		Targets:             d.diagnosis.Targets,
 		Clock:               d.clockSync.Read,
+		Routes:              d.parts.RPCs,
 	}
 }
 
@@ -160,7 +141,7 @@ func (d *daemon) buildLoop(listeners *rpcListeners) {
 // announcementsChanged passes the current maintenance announcements to the loop, and notifies watchers.
 func (d *daemon) announcementsChanged(down, outages []string) {
 	d.loop.announced.Store(&announced{down, outages})
-	d.diagnosis.NoticeAcknowledgments()
+	d.parts.OnAnnouncement.Call()
 	d.state.Raise()
 }
 
@@ -169,4 +150,13 @@ func (d *daemon) setRPCKeys(r key.Ring) error {
 	defer d.sender.Reconnect()
 	d.datagrams.UseKeys(r)
 	return d.plan.identity.Use(r)
+}
+
+// setFrameKeys replaces the keys of the data plane and of the probes.
+func (d *daemon) setFrameKeys(ctx context.Context, keys *dataplane.Keys) error {
+	err := d.loop.setKeys(ctx, keys)
+	if err == nil {
+		d.frameKeys.Store(keys)
+	}
+	return err
 }

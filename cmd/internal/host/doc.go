@@ -1,5 +1,5 @@
-// Package host has no code. Its subdirectories are the commands' tools for the local operating system. They know
-// nothing of the configuration or of other daemons, and import no other part of cmd/internal.
+// Package host groups the commands' tools for the local operating system. They know nothing of the configuration or of
+// other daemons, and import nothing else from cmd/internal.
 //
 //   - disk reads and writes whole files, and trusted checks which users could replace one.
 //   - schedule sets the priority of threads, cpuset chooses their CPUs, and quiet keeps Go's runtime asleep.

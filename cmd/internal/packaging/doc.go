@@ -1,5 +1,5 @@
-// Package packaging has no code. The directory contains what is shipped next to the programs: the systemd units, the
-// example configuration, and the scripts that install them and build the packages. The file "files" lists it all.
+// Package packaging holds the files that are shipped next to the programs: the systemd units, the example
+// configuration, and the scripts that install them and build the packages. The file "files" lists them all.
 //
 //   - version knows the version of this build.
 //   - manual generates the man pages, the completions and the reference.

@@ -138,7 +138,7 @@ func (s *Server) track(secured net.Conn, state http.ConnState) {
 		s.inbound.move(c, poolBusy)
 	case http.StateIdle:
 		s.inbound.move(c, poolIdle)
-	case http.StateHijacked: // a console, which stays open for as long as its user wants
+	case http.StateHijacked: // an upgraded connection, which stays open for as long as its user wants
 		s.inbound.forget(c)
 		setTCPKeepAlive(c.Conn, true)
 	}

@@ -13,10 +13,9 @@ type ClockReading struct {
 
 // QueryClock reads a peer's clock. Releases up to 0.5 lack this query.
 func (s *Sender) QueryClock(ctx context.Context, to string) (*ClockReading, error) {
-	return clockQuery.send(ctx, s, to, none{})
+	return clockQuery.Send(ctx, s, to, None{})
 }
 
-var clockQuery = query[none, ClockReading]{
-	path: "/rpc/v1/clock", responseMax: 1 << 10,
-	answer: func(_ context.Context, s *Server, _ none) (*ClockReading, error) { return s.Clock() },
+var clockQuery = Query[None, ClockReading]{
+	Path: "/rpc/v1/clock", ResponseMax: 1 << 10,
 }

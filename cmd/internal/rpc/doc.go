@@ -7,10 +7,9 @@
 // the message was accepted, except that it may carry the answer to a join request. Any other reply is a separate
 // message in the opposite direction.
 //
-// A query is a request with a JSON response. query.go implements both ends, and queries.go declares most queries. A
-// query is a GET that changes nothing, except for two POSTs, which spread maintenance announcements and restore or
-// delete a VM's retained disk (disks.go). Two other requests exist: a POST with evidence or findings about degraded
-// nodes (degraded.go), and a GET that is upgraded to a VM's console.
+// A query is a request with a JSON response. query.go implements both ends, and queries.go declares the queries about
+// membership. Those are GETs that change nothing, except for the POST that spreads maintenance announcements. The other
+// parts of Rollcall declare their own queries, and add them to Server.Routes.
 //
 // Every response also carries the time of the newest maintenance announcement that the server knows, so a daemon that
 // was offline notices that it has missed one.
@@ -43,7 +42,7 @@
 //
 // Messages and queries to a peer share its connections (client.go). An idle outbound connection has no goroutine and no
 // timer, so the sender learns only with the next request that the peer has closed it, and then repeats that request on
-// a new connection. Only the client sends TCP keep-alives, except on a console.
+// a new connection. Only the client sends TCP keep-alives, except on an upgraded connection.
 //
 // The connections that a failover will need are opened in advance, in both directions (persistent.go). A connection
 // attempt that has had no answer restarts when a message from that peer shows that its host is back (redial.go).
@@ -60,5 +59,5 @@
 // ignored.
 //
 // The package owns the TCP connections between daemons, and calls the daemon only through the functions in Server and
-// Sender. It may import health, config and host.
+// Sender. It may import tuning, config and host.
 package rpc

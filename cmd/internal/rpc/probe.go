@@ -1,11 +1,13 @@
 package rpc
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -243,4 +245,38 @@ func socketAddress(at netip.AddrPort) (family int, to unix.Sockaddr, err error) 
 		six.ZoneId = uint32(link.Index)
 	}
 	return unix.AF_INET6, six, nil
+}
+
+// AcceptsTCP reports whether a peer's host accepts a connection to its daemon's port on any rail before ctx ends. It
+// returns an error if this host could not even try. The peer's daemon notices the connection only if wake is true,
+// because its listener waits for data.
+func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (accepted bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	addresses := s.rails.addresses(address)
+	results := make(chan error, len(addresses))
+	for _, at := range addresses {
+		go func() {
+			c, err := (&net.Dialer{LocalAddr: s.rails.local, KeepAlive: -1}).DialContext(ctx, "tcp", at)
+			if err == nil {
+				if wake {
+					_, _ = c.Write([]byte{0})
+				}
+				_ = c.(*net.TCPConn).SetLinger(0) // After a reset, the peer does not report a failed TLS handshake.
+				c.Close()
+			}
+			results <- err
+		}()
+	}
+	for range addresses {
+		failure := <-results
+		if failure == nil {
+			return true, nil
+		}
+		isRefused := isNoRoute(failure) || errors.Is(failure, syscall.ECONNREFUSED) || errors.Is(failure, syscall.EACCES)
+		if isLate := os.IsTimeout(failure) || errors.Is(failure, context.Canceled); !isRefused && !isLate {
+			err = failure
+		}
+	}
+	return false, err
 }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rollcall/cmd/internal/health/hostlimits"
+	"rollcall/cmd/internal/tuning/hostlimits"
 	"rollcall/control"
 )
 

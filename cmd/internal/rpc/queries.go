@@ -1,14 +1,10 @@
 package rpc
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"strconv"
 	"time"
@@ -17,12 +13,29 @@ import (
 	"rollcall/view/publish"
 )
 
+// queries returns the routes of the queries about membership.
+func (s *Server) queries() []Route {
+	return []Route{
+		viewsQuery.Route(func(ctx context.Context, of Scope) (*publish.VerifyDocument, error) { return s.Views(ctx, of) }),
+		changeQuery.Route(func(ctx context.Context, c Change) (*publish.EventDocument, error) { return s.Change(ctx, c) }),
+		structureQuery.Route(func(context.Context, None) (*publish.Structure, error) { return s.Structure() }),
+		memberTimesQuery.Route(func(context.Context, None) (*MemberTimes, error) { return s.MemberTimes() }),
+		announcementsQuery.Route(func(context.Context, None) (*Announcements, error) { return s.Announcements(), nil }),
+		pushQuery.Route(func(ctx context.Context, p push) (*publish.VerifyDocument, error) {
+			return s.SpreadAnnouncements(ctx, p.scope, p.all)
+		}),
+		clockQuery.Route(func(context.Context, None) (*ClockReading, error) { return s.Clock() }),
+	}
+}
+
 // Scope is the part of the cluster that a query covers.
 type Scope string
 
-func (s Scope) params() url.Values { return url.Values{"of": {string(s)}} }
+// Params encodes the scope as the parameters of a query.
+func (s Scope) Params() url.Values { return url.Values{"of": {string(s)}} }
 
-func scopeOf(r *http.Request) (scope Scope, err error) {
+// ScopeOf decodes the parameters that Scope.Params has encoded.
+func ScopeOf(r *http.Request) (scope Scope, err error) {
 	scope = Scope(r.URL.Query().Get("of"))
 	if scope != ScopeNode && scope != ScopeGroup && scope != ScopeCluster {
 		err = fmt.Errorf("invalid scope of=%.80q: want node, group or cluster", scope)
@@ -52,16 +65,13 @@ const (
 func (s *Sender) QueryViews(ctx context.Context, to string, scope Scope) (*publish.VerifyDocument, error) {
 	q := viewsQuery
 	if scope == ScopeNode {
-		q.responseMax = oneViewMax
+		q.ResponseMax = oneViewMax
 	}
-	return q.send(ctx, s, to, scope)
+	return q.Send(ctx, s, to, scope)
 }
 
-var viewsQuery = query[Scope, publish.VerifyDocument]{
-	path: ViewsPath, responseMax: viewsMax, params: Scope.params, parse: scopeOf,
-	answer: func(ctx context.Context, s *Server, of Scope) (*publish.VerifyDocument, error) {
-		return s.Views(ctx, of)
-	},
+var viewsQuery = Query[Scope, publish.VerifyDocument]{
+	Path: ViewsPath, ResponseMax: viewsMax, Params: Scope.Params, Parse: ScopeOf,
 }
 
 // ChangePath is the path of the query for the event that a leader recorded about one of its view changes.
@@ -79,14 +89,11 @@ type Change struct {
 
 // QueryChange asks a leader for its event about a view change.
 func (s *Sender) QueryChange(ctx context.Context, leader string, c Change) (*publish.EventDocument, error) {
-	return changeQuery.send(ctx, s, leader, c)
+	return changeQuery.Send(ctx, s, leader, c)
 }
 
-var changeQuery = query[Change, publish.EventDocument]{
-	path: ChangePath, responseMax: changeMax, params: Change.params, parse: changeOf, errorStatus: http.StatusNotFound,
-	answer: func(ctx context.Context, s *Server, c Change) (*publish.EventDocument, error) {
-		return s.Change(ctx, c)
-	},
+var changeQuery = Query[Change, publish.EventDocument]{
+	Path: ChangePath, ResponseMax: changeMax, Params: Change.params, Parse: changeOf, ErrorStatus: http.StatusNotFound,
 }
 
 func (c Change) params() url.Values {
@@ -114,12 +121,11 @@ const structureMax = 64 << 10
 
 // QueryStructure asks a peer for the group leaders and the top-level voters.
 func (s *Sender) QueryStructure(ctx context.Context, to string) (*publish.Structure, error) {
-	return structureQuery.send(ctx, s, to, none{})
+	return structureQuery.Send(ctx, s, to, None{})
 }
 
-var structureQuery = query[none, publish.Structure]{
-	path: StructurePath, responseMax: structureMax,
-	answer: func(_ context.Context, s *Server, _ none) (*publish.Structure, error) { return s.Structure() },
+var structureQuery = Query[None, publish.Structure]{
+	Path: StructurePath, ResponseMax: structureMax,
 }
 
 // MemberTimesPath is the path of the query for the times at which nodes joined and left.
@@ -145,86 +151,11 @@ type Gone struct {
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.
 func (s *Sender) QueryMemberTimes(ctx context.Context, to string) (*MemberTimes, error) {
-	return memberTimesQuery.send(ctx, s, to, none{})
+	return memberTimesQuery.Send(ctx, s, to, None{})
 }
 
-var memberTimesQuery = query[none, MemberTimes]{
-	path: MemberTimesPath, responseMax: memberTimesMax,
-	answer: func(_ context.Context, s *Server, _ none) (*MemberTimes, error) { return s.MemberTimes() },
-}
-
-// VMsPath is the path of the query for the status of VMs.
-const VMsPath = "/rpc/v1/machines"
-
-// vmsMax is the size limit of a response, in bytes. It has room for a few thousand VMs with their last console
-// output.
-const vmsMax = 16 << 20
-
-// QueryVMs asks a peer for the status of the VMs on the hosts in a scope.
-func (s *Sender) QueryVMs(ctx context.Context, to string, scope Scope) ([]publish.MachineReport, error) {
-	return elements(vmsQuery.send(ctx, s, to, scope))
-}
-
-var vmsQuery = query[Scope, []publish.MachineReport]{
-	path: VMsPath, responseMax: vmsMax, params: Scope.params, parse: scopeOf,
-	answer: func(ctx context.Context, s *Server, of Scope) (*[]publish.MachineReport, error) {
-		return new(s.VMs(ctx, of)), nil
-	},
-}
-
-// BridgePath is the path of the query for a VM host's own addresses on the VM bridge.
-const BridgePath = "/rpc/v1/bridge"
-
-const bridgeMax = 64 << 10 // the size limit of a response, in bytes
-
-// QueryBridge asks a VM host for its own addresses on the VM bridge.
-func (s *Sender) QueryBridge(ctx context.Context, to string) ([]netip.Addr, error) {
-	return elements(bridgeQuery.send(ctx, s, to, none{}))
-}
-
-var bridgeQuery = query[none, []netip.Addr]{
-	path: BridgePath, responseMax: bridgeMax,
-	answer: func(_ context.Context, s *Server, _ none) (*[]netip.Addr, error) { return new(s.Bridge()), nil },
-}
-
-// ConsolePath is the path at which a host relays the console of one of its VMs. The daemon on the user's host has
-// already authorized the user.
-const ConsolePath = "/rpc/v1/console"
-
-// OpenConsole connects to a VM's console through the daemon of the VM's host. See publish.Consoles.
-func (s *Sender) OpenConsole(ctx context.Context, to, vm string) (io.ReadWriteCloser, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+to+ConsolePath+"?machine="+url.QueryEscape(vm), nil)
-	if err != nil {
-		return nil, fmt.Errorf("query %s: %w", to, err)
-	}
-	publish.AskForConsole(r)
-	deadline := time.Now().Add(sendTimeout)
-	c, err := s.connect(ctx, to, forRequest, deadline)
-	if err != nil {
-		return nil, fmt.Errorf("query %s: %w", to, err)
-	}
-	response, usable, err := c.roundTrip(request{Request: r, responseMax: errorTextMax}, deadline)
-	if usable && response.StatusCode == http.StatusSwitchingProtocols {
-		return c, nil
-	}
-	c.abort()
-	if err = cmp.Or(context.Cause(ctx), err); err != nil {
-		return nil, fmt.Errorf("query %s: %w", to, err)
-	}
-	if response.StatusCode == http.StatusNotFound {
-		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
-	}
-	why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-	return nil, errors.New(string(bytes.TrimSpace(why)))
-}
-
-func (s *Server) serveConsole(w http.ResponseWriter, r *http.Request) {
-	console, err := s.Console(r.Context(), r.URL.Query().Get("machine"))
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusConflict)
-		return
-	}
-	publish.Relay(w, r, console)
+var memberTimesQuery = Query[None, MemberTimes]{
+	Path: MemberTimesPath, ResponseMax: memberTimesMax,
 }
 
 // AnnouncementsPath is the path at which daemons fetch (GET) and push (POST) maintenance announcements.
@@ -260,18 +191,17 @@ type Announcement struct {
 
 // FetchAnnouncements returns all announcements that a peer knows.
 func (s *Sender) FetchAnnouncements(ctx context.Context, to string) (*Announcements, error) {
-	return announcementsQuery.send(ctx, s, to, none{})
+	return announcementsQuery.Send(ctx, s, to, None{})
 }
 
 // PushAnnouncements sends announcements to a peer, which forwards them to all nodes in a scope. The result lists the
 // nodes that were reached.
 func (s *Sender) PushAnnouncements(ctx context.Context, to string, scope Scope, all *Announcements) (*publish.VerifyDocument, error) {
-	return pushQuery.send(ctx, s, to, push{scope, all})
+	return pushQuery.Send(ctx, s, to, push{scope, all})
 }
 
-var announcementsQuery = query[none, Announcements]{
-	path: AnnouncementsPath, responseMax: announcementsMax,
-	answer: func(_ context.Context, s *Server, _ none) (*Announcements, error) { return s.Announcements(), nil },
+var announcementsQuery = Query[None, Announcements]{
+	Path: AnnouncementsPath, ResponseMax: announcementsMax,
 }
 
 // push holds the arguments of PushAnnouncements.
@@ -280,18 +210,15 @@ type push struct {
 	all   *Announcements
 }
 
-var pushQuery = query[push, publish.VerifyDocument]{
-	path: AnnouncementsPath, responseMax: viewsMax, bodyMax: announcementsMax, repeatable: true,
-	params: func(p push) url.Values { return p.scope.params() },
-	body:   func(p push) any { return p.all },
-	parse: func(r *http.Request) (p push, err error) {
-		if p.scope, err = scopeOf(r); err == nil {
-			p.all, err = bodyOf[Announcements](r)
+var pushQuery = Query[push, publish.VerifyDocument]{
+	Path: AnnouncementsPath, ResponseMax: viewsMax, BodyMax: announcementsMax, Repeatable: true,
+	Params: func(p push) url.Values { return p.scope.Params() },
+	Body:   func(p push) ([]byte, error) { return json.Marshal(p.all) },
+	Parse: func(r *http.Request) (p push, err error) {
+		if p.scope, err = ScopeOf(r); err == nil {
+			p.all, err = BodyOf[Announcements](r)
 		}
 		return p, err
-	},
-	answer: func(ctx context.Context, s *Server, p push) (*publish.VerifyDocument, error) {
-		return s.SpreadAnnouncements(ctx, p.scope, p.all)
 	},
 }
 

@@ -10,50 +10,56 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"time"
 )
 
-// query defines both ends of a request with arguments of type A and a JSON response of type D. To add a query, declare
-// one of these, list it in Server.Handler, and give Sender a method that sends it.
-type query[A, D any] struct {
-	path        string
-	responseMax int64 // responseMax is the size limit of a response, in bytes.
-
-	// params and body encode the arguments as URL parameters and as a JSON body. Either may be nil. A query with a
-	// body is a POST of at most bodyMax bytes, and any other query is a GET.
-	params  func(A) url.Values
-	body    func(A) any
-	bodyMax int64
-
-	// repeatable is set if a POST may arrive twice. Any other POST needs a new connection.
-	repeatable bool
-
-	// parse decodes the arguments on the server, which returns its error with status 400. It is nil if A is none.
-	parse func(*http.Request) (A, error)
-
-	// answer computes the response. The server returns its error with errorStatus, or with 409 if errorStatus is 0.
-	answer      func(context.Context, *Server, A) (*D, error)
-	errorStatus int
+// Route is an RPC that a Server answers. Only clients with a current cluster key reach its handler.
+type Route struct {
+	Pattern string // Pattern is the method and the path, in the syntax of http.ServeMux.
+	Handler http.HandlerFunc
 }
 
-// none is the type of the arguments or the response of a query that has none.
-type none struct{}
+// Query defines both ends of a request with arguments of type A and a JSON response of type D. To add a query, declare
+// one of these, give its Route to the Server, and call Send.
+type Query[A, D any] struct {
+	Path        string
+	ResponseMax int64 // ResponseMax is the size limit of a response, in bytes.
 
-func (q *query[A, D]) method() string {
-	if q.body != nil {
+	// Params and Body encode the arguments as URL parameters and as a body. Either may be nil.
+	Params func(A) url.Values
+	Body   func(A) ([]byte, error)
+	// BodyMax is the size limit of the body, in bytes. The query is a GET if BodyMax is 0, and otherwise a POST.
+	BodyMax int64
+
+	// Repeatable is set if a POST may arrive twice. Any other POST needs a new connection.
+	Repeatable bool
+
+	// Parse decodes the arguments on the server, which returns its error with status 400. It is nil if A is None.
+	Parse func(*http.Request) (A, error)
+
+	// ErrorStatus is the status with which the server returns the error of an answer. The default is 409.
+	ErrorStatus int
+}
+
+// None is the type of the arguments or the response of a query that has none.
+type None struct{}
+
+func (q *Query[A, D]) method() string {
+	if q.BodyMax > 0 {
 		return http.MethodPost
 	}
 	return http.MethodGet
 }
 
-// send sends the query to a peer. It returns either a document or an error.
-func (q *query[A, D]) send(ctx context.Context, s *Sender, to string, args A) (*D, error) {
-	address := "https://" + to + q.path
-	if q.params != nil {
-		address += "?" + q.params(args).Encode()
+// Send sends the query to a peer. It returns either a document or an error.
+func (q *Query[A, D]) Send(ctx context.Context, s *Sender, to string, args A) (*D, error) {
+	address := "https://" + to + q.Path
+	if q.Params != nil {
+		address += "?" + q.Params(args).Encode()
 	}
 	var body io.Reader
-	if q.body != nil {
-		text, err := json.Marshal(q.body(args))
+	if q.Body != nil {
+		text, err := q.Body(args)
 		if err != nil {
 			return nil, fmt.Errorf("encode the request for %s: %w", address, err)
 		}
@@ -63,40 +69,40 @@ func (q *query[A, D]) send(ctx context.Context, s *Sender, to string, args A) (*
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
-	return roundTrip[D](s, request{Request: r, responseMax: q.responseMax, repeatable: q.body == nil || q.repeatable})
+	return roundTrip[D](s, request{Request: r, responseMax: q.ResponseMax, repeatable: r.Method == http.MethodGet || q.Repeatable})
 }
 
-// register adds the query's handler to mux. Only clients with a current cluster key get an answer.
-func (q *query[A, D]) register(mux *http.ServeMux, s *Server) {
-	mux.HandleFunc(q.method()+" "+q.path, s.authenticated(func(w http.ResponseWriter, r *http.Request) {
-		if q.body != nil {
-			r.Body = http.MaxBytesReader(w, r.Body, q.bodyMax)
+// Route returns the server's end of the query, which computes each response with answer.
+func (q *Query[A, D]) Route(answer func(context.Context, A) (*D, error)) Route {
+	return Route{q.method() + " " + q.Path, func(w http.ResponseWriter, r *http.Request) {
+		if q.BodyMax > 0 {
+			r.Body = http.MaxBytesReader(w, r.Body, q.BodyMax)
 		}
 		var args A
 		var err error
-		if q.parse != nil {
-			if args, err = q.parse(r); err != nil {
+		if q.Parse != nil {
+			if args, err = q.Parse(r); err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
 		}
-		d, err := q.answer(r.Context(), s, args)
+		d, err := answer(r.Context(), args)
 		if err != nil {
-			http.Error(w, err.Error(), cmp.Or(q.errorStatus, http.StatusConflict))
+			http.Error(w, err.Error(), cmp.Or(q.ErrorStatus, http.StatusConflict))
 			return
 		}
 		reply(w, d)
-	}))
+	}}
 }
 
-// bodyOf decodes the JSON body of a query.
-func bodyOf[B any](r *http.Request) (*B, error) {
+// BodyOf decodes the JSON body of a query.
+func BodyOf[B any](r *http.Request) (*B, error) {
 	body := new(B)
 	return body, json.NewDecoder(r.Body).Decode(body)
 }
 
-// elements unwraps the result of a query whose response is a list.
-func elements[E any](list *[]E, err error) ([]E, error) {
+// Elements unwraps the result of a query whose response is a list.
+func Elements[E any](list *[]E, err error) ([]E, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +127,27 @@ func roundTrip[D any](s *Sender, r request) (*D, error) {
 	return d, nil
 }
 
-// statusError is a response to a query with a status other than 200.
+// Upgrade sends a request for another protocol on a new connection, and returns that connection. If the peer refuses,
+// the error is the peer's own text.
+func (s *Sender) Upgrade(r *http.Request) (io.ReadWriteCloser, error) {
+	ctx, to, deadline := r.Context(), r.URL.Host, time.Now().Add(sendTimeout)
+	c, err := s.connect(ctx, to, forRequest, deadline)
+	if err != nil {
+		return nil, fmt.Errorf("query %s: %w", to, err)
+	}
+	response, usable, err := c.roundTrip(request{Request: r, responseMax: errorTextMax}, deadline)
+	if usable && response.StatusCode == http.StatusSwitchingProtocols {
+		return c, nil
+	}
+	c.abort()
+	if err = cmp.Or(context.Cause(ctx), err); err != nil {
+		return nil, fmt.Errorf("query %s: %w", to, err)
+	}
+	why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
+	return nil, &statusError{response.StatusCode, string(bytes.TrimSpace(why))}
+}
+
+// statusError is a response with an unexpected status.
 type statusError struct {
 	status int
 	text   string

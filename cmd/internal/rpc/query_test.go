@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -51,16 +50,9 @@ func TestQueriesKeepTheirWireFormat(t *testing.T) {
 	expect("GET /rpc/v1/change?hash=ab&instance=1&to=2 ", errorOf(s.QueryChange(ctx, to, Change{1, 2, "ab"})))
 	expect("GET /rpc/v1/structure ", errorOf(s.QueryStructure(ctx, to)))
 	expect("GET /rpc/v1/since ", errorOf(s.QueryMemberTimes(ctx, to)))
-	expect("GET /rpc/v1/machines?of=group ", errorOf(s.QueryVMs(ctx, to, ScopeGroup)))
-	expect("GET /rpc/v1/bridge ", errorOf(s.QueryBridge(ctx, to)))
-	expect("GET /rpc/v1/disks ", errorOf(s.AskDisks(ctx, to)))
-	expect(`POST /rpc/v1/disks {"kind":"delete","host":"cn001","disk":"d"}`,
-		s.ChangeDisk(ctx, to, publish.DiskRequest{Kind: publish.DiskDelete, Host: "cn001", Disk: "d"}))
 	expect("GET /rpc/v1/expected ", errorOf(s.FetchAnnouncements(ctx, to)))
 	expect(`POST /rpc/v1/expected?of=cluster {"heard":"0001-01-01T00:00:00Z","said":null}`,
 		errorOf(s.PushAnnouncements(ctx, to, ScopeCluster, &Announcements{})))
-	expect("GET /rpc/v1/targets?group=1&hops=3&key=2&slots=%5B8%2C0%2C0%2C0%5D ",
-		errorOf(s.QueryTargets(ctx, to, TargetQuery{1, control.Of(3), 2, 3})))
 }
 
 // The answer for one node has a small size limit, because it may come from an untrusted VM.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/host/ports"
 	"rollcall/control"
 	"rollcall/view/publish"
@@ -43,13 +41,6 @@ type Server struct {
 	Structure func() (*publish.Structure, error)
 	// MemberTimes returns the times at which nodes joined and left.
 	MemberTimes func() (*MemberTimes, error)
-	// VMs returns the status of the VMs in a scope.
-	VMs func(context.Context, Scope) []publish.MachineReport
-	// Bridge returns this host's addresses on the VM bridge.
-	Bridge func() []netip.Addr
-	// Console connects to the console of a VM on this host.
-	Console func(context.Context, string) (io.ReadWriteCloser, error)
-	Disks   publish.DiskManager // the retained disks of this host
 	// LastError returns why RPCs to an address fail, or "" if they do not.
 	LastError func(address string) (why string, cause Cause)
 	// ConnectBack opens a persistent connection to a peer that has requested one.
@@ -70,12 +61,11 @@ type Server struct {
 	LastAnnounced       func() time.Time
 	SpreadAnnouncements func(context.Context, Scope, *Announcements) (*publish.VerifyDocument, error)
 
-	// DeliverDegraded passes a message to the search for degraded nodes, and must not block.
-	DeliverDegraded func(*degraded.Message) error
-	// Targets returns the members that answer pings.
-	Targets func(context.Context, TargetQuery) ([]control.Peer, error)
 	// Clock reads the clock by which the daemon schedules its periodic work.
 	Clock func() (*ClockReading, error)
+
+	// Routes are the RPCs that other packages define. They must be set before Serve is called.
+	Routes []Route
 
 	inbound  inbound
 	rate     rateLimit  // of low-priority handshakes
@@ -138,20 +128,9 @@ func (s *Server) Handler() http.Handler {
 			http.Error(w, err.Error(), code)
 		}
 	})
-	mux.HandleFunc("POST "+DegradedPath, s.authenticated(s.receiveDegraded))
-	mux.HandleFunc("GET "+ConsolePath, s.authenticated(s.serveConsole))
-	viewsQuery.register(mux, s)
-	changeQuery.register(mux, s)
-	structureQuery.register(mux, s)
-	memberTimesQuery.register(mux, s)
-	vmsQuery.register(mux, s)
-	bridgeQuery.register(mux, s)
-	disksQuery.register(mux, s)
-	changeDiskQuery.register(mux, s)
-	announcementsQuery.register(mux, s)
-	pushQuery.register(mux, s)
-	targetsQuery.register(mux, s)
-	clockQuery.register(mux, s)
+	for _, route := range append(s.queries(), s.Routes...) {
+		mux.HandleFunc(route.Pattern, s.authenticated(route.Handler))
+	}
 	return withVersionHeader(s.withKeepAlive(s.withAnnouncedHeader(mux)))
 }
 

@@ -1,5 +1,5 @@
-// Package vm has no code. Its subdirectories contain the packages that only VM hosting needs. If you maintain the
-// membership service, you can skip them, because VM hosting builds on the view and takes no part in deciding it.
+// Package vm groups the packages that run VMs on a host. If you maintain the membership service, you can skip them,
+// because VM hosting builds on the view and takes no part in deciding it.
 //
 //   - vmd is rollcall-vmd, which runs the VMs of one host. Its subdirectories drive QEMU and libvirt. Start here.
 //   - vmhost defines the files and checks that rollcall-vmd shares with rollcalld and rollcall doctor.

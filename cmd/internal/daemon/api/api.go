@@ -1,8 +1,9 @@
 // Package api implements the daemon's API and its Prometheus metrics, on the Unix socket and over HTTP. Package publish
 // defines the routes and the documents; this package fills the documents in.
 //
-// It reads the state that the event loop has published (package snapshot), and uses the packages history, maintenance,
-// survey and vms. Its only other access to the daemon is the Daemon interface. Read api.go first, and then view.go.
+// It reads the state that the event loop has published (package snapshot), and uses the packages history, maintenance
+// and survey. Its only other access to the daemon is the Daemon interface. VMs and the search for sick nodes add their
+// handlers, status and metrics through a part.Registry. Read api.go first, and then view.go.
 package api
 
 import (
@@ -16,9 +17,9 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/maintenance"
+	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
-	"rollcall/cmd/internal/daemon/vms"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/datagram"
 	"rollcall/control"
@@ -33,7 +34,7 @@ import (
 type Source struct {
 	*survey.Survey
 	*history.Records
-	*vms.Hosting
+	part.Registry
 	Maintenance *maintenance.Store
 	Instruments *Instruments
 	Daemon      Daemon
@@ -41,6 +42,12 @@ type Source struct {
 	// overdue is the last view whose successor was not installed before the timeout of Look.
 	overdue atomic.Pointer[view.ClusterView]
 }
+
+// publish.Server finds the parts' handlers by type assertions, which would fail silently if a name became ambiguous.
+var (
+	_ part.VMHandlers = (*Source)(nil)
+	_ publish.Finder  = (*Source)(nil)
+)
 
 // Daemon is the part of the daemon that the API may call.
 type Daemon interface {
@@ -64,8 +71,7 @@ type Health struct {
 	LeftAt           time.Time     // when an operator made the node leave; zero if the node may join
 	LeaveUnsaved     bool          // whether the last leave or join is not on disk
 	Failing          []rpc.Failing // the peers whose RPCs have failed recently
-	Checks           []publish.CheckResult
-	LacksNextKey     bool // whether a peer holds a later key than this daemon
+	LacksNextKey     bool          // whether a peer holds a later key than this daemon
 
 	// These are the event loop's counters. FramesSent excludes heartbeats.
 	Wakes, Steps, FramesSent, Messages, Views uint64
@@ -90,7 +96,7 @@ func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting
 	state.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
 	surveyor := &survey.Survey{State: state}
 	s := &Source{
-		Survey: surveyor, Records: &history.Records{Survey: surveyor}, Hosting: vms.New(surveyor, func() bool { return false }, nil),
+		Survey: surveyor, Records: &history.Records{Survey: surveyor},
 		Maintenance: &maintenance.Store{}, Instruments: NewInstruments(), Daemon: &idle{started: time.Now()},
 	}
 	return &Waiting{Source: s, what: what, code: code, since: since}

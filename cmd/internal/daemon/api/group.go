@@ -177,7 +177,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	m := &v.Members[i]
 	d := publish.NodeDocument{
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Outage: m.Outage, Boot: m.Boot,
-		Events: s.eventsOf(name), Degraded: m.Degraded, Findings: s.findingsOf(name, m.Group), Cleared: s.lastCleared(name),
+		Events: s.eventsOf(name), Degraded: m.Degraded, Findings: s.KnownFindings().About(name, m.Group), Cleared: s.lastCleared(name),
 		GroupEntry: publish.GroupEntry{
 			Name: name, Slot: m.Slot, State: m.State, Since: m.Since, Incarnation: m.Incarnation, Addresses: []string{}, Keys: []string{},
 			EchoAgeMS: -1, AgentAgeMS: -1,

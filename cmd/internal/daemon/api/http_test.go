@@ -36,7 +36,7 @@ func TestHTTPListensOnMissingAddress(t *testing.T) {
 
 // The HTTP address allows reading but no commands.
 func TestHTTPRoutes(t *testing.T) {
-	s := NewWaiting(&config.Config{Node: "n1", Cluster: "solo"}, "its address", "other", time.Now())
+	s := waitingFor(&config.Config{Node: "n1", Cluster: "solo"}, "its address")
 	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
 	t.Cleanup(at.Close)
 	for request, want := range map[string]int{
@@ -70,7 +70,7 @@ func TestHTTPAddressInUse(t *testing.T) {
 	must.Do(t, err)
 	defer other.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	s := NewWaiting(&config.Config{HTTP: other.Addr().String()}, "", "other", time.Now())
+	s := waitingFor(&config.Config{HTTP: other.Addr().String()}, "")
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -108,7 +108,7 @@ func getRaw(t *testing.T, question string) *http.Response {
 // Large responses are compressed, including the first line of a stream. That line is flushed immediately, and so are
 // the headers of an empty stream.
 func TestLargeAnswersAreCompressed(t *testing.T) {
-	s := NewWaiting(&config.Config{Node: "cn00001", Cluster: "tofu", Groups: []config.Group{{}}}, "its interface", "other", time.Now())
+	s := waitingFor(&config.Config{Node: "cn00001", Cluster: "tofu", Groups: []config.Group{{}}}, "its interface")
 	for n := range 1000 {
 		s.Config.Groups[0].Nodes = append(s.Config.Groups[0].Nodes, fmt.Sprintf("cn%05d", n+1))
 	}
@@ -252,7 +252,7 @@ func TestWaitingDaemonAnswersEveryRequest(t *testing.T) {
 	state, _, _ := snapshottest.OneGroup()
 	socket := filepath.Join(t.TempDir(), "api")
 	state.Config.Socket, state.Config.Virtual = socket, config.Virtual{Hosts: []string{"cn001", "cn002"}, Dir: t.TempDir()}
-	w, ctx := NewWaiting(state.Config, "its address", "other", time.Now()), t.Context()
+	w, ctx := waitingFor(state.Config, "its address"), t.Context()
 	l, err := publish.Listen(socket)
 	must.Do(t, err)
 	var served sync.WaitGroup

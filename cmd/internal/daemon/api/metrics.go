@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/metric"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control"
@@ -39,68 +40,68 @@ type metrics struct{ *Source }
 
 // Describe implements prometheus.Collector.
 func (m metrics) Describe(to chan<- *prometheus.Desc) {
-	for _, one := range described {
+	for _, one := range metric.All() {
 		to <- one.Desc
 	}
 }
 
 // Collect implements prometheus.Collector.
 func (m metrics) Collect(to chan<- prometheus.Metric) {
-	out := sink(to)
+	root, _ := m.rootLeaders()
+	out := metric.Scrape{To: to, IsRoot: root}
 	own := m.Config.OwnGroup()
 	h := m.Daemon.Health()
 	about := &h.Plane
-	out.emit(buildInfo, 1, version.String())
-	out.emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
-	out.emit(virtualGauge, boolValue(m.Config.IsVirtualCluster()))
-	out.emit(warnings, float64(len(h.Warnings)))
+	out.Emit(buildInfo, 1, version.String())
+	out.Emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
+	out.Emit(virtualGauge, metric.Bool(m.Config.IsVirtualCluster()))
+	out.Emit(warnings, float64(len(h.Warnings)))
 	for i, r := range m.rails(about.Rails) {
-		out.emit(railInfo, 1, r.Interface, r.Attach)
+		out.Emit(railInfo, 1, r.Interface, r.Attach)
 		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
 			r.LostTo = nil
 		}
 		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool { return m.isRailLossAcknowledged(m.Config.Interfaces[i], member) })
-		out.emit(railLost, float64(len(r.LostTo)), r.Interface)
+		out.Emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
 	m.roles(out)
 	for _, g := range m.reportedGroups() {
 		m.group(out, g)
 	}
-	m.findings(out)
-	m.machines(out)
 	m.counters(out, &h)
+	m.OnScrape.Call(out)
 }
 
-func (m metrics) view(out sink) {
-	out.emit(nodes, float64(m.Config.Size()))
+func (m metrics) view(out metric.Scrape) {
+	out.Emit(nodes, float64(m.Config.Size()))
 	in, l := m.currentView()
-	out.emit(viewValid, boolValue(l.valid))
+	out.Emit(viewValid, metric.Bool(l.valid))
 	if in == nil {
 		return
 	}
-	out.emit(viewInstance, float64(in.Cluster.Instance))
-	out.emit(viewEpoch, float64(in.Cluster.Epoch()))
-	out.emit(viewHash, float64(in.Cluster.Hash()>>hashShift))
-	out.emit(viewMembers, float64(in.Len()))
-	out.emit(viewInstalled, float64(in.At.UnixMilli())/1000)
+	out.Emit(viewInstance, float64(in.Cluster.Instance))
+	out.Emit(viewEpoch, float64(in.Cluster.Epoch()))
+	out.Emit(viewHash, float64(in.Cluster.Hash()>>hashShift))
+	out.Emit(viewMembers, float64(in.Len()))
+	out.Emit(viewInstalled, float64(in.At.UnixMilli())/1000)
 }
 
 // hashShift is the shift that reduces a hash to the 53 bits that a float64 holds exactly.
 const hashShift = 64 - 53
 
-func (m metrics) roles(out sink) {
+func (m metrics) roles(out metric.Scrape) {
 	host := m.Host()
 	if host == nil {
 		return
 	}
 	own := &host.Status.Group
-	out.emit(awaitingGauge, boolValue(own.Awaiting != ""))
-	out.emit(twoClusters, boolValue(m.TwoClusters() != ""))
-	out.emit(leftGauge, boolValue(own.Role == "left"))
+	out.Emit(awaitingGauge, metric.Bool(own.Awaiting != ""))
+	out.Emit(twoClusters, metric.Bool(m.TwoClusters() != ""))
+	out.Emit(leftGauge, metric.Bool(own.Role == "left"))
 	for p := range control.Place(control.Places) {
 		if at := host.Status.At(p); p.Votes() && at.Role != "" {
-			out.emit(leader, boolValue(at.Role == "leader"), strconv.Itoa(int(p.Level())))
+			out.Emit(leader, metric.Bool(at.Role == "leader"), strconv.Itoa(int(p.Level())))
 		}
 	}
 	if !m.leadsGroup() {
@@ -108,7 +109,7 @@ func (m metrics) roles(out sink) {
 	}
 	for _, reply := range host.Members {
 		if seat := own.Roster.At(reply.Slot); seat != nil && reply.RTTNS > 0 {
-			out.emit(roundTrip, time.Duration(reply.RTTNS).Seconds(), seat.Name)
+			out.Emit(roundTrip, time.Duration(reply.RTTNS).Seconds(), seat.Name)
 		}
 	}
 }
@@ -145,173 +146,88 @@ func (m metrics) reportedGroups() (groups []*config.Group) {
 	return groups
 }
 
-func (m metrics) group(out sink, g *config.Group) {
+func (m metrics) group(out metric.Scrape, g *config.Group) {
 	name, list := publish.GroupLabel(g.Name, g.ID), m.membersOf(g)
 	for state, n := range publish.Count(list) {
-		out.emit(members, float64(n), name, state.String())
+		out.Emit(members, float64(n), name, state.String())
 	}
 	for _, member := range list {
 		if member.State != view.Alive {
-			out.emit(memberState, 1, member.Name, member.State.String())
+			out.Emit(memberState, 1, member.Name, member.State.String())
 		}
 		if member.Off {
-			out.emit(offGauge, 1, name, member.Name, member.State.String())
+			out.Emit(offGauge, 1, name, member.Name, member.State.String())
 		}
 		if member.Expected != nil || member.Outage != nil {
-			out.emit(expectedDown, 1, name, member.Name, member.State.String())
+			out.Emit(expectedDown, 1, name, member.Name, member.State.String())
 		}
 	}
 }
 
-// machines reports the VMs that are assigned to this host. The root also reports the VMs that have no host.
-func (m metrics) machines(out sink) {
-	root, _ := m.rootLeaders()
-	for virtual, counts := range m.CountStates(root) {
-		for state, n := range counts {
-			out.emit(vmsGauge, float64(n), virtual, string(state))
-		}
-	}
-	for virtual, n := range m.CountWithoutStandby() {
-		out.emit(vmsWithoutStandby, float64(n), virtual)
-	}
-	for virtual, n := range m.CountLostData() {
-		out.emit(vmsLostData, float64(n), virtual)
-	}
-	if problem, known := m.StorageProblem(); known {
-		out.emit(vmStorage, boolValue(problem == ""))
-	}
-	if room := m.Capacity(); room != nil {
-		out.emit(vmCPUs, float64(room.CPUsLeft))
-		out.emit(vmMemory, float64(room.MemoryLeft))
-	}
-}
-
-func (m metrics) counters(out sink, h *Health) {
+func (m metrics) counters(out metric.Scrape, h *Health) {
 	for reason, n := range m.Daemon.Frames() {
 		if n > 0 && control.Reason(reason) != control.ReasonNone {
-			out.emit(frames, float64(n), control.Reason(reason).String())
+			out.Emit(frames, float64(n), control.Reason(reason).String())
 		}
 	}
-	for reason, n := range m.FrameCounts() {
-		out.emit(vmFrames, float64(n), reason)
-	}
 	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
-		out.emit(rpcs, float64(n), result)
+		out.Emit(rpcs, float64(n), result)
 	}
 	d := &h.Datagrams
 	for result, n := range map[string]uint64{"sent": d.Sent, "taken": d.Accepted, "repeated": d.Repeated, "refused": d.Refused} {
-		out.emit(datagrams, float64(n), result)
+		out.Emit(datagrams, float64(n), result)
 	}
-	out.emit(wakes, float64(h.Wakes))
-	out.emit(unreached, float64(len(h.Failing)))
-}
-
-func boolValue(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-// metric is the descriptor and the type of a metric.
-type metric struct {
-	*prometheus.Desc
-	kind prometheus.ValueType
-}
-
-// described lists all metrics that are computed for each scrape.
-var described []metric
-
-func gauge(name, help string, labels ...string) metric {
-	return describe(prometheus.GaugeValue, name, help, labels)
-}
-
-func counter(name, help string, labels ...string) metric {
-	return describe(prometheus.CounterValue, name, help, labels)
-}
-
-func describe(kind prometheus.ValueType, name, help string, labels []string) metric {
-	m := metric{prometheus.NewDesc("rollcall_"+name, help, labels, nil), kind}
-	described = append(described, m)
-	return m
+	out.Emit(wakes, float64(h.Wakes))
+	out.Emit(unreached, float64(len(h.Failing)))
 }
 
 var (
-	buildInfo = gauge("build_info", "Always 1. The label holds the daemon's version.", "version")
-	nodeInfo  = gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.",
+	buildInfo = metric.Gauge("build_info", "Always 1. The label holds the daemon's version.", "version")
+	nodeInfo  = metric.Gauge("node_info", "Always 1. The labels identify the node, its group, its data plane and its transport.",
 		"node", "group", "plane", "transport")
-	awaitingGauge = gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
-	leftGauge     = gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
-	twoClusters   = gauge("two_clusters", "1 while this node runs and hears another running cluster with the same name and key, otherwise 0.")
-	virtualGauge  = gauge("virtual", "1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
-	warnings      = gauge("warnings", "Number of warnings that rollcall status shows.")
-	unreached     = gauge("unreached_daemons", "Number of daemons to which RPCs from this daemon have failed recently.")
-	wakes         = counter("wakes_total", "Number of times that the daemon's event loop has woken up.")
+	awaitingGauge = metric.Gauge("awaiting", "1 while this node is waiting for something, otherwise 0. Run rollcall status to see the reason.")
+	leftGauge     = metric.Gauge("left", "1 while this node is out of the cluster at an operator's request, otherwise 0.")
+	twoClusters   = metric.Gauge("two_clusters",
+		"1 while this node runs and hears another running cluster with the same name and key, otherwise 0.")
+	virtualGauge = metric.Gauge("virtual",
+		"1 if this node is a VM of a virtual cluster, otherwise 0. Only the hosts know whether a VM is supposed to run.")
+	warnings  = metric.Gauge("warnings", "Number of warnings that rollcall status shows.")
+	unreached = metric.Gauge("unreached_daemons", "Number of daemons to which RPCs from this daemon have failed recently.")
+	wakes     = metric.Counter("wakes_total", "Number of times that the daemon's event loop has woken up.")
 
-	nodes         = gauge("nodes", "Number of nodes in the configuration.")
-	viewValid     = gauge("view_valid", "1 while this node's view is valid, otherwise 0.")
-	viewInstance  = gauge("view_instance", "Cluster instance to which this node's view belongs.")
-	viewEpoch     = gauge("view_epoch", "Epoch (sequence number) of this node's view.")
-	viewHash      = gauge("view_hash", "First 53 bits of the view's hash. All nodes with the same epoch report the same value.")
-	viewMembers   = gauge("view_members", "Number of nodes in the view, across all groups.")
-	viewInstalled = gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
+	nodes         = metric.Gauge("nodes", "Number of nodes in the configuration.")
+	viewValid     = metric.Gauge("view_valid", "1 while this node's view is valid, otherwise 0.")
+	viewInstance  = metric.Gauge("view_instance", "Cluster instance to which this node's view belongs.")
+	viewEpoch     = metric.Gauge("view_epoch", "Epoch (sequence number) of this node's view.")
+	viewHash      = metric.Gauge("view_hash", "First 53 bits of the view's hash. All nodes with the same epoch report the same value.")
+	viewMembers   = metric.Gauge("view_members", "Number of nodes in the view, across all groups.")
+	viewInstalled = metric.Gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
 
-	members = gauge("members",
+	members = metric.Gauge("members",
 		"Number of nodes in a group, by state. Reported by the group's leader, or by the cluster leader if the group has none.", "group", "state")
-	leader = gauge("leader",
+	leader = metric.Gauge("leader",
 		"1 if this node is the leader at a level, otherwise 0. Level 0 is its own group, and level 1 is the group of all group leaders.", "level")
-	memberState  = gauge("member_state", "1 for each node that is not alive. Reported by the same nodes as rollcall_members.", "node", "state")
-	expectedDown = gauge("expected_down",
+	memberState = metric.Gauge("member_state",
+		"1 for each node that is not alive. Reported by the same nodes as rollcall_members.", "node", "state")
+	expectedDown = metric.Gauge("expected_down",
 		"1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.",
 		"group", "node", "state")
-	offGauge = gauge("off",
+	offGauge = metric.Gauge("off",
 		"1 for each node in normally_off that is absent or has left. Reported by the same nodes as rollcall_members.", "group", "node", "state")
-	roundTrip = gauge("heartbeat_rtt_seconds", "Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
+	roundTrip = metric.Gauge("heartbeat_rtt_seconds",
+		"Round-trip time of a member's last heartbeat reply. Reported by the group's leader.", "node")
 
-	findingsGauge = gauge("findings", "Number of unacknowledged findings in the cluster. It is missing while the daemon does not know them.")
-	findingInfo   = gauge("finding_info",
-		"1 for each unacknowledged finding. The labels give the symptom and the blamed part. Reported by the cluster leader. "+
-			"A node whose findings travel through a leader without TCP reports that leader's finding and those that concern itself.",
-		findingLabels...)
-	findingLoss = gauge("finding_loss_ratio",
-		"Share of probes that were lost, for each finding with packet loss. Reported by the same nodes as rollcall_finding_info.", findingLabels...)
-	findingLabels = []string{"code", "scope", "nodes", "groups", "interface", "check"}
-
-	railInfo = gauge("rail_info",
+	railInfo = metric.Gauge("rail_info",
 		"Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
-	railLost = gauge("rail_lost_members",
+	railLost = metric.Gauge("rail_lost_members",
 		"Number of members that are unreachable over this interface but reachable over another. "+
 			"Only a group's leader counts them, and it omits acknowledged faults.", "interface")
-	frames   = counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
-	vmFrames = counter("machine_frames_total",
-		"Number of frames sent by this host's VMs, by outcome: passed, strange (spoofed), closed or frozen.", "reason")
-	vmsGauge = gauge("machines",
-		"Number of VMs, by state and virtual cluster. Reported by each VM's assigned host, or by the cluster leader if the VM has none.",
-		"virtual", "state")
-	vmsWithoutStandby = gauge("machines_alone", "Number of VMs on this host for which no other host has capacity if this host fails.", "virtual")
-	vmsLostData       = gauge("machines_lost_data",
-		"Number of VMs on this host that have started without their data, until an operator restores, deletes or dismisses the old disk.", "virtual")
-	vmStorage = gauge("machine_storage_usable",
-		"1 if this host can use its image directory and any shared storage for VM disks, and 0 if either hangs, or if the storage is not the one that the other hosts use or has no working locks.")
-	vmCPUs = gauge("machine_cpus_left",
-		"Number of CPUs that this host has free for VMs, excluding those reserved for VMs that it would take over.")
-	vmMemory = gauge("machine_memory_left_bytes",
-		"Memory that this host has free for VMs, excluding memory reserved for VMs that it would take over.")
-	rpcs = counter("calls_total",
+	frames = metric.Counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
+	rpcs   = metric.Counter("calls_total",
 		"Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
-	datagrams = counter("datagrams_total",
+	datagrams = metric.Counter("datagrams_total",
 		"Number of datagrams between daemons, by result: sent or taken (epochs), and repeated or refused (any kind).", "result")
 )
-
-// sink receives the samples of one scrape.
-type sink chan<- prometheus.Metric
-
-func (s sink) emit(m metric, value float64, labels ...string) {
-	for i := range labels { // A daemon that waits for a valid configuration may have invalid names.
-		labels[i] = strings.ToValidUTF8(labels[i], "?")
-	}
-	s <- prometheus.MustNewConstMetric(m.Desc, m.kind, value, labels...)
-}
 
 // Instruments holds the metrics that must be updated when an event happens.
 type Instruments struct {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/cmd/internal/daemon/metric"
 	"rollcall/tests/must"
 )
 
@@ -54,7 +55,7 @@ func TestMetricsReference(t *testing.T) {
 func referenceRows(t *testing.T, text string) string {
 	family := regexp.MustCompile(`(?m)^# HELP (rollcall_\w+) (.*)\n# TYPE \w+ (\w+)\n\w+\{(.*)\}`)
 	families := family.FindAllStringSubmatch(text, -1)
-	if want := len(described) + len(NewInstruments().all()); len(families) != want {
+	if want := len(metric.All()) + len(NewInstruments().all()); len(families) != want {
 		t.Fatalf("the scrape contains %d of the %d metrics; busyLeader must give each one a value", len(families), want)
 	}
 	var rows strings.Builder

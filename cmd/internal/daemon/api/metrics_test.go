@@ -40,7 +40,7 @@ func vmHostSource(t *testing.T) *Source {
 	for i, host := range s.Config.Virtual.Hosts {
 		table.Clusters[0].Machines[i].Host = host
 	}
-	s.SetTable(table)
+	hostingOf(s).SetTable(table)
 	return s
 }
 
@@ -113,12 +113,12 @@ func TestMetricsOfFollowerAndWaitingDaemon(t *testing.T) {
 	if text := scrape(t, s); strings.Contains(text, "\nrollcall_member") || !strings.Contains(text, `rollcall_view_members{cluster="tofu"} 3`) {
 		t.Errorf("metrics of a follower:\n%s", text)
 	}
-	waits := NewWaiting(s.Config, "an interface", "other", time.Now())
+	waits := waitingFor(s.Config, "an interface")
 	text := scrape(t, waits.Source)
 	if !strings.Contains(text, `rollcall_view_valid{cluster="tofu"} 0`) || !strings.Contains(text, `rollcall_awaiting{cluster="tofu"} 1`) {
 		t.Errorf("metrics of a waiting daemon:\n%s", text)
 	}
-	scrape(t, NewWaiting(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a valid configuration", "other", time.Now()).Source)
+	scrape(t, waitingFor(&config.Config{Cluster: "a\xff", Node: "\xff\"\n"}, "a valid configuration").Source)
 }
 
 // The root reports the groups that have no leader, such as a rack without power. It leaves the other groups to their
@@ -160,12 +160,12 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 func TestVMsAreReportedOnce(t *testing.T) {
 	s := vmHostSource(t)
 	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineRuns}}))
-	table := *s.Table()
+	table := *hostingOf(s).Table()
 	table.Clusters = slices.Clone(table.Clusters)
 	c := &table.Clusters[0]
 	// No host has capacity for this VM.
 	c.Machines = append(slices.Clone(c.Machines), virtual.Machine{ID: 3, Number: 3})
-	s.SetTable(&table)
+	hostingOf(s).SetTable(&table)
 	reported := func() []string {
 		return regexp.MustCompile(`(?m)^rollcall_machines\{.*`).FindAllString(scrape(t, s), -1)
 	}

@@ -16,6 +16,12 @@ type lease struct {
 	left  time.Duration
 }
 
+// HasValidView reports whether the node holds a valid view.
+func (s *Source) HasValidView() bool {
+	_, l := s.currentView()
+	return l.valid
+}
+
 // currentView returns the installed view, which may be nil, and its lease. Every document that reports validity must
 // take both from here, because the kernel can learn of a newer view at any time after the request's call of Look.
 // currentView then waits for that view, unless a wait for it has already timed out.

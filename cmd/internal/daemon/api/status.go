@@ -41,20 +41,12 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	}
 	d.Rails = s.rails(about.Rails)
 	d.Adopted, d.PinDir, d.Refused = about.Adopted, about.PinDir, about.Refused
-	d.Warnings, d.Checks = h.Warnings, h.Checks
-	known := s.Findings()
-	if d.FindingsUnknown = known.Findings == nil || known.BlockedBy != ""; known.BlockedBy != "" {
-		d.Warnings = append(d.Warnings, "the findings may be out of date, because they travel through "+known.BlockedBy+
-			", which accepts no TCP connections; check that host's firewall")
-	}
+	d.Warnings = h.Warnings
+	s.OnStatus.Call(&d)
 	if len(d.Warnings) > 0 {
 		d.Warning = d.Warnings[0]
 	}
-	d.Amiss, d.VMsLostData, d.VMsOffline = s.Problems(), s.LostData(), s.Offline()
-	d.Findings = s.findingsOf(s.Config.Node, s.Config.OwnGroup().ID)
-	d.StorageProblem, _ = s.StorageProblem()
-	d.VMDProblem, d.ConfigProblem = s.VMDProblem(), s.ConfigProblem.Text()
-	d.StateDirProblem = s.StateDirProblem.Text()
+	d.ConfigProblem, d.StateDirProblem = s.ConfigProblem.Text(), s.StateDirProblem.Text()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
@@ -233,7 +225,7 @@ func (s *Source) Stats() publish.StatsDocument {
 			d.Frames[control.Reason(reason).String()] = n
 		}
 	}
-	d.MachineFrames = s.FrameCounts()
+	s.OnStats.Call(&d)
 	var use unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &use) == nil {
 		d.Voluntary, d.Involuntary = uint64(use.Nvcsw), uint64(use.Nivcsw)

@@ -20,7 +20,7 @@ func TestSurveySizeCountsAskedDaemons(t *testing.T) {
 	check("/v1/virtual-disks", 0)
 
 	s.Config.Virtual.Hosts = []string{"cn001", "cn002"}
-	s.SetTable(&virtual.Table{Clusters: []virtual.Cluster{{Machines: []virtual.Machine{
+	hostingOf(s).SetTable(&virtual.Table{Clusters: []virtual.Cluster{{Machines: []virtual.Machine{
 		{Host: "cn001"}, {Host: "cn001"}, {Host: "cn001", Stopped: true}, {},
 	}}}})
 	check("/v1/virtual", 1+2)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/diagnosis"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
@@ -59,18 +60,34 @@ func (idleVMHost) VMRunning(uint64) bool { return false }
 // sourceFor returns a Source that answers from the given state.
 func sourceFor(b *snapshot.State) *Source {
 	surveyor := &survey.Survey{State: b}
-	hosting := vms.New(surveyor, func() bool { return true }, nil)
-	hosting.Local = idleVMHost{}
-	return &Source{
+	s := &Source{
 		Survey: surveyor, Records: &history.Records{
 			Survey: surveyor, QueryMemberTimes: func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") },
 		},
-		Hosting: hosting, Maintenance: planned(surveyor), Instruments: NewInstruments(),
+		Maintenance: planned(surveyor), Instruments: NewInstruments(),
 		Daemon: &fakeDaemon{health: Health{
 			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
 			Failing: []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}},
 		}},
 	}
+	plugParts(s)
+	return s
+}
+
+// plugParts adds VMs and findings to s, so that the tests cover the whole API and every metric.
+func plugParts(s *Source) {
+	hosting := vms.New(s.Survey, func() bool { return true }, nil)
+	hosting.Local = idleVMHost{}
+	s.Plug(hosting, diagnosis.Reporter{State: s.State, HasValidView: s.HasValidView})
+}
+
+func hostingOf(s *Source) *vms.Hosting { return s.VMHandlers.(*vms.Hosting) }
+
+// waitingFor returns the API of a daemon that is waiting to start, with its parts.
+func waitingFor(cfg *config.Config, what string) *Waiting {
+	w := NewWaiting(cfg, what, "other", time.Now())
+	w.Plug(vms.New(w.Survey, func() bool { return false }, nil), diagnosis.Reporter{State: w.State, HasValidView: w.HasValidView})
+	return w
 }
 
 func newSource() (*Source, *control.Register, *control.Time) {

@@ -16,8 +16,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/health/degraded"
-	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/tests/must"
@@ -83,7 +83,7 @@ type fakeLeaders struct {
 	queries   int
 }
 
-func (f *fakeLeaders) query(context.Context, rpc.TargetQuery) (peers []control.Peer, _ error) {
+func (f *fakeLeaders) query(context.Context, TargetQuery) (peers []control.Peer, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.queries++
@@ -139,7 +139,7 @@ func TestQueriesDoNotGrowWithTheCluster(t *testing.T) {
 			state, cluster := newLargeCluster(40, 250)
 			machine, now := degraded.New(degraded.Config{Self: "a1", Rails: 1}), time.Now()
 			var queries atomic.Int32
-			d := newDirectory(state, func(_ context.Context, q rpc.TargetQuery) (peers []control.Peer, _ error) {
+			d := newDirectory(state, func(_ context.Context, q TargetQuery) (peers []control.Peer, _ error) {
 				queries.Add(1)
 				for _, id := range cluster.Groups[q.Group].Members {
 					if answering && q.Slots.Has(id.Slot) {
@@ -251,7 +251,7 @@ func (f *fakeTransport) PostDegraded(_ context.Context, to string, _ []byte) err
 	return f.note(to)
 }
 
-func (f *fakeTransport) QueryTargets(_ context.Context, to string, _ rpc.TargetQuery) ([]control.Peer, error) {
+func (f *fakeTransport) QueryTargets(_ context.Context, to string, _ TargetQuery) ([]control.Peer, error) {
 	return nil, f.note(to)
 }
 
@@ -270,7 +270,7 @@ func TestQueriesFollowTheHierarchy(t *testing.T) {
 	} {
 		transport := &fakeTransport{cut: test.cut}
 		s := &Service{Options: Options{State: newState(test.self), Transport: transport}}
-		_, err := s.Targets(t.Context(), rpc.TargetQuery{Group: 1, Hops: test.hops})
+		_, err := s.Targets(t.Context(), TargetQuery{Group: 1, Hops: test.hops})
 		if got := strings.Join(transport.calls, " "); got != test.want || (err != nil) != test.fails {
 			t.Errorf("%s: asked %q with the result %v, want %q", name, got, err, test.want)
 		}
@@ -290,7 +290,7 @@ func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 		}
 		refresh := func(context.Context) error { change(state.Host()); return nil }
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}
-		peers, err := s.Targets(t.Context(), rpc.TargetQuery{Slots: control.Of(0, 1, 2), Key: testKey})
+		peers, err := s.Targets(t.Context(), TargetQuery{Slots: control.Of(0, 1, 2), Key: testKey})
 		must.Do(t, err)
 		if len(peers) != 2 || peers[0].Name != "a0" || peers[1].Name != "a1" {
 			t.Errorf("%s: got %v, want a0 and a1", name, peers)
@@ -315,7 +315,7 @@ func TestQueriesShareOneRefresh(t *testing.T) {
 		var queries sync.WaitGroup
 		for range control.Slots {
 			queries.Go(func() {
-				if _, err := s.Targets(t.Context(), rpc.TargetQuery{}); err != nil {
+				if _, err := s.Targets(t.Context(), TargetQuery{}); err != nil {
 					t.Error(err)
 				}
 			})
@@ -332,7 +332,7 @@ func TestQueriesTakeTurns(t *testing.T) {
 	for duration, want := range map[time.Duration]int32{5 * time.Millisecond: 1, time.Minute: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			var running, overlapped atomic.Int32
-			d := newDirectory(newState("a1"), func(context.Context, rpc.TargetQuery) ([]control.Peer, error) {
+			d := newDirectory(newState("a1"), func(context.Context, TargetQuery) ([]control.Peer, error) {
 				if running.Add(1) > 1 {
 					overlapped.Add(1)
 				}
@@ -451,4 +451,10 @@ func newRailService(grace time.Duration, second dataplane.OnRail) *Service {
 		State: &snapshot.State{Config: &config.Config{Interfaces: []string{"ib0", "10.2.0.0/16"}, GracePeriod: grace}},
 		Rails: func() []dataplane.OnRail { return []dataplane.OnRail{{Interface: "ib0"}, second} },
 	}}
+}
+
+func TestEachWindowHasOneScreen(t *testing.T) {
+	if degraded.ScreenInterval != window.Period {
+		t.Errorf("screens are %v apart, but windows %v", degraded.ScreenInterval, window.Period)
+	}
 }

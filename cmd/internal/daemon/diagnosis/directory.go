@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/view"
 )
@@ -68,7 +67,7 @@ type directory struct {
 }
 
 // queryFunc returns the members that a query selects, if they answer pings.
-type queryFunc func(context.Context, rpc.TargetQuery) ([]control.Peer, error)
+type queryFunc func(context.Context, TargetQuery) ([]control.Peer, error)
 
 func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Identity) *directory {
 	return &directory{
@@ -234,7 +233,7 @@ func (d *directory) fetch(ctx context.Context, group uint16, slots control.Bitma
 	if v == nil || v.Group(group) == nil {
 		return fmt.Errorf("group %d is not in this node's view", group)
 	}
-	peers, err := d.query(ctx, rpc.TargetQuery{Group: group, Slots: slots, Key: register.Keys[register.Key%control.KeySlots]})
+	peers, err := d.query(ctx, TargetQuery{Group: group, Slots: slots, Key: register.Keys[register.Key%control.KeySlots]})
 	if err != nil {
 		return err
 	}

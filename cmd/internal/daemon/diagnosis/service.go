@@ -5,6 +5,7 @@
 // Read service.go first. membership.go supplies the members and leaders, pings.go sends pings, connections.go sends TCP
 // probes, and courier.go sends messages. directory.go remembers which peers answer pings and at which addresses, and
 // targets.go answers that question for other daemons. findings.go converts between the types of the packages.
+// rpcs.go declares the RPCs, and reporter.go shows the findings in the API.
 package diagnosis
 
 import (
@@ -18,24 +19,24 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/host/quiet"
-	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
 
-// Transport is the part of rpc.Sender that the service uses.
+// Transport reaches other daemons. Client implements it.
 type Transport interface {
 	AddPeer(*control.Peer)
 	AcceptsTCP(ctx context.Context, address string, wake bool) (bool, error)
 	PostDegraded(ctx context.Context, to string, message []byte) error
-	QueryTargets(ctx context.Context, to string, q rpc.TargetQuery) ([]control.Peer, error)
+	QueryTargets(ctx context.Context, to string, q TargetQuery) ([]control.Peer, error)
 }
 
 // Options connect a Service to the rest of the daemon.
@@ -119,6 +120,15 @@ func New(o Options) *Service {
 	return s
 }
 
+// PlugInto implements part.Part.
+func (s *Service) PlugInto(r *part.Registry) {
+	r.Services = append(r.Services, s.Run)
+	r.RPCs = append(r.RPCs, routes(s.Deliver, s.Targets)...)
+	r.OnStatus = append(r.OnStatus, func(d *publish.StatusDocument) { d.Checks = s.checker.Results() })
+	r.OnSnapshot = append(r.OnSnapshot, s.Notice)
+	r.OnAnnouncement = append(r.OnAnnouncement, s.NoticeAcknowledgments)
+}
+
 // Deliver queues a message from another daemon. It does not block.
 func (s *Service) Deliver(m *degraded.Message) error {
 	select {
@@ -142,9 +152,6 @@ func (s *Service) NoticeAcknowledgments() {
 	s.outdated.Store(true)
 	s.wake()
 }
-
-// Checks returns the last result of each host check.
-func (s *Service) Checks() []publish.CheckResult { return s.checker.Results() }
 
 func (s *Service) wake() {
 	select {

@@ -24,7 +24,7 @@ const (
 )
 
 // Targets returns the selected members that answer pings. It forwards the query unless this node leads their group.
-func (s *Service) Targets(ctx context.Context, q rpc.TargetQuery) ([]control.Peer, error) {
+func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]control.Peer, error) {
 	o, cfg := outlineOf(s.State), s.State.Config
 	own := cfg.OwnGroup().ID
 	if q.Group == own && o.leader == cfg.Node {
@@ -75,7 +75,7 @@ func (s *Service) nextHops(o *outline, group, own uint16) (next []*control.Entry
 }
 
 // ownTargets answers a query about the group that this node leads.
-func (s *Service) ownTargets(ctx context.Context, q rpc.TargetQuery) ([]control.Peer, error) {
+func (s *Service) ownTargets(ctx context.Context, q TargetQuery) ([]control.Peer, error) {
 	if err := s.refreshIfOld(ctx); err != nil {
 		return nil, fmt.Errorf("query the members of group %d: %w", q.Group, err)
 	}

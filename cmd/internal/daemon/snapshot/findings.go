@@ -15,6 +15,16 @@ type Findings struct {
 	lastKnown []publish.Finding // lastKnown is the newest List that was not nil.
 }
 
+// About returns the findings that concern a node or its group.
+func (known Findings) About(node string, group uint16) (list []publish.Finding) {
+	for _, f := range known.List {
+		if f.Concerns(node, group) {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
 // KnownFindings returns the findings that were published last.
 func (state *State) KnownFindings() Findings {
 	if known := state.findings.Load(); known != nil {

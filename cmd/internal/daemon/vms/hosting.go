@@ -6,12 +6,13 @@
 //
 // Start reading at hosting.go. The other files cover:
 //
+//   - the connections to the rest of the daemon and to other hosts: part.go and rpcs.go
 //   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, records.go, events.go, availability.go and
 //     storage.go
 //   - migration, draining and balancing: migration.go, handover.go, stranded.go, cancel.go, drain.go and balance.go
-//   - status for operators and metrics: gather.go, guests.go, status.go and grace.go
+//   - status for operators and metrics: gather.go, guests.go, status.go, grace.go and metrics.go
 package vms
 
 import (

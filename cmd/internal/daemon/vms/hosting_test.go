@@ -160,7 +160,7 @@ func TestVMsAvoidHostAddresses(t *testing.T) {
 	o := create(&s.Config.Virtual, "test", 1)
 	o.Taken = taken
 	must.Do(t, validateOrder(&s.Config.Virtual, true, s.Table(), s.Installed().Cluster.Top, o))
-	o.Network = NetworkOf(&s.Config.Virtual)
+	o.Network = s.Config.Virtual.Network()
 	next, err := s.Table().Give(o)
 	must.Do(t, err)
 	if m := describeVMs(new(virtual.Table), next.Cluster("test"), s.Config.Virtual.Addresses, nil)[0]; m.Address != "10.78.0.4/29" {

@@ -17,7 +17,7 @@ import (
 
 // hostsIn returns the VM hosts that are members of a view.
 func hostsIn(v *config.Virtual, top *view.Group, t *virtual.Table) []virtual.Host {
-	return control.HostsIn(snapshot.Leaves(top), Offers(v), t)
+	return control.HostsIn(snapshot.Leaves(top), v.Offers(), t)
 }
 
 // homeOf returns the membership of a host in a view, or nil if the host is not in the view.
@@ -30,23 +30,6 @@ func homeOf(node string, group uint16, in *view.ClusterView) *virtual.Home {
 		}
 	}
 	return nil
-}
-
-// Offers returns the configured VM hosts with the CPUs and memory that each provides.
-func Offers(v *config.Virtual) (hosts []virtual.Host) {
-	for _, name := range v.Hosts {
-		hosts = append(hosts, virtual.Host{Home: virtual.Home{Name: name}, CPUs: v.CPUs, Memory: v.Memory})
-	}
-	return hosts
-}
-
-// NetworkOf returns the network from which VMs get their addresses. The gateway's address is reserved.
-func NetworkOf(v *config.Virtual) virtual.Network {
-	n := virtual.Network{Addresses: v.Addresses, Reserved: v.Reserved}
-	if v.Gateway.IsValid() {
-		n.Reserved = append(slices.Clip(n.Reserved), virtual.Span{First: v.Gateway, Last: v.Gateway})
-	}
-	return n
 }
 
 // A host may have an address on its bridge in order to reach the VMs. No VM may get such an address, so the node that

@@ -18,7 +18,7 @@ import (
 // whether this node is a VM host.
 func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.Group, o *virtual.Order) error {
 	withNetwork := *o
-	withNetwork.Network = NetworkOf(v)
+	withNetwork.Network = v.Network()
 	count := o.Count
 	if o.Spec != nil {
 		count = o.Spec.Count

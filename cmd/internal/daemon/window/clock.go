@@ -23,12 +23,11 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/cmd/internal/health/degraded"
 	"rollcall/control"
 )
 
 // Period is the time between two windows.
-const Period = degraded.ScreenInterval
+const Period = 5 * time.Second
 
 // Clock is the time that the daemons share. It is safe for concurrent use. Only the Synchronizer knows whether it has
 // been set to the root's.

@@ -1,34 +1,29 @@
-package rpc
+package diagnosis
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/rs/zerolog"
 
-	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/health/degraded"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/rpc/rpctest"
 	"rollcall/control"
 	"rollcall/tests/must"
 )
 
 func TestDegradedMessageIsDeliveredOnlyIfValid(t *testing.T) {
-	k := key.Generate()
-	server, addr, _ := serve(t, k)
 	delivered := make(chan *degraded.Message, 8)
-	server.DeliverDegraded = func(m *degraded.Message) error {
+	deliver := func(m *degraded.Message) error {
 		delivered <- m
 		return nil
 	}
-	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
-	defer sender.Close()
-	outsider := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
-	defer outsider.Close()
+	sender, addr := connect(t, routes(deliver, nil)...)
+	outsider, _ := connect(t)
 	valid := (&degraded.Message{Kind: "report", From: "cn002"}).Encode()
 	for name, err := range map[string]error{
 		"another key": outsider.PostDegraded(t.Context(), addr, valid),
@@ -46,10 +41,8 @@ func TestDegradedMessageIsDeliveredOnlyIfValid(t *testing.T) {
 }
 
 func TestTargetsQuery(t *testing.T) {
-	k := key.Generate()
-	server, addr, _ := serve(t, k)
 	want := TargetQuery{Group: 247, Slots: control.Of(7, control.Slots-1), Key: 1<<32 - 1, Hops: 2}
-	server.Targets = func(_ context.Context, q TargetQuery) ([]control.Peer, error) {
+	targets := func(_ context.Context, q TargetQuery) ([]control.Peer, error) {
 		switch {
 		case q == want:
 			return []control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, nil
@@ -58,9 +51,7 @@ func TestTargetsQuery(t *testing.T) {
 		}
 		return nil, errors.New("no route")
 	}
-	own := identity(t, k, "tofu", "cn002")
-	sender := NewSender(own, zerolog.Nop())
-	defer sender.Close()
+	sender, addr := connect(t, routes(nil, targets)...)
 	peers, err := sender.QueryTargets(t.Context(), addr, want)
 	must.Do(t, err)
 	if diff := cmp.Diff([]control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, peers); diff != "" {
@@ -69,15 +60,31 @@ func TestTargetsQuery(t *testing.T) {
 	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Slots: control.Of(1)}); err == nil {
 		t.Error("a peer without an address was accepted")
 	}
-	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{}); err == nil || IsNotFound(err) || !strings.Contains(err.Error(), "no route") {
+	_, err = sender.QueryTargets(t.Context(), addr, TargetQuery{})
+	if err == nil || rpc.IsNotFound(err) || !strings.Contains(err.Error(), "no route") {
 		t.Errorf("got %v, want the server's error", err)
 	}
-	later := query[none, none]{path: "/rpc/v1/later", responseMax: 1}
-	if _, err := later.send(t.Context(), sender, addr, none{}); !IsNotFound(err) {
+	outOfRange := rpc.Query[rpc.None, rpc.None]{Path: targetsPath + "?group=65536&slots=[1]&key=1&hops=0", ResponseMax: 1}
+	_, err = outOfRange.Send(t.Context(), sender.Sender, addr, rpc.None{})
+	if err == nil || !strings.Contains(err.Error(), "400 Bad Request") {
+		t.Errorf("got %v for a group that is out of range", err)
+	}
+	sender, addr = connect(t)
+	if _, err := sender.QueryTargets(t.Context(), addr, want); !rpc.IsNotFound(err) {
 		t.Errorf("got %v for a path that the server lacks", err)
 	}
-	url := "https://" + addr + TargetsPath + "?group=65536&slots=[1]&key=1&hops=0"
-	if answer, err := do(own.clientTLS(), http.MethodGet, url, nil); err != nil || answer.StatusCode != http.StatusBadRequest {
-		t.Errorf("got %v, %v for a group that is out of range", answer, err)
-	}
+}
+
+// Released daemons parse these requests, so their form must not change.
+func TestRPCsKeepTheirWireFormat(t *testing.T) {
+	sender, addr := connect(t, rpctest.Echo)
+	_, err := sender.QueryTargets(t.Context(), addr, TargetQuery{1, control.Of(3), 2, 3})
+	rpctest.ExpectRequest(t, "GET /rpc/v1/targets?group=1&hops=3&key=2&slots=%5B8%2C0%2C0%2C0%5D", err)
+	rpctest.ExpectRequest(t, "POST /rpc/v1/degraded {}", sender.PostDegraded(t.Context(), addr, []byte("{}")))
+}
+
+func connect(t *testing.T, routes ...rpc.Route) (Client, string) {
+	t.Helper()
+	sender, addr := rpctest.Serve(t, routes...)
+	return Client{sender}, addr
 }

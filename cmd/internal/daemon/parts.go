@@ -5,11 +5,53 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/cmd/internal/daemon/api"
 	"rollcall/cmd/internal/daemon/diagnosis"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/daemon/vms"
+	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
 )
+
+// This is the only file of the membership core that may import VMs or the search for sick nodes, as tests/tidy checks.
+// Jobs have no code in the daemon, because they use only its API and the mapped view.
+
+// plugParts adds the other parts to a daemon that is about to start.
+func (d *daemon) plugParts() error {
+	search, err := d.newDiagnosis()
+	if err != nil {
+		return err
+	}
+	d.parts.Plug(d.newHosting(d.api.Survey), search, newFindingsReporter(d.api))
+	return nil
+}
+
+// plugIdleParts lets a daemon that cannot start yet answer requests about the other parts.
+func plugIdleParts(s *api.Source) {
+	s.Plug(vms.New(s.Survey, func() bool { return false }, nil), newFindingsReporter(s))
+}
+
+// becomeWorkerOfPart does not return if a part has started this process as its worker.
+func becomeWorkerOfPart() { hostcheck.BecomeWorker() }
+
+// newHosting returns the daemon's part in running VMs.
+func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
+	usesKernel := func() bool { return d.plane.Describe().Plane == "kernel" }
+	h := vms.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
+	h.OnEvent = func(e *control.Event) {
+		e.At = d.state.Now()
+		d.event(e, 0)
+	}
+	h.UseSender(d.sender)
+	h.Maintenance = func(host string) bool { return d.maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
+	return h
+}
+
+func newFindingsReporter(s *api.Source) diagnosis.Reporter {
+	return diagnosis.Reporter{State: s.State, HasValidView: s.HasValidView}
+}
 
 // newDiagnosis returns the service that searches for degraded nodes.
 func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
@@ -19,7 +61,7 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 	}
 	d.frameKeys.Store(options.Keys)
 	return diagnosis.New(diagnosis.Options{
-		State: d.state, Transport: d.sender, Clock: d.clock, Log: d.log,
+		State: d.state, Transport: diagnosis.Client{Sender: d.sender}, Clock: d.clock, Log: d.log,
 		Plane:        func() dataplane.Options { return d.withCurrentValues(options) },
 		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
 		Rails:        func() []dataplane.OnRail { return d.plane.Describe().Rails },
@@ -41,15 +83,6 @@ func (d *daemon) withCurrentValues(o dataplane.Options) dataplane.Options {
 		o.Rails[i].Interface, o.Rails[i].Address = rail.Interface, rail.At.UDP.Addr()
 	}
 	return o
-}
-
-// setFrameKeys replaces the keys of the data plane and of the probes.
-func (d *daemon) setFrameKeys(ctx context.Context, keys *dataplane.Keys) error {
-	err := d.loop.setKeys(ctx, keys)
-	if err == nil {
-		d.frameKeys.Store(keys)
-	}
-	return err
 }
 
 func (d *daemon) isAnnounced(node string) bool {

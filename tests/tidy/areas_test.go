@@ -2,7 +2,7 @@ package tidy
 
 import "testing"
 
-func TestImportsBetweenPartsPointOneWay(t *testing.T) {
+func TestImportsBetweenAreasAndPartsPointOneWay(t *testing.T) {
 	for _, c := range []struct {
 		file, imported string
 		allowed        bool
@@ -12,6 +12,13 @@ func TestImportsBetweenPartsPointOneWay(t *testing.T) {
 		{"vm/image/a_test.go", "daemon/snapshot", true},
 		{"host/cpuset/a.go", "host/schedule", true},
 		{"host/schedule/a.go", "config", false},
+		{"daemon/parts.go", "daemon/vms", true},
+		{"daemon/loop.go", "daemon/vms", false},
+		{"daemon/api/a.go", "daemon/diagnosis", false},
+		{"daemon/window/a.go", "health/degraded", false},
+		{"rpc/a.go", "health/degraded", false},
+		{"daemon/vms/a.go", "daemon/diagnosis", false},
+		{"cli/slurm/a.go", "vm/image", false},
 		{"cli/a.go", "unlisted", false},
 	} {
 		why := importViolation(&File{Path: "cmd/internal/" + c.file}, Module+"/cmd/internal/"+c.imported)
