@@ -14,13 +14,15 @@ import (
 	"rollcall/view/publish"
 )
 
-// acpiGuest is a boot sector that prints "up", waits for the power button, writes to its disk and powers off. SeaBIOS
-// puts the ACPI registers of a q35 machine at port 0x600.
+// acpiGuest is a boot sector that prints "up", waits for the power button, writes to its disk and powers off. It misses
+// the first press, as a guest does that is still booting. SeaBIOS puts the ACPI registers of a q35 machine
+// at port 0x600.
 const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov es,ax; push dx
 	"\xba\x02\x06\xb8\x00\x01\xef" + // mov dx,PM1_EN; mov ax,PWRBTN; out dx,ax
 	"\xba\xf8\x03\xb0u\xee\xb0p\xee\xb0!\xee" + // print "up!"
 	"\xba\x00\x06" + // mov dx,PM1_STS
 	"\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // wait: sti; hlt; in ax,dx; test ah,PWRBTN; jz wait
+	"\xef\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // out dx,ax, which clears the event; wait in the same way again
 	"\x5a\xb8\x01\x03\xb9\x02\x00\x30\xf6\xbb\x00\x7d\xcd\x13" + // pop dx; int 0x13: write 0x7d00 to sector 2
 	"\xba\x04\x06\xb8\x00\x20\xef\xf4" // mov dx,PM1_CNT; mov ax,SLP_EN; out dx,ax; hlt
 
@@ -95,7 +97,7 @@ func TestStoppingHostShutsGuestsDown(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	h := startShutdownHost(t)
-	h.restartVMDWith(h.name, `shutdown_timeout = "3s"`)
+	h.restartVMDWith(h.name, `shutdown_timeout = "6s"`)
 	for _, state := range []string{"running", "stopping"} {
 		h.must(os.WriteFile(dir+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755))
 		h.awaitVMD()

@@ -19,11 +19,12 @@ type powerButton interface {
 	PressPowerButton(ctx context.Context) error
 }
 
-// shutdown is the progress of a guest's clean shutdown.
-type shutdown struct {
-	began       time.Time
-	isRequested bool // isRequested is set once the guest has got the request.
-}
+// pressInterval is the time between two requests to shut down. A guest that is still booting misses the request, and so
+// does a libvirt that is restarting.
+const pressInterval = 3 * time.Second
+
+// shutdown is the progress of a guest's clean shutdown. It is zero until the first request.
+type shutdown struct{ began, pressed time.Time }
 
 // canShutDown reports whether a VM's guest could react to its power button.
 func (m *vm) canShutDown() bool {
@@ -31,15 +32,14 @@ func (m *vm) canShutDown() bool {
 	return ok && (m.pausedSince == nil || m.pausedSince.Load() == nil)
 }
 
-// requestShutdown presses the power button of a VM that can shut down, and reports whether that has worked.
-func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) bool {
+// requestShutdown presses the power button of a VM that can shut down.
+func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) {
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
 	err := m.guest.(powerButton).PressPowerButton(ctx)
 	if err != nil { // A busy QEMU may still carry the request out.
 		rec.log.Warn().Err(err).Str("machine", filepath.Base(m.dir)).Msg("failed to ask the guest to shut down")
 	}
-	return err == nil
 }
 
 // awaitsShutdown reports whether a VM that an operator has stopped must keep running, because its guest has time left
@@ -50,19 +50,20 @@ func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm) bool 
 	if r == nil || r.Shutdown == 0 || !mayRun || isClosed(m.guest.Ended()) {
 		return false
 	}
-	if !m.shutdown.isRequested {
-		if !m.canShutDown() {
-			return false
-		}
-		m.shutdown = shutdown{cmp.Or(m.shutdown.began, time.Now()), rec.requestShutdown(ctx, m)}
-		p.repeatWithin(time.Second) // The request may have failed, for example while libvirt restarts.
+	if m.canShutDown() && time.Since(m.shutdown.pressed) >= pressInterval {
+		m.shutdown.began = cmp.Or(m.shutdown.began, time.Now())
+		rec.requestShutdown(ctx, m)
+		m.shutdown.pressed = time.Now()
+	}
+	if m.shutdown.began.IsZero() {
+		return false
 	}
 	left := time.Duration(r.Shutdown)*time.Second - time.Since(m.shutdown.began)
 	if left <= 0 {
 		rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time; powering it off")
 		return false
 	}
-	p.repeatWithin(left)
+	p.repeatWithin(min(left, pressInterval))
 	return true
 }
 
@@ -88,13 +89,17 @@ func (rec *reconciler) shutDownGuests(ctx context.Context) {
 		if !m.canShutDown() {
 			return
 		}
-		rec.requestShutdown(ctx, m)
-		select {
-		case <-m.guest.Ended():
-			rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("the guest has shut down")
-		case <-ctx.Done():
-			rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time")
+		for ctx.Err() == nil {
+			rec.requestShutdown(ctx, m)
+			select {
+			case <-m.guest.Ended():
+				rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("the guest has shut down")
+				return
+			case <-time.After(pressInterval):
+			case <-ctx.Done():
+			}
 		}
+		rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time")
 	})
 }
 
