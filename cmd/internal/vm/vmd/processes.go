@@ -4,34 +4,25 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"rollcall/cmd/internal/vm/vmhost"
 )
 
-// vmProcess is a process that runs in this network namespace as the user of a VM.
-type vmProcess struct {
-	proc string // proc is its directory in /proc.
-	user uint32
-}
-
-// vmProcesses returns the processes of the VMs that run on this host, whatever the configuration says.
-func vmProcesses() (all []vmProcess) {
+// vmProcesses returns the processes that run in this network namespace as the user of a VM, whatever the configuration
+// says.
+func vmProcesses() []vmhost.Process {
 	if len(idsOfTaps()) == 0 {
 		return nil
 	}
 	own, _ := os.Readlink("/proc/self/ns/net")
-	processes, _ := filepath.Glob("/proc/[0-9]*")
-	for _, p := range processes {
-		if namespace, _ := os.Readlink(p + "/ns/net"); namespace != own {
-			continue
-		}
-		if user, _ := vmhost.UserOfProcess(p); user >= firstUser {
-			all = append(all, vmProcess{p, user})
-		}
-	}
-	return all
+	all, _ := vmhost.Processes() // If a process is missed, its tap device still keeps rollcalld from releasing the VM.
+	return slices.DeleteFunc(all, func(p vmhost.Process) bool {
+		namespace, _ := os.Readlink(vmhost.ProcDir(p.PID) + "/ns/net")
+		return p.User < firstUser || namespace != own
+	})
 }
 
 // idsOfTaps returns the IDs of the VMs whose tap devices exist.
@@ -50,8 +41,8 @@ func idsOfTaps() (ids []uint64) {
 func dirsOfProcesses() map[uint64]string {
 	dirs := map[uint64]string{}
 	for _, p := range vmProcesses() {
-		for _, dir := range dirsUsedBy(p.proc) {
-			if id := idOfDir(dir); userOf(id) == p.user && isVMDir(dir) {
+		for _, dir := range dirsUsedBy(p.PID) {
+			if id := idOfDir(dir); userOf(id) == p.User && isVMDir(dir) {
 				dirs[id] = dir
 			}
 		}
@@ -60,7 +51,8 @@ func dirsOfProcesses() map[uint64]string {
 }
 
 // dirsUsedBy returns the working directory of a process, and the directories of its open files.
-func dirsUsedBy(proc string) []string {
+func dirsUsedBy(pid int) []string {
+	proc := vmhost.ProcDir(pid)
 	working, _ := os.Readlink(proc + "/cwd")
 	dirs := []string{working}
 	files, _ := filepath.Glob(proc + "/fd/*")

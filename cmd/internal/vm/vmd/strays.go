@@ -3,9 +3,7 @@ package vmd
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 
 	"rollcall/cmd/internal/vm/vmhost"
 )
@@ -20,11 +18,10 @@ func findStrays(dirs map[uint64]string) map[uint64][]*os.Process {
 	strays, processes := map[uint64][]*os.Process{}, vmProcesses()
 	for _, id := range idsOfTaps() {
 		for _, p := range processes {
-			if p.user != userOf(id) || usesOtherVMDir(p, dirs[id]) {
+			if p.User != userOf(id) || usesOtherVMDir(p, dirs[id]) {
 				continue
 			}
-			pid, _ := strconv.Atoi(filepath.Base(p.proc))
-			if handle, err := os.FindProcess(pid); err == nil {
+			if handle, err := os.FindProcess(p.PID); err == nil {
 				strays[id] = append(strays[id], handle)
 			}
 		}
@@ -34,8 +31,8 @@ func findStrays(dirs map[uint64]string) map[uint64][]*os.Process {
 
 // usesOtherVMDir reports whether a process uses an existing VM directory other than own. It then belongs to another VM
 // with the same user, or to another service.
-func usesOtherVMDir(p vmProcess, own string) bool {
-	return slices.ContainsFunc(dirsUsedBy(p.proc), func(dir string) bool { return dir != own && isVMDir(dir) })
+func usesOtherVMDir(p vmhost.Process, own string) bool {
+	return slices.ContainsFunc(dirsUsedBy(p.PID), func(dir string) bool { return dir != own && isVMDir(dir) })
 }
 
 // endStrays kills the strays that a valid view neither assigns to this host nor lets wait for it.
@@ -50,7 +47,7 @@ func (rec *reconciler) endStrays(p *pass) {
 func (rec *reconciler) endStray(id uint64) {
 	for _, process := range rec.strays[id] {
 		// Before Linux 5.3, the handle is only a PID, which another process may have by now.
-		if user, _ := vmhost.UserOfProcess("/proc/" + strconv.Itoa(process.Pid)); user != userOf(id) {
+		if user, _ := vmhost.UserOfProcess(process.Pid); user != userOf(id) {
 			continue
 		}
 		if err := process.Kill(); !errors.Is(err, os.ErrProcessDone) {

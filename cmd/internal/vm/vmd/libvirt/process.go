@@ -3,12 +3,9 @@ package libvirt
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/vm/vmhost"
@@ -21,22 +18,20 @@ type process struct {
 	name, uuid string // name and uuid are those of the domain.
 }
 
-func procDir(pid int) string { return "/proc/" + strconv.Itoa(pid) }
-
 // inspect returns the domain that a process runs as the given user. It returns the zero process if the process runs
 // none, belongs to another user, or has exited.
 func inspect(pid int, user uint32) (process, error) {
 	// Any user can choose a process's name and arguments, and reading the arguments can block, for example on hung
 	// storage. The user is therefore checked first.
-	owner, err := vmhost.UserOfProcess(procDir(pid))
+	owner, err := vmhost.UserOfProcess(pid)
 	if err == nil && owner != user {
 		return process{}, nil
 	}
 	var text []byte
 	if err == nil {
-		text, err = os.ReadFile(procDir(pid) + "/cmdline")
+		text, err = os.ReadFile(vmhost.ProcDir(pid) + "/cmdline")
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
+	if vmhost.HasExited(err) {
 		return process{}, nil
 	}
 	args := strings.Split(string(text), "\x00")
@@ -56,16 +51,15 @@ func inspect(pid int, user uint32) (process, error) {
 
 // listProcesses returns the QEMU processes of a VM's user, whether or not libvirt still knows their domains.
 func listProcesses(user uint32) (all []process, _ error) {
-	entries, err := os.ReadDir("/proc")
+	candidates, err := vmhost.Processes()
 	if err != nil {
 		return nil, err
 	}
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
+	for _, c := range candidates {
+		if c.User != user {
 			continue
 		}
-		if p, err := inspect(pid, user); err != nil {
+		if p, err := inspect(c.PID, user); err != nil {
 			return nil, err
 		} else if p.pid != 0 {
 			all = append(all, p)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/tests/must"
 )
 
@@ -31,7 +32,7 @@ func startLookalike(t *testing.T, m *Machine, program string, user uint32) (pid 
 func TestOnlyProcessesOfTheVMsUserCount(t *testing.T) {
 	must.NeedRoot(t, "to start processes as other users")
 	const vmUser, otherUser = 0x7fff0008, 0x7fff0009
-	runs := func(pid int) bool { line, _ := os.ReadFile(procDir(pid) + "/cmdline"); return len(line) > 0 }
+	runs := func(pid int) bool { line, _ := os.ReadFile(vmhost.ProcDir(pid) + "/cmdline"); return len(line) > 0 }
 	m := new(Host).newMachine(t.TempDir(), "lookalike1", vmUser)
 	foreign := startLookalike(t, m, "qemu-system-x86_64", otherUser)
 	if !m.hasLeftNoTrace("absent0") {
