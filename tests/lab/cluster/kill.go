@@ -15,8 +15,9 @@ import (
 // markerVariable is the environment variable that names the node of a daemon and of the daemon's descendants.
 const markerVariable = "ROLLCALL_LAB_NODE"
 
-// envMarker returns the environment entry that the node's daemons have, and that their children inherit.
-func (n *Node) envMarker() string { return markerVariable + "=" + n.Lab + "/" + n.Name }
+// EnvMarker returns the environment entry that the node's daemons have, and that their children inherit. Any process
+// with that entry ends with the node.
+func (n *Node) EnvMarker() string { return markerVariable + "=" + n.Lab + "/" + n.Name }
 
 // offFile returns the path of a file that exists while the node is powered off.
 func (n *Node) offFile() string { return filepath.Join(n.Dir, "off") }
@@ -93,7 +94,7 @@ func (n *Node) runs(pid int) bool {
 		}
 	}
 	environment, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return err == nil && bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.envMarker()+"\x00"))
+	return err == nil && bytes.Contains(append([]byte{0}, environment...), []byte("\x00"+n.EnvMarker()+"\x00"))
 }
 
 func exists(path string) bool {

@@ -218,7 +218,7 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	}
 	defer logFile.Close()
 	d := exec.Command(program, "--config", n.Config())
-	d.Dir, d.Env = "/", append(os.Environ(), n.envMarker())
+	d.Dir, d.Env = "/", append(os.Environ(), n.EnvMarker())
 	d.Stdout, d.Stderr = logFile, logFile
 	d.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if c.options.DieWithParent {

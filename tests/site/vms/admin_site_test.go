@@ -65,7 +65,7 @@ func startSite(t *testing.T, o siteOptions) *site {
 		Extra: fmt.Sprintf("grace_period = %q", siteGrace),
 	})
 	s.must(err)
-	t.Cleanup(func() { s.must(lab.Down()) })
+	t.Cleanup(s.removeLab)
 	first := lab.Nodes()[0]
 	s.lab, s.Network, s.name, s.dir, s.images = lab, lab.Network(), first.Name, first.Dir, lab.Images()
 	s.root, s.hosts = filepath.Dir(first.Dir), lab.Nodes()[1:]

@@ -104,13 +104,21 @@ func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 	o.Interval = cmp.Or(o.Interval, 100*time.Millisecond)
 	h.lab, err = cluster.Up(o)
 	h.must(err)
-	t.Cleanup(func() { h.must(h.lab.Down()) })
+	t.Cleanup(h.removeLab)
 	node := h.lab.Nodes()[0]
 	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
 	h.must(os.MkdirAll(h.images, 0o755))
 	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
 	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
 	return h
+}
+
+// removeLab removes the lab, and checks that no VM has survived it.
+func (h *host) removeLab() {
+	h.must(h.lab.Down())
+	if left := guestsBelow(filepath.Dir(h.dir)); left != nil {
+		h.Errorf("the VMs %v have outlived their lab", left)
+	}
 }
 
 // kernel returns the kernel for the VMs.
@@ -222,6 +230,9 @@ func (h *host) awaitSharedStorage(names []string) {
 func (h *host) startProcess(name string, args ...string) (end func()) {
 	h.Helper()
 	c := h.command(context.Background(), name, args...)
+	node, err := h.lab.Node(h.name)
+	h.must(err)
+	c.Env = append(c.Env, node.EnvMarker()) // The lab then finds the VMs that the program leaves running.
 	var output bytes.Buffer
 	c.Stdout, c.Stderr = &output, &output
 	h.must(h.Start(h.name, c))
