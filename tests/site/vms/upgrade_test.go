@@ -3,10 +3,14 @@ package vms
 import (
 	"flag"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
+
+	"rollcall/view/publish"
 )
 
-var previous = flag.String("previous", "", "the `directory` with the commands of the release for TestUpgradeKeepsDisks")
+var previous = flag.String("previous", "", "the `directory` with the commands of the release for the tests of upgrades")
 
 // TestUpgradeKeepsDisks rolls a site from an older release to this one, back, and forward again.
 func TestUpgradeKeepsDisks(t *testing.T) {
@@ -30,6 +34,39 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			s.do("delete", func() { s.delete("web") })
 		})
 	}
+}
+
+// TestUpgradeWithRebootKeepsUnlabeledDisk lets a VM fail over to a host of an older release, which gives it a disk
+// without a label. After that host's upgrade with a reboot, the VM must wait, and then continue with that disk.
+func TestUpgradeWithRebootKeepsUnlabeledDisk(t *testing.T) {
+	if *previous == "" {
+		t.Skip("requires an older release; pass -previous")
+	}
+	s := startSite(t, siteOptions{expires: true})
+	s.do("create", func() { s.create("db", 1) })
+	at := slices.Index(s.names, s.describe()["db1"].Host)
+	first, second := s.hosts[at], s.hosts[1-at]
+	rebootWith := func(dir string) {
+		s.order("expect", "outage", second.Name, "--for", "1h", "--reason", "install")
+		s.must(s.lab.Kill(second.Name))
+		second.SetBinary(dir + "/rollcalld")
+		s.boot(second)
+		s.awaitView()
+		s.order("expect", "clear", "--outage", second.Name)
+	}
+	rebootWith(*previous)
+	s.do("fail over", func() {
+		s.hasOldNodes, s.vms["db1"].mayLose = true, true
+		s.must(s.lab.Kill(first.Name))
+		s.awaitCluster("db1 has left its disk", "db", func(c *publish.VirtualCluster) bool {
+			return c.Machines[0].Host == second.Name && c.Machines[0].Disk == ""
+		})
+		s.boot(first)
+		s.awaitView()
+	})
+	rebootWith(binDir)
+	s.awaitCluster("db1 waits", "db", func(c *publish.VirtualCluster) bool { return strings.Contains(c.Machines[0].Why, "has no label") })
+	s.do("accept the disk", func() { s.order("vc", "move", "db1") })
 }
 
 // rollTo installs the commands in dir on one node after another, and restarts and migrates a VM after each.
