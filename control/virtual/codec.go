@@ -10,11 +10,12 @@ import (
 	"slices"
 )
 
-// The first byte of an encoded table is its format. Release 0.2 reads only formatBase, so formatExtended is written
-// only if the table needs it.
+// The first byte of an encoded table is its format. Release 0.2 reads only formatBase, and releases up to 0.6 do not
+// read formatPacked, so a higher format is written only if the table needs it.
 const (
 	formatBase     = 1
 	formatExtended = 2 // formatExtended adds the fields that appendExtension writes.
+	formatPacked   = 3 // formatPacked is described in codec_packed.go.
 )
 
 // Hash returns a hash of the table's contents. It is never zero.
@@ -38,7 +39,18 @@ func Later(a, b []byte) bool {
 
 // Encode returns the canonical encoding of the table. Equal tables have equal encodings.
 func (t *Table) Encode() []byte {
-	b := []byte{formatBase}
+	format := byte(formatExtended)
+	if t.Plain() {
+		format = formatBase
+	}
+	if b := t.encodeAs(format); len(b) <= unpackedMax {
+		return b
+	}
+	return t.encodePacked()
+}
+
+func (t *Table) encodeAs(format byte) []byte {
+	b := []byte{format}
 	b = binary.BigEndian.AppendUint32(b, t.Instance)
 	b = binary.BigEndian.AppendUint64(b, t.Ballot)
 	b = binary.BigEndian.AppendUint64(b, t.Version)
@@ -67,10 +79,9 @@ func (t *Table) Encode() []byte {
 			before = c.Machines[j]
 		}
 	}
-	if t.Plain() {
+	if format == formatBase {
 		return b
 	}
-	b[0] = formatExtended
 	return t.appendExtension(b, index)
 }
 
@@ -151,14 +162,17 @@ func Parse(b []byte) (*Table, error) {
 	if len(b) == 0 {
 		return nil, errors.New("parse table of virtual clusters: empty input")
 	}
-	if b[0] != formatBase && b[0] != formatExtended {
+	if b[0] < formatBase || b[0] > formatPacked {
 		return nil, fmt.Errorf("parse table of virtual clusters: format %d is not supported, the highest is %d: use the release that wrote it",
-			b[0], formatExtended)
+			b[0], formatPacked)
 	}
 	r := reader{rest: b[1:]}
 	t := r.table()
-	if b[0] == formatExtended {
+	if b[0] >= formatExtended {
 		r.extension(t)
+	}
+	if b[0] == formatPacked {
+		r.packedVMs(t)
 	}
 	if r.failed || len(r.rest) > 0 || !t.takeRecords() {
 		return nil, errors.New("parse table of virtual clusters: wrong length, or a number is out of range")

@@ -222,8 +222,11 @@ type bitString struct {
 	at    int // at is the number of bits that have been written or read.
 }
 
-func (s *bitString) write(n uint64) {
-	for i := 2*bits.Len64(n) - 2; i >= 0; i-- {
+func (s *bitString) write(n uint64) { s.writeBits(n, 2*bits.Len64(n)-1) }
+
+// writeBits writes a number of a fixed width instead.
+func (s *bitString) writeBits(n uint64, width int) {
+	for i := width - 1; i >= 0; i-- {
 		if s.at%8 == 0 {
 			s.bytes = append(s.bytes, 0)
 		}
@@ -232,11 +235,18 @@ func (s *bitString) write(n uint64) {
 	}
 }
 
+// readBits reads what writeBits has written, as far as the string reaches.
+func (s *bitString) readBits(width int) (n uint64) {
+	for end := min(s.at+width, 8*len(s.bytes)); s.at < end; s.at++ {
+		n = n<<1 | uint64(s.bytes[s.at/8]>>(s.at%8)&1)
+	}
+	return n
+}
+
 // read returns the next number, or 0 if there is none.
 func (s *bitString) read() (n uint64) {
 	for zeros := 0; s.at < 8*len(s.bytes) && zeros < 64; {
-		n = n<<1 | uint64(s.bytes[s.at/8]>>(s.at%8)&1)
-		if s.at++; n == 0 {
+		if n = n<<1 | s.readBits(1); n == 0 {
 			zeros++
 		} else if bits.Len64(n) > zeros {
 			return n

@@ -224,7 +224,7 @@ func TestRecordEditsMatchAModel(t *testing.T) {
 }
 
 // TestTableOfDocumentedSizeFits has 40,000 VMs with recorded disks on 5,000 hosts, and a full history of ended VMs.
-// The hosts report in random order.
+// The hosts report and fail in random order.
 func TestTableOfDocumentedSizeFits(t *testing.T) {
 	in := Network{Addresses: netip.MustParsePrefix("10.64.0.0/12")}
 	table := new(Table).WithRecords(in.Addresses)
@@ -246,7 +246,7 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 	}
 	check := func(what string, n *Table) {
 		encoded := n.Encode()
-		if _, err := Parse(encoded); err != nil || len(encoded) > 256<<10 {
+		if parsed, err := Parse(encoded); err != nil || len(encoded) > 256<<10 || !parsed.equal(n) {
 			t.Errorf("%s, the table has %d bytes: %v", what, len(encoded), err)
 		}
 		t.Logf("%s, the records take %d of %d bytes", what, len(n.Records.encode()), len(encoded))
@@ -269,6 +269,22 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 		check(fmt.Sprint("when ", percent, "% of the hosts have reported"), table)
 	}
 	check("while 5% of the hosts boot", table.At(func(h Home) bool { return rank[h.Name] >= 5 }).WithAllBooting())
+	for _, percent := range []int{50, 100} {
+		lost := table.At(func(h Home) bool { return rank[h.Name] >= percent })
+		isPresent := func(host string) bool { return rank[host] >= percent }
+		check(fmt.Sprint("while ", percent, "% of the hosts boot"), lost.WithWaitsUpdated(true, isPresent))
+	}
+	for _, c := range table.Clusters {
+		table = mustGive(t, table, Order{Kind: OrderStop, Names: c.Name})
+	}
+	for _, percent := range []int{0, 50, 100} { // The loss of a host has the same effect as its OrderRelease.
+		table = table.At(func(h Home) bool { return rank[h.Name] >= percent })
+		check(fmt.Sprint("when all VMs are stopped, and ", percent, "% of the hosts have released theirs"), table)
+	}
+	for _, c := range table.Clusters {
+		table = mustGive(t, table, Order{Kind: OrderStart, Names: c.Name})
+	}
+	check("when all VMs run again, with standby hosts", table.Place(hosts))
 }
 
 func FuzzParseRecords(f *testing.F) {
@@ -307,5 +323,17 @@ func TestSharedDiskWaitsForNoFormerName(t *testing.T) {
 	}
 	if vms := table.WithoutNeedlessWaits(func(string) bool { return false }).Clusters[0].Machines; !vms[0].Anew || vms[1].Anew || vms[2].Anew {
 		t.Errorf("only the VM with a shared disk may stop waiting: %+v", vms)
+	}
+}
+
+func TestStartMayWaitForOwnHost(t *testing.T) {
+	hosts := hostsOf(3, 3, 8, 64<<30)
+	stopped := mustApply(t, recordedTable(t, hosts), Order{Kind: OrderStop, Names: "db1"}).Place(hosts[1:])
+	stopped.Clusters[0].Wait = WaitForever
+	started := mustApply(t, stopped, Order{Kind: OrderStart, Names: "db1"})
+	for state, now := range map[string][]Host{"down": hosts[1:], "drained": {{Home: hosts[0].Home}, hosts[1], hosts[2]}} {
+		if err := started.Crowds(stopped, now); err != nil || started.Place(now).Waiting() != 1 {
+			t.Errorf("the VM does not wait for its host, which is %s: %v", state, err)
+		}
 	}
 }

@@ -9,6 +9,11 @@ const (
 // diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
 var diskMutants = []mutant{
 	{
+		name:    "a wait for the VM's own host counts as a lack of capacity",
+		patches: []patch{{"virtual/pick_host.go", "placed.countPinned()-was.countPinned()", "0"}},
+		check:   "../control/virtual TestStartMayWaitForOwnHost", breaks: "does not wait for its host",
+	},
+	{
 		name:    "a file undoes a concurrent command",
 		patches: []patch{{"virtual/orders.go", "o.Count != had", "false"}},
 		check:   "../control/virtual TestApplyNeverUndoesAConcurrentCommand", breaks: "the apply leaves the VMs",

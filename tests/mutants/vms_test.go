@@ -224,6 +224,11 @@ var vmMutants = []mutant{
 		check:   "walks", breaks: "V3", opening: "3 nodes with VMs", seeds: "1000",
 	},
 	{
+		name:    "a placement exceeds the size limit of the table",
+		patches: []patch{{"internal/placement/scheduler.go", `l.whyTooLarge(n, t); why != ""`, `l.whyTooLarge(n, t); false`}},
+		check:   "sim TestFullVMTableBlocksNoJoin", breaks: "at most 262144 are allowed",
+	},
+	{
 		name:    "a removed group returns in the same generation",
 		patches: []patch{{"internal/placement/scheduler.go", "return len(l.proposer.Roster().Virtual) > 0 &&", "return false &&"}},
 		check:   "groups", breaks: "V1", seeds: "300",

@@ -1,11 +1,14 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/virtual"
 	"rollcall/tests/world/vms"
 )
 
@@ -212,4 +215,40 @@ func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
 	restartDaemons(root)
 	s.vmChecker.Create(s.hostsIn(1)[2].machines, "more", 2, "")
 	s.awaitVMs(8, s.hosts...)
+}
+
+// TestFullVMTableBlocksNoJoin lets a host return that would become a VM's standby host, if the table had room for it.
+func TestFullVMTableBlocksNoJoin(t *testing.T) {
+	o := defaults(4)
+	o.Virtual = true
+	s := startGroupWith(t, o)
+	first, late := s.hosts[0], s.hosts[3]
+	s.crash(time.Minute, late)
+	s.vmChecker.Create(first.machines, "vc", 1, first.name+","+late.name)
+	s.awaitVMs(1, s.except(late)...)
+	s.fillVMTable(first)
+	late.powerOn()
+	s.agree(s.hosts, time.Minute)
+	hasStandby := func() bool { _, m := first.machines.Table().Machine("vc1"); return m.Next != "" }
+	s.require("no room for the standby host", !hasStandby())
+	s.vmChecker.Order(first.machines, "f0x", virtual.Order{Kind: virtual.OrderDelete, Names: "f0x"})
+	s.expect("the VM gets its standby host once the table has room", hasStandby)
+}
+
+// fillVMTable creates the empty virtual clusters f0x, f1x and so on, until the table has less than 8 bytes left.
+func (s scenario) fillVMTable(via *host) {
+	for i, left := 0, control.VirtualMax; left >= 8; i++ {
+		spec := &virtual.Spec{Name: fmt.Sprintf("f%dx", i), Kernel: "/k", CPUs: 1, Memory: 1 << 30}
+		switch long := strings.Repeat("/a", 450); {
+		case left > 5000:
+			spec.Image, spec.Kernel, spec.Initrd, spec.UserData, spec.Append = long, long, long, long, long
+		case left > 1000:
+			spec.Append = long
+		default:
+			spec.Append = strings.Repeat("a", left-28)
+		}
+		s.vmChecker.Order(via.machines, spec.Name, virtual.Order{Kind: virtual.OrderCreate, Spec: spec})
+		s.expect(spec.Name+" exists", func() bool { return via.machines.Table().Cluster(spec.Name) != nil })
+		left = control.VirtualMax - len(via.machines.Table().Encode())
+	}
 }

@@ -40,7 +40,7 @@ func missingFeature(o *virtual.Order) string {
 // if a table from an older release has no room for them.
 func (l *Scheduler) withRecords(n *member.State, t *virtual.Table) *virtual.Table {
 	recorded := t.WithRecords(n.Cfg.VirtualNetwork.Addresses)
-	if recorded == t || l.describeOutdated(n, rules.VersionDisks) != "" || whyTooLarge(recorded) != "" {
+	if recorded == t || l.describeOutdated(n, rules.VersionDisks) != "" || l.whyTooLarge(n, recorded) != "" {
 		return t
 	}
 	return recorded

@@ -207,7 +207,7 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			return cfg.Announced.Maintenance[host] || inGrace
 		},
 	}
-	if marked := withWaits(next, t.Instance != n.Reg.Instance, isPresent); marked != next {
+	if marked := l.withWaits(n, next, t.Instance != n.Reg.Instance, isPresent); marked != next {
 		withMarks := *t
 		withMarks.Records, t, next = marked.Records, &withMarks, marked
 	}
@@ -222,14 +222,14 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			t = reunited
 		}
 	}
-	return withWaits(t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), false, isPresent)
+	return l.withWaits(n, t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), false, isPresent)
 }
 
 // withWaits is like t.WithWaitsUpdated. If the table has no room for the exact marks, more VMs wait than need to.
-func withWaits(t *virtual.Table, restarted bool, isPresent func(host string) bool) *virtual.Table {
+func (l *Scheduler) withWaits(n *member.State, t *virtual.Table, restarted bool, isPresent func(host string) bool) *virtual.Table {
 	exact := t.WithWaitsUpdated(restarted, isPresent)
 	switch {
-	case exact == t || whyTooLarge(exact) == "":
+	case exact == t || l.whyTooLarge(n, exact) == "":
 		return exact
 	case restarted:
 		return t.WithAllBooting()

@@ -119,7 +119,7 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 		return err.Error()
 	}
 	if o.OnlyRecords() { // Every host sends such reports, so they must not cost a placement each.
-		return whyTooLarge(next)
+		return l.whyTooLarge(n, next)
 	}
 	groups, _ := l.groupsNow(n)
 	hosts := HostsIn(groups, n.Cfg.VirtualHosts, before)
@@ -139,13 +139,19 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 			return err.Error()
 		}
 	}
-	return whyTooLarge(next.Place(hosts))
+	return l.whyTooLarge(n, next.Place(hosts))
 }
 
-// whyTooLarge explains that a table exceeds the size limit, or returns "" if it does not.
-func whyTooLarge(t *virtual.Table) string {
-	if size := len(t.Encode()); size > rules.VirtualMax {
-		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", size, rules.VirtualMax)
+// whyTooLarge explains that a table exceeds the size limit of a daemon, or returns "" if it does not.
+func (l *Scheduler) whyTooLarge(n *member.State, t *virtual.Table) string {
+	encoded := t.Encode()
+	if len(encoded) > rules.VirtualMax {
+		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", len(encoded), rules.VirtualMax)
+	}
+	if virtual.IsPacked(encoded) {
+		if old := l.describeOutdated(n, rules.VersionIdentities); old != "" {
+			return old + "cannot read a VM table of this size; upgrade it first"
+		}
 	}
 	return ""
 }
@@ -239,6 +245,14 @@ func (l *Scheduler) reply(n *member.State, to rules.Peer, id uint64, why string)
 		Kind: protocol.MessageOrdered, Instance: n.Reg.Instance, Version: id, Epoch: l.proposer.Proposal().Seq,
 		Answer: &protocol.Answer{Why: why},
 	})
+}
+
+// refusePending refuses all pending requests.
+func (l *Scheduler) refusePending(n *member.State, why string) {
+	for _, w := range l.State.Pending {
+		l.reply(n, w.from, w.id, why)
+	}
+	l.State.Pending = nil
 }
 
 // DropRequests discards the pending requests, and reports whether there were any. Senders that still wait repeat them.

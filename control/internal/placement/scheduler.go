@@ -216,6 +216,10 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		l.confirmUnchanged(n)
 		return nil
 	}
+	if why := l.whyTooLarge(n, t); why != "" { // Daemons would reject the roster, so no node could join.
+		l.refusePending(n, why)
+		return nil
+	}
 	next := *t
 	next.Drawn = virtual.Drawn{Instance: n.Reg.Instance, Ballot: uint64(l.proposer.Ballot())}
 	v.version = max(v.version, t.Version) + 1

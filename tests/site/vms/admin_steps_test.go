@@ -186,7 +186,9 @@ func (s *site) startOnDrainedHost() {
 		return
 	}
 	_, _ = s.run(binDir+"/rollcall", "vc", "drain", host) // The command fails if VMs must stay on the host.
-	_, _ = s.run(binDir+"/rollcall", "vc", "start", name) // The cluster may refuse this, but must not lose the disk.
+	if out, err := s.try("vc", "start", name); err != nil && !s.hasOldNodes {
+		s.Fatalf("rollcall vc start %s: %v: %s", name, err, out)
+	}
 	observeWait()
 	s.order("vc", "undrain", host)
 	s.start(name)
@@ -207,7 +209,7 @@ func (s *site) failPower(slow bool) {
 }
 
 // crashHost keeps a host off for longer than the grace period. If start is set, the administrator meanwhile starts the
-// stopped VMs whose disks are on the other host.
+// stopped VMs whose disks are elsewhere, or that wait for their host forever.
 func (s *site) crashHost(start bool) {
 	n, name := s.anyHost()
 	for vm, m := range s.describe() {
@@ -216,7 +218,8 @@ func (s *site) crashHost(start bool) {
 	s.must(s.lab.Kill(n.Name))
 	time.Sleep(siteGrace + time.Second)
 	for _, vm := range slices.Sorted(maps.Keys(s.vms)) {
-		if path := s.pathOf(s.vms[vm].marker); start && s.vms[vm].stopped && path != "" && !strings.HasPrefix(path, dataDir(n)) {
+		path, waits := s.pathOf(s.vms[vm].marker), s.waits[clusterOf(vm)] && !s.hasOldNodes
+		if isElsewhere := path != "" && !strings.HasPrefix(path, dataDir(n)); start && s.vms[vm].stopped && (isElsewhere || waits) {
 			s.start(vm)
 		}
 	}
