@@ -185,7 +185,7 @@ func (as *Assessment) updates(confirmed bool) []*update {
 			add("RESUME", "", j)
 		} else {
 			// Replace Slurm's own reason. Some versions would show it again, with its old time, after the next crash.
-			add("RESUME", reasonOf(as.removed[j.Member].EventDocument).String(), j)
+			add("RESUME", reasonOf(as.removed.last(j.Member).EventDocument).String(), j)
 		}
 	}
 	return list

@@ -3,6 +3,7 @@ package slurm
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -168,6 +169,9 @@ const (
 // removals holds the last epoch that removed each node, by node name.
 type removals map[string]removal
 
+// otherNodes is the key of the removal that applies to all nodes without an entry of their own.
+const otherNodes = ""
+
 type removal struct {
 	*publish.EventDocument
 	back time.Time // back is when the node rejoined, or zero if it has not.
@@ -177,35 +181,49 @@ func isEpoch(e *publish.EventDocument) bool {
 	return e.Top && e.Kind == control.EventInstalled.String()
 }
 
-// collectRemovals returns the removals in a daemon's events, which begin with the boot of its host. The daemon saw no
-// crash before that boot, as in a power failure of the whole site. If the cluster has restarted, each node therefore
-// counts as removed at that boot, until the events show another removal.
+// restartTimeMax is the time that a site may need to start after a power failure. Slurm can set nodes DOWN that long
+// before the cluster has a view.
+const restartTimeMax = time.Hour
+
+// collectRemovals returns the removals in a daemon's events. No epoch records the crashes that stop a cluster, so a
+// restart counts as the removal of every node that was not out of the view already.
 func collectRemovals(events []publish.EventDocument) removals {
 	r := removals{}
-	var boot *publish.EventDocument
-	if i := slices.IndexFunc(events, func(e publish.EventDocument) bool { return isEpoch(&e) }); i >= 0 {
-		if first := &events[i]; first.From == 0 && first.Instance > 1 {
-			boot = &publish.EventDocument{At: first.At.Add(-time.Duration(first.AtNS)), To: first.To, Why: "the cluster restarted"}
-		}
-	}
+	var previous *publish.EventDocument
 	for i := range events {
 		e := &events[i]
-		for _, name := range e.Joined {
-			if _, known := r[name]; boot != nil && isEpoch(e) && !known {
-				r[name] = removal{EventDocument: boot}
-			}
+		if !isEpoch(e) {
+			continue
+		}
+		if followsRestart(e, previous) {
+			maps.DeleteFunc(r, func(_ string, out removal) bool { return !out.back.IsZero() })
+			began := e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax))
+			r[otherNodes] = removal{&publish.EventDocument{At: began, To: e.To, Why: "the cluster restarted"}, e.At}
 		}
 		r.add(e)
+		previous = e
 	}
 	return r
 }
+
+// followsRestart reports whether the cluster may have restarted just before an epoch. previous is nil for the oldest
+// epoch in the events. They begin with the host's boot, but the joins of a large site soon displace the first ones.
+func followsRestart(e, previous *publish.EventDocument) bool {
+	if previous != nil {
+		return e.Instance != previous.Instance
+	}
+	return e.Instance > 1 && (e.From == 0 || time.Duration(e.AtNS) < restartTimeMax)
+}
+
+// last returns the last removal of a node, or the zero value if none is known.
+func (r removals) last(name string) removal { return cmp.Or(r[name], r[otherNodes]) }
 
 func (r removals) add(e *publish.EventDocument) {
 	if !isEpoch(e) {
 		return
 	}
 	for _, name := range e.Joined {
-		if out, ok := r[name]; ok {
+		if out := r.last(name); out.EventDocument != nil {
 			out.back = e.At
 			r[name] = out
 		}
@@ -230,7 +248,7 @@ func (r removals) includeAll(nodes []string) bool {
 // explainsDown reports whether Slurm set a node DOWN because of a crash that Rollcall knows of and from which the node
 // has returned. A graceful departure is not a crash.
 func (r removals) explainsDown(j *JudgedNode) bool {
-	out := r[j.Member]
+	out := r.last(j.Member)
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
 		return false
 	}

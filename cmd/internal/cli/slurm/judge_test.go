@@ -142,8 +142,9 @@ func TestNodeDownedBySlurmIsResumedAfterCrash(t *testing.T) {
 	}
 }
 
-// TestNodeIsResumedAfterPowerFailureOfSite checks the nodes that rebooted while the service's own host was down.
+// TestNodeIsResumedAfterPowerFailureOfSite checks the nodes that rebooted while the cluster was down.
 func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
+	const day = 24 * time.Hour
 	boot := time.Date(2026, 12, 21, 7, 0, 0, 0, time.Local)
 	join := func(instance uint32, from uint64, uptime time.Duration, names ...string) publish.EventDocument {
 		return publish.EventDocument{
@@ -163,7 +164,14 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"in a later view", events{restart, back}, 6 * time.Minute, Resume},
 		{"DOWN before the failure", events{restart, back}, -time.Hour, OutOfUse},
 		{"left after the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1")}, 2 * time.Hour, OutOfUse},
-		{"the oldest events are lost", events{back}, 6 * time.Minute, OutOfUse},
+		{"a large site has displaced the first view", events{back}, 6 * time.Minute, Resume},
+		{"a large site has displaced the node's return", events{join(2, 900, 5*time.Minute, "n2")}, 6 * time.Minute, Resume},
+		{"the events of a day are lost", events{join(2, 900, day, "n1")}, day, OutOfUse},
+		{"the cluster forms a day later", events{join(2, 0, day, "head", "n1")}, day - time.Minute, Resume},
+		{"DOWN long before this host became a node", events{join(2, 0, 30*day, "head", "n1")}, day, OutOfUse},
+		{"this host had a UPS", events{join(1, 0, time.Minute, "head", "n1"), join(2, 0, day, "head", "n1")}, day, Resume},
+		{"left and returned before the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1"), join(3, 0, day, "n1")}, day, Resume},
+		{"left before the failure", events{restart, back, left, join(3, 0, day, "head", "n1")}, day, OutOfUse},
 		{"the cluster is new", events{join(1, 0, time.Minute, "head", "n1")}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
