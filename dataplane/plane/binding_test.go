@@ -272,3 +272,20 @@ func TestRenamedInterfaceStillFollowsItsAddress(t *testing.T) {
 		t.Errorf("with its address, the rail counts as lost: %v; the warning is %q", isLost, warning)
 	}
 }
+
+// TestSubnetReturnsToItsOwnInterface restarts an interface of a host that has a second one in the same subnet.
+func TestSubnetReturnsToItsOwnInterface(t *testing.T) {
+	r := newRailRig(t)
+	must.Do(t, errors.Join(planetest.AddVeth("third"), planetest.AddAddress("second", "10.78.0.1/24"), planetest.AddAddress("third", "10.78.9.1/24")))
+	r.bind(plane.Rail{Interface: "10.78.0.0/16"})
+	r.remove("second", "10.78.0.1/24")
+	r.follow()
+	time.Sleep(plane.LookAgain)
+	r.follow()
+	r.expect("third", "10.78.9.1")
+	must.Do(t, planetest.AddAddress("second", "10.78.0.1/24"))
+	if r.follow() {
+		t.Error("the rail counts as lost although its address is back")
+	}
+	r.expect("second", "10.78.0.1")
+}

@@ -76,8 +76,13 @@ func fitnessOf(l netlink.Link) int {
 
 // currentLink looks up the device of a rail that is not absent. A rail with a subnet follows its address to another
 // device, such as a new bridge. If no device has had that address for addressGrace, the rail moves to the device of an
-// address that may replace it. Otherwise it keeps its device.
+// address that may replace it, until its home address returns. Otherwise it keeps its device.
 func (b *Binding) currentLink(name string, now rules.Time) (Link, error) {
+	if b.subnet.IsValid() && b.home.IsValid() && b.home != b.Address {
+		if link, rank, err := (&Rail{Interface: name, Known: b.home}).findLinkInSubnet(); err == nil && rank == rankKnown {
+			return link, nil
+		}
+	}
 	link, err := (&Rail{Interface: name, Address: b.Address}).FindLink()
 	if !b.subnet.IsValid() || !isMissing(err) {
 		return link, err
