@@ -174,7 +174,8 @@ const otherNodes = ""
 
 type removal struct {
 	*publish.EventDocument
-	back time.Time // back is when the node rejoined, or zero if it has not.
+	earliest time.Time // earliest is the time from which Slurm may have noticed the same crash.
+	back     time.Time // back is when the node rejoined, or zero if it has not.
 }
 
 func isEpoch(e *publish.EventDocument) bool {
@@ -184,6 +185,11 @@ func isEpoch(e *publish.EventDocument) bool {
 // restartTimeMax is the time that a site may need to start after a power failure. Slurm can set nodes DOWN that long
 // before the cluster has a view.
 const restartTimeMax = time.Hour
+
+// startOfGap returns the time from which the daemon is assumed to have missed crashes, if an epoch follows a gap.
+func startOfGap(e *publish.EventDocument) time.Time {
+	return e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax))
+}
 
 // collectRemovals returns the removals in a daemon's events. No epoch records the crashes that stop a cluster, so a
 // restart counts as the removal of every node that was not out of the view already.
@@ -197,8 +203,7 @@ func collectRemovals(events []publish.EventDocument) removals {
 		}
 		if followsRestart(e, previous) {
 			maps.DeleteFunc(r, func(_ string, out removal) bool { return !out.back.IsZero() })
-			began := e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax))
-			r[otherNodes] = removal{&publish.EventDocument{At: began, To: e.To, Why: "the cluster restarted"}, e.At}
+			r[otherNodes] = removal{&publish.EventDocument{At: e.At, To: e.To, Why: "the cluster restarted"}, startOfGap(e), e.At}
 		}
 		r.add(e)
 		previous = e
@@ -222,14 +227,18 @@ func (r removals) add(e *publish.EventDocument) {
 	if !isEpoch(e) {
 		return
 	}
-	for _, name := range e.Joined {
+	earliest := e.At
+	if e.To > e.From+1 { // The cluster has re-formed, or the daemon has missed epochs.
+		earliest = startOfGap(e)
+	}
+	for _, name := range e.Removed {
+		r[name] = removal{EventDocument: e, earliest: earliest}
+	}
+	for _, name := range e.Joined { // An epoch that replaces a node's incarnation lists the node twice.
 		if out := r.last(name); out.EventDocument != nil {
 			out.back = e.At
 			r[name] = out
 		}
-	}
-	for _, name := range e.Removed {
-		r[name] = removal{EventDocument: e}
 	}
 }
 
@@ -252,7 +261,7 @@ func (r removals) explainsDown(j *JudgedNode) bool {
 	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
 		return false
 	}
-	return !j.Set.Before(out.At.Truncate(time.Second)) && (parseSlurmCause(j.Reason) == unexpectedReboot || !j.Set.After(out.back))
+	return !j.Set.Before(out.earliest.Truncate(time.Second)) && (parseSlurmCause(j.Reason) == unexpectedReboot || !j.Set.After(out.back))
 }
 
 // awaitRemovals briefly waits until the daemon has recorded the removal of the given nodes. Removals that it has not

@@ -153,6 +153,9 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	}
 	restart, back, left := join(2, 0, time.Minute, "head"), join(2, 3, 5*time.Minute, "n1"), join(2, 4, time.Hour)
 	left.Removed, left.Evidence = []string{"n1"}, []publish.Evidence{{Name: "n1", Left: true}}
+	// If the service's host has a UPS, the cluster re-forms, and one epoch replaces the other nodes' incarnations.
+	first, reformed := join(1, 0, time.Minute, "head", "n1"), join(1, 2, day, "n1")
+	reformed.To, reformed.Removed = 1000000000001, reformed.Joined
 	type events = []publish.EventDocument
 	for _, c := range []struct {
 		name   string
@@ -169,10 +172,13 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"the events of a day are lost", events{join(2, 900, day, "n1")}, day, OutOfUse},
 		{"the cluster forms a day later", events{join(2, 0, day, "head", "n1")}, day - time.Minute, Resume},
 		{"DOWN long before this host became a node", events{join(2, 0, 30*day, "head", "n1")}, day, OutOfUse},
-		{"this host had a UPS", events{join(1, 0, time.Minute, "head", "n1"), join(2, 0, day, "head", "n1")}, day, Resume},
+		{"DOWN after the cluster re-formed", events{first, reformed}, day + time.Minute, Resume},
+		{"DOWN while the cluster had no quorum", events{first, reformed}, day - time.Minute, Resume},
+		{"DOWN long before it lost the quorum", events{first, reformed}, time.Hour, OutOfUse},
+		{"this host outlasted the instance", events{first, join(2, 0, day, "head", "n1")}, day, Resume},
 		{"left and returned before the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1"), join(3, 0, day, "n1")}, day, Resume},
 		{"left before the failure", events{restart, back, left, join(3, 0, day, "head", "n1")}, day, OutOfUse},
-		{"the cluster is new", events{join(1, 0, time.Minute, "head", "n1")}, 6 * time.Minute, OutOfUse},
+		{"the cluster is new", events{first}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
 		k := facts{answers: map[string]probeResult{"c1": {answers: true}}, removed: collectRemovals(c.events)}
