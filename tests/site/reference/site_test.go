@@ -19,7 +19,7 @@ import (
 var (
 	oldPackages = flag.String("old-packages", "", "install the Debian package of 0.6 from this `directory`")
 	newPackages = flag.String("packages", "", "upgrade to the Debian package in this `directory`")
-	interval    = flag.Duration("interval", 500*time.Millisecond, "the heartbeat interval, which must outlast the stalls of the VMs")
+	interval    = flag.Duration("interval", 0, "replace the default heartbeat interval, if a busy computer stalls the VMs for too long")
 )
 
 // TestReferenceSite takes one site through its life. Each stage builds on the previous ones.
@@ -66,7 +66,10 @@ func examples(t *testing.T, page, heading, language string) (blocks []string) {
 // configuration returns the first example of the installation guide, for native XDP on the given interface.
 func (s *site) configuration(rail string) string {
 	example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
-	return fmt.Sprintf("attach = \"native\"\ninterval = %q\n", *interval) + strings.Replace(example, "eth0", rail, 1)
+	if *interval != 0 {
+		example = fmt.Sprintf("interval = %q\n", *interval) + example
+	}
+	return "attach = \"native\"\n" + strings.Replace(example, "eth0", rail, 1)
 }
 
 var interfaceOf = map[string]string{head: "eth0", "cn001": "eth0", "cn002": "ens1", "cn003": "bond0"}
