@@ -45,14 +45,11 @@ build: ## build the commands into bin/ (needs only Go)
 run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 	bin/rollcall-lab run
 
-# LONG matches the names of the long searches, and of the sweeps over many seeds, faults or nodes. `make test` skips these
-# tests and `make test-long` runs only them, so every test belongs to exactly one of the two targets. Outside tests/e2e
-# they must use simulated time, because they run at the lowest priority.
-SEARCHES := Seeds((Of|With|That)\w+)?|\w*Walks\w*|Search\w*|ClonesAreIndependent|Mutants|Differential|RandomTCPFaults|Outages
-SWEEPS   := Table|ColdStart|SimulatedLoad|CostsDoNotGrowWithGroups|DaemonsDoNotGrow|LossyLeadersRemoveNoHealthyNode
-SWEEPS   := $(SWEEPS)|FaultsAreNamed|DisturbancesCauseNoFinding|RepeatedMessagesBreakNoGuarantee
-SWEEPS   := $(SWEEPS)|StallDuringVoteLosesNoEpoch|GroupReturnsDespiteSecondFault|AllAbsentAndLateRails
-LONG     := Test($(SEARCHES)|$(SWEEPS))
+# LONG matches the tests that begin with must.NeedTime. `make test` skips these tests and `make test-long` runs only them,
+# so every test belongs to exactly one of the two targets. The flag -short would not do, because it also makes the
+# property tests check fewer cases.
+grep-tests := grep -r --include='*_test.go' --exclude-dir=bin
+LONG        = ($(shell $(grep-tests) -h -B1 must.NeedTime . | grep -oP '^func \KTest\w+' | sort -u | paste -sd '|'))
 
 SIMULATED := control|cmd/internal/health/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
 
@@ -64,7 +61,7 @@ unit        = $(short) -p 4 $(shell go list ./... | grep -vE '^rollcall/($(SIMUL
 data-planes = $(short) -p 1 -v ./dataplane/...
 end-to-end  = $(short) -p 1 -v -count=1 ./tests/e2e
 simulated   = $(short) -p 1 $(shell go list ./... | grep -E '^rollcall/($(SIMULATED))(/|$$)')
-long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir=e2e '^func $(LONG)\b' .)))
+long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell $(grep-tests) -lE --exclude-dir=e2e '^func $(LONG)\b' .)))
 stress      = -run '^$(LONG)$$' -v -count=1 ./tests/e2e
 
 # Tests with simulated time run at the lowest priority, and take the CPU time that the tests with real clocks leave idle.

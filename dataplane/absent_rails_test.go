@@ -57,7 +57,10 @@ var lackingHosts = []struct {
 // position with each set of hosts.
 func TestAbsentAndLateRails(t *testing.T) { testAbsentAndLateRails(t, false) }
 
-func TestAllAbsentAndLateRails(t *testing.T) { testAbsentAndLateRails(t, true) }
+func TestAllAbsentAndLateRails(t *testing.T) {
+	must.NeedTime(t)
+	testAbsentAndLateRails(t, true)
+}
 
 // testAbsentAndLateRails starts some hosts without one rail. Heartbeats and replies must use all other rails at both
 // levels, and also that rail once it has appeared.

@@ -18,19 +18,17 @@ import (
 	"rollcall/dataplane/plane"
 	"rollcall/dataplane/planetest"
 	"rollcall/dataplane/wire"
+	"rollcall/tests/must"
 )
 
 // TestDifferential feeds the same random frames, commands and daemon writes to the BPF programs and to package
 // control/rules. After each step it compares the verdict, the reply, the state, the counters and the wakes. To repeat a
 // run, set ROLLCALL_SEED to the printed number. ROLLCALL_STEPS sets the number of frames per entry program.
 func TestDifferential(t *testing.T) {
+	must.NeedTime(t)
 	planetest.NeedBPF(t)
 	const allSteps = 550_000
-	steps := allSteps
-	if testing.Short() {
-		steps = 20_000
-	}
-	steps = int(fromEnvironment(t, "ROLLCALL_STEPS", uint64(steps)))
+	steps := int(fromEnvironment(t, "ROLLCALL_STEPS", allSteps))
 	seed := uint64(time.Now().UnixNano())
 	if steps < allSteps { // With some seeds, a shorter run misses a rare outcome that coverage requires.
 		seed = 1
@@ -356,7 +354,7 @@ func (d *differential) coverage(steps int) {
 	if d.beats < steps/1000 {
 		d.Errorf("only %d heartbeats were sent", d.beats)
 	}
-	if d.ownVotes < steps/50_000 && !testing.Short() {
+	if d.ownVotes < steps/50_000 {
 		d.Errorf("the leader's own reply was counted for only %d of %d heartbeats", d.ownVotes, d.beats)
 	}
 	if all := rules.WakeNews<<1 - 1; d.woken|rules.WakeSilent != all {

@@ -16,6 +16,7 @@ import (
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -282,6 +283,7 @@ func (r *rig) healAll() {
 // TestFaultsAreNamed checks that every node names each fault in time and blames nothing else, that no node is removed,
 // and that the finding clears.
 func TestFaultsAreNamed(t *testing.T) {
+	must.NeedTime(t)
 	needAllFaults(t)
 	for name, f := range faults {
 		t.Run(name, func(t *testing.T) {

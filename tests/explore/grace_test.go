@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/tests/must"
 	"rollcall/tests/world/vms"
 )
 
 // TestWalksWithLocalDisks checks V6 with a grace period that never ends, so no VM may ever start without its disk.
 func TestWalksWithLocalDisks(t *testing.T) {
+	must.NeedTime(t)
 	t.Parallel()
 	withLocalDisks := func(w *World) *World {
 		n := len(w.hosts)

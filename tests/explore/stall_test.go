@@ -3,12 +3,15 @@ package explore
 import (
 	"flag"
 	"testing"
+
+	"rollcall/tests/must"
 )
 
 var flagStalls = flag.Uint64("stalls", 40, "how many stall walks to take, from -seed on")
 
 // TestStallWalks checks G12 under random orders of events while the network stalls and returns.
 func TestStallWalks(t *testing.T) {
+	must.NeedTime(t)
 	t.Parallel()
 	openings := StallOpenings()
 	for seed := *flagSeed; seed < *flagSeed+*flagStalls; seed++ {

@@ -34,3 +34,12 @@ func NeedSite(t testing.TB) {
 		t.Skip("requires third-party software; run: make test-site")
 	}
 }
+
+// NeedTime declares a long test, which `go test -short` skips. It must be the first line of the test's function, where
+// the Makefile finds it and moves the test from `make test` to `make test-long`.
+func NeedTime(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("takes long; run: make test-long")
+	}
+}

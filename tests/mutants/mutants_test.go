@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"rollcall/tests/must"
 )
 
 // mutant is a variant of package control, or of rollcall-vmd, in which one rule is disabled. Its name
@@ -47,9 +49,7 @@ const oracle = "mutants/oracle"
 
 // TestMutants checks that the oracle or the named test detects each mutant. The seeds are the same in every run.
 func TestMutants(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes a minute")
-	}
+	must.NeedTime(t)
 	b := newBuilder(t, allMutants)
 	for i, m := range allMutants {
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {

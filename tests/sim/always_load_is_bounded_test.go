@@ -10,6 +10,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/control/virtual"
+	"rollcall/tests/must"
 )
 
 // This file checks that messages form no loop and that few nodes of a group ask other groups (G15). It also checks that
@@ -299,6 +300,7 @@ func reachableBytes(v reflect.Value, seen map[uintptr]bool) (n int) {
 
 // TestDaemonsDoNotGrow reboots and isolates hosts 1,500 times, and compares the size of a daemon that never restarts.
 func TestDaemonsDoNotGrow(t *testing.T) {
+	must.NeedTime(t)
 	o := multiGroup(3, 5)
 	o.Kernel, o.Quarantine, o.Prefer = true, 1000, []string{"g0n0"}
 	s := startCluster(t, o)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/must"
 )
 
 // This file checks all guarantees in random and stored runs. It also checks that runs can be repeated and minimized.
@@ -65,73 +66,142 @@ func draw(seed uint64) Options {
 }
 
 // TestSeeds checks the guarantees in random runs of one group.
-func TestSeeds(t *testing.T) { playSeeds(t, draw, fixed) }
+func TestSeeds(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, draw, fixed)
+}
 
 // TestSeedsOfGroups checks the guarantees in random runs of several groups.
-func TestSeedsOfGroups(t *testing.T) { playSeeds(t, DrawGroups, fixedOfGroups) }
+func TestSeedsOfGroups(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, DrawGroups, fixedOfGroups)
+}
 
 // TestSeedsOfStalls plays random runs in which the network stalls.
-func TestSeedsOfStalls(t *testing.T) { playSeeds(t, DrawStalls, fixedOfStalls) }
+func TestSeedsOfStalls(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, DrawStalls, fixedOfStalls)
+}
 
 // TestSeedsWithRelays plays random runs of several groups under the rules of a large cluster.
-func TestSeedsWithRelays(t *testing.T) { playSeeds(t, drawRelays, 80) }
+func TestSeedsWithRelays(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawRelays, 80)
+}
 
 // TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
-func TestSeedsWithLocalDisks(t *testing.T) { playSeeds(t, drawLocalDisks, 100) }
+func TestSeedsWithLocalDisks(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawLocalDisks, 100)
+}
 
 // TestSeedsOfMoments plays random runs whose faults come at moments of the protocol.
-func TestSeedsOfMoments(t *testing.T) { playSeeds(t, drawMoments, 75) }
+func TestSeedsOfMoments(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawMoments, 75)
+}
 
 // TestSeedsOfRestarts plays random runs with one power failure after another.
-func TestSeedsOfRestarts(t *testing.T) { playSeeds(t, drawRestarts, 40) }
+func TestSeedsOfRestarts(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawRestarts, 40)
+}
 
 // TestSeedsOfVotes plays random runs in which the partition changes while the founders vote for a restart.
-func TestSeedsOfVotes(t *testing.T) { playSeeds(t, drawVotes, 20) }
+func TestSeedsOfVotes(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawVotes, 20)
+}
 
 // TestSeedsWithHighCounters plays random runs of clusters that have a long history.
-func TestSeedsWithHighCounters(t *testing.T) { playSeeds(t, drawCounters, 20) }
+func TestSeedsWithHighCounters(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawCounters, 20)
+}
 
 // TestSeedsWithMixedProfiles plays random rolling changes of the interval and the rounds.
-func TestSeedsWithMixedProfiles(t *testing.T) { playSeeds(t, drawProfiles, 100) }
+func TestSeedsWithMixedProfiles(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawProfiles, 100)
+}
 
 // TestSeedsWithBadLinks plays random runs in which a leader's link loses packets or flaps.
-func TestSeedsWithBadLinks(t *testing.T) { playSeeds(t, drawBadLinks, 25) }
+func TestSeedsWithBadLinks(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawBadLinks, 25)
+}
 
 // TestSeedsWithShortIntervals plays random runs in which the interval is shorter than a message or a stall.
-func TestSeedsWithShortIntervals(t *testing.T) { playSeeds(t, drawShortIntervals, 32) }
+func TestSeedsWithShortIntervals(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawShortIntervals, 32)
+}
 
 // TestSeedsWithAliases plays random runs in which the configuration lists other addresses than the daemons announce.
-func TestSeedsWithAliases(t *testing.T) { playSeeds(t, drawAliases, 40) }
+func TestSeedsWithAliases(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawAliases, 40)
+}
 
 // TestSeedsOfPartitions plays random runs in which the partition changes several times during a change of the voters.
-func TestSeedsOfPartitions(t *testing.T) { playSeeds(t, drawPartitions, 100) }
+func TestSeedsOfPartitions(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawPartitions, 100)
+}
 
 // TestSeedsOfUplinks plays random runs with VMs in which a group that has used many generations is cut off.
-func TestSeedsOfUplinks(t *testing.T) { playSeeds(t, drawUplinks, 40) }
+func TestSeedsOfUplinks(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawUplinks, 40)
+}
 
 // TestSeedsOfSites plays random runs with empty and slow disks, new addresses and names, and lost frames.
-func TestSeedsOfSites(t *testing.T) { playSeeds(t, drawSites, 100) }
+func TestSeedsOfSites(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawSites, 100)
+}
 
 // TestSeedsOfLongOutages plays random runs in which frames are lost for minutes or hours while messages arrive.
-func TestSeedsOfLongOutages(t *testing.T) { playSeeds(t, drawLongOutages, 10) }
+func TestSeedsOfLongOutages(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawLongOutages, 10)
+}
 
 // TestSeedsOfShutdowns plays random runs in which an operator shuts the cluster down during other faults.
-func TestSeedsOfShutdowns(t *testing.T) { playSeeds(t, drawShutdowns, 60) }
+func TestSeedsOfShutdowns(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawShutdowns, 60)
+}
 
 // TestSeedsOfLosses plays random runs in which an operator forces a recovery as the manual describes.
-func TestSeedsOfLosses(t *testing.T) { playSeeds(t, drawLosses, 60) }
+func TestSeedsOfLosses(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawLosses, 60)
+}
 
 // TestSeedsOfReforms plays random runs in which a group is re-formed while its old generation may continue.
-func TestSeedsOfReforms(t *testing.T) { playSeeds(t, drawReforms, 30) }
+func TestSeedsOfReforms(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawReforms, 30)
+}
 
 // TestSeedsWithServiceNodes plays random runs in which the founders hold all seats, and compute nodes lose power.
-func TestSeedsWithServiceNodes(t *testing.T) { playSeeds(t, drawServiceNodes, 60) }
+func TestSeedsWithServiceNodes(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawServiceNodes, 60)
+}
 
 // TestSeedsOfFounders plays random runs in which the founders change, while some nodes keep their old files.
-func TestSeedsOfFounders(t *testing.T) { playSeeds(t, drawFounders, 60) }
+func TestSeedsOfFounders(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawFounders, 60)
+}
 
 // TestSeedsOfRecords plays random runs with leftover, cloned and restored records.
-func TestSeedsOfRecords(t *testing.T) { playSeeds(t, drawRecords, 60) }
+func TestSeedsOfRecords(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawRecords, 60)
+}
 
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
@@ -317,6 +387,7 @@ func TestRunsAreDeterministic(t *testing.T) {
 
 // TestSeedsThatOnceFailed replays the fresh seeds that found faults in the protocol or in a checker.
 func TestSeedsThatOnceFailed(t *testing.T) {
+	must.NeedTime(t)
 	for name, seeds := range map[string][]uint64{
 		"groups":      {172228813806924, 193861876023137, 62082757185658, 62082757187181},
 		"aliases":     {64297347809437},
@@ -388,6 +459,7 @@ func repeatMessages(o *Options) {
 
 // TestRepeatedMessagesBreakNoGuarantee plays random runs in which old messages arrive again.
 func TestRepeatedMessagesBreakNoGuarantee(t *testing.T) {
+	must.NeedTime(t)
 	for name, draw := range map[string]func(uint64) Options{"votes": drawVotes, "restarts": drawRestarts, "groups": DrawGroups} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(10) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/must"
 )
 
 // This file checks that a root decides further epochs although it does not know the contents of the last one (G8).
@@ -96,6 +97,7 @@ func TestNewRootSurvivesRefusedFirstCommand(t *testing.T) {
 // TestStallDuringVoteLosesNoEpoch stalls the network before the votes for an epoch reach the root, and adds a second
 // fault. One group's leader fails meanwhile, so the next root cannot collect a report from every group.
 func TestStallDuringVoteLosesNoEpoch(t *testing.T) {
+	must.NeedTime(t)
 	faults := []string{"none", "same root", "late port", "second stall", "lost messages", "cut", "next root fails", "top restarts"}
 	for _, c := range [][2]string{{"founder", "table"}, {"member", "crash"}, {"member", "leave"}, {"three levels", "leave"}} {
 		for _, fault := range faults {

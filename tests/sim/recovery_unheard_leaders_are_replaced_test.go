@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/must"
 )
 
 // This file checks that a member takes over if its leader has no route to the other groups, so that the group stays in
@@ -175,6 +176,7 @@ func TestGroupReturnsToNewRootUnderLeaderWithoutRoute(t *testing.T) {
 // TestGroupReturnsDespiteSecondFault ends the outage of a group while another fault begins. The group must return
 // promptly and then keep its leader.
 func TestGroupReturnsDespiteSecondFault(t *testing.T) {
+	must.NeedTime(t)
 	for name, fault := range map[string]func(s scenario, leader *host, rest []*host){
 		"none":     func(scenario, *host, []*host) {},
 		"no route": func(s scenario, l *host, _ []*host) { s.cutFromOtherGroups(l) },

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"rollcall/tests/must"
 )
 
 // where selects packets.
@@ -187,6 +189,7 @@ func (s *scenario) play(in shape, seed uint64) (o outcome) {
 // TestFaultsAreNamed checks that each fault is blamed on the right part in time, stays named, and clears. Pings sample
 // random loss, so a run can be late by chance. At most one run in 20 may be late.
 func TestFaultsAreNamed(t *testing.T) {
+	must.NeedTime(t)
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

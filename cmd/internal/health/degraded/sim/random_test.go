@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/health/degraded"
+	"rollcall/tests/must"
 )
 
 var tcpSeeds = flag.Uint64("tcp-seeds", 120, "number of scenarios in TestRandomTCPFaults")
@@ -35,6 +36,7 @@ type randomRun struct {
 
 // TestRandomTCPFaults begins one or two faults and repairs them in any order. The first is always a fault of TCP.
 func TestRandomTCPFaults(t *testing.T) {
+	must.NeedTime(t)
 	shapes := []shape{{1, 2, 1}, {1, 3, 1}, {1, 4, 2}, {1, 12, 1}, {4, 1, 1}, {2, 2, 1}, {3, 2, 1}, {2, 3, 1}, {3, 4, 1}, {2, 10, 1}}
 	for seed := range *tcpSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
