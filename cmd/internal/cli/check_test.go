@@ -10,16 +10,6 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestCheckOnlyWarnsIfNodeLeft checks that a node that the operator took out causes a warning, not a critical result.
-func TestCheckOnlyWarnsIfNodeLeft(t *testing.T) {
-	f := start(t)
-	f.left = true
-	r := invoke(t.Context(), f.socket, "check", "--critical", "0")
-	if r.code != int(healthWarning) || !strings.HasPrefix(r.out, "ROLLCALL WARNING: cn001 left at the operator's request") {
-		t.Error(r)
-	}
-}
-
 // TestCheckIgnoresUncreatedVMs checks that VMs that were never created do not count as missing.
 func TestCheckIgnoresUncreatedVMs(t *testing.T) {
 	f := start(t)

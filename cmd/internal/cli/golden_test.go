@@ -62,6 +62,12 @@ func TestGolden(t *testing.T) {
 					if d.HasArg("announced") {
 						f.set(func(doc *publish.Document) { doc.Members[0].Expected = new(maintenance()) })
 					}
+				case d.HasArg("left"):
+					f.left = true
+				case d.HasArg("not-joined"):
+					f.hasNotJoined = true
+				case d.HasArg("drained"):
+					f.hosts = []publish.VirtualHost{{Name: "cn001", Machines: 1, CPUs: 14, Memory: 48 << 30, Drained: true}}
 				case d.HasArg("refuses"):
 					f.refuse = "cn001 is the last member: rollcall shutdown ends the cluster"
 				}

@@ -66,15 +66,6 @@ func TestKeyStatusBeforeJoin(t *testing.T) {
 	}
 }
 
-func TestKeyStatusNodesetSucceedsBeforeJoin(t *testing.T) {
-	f := start(t)
-	f.hasNotJoined = true
-	r := invoke(t.Context(), f.socket, "key", "status", "-o", "nodeset")
-	if r.code != exitOK || r.out != "\n" || !strings.Contains(r.errors, "are unknown") {
-		t.Errorf("got %v", r)
-	}
-}
-
 func TestKeyStatusAwaitsAGroupThatLacksTheNextKey(t *testing.T) {
 	d := (&keySurvey{group: &publish.GroupDocument{}, setups: []publish.Setup{
 		{Keys: []string{"old", "new"}, Key: "new", Nodes: []string{"a1", "a2"}}, {Keys: []string{"old"}, Key: "old", Nodes: []string{"b1"}},

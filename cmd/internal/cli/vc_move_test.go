@@ -171,11 +171,3 @@ func TestUnfinishedMigrationIsCanceled(t *testing.T) {
 		})
 	}
 }
-
-func TestRoomShowsDrainedHost(t *testing.T) {
-	f := start(t)
-	f.hosts = []publish.VirtualHost{{Name: "cn001", Machines: 1, CPUs: 14, Memory: 48 << 30, Drained: true}}
-	if r := invoke(t.Context(), f.socket, "vc", "room", "--no-header"); strings.Join(strings.Fields(r.out), " ") != "cn001 1 0 drained drained" {
-		t.Error(r)
-	}
-}
