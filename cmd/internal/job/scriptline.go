@@ -34,7 +34,7 @@ const (
 
 var (
 	// silentCommands may run twice above the line without any effect on the script.
-	silentCommands = []string{"set", "shopt", "command", "type", "test", "[", "[["}
+	silentCommands = []string{"set", "shopt", "command -v", "type", "test", "[", "[["}
 	// environmentCommands may run twice above the line after a warning. The empty name stands for an assignment.
 	environmentCommands = []string{"", "export", "setenv", "unset", "ulimit", "limit", "umask", "module", "ml", "source", ".", "conda", "spack"}
 )
@@ -122,14 +122,21 @@ func commandAboveLine(script shell.Script) (repeated string, err error) {
 	}
 	for _, c := range script[:line] {
 		switch {
-		case c.InFunction || c.Is(silentCommands...):
-		case c.Is(environmentCommands...):
+		case c.InFunction || beginsWithAny(c, silentCommands):
+		case beginsWithAny(c, environmentCommands):
 			repeated = cmp.Or(repeated, c.Line)
 		default:
 			return "", fmt.Errorf("the wrapper would run the command %.80q twice; %s", c.Line, advice)
 		}
 	}
 	return repeated, nil
+}
+
+// beginsWithAny reports whether a command's first words equal one of the texts. It keeps the directory in a program's
+// name, because a program such as ./test is not the shell's own command.
+func beginsWithAny(c shell.Command, texts []string) bool {
+	words := strings.Join(c.Words, " ") + " "
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.HasPrefix(words, text+" ") })
 }
 
 // printStandInPath puts the stand-ins first in PATH again, because a login shell may have replaced that variable.
