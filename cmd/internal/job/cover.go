@@ -48,6 +48,10 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 		s.guardStep = externalStep
 	case s.Script && s.slurm.HasParallelSteps(ctx):
 		cause = "guards would change the nodes of the script's parallel steps before Slurm 23.11; give each step --nodelist"
+	case s.Script: // Its text does not show the steps of the programs that it calls.
+		s.guardStep = overlappingStep
+		s.log.printf("warning: before Slurm 23.11, guards can make parallel steps pile up on one node; " +
+			"if the job has such steps, give each --nodelist")
 	default:
 		s.guardStep = overlappingStep
 	}

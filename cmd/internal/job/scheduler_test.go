@@ -79,6 +79,19 @@ func TestGuardsTakeAStepThatDisturbsNoOther(t *testing.T) {
 	}
 }
 
+// TestOldSlurmWarnsOfPlacement uses a script whose text does not show its parallel steps.
+func TestOldSlurmWarnsOfPlacement(t *testing.T) {
+	for version, want := range map[string]bool{"22.05.8": true, "24.11.5": false} {
+		fakeCommands(t, map[string]string{"srun": "echo slurm " + version, "scontrol": "echo python farm.py"})
+		s, messages := scriptSetup(t), new(strings.Builder)
+		s.Script, s.config.Scheduled, s.cluster, s.log = true, true, &cluster{}, newLogger(messages)
+		s.chooseGuardStep(t.Context())
+		if s.log.flush(); strings.Contains(messages.String(), "--nodelist") != want || s.guardStep == omittedStep {
+			t.Errorf("%s: got the step %d and the messages %q", version, s.guardStep, messages)
+		}
+	}
+}
+
 func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"squeue":   `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
