@@ -128,9 +128,13 @@ func (s *setup) prepareNested(ctx context.Context) error {
 			return nil
 		}
 		err = fmt.Errorf("the outer wrapper does not watch %s", c.self)
-	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "" && os.Getpid() == 1) {
-		return fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
+	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "") {
+		err = fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
 			"put rollcall run outside the container", err)
+		// Any other rank may be in a container that a guard finds from outside, as with Apptainer, so it must run.
+		if len(s.outer.Addresses) > 0 || os.Getpid() == 1 {
+			return err
+		}
 	}
 	s.log.printf("warning: the job's nodes are not watched from this node: %v", err)
 	return ctx.Err()

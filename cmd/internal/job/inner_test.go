@@ -51,3 +51,13 @@ func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
 		t.Errorf("got %.200q, %v", out, err)
 	}
 }
+
+// TestLaterProcessOfContainerWarnsOfSecondCopy imitates docker run --init without the daemon's socket.
+func TestLaterProcessOfContainerWarnsOfSecondCopy(t *testing.T) {
+	messages := new(strings.Builder)
+	s := &setup{Options: Options{Socket: t.TempDir() + "/none", Getenv: os.Getenv}, log: newLogger(messages), outer: slurmHandoff("bash job")}
+	check(t, s.prepareNested(t.Context()))
+	if s.log.flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
+		t.Errorf("got the messages %q", messages)
+	}
+}
