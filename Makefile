@@ -236,7 +236,7 @@ MICROMAMBA := $(shell command -v micromamba)
 export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
 .PHONY: test-site
-test-site: bpffs site-tools test-slurm $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
+test-site: bpffs site-tools test-slurm ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 90m ./tests/site/...
 
 # TestConfine needs systemd, so test-site runs it in a VM.
@@ -251,7 +251,7 @@ NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh
 	mpich libmpich-dev openmpi-bin libopenmpi-dev qemu-system-x86 cpio kmod xz-utils busybox-static --
 
 .PHONY: test-slurm
-test-slurm: bpffs site-tools ## run the tests of jobs and of rollcall slurm with Slurm 24.11 (root; installs Debian 13 into bin/)
+test-slurm: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests of jobs and of rollcall slurm with Slurm 24.11 (root; installs Debian 13 into bin/)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_SLURM) go test -v -count=1 -p 2 -timeout 18m ./tests/site/mpi ./tests/site/slurm
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
