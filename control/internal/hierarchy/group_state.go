@@ -337,8 +337,8 @@ func (d *distributor) sendToMembers(h *hostState) {
 }
 
 // heldByMembers returns the epoch that the members at a level probably hold if they lack the current one. A new leader
-// assumes that they hold what it held before its election, however many epochs have followed. A newly started daemon has
-// no earlier state, so it sends an empty delta, and members that lack the epoch then request it.
+// assumes that they hold what it held before its election, however many epochs have followed. A newly started daemon
+// has no earlier state, so it sends an empty delta, and members that lack the epoch then request it.
 func (d *distributor) heldByMembers(level uint8) *view.Group {
 	age := max(1, slices.Index(d.past[:], d.beforeTerm[level]))
 	return cmp.Or(d.lastSent[level], d.past[age], d.current.Top)
