@@ -186,6 +186,9 @@ func isEpoch(e *publish.EventDocument) bool {
 // before the cluster has a view.
 const restartTimeMax = time.Hour
 
+// epochsPerGeneration is the size of the range of epoch numbers that each generation of a cluster uses.
+const epochsPerGeneration = 1_000_000_000_000
+
 // startOfGap returns the time from which the daemon is assumed to have missed crashes, if an epoch follows a gap.
 func startOfGap(e *publish.EventDocument) time.Time {
 	return e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax))
@@ -228,7 +231,7 @@ func (r removals) add(e *publish.EventDocument) {
 		return
 	}
 	earliest := e.At
-	if e.To > e.From+1 { // The cluster has re-formed, or the daemon has missed epochs.
+	if e.To/epochsPerGeneration != e.From/epochsPerGeneration { // The cluster has re-formed.
 		earliest = startOfGap(e)
 	}
 	for _, name := range e.Removed {

@@ -156,6 +156,8 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	// If the service's host has a UPS, the cluster re-forms, and one epoch replaces the other nodes' incarnations.
 	first, reformed := join(1, 0, time.Minute, "head", "n1"), join(1, 2, day, "n1")
 	reformed.To, reformed.Removed = 1000000000001, reformed.Joined
+	skipped := reformed
+	skipped.From, skipped.To = 42, 44
 	type events = []publish.EventDocument
 	for _, c := range []struct {
 		name   string
@@ -175,6 +177,7 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"DOWN after the cluster re-formed", events{first, reformed}, day + time.Minute, Resume},
 		{"DOWN while the cluster had no quorum", events{first, reformed}, day - time.Minute, Resume},
 		{"DOWN long before it lost the quorum", events{first, reformed}, time.Hour, OutOfUse},
+		{"DOWN before an epoch that merely skips a number", events{first, skipped}, day - time.Minute, OutOfUse},
 		{"this host outlasted the instance", events{first, join(2, 0, day, "head", "n1")}, day, Resume},
 		{"left and returned before the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1"), join(3, 0, day, "n1")}, day, Resume},
 		{"left before the failure", events{restart, back, left, join(3, 0, day, "head", "n1")}, day, OutOfUse},
