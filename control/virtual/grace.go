@@ -15,6 +15,8 @@ type Grace struct {
 	Awaits func(host string) bool
 	// Holds is like Awaits, but is asked only about a VM whose record shows a local disk.
 	Holds func(host string, r *Record) bool
+	// Overdue reports whether a VM has waited for its host for as long as a positive Spec.Wait demands.
+	Overdue func(c *Cluster, m *Machine) bool
 	// SharedStorage is set if new disks are shared. The policy then covers only VMs whose records show a local disk.
 	SharedStorage bool
 
@@ -43,8 +45,9 @@ func (g Grace) pins(c *Cluster, m *Machine) bool {
 	r, _ := g.records.find(m.ID)
 	held := r.Disk.IsLocal() && g.Holds != nil && g.Holds(m.Disk, &r)
 	held = held || g.Awaits != nil && g.Awaits(m.Disk)
-	awaited := g.covers(c, m) && held
-	return c.Wait != 0 || awaited
+	isCovered := g.covers(c, m) || c.Wait != 0 && !g.SharedStorage
+	isOverdue := c.Wait > 0 && g.Overdue != nil && g.Overdue(c, m)
+	return c.Wait != 0 && !isOverdue || isCovered && held
 }
 
 // DiskHosts returns the hosts that have the disk of a VM which is not assigned to them, sorted by name.

@@ -367,7 +367,7 @@ func (m *Machine) start(r *Record, version uint64) {
 	case isAwayFromDisk:
 		m.Since, m.Failed = max(m.Since, 1), Failure{1, m.Host, diskIsElsewhere}
 	default:
-		m.Stopped, m.Since, m.Failed = false, version, Failure{}
+		m.Stopped, m.Since, m.Failed, m.Anew = false, version, Failure{}, false
 	}
 }
 

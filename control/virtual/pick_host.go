@@ -180,14 +180,14 @@ func (p *placement) compare(a, b int) int {
 }
 
 // Crowds returns an error if more VMs would be without a host under this table than under before, or if VMs would
-// outgrow the hosts that they have. The error names the limit that is in the way. A VM that begins to wait for its
+// outgrow the hosts that they have. The error names the limit that is in the way. A started VM that waits for its
 // own host because of Spec.Wait is no error, because the operator has asked for that wait.
 func (t *Table) Crowds(before *Table, hosts []Host) error {
 	if err := t.checkGrowth(before, hosts); err != nil {
 		return err
 	}
-	placed, was := t.Place(hosts), before.Place(hosts)
-	more := placed.Waiting() - was.Waiting() - max(0, placed.countPinned()-was.countPinned())
+	placed := t.Place(hosts)
+	more := placed.Waiting() - before.Place(hosts).Waiting() - placed.countPinnedStarts(before)
 	if more <= 0 {
 		return nil
 	}
@@ -212,11 +212,16 @@ func (t *Table) Crowds(before *Table, hosts []Host) error {
 	return fmt.Errorf("%d VMs would have no host with enough free CPUs and memory: request fewer or smaller VMs, or stop others", more)
 }
 
-// countPinned returns the number of VMs that should run, and that Spec.Wait keeps waiting for their previous hosts.
-func (t *Table) countPinned() (n int) {
+// countPinnedStarts returns the number of VMs that were stopped in before, and that Spec.Wait now keeps waiting for
+// their previous hosts.
+func (t *Table) countPinnedStarts(before *Table) (n int) {
 	for i := range t.Clusters {
-		for _, m := range t.Clusters[i].Machines {
-			if m.Host == "" && !m.Stopped && (Grace{}).pins(&t.Clusters[i], &m) {
+		c := &t.Clusters[i]
+		for _, m := range c.Machines {
+			if m.Host != "" || m.Stopped || !(Grace{}).pins(c, &m) {
+				continue
+			}
+			if _, was := before.Machine(c.MachineName(&m)); was != nil && was.Stopped {
 				n++
 			}
 		}

@@ -337,3 +337,13 @@ func TestStartMayWaitForOwnHost(t *testing.T) {
 		}
 	}
 }
+
+func TestNewWaitHidesNoLackOfCapacity(t *testing.T) {
+	hosts := hostsOf(3, 3, 1, 64<<30)
+	before := recordedTable(t, hosts).Place(hosts[1:])
+	s := before.Clusters[0].Spec
+	s.Count, s.Wait = 4, WaitForever
+	if mustGive(t, before, Order{Kind: OrderApply, Spec: &s}).Crowds(before, hosts[1:]) == nil {
+		t.Error("a fourth VM is accepted without any capacity")
+	}
+}

@@ -59,7 +59,8 @@ type Machine struct {
 	// Disk is the host that ran the VM last and keeps its disk until Host reports the VM as running. It is empty if
 	// that host is Host, or if there is none.
 	Disk string
-	// Anew allows a host other than Disk to start the VM from its image, although the VM would otherwise wait.
+	// Anew allows a host other than Disk to start the VM from its image, although the VM would otherwise wait. It
+	// ends when the VM gets a host, or is stopped and started.
 	Anew   bool
 	Moving bool    // Moving is set while Host live-migrates the VM to Next. Since then identifies the migration.
 	Failed Failure // Failed records the hosts that have given up on the VM.

@@ -9,8 +9,18 @@ const (
 // diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
 var diskMutants = []mutant{
 	{
+		name:    "the wait for a host runs while that host is in the view",
+		patches: []patch{{"internal/placement/wait_for_host.go", "return absent || ", "return true || absent || "}},
+		check:   "sim TestEndOfWaitIsNotRemembered/reboots", breaks: "without its disk",
+	},
+	{
+		name:    "a move without the disk outlasts a stop",
+		patches: []patch{{"virtual/orders.go", "Failure{}, false", "Failure{}, m.Anew"}},
+		check:   "sim TestEndOfWaitIsNotRemembered/stopped", breaks: "without its disk",
+	},
+	{
 		name:    "a wait for the VM's own host counts as a lack of capacity",
-		patches: []patch{{"virtual/pick_host.go", "placed.countPinned()-was.countPinned()", "0"}},
+		patches: []patch{{"virtual/pick_host.go", "placed.countPinnedStarts(before)", "0"}},
 		check:   "../control/virtual TestStartMayWaitForOwnHost", breaks: "does not wait for its host",
 	},
 	{

@@ -44,7 +44,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "wait_for_host ends during network maintenance",
-		patches: []patch{{"internal/placement/grace_period.go", "!l.inGrace(n, m.Disk)", "true"}},
+		patches: []patch{{"virtual/grace.go", "isCovered && held", "isCovered && held && !isOverdue"}},
 		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
 	},
 	{
@@ -128,7 +128,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "VMs do not wait for their hosts",
-		patches: []patch{{"virtual/grace.go", "c.Wait != 0 || awaited", "awaited"}},
+		patches: []patch{{"virtual/grace.go", "c.Wait != 0 && !isOverdue", "false && !isOverdue"}},
 		check:   "sim TestWaitForHost", breaks: "within 19 s",
 	},
 	{

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -112,4 +113,52 @@ func TestVMKeepsItsDiskWithoutFounders(t *testing.T) {
 		s.Run(3 * testGrace)
 		each(founders, (*host).powerOn)
 	})
+}
+
+// TestEndOfWaitIsNotRemembered lets a VM's wait end while no other host has capacity. By the time that one has, the VM
+// has a new reason to wait.
+func TestEndOfWaitIsNotRemembered(t *testing.T) {
+	const wait = 2 * testGrace
+	for _, reason := range []string{"moved and stopped", "its host returns", "its host reboots", "a longer wait"} {
+		t.Run(reason, func(t *testing.T) {
+			s := withLocalDisks(t, 1, testGrace)
+			s.recordDisks()
+			via, h := s.hosts[0], s.hosts[len(s.hosts)-1]
+			name, spec := fmt.Sprint("vc", len(s.hosts)), via.machines.Table().Clusters[0].Spec
+			s.require("the last VM on the last host", s.placement(via)[name] == h.name)
+			order := func(o virtual.Order) { s.vmChecker.Order(via.machines, "vc", o); s.Run(time.Second) }
+			spec.Wait, spec.MaxPerHost = int(wait.Seconds()), 1
+			order(virtual.Order{Kind: virtual.OrderApply, Spec: new(spec)})
+			h.powerOff()
+			s.Run(wait + time.Second)
+			order(virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
+			switch reason {
+			case "moved and stopped":
+				order(virtual.Order{Kind: virtual.OrderMove, Names: name})
+				order(virtual.Order{Kind: virtual.OrderStop, Names: name})
+			case "a longer wait":
+				spec.Wait = 3600
+			case "its host reboots": // After the next start, the VM first waits for the drained host.
+				order(virtual.Order{Kind: virtual.OrderStop, Names: name})
+				fallthrough
+			default:
+				h.powerOn()
+				s.agree(s.hosts, time.Minute)
+			}
+			spec.MaxPerHost = 0
+			order(virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
+			order(virtual.Order{Kind: virtual.OrderStart, Names: name})
+			if reason == "its host reboots" {
+				s.Run(wait)
+				h.powerOff()
+				s.Run(wait - time.Second)
+			}
+			if at := s.placement(via)[name]; at != "" && at != h.name {
+				t.Fatalf("%s runs on %s without its disk", name, at)
+			}
+			if reason == "its host reboots" {
+				s.expect("the new wait ends", func() bool { return s.placement(via)[name] != "" })
+			}
+		})
+	}
 }

@@ -144,34 +144,11 @@ func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]
 	return homes
 }
 
-// inGrace reports whether a host is out of the decided view and its VMs must still wait for it.
-func (l *Scheduler) inGrace(n *member.State, host string) bool {
-	a, absent := l.State.absent.of(host)
-	expectedBack := absent && !a.over || n.Cfg.Announced.Maintenance[host]
-	return n.Cfg.ProtectsDisks(host) && expectedBack
-}
-
 // holds reports whether a VM whose record shows a local disk must wait for the disk's host, whatever the grace period.
 func (l *Scheduler) holds(n *member.State, host string, present bool, r *virtual.Record) bool {
 	a, _ := l.State.absent.of(host)
 	mayBeBooting := r.Marks.Has(virtual.MarkBooting) && !a.bootOver
 	return present || mayBeBooting || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
-}
-
-// mayLeaveDisk reports whether a VM whose own time to wait is over may start without its disk.
-func (l *Scheduler) mayLeaveDisk(n *member.State, t *virtual.Table, c *virtual.Cluster, m *virtual.Machine) bool {
-	r := t.RecordOf(c, m)
-	if !r.Disk.IsLocal() && !n.Cfg.VirtualLocalDisks {
-		return true
-	}
-	if r.Disk.IsLocal() {
-		_, absent := l.State.absent.of(m.Disk)
-		r.Marks = r.Marks.With(virtual.MarkBooting, r.Marks.Has(virtual.MarkBooting) || t.Instance != n.Reg.Instance)
-		if l.holds(n, m.Disk, !absent, &r) {
-			return false
-		}
-	}
-	return !l.inGrace(n, m.Disk)
 }
 
 // place assigns hosts to the VMs of t for a view with the given groups.
@@ -192,13 +169,14 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 	cfg := &n.Cfg
 	// A table for daemons below VersionDisks cannot record which host has the disk of an unassigned VM.
 	if !mayHaveLocalDisks(n, t) || l.describeOutdated(n, rules.VersionDisks) != "" {
-		return t.Place(HostsIn(groups, cfg.VirtualHosts, t))
+		return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), virtual.Grace{Overdue: l.overdueAt(n.Now)})
 	}
 	next := t.At(Presence(groups, t))
 	present := homesOf(next.DiskHosts(), groups, t)
 	isPresent := func(host string) bool { _, in := present[host]; return in }
 	grace := virtual.Grace{
 		SharedStorage: !cfg.VirtualLocalDisks,
+		Overdue:       l.overdueAt(n.Now),
 		Protects:      cfg.ProtectsDisks,
 		Holds:         func(host string, r *virtual.Record) bool { return l.holds(n, host, isPresent(host), r) },
 		Awaits: func(host string) bool {

@@ -146,7 +146,8 @@ func (l *Scheduler) whyRefused(n *member.State, o *virtual.Order) string {
 func (l *Scheduler) whyTooLarge(n *member.State, t *virtual.Table) string {
 	encoded := t.Encode()
 	if len(encoded) > rules.VirtualMax {
-		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs", len(encoded), rules.VirtualMax)
+		return fmt.Sprintf("the VM table would grow to %d bytes, and the limit is %d; create fewer VMs, or delete enough with one command",
+			len(encoded), rules.VirtualMax)
 	}
 	if virtual.IsPacked(encoded) {
 		if old := l.describeOutdated(n, rules.VersionIdentities); old != "" {

@@ -2,8 +2,6 @@ package placement
 
 import (
 	"slices"
-	"strings"
-	"time"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/rules"
@@ -63,10 +61,9 @@ type schedulerState struct {
 	placed uint64
 	// searchedSeq is the sequence number of the last view that was searched for the hosts of the previous instance.
 	searchedSeq  uint64
-	hostsMissing bool // hostsMissing is set if that view lacks some of those hosts.
-	// hostlessSince holds, by VM ID, when this root first saw the VM wait for its host.
-	hostlessSince map[uint64]rules.Time
-	absent        absences
+	hostsMissing bool                // hostsMissing is set if that view lacks some of those hosts.
+	waits        map[uint64]hostWait // waits holds, by ID, the VMs that wait for their hosts for a limited time.
+	absent       absences
 }
 
 // tableNow returns the placement in the newest view.
@@ -121,7 +118,8 @@ func (l *Scheduler) IsDue(n *member.State) bool {
 	if len(l.proposer.Roster().Virtual) == 0 && !l.hasUnappliedRequests(n) {
 		return false
 	}
-	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.Proposal().Seq && l.overdueVMs(n) == "" {
+	l.trackWaits(n)
+	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.Proposal().Seq {
 		return false
 	}
 	return l.mayPlace(n)
@@ -171,11 +169,11 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 	if noVMs || !known || !l.mayPlace(n) {
 		return nil
 	}
+	l.trackWaits(n)
 	v.placed = l.proposer.Proposal().Seq
-	overdue := l.overdueVMs(n)
 	// Requests refer to the current placement. Without requests, keep the stored table, because Place also considers
 	// where the VMs ran before.
-	if unapplied || overdue != "" {
+	if unapplied {
 		last = l.tableNow(n)
 	}
 	t := l.withRecords(n, last)
@@ -206,12 +204,6 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		}
 	}
 	v.Pending = append(applied, later...)
-	if overdue != "" {
-		// An error means that the VMs have been deleted.
-		if next, err := t.Give(&virtual.Order{Kind: virtual.OrderMove, Names: overdue}); err == nil {
-			t = next
-		}
-	}
 	if t = l.compatibleTable(n, l.place(n, t, groups)); t == last && (len(applied) == 0 || v.isTableDurable()) {
 		l.confirmUnchanged(n)
 		return nil
@@ -228,39 +220,6 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 		v.Pending[i].InVersion = next.Version
 	}
 	return &next
-}
-
-// overdueVMs returns a comma-separated list of the VMs whose hosts have been gone for longer than their virtual
-// clusters are configured to wait. The wait starts again under a new root.
-func (l *Scheduler) overdueVMs(n *member.State) string {
-	v := &l.State
-	last, _ := n.VMTable(l.proposer.Roster())
-	if last == nil || !last.Waits() {
-		return ""
-	}
-	t, hostless, names := l.tableNow(n), map[uint64]rules.Time{}, []string{}
-	for i := range t.Clusters {
-		c := &t.Clusters[i]
-		for j := range c.Machines {
-			m := &c.Machines[j]
-			awaitsDisk := m.Host == "" && m.Disk != "" && !m.Anew
-			if c.Wait <= 0 || m.Stopped || !awaitsDisk {
-				continue
-			}
-			since, known := v.hostlessSince[m.ID]
-			if !known {
-				since = n.Now
-			}
-			hostless[m.ID] = since
-			if due := since.Add(time.Duration(c.Wait) * time.Second); n.Now.Before(due) {
-				n.WakeAt(due)
-			} else if l.mayLeaveDisk(n, t, c, m) {
-				names = append(names, c.MachineName(m))
-			}
-		}
-	}
-	v.hostlessSince = hostless
-	return strings.Join(names, ",")
 }
 
 // MayFollow reports whether a view of the given members under r may directly follow the decided view. It may not if
