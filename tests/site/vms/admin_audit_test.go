@@ -110,7 +110,7 @@ func (s *site) auditVMs() (problem string) {
 			if m.Host != "" {
 				problem = name + " has not been released"
 			}
-		case m.State == publish.MachineWaits && s.fates[vm.marker] == destroyed && strings.Contains(m.Why, "is missing"):
+		case m.State == publish.MachineWaits && s.fates[vm.marker] == destroyed && s.explainsMissingDisk(&m):
 			s.rollcall("vc", "move", name)
 			vm.mayLose, problem = true, name+" still waits for a disk that was destroyed"
 		case m.State != publish.MachineRuns || len(copies[name]) == 0 || copies[name][0] == "":
@@ -122,6 +122,15 @@ func (s *site) auditVMs() (problem string) {
 		}
 	}
 	return problem
+}
+
+// explainsMissingDisk reports whether a waiting VM says that its disk is missing. If the disk's host has been renamed,
+// no host can confirm that, so the VM must name the former host and the remedy.
+func (s *site) explainsMissingDisk(m *publish.VirtualMachine) bool {
+	if m.Host == "" && m.Disk != "" && !slices.Contains(s.names, m.Disk) {
+		return strings.Contains(m.Why, "for "+m.Disk) && strings.Contains(m.Why, "rollcall vc move")
+	}
+	return strings.Contains(m.Why, "is missing")
 }
 
 // auditRunning checks a VM that runs with the given marker, and adopts a new marker if the VM may have one.
