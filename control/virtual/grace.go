@@ -45,9 +45,9 @@ func (g Grace) pins(c *Cluster, m *Machine) bool {
 	r, _ := g.records.find(m.ID)
 	held := r.Disk.IsLocal() && g.Holds != nil && g.Holds(m.Disk, &r)
 	held = held || g.Awaits != nil && g.Awaits(m.Disk)
-	isCovered := g.covers(c, m) || c.Wait != 0 && !g.SharedStorage
+	awaited := g.covers(c, m) && held
 	isOverdue := c.Wait > 0 && g.Overdue != nil && g.Overdue(c, m)
-	return c.Wait != 0 && !isOverdue || isCovered && held
+	return c.Wait != 0 && !isOverdue || awaited
 }
 
 // DiskHosts returns the hosts that have the disk of a VM which is not assigned to them, sorted by name.

@@ -44,7 +44,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "wait_for_host ends during network maintenance",
-		patches: []patch{{"virtual/grace.go", "isCovered && held", "isCovered && held && !isOverdue"}},
+		patches: []patch{{"virtual/grace.go", "|| awaited", "|| awaited && !isOverdue"}},
 		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
 	},
 	{
