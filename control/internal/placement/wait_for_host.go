@@ -55,7 +55,8 @@ func (l *Scheduler) trackWaits(n *member.State) {
 // hasLimitedWait reports whether the VM's time to wait is running. With a local disk, that time runs only while the
 // disk's host is out of the view.
 func (l *Scheduler) hasLimitedWait(t *virtual.Table, c *virtual.Cluster, m *virtual.Machine) bool {
-	if awaitsDisk := m.Host == "" && m.Disk != "" && !m.Stopped; c.Wait <= 0 || !awaitsDisk {
+	awaitsDisk := m.Host == "" && m.Disk != "" && !m.Stopped
+	if c.Wait <= 0 || !awaitsDisk {
 		return false
 	}
 	r := t.RecordOf(c, m)
