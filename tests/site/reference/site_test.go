@@ -173,6 +173,9 @@ func (s *site) crashSite() {
 	j := s.submit("blackout")
 	j.awaitProgress(1)
 	before := query[publish.StatusDocument](s, head, "status")
+	// slurmctld does not flush a new job's script, and exits if it later finds the file empty. Flush only the job's
+	// files, because Rollcall must flush its own.
+	s.run(head, "sync /var/lib/slurm/slurmctld/hash.*/job."+j.id+"/*")
 	s.powerOff(allNodes...)
 	must.Do(s, s.powerOn(head))
 	s.await("sinfo --noheader --states=down --format='%N %E'", "cn[001-003] Not responding")
