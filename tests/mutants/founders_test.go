@@ -98,6 +98,11 @@ var founderMutants = []mutant{
 		check:   "../control/internal/record TestInheritedChangeIsProposedAgain", breaks: "the inherited change",
 	},
 	{
+		name:    "a new founder does not ask the voters of a closed instance",
+		patches: []patch{{"internal/bootstrap/answers.go", "known.Closed = false", ""}},
+		check:   "sim TestNewFounderRestartsAfterAMissedShutdown", breaks: "do not agree",
+	},
+	{
 		name: "a head node without its record waits for the last instance",
 		patches: []patch{
 			{"internal/bootstrap/bootstrap.go", "f.abandonIfOnlyRecordIsLost(n)", ""},

@@ -256,3 +256,28 @@ func TestRecoveryAfterASecondChangeOfFoundersIsUndone(t *testing.T) {
 		s.agree(n, RecoveryTime)
 	}
 }
+
+// TestNewFounderRestartsAfterAMissedShutdown names a founder that is cut off, together with other members, while the
+// cluster shuts down. It has no record, so it knows the last voters only from the answers of the recorded founders.
+func TestNewFounderRestartsAfterAMissedShutdown(t *testing.T) {
+	for _, founder := range []int{7, 8} { // One of them has a seat at the top level.
+		o := defaultTiming(withThreeFounders(3, 3, 3))
+		o.Aliases = NameAliases
+		s := startCluster(t, o)
+		h := s.hosts
+		each(h, func(h *host) { h.isInMemory = false })
+		s.Run(5 * time.Second)
+		cutOff := []*host{h[1], h[2], h[3], h[founder]}
+		rest := slices.DeleteFunc(slices.Clone(h), func(h *host) bool { return slices.Contains(cutOff, h) })
+		s.partition(cutOff...)
+		s.nameFounders(h[founder])
+		each(h, (*host).updateFile)
+		s.agree(rest, RecoveryTime)
+		h[0].command(control.OrderShutdown, 0)
+		s.Run(20 * time.Second)
+		s.net.heal()
+		each(rest, func(h *host) { h.command(control.OrderJoin, 0) })
+		s.agree(h, RecoveryTime)
+		s.expectFounders(h)
+	}
+}

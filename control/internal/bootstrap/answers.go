@@ -40,6 +40,7 @@ func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 func (f *Founder) query(n Node) {
 	f.queriedAt = append(f.queriedAt[max(len(f.queriedAt)+1-int(turnLength(n)/PollInterval(n)), 0):], n.Now())
 	targets, known := n.KnownDaemons(), f.mergedRecord(n, answerTTL(n))
+	known.Closed = false // If some members missed the shutdown, the restart needs the last voters (see staysClosed).
 	for _, v := range f.possibleVoters(&known) {
 		targets = n.Config().AppendPeer(targets, v.RPC)
 	}
