@@ -3,7 +3,6 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -184,17 +183,12 @@ func (k *Plane) attachEntry(dir string, r *railState, d *attachRecord, mode atta
 	return k.attachXDP(dir, r, mode)
 }
 
-// hook describes an attach point, XDP or TC, by the names of its programs and program arrays.
-type hook struct {
-	// programs lists the entry program, the dispatcher, the frame logic, and then the entry programs for other link
-	// layers.
-	programs            []string
-	progs, agent, logic string // the arrays for the tail calls between them
-}
+// hook describes an attach point, XDP or TC, by the names of the programs to load for it.
+type hook struct{ programs []string }
 
 var (
-	hookXDP = &hook{[]string{progXDPEntry, progXDPDispatch, progXDPServe}, mapXDPProgs, mapXDPAgent, mapXDPLogic}
-	hookTC  = &hook{[]string{progTCEntry, progTCDispatch, progTCServe, progTCIPEntry}, mapTCProgs, mapTCAgent, mapTCLogic}
+	hookXDP = &hook{[]string{progXDPEntry, progXDPDispatch, progXDPServe}}
+	hookTC  = &hook{[]string{progTCEntry, progTCDispatch, progTCServe, progTCIPEntry}}
 )
 
 func (a attachMode) hook() *hook {
@@ -249,8 +243,9 @@ func (k *Plane) openHook(h *hook) error {
 		return err
 	}
 	defer coll.Close()
-	maps.Copy(k.coll.Programs, coll.Programs)
-	clear(coll.Programs)
+	for _, name := range h.programs {
+		k.addProgram(name, coll.DetachProgram(name))
+	}
 	k.hooks = append(k.hooks, h)
 	return k.installHook(h)
 }
@@ -265,9 +260,10 @@ func (k *Plane) installHooks() error {
 			}
 			continue
 		}
-		for _, array := range []string{h.progs, h.logic} {
-			if err := k.coll.Maps[array].Delete(uint32(0)); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-				return fmt.Errorf("empty %s: %w", array, err)
+		calls := k.tailCallsOf(h)
+		for _, call := range []tailCall{calls.dispatch, calls.logic} {
+			if err := call.array.Delete(uint32(0)); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+				return fmt.Errorf("empty %v: %w", call.array, err)
 			}
 		}
 	}
@@ -276,11 +272,10 @@ func (k *Plane) installHooks() error {
 
 // installHook points the tail calls of a hook at this daemon's programs.
 func (k *Plane) installHook(h *hook) error {
-	dispatch, serve := h.programs[1], h.programs[2]
-	// Install each callee before its caller.
-	for _, to := range []struct{ array, program string }{{h.logic, serve}, {h.agent, serve}, {h.progs, dispatch}} {
-		if err := k.coll.Maps[to.array].Put(uint32(0), k.coll.Programs[to.program]); err != nil {
-			return fmt.Errorf("install program %s: %w", to.program, err)
+	calls := k.tailCallsOf(h)
+	for _, call := range []tailCall{calls.logic, calls.agent, calls.dispatch} { // Each callee precedes its caller.
+		if err := call.array.Put(uint32(0), call.callee); err != nil {
+			return fmt.Errorf("install program %v: %w", call.callee, err)
 		}
 	}
 	return nil

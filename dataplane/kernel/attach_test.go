@@ -251,13 +251,13 @@ func attachLikeFirstRelease(t *testing.T, k *Plane, mode attachMode) {
 	d := attachRecord{Ifindex: uint32(at), Attach: mode}
 	errs := []error{k.openHook(mode.hook())}
 	if mode == modeNative {
-		l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPEntry], Interface: at, Flags: link.XDPDriverMode})
+		l, err := link.AttachXDP(link.XDPOptions{Program: k.programs.XDPEntry, Interface: at, Flags: link.XDPDriverMode})
 		must.Do(t, err)
 		defer l.Close()
 		errs = append(errs, l.Pin(filepath.Join(dir, pinXDPLink)))
 	} else {
 		d.Clsact = 1
-		p, err := k.coll.Programs[progTCEntry].Clone()
+		p, err := k.programs.TCEntry.Clone()
 		must.Do(t, err)
 		defer p.Close()
 		errs = append(errs, p.Pin(filepath.Join(dir, pinTCFilter)), netlink.QdiscAdd(clsact(at)), netlink.FilterAdd(&netlink.BpfFilter{

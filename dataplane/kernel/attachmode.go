@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cilium/ebpf"
+
 	"rollcall/dataplane/plane"
 )
 
@@ -57,10 +59,10 @@ func (k *Plane) allowedModes(r *railState) ([]attachMode, error) {
 	return modes, nil
 }
 
-// tcEntryProgram returns the name of the TC entry program for the rail's device.
-func (r *railState) tcEntryProgram() string {
+// tcEntryProgram returns the TC entry program for a rail's device.
+func (k *Plane) tcEntryProgram(r *railState) *ebpf.Program {
 	if r.Link.Layer().Ethernet {
-		return progTCEntry
+		return k.programs.TCEntry
 	}
-	return progTCIPEntry
+	return k.programs.TCIPEntry
 }

@@ -87,8 +87,8 @@ func clockOwner(pins string) string { return "clock of rollcall, " + pins }
 
 // newClock creates or adopts the clock of the cluster whose pins are in the given directory. A new clock is set to the
 // interval, but does not run yet.
-func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType uint16, interval time.Duration) (*clock, error) {
-	c := &clock{owner: clockOwner(pins), program: cmp.Or(coll.Programs[progTick], coll.Programs[progControl])}
+func newClock(o *objects, pins string, transports uint32, etherType uint16, interval time.Duration) (*clock, error) {
+	c := &clock{owner: clockOwner(pins), program: cmp.Or(o.programs.Tick, o.programs.Control)}
 	c.tick, c.wait = clockNames(filepath.Base(pins))
 	above := etherPeer(0, [6]byte{}, [6]byte{}, etherType) // Heartbeats above level 0 have the longest headers.
 	switch {
@@ -106,7 +106,7 @@ func newClock(coll *ebpf.Collection, pins string, transports uint32, etherType u
 	c.length = int(above.length) + wire.FrameLen
 	c.frame = append(above.header[:above.length:above.length], make([]byte, wire.FrameLen)...)
 	var err error
-	if c.mapped, err = mapPages(coll.Maps[mapPace], unsafe.Sizeof(pace{}), unix.PROT_WRITE); err != nil {
+	if c.mapped, err = mapPages(o.maps.Pace, unsafe.Sizeof(pace{}), unix.PROT_WRITE); err != nil {
 		return nil, fmt.Errorf("mmap %s: %w", mapPace, err)
 	}
 	c.pace = (*pace)(unsafe.Pointer(&c.mapped[0]))

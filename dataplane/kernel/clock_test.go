@@ -230,7 +230,7 @@ func TestClockRunsOnlyWhileLeading(t *testing.T) {
 func TestRunningClockIsAdopted(t *testing.T) {
 	leader, c := newTestClock(t)
 	c.awaitTicks(t, 3)
-	next, err := newClock(leader.coll, leader.report.About.PinDir, leader.rails[0].host.transports, leader.opt.EtherType, clockInterval)
+	next, err := newClock(&leader.objects, leader.report.About.PinDir, leader.rails[0].host.transports, leader.opt.EtherType, clockInterval)
 	must.Do(t, err)
 	defer next.close()
 	if !next.ticking(plane.Now()) {
@@ -252,7 +252,7 @@ func TestClockLeavesForeignDevice(t *testing.T) {
 	must.Do(t, removeClock(s.report.About.PinDir))
 	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))
 	must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "foreign"))
-	_, err := newClock(s.coll, s.report.About.PinDir, s.rails[0].host.transports, s.opt.EtherType, clockInterval)
+	_, err := newClock(&s.objects, s.report.About.PinDir, s.rails[0].host.transports, s.opt.EtherType, clockInterval)
 	if err == nil || !strings.Contains(err.Error(), tick+" does not belong to Rollcall") {
 		t.Errorf("creating the clock on a foreign device: got error %v", err)
 	}

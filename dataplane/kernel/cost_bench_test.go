@@ -59,7 +59,7 @@ func BenchmarkKernelMember(b *testing.B) {
 	planetest.Need(b, "enable BPF statistics", err)
 	defer stats.Close()
 	runTime := func() time.Duration {
-		s, err := member.coll.Programs[progTCEntry].Stats() // This includes the targets of its tail calls.
+		s, err := member.programs.TCEntry.Stats() // This includes the targets of its tail calls.
 		must.Do(b, err)
 		return s.Runtime
 	}

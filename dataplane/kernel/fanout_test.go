@@ -79,7 +79,7 @@ func TestHeartbeatsLeaveOnExactlyThePresentRails(t *testing.T) {
 		}
 		k.setRails(rails)
 		answerLastRound(tally)
-		_, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
+		_, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
 		must.Do(t, err)
 		for _, rail := range sentNumbers(socket, len(packet)) {
 			got[rail]++
@@ -108,7 +108,7 @@ func TestHeartbeatsLeaveInRotatingOrder(t *testing.T) {
 	packet := make([]byte, int(header.length)+wire.FrameLen)
 	for round := range 4 {
 		answerLastRound(tally)
-		_, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
+		_, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
 		must.Do(t, err)
 		order := sentNumbers(socket, len(packet))
 		if distinct := slices.Compact(slices.Sorted(slices.Values(order))); len(order) != rules.Slots-1 || len(distinct) != len(order) {

@@ -53,7 +53,7 @@ func (k *Plane) takeOver() error {
 	if err := k.predecessor.Release(); err != nil {
 		return err
 	}
-	if err := PutKeys(k.coll.Maps[MapKey], k.opt.Keys, true); err != nil {
+	if err := PutKeys(k.maps.Key, k.opt.Keys, true); err != nil {
 		return err
 	}
 	k.report.Change(func(d *plane.Description) { d.Adopted = true })

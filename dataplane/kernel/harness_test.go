@@ -50,7 +50,7 @@ var testEntries = []struct {
 // only through setTime.
 type testKernel struct {
 	testing.TB
-	coll      *ebpf.Collection
+	objects
 	groupMap  []byte
 	tallyMap  []byte
 	memberMap []byte
@@ -83,7 +83,8 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 		t.Fatalf("load the BPF programs: %+v", err)
 	}
 	t.Cleanup(coll.Close)
-	k := &testKernel{TB: t, coll: coll, out: make([]byte, 4096)}
+	k := &testKernel{TB: t, out: make([]byte, 4096)}
+	must.Do(t, k.assign(coll))
 	k.groupMap, k.tallyMap, k.memberMap = k.mapped("rc_group"), k.mapped("rc_tally"), k.mapped("rc_member")
 	k.statsMap, k.clockMap = k.mapped("rc_stats"), k.mapped("rc_clock")
 	k.relayMap, k.latestMap = k.mapped("rc_relays"), k.mapped("rc_latest")
@@ -114,7 +115,7 @@ func openTestKernelWithClock(t testing.TB, testClock bool) *testKernel {
 // setRails replaces the host's rails. A zero entry is an absent rail.
 func (k *testKernel) setRails(rails [rules.RailsMax]host) {
 	for rail := range rails {
-		k.put(mapHost, rail, plane.BytesOf(&rails[rail]))
+		must.Do(k, k.maps.Host.Put(uint32(rail), plane.BytesOf(&rails[rail])))
 	}
 }
 

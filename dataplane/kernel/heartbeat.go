@@ -111,7 +111,7 @@ func (k *Plane) openPacer() error {
 	}
 	err := k.checkSameIPVersion()
 	if err == nil {
-		k.clock, err = newClock(k.coll, k.report.About.PinDir, k.firstRail().host.transports, k.opt.EtherType, k.opt.Interval)
+		k.clock, err = newClock(&k.objects, k.report.About.PinDir, k.firstRail().host.transports, k.opt.EtherType, k.opt.Interval)
 	}
 	k.reportClockError(err)
 	if err != nil && k.opt.Pacer == plane.PacerKernel {

@@ -57,7 +57,7 @@ func BenchmarkKernelBeat(b *testing.B) {
 			var took []time.Duration
 			for b.Loop() {
 				answerLastRound(t)
-				_, d, err := k.coll.Programs[progTick].Benchmark(in, 1, nil)
+				_, d, err := k.programs.Tick.Benchmark(in, 1, nil)
 				must.Do(b, err)
 				took = append(took, d)
 			}
@@ -91,14 +91,14 @@ func BenchmarkKernelTick(b *testing.B) {
 			for b.Loop() {
 				answerLastRound(t)
 				began := time.Now()
-				if _, err := k.coll.Programs[progTick].Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark}}); err != nil {
+				if _, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark}}); err != nil {
 					b.Fatal(err)
 				}
 				took = append(took, time.Since(began))
 			}
 			report(b, took, "tick")
 			var p pace
-			must.Do(b, k.coll.Maps["rc_pace"].Lookup(uint32(0), &p))
+			must.Do(b, k.maps.Pace.Lookup(uint32(0), &p))
 			if sent := p.Beats[0] - before; sent != uint64(len(took)) || p.Unsent != 0 {
 				b.Fatalf("%d of %d heartbeats were sent: %+v", sent, len(took), p)
 			}

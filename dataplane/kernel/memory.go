@@ -28,23 +28,23 @@ type tallyPage struct {
 }
 
 // openPages maps the registers, tallies and members into memory.
-func openPages(maps map[string]*ebpf.Map) (*pages, error) {
+func openPages(maps *mapSet) (*pages, error) {
 	p := &pages{}
 	for _, m := range []struct {
-		name  string
+		array *ebpf.Map
 		value uintptr
 		write int
 		take  func(b []byte)
 	}{
-		{MapGroup, unsafe.Sizeof(rules.Register{}), 0, func(b []byte) { p.registers = (*[rules.Places]rules.Register)(unsafe.Pointer(&b[0])) }},
-		{mapTally, unsafe.Sizeof(tallyPage{}), 0, func(b []byte) { p.tallies = (*[rules.Levels]tallyPage)(unsafe.Pointer(&b[0])) }},
-		{mapMember, unsafe.Sizeof(rules.Member{}), unix.PROT_WRITE,
+		{maps.Group, unsafe.Sizeof(rules.Register{}), 0, func(b []byte) { p.registers = (*[rules.Places]rules.Register)(unsafe.Pointer(&b[0])) }},
+		{maps.Tally, unsafe.Sizeof(tallyPage{}), 0, func(b []byte) { p.tallies = (*[rules.Levels]tallyPage)(unsafe.Pointer(&b[0])) }},
+		{maps.Member, unsafe.Sizeof(rules.Member{}), unix.PROT_WRITE,
 			func(b []byte) { p.members = (*[rules.Levels][rules.Slots]rules.Member)(unsafe.Pointer(&b[0])) }},
 	} {
-		b, err := mapPages(maps[m.name], m.value, m.write)
+		b, err := mapPages(m.array, m.value, m.write)
 		if err != nil {
 			p.close()
-			return nil, fmt.Errorf("mmap %s: %w", m.name, err)
+			return nil, fmt.Errorf("mmap %v: %w", m.array, err)
 		}
 		p.mapped = append(p.mapped, b)
 		m.take(b)

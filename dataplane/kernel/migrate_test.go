@@ -121,7 +121,7 @@ func TestUnknownLayoutIsRejected(t *testing.T) {
 	k := openTestKernel(t)
 	dir := planetest.PinDir(t)
 	must.Do(t, os.Mkdir(dir, 0o700))
-	m := k.coll.Maps[MapGroup]
+	m := k.maps.Group
 	if r, err := pinnedRegisters(dir, m, firstReleaseLayout); err != nil || !maps.Equal(r.fields, firstReleaseFields) {
 		t.Errorf("layout of release 0.1: %v, %v", r.fields, err)
 	}
@@ -129,7 +129,7 @@ func TestUnknownLayoutIsRejected(t *testing.T) {
 		t.Errorf("another: %v", err)
 	}
 	some := plane.Layout{"state": {4, 4}, "cluster": {8, 8}}
-	must.Do(t, pinLayout(dir, registers{k.coll.Maps[mapTally], plane.Layout{"version": {0, 4}}}, registers{m, some}))
+	must.Do(t, pinLayout(dir, registers{k.maps.Tally, plane.Layout{"version": {0, 4}}}, registers{m, some}))
 	if r, err := pinnedRegisters(dir, m, firstReleaseLayout+1); err != nil || !maps.Equal(r.fields, some) {
 		t.Errorf("one of two pinned layouts: %v, %v", r.fields, err)
 	}

@@ -126,7 +126,7 @@ func (k *Plane) create(dir string) error {
 	if err := k.advertiseKeys(k.opt.Keys); err != nil {
 		return err
 	}
-	if err := k.coll.Maps[MapGroup].Freeze(); err != nil {
+	if err := k.maps.Group.Freeze(); err != nil {
 		return fmt.Errorf("freeze the register map: %w", err)
 	}
 	if err := pinAll(dir, k.coll.Maps, k.record); err != nil {
@@ -205,10 +205,10 @@ func (k *Plane) resumeWatching() {
 
 // openHandles opens the daemon's side of the data plane: the mapped maps, the poller, the view page and the sockets.
 func (k *Plane) openHandles() (err error) {
-	if k.pages, err = openPages(k.coll.Maps); err != nil {
+	if k.pages, err = openPages(&k.maps); err != nil {
 		return err
 	}
-	if k.events, err = openRing(k.coll.Maps[mapEvents]); err != nil {
+	if k.events, err = openRing(k.maps.Events); err != nil {
 		return err
 	}
 	if k.poller, err = plane.NewPoller(); err != nil {
@@ -218,7 +218,7 @@ func (k *Plane) openHandles() (err error) {
 		return err
 	}
 	for _, r := range k.rails {
-		if r.peers, err = newPeers(k.coll.Maps[mapPeer], &k.opt, r); err != nil {
+		if r.peers, err = newPeers(k.maps.Peer, &k.opt, r); err != nil {
 			return err
 		}
 		r.peers.synced = !k.report.About.Adopted // A new map is empty, so its vacant slots need no write.
@@ -229,7 +229,7 @@ func (k *Plane) openHandles() (err error) {
 	if k.view, err = plane.NewPage("rollcall-view", k.opt.ViewSize); err != nil {
 		return err
 	}
-	if k.stamper, err = newStamper(k.coll.Maps[MapGroup]); err != nil {
+	if k.stamper, err = newStamper(k.maps.Group); err != nil {
 		return err
 	}
 	for _, r := range k.rails {
@@ -323,27 +323,31 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 	for _, h := range k.hooks {
 		programs = append(programs, h.programs...)
 	}
-	if k.coll, err = loadPrograms(withPrograms(spec, programs...), keep); err != nil {
+	coll, err := loadPrograms(withPrograms(spec, programs...), keep)
+	if err != nil {
 		return err
 	}
-	if err := k.ops.open(k.coll); err != nil {
+	if err := k.objects.assign(coll); err != nil {
+		return err
+	}
+	if err := k.ops.open(&k.objects); err != nil {
 		return err
 	}
 	if keep != nil || k.predecessor != nil {
 		if k.ops.tick, err = loadTick(spec, k.coll.Maps); err != nil {
 			return err
 		}
-		k.coll.Programs[progTick] = k.ops.tick
+		k.addProgram(progTick, k.ops.tick)
 	}
-	k.registers.Map = k.coll.Maps[MapGroup]
+	k.registers.Map = k.maps.Group
 	if k.registers.fields, err = fieldsOf(spec.Maps[MapGroup].Value); err != nil {
 		return err
 	}
-	if err := PutKeys(k.coll.Maps[MapKey], &wire.Keys{}, false); err != nil {
+	if err := PutKeys(k.maps.Key, &wire.Keys{}, false); err != nil {
 		return err
 	}
 	if k.predecessor == nil { // Otherwise takeOver adds the keys.
-		if err := PutKeys(k.coll.Maps[MapKey], k.opt.Keys, true); err != nil {
+		if err := PutKeys(k.maps.Key, k.opt.Keys, true); err != nil {
 			return err
 		}
 	}
@@ -357,7 +361,7 @@ func (k *Plane) load(spec *ebpf.CollectionSpec, keep map[string]*ebpf.Map) (err 
 }
 
 func (k *Plane) putHost(r *railState) error {
-	if err := k.coll.Maps[mapHost].Put(uint32(r.number), plane.BytesOf(&r.host)); err != nil {
+	if err := k.maps.Host.Put(uint32(r.number), plane.BytesOf(&r.host)); err != nil {
 		return fmt.Errorf("write this host's addresses to the BPF map: %w", err)
 	}
 	return nil

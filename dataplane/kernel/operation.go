@@ -56,13 +56,13 @@ type opRunner struct {
 	runOnce func(*ebpf.Program, []byte, *skb) (uint32, error) // the function runOnce, except in tests
 }
 
-// open prepares the runner for the programs of a collection.
-func (c *opRunner) open(coll *ebpf.Collection) (err error) {
-	if c.mapped, err = mapPages(coll.Maps[mapResult], unsafe.Sizeof(opResult{}), 0); err != nil {
+// open prepares the runner for the loaded programs.
+func (c *opRunner) open(o *objects) (err error) {
+	if c.mapped, err = mapPages(o.maps.Result, unsafe.Sizeof(opResult{}), 0); err != nil {
 		return fmt.Errorf("mmap %s: %w", mapResult, err)
 	}
 	c.result = (*opResult)(unsafe.Pointer(&c.mapped[0]))
-	c.control, c.watch, c.runOnce = coll.Programs[progControl], coll.Programs[progWatch], runOnce
+	c.control, c.watch, c.runOnce = o.programs.Control, o.programs.Watch, runOnce
 	return nil
 }
 

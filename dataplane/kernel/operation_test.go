@@ -18,8 +18,8 @@ func TestInterruptedOperationRunsOnce(t *testing.T) {
 	k := openTestKernel(t)
 	k.joinGroup()
 	k.member(0, int(ownSlot)).Expected = 0xabc
-	ops := opRunner{tick: k.coll.Programs[progTick]}
-	must.Do(t, ops.open(k.coll))
+	ops := opRunner{tick: k.programs.Tick}
+	must.Do(t, ops.open(&k.objects))
 	defer ops.close()
 	calls := 0
 	ops.runOnce = func(program *ebpf.Program, packet []byte, context *skb) (uint32, error) {

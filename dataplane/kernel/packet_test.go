@@ -400,7 +400,7 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	var done atomic.Bool
 	var taken atomic.Uint64
 	writers.Go(func() { // frames
-		entry, out := k.coll.Programs["rc_xdp_door"], make([]byte, 4096)
+		entry, out := k.programs.XDPEntry, make([]byte, 4096)
 		for round := uint64(11); round < rounds; round += 2 {
 			if _, err := entry.Run(&ebpf.RunOptions{Data: packet(overEther, signedFrame(beat(round))), DataOut: out}); err != nil {
 				t.Error(err)

@@ -120,7 +120,7 @@ func TestPeerGateway(t *testing.T) {
 // peerEntry reads a slot's entry for rail 0 from rc_peer.
 func (s *testNode) peerEntry(t *testing.T, slot int) (p peer) {
 	t.Helper()
-	must.Do(t, s.coll.Maps[mapPeer].Lookup(uint32(slot*rules.RailsMax), plane.BytesOf(&p)))
+	must.Do(t, s.maps.Peer.Lookup(uint32(slot*rules.RailsMax), plane.BytesOf(&p)))
 	return p
 }
 
@@ -193,7 +193,7 @@ func TestKernelRoutesAroundStaleHeader(t *testing.T) {
 				leader := pair[0]
 				entry := leader.peerEntry(t, 1)
 				copy(entry.header[:], mac[:])
-				must.Do(t, leader.coll.Maps[mapPeer].Put(uint32(rules.RailsMax), plane.BytesOf(&entry)))
+				must.Do(t, leader.maps.Peer.Put(uint32(rules.RailsMax), plane.BytesOf(&entry)))
 				c := beatCommand(roster, both)
 				c.Now, c.Beats.Committed, c.Beats.IntervalUS = 0, 1, uint32(clockInterval/time.Microsecond)
 				leader.Stamp(0)

@@ -27,7 +27,6 @@ const (
 	mapEvents   = "rc_events"
 	mapStats    = "rc_stats"
 	MapKey      = "rc_key"
-	mapHost     = "rc_host"
 	mapPeer     = "rc_peer"
 	mapPace     = "rc_pace"
 	mapResult   = "rc_result"
@@ -35,8 +34,6 @@ const (
 	mapTCProgs  = "rc_tc_progs"
 	mapXDPLogic = "rc_xdp_logic"
 	mapTCLogic  = "rc_tc_logic"
-	mapXDPAgent = "rc_xdp_agent" // not pinned, so the kernel empties it when this process exits
-	mapTCAgent  = "rc_tc_agent"
 )
 
 // The names of the programs in bpf/rollcall.bpf.c, which describes their roles.
@@ -54,13 +51,13 @@ const (
 
 // Plane is the kernel data plane, in which BPF programs answer frames.
 type Plane struct {
-	report      plane.Report
-	opt         plane.Options
-	rails       []*railState
-	transport   plane.Senders // the sockets of the rails, which receive no frames
-	worker      *plane.Worker // makes all requests about devices once the data plane is open (upkeep.go)
-	lock        *os.File
-	coll        *ebpf.Collection
+	report    plane.Report
+	opt       plane.Options
+	rails     []*railState
+	transport plane.Senders // the sockets of the rails, which receive no frames
+	worker    *plane.Worker // makes all requests about devices once the data plane is open (upkeep.go)
+	lock      *os.File
+	objects
 	openSpec    *ebpf.CollectionSpec // the embedded programs, cached only during Open
 	hooks       []*hook              // the hooks whose programs are loaded
 	registers   registers            // the map rc_group and its layout
@@ -129,7 +126,7 @@ func (k *Plane) Show(states *[rules.Slots]uint32) {
 
 // Stats implements Plane.
 func (k *Plane) Stats() (counts [rules.Reasons]uint64) {
-	m := k.coll.Maps[mapStats]
+	m := k.maps.Stats
 	for i := range uint32(rules.Reasons) {
 		if err := m.Lookup(&i, &counts[i]); err != nil {
 			return counts // The data plane is closed.
@@ -151,7 +148,7 @@ func (k *Plane) Pages() plane.Pages {
 	return plane.Pages{
 		View:         k.view.FD,
 		ViewPage:     k.view.Bytes,
-		Register:     k.coll.Maps[MapGroup].FD(),
+		Register:     k.maps.Group.FD(),
 		RegisterSize: int(unsafe.Sizeof(rules.Register{})),
 	}
 }
@@ -393,14 +390,14 @@ func (k *Plane) SetKeys(keys *wire.Keys) error {
 	if err := k.checkKeys(keys); err != nil {
 		return err
 	}
-	if err := PutKeys(k.coll.Maps[MapKey], keys, true); err != nil {
+	if err := PutKeys(k.maps.Key, keys, true); err != nil {
 		return err
 	}
 	if err := k.advertiseKeys(keys); err != nil {
 		return err
 	}
 	k.opt.Keys = keys
-	return PutKeys(k.coll.Maps[MapKey], keys, false)
+	return PutKeys(k.maps.Key, keys, false)
 }
 
 // PutKeys updates a key map. If present is true, it writes the keys that k has. Otherwise it clears the slots that k

@@ -132,7 +132,7 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 			senders.Go(func() {
 				for s := thread % 2; s < rules.Slots; s += 2 {
 					if s != ownSlot {
-						k.coll.Programs["rc_xdp_door"].Test(memberReply(s, round, plane.Now()))
+						k.programs.XDPEntry.Test(memberReply(s, round, plane.Now()))
 					}
 				}
 			})
@@ -256,7 +256,7 @@ func TestLeaderUnderStress(t *testing.T) {
 	stress(worker(progXDPEntry), worker(progTCEntry), worker(progXDPEntry), worker(progTCEntry))
 
 	var p pace
-	must.Do(t, k.coll.Maps[mapPace].Lookup(uint32(0), &p))
+	must.Do(t, k.maps.Pace.Lookup(uint32(0), &p))
 	rounds, replies := k.tally(0).Round, k.counters()[rules.ReasonEchoTaken]
 	t.Logf("%d rounds, %d replies", rounds, replies)
 	if torn.Load() > 0 || backward.Load() > 0 || p.Beats[0] != rounds || replies == 0 {
@@ -276,9 +276,9 @@ func TestEmptyKeySlotIsUnguessable(t *testing.T) {
 	opt.Attach, opt.Keys = plane.AttachTC, one
 	k := openKernel(t, opt)
 	var unused, cleared key
-	must.Do(t, k.coll.Maps[MapKey].Lookup(uint32(1), plane.BytesOf(&unused)))
+	must.Do(t, k.maps.Key.Lookup(uint32(1), plane.BytesOf(&unused)))
 	must.Do(t, errors.Join(k.SetKeys(&testKeys), k.SetKeys(one)))
-	must.Do(t, k.coll.Maps[MapKey].Lookup(uint32(1), plane.BytesOf(&cleared)))
+	must.Do(t, k.maps.Key.Lookup(uint32(1), plane.BytesOf(&cleared)))
 	retired, _ := wire.KeyWords(testKeys.Slots[1])
 	for _, e := range []key{unused, cleared} {
 		if e.present != 0 || e.k0 == 0 || e.k1 == 0 || e.k0 == retired || unused == cleared {

@@ -136,11 +136,11 @@ func (k *Plane) replaceEntryProgram(dir string, r *railState, d *attachRecord) e
 	if r.handle.link == nil {
 		return k.attachInMode(dir, r, d, d.Attach)
 	}
-	program := progXDPEntry
+	program := k.programs.XDPEntry
 	if d.Attach == modeTC {
-		program = r.tcEntryProgram()
+		program = k.tcEntryProgram(r)
 	}
-	if err := r.handle.link.Update(k.coll.Programs[program]); err != nil {
+	if err := r.handle.link.Update(program); err != nil {
 		return fmt.Errorf("update the entry program on interface %s to port %d and EtherType %#x: %w", r.Link.Name, k.opt.Port, k.opt.EtherType, err)
 	}
 	return nil

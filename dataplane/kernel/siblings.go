@@ -173,7 +173,7 @@ func (k *Plane) loadForwarder(f forwarder) (*ebpf.Program, error) {
 	var loaded struct { // only this program, and the maps that it uses
 		Program *ebpf.Program `ebpf:"rc_forward"`
 	}
-	err = spec.LoadAndAssign(&loaded, &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{mapTCProgs: k.coll.Maps[mapTCProgs]}})
+	err = spec.LoadAndAssign(&loaded, &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{mapTCProgs: k.maps.TCProgs}})
 	return loaded.Program, err
 }
 

@@ -129,7 +129,7 @@ func testForwarderLoads(t *testing.T) {
 	entries, err := ebpf.NewMap(builtIn(t).Maps[mapTCProgs])
 	must.Do(t, err)
 	defer entries.Close()
-	k := &Plane{coll: &ebpf.Collection{Maps: map[string]*ebpf.Map{mapTCProgs: entries}}}
+	k := &Plane{objects: objects{maps: mapSet{TCProgs: entries}}}
 	program, err := k.loadForwarder(forwarder{rail: 2, address: netip.MustParseAddr("10.77.0.1")})
 	must.Do(t, err)
 	program.Close()

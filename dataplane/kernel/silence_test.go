@@ -20,7 +20,7 @@ func TestSilenceIsReportedWithoutTimers(t *testing.T) {
 	withoutTimers(t)
 	_, pair, roster := newPair(t, useTC)
 	leader, follower := pair[0], pair[1]
-	if follower.coll.Programs[progWatch] != nil {
+	if follower.programs.Watch != nil {
 		t.Fatalf("%s was loaded", progWatch)
 	}
 	must.Do(t, leader.awaitTick())

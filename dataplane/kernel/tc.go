@@ -184,7 +184,7 @@ func (k *Plane) attachTCX(dir string, r *railState) error {
 		return err
 	}
 	l, err := link.AttachTCX(link.TCXOptions{
-		Program: k.coll.Programs[r.tcEntryProgram()], Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
+		Program: k.tcEntryProgram(r), Interface: r.Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
 	})
 	if err != nil {
 		return err
@@ -203,7 +203,7 @@ func (k *Plane) attachFilter(dir string, r *railState, d *attachRecord) error {
 	if err == nil {
 		d.Clsact = 1
 	}
-	program, err := k.coll.Programs[r.tcEntryProgram()].Clone() // The clone gets its own pin.
+	program, err := k.tcEntryProgram(r).Clone() // The clone gets its own pin.
 	if err != nil {
 		return fmt.Errorf("clone the TC entry program: %w", err)
 	}

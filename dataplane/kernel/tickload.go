@@ -51,7 +51,7 @@ func (k *Plane) startTickLoad() {
 
 // installTick adds rc_tick to the programs that Close releases, and replaces its placeholder in the clock.
 func (k *Plane) installTick(program *ebpf.Program) {
-	k.coll.Programs[progTick] = program
+	k.addProgram(progTick, program)
 	if k.clock != nil {
 		k.clock.program = program
 		// If this fails, the clock does not tick, and clock.run repairs it or reports the cause.

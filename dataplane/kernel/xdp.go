@@ -24,7 +24,7 @@ func (k *Plane) attachXDP(dir string, r *railState, mode attachMode) error {
 	if err := removeLink(pin); err != nil {
 		return err
 	}
-	l, err := link.AttachXDP(link.XDPOptions{Program: k.coll.Programs[progXDPEntry], Interface: r.Link.Index, Flags: flags})
+	l, err := link.AttachXDP(link.XDPOptions{Program: k.programs.XDPEntry, Interface: r.Link.Index, Flags: flags})
 	switch {
 	case errors.Is(err, unix.EBUSY), errors.Is(err, unix.EEXIST):
 		program, detachCommand := describeXDP(r.Link.Name)
