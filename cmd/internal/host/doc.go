@@ -4,6 +4,7 @@
 //   - disk reads and writes whole files, and trusted checks which users could replace one.
 //   - schedule sets the priority of threads, cpuset chooses their CPUs, and quiet keeps Go's runtime asleep.
 //   - proctree runs a command and ends its descendants.
+//   - interruptible sleeps until a time has passed or a context ends.
 //   - names matches and resolves host names.
 //   - ports and unixconn keep ordinary users off the commands' sockets.
 //   - sdnotify and service connect a process to systemd and to its log.

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view"
@@ -56,7 +57,7 @@ func attachCluster(ctx context.Context, socket string) (*cluster, error) {
 	open := func(context.Context) (*publish.Reader, error) { return publish.Open(socket) }
 	reader, err := retryBusy(ctx, open)
 	for began := time.Now(); errors.Is(err, publish.ErrUnreachable) && hasRun(socket) && time.Since(began) < daemonRestartTime; {
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !interruptible.Sleep(ctx, 50*time.Millisecond) {
 			break
 		}
 		reader, err = retryBusy(ctx, open)
@@ -100,7 +101,7 @@ func openCluster(ctx context.Context, socket string) (*cluster, error) {
 		return nil, err
 	}
 	for began := time.Now(); !c.reader.Valid(); {
-		if c.reader.View() == nil || time.Since(began) > min(c.timing.Recovery(), setupTimeout) || !sleep(ctx, 10*time.Millisecond) {
+		if c.reader.View() == nil || time.Since(began) > min(c.timing.Recovery(), setupTimeout) || !interruptible.Sleep(ctx, 10*time.Millisecond) {
 			c.reader.Close()
 			return nil, errNoValidView
 		}
@@ -167,7 +168,7 @@ func (c *cluster) notifyChanges(ctx context.Context, changed func()) {
 	for ctx.Err() == nil {
 		v, err := c.reader.Wait(ctx, last)
 		if err != nil {
-			sleep(ctx, time.Second)
+			interruptible.Sleep(ctx, time.Second)
 			continue
 		}
 		last = v
@@ -179,7 +180,7 @@ func (c *cluster) notifyChanges(ctx context.Context, changed func()) {
 func retryBusy[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		result, err := request(ctx)
-		if !isBusy(err) || !sleep(ctx, pause+rand.N(pause)) {
+		if !isBusy(err) || !interruptible.Sleep(ctx, pause+rand.N(pause)) {
 			return result, err
 		}
 	}
@@ -193,14 +194,4 @@ func isBusy(err error) bool {
 	}
 	return errors.Is(err, publish.ErrUnreachable) && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) &&
 		!errors.Is(err, os.ErrPermission) && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOTDIR)
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/unixconn"
 )
 
@@ -59,7 +60,7 @@ const strangersMax = 512
 
 // awaitStrangers waits until fewer than strangersMax connections wait to be closed, or until ctx is done.
 func awaitStrangers(ctx context.Context) {
-	for unixconn.Closing() >= strangersMax && sleep(ctx, syncRetryTime) {
+	for unixconn.Closing() >= strangersMax && interruptible.Sleep(ctx, syncRetryTime) {
 	}
 }
 
@@ -68,7 +69,7 @@ func acceptRanks(ctx context.Context, entrance net.Listener, arrived func(*appli
 	unixconn.RefuseDescriptors(entrance.(*net.UnixListener))
 	for {
 		conn, err := entrance.Accept()
-		if err != nil && sleep(ctx, syncRetryTime) {
+		if err != nil && interruptible.Sleep(ctx, syncRetryTime) {
 			continue
 		} else if err != nil {
 			return

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/publish"
 )
@@ -97,7 +98,7 @@ type findingsWatch struct {
 
 // poll passes the concerns to the loop until ctx is done. It holds no connection in between.
 func (w *findingsWatch) poll(ctx context.Context, l *loop) {
-	for wait := findingsInterval / 5; sleep(ctx, wait); wait = findingsInterval {
+	for wait := findingsInterval / 5; interruptible.Sleep(ctx, wait); wait = findingsInterval {
 		if w.isWanted.Load() {
 			answer := l.cluster.readFindings(ctx)
 			l.post(ctx, func(*policy.Input) { w.update(answer) })

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
@@ -170,7 +171,7 @@ func (g *guard) resumeUnguarded(ctx context.Context) {
 
 // awaitDaemon calls attached as soon as a daemon has a valid view.
 func awaitDaemon(ctx context.Context, socket string, attached func(*cluster)) {
-	for sleep(ctx, attachInterval) {
+	for interruptible.Sleep(ctx, attachInterval) {
 		if c, err := attachCluster(ctx, socket); err == nil && c.reader.Valid() {
 			attached(c)
 			return

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view"
@@ -53,7 +54,7 @@ func (c *cluster) describe(ctx context.Context) (map[int]*publish.Member, error)
 	defer cancel()
 	d, err := retryBusy(ctx, c.client.View)
 	// The API shows a view a moment after the mapped view does.
-	for v := c.reader.View(); err == nil && v != nil && d.Instance == v.Instance && d.Epoch < v.Epoch && sleep(ctx, time.Millisecond); {
+	for v := c.reader.View(); err == nil && v != nil && d.Instance == v.Instance && d.Epoch < v.Epoch && interruptible.Sleep(ctx, time.Millisecond); {
 		d, err = retryBusy(ctx, c.client.View)
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/policy"
 )
 
@@ -155,7 +156,7 @@ func (l *directory) awaitEnd(ctx context.Context, restarts int) {
 		case !snapshot.Stopping:
 			ranAt = time.Now()
 		}
-		if !sleep(ctx, endPollTime) {
+		if !interruptible.Sleep(ctx, endPollTime) {
 			return
 		}
 	}

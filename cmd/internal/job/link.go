@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/policy"
 )
 
@@ -55,7 +56,7 @@ func newLink(h *handoff, node string, deliver func(*policy.Ledger)) *link {
 // awaitContact reports whether the launcher answers within the timeout. It counts short sleeps instead of reading the
 // clock, so that a suspension of the job does not use the time up.
 func (l *link) awaitContact(ctx context.Context, timeout time.Duration) bool {
-	for left := timeout; left > 0 && !l.contacted.Load() && sleep(ctx, syncRetryTime); {
+	for left := timeout; left > 0 && !l.contacted.Load() && interruptible.Sleep(ctx, syncRetryTime); {
 		left -= syncRetryTime
 	}
 	return l.contacted.Load()
@@ -140,7 +141,7 @@ func (l *link) receive(ctx context.Context, c *connection) {
 		}
 	}
 	close(c.answers)
-	for !l.replace(ctx, c) && sleep(ctx, syncRetryTime) {
+	for !l.replace(ctx, c) && interruptible.Sleep(ctx, syncRetryTime) {
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 )
@@ -173,7 +174,7 @@ func (l *loop) syncLedger(ctx context.Context, now time.Duration, s *policy.Sync
 		warning := fmt.Sprintf("warning: %v; trying again", err)
 		l.post(ctx, func(*policy.Input) { l.log.printf("%s", warning) })
 	}
-	for err != nil && sleep(ctx, syncRetryTime) {
+	for err != nil && interruptible.Sleep(ctx, syncRetryTime) {
 		snapshot, err = l.ledger.sync(ctx, s)
 	}
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/hostlist"
@@ -35,7 +36,7 @@ func (e unknownNodesError) Error() string {
 func WatchLosses(ctx context.Context, o Options) (_ *LossWatch, err error) {
 	w := &LossWatch{setup: &setup{Options: o}}
 	for w.cluster, err = openCluster(ctx, o.Socket); errors.Is(err, errNoValidView); w.cluster, err = openCluster(ctx, o.Socket) {
-		if !sleep(ctx, validityPollTime) {
+		if !interruptible.Sleep(ctx, validityPollTime) {
 			return nil, ctx.Err()
 		}
 	}

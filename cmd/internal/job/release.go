@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
 )
@@ -69,7 +70,7 @@ func (w *wrapper) watchReleases(ctx context.Context) {
 				w.findRemoved(ctx, status)
 				w.loop.post(ctx, func(*policy.Input) {})
 			}
-			sleep(ctx, releaseCheckTime)
+			interruptible.Sleep(ctx, releaseCheckTime)
 		case <-ctx.Done():
 		}
 	}

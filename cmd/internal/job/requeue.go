@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view/hostlist"
@@ -63,7 +64,7 @@ func (s *setup) requeue() bool {
 	ctx, cancel := slurmContext(timeout)
 	defer cancel()
 	if s.config.Role != policy.Launcher {
-		sleep(ctx, requeueDelay(s.config.Self))
+		interruptible.Sleep(ctx, requeueDelay(s.config.Self))
 	}
 	status, err := s.slurm.AwaitStatus(ctx)
 	if err == nil {
@@ -77,7 +78,7 @@ func (s *setup) requeue() bool {
 		var outcome string
 		if outcome, err = s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores); outcome != "" && (err == nil || ctx.Err() != nil) {
 			s.log.printf("%s the job", outcome)
-			sleep(ctx, jobEndTimeout) // The script must not continue as if the command had finished.
+			interruptible.Sleep(ctx, jobEndTimeout) // The script must not continue as if the command had finished.
 		}
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -116,7 +117,7 @@ func (s *setup) awaitNodeFailure(ctx context.Context, status *slurm.Status) {
 		return
 	}
 	s.log.printf("the job cannot be requeued, so it waits until Slurm ends it with the state NODE_FAIL")
-	for began := time.Now(); hasDeadNode() && time.Since(began) < nodeFailureTimeout && sleep(ctx, nodeFailurePollTime); {
+	for began := time.Now(); hasDeadNode() && time.Since(began) < nodeFailureTimeout && interruptible.Sleep(ctx, nodeFailurePollTime); {
 		if current, err := s.slurm.Status(ctx); err == nil {
 			status = current
 		}

@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 )
@@ -129,7 +130,7 @@ func (v *server) accept(ctx context.Context, listener net.Listener) {
 		if conn, err := listener.Accept(); err == nil {
 			v.addStranger(conn)
 			go v.serve(&session{conn: conn, changed: make(chan struct{}, 1)})
-		} else if !sleep(ctx, syncRetryTime) {
+		} else if !interruptible.Sleep(ctx, syncRetryTime) {
 			return
 		}
 	}

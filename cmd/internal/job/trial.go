@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
@@ -82,7 +83,7 @@ func (s *setup) isBlocked(ctx context.Context, p *policy.Plan) bool {
 // steps, so the watch ends early only for a launcher's line.
 func (s *setup) watchSteps(ctx context.Context, stepOwners func() []int, fail func(why string)) {
 	isRunning := func(step slurm.StepStatus) bool { return step.IsOwn && !step.IsGuard && !step.IsPending }
-	for waiting := []int(nil); sleep(ctx, stepCheckTime); {
+	for waiting := []int(nil); interruptible.Sleep(ctx, stepCheckTime); {
 		owners := stepOwners()
 		if len(owners) == 0 {
 			waiting = nil

@@ -46,7 +46,7 @@ func (r *run) crashAll(ctx context.Context, formed *view.View) error {
 
 // crash applies one fault, and prints how long the survivors take to agree.
 func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
-	if err := sleep(ctx, r.Settle); err != nil {
+	if err := cluster.Sleep(ctx, r.Settle); err != nil {
 		return err
 	}
 	t, err := r.findTargets(ctx)
@@ -59,7 +59,7 @@ func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
 	if err != nil {
 		return err
 	}
-	v, err := r.views.await(ctx, r.alive, sleep)
+	v, err := r.views.await(ctx, r.alive, cluster.Sleep)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r *run) crash(ctx context.Context, f fault, formed *view.View) error {
 
 // findTargets looks up the current leaders.
 func (r *run) findTargets(ctx context.Context) (t targets, err error) {
-	v, err := r.views.await(ctx, r.alive, sleep)
+	v, err := r.views.await(ctx, r.alive, cluster.Sleep)
 	if err != nil {
 		return t, err
 	}

@@ -44,7 +44,7 @@ func awaitRemoval(ctx context.Context, path string, victims []string, crash cont
 		if at, found := removalTime(events, victims, crash); found {
 			return at, nil
 		}
-		if ended := sleep(ctx, pollInterval); ended != nil {
+		if ended := cluster.Sleep(ctx, pollInterval); ended != nil {
 			return 0, fmt.Errorf("find the removal in %s: %w; check the free space", path, errors.Join(err, ended))
 		}
 	}

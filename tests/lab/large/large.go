@@ -77,12 +77,3 @@ func Run(ctx context.Context, out io.Writer, p Plan) (err error) {
 	}
 	return r.crashAll(ctx, formed)
 }
-
-// sleep waits for the given time, or returns the reason why ctx ended.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return context.Cause(ctx)
-}

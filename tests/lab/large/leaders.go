@@ -28,7 +28,7 @@ const (
 // data plane to find them.
 func favorLeaders(ctx context.Context, c *cluster.Cluster, started <-chan *cluster.Node) {
 	followers := map[*cluster.Node]*ebpf.Map{}
-	for sleep(ctx, leaderPoll) == nil {
+	for cluster.Sleep(ctx, leaderPoll) == nil {
 		for len(started) > 0 {
 			n := <-started
 			path := filepath.Join(kernel.PinPath(n.PinDir(), c.Options().Lab), kernel.MapGroup)

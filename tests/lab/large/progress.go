@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"rollcall/tests/lab/cluster"
 )
 
 // progressEvery is the time between two lines of progress.
@@ -26,7 +28,7 @@ func (p *progress) sleep(ctx context.Context, d time.Duration) error {
 	if time.Since(p.printedAt) >= progressEvery {
 		p.print()
 	}
-	return sleep(ctx, d)
+	return cluster.Sleep(ctx, d)
 }
 
 // print describes the view of one node whose lease runs. Decoding the views of all nodes would slow the cluster down.

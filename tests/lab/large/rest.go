@@ -6,18 +6,19 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
 )
 
 // measureRest prints the CPU time and the memory that the idle cluster uses.
 func (r *run) measureRest(ctx context.Context) error {
-	if err := sleep(ctx, r.Settle); err != nil {
+	if err := cluster.Sleep(ctx, r.Settle); err != nil {
 		return err
 	}
 	daemons := cost.DaemonPIDs(r.cluster)
 	// Some checks start a worker for a moment, so only workers that are still there after a pause count.
 	workers := childrenOf(daemons)
-	if err := sleep(ctx, r.Settle); err != nil {
+	if err := cluster.Sleep(ctx, r.Settle); err != nil {
 		return err
 	}
 	workers = slices.DeleteFunc(workers, hasExited)
@@ -41,7 +42,7 @@ func (r *run) measureRest(ctx context.Context) error {
 func busyCPUs(ctx context.Context, span time.Duration) (float64, error) {
 	before, err := readHostTimes()
 	if err == nil {
-		err = sleep(ctx, span)
+		err = cluster.Sleep(ctx, span)
 	}
 	if err != nil {
 		return 0, err

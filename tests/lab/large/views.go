@@ -35,7 +35,7 @@ func (m mappedViews) open(ctx context.Context, n *cluster.Node) error {
 		if n.PID() == 0 {
 			return fmt.Errorf("the daemon of %s has exited; its log ends with:\n%s", n.Name, n.LogTail(5))
 		}
-		if ended := sleep(ctx, pollInterval); ended != nil {
+		if ended := cluster.Sleep(ctx, pollInterval); ended != nil {
 			return fmt.Errorf("%w: %w", err, ended)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 )
 
@@ -44,7 +45,7 @@ func TestAwaitNeedsTheSameValidViewOnEveryNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			_, err := mappedViews{"a": fixedReader{viewOf(1, "b", "a"), true}, "b": c.second}.await(ctx, []string{"a", "b"}, sleep)
+			_, err := mappedViews{"a": fixedReader{viewOf(1, "b", "a"), true}, "b": c.second}.await(ctx, []string{"a", "b"}, cluster.Sleep)
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("with %+v: got the error %v, want %q", c.second.view, err, c.want)
 			}

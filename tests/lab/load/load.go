@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"rollcall/tests/lab/cluster"
 )
 
 // SimulateCommand is the subcommand of Options.Program that calls Simulate.
@@ -51,7 +53,7 @@ func ColdStart(ctx context.Context, o Options, waiting int) (*Result, error) {
 		var began time.Time
 		for i, name := range l.founders {
 			if i > 0 {
-				pause(ctx, o.Pause)
+				cluster.Sleep(ctx, o.Pause)
 			}
 			began = time.Now()
 			if err := l.Start(name); err != nil {
@@ -78,7 +80,7 @@ func Rejoin(ctx context.Context, o Options, unreachable int) (*Result, error) {
 			return nil, err
 		}
 		for i := range rejoins {
-			pause(ctx, o.Pause)
+			cluster.Sleep(ctx, o.Pause)
 			group := l.Groups()[i%len(l.founders)]
 			d, err := l.reboot(ctx, group[len(group)-1])
 			if err != nil {
@@ -107,13 +109,6 @@ func (l *lab) reboot(ctx context.Context, name string) (time.Duration, error) {
 	began := time.Now()
 	err := l.agree(ctx, l.Names())
 	return time.Since(began), err
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // run builds a lab, runs a scenario in it, collects the counters and removes the lab.

@@ -16,6 +16,7 @@ import (
 	"rollcall/cmd/testbridge"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 )
 
@@ -161,7 +162,7 @@ func (s *simulator) boot(ctx context.Context) {
 	for i := range s.Nodes {
 		s.nodes[simulatedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
 	}
-	pause(ctx, time.Duration(s.Nodes)*bootEvery)
+	cluster.Sleep(ctx, time.Duration(s.Nodes)*bootEvery)
 }
 
 func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }

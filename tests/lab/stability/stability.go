@@ -42,16 +42,16 @@ const (
 var experiments = []experiment{
 	{"crash", func(ctx context.Context, c *cluster.Cluster, faulty []string) error {
 		_, err := c.Halt(faulty...)
-		return errors.Join(err, sleep(ctx, crashTime))
+		return errors.Join(err, cluster.Sleep(ctx, crashTime))
 	}},
 	{"flip-flop", func(ctx context.Context, c *cluster.Cluster, faulty []string) (err error) {
 		for i := 0; i < flips && err == nil; i++ {
-			err = errors.Join(c.Cut(netlab.ClosedIn, faulty...), sleep(ctx, flipTime), c.Heal(faulty...), sleep(ctx, flipTime))
+			err = errors.Join(c.Cut(netlab.ClosedIn, faulty...), cluster.Sleep(ctx, flipTime), c.Heal(faulty...), cluster.Sleep(ctx, flipTime))
 		}
 		return err
 	}},
 	{"80% loss", func(ctx context.Context, c *cluster.Cluster, faulty []string) error {
-		return errors.Join(c.SetLoss(0, 800, faulty...), sleep(ctx, lossTime))
+		return errors.Join(c.SetLoss(0, 800, faulty...), cluster.Sleep(ctx, lossTime))
 	}},
 }
 
@@ -106,13 +106,4 @@ func (e experiment) run(ctx context.Context, p Plan) (r *result, err error) {
 		return nil, fmt.Errorf("the healthy node %s has no valid view at the end", observer)
 	}
 	return measure(state.Events, began, faulty), nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
 }

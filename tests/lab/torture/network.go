@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
@@ -80,7 +81,7 @@ func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 		if err := part.cut(way); err != nil {
 			return err
 		}
-		sleep(ctx, length)
+		cluster.Sleep(ctx, length)
 		if err := t.cluster.Heal(t.cluster.Names()...); err != nil {
 			return err
 		}
@@ -88,7 +89,7 @@ func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 		if total += length + pause; total >= gracePeriod {
 			t.markDamaged(anyPart)
 		}
-		sleep(ctx, pause)
+		cluster.Sleep(ctx, pause)
 	}
 	after, err := t.waitAllAlive(ctx)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -18,7 +19,7 @@ func (t *trial) autoReadmit(ctx context.Context, names ...string) (stop func()) 
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
-		for ; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
+		for ; ctx.Err() == nil; cluster.Sleep(ctx, 100*time.Millisecond) {
 			for _, asked := range t.nodesWithValidView() {
 				for _, name := range t.quarantinedBy(asked) {
 					if slices.Contains(names, name) || t.wasCrashed(name) {

@@ -169,7 +169,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 	done := make(chan error, 1)
 	go func() { done <- s.run(during, f) }()
 	if s.runsAlone {
-		sleep(during, p.During)
+		cluster.Sleep(during, p.During)
 	} else {
 		stop := f.autoReadmit(during)
 		fail("crash", f.crashRepeatedly(during, p.During))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 )
 
 // scenario describes one kind of fault.
@@ -159,12 +160,12 @@ func partitioned(ctx context.Context, f *trial) error {
 		if err := f.cluster.Partition(minority); err != nil {
 			return err
 		}
-		sleep(ctx, 2*time.Second)
+		cluster.Sleep(ctx, 2*time.Second)
 		if err := f.cluster.Heal(minority...); err != nil {
 			return err
 		}
 		f.endOutage(minority...)
-		sleep(ctx, 3*time.Second)
+		cluster.Sleep(ctx, 3*time.Second)
 	}
 	return nil
 }

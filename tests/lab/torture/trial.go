@@ -204,7 +204,7 @@ func (t *trial) boot(name string) error {
 // keeps trying for up to waitTimeout.
 func (t *trial) crashRepeatedly(ctx context.Context, during time.Duration) error {
 	pause, began := max(during/6, 2*time.Second), time.Now()
-	sleep(ctx, min(during/2, time.Second)) // Let the fault start first.
+	cluster.Sleep(ctx, min(during/2, time.Second)) // Let the fault start first.
 	for ctx.Err() == nil {
 		left := during - time.Since(began)
 		if left <= 0 && (len(t.crashes) > 0 || left < -waitTimeout) {
@@ -212,13 +212,13 @@ func (t *trial) crashRepeatedly(ctx context.Context, during time.Duration) error
 		}
 		victim := t.victim()
 		if victim == "" {
-			sleep(ctx, 100*time.Millisecond)
+			cluster.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		if err := t.crashOne(context.WithoutCancel(ctx), victim); err != nil {
 			return err
 		}
-		sleep(ctx, min(pause, during-time.Since(began)))
+		cluster.Sleep(ctx, min(pause, during-time.Since(began)))
 	}
 	return nil
 }
@@ -351,10 +351,3 @@ func (t *trial) recover(ctx context.Context) error {
 
 // waitTimeout limits how long to wait for an expected event.
 const waitTimeout = 30 * time.Second
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}

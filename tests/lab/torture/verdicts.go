@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
@@ -90,9 +91,9 @@ func congested(ctx context.Context, f *trial) error {
 			return err
 		}
 		f.count("bursts", 1)
-		sleep(ctx, upTo5s())
+		cluster.Sleep(ctx, upTo5s())
 		err = f.cluster.Heal(name)
-		sleep(ctx, 5*time.Second+upTo5s())
+		cluster.Sleep(ctx, 5*time.Second+upTo5s())
 	}
 	return err
 }

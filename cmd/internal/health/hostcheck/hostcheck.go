@@ -23,6 +23,7 @@ import (
 	"unicode"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/quiet"
 	"rollcall/view/publish"
 )
@@ -271,10 +272,10 @@ func (s *siteChecks) start(ctx context.Context, k check) (stop func()) {
 		// The first pause is random, so that nodes that start together do not load a file server together.
 		for pause := rand.N(s.options.Interval); ctx.Err() == nil; {
 			if s.run(ctx, w, request{check: k, List: s.options.Programs}, s.options.Timeout); s.isRetryDue(k) {
-				sleep(ctx, min(bootRetryPause, s.options.Interval))
+				interruptible.Sleep(ctx, min(bootRetryPause, s.options.Interval))
 				continue
 			}
-			sleep(ctx, max(s.options.Align(pause), pause/2)) // A slow check must not run without pauses.
+			interruptible.Sleep(ctx, max(s.options.Align(pause), pause/2)) // A slow check must not run without pauses.
 			pause = s.options.Interval
 		}
 	})
@@ -291,7 +292,7 @@ func (c *Checker) run(ctx context.Context, w *worker, q request, timeout time.Du
 		record(publish.CheckHung, strings.TrimSuffix("did not finish within "+timeout.String()+"; last output: "+output, "; last output: "))
 	}
 	r, err := w.run(ctx, q, timeout, onHang)
-	if (err != nil && !hung || err == nil && hung) && sleep(ctx, timeout/10) {
+	if (err != nil && !hung || err == nil && hung) && interruptible.Sleep(ctx, timeout/10) {
 		hung = false
 		r, err = w.run(ctx, q, timeout, onHang)
 	}
@@ -340,16 +341,6 @@ func (c *Checker) update(change func()) {
 	}
 	if after := c.sorted(); !slices.EqualFunc(before, after, isSame) {
 		c.report(after)
-	}
-}
-
-// sleep reports whether d passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/shell"
 	"rollcall/view/hostlist"
@@ -96,19 +97,9 @@ func (j *Job) Status(ctx context.Context) (*Status, error) {
 // AwaitStatus repeats Status until slurmctld answers or ctx is done.
 func (j *Job) AwaitStatus(ctx context.Context) (*Status, error) {
 	for pause := retryTime; ; pause = min(2*pause, retryTimeMax) {
-		if s, err := j.Status(ctx); !isUnanswered(err) || !sleep(ctx, pause) {
+		if s, err := j.Status(ctx); !isUnanswered(err) || !interruptible.Sleep(ctx, pause) {
 			return s, err
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 
@@ -192,7 +183,7 @@ func (j *Job) EndsAsNodeFailure(ctx context.Context, s *Status) bool {
 // job has no limit, or if its script may have submitted the rest of the work itself.
 func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 	const margin, recheckTime = 5 * time.Second, 10 * time.Minute // An operator can change the limit.
-	for pause := margin; sleep(ctx, pause); {
+	for pause := margin; interruptible.Sleep(ctx, pause); {
 		text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%L")
 		left, isLimited := parseTimeLeft(text)
 		switch {

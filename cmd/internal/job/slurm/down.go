@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/shell"
 	"rollcall/view/hostlist"
 )
@@ -100,7 +101,7 @@ func (l *loss) handle(ctx context.Context, j *Job) (a action, err error) {
 
 // retry repeats handle until Slurm answers. A dead node does not wait for that.
 func (l *loss) retry(j *Job) {
-	for sleep(l.service, followTime) {
+	for interruptible.Sleep(l.service, followTime) {
 		if _, err := l.handle(l.service, j); !isUnanswered(err) {
 			return
 		}
@@ -164,7 +165,7 @@ func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (actio
 // requeueAfterFailure waits until the job's current run ends, and requeues the job if it has failed. No wrapper may be
 // left to do that. If the lost node returns, for example, Slurm kills its task, and srun may then kill all other tasks.
 func (j *Job) requeueAfterFailure(ctx context.Context, logf func(format string, args ...any)) {
-	for sleep(ctx, followTime) {
+	for interruptible.Sleep(ctx, followTime) {
 		text, err := run(ctx, "squeue", "--noheader", "--states=all", "--jobs="+j.id(), "--Format=State:20,Requeue:4,RestartCnt:8")
 		state, mayRequeue, requeues := "", 0, 0
 		if _, unclear := fmt.Sscan(text, &state, &mayRequeue, &requeues); isUnanswered(err) {
@@ -184,7 +185,7 @@ func (j *Job) requeueAfterFailure(ctx context.Context, logf func(format string, 
 
 // awaitRelease waits until the job no longer runs on any of the nodes, or until ctx is done.
 func (j *Job) awaitRelease(ctx context.Context, nodes []string) {
-	for sleep(ctx, releasePollTime) {
+	for interruptible.Sleep(ctx, releasePollTime) {
 		s, err := j.AwaitStatus(ctx)
 		if err != nil || !s.isRunning || !slices.ContainsFunc(s.Nodes, func(node string) bool { return slices.Contains(nodes, node) }) {
 			return

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/view/hostlist"
 )
@@ -89,7 +90,7 @@ func (j *Job) AwaitSteps(ctx context.Context, nodes []string) error {
 		case isLate:
 			return fmt.Errorf("the old step %s has not ended within %v", steps[i].id, stepEndTimeout)
 		}
-		if !sleep(ctx, noticePollTime) {
+		if !interruptible.Sleep(ctx, noticePollTime) {
 			return ctx.Err()
 		}
 	}
@@ -103,7 +104,7 @@ func (j *Job) awaitNotice(ctx context.Context, nodes []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, noticeTimeout)
 	defer cancel()
 	_ = j.Probe(ctx) // The wait has a deadline.
-	for sleep(ctx, noticePollTime) && !areAvoided(ctx, nodes) {
+	for interruptible.Sleep(ctx, noticePollTime) && !areAvoided(ctx, nodes) {
 	}
 	return true
 }

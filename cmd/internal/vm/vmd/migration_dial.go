@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/rpc"
 )
 
@@ -39,7 +40,7 @@ func dialAny(ctx context.Context, self *rpc.Identity, addresses []string) (*tls.
 	connected, failed := make(chan *tls.Conn), make(chan error, len(addresses))
 	for i, address := range addresses {
 		go func() {
-			sleep(ctx, time.Duration(i)*railHeadStart)
+			interruptible.Sleep(ctx, time.Duration(i)*railHeadStart)
 			conn, err := self.Dial(ctx, address)
 			if err != nil {
 				failed <- err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/view/publish"
 )
 
@@ -66,7 +67,7 @@ func (p *migrationPort) serve(ctx context.Context, address string, admit func(ne
 		l, err := p.listen("tcp", address)
 		if err != nil {
 			log.Warn().Err(err).Msg("failed to listen for live migrations; VMs cannot migrate to this address until a retry succeeds")
-			sleep(ctx, listenRetryDelay)
+			interruptible.Sleep(ctx, listenRetryDelay)
 			continue
 		}
 		acceptAll(ctx, l, admit, log)
@@ -85,15 +86,7 @@ func acceptAll(ctx context.Context, l net.Listener, admit func(net.Conn), log ze
 			return
 		default: // For example, the process has run out of file descriptors.
 			log.Warn().Err(err).Msg("failed to accept a connection on the live migration port; retrying")
-			sleep(ctx, acceptRetryDelay)
+			interruptible.Sleep(ctx, acceptRetryDelay)
 		}
-	}
-}
-
-// sleep waits for d, or until ctx is canceled.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -217,7 +218,7 @@ func transferGuest(t *testing.T, prepare func(from, to *migrationHost)) (from, t
 	must.Do(t, err)
 	newMigrationGate(to.rec.identity, netip.Prefix{}, to.rec.serveMigration, to.rec.log).admit(t.Context(), conn)
 	for !isClosed(from.rec.vms[8].outgoing.done) && len(to.rec.readyReports(to.rec.pass)) == 0 {
-		sleep(t.Context(), reasonWait/10)
+		interruptible.Sleep(t.Context(), reasonWait/10)
 	}
 	return from, to
 }
