@@ -1,11 +1,15 @@
 package groupstate
 
-import "testing"
+import (
+	"testing"
+
+	"rollcall/control/internal/fixture"
+)
 
 // TestContentIsEncodedOnce checks that receivers with the same base share one encoding, whatever is packed in between.
 func TestContentIsEncodedOnce(t *testing.T) {
 	var contents Codec
-	base, top := full(1, 6), full(2, 7)
+	base, top := fixture.FullTop(1, 6), fixture.FullTop(2, 7)
 	pack := func() (starts [3]*byte) {
 		whole, _ := contents.Pack("story", 3, nil, top)
 		delta, _ := contents.Pack("story", 3, base, top)

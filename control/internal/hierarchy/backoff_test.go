@@ -45,7 +45,7 @@ func TestJoinBackoffDependsOnClusterSize(t *testing.T) {
 // crowdMember returns a host in the middle of a step. It has a slot in a full group of a large cluster, follows the
 // leader n000, and knows of an epoch whose state it lacks.
 func crowdMember(slot uint16) *Host {
-	names := crowdNames(rules.Slots)
+	names := fixture.Names(rules.Slots)
 	h := NewHost(protocol.HostConfig{Top: 1, Config: protocol.Config{
 		Cluster: "story", Self: fixture.Peer(names[slot], 1), Interval: 100 * time.Millisecond, Rounds: 5,
 		Allowed: names, Inventory: [][]string{names, {"founder"}}, Contacts: []string{"founder:7746"},
@@ -101,7 +101,7 @@ func TestWantsBackOff(t *testing.T) {
 // full state for each of them, and must not ask other hosts.
 func TestUselessDeltasCauseFewRequests(t *testing.T) {
 	leader, h := twoLevelHost("n000"), crowdMember(128)
-	leader.states.send(leader.hostState, full(1, 6), full(2, 7), nil, "n128:7746")
+	leader.states.send(leader.hostState, fixture.FullTop(1, 6), fixture.FullTop(2, 7), nil, "n128:7746")
 	delta := messages(t, leader)[0]
 	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, delta) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n > 10 {
@@ -112,7 +112,7 @@ func TestUselessDeltasCauseFewRequests(t *testing.T) {
 // TestLeaderThatAnswersIsNotBypassed checks that requests go nowhere else while any state arrives from the leader.
 func TestLeaderThatAnswersIsNotBypassed(t *testing.T) {
 	leader, h := twoLevelHost("n000"), crowdMember(128)
-	leader.states.send(leader.hostState, nil, full(1, 6), nil, "n128:7746")
+	leader.states.send(leader.hostState, nil, fixture.FullTop(1, 6), nil, "n128:7746")
 	outdated := messages(t, leader)[0]
 	to := stateRequestsDuring(h, 20*time.Second, func() { h.states.receive(h.hostState, outdated) })
 	if n := countOf(to, "n000:7746"); n != len(to) || n == 0 {

@@ -1,7 +1,6 @@
 package hierarchy
 
 import (
-	"fmt"
 	"time"
 
 	"rollcall/control/internal/fixture"
@@ -26,23 +25,6 @@ func voter(c protocol.Config) *node.Node {
 	return n
 }
 
-// full returns a top-level state with the given number of full groups. The node names are realistically long.
-func full(groups uint16, seq uint64) *view.Group {
-	var below []*view.Group
-	for g := range groups {
-		v := &view.View{Cluster: "story", Instance: 3, Group: g, Generation: 1, Epoch: 9}
-		for s := range uint16(rules.Slots) {
-			v.Members = append(v.Members, view.Identity{
-				Name: fmt.Sprintf("rack%03d-node%03d.cluster.example.org", g, s), Group: g, Slot: s,
-				// as incompressible as random incarnations
-				Incarnation: (uint64(g)<<16 | uint64(s) + 1) * 0x9e3779b97f4a7c15,
-			})
-		}
-		below = append(below, view.Leaf(v))
-	}
-	return view.Compose("story", 3, 1, 0, 1, seq, below)
-}
-
 // topLeader returns a root whose view contains only itself. If slot has a ballot, it is added to the root's roster.
 func topLeader(slot rules.Entry) *node.Node {
 	n := voter(protocol.Config{Level: 1, Self: rules.Peer{Name: "head"}})
@@ -60,13 +42,6 @@ func removeAfter(n *node.Node, wait time.Duration, names ...string) view.State {
 	n.Now = n.Now.Add(wait)
 	n.Departures.NoteView(n.State, nil, names)
 	return n.Departures.Former[len(n.Departures.Former)-1].State
-}
-
-func crowdNames(count int) (names []string) {
-	for i := range count {
-		names = append(names, fmt.Sprintf("n%03d", i))
-	}
-	return names
 }
 
 // admitSuccessor makes a root draw up a roster that gives a group's slot to the group's next leader.

@@ -27,7 +27,7 @@ func twoLevelHost(name string) *Host {
 }
 
 // largest returns the state of the largest cluster with two levels.
-func largest(seq uint64) *view.Group { return full(rules.PerBranch, seq) }
+func largest(seq uint64) *view.Group { return fixture.FullTop(rules.PerBranch, seq) }
 
 // messages takes the host's outgoing messages, and returns them as a receiver would decode them.
 func messages(t *testing.T, h *Host) (arrived []*protocol.Message) {
@@ -118,7 +118,7 @@ func makeLeader(h *Host, names ...string) {
 // send the full state to members that have it. A member with an earlier epoch or none asks once, and gets the full
 // state.
 func TestFullStateIsSentOnlyOnRequest(t *testing.T) {
-	before, now := full(50, 6), full(50, 7)
+	before, now := fixture.FullTop(50, 6), fixture.FullTop(50, 7)
 	leader := twoLevelHost("a")
 	makeLeader(leader, "a", "b", "c", "d")
 	leader.states.learn(leader.hostState, 3, now, nil)
@@ -160,7 +160,7 @@ func TestFullStateIsSentOnlyOnRequest(t *testing.T) {
 	// After a reelection, the leader must not use the base from its earlier leadership.
 	leader.nodes[0].ForTest().Role = member.Follower
 	for seq := uint64(8); seq < 10; seq++ {
-		leader.states.learn(leader.hostState, 3, full(50, seq), nil)
+		leader.states.learn(leader.hostState, 3, fixture.FullTop(50, seq), nil)
 		leader.states.update(leader.hostState)
 	}
 	makeLeader(leader, "a", "b")
@@ -177,12 +177,12 @@ func TestFirstDeltaOfNewLeaderApplies(t *testing.T) {
 	for last := uint64(8); last <= 14; last++ {
 		leader, follower := twoLevelHost("a"), twoLevelHost("b")
 		for _, h := range []*Host{leader, follower} {
-			h.states.learn(h.hostState, 3, full(2, 7), nil)
+			h.states.learn(h.hostState, 3, fixture.FullTop(2, 7), nil)
 			h.states.update(h.hostState)
 		}
 		makeLeader(leader, "a", "b")
 		for seq := uint64(8); seq <= last; seq++ {
-			leader.states.learn(leader.hostState, 3, full(2, seq), nil)
+			leader.states.learn(leader.hostState, 3, fixture.FullTop(2, seq), nil)
 		}
 		leader.states.update(leader.hostState)
 		follower.states.receive(follower.hostState, messages(t, leader)[0])
@@ -195,7 +195,7 @@ func TestFirstDeltaOfNewLeaderApplies(t *testing.T) {
 // TestCorruptFullStateIsNotRequestedImmediately checks that a full state with a wrong digest causes no loop of
 // requests.
 func TestCorruptFullStateIsNotRequestedImmediately(t *testing.T) {
-	d := view.Between("story", 3, nil, full(2, 7))
+	d := view.Between("story", 3, nil, fixture.FullTop(2, 7))
 	d.Digest++
 	body, err := d.AppendBinary(nil)
 	if err != nil {
@@ -257,7 +257,7 @@ func TestStateMustMatchHeartbeatDigest(t *testing.T) {
 func TestEpochsOfOtherInstanceAreIgnored(t *testing.T) {
 	h := twoLevelHost("b")
 	r := &h.in.Registers[0]
-	g := full(2, 7)
+	g := fixture.FullTop(2, 7)
 	r.Instance, r.Epoch, r.EpochDigest = 2, g.Seq, g.Digest+1
 	for instance, want := range map[uint32]uint64{3: 0, 2: g.Seq} {
 		if epoch := h.knownEpoch(instance); epoch != want || h.refuted(instance, g) != (want != 0) {
@@ -269,7 +269,7 @@ func TestEpochsOfOtherInstanceAreIgnored(t *testing.T) {
 // TestDamagedStateIsRequestedAgain drops one part of a split state, or flips a bit in it. The host must install nothing
 // until the complete state has been resent.
 func TestDamagedStateIsRequestedAgain(t *testing.T) {
-	root, right := twoLevelHost("a"), full(50, 7)
+	root, right := twoLevelHost("a"), fixture.FullTop(50, 7)
 	root.states.send(root.hostState, nil, right, nil, "b:7746")
 	sent := messages(t, root)
 	if len(sent) < 3 {
@@ -419,12 +419,12 @@ func TestEpochEventDescribesGroups(t *testing.T) {
 // TestNoEarlierEpochAfterRestart checks that a restarted daemon does not publish a delayed epoch that is older than the
 // one in its register, because the previous daemon may have published that one.
 func TestNoEarlierEpochAfterRestart(t *testing.T) {
-	me := full(1, 7).Below[0].Members[0]
+	me := fixture.FullTop(1, 7).Below[0].Members[0]
 	h := twoLevelHost(me.Name)
 	r := &h.in.Registers[0]
 	r.Incarnation, r.Epoch = me.Incarnation, 9
 	for _, epoch := range []uint64{7, 9} {
-		h.states.learn(h.hostState, 3, full(1, epoch), nil)
+		h.states.learn(h.hostState, 3, fixture.FullTop(1, epoch), nil)
 		h.states.update(h.hostState)
 		if shows := h.out.View != nil; shows != (epoch == 9) {
 			t.Errorf("the register knows epoch 9, and the host shows epoch %d: %v", epoch, shows)

@@ -33,7 +33,7 @@ func exchange(t *testing.T, hosts map[string]*Host) (sent int) {
 // TestDamagedBaseIsReplaced changes a member in a follower's copy of an epoch, so that no delta for that group applies.
 func TestDamagedBaseIsReplaced(t *testing.T) {
 	leader, follower := twoLevelHost("a"), twoLevelHost("b")
-	before, damaged := full(1, 7), full(1, 7)
+	before, damaged := fixture.FullTop(1, 7), fixture.FullTop(1, 7)
 	damaged.Below[0].Members[5].Incarnation++
 	smaller := &view.View{Cluster: "story", Instance: 3, Generation: 1, Epoch: 10, Members: before.Below[0].Members[1:]}
 	after := view.Compose("story", 3, 1, 0, 1, 8, []*view.Group{view.Leaf(smaller)})

@@ -1,7 +1,6 @@
 package join
 
 import (
-	"fmt"
 	"time"
 
 	"rollcall/control/internal/groupstate"
@@ -19,11 +18,4 @@ func voter(c protocol.Config) *testNode {
 		n.Children = &groupstate.Children{Cluster: c.Cluster, Level: c.Level, Number: c.Group, IsTop: true}
 	}
 	return n
-}
-
-func crowdNames(count int) (names []string) {
-	for i := range count {
-		names = append(names, fmt.Sprintf("n%03d", i))
-	}
-	return names
 }

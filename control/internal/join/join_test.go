@@ -62,7 +62,7 @@ func TestKnownDaemonsIncludeTopVoters(t *testing.T) {
 // TestSmallGroupKeepsItsPace checks that a node of a small group retries quickly although its configuration has room
 // for a full group.
 func TestSmallGroupKeepsItsPace(t *testing.T) {
-	names := crowdNames(rules.Slots)
+	names := fixture.Names(rules.Slots)
 	n := voter(protocol.Config{Self: fixture.Peer(names[1], 0), Allowed: names, Inventory: [][]string{names}})
 	n.Rosters = []member.HeldRoster{member.NewHeldRoster(fixture.Roster(names[:3]...))}
 	for range 6 {
@@ -93,9 +93,9 @@ func TestRedirectToKeeperIsNotFollowed(t *testing.T) {
 // TestLeaderAsksEveryContactForItsSlot lists three founders with four rails each. The hints and the first founder,
 // which may all be down, fill the seven addresses that a group's leader asks simultaneously.
 func TestLeaderAsksEveryContactForItsSlot(t *testing.T) {
-	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: crowdNames(12)})
+	n := voter(protocol.Config{Self: fixture.Peer("a", 7), Level: 1, Represents: true, Contacts: fixture.Names(12)})
 	n.join.Hints = []string{"b:7746", "c:7746", "d:7746"}
-	missing := crowdNames(12)
+	missing := fixture.Names(12)
 	for range 9 {
 		n.Out, n.Now = protocol.Output{}, max(n.Now, n.join.NextAt)
 		if n.join.Ask(n.State, false); len(n.Out.Messages) > rules.SeatsMax+1 {

@@ -12,7 +12,7 @@ import (
 // TestRedirectedLeaderAsksEveryContact lets the first contacts redirect a group's leader to daemons that never answer.
 // The leader must still ask all other contacts.
 func TestRedirectedLeaderAsksEveryContact(t *testing.T) {
-	contacts := crowdNames(14)
+	contacts := fixture.Names(14)
 	for name, c := range map[string]struct {
 		redirects map[string]string
 		delay     time.Duration

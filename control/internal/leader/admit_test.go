@@ -94,7 +94,7 @@ func TestAnchorKeepsItsSlots(t *testing.T) {
 // TestRosterRepeatsBackOff checks that the leader of a full group limits the copies of the roster for a joining node
 // that does not confirm it.
 func TestRosterRepeatsBackOff(t *testing.T) {
-	names := nodeNames(rules.Slots)
+	names := fixture.Names(rules.Slots)
 	n := newVoter(protocol.Config{Self: fixture.Peer(names[0], 100), Allowed: names})
 	l := &n.lead
 	l.proposer.decided, l.proposer.roster, l.proposer.view.New = true, fixture.Roster(names[0]), rules.Of(0)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"time"
 
 	"rollcall/control/internal/fixture"
@@ -41,21 +40,8 @@ func newRoot(slot rules.Entry) *Node {
 // decided view 6, which removes e.
 func afterRemovalOfE(name string, slot uint16) *Node {
 	n := newVoter(protocol.Config{Self: fixture.Peer(name, 0), Founders: []string{"a", "b", "c"}})
-	ballot, all, rest := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2, 3, 4), rules.Of(0, 1, 2, 3)
-	roster := fixture.Roster("a", "b", "c", "d", "e")
+	roster, register := fixture.AfterRemovalOfE(slot, n.Now)
 	n.HoldRoster(roster)
-	n.Role, n.Reg = member.Follower, rules.Register{
-		State: rules.RegisterMember, Instance: 1, Slot: slot, Incarnation: uint64(100 + slot), Promised: ballot, BeatBallot: ballot, BeatAt: n.Now,
-		Accepted:   rules.Proposal{Ballot: ballot, Seq: 6, Roster: roster.Version(), New: rest, Old: all},
-		Committed:  rules.Commit{Ballot: ballot, Seq: 6, Roster: roster.Version(), Members: rest},
-		IntervalUS: 100_000, LeaseUS: 350_000, Rounds: 5, Rosters: [rules.HeldRosters]uint64{roster.Version()},
-	}
+	n.Role, n.Reg = member.Follower, register
 	return n
-}
-
-func numberedNames(count int) (names []string) {
-	for i := range count {
-		names = append(names, fmt.Sprintf("n%03d", i))
-	}
-	return names
 }

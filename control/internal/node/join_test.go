@@ -197,7 +197,7 @@ func TestLeaveMessageMarksGracefulDeparture(t *testing.T) {
 
 // TestJoinsBackOffWithJitter checks the requests of the nodes of one full group while the leader lets them wait.
 func TestJoinsBackOffWithJitter(t *testing.T) {
-	names, pauses := numberedNames(rules.Slots), map[time.Duration]bool{}
+	names, pauses := fixture.Names(rules.Slots), map[time.Duration]bool{}
 	for i := 1; i <= 20; i++ {
 		n := newVoter(protocol.Config{Self: fixture.Peer(names[i], 0), Allowed: names, Contacts: []string{"founder:7746"}})
 		n.Reg.Incarnation = uint64(i)
