@@ -65,7 +65,9 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rollcall",
 		Short: "Inspect and manage a Rollcall cluster",
-		Long: `rollcall shows the cluster as this node's daemon sees it, and sends commands to that daemon. Any
+		Long: `Rollcall is a membership service: it tells every node of a cluster which nodes are alive.
+
+This program shows the cluster as this node's daemon sees it, and sends commands to that daemon. Any
 user may inspect the cluster. Only root and the group rollcall may change it.
 
 The view is the list of members on which all nodes agree, and its number is the epoch. A NODESET is
