@@ -31,7 +31,7 @@ const (
 	PartSlowdown = "slowdown" // PartSlowdown measures the cost at the default settings, and models a large job.
 	PartLasting  = "lasting"  // PartLasting is like PartSlowdown, but first gives Rollcall the work of one day.
 	PartCost     = "cost"     // PartCost measures the cost at faster settings.
-	PartSweep    = "sweep"    // PartSweep prints details for several cluster sizes, and adds nothing to the report.
+	PartSweep    = "sweep"    // PartSweep repeats the crashes for several cluster sizes, each with its own report.
 )
 
 var parts = []string{PartDefaults, PartCompare, PartFailover, PartEpochs, PartSlowdown, PartLasting, PartCost, PartSweep}
@@ -72,6 +72,12 @@ type Plan struct {
 // sizeMin is the smallest Plan.Size. Crashes spare the first three nodes, through which other services join.
 const sizeMin = 4
 
+// groupMin is the smallest group that keeps its quorum in any crash.
+const groupMin = 3
+
+// trialTimeout limits the time for one crash and the victim's return.
+const trialTimeout = 30 * time.Second
+
 // recordMax limits Plan.Record, because the model keeps every burst of every node in memory.
 const recordMax = 5 * time.Minute
 
@@ -87,6 +93,11 @@ func (p *Plan) validate() error {
 	for _, nodes := range append([]int{p.Size}, p.CostNodes...) {
 		if nodes < sizeMin || nodes > control.Slots {
 			return fmt.Errorf("invalid --size or --cost-nodes %d: must be from %d to %d", nodes, sizeMin, control.Slots)
+		}
+	}
+	for _, nodes := range p.Nodes {
+		if nodes < groupMin || nodes > control.Slots {
+			return fmt.Errorf("invalid --nodes %d: must be from %d to %d", nodes, groupMin, control.Slots)
 		}
 	}
 	if _, err := exec.LookPath(p.OtherDaemon); p.OtherDaemon != "" && err != nil {
@@ -117,6 +128,10 @@ type benchmark struct {
 	tuned  []*tunable // tuned lists the services whose fastest stable setting is searched for.
 }
 
+func newBenchmark(p Plan, out io.Writer, tuned []*tunable) *benchmark {
+	return &benchmark{Plan: p, out: out, tuned: tuned, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
+}
+
 // Run runs the benchmark, and prints its progress and then the report as Markdown. If a measurement fails, Run
 // continues with the next one, lists the failure in the report, and returns an error at the end.
 func Run(ctx context.Context, out io.Writer, p Plan) error {
@@ -127,8 +142,7 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	if err != nil {
 		return err
 	}
-	b := &benchmark{Plan: p, out: out, report: report.Report{Kernel: kernelRelease(), CPUs: runtime.NumCPU(), Span: p.Span}}
-	b.tuned = append(p.tunableRollcall(), others...)
+	b := newBenchmark(p, out, append(p.tunableRollcall(), others...))
 	began := time.Now()
 	if slices.Contains(p.Parts, PartDefaults) {
 		for _, c := range b.defaults() {
@@ -138,11 +152,8 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	if slices.Contains(p.Parts, PartCompare) {
 		b.compare(ctx)
 	}
-	if slices.Contains(p.Parts, PartFailover) && p.Groups >= 3 {
-		for _, i := range p.Intervals {
-			c := rollcall(b.Options, i)
-			b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, b.withOtherDaemon(c)) })
-		}
+	if slices.Contains(p.Parts, PartFailover) {
+		b.failovers(ctx)
 	}
 	if slices.Contains(p.Parts, PartEpochs) {
 		b.epochs(ctx)
@@ -158,9 +169,11 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 		b.cost(ctx)
 	}
 	b.report.Took = time.Since(began)
-	err = b.finish()
+	if slices.ContainsFunc(p.Parts, func(part string) bool { return part != PartSweep }) {
+		err = b.finish()
+	}
 	if slices.Contains(p.Parts, PartSweep) && ctx.Err() == nil {
-		err = errors.Join(err, sweep(ctx, out, p))
+		err = errors.Join(err, b.sweep(ctx))
 	}
 	return errors.Join(err, ctx.Err())
 }
@@ -184,9 +197,6 @@ func (b *benchmark) step(ctx context.Context, name string, measure func(context.
 
 // finish prints and saves the report.
 func (b *benchmark) finish() (err error) {
-	if !slices.ContainsFunc(b.Parts, func(part string) bool { return part != PartSweep }) {
-		return nil
-	}
 	fmt.Fprint(b.out, "\n", b.report.Markdown())
 	if b.JSON != "" {
 		err = b.report.Save(b.JSON)
@@ -201,16 +211,6 @@ func kernelRelease() string {
 	var u unix.Utsname
 	_ = unix.Uname(&u) // It only fails for an invalid pointer.
 	return unix.ByteSliceToString(u.Release[:])
-}
-
-// sleep waits for the given time, and returns an error if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // withTimeout is like context.WithTimeout, but the context's cause states the timeout.

@@ -13,6 +13,7 @@ import (
 
 	"rollcall/control"
 	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -43,7 +44,7 @@ func TestCountElections(t *testing.T) {
 }
 
 func TestWithinRejectsOnlySlowSettings(t *testing.T) {
-	wait := func(ctx context.Context) error { return sleep(ctx, time.Hour) }
+	wait := func(ctx context.Context) error { return cluster.Sleep(ctx, time.Hour) }
 	if err := within(t.Context(), time.Millisecond, wait); !errors.Is(err, errUnstable) {
 		t.Errorf("a slow step returned %v", err)
 	}

@@ -13,22 +13,28 @@ import (
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
 	"rollcall/view/hostlist"
 )
 
 // compare measures the detection time and the false removals of each service, one service after another.
 func (b *benchmark) compare(ctx context.Context) {
-	for _, interval := range b.Intervals {
-		for _, c := range b.withOtherDaemon(rollcall(b.Options, interval)) {
-			b.compareFixed(ctx, c)
-		}
-	}
+	b.compareIntervals(ctx)
 	for _, t := range b.tuned {
 		b.step(ctx, "the fastest stable setting of "+t.service, func(ctx context.Context) error {
 			return b.tune(t, func(timer time.Duration, applied []load) (report.Comparison, error) {
 				return b.compareOne(ctx, t.with(timer), (b.Trials+2)/3, timer != 0, applied) // A timer of 0 leaves nothing to tune.
 			})
 		})
+	}
+}
+
+// compareIntervals measures Rollcall at each of Plan.Intervals.
+func (b *benchmark) compareIntervals(ctx context.Context) {
+	for _, interval := range b.Intervals {
+		for _, c := range b.withOtherDaemon(rollcall(b.Options, interval)) {
+			b.compareFixed(ctx, c)
+		}
 	}
 }
 
@@ -150,7 +156,7 @@ func staysAtRest(ctx context.Context, s service, span time.Duration) error {
 	defer s.unobserved()()
 	began := dataplane.Now()
 	for ; span > 0; span -= time.Second {
-		if err := cmp.Or(sleep(ctx, min(span, time.Second)), checkRest(s, began)); err != nil {
+		if err := cmp.Or(cluster.Sleep(ctx, min(span, time.Second)), checkRest(s, began)); err != nil {
 			return err
 		}
 	}
@@ -175,7 +181,7 @@ func within(ctx context.Context, limit time.Duration, f func(context.Context) er
 func crashMember(ctx context.Context, s service, trial int) (detection, boot time.Duration, removed []string, err error) {
 	began := dataplane.Now()
 	// The random delay keeps the crash from always falling into the same phase of the service's timers.
-	if err := sleep(ctx, 50*time.Millisecond+rand.N(150*time.Millisecond)); err != nil {
+	if err := cluster.Sleep(ctx, 50*time.Millisecond+rand.N(150*time.Millisecond)); err != nil {
 		return 0, 0, nil, err
 	}
 	candidates := members(s)
@@ -209,7 +215,7 @@ func (l load) measure(ctx context.Context, s service, span time.Duration) (int, 
 	}
 	defer s.unobserved()()
 	began := dataplane.Now()
-	if err := errors.Join(l.apply(ctx, s, span), sleep(ctx, aftermath)); err != nil {
+	if err := errors.Join(l.apply(ctx, s, span), cluster.Sleep(ctx, aftermath)); err != nil {
 		return 0, err
 	}
 	return len(falselyRemoved(s.removals(began), len(s.lab().Names()), "")), nil
@@ -230,7 +236,7 @@ func lossyLink(ctx context.Context, s service, span time.Duration) error {
 	if err := s.lab().SetLoss(thousandths, thousandths, name); err != nil {
 		return err
 	}
-	return errors.Join(sleep(ctx, span), s.lab().Heal(name))
+	return errors.Join(cluster.Sleep(ctx, span), s.lab().Heal(name))
 }
 
 // pausedDaemons stops the processes of some members, as if they waited for memory or for a disk.
@@ -239,5 +245,5 @@ func pausedDaemons(ctx context.Context, s service, span time.Duration) error {
 	if err := signal(s, syscall.SIGSTOP, names); err != nil {
 		return err
 	}
-	return errors.Join(sleep(ctx, span), signal(s, syscall.SIGCONT, names))
+	return errors.Join(cluster.Sleep(ctx, span), signal(s, syscall.SIGCONT, names))
 }

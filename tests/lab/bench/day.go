@@ -100,7 +100,7 @@ func awaitView(ctx context.Context, n *cluster.Node, what string, ok func(*publi
 		if err == nil && ok(d) {
 			return nil
 		}
-		if err := cmp.Or(err, sleep(ctx, dayPoll)); err != nil {
+		if err := cmp.Or(err, cluster.Sleep(ctx, dayPoll)); err != nil {
 			return fmt.Errorf("wait for %s on %s: %w", what, n.Name, err)
 		}
 	}
@@ -113,7 +113,7 @@ func causePings(ctx context.Context, c *cluster.Cluster, member *cluster.Node) e
 		if err != nil || sent >= pingsPerDay {
 			return err
 		}
-		err = errors.Join(c.SetLoss(dayLoss, dayLoss, member.Name), sleep(ctx, lossTime), c.Heal(member.Name), sleep(ctx, lossPause))
+		err = errors.Join(c.SetLoss(dayLoss, dayLoss, member.Name), cluster.Sleep(ctx, lossTime), c.Heal(member.Name), cluster.Sleep(ctx, lossPause))
 		if err != nil {
 			return fmt.Errorf("%s has sent only %d of %d pings: %w", member.Name, sent, pingsPerDay, err)
 		}

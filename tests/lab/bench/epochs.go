@@ -35,7 +35,7 @@ func (b *benchmark) measureEpochs(ctx context.Context, c contender) (err error) 
 	}
 	defer func() { err = errors.Join(err, s.stop()) }()
 	s.watch.Stop() // Otherwise the daemons would encode each event for the lab.
-	if err := sleep(ctx, b.Settle); err != nil {
+	if err := cluster.Sleep(ctx, b.Settle); err != nil {
 		return err
 	}
 	visitor, pids, err := epochRoles(ctx, s)
@@ -99,7 +99,7 @@ func (c membershipChange) measure(ctx context.Context, n *cluster.Node, pids []i
 	ctx, cancel := withTimeout(ctx, trialTimeout)
 	defer cancel()
 	before, err := cost.Totals(pids)
-	if err := errors.Join(err, c.apply(ctx, n), sleep(ctx, epochAftermath)); err != nil {
+	if err := errors.Join(err, c.apply(ctx, n), cluster.Sleep(ctx, epochAftermath)); err != nil {
 		return nil, err
 	}
 	after, err := cost.Totals(pids)

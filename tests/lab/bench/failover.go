@@ -18,6 +18,17 @@ import (
 // trialsPerTurn is the number of crashes of each kind after which the next daemon has its turn.
 const trialsPerTurn = 4
 
+// failovers runs failover at each interval, unless there are too few groups.
+func (b *benchmark) failovers(ctx context.Context) {
+	if b.Groups < groupMin {
+		return
+	}
+	for _, interval := range b.Intervals {
+		c := rollcall(b.Options, interval)
+		b.step(ctx, "crashes in groups at "+c.Setting, func(ctx context.Context) error { return b.failover(ctx, b.withOtherDaemon(c)) })
+	}
+}
+
 // failover measures crashes of a member, of a group's leader and of the root. The daemons take turns, because a shared
 // host's speed can change within a minute by more than they differ.
 func (b *benchmark) failover(ctx context.Context, daemons []contender) error {
@@ -35,7 +46,7 @@ func (b *benchmark) failover(ctx context.Context, daemons []contender) error {
 func (b *benchmark) failoverTurn(ctx context.Context, c contender, trials int) (err error) {
 	o := c.options
 	o.Groups, o.PerGroup = b.Groups, b.Size/b.Groups
-	if o.PerGroup < 3 {
+	if o.PerGroup < groupMin {
 		return fmt.Errorf("groups of %d nodes would lose their quorum in a crash; raise --size or lower --groups", o.PerGroup)
 	}
 	recorder := stalls.Record()
@@ -86,7 +97,7 @@ func crashInGroups(
 		return report.LeaderCrash{}, err
 	}
 	// Leadership that keeps moving after the removal counts too, but the victim's return must not.
-	if err := sleep(ctx, 50*s.cluster.Options().Interval); err != nil {
+	if err := cluster.Sleep(ctx, 50*s.cluster.Options().Interval); err != nil {
 		return report.LeaderCrash{}, err
 	}
 	end := dataplane.Now()

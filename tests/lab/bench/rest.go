@@ -9,6 +9,7 @@ import (
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
 	"rollcall/tests/lab/noise"
 )
@@ -95,7 +96,7 @@ func (b *benchmark) record(ctx context.Context, settle, span time.Duration, labs
 			}
 		}
 	}
-	if err := sleep(ctx, settle); err != nil {
+	if err := cluster.Sleep(ctx, settle); err != nil {
 		return err
 	}
 	began := dataplane.Now()

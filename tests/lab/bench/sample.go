@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -28,8 +27,4 @@ func (s sample) quantile(q float64) time.Duration {
 // summary returns the quantiles that a report shows.
 func (s sample) summary() report.Times {
 	return report.Times{Count: len(s), Median: s.quantile(0.5), P90: s.quantile(0.9), Worst: s.quantile(1)}
-}
-
-func milliseconds(d time.Duration) string {
-	return fmt.Sprintf("%.2f ms", float64(d)/float64(time.Millisecond))
 }

@@ -88,7 +88,8 @@ func falselyRemoved(removals []peers.Removal, nodes int, crashed string) (names 
 // members returns the nodes that the benchmark may crash or disturb, last node first. It spares the leader and the
 // nodes through which others join.
 func members(s service) []string {
-	names := slices.Clone(s.lab().Names()[sizeMin-1:])
+	all := s.lab().Names()
+	names := slices.Clone(all[min(sizeMin, len(all))-1:])
 	slices.Reverse(names)
 	if len(names) == 1 {
 		return names

@@ -14,6 +14,10 @@ import (
 	"rollcall/tests/lab/peers"
 )
 
+// peerTimeout is how long another service may take to converge. If gossip misses an update, memberlist's agents only
+// learn it from their full state exchange, which runs every 15 or 30 s.
+const peerTimeout = time.Minute
+
 func startPeer(ctx context.Context, o cluster.Options, agent peers.Service) (service, error) {
 	c, err := cluster.Build(o)
 	if err != nil {

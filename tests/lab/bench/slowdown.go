@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/tests/lab/bench/report"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/noise"
 )
 
@@ -90,7 +91,7 @@ func (b *benchmark) checkModel(ctx context.Context, labs []*restingLab) {
 		row.Services = append(row.Services, l.name.String())
 	}
 	b.step(ctx, fmt.Sprintf("a barrier loop next to %d of the services", len(labs)), func(ctx context.Context) error {
-		if err := sleep(ctx, time.Second); err != nil { // The kernel deletes the previous lab in the background.
+		if err := cluster.Sleep(ctx, time.Second); err != nil { // The kernel deletes the previous lab in the background.
 			return err
 		}
 		out, err := runSelf(ctx, min(restSpan, b.Record), "noise", "--barrier", "--json")

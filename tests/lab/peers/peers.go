@@ -156,17 +156,6 @@ func (p *Peers) until(ctx context.Context, ok func() bool) bool {
 	}
 }
 
-// PIDs returns the process IDs of the agents.
-func (p *Peers) PIDs() []int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var pids []int
-	for _, a := range p.agents {
-		pids = append(pids, a.command.Process.Pid)
-	}
-	return pids
-}
-
 // PID returns the process ID of a node's agent, or 0 if the agent has been terminated.
 func (p *Peers) PID(name string) int {
 	p.mu.Lock()

@@ -26,7 +26,7 @@ const benchHelp = `Measure Rollcall, and compare it with other membership servic
   slowdown  CPU time and memory at the default settings, and the modelled slowdown of a job on 1,950 nodes
   lasting   the same after the epochs, pings and host checks of one day, without their pauses
   cost      CPU time and memory at the settings of the part compare
-  sweep     details for each combination of --nodes and --interval; takes over ten minutes
+  sweep     detection time and false removals for each combination of --nodes and --interval
 
 Without --parts, any of the flags --nodes, --interval, --groups and --trials selects the sweep.`
 
@@ -67,12 +67,12 @@ func benchCommand() *cobra.Command {
 	f.IntVar(&p.Groups, "groups", 4,
 		"number of groups in the parts slowdown and failover and in the sweep's largest cluster; 0 skips the last two")
 	f.IntVar(&p.Trials, "trials", 20,
-		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services and the sweep's groups get fewer", sweepTrials))
+		fmt.Sprintf("number of crashes of each kind, or %d if only the sweep runs; other services get fewer", sweepTrials))
 	f.DurationVar(&p.Span, "span", 3*time.Second, "length of each load")
 	f.DurationVar(&p.Settle, "settle", 70*time.Second, "`time` for which the parts epochs and slowdown let the services finish their start")
 	f.DurationVar(&p.Record, "record", 2*time.Minute, "`time` of rest in the part slowdown, and in the test of a stable setting")
 	f.StringVar(&p.OtherDaemon, "other-daemon", "",
-		"`path` of a second rollcalld, to measure it too, except in searches and the parts cost and sweep")
+		"`path` of a second rollcalld, to measure it too, except in searches and the part cost")
 	f.IntVar(&p.Options.Rounds, "rounds", 5, "number of missed heartbeat rounds after which a node is removed")
 	f.StringVar(&p.Options.Attach, "attach", "native",
 		"how the data plane is attached: native, tc, generic or socket; the parts defaults, slowdown and cost use tc or socket")
