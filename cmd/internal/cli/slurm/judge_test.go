@@ -158,6 +158,9 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	reformed.To, reformed.Removed = 1000000000001, reformed.Joined
 	skipped := reformed
 	skipped.From, skipped.To = 42, 44
+	// If another host has a UPS, the first instance restarts. In one group, the leader's first event has a From.
+	resumed, resumedAsLeader := first, join(1, 1000000000000, day, "head", "n1")
+	resumed.To, resumedAsLeader.To = 1000000000003, 1000000000001
 	type events = []publish.EventDocument
 	for _, c := range []struct {
 		name   string
@@ -181,6 +184,8 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"this host outlasted the instance", events{first, join(2, 0, day, "head", "n1")}, day, Resume},
 		{"left and returned before the failure", events{restart, back, left, join(2, 5, 2*time.Hour, "n1"), join(3, 0, day, "n1")}, day, Resume},
 		{"left before the failure", events{restart, back, left, join(3, 0, day, "head", "n1")}, day, OutOfUse},
+		{"another host outlasted the failure", events{resumed}, 2 * time.Minute, Resume},
+		{"another host outlasted it, and this one leads a day later", events{resumedAsLeader}, day, Resume},
 		{"the cluster is new", events{first}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
