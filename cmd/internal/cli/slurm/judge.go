@@ -220,7 +220,8 @@ func followsRestart(e, previous *publish.EventDocument) bool {
 	if previous != nil {
 		return e.Instance != previous.Instance
 	}
-	return e.Instance > 1 && (e.From == 0 || time.Duration(e.AtNS) < restartTimeMax)
+	hasRestarted, isFirstView := e.Instance > 1 || e.To > epochsPerGeneration, e.From%epochsPerGeneration == 0
+	return hasRestarted && (isFirstView || time.Duration(e.AtNS) < restartTimeMax)
 }
 
 // last returns the last removal of a node, or the zero value if none is known.
