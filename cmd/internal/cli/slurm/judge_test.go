@@ -161,6 +161,10 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 	// If another host has a UPS, the first instance restarts. In one group, the leader's first event has a From.
 	resumed, resumedAsLeader := first, join(1, 1000000000000, day, "head", "n1")
 	resumed.To, resumedAsLeader.To = 1000000000003, 1000000000001
+	// The node reboots gracefully, and Slurm sets it DOWN. The cluster restarts half an hour later.
+	const repair = day - 30*time.Minute
+	repaired, again := join(2, 5, repair, "n1"), reformed
+	again.Instance = 2
 	type events = []publish.EventDocument
 	for _, c := range []struct {
 		name   string
@@ -186,6 +190,10 @@ func TestNodeIsResumedAfterPowerFailureOfSite(t *testing.T) {
 		{"left before the failure", events{restart, back, left, join(3, 0, day, "head", "n1")}, day, OutOfUse},
 		{"another host outlasted the failure", events{resumed}, 2 * time.Minute, Resume},
 		{"another host outlasted it, and this one leads a day later", events{resumedAsLeader}, day, Resume},
+		{"DOWN for a repair before a restart", events{restart, left, repaired, join(3, 0, day, "n1")}, repair + time.Minute, OutOfUse},
+		{"DOWN for a repair before the cluster re-formed", events{restart, left, repaired, again}, repair + time.Minute, OutOfUse},
+		{"DOWN for a repair before both", events{restart, left, repaired, again, join(3, 0, day, "n1")}, repair + time.Minute, OutOfUse},
+		{"in use after a repair, and DOWN after a restart", events{restart, left, repaired, join(3, 0, day, "n1")}, day, Resume},
 		{"the cluster is new", events{first}, 6 * time.Minute, OutOfUse},
 	} {
 		j := JudgedNode{Node: Node{Name: "c1", State: "DOWN", Reason: rebooted, Set: boot.Add(c.set)}, Member: "n1", MemberState: view.Alive}
