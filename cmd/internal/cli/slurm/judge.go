@@ -3,7 +3,6 @@ package slurm
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -178,6 +177,11 @@ type removal struct {
 	back     time.Time // back is when the node rejoined, or zero if it has not.
 }
 
+// isGraceful reports whether the named node is known to have left gracefully.
+func (r removal) isGraceful(name string) bool {
+	return slices.ContainsFunc(r.Evidence, func(w publish.Evidence) bool { return w.Name == name && w.Left })
+}
+
 func isEpoch(e *publish.EventDocument) bool {
 	return e.Top && e.Kind == control.EventInstalled.String()
 }
@@ -189,9 +193,28 @@ const restartTimeMax = time.Hour
 // epochsPerGeneration is the size of the range of epoch numbers that each generation of a cluster uses.
 const epochsPerGeneration = 1_000_000_000_000
 
-// startOfGap returns the time from which the daemon is assumed to have missed crashes, if an epoch follows a gap.
-func startOfGap(e *publish.EventDocument) time.Time {
-	return e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax))
+// startOfGap returns the time from which the daemon is assumed to have missed a node's crash, if an epoch follows a
+// gap. It does not look back over a graceful reboot, because Slurm may have set the node DOWN for that.
+func (r removals) startOfGap(name string, e *publish.EventDocument) time.Time {
+	start, before := e.At.Add(-min(time.Duration(e.AtNS), restartTimeMax)), r[name]
+	switch {
+	case before.back.After(start) && before.isGraceful(name):
+		return e.At
+	case before.earliest.After(start):
+		return before.earliest
+	}
+	return start
+}
+
+// addRestart records the restart before an epoch as the removal of every node that was in the view.
+func (r removals) addRestart(e *publish.EventDocument) {
+	restart := &publish.EventDocument{At: e.At, To: e.To, Why: "the cluster restarted"}
+	for name, out := range r {
+		if !out.back.IsZero() {
+			r[name] = removal{restart, r.startOfGap(name, e), e.At}
+		}
+	}
+	r[otherNodes] = removal{restart, r.startOfGap(otherNodes, e), e.At}
 }
 
 // collectRemovals returns the removals in a daemon's events. No epoch records the crashes that stop a cluster, so a
@@ -205,8 +228,7 @@ func collectRemovals(events []publish.EventDocument) removals {
 			continue
 		}
 		if followsRestart(e, previous) {
-			maps.DeleteFunc(r, func(_ string, out removal) bool { return !out.back.IsZero() })
-			r[otherNodes] = removal{&publish.EventDocument{At: e.At, To: e.To, Why: "the cluster restarted"}, startOfGap(e), e.At}
+			r.addRestart(e)
 		}
 		r.add(e)
 		previous = e
@@ -231,11 +253,11 @@ func (r removals) add(e *publish.EventDocument) {
 	if !isEpoch(e) {
 		return
 	}
-	earliest := e.At
-	if e.To/epochsPerGeneration != e.From/epochsPerGeneration { // The cluster has re-formed.
-		earliest = startOfGap(e)
-	}
 	for _, name := range e.Removed {
+		earliest := e.At
+		if e.To/epochsPerGeneration != e.From/epochsPerGeneration { // The cluster has re-formed.
+			earliest = r.startOfGap(name, e)
+		}
 		r[name] = removal{EventDocument: e, earliest: earliest}
 	}
 	for _, name := range e.Joined { // An epoch that replaces a node's incarnation lists the node twice.
@@ -262,7 +284,7 @@ func (r removals) includeAll(nodes []string) bool {
 // has returned. A graceful departure is not a crash.
 func (r removals) explainsDown(j *JudgedNode) bool {
 	out := r.last(j.Member)
-	if out.back.IsZero() || slices.ContainsFunc(out.Evidence, func(w publish.Evidence) bool { return w.Name == j.Member && w.Left }) {
+	if out.back.IsZero() || out.isGraceful(j.Member) {
 		return false
 	}
 	return !j.Set.Before(out.earliest.Truncate(time.Second)) && (parseSlurmCause(j.Reason) == unexpectedReboot || !j.Set.After(out.back))
