@@ -289,3 +289,17 @@ func TestSubnetReturnsToItsOwnInterface(t *testing.T) {
 	}
 	r.expect("second", "10.78.0.1")
 }
+
+// TestSubnetMovesToLateKnownAddress starts a daemon while only another interface has an address in the subnet.
+func TestSubnetMovesToLateKnownAddress(t *testing.T) {
+	r := newRailRig(t)
+	must.Do(t, errors.Join(planetest.AddVeth("third"), planetest.AddAddress("third", "10.78.9.1/24")))
+	r.bind(plane.Rail{Interface: "10.78.0.0/16", Known: netip.MustParseAddr("10.78.0.1")})
+	r.follow()
+	r.expect("third", "10.78.9.1")
+	must.Do(t, planetest.AddAddress("second", "10.78.0.1/24"))
+	for range 2 {
+		r.follow()
+		r.expect("second", "10.78.0.1")
+	}
+}
