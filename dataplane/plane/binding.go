@@ -21,6 +21,7 @@ type Binding struct {
 	// home is the host's own address, to which the rail returns after using a substitute. It is invalid if the rail has
 	// never had one.
 	home       netip.Addr
+	known      netip.Addr   // known is the address that peers knew at the daemon's start, if any.
 	configured bool         // configured is true if the options specify the address, so that no substitute is allowed.
 	lostAt     rules.Time   // lostAt is when the device or its address disappeared, or 0 if both exist.
 	subnet     netip.Prefix // subnet selects the device and its address. It is invalid if the rail names a device.
@@ -133,7 +134,7 @@ func (r *Rail) Bind(needsAddress bool) (Binding, error) {
 	if err != nil {
 		return Binding{}, err
 	}
-	b := Binding{Link: link, configured: r.Address.IsValid(), subnet: r.Subnet()}
+	b := Binding{Link: link, known: r.Known, configured: r.Address.IsValid(), subnet: r.Subnet()}
 	b.Address, err = b.localAddress(r.Address, r.Known)
 	if isMissing(err) && !needsAddress && !b.configured {
 		err = nil // RPCs can use another address.
@@ -163,6 +164,7 @@ func (b Binding) refresh(name string, now rules.Time) (Binding, error) {
 		}
 		return next, nil
 	}
+	b.adoptKnownAddress(name)
 	link, err := b.currentLink(name, now)
 	if isMissing(err) {
 		l, lookupErr := netlink.LinkByIndex(b.Link.Index)

@@ -74,6 +74,17 @@ func fitnessOf(l netlink.Link) int {
 	return 3
 }
 
+// adoptKnownAddress makes the address that peers knew the home of a rail with a subnet, once the host has that address.
+// The daemon may have started while only another interface had an address in the subnet.
+func (b *Binding) adoptKnownAddress(name string) {
+	if b.configured || b.home == b.known || !b.subnet.Contains(b.known) {
+		return
+	}
+	if _, rank, err := (&Rail{Interface: name, Known: b.known}).findLinkInSubnet(); err == nil && rank == rankKnown {
+		b.home = b.known
+	}
+}
+
 // currentLink looks up the device of a rail that is not absent. A rail with a subnet follows its address to another
 // device, such as a new bridge. If no device has had that address for addressGrace, the rail moves to the device of an
 // address that may replace it, until its home address returns. Otherwise it keeps its device.
