@@ -295,9 +295,11 @@ func TestSubnetMovesToLateKnownAddress(t *testing.T) {
 	r := newRailRig(t)
 	must.Do(t, errors.Join(planetest.AddVeth("third"), planetest.AddAddress("third", "10.78.9.1/24")))
 	r.bind(plane.Rail{Interface: "10.78.0.0/16", Known: netip.MustParseAddr("10.78.0.1")})
+	planetest.Change(t, "second", netlink.LinkSetDown)
+	must.Do(t, planetest.AddAddress("second", "10.78.0.1/24"))
 	r.follow()
 	r.expect("third", "10.78.9.1")
-	must.Do(t, planetest.AddAddress("second", "10.78.0.1/24"))
+	planetest.Change(t, "second", netlink.LinkSetUp)
 	for range 2 {
 		r.follow()
 		r.expect("second", "10.78.0.1")

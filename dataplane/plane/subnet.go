@@ -80,9 +80,15 @@ func (b *Binding) adoptKnownAddress(name string) {
 	if b.configured || b.home == b.known || !b.subnet.Contains(b.known) {
 		return
 	}
-	if _, rank, err := (&Rail{Interface: name, Known: b.known}).findLinkInSubnet(); err == nil && rank == rankKnown {
+	if _, ok := workingLinkWith(name, b.known); ok {
 		b.home = b.known
 	}
+}
+
+// workingLinkWith returns the device that has an address of a subnet, and reports whether it exists and has a carrier.
+func workingLinkWith(subnet string, address netip.Addr) (Link, bool) {
+	link, rank, err := (&Rail{Interface: subnet, Known: address}).findLinkInSubnet()
+	return link, err == nil && rank == rankKnown && link.Carrier
 }
 
 // currentLink looks up the device of a rail that is not absent. A rail with a subnet follows its address to another
@@ -90,7 +96,7 @@ func (b *Binding) adoptKnownAddress(name string) {
 // address that may replace it, until its home address returns. Otherwise it keeps its device.
 func (b *Binding) currentLink(name string, now rules.Time) (Link, error) {
 	if b.subnet.IsValid() && b.home.IsValid() && b.home != b.Address {
-		if link, rank, err := (&Rail{Interface: name, Known: b.home}).findLinkInSubnet(); err == nil && rank == rankKnown {
+		if link, ok := workingLinkWith(name, b.home); ok {
 			return link, nil
 		}
 	}
