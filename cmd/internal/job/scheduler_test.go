@@ -92,6 +92,25 @@ func TestOldSlurmWarnsOfPlacement(t *testing.T) {
 	}
 }
 
+// TestOldSlurmWarnsOfPlacementWithoutScript expects no warning for a launcher's line whose nodes are known.
+func TestOldSlurmWarnsOfPlacementWithoutScript(t *testing.T) {
+	for version, isOld := range map[string]bool{"22.05.8": true, "24.11.5": false} {
+		fakeCommands(t, map[string]string{"srun": "echo slurm " + version, "scontrol": "echo '#SBATCH --no-kill'"})
+		for command, mayMove := range map[string]bool{
+			"bash farm": true, "srun -N1 -n1 app": true, "srun app": false, "srun --nodelist=n[1-2] -N2 app": false, "mpiexec app": false,
+		} {
+			s, err := prepareWith(t, Options{Command: strings.Fields(command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3]")
+			check(t, err)
+			messages := new(strings.Builder)
+			s.config.Scheduled, s.cluster, s.log = true, &cluster{}, newLogger(messages)
+			s.chooseGuardStep(t.Context())
+			if s.log.flush(); strings.Contains(messages.String(), "pile up") != (isOld && mayMove) || s.guardStep != overlappingStep {
+				t.Errorf("%s with Slurm %s: got the step %d and the messages %q", command, version, s.guardStep, messages)
+			}
+		}
+	}
+}
+
 func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"squeue":   `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
