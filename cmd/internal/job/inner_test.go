@@ -60,4 +60,7 @@ func TestLaterProcessOfContainerWarnsOfSecondCopy(t *testing.T) {
 	if s.log.flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
 		t.Errorf("got the messages %q", messages)
 	}
+	if !strings.Contains(messages.String(), "mount /run/rollcall") { // A wrapper outside cannot find Docker's processes.
+		t.Errorf("the messages %q lack the remedy for Docker", messages)
+	}
 }
