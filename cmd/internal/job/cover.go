@@ -48,7 +48,7 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 		s.guardStep = externalStep
 	case s.Script && s.slurm.HasParallelSteps(ctx):
 		cause = "guards would change the nodes of the script's parallel steps before Slurm 23.11; give each step --nodelist"
-	case s.Script: // Its text does not show the steps of the programs that it calls.
+	case version < slurm.ExternalVersion && s.line == nil: // Slurm may choose the nodes of the command's steps.
 		s.guardStep = overlappingStep
 		s.log.printf("warning: before Slurm 23.11, guards can make parallel steps pile up on one node; " +
 			"if the job has such steps, give each --nodelist")
