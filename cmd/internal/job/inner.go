@@ -130,7 +130,7 @@ func (s *setup) prepareNested(ctx context.Context) error {
 		err = fmt.Errorf("the outer wrapper does not watch %s", c.self)
 	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "") {
 		err = fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
-			"put rollcall run outside the container", err)
+			"mount /run/rollcall into the container, or put rollcall run outside it unless Docker starts it", err)
 		// Any other rank may be in a container that a guard finds from outside, as with Apptainer, so it must run.
 		if len(s.outer.Addresses) > 0 || os.Getpid() == 1 {
 			return err
