@@ -133,10 +133,13 @@ func (s *slurm) submit(script string) {
 	}
 }
 
-// awaitGuards waits for the first message of a wrapper in front of srun, which follows the start of its guards.
+// awaitGuards waits for the first message of a wrapper in front of srun, which follows the start of its guards. It
+// ignores the warning about placement, which precedes that start.
 func (s *slurm) awaitGuards() {
 	s.Helper()
-	s.until("the job is protected", func() bool { return strings.Contains(s.Printed(), "rollcall run: ") })
+	s.until("the job is protected", func() bool {
+		return strings.Contains(strings.ReplaceAll(s.Printed(), "rollcall run: warning: before Slurm", ""), "rollcall run: ")
+	})
 }
 
 // enqueue submits a batch script.
