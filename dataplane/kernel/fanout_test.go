@@ -78,7 +78,7 @@ func TestHeartbeatsLeaveOnExactlyThePresentRails(t *testing.T) {
 			}
 		}
 		k.setRails(rails)
-		answerLastRound(tally)
+		answerAllRounds(tally)
 		_, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
 		must.Do(t, err)
 		for _, rail := range sentNumbers(socket, len(packet)) {
@@ -107,7 +107,7 @@ func TestHeartbeatsLeaveInRotatingOrder(t *testing.T) {
 	tally, early := k.lead(rules.Slots), rules.Of(ownSlot)
 	packet := make([]byte, int(header.length)+wire.FrameLen)
 	for round := range 4 {
-		answerLastRound(tally)
+		answerAllRounds(tally)
 		_, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark + immediateFrame}})
 		must.Do(t, err)
 		order := sentNumbers(socket, len(packet))

@@ -29,11 +29,11 @@ func (k *testKernel) lead(members uint16) *tallyPage {
 	return k.tally(0)
 }
 
-// answerLastRound marks the last round as answered by all members, and requests the next one.
-func answerLastRound(t *tallyPage) {
+// answerAllRounds marks all rounds so far as answered by all members, and requests the next one.
+func answerAllRounds(t *tallyPage) {
 	t.Ordered = 1
 	for s := range t.Heard {
-		t.Heard[s].Round, t.Heard[s].Answered, t.Heard[s].InTime = t.Round, 1, 1
+		t.Heard[s].Round, t.Heard[s].Answered, t.Heard[s].InTime = t.Round, ^uint64(0), ^uint64(0)
 	}
 }
 
@@ -56,7 +56,7 @@ func BenchmarkKernelBeat(b *testing.B) {
 			*(*testOp)(unsafe.Pointer(&in[0])) = testOp{op: opBeat}
 			var took []time.Duration
 			for b.Loop() {
-				answerLastRound(t)
+				answerAllRounds(t)
 				_, d, err := k.programs.Tick.Benchmark(in, 1, nil)
 				must.Do(b, err)
 				took = append(took, d)
@@ -89,7 +89,7 @@ func BenchmarkKernelTick(b *testing.B) {
 			packet := make([]byte, int(header.length)+wire.FrameLen)
 			var took []time.Duration
 			for b.Loop() {
-				answerLastRound(t)
+				answerAllRounds(t)
 				began := time.Now()
 				if _, err := k.programs.Tick.Run(&ebpf.RunOptions{Data: packet, Context: skb{mark: clockMark}}); err != nil {
 					b.Fatal(err)
