@@ -103,6 +103,11 @@ var founderMutants = []mutant{
 		check:   "sim TestNewFounderRestartsAfterAMissedShutdown", breaks: "do not agree",
 	},
 	{
+		name:    "a new founder does not ask the recorded founders by name",
+		patches: []patch{{"internal/bootstrap/answers.go", "range f.unlistedFounders(n, &known)", "range []string{}"}},
+		check:   "sim TestNewFounderFindsFoundersAtNewAddresses", breaks: "do not agree",
+	},
+	{
 		name: "a head node without its record waits for the last instance",
 		patches: []patch{
 			{"internal/bootstrap/bootstrap.go", "f.abandonIfOnlyRecordIsLost(n)", ""},

@@ -47,6 +47,9 @@ func (f *Founder) query(n Node) {
 	for _, p := range f.outgoingFounders(n, &known) {
 		targets = n.Config().AppendPeer(targets, p.RPC)
 	}
+	for _, name := range f.unlistedFounders(n, &known) {
+		targets = n.Config().AppendPeer(targets, cmp.Or(f.freshAnswer(n, name, answerTTL(n)).From.RPC, n.Config().AddressByName(name)))
+	}
 	for _, s := range f.LeaderReports {
 		leads := s.leader == s.From.Name && n.Now().Since(s.at) <= 2*PollInterval(n)
 		if leads && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {

@@ -53,7 +53,7 @@ func (f *Founder) holders(n Node, selected func(name string) bool) []record.Hold
 }
 
 // outgoingFounders returns the nodes that have answered and count as recorded founders, although this node's file lacks
-// them. The file has no address for such a founder, which becomes known through its own queries.
+// them. A renamed founder is among them under its new name.
 func (f *Founder) outgoingFounders(n Node, known *record.InstanceRecord) (peers []rules.Peer) {
 	recorded := f.recordedQuorums(n, known).Names()
 	for _, h := range f.holders(n, func(name string) bool { return !n.Config().IsClusterFounder(name) }) {
@@ -62,6 +62,13 @@ func (f *Founder) outgoingFounders(n Node, known *record.InstanceRecord) (peers 
 		}
 	}
 	return peers
+}
+
+// unlistedFounders returns the names of the other recorded founders that this node's file lacks. They are no contacts,
+// and they send no queries if they have left or have a leader, so this node must ask them by name.
+func (f *Founder) unlistedFounders(n Node, known *record.InstanceRecord) []string {
+	listed := append([]string{n.Config().Self.Name}, n.Config().Founders...)
+	return slices.DeleteFunc(f.recordedQuorums(n, known).Names(), func(name string) bool { return slices.Contains(listed, name) })
 }
 
 // proposeIdentity adds an identity to the evidence for a cluster's first instance. The voters store it, so a second

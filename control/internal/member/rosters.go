@@ -121,7 +121,12 @@ func (n *State) AddressOf(name string) string {
 			return e.RPC
 		}
 	}
-	own := n.Cfg.Self.RPC
+	return n.Cfg.AddressByName(name)
+}
+
+// AddressByName returns a node's name with this node's RPC port.
+func (s *Settings) AddressByName(name string) string {
+	own := s.Self.RPC
 	if colon := strings.LastIndexByte(own, ':'); colon >= 0 {
 		return name + own[colon:]
 	}
