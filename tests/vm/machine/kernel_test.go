@@ -16,7 +16,11 @@ func TestFetch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.HasPrefix(k.Release, series+".") {
+		isRight := strings.HasPrefix(k.Release, series+".")
+		if version, ok := strings.CutPrefix(series, "debian"); ok {
+			isRight = strings.Contains(k.Release, "+deb"+version)
+		}
+		if !isRight {
 			t.Errorf("series %s returned release %s", series, k.Release)
 		}
 		if files, err := k.modules(t.Context()); err != nil || len(files) < len(modules)/2 {
