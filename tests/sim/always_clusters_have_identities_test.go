@@ -314,3 +314,33 @@ func TestHeadNodeIsReplaced(t *testing.T) {
 		s.agree(s.except(head), RecoveryTime)
 	})
 }
+
+// TestOutgoingFounderKeepsItsRecord stops a cluster of two hosts, whose files then name the second as the only founder.
+// One of them returns with the record of a pilot cluster that had the same name. The first host cannot tell whose
+// record is the leftover, so it must keep its own, and report the other cluster.
+func TestOutgoingFounderKeepsItsRecord(t *testing.T) {
+	for reused := range 2 {
+		o := realisticGroup(2)
+		o.Founders, o.Contacts = 1, 1
+		s, h := startWithDisks(t, o)
+		identity, pilot := h[0].identity(), h[0].record()
+		if s.nameFounders(h[1]); reused == 0 {
+			each(h, (*host).updateFile)
+			s.expectFounders(h)
+			s.Run(time.Second)
+		}
+		each(h, (*host).powerOff)
+		pilot.Founders.Drawn, pilot.Founders.Names, pilot.Owner.Node = identity+1, []string{h[reused].name}, h[reused].name
+		h[reused].emptyStateDir()
+		h[reused].disk, _ = json.Marshal(&pilot)
+		each(h, func(h *host) { h.updateFile(); h.powerOn() })
+		s.expectNoValidView(h...)
+		s.require("a report of the other cluster", h[0].daemon.Status(h[0].Clock(), h[0].registers()).Other.Node == h[1].name)
+
+		h[reused].powerOff()
+		h[reused].emptyStateDir()
+		h[reused].powerOn()
+		s.agree(h, RecoveryTime)
+		s.require("the same identity", h[1].identity() == identity)
+	}
+}
