@@ -13,6 +13,9 @@ import (
 // sweep prints a separate report for each cluster size in Plan.Nodes.
 func (b *benchmark) sweep(ctx context.Context) (err error) {
 	for _, nodes := range b.Nodes {
+		if ctx.Err() != nil {
+			break
+		}
 		one := newBenchmark(b.Plan, b.out, b.tuned)
 		one.Size, one.JSON = nodes, ""
 		fmt.Fprintf(b.out, "\n# %d nodes\n\n", nodes)

@@ -26,7 +26,7 @@ const benchHelp = `Measure Rollcall, and compare it with other membership servic
   slowdown  CPU time and memory at the default settings, and the modelled slowdown of a job on 1,950 nodes
   lasting   the same after the epochs, pings and host checks of one day, without their pauses
   cost      CPU time and memory at the settings of the part compare
-  sweep     detection time and false removals for each combination of --nodes and --interval
+  sweep     detection time, and false removals with all CPUs loaded, for each of --nodes and --interval
 
 Without --parts, any of the flags --nodes, --interval, --groups and --trials selects the sweep.`
 
