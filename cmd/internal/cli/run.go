@@ -67,8 +67,8 @@ func (a *app) root() *cobra.Command {
 		Short: "Inspect and manage a Rollcall cluster",
 		Long: `Rollcall is a membership service: it tells every node of a cluster which nodes are alive.
 
-This program shows the cluster as this node's daemon sees it, and sends commands to that daemon. Any
-user may inspect the cluster. Only root and the group rollcall may change it.
+This program shows the cluster as this node's daemon sees it, and sends commands to that daemon.
+Any user may inspect the cluster. Only root and the group rollcall may change it.
 
 The view is the list of members on which all nodes agree, and its number is the epoch. A NODESET is
 a hostlist such as 'cn[001-064],login1'. Case and domain do not matter if only one node matches.
