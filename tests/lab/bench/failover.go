@@ -57,7 +57,7 @@ func (b *benchmark) failoverTurn(ctx context.Context, c contender, trials int) (
 	}
 	defer func() { err = errors.Join(err, s.stop()) }()
 	groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
-	for _, f := range []crashes.GroupFault{groups.MemberFault(), groups.LeaderFault(), groups.RootFault()} {
+	for _, f := range []crashes.GroupFault{crashes.Member, crashes.Leader, crashes.Root} {
 		row := report.Failover{Victim: f.Name, Setting: c.Setting, Groups: o.Groups, PerGroup: o.PerGroup}
 		for range trials {
 			crash, err := crashInGroups(ctx, s, groups, f, recorder)

@@ -172,7 +172,7 @@ func runGroups(ctx context.Context, out io.Writer, o cluster.Options) error {
 	}
 	return withSession(ctx, out, o, func(s *session) error {
 		groups := &crashes.Groups{Cluster: s.cluster, Watch: s.watch}
-		for _, f := range groups.Faults() {
+		for _, f := range crashes.GroupFaults {
 			if err := s.showGroupFault(ctx, groups, f); err != nil {
 				return fmt.Errorf("crash of %s: %w", f.Name, err)
 			}
