@@ -97,17 +97,6 @@ func (r *Recorder) Stop() {
 	runtime.GOMAXPROCS(r.before)
 }
 
-// All returns the delay of every wakeup since the last call to Reset.
-func (r *Recorder) All() []time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var all []time.Duration
-	for _, l := range r.late {
-		all = append(all, l.By)
-	}
-	return all
-}
-
 // Reset discards the recorded wakeups.
 func (r *Recorder) Reset() {
 	r.mu.Lock()

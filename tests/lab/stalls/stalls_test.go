@@ -38,7 +38,12 @@ func TestWatchLeavesNoGaps(t *testing.T) {
 
 func TestStallsAreRecorded(t *testing.T) {
 	s := Record()
-	for end := time.Now().Add(10 * time.Second); len(s.All()) < 10; {
+	wakeups := func() int {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return len(s.late)
+	}
+	for end := time.Now().Add(10 * time.Second); wakeups() < 10; {
 		if time.Now().After(end) {
 			t.Fatal("no wakeups were recorded")
 		}
