@@ -19,6 +19,7 @@ import (
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
@@ -60,7 +61,7 @@ func badConfigs(t T, r *rig) {
 	} {
 		path := filepath.Join(t.TempDir(), "rollcall.toml")
 		r.must(os.WriteFile(path, []byte(tc.text), 0o644))
-		out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcalld"), "--check", "--config", path).CombinedOutput()
+		out, err := exec.CommandContext(r.waitContext(), labtest.Command("rollcalld"), "--check", "--config", path).CombinedOutput()
 		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) {
 			t.Errorf("%s: accepted (%v)", name, err)
 		}
@@ -74,7 +75,7 @@ func badConfigs(t T, r *rig) {
 func secondDaemon(t T, r *rig) {
 	n := r.Nodes()[1]
 	var output bytes.Buffer
-	second := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcalld"), "--config", n.Config(),
+	second := exec.CommandContext(r.waitContext(), labtest.Command("rollcalld"), "--config", n.Config(),
 		"--socket", filepath.Join(t.TempDir(), "other.sock"))
 	second.Stdout, second.Stderr = &output, &output
 	r.must(r.Network().Start(n.Name, second))

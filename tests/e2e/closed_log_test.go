@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -19,7 +20,7 @@ func TestServicesSurviveClosedLog(t *testing.T) {
 	// writing, and the kernel would then refuse to run it.
 	dir := t.TempDir()
 	for _, name := range []string{"rollcalld", "rollcall"} {
-		script := fmt.Appendf(nil, "#!/bin/bash\nexec &> >(:)\nwait $!\nexec %s \"$@\"\n", filepath.Join(binaries, name))
+		script := fmt.Appendf(nil, "#!/bin/bash\nexec &> >(:)\nwait $!\nexec %s \"$@\"\n", labtest.Command(name))
 		must.Do(t, os.WriteFile(filepath.Join(dir, name), script, 0o755))
 	}
 	must.Do(t, os.WriteFile(filepath.Join(dir, "scontrol"), []byte("#!/bin/sh\nexit 1\n"), 0o755))

@@ -16,6 +16,7 @@ import (
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 )
 
 // TestOneCPU confines all daemons and a busy loop to one CPU, as sites do with their services. The daemons must keep
@@ -30,7 +31,7 @@ func TestOneCPU(t *testing.T) {
 		t.Run(interval.String(), retryOnStall(func(t T) {
 			// At 1 ms a node may be removed any number of times, and may fail its probation.
 			r := build(t, cluster.Options{Nodes: 3, Interval: interval, Attach: "socket", NoQuarantine: interval == time.Millisecond})
-			only := confined(t, filepath.Join(binaries, "rollcalld"))
+			only := confined(t, labtest.Command("rollcalld"))
 			for _, n := range r.Nodes() {
 				n.SetBinary(only)
 			}

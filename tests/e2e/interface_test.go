@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -21,6 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -111,7 +111,7 @@ func testNoEthernetHeaders(t T) {
 		t.Errorf("the incarnations changed from %v to %v", previous, got)
 	}
 	var out bytes.Buffer
-	doctor := exec.Command(filepath.Join(binaries, "rollcall"), "doctor", "--config", n.Config(), "-o", "json")
+	doctor := exec.Command(labtest.Command("rollcall"), "doctor", "--config", n.Config(), "-o", "json")
 	doctor.Stdout = &out
 	r.must(r.Network().Start(n.Name, doctor))
 	doctor.Wait() // Ignore the exit status, which also reflects unrelated checks.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 )
 
@@ -39,7 +40,7 @@ func startJobRig(t *testing.T, o cluster.Options) *jobRig {
 	t.Parallel()
 	o.Interval, o.Quarantine = 50*time.Millisecond, manyRemovals
 	dir := t.TempDir() // The directory must outlive the cluster's processes.
-	return &jobRig{rig: startCluster(t, o), dir: dir, program: filepath.Join(binaries, "rollcall")}
+	return &jobRig{rig: startCluster(t, o), dir: dir, program: labtest.Command("rollcall")}
 }
 
 // wrapper is a running `rollcall run`.
@@ -195,7 +196,7 @@ func TestJobRanksAreAsWithoutWrapper(t *testing.T) {
 	script := `trap '' HUP; echo text | rollcall run --grace 0 --restart 1 -- ./mpirun -H n01 sh rank`
 	cmd := exec.CommandContext(r.waitContext(), "sh", "-c", script)
 	var out strings.Builder
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), "PATH="+binaries+":"+os.Getenv("PATH")), &out, &out
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), "PATH="+labtest.Dir()+":"+os.Getenv("PATH")), &out, &out
 	r.must(r.StartOn("n01", cmd))
 	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 3 || !strings.Contains(out.String(), "own parent, children '', input text\n") {
 		t.Errorf("the job ended with %v and printed:\n%s", cmd.ProcessState, &out)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/load"
 	"rollcall/tests/must"
 )
@@ -20,7 +21,7 @@ func TestSimulatedLoad(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
 	must.Do(t, cluster.Compile(program, "rollcall/tests/lab/rollcall-lab"))
 	options := func(pause time.Duration) load.Options {
-		return load.Options{Lab: newLabName(), Daemon: filepath.Join(binaries, "rollcalld"), Program: program, Direct: true, Pause: pause}
+		return load.Options{Lab: labtest.NewName(), Daemon: labtest.Command("rollcalld"), Program: program, Direct: true, Pause: pause}
 	}
 
 	t.Run("founders start behind waiting nodes", func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -61,7 +62,7 @@ func onOldKernel(t T, command string) string {
 	self, err := os.Executable()
 	must.Do(t, err)
 	script := filepath.Join(t.TempDir(), command)
-	text := fmt.Appendf(nil, "#!/bin/sh\n%s=1 exec %s %s \"$@\"\n", oldKernelVariable, self, filepath.Join(binaries, command))
+	text := fmt.Appendf(nil, "#!/bin/sh\n%s=1 exec %s %s \"$@\"\n", oldKernelVariable, self, labtest.Command(command))
 	must.Do(t, os.WriteFile(script, text, 0o755))
 	return script
 }

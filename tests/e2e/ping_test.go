@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 )
 
@@ -30,7 +30,7 @@ func (r *rig) rollcallOn(node string, result any, args ...string) int {
 	r.Helper()
 	n := r.named(node)
 	var out, errs bytes.Buffer
-	c := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append(args, "--config", n.Config(), "-o", "json")...)
+	c := exec.CommandContext(r.waitContext(), labtest.Command("rollcall"), append(args, "--config", n.Config(), "-o", "json")...)
 	c.Stdout, c.Stderr = &out, &errs
 	r.must(r.Network().Start(node, c))
 	_ = c.Wait() // The caller checks the exit code.

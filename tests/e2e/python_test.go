@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
@@ -27,7 +28,7 @@ func (r *jobRig) startPython(node string, args ...string) (expect func(string)) 
 	r.must(err)
 	defer log.Close()
 	cmd := exec.Command(python, append([]string{"-B"}, args...)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "PYTHONPATH="+module, "PATH="+binaries), log, log
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "PYTHONPATH="+module, "PATH="+labtest.Dir()), log, log
 	r.must(r.StartOn(node, cmd))
 	go func() { _ = cmd.Wait() }() // Removing the cluster ends the program.
 	output := func() string { return r.read(filepath.Base(log.Name())) }

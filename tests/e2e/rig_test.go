@@ -10,13 +10,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"rollcall/cmd/testbridge"
 	"rollcall/control"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/lab/stalls"
 	"rollcall/tests/must"
@@ -31,11 +31,8 @@ const waitTimeout = 60 * time.Second
 // the limit, but a node that returns must still pass its probation.
 const manyRemovals = 100
 
-// binaries is the directory in which TestMain builds the commands. setupErr explains why this host cannot run clusters.
-var (
-	binaries string
-	setupErr error
-)
+// setupErr explains why this host cannot run clusters.
+var setupErr error
 
 func TestMain(m *testing.M) {
 	becomeOldKernel()
@@ -44,7 +41,7 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	flag.Parse()
-	os.Exit(runTests(m))
+	labtest.Main(func() int { return runTests(m) })
 }
 
 func runTests(m *testing.M) int {
@@ -52,17 +49,11 @@ func runTests(m *testing.M) int {
 		setupErr = errors.New("root is required to create network namespaces and load BPF programs")
 		return m.Run()
 	}
-	dir, err := os.MkdirTemp("", "rollcall-e2e-")
+	err := labtest.Compile()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "create a directory for the commands:", err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	if err := cluster.Compile(dir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	binaries = dir
 	undo := func() error { return nil }
 	if flag.Lookup("test.bench").Value.String() == "" { // Benchmarks keep the time slice that users have.
 		undo, err = cluster.ShortenTimeslice()
@@ -82,7 +73,8 @@ func runTests(m *testing.M) int {
 	if shared == nil {
 		return code
 	}
-	if err := shared.down(); err != nil {
+	shared.watch.Stop()
+	if err := shared.Down(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -162,11 +154,6 @@ func (r *rig) voters(d *publish.Document) (names []string) {
 	return slices.Sorted(slices.Values(names))
 }
 
-var labs atomic.Int32
-
-// newLabName returns a lab name that is unique on this host.
-func newLabName() string { return fmt.Sprintf("e%dx%d", os.Getpid(), labs.Add(1)) }
-
 // startCluster starts a cluster and waits until all nodes agree. The cluster is removed when the test ends.
 func startCluster(t T, o cluster.Options) *rig {
 	t.Helper()
@@ -187,8 +174,7 @@ func build(t T, o cluster.Options) *rig {
 func newRig(t T, o cluster.Options) *rig {
 	t.Helper()
 	must.Need(t, "needs root and the lab", setupErr)
-	o.Lab, o.Daemon, o.DieWithParent = newLabName(), filepath.Join(binaries, "rollcalld"), true
-	c, err := cluster.Build(o)
+	c, err := cluster.Build(labtest.Prepare(t, o))
 	must.Do(t, err)
 	watchStalls(t, c.Options().Interval)
 	r := &rig{T: t, Cluster: c}
@@ -219,35 +205,18 @@ func (r *rig) named(name string) *cluster.Node {
 	return n
 }
 
-// cleanup removes the cluster. If the test has failed, it first logs the end of each daemon's log.
+// cleanup removes the cluster.
 func (r *rig) cleanup() {
-	if r.Failed() {
-		for _, n := range r.Nodes() {
-			r.Logf("log of %s (%s):\n%s", n.Name, n.Daemon(), n.LogTail(12))
-		}
-	}
-	if err := r.down(); err != nil {
-		r.Error(err)
-	}
-}
-
-func (r *rig) down() error {
 	r.watch.Stop()
-	return r.Down()
+	labtest.Remove(r, r.Cluster)
 }
 
 // waitContext returns a context with the timeout for one wait.
-func (r *rig) waitContext() context.Context {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
-	r.Cleanup(cancel)
-	return ctx
-}
+func (r *rig) waitContext() context.Context { return labtest.Within(r, waitTimeout) }
 
 func (r *rig) must(err error) {
 	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
+	must.Do(r, err)
 }
 
 // agreed waits until the named nodes share a valid view in which they are the only members.
@@ -280,9 +249,7 @@ func (r *rig) until(what string, names []string, ok func(cluster.NodeState) bool
 }
 
 // without returns the names of all nodes except the given ones.
-func (r *rig) without(some ...string) []string {
-	return slices.DeleteFunc(slices.Clone(r.Names()), func(n string) bool { return slices.Contains(some, n) })
-}
+func (r *rig) without(some ...string) []string { return cluster.Without(r.Names(), some...) }
 
 // members returns the last n nodes other than the first view's leader.
 func (r *rig) members(n int) []string {
@@ -373,7 +340,7 @@ func state(d *publish.Document, name string) string {
 // rollcall runs the CLI against a node's daemon and returns its output and exit code.
 func (r *rig) rollcall(n *cluster.Node, args ...string) (string, int) {
 	r.Helper()
-	out, err := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"),
+	out, err := exec.CommandContext(r.waitContext(), labtest.Command("rollcall"),
 		append([]string{"--socket", n.Socket()}, args...)...).Output()
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		r.Fatal(err)

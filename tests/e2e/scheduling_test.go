@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -87,7 +88,7 @@ func startAsLargeHost(t *testing.T, attach, extra string) *rig {
 	t.Helper()
 	r := build(t, cluster.Options{Nodes: 1, Interval: 100 * time.Millisecond, Attach: attach, Extra: extra})
 	script := filepath.Join(t.TempDir(), "rollcalld")
-	must.Do(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOMAXPROCS=384 exec %s \"$@\"\n", filepath.Join(binaries, "rollcalld")), 0o755))
+	must.Do(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nGOMAXPROCS=384 exec %s \"$@\"\n", labtest.Command("rollcalld")), 0o755))
 	r.Nodes()[0].SetBinary(script)
 	r.startAll()
 	return r

@@ -1,19 +1,19 @@
 package e2e
 
 import (
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
+	"rollcall/tests/lab/labtest"
 )
 
 // BenchmarkStart starts eight daemons together, and reports the median over the runs of the CPU time that one of them
 // uses until the cluster has formed and is idle. With -released-daemon, it alternates between both versions.
 func BenchmarkStart(b *testing.B) {
-	daemons := map[string]string{"current": filepath.Join(binaries, "rollcalld")}
+	daemons := map[string]string{"current": labtest.Command("rollcalld")}
 	if *releasedDaemon != "" {
 		daemons["released"] = *releasedDaemon
 	}

@@ -3,7 +3,6 @@ package e2e
 import (
 	"errors"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -247,7 +247,7 @@ func (r *rig) eventually(n *cluster.Node, what string, ok func(*publish.StatusDo
 // runWithInput runs the CLI against a node's daemon with the given standard input, and returns its exit code.
 func (r *rig) runWithInput(n *cluster.Node, text string, args ...string) int {
 	r.Helper()
-	c := exec.CommandContext(r.waitContext(), filepath.Join(binaries, "rollcall"), append([]string{"--socket", n.Socket()}, args...)...)
+	c := exec.CommandContext(r.waitContext(), labtest.Command("rollcall"), append([]string{"--socket", n.Socket()}, args...)...)
 	c.Stdin = strings.NewReader(text)
 	out, err := c.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {

@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"flag"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -79,7 +79,7 @@ func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
 	r.waitForFounders("n01,n02,n03", r.Names()...)
 }
 
-func current() string { return filepath.Join(binaries, "rollcalld") }
+func current() string { return labtest.Command("rollcalld") }
 
 // rollTo installs a daemon on one of the named nodes after the other, and fails the test if any node gets a new
 // incarnation.

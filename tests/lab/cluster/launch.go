@@ -38,7 +38,9 @@ func Launch(ctx context.Context, out io.Writer, o Options) (*Cluster, *publish.D
 		return nil, nil, err
 	}
 	fmt.Fprintf(out, "Starting a cluster of %s.\n", c.describe())
-	d, err := c.startAndAgree(ctx)
+	ctx, cancel := WithStartupTimeout(ctx, len(c.Names()))
+	defer cancel()
+	d, err := c.StartAndAgree(ctx)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("the cluster did not form: %w", err), c.Down())
 	}
@@ -56,10 +58,8 @@ func (c *Cluster) describe() string {
 	return s + fmt.Sprintf(" with a heartbeat every %v", o.Interval)
 }
 
-// startAndAgree starts all daemons and waits until they share one view.
-func (c *Cluster) startAndAgree(ctx context.Context) (*publish.Document, error) {
-	ctx, cancel := WithStartupTimeout(ctx, len(c.Names()))
-	defer cancel()
+// StartAndAgree starts all daemons and waits until they share one view.
+func (c *Cluster) StartAndAgree(ctx context.Context) (*publish.Document, error) {
 	if err := c.Start(c.Names()...); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -28,6 +29,8 @@ const (
 	alerts    = "../../../cmd/internal/packaging/monitoring/alerts.yml"
 	dashboard = "../../../cmd/internal/packaging/monitoring/dashboard.json"
 )
+
+func TestMain(m *testing.M) { labtest.Main(m.Run) }
 
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
@@ -96,17 +99,9 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 // startCluster starts a cluster whose daemons serve metrics over HTTP.
 func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
-	daemon := filepath.Join(t.TempDir(), "rollcalld")
-	must.Do(t, cluster.Compile(daemon, "rollcall/cmd/rollcalld"))
-	o.Lab, o.Daemon, o.DieWithParent, o.Extra = fmt.Sprintf("m%d", os.Getpid()), daemon, true, `http = ":7747"`
-	c, err := cluster.Up(o)
-	must.Do(t, err)
-	t.Cleanup(func() {
-		if err := c.Down(); err != nil {
-			t.Error(err)
-		}
-	})
-	must.Do(t, c.WaitForAPI(t.Context(), c.Names()...))
+	o.Extra = `http = ":7747"`
+	c := labtest.Build(t, o)
+	labtest.Start(t, c)
 	return c
 }
 
@@ -189,13 +184,11 @@ func (p *prometheus) query(expr string) string {
 // until waits until a query returns a single series with the wanted value.
 func (p *prometheus) until(expr, want string) {
 	p.Helper()
-	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+	labtest.Poll(p, waitTimeout, expr+" is "+want, func() string {
 		answer, err := p.tryQuery(expr)
 		if err == nil && strings.HasPrefix(answer, "{} => "+want+" @") {
-			return
+			return ""
 		}
-		if time.Since(began) > waitTimeout {
-			p.Fatalf("timed out after %v waiting for %s to be %s; last result %q, %v", waitTimeout, expr, want, answer, err)
-		}
-	}
+		return fmt.Sprintf("the last result was %q, %v", answer, err)
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -43,7 +44,7 @@ func BenchmarkMemoryPerNode(b *testing.B) {
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range processes {
 		program, _ := os.Readlink(dir + "/exe")
-		if own, _ := os.Readlink(dir + "/ns/net"); own != network || program != filepath.Join(binaries, "rollcall") {
+		if own, _ := os.Readlink(dir + "/ns/net"); own != network || program != labtest.Command("rollcall") {
 			continue
 		}
 		sums["processes"]++

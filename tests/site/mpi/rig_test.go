@@ -6,56 +6,35 @@ import (
 	"io"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"rollcall/control"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
 // exitLost is the exit code of "rollcall run" after it has lost a node.
 const exitLost = 75
 
-// binaries is the directory that contains the built commands.
-var binaries string
-
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	if os.Getenv("ROLLCALL_SITE") != "1" {
+func TestMain(m *testing.M) {
+	labtest.Main(func() int {
+		defer removeStandIns()
 		return m.Run()
-	}
-	var err error
-	if binaries, err = os.MkdirTemp("", "rollcall-mpi-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(binaries)
-	defer removeStandIns()
-	if err := cluster.Compile(binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	if out, err := exec.Command("chmod", "-R", "a+rX", binaries).CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "allow all users to run the commands: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
+	})
 }
 
 // removeStandIns removes the directories that these tests' wrappers left in /tmp because they were killed.
 func removeStandIns() {
 	links, _ := filepath.Glob("/tmp/.rollcall-launchers-*/srun")
 	for _, link := range links {
-		if program, _ := os.Readlink(link); filepath.Dir(program) == binaries {
+		if program, _ := os.Readlink(link); filepath.Dir(program) == labtest.Dir() {
 			_ = os.RemoveAll(filepath.Dir(link))
 		}
 	}
@@ -75,23 +54,17 @@ func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
 	return newJob(t, launchSite(t, runtime, cluster.Options{}, grace))
 }
 
-// labs counts the labs of this process, so that each gets its own name.
-var labs atomic.Int32
-
 // launchSite starts a lab that n02 leads. By default it has four nodes, heartbeats every 50 ms, and the daemon's own
 // settings for quarantine. Jobs run as an ordinary user, unless their runtime is in a private checkout.
 func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace time.Duration) *jobs.Site {
 	t.Helper()
-	if binaries == "" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
-	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("m%dx%d", os.Getpid(), labs.Add(1)), filepath.Join(binaries, "rollcalld"), true
+	must.NeedSite(t)
 	o.Nodes, o.Interval = cmp.Or(o.Nodes, 4), cmp.Or(o.Interval, 50*time.Millisecond)
 	o.Extra = fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace)
 	runtime.Unprivileged = !slices.ContainsFunc(slices.Collect(maps.Values(runtime.Commands)), isPrivate)
-	site, err := jobs.Launch(t.Context(), io.Discard, o, runtime)
+	site, err := jobs.Launch(t.Context(), io.Discard, labtest.Prepare(t, o), runtime)
 	must.Do(t, err)
-	t.Cleanup(func() { must.Do(t, site.Down()) })
+	t.Cleanup(func() { labtest.Remove(t, site) })
 	return site
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
 )
@@ -58,7 +59,7 @@ func powerOptions(resumeTimeout int) options {
 			for _, name := range []string{"resume", "resume-fail", "suspend"} {
 				script, err := filepath.Abs("../../../cmd/internal/cli/slurm/" + name + ".sh")
 				r.must(err)
-				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, wrapperScript, r.binaries, r.socket("n01"), script), 0o755))
+				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, wrapperScript, labtest.Dir(), r.socket("n01"), script), 0o755))
 			}
 			return fmt.Sprintf(powerSaving, r.dir, resumeTimeout)
 		},
@@ -70,7 +71,7 @@ func TestPowerSaving(t *testing.T) {
 	r := startRig(t, powerOptions(600))
 	r.buildImage()
 	r.run("sh", "-ec", "ip link add machines type bridge; ip link set machines up; ip address add 10.79.0.254/24 dev machines")
-	r.start("n01", filepath.Join(r.binaries, "rollcall-vmd"), "--config", r.Nodes()[0].Config())
+	r.start("n01", labtest.Command("rollcall-vmd"), "--config", r.Nodes()[0].Config())
 	r.run("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
 	out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]")
 	if err == nil || !strings.Contains(out, "no such VM or virtual cluster: mpi3; the command was applied to the others") {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 	"rollcall/tests/site/internal/slurmrig"
@@ -28,15 +28,17 @@ const waitTimeout = 3 * time.Minute
 // slurmdTimeout is SlurmdTimeout in slurm.conf, in seconds.
 const slurmdTimeout = 10
 
+func TestMain(m *testing.M) { labtest.Main(m.Run) }
+
 // rig is a lab in which every node runs slurmd and the first node also runs slurmctld. All of them use temporary
 // directories and are stopped when the test ends.
 type rig struct {
 	*testing.T
 	*cluster.Cluster
-	slurm         *slurmrig.Slurm
-	binaries, dir string
-	slurmds       map[string]*service // slurmds is keyed by the node's name in the lab.
-	slurmctld     *service
+	slurm     *slurmrig.Slurm
+	dir       string
+	slurmds   map[string]*service // slurmds is keyed by the node's name in the lab.
+	slurmctld *service
 }
 
 // slurmName returns Slurm's name for a lab node. The names differ on purpose, to test the mapping between them.
@@ -52,20 +54,13 @@ type options struct {
 func startRig(t *testing.T, o options) *rig {
 	t.Helper()
 	must.NeedSite(t)
-	r := &rig{T: t, binaries: t.TempDir(), dir: t.TempDir(), slurmds: map[string]*service{}}
-	must.Do(t, cluster.Compile(r.binaries, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd"))
-	var err error
-	r.Cluster, _, err = cluster.Launch(t.Context(), io.Discard, cluster.Options{
-		Lab: fmt.Sprintf("s%d", os.Getpid()), Nodes: o.nodes, Interval: 20 * time.Millisecond,
-		Daemon: filepath.Join(r.binaries, "rollcalld"), DieWithParent: true,
-		Extra: o.rollcall(r),
-	})
-	r.must(err)
+	r := &rig{T: t, dir: t.TempDir(), slurmds: map[string]*service{}}
+	r.Cluster = labtest.Build(t, cluster.Options{Nodes: o.nodes, Interval: 20 * time.Millisecond, Extra: o.rollcall(r)})
+	labtest.Start(t, r.Cluster)
 	t.Cleanup(func() {
 		for _, node := range r.Names() {
 			r.killProcesses(node)
 		}
-		r.must(r.Down())
 	})
 	r.slurm = &slurmrig.Slurm{Dir: r.dir, Controller: "n01", Settings: r.settings() + o.slurm(r), Name: slurmName, Launch: r.launch}
 	r.slurm.Start(t, r.Names())
@@ -174,7 +169,7 @@ func (s *syncBuffer) String() string {
 // command returns a command with the environment of a lab node.
 func (r *rig) command(ctx context.Context, node, name string, args ...string) *exec.Cmd {
 	if name == "rollcall" {
-		name = filepath.Join(r.binaries, name)
+		name = labtest.Command(name)
 		if args[0] == "slurm" {
 			args = append(args, "--config="+r.path("slurm.toml"))
 		}
@@ -263,7 +258,5 @@ func (r *rig) until(what string, ok func() bool) time.Time {
 
 func (r *rig) must(err error) {
 	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
+	must.Do(r, err)
 }

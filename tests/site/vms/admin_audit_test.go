@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -170,7 +171,7 @@ func (s *site) expectWarningAndDismiss(m *publish.VirtualMachine) {
 	s.Helper()
 	node := s.hosts[slices.Index(s.names, m.Host)]
 	s.poll("the loss of data shows everywhere", func() string {
-		check, _ := s.run(binDir+"/rollcall", "--socket", node.Socket(), "check")
+		check, _ := s.run(labtest.Command("rollcall"), "--socket", node.Socket(), "check")
 		events := s.rollcall("--socket", node.Socket(), "events")
 		isListed := slices.Contains(s.retained().LostData, m.Name)
 		if isListed && strings.Contains(check, "without their data") && strings.Contains(events, "machine_lost_data") {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
-	"rollcall/tests/must"
+	"rollcall/tests/lab/labtest"
 )
 
 // siteGrace is the grace period of a site, and siteRetention its retain_disks if disks expire.
@@ -53,40 +53,30 @@ func dataDir(n *cluster.Node) string { return filepath.Join(n.Dir, "data") }
 
 func startSite(t *testing.T, o siteOptions) *site {
 	t.Helper()
-	must.NeedSite(t)
 	s := &site{
-		host: &host{T: t}, siteOptions: o, names: []string{"n02", "n03"}, hasOldNodes: *released || o.firstCommands != "",
+		siteOptions: o, names: []string{"n02", "n03"}, hasOldNodes: *released || o.firstCommands != "",
 		vms: map[string]*expectedVM{}, waits: map[string]bool{}, fates: map[string]fate{}, owners: map[string]*expectedVM{},
 	}
-	s.must(build())
-	lab, err := cluster.Build(cluster.Options{
-		Lab: fmt.Sprintf("site%d", os.Getpid()), Daemon: cmp.Or(o.firstCommands, binDir) + "/rollcalld", DieWithParent: true, NoQuarantine: true,
-		Nodes: 3, VMHosts: []string{"n02", "n03"}, Disks: o.shared, Interval: 100 * time.Millisecond,
-		Extra: fmt.Sprintf("grace_period = %q", siteGrace),
+	s.host = buildLab(t, cluster.Options{
+		Daemon: cmp.Or(o.firstCommands, labtest.Dir()) + "/rollcalld", NoQuarantine: true,
+		Nodes: 3, VMHosts: []string{"n02", "n03"}, Disks: o.shared, Extra: fmt.Sprintf("grace_period = %q", siteGrace),
 	})
-	s.must(err)
-	t.Cleanup(s.removeLab)
-	first := lab.Nodes()[0]
-	s.lab, s.Network, s.name, s.dir, s.images = lab, lab.Network(), first.Name, first.Dir, lab.Images()
-	s.root, s.hosts = filepath.Dir(first.Dir), lab.Nodes()[1:]
+	s.root, s.hosts = filepath.Dir(s.dir), s.lab.Nodes()[1:]
 	s.prepareFiles()
-	s.set("founders", first.Name)
+	s.set("founders", s.name)
 	s.setDirs("vmd")
 	if o.expires {
 		s.editConfigs(func(_ *cluster.Node, text string) string {
 			return text + fmt.Sprintf("retain_disks = %q\n", siteRetention)
 		})
 	}
-	s.must(lab.Start(lab.Names()...))
-	s.must(lab.WaitForAPI(t.Context(), lab.Names()...))
-	s.awaitView()
+	labtest.Start(t, s.lab)
 	s.startVMD(s.names...)
 	return s
 }
 
 // prepareFiles creates the images and the hosts' file systems, and installs the stand-in for QEMU.
 func (s *site) prepareFiles() {
-	s.must(os.MkdirAll(s.images, 0o755))
 	for version, name := range []string{"a.img", "b.img"} {
 		s.must(os.WriteFile(filepath.Join(s.images, name), markerImage(version), 0o644))
 	}
@@ -163,7 +153,7 @@ func (s *site) order(args ...string) (out string) {
 	s.Helper()
 	s.Logf("    rollcall %s", strings.Join(args, " "))
 	for attempt := 1; ; attempt++ {
-		out, err := s.run(binDir+"/rollcall", args...)
+		out, err := s.run(labtest.Command("rollcall"), args...)
 		if err == nil {
 			return out
 		}

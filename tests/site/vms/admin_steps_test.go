@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -185,7 +186,7 @@ func (s *site) startOnDrainedHost() {
 	if !slices.Contains(s.names, host) {
 		return
 	}
-	_, _ = s.run(binDir+"/rollcall", "vc", "drain", host) // The command fails if VMs must stay on the host.
+	_, _ = s.run(labtest.Command("rollcall"), "vc", "drain", host) // The command fails if VMs must stay on the host.
 	if out, err := s.try("vc", "start", name); err != nil && !s.hasOldNodes {
 		s.Fatalf("rollcall vc start %s: %v: %s", name, err, out)
 	}

@@ -17,7 +17,6 @@ var (
 	only       = flag.String("only", "", "choose only among the steps whose names match this `pattern`")
 	fullFor    = flag.Duration("full-for", 2*time.Second, "how long a full directory stays full")
 	released   = flag.Bool("released", false, "use nothing that release 0.6 lacks")
-	commands   = flag.String("commands", "", "run the commands in this `directory` instead of building them")
 )
 
 // TestRandomAdministrator applies random procedures of the manual to real daemons, and audits the disks after each.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"rollcall/tests/lab/labtest"
 )
 
 // typeLine opens a VM's console, types a line, and returns when the guest has echoed it. It repeats the line, because a
@@ -20,7 +22,7 @@ func (h *host) typeLine(machine, line string) (finish func() string) {
 		cancel()
 		read.Close()
 	})
-	c := h.command(ctx, binDir+"/rollcall", "vc", "console", machine)
+	c := h.command(ctx, labtest.Command("rollcall"), "vc", "console", machine)
 	typed, err := c.StdinPipe()
 	h.must(err)
 	c.Stdout, c.Stderr = write, write
@@ -71,7 +73,7 @@ func TestConsole(t *testing.T) {
 	}
 	h.startVMD()
 	h.poll("the console log is available again", func() string {
-		if output, err := h.run(binDir+"/rollcall", "vc", "console", "mpi1", "--log"); err != nil || !strings.Contains(output, "heard first") {
+		if output, err := h.run(labtest.Command("rollcall"), "vc", "console", "mpi1", "--log"); err != nil || !strings.Contains(output, "heard first") {
 			return output
 		}
 		return ""

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
 )
@@ -41,7 +42,7 @@ func TestDiskPersists(t *testing.T) {
 	h.must(os.WriteFile(images+"disk,1.img", disk, 0o644))
 	h.must(os.WriteFile(marks, []byte(markingService), 0o755))
 	h.must(kernel(t).Initramfs(t.Context(), images+"marking.img", machine.Files{
-		"/bin/rollcalld": binDir + "/rollcalld", machine.Service: marks,
+		"/bin/rollcalld": labtest.Command("rollcalld"), machine.Service: marks,
 	}))
 	h.startVMD()
 	h.expectRefusal("has no boot loader", "vc", "create", "bare", "--image", "empty.img")

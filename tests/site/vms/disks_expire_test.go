@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -43,7 +44,7 @@ func TestRestoreUnderOldReleaseSurvivesUpgrade(t *testing.T) {
 	s.failOver()
 	_, _ = s.try("vc", "disks", "restore", s.retainedName(data))
 	s.require("db1 has its data", func() bool { return s.running("db1") == data })
-	s.install(binDir, home)
+	s.install(labtest.Dir(), home)
 	s.retainFor("3s")
 	s.show()
 	s.halt()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -56,7 +57,7 @@ func TestLossOnOldHostShowsAfterUpgrade(t *testing.T) {
 	_, other := s.homeAndOther()
 	s.install(*previous, other)
 	s.failOver()
-	s.install(binDir, other)
+	s.install(labtest.Dir(), other)
 	if !within(10, func() bool { return s.db1().LostData }) {
 		s.show()
 		t.Error("db1 has left its recorded disk behind, and never shows that")
@@ -176,7 +177,7 @@ func TestLabelOfEarlierDiskIsNotInherited(t *testing.T) {
 	s.failOver()
 	data := s.failOver()
 	s.must(os.Remove(s.images + "/a.img")) // No VM uses it now.
-	s.install(binDir, s.lab.Nodes()...)
+	s.install(labtest.Dir(), s.lab.Nodes()...)
 	s.halt()
 	s.order("vc", "start", "db1")
 	if !within(10, func() bool { return s.running("db1") == data }) {

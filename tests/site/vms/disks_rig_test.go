@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -44,7 +45,7 @@ func (s *site) require(what string, cond func() bool) {
 
 // try runs a command that may fail, and logs all its output.
 func (s *site) try(args ...string) (string, error) {
-	out, err := s.run("sh", append([]string{"-c", `exec "$@" 2>&1`, "sh", binDir + "/rollcall"}, args...)...)
+	out, err := s.run("sh", append([]string{"-c", `exec "$@" 2>&1`, "sh", labtest.Command("rollcall")}, args...)...)
 	s.Logf("$ rollcall %s (%v)\n%s", strings.Join(args, " "), err, out)
 	return out, err
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
@@ -61,7 +62,7 @@ func (h *host) awaitSilentVMOn(name string) {
 // expectExit runs a rollcall command that must exit with the given code and print all the given texts.
 func (h *host) expectExit(code int, args string, texts ...string) {
 	h.Helper()
-	out, err := h.run(binDir+"/rollcall", strings.Fields(args)...)
+	out, err := h.run(labtest.Command("rollcall"), strings.Fields(args)...)
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != code {
 		h.Fatalf("rollcall %s: %v, want exit code %d: %s", args, err, code, out)
 	}
@@ -86,7 +87,7 @@ func TestDrainUsesEveryHostAndRail(t *testing.T) {
 	h.awaitMigrationPort("n04")
 	h.must(h.lab.CutRail(0, netlab.Closed, "n04"))
 	h.poll("the drain succeeds", func() string { // n04 refuses VMs until it has checked the shared storage.
-		if out, err := h.run(binDir+"/rollcall", "vc", "drain", "n02"); err != nil {
+		if out, err := h.run(labtest.Command("rollcall"), "vc", "drain", "n02"); err != nil {
 			return out
 		}
 		return ""

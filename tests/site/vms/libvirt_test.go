@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -142,7 +143,7 @@ func (l *libvirt) virsh(args ...string) string {
 
 func (l *libvirt) startVMD() (end func()) {
 	l.Helper()
-	return l.startProcess("unshare", slices.Concat(l.unshareArgs, []string{binDir + "/rollcall-vmd", "--config", l.host.dir + "/rollcall.toml"})...)
+	return l.startProcess("unshare", slices.Concat(l.unshareArgs, []string{labtest.Command("rollcall-vmd"), "--config", l.host.dir + "/rollcall.toml"})...)
 }
 
 // pause suspends and resumes the first VM of a virtual cluster with virsh, and returns the cluster's status during the

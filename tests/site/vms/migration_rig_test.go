@@ -13,6 +13,7 @@ import (
 
 	"rollcall/cmd/testbridge"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -55,7 +56,7 @@ func startMigrationLab(t *testing.T) *migrationLab {
 	l.apply("memory = \"32M\"")
 	l.poll("the guest prints", func() string { return lacksSuffix(l.consoleLog(), ".....") })
 	l.poll("the guest has read a key", func() string {
-		_, _ = l.run("sh", "-c", "{ sleep 0.3; echo; sleep 0.3; } | "+binDir+"/rollcall vc console db1 -t 2s")
+		_, _ = l.run("sh", "-c", "{ sleep 0.3; echo; sleep 0.3; } | "+labtest.Dir()+"/rollcall vc console db1 -t 2s")
 		return lacksSuffix(l.consoleLog(), "s")
 	})
 	l.locate(l.vm())
@@ -77,7 +78,7 @@ func (l *migrationLab) apply(lines string) {
 }
 
 func (l *migrationLab) consoleLog() string {
-	output, _ := l.run(binDir+"/rollcall", "vc", "console", "db1", "--log")
+	output, _ := l.run(labtest.Command("rollcall"), "vc", "console", "db1", "--log")
 	return strings.TrimSpace(output)
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
@@ -21,7 +22,7 @@ func TestMigrationAndFailover(t *testing.T) {
 	h.must(os.WriteFile(h.images+"/empty.img", make([]byte, 1<<20), 0o644))
 	h.must(os.WriteFile(marks, []byte(markingService), 0o755))
 	h.must(kernel(t).Initramfs(t.Context(), h.images+"/marking.img", machine.Files{
-		"/bin/rollcalld": binDir + "/rollcalld", machine.Service: marks,
+		"/bin/rollcalld": labtest.Command("rollcalld"), machine.Service: marks,
 	}))
 	h.startVMD("n02", "n03")
 	h.rollcall("vc", "create", "marks", "--image", "empty.img", "--disk", "1G", "--kernel", "vmlinuz", "--initrd", "marking.img", "--memory", "256M")
@@ -56,7 +57,7 @@ func TestMigrationAndFailover(t *testing.T) {
 
 	moved := make(chan error, 1)
 	go func() {
-		_, err := h.run(binDir+"/rollcall", "vc", "move", "marks1", first, "-t", "3m")
+		_, err := h.run(labtest.Command("rollcall"), "vc", "move", "marks1", first, "-t", "3m")
 		moved <- err
 	}()
 	h.awaitCluster("the migration back has started", "marks", func(c *publish.VirtualCluster) bool {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 	"rollcall/tests/vm/machine"
@@ -41,31 +42,14 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, runStandIn(os.Args[1:]))
 		os.Exit(1)
 	}
-	status := m.Run()
-	if binDir != "" {
-		_ = os.RemoveAll(binDir)
-	}
-	os.Exit(status)
+	labtest.Main(m.Run)
 }
-
-var binDir string // binDir is the directory that contains the built commands.
-
-// build builds the commands once for all tests.
-var build = sync.OnceValue(func() (err error) {
-	if binDir, err = os.MkdirTemp("", "rollcall-commands"); err != nil {
-		return err
-	}
-	if *commands != "" {
-		return os.CopyFS(binDir, os.DirFS(*commands))
-	}
-	return machine.Build(context.Background(), binDir, "rollcall/cmd/rollcalld", "rollcall/cmd/rollcall", "rollcall/cmd/rollcall-vmd")
-})
 
 // standInDir returns a directory in which the users of VMs find this program under standInName.
 var standInDir = sync.OnceValues(func() (string, error) {
-	dir := filepath.Join(binDir, "stand-in")
+	dir := filepath.Join(labtest.Dir(), "stand-in")
 	self, err := os.ReadFile("/proc/self/exe")
-	return dir, errors.Join(err, os.Chmod(binDir, 0o755), os.Mkdir(dir, 0o755), os.WriteFile(filepath.Join(dir, standInName), self, 0o755))
+	return dir, errors.Join(err, os.Mkdir(dir, 0o755), os.WriteFile(filepath.Join(dir, standInName), self, 0o755))
 })
 
 // host is the first node of a lab. Commands run in its network namespace.
@@ -95,30 +79,28 @@ func startLab(t *testing.T, o cluster.Options) *host {
 // startLabWithoutImages is like startLab, but provides no kernel and no initramfs for VMs.
 func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 	t.Helper()
-	must.NeedSite(t)
-	h := &host{T: t}
-	h.must(build())
-	var err error
-	o.Lab, o.Daemon, o.DieWithParent = fmt.Sprintf("site%d", os.Getpid()), binDir+"/rollcalld", true
-	// With the lab's default interval, a stall of this host for 50 ms could remove a node, and so restart its VMs.
-	o.Interval = cmp.Or(o.Interval, 100*time.Millisecond)
-	h.lab, err = cluster.Up(o)
-	h.must(err)
-	t.Cleanup(h.removeLab)
-	node := h.lab.Nodes()[0]
-	h.Network, h.name, h.dir, h.images = h.lab.Network(), node.Name, node.Dir, h.lab.Images()
-	h.must(os.MkdirAll(h.images, 0o755))
-	h.must(h.lab.WaitForAPI(t.Context(), h.lab.Names()...))
-	h.rollcall("wait", strings.Join(h.lab.Names(), ","), "alive")
+	h := buildLab(t, o)
+	labtest.Start(t, h.lab)
 	return h
 }
 
-// removeLab removes the lab, and checks that no VM has survived it.
-func (h *host) removeLab() {
-	h.must(h.lab.Down())
-	if left := guestsBelow(filepath.Dir(h.dir)); left != nil {
-		h.Errorf("the VMs %v have outlived their lab", left)
-	}
+// buildLab creates a lab without starting it, and returns its first node. No VM may survive the lab.
+func buildLab(t *testing.T, o cluster.Options) *host {
+	t.Helper()
+	must.NeedSite(t)
+	// With the lab's default interval, a stall of this host for 50 ms could remove a node, and so restart its VMs.
+	o.Interval = cmp.Or(o.Interval, 100*time.Millisecond)
+	lab, err := cluster.Build(labtest.Prepare(t, o))
+	must.Do(t, err)
+	first := lab.Nodes()[0]
+	t.Cleanup(func() {
+		labtest.Remove(t, lab)
+		if left := guestsBelow(filepath.Dir(first.Dir)); left != nil {
+			t.Errorf("the VMs %v have outlived their lab", left)
+		}
+	})
+	must.Do(t, os.MkdirAll(lab.Images(), 0o755))
+	return &host{T: t, Network: lab.Network(), lab: lab, name: first.Name, dir: first.Dir, images: lab.Images()}
 }
 
 // kernel returns the kernel for the VMs.
@@ -173,13 +155,13 @@ func (h *host) mustRun(name string, args ...string) string {
 
 func (h *host) rollcall(args ...string) string {
 	h.Helper()
-	return h.mustRun(binDir+"/rollcall", args...)
+	return h.mustRun(labtest.Command("rollcall"), args...)
 }
 
 // expectRefusal runs a rollcall command that must fail with a message that contains why.
 func (h *host) expectRefusal(why string, args ...string) {
 	h.Helper()
-	out, err := h.run(binDir+"/rollcall", args...)
+	out, err := h.run(labtest.Command("rollcall"), args...)
 	if err == nil || !strings.Contains(out, why) {
 		h.Errorf("rollcall %s: %v: %s\nwant %s", strings.Join(args, " "), err, out, why)
 	}
@@ -268,18 +250,9 @@ func (h *host) awaitCluster(what, name string, cond func(*publish.VirtualCluster
 	return c
 }
 
-// poll calls check until it returns "". Any other result describes the current state, and is shown after a timeout.
 func (h *host) poll(what string, check func() string) {
 	h.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
-		state := check()
-		if state == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			h.Fatalf("%s: timed out waiting until %s, after %v: %s", h.name, what, waitTimeout, state)
-		}
-	}
+	labtest.Poll(h, waitTimeout, what+" (seen from "+h.name+")", check)
 }
 
 // awaitCleanup waits until this host has no VM directories and no tap devices.

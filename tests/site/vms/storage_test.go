@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -113,7 +114,7 @@ func (h *host) awaitStorageCheck(name, want string) {
 	n, err := h.lab.Node(name)
 	h.must(err)
 	h.poll("the check on "+name+" prints "+want, func() string {
-		if out, _ := h.run(binDir+"/rollcall", "--socket", n.Dir+"/rollcall.sock", "check"); !strings.Contains(out, want) {
+		if out, _ := h.run(labtest.Command("rollcall"), "--socket", n.Dir+"/rollcall.sock", "check"); !strings.Contains(out, want) {
 			return "the output is " + out
 		}
 		return ""

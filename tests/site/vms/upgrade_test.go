@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -23,13 +24,13 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			s := startSite(t, siteOptions{shared: shared, expires: true, realQEMU: true, firstCommands: *previous, random: random})
 			s.do("create", func() { s.create("db", 3) })
 			s.do("stop", func() { s.stop("db3") })
-			s.rollTo(binDir)
+			s.rollTo(labtest.Dir())
 			s.do("rename", func() { s.renameHosts("new1", "new2") })
 			s.do("delete a VM that has not run since the upgrade", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, deleted) })
 			s.rollTo(*previous)
 			s.do("power failure", func() { s.failPower(false) })
 			s.do("create", func() { s.create("web", 1) })
-			s.rollTo(binDir)
+			s.rollTo(labtest.Dir())
 			s.do("replaced image", s.replaceImage)
 			s.do("delete", func() { s.delete("web") })
 		})
@@ -64,7 +65,7 @@ func TestUpgradeWithRebootKeepsUnlabeledDisk(t *testing.T) {
 		s.boot(first)
 		s.awaitView()
 	})
-	rebootWith(binDir)
+	rebootWith(labtest.Dir())
 	s.awaitCluster("db1 waits", "db", func(c *publish.VirtualCluster) bool { return strings.Contains(c.Machines[0].Why, "has no label") })
 	s.do("accept the disk", func() { s.order("vc", "move", "db1") })
 }
@@ -85,7 +86,7 @@ func (s *site) rollTo(dir string) {
 		s.do("restart", func() { s.restartVM("db1") })
 		s.do("migrate", s.migrateAny)
 	}
-	if s.hasOldNodes = dir != binDir; !s.hasOldNodes {
+	if s.hasOldNodes = dir != labtest.Dir(); !s.hasOldNodes {
 		s.poll("all disks are recorded", func() string {
 			for name, m := range s.describe() {
 				if m.NewestDisk == nil || m.NewestDisk.Checksum == "" {

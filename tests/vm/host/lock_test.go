@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -50,7 +51,7 @@ func holdRTNL(t *testing.T) (release func()) {
 // installs the views, and the daemons say what is wrong.
 func TestViewChangesWhileDriverHoldsLock(t *testing.T) {
 	r := start(t, 5, "tc", `prefer = "n04"`)
-	for ctx := r.bounded(timeout); r.settled().Leader != "n04"; time.Sleep(interval) {
+	for ctx := labtest.Within(r, timeout); r.settled().Leader != "n04"; time.Sleep(interval) {
 		must.Do(t, ctx.Err())
 	}
 	holdRTNL(t)
@@ -60,10 +61,10 @@ func TestViewChangesWhileDriverHoldsLock(t *testing.T) {
 		survivors = survivors[:len(survivors)-1]
 		fault, err := r.Halt(victim)
 		must.Do(t, err)
-		_, err = r.watch.Removed(r.bounded(20*interval), fault, []string{victim}, survivors)
+		_, err = r.watch.Removed(labtest.Within(r, 20*interval), fault, []string{victim}, survivors)
 		must.Do(t, err)
 	}
-	_, err := r.watch.Agreed(r.bounded(20*interval), survivors...)
+	_, err := r.watch.Agreed(labtest.Within(r, 20*interval), survivors...)
 	must.Do(t, err)
 	r.awaitWarning("has not answered a request about network settings")
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/testbridge"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
 
@@ -42,7 +43,7 @@ func TestNoPrioritiesHangTheDaemon(t *testing.T) {
 		must.Do(t, c.all.ApplyToPID(n.PID()))
 		must.Do(t, unix.SchedSetAttr(n.PID(), &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_FIFO, Priority: c.main}, 0))
 		for i := range 40 {
-			if _, err := n.Client().Status(r.bounded(time.Second)); err != nil {
+			if _, err := n.Client().Status(labtest.Within(r, time.Second)); err != nil {
 				t.Fatalf("with the main thread at %d and the others at %v, request %d: %v", c.main, c.all, i, err)
 			}
 		}
@@ -55,7 +56,7 @@ func TestBusyDaemonGivesUpRealtime(t *testing.T) {
 	withoutThrottling(t)
 	time.Sleep(70 * time.Second) // The limit is longer during the daemon's first minute.
 	var clients sync.WaitGroup
-	ctx := r.bounded(timeout)
+	ctx := labtest.Within(r, timeout)
 	for range 8 {
 		clients.Go(func() {
 			for client := r.Nodes()[0].Client(); ; {

@@ -2,9 +2,7 @@ package host
 
 import (
 	"cmp"
-	"context"
 	"flag"
-	"fmt"
 	"math"
 	"os"
 	"os/exec"
@@ -16,6 +14,7 @@ import (
 	"rollcall/cmd/testbridge"
 	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -63,18 +62,8 @@ func start(t testing.TB, nodes int, attach, extra string, daemon ...string) *rig
 		Lab: "host", Nodes: nodes, Interval: interval, Attach: attach, AgentGrace: 4 * time.Second, NoQuarantine: true, Extra: extra,
 	})
 	must.Do(t, err)
-	r := &rig{TB: t, Cluster: c}
-	r.watch, err = c.Watch(c.Names()...)
-	must.Do(t, err)
-	t.Cleanup(func() {
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", n.Name, n.LogTail(15))
-			}
-		}
-		r.watch.Stop()
-		must.Do(t, c.Down())
-	})
+	t.Cleanup(func() { labtest.Remove(t, c) })
+	r := &rig{TB: t, Cluster: c, watch: labtest.Watch(t, c)}
 	for _, n := range c.Nodes() {
 		n.SetBinary(cmp.Or(append(daemon, n.Binary())...))
 	}
@@ -83,16 +72,10 @@ func start(t testing.TB, nodes int, attach, extra string, daemon ...string) *rig
 	return r
 }
 
-func (r *rig) bounded(d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), d, fmt.Errorf("timed out after %v", d))
-	r.Cleanup(cancel)
-	return ctx
-}
-
 // settled waits until all nodes see each other alive in one valid view, and returns that view.
 func (r *rig) settled() *publish.Document {
 	r.Helper()
-	d, err := r.watch.AllAlive(r.bounded(timeout), r.Names()...)
+	d, err := r.watch.AllAlive(labtest.Within(r, timeout), r.Names()...)
 	must.Do(r, err)
 	return d
 }
@@ -111,7 +94,7 @@ func (r *rig) crash(victim string, limit time.Duration) (time.Duration, bool) {
 	r.Helper()
 	fault := dataplane.Now()
 	must.Do(r, r.Cut(netlab.Closed, victim))
-	removal, err := r.watch.Removed(r.bounded(limit), fault, []string{victim}, cluster.Without(r.Names(), victim))
+	removal, err := r.watch.Removed(labtest.Within(r, limit), fault, []string{victim}, cluster.Without(r.Names(), victim))
 	if err != nil {
 		return limit, false
 	}
@@ -121,7 +104,7 @@ func (r *rig) crash(victim string, limit time.Duration) (time.Duration, bool) {
 // awaitWarning waits until the first node's status has a warning that contains the text.
 func (r *rig) awaitWarning(text string) {
 	r.Helper()
-	for ctx := r.bounded(timeout); ; time.Sleep(interval) {
+	for ctx := labtest.Within(r, timeout); ; time.Sleep(interval) {
 		s, err := r.Nodes()[0].Client().Status(ctx)
 		if err != nil {
 			r.Fatalf("wait for the warning %q: %v", text, err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -119,9 +118,7 @@ func (c *Cluster) CrashUnderLoad(name string, duration time.Duration) (at contro
 }
 
 // Without returns the names of all nodes except one.
-func (c *Cluster) Without(name string) []string {
-	return slices.DeleteFunc(slices.Clone(c.Names()), func(n string) bool { return n == name })
-}
+func (c *Cluster) Without(name string) []string { return cluster.Without(c.Names(), name) }
 
 // FailActivePort takes down the first port of a node's bond, which is the active one at first.
 func (c *Cluster) FailActivePort(name string) error {

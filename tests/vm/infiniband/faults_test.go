@@ -18,6 +18,7 @@ import (
 	"rollcall/dataplane"
 	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
@@ -41,7 +42,7 @@ func TestSecondRailOutlastsFailover(t *testing.T) {
 func (r *rig) awaitIPoIBRail(t *testing.T, l *leases) {
 	t.Helper()
 	leader, _ := r.roles(t)
-	began, ctx := time.Now(), bounded(t)
+	began, ctx := time.Now(), labtest.Within(t, timeout)
 	for len(r.status(t, leader).Rails[0].LostTo) > 0 {
 		must.Do(t, context.Cause(ctx))
 		l.observe(outage/10, poll)
@@ -62,7 +63,7 @@ func TestUpgrade(t *testing.T) {
 		}
 		n.SetBinary("/bin/rollcalld")
 		must.Do(t, r.Restart(n.Name))
-		must.Do(t, r.WaitForAPI(bounded(t), n.Name))
+		must.Do(t, r.WaitForAPI(labtest.Within(t, timeout), n.Name))
 		time.Sleep(outage)
 		if now := r.settled(t); now.Instance != first.Instance {
 			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)
@@ -169,7 +170,7 @@ func (r *rig) killMemberDaemon(t *testing.T) {
 		must.Do(t, r.Terminate(syscall.SIGKILL, member))
 		l.observe(outage, poll)
 		must.Do(t, r.Start(member))
-		must.Do(t, r.WaitForAPI(bounded(t), member))
+		must.Do(t, r.WaitForAPI(labtest.Within(t, timeout), member))
 	})
 }
 

@@ -1,9 +1,7 @@
 package infiniband
 
 import (
-	"context"
 	"flag"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -16,6 +14,7 @@ import (
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -50,34 +49,20 @@ func start(t *testing.T, o Options) *rig {
 	o.Mode, o.IPv6, o.Bond = *mode, *ipv6, *bond
 	c, err := Build(o)
 	must.Do(t, err)
-	r := &rig{Cluster: c}
-	r.watch, err = c.Watch(c.Names()...)
-	must.Do(t, err)
 	t.Cleanup(func() {
-		for _, n := range c.Nodes() {
-			if t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", n.Name, n.LogTail(25))
-			}
-		}
-		r.watch.Stop()
 		must.Do(t, c.Isolate())
-		must.Do(t, c.Down())
+		labtest.Remove(t, c)
 	})
+	r := &rig{Cluster: c, watch: labtest.Watch(t, c.Cluster)}
 	must.Do(t, c.Start(c.Names()...))
 	r.settled(t)
 	return r
 }
 
-func bounded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeoutCause(t.Context(), timeout, fmt.Errorf("timed out after %v", timeout))
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // settled waits until all nodes see each other alive in one valid view, and returns that view.
 func (r *rig) settled(t *testing.T) *publish.Document {
 	t.Helper()
-	d, err := r.watch.AllAlive(bounded(t), r.Names()...)
+	d, err := r.watch.AllAlive(labtest.Within(t, timeout), r.Names()...)
 	must.Do(t, err)
 	return d
 }
@@ -98,7 +83,7 @@ func (r *rig) node(t *testing.T, name string) *cluster.Node {
 
 func (r *rig) status(t *testing.T, name string) *publish.StatusDocument {
 	t.Helper()
-	s, err := r.node(t, name).Client().Status(bounded(t))
+	s, err := r.node(t, name).Client().Status(labtest.Within(t, timeout))
 	must.Do(t, err)
 	return s
 }
@@ -107,9 +92,9 @@ func (r *rig) status(t *testing.T, name string) *publish.StatusDocument {
 // both. Otherwise a following call of settled could return a view from before the fault.
 func (r *rig) removed(t *testing.T, fault control.Time, victim string) *cluster.Removal {
 	t.Helper()
-	removal, err := r.watch.Removed(bounded(t), fault, []string{victim}, r.Without(victim))
+	removal, err := r.watch.Removed(labtest.Within(t, timeout), fault, []string{victim}, r.Without(victim))
 	must.Do(t, err)
-	_, err = r.watch.Agreed(bounded(t), r.Without(victim)...)
+	_, err = r.watch.Agreed(labtest.Within(t, timeout), r.Without(victim)...)
 	must.Do(t, err)
 	if !slices.Equal(removal.Record.Removed, []string{victim}) {
 		t.Errorf("removed %v, want only %s", removal.Record.Removed, victim)
