@@ -81,12 +81,13 @@ type fakeLeaders struct {
 	answering []string
 	err       error
 	queries   int
+	last      TargetQuery
 }
 
-func (f *fakeLeaders) query(context.Context, TargetQuery) (peers []control.Peer, _ error) {
+func (f *fakeLeaders) query(_ context.Context, q TargetQuery) (peers []control.Peer, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.queries++
+	f.queries, f.last = f.queries+1, q
 	for _, name := range f.answering {
 		peers = append(peers, peer(name))
 	}
@@ -127,6 +128,22 @@ func TestAnsweringPeerCostsOneQuery(t *testing.T) {
 	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
 		if sent, _ := ping(d, name, true, time.Hour); sent < 3599 || leaders.queries != 1 {
 			t.Errorf("sent %d pings and %d queries in an hour, want at least 3599 and 1", sent, leaders.queries)
+		}
+	})
+}
+
+func TestQueryAboutNewPeerOmitsAnsweringPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leaders := &fakeLeaders{answering: []string{"b0", "b1", "b2"}}
+		d := newDirectory(newState("a1"), leaders.query, noFarPeers)
+		ping(d, "b0", true, time.Minute)
+		ping(d, "b1", true, time.Minute)
+		ping(d, "b1", false, time.Second)
+		if ping(d, "b2", true, time.Minute); leaders.last.Slots != control.Of(1, 2) {
+			t.Errorf("the query about the new peer covered the slots %v, want only those of the silent and the new peer", leaders.last.Slots)
+		}
+		if ping(d, "b1", false, time.Minute); leaders.last.Slots != control.Of(0, 1, 2) {
+			t.Errorf("the query about the silent peer covered the slots %v, want all, because the group may be downgraded", leaders.last.Slots)
 		}
 	})
 }

@@ -179,7 +179,8 @@ func (d *directory) target(id view.Identity) *target {
 }
 
 // selectWith returns the slots that a query about a member covers. They are this node's whole group, or the screened
-// and known nodes of another group. The caller must hold d.mu.
+// and known nodes of another group. A query about a new member omits the nodes that answer, because a join would
+// otherwise make the leaders list them again for each node that screens the member. The caller must hold d.mu.
 func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 	if id.Group == d.own {
 		for slot := range uint16(control.Slots) {
@@ -192,8 +193,9 @@ func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
 			d.target(peer)
 		}
 	}
+	isNew := d.target(id).expectation == unconfirmed
 	for peer, t := range d.targets {
-		if peer.Group == id.Group {
+		if isAnswering := t.expectation == answers && t.silent == 0; peer.Group == id.Group && !(isNew && isAnswering) {
 			t.asked = true
 			slots.Set(peer.Slot)
 		}
