@@ -18,6 +18,7 @@ RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
 TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+REVIVE      := github.com/mgechev/revive@v1.17.1
 PYTHON_SOURCES := rollcall setup.py $(abspath $(wildcard docs/*.py tests/python/*.py tests/e2e/testdata/*.py))
 
 # list prints the targets of the first $1 sections.
@@ -89,12 +90,13 @@ layer-%:
 	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
 .PHONY: lint
-lint: vet lint-python ## check format, go.mod, vet, staticcheck, flake8 and mypy
+lint: vet lint-python ## check format, go.mod, vet, staticcheck, revive, flake8 and mypy
 	@unformatted=$$(gofmt -l .); \
 	if [[ -n $$unformatted ]]; then printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; fi
 	go mod tidy -diff
 	cd tests/memberlist && go mod tidy -diff
 	go run $(STATICCHECK) ./...
+	go run $(REVIVE) -config .ci/revive.toml $(addsuffix /...,cmd control dataplane tests view)
 
 .PHONY: generate
 generate: bpf-tools ## compile the BPF programs (installs clang if it is missing)

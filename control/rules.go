@@ -9,6 +9,8 @@ import (
 // Package rules contains the logic that the BPF program and the Go code share. This file re-exports its names, because
 // the API of this package uses them and because released programs import them from here.
 
+//revive:disable:exported
+
 // These types are documented in package rules.
 type (
 	Bitmap = rules.Bitmap
@@ -61,6 +63,8 @@ type (
 	Entry  = rules.Entry
 	Roster = rules.Roster
 )
+
+//revive:enable:exported
 
 // Version numbers the protocol between daemons.
 type Version = rules.Version

@@ -13,6 +13,8 @@ import (
 	"rollcall/dataplane/wire"
 )
 
+//revive:disable:exported
+
 // These aliases re-export the types of the subpackages, which document them.
 type (
 	Plane        = plane.Plane
@@ -52,6 +54,8 @@ type (
 	// Deprecated: Use socket.Plane.
 	Socket = socket.Plane
 )
+
+//revive:enable:exported
 
 // These constants are the values of Options.Attach, Options.Pacer and Options.Transport, and the defaults of Options.
 const (

@@ -18,7 +18,8 @@ import (
 // paused link, the remaining frames are lost.
 const sendTimeout = 20 * time.Millisecond
 
-const EtherHeader = 14 // EtherHeader is the length in bytes of the destination, source and EtherType.
+// EtherHeader is the length in bytes of the destination, source and EtherType.
+const EtherHeader = 14
 
 // Ether is the Transport that sends frames directly over Ethernet, without IP.
 type Ether struct {

@@ -9,10 +9,10 @@ import (
 	"rollcall/control/rules"
 )
 
-const (
-	FrameLen = 288        // the length of every frame, in bytes
-	magic    = 0x52434c31 // "RCL1"
-)
+// FrameLen is the length of every frame, in bytes.
+const FrameLen = 288
+
+const magic = 0x52434c31 // "RCL1"
 
 // The offsets of the fields that are accessed without decoding the frame. The tag covers every byte except its own.
 const (

@@ -72,7 +72,8 @@ func (t *Table) Extra(r *Result) (messages, bytes float64) {
 }
 
 // Header begins the table of faults in Markdown.
-const Header = `| fault | affected nodes, leaders by level | rounds | seconds | views, distinct sizes | healthy nodes removed | messages, KB per node | busiest node: messages, KB per second |
+const Header = `| fault | affected nodes, leaders by level | rounds | seconds | views, distinct sizes | healthy nodes removed ` +
+	`| messages, KB per node | busiest node: messages, KB per second |
 |---|---|---|---|---|---|---|---|
 `
 

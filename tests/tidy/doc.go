@@ -1,14 +1,10 @@
-// Package tidy enforces the rules of the source tree that the compiler does not check:
+// Package tidy enforces the rules of the source tree that neither the compiler nor a linter checks:
 //
 //   - Each directory imports only what the tables in imports.go and areas.go allow.
 //   - Membership imports none of the three parts that build on it, and those do not import each other (parts.go).
 //   - The protocol packages are deterministic and have no side effects (purity.go).
-//   - The protocol does not grow (protocol_size.go), and gets no more long conditions (long_conditions.go).
+//   - The protocol does not grow (protocol_size.go).
 //   - The public packages stay compatible with all releases (released.go, flatten.go).
-//   - Releases are named by their version numbers, not by their commits (release_names.go).
-//   - Packages and exported names have comments, and comments fit the line width (comments.go).
-//   - Go code fits a wider limit (code_width.go).
-//   - Files have meaningful names, and the top directory stays small (files.go).
 //   - C enums match their Go counterparts, C files have a license line, and BPF map names fit the kernel's limit
 //     (bpf.go).
 //   - The links and test names in the manual exist (links.go, names_of_tests.go).

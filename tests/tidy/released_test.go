@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,16 +24,21 @@ func TestReleased(t *testing.T) {
 	must.Do(t, err)
 	now, err := PublicAPI(root)
 	must.Do(t, err)
-	for _, release := range Releases(string(makefile)) {
-		released, err := PublicAPI(sourceOf(t, release))
+	list := regexp.MustCompile(`(?m)^RELEASES := (.+)$`).FindSubmatch(makefile)
+	if list == nil {
+		t.Fatal("the Makefile has no line RELEASES := version:commit ...")
+	}
+	for release := range strings.FieldsSeq(string(list[1])) {
+		version, commit, _ := strings.Cut(release, ":")
+		released, err := PublicAPI(sourceOf(t, commit))
 		must.Do(t, err)
-		expectNone(t, CheckReleased(release.Version, released, now))
+		expectNone(t, CheckReleased(version, released, now))
 	}
 }
 
 // sourceOf returns a temporary directory with the source of a release.
-func sourceOf(t *testing.T, release Release) string {
-	archive, err := git("archive", release.Commit)
+func sourceOf(t *testing.T, commit string) string {
+	archive, err := git("archive", commit)
 	must.Do(t, err)
 	extract := exec.Command("tar", "-x")
 	extract.Dir, extract.Stdin = t.TempDir(), bytes.NewReader(archive)

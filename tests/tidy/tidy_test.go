@@ -27,14 +27,9 @@ func expectNone(t *testing.T, found []Finding) {
 	}
 }
 
-func TestImports(t *testing.T)         { expectNone(t, CheckImports(tree(t))) }
-func TestPackageComments(t *testing.T) { expectNone(t, CheckPackageComments(tree(t))) }
-func TestDocstrings(t *testing.T)      { expectNone(t, CheckDocstrings(tree(t))) }
-func TestWidth(t *testing.T)           { expectNone(t, CheckWidth(tree(t))) }
-func TestCodeWidth(t *testing.T)       { expectNone(t, CheckCodeWidth(tree(t))) }
-func TestNames(t *testing.T)           { expectNone(t, CheckNames(tree(t))) }
-func TestLicense(t *testing.T)         { expectNone(t, CheckLicense(tree(t))) }
-func TestMapNames(t *testing.T)        { expectNone(t, CheckMapNames(tree(t))) }
+func TestImports(t *testing.T)  { expectNone(t, CheckImports(tree(t))) }
+func TestLicense(t *testing.T)  { expectNone(t, CheckLicense(tree(t))) }
+func TestMapNames(t *testing.T) { expectNone(t, CheckMapNames(tree(t))) }
 
 func TestPurity(t *testing.T) {
 	expectNone(t, CheckPurity(tree(t), exports(t, "./view/...", "./control/...")))
@@ -51,18 +46,6 @@ func TestEnums(t *testing.T) {
 		scopes[dir] = p.Scope()
 	}
 	expectNone(t, CheckEnums(tree(t), scopes, EnumPairs))
-}
-
-func TestTopLevel(t *testing.T) {
-	entries, err := os.ReadDir(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	expectNone(t, CheckTopLevel(names))
 }
 
 // pages returns the texts of the manual by path.

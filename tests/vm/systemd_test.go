@@ -228,7 +228,8 @@ func debianDisk(t *testing.T) string {
 const scontrol = `#!/bin/sh
 case "$2" in
 config) echo 'SlurmdPort = 6818' ;;
-node) printf 'NodeName=n1\n   NodeAddr=127.0.0.1 NodeHostName=n1 \n   State=DOWN \n   Reason=rollcall: 5 rounds unanswered, gone since epoch 7, 2026-12-21T07:20:13 [root@2026-12-21T07:20:13]\n' ;;
+node) printf 'NodeName=n1\n   NodeAddr=127.0.0.1 NodeHostName=n1 \n   State=DOWN \n'
+	printf '   Reason=rollcall: 5 rounds unanswered, gone since epoch 7, 2026-12-21T07:20:13 [root@2026-12-21T07:20:13]\n' ;;
 esac
 `
 

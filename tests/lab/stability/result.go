@@ -69,7 +69,8 @@ func (r *result) addFinding(f *publish.Finding) {
 	}
 }
 
-const header = `| Experiment | All faulty nodes out after | Views | Last view after | Returns | Out at the end | Named in a finding | Healthy nodes removed | Wrong findings |
+const header = `| Experiment | All faulty nodes out after | Views | Last view after | Returns | Out at the end ` +
+	`| Named in a finding | Healthy nodes removed | Wrong findings |
 |---|---|---|---|---|---|---|---|---|
 `
 

@@ -40,7 +40,8 @@ ip route add default via 10.79.0.254
 mkdir -p /run %[1]s/$(hostname)
 cp /slurm/* %[1]s
 chmod 400 %[1]s/munge.key
-munged --force --key-file=%[1]s/munge.key --socket=%[1]s/munge.socket --pid-file=/run/munged.pid --log-file=/run/munged.log --seed-file=/run/munged.seed
+munged --force --key-file=%[1]s/munge.key --socket=%[1]s/munge.socket \
+	--pid-file=/run/munged.pid --log-file=/run/munged.log --seed-file=/run/munged.seed
 exec slurmd -D -N $(hostname)
 `
 

@@ -73,7 +73,8 @@ func TestConsole(t *testing.T) {
 	}
 	h.startVMD()
 	h.poll("the console log is available again", func() string {
-		if output, err := h.run(labtest.Command("rollcall"), "vc", "console", "mpi1", "--log"); err != nil || !strings.Contains(output, "heard first") {
+		output, err := h.run(labtest.Command("rollcall"), "vc", "console", "mpi1", "--log")
+		if err != nil || !strings.Contains(output, "heard first") {
 			return output
 		}
 		return ""

@@ -143,7 +143,8 @@ func (l *libvirt) virsh(args ...string) string {
 
 func (l *libvirt) startVMD() (end func()) {
 	l.Helper()
-	return l.startProcess("unshare", slices.Concat(l.unshareArgs, []string{labtest.Command("rollcall-vmd"), "--config", l.host.dir + "/rollcall.toml"})...)
+	vmd := []string{labtest.Command("rollcall-vmd"), "--config", l.host.dir + "/rollcall.toml"}
+	return l.startProcess("unshare", slices.Concat(l.unshareArgs, vmd)...)
 }
 
 // pause suspends and resumes the first VM of a virtual cluster with virsh, and returns the cluster's status during the
