@@ -10,7 +10,7 @@
 // code.
 //
 // docs/internals/protocol.md describes the protocol, including the numbered lease rules and how a cluster restarts.
-// docs/guarantees.md defines the guarantees that comments and tests cite as G1 to G17, and docs/reference/vms.md
+// docs/guarantees.md defines the guarantees that comments and tests cite as G1 to G18, and docs/reference/vms.md
 // defines V1 to V7. docs/concepts.md and docs/reference/glossary.md define the terms.
 //
 // In comments, k is the number of missed rounds that removes a member, and L is the length of a lease.
@@ -35,7 +35,7 @@
 //   - join: how a node asks to join.
 //   - placement: which host runs which VM.
 //   - handover: how a group's slot in the level above passes to the group's next leader.
-//   - leader: how a leader admits nodes, detects failures and proposes views.
+//   - leader: how a leader admits nodes, removes failed ones and proposes views.
 //
 // Bootstrap and recovery:
 //
@@ -59,6 +59,14 @@
 //  6. The joining node takes its slot and confirms the roster (node.Node.HandleRoster).
 //  7. Once a quorum holds the roster, the leader proposes the next view (internal/leader/proposer.go).
 //  8. Every member installs the view when a heartbeat reports that it is decided (internal/node/install.go).
+//
+// # The path of a removal
+//
+//  1. The leader's data plane finds that a member has missed k rounds, and wakes the daemon (rules/sweep.go, and in C
+//     bpf/leader/replies/sweep.h).
+//  2. The leader checks that a quorum remains, and proposes a view without that member (internal/leader/remove.go).
+//  3. The next heartbeat carries the proposal, and the members' data planes vote in their replies (rules/register.go).
+//  4. Every member installs the view, as after a join.
 //
 // # Names
 //

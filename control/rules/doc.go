@@ -7,7 +7,7 @@
 // never decide which view to propose. Package control does that, and it runs only when a view has to change. A healthy
 // group needs nothing but these rules.
 //
-// Read frame.go first, then register.go, tally.go and round.go.
+// Read frame.go first, then register.go, tally.go and round.go. The rule that declares a member failed is in sweep.go.
 //
 // # Terms
 //

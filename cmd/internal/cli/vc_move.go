@@ -29,7 +29,8 @@ Ctrl-C and --timeout cancel the migrations that are not complete, and those gues
 their old hosts. --cancel does the same for migrations that this command did not start.
 
 Without HOST, end the wait of VMs that cannot get at their disk, and restart them from their image,
-without their data. With HOST, the command refuses VMs that have no host, and changes nothing.
+without their data. A VM that waits because its disk is an older copy starts with that copy.
+With HOST, the command refuses VMs that have no host, and changes nothing.
 
 ` + migrationExitCodes,
 		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move --cancel mpi3\n  rollcall vc move db1",

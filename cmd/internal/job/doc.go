@@ -7,6 +7,7 @@
 // and entrance.go. cluster.go reads the view, inquiry.go asks about missing nodes, and findings.go about degraded ones.
 // The job's ledger is a directory (ledger.go), or a service of the launcher (server.go, link.go). cover.go starts the
 // guards, sessions.go helps them to find ranks that ssh has started, and environment.go passes the job to the command.
+// Package launch recognizes launchers such as mpirun, and adjusts their command lines to the remaining nodes.
 //
 // Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
 // scheduler.go reads and shrinks the allocation, and release.go finds the nodes that the job has given back itself.
