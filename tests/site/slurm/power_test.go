@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -155,7 +156,7 @@ func (r *rig) makeImagesDir() {
 // buildImage creates the boot images: a Debian kernel, and an initramfs with this host's slurmd and its libraries.
 func (r *rig) buildImage() {
 	r.Helper()
-	kernel, err := machine.Fetch(r.Context(), os.Getenv("ROLLCALL_VM"), "6.1")
+	kernel, err := machine.Fetch(r.Context(), cmp.Or(os.Getenv("ROLLCALL_VM"), r.TempDir()), "6.1")
 	r.must(err)
 	files := machine.Files{machine.Service: r.path("service")}
 	for _, name := range []string{"slurm.conf", "cgroup.conf", "munge.key"} {
