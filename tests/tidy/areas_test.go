@@ -27,3 +27,12 @@ func TestImportsBetweenAreasAndPartsPointOneWay(t *testing.T) {
 		}
 	}
 }
+
+func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
+	for name, allowed := range map[string]bool{"rollcall": true, "rollcalld": false, "rollcall-vmd": false} {
+		why := importViolation(&File{Path: "cmd/" + name + "/main.go"}, Module+"/cmd/internal/cli")
+		if (why == "") != allowed {
+			t.Errorf("%s imports the CLI: got %q, want allowed = %v", name, why, allowed)
+		}
+	}
+}

@@ -143,6 +143,9 @@ func importViolation(f *File, name string) string {
 		if !f.Test() && !areaMayImport(f.Dir(), dir) {
 			return "the table in tests/tidy/areas.go does not let " + areaOf(f.Dir()) + " depend on it"
 		}
+		if !f.Test() && within(dir, "cmd/internal/cli") && !withinAny(f.Path, assemblers) {
+			return "the CLI depends on all parts; see tests/tidy/parts.go"
+		}
 		if !f.Test() && !partMayImport(f.Path, dir) {
 			return partOf(f.Path) + " may not depend on " + partOf(dir) + "; see tests/tidy/parts.go"
 		}
