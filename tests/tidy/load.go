@@ -45,8 +45,7 @@ type Tree struct {
 	Files []*File
 }
 
-// Load reads the Go, C and script files below root. It skips testdata, the build output in bin, and hidden directories
-// except .ci.
+// Load reads the Go and C files below root. It skips testdata, the build output in bin, and hidden directories.
 func Load(root string) (*Tree, error) {
 	t := &Tree{Fset: token.NewFileSet()}
 	err := filepath.WalkDir(root, func(name string, e fs.DirEntry, err error) error {
@@ -59,7 +58,7 @@ func Load(root string) (*Tree, error) {
 		}
 		rel = filepath.ToSlash(rel)
 		if e.IsDir() {
-			hidden := strings.HasPrefix(e.Name(), ".") && rel != "." && rel != ".ci"
+			hidden := strings.HasPrefix(e.Name(), ".") && rel != "."
 			if hidden || e.Name() == "testdata" || rel == "bin" {
 				return fs.SkipDir
 			}
@@ -82,10 +81,10 @@ func Load(root string) (*Tree, error) {
 
 func source(name string) bool {
 	switch path.Ext(name) {
-	case ".go", ".c", ".h", ".sh":
+	case ".go", ".c", ".h":
 		return true
 	}
-	return strings.HasPrefix(name, ".ci/")
+	return false
 }
 
 // Add adds a file to the tree, and parses it if it is Go source.
