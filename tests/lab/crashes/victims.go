@@ -24,7 +24,7 @@ type roles struct {
 	leader string   // leader leads that group.
 }
 
-// The kinds of crash. Only Root strikes the group of the cluster leader.
+// These are the kinds of crash. Only Root affects the group of the cluster leader.
 var (
 	Member     = GroupFault{"a member", 1, 1, func(r roles) []string { return cluster.Without(r.group, r.leader)[:1] }}
 	Leader     = GroupFault{"a group leader", 2, 1, func(r roles) []string { return []string{r.leader} }}
@@ -34,7 +34,8 @@ var (
 	GroupFaults = []GroupFault{Member, Leader, Root, WholeGroup}
 )
 
-// Victims chooses the nodes to crash from the running nodes of a cluster whose leader is root.
+// Victims chooses the nodes to crash from the running nodes of a cluster whose leader is root. The groups other
+// than the root's must each have two running nodes.
 func (f GroupFault) Victims(ctx context.Context, c *cluster.Cluster, root string, running []string) ([]string, error) {
 	r := roles{root: root}
 	for _, names := range c.Groups() {

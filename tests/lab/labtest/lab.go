@@ -24,7 +24,8 @@ var labs atomic.Int32
 // NewName returns a name for a lab that is unique on this host.
 func NewName() string { return fmt.Sprintf("t%dx%d", os.Getpid(), labs.Add(1)) }
 
-// Prepare builds the commands and completes the options. The lab gets a new name, and its daemons end with this process.
+// Prepare builds the commands and completes the options. The lab gets a new name, and its daemons end with this
+// process.
 func Prepare(t testing.TB, o cluster.Options) cluster.Options {
 	t.Helper()
 	must.Do(t, Compile())
