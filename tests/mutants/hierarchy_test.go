@@ -68,7 +68,7 @@ var hierarchyMutants = []mutant{
 	},
 	{
 		name:    "a group is removed with the leader that releases its slot",
-		patches: []patch{{"internal/leader/remove.go", "case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:", "case false:"}},
+		patches: []patch{{"internal/leader/leave_requests.go", "case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:", "case false:"}},
 		check:   "sim TestGroupStaysWhenLeaderReleasesSlot", breaks: "its whole group was removed",
 	},
 	{

@@ -100,6 +100,11 @@ var recoveryMutants = []mutant{
 		check:   "sim TestLeavingVoterBlocksNoRemoval", breaks: "timed out waiting until the crashed nodes are removed",
 	},
 	{
+		name:    "a node whose blocked departure was canceled stays without a lease",
+		patches: []patch{{"internal/leader/detect.go", "l.expireLeaveRequests(n)", ""}},
+		check:   "sim TestCanceledDepartureEnds", breaks: "5 hosts do not agree",
+	},
+	{
 		name: "a node that released its seat but is still leaving its group reports the cluster as running",
 		patches: []patch{{"internal/member/state.go",
 			"n.IsOutside()",

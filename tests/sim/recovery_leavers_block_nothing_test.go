@@ -128,6 +128,32 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 	}
 }
 
+// TestCanceledDepartureEnds lets two nodes leave while the founders cannot store a view without them. If the operator
+// then cancels the departure, they must regain their leases. Otherwise they must leave once the founders are back.
+func TestCanceledDepartureEnds(t *testing.T) {
+	for _, canceled := range []bool{true, false} {
+		s := startGroup(t, 7, 3)
+		founders := slices.DeleteFunc(slices.Clone(s.ranked[:3]), func(h *host) bool { return h == s.leader() })
+		each(founders, (*host).powerOff)
+		s.expectAgreement("the founders are removed", s.except(founders...))
+		leavers := s.ranked[5:]
+		command(control.OrderLeave, leavers...)
+		s.Run(15 * time.Second)
+		for _, h := range leavers {
+			if !s.leader().reg.Committed.Members.Has(h.reg.Slot) || !s.leader().tally.Withheld.Has(h.reg.Slot) {
+				t.Fatalf("%s does not wait for its removal without a lease", h.name)
+			}
+		}
+		if canceled {
+			command(control.OrderJoin, leavers...)
+			s.agree(s.except(founders...), 10*time.Second)
+			leavers = nil
+		}
+		each(founders, (*host).powerOn)
+		s.agree(s.except(leavers...), 30*time.Second)
+	}
+}
+
 // TestLeaverStaysWhileOnlyItKnowsTheView crashes a leader when the only other node that knows the latest views is
 // leaving, and the remaining member has never heard of that node. The leaving node must be kept until the remaining
 // member answers. Otherwise the node that knows the next view would not be in it, and the node that is in it could not

@@ -45,6 +45,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 		}
 	}
 	l.releaseRetired(n)
+	l.expireLeaveRequests(n)
 	l.withhold(n)
 	l.states[n.Reg.Slot] = view.Alive
 	// A late reply to an earlier round clears a failure, until the removal is proposed.

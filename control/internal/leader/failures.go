@@ -33,6 +33,8 @@ type failures struct {
 	// wanted is the set of dormant groups that a node waits to join.
 	wanted rules.Bitmap
 
+	// askedToLeaveAt holds, by slot, when a voter last asked to leave. An entry counts only while its slot is in leaving.
+	askedToLeaveAt map[uint16]rules.Time
 	// retiredAt holds, by slot, when the representative left. An entry counts only while its slot is in retired.
 	retiredAt map[uint16]rules.Time
 	// reasons holds, by slot, why each failed member failed.

@@ -50,10 +50,10 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 	for s := range out.All() {
 		var why string
 		switch {
-		case l.failures.leaving.Has(s) && n.Cfg.Level > 0 && s < rules.FirstSeat:
-			why = "no longer leads its group"
-		case l.failures.leaving.Has(s):
+		case l.leavingVoters(n).Has(s):
 			why = "left gracefully"
+		case l.failures.leaving.Has(s):
+			why = "no longer leads its group"
 		case l.failures.failed.Has(s):
 			why = l.failures.reasons[s]
 		case l.admitter.surplus.Has(s):
@@ -119,15 +119,4 @@ func (l *Leader) evidence(n *member.State, slot uint16, why string) protocol.Evi
 // the previous leader accused it, and it cannot have been extended unless the member has answered since.
 func (l *Leader) memberLeaseEnded(n *member.State, slot uint16) bool {
 	return l.failures.accused.Has(slot) && !l.proposer.hasHeardFrom(n, slot) || l.proposer.hasLeaseEnded(n, n.Tally.Heard[slot].EchoAt)
-}
-
-// NoteLeave schedules the removal of a member that leaves gracefully.
-func (l *Leader) NoteLeave(n *member.State, from *rules.Peer) {
-	switch s := l.proposer.roster.Held(from); {
-	case s == nil || !l.proposer.view.New.Has(s.Slot):
-	case n.Cfg.Level == 1 && s.Slot < rules.FirstSeat:
-		l.noteRetired(n, s.Slot)
-	default:
-		l.failures.leaving.Set(s.Slot)
-	}
 }

@@ -40,7 +40,7 @@ func (l *Leader) untilGraceExpires(n *member.State) time.Duration {
 //
 // Every reply that the leader lists as heard extends a lease. The leader therefore first stops listing these members.
 // Their leases end within L of the last listed reply (lease rule 3), and then the leader removes them. If a silent
-// daemon returns before that, its member is listed again.
+// daemon returns before that, or a request to leave expires, the member is listed again.
 type withholding struct {
 	from rules.Bitmap
 	// since holds, by slot, when the leader first saw the tally withhold the lease. It is zero if that has not
