@@ -154,6 +154,30 @@ func TestCanceledDepartureEnds(t *testing.T) {
 	}
 }
 
+// TestBlockedDepartureOutlastsDaemon stops the daemons of two nodes whose removal waits for the founders. The operator
+// has not canceled the departure, so the nodes must regain no lease, and all other nodes must see them as left (G17).
+func TestBlockedDepartureOutlastsDaemon(t *testing.T) {
+	s, _ := startSeven(t)
+	founders, leavers := without(s.ranked[:3], s.leader()), s.ranked[5:]
+	each(founders, (*host).powerOff)
+	s.expectAgreement("the founders are removed", s.except(founders...))
+	want, w := leaversFor(leavers...), s.watchLeavers(leavers...)
+	each(leavers, (*host).leaveUntilJoin)
+	s.Run(2 * time.Second)
+	each(leavers, (*host).killDaemon)
+	if h := leavers[0]; s.Until(10*time.Second, func() bool { return h.reg.Valid(h.Clock()) }) {
+		t.Errorf("%s regained its lease", h.name)
+	}
+	each(founders, (*host).powerOn)
+	if !s.Until(time.Minute, func() bool { return s.agreed(s.except(leavers...)) }) {
+		t.Error("the leaving nodes are still members a minute after the founders returned")
+	}
+	each(leavers, (*host).powerOff)
+	s.agree(s.except(leavers...), 30*time.Second)
+	clear(w.late) // The founders were down when the nodes asked to leave.
+	w.expectKnown(without(s.except(leavers...), founders...), want)
+}
+
 // TestLeaverStaysWhileOnlyItKnowsTheView crashes a leader when the only other node that knows the latest views is
 // leaving, and the remaining member has never heard of that node. The leaving node must be kept until the remaining
 // member answers. Otherwise the node that knows the next view would not be in it, and the node that is in it could not
