@@ -56,7 +56,10 @@ func startRig(t *testing.T, o options) *rig {
 	must.NeedSite(t)
 	r := &rig{T: t, dir: t.TempDir(), slurmds: map[string]*service{}}
 	r.Cluster = labtest.Build(t, cluster.Options{Nodes: o.nodes, Interval: 20 * time.Millisecond, Extra: o.rollcall(r)})
-	labtest.Start(t, r.Cluster)
+	ctx, cancel := cluster.WithStartupTimeout(t.Context(), o.nodes)
+	defer cancel()
+	_, err := r.StartAndAgree(ctx)
+	r.must(err)
 	t.Cleanup(func() {
 		for _, node := range r.Names() {
 			r.killProcesses(node)
