@@ -105,6 +105,11 @@ var recoveryMutants = []mutant{
 		check:   "sim TestCanceledDepartureEnds", breaks: "5 hosts do not agree",
 	},
 	{
+		name:    "stopping the daemon cancels a blocked departure",
+		patches: []patch{{"internal/leader/leave_requests.go", ".Minus(stopped)", ".Minus(stopped.Minus(stopped))"}},
+		check:   "sim TestBlockedDepartureOutlastsDaemon", breaks: "regained its lease",
+	},
+	{
 		name: "a node that released its seat but is still leaving its group reports the cluster as running",
 		patches: []patch{{"internal/member/state.go",
 			"n.IsOutside()",

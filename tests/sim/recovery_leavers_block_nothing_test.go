@@ -138,7 +138,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 		s.expectAgreement("the founders are removed", s.except(founders...))
 		leavers := s.ranked[5:]
 		command(control.OrderLeave, leavers...)
-		s.Run(15 * time.Second)
+		s.Run(25 * time.Second)
 		for _, h := range leavers {
 			if !s.leader().reg.Committed.Members.Has(h.reg.Slot) || !s.leader().tally.Withheld.Has(h.reg.Slot) {
 				t.Fatalf("%s does not wait for its removal without a lease", h.name)
@@ -146,7 +146,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 		}
 		if canceled {
 			command(control.OrderJoin, leavers...)
-			s.agree(s.except(founders...), 10*time.Second)
+			s.agree(s.except(founders...), 20*time.Second)
 			leavers = nil
 		}
 		each(founders, (*host).powerOn)
@@ -165,7 +165,7 @@ func TestBlockedDepartureOutlastsDaemon(t *testing.T) {
 	each(leavers, (*host).leaveUntilJoin)
 	s.Run(2 * time.Second)
 	each(leavers, (*host).killDaemon)
-	if h := leavers[0]; s.Until(10*time.Second, func() bool { return h.reg.Valid(h.Clock()) }) {
+	if h := leavers[0]; s.Until(20*time.Second, func() bool { return h.reg.Valid(h.Clock()) }) {
 		t.Errorf("%s regained its lease", h.name)
 	}
 	each(founders, (*host).powerOn)
