@@ -267,6 +267,34 @@ func TestAbandonAfterFoundersHaveRebooted(t *testing.T) {
 	s.agree(s.except(lost...), RecoveryTime)
 }
 
+// TestAbandonOnOneFounderAfterAnother gives the command to each founder, as the manual says. The first one may restart
+// the cluster by itself, and the others must still accept the command.
+func TestAbandonOnOneFounderAfterAnother(t *testing.T) {
+	for _, sizes := range [][]int{{9}, {3, 3, 3}} {
+		for _, pause := range []time.Duration{10 * time.Millisecond, 100 * time.Millisecond, time.Second, 20 * time.Second} {
+			s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
+			s.Run(20 * time.Second)
+			founders := s.ranked[:3]
+			each(s.hosts, (*host).powerOff)
+			each(founders, (*host).powerOn)
+			s.Run(30 * time.Second)
+			s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+				for _, e := range out.Events {
+					if e.Kind == control.EventRefused && in.Abandon != 0 {
+						t.Errorf("%v, pauses of %v: %s refuses: %s", sizes, pause, h.name, e.Why)
+					}
+				}
+			}
+			for _, h := range founders {
+				h.command(control.OrderAbandon, 1)
+				s.Run(pause)
+			}
+			s.agree(founders, RecoveryTime)
+			s.require("one new instance", founders[0].reg.Instance == 2)
+		}
+	}
+}
+
 // TestAbandonIsRefusedInRunningCluster gives the command to a founder and to another node.
 func TestAbandonIsRefusedInRunningCluster(t *testing.T) {
 	for _, sizes := range [][]int{{9}, {3, 3, 3}} {

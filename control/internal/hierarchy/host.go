@@ -135,7 +135,7 @@ func (h *Host) superviseChildren() {
 // checkAbandon rejects OrderAbandon unless the host is a founder that has no leader at the top level, on which the
 // command acts. Its own group may still run. It also rejects an instance that has not begun, which would leave the next
 // one unprotected (G3). Unless the operator forces it, it rejects the order while members report that they follow a
-// leader.
+// leader. If the founder already has a leader in a later instance, the order succeeds and does nothing.
 func (h *Host) checkAbandon() {
 	if h.in.Order != protocol.OrderAbandon {
 		return
@@ -147,6 +147,10 @@ func (h *Host) checkAbandon() {
 	case !n.Config().IsFounder():
 		why = fmt.Sprintf("this node is not a founder; run the command on one of %v", n.Config().Founders)
 	case !n.IsLeaderless(&h.in.Registers[rules.SeatAt(h.cfg.Top)]) || h.in.Registers[0].Valid(h.now):
+		if h.in.Abandon < h.instance() { // The same command on another founder may have begun this instance.
+			h.in.Order = protocol.OrderNone
+			return
+		}
 		why = "this node still belongs to a cluster, so there is nothing to bootstrap; if that cluster has " +
 			"permanently lost its quorum, see docs/troubleshoot.md"
 	case missing != "" && !h.in.Force:
@@ -167,8 +171,8 @@ func (h *Host) checkAbandon() {
 // If any register or the founder's record has seen a later instance, all registers of earlier instances are discarded.
 // So are all registers if the host is about to vote for a new instance.
 func (h *Host) syncNodes() {
-	for p := rules.Place(1); p < rules.Places && h.cfg.Top > 0; p++ {
-		if h.in.Registers[p].State != rules.RegisterVacant && p.Level() <= h.cfg.Top {
+	for p := rules.Place(1); p <= rules.SeatAt(h.cfg.Top); p++ {
+		if h.in.Registers[p].State != rules.RegisterVacant {
 			h.ensureNode(p)
 		}
 	}
