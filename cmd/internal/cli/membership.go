@@ -187,7 +187,8 @@ func (a *app) foundCommand() *cobra.Command {
 		Long: `Declare that an instance of the cluster is permanently lost, because a majority of its members lost
 their state and it will never have a quorum again. The founder then stops waiting for that
 instance. Run the command on a majority of the founders, while they have no leader. Surviving
-members of the old instance join the new one.
+members of the old instance join the new one. On a founder that has already joined a later
+instance, the command succeeds and changes nothing.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
 fails if a member has reported a leader of that instance in the last 4 s, unless you give --force.
@@ -201,7 +202,7 @@ See docs/troubleshoot.md.`,
 			return publish.Order{}, errors.New("specify the lost instance with --abandon INSTANCE; rollcall status shows its number")
 		}
 		return publish.Order{Verb: publish.Found, Abandon: abandon, Force: force}, nil
-	}, c, "accepted; rollcall status shows what this founder is still waiting for")
+	}, c, "accepted; later instances are not affected; rollcall status shows this founder's instance and what it waits for")
 }
 
 func (a *app) readmitCommand() *cobra.Command {

@@ -154,7 +154,7 @@ func (h *Host) checkAbandon() {
 		why = "this node still belongs to a cluster, so there is nothing to bootstrap; if that cluster has " +
 			"permanently lost its quorum, see docs/troubleshoot.md"
 	case missing != "" && !h.in.Force:
-		why = fmt.Sprintf("instance %d is still running: this node is only waiting for %s", h.in.Abandon, missing)
+		why = "the cluster is still running: this node is only waiting for " + missing
 	case latest == 0 && n.Founder().DetectsDuplicate(h.now):
 		h.in.Abandon = 0 // The order then only overrides the warning about a duplicate cluster.
 	case h.in.Abandon > latest:
