@@ -133,7 +133,7 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 func TestCanceledDepartureEnds(t *testing.T) {
 	for _, canceled := range []bool{true, false} {
 		s := startGroup(t, 7, 3)
-		founders := slices.DeleteFunc(slices.Clone(s.ranked[:3]), func(h *host) bool { return h == s.leader() })
+		founders := without(s.ranked[:3], s.leader())
 		each(founders, (*host).powerOff)
 		s.expectAgreement("the founders are removed", s.except(founders...))
 		leavers := s.ranked[5:]
