@@ -60,6 +60,11 @@ var joinMutants = []mutant{
 		check:   "sim TestDisklessNodesRejoinWhileFoundersAreOff", breaks: "do not agree",
 	},
 	{
+		name:    "waiting nodes search each other without a pause",
+		patches: []patch{{"internal/join/search.go", " || n.Now.Since(j.searchedAt) < j.searchPause", ""}},
+		check:   "sim TestWaitingNodesSearchSlowly", breaks: "sent each other",
+	},
+	{
 		name:    "a node follows redirects immediately and without limit",
 		patches: []patch{{"internal/join/join.go", "j.hops < protocol.MaxRedirects", "j.hops >= 0"}},
 		check:   "../control/internal/node TestRedirectsAreLimited", breaks: "redirects in a row, want",

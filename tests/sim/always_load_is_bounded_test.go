@@ -49,6 +49,38 @@ func TestFewNodesOfAGroupAskOutside(t *testing.T) {
 	}
 }
 
+// TestWaitingNodesSearchSlowly boots most of a crowded group while the founders are off. In a real cluster, each request
+// between two of those nodes needs a new connection. They must still find the few running members in time.
+func TestWaitingNodesSearchSlowly(t *testing.T) {
+	o := defaultTiming(withThreeFounders(128))
+	o.Aliases = NameAliases
+	s := newScenario(t, o)
+	running, waiting := s.ranked[:8], s.ranked[8:]
+	each(running, (*host).powerOn)
+	s.agree(running, time.Minute)
+	s.Run(10 * time.Second)
+	each(running[:3], (*host).powerOff)
+	s.agree(running[3:], time.Minute)
+	s.partition(waiting...)
+	each(waiting, (*host).powerOn)
+	s.Run(10 * time.Second)
+
+	const seconds = 20
+	requests := 0
+	for _, m := range s.messagesDuring(func() { s.Run(seconds * time.Second) }) {
+		if m.Message.Kind == control.MessageJoin && slices.Contains(waiting, s.hostOf(m.To)) {
+			requests++
+		}
+	}
+	if limit := len(waiting) * seconds / 2; requests == 0 || requests > limit {
+		t.Errorf("the waiting nodes sent each other %d requests, want 1 to %d", requests, limit)
+	}
+	s.partition()
+	began := s.Now
+	s.agree(s.ranked[3:], RecoveryTime)
+	t.Logf("%d requests; all nodes joined after %v", requests, s.Now-began)
+}
+
 // TestSlowBootOfOneGroupSharesEpochs adds a node every half second to a crowded group that is the whole cluster.
 func TestSlowBootOfOneGroupSharesEpochs(t *testing.T) {
 	const first, later = 66, 40

@@ -24,6 +24,9 @@ type Joiner struct {
 	broadcasts   int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
 	turn         int           // turn selects the daemon to ask next.
 	searches     uint64        // searches counts the nodes of the inventory that withSearch has chosen.
+	searchedAt   rules.Time    // searchedAt is when it chose the last one.
+	searchPause  time.Duration // searchPause is how long after searchedAt it may choose the next.
+	foundAt      rules.Time    // foundAt is when a member or a founder last answered a request.
 	next         string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
@@ -31,8 +34,6 @@ type Joiner struct {
 	LastReason awaiting.Reason
 	// AnsweredAt is when a request last got a final answer, or had no daemon to go to.
 	AnsweredAt rules.Time
-	// FoundAt is when a member or a founder last answered a request.
-	FoundAt rules.Time
 	// RefusedAt is when a request was last refused.
 	RefusedAt rules.Time
 	// ReportedMismatch is the sequence number of the last view whose digest was reported not to match.

@@ -16,16 +16,28 @@ const searchStride = 2_654_435_761
 // after a reboot (G8). Any member redirects the node. With relays, only the node that speaks for its group searches
 // (G15).
 func (j *Joiner) withSearch(n *member.State, to []string) []string {
-	isAnswered := n.Now.Since(max(j.FoundAt, n.Since)) < protocol.PromptRetryInterval+j.LongestPause(n, false)
+	isAnswered := n.Now.Since(max(j.foundAt, n.Since)) < protocol.PromptRetryInterval+j.LongestPause(n, false)
 	isSpokenFor := n.Cfg.UsesRelays && !j.Relay.speaksForGroup(n)
-	if isAnswered || isSpokenFor || n.Cfg.NodeCount() == 0 {
+	if isAnswered || isSpokenFor || n.Cfg.NodeCount() == 0 || n.Now.Since(j.searchedAt) < j.searchPause {
 		return to
 	}
 	j.searches++
+	j.searchedAt, j.searchPause = n.Now, 0
 	names := slices.Concat(n.Cfg.Inventory...)
 	name := names[(n.Reg.Incarnation>>1+j.searches*searchStride)%uint64(len(names))]
 	if name == n.Cfg.Self.Name { // The node may not recognize its own name as an address.
 		return to
 	}
 	return n.Cfg.AppendPeer(to, n.AddressOf(name))
+}
+
+// PaceSearch handles an answer to a request. The answer of a member or a founder suspends the search. Any other sender
+// is searching too, and each request to such a node costs both hosts a TLS handshake, so a crowded cluster backs off.
+// Hosts that are off cause no pause.
+func (j *Joiner) PaceSearch(n *member.State, answer *protocol.Message) {
+	if answer.Instance != 0 || n.Cfg.IsClusterFounder(answer.From.Name) {
+		j.foundAt = n.Now
+		return
+	}
+	j.searchPause = n.RetryPause(protocol.RetryInterval, 2*protocol.PromptRetryInterval, j.Attempts)
 }

@@ -86,9 +86,7 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 	if a.Status != protocol.AnswerRedirect || a.Leader == n.Cfg.Self.RPC { // Otherwise only that leader knows the answer.
 		j.AnsweredAt = n.Now
 	}
-	if m.Instance != 0 || n.Cfg.IsClusterFounder(m.From.Name) {
-		j.FoundAt = n.Now
-	}
+	j.PaceSearch(n.State, m)
 	kept := n.Cfg.UsesRelays && j.Relay.NoteAnswer(n.State, m)
 	if a.Status == protocol.AnswerRelayed {
 		if kept && n.Role == member.Absent {
