@@ -78,6 +78,11 @@ var founderMutants = []mutant{
 		check:   "sim TestFoundersKeepTheirRecordsBesideAnotherCluster", breaks: "has a valid view",
 	},
 	{
+		name:    "abandoning an earlier instance releases the record for any later cluster",
+		patches: []patch{{"internal/hierarchy/identity.go", "h.abandoned() >= own.Instance", "h.abandoned() > 0"}},
+		check:   "sim TestAbandonReleasesRecordOnlyForKnownCluster", breaks: "has the identity",
+	},
+	{
 		name:    "restored founders keep the identity",
 		patches: []patch{{"internal/bootstrap/founders.go", "case !isVouched && ", "case false && !isVouched && "}},
 		check:   "sim TestRestoringAllFoundersBeginsAnotherCluster", breaks: "a new identity",

@@ -202,7 +202,7 @@ See docs/troubleshoot.md.`,
 			return publish.Order{}, errors.New("specify the lost instance with --abandon INSTANCE; rollcall status shows its number")
 		}
 		return publish.Order{Verb: publish.Found, Abandon: abandon, Force: force}, nil
-	}, c, "accepted; later instances are not affected; rollcall status shows this founder's instance and what it waits for")
+	}, c, "accepted; rollcall status shows this founder's instance and what it waits for")
 }
 
 func (a *app) readmitCommand() *cobra.Command {

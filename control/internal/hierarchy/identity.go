@@ -25,6 +25,8 @@ type identityWatch struct {
 	otherAt rules.Time
 	// otherRanAt is when the host last heard that another cluster runs. A founder starts no instance beside that one.
 	otherRanAt rules.Time
+	// chosen is the other cluster that the host knew of when the operator abandoned an instance in the present outage.
+	chosen record.Identity
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster
 	// one by one, each after winning an election.
@@ -53,7 +55,7 @@ func (h *Host) noteRunning() {
 		w.isRunning = w.isRunning || h.in.Registers[p].Valid(h.now)
 	}
 	if w.isRunning || w.runningAt == 0 {
-		w.runningAt = h.now
+		w.runningAt, w.chosen = h.now, 0
 	}
 }
 
@@ -73,7 +75,8 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 		w.other, w.otherAt = protocol.OtherCluster{Identity: m.Identity, Node: m.From.Name, Running: m.Running}, h.now
 	}
 	// The other cluster may be the accident, so only an operator can make a founder give up its record.
-	keepsRecord := slices.Contains(h.cfg.Founders, h.cfg.Self.Name) && !record.IsBlank(own) && h.abandoned() == 0
+	isReleased := h.abandoned() >= own.Instance || w.chosen == m.Identity
+	keepsRecord := slices.Contains(h.cfg.Founders, h.cfg.Self.Name) && !record.IsBlank(own) && !isReleased
 	// No cluster relies on a host that holds neither a register nor a record. A blank founder still needs a reason to
 	// forget the recorded founders, because it could then bootstrap a cluster without them.
 	isFree := h.instance() == 0 && (!h.cfg.KeepsRecord || record.IsBlank(own) && isCredible)
