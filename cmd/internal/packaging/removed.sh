@@ -45,7 +45,7 @@ purge)
 	purge "$root/var/lib/rollcall-slurm" "($cluster)\.json|\.($cluster)\.json\.[0-9]+"
 	rmdir "$root/etc/rollcall/hooks.d" "$root/etc/rollcall/checks.d" 2>/dev/null || true
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
-	state='(record|reserved|rosters|departures|expected|left|since|vm-dirs)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
+	state='(record|former-record|reserved|identity|founders|rosters|departures|expected|left|since|vm-dirs)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
 	purge_vms "$root/var/lib/rollcall-vmd"
 	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.
