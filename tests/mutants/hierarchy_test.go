@@ -143,7 +143,7 @@ var hierarchyMutants = []mutant{
 		name: "a group's new leader that lost its contacts neither is told of the root nor searches for it",
 		patches: []patch{
 			{"internal/hierarchy/tcp_probes.go", "\t\tp.announceRoot(h, addresses)\n", ""},
-			{"internal/join/search.go", "if isAnswered ||", "if true || isAnswered ||"},
+			{"internal/join/search.go", "if isPaused ||", "if true || isPaused ||"},
 		},
 		check: "sim TestSuccessorFindsRootWithoutContacts", breaks: "do not agree within",
 	},

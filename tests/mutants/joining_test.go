@@ -61,7 +61,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "waiting nodes search each other without a pause",
-		patches: []patch{{"internal/join/search.go", " || n.Now.Since(j.searchedAt) < j.searchPause", ""}},
+		patches: []patch{{"internal/join/search.go", "max(unansweredAt, j.searchAgainAt)", "unansweredAt"}},
 		check:   "sim TestWaitingNodesSearchSlowly", breaks: "sent each other",
 	},
 	{

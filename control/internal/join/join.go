@@ -15,19 +15,19 @@ type Joiner struct {
 	// NextAt is when the next request is due. Zero means immediately.
 	NextAt rules.Time
 	// Attempts counts the requests since the node last learned of a new daemon to ask.
-	Attempts     int
-	askedAt      rules.Time    // askedAt is when the last request was sent.
-	pending      []string      // pending lists the receivers of that request that may still act on it.
-	pendingFor   time.Duration // pendingFor is how long after askedAt the node relies on pending.
-	hops         int           // hops counts the redirects that were followed immediately since the last pause.
-	redirectedAt rules.Time    // redirectedAt is when the last of them arrived.
-	broadcasts   int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
-	turn         int           // turn selects the daemon to ask next.
-	searches     uint64        // searches counts the nodes of the inventory that withSearch has chosen.
-	searchedAt   rules.Time    // searchedAt is when it chose the last one.
-	searchPause  time.Duration // searchPause is how long after searchedAt it may choose the next.
-	foundAt      rules.Time    // foundAt is when a member or a founder last answered a request.
-	next         string        // next is the address that the next request must go to, out of turn. It may be empty.
+	Attempts      int
+	askedAt       rules.Time    // askedAt is when the last request was sent.
+	pending       []string      // pending lists the receivers of that request that may still act on it.
+	pendingFor    time.Duration // pendingFor is how long after askedAt the node relies on pending.
+	hops          int           // hops counts the redirects that were followed immediately since the last pause.
+	redirectedAt  rules.Time    // redirectedAt is when the last of them arrived.
+	broadcasts    int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
+	turn          int           // turn selects the daemon to ask next.
+	searches      uint64        // searches counts the nodes of the inventory that withSearch has chosen.
+	searchedAt    rules.Time    // searchedAt is when it chose the last one.
+	searchAgainAt rules.Time    // searchAgainAt is when it may choose the next.
+	foundAt       rules.Time    // foundAt is when a member or a founder last answered a request.
+	next          string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
 	// LastReason is the reason in the last answer.

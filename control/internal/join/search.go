@@ -16,13 +16,14 @@ const searchStride = 2_654_435_761
 // after a reboot (G8). Any member redirects the node. With relays, only the node that speaks for its group searches
 // (G15).
 func (j *Joiner) withSearch(n *member.State, to []string) []string {
-	isAnswered := n.Now.Since(max(j.foundAt, n.Since)) < protocol.PromptRetryInterval+j.LongestPause(n, false)
+	unansweredAt := max(j.foundAt, n.Since).Add(protocol.PromptRetryInterval + j.LongestPause(n, false))
+	isPaused := n.Now.Before(max(unansweredAt, j.searchAgainAt))
 	isSpokenFor := n.Cfg.UsesRelays && !j.Relay.speaksForGroup(n)
-	if isAnswered || isSpokenFor || n.Cfg.NodeCount() == 0 || n.Now.Since(j.searchedAt) < j.searchPause {
+	if isPaused || isSpokenFor || n.Cfg.NodeCount() == 0 {
 		return to
 	}
 	j.searches++
-	j.searchedAt, j.searchPause = n.Now, 0
+	j.searchedAt = n.Now
 	names := slices.Concat(n.Cfg.Inventory...)
 	name := names[(n.Reg.Incarnation>>1+j.searches*searchStride)%uint64(len(names))]
 	if name == n.Cfg.Self.Name { // The node may not recognize its own name as an address.
@@ -32,12 +33,12 @@ func (j *Joiner) withSearch(n *member.State, to []string) []string {
 }
 
 // PaceSearch handles an answer to a request. The answer of a member or a founder suspends the search. Any other sender
-// is searching too, and each request to such a node costs both hosts a TLS handshake, so a crowded cluster backs off.
-// Hosts that are off cause no pause.
+// is joining too, and each request to such a node costs both hosts a TLS handshake, so a crowded cluster searches about
+// half as often. With relays, so few nodes search that they need their full speed (G8).
 func (j *Joiner) PaceSearch(n *member.State, answer *protocol.Message) {
 	if answer.Instance != 0 || n.Cfg.IsClusterFounder(answer.From.Name) {
 		j.foundAt = n.Now
-		return
+	} else if !n.Cfg.UsesRelays {
+		j.searchAgainAt = j.searchedAt.Add(n.RetryPause(protocol.RetryInterval, 2*j.LongestPause(n, false), j.Attempts))
 	}
-	j.searchPause = n.RetryPause(protocol.RetryInterval, 2*protocol.PromptRetryInterval, j.Attempts)
 }
