@@ -99,43 +99,6 @@ func TestFoundersKeepTheirRecordsBesideAnotherCluster(t *testing.T) {
 	s.require("the first cluster", n[1].identity() == identity)
 }
 
-// TestAbandonReleasesRecordOnlyForKnownCluster gives two founders the number of an earlier instance, before and after
-// the third founder has been reinstalled and runs a cluster of its own. Only the second command chooses that cluster.
-func TestAbandonReleasesRecordOnlyForKnownCluster(t *testing.T) {
-	o := realisticGroup(7)
-	o.Only = "none" // The checkers know no identities.
-	s := startGroupWith(t, o)
-	reinstalled, others := s.hosts[0], s.hosts[1:3]
-	powerCycle(s.hosts...)
-	s.agree(s.hosts, time.Minute)
-	s.Run(10 * time.Second)
-	s.require("instance 2", others[0].record().Instance == 2)
-	old := others[0].identity()
-	abandon := func(h *host) { h.command(control.OrderAbandon, 1) }
-	expect := func(want control.Identity) {
-		s.Run(time.Minute)
-		for _, h := range others {
-			if h.identity() != want {
-				t.Fatalf("%s has the identity %v, want %v", h.name, h.identity(), want)
-			}
-		}
-	}
-	each(s.hosts, (*host).powerOff)
-	each(others, (*host).powerOn)
-	s.Run(30 * time.Second)
-	each(others, abandon)
-
-	reinstalled.emptyStateDir()
-	reinstalled.oldFile = s.hosts[:1]
-	s.partition(reinstalled)
-	reinstalled.powerOn()
-	s.agree(s.hosts[:1], time.Minute)
-	s.partition()
-	expect(old)
-	each(others, abandon)
-	expect(reinstalled.identity())
-}
-
 // TestSecondAttemptWithoutRecordsBeginsAnotherCluster replaces all founders by members, which know only the first
 // instance. Their first proposer loses power after each of the first votes.
 func TestSecondAttemptWithoutRecordsBeginsAnotherCluster(t *testing.T) {

@@ -166,7 +166,7 @@ func (h *Host) checkAbandon() {
 		h.out.Events = append(h.out.Events, protocol.Event{Kind: protocol.EventRefused, At: h.now, Why: why})
 		return
 	}
-	h.identity.chosen = h.identity.other.Identity // The operator need not know the number of a leftover record.
+	h.identity.chosen = h.identity.offered // The operator need not know the number of a leftover record.
 }
 
 // syncNodes creates a node for each register that is in use. It also keeps all of the host's registers in one instance.

@@ -25,8 +25,9 @@ type identityWatch struct {
 	otherAt rules.Time
 	// otherRanAt is when the host last heard that another cluster runs. A founder starts no instance beside that one.
 	otherRanAt rules.Time
-	// chosen is the other cluster that the host knew of when the operator abandoned an instance in the present outage.
-	chosen record.Identity
+	// offered is that cluster, if the host heard of it in the present outage. It becomes chosen when the operator
+	// abandons any instance.
+	offered, chosen record.Identity
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster
 	// one by one, each after winning an election.
@@ -55,7 +56,7 @@ func (h *Host) noteRunning() {
 		w.isRunning = w.isRunning || h.in.Registers[p].Valid(h.now)
 	}
 	if w.isRunning || w.runningAt == 0 {
-		w.runningAt, w.chosen = h.now, 0
+		w.runningAt, w.offered, w.chosen = h.now, 0, 0
 	}
 }
 
@@ -93,7 +94,7 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 		}
 		h.discardRegisters()
 	case m.Running:
-		w.otherRanAt = h.now
+		w.otherRanAt, w.offered = h.now, m.Identity
 	}
 	return nil
 }
