@@ -27,7 +27,7 @@ purge_vms() {
 		purge "$vm" 'rollcall-vm|right|anew|used|migration|identity|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration|disk\.qcow2\.json)\.[0-9]+'
 	done
 	purge "$1/retained" '\.?[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2(\.json(\.[0-9]+)?)?'
-	purge "$1" '\.?(shared-storage|local-locks)(\.[0-9]+)?|rollcall-vmd\.lock'
+	purge "$1" '\.?(shared-storage|local-locks|vm-dirs\.json)(\.[0-9]+)?|rollcall-vmd\.lock'
 }
 
 case $1 in

@@ -37,7 +37,7 @@ func TestPurgeDeletesOnlyOwnFiles(t *testing.T) {
 	writeFile(t, root+"/etc/rollcall/rollcall.toml", "\ufeffcluster    = 'lab' # once \"notes\"\r\n# cluster = \"notes\"\r\n")
 	writeDir(t, root+"/var/lib/rollcall", 0o700, "record.json", ".record.json.17", "instance", "events.jsonl", "lock", "returned-vm-3")
 	writeDir(t, root+"/var/lib/rollcall-slurm", 0o755, "lab.json", ".lab.json.5")
-	writeDir(t, dir, dirMode, storageTokenFile, vmhost.LocalLocksFile, vmhost.DirLockFile, "db2.2/"+diskFile)
+	writeDir(t, dir, dirMode, storageTokenFile, dirsFile, vmhost.LocalLocksFile, vmhost.DirLockFile, "db2.2/"+diskFile)
 	for _, name := range []string{"db4.4", "db3.3"} {
 		must.Do(t, makeVMDir(filepath.Join(dir, name)))
 		writeDir(t, filepath.Join(dir, name), dirMode, diskFile, seedFile, "console.0")
