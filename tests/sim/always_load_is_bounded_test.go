@@ -55,15 +55,8 @@ func TestWaitingNodesSearchSlowly(t *testing.T) {
 	o := defaultTiming(withThreeFounders(128))
 	o.Aliases = NameAliases
 	s := newScenario(t, o)
-	running, waiting := s.ranked[:8], s.ranked[8:]
-	each(running, (*host).powerOn)
-	s.agree(running, time.Minute)
-	s.Run(10 * time.Second)
-	each(running[:3], (*host).powerOff)
-	s.agree(running[3:], time.Minute)
-	s.partition(waiting...)
-	each(waiting, (*host).powerOn)
-	s.Run(10 * time.Second)
+	waiting := s.hosts[8:]
+	s.waitBehindPartition(s.hosts[:8], waiting)
 
 	const seconds = 20
 	requests := 0

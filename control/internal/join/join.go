@@ -24,8 +24,8 @@ type Joiner struct {
 	broadcasts    int           // broadcasts counts the requests to several daemons. A redirect does not reset it.
 	turn          int           // turn selects the daemon to ask next.
 	searches      uint64        // searches counts the nodes of the inventory that withSearch has chosen.
-	searchedAt    rules.Time    // searchedAt is when it chose the last one.
-	searchAgainAt rules.Time    // searchAgainAt is when it may choose the next.
+	searchedAt    rules.Time    // searchedAt is when withSearch last chose a node.
+	searchAgainAt rules.Time    // searchAgainAt is when withSearch may choose another node.
 	foundAt       rules.Time    // foundAt is when a member or a founder last answered a request.
 	next          string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
