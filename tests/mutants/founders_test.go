@@ -78,6 +78,11 @@ var founderMutants = []mutant{
 		check:   "sim TestFoundersKeepTheirRecordsBesideAnotherCluster", breaks: "has a valid view",
 	},
 	{
+		name:    "a single founder restarts its closed cluster beside a running one",
+		patches: []patch{{"internal/bootstrap/wait.go", ", n.Host().OtherRunsUntil", ""}},
+		check:   "sim TestManualUnitesClusters", breaks: "do not agree",
+	},
+	{
 		name:    "abandoning an earlier instance releases the record for any later cluster",
 		patches: []patch{{"internal/hierarchy/identity.go", "h.abandoned() >= own.Instance", "h.abandoned() > 0"}},
 		check:   "sim TestAbandonReleasesRecordOnlyForKnownCluster", breaks: "has the identity",

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -115,29 +116,41 @@ func TestAbandonReleasesDifferentLeftovers(t *testing.T) {
 	}
 }
 
-// TestManualUnitesClustersInLaterInstance follows "Two clusters have one name" when the ended cluster is in instance 2.
-func TestManualUnitesClustersInLaterInstance(t *testing.T) {
-	for _, instance := range []uint32{1, 2} {
-		for _, pause := range []time.Duration{time.Second, time.Minute} {
-			o := realisticGroup(7)
-			o.Only = "none"
-			s := startGroupWith(t, o)
-			n, kept := s.hosts, s.hosts[2].identity()
-			s.partition(n[:2]...)
-			each(n[:2], func(h *host) { h.powerOff(); h.emptyStateDir(); h.powerOn() })
-			s.agree(n[:2], time.Minute)
-			s.Run(5 * time.Second)
-			powerCycle(n[:2]...)
-			s.agree(n[:2], time.Minute)
-			s.partition()
-			s.Run(time.Minute)
-			s.require("instance 2", n[0].record().Instance == 2)
-			n[0].command(control.OrderShutdown, 0)
-			s.Run(pause)
-			command(control.OrderJoin, n[:2]...)
-			each(n[:2], func(h *host) { s.Run(pause); h.command(control.OrderAbandon, instance) })
-			s.agree(n, RecoveryTime)
-			s.require("the kept cluster", n[0].identity() == kept)
+// TestManualUnitesClusters follows "Two clusters have one name" when the cluster that must end is in instance 2.
+func TestManualUnitesClusters(t *testing.T) {
+	for _, sizes := range [][]int{{7}, {4, 4, 4}} {
+		for _, founders := range []int{1, 3} {
+			for _, instance := range []uint32{1, 2} {
+				for _, pause := range []time.Duration{time.Second, 5 * time.Second, time.Minute} {
+					t.Run(fmt.Sprintf("groups %v, %d founders, abandon %d, pauses of %v", sizes, founders, instance, pause), func(t *testing.T) {
+						o := defaultTiming(withThreeFounders(sizes...))
+						o.Founders, o.Contacts, o.Only, o.Aliases = founders, founders, "none", NameAliases
+						startCluster(t, o).splitAndUnite(instance, pause)
+					})
+				}
+			}
 		}
 	}
+}
+
+// splitAndUnite lets a reinstalled majority of the founders run a cluster of its own, and then ends that cluster.
+func (s scenario) splitAndUnite(abandon uint32, pause time.Duration) {
+	lost, kept := s.ranked[:s.Founders/2+1], s.ranked[0].identity()
+	each(lost, func(h *host) { h.powerOff(); h.emptyStateDir(); s.Run(10 * time.Second) })
+	s.partition(lost...)
+	each(lost, (*host).powerOn)
+	s.agree(lost, time.Minute)
+	s.Run(5 * time.Second)
+	powerCycle(lost...)
+	s.agree(lost, time.Minute)
+	s.partition()
+	s.Run(time.Minute)
+	s.require("two clusters", lost[0].record().Instance == 2 && lost[0].identity() != kept)
+
+	lost[0].command(control.OrderShutdown, 0)
+	s.Run(pause)
+	command(control.OrderJoin, lost...)
+	each(lost, func(h *host) { s.Run(pause); h.command(control.OrderAbandon, abandon) })
+	s.agree(s.hosts, RecoveryTime)
+	s.require("the kept cluster", lost[0].identity() == kept)
 }

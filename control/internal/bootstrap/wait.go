@@ -39,9 +39,9 @@ func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
 }
 
 // hasHeardNoMember reports whether this node has heard from no member of any instance since it started or lost its
-// register.
+// register. Another cluster also counts if it was heard shortly before, because it did not end with this node's own.
 func (f *Founder) hasHeardNoMember(n Node) bool {
-	return max(f.MemberHeardAt, n.Host().HeardBelowAt) <= n.Since()
+	return max(f.MemberHeardAt, n.Host().HeardBelowAt, n.Host().OtherRunsUntil) <= n.Since()
 }
 
 // allAnswered reports whether the answers show that no instance is running, so that FoundWait can be skipped. All

@@ -251,6 +251,7 @@ func (h *Host) briefNode(p rules.Place) {
 	h.states.noteStateInEpoch(h.hostState, n)
 	leaderIsLocal := above != nil && above != n
 	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.otherRanAt)}
+	b.OtherRunsUntil = h.identity.otherRunsUntil
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:

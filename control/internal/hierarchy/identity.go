@@ -25,8 +25,10 @@ type identityWatch struct {
 	otherAt rules.Time
 	// otherRanAt is when the host last heard that another cluster runs. A founder starts no instance beside that one.
 	otherRanAt rules.Time
-	// offered is that cluster, if the host heard of it in the present outage. It becomes chosen when the operator
-	// abandons any instance.
+	// otherRunsUntil is the value for Briefing.OtherRunsUntil.
+	otherRunsUntil rules.Time
+	// offered is the last running cluster that the host has heard in the present outage, or 0. When the operator abandons
+	// any instance, it is copied to chosen, for which a founder gives up its record.
 	offered, chosen record.Identity
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster
@@ -75,6 +77,9 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 	if isCredible {
 		w.other, w.otherAt = protocol.OtherCluster{Identity: m.Identity, Node: m.From.Name, Running: m.Running}, h.now
 	}
+	if m.Running {
+		w.offered, w.otherRanAt, w.otherRunsUntil = m.Identity, h.now, h.now.Add(h.cfg.FoundWait)
+	}
 	// The other cluster may be the accident, so only an operator can make a founder give up its record.
 	isReleased := h.abandoned() >= own.Instance || w.chosen == m.Identity
 	keepsRecord := slices.Contains(h.cfg.Founders, h.cfg.Self.Name) && !record.IsBlank(own) && !isReleased
@@ -93,8 +98,6 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 			w.members = n.Leader().Roster().Seats
 		}
 		h.discardRegisters()
-	case m.Running:
-		w.otherRanAt, w.offered = h.now, m.Identity
 	}
 	return nil
 }

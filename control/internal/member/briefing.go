@@ -19,6 +19,8 @@ type Briefing struct {
 	// RunningAt is when the host last had a valid view or heard from a node of its cluster that has one, or else when it
 	// started.
 	RunningAt rules.Time
+	// OtherRunsUntil is FoundWait after the host last heard that a cluster with another identity runs, or 0.
+	OtherRunsUntil rules.Time
 	// Abandoned is the highest instance that the host's founder has declared dead in the present outage.
 	Abandoned uint32
 	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.
