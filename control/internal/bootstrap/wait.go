@@ -39,7 +39,7 @@ func (f *Founder) hasWaitedEnough(n Node, quiet time.Duration) bool {
 }
 
 // hasHeardNoMember reports whether this node has heard from no member of any instance since it started or lost its
-// register. Another cluster also counts if it was heard shortly before, because it did not end with this node's own.
+// register. Another cluster counts for FoundWait after it was last heard, because it may still run.
 func (f *Founder) hasHeardNoMember(n Node) bool {
 	return max(f.MemberHeardAt, n.Host().HeardBelowAt, n.Host().OtherRunsUntil) <= n.Since()
 }

@@ -28,7 +28,7 @@ type identityWatch struct {
 	// otherRunsUntil is the value for Briefing.OtherRunsUntil.
 	otherRunsUntil rules.Time
 	// offered is the last running cluster that the host has heard in the present outage, or 0. When the operator abandons
-	// any instance, it is copied to chosen, for which a founder gives up its record.
+	// any instance, offered is copied to chosen, for which a founder gives up its record.
 	offered, chosen record.Identity
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster

@@ -9,7 +9,7 @@ import (
 )
 
 // searchStride is the distance between two nodes that a search asks, as a fraction of the inventory times 2^64. It is
-// the golden ratio, which spreads the requests evenly at every size, so the search passes a block of dead nodes quickly.
+// the golden section, which spreads the requests evenly at every size, so a search passes a block of dead nodes quickly.
 const searchStride = 0x9e3779b97f4a7c15
 
 // withSearch adds the next node of the inventory to the receivers of a request, unless a member or a founder has
