@@ -75,7 +75,8 @@ func TestAbandonIgnoresClusterThatStatusNoLongerShows(t *testing.T) {
 			each(s.hosts[3:], (*host).powerOff)
 			s.Run(time.Minute)
 			for _, h := range founders {
-				s.require("instance 2, and no other cluster", h.record().Instance == 2 && h.daemon.Status(h.Clock(), h.registers()).Other.Identity == 0)
+				s.require("instance 2", h.record().Instance == 2)
+				s.require("no other cluster", h.daemon.Status(h.Clock(), h.registers()).Other.Identity == 0)
 				if abandons {
 					h.command(control.OrderAbandon, 1)
 				}

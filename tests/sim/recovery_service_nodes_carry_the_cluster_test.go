@@ -153,11 +153,18 @@ func TestReinstalledHeadNodeWaitsOnlyOnce(t *testing.T) {
 // TestComputeNodeAbandonsNoInstance replays a run in which a compute node votes for a restart, while its file names a
 // single founder with the only seat. Only that founder may conclude that the record is lost.
 func TestComputeNodeAbandonsNoInstance(t *testing.T) {
-	playSeed(t, drawServiceNodes, 73101862763301, nil)
+	replayPlan(t, drawServiceNodes(73101862763301))
 }
 
 // TestFounderGetsASeatIfAllAreTaken replays a run in which the setting changes while an extra seat is taken, and one of
 // two founders has none.
 func TestFounderGetsASeatIfAllAreTaken(t *testing.T) {
-	playSeed(t, drawServiceNodes, 73101862763313, nil)
+	replayPlan(t, drawServiceNodes(73101862763313))
+}
+
+// replayPlan plays the faults of a run with its own seed and the following ones, like a stored run.
+func replayPlan(t *testing.T, o Options) {
+	if r := (&Stored{Options: o}).Replay(nil); r.Violation != nil {
+		t.Errorf("seed %d: %v\n%s", r.Seed, r.Violation, r.Final)
+	}
 }

@@ -136,6 +136,14 @@ func TestVMsOfGroupWithoutDaemonsRunSomewhere(t *testing.T) {
 // the command does not know the members of the last view. All groups must therefore be re-formed, so that no VM runs
 // twice.
 func TestRecoverWithVMs(t *testing.T) {
+	for i := range 8 { // The order in which the groups return decides whether a VM could run twice.
+		loss := 5*time.Second + time.Duration(i)*130*time.Millisecond
+		t.Run(loss.String(), func(t *testing.T) { recoverWithVMs(t, loss) })
+	}
+}
+
+// recoverWithVMs plays that recovery. All messages are lost for the given time after the command.
+func recoverWithVMs(t *testing.T, loss time.Duration) {
 	o := multiGroup(4, 4)
 	o.Virtual, o.Avoid = true, []string{"g0n0", "g1n0", "g2n0"}
 	s := startCluster(t, o)
@@ -156,7 +164,7 @@ func TestRecoverWithVMs(t *testing.T) {
 	left.startDaemon()
 	s.Run(25 * time.Second)
 	left.command(control.OrderRecover, 0)
-	s.Run(5 * time.Second)
+	s.Run(loss)
 	s.MessageLoss = 0
 	s.agree(s.except(lost...), 60*time.Second)
 	s.awaitVMs(9, s.except(lost...)...)
