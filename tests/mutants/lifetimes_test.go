@@ -168,4 +168,14 @@ var lifetimeMutants = []mutant{
 		patches: []patch{{"internal/member/state.go", "if r.IsStale(n.Reg.Promised) {", "if false {"}},
 		check:   "sim TestLostProposalMakesNoReportBinding", breaks: "G2",
 	},
+	{
+		name:    "a restart without a founder's vote blocks the next one",
+		patches: []patch{{"internal/bootstrap/answers.go", "f.States[i].state.Volatile {", "false {"}},
+		check:   "sim TestRestartWithoutAFoundersVoteIsOutbid", breaks: "do not agree",
+	},
+	{
+		name:    "a founder accepts evidence that omits its vote",
+		patches: []patch{{"internal/bootstrap/votes.go", "if !n.Config().IsFounder() {", "if true {"}},
+		check:   "sim TestLateVoteOfAFounderPreventsOutbidding", breaks: "G3",
+	},
 }

@@ -170,17 +170,34 @@ func (f *Founder) stateOf(name string) *PeerState {
 
 // mergedRecord merges this node's record with the records in all answers. It omits the votes for withdrawn proposals,
 // and those that were last reported more than maxAge ago, because their owners may have dropped them.
+//
+// It also omits a restart for which only nodes without a stored record have voted, if this node can outbid it. That
+// restart needs a majority of the founders too. If one of them has voted for it by now, it refuses evidence without that
+// vote (see storeVote). Otherwise the restart can never begin, so its proposer and its members need not answer.
 func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {
 	known := n.Record().InstanceRecord
+	var reported []record.FoundVote
 	for i := range f.States {
 		heard := f.States[i].state.Record
 		if n.Now().Since(f.States[i].at) > maxAge {
 			heard.Votes = nil
 		}
+		reported = append(reported, heard.Votes...)
+		if f.States[i].state.Volatile {
+			heard.Votes = slices.DeleteFunc(slices.Clone(heard.Votes), f.outbidsRestart)
+		}
 		known.Learn(&heard)
+	}
+	for i := range reported { // A rebooted voter may know no instance, and has then noted no generation.
+		record.NoteAttempt(&known, record.VotedFor(&reported[i]))
 	}
 	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool { return f.isWithdrawn(n, &v) })
 	return known
+}
+
+// outbidsRestart reports whether v is a vote for a restart that is earlier than this node's present or next proposal.
+func (f *Founder) outbidsRestart(v record.FoundVote) bool {
+	return v.Generation > 1 && (f.Proposed == record.Lifetime{} || record.VotedFor(&v).Before(f.Proposed))
 }
 
 // isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node.

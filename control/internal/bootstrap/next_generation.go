@@ -167,9 +167,9 @@ func (f *Founder) MayTakePart(n Node, l record.Lifetime) bool {
 	switch {
 	case n.Role() == member.Leader || n.FollowedLeader() != "":
 		return false
-	case n.Register().State != rules.RegisterVacant && n.Register().Promised.Generation() > l.Generation && held == l.Instance:
+	case n.Register().Promised.Generation() > l.Generation && held == l.Instance:
 		return false
-	case held == l.Instance && held != 0:
+	case held == l.Instance:
 		return n.Register().State == rules.RegisterVacant || n.HasLostLeader()
 	}
 	return held == 0

@@ -44,6 +44,9 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 	f.WithdrawProposal(n)
 	own := n.Record().InstanceRecord
 	own.Closed = own.Closed && own.Instance != l.Instance
+	if !n.Config().IsFounder() {
+		own.Votes = nil // The evidence may omit them (see mergedRecord).
+	}
 	if !record.Covers(&m.State.Record, &own) {
 		return false // The proposer is unaware of an instance that may be running, or of its current voters.
 	}

@@ -35,7 +35,7 @@ func (ad *admitter) mayPush(n *member.State, to string, version uint64) bool {
 		return true
 	}
 	p := &ad.pushes
-	if p.sent == nil || p.version != version || p.started < ad.batch.startedAt {
+	if p.version != version || p.started < ad.batch.startedAt {
 		*p = rosterPushes{version: version, started: ad.batch.startedAt, sent: map[string]rosterPush{}}
 	}
 	last := p.sent[to]
@@ -83,7 +83,7 @@ func (ad *admitter) lacksRoster(n *member.State, slot uint16, version uint64) bo
 	case !ad.proposer.view.New.Or(b.joiners).Has(slot): // It votes only in the anchor, and may be down too.
 		return ad.proposer.heardRecently(n, slot) && n.Tally.Members[slot].Roster != version
 	// The batch needs a confirmation of its own, even if an abandoned batch had the same roster.
-	case b.roster != nil && version == b.version:
+	case version == b.version:
 		return !b.holders.Has(slot)
 	}
 	return n.Tally.Members[slot].Roster != version

@@ -17,11 +17,11 @@ type RecordKeeper struct {
 	Saving bool
 }
 
-// VoteFor commits this node to a proposed lifetime. A node that is not a founder remembers the vote only while its
-// daemon runs, or through the promise in its register. A vacant register cannot promise, so it notes the proposed
-// roster instead (see HasForgottenVote).
+// VoteFor commits this node to a proposal for which it has not voted yet. A node that is not a founder remembers the
+// vote only while its daemon runs, or through the promise in its register. A vacant register cannot promise, so it notes
+// the proposed roster instead (see HasForgottenVote).
 func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Roster) {
-	if record.HasVote(&k.InstanceRecord, l, proposer) || len(k.Votes) >= record.MaxVotes {
+	if len(k.Votes) >= record.MaxVotes {
 		return
 	}
 	v := record.FoundVote{Instance: l.Instance, Generation: l.Generation, Proposer: proposer}
