@@ -16,8 +16,10 @@ func TestWaitingNodesFindFewMembersInTime(t *testing.T) {
 		sizes     []int
 		on, seeds int
 	}{
-		"groups": {[]int{7, 124, 124}, 255, 8},
-		"relays": {[]int{7, 128, 128}, 263, 8},
+		"groups":                 {[]int{7, 124, 124}, 255, 8},
+		"relays":                 {[]int{7, 128, 128}, 263, 8},
+		"groups with 40% off":    {[]int{7, 124, 124}, 157, 3},
+		"one group with 60% off": {[]int{240}, 100, 3},
 	} {
 		for seed := 1; seed <= c.seeds; seed++ {
 			t.Run(fmt.Sprint(name, ", seed ", seed), func(t *testing.T) {

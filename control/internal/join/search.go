@@ -1,15 +1,16 @@
 package join
 
 import (
+	"math/bits"
 	"slices"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 )
 
-// searchStride is the distance in the inventory between two nodes that a search asks. It is a prime above the size of
-// any cluster, so the search reaches every node. It also passes a block of dead nodes quickly.
-const searchStride = 2_654_435_761
+// searchStride is the distance between two nodes that a search asks, as a fraction of the inventory times 2^64. It is
+// the golden section, which spreads the requests evenly at every size, so a search passes a block of dead nodes quickly.
+const searchStride = 0x9e3779b97f4a7c15
 
 // withSearch adds the next node of the inventory to the receivers of a request, unless a member or a founder has
 // answered recently. The cluster may run while all contacts are off, and a host without a disk knows no other daemon
@@ -25,7 +26,8 @@ func (j *Joiner) withSearch(n *member.State, to []string) []string {
 	j.searches++
 	j.searchedAt = n.Now
 	names := slices.Concat(n.Cfg.Inventory...)
-	name := names[(n.Reg.Incarnation>>1+j.searches*searchStride)%uint64(len(names))]
+	index, _ := bits.Mul64((n.Reg.Incarnation+j.searches)*searchStride, uint64(len(names)))
+	name := names[index]
 	if name == n.Cfg.Self.Name { // The node may not recognize its own name as an address.
 		return to
 	}
