@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/must"
 )
 
 // This file checks clusters whose founders hold all seats (G18).
@@ -153,12 +154,14 @@ func TestReinstalledHeadNodeWaitsOnlyOnce(t *testing.T) {
 // TestComputeNodeAbandonsNoInstance replays a run in which a compute node votes for a restart, while its file names a
 // single founder with the only seat. Only that founder may conclude that the record is lost.
 func TestComputeNodeAbandonsNoInstance(t *testing.T) {
+	must.NeedTime(t)
 	replayPlan(t, drawServiceNodes(73101862763301))
 }
 
 // TestFounderGetsASeatIfAllAreTaken replays a run in which the setting changes while an extra seat is taken, and one of
 // two founders has none.
 func TestFounderGetsASeatIfAllAreTaken(t *testing.T) {
+	must.NeedTime(t)
 	replayPlan(t, drawServiceNodes(73101862763313))
 }
 
