@@ -11,7 +11,7 @@ import (
 var largestGroup = flag.Int("largest-group", 0, "run TestLargestGroup with this many daemons (see `make test-256`)")
 
 // TestLargestGroup starts all daemons of one full group, then crashes a member and the leader. It occupies two CPUs for
-// up to two minutes, so CI does not run it. Slow CPUs can need more than the minute that the group has to form.
+// about two minutes, so CI does not run it.
 func TestLargestGroup(t *testing.T) {
 	if *largestGroup == 0 {
 		t.Skip("run `make test-256`")

@@ -147,4 +147,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/node/join.go", "RegisterJoining && !mine:", "RegisterJoining && !mine: n.handleRemoval(\"\")"}},
 		check:   "../control/internal/node TestJoinerGivesUpOnlyIfSlotIsReassigned", breaks: "is still joining: false, want true",
 	},
+	{
+		name:    "a leader omits joining nodes while confirmations still arrive",
+		patches: []patch{{"internal/leader/batch.go", "b.progressAt.Add(timeout)", "b.startedAt.Add(timeout)"}},
+		check:   "sim TestSlowJoinersShareOneView", breaks: "the first view admits 1,",
+	},
 }

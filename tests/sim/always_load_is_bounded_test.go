@@ -385,3 +385,41 @@ func TestJoiningFounderQueriesOnlyTheLeader(t *testing.T) {
 	s.afterStep = nil
 	s.agree(survivors, time.Minute)
 }
+
+// TestSlowJoinersShareOneView lets one joining daemon after another confirm the roster. The leader must wait while they
+// keep coming, but not for a daemon that stays silent, and not without end.
+func TestSlowJoinersShareOneView(t *testing.T) {
+	const pause = 1500 * time.Millisecond
+	for _, c := range []struct {
+		resumed, admitted int
+		within            time.Duration
+	}{{3, 3, 7 * time.Second}, {9, 6, 11 * time.Second}} {
+		s := newScenario(t, defaultTiming(realisticGroup(12)))
+		founders, joiners := s.hosts[:3], s.hosts[3:]
+		each(founders, (*host).powerOn)
+		s.agree(founders, time.Minute)
+		s.Run(5 * time.Second)
+		each(joiners, (*host).powerOn)
+		s.stopAtRoster(joiners)
+		for i, h := range joiners[:c.resumed] {
+			s.After(time.Duration(i+1)*pause, h.contDaemon)
+		}
+		admitted := func() int { return founders[0].daemon.view.Top.Len() - len(founders) }
+		if s.within(c.within, func() bool { return admitted() > 0 }); admitted() != c.admitted {
+			t.Errorf("with %d slow daemons, the first view admits %d, want %d", c.resumed, admitted(), c.admitted)
+		}
+	}
+}
+
+// stopAtRoster stops each host's daemon just before it reads its next roster.
+func (s scenario) stopAtRoster(hosts []*host) {
+	s.require("a roster for each host", s.until(s.Now+time.Minute, func() bool {
+		for _, h := range hosts {
+			if slices.ContainsFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster }) {
+				h.stopDaemon()
+				hosts = without(hosts, h)
+			}
+		}
+		return len(hosts) == 0
+	}))
+}

@@ -23,7 +23,7 @@ type batch struct {
 	// roster is the roster being distributed, or nil if there is none. It never changes within a round, because
 	// holders refers to it.
 	roster  *rules.Roster
-	version uint64 // version is the hash of roster.
+	version uint64 // version is the hash of roster, or 0 if there is none.
 	amended bool   // amended is set if roster changes the workload.
 	// startedAt is when roster was drawn up.
 	startedAt rules.Time
@@ -33,6 +33,8 @@ type batch struct {
 	holders     rules.Bitmap          // holders is the set of slots whose daemons have confirmed roster.
 	confirmedAt map[uint16]rules.Time // confirmedAt holds, by slot, when each holder last confirmed roster.
 	pushAt      rules.Time
+	// progressAt is when holders last grew.
+	progressAt rules.Time
 	// urgent is set if a child group waits for its leader, or if the workload is urgent. An urgent view ignores the
 	// rate limit for epochs.
 	urgent bool
@@ -197,7 +199,7 @@ func (ad *admitter) AssignSlots(n *member.State) {
 		return
 	}
 	b.roster, b.version, b.startedAt, b.pushAt = r, r.Version(), n.Now, n.Now
-	b.confirmedAt = map[uint16]rules.Time{}
+	b.confirmedAt, b.progressAt = map[uint16]rules.Time{}, n.Now
 	n.Record.StoreRoster(r)
 }
 
@@ -255,7 +257,8 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		}
 		ad.Abandon()
 		return
-	case !awaited.Minus(ready).Empty() && waited < timeout:
+	// A slow leader waits while confirmations keep arriving, because each node that it omits must start over.
+	case !awaited.Minus(ready).Empty() && n.Now.Before(min(b.progressAt.Add(timeout), b.startedAt.Add(protocol.AdmissionTimeout))):
 		return
 	// Do not hold up an urgent request that is queued behind this batch.
 	case !ad.mayAdd(n, b.urgent || ad.awaitsLeader()):

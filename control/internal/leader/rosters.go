@@ -161,6 +161,9 @@ func (ad *admitter) collectHolders(n *member.State) {
 
 // noteHolder records that a daemon or its kernel has confirmed the roster.
 func (b *batch) noteHolder(slot uint16, at rules.Time) {
+	if !b.holders.Has(slot) {
+		b.progressAt = at
+	}
 	b.holders.Set(slot)
 	b.confirmedAt[slot] = at
 }
