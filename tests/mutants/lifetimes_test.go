@@ -178,4 +178,19 @@ var lifetimeMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/votes.go", "if !n.Config().IsFounder() {", "if true {"}},
 		check:   "sim TestLateVoteOfAFounderPreventsOutbidding", breaks: "G3",
 	},
+	{
+		name:    "a proposer ignores the votes for a later instance",
+		patches: []patch{{"internal/bootstrap/answers.go", "v.Generation > 1 && ", ""}},
+		check:   "sim TestVoteForAnInstanceIsNotOutbid", breaks: "do not agree",
+	},
+	{
+		name:    "a proposer ignores a vote for its own number",
+		patches: []patch{{"internal/bootstrap/answers.go", "record.VotedFor(&v).Before(f.Proposed)", "true"}},
+		check:   "sim TestRestartWithAnEqualGenerationIsWithdrawn", breaks: "want 3",
+	},
+	{
+		name:    "a proposer reuses the number of an ignored restart",
+		patches: []patch{{"internal/bootstrap/answers.go", "range reported {", "range reported[:0] {"}},
+		check:   "sim TestOutbiddingSkipsTheGenerationOfARebootedVoter", breaks: "want 1 and 3",
+	},
 }

@@ -19,12 +19,12 @@ func strandRestart(t *testing.T) (s scenario, proposal *control.Message) {
 	each(n[1:], (*host).powerOff)
 	each([]*host{n[2], n[3], n[5]}, (*host).powerOn)
 	voted := hasVotes(n[0], 2, n[3], n[5])
-	s.require("the votes", s.until(s.Now+time.Minute, func() bool {
+	s.runTo("the votes", func() bool {
 		if m := n[2].takeProposal(); m != nil {
 			proposal = m
 		}
 		return voted() && proposal != nil
-	}))
+	})
 	s.partition(n[0], n[3])
 	each([]*host{n[1], n[4]}, (*host).powerOn)
 	return s, proposal
@@ -54,14 +54,10 @@ func TestRestartWithoutAFoundersVoteIsOutbid(t *testing.T) {
 func TestLateVoteOfAFounderPreventsOutbidding(t *testing.T) {
 	s, first := strandRestart(t)
 	n := s.hosts
-	var second *control.Message
-	s.require("the next proposal", s.until(s.Now+time.Minute, func() bool {
-		second = n[2].takeProposal()
-		return second != nil
-	}))
+	second := s.awaitProposalTo(n[2])
 	s.partition(n[0], n[2], n[3])
 	n[2].inject(first)
-	s.require("the late vote", s.until(s.Now+time.Second, hasVotes(n[0], 2, n[2])))
+	s.runTo("the late vote", hasVotes(n[0], 2, n[2]))
 	s.partition(n[0], n[3])
 	n[2].inject(second)
 	s.Run(time.Minute)

@@ -21,6 +21,14 @@ func (s scenario) within(d time.Duration, holds func() bool) bool {
 	return s.failure == nil && holds()
 }
 
+// runTo stops after the first event that makes the condition hold, and fails the test if none does within a minute.
+func (s scenario) runTo(what string, holds func() bool) {
+	s.t.Helper()
+	held := false
+	s.until(s.Now+time.Minute, func() bool { held = holds(); return held })
+	s.require(what, held)
+}
+
 // expect waits until the condition holds, and fails the test if that takes longer than a healthy group may need.
 func (s scenario) expect(what string, holds func() bool) {
 	s.t.Helper()

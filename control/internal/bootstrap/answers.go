@@ -173,7 +173,7 @@ func (f *Founder) stateOf(name string) *PeerState {
 //
 // It also omits a restart for which only nodes without a stored record have voted, if this node can outbid it. That
 // restart needs a majority of the founders too. If one of them has voted for it by now, it refuses evidence without that
-// vote (see storeVote). Otherwise the restart can never begin, so its proposer and its members need not answer.
+// vote (see storeVote). Otherwise their votes for this node's proposal keep that restart from ever beginning.
 func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {
 	known := n.Record().InstanceRecord
 	var reported []record.FoundVote

@@ -45,7 +45,7 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 	own := n.Record().InstanceRecord
 	own.Closed = own.Closed && own.Instance != l.Instance
 	if !n.Config().IsFounder() {
-		own.Votes = nil // The evidence may omit them (see mergedRecord).
+		own.Votes = nil // Only the founders' votes show what may have begun (see mergedRecord).
 	}
 	if !record.Covers(&m.State.Record, &own) {
 		return false // The proposer is unaware of an instance that may be running, or of its current voters.
