@@ -257,8 +257,7 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		}
 		ad.Abandon()
 		return
-	// A slow leader waits while confirmations keep arriving, because each node that it omits must start over.
-	case !awaited.Minus(ready).Empty() && n.Now.Before(min(b.progressAt.Add(timeout), b.startedAt.Add(protocol.AdmissionTimeout))):
+	case !awaited.Minus(ready).Empty() && n.Now.Before(b.timeoutStart(n).Add(timeout)):
 		return
 	// Do not hold up an urgent request that is queued behind this batch.
 	case !ad.mayAdd(n, b.urgent || ad.awaitsLeader()):
@@ -289,6 +288,17 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 			ad.restartBatch(n, ready)
 		}
 	}
+}
+
+// joinersPerTimeout is how many joining nodes earn a batch one more protocol.JoinerTimeout.
+const joinersPerTimeout = 64
+
+// timeoutStart returns when the timeout for silent joiners begins. A busy leader needs long to reach many nodes, and
+// each node that it omits starts over, which keeps it busy. A large batch therefore gets more time while confirmations
+// keep arriving. A small one gets none, because a returning member or a group's leader may wait behind it.
+func (b *batch) timeoutStart(n *member.State) rules.Time {
+	extra := time.Duration(rules.Voters(n.Cfg.Level, b.joiners).Len()/joinersPerTimeout) * protocol.JoinerTimeout
+	return min(b.progressAt, b.startedAt.Add(extra))
 }
 
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.

@@ -40,8 +40,8 @@ const (
 const MaxRedirects = 4
 
 const (
-	// JoinerTimeout is how long a leader waits for the next confirmation of a roster before it continues without the
-	// joining nodes that are silent.
+	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without
+	// them. A large batch can get more time.
 	JoinerTimeout = 2 * time.Second
 	// AdmissionTimeout is how long an admission may take before the leader abandons it.
 	AdmissionTimeout = 10 * time.Second
