@@ -149,7 +149,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a leader omits joining nodes while confirmations still arrive",
-		patches: []patch{{"internal/leader/batch.go", "b.timeoutStart(n).Add(timeout)", "b.startedAt.Add(timeout)"}},
+		patches: []patch{{"internal/leader/batch.go", "ad.timeoutStart(n).Add(timeout)", "b.startedAt.Add(timeout)"}},
 		check:   "sim TestSlowJoinersShareOneView", breaks: "the first view admits",
 	},
 }

@@ -37,13 +37,13 @@ func (s scenario) joinSlowly(hosts []*host) {
 	s.resumeSlowly(hosts)
 }
 
-// TestSlowJoinersShareOneView checks that a large batch waits while confirmations keep arriving, but not for a daemon
+// TestSlowJoinersShareOneView checks that a large group waits while confirmations keep arriving, but not for a daemon
 // that stays silent, and not without end.
 func TestSlowJoinersShareOneView(t *testing.T) {
 	for _, c := range []struct {
 		joiners, resumed, admitted int
 		within                     time.Duration
-	}{{63, 9, 1, 3 * time.Second}, {130, 1, 1, 4500 * time.Millisecond}, {130, 3, 3, 7 * time.Second}, {64, 9, 2, 5 * time.Second}} {
+	}{{61, 9, 1, 3 * time.Second}, {130, 1, 1, 4500 * time.Millisecond}, {130, 3, 3, 7 * time.Second}, {62, 9, 2, 5 * time.Second}} {
 		s := newScenario(t, defaultTiming(realisticGroup(3+c.joiners)))
 		founders, joiners := s.hosts[:3], s.hosts[3:]
 		each(founders, (*host).powerOn)

@@ -257,7 +257,7 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 		}
 		ad.Abandon()
 		return
-	case !awaited.Minus(ready).Empty() && n.Now.Before(b.timeoutStart(n).Add(timeout)):
+	case !awaited.Minus(ready).Empty() && n.Now.Before(ad.timeoutStart(n).Add(timeout)):
 		return
 	// Do not hold up an urgent request that is queued behind this batch.
 	case !ad.mayAdd(n, b.urgent || ad.awaitsLeader()):
@@ -290,15 +290,17 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 	}
 }
 
-// joinersPerTimeout is how many joining nodes earn a batch one more protocol.JoinerTimeout.
-const joinersPerTimeout = 64
+// receiversPerTimeout is how many daemons a busy leader is expected to reach within protocol.JoinerTimeout.
+const receiversPerTimeout = 64
 
-// timeoutStart returns when the timeout for silent joiners begins. A busy leader needs long to reach many nodes, and
-// each node that it omits starts over, which keeps it busy. A large batch therefore gets more time while confirmations
-// keep arriving. A small one gets none, because a returning member or a group's leader may wait behind it.
-func (b *batch) timeoutStart(n *member.State) rules.Time {
-	extra := time.Duration(rules.Voters(n.Cfg.Level, b.joiners).Len()/joinersPerTimeout) * protocol.JoinerTimeout
-	return min(b.progressAt, b.startedAt.Add(extra))
+// timeoutStart returns when the timeout for silent joiners begins. A busy leader needs long to send a roster to a large
+// group, and each node that it omits starts over, which keeps it busy. It therefore takes more time while confirmations
+// keep arriving. The time is limited, because a returning member may wait behind the batch. Above level 0, where a
+// group's leader may wait, there are too few voters to earn any.
+func (ad *admitter) timeoutStart(n *member.State) rules.Time {
+	b := &ad.batch
+	receivers := rules.Voters(n.Cfg.Level, ad.proposer.view.New.Or(b.joiners)).Len() - 1
+	return min(b.progressAt, b.startedAt.Add(time.Duration(receivers/receiversPerTimeout)*protocol.JoinerTimeout))
 }
 
 // proposeWith proposes the view that adds the ready nodes, if that is possible now.

@@ -41,7 +41,7 @@ const MaxRedirects = 4
 
 const (
 	// JoinerTimeout is how long a leader waits for joining nodes to confirm the roster before it continues without
-	// them. A large batch can get more time.
+	// them. The leader of a large group can take more time.
 	JoinerTimeout = 2 * time.Second
 	// AdmissionTimeout is how long an admission may take before the leader abandons it.
 	AdmissionTimeout = 10 * time.Second
