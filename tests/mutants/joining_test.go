@@ -152,4 +152,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/leader/batch.go", "ad.timeoutStart(n).Add(timeout)", "b.startedAt.Add(timeout)"}},
 		check:   "sim TestSlowJoinersShareOneView", breaks: "the first view admits",
 	},
+	{
+		name:    "a rebooted founder queries a whole running group",
+		patches: []patch{{"internal/bootstrap/answers.go", "fewTargets = 16", "fewTargets = 256"}},
+		check:   "sim TestFounderThatMissesTheLeaderQueriesFewVoters", breaks: "queries in",
+	},
 }

@@ -385,3 +385,26 @@ func TestJoiningFounderQueriesOnlyTheLeader(t *testing.T) {
 	s.afterStep = nil
 	s.agree(survivors, time.Minute)
 }
+
+// TestFounderThatMissesTheLeaderQueriesFewVoters reboots a founder of a large group, and loses the leader's answers. A
+// real founder loses them if the answers of the other voters fill its queue.
+func TestFounderThatMissesTheLeaderQueriesFewVoters(t *testing.T) {
+	s := startCluster(t, defaultTiming(realisticGroup(80)))
+	s.Run(5 * time.Second)
+	founder := s.followers(1)[0]
+	s.crash(time.Minute, founder)
+	s.cutBoth(founder, s.leader())
+	founder.powerOn()
+	s.Run(2 * time.Second)
+	queries := 0
+	for _, m := range s.messagesDuring(func() { s.Run(10 * time.Second) }) {
+		if m.by == founder && m.Message.Kind == control.MessageAsk {
+			queries++
+		}
+	}
+	if queries == 0 || queries > 200 {
+		t.Errorf("the founder sent %d queries in 10 s, want 1 to 200", queries)
+	}
+	s.partition()
+	s.agree(s.hosts, RecoveryTime)
+}

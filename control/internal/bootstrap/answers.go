@@ -33,10 +33,6 @@ func answerTTL(n Node) time.Duration { return 4 * PollInterval(n) }
 
 // query asks the daemons that may know the cluster, and the voters of every view that may still be running, for their
 // states. It also probes the voters' kernels.
-//
-// While the leader of the newest instance answers that it has a lease, nothing can be proposed, so query asks only that
-// leader. Each voter's answer lists all voters, and those of a full group would keep this node too busy to rejoin. A
-// node that has voted still asks them all, because it must learn the outcome of that proposal.
 func (f *Founder) query(n Node) {
 	f.queriedAt = append(f.queriedAt[max(len(f.queriedAt)+1-int(turnLength(n)/PollInterval(n)), 0):], n.Now())
 	targets, known := n.KnownDaemons(), f.mergedRecord(n, answerTTL(n))
@@ -50,17 +46,31 @@ func (f *Founder) query(n Node) {
 	for _, name := range f.unlistedFounders(n, &known) {
 		targets = n.Config().AppendPeer(targets, cmp.Or(f.freshAnswer(n, name, answerTTL(n)).From.RPC, n.Config().AddressByName(name)))
 	}
-	for _, s := range f.LeaderReports {
-		leads := s.leader == s.From.Name && n.Now().Since(s.at) <= 2*PollInterval(n)
-		if leads && s.state.Register >= max(known.Instance, f.Abandoned+1) && len(n.Record().Votes) == 0 {
-			targets = []string{s.From.RPC}
-		}
-	}
-	for _, to := range targets {
+	for _, to := range f.narrowQuery(n, &known, targets) {
 		n.SendMessage(to, protocol.Message{Kind: protocol.MessageAsk})
 	}
 	n.ProbeVoters()
 	f.silent = f.silentVoters(n, &known)
+}
+
+// fewTargets is how many daemons a founder queries while it knows only from members that the cluster runs.
+const fewTargets = 16
+
+// narrowQuery returns the targets that are worth asking. Nothing can be proposed while the newest instance has a leader
+// with a lease. Each voter's answer lists all voters, so those of a full group would keep this node too busy to rejoin,
+// and even to hear the leader. It therefore asks only the first few targets while a member reports a leader, and only the
+// leader while that answers. A node that has voted asks them all, because it must learn the outcome of that proposal.
+func (f *Founder) narrowQuery(n Node, known *record.InstanceRecord, targets []string) []string {
+	for _, s := range f.LeaderReports {
+		runs := n.Now().Since(s.at) <= 2*PollInterval(n) && s.state.Register >= max(known.Instance, f.Abandoned+1)
+		if !runs || len(n.Record().Votes) > 0 {
+			continue
+		}
+		if targets = targets[:min(len(targets), fewTargets)]; s.leader == s.From.Name {
+			targets = []string{s.From.RPC}
+		}
+	}
+	return targets
 }
 
 // silentVoters returns the voters of the views that may still be running that have not answered recently, each with the
