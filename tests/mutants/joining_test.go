@@ -154,7 +154,17 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a rebooted founder queries a whole running group",
-		patches: []patch{{"internal/bootstrap/answers.go", "fewTargets = 16", "fewTargets = 256"}},
+		patches: []patch{{"internal/bootstrap/answers.go", "min(len(targets), fewTargets)", "len(targets)"}},
 		check:   "sim TestFounderThatMissesTheLeaderQueriesFewVoters", breaks: "queries in",
+	},
+	{
+		name:    "a returning member waits behind slow joining nodes",
+		patches: []patch{{"internal/leader/batch.go", " || b.queuesFormerMember()", ""}},
+		check:   "sim TestMemberOfLargeGroupReturnsWithinGracePeriod", breaks: "grace period",
+	},
+	{
+		name:    "a returning member waits together with slow joining nodes",
+		patches: []patch{{"internal/leader/batch.go", "b.readmits || ", ""}},
+		check:   "sim TestReturningMemberSharesNoLongWait", breaks: "want one timeout",
 	},
 }

@@ -58,8 +58,8 @@ const fewTargets = 16
 
 // narrowQuery returns the targets that are worth asking. Nothing can be proposed while the newest instance has a leader
 // with a lease. Each voter's answer lists all voters, so those of a full group would keep this node too busy to rejoin,
-// and even to hear the leader. It therefore asks only the first few targets while a member reports a leader, and only the
-// leader while that answers. A node that has voted asks them all, because it must learn the outcome of that proposal.
+// and even to hear the leader. This node therefore asks only the first few targets while a member reports a leader, and
+// no other daemon while the leader answers. A node that has voted asks them all, because it must learn the outcome.
 func (f *Founder) narrowQuery(n Node, known *record.InstanceRecord, targets []string) []string {
 	for _, s := range f.LeaderReports {
 		runs := n.Now().Since(s.at) <= 2*PollInterval(n) && s.state.Register >= max(known.Instance, f.Abandoned+1)
@@ -120,7 +120,7 @@ func (f *Founder) ReportState(n Node, m *protocol.Message) {
 	if leader != "" {
 		reply.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
 	}
-	s.Lost = s.Register != 0 && n.HasLostLeader()
+	s.Lost = n.HasLostLeader()
 	// A new leader's record may be outdated for a moment. Without Standing, no blank founder copies it (see Learn).
 	isCurrent := leader != n.Config().Self.Name || n.Record().IsSettled() || n.Record().HasAcceptedView()
 	if n.Register().Serves() && isCurrent {
@@ -181,7 +181,7 @@ func (f *Founder) stateOf(name string) *PeerState {
 // mergedRecord merges this node's record with the records in all answers. It omits the votes for withdrawn proposals,
 // and those that were last reported more than maxAge ago, because their owners may have dropped them.
 //
-// It also omits a restart for which only nodes without a stored record have voted, if this node can outbid it. That
+// It also omits a restart for which only nodes other than founders have voted, if this node can outbid it. That
 // restart needs a majority of the founders too. If one of them has voted for it by now, it refuses evidence without that
 // vote (see storeVote). Otherwise their votes for this node's proposal keep that restart from ever beginning.
 func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {

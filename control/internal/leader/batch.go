@@ -38,6 +38,8 @@ type batch struct {
 	// urgent is set if a child group waits for its leader, or if the workload is urgent. An urgent view ignores the
 	// rate limit for epochs.
 	urgent bool
+	// readmits is set if a former member was in the queue from which roster was drawn up.
+	readmits bool
 
 	probeRounds int        // probeRounds counts the rounds of probes that liveJoiners has sent.
 	probedAt    rules.Time // probedAt is the time of the last such round.
@@ -88,6 +90,11 @@ func (b *batch) isPending(p *rules.Peer) bool {
 	return b.admits(p) || slices.ContainsFunc(b.queue, func(a applicant) bool { return a.Name == p.Name && a.Incarnation == p.Incarnation })
 }
 
+// queuesFormerMember reports whether a node that remembers a view waits for the next roster.
+func (b *batch) queuesFormerMember() bool {
+	return slices.ContainsFunc(b.queue, func(a applicant) bool { return a.wasMember })
+}
+
 // admits reports whether the roster in progress admits this incarnation of the node.
 func (b *batch) admits(p *rules.Peer) bool {
 	if b.roster == nil {
@@ -119,7 +126,7 @@ func (ad *admitter) hasCollected(n *member.State) bool {
 	p, since, wave, window := ad.proposer, ad.batch.since, n.Cluster.WaveAt, ad.JoinWindow(n)
 	growing := wave != 0 && since.Since(wave) < n.Cfg.WavePause() && n.IsCrowded()
 	complete := window == 0 && since.Since(p.electedAt) < n.Cfg.WavePause()
-	returns := slices.ContainsFunc(ad.batch.queue, func(a applicant) bool { return a.wasMember })
+	returns := ad.batch.queuesFormerMember()
 	if growing && !complete && !returns {
 		return since.Before(wave) || !n.WaitsUntil(wave.Add(n.Cfg.WavePause()))
 	}
@@ -155,6 +162,7 @@ func (ad *admitter) AssignSlots(n *member.State) {
 	busy := ad.proposer.InView().Or(ad.proposer.view.Old)
 	r := ad.proposer.roster
 	b.urgent = ad.awaitsLeader()
+	b.readmits = b.queuesFormerMember()
 	var later []applicant
 	for _, p := range b.queue {
 		slot := p.slot
@@ -293,12 +301,15 @@ func (ad *admitter) proposeJoiners(n *member.State) {
 // receiversPerTimeout is how many daemons a busy leader is expected to reach within protocol.JoinerTimeout.
 const receiversPerTimeout = 64
 
-// timeoutStart returns when the timeout for silent joiners begins. A busy leader needs long to send a roster to a large
-// group, and each node that it omits starts over, which keeps it busy. It therefore takes more time while confirmations
-// keep arriving. The time is limited, because a returning member may wait behind the batch. Above level 0, where a
-// group's leader may wait, there are too few voters to earn any.
+// timeoutStart returns when the timeout for silent joiners begins. A busy leader needs a long time to send a roster to
+// a large group, and each node that it omits starts over, which keeps it busy. The leader therefore takes more time
+// while confirmations keep arriving, unless a former member waits (see hasCollected). The levels above 0 have too few
+// voters for any extra time.
 func (ad *admitter) timeoutStart(n *member.State) rules.Time {
 	b := &ad.batch
+	if b.readmits || b.queuesFormerMember() {
+		return b.startedAt
+	}
 	receivers := rules.Voters(n.Cfg.Level, ad.proposer.view.New.Or(b.joiners)).Len() - 1
 	return min(b.progressAt, b.startedAt.Add(time.Duration(receivers/receiversPerTimeout)*protocol.JoinerTimeout))
 }
@@ -416,7 +427,7 @@ func (ad *admitter) Abandon() {
 
 // finish ends the admission if its view has been decided.
 func (ad *admitter) finish() {
-	if b := &ad.batch; b.roster != nil && b.version == ad.proposer.view.Roster {
+	if b := &ad.batch; b.version == ad.proposer.view.Roster {
 		ad.batch, ad.delay = batch{queue: b.queue, since: b.since}, delay{}
 	}
 }
