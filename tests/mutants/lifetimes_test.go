@@ -27,7 +27,7 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a founder keeps querying only a leader that has failed",
-		patches: []patch{{"internal/bootstrap/answers.go", " && n.Now().Since(s.at) <= 2*PollInterval(n)", ""}},
+		patches: []patch{{"internal/bootstrap/answers.go", "n.Now().Since(s.at) <= 2*PollInterval(n) && ", ""}},
 		check:   "sim TestJoiningFounderQueriesOnlyTheLeader", breaks: "no further query",
 	},
 	{
