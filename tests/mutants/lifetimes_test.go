@@ -193,4 +193,9 @@ var lifetimeMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/answers.go", "range reported {", "range reported[:0] {"}},
 		check:   "sim TestOutbiddingSkipsTheGenerationOfARebootedVoter", breaks: "want 1 and 3",
 	},
+	{
+		name:    "a proposer omits a vote whose owner cannot learn of the withdrawal",
+		patches: []patch{{"internal/bootstrap/answers.go", "f.freshAnswer(n, v.Proposer, answerTTL(n))", "f.answerOf(v.Proposer)"}},
+		check:   "sim TestWithdrawalThatAVoterMissedBlocksNothing", breaks: "do not agree",
+	},
 }

@@ -192,3 +192,24 @@ func playUnsentVote(s scenario) {
 	s.partition()
 	s.agree(s.hosts, 2*time.Minute)
 }
+
+// TestWithdrawalThatAVoterMissedBlocksNothing lets n00 withdraw a proposal and fail, while n04 is off and keeps its vote.
+// The next proposers know of the withdrawal, but they need n04, which refuses all evidence without that vote.
+func TestWithdrawalThatAVoterMissedBlocksNothing(t *testing.T) {
+	o := groupWithDisks(5)
+	o.Founders, o.Contacts = 5, 5
+	s := startGroupWith(t, o)
+	n := s.hosts
+	hasVote := func(h *host) bool { return len(h.record().Votes) > 0 }
+	powerCycle(n...)
+	s.runTo("the votes", func() bool {
+		n[0].dropReceived(control.MessageVote)
+		return hasVote(n[1]) && hasVote(n[2]) && hasVote(n[4])
+	})
+	each(n[3:], (*host).powerOff)
+	restartDaemons(n[0])
+	s.runTo("the news of the withdrawal", func() bool { return !hasVote(n[1]) && !hasVote(n[2]) })
+	n[0].powerOff()
+	n[4].powerOn()
+	s.agree(s.except(n[0], n[3]), RecoveryTime)
+}

@@ -210,12 +210,13 @@ func (f *Founder) outbidsRestart(v record.FoundVote) bool {
 	return v.Generation > 1 && (f.Proposed == record.Lifetime{} || record.VotedFor(&v).Before(f.Proposed))
 }
 
-// isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node.
+// isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node. Any
+// other must still answer, because a voter that cannot ask it keeps its vote, and refuses evidence without that vote.
 func (f *Founder) isWithdrawn(n Node, v *record.FoundVote) bool {
 	if v.Proposer == n.Config().Self.Name {
 		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
 	}
-	s := f.answerOf(v.Proposer)
+	s := f.freshAnswer(n, v.Proposer, answerTTL(n))
 	return record.Withdrew(&s.state, v)
 }
 
