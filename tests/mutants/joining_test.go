@@ -167,4 +167,9 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/leader/batch.go", "b.readmits || ", ""}},
 		check:   "sim TestReturningMemberSharesNoLongWait", breaks: "want one timeout",
 	},
+	{
+		name:    "a founder that has left suspends the search",
+		patches: []patch{{"internal/join/search.go", "!= awaiting.FounderLeft", "!= awaiting.Join"}},
+		check:   "sim TestNodeRejoinsAfterAllFoundersHaveLeft", breaks: "do not agree",
+	},
 }

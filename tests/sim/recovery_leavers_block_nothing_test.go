@@ -293,3 +293,24 @@ func TestLeaveLastsAsLongAsItsFile(t *testing.T) {
 	withDisk.command(control.OrderJoin, 0)
 	s.agree(n, RecoveryTime)
 }
+
+// TestNodeRejoinsAfterAllFoundersHaveLeft reboots a node whose only contacts are founders that have left.
+func TestNodeRejoinsAfterAllFoundersHaveLeft(t *testing.T) {
+	for name, sizes := range map[string][]int{"one group": {8}, "groups": {4, 4, 4}} {
+		t.Run(name, func(t *testing.T) {
+			o := defaultTiming(withThreeFounders(sizes...))
+			o.Aliases = NameAliases
+			s := startCluster(t, o)
+			for i, h := range s.ranked[:3] {
+				s.Run(10 * time.Second)
+				h.command(control.OrderLeave, 0)
+				s.agree(s.ranked[i+1:], time.Minute)
+			}
+			for _, h := range s.ranked[3:] {
+				s.Run(10 * time.Second)
+				powerCycle(h)
+				s.agree(s.ranked[3:], RecoveryTime)
+			}
+		})
+	}
+}

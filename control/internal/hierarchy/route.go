@@ -196,9 +196,9 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	return 0
 }
 
-// waitingFounder returns this host's founder node if that has no cluster, and otherwise nil.
+// waitingFounder returns this host's founder node if that has no cluster or has left, and otherwise nil.
 func (h *Host) waitingFounder() *node.Handle {
-	if f := h.nodes[rules.SeatAt(h.cfg.Top)]; f != nil && f.Role() == member.Absent && f.Config().IsFounder() {
+	if f := h.nodes[rules.SeatAt(h.cfg.Top)]; f != nil && f.IsOutside() && f.Config().IsFounder() {
 		return f
 	}
 	return nil

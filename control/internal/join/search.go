@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 )
@@ -34,11 +35,12 @@ func (j *Joiner) withSearch(n *member.State, to []string) []string {
 	return n.Cfg.AppendPeer(to, n.AddressOf(name))
 }
 
-// PaceSearch handles an answer to a request. The answer of a member or a founder suspends the search. Any other sender
-// is joining too, and each request to such a node costs both hosts a TLS handshake, so a crowded cluster searches about
-// half as often. With relays, so few nodes search that they need their full speed (G8).
+// PaceSearch handles an answer to a request. The answer of a member suspends the search. So does that of a founder,
+// unless it says that a founder has left, because such a founder redirects to no running cluster. Each request to another
+// joining node costs both hosts a TLS handshake, so a crowded cluster searches about half as often after any other
+// answer. With relays, so few nodes search that they need their full speed (G8).
 func (j *Joiner) PaceSearch(n *member.State, answer *protocol.Message) {
-	if answer.Instance != 0 || n.Cfg.IsClusterFounder(answer.From.Name) {
+	if answer.Instance != 0 || n.Cfg.IsClusterFounder(answer.From.Name) && answer.Answer.Reason().Code != awaiting.FounderLeft {
 		j.foundAt = n.Now
 	} else if !n.Cfg.UsesRelays {
 		j.searchAgainAt = j.searchedAt.Add(n.RetryPause(protocol.RetryInterval, 2*j.LongestPause(n, false), j.Attempts))

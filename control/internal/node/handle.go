@@ -50,6 +50,9 @@ func (h *Handle) Register() *rules.Register { return &h.node.Reg }
 // Role returns the node's role in its group.
 func (h *Handle) Role() member.Role { return h.node.Role }
 
+// IsOutside reports whether the node has yet to join a group, or has left it.
+func (h *Handle) IsOutside() bool { return h.node.IsOutside() }
+
 // Since returns when the node last gained or lost its register.
 func (h *Handle) Since() rules.Time { return h.node.Since }
 

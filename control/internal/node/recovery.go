@@ -20,7 +20,7 @@ import (
 // whose frames do not arrive would otherwise make each attempt use up a generation.
 func (n *Node) HandleReform(m *protocol.Message) {
 	generation := uint16(m.Version)
-	outdated := n.Reg.Promised.Generation() >= generation && n.Reg.State != rules.RegisterVacant
+	outdated := n.Reg.Promised.Generation() >= generation
 	if n.Role == member.Left || n.Leaving || outdated {
 		return
 	}
