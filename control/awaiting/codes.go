@@ -77,7 +77,7 @@ var Table = []Section{
 	{"Bootstrapping a cluster", []Description{
 		{Founders, "No cluster exists yet, or this node cannot find it. A majority of founders must be running to bootstrap a cluster.",
 			"Start `rollcalld` on the founders. If it is already running, the `unreached` lines of `rollcall status` show which connections fail. After a timeout, test the path with `rollcall ping`."},
-		{FounderLeft, "No cluster exists yet, and at least one founder has left at an operator's request.",
+		{FounderLeft, "The node has found no cluster, and at least one founder has left at an operator's request.",
 			"Run `rollcall join` on the founders that the message names."},
 		{InstanceNotOver,
 			"The previous instance (lifetime) of the cluster may still be running on nodes that do not answer, or only those nodes know whether it is. The founders therefore do not bootstrap another.",

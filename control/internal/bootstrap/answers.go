@@ -211,7 +211,7 @@ func (f *Founder) outbidsRestart(v record.FoundVote) bool {
 }
 
 // isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node. Any
-// other must still answer, because a voter that cannot ask it keeps its vote, and refuses evidence without that vote.
+// other proposer must still answer, because a voter that cannot ask it keeps its vote, and refuses evidence without it.
 func (f *Founder) isWithdrawn(n Node, v *record.FoundVote) bool {
 	if v.Proposer == n.Config().Self.Name {
 		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)

@@ -95,6 +95,10 @@ func (f *Founder) Awaiting(n Node) awaiting.Reason {
 			"a group member or a founder: the cluster has not started, or this node cannot reach it; the founders are %s",
 			hostlist.Fold(founders))
 	}
+	if n.Role() == member.Left { // This node queries no other founder, so it cannot count them.
+		return awaiting.FounderLeft.Reasonf("a group member, or a founder that has not left; if no cluster runs, run `rollcall join` on %s",
+			n.Config().Self.Name)
+	}
 	silent, left := f.missingFounders(n, founders)
 	r := awaiting.Founders.Reasonf("no cluster yet: %d of %d founders have answered", len(founders)-len(silent), len(founders))
 	if len(silent) > 0 {
@@ -137,8 +141,6 @@ func (f *Founder) DescribeRunningInstance(now rules.Time, answers []PeerState) s
 func (f *Founder) missingFounders(n Node, names []string) (silent, left []string) {
 	for _, name := range names {
 		switch s := f.freshState(n, name, protocol.FreshFor); {
-		case name == n.Config().Self.Name && n.Role() == member.Left:
-			left = append(left, name)
 		case name == n.Config().Self.Name:
 		case s == nil:
 			silent = append(silent, name)

@@ -204,7 +204,7 @@ func (h *Host) waitingFounder() *node.Handle {
 	return nil
 }
 
-// answerAsFounder counts a request to join while there is no cluster, and completes the answer to it.
+// answerAsFounder counts a request to join while this host is in no cluster, and completes the answer to it.
 func (h *Host) answerAsFounder(f *node.Handle, m *protocol.Message, a *protocol.Answer) {
 	if relay := f.Founder().CountRequest(h.now, m); relay != "" && a.Leader == "" {
 		a.Leader = relay

@@ -36,9 +36,10 @@ func (j *Joiner) withSearch(n *member.State, to []string) []string {
 }
 
 // PaceSearch handles an answer to a request. The answer of a member suspends the search. So does that of a founder,
-// unless it says that a founder has left, because such a founder redirects to no running cluster. Each request to another
-// joining node costs both hosts a TLS handshake, so a crowded cluster searches about half as often after any other
-// answer. With relays, so few nodes search that they need their full speed (G8).
+// unless it reports that any founder has left. The sender may be that founder, which will never redirect this node.
+//
+// Each request to another joining node costs both hosts a TLS handshake, so a crowded cluster searches about half as
+// often after any other answer. With relays, so few nodes search that they need their full speed (G8).
 func (j *Joiner) PaceSearch(n *member.State, answer *protocol.Message) {
 	if answer.Instance != 0 || n.Cfg.IsClusterFounder(answer.From.Name) && answer.Answer.Reason().Code != awaiting.FounderLeft {
 		j.foundAt = n.Now
