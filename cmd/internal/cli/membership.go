@@ -188,8 +188,9 @@ func (a *app) foundCommand() *cobra.Command {
 their state and it will never have a quorum again. The founder then stops waiting for that
 instance. Run the command on a majority of the founders, while they have no leader. Surviving
 members of the old instance join the new one. On a founder that has already joined a later
-instance, the command succeeds and changes nothing. If the founder has heard another running cluster
-of the same name during the outage, the command also lets it discard its record and join that one.
+instance, the command succeeds and changes nothing. If the founder has heard another running
+cluster of the same name during the outage, the command also lets it discard its record and join
+that one.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
 fails if a member has reported a leader of that instance in the last 4 s, unless you give --force.
