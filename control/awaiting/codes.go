@@ -88,7 +88,8 @@ var Table = []Section{
 			"If they are meant to be one cluster, end one of them, as docs/troubleshoot.md describes. Otherwise rename one."},
 		{Vote,
 			"The cluster is running, but this node has voted for a restart whose proposer does not answer. The node cannot be a top-level voter meanwhile.",
-			"Start the founder that the message names. If it is lost permanently, [cancel the vote](../troubleshoot.md#cancel-a-vote)."},
+			"A node that is no founder drops its vote within seconds. Otherwise, start the founder that the message names. " +
+				"If it is lost permanently, [cancel the vote](../troubleshoot.md#cancel-a-vote)."},
 	}},
 	{"Joining a cluster", []Description{
 		{Group, "The cluster is running, but this node's group has not been formed yet.",

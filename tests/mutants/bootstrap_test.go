@@ -209,7 +209,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the founders wait for an election among registers that are still joining",
-		patches: []patch{{"internal/bootstrap/next_generation.go", "if n.Register().State != rules.RegisterMember &&", "if false &&"}},
+		patches: []patch{{"internal/bootstrap/next_generation.go", "if n.Register().Accepted.Seq == 0 &&", "if false &&"}},
 		check:   "sim TestFirstViewSurvivesLongStall", breaks: "do not agree",
 	},
 	{

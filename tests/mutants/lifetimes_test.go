@@ -184,6 +184,31 @@ var lifetimeMutants = []mutant{
 		check:   "sim TestVoteForAnInstanceIsNotOutbid", breaks: "do not agree",
 	},
 	{
+		name:    "a compute node keeps its vote for an instance whose proposer is lost",
+		patches: []patch{{"internal/bootstrap/votes.go", "v.Generation == 1 || ", ""}},
+		check:   "sim TestInstanceWithoutAFoundersVoteBlocksNothing", breaks: "do not agree",
+	},
+	{
+		name:    "a compute node keeps a vote that bars it from a running cluster",
+		patches: []patch{{"internal/bootstrap/votes.go", "(n.Now(), f.States)", "(n.Now(), nil)"}},
+		check:   "sim TestVoterRejoinsARunningClusterWithoutItsProposer", breaks: "do not agree",
+	},
+	{
+		name:    "a node forgets its vote and keeps its incarnation",
+		patches: []patch{{"internal/node/bootstrap.go", "n.Command(rules.Command{Kind: rules.CommandVacate})", ""}},
+		check:   "sim TestVoterRejoinsARunningClusterWithoutItsProposer", breaks: "a new incarnation",
+	},
+	{
+		name:    "a node forgets a vote for a restart that may have begun",
+		patches: []patch{{"internal/bootstrap/votes.go", "v.Generation == 1 || ", "true || "}},
+		check:   "sim TestVoterKeepsItsIncarnationWhileNoClusterRuns", breaks: "the same incarnations",
+	},
+	{
+		name:    "a joining voter never campaigns",
+		patches: []patch{{"internal/node/election.go", "&& !isOnItsOwn {", "&& (!isOnItsOwn || n.Reg.Accepted.Seq != 0) {"}},
+		check:   "sim TestJoiningVoterContinuesFromTheViewThatAddsIt", breaks: "do not agree",
+	},
+	{
 		name:    "a proposer ignores a vote for its own number",
 		patches: []patch{{"internal/bootstrap/answers.go", "record.VotedFor(&v).Before(f.Proposed)", "true"}},
 		check:   "sim TestRestartWithAnEqualGenerationIsWithdrawn", breaks: "want 3",

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -90,16 +89,11 @@ func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
 	}
 }
 
-// TestVoterNamesTheProposerThatItWaitsFor lets generation 1 continue after a failed restart, whose proposer stays off.
-func TestVoterNamesTheProposerThatItWaitsFor(t *testing.T) {
+// TestVoterThatPromisedRejoins lets generation 1 continue after a failed restart, whose proposer stays off.
+func TestVoterThatPromisedRejoins(t *testing.T) {
 	s, n := startWithFailedRestart(t)
 	s.partition()
-	s.Run(time.Minute)
-	if got := n[3].status().Awaiting; !strings.Contains(got, "n00 to withdraw its restart") {
-		t.Errorf("the voter awaits %q", got)
-	}
-	restartDaemons(n[3])
-	s.agree(n[2:], time.Minute)
+	s.agree(n[2:], RecoveryTime)
 }
 
 // TestFoundersWithGroupsOutlastDeadProposer cuts two of five groups off, and power-cycles the others. Their proposer

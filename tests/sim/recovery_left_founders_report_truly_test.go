@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/awaiting"
 )
 
 // TestLeftFounderReportsNoRunningFounderAsMissing lets a node wait after a shutdown, while all founders' daemons run.
@@ -20,8 +21,8 @@ func TestLeftFounderReportsNoRunningFounderAsMissing(t *testing.T) {
 			powerCycle(waiting)
 			command(control.OrderJoin, waiting)
 			s.Run(20 * time.Second)
-			if text := waiting.status().Awaiting; strings.Contains(text, "missing") {
-				t.Errorf("all founders answer, but %s awaits: %s", waiting.name, text)
+			if got := waiting.status(); got.AwaitingCode != awaiting.FounderLeft || strings.Contains(got.Awaiting, "missing") {
+				t.Errorf("all founders answer, but %s awaits %s: %s", waiting.name, got.AwaitingCode, got.Awaiting)
 			}
 		})
 	}

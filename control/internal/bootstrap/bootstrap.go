@@ -78,6 +78,8 @@ type Founder struct {
 	Evidence record.InstanceRecord
 	// Votes lists the nodes that have voted for the proposal.
 	Votes []string
+	// votedAt is when this node last agreed to another node's proposal.
+	votedAt rules.Time
 	// DeferredProposal is a proposal that this node votes for once its register has promised the generation, its
 	// host has given up its registers, or any old lease has ended.
 	DeferredProposal *protocol.Message

@@ -40,9 +40,9 @@ func (s *PeerState) holdsRegister(n Node, instance uint32) bool {
 
 // canElectLeader reports whether the voters that hold registers are a quorum in every view that may still be running,
 // so that a normal election can succeed. A register that has promised a later generation does not count. One of the
-// registers must know a view, because a node that is still joining does not campaign.
+// registers must have accepted a view, because no node campaigns without one.
 func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
-	if n.Register().State != rules.RegisterMember &&
+	if n.Register().Accepted.Seq == 0 &&
 		!slices.ContainsFunc(f.States, func(s PeerState) bool {
 			return s.Standing != nil && s.Standing.Seq != 0 && !f.missesProbes(n, s.From.Name)
 		}) {

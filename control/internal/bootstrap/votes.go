@@ -6,6 +6,7 @@ import (
 
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
+	"rollcall/control/rules"
 )
 
 // Vote votes for a proposed lifetime, unless anything that this node knows forbids it.
@@ -32,7 +33,7 @@ func (f *Founder) Vote(n Node, m *protocol.Message) {
 	if !record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) && !f.storeVote(n, m, l) {
 		return
 	}
-	if f.Promise(n, l) {
+	if f.votedAt = n.Now(); f.Promise(n, l) {
 		n.SendMessage(m.From.RPC, protocol.Message{Kind: protocol.MessageVote, Instance: m.Instance, Version: m.Version})
 	} else {
 		f.DeferredProposal = m
@@ -54,6 +55,20 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 	n.Record().LearnFounders(&m.State.Record.Founders)
 	n.Record().VoteFor(l, m.From.Name, m.Roster)
 	return record.HasVote(&n.Record().InstanceRecord, l, m.From.Name) // The record may be full.
+}
+
+// ShouldForgetVotes reports whether a node that is no founder and has no register should drop its votes and take a new
+// incarnation. That has the effect of a reboot, which such votes never survive. The node does so if a vote is in the
+// way, and no proposer has recently asked for one. A proposer that still needs the vote asks again.
+//
+// A vote for an instance is in the way of restarting the previous one. A vote for a restart is in the way only of a
+// running cluster. The node otherwise keeps it, because the first view needs this incarnation.
+func (f *Founder) ShouldForgetVotes(n Node) bool {
+	return slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool {
+		mayForget := !n.Config().IsFounder() && n.Register().State == rules.RegisterVacant
+		isOld := n.Now().Since(f.votedAt) > protocol.FreshFor
+		return mayForget && isOld && (v.Generation == 1 || f.DescribeRunningInstance(n.Now(), f.States) != "")
+	})
 }
 
 // CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.

@@ -60,6 +60,10 @@ func slotsIn(r *rules.Roster) (slots rules.Bitmap) {
 
 // tryBootstrap queries the founders, and starts the cluster when the rules allow it.
 func (n *Node) tryBootstrap() {
+	if n.Founder.ShouldForgetVotes(n.ForBootstrap()) {
+		n.Record.DropVotes(func(*record.FoundVote) bool { return true })
+		n.Command(rules.Command{Kind: rules.CommandVacate})
+	}
 	if n.Founder.Poll(n.ForBootstrap()) {
 		n.startLifetime()
 	}
@@ -113,7 +117,7 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 // node. A restart would otherwise admit the removed incarnation again (G4).
 func (n *Node) recordShowsRemoval() bool {
 	r, a := &n.Record.InstanceRecord, &n.Reg.Accepted
-	omitted := n.Reg.Serves() && a.Seq != 0 && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq)
+	omitted := a.Seq != 0 && record.ShowsRemoval(r, n.Cfg.Self.Name, a.Seq)
 	return omitted && !record.Current(r).Before(record.NewLifetime(n.Reg.Instance, a.Ballot.Generation()))
 }
 
@@ -174,7 +178,7 @@ func (n *Node) YieldRegisters(evidence *record.InstanceRecord) bool {
 // refuses to promise the proposed generation, so the node has neither sent nor counted its vote. If the vote stayed,
 // the node would confirm no roster and no anchor, and the voters for its own proposal could not rejoin.
 func (n *Node) dropUnsentVotes() {
-	if r := &n.Reg; len(n.Record.Votes) > 0 && r.Serves() && r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm() {
+	if r := &n.Reg; len(n.Record.Votes) > 0 && r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm() {
 		n.Founder.Proposed = record.Lifetime{}
 		n.Record.DropVotes(func(v *record.FoundVote) bool {
 			return v.Instance == n.Reg.Instance && v.Generation > n.Reg.Promised.Generation()
@@ -194,8 +198,7 @@ func (n *Node) HandleBootstrapVote(m *protocol.Message) {
 func (n *Node) startLifetime() {
 	l, roster, requests := n.Founder.Proposed, n.Founder.Roster, n.Founder.Requests
 	entry := n.Cfg.VoterNamed(roster, n.Cfg.Self.Name)
-	otherSlot := entry != nil && n.Reg.Serves() && entry.Slot != n.Reg.Slot
-	unlisted := entry == nil || entry.Incarnation != n.Reg.Incarnation || otherSlot
+	unlisted := entry == nil || entry.Incarnation != n.Reg.Incarnation || n.Reg.Serves() && entry.Slot != n.Reg.Slot
 	if unlisted || !record.HasVote(&n.Record.InstanceRecord, l, n.Cfg.Self.Name) {
 		n.Founder.Proposed = record.Lifetime{}
 		return

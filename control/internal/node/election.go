@@ -17,14 +17,10 @@ func (n *Node) follow() {
 	if n.Leaving {
 		n.Joiner.AskToLeave(n.State)
 	}
-	if n.Reg.State == rules.RegisterJoining {
-		// No leader is left to admit this node, and it may be the founder that must restart the top level.
-		if n.Place.Votes() && n.HasLostLeader() {
-			n.tryBootstrap()
-		}
-		if n.Role == member.Follower {
-			n.checkMembership()
-		}
+	// Once no leader is left to admit a joining voter, it acts like a member. It may be the only node that has accepted
+	// the view which adds it, or the founder that must restart the top level.
+	if isOnItsOwn := n.Place.Votes() && n.HasLostLeader(); n.Reg.State == rules.RegisterJoining && !isOnItsOwn {
+		n.checkMembership()
 		return
 	}
 	if n.wake&rules.WakeRoster != 0 || len(n.Rosters) == 0 { // The register does not know that a daemon lost its rosters.

@@ -258,11 +258,14 @@ func (n *Node) HandleHeld(m *protocol.Message) {
 	if m.Instance != n.Reg.Instance {
 		return
 	}
-	if protocol.IsSettlement(m) && n.Role != member.Leader && m.From.Name == n.NameOf(n.Reg.Leader()) {
-		n.Record.Settle(m.Epoch)
+	if n.Role != member.Leader {
+		if protocol.IsSettlement(m) && m.From.Name == n.NameOf(n.Reg.Leader()) {
+			n.Record.Settle(m.Epoch)
+		}
+		return
 	}
 	// A leader's reply is no report. Answering it would start an endless exchange, even with this node itself.
-	if protocol.IsSettlement(m) || n.Role != member.Leader {
+	if protocol.IsSettlement(m) {
 		return
 	}
 	n.Leader.NoteConfirmation(n.State, m)
