@@ -88,7 +88,7 @@ var Table = []Section{
 			"If they are meant to be one cluster, end one of them, as docs/troubleshoot.md describes. Otherwise rename one."},
 		{Vote,
 			"The cluster is running, but this node has voted for a restart whose proposer does not answer. The node cannot be a top-level voter meanwhile.",
-			"A node that is no founder drops its vote within seconds. Otherwise, start the founder that the message names. " +
+			"A node that is no founder drops its vote soon after `found_wait`. Otherwise, start the founder that the message names. " +
 				"If it is lost permanently, [cancel the vote](../troubleshoot.md#cancel-a-vote)."},
 	}},
 	{"Joining a cluster", []Description{

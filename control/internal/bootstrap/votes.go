@@ -58,16 +58,18 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 }
 
 // ShouldForgetVotes reports whether a node that is no founder and has no register should drop its votes and take a new
-// incarnation. That has the effect of a reboot, which such votes never survive. The node does so if a vote is in the
-// way, and no proposer has recently asked for one. A proposer that still needs the vote asks again.
+// incarnation. That has the effect of a reboot, which such votes never survive. The node does so if its last vote is in
+// the way, and the proposer has not shown that proposal for a whole turn, which is longer than a write to its disk.
 //
 // A vote for an instance is in the way of restarting the previous one. A vote for a restart is in the way only of a
 // running cluster. The node otherwise keeps it, because the first view needs this incarnation.
 func (f *Founder) ShouldForgetVotes(n Node) bool {
-	return slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool {
+	votes := n.Record().Votes
+	return slices.ContainsFunc(votes[max(len(votes)-1, 0):], func(v record.FoundVote) bool {
 		mayForget := !n.Config().IsFounder() && n.Register().State == rules.RegisterVacant
-		isOld := n.Now().Since(f.votedAt) > protocol.FreshFor
-		return mayForget && isOld && (v.Generation == 1 || f.DescribeRunningInstance(n.Now(), f.States) != "")
+		proposer := f.freshAnswer(n, v.Proposer, turnLength(n))
+		isOpen := n.Now().Since(f.votedAt) <= turnLength(n) || record.HasVote(&proposer.state.Record, record.VotedFor(&v), v.Proposer)
+		return mayForget && !isOpen && (v.Generation == 1 || f.DescribeRunningInstance(n.Now(), f.States) != "")
 	})
 }
 

@@ -94,13 +94,11 @@ func (n *Node) HandleBootstrapState(m *protocol.Message) {
 		n.handleInstanceReport(m)
 		return
 	}
-	if m.State.Register != 0 {
-		if !m.State.Lost && m.State.Register >= n.Record.Instance { // An instance that has ended delays no bootstrap.
-			f.NoteMember(n.ForBootstrap(), m.State.Register)
-		}
-		if m.State.Register > f.Abandoned {
-			n.Joiner.Hint(n.State, m.From.RPC)
-		}
+	if !m.State.Lost && m.State.Register >= n.Record.Instance { // An instance that has ended delays no bootstrap.
+		f.NoteMember(n.ForBootstrap(), m.State.Register)
+	}
+	if m.State.Register > f.Abandoned {
+		n.Joiner.Hint(n.State, m.From.RPC)
 	}
 	bootstrap.Learn(n.ForBootstrap(), m)
 	if n.isPromiseOvertaken(m) {
