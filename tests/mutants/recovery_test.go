@@ -233,7 +233,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/child_states.go", "p.firstSeq > 1", "false"}},
+		patches: []patch{{"internal/leader/child_states.go", "&& beganWithRestart", "&& beganWithRestart && false"}},
 		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{
@@ -342,7 +342,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a joining founder discards its register when any record omits it",
-		patches: []patch{{"internal/node/bootstrap.go", "n.Reg.Serves() && a.Seq != 0 &&", "n.Reg.Serves() &&"}},
+		patches: []patch{{"internal/node/bootstrap.go", "a.Seq != 0 &&", "n.Reg.Serves() &&"}},
 		check:   "sim TestNeededJoinerKeepsItsRegister", breaks: "discarded its register",
 	},
 	{

@@ -5,6 +5,7 @@ import (
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
+	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
 
@@ -31,11 +32,12 @@ func (p *proposer) ProposeChildStates(n *member.State) {
 	}
 }
 
-// gathersGroups reports whether this root has just restarted the top level. The epochs then contain no node, and so are
-// not published, until every running group has had time to ask for its slot and to report.
+// gathersGroups reports whether this root has just proposed or inherited the first view of a restart. The epochs then
+// contain no node, and so are not published, until every running group has had time to ask for its slot and to report.
 func (p *proposer) gathersGroups(n *member.State) bool {
 	due := p.electedAt.Add(protocol.PromptRetryInterval * 3 / 2)
-	return n.Children.IsTop && p.firstSeq > 1 && n.WaitsUntil(due)
+	beganWithRestart := p.startSeq == record.FirstEpoch(max(p.ballot.Generation(), 2)) // Generation 1 is no restart.
+	return n.Children.IsTop && beganWithRestart && n.WaitsUntil(due)
 }
 
 // hasPaused reports whether the given time has passed since the last view was decided. If not, it requests a step
