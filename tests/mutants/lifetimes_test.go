@@ -204,6 +204,26 @@ var lifetimeMutants = []mutant{
 		check:   "sim TestVoterKeepsItsIncarnationWhileNoClusterRuns", breaks: "the same incarnations",
 	},
 	{
+		name:    "a node forgets a vote for an open proposal",
+		patches: []patch{{"internal/bootstrap/votes.go", "&& !isOpen", "&& (!isOpen || true)"}},
+		check:   "sim TestRivalProposersWithSlowDisksFinish", breaks: "do not agree",
+	},
+	{
+		name:    "a founder forgets its vote",
+		patches: []patch{{"internal/bootstrap/votes.go", "mayForget := !n.Config().IsFounder() && ", "mayForget := "}},
+		check:   "sim TestCancelVoteKeepsTheAnchor", breaks: "the founder awaits",
+	},
+	{
+		name:    "a host rejoins the instance that it has voted to replace",
+		patches: []patch{{"internal/node/join.go", "max(n.HostInstance, n.VotedInstance)", "n.HostInstance"}},
+		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "do not agree",
+	},
+	{
+		name:    "a founder waits for the instance that it has voted to replace",
+		patches: []patch{{"internal/bootstrap/wait.go", ", n.Host().VotedInstance", ""}},
+		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "do not agree",
+	},
+	{
 		name:    "a joining voter never campaigns",
 		patches: []patch{{"internal/node/election.go", "&& !isOnItsOwn {", "&& (!isOnItsOwn || n.Reg.Accepted.Seq != 0) {"}},
 		check:   "sim TestJoiningVoterContinuesFromTheViewThatAddsIt", breaks: "do not agree",

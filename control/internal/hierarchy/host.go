@@ -267,10 +267,13 @@ func (h *Host) briefNode(p rules.Place) {
 		b.Founders, b.RunningAt = h.cfg.Record.Founders, h.identity.runningAt
 	} else {
 		b.TopVoters, b.Abandoned = h.topRecord().Voters, h.abandoned()
+		if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil {
+			b.VotedInstance = top.Founder().VotedInstance(h.now)
+		}
 	}
 	for q := range h.in.Registers {
-		if r := &h.in.Registers[q]; rules.Place(q) != p && r.State != rules.RegisterVacant {
-			b.HostInstance = max(b.HostInstance, r.Instance)
+		if rules.Place(q) != p {
+			b.HostInstance = max(b.HostInstance, h.in.Registers[q].Instance)
 		}
 	}
 	n.Brief(b)

@@ -33,6 +33,16 @@ func (f FounderHandle) RecordedInstance(now rules.Time) uint32 {
 	return f.node.Record.Instance
 }
 
+// VotedInstance returns the latest instance in the node's votes. It returns 0 while another node reports a leader.
+func (f FounderHandle) VotedInstance(now rules.Time) (instance uint32) {
+	for _, v := range f.node.Record.Votes {
+		if f.DescribeRunningInstance(now) == "" {
+			instance = v.Instance
+		}
+	}
+	return instance
+}
+
 // Sought returns the voters that do not answer the node's queries, or nil if there are none.
 func (f FounderHandle) Sought(now rules.Time) *record.FoundState { return f.node.Founder.Sought(now) }
 

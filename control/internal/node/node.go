@@ -84,9 +84,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	if n.Role != member.Leader {
 		n.Cfg.Interval = n.WantedInterval()
 	}
-	if in.Order != protocol.OrderNone {
-		n.handleOperatorCommand(in)
-	}
+	n.handleOperatorCommand(in)
 	if in.Virtual != nil {
 		n.vms().Queue(*in.Virtual)
 	}
@@ -145,7 +143,7 @@ func (n *Node) Watch() rules.Bitmap {
 	return rules.Bitmap{}
 }
 
-// handleOperatorCommand executes the operator command in the input.
+// handleOperatorCommand executes the operator command in the input, if there is one.
 func (n *Node) handleOperatorCommand(in protocol.Input) {
 	switch in.Order {
 	case protocol.OrderLeave:
