@@ -199,7 +199,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a leader answers its own reply to a founder's report",
-		patches: []patch{{"internal/node/join.go", "protocol.IsSettlement(m) || ", ""}},
+		patches: []patch{{"internal/node/join.go", "if protocol.IsSettlement(m) {", "if false {"}},
 		check:   "sim TestLeaderIgnoresItsOwnReply", breaks: "times within an interval",
 	},
 	{

@@ -224,6 +224,11 @@ var lifetimeMutants = []mutant{
 		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "do not agree",
 	},
 	{
+		name:    "a founder rejoins the instance that another has voted to replace",
+		patches: []patch{{"internal/bootstrap/votes.go", "range f.States {", "range f.States[:0] {"}},
+		check:   "sim TestFoundersWithoutAVoteReplaceTheInstance", breaks: "do not agree",
+	},
+	{
 		name:    "a joining voter never campaigns",
 		patches: []patch{{"internal/node/election.go", "&& !isOnItsOwn {", "&& (!isOnItsOwn || n.Reg.Accepted.Seq != 0) {"}},
 		check:   "sim TestJoiningVoterContinuesFromTheViewThatAddsIt", breaks: "do not agree",

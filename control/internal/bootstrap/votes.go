@@ -73,6 +73,18 @@ func (f *Founder) ShouldForgetVotes(n Node) bool {
 	})
 }
 
+// VotedInstance returns the latest instance in this node's votes and in those of recent answers, or 0 if there are none.
+func (f *Founder) VotedInstance(n Node) (instance uint32) {
+	votes := slices.Clone(n.Record().Votes)
+	for i := range f.States {
+		votes = append(votes, f.freshAnswer(n, f.States[i].From.Name, answerTTL(n)).state.Record.Votes...)
+	}
+	for i := range votes {
+		instance = max(instance, votes[i].Instance)
+	}
+	return instance
+}
+
 // CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.
 func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
 	if record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {

@@ -20,7 +20,7 @@ func (f *Founder) quietTime(n Node) time.Duration {
 }
 
 // NoteMember records that a member of the given instance has just been heard, unless that instance is abandoned,
-// or the host has voted to replace it.
+// or the host knows of a vote to replace it.
 func (f *Founder) NoteMember(n Node, instance uint32) {
 	if instance >= max(f.Abandoned+1, n.Host().Abandoned+1, n.Host().VotedInstance) {
 		f.MemberHeardAt = n.Now()

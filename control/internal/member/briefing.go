@@ -23,7 +23,7 @@ type Briefing struct {
 	OtherRunsUntil rules.Time
 	// Abandoned is the highest instance that the host's founder has declared dead in the present outage.
 	Abandoned uint32
-	// VotedInstance is the instance for which the host's top-level voter has voted, while no cluster is known to run. The
+	// VotedInstance is the latest instance for which the host knows of a vote, while no cluster is known to run. The
 	// host joins no group of an earlier instance, because it could then neither propose nor vote for a new one.
 	VotedInstance uint32
 	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.

@@ -33,14 +33,13 @@ func (f FounderHandle) RecordedInstance(now rules.Time) uint32 {
 	return f.node.Record.Instance
 }
 
-// VotedInstance returns the latest instance in the node's votes. It returns 0 while another node reports a leader.
-func (f FounderHandle) VotedInstance(now rules.Time) (instance uint32) {
-	for _, v := range f.node.Record.Votes {
-		if f.DescribeRunningInstance(now) == "" {
-			instance = v.Instance
-		}
+// VotedInstance returns the latest instance for which this node, or a node that answers it, has voted. It returns 0
+// while another node reports a leader.
+func (f FounderHandle) VotedInstance(now rules.Time) uint32 {
+	if f.DescribeRunningInstance(now) != "" {
+		return 0
 	}
-	return instance
+	return f.node.Founder.VotedInstance(f.node.ForBootstrap())
 }
 
 // Sought returns the voters that do not answer the node's queries, or nil if there are none.
