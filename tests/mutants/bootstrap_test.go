@@ -210,7 +210,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "the founders wait for an election among registers that are still joining",
 		patches: []patch{{"internal/bootstrap/next_generation.go", "if n.Register().Accepted.Seq == 0 &&", "if false &&"}},
-		check:   "sim TestFirstViewSurvivesLongStall", breaks: "do not agree",
+		check:   "sim TestRegistersWithoutAViewDelayNoRestart", breaks: "do not agree",
 	},
 	{
 		name:    "a later epoch of the same voters reopens a closed instance",
@@ -250,7 +250,7 @@ var bootstrapMutants = []mutant{
 	{
 		name:    "a host rejoins its old group before it has voted for a new instance",
 		patches: []patch{{"internal/node/bootstrap.go", "\t\tn.Founder.DeferredProposal = m\n", ""}},
-		check:   "sim TestFoundersWithGroupsOutlastDeadProposer", breaks: "do not agree",
+		check:   "sim TestHostVotesAsItGivesUpItsRegisters", breaks: "a prompt vote",
 	},
 	{
 		name:    "a founder keeps its register of an abandoned instance",

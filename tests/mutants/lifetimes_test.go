@@ -181,7 +181,7 @@ var lifetimeMutants = []mutant{
 	{
 		name:    "a proposer ignores the votes for a later instance",
 		patches: []patch{{"internal/bootstrap/answers.go", "v.Generation > 1 && ", ""}},
-		check:   "sim TestVoteForAnInstanceIsNotOutbid", breaks: "do not agree",
+		check:   "sim TestVoteForAnOpenInstanceIsNotOutbid", breaks: "a valid view",
 	},
 	{
 		name:    "a compute node keeps its vote for an instance whose proposer is lost",
@@ -206,22 +206,22 @@ var lifetimeMutants = []mutant{
 	{
 		name:    "a node forgets a vote for an open proposal",
 		patches: []patch{{"internal/bootstrap/votes.go", "&& !isOpen", "&& (!isOpen || true)"}},
-		check:   "sim TestRivalProposersWithSlowDisksFinish", breaks: "do not agree",
+		check:   "sim TestNewFounderWithAnOldFileBlocksNoInstance", breaks: "until all agree",
 	},
 	{
 		name:    "a founder forgets its vote",
-		patches: []patch{{"internal/bootstrap/votes.go", "mayForget := !n.Config().IsFounder() && ", "mayForget := "}},
+		patches: []patch{{"internal/bootstrap/votes.go", ":= !n.Config().IsFounder()", ":= v.Proposer != n.Config().Self.Name"}},
 		check:   "sim TestCancelVoteKeepsTheAnchor", breaks: "the founder awaits",
 	},
 	{
 		name:    "a host rejoins the instance that it has voted to replace",
 		patches: []patch{{"internal/node/join.go", "max(n.HostInstance, n.VotedInstance)", "n.HostInstance"}},
-		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "do not agree",
+		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "no slot in the old instance",
 	},
 	{
 		name:    "a founder waits for the instance that it has voted to replace",
 		patches: []patch{{"internal/bootstrap/wait.go", ", n.Host().VotedInstance", ""}},
-		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "do not agree",
+		check:   "sim TestInstanceOutlastsItsProposerBesideRunningGroups", breaks: "a prompt proposal",
 	},
 	{
 		name:    "a founder rejoins the instance that another has voted to replace",

@@ -35,3 +35,16 @@ func TestJoiningFoundersFinishTheFirstView(t *testing.T) {
 		})
 	}
 }
+
+// TestRegistersWithoutAViewDelayNoRestart reboots the proposer before any other founder has accepted its first view. No
+// node can campaign, so the founders must not wait for an election.
+func TestRegistersWithoutAViewDelayNoRestart(t *testing.T) {
+	s := boot(t, realisticGroup(5))
+	n := s.hosts
+	s.dropFrames(n[:1], false)
+	s.until(time.Minute, func() bool { return n[1].reg.Serves() && n[2].reg.Serves() })
+	s.require("a register without a view", n[1].reg.Serves() && n[1].reg.Accepted.Seq == 0)
+	powerCycle(n[0])
+	s.net.heal()
+	s.agree(n, s.FoundWait)
+}

@@ -69,3 +69,19 @@ func TestInstanceWithoutAFoundersVoteBlocksNothing(t *testing.T) {
 		})
 	}
 }
+
+// TestVoteForAnOpenInstanceIsNotOutbid lets the proposer of instance 2 reach only the compute nodes that have voted for
+// it. They keep their votes and refuse every restart of instance 1, so the other founders must propose an instance.
+func TestVoteForAnOpenInstanceIsNotOutbid(t *testing.T) {
+	s := startGroupWith(t, groupWithDisks(6))
+	n := s.hosts
+	s.partition(n[4])
+	powerCycle(s.except(n[4])...)
+	voted := hasVotes(n[0], 1, n[3], n[5])
+	s.until(s.Now+time.Minute, func() bool { return dropProposalsTo(n[1], n[2]) || voted() })
+	s.require("the votes", voted())
+	s.partition()
+	s.cutBetween(n[:1], []*host{n[1], n[2], n[4]})
+	s.until(s.Now+s.Interval, func() bool { return dropProposalsTo(n[1], n[2]) })
+	s.require("a valid view", s.within(RecoveryTime, n[3].hasValidView))
+}
