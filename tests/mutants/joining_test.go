@@ -7,7 +7,7 @@ var joinMutants = []mutant{
 		patches: []patch{{"internal/join/fetch_roster.go",
 			"if to := l[j.turn%len(l)]; to != leader {",
 			"if to := l[j.turn%len(l)]; leader == \"\" {"}},
-		check: "../control TestTranscripts/roster-of-dead-leader", breaks: "-  14.16  n4: sends n1 the roster",
+		check: "../control TestTranscripts/roster-of-dead-leader", breaks: "-n1: leader;",
 	},
 	{
 		name:    "only the exact roster of a decided view can supply the names of its members",

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -87,6 +88,24 @@ func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestVoterNamesTheProposerThatItWaitsFor reads the status of a node whose long found_wait keeps its vote from expiring.
+func TestVoterNamesTheProposerThatItWaitsFor(t *testing.T) {
+	s := startGroupWith(t, realisticGroup(9))
+	n := s.hosts
+	s.partition(n[6:]...)
+	powerCycle(n[0])
+	s.FoundWait = 2 * time.Minute
+	powerCycle(n[3])
+	s.loseProposer(2, n[3])
+	s.partition()
+	s.Run(time.Minute)
+	if got := n[3].status().Awaiting; !strings.Contains(got, "n00 to withdraw its restart") {
+		t.Errorf("the voter awaits %q", got)
+	}
+	restartDaemons(n[3])
+	s.agree(n[1:], time.Minute)
 }
 
 // TestVoterThatPromisedRejoins lets generation 1 continue after a failed restart, whose proposer stays off.
