@@ -244,7 +244,7 @@ test-site: bpffs site-tools test-slurm ## run the tests with Slurm, Prometheus, 
 # TestConfine needs systemd, so test-site runs it in a VM.
 .PHONY: test-vms-debian13
 test-vms-debian13: site-tools ## run the tests of VM hosting with QEMU 10 from Debian 13 (root; installs that system)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh netbase qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
 		libvirt-daemon libvirt-daemon-driver-qemu libvirt-daemon-log libvirt-clients curl -- \
 		go test -count=1 -p 1 -timeout 90m -skip '^TestConfine$$' ./cmd/internal/vm/... ./tests/site/vms
 

@@ -56,7 +56,7 @@ install_packages() {
 		'apt-get update -qq --error-on=any && apt-get install -qq -y --no-install-recommends "$@"' sh "${missing[@]}") </dev/null >/dev/null
 }
 
-packages=()
+packages=(netbase) # netbase creates /etc/hosts, over which the lab mounts its own file.
 while (($#)) && [[ $1 != -- ]]; do
 	packages+=("$1")
 	shift
