@@ -34,14 +34,14 @@ const verdictPass, verdictDrop = -1, 2
 const packetSlot, keySlot = -48, -52
 
 // loadBasic loads the basic fence. Its maps have the layout of those of the full fence, and existing ones are reused.
-func (f *Fence) loadBasic(existing map[string]*ebpf.Map) (*ebpf.Collection, error) {
+func (f *Fence) loadBasic(existing map[string]*ebpf.Map) (*objects, error) {
 	if f.Right != nil {
 		return nil, errors.New("the basic fence cannot enforce a lease")
 	}
 	array := func(name string, value []byte, entries uint32) *ebpf.MapSpec {
 		return &ebpf.MapSpec{Name: name, Type: ebpf.Array, KeySize: 4, ValueSize: uint32(len(value)), MaxEntries: entries}
 	}
-	return ebpf.NewCollectionWithOptions(&ebpf.CollectionSpec{
+	return loadObjects(&ebpf.CollectionSpec{
 		Maps: map[string]*ebpf.MapSpec{
 			mapFenced: array(mapFenced, plane.BytesOf(new(uint64)), countFrozen+1),
 			mapFrozen: array(mapFrozen, plane.BytesOf(new(frozen)), 1),
@@ -49,7 +49,7 @@ func (f *Fence) loadBasic(existing map[string]*ebpf.Map) (*ebpf.Collection, erro
 		Programs: map[string]*ebpf.ProgramSpec{
 			progFence: {Name: progFence, Type: ebpf.SchedCLS, License: "Dual BSD/GPL", Instructions: f.basicProgram()},
 		},
-	}, ebpf.CollectionOptions{MapReplacements: existing})
+	}, existing)
 }
 
 // basicProgram returns the instructions of the basic fence. R6 holds the packet's context, R7 the index of its counter,

@@ -31,9 +31,9 @@ func TestBasicFenceAgreesWithFullFence(t *testing.T) {
 
 func TestBasicFenceFiltersAndCounts(t *testing.T) {
 	planetest.NeedBPF(t)
-	coll, err := (&Fence{MAC: fencedMAC, Address: fencedIP, Basic: true}).load(nil)
+	loaded, err := (&Fence{MAC: fencedMAC, Address: fencedIP, Basic: true}).load(nil)
 	must.Do(t, err)
-	defer coll.Close()
+	defer loaded.close()
 	var want [countFrozen + 1]uint64
 	for _, c := range []struct {
 		what      string
@@ -50,11 +50,11 @@ func TestBasicFenceFiltersAndCounts(t *testing.T) {
 		{"ARP just after a pause", arpOut, plane.Now().Add(time.Hour), countPassed},
 		{"a packet long after a pause", packetOut, plane.Now().Add(-time.Second), countPassed},
 	} {
-		must.Do(t, coll.Maps[mapFrozen].Put(uint32(0), plane.BytesOf(&frozen{ShutUntil: c.shutUntil})))
-		verdict, err := coll.Programs[progFence].Run(&ebpf.RunOptions{Data: c.frame})
+		must.Do(t, loaded.frozen.Put(uint32(0), plane.BytesOf(&frozen{ShutUntil: c.shutUntil})))
+		verdict, err := loaded.fence.Run(&ebpf.RunOptions{Data: c.frame})
 		must.Do(t, err)
 		var counted uint64
-		must.Do(t, coll.Maps[mapFenced].Lookup(c.counter, &counted))
+		must.Do(t, loaded.counts.Lookup(c.counter, &counted))
 		if want[c.counter]++; (verdict == tcPasses) != (c.counter == countPassed) || counted != want[c.counter] {
 			t.Errorf("%s: the verdict is %#x, and counter %d is %d", c.what, verdict, c.counter, counted)
 		}

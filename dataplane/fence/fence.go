@@ -73,20 +73,20 @@ func (f *Fence) Hang(device string) error {
 			return err
 		}
 	}
-	coll, err := f.load(existing)
+	loaded, err := f.load(existing)
 	if err != nil {
 		return fmt.Errorf("fence %s: %w", device, err)
 	}
-	defer coll.Close() // The filter holds its own references.
+	defer loaded.close() // The filter holds its own references.
 	link, err := netlink.LinkByName(device)
 	if err != nil {
 		return fmt.Errorf("fence %s: %w", device, err)
 	}
-	for program, side := range map[string]uint32{progFence: netlink.HANDLE_MIN_INGRESS, progStandIn: netlink.HANDLE_MIN_EGRESS} {
-		if coll.Programs[program] == nil { // The basic fence has no stand-in.
+	for side, program := range map[uint32]*ebpf.Program{netlink.HANDLE_MIN_INGRESS: loaded.fence, netlink.HANDLE_MIN_EGRESS: loaded.standIn} {
+		if program == nil { // The basic fence has no stand-in.
 			continue
 		}
-		if err := kernel.ReplaceFilter(link.Attrs().Index, side, fenceHandle, coll.Programs[program], fenceFilter); err != nil {
+		if err := kernel.ReplaceFilter(link.Attrs().Index, side, fenceHandle, program, fenceFilter); err != nil {
 			return fmt.Errorf("fence %s: %w", device, err)
 		}
 	}
@@ -106,7 +106,7 @@ func readObject() (*ebpf.CollectionSpec, error) {
 
 // load loads the programs, reusing the existing maps. If the fence has a Right, the programs also use the host's pinned
 // register.
-func (f *Fence) load(existing map[string]*ebpf.Map) (*ebpf.Collection, error) {
+func (f *Fence) load(existing map[string]*ebpf.Map) (*objects, error) {
 	if len(f.MAC) != 6 || !f.Address.Is4() {
 		return nil, fmt.Errorf("invalid VM addresses %v and %v: need a MAC address and an IPv4 address", f.MAC, f.Address)
 	}
@@ -139,18 +139,18 @@ func (f *Fence) load(existing map[string]*ebpf.Map) (*ebpf.Collection, error) {
 			delete(spec.Maps, name)
 		}
 	}
-	coll, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{MapReplacements: replacements})
+	loaded, err := loadObjects(spec, replacements)
 	if errors.Is(err, ebpf.ErrMapIncompatible) {
 		return nil, fmt.Errorf("the running rollcalld is from an incompatible release: %w", err)
 	}
 	if err != nil || f.Keys == nil {
-		return coll, err
+		return loaded, err
 	}
-	if err := kernel.PutKeys(coll.Maps[kernel.MapKey], f.Keys, true); err != nil {
-		coll.Close()
+	if err := kernel.PutKeys(loaded.keys, f.Keys, true); err != nil {
+		loaded.close()
 		return nil, err
 	}
-	return coll, nil
+	return loaded, nil
 }
 
 // Count returns the counters of the fence on a device.

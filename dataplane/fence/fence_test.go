@@ -125,12 +125,12 @@ func pinRegister(t *testing.T, pinDir, cluster string) *ebpf.Map {
 // fence loads a fence, and returns a function that reports whether a frame passes it.
 func fence(t *testing.T, f *Fence) func(frame []byte) bool {
 	t.Helper()
-	coll, err := f.load(nil)
+	loaded, err := f.load(nil)
 	must.Do(t, err)
-	t.Cleanup(coll.Close)
+	t.Cleanup(loaded.close)
 	return func(frame []byte) bool {
 		t.Helper()
-		verdict, _, err := coll.Programs[progFence].Test(frame)
+		verdict, _, err := loaded.fence.Test(frame)
 		must.Do(t, err)
 		const pass, drop = 0xffffffff, 2
 		if verdict != pass && verdict != drop {

@@ -33,28 +33,28 @@ const (
 // standIn is a loaded fence, whose programs a test can run on packets in either direction.
 type standIn struct {
 	*testing.T
-	*ebpf.Collection
+	*objects
 }
 
 func newStandIn(t *testing.T) *standIn {
 	t.Helper()
 	planetest.NeedBPF(t)
-	coll, err := (&Fence{MAC: fencedMAC, Address: fencedIP, Keys: planetest.Keys()}).load(nil)
+	loaded, err := (&Fence{MAC: fencedMAC, Address: fencedIP, Keys: planetest.Keys()}).load(nil)
 	must.Do(t, err)
-	t.Cleanup(coll.Close)
-	return &standIn{t, coll}
+	t.Cleanup(loaded.close)
+	return &standIn{t, loaded}
 }
 
-func (s *standIn) run(program string, packet []byte) (verdict uint32, out []byte) {
+func (s *standIn) run(program *ebpf.Program, packet []byte) (verdict uint32, out []byte) {
 	s.Helper()
-	verdict, out, err := s.Programs[program].Test(packet)
+	verdict, out, err := program.Test(packet)
 	must.Do(s, err)
 	return verdict, out
 }
 
 func (s *standIn) set(f frozen) {
 	s.Helper()
-	must.Do(s, s.Maps[mapFrozen].Put(uint32(0), plane.BytesOf(&f)))
+	must.Do(s, s.frozen.Put(uint32(0), plane.BytesOf(&f)))
 }
 
 // datagram builds a packet that carries a frame between two VMs.
@@ -75,17 +75,17 @@ func TestStandInAnswers(t *testing.T) {
 	s := newStandIn(t)
 	const slot = 3
 	rng := rand.New(rand.NewPCG(1, 2))
-	if verdict, _ := s.run(progFence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot})); verdict != tcPasses {
+	if verdict, _ := s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot})); verdict != tcPasses {
 		t.Fatalf("the VM's own frame: verdict %#x", verdict)
 	}
 	// relayed for another member
-	s.run(progFence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot + 1, Flags: rules.FlagRelay}))
+	s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot + 1, Flags: rules.FlagRelay}))
 	var state frozen
-	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.Slot != slot || state.Known != 1 {
+	if err := s.frozen.Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.Slot != slot || state.Known != 1 {
 		t.Fatalf("the fence did not learn the VM's slot: %+v, %v", state, err)
 	}
 	beat := toVM(&rules.Frame{Kind: rules.KindBeat, To: rules.ToAll, Ask: rules.Ask{LeaseUS: 9}})
-	if verdict, out := s.run(progStandIn, beat); verdict != tcPasses || !slices.Equal(out, beat) {
+	if verdict, out := s.run(s.standIn, beat); verdict != tcPasses || !slices.Equal(out, beat) {
 		t.Errorf("a heartbeat to a running VM: verdict %#x", verdict)
 	}
 	state.VouchedUntil = plane.Now().Add(time.Hour)
@@ -103,7 +103,7 @@ func TestStandInAnswers(t *testing.T) {
 			f.Ask = rules.Ask{Seq: rng.Uint64(), New: rules.Bitmap{rng.Uint64()}, Stale: rules.Bitmap{3: rng.Uint64()}}
 		}
 		packet := toVM(&f)
-		verdict, out := s.run(progStandIn, packet)
+		verdict, out := s.run(s.standIn, packet)
 		if !f.AnswerFrozen(slot) {
 			if verdict != tcDrops {
 				t.Fatalf("%+v: %#x, want it to be dropped", f, verdict)
@@ -114,25 +114,25 @@ func TestStandInAnswers(t *testing.T) {
 		if want := fromVM(&f); verdict != tcRedirects || !slices.Equal(out, want) {
 			t.Fatalf("%+v: %#x (-want +got):\n%s", f, verdict, cmp.Diff(want, out))
 		}
-		if verdict, _ := s.run(progFence, out); verdict != tcPasses {
+		if verdict, _ := s.run(s.fence, out); verdict != tcPasses {
 			t.Fatalf("the fence drops the host's reply: verdict %#x", verdict)
 		}
 	}
 	if answered < 500 {
 		t.Errorf("answered %d", answered)
 	}
-	s.run(progStandIn, beat)
-	if err := s.Maps[mapFrozen].Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.LeaseUS != 9 {
+	s.run(s.standIn, beat)
+	if err := s.frozen.Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.LeaseUS != 9 {
 		t.Errorf("the fence did not learn the lease duration: %+v, %v", state, err)
 	}
 	forged := slices.Clone(beat)
 	forged[len(forged)-1]++
-	if verdict, out := s.run(progStandIn, forged); verdict != tcPasses || !slices.Equal(out, forged) {
+	if verdict, out := s.run(s.standIn, forged); verdict != tcPasses || !slices.Equal(out, forged) {
 		t.Errorf("a frame with a bad tag: verdict %#x", verdict)
 	}
 	state.VouchedUntil = 1
 	s.set(state)
-	if verdict, _ := s.run(progStandIn, beat); verdict != tcDrops {
+	if verdict, _ := s.run(s.standIn, beat); verdict != tcDrops {
 		t.Errorf("a heartbeat after the host stopped answering for the VM: verdict %#x", verdict)
 	}
 }
@@ -145,14 +145,14 @@ func TestStandInAnswersARP(t *testing.T) {
 	}
 	broadcast, unknown := net.HardwareAddr{255, 255, 255, 255, 255, 255}, make([]byte, 6)
 	s.set(frozen{VouchedUntil: plane.Now().Add(time.Hour), ShutUntil: rules.MaxTime})
-	verdict, out := s.run(progStandIn, arp(otherMAC, broadcast, 1, otherIP, fencedIP, unknown))
+	verdict, out := s.run(s.standIn, arp(otherMAC, broadcast, 1, otherIP, fencedIP, unknown))
 	if want := arp(fencedMAC, otherMAC, 2, fencedIP, otherIP, otherMAC); verdict != tcRedirects || !slices.Equal(out, want) {
 		t.Errorf("%#x (-want +got):\n%s", verdict, cmp.Diff(want, out))
 	}
-	if verdict, _ := s.run(progFence, out); verdict != tcPasses {
+	if verdict, _ := s.run(s.fence, out); verdict != tcPasses {
 		t.Errorf("the fence drops the ARP reply: verdict %#x", verdict)
 	}
-	if verdict, _ := s.run(progStandIn, arp(otherMAC, broadcast, 1, otherIP, otherIP, unknown)); verdict != tcPasses {
+	if verdict, _ := s.run(s.standIn, arp(otherMAC, broadcast, 1, otherIP, otherIP, unknown)); verdict != tcPasses {
 		t.Errorf("an ARP request for another address: verdict %#x", verdict)
 	}
 }
@@ -176,12 +176,12 @@ func TestFenceStaysClosedAfterPause(t *testing.T) {
 	} {
 		s.set(c.state)
 		for what, p := range map[string][]byte{"a packet": packetOut, "a frame with a bad tag": forged} {
-			if verdict, _ := s.run(progFence, p); verdict != c.others {
+			if verdict, _ := s.run(s.fence, p); verdict != c.others {
 				t.Errorf("%s: %s: %#x", c.name, what, verdict)
 			}
 		}
 		for what, p := range map[string][]byte{"a beat": beat, "ARP": arpOut} {
-			if verdict, _ := s.run(progFence, p); verdict != tcPasses {
+			if verdict, _ := s.run(s.fence, p); verdict != tcPasses {
 				t.Errorf("%s: %s: %#x", c.name, what, verdict)
 			}
 		}
