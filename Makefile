@@ -119,7 +119,8 @@ PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degrade
 PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site long-soak
 
 .PHONY: test-release
-test-release: ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
+test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
+	.ci/install-tools
 	@set -- $(PARTS); failed=; \
 	while (($$#)); do \
 		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
@@ -412,7 +413,7 @@ qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
 arm64-needs       := $(qemu-needs) qemu-system-aarch64:qemu-system-arm
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
 debian13-needs    := mmdebstrap:mmdebstrap
-site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus
+site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus curl:curl
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
 site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm

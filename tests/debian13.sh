@@ -71,6 +71,7 @@ IFS=: read -ra shared <<<"/proc:/sys:/dev:$checkout:$PWD${ROLLCALL_DEBIAN13_BIND
 if command -v go >/dev/null; then
 	mapfile -t go_dirs < <(go env GOROOT GOMODCACHE GOCACHE)
 	mkdir -p "${go_dirs[@]}"
+	go -C "$checkout" mod download # The system lacks the host's certificates and proxy settings.
 	shared+=("${go_dirs[@]}")
 	PATH=${go_dirs[0]}/bin:$PATH
 fi

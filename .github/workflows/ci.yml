@@ -67,7 +67,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/install-tools
       - run: make test-release PARTS="$PART"
         env:
           PART: ${{ matrix.part }}

@@ -12,12 +12,14 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
 // ip runs ip(8) in a node's namespace.
 func (r *rig) ip(node string, args ...string) {
 	r.Helper()
+	must.NeedIP(r)
 	out, err := exec.Command("ip", append([]string{"-n", netlab.Namespace(r.Options().Lab, node)}, args...)...).CombinedOutput()
 	if err != nil {
 		r.Fatalf("%s: ip %v: %v: %s", node, args, err, out)

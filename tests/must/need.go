@@ -3,6 +3,7 @@ package must
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -25,6 +26,13 @@ func NeedRoot(t testing.TB, why string) {
 	if os.Geteuid() != 0 {
 		Need(t, why, errors.New("the test does not run as root"))
 	}
+}
+
+// NeedIP calls Need with an error unless ip(8) is installed.
+func NeedIP(t testing.TB) {
+	t.Helper()
+	_, err := exec.LookPath("ip")
+	Need(t, "the test needs the package iproute2", err)
 }
 
 // NeedSite skips the test unless ROLLCALL_SITE is 1, which means that the software of `make test-site` is installed.

@@ -14,6 +14,7 @@ import (
 // TestStrays runs again in a process with its own network namespace, because its cases create the device of a VM.
 func TestStrays(t *testing.T) {
 	const marker = "ROLLCALL_TEST_STRAYS"
+	must.NeedIP(t)
 	if must.NeedRoot(t, "the test creates a network namespace"); os.Getenv(marker) == "" {
 		c := exec.Command(os.Args[0], "-test.run=^TestStrays$")
 		c.Env, c.SysProcAttr = append(os.Environ(), marker+"=1"), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
