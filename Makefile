@@ -116,7 +116,8 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
-PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site long-soak
+PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site
+PARTS += test-vms-debian13 long-soak
 
 .PHONY: test-release
 test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
@@ -242,12 +243,16 @@ export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 test-site: bpffs site-tools test-slurm ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 90m ./tests/site/...
 
+# NEW_QEMU runs a command with QEMU 10. The host has QEMU 7.2.
+NEW_QEMU := tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
+	libvirt-daemon libvirt-daemon-driver-qemu libvirt-daemon-log libvirt-clients curl --
+
 # TestConfine needs systemd, so test-site runs it in a VM.
 .PHONY: test-vms-debian13
-test-vms-debian13: site-tools ## run the tests of VM hosting with QEMU 10 from Debian 13 (root; installs that system)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
-		libvirt-daemon libvirt-daemon-driver-qemu libvirt-daemon-log libvirt-clients curl -- \
-		go test -count=1 -p 1 -timeout 90m -skip '^TestConfine$$' ./cmd/internal/vm/... ./tests/site/vms
+test-vms-debian13: site-tools bin/release-0.6 ## test VM hosting and its upgrade from 0.6 with QEMU 10 (root; installs Debian 13 into bin/)
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_QEMU) go test -count=1 -p 1 -skip '^TestConfine$$' ./cmd/internal/vm/...
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_QEMU) go test -v -count=1 -timeout 90m -skip '^TestConfine$$' ./tests/site/vms \
+		-args -previous $(CURDIR)/bin/release-0.6
 
 # NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
 NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh gcc libc6-dev pkgconf \
@@ -261,15 +266,11 @@ test-slurm: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the te
 RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be
 
 .PHONY: test-upgrade
-test-upgrade: bpffs ## build each release from git, and roll a mixed cluster to it and back (root)
-	for release in $(RELEASES); do \
-		source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
-		binaries=$(CURDIR)/bin/release-$${release%:*}; \
-		git archive $${release#*:} | tar -x -C $$source; \
-		go build -C $$source -buildvcs=false -o $$binaries/ ./cmd/rollcalld; \
-		rm -rf $$source; \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$binaries/rollcalld; \
+test-upgrade: bpffs $(foreach r,$(RELEASES),bin/release-$(firstword $(subst :, ,$r))) ## build each release from git, and roll a mixed cluster to it and back (root)
+	for release in $(abspath $(filter bin/%,$^)); do \
+		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$release/rollcalld; \
 	done
+	ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run TestNodesChangePlaneInPlace -args -socket-release $(CURDIR)/bin/release-0.3/rollcalld
 
 .PHONY: test-reference-site
 test-reference-site: root debian13-tools packages bin/packages-0.6 ## run a site with Slurm in four VMs through an upgrade and power failures (root; installs Debian 13 into bin/)
@@ -307,8 +308,9 @@ test-vm-differential: vm-tools ## compare the BPF programs with their specificat
 	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
 
 .PHONY: test-fabrics
-test-fabrics: vm-tools ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand -args -all-fabrics
+test-fabrics: vm-tools bin/release-0.3 ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
+	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand \
+		-args -all-fabrics -previous $(CURDIR)/bin/release-0.3/rollcalld
 
 .PHONY: test-job-scripts
 test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, on both releases of Slurm (root; 50 minutes)
@@ -383,9 +385,18 @@ bin/machines:
 bin/lab-memberlist:
 	go build -C tests/memberlist -buildvcs=false -o ../../$@ .
 
+# unpack-release puts the source of the release 0.$* into the temporary directory $source.
+unpack-release = source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
+	git archive $(patsubst 0.$*:%,%,$(filter 0.$*:%,$(RELEASES))) | tar -x -C $$source
+
+# These builds always run, so that they complete a directory that an interrupted build has left.
+.PHONY: always
+bin/release-0.%: always
+	$(unpack-release); \
+	cd $$source; go build -buildvcs=false -o $(CURDIR)/$@/ ./cmd/rollcall*
+
 bin/packages-0.%:
-	source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
-	git archive $(patsubst 0.$*:%,%,$(filter 0.$*:%,$(RELEASES))) | tar -x -C $$source; \
+	$(unpack-release); \
 	$(MAKE) -C $$source packages; \
 	mkdir -p bin; mv $$source/bin/packages $@
 

@@ -141,6 +141,6 @@ func (s *site) retainFor(period string) {
 
 func needPrevious(t *testing.T) {
 	if *previous == "" {
-		t.Skip("requires release 0.6; pass -previous")
+		t.Skip("requires release 0.6; run: make test-vms-debian13")
 	}
 }

@@ -15,9 +15,7 @@ var previous = flag.String("previous", "", "the `directory` with the commands of
 
 // TestUpgradeKeepsDisks rolls a site from an older release to this one, back, and forward again.
 func TestUpgradeKeepsDisks(t *testing.T) {
-	if *previous == "" {
-		t.Skip("requires an older release; pass -previous")
-	}
+	needPrevious(t)
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 0))
@@ -40,9 +38,7 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 // TestUpgradeWithRebootKeepsUnlabeledDisk lets a VM fail over to a host of an older release, which gives it a disk
 // without a label. After that host's upgrade with a reboot, the VM must wait, and then continue with that disk.
 func TestUpgradeWithRebootKeepsUnlabeledDisk(t *testing.T) {
-	if *previous == "" {
-		t.Skip("requires an older release; pass -previous")
-	}
+	needPrevious(t)
 	s := startSite(t, siteOptions{expires: true})
 	s.do("create", func() { s.create("db", 1) })
 	at := slices.Index(s.names, s.describe()["db1"].Host)

@@ -53,7 +53,7 @@ func (r *rig) awaitIPoIBRail(t *testing.T, l *leases) {
 // The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
 func TestUpgrade(t *testing.T) {
 	if *previous == "" {
-		t.Skip("needs -previous")
+		t.Skip("requires release 0.3; run: make test-fabrics")
 	}
 	r := start(t, Options{Daemon: *previous})
 	first := r.settled(t)
