@@ -386,8 +386,10 @@ bin/lab-memberlist:
 	go build -C tests/memberlist -buildvcs=false -o ../../$@ .
 
 # unpack-release puts the source of the release 0.$* into the temporary directory $source.
-unpack-release = source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
-	git archive $(patsubst 0.$*:%,%,$(filter 0.$*:%,$(RELEASES))) | tar -x -C $$source
+release-commit = $(or $(patsubst 0.$*:%,%,$(filter 0.$*:%,$(RELEASES))),$(error RELEASES does not list 0.$*))
+unpack-release = git cat-file -e $(release-commit) || { echo 'this clone lacks release 0.$*: run git fetch --unshallow'; exit 1; }; \
+	source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; \
+	git archive $(release-commit) | tar -x -C $$source
 
 # These builds always run, so that they complete a directory that an interrupted build has left.
 .PHONY: always

@@ -2,7 +2,8 @@
 # Usage: tests/debian13.sh [PACKAGE...] -- COMMAND [ARGUMENT...]
 #
 # Runs a command as root in Debian 13, which has newer releases of Slurm, QEMU and libvirt than Debian 12. The script
-# first installs that system and any missing packages into ROLLCALL_DEBIAN13 (default: bin/debian13).
+# first installs that system and any missing packages into ROLLCALL_DEBIAN13 (default: bin/debian13). It downloads
+# the Go modules on the host, because the system has no root certificates.
 #
 # The command keeps the environment, the kernel and the network. It sees the checkout, the working directory, Go and its
 # caches, and the directories in ROLLCALL_DEBIAN13_BIND (separated by colons) at their usual paths. It gets a mount
@@ -71,7 +72,7 @@ IFS=: read -ra shared <<<"/proc:/sys:/dev:$checkout:$PWD${ROLLCALL_DEBIAN13_BIND
 if command -v go >/dev/null; then
 	mapfile -t go_dirs < <(go env GOROOT GOMODCACHE GOCACHE)
 	mkdir -p "${go_dirs[@]}"
-	go -C "$checkout" mod download # The system lacks the host's certificates and proxy settings.
+	go -C "$checkout" mod download
 	shared+=("${go_dirs[@]}")
 	PATH=${go_dirs[0]}/bin:$PATH
 fi

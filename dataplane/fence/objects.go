@@ -13,8 +13,8 @@ type objects struct {
 	counts, frozen, keys *ebpf.Map
 }
 
-// loadObjects loads a fence that uses the given maps instead of new ones. It replaces LoadAndAssign, which would reject
-// the basic fence for the objects that it lacks.
+// loadObjects loads a fence that uses the given maps instead of new ones. LoadAndAssign would reject the basic
+// fence for the objects that it lacks.
 func loadObjects(spec *ebpf.CollectionSpec, reused map[string]*ebpf.Map) (*objects, error) {
 	coll, err := ebpf.NewCollectionWithOptions(spec, ebpf.CollectionOptions{MapReplacements: reused})
 	if err != nil {
