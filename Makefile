@@ -19,6 +19,9 @@ SIZES    ?= 1950,2000,10240,63488
 TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 REVIVE      := github.com/mgechev/revive@v1.17.1
+# LESS_GC lets the compiler and the linters use more memory, which saves about a fifth of their CPU time. It must not
+# reach the daemons that tests start.
+LESS_GC     := GOGC=400
 PYTHON_SOURCES := rollcall setup.py $(abspath $(wildcard docs/*.py tests/python/*.py tests/e2e/testdata/*.py))
 
 # list prints the targets of the first $1 sections.
@@ -87,7 +90,7 @@ searches:
 # The compiler and the linker get a low priority, so that they do not delay the tests that are already running. The
 # target vet includes the checks that -vet=off omits.
 layer-%:
-	@go test -vet=off -toolexec 'nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
+	@go test -vet=off -toolexec 'env $(LESS_GC) nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
 
 .PHONY: lint
 lint: vet lint-python ## check format, go.mod, vet, staticcheck, revive, flake8 and mypy
@@ -95,8 +98,8 @@ lint: vet lint-python ## check format, go.mod, vet, staticcheck, revive, flake8 
 	if [[ -n $$unformatted ]]; then printf 'not formatted, run gofmt -w:\n%s\n' "$$unformatted"; exit 1; fi
 	go mod tidy -diff
 	cd tests/memberlist && go mod tidy -diff
-	go run $(STATICCHECK) ./...
-	go run $(REVIVE) -config .ci/revive.toml $(addsuffix /...,cmd control dataplane tests view)
+	$(LESS_GC) go run $(STATICCHECK) ./...
+	$(LESS_GC) go run $(REVIVE) -config .ci/revive.toml $(addsuffix /...,cmd control dataplane tests view)
 
 .PHONY: generate
 generate: bpf-tools ## compile the BPF programs (installs clang if it is missing)
@@ -183,8 +186,8 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 
 .PHONY: vet
 vet: ## run go vet
-	go vet ./...
-	cd tests/memberlist && go vet ./...
+	$(LESS_GC) go vet ./...
+	cd tests/memberlist && $(LESS_GC) go vet ./...
 
 # Debian's interpreter runs the tools, because another python3 may come first in PATH.
 .PHONY: lint-python
@@ -214,7 +217,7 @@ fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
 	while IFS=: read -r file _ line; do \
 		name=$${line#func }; name=$${name%%(*}; \
 		echo "== $$name in $$(dirname $$file) for $(FUZZTIME)"; \
-		go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
+		go test -vet=off -toolexec 'env $(LESS_GC)' -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
 	done
 
 .PHONY: torture

@@ -78,7 +78,7 @@ func (b *builder) program(pkg string) (string, error) {
 		to := filepath.Join(b.dir, strings.NewReplacer("/", "_", ".", "_").Replace(pkg))
 		args := []string{"build"}
 		if pkg != oracle {
-			args = []string{"test", "-c"}
+			args = []string{"test", "-c", "-vet=off"}
 		}
 		args = append(append(args, b.flags...), "-o", to, filepath.Join("..", pkg))
 		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
