@@ -5,18 +5,25 @@ import (
 	"strings"
 )
 
-// Flatten returns a copy of a package that declares every type of this module that the package exposes. The tool
-// apidiff compares the types of other packages only by their names. It would therefore reject a type that has moved and
-// left an alias behind, and overlook every change to such a type.
-func Flatten(p *types.Package) *types.Package {
-	f := flattener{types.NewPackage(p.Path(), p.Name()), map[*types.Named]*types.Named{}}
-	for _, name := range p.Scope().Names() {
-		if o := p.Scope().Lookup(name); o.Exported() {
-			f.flat.Scope().Insert(f.object(o))
+// Flatten returns one package that declares all exported names of the given packages, and every type of this module
+// that they expose. The tool apidiff compares the types of other packages only by their names. It would therefore
+// reject a type that has moved and left an alias behind, and overlook every change to such a type. It would also
+// overlook that two packages no longer share a type.
+func Flatten(packages ...*types.Package) *types.Package {
+	f := flattener{types.NewPackage(Module, Module), map[*types.Named]*types.Named{}}
+	for _, p := range packages {
+		for _, name := range p.Scope().Names() {
+			if o := p.Scope().Lookup(name); o.Exported() {
+				f.flat.Scope().Insert(f.object(o))
+			}
 		}
 	}
 	return f.flat
 }
+
+// flatName returns an object's name with its package's path. The first letter is a capital, because apidiff compares
+// only exported names.
+func flatName(o types.Object) string { return "Package " + o.Pkg().Path() + "." + o.Name() }
 
 type flattener struct {
 	flat   *types.Package
@@ -27,13 +34,13 @@ func (f flattener) object(o types.Object) types.Object {
 	t := f.copy(o.Type())
 	switch o := o.(type) {
 	case *types.Const:
-		return types.NewConst(0, f.flat, o.Name(), t, o.Val())
+		return types.NewConst(0, f.flat, flatName(o), t, o.Val())
 	case *types.Var:
-		return types.NewVar(0, f.flat, o.Name(), t)
+		return types.NewVar(0, f.flat, flatName(o), t)
 	case *types.Func:
-		return types.NewFunc(0, f.flat, o.Name(), t.(*types.Signature))
+		return types.NewFunc(0, f.flat, flatName(o), t.(*types.Signature))
 	}
-	return types.NewTypeName(0, f.flat, o.Name(), t)
+	return types.NewTypeName(0, f.flat, flatName(o), t)
 }
 
 func (f flattener) copy(t types.Type) types.Type {
@@ -81,11 +88,7 @@ func (f flattener) named(t *types.Named) types.Type {
 		return t
 	}
 	if f.copies[t] == nil {
-		name := t.Obj().Name()
-		if p := t.Obj().Pkg(); p.Path() != f.flat.Path() { // Two packages may use the same name.
-			name = p.Name() + "." + name
-		}
-		own := types.NewNamed(types.NewTypeName(0, f.flat, name, nil), nil, nil)
+		own := types.NewNamed(types.NewTypeName(0, f.flat, flatName(t.Obj()), nil), nil, nil)
 		f.copies[t] = own
 		own.SetUnderlying(f.copy(t.Underlying()))
 		for m := range t.Methods() {

@@ -2,6 +2,7 @@ package tidy
 
 import (
 	"fmt"
+	"go/types"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -12,13 +13,14 @@ import (
 
 var (
 	// lostComparability matches the reports about three structs that ceased to be comparable before release 0.3.
-	lostComparability = regexp.MustCompile(`^\./control(\.Evidence|\.HostInput|(\.|/)virtual\.Order): old is comparable`)
+	lostComparability = regexp.MustCompile(`^Package rollcall/control(\.Evidence|\.HostInput|/virtual\.Order): old is comparable`)
 	// growingConstant matches the reports about constants that count kinds or versions, and are meant to grow.
 	growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed`)
 )
 
-// PublicAPI compiles the packages of the source tree in dir that programs outside this module may import.
-func PublicAPI(dir string) (*apidiff.Module, error) {
+// PublicAPI compiles the packages of the source tree in dir that programs outside this module may import, and
+// flattens them into one.
+func PublicAPI(dir string) (*types.Package, error) {
 	list := exec.Command("go", "list", "./...")
 	list.Dir = dir
 	out, err := list.Output()
@@ -30,15 +32,15 @@ func PublicAPI(dir string) (*apidiff.Module, error) {
 	if err != nil {
 		return nil, err
 	}
-	api := &apidiff.Module{Path: Module}
+	var packages []*types.Package
 	for _, path := range paths {
 		p, err := imports.Import(path)
 		if err != nil {
 			return nil, fmt.Errorf("import %s from %s: %w", path, dir, err)
 		}
-		api.Packages = append(api.Packages, Flatten(p))
+		packages = append(packages, p)
 	}
-	return api, nil
+	return Flatten(packages...), nil
 }
 
 func isPublic(path string) bool {
@@ -47,9 +49,9 @@ func isPublic(path string) bool {
 }
 
 // CheckReleased requires that programs which were written against the API of a release still compile.
-func CheckReleased(version string, released, now *apidiff.Module) []Finding {
+func CheckReleased(version string, released, now *types.Package) []Finding {
 	var found []Finding
-	for _, c := range apidiff.ModuleChanges(released, now).Changes {
+	for _, c := range apidiff.Changes(released, now).Changes {
 		if !c.Compatible && !lostComparability.MatchString(c.Message) && !growingConstant.MatchString(c.Message) {
 			found = append(found, Finding{"release " + version, c.Message})
 		}

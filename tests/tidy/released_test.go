@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/exp/apidiff"
-
 	"rollcall/tests/must"
 )
 
@@ -55,9 +53,7 @@ func TestReleasedRule(t *testing.T) {
 		type T uint8
 		type S struct { F T; g int }
 		func F(l ...T) {}`
-	api := func(text string) *apidiff.Module {
-		return &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(check(t, text, nil))}}
-	}
+	api := func(text string) *types.Package { return Flatten(check(t, text, nil)) }
 	for _, c := range []struct {
 		from, to string
 		findings []string
@@ -75,15 +71,36 @@ func TestReleasedRule(t *testing.T) {
 
 // TestReleasedRuleFollowsAliases moves a type to an internal package, and then changes it there.
 func TestReleasedRuleFollowsAliases(t *testing.T) {
-	api := func(fields string) *apidiff.Module {
+	api := func(fields string) *types.Package {
 		inner := types.NewPackage(Module+"/control/internal/inner", "inner")
 		declared := check(t, "package x; type S struct { "+fields+" }", nil).Scope().Lookup("S").Type().Underlying()
 		moved := types.NewNamed(types.NewTypeName(0, inner, "S", nil), declared, nil)
 		p := types.NewPackage(Module+"/control", "x")
 		p.Scope().Insert(types.NewTypeName(0, p, "S", moved))
-		return &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(p)}}
+		return Flatten(p)
 	}
-	original := &apidiff.Module{Path: Module, Packages: []*types.Package{Flatten(check(t, "package x; type S struct { F int }", nil))}}
+	original := Flatten(check(t, "package x; type S struct { F int }", nil))
 	compare(t, "the move", CheckReleased("0.1", original, api("F int")), nil)
 	compare(t, "the change", CheckReleased("0.2", api("F int"), api("G int")), []string{"S.F: removed"})
+}
+
+// TestReleasedRuleNoticesLostAlias turns an alias for the type of another public package into a type of its own.
+// Programs that pass a value from one package to the other then fail to compile.
+func TestReleasedRuleNoticesLostAlias(t *testing.T) {
+	declare := func(p *types.Package) *types.Named {
+		named := types.NewNamed(types.NewTypeName(0, p, "Feature", nil), types.NewStruct(nil, nil), nil)
+		p.Scope().Insert(named.Obj())
+		return named
+	}
+	api := func(isAlias bool) *types.Package {
+		inner, outer := types.NewPackage(Module+"/dataplane/kernel", "kernel"), types.NewPackage(Module+"/dataplane", "dataplane")
+		if feature := declare(inner); isAlias {
+			outer.Scope().Insert(types.NewTypeName(0, outer, "Feature", feature))
+		} else {
+			declare(outer)
+		}
+		return Flatten(inner, outer)
+	}
+	compare(t, "the same alias", CheckReleased("0.1", api(true), api(true)), nil)
+	compare(t, "the lost alias", CheckReleased("0.1", api(true), api(false)), []string{"Feature: changed"})
 }
