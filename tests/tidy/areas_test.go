@@ -36,3 +36,10 @@ func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyVMsUseTheFenceThroughItsReleasedNames(t *testing.T) {
+	const text = "package x; var _, _ = (&dataplane.Fence{}).Hang, dataplane.Now"
+	expect(t, CheckFenceNames, "cmd/internal/daemon/api/x.go", text, "membership may not use the VM fence")
+	expect(t, CheckFenceNames, "cmd/internal/job/x.go", text, "jobs may not use the VM fence")
+	expect(t, CheckFenceNames, "cmd/internal/vm/vmd/x.go", text)
+}

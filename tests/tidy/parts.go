@@ -1,6 +1,10 @@
 package tidy
 
-import "slices"
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+)
 
 // core is the part that all other parts build on. It includes the placement of VMs, because one view decides both.
 const core = "membership"
@@ -16,6 +20,26 @@ var partDirs = map[string][]string{
 var assemblers = []string{
 	"cmd/internal/daemon/parts.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
 	"dataplane/names.go", // It keeps the released names of the VM fence.
+}
+
+// fenceNames lists the released names through which package dataplane exposes the VM fence.
+var fenceNames = []string{"Fence", "Right", "Fenced", "CountFenced", "Freeze", "Thaw"}
+
+// CheckFenceNames requires that code which may not import the VM fence does not use it through package dataplane.
+func CheckFenceNames(t *Tree) []Finding {
+	var found []Finding
+	for _, f := range t.Files {
+		if f.Syntax == nil || f.Test() || partMayImport(f.Path, "dataplane/fence") {
+			continue
+		}
+		for node := range ast.Preorder(f.Syntax) {
+			s, ok := node.(*ast.SelectorExpr)
+			if ok && types.ExprString(s.X) == "dataplane" && slices.Contains(fenceNames, s.Sel.Name) {
+				found = append(found, Finding{t.at(s.Pos()), partOf(f.Path) + " may not use the VM fence; see tests/tidy/parts.go"})
+			}
+		}
+	}
+	return found
 }
 
 // partOf returns the part to which a file or directory belongs.
