@@ -49,7 +49,8 @@ func TestBpftoolPageNamesTheCounters(t *testing.T) {
 	}
 }
 
-// TestBpftoolPage runs the commands of the page, and runs them again after a member's daemon has stopped.
+// TestBpftoolPage runs the commands of the page, and runs them again after the daemons of a member and of the
+// leader have stopped.
 func TestBpftoolPage(t *testing.T) { retryOnStall(testBpftoolPage)(t) }
 
 func testBpftoolPage(t T) {
@@ -62,12 +63,13 @@ func testBpftoolPage(t T) {
 	member := r.memberInSlotOne()
 	r.runBpftoolExamples(member)
 	r.must(r.Terminate(syscall.SIGTERM, member))
+	r.must(r.Terminate(syscall.SIGKILL, r.first.Leader))
 	field := func(output, name string) string { return regexp.MustCompile(`"` + name + `":\d+`).FindString(output) }
 	stopped := r.runBpftoolExamples(member)
-	must.Await(t, 10*time.Second, "the kernel answers heartbeats without its daemon", func() bool {
+	must.Await(t, 10*time.Second, "the kernels exchange heartbeats without their daemons", func() bool {
 		now := r.runBpftoolExamples(member)
 		return field(now, "beat_round") != field(stopped, "beat_round") && field(now, "lease_until") != field(stopped, "lease_until") &&
-			strings.Contains(now, `"orphaned":1`)
+			field(now, "round") != field(stopped, "round") && strings.Contains(now, `"orphaned":1`)
 	})
 }
 
