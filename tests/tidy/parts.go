@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
+	"strings"
 )
 
 // core is the part that all other parts build on. It includes the placement of VMs, because one view decides both.
@@ -32,14 +33,33 @@ func CheckFenceNames(t *Tree) []Finding {
 		if f.Syntax == nil || f.Test() || partMayImport(f.Path, "dataplane/fence") {
 			continue
 		}
+		prefix := dataplanePrefix(f)
+		qualifiers := map[*ast.Ident]string{}
 		for node := range ast.Preorder(f.Syntax) {
-			s, ok := node.(*ast.SelectorExpr)
-			if ok && types.ExprString(s.X) == "dataplane" && slices.Contains(fenceNames, s.Sel.Name) {
-				found = append(found, Finding{t.at(s.Pos()), partOf(f.Path) + " may not use the VM fence; see tests/tidy/parts.go"})
+			switch n := node.(type) {
+			case *ast.SelectorExpr:
+				qualifiers[n.Sel] = types.ExprString(n.X) + "."
+			case *ast.Ident:
+				if qualifiers[n] == prefix && slices.Contains(fenceNames, n.Name) {
+					found = append(found, Finding{t.at(n.Pos()), partOf(f.Path) + " may not use the VM fence; see tests/tidy/parts.go"})
+				}
 			}
 		}
 	}
 	return found
+}
+
+// dataplanePrefix returns the text that precedes the names of package dataplane in a file.
+func dataplanePrefix(f *File) string {
+	if f.Dir() == "dataplane" {
+		return ""
+	}
+	for _, spec := range f.Syntax.Imports {
+		if spec.Name != nil && spec.Path.Value == `"`+Module+`/dataplane"` {
+			return strings.TrimLeft(spec.Name.Name+".", ".") // A dot import needs no prefix.
+		}
+	}
+	return "dataplane."
 }
 
 // partOf returns the part to which a file or directory belongs.
