@@ -66,13 +66,17 @@ func (f flattener) copy(t types.Type) types.Type {
 		}
 		return types.NewStruct(fields, nil)
 	case *types.Interface:
-		var methods []*types.Func
-		for m := range t.Methods() {
-			methods = append(methods, types.NewFunc(0, f.flat, m.Name(), f.signature(nil, m.Signature())))
-		}
-		return types.NewInterfaceType(methods, nil).Complete()
+		return f.methodSet(nil, t)
 	}
 	return types.Unalias(t)
+}
+
+func (f flattener) methodSet(receiver *types.Var, t *types.Interface) *types.Interface {
+	var methods []*types.Func
+	for m := range t.Methods() {
+		methods = append(methods, types.NewFunc(0, f.flat, m.Name(), f.signature(receiver, m.Signature())))
+	}
+	return types.NewInterfaceType(methods, nil).Complete()
 }
 
 func (f flattener) named(t *types.Named) types.Type {
@@ -90,7 +94,11 @@ func (f flattener) named(t *types.Named) types.Type {
 	if f.copies[t] == nil {
 		own := types.NewNamed(types.NewTypeName(0, f.flat, flatName(t.Obj()), nil), nil, nil)
 		f.copies[t] = own
-		own.SetUnderlying(f.copy(t.Underlying()))
+		if i, ok := t.Underlying().(*types.Interface); ok { // Reports name a method by its receiver.
+			own.SetUnderlying(f.methodSet(types.NewParam(0, f.flat, "", own), i))
+		} else {
+			own.SetUnderlying(f.copy(t.Underlying()))
+		}
 		for m := range t.Methods() {
 			receiver := types.NewParam(0, f.flat, "", f.copy(m.Signature().Recv().Type()))
 			own.AddMethod(types.NewFunc(0, f.flat, m.Name(), f.signature(receiver, m.Signature())))

@@ -52,6 +52,7 @@ func TestReleasedRule(t *testing.T) {
 	const original = `package x
 		type T uint8
 		type S struct { F T; g int }
+		type I interface { M() }
 		func F(l ...T) {}`
 	api := func(text string) *types.Package { return Flatten(check(t, text, nil)) }
 	for _, c := range []struct {
@@ -62,6 +63,7 @@ func TestReleasedRule(t *testing.T) {
 		{"type T uint8", "type T = Other; type Other uint8", nil},
 		{"F T;", "", []string{"S.F: removed"}},
 		{"l ...T", "l []T", []string{"F: changed"}},
+		{"M()", "M(); More()", []string{"I.More: added"}},
 		{"g int", "g func()", []string{"old is comparable, new is not"}},
 	} {
 		text := strings.Replace(original, c.from, c.to, 1)
