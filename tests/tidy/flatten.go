@@ -12,6 +12,8 @@ import (
 func Flatten(packages ...*types.Package) *types.Package {
 	f := flattener{types.NewPackage(Module, Module), map[*types.Named]*types.Named{}}
 	for _, p := range packages {
+		// Programs also depend on the name in the package clause, which this variable stands for.
+		f.flat.Scope().Insert(types.NewVar(0, f.flat, "Package "+p.Path()+" with the name "+p.Name(), types.Typ[types.Bool]))
 		for _, name := range p.Scope().Names() {
 			if o := p.Scope().Lookup(name); o.Exported() {
 				f.flat.Scope().Insert(f.object(o))

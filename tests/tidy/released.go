@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/exp/apidiff"
@@ -15,7 +16,7 @@ var (
 	// lostComparability matches the reports about three structs that ceased to be comparable before release 0.3.
 	lostComparability = regexp.MustCompile(`^Package rollcall/control(\.Evidence|\.HostInput|/virtual\.Order): old is comparable`)
 	// growingConstant matches the reports about constants that count kinds or versions, and are meant to grow.
-	growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed`)
+	growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed from (\d+) to (\d+)$`)
 )
 
 // PublicAPI compiles the packages of the source tree in dir that programs outside this module may import, and
@@ -52,9 +53,20 @@ func isPublic(path string) bool {
 func CheckReleased(version string, released, now *types.Package) []Finding {
 	var found []Finding
 	for _, c := range apidiff.Changes(released, now).Changes {
-		if !c.Compatible && !lostComparability.MatchString(c.Message) && !growingConstant.MatchString(c.Message) {
+		if !c.Compatible && !lostComparability.MatchString(c.Message) && !reportsGrowth(c.Message) {
 			found = append(found, Finding{"release " + version, c.Message})
 		}
 	}
 	return found
+}
+
+// reportsGrowth reports whether a message says that a growing constant has become larger.
+func reportsGrowth(message string) bool {
+	m := growingConstant.FindStringSubmatch(message)
+	if m == nil {
+		return false
+	}
+	before, _ := strconv.Atoi(m[2])
+	after, _ := strconv.Atoi(m[3])
+	return after > before
 }

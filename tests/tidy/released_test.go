@@ -53,6 +53,7 @@ func TestReleasedRule(t *testing.T) {
 		type T uint8
 		type S struct { F T; g int }
 		type I interface { M() }
+		const ProtocolVersion = 7
 		func F(l ...T) {}`
 	api := func(text string) *types.Package { return Flatten(check(t, text, nil)) }
 	for _, c := range []struct {
@@ -63,6 +64,9 @@ func TestReleasedRule(t *testing.T) {
 		{"type T uint8", "type T = Other; type Other uint8", nil},
 		{"F T;", "", []string{"S.F: removed"}},
 		{"l ...T", "l []T", []string{"F: changed"}},
+		{"= 7", "= 10", nil},
+		{"= 7", "= 1", []string{"ProtocolVersion: value changed"}},
+		{"package x", "package y", []string{"with the name x: removed"}},
 		{"M()", "M(); More()", []string{"I.More: added"}},
 		{"g int", "g func()", []string{"old is comparable, new is not"}},
 	} {
