@@ -2,6 +2,7 @@ package infiniband
 
 import (
 	"flag"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -54,9 +55,26 @@ func start(t *testing.T, o Options) *rig {
 		labtest.Remove(t, c)
 	})
 	r := &rig{Cluster: c, watch: labtest.Watch(t, c.Cluster)}
+	t.Cleanup(func() {
+		if t.Failed() {
+			r.logNeighbors(t)
+		}
+	})
 	must.Do(t, c.Start(c.Names()...))
 	r.settled(t)
 	return r
+}
+
+// logNeighbors logs the neighbor table of each node. It shows whether the fabric or a daemon caused a failure.
+func (r *rig) logNeighbors(t *testing.T) {
+	for _, name := range r.Names() {
+		var table []byte
+		err := r.Network().Inside(name, func() (err error) {
+			table, err = exec.Command("ip", "neigh", "show", "dev", Device).CombinedOutput()
+			return err
+		})
+		t.Logf("the neighbors of %s (error: %v):\n%s", name, err, table)
+	}
 }
 
 // settled waits until all nodes see each other alive in one valid view, and returns that view.
