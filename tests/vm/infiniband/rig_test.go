@@ -128,8 +128,12 @@ func (r *rig) keepsMembers(t *testing.T, fault func()) {
 	fault()
 	time.Sleep(Rounds * Interval) // A removal that the fault caused is decided by now.
 	after := r.settled(t)
-	for i, m := range after.Members {
-		if m.Incarnation != before.Members[i].Incarnation {
+	incarnations := map[string]string{}
+	for _, m := range before.Members {
+		incarnations[m.Name] = m.Incarnation
+	}
+	for _, m := range after.Members {
+		if m.Incarnation != incarnations[m.Name] {
 			t.Errorf("%s was removed and joined again", m.Name)
 		}
 	}
