@@ -65,7 +65,7 @@ func start(t *testing.T, o Options) *rig {
 	return r
 }
 
-// logNeighbors logs the neighbor table of each node. It shows whether the fabric or a daemon caused a failure.
+// logNeighbors logs the neighbor table of each node, which shows whether the nodes could resolve each other.
 func (r *rig) logNeighbors(t *testing.T) {
 	for _, name := range r.Names() {
 		var table []byte
