@@ -22,7 +22,7 @@ var (
 // PublicAPI compiles the packages of the source tree in dir that programs outside this module may import, and
 // flattens them into one.
 func PublicAPI(dir string) (*types.Package, error) {
-	list := exec.Command("go", "list", "./...")
+	list := exec.Command("go", "list", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
 	list.Dir = dir
 	out, err := list.Output()
 	if err != nil {
@@ -46,7 +46,7 @@ func PublicAPI(dir string) (*types.Package, error) {
 
 func isPublic(path string) bool {
 	parts := strings.Split(path, "/")
-	return parts[1] != "cmd" && parts[1] != "tests" && !slices.Contains(parts, "internal")
+	return (len(parts) == 1 || parts[1] != "cmd" && parts[1] != "tests") && !slices.Contains(parts, "internal")
 }
 
 // CheckReleased requires that programs which were written against the API of a release still compile.

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"rollcall/tests/must"
 )
@@ -46,6 +47,22 @@ func sourceOf(t *testing.T, commit string) string {
 
 func git(arguments ...string) ([]byte, error) {
 	return exec.Command("git", append([]string{"-C", root}, arguments...)...).Output()
+}
+
+func TestPublicAPIAcceptsAnyLayout(t *testing.T) {
+	dir := t.TempDir()
+	must.Do(t, os.CopyFS(dir, fstest.MapFS{
+		"go.mod":                   {Data: []byte("module rollcall")},
+		"root.go":                  {Data: []byte("package rollcall; func F() {}")},
+		"examples/example_test.go": {Data: []byte("package examples_test")},
+		"watch/main.go":            {Data: []byte("package main; func G() {}; func main() {}")},
+	}))
+	api, err := PublicAPI(dir)
+	must.Do(t, err)
+	names := strings.Join(api.Scope().Names(), " ")
+	if !strings.Contains(names, "F") || strings.Contains(names, "G") {
+		t.Errorf("the API has the names %q, want F and not G", names)
+	}
 }
 
 func TestReleasedRule(t *testing.T) {
