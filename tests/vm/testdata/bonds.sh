@@ -62,6 +62,14 @@ for i in 1 2 3; do
 	END
 done
 
-for i in 2 3; do # LACP needs a few seconds.
+# LACP needs a few seconds. A ping already passes before that, but frames are lost again while the ports change state.
+if [ "$mode" = 802.3ad ]; then
+	timeout 60 sh -c 'for namespace in "" "-n n1" "-n n2" "-n n3"; do
+		while /opt/ip $namespace -d link show type bond_slave | grep -o "actor_oper_port_state_str [^ ]*" | grep -qv distributing; do
+			sleep 1
+		done
+	done'
+fi
+for i in 2 3; do
 	on 1 timeout 60 sh -c "until ping -q -c 1 -W 1 10.9.0.$i; do sleep 1; done"
 done
