@@ -64,11 +64,11 @@ done
 
 # LACP needs a few seconds. A ping already passes before that, but frames are lost again while the ports change state.
 if [ "$mode" = 802.3ad ]; then
-	timeout 60 sh -c 'for namespace in "" "-n n1" "-n n2" "-n n3"; do
-		while /opt/ip $namespace -d link show type bond_slave | grep -o "actor_oper_port_state_str [^ ]*" | grep -qv distributing; do
-			sleep 1
-		done
-	done'
+	# Each of the six links has two ends.
+	timeout 60 sh -c 'until [ "$(for namespace in "" "-n n1" "-n n2" "-n n3"; do
+		/opt/ip $namespace -d link show type bond_slave
+	done | grep -c "actor_oper_port_state_str [^ ]*distributing")" = 12 ]; do sleep 1; done' ||
+		{ echo "ip did not show 12 distributing LACP ports within 60 s" >&2; exit 1; }
 fi
 for i in 2 3; do
 	on 1 timeout 60 sh -c "until ping -q -c 1 -W 1 10.9.0.$i; do sleep 1; done"
