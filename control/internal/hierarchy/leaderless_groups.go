@@ -282,8 +282,8 @@ func (l *leaderlessNodes) whySpent(h *hostState, n *node.Handle, slot uint16) st
 // sendReformRequests sends MessageDecree to each appointed host that answers heartbeats and has not yet reported its
 // new generation. The message lists the survivors that keep their slots, and omits those whose registers may be gone.
 // That applies to a node that has not asked again since its own appointment failed. It also applies to all nodes if the
-// cluster has VMs, because the root then ends the old generation as soon as its leader asks (see leader.MustReform).
-// The result reports whether any message was sent.
+// cluster has VMs, because the root then ends the old generation as soon as its leader asks (see
+// placement.Scheduler.MustReform). The result reports whether any message was sent.
 func (l *leaderlessNodes) sendReformRequests(h *hostState, level uint8, n *node.Handle) (sent bool) {
 	t := h.tally(level)
 	for s := range n.Leader().Proposal().New.Groups() {

@@ -258,9 +258,9 @@ func (l *Scheduler) Amend(n *member.State, r *rules.Roster, members rules.Bitmap
 func (l *Scheduler) Discard() { l.State.placed = 0 }
 
 // MustReform reports whether a child group that is out of the view must be re-formed before it returns. That is
-// required if there are virtual clusters, because other hosts may run the group's VMs by now, and only a new
-// generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being appointed to re-form
-// the group has no term.
+// required once the cluster has a table of VMs, even an empty one, because other hosts may run the group's VMs by now,
+// and only a new generation permanently fences the old hosts (virtual.Home). The ballot of a host that is being
+// appointed to re-form the group has no term.
 func (l *Scheduler) MustReform(slot uint16, ballot rules.Ballot) bool {
 	returns := slot < rules.FirstSeat && !l.proposer.InView().Has(slot) && ballot.Term() != 0
 	return len(l.proposer.Roster().Virtual) > 0 && returns
