@@ -39,6 +39,11 @@ var recoveryMutants = []mutant{
 		check:   "sim TestSlowSurvivorsKeepIncarnations", breaks: "in instance 2, want",
 	},
 	{
+		name:    "a first attempt omits a founder that answers late",
+		patches: []patch{{"internal/bootstrap/propose.go", "if len(f.readyFounders(n)) <", "if hasFailed && len(f.readyFounders(n)) <"}},
+		check:   "sim TestLateFounderKeepsProposerFromRunningAlone", breaks: "hosts do not agree",
+	},
+	{
 		name:    "a proposer gives up on a voter that is storing its vote",
 		patches: []patch{{"internal/bootstrap/propose.go", "return f.mayVote(n, name, turnLength(n))", "return f.mayVote(n, name, answerTTL(n))"}},
 		check:   "sim TestProposalOutlastsWritesOfItsVoters", breaks: "want at most 2",

@@ -89,9 +89,10 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 	earlier := slices.Clone(n.Config().Founders[:slices.Index(n.Config().Founders, n.Config().Self.Name)])
 	unheard := slices.DeleteFunc(earlier, func(name string) bool { return !hasFailed || !f.missesProbes(n, name) })
 	wait := time.Duration(place+len(unheard)) * turnLength(n)
-	// A silent voter may hold a register, and would lose its slot. A founder whose answer is always the last to arrive
-	// would be omitted from every attempt, and its answer could end each of them (see shouldKeepProposal).
-	if hasFailed && len(f.readyFounders(n)) < len(n.Config().Founders) || len(f.silentVoters(n, known)) > 0 {
+	// A silent voter may hold a register, and would lose its slot. A founder whose answer is the last to arrive would be
+	// omitted too. Its answer could end each attempt (see shouldKeepProposal), and without it the proposer may be a
+	// quorum by itself, even if its frames reach no other host.
+	if len(f.readyFounders(n)) < len(n.Config().Founders) || len(f.silentVoters(n, known)) > 0 {
 		wait += slowAnswerTime
 	}
 	// Only a voter that has recorded a running instance waits for its lease itself (see oldLeaseMayRun).

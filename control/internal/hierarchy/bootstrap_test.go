@@ -101,7 +101,7 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
 		}
 		proposed := false
-		for since := time.Duration(0); since < 2*c.FoundWait; since += c.Interval {
+		for since := time.Duration(0); since < 3*c.FoundWait; since += c.Interval {
 			messages := []*protocol.Message{ready}
 			if heard {
 				messages = append(messages, member)
