@@ -7,7 +7,7 @@ var bootstrapMutants = []mutant{
 		patches: []patch{{"internal/bootstrap/propose.go",
 			" && f.Suffices(n, known, func(name string) bool { return f.mayVote(n, name, answerTTL(n)) })",
 			""}},
-		check: "../control TestTranscripts/founders-cut-off", breaks: "view 4 of instance 2",
+		check: "../control TestTranscripts/founders-cut-off", breaks: "to bootstrap instance 3 with",
 	},
 	{
 		name: "the first view omits a founder whose vote was late",
