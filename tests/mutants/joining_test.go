@@ -60,6 +60,11 @@ var joinMutants = []mutant{
 		check:   "sim TestDisklessNodesRejoinWhileFoundersAreOff", breaks: "do not agree",
 	},
 	{
+		name:    "a relay searches no faster than a single node",
+		patches: []patch{{"internal/join/search.go", "count = searchesPerRelay", "count = 1"}},
+		check:   "sim TestWaitingNodesFindFewMembersInTime/relays,_one_group_off.*", breaks: "do not agree",
+	},
+	{
 		name:    "waiting nodes search each other without a pause",
 		patches: []patch{{"internal/join/search.go", "max(unansweredAt, j.searchAgainAt)", "unansweredAt"}},
 		check:   "sim TestWaitingNodesSearchSlowly", breaks: "sent each other",

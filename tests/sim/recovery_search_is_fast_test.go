@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,13 +19,14 @@ func TestWaitingNodesFindFewMembersInTime(t *testing.T) {
 	}{
 		"groups":                 {[]int{7, 124, 124}, 255, 8},
 		"relays":                 {[]int{7, 128, 128}, 263, 8},
+		"relays, one group off":  {[]int{7, 128, 128}, 135, 8},
 		"groups with 40% off":    {[]int{7, 124, 124}, 157, 3},
 		"one group with 60% off": {[]int{240}, 100, 3},
 	} {
 		for seed := 1; seed <= c.seeds; seed++ {
 			t.Run(fmt.Sprint(name, ", seed ", seed), func(t *testing.T) {
 				o := defaultTiming(withThreeFounders(c.sizes...))
-				o.Seed, o.Aliases, o.Relays = uint64(seed), NameAliases, name == "relays"
+				o.Seed, o.Aliases, o.Relays = uint64(seed), NameAliases, strings.HasPrefix(name, "relays")
 				s := newScenario(t, o)
 				s.waitBehindPartition(s.hosts[:7], s.hosts[7:c.on])
 				s.partition()

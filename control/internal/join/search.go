@@ -13,7 +13,11 @@ import (
 // the golden section, which spreads the requests evenly at every size, so a search passes a block of dead nodes quickly.
 const searchStride = 0x9e3779b97f4a7c15
 
-// withSearch adds the next node of the inventory to the receivers of a request, unless a member or a founder has
+// searchesPerRelay is how many nodes a relay asks at a time. It searches for its whole group, and would otherwise often
+// need more than the recovery time to find the last few members of a cluster (G8).
+const searchesPerRelay = 3
+
+// withSearch adds the next nodes of the inventory to the receivers of a request, unless a member or a founder has
 // answered recently. The cluster may run while all contacts are off, and a host without a disk knows no other daemon
 // after a reboot (G8). Any member redirects the node. With relays, only the node that speaks for its group searches
 // (G15).
@@ -24,15 +28,19 @@ func (j *Joiner) withSearch(n *member.State, to []string) []string {
 	if isPaused || isSpokenFor || n.Cfg.NodeCount() == 0 {
 		return to
 	}
-	j.searches++
 	j.searchedAt = n.Now
-	names := slices.Concat(n.Cfg.Inventory...)
-	index, _ := bits.Mul64((n.Reg.Incarnation+j.searches)*searchStride, uint64(len(names)))
-	name := names[index]
-	if name == n.Cfg.Self.Name { // The node may not recognize its own name as an address.
-		return to
+	names, count := slices.Concat(n.Cfg.Inventory...), 1
+	if n.Cfg.UsesRelays {
+		count = searchesPerRelay
 	}
-	return n.Cfg.AppendPeer(to, n.AddressOf(name))
+	for range count {
+		j.searches++
+		index, _ := bits.Mul64((n.Reg.Incarnation+j.searches)*searchStride, uint64(len(names)))
+		if name := names[index]; name != n.Cfg.Self.Name { // The node may not recognize its own name as an address.
+			to = n.Cfg.AppendPeer(to, n.AddressOf(name))
+		}
+	}
+	return to
 }
 
 // PaceSearch handles an answer to a request. The answer of a member suspends the search. So does that of a founder,
