@@ -15,7 +15,7 @@ var bootstrapMutants = []mutant{
 			"n.leadFirstView(l.Generation, seq, slotsIn(roster), newcomers, complete, why)",
 			"var voted rules.Bitmap\nfor _, name := range n.Founder.Votes {\nvoted.Set(roster.Named(name).Slot)\n}\n" +
 				"n.leadFirstView(l.Generation, seq, voted, newcomers, complete, why)"}},
-		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 2 with n0 n2",
+		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 1 with n0 n2",
 	},
 	{
 		name:    "a founder that has left does not help a restart",

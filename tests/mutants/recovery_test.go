@@ -40,8 +40,13 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a first attempt omits a founder that answers late",
-		patches: []patch{{"internal/bootstrap/propose.go", "if len(f.readyFounders(n)) <", "if hasFailed && len(f.readyFounders(n)) <"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "if slices.ContainsFunc(n.Config().Founders, isLate)", "if hasFailed && slices.ContainsFunc(n.Config().Founders, isLate)"}},
 		check:   "sim TestLateFounderKeepsProposerFromRunningAlone", breaks: "hosts do not agree",
+	},
+	{
+		name:    "a first view omits a founder that has just started",
+		patches: []patch{{"internal/bootstrap/propose.go", "&& s.isAvailable() {", "&& f.mayVote(n, name, answerTTL(n)) {"}},
+		check:   "sim TestStartingFounderKeepsProposerFromRunningAlone", breaks: "hosts do not agree",
 	},
 	{
 		name:    "a proposer gives up on a voter that is storing its vote",

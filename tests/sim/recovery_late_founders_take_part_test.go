@@ -36,6 +36,23 @@ func TestLateFounderKeepsProposerFromRunningAlone(t *testing.T) {
 	}
 }
 
+// TestStartingFounderKeepsProposerFromRunningAlone drops the frames of the first founder. The third founder answers,
+// but has not waited for found_wait when the two others have. The other nodes are off, so no founder skips that wait.
+func TestStartingFounderKeepsProposerFromRunningAlone(t *testing.T) {
+	for _, sizes := range [][]int{{5}, {2, 2, 2}} {
+		for _, delay := range []time.Duration{3 * time.Second, 9 * time.Second} {
+			t.Run(fmt.Sprint(sizes, " ", delay), func(t *testing.T) {
+				s := newScenario(t, withThreeFounders(sizes...))
+				s.dropFrames(s.ranked[:1], false)
+				each(s.ranked[:2], (*host).powerOn)
+				s.Run(delay)
+				s.ranked[2].powerOn()
+				s.agree(s.ranked[1:3], RecoveryTime+2*s.FoundWait)
+			})
+		}
+	}
+}
+
 // bootWithSeparatedFounders boots a new cluster in which no founder reaches another.
 func bootWithSeparatedFounders(t *testing.T, o Options) scenario {
 	s := boot(t, o)

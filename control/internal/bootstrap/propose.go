@@ -90,9 +90,10 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 	unheard := slices.DeleteFunc(earlier, func(name string) bool { return !hasFailed || !f.missesProbes(n, name) })
 	wait := time.Duration(place+len(unheard)) * turnLength(n)
 	// A silent voter may hold a register, and would lose its slot. A founder whose answer is the last to arrive would be
-	// omitted too. Its answer could end each attempt (see shouldKeepProposal), and without it the proposer may be a
-	// quorum by itself, even if its frames reach no other host.
-	if len(f.readyFounders(n)) < len(n.Config().Founders) || len(f.silentVoters(n, known)) > 0 {
+	// omitted too, and that answer could end each attempt (see shouldKeepProposal). The proposer might also be a quorum
+	// by itself then, and run a cluster that no other host can join if the proposer's frames are dropped.
+	isLate := func(name string) bool { return !f.mayVote(n, name, answerTTL(n)) }
+	if slices.ContainsFunc(n.Config().Founders, isLate) || len(f.silentVoters(n, known)) > 0 {
 		wait += slowAnswerTime
 	}
 	// Only a voter that has recorded a running instance waits for its lease itself (see oldLeaseMayRun).
@@ -124,12 +125,13 @@ func (f *Founder) proposers(n Node, known *record.InstanceRecord) []string {
 // while it writes a vote, and such a write may take up to FoundWait.
 func turnLength(n Node) time.Duration { return n.Config().FoundWait + 2*PollInterval(n) }
 
-// readyFounders returns the founders that may vote, starting with this one.
+// readyFounders returns the founders that can take a slot, starting with this one. They include a founder that has not
+// waited long enough to vote, because the proposer might be a quorum by itself without that founder.
 func (f *Founder) readyFounders(n Node) []rules.Peer {
 	ready := []rules.Peer{n.Self()}
 	for _, name := range n.Config().Founders {
-		if name != n.Config().Self.Name && f.mayVote(n, name, answerTTL(n)) {
-			ready = append(ready, f.stateOf(name).From)
+		if s := f.freshAnswer(n, name, answerTTL(n)); name != n.Config().Self.Name && s.isAvailable() {
+			ready = append(ready, s.From)
 		}
 	}
 	return ready

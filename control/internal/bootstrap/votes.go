@@ -130,18 +130,20 @@ func (f *Founder) hasLeft(name string) bool {
 	return f.answerOf(name).state.Left
 }
 
-// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must have an
-// incarnation, and must either have no register or have lost its leader. A founder without a register must also have
-// waited long enough.
+// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must be available. A
+// founder without a register must also have waited long enough.
 func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if name == n.Config().Self.Name {
 		return true
 	}
 	s := f.freshAnswer(n, name, maxAge)
+	return s.isAvailable() && (f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||
+		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond))
+}
+
+// isAvailable reports whether the peer can take a slot in a new lifetime. It must have an incarnation, and must either
+// have no register or have lost its leader.
+func (s PeerState) isAvailable() bool {
 	hasLeader := s.state.Register != 0 && !s.state.Lost
-	if s.From.Incarnation == 0 || hasLeader {
-		return false
-	}
-	return f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||
-		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond)
+	return s.From.Incarnation != 0 && !hasLeader
 }
