@@ -18,6 +18,11 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 1 with n0 n2",
 	},
 	{
+		name:    "a proposer counts the vote of a founder that has not waited",
+		patches: []patch{{"internal/bootstrap/votes.go", " || !f.hasPeerWaited(n, m.From.Name)", ""}},
+		check:   "sim TestFounderThatJustBootedCompletesNoMajority", breaks: "FAIL: TestFounderThatJustBooted",
+	},
+	{
 		name:    "a founder that has left does not help a restart",
 		patches: []patch{{"internal/bootstrap/votes.go", "f.Restarts && !f.closed", "false"}},
 		check:   "../control/internal/node TestFounderThatLeftVotesOnlyForRestart", breaks: "a and b suffice: false",

@@ -53,6 +53,20 @@ func TestStartingFounderKeepsProposerFromRunningAlone(t *testing.T) {
 	}
 }
 
+// TestRebootingFounderBlocksNoBootstrap reboots the third founder faster than the two others can store their votes.
+func TestRebootingFounderBlocksNoBootstrap(t *testing.T) {
+	const disk = 3 * time.Second
+	s := newScenario(t, withThreeFounders(5))
+	steady := s.ranked[:2]
+	each(steady, func(h *host) { h.slowDisk = disk })
+	each(s.ranked[:3], (*host).powerOn)
+	runs := func() bool { return steady[0].hasValidView() && steady[1].hasValidView() }
+	for !s.Until(disk, runs) && s.failure == nil && s.Now < RecoveryTime+RecoveryWrites*disk {
+		powerCycle(s.ranked[2])
+	}
+	s.require("a valid view", runs())
+}
+
 // bootWithSeparatedFounders boots a new cluster in which no founder reaches another.
 func bootWithSeparatedFounders(t *testing.T, o Options) scenario {
 	s := boot(t, o)

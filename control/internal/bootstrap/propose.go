@@ -91,7 +91,8 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 	wait := time.Duration(place+len(unheard)) * turnLength(n)
 	// A silent voter may hold a register, and would lose its slot. A founder whose answer is the last to arrive would be
 	// omitted too, and that answer could end each attempt (see shouldKeepProposal). The proposer might also be a quorum
-	// by itself then, and run a cluster that no other host can join if the proposer's frames are dropped.
+	// by itself then, and run a cluster that no other host can join if the proposer's frames are dropped. A founder that
+	// is about to end its own wait may precede this one.
 	isLate := func(name string) bool { return !f.mayVote(n, name, answerTTL(n)) }
 	if slices.ContainsFunc(n.Config().Founders, isLate) || len(f.silentVoters(n, known)) > 0 {
 		wait += slowAnswerTime

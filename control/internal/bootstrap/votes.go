@@ -85,9 +85,12 @@ func (f *Founder) VotedInstance(n Node) (instance uint32) {
 	return instance
 }
 
-// CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.
+// CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes. It
+// ignores a founder that has not waited long enough, which votes if the roster names all founders (see
+// includesAllFounders). That founder is asked again later.
 func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
-	if record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
+	isRelevant := record.NewLifetime(m.Instance, uint16(m.Version)) == f.Proposed && !slices.Contains(f.Votes, m.From.Name)
+	if !isRelevant || !f.hasPeerWaited(n, m.From.Name) {
 		return false
 	}
 	// The first view would name an incarnation that no longer exists. The new one must not take its place, because it
@@ -130,15 +133,21 @@ func (f *Founder) hasLeft(name string) bool {
 	return f.answerOf(name).state.Left
 }
 
-// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must be available. A
-// founder without a register must also have waited long enough.
+// mayVote reports whether a node can be expected to vote, judging by its recent answer. The node must be available, and
+// must have waited long enough.
 func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	if name == n.Config().Self.Name {
 		return true
 	}
-	s := f.freshAnswer(n, name, maxAge)
-	return s.isAvailable() && (f.votesProveEnd || s.state.Lost || !slices.Contains(n.Config().Founders, name) ||
-		f.hasWaitedEnough(n, time.Duration(s.state.QuietMS)*time.Millisecond))
+	return f.freshAnswer(n, name, maxAge).isAvailable() && f.hasPeerWaited(n, name)
+}
+
+// hasPeerWaited reports whether a node's last answer shows that it need not wait any longer. Only a founder without a
+// register has to wait.
+func (f *Founder) hasPeerWaited(n Node, name string) bool {
+	s := f.answerOf(name).state
+	return f.votesProveEnd || s.Lost || !slices.Contains(n.Config().Founders, name) ||
+		f.hasWaitedEnough(n, time.Duration(s.QuietMS)*time.Millisecond)
 }
 
 // isAvailable reports whether the peer can take a slot in a new lifetime. It must have an incarnation, and must either

@@ -91,10 +91,10 @@ func (f *Founder) allNodesWait(n Node) bool {
 }
 
 // includesAllFounders reports whether a proposal rests on the answers of all founders in this node's configuration, and
-// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait.
+// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait. It matters only
+// if the proposal's record shows no running instance, because the votes otherwise prove that the instance has ended.
 func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
-	known := &m.State.Record
-	return f.hasHeardNoMember(n) && len(known.Votes) == 0 && !record.MayBeRunning(known) &&
+	return f.hasHeardNoMember(n) && len(m.State.Record.Votes) == 0 &&
 		!slices.ContainsFunc(n.Config().Founders, func(name string) bool { return m.Roster.Named(name) == nil })
 }
 
