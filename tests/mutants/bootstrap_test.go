@@ -18,8 +18,8 @@ var bootstrapMutants = []mutant{
 		check: "../control TestTranscripts/bootstrap-late-vote", breaks: "bootstraps instance 1 with n0 n2",
 	},
 	{
-		name:    "a proposer counts the vote of a founder that has not waited",
-		patches: []patch{{"internal/bootstrap/votes.go", " || !f.hasPeerWaited(n, m.From.Name)", ""}},
+		name:    "a proposer asks a founder that has not waited",
+		patches: []patch{{"internal/bootstrap/propose.go", " && f.hasPeerWaited(n, name)", ""}},
 		check:   "sim TestFounderThatJustBootedCompletesNoMajority", breaks: "FAIL: TestFounderThatJustBooted",
 	},
 	{

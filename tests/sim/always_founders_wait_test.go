@@ -36,6 +36,8 @@ func TestFounderThatJustBootedCompletesNoMajority(t *testing.T) {
 				s.Run(time.Second)
 				n[1].powerOff()
 				s.require("no second cluster", !s.Until(s.FoundWait-1500*time.Millisecond, n[0].hasValidView))
+				// A stored vote would let the other founders skip their wait, and keep this one out of the first cluster.
+				s.require("no vote of the third founder", len(n[2].record().Votes) == 0)
 				s.require("the first cluster to run", n[5].hasValidView())
 			})
 		}

@@ -85,12 +85,9 @@ func (f *Founder) VotedInstance(n Node) (instance uint32) {
 	return instance
 }
 
-// CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes. It
-// ignores a founder that has not waited long enough, which votes if the roster names all founders (see
-// includesAllFounders). That founder is asked again later.
+// CountVote counts a vote for this founder's proposal, and reports whether the proposal now has enough votes.
 func (f *Founder) CountVote(n Node, m *protocol.Message) bool {
-	isRelevant := record.NewLifetime(m.Instance, uint16(m.Version)) == f.Proposed && !slices.Contains(f.Votes, m.From.Name)
-	if !isRelevant || !f.hasPeerWaited(n, m.From.Name) {
+	if record.NewLifetime(m.Instance, uint16(m.Version)) != f.Proposed || slices.Contains(f.Votes, m.From.Name) {
 		return false
 	}
 	// The first view would name an incarnation that no longer exists. The new one must not take its place, because it
@@ -142,8 +139,8 @@ func (f *Founder) mayVote(n Node, name string, maxAge time.Duration) bool {
 	return f.freshAnswer(n, name, maxAge).isAvailable() && f.hasPeerWaited(n, name)
 }
 
-// hasPeerWaited reports whether a node's last answer shows that it need not wait any longer. Only a founder without a
-// register has to wait.
+// hasPeerWaited reports whether a node's last answer shows that it need not wait any longer. Only founders wait,
+// and only if the votes will not prove that the last instance has ended.
 func (f *Founder) hasPeerWaited(n Node, name string) bool {
 	s := f.answerOf(name).state
 	return f.votesProveEnd || s.Lost || !slices.Contains(n.Config().Founders, name) ||

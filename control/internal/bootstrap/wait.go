@@ -91,8 +91,8 @@ func (f *Founder) allNodesWait(n Node) bool {
 }
 
 // includesAllFounders reports whether a proposal rests on the answers of all founders in this node's configuration, and
-// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait. It matters only
-// if the proposal's record shows no running instance, because the votes otherwise prove that the instance has ended.
+// nothing suggests that an instance is running. This founder may then vote without waiting for FoundWait. The caller
+// needs the result only if the proposal's record shows no running instance.
 func (f *Founder) includesAllFounders(n Node, m *protocol.Message) bool {
 	return f.hasHeardNoMember(n) && len(m.State.Record.Votes) == 0 &&
 		!slices.ContainsFunc(n.Config().Founders, func(name string) bool { return m.Roster.Named(name) == nil })
