@@ -40,7 +40,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a first attempt omits a founder that answers late",
-		patches: []patch{{"internal/bootstrap/propose.go", "if slices.ContainsFunc(n.Config().Founders, isLate)", "if hasFailed && slices.ContainsFunc(n.Config().Founders, isLate)"}},
+		patches: []patch{{"internal/bootstrap/propose.go", "Founders, isLate)", "Founders, isLate) && hasFailed"}},
 		check:   "sim TestLateFounderKeepsProposerFromRunningAlone", breaks: "hosts do not agree",
 	},
 	{

@@ -292,7 +292,7 @@ var Keys = []Key{{
 	doc: KeyDoc{Limits: "2 × (`rounds` + 1) × `interval` to 1h", Text: `How long a majority of the
 		founders waits for missing nodes before it bootstraps the cluster. The missing nodes might still be running a
 		cluster that the founders do not know. A shorter wait speeds up a start with missing nodes, but gives such a cluster
-		less time to be noticed.`},
+		less time to be noticed. If a founder is missing or has just started, the other founders wait two more seconds.`},
 }, {
 	Name:    "join_window",
 	Usage:   "`DURATION` within which joining nodes are admitted in one view change",
