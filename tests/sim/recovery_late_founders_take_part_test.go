@@ -9,8 +9,8 @@ import (
 // This file checks that a founder which answers a little late is a voter of the first view (G8). With only two voters,
 // the proposer is a quorum by itself. If its frames are dropped, it then runs a cluster that no other host can join.
 
-// TestLateFounderKeepsProposerFromRunningAlone drops the frames of the first founder, and makes the two others
-// available at the same time. The delays vary the phase of the first founder's queries.
+// TestLateFounderKeepsProposerFromRunningAlone drops the frames of the first founder, and makes the other two
+// founders available at the same time. The delays vary the phase of the first founder's queries.
 func TestLateFounderKeepsProposerFromRunningAlone(t *testing.T) {
 	histories := map[string]func(*testing.T, Options) scenario{
 		"first bootstrap":              bootWithSeparatedFounders,
@@ -37,7 +37,7 @@ func TestLateFounderKeepsProposerFromRunningAlone(t *testing.T) {
 }
 
 // TestStartingFounderKeepsProposerFromRunningAlone drops the frames of the first founder. The third founder answers,
-// but has not waited for found_wait when the two others have. The other nodes are off, so no founder skips that wait.
+// but ends its wait after the other two founders. All other nodes are off, so no founder skips found_wait.
 func TestStartingFounderKeepsProposerFromRunningAlone(t *testing.T) {
 	for _, sizes := range [][]int{{5}, {2, 2, 2}} {
 		for _, delay := range []time.Duration{3 * time.Second, 9 * time.Second} {
@@ -53,7 +53,7 @@ func TestStartingFounderKeepsProposerFromRunningAlone(t *testing.T) {
 	}
 }
 
-// TestRebootingFounderBlocksNoBootstrap reboots the third founder faster than the two others can store their votes.
+// TestRebootingFounderBlocksNoBootstrap reboots the third founder before the other founders can store their votes.
 func TestRebootingFounderBlocksNoBootstrap(t *testing.T) {
 	const disk = 3 * time.Second
 	s := newScenario(t, withThreeFounders(5))
@@ -74,8 +74,8 @@ func bootWithSeparatedFounders(t *testing.T, o Options) scenario {
 	return s
 }
 
-// failPowerAfterRemoval cuts the third founder off until the others have removed it. The other hosts then lose power,
-// and all of them boot again except the second founder.
+// failPowerAfterRemoval cuts the third founder off until the cluster has removed it. The other hosts then lose power,
+// and all of them boot again except the second founder. If includesThird is set, the third founder reboots too.
 func failPowerAfterRemoval(t *testing.T, o Options, includesThird bool) scenario {
 	s := startCluster(t, o)
 	third := s.ranked[2]
