@@ -31,7 +31,8 @@ The node stays out until you run rollcall join, even if the daemon or the host r
 The exit code is 4 if the node is not out within the timeout (default 30s). It then continues to
 leave in the background.
 
-While the host is shutting down or rebooting, --until-start is implied. The systemd unit uses this.
+While the host is shutting down or rebooting, --until-start is implied if systemd confirms that
+state within a second. Scripts that run during a shutdown should therefore pass the flag.
 
 The VMs of this host are restarted elsewhere; those with local disks wait for the grace period.
 With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,

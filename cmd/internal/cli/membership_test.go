@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -25,6 +27,30 @@ func TestHostIsShuttingDown(t *testing.T) {
 		if got := hostIsShuttingDown(t.Context()); got != want {
 			t.Errorf("%s: %v", state, got)
 		}
+	}
+}
+
+// TestRebootOfBusyHostIsNoPermanentLeave runs the command with which the systemd unit leaves, while systemd is too busy
+// to confirm the shutdown. The node must still rejoin after its boot.
+func TestRebootOfBusyHostIsNoPermanentLeave(t *testing.T) {
+	unit, err := os.ReadFile("../packaging/rollcalld.service")
+	must.Do(t, err)
+	command := regexp.MustCompile(`(?m)^ExecStop=.* rollcall (.*)'$`).FindSubmatch(unit)
+	if command == nil {
+		t.Fatal("the unit runs no rollcall command when it stops")
+	}
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	must.Do(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nexec /bin/sleep 10\n"), 0o700))
+
+	f := start(t)
+	var out bytes.Buffer
+	env := environment{stdout: &out, stderr: &out, getenv: func(string) string { return f.socket }}
+	code := run(t.Context(), env, strings.Fields(string(command[1])))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if code != exitOK || len(f.requests) != 1 || f.requests[0].Verb != publish.Leave || !f.requests[0].UntilStart {
+		t.Errorf("rollcall %s: exit %d with requests %+v, want one request to leave until the next start\n%s", command[1], code, f.requests, &out)
 	}
 }
 
