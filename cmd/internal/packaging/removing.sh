@@ -12,7 +12,23 @@ zones=$(grep -lsE 'service name="rollcall(-migration)?"' /etc/firewalld/zones/*.
 [ -z "$zones" ] || echo "rollcall: firewalld will reject these files, because they use a service that is being removed:" $zones "
 Remove it from them with \`firewall-cmd --permanent --remove-service\` before firewalld reloads." >&2
 command -v systemctl >/dev/null || exit 0
-runs=$(systemctl show -p ExecStart rollcalld.service 2>/dev/null | sed -n 's/.*path=\([^ ;]*\).*/\1/p')
+
+# In a chroot, /run may be the host's.
+systemd_runs() { [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; }
+
+# query prints the output of systemctl. It fails if a running systemd does not answer, because an empty answer would
+# stop another installation's service, or leave the BPF programs attached.
+query() {
+	if ! systemd_runs; then
+		systemctl "$@" 2>/dev/null || true
+	elif ! systemctl "$@"; then
+		echo "rollcall: cannot remove the services, because \`systemctl $*\` failed; try again when systemd answers" >&2
+		return 1
+	fi
+}
+
+service=$(query show -p ExecStart rollcalld.service)
+runs=$(echo "$service" | sed -n 's/.*path=\([^ ;]*\).*/\1/p')
 case $runs in
 '' | "${ROLLCALL_INSTALL_PREFIX:-/usr}/sbin/rollcalld") ;;
 *)
@@ -20,13 +36,14 @@ case $runs in
 	exit 0
 	;;
 esac
+installed=$(query list-unit-files --no-legend --full --type=service) # With a pattern, it would fail if nothing matched.
 units=
 for unit in rollcalld.service rollcall-slurm.service rollcall-vmd.service rollcall-ports.service; do
-	[ -z "$(systemctl list-unit-files --no-legend "$unit")" ] || units="$units $unit"
+	! echo "$installed" | grep -q "^$unit " || units="$units $unit"
 done
 [ -n "$units" ] || exit 0
 systemctl --quiet disable $units
-if [ -d /run/systemd/system ] && ! systemd-detect-virt --quiet --chroot; then # In a chroot, /run may be the host's.
+if systemd_runs; then
 	! systemctl --quiet is-active rollcalld || rollcall leave --until-start -t 10s || true
 	systemctl stop $units
 	timeout 60 rollcall-vmd end 2>/dev/null || true # VMs outlive the service. Most nodes have none.

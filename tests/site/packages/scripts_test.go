@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +16,7 @@ const oldSystemctl = `#!/bin/sh
 case "$*" in
 'show -p ExecStart '*) echo "ExecStart={ path=$RUNNING ; argv[]=$RUNNING ; ignore_errors=no }" ;;
 show*) exit 1 ;;
-list-unit-files*) echo "$3 enabled" ;;
+list-unit-files*) printf '%s enabled\n' rollcall-backup.service rollcalld.service ;;
 *) echo "systemctl $*" ;;
 esac
 `
@@ -35,6 +36,32 @@ func TestRemovalFindsItsOwnService(t *testing.T) {
 		c.Env = []string{"PATH=" + fakes + ":/usr/bin:/bin", "PREFIX=/usr/local", "RUNNING=" + running}
 		if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("while %s runs: %v: %s, want %q", running, err, out, want)
+		}
+	}
+}
+
+// TestRemovalNeedsAnswersOfRunningSystemd checks that the script fails before it changes a unit if a query fails. In a
+// chroot, systemctl cannot show a service, and the script must continue.
+func TestRemovalNeedsAnswersOfRunningSystemd(t *testing.T) {
+	script, err := os.ReadFile(tree + "/cmd/internal/packaging/removing.sh")
+	must.Do(t, err)
+	for _, c := range []struct {
+		failing  string
+		inChroot bool
+	}{{"show", false}, {"list-unit-files", false}, {"show", true}} {
+		fakes := t.TempDir() // This is the whole PATH, so the script cannot change the running system.
+		systemctl := strings.Replace(oldSystemctl, "\n", "\n[ $1 != "+c.failing+" ] || exit 1\n", 1)
+		must.Do(t, os.WriteFile(fakes+"/systemctl", []byte(systemctl), 0o755))
+		must.Do(t, os.WriteFile(fakes+"/systemd-detect-virt", fmt.Appendln(nil, "#!/bin/sh\n", c.inChroot), 0o755))
+		for _, tool := range []string{"/sed", "/grep"} {
+			must.Do(t, os.Symlink("/bin"+tool, fakes+tool))
+		}
+		remove := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/run/systemd/system", fakes), "sh", "remove")
+		remove.Env = []string{"PATH=" + fakes, "DPKG_ROOT=" + fakes, "RUNNING=/usr/sbin/rollcalld"}
+		out, err := remove.CombinedOutput()
+		disabled, refused := strings.Contains(string(out), "disable rollcalld"), strings.Contains(string(out), "systemctl "+c.failing)
+		if (err == nil) != c.inChroot || disabled != c.inChroot || refused == c.inChroot {
+			t.Errorf("%+v: %v: %s", c, err, out)
 		}
 	}
 }
