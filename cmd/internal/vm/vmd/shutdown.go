@@ -3,6 +3,7 @@ package vmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/sdnotify"
 )
 
@@ -111,9 +113,9 @@ type supervised interface {
 
 // leaveGuests prepares the running VMs for the exit of this process. If the host is shutting down, it shuts them down.
 func (rec *reconciler) leaveGuests(ctx context.Context) {
-	if rec.shutdownTimeout > 0 && isHostStopping(ctx) {
-		_ = sdnotify.Send(fmt.Sprint("EXTEND_TIMEOUT_USEC=", (rec.shutdownTimeout+time.Minute).Microseconds()), time.Second)
-		_ = feedWatchdogDuring(func() error { rec.shutDownGuests(ctx); return nil })
+	if err := feedWatchdogDuring(func() error { return rec.shutDownWithHost(ctx) }); err != nil {
+		rec.log.Warn().Err(err).Msg("cannot determine whether the host is shutting down, so the guests keep running; " +
+			"if it is, run `rollcall-vmd end --shutdown DURATION`")
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -126,10 +128,37 @@ func (rec *reconciler) leaveGuests(ctx context.Context) {
 	})
 }
 
-// isHostStopping reports whether systemd is shutting the host down.
-func isHostStopping(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
+// shutDownWithHost shuts the guests down if the host is shutting down. It returns an error if that is unknown.
+func (rec *reconciler) shutDownWithHost(ctx context.Context) error {
+	if rec.shutdownTimeout == 0 {
+		return nil
+	}
+	stopping, err := isHostStopping(ctx)
+	if stopping {
+		_ = sdnotify.Send(fmt.Sprint("EXTEND_TIMEOUT_USEC=", (rec.shutdownTimeout+time.Minute).Microseconds()), time.Second)
+		rec.shutDownGuests(ctx)
+	}
+	return err
+}
+
+// A busy systemd gets systemdAttempts queries within systemdTimeout. By default, it kills a stopping service after 90 s.
+const (
+	systemdAttempts = 3
+	systemdTimeout  = time.Minute
+)
+
+// isHostStopping reports whether systemd is shutting the host down. It returns an error if systemd does not answer.
+func isHostStopping(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, systemdTimeout)
 	defer cancel()
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails in every state but one.
-	return strings.TrimSpace(string(state)) == "stopping"
+	for attempt := 1; ; attempt++ {
+		out, err := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails in every state but one.
+		state := strings.TrimSpace(string(out))
+		if state != "" && state != "unknown" || errors.Is(err, exec.ErrNotFound) {
+			return state == "stopping", nil
+		}
+		if attempt == systemdAttempts || !interruptible.Sleep(ctx, time.Second) {
+			return false, fmt.Errorf("systemctl is-system-running printed %q: %w", state, cmp.Or(ctx.Err(), err))
+		}
+	}
 }
