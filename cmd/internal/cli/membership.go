@@ -32,7 +32,8 @@ The exit code is 4 if the node is not out within the timeout (default 30s). It t
 leave in the background.
 
 While the host is shutting down or rebooting, --until-start is implied if systemd confirms that
-state within a second. Scripts that run during a shutdown should therefore pass the flag.
+state within a second. Otherwise the node stays out after the reboot, so scripts that run during a
+shutdown should pass the flag.
 
 The VMs of this host are restarted elsewhere; those with local disks wait for the grace period.
 With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,
