@@ -115,7 +115,7 @@ type supervised interface {
 func (rec *reconciler) leaveGuests(ctx context.Context) {
 	if err := feedWatchdogDuring(func() error { return rec.shutDownWithHost(ctx) }); err != nil {
 		rec.log.Warn().Err(err).Msg("cannot determine whether the host is shutting down, so the guests keep running; " +
-			"if it is, run `rollcall-vmd end --shutdown DURATION`")
+			"if it is, they will lose power")
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -130,7 +130,7 @@ func (rec *reconciler) leaveGuests(ctx context.Context) {
 
 // shutDownWithHost shuts the guests down if the host is shutting down. It returns an error if that is unknown.
 func (rec *reconciler) shutDownWithHost(ctx context.Context) error {
-	if rec.shutdownTimeout == 0 {
+	if rec.shutdownTimeout == 0 || len(rec.vms) == 0 {
 		return nil
 	}
 	stopping, err := isHostStopping(ctx)
@@ -141,24 +141,21 @@ func (rec *reconciler) shutDownWithHost(ctx context.Context) error {
 	return err
 }
 
-// A busy systemd gets systemdAttempts queries within systemdTimeout. By default, it kills a stopping service after 90 s.
-const (
-	systemdAttempts = 3
-	systemdTimeout  = time.Minute
-)
-
-// isHostStopping reports whether systemd is shutting the host down. It returns an error if systemd does not answer.
+// isHostStopping reports whether systemd is shutting the host down. It returns an error if systemd does not answer
+// within daemonTimeout. A longer wait would make rollcalld report this process as hung.
 func isHostStopping(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, systemdTimeout)
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
 	defer cancel()
-	for attempt := 1; ; attempt++ {
-		out, err := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails in every state but one.
-		state := strings.TrimSpace(string(out))
-		if state != "" && state != "unknown" || errors.Is(err, exec.ErrNotFound) {
+	for {
+		var stderr strings.Builder
+		query := exec.CommandContext(ctx, "systemctl", "is-system-running")
+		query.Stderr = &stderr
+		out, err := query.Output() // It fails in every state but one.
+		if state := strings.TrimSpace(string(out)); state != "" && state != "unknown" || errors.Is(err, exec.ErrNotFound) {
 			return state == "stopping", nil
 		}
-		if attempt == systemdAttempts || !interruptible.Sleep(ctx, time.Second) {
-			return false, fmt.Errorf("systemctl is-system-running printed %q: %w", state, cmp.Or(ctx.Err(), err))
+		if !interruptible.Sleep(ctx, 250*time.Millisecond) {
+			return false, fmt.Errorf("systemctl is-system-running printed no state within %v: %v: %q", daemonTimeout, err, stderr.String())
 		}
 	}
 }

@@ -1,8 +1,10 @@
 package vmd
 
 import (
+	"context"
 	"os"
 	"testing"
+	"time"
 
 	"rollcall/tests/must"
 )
@@ -24,7 +26,12 @@ func TestFailedQueryHidesNoShutdown(t *testing.T) {
 		t.Setenv("PATH", dir)
 		script := "#!/bin/sh\nif [ -e $0.ran ]; then echo " + c.later + "; else echo " + c.first + "; fi\n: >$0.ran\nexit 1\n"
 		must.Do(t, os.WriteFile(dir+"/systemctl", []byte(script), 0o700))
-		if stopping, err := isHostStopping(t.Context()); stopping != c.stopping || (err != nil) != c.fails {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		if c.fails { // This shortens the wait.
+			time.AfterFunc(time.Second, cancel)
+		}
+		if stopping, err := isHostStopping(ctx); stopping != c.stopping || (err != nil) != c.fails {
 			t.Errorf("%+v: got %v, %v", c, stopping, err)
 		}
 	}
