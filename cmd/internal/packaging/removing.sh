@@ -27,7 +27,7 @@ query() {
 	fi
 }
 
-service=$(query show -p ExecStart rollcalld.service)
+service=$(query show -p ExecStart -p ActiveState rollcalld.service)
 runs=$(echo "$service" | sed -n 's/.*path=\([^ ;]*\).*/\1/p')
 case $runs in
 '' | "${ROLLCALL_INSTALL_PREFIX:-/usr}/sbin/rollcalld") ;;
@@ -36,7 +36,8 @@ case $runs in
 	exit 0
 	;;
 esac
-installed=$(query list-unit-files --no-legend --full --type=service) # With a pattern, it would fail if nothing matched.
+# The query would fail if no unit matched, so it also names one of systemd's own units.
+installed=$(query list-unit-files --no-legend --full 'rollcall*' systemd-journald.service)
 units=
 for unit in rollcalld.service rollcall-slurm.service rollcall-vmd.service rollcall-ports.service; do
 	! echo "$installed" | grep -q "^$unit " || units="$units $unit"
@@ -44,7 +45,7 @@ done
 [ -n "$units" ] || exit 0
 systemctl --quiet disable $units
 if systemd_runs; then
-	! systemctl --quiet is-active rollcalld || rollcall leave --until-start -t 10s || true
+	! echo "$service" | grep -qxE 'ActiveState=(active|reloading)' || rollcall leave --until-start -t 10s || true
 	systemctl stop $units
 	timeout 60 rollcall-vmd end 2>/dev/null || true # VMs outlive the service. Most nodes have none.
 	systemctl kill --signal=KILL rollcall-vmd 'rollcall-vm-*.scope' 2>/dev/null || true
