@@ -51,7 +51,7 @@ func Listen(path string) (net.Listener, error) {
 	}
 	l, err := replaceSocket(path)
 	if err != nil {
-		lock.Close()
+		unlockAndClose(lock)
 		return nil, err
 	}
 	return &lockedListener{Listener: newConnectionGuard(l, path), lock: lock}, nil
@@ -64,7 +64,16 @@ type lockedListener struct {
 }
 
 func (l *lockedListener) Close() error {
-	return errors.Join(l.Listener.Close(), l.lock.Close())
+	return errors.Join(l.Listener.Close(), unlockAndClose(l.lock))
+}
+
+// unlockAndClose releases a lock file. Closing it would not suffice, because a child process shares the lock between
+// its fork and its exec.
+func unlockAndClose(lock *os.File) error {
+	if raw, err := lock.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.Flock(int(fd), unix.LOCK_UN) }) // Close reports a closed file.
+	}
+	return lock.Close()
 }
 
 // replaceSocket creates a socket at path. It fails if the path is in use by a listening socket or by another kind of

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -64,4 +65,21 @@ func TestListenDoesNotReplaceRegularFiles(t *testing.T) {
 	if _, err := Listen("/" + strings.Repeat("x", 200)); err == nil || !strings.Contains(err.Error(), "107") {
 		t.Error(err)
 	}
+}
+
+// TestChildKeepsNoClosedListenerLocked checks that a program can listen again while a child process has a copy of the
+// lock's descriptor. Every child has one between its fork and its exec.
+func TestChildKeepsNoClosedListenerLocked(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "socket")
+	first, err := Listen(path)
+	must.Do(t, err)
+	child := exec.CommandContext(t.Context(), "sleep", "60")
+	child.ExtraFiles = []*os.File{first.(*lockedListener).lock}
+	must.Do(t, child.Start())
+	t.Cleanup(func() { _ = child.Wait() }) // The end of the test kills the child.
+	must.Do(t, first.Close())
+
+	second, err := Listen(path)
+	must.Do(t, err)
+	must.Do(t, second.Close())
 }

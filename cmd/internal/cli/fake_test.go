@@ -70,12 +70,12 @@ func (f *fake) serve(t *testing.T) {
 		server.Group, server.ConsoleGroup = g.Name, g.Name // This lets the tests send commands without being root.
 	}
 	go func() { done <- server.Serve(ctx, l) }()
-	f.stop = func() {
+	f.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("fake daemon: %v", err)
 		}
-	}
+	})
 }
 
 // second returns the given second of the minute in which all fake events happen.
