@@ -65,3 +65,19 @@ func TestRemovalNeedsAnswersOfRunningSystemd(t *testing.T) {
 		}
 	}
 }
+
+// TestRefusedRemovalRestartsNothing runs the script as dpkg does after a removal has failed. The script must not need
+// systemd then, because a second failure would leave the package half-configured.
+func TestRefusedRemovalRestartsNothing(t *testing.T) {
+	script, err := os.ReadFile(tree + "/cmd/internal/packaging/installed.sh")
+	must.Do(t, err)
+	fakes := t.TempDir() // This is the whole PATH, so the script cannot change the running system.
+	must.Do(t, os.WriteFile(fakes+"/systemctl", []byte(oldSystemctl), 0o755))
+	for action, usesSystemd := range map[string]bool{"abort-remove": false, "configure": true} {
+		c := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/run/systemd/system", fakes), "sh", action)
+		c.Env = []string{"PATH=" + fakes}
+		if out, err := c.Output(); err != nil || strings.Contains(string(out), "systemctl") != usesSystemd {
+			t.Errorf("installed.sh %s: %v: %s", action, err, out)
+		}
+	}
+}
