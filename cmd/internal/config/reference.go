@@ -568,5 +568,6 @@ var virtualKeys = []key[Virtual]{{
 	Name:  "shutdown_timeout",
 	field: durationField(func(v *Virtual) *time.Duration { return &v.ShutdownTimeout }, 0, MaxShutdownTimeout),
 	doc: KeyDoc{Type: "duration", Default: "`0s`, so guests are powered off", Limits: "at most 1h", Text: `How long a host that
-		systemd shuts down waits for its guests to shut down first. A guest that ignores the request delays the host by that time.`},
+		systemd shuts down waits for its guests to shut down first. A guest that ignores the request delays the host by that time.
+		If systemd does not confirm the shutdown within 10 s, rollcall-vmd logs a warning and the guests lose power.`},
 }}
