@@ -3,7 +3,7 @@
 # services that are running, which does not remove the node from its cluster. It starts nothing else, because the
 # operator decides when to join.
 set -e
-[ "${1-}" != abort-remove ] || exit 0 # dpkg passes this after removing.sh has failed. No file has changed then.
+[ "${1-}" != abort-remove ] || exit 0 # dpkg passes this after removing.sh has failed, and installs no new files.
 prefix=${ROLLCALL_INSTALL_PREFIX:-/usr}
 units='rollcalld.service rollcall-slurm.service rollcall-vmd.service'
 

@@ -66,8 +66,8 @@ func TestRemovalNeedsAnswersOfRunningSystemd(t *testing.T) {
 	}
 }
 
-// TestRefusedRemovalRestartsNothing runs the script as dpkg does after a removal has failed. The script must not need
-// systemd then, because a second failure would leave the package half-configured.
+// TestRefusedRemovalRestartsNothing runs installed.sh as dpkg does after a removal has failed. The script must not
+// need systemd then, because a second failure would leave the package half-configured.
 func TestRefusedRemovalRestartsNothing(t *testing.T) {
 	script, err := os.ReadFile(tree + "/cmd/internal/packaging/installed.sh")
 	must.Do(t, err)
