@@ -56,6 +56,21 @@ func (s *Step) readComplaint(stderr io.Reader) {
 // resources from other steps, run outside any container, and survive the loss of a node. They end when ctx is done.
 // If isExternal is true, they are steps for an external launcher (see ExternalVersion).
 func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string, isExternal bool) (steps []*Step, err error) {
+	for _, h := range j.HelperSteps(nodes, isExternal) {
+		step, err := startStep(ctx, slices.Concat(h.Options, []string{"--input=none"}, argv), append(h.Env, env...))
+		if err != nil {
+			return steps, fmt.Errorf("start srun: %w", err)
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}
+
+// HelperStep holds the nodes of one step of StartHelpers, and the options and the environment of its srun.
+type HelperStep struct{ Nodes, Options, Env []string }
+
+// HelperSteps returns the steps that StartHelpers would start.
+func (j *Job) HelperSteps(nodes []string, isExternal bool) (steps []HelperStep) {
 	wanted := map[string]bool{}
 	for _, node := range nodes {
 		wanted[node] = true
@@ -69,7 +84,7 @@ func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string, isExt
 		options := []string{
 			"--job-name=" + GuardStepName, "--nodelist=" + hostlist.Fold(component), "--nodes=" + count, "--ntasks=" + count,
 			"--ntasks-per-node=1", "--cpus-per-task=1", "--cpu-bind=none", "--mem=0", "--gres=none", "--mpi=none",
-			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--input=none", "--export=ALL",
+			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--export=ALL",
 		}
 		if isExternal {
 			options = append(options, "--external-launcher")
@@ -77,13 +92,9 @@ func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string, isExt
 		if len(j.Components) > 1 {
 			options = append(options, "--het-group="+strconv.Itoa(i))
 		}
-		step, err := startStep(ctx, append(options, argv...), append(helperEnvironment(), env...))
-		if err != nil {
-			return steps, fmt.Errorf("start srun: %w", err)
-		}
-		steps = append(steps, step)
+		steps = append(steps, HelperStep{component, options, helperEnvironment()})
 	}
-	return steps, nil
+	return steps
 }
 
 // jobIdentity matches the variables of Slurm that say which job is meant. The others are mostly defaults for the
