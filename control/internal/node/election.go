@@ -136,7 +136,8 @@ func (n *Node) campaign() {
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
 	}
 	if !n.WaitsUntil(c.RetryAt) {
-		c.SendPrepares(n.State, c.Asked.Minus(t.Promises))
+		c.Silent = c.Asked.Minus(t.Promises)
+		c.SendPrepares(n.State, c.Silent)
 	}
 	n.checkMembership()
 }
@@ -220,8 +221,10 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 		term = max(term, by.Term())
 	}
 	refused := n.candidate.Refusals
+	silent := n.candidate.Silent
 	if n.Reg.BeatAt > n.candidate.StartedAt { // There has been a leader since the last campaign.
 		refused = 0
+		silent = rules.Bitmap{}
 	}
 	n.candidate = election.Candidate{
 		Ballot:       rules.NewBallot(n.Reg.Promised.Generation(), term+1+min(refused, election.MaxTermSkip), n.Reg.Slot),
@@ -230,6 +233,7 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 		Accused:      n.accusedBy(prior),
 		StartedAt:    n.Now,
 		Asked:        rules.Voters(n.Cfg.Level, n.Reg.Accepted.New.Or(n.Reg.Accepted.Old).Or(n.Reg.Committed.Members)),
+		Silent:       silent,
 		ReportedLoss: n.candidate.HasLostQuorum(&n.Reg),
 		Outbid:       n.candidate.Outbid,
 		Refusals:     refused,

@@ -1,11 +1,14 @@
 package node
 
 import (
+	"slices"
+
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
+	"rollcall/view/hostlist"
 )
 
 // Status reports the node's state. The caller passes the current time and register, because both may have changed since
@@ -63,10 +66,10 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 	case r.State == rules.RegisterJoining:
 		return awaiting.FirstView.Reason("the first view that includes this node")
 	case n.Cfg.Level > 0 && n.candidate.HasLostQuorum(r):
-		return awaiting.SeatsQuorum.Reason("a quorum: there is no cluster leader, and too few voters answer; " +
-			"if the missing voters are lost permanently, `rollcall recover` removes them")
+		return awaiting.SeatsQuorum.Reason("a quorum: there is no cluster leader, and too few voters answer" + n.silentVoters() +
+			"; if the missing voters are lost permanently, `rollcall recover` removes them")
 	case n.Role == member.Candidate, n.candidate.HasLostQuorum(r):
-		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer")
+		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer" + n.silentVoters())
 	case lacksRoster, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
 		return awaiting.Roster.Reason("the roster of its group's latest view")
 	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
@@ -76,6 +79,16 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 		return awaiting.Heartbeats.Reason("heartbeats from a leader with a quorum")
 	}
 	return awaiting.Reason{}
+}
+
+// silentVoters returns a clause for the status that names the voters that this candidate lacks, or "" if it has not
+// waited for any yet.
+func (n *Node) silentVoters() string {
+	names := slices.DeleteFunc(n.NamesOf(n.candidate.Silent), func(name string) bool { return name == "" })
+	if len(names) == 0 {
+		return ""
+	}
+	return "; no vote from " + hostlist.Fold(names)
 }
 
 // isLeaderless reports whether the node has no group, or has not heard its leader for a long time.
