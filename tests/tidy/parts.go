@@ -7,12 +7,26 @@ import (
 	"strings"
 )
 
-// core is the part that all other parts build on. It includes the placement of VMs, because one view decides both.
+// core is the part that all other parts build on.
 const core = "membership"
+
+// placementDirs lists the VM code in control/. It is there because one view decides both the members and the hosts of
+// the VMs.
+var placementDirs = []string{"control/virtual", "control/internal/placement"}
+
+// placementUsers lists the only files of the core that may import placementDirs. The list should not grow.
+var placementUsers = []string{
+	"cmd/internal/config/virtual.go", "control/host.go", "control/internal/hierarchy/group_state.go",
+	"control/internal/leader/admit.go", "control/internal/leader/leader.go",
+	"control/internal/member/rosters.go", "control/internal/member/state.go",
+	"control/internal/node/install.go", "control/internal/node/node.go",
+	"control/internal/protocol/config.go", "control/internal/protocol/message.go", "control/internal/protocol/step.go",
+	"control/internal/record/record.go", "control/internal/record/validate.go",
+}
 
 // partDirs lists the directories of the other parts, as docs/internals/architecture.md describes them.
 var partDirs = map[string][]string{
-	"VMs":                       {"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"},
+	"VMs":                       append([]string{"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"}, placementDirs...),
 	"jobs":                      {"cmd/internal/job", "cmd/internal/cli/slurm"},
 	"the search for sick nodes": {"cmd/internal/health", "cmd/internal/daemon/diagnosis"},
 }
@@ -75,7 +89,13 @@ func partOf(path string) string {
 // partMayImport reports whether a file may import a directory. Each part may import only itself and the core.
 func partMayImport(file, dir string) bool {
 	from, to := partOf(file), partOf(dir)
-	return to == core || to == from || from == core && withinAny(file, assemblers)
+	switch {
+	case to == core, to == from:
+		return true
+	case withinAny(dir, placementDirs) && slices.Contains(placementUsers, file):
+		return true
+	}
+	return from == core && withinAny(file, assemblers)
 }
 
 func withinAny(path string, roots []string) bool {

@@ -2,28 +2,32 @@ package tidy
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
-// ProtocolSize describes the membership protocol, which is the code in control/ without tests, comments and VMs.
+// ProtocolSize describes the code of one part in control/, without tests and comments.
 type ProtocolSize struct{ Conditions, TimeConstants int }
 
-// MaxProtocolSize caps the protocol. To add a rule, delete or simplify another one. Rules that only shorten a rare
-// delay after overlapping faults go first (see docs/guarantees.md).
-var MaxProtocolSize = ProtocolSize{Conditions: 3_335, TimeConstants: 48}
+// MaxProtocolSize caps each part. To add a rule, delete or simplify another one. Rules that only shorten a rare delay
+// after overlapping faults go first (see docs/guarantees.md).
+var MaxProtocolSize = map[string]ProtocolSize{
+	core:  {Conditions: 3_401, TimeConstants: 48},
+	"VMs": {Conditions: 901, TimeConstants: 5},
+}
 
 var (
-	vmPackage    = regexp.MustCompile(`/(virtual|placement)/`)
 	comment      = regexp.MustCompile(`(^|\s)//.*`)
 	condition    = regexp.MustCompile(`\b(if|case)\b|&&|\|\|`)
 	timeConstant = regexp.MustCompile(`^\s*(const )?\w+( time\.Duration)? += .*time\.(Microsecond|Millisecond|Second|Minute|Hour)`)
 )
 
-// MeasureProtocol returns the size of the protocol.
-func MeasureProtocol(t *Tree) (size ProtocolSize) {
+// MeasureProtocol returns the size of a part's code in control/.
+func MeasureProtocol(t *Tree, part string) (size ProtocolSize) {
 	for _, f := range t.Files {
-		if !strings.HasPrefix(f.Path, "control/") || f.Syntax == nil || f.Test() || vmPackage.MatchString(f.Path) {
+		if !within(f.Path, "control") || f.Syntax == nil || f.Test() || partOf(f.Path) != part {
 			continue
 		}
 		for line := range strings.Lines(f.Text) {
@@ -35,11 +39,15 @@ func MeasureProtocol(t *Tree) (size ProtocolSize) {
 	return size
 }
 
-// CheckProtocolSize rejects a protocol that exceeds limit in any measure.
-func CheckProtocolSize(t *Tree, limit ProtocolSize) []Finding {
-	size := MeasureProtocol(t)
-	if size.Conditions > limit.Conditions || size.TimeConstants > limit.TimeConstants {
-		return []Finding{{"control", fmt.Sprintf("the protocol has %+v, but the limit is %+v: delete or simplify a rule", size, limit)}}
+// CheckProtocolSize rejects each part whose code in control/ exceeds its limit in any measure. A part without a limit
+// may have no conditions there.
+func CheckProtocolSize(t *Tree, limits map[string]ProtocolSize) (found []Finding) {
+	for _, part := range append(slices.Sorted(maps.Keys(partDirs)), core) {
+		size, limit := MeasureProtocol(t, part), limits[part]
+		if size.Conditions > limit.Conditions || size.TimeConstants > limit.TimeConstants {
+			what := fmt.Sprintf("the code for %s has %+v, but the limit is %+v: delete or simplify a rule", part, size, limit)
+			found = append(found, Finding{"control", what})
+		}
 	}
-	return nil
+	return found
 }

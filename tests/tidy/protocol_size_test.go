@@ -15,13 +15,16 @@ func f(a, b bool) {
 	}
 }
 `
-	within := func(limit ProtocolSize) func(*Tree) []Finding {
-		return func(tree *Tree) []Finding { return CheckProtocolSize(tree, limit) }
+	within := func(limits map[string]ProtocolSize) func(*Tree) []Finding {
+		return func(tree *Tree) []Finding { return CheckProtocolSize(tree, limits) }
 	}
-	expect(t, within(ProtocolSize{2, 1}), "control/x.go", text)
-	for _, limit := range []ProtocolSize{{1, 1}, {2, 0}} {
-		expect(t, within(limit), "control/x.go", text, "delete or simplify")
-		expect(t, within(limit), "control/x_test.go", text)
-		expect(t, within(limit), "control/virtual/x.go", text)
+	for dir, part := range map[string]string{"control": core, "control/virtual": "VMs", "control/internal/placement": "VMs"} {
+		expect(t, within(map[string]ProtocolSize{part: {2, 1}}), dir+"/x.go", text)
+		for _, limit := range []ProtocolSize{{1, 1}, {2, 0}} {
+			limits := map[string]ProtocolSize{core: {9, 9}, "VMs": {9, 9}}
+			limits[part] = limit
+			expect(t, within(limits), dir+"/x.go", text, "the code for "+part+" has")
+			expect(t, within(limits), dir+"/x_test.go", text)
+		}
 	}
 }

@@ -46,6 +46,8 @@ func TestImportsRule(t *testing.T) {
 		{"control/x_test.go", `"rollcall/dataplane"`, "may not depend on it"},
 		{"control/x.go", `"pgregory.net/rapid"`, "not in the import table"},
 		{"control/x.go", `"rollcall/control/rules"`, ""},
+		{"control/x.go", `"rollcall/control/virtual"`, "membership may not depend on VMs"},
+		{"control/host.go", `"rollcall/control/virtual"`, ""},
 		{"control/rules/x.go", `"rollcall/control"`, "may not depend on it"},
 		{"control/rules/x.go", `"os"`, "not among the pure"},
 		{"view/x.go", `"rollcall/control"`, "may not depend on it"},
