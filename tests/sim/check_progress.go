@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -72,38 +71,54 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 	if w.hasLoss && !w.forceRecovery() {
 		return w.failToAgree("the manual's procedures gave the remaining hosts no view"), 0
 	}
-	w.changedAt, w.overlapping = w.Now, true
-	core := w.drawCore()
-	var coreNames []string
-	for _, h := range core {
-		coreNames = append(coreNames, h.name)
-		h.powerOn()
-	}
+	core, overlapped := w.takeHostsAway()
 	began := w.Now
 	w.Run(w.maxTransit + w.Interval) // Frames that were in transit when the other hosts went away may still be accepted.
-	if w.Quarantine > 0 && slices.ContainsFunc(core, (*host).isQuarantined) {
-		w.Run(10 * time.Minute) // The first quarantine of a host with a bad link lasts that long.
-		began, w.changedAt = w.Now, w.Now
+	if w.outlastQuarantines(core) {
+		began = w.Now
 	}
 	required := w.mustProgress(core)
-	w.tracef(-1, "recovery", "core %v, progress required: %v", coreNames, required)
-	if len(core) == 0 { // All hosts have left.
-		return Excused, 0
+	w.tracef(-1, "recovery", "core %v, progress required: %v", namesOfHosts(core), required)
+	if !w.awaitSteadyView(core, began+w.recoveryTime()) {
+		took := w.Now - began
+		return w.judgeWait(core, required, overlapped), took
 	}
-	switch agreed := w.awaitSteadyView(core, began+w.recoveryTime()); {
-	case agreed:
-		if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
-			return Safety, 0
-		}
-		took := w.Now - w.Steady - began
-		if w.Administered && !w.Until(w.recoveryTime(), w.hasNewestFounders) {
-			return w.failToAgree("the founders did not change"), took
-		}
-		return Passed, took
-	case w.failure == nil && (!required || w.hasSparedProposer()):
-		return Excused, w.Now - began
+	if w.vmChecker.CheckConfirmed(core[0].machines); w.failure != nil {
+		return Safety, 0
 	}
-	return w.failToAgree(fmt.Sprintf("%v did not agree", coreNames)), w.Now - began
+	took := w.Now - w.Steady - began
+	if w.Administered && !w.Until(w.recoveryTime(), w.hasNewestFounders) {
+		return w.failToAgree("the founders did not change"), took
+	}
+	return Passed, took
+}
+
+// takeHostsAway draws the core and boots it. It also reports whether the last fault overlapped an earlier one. That
+// fault is the loss of the other hosts, unless they were all off already.
+func (w *World) takeHostsAway() (core []*host, overlapped bool) {
+	running := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return !h.up })
+	wouldOverlap := w.changedAt != 0 && !w.isAtRest()
+	overlapped = w.overlapping
+	w.changedAt = w.Now
+	w.overlapping = true
+	core = w.drawCore()
+	for _, h := range core {
+		h.powerOn()
+	}
+	if slices.ContainsFunc(running, func(h *host) bool { return !slices.Contains(core, h) }) {
+		overlapped = wouldOverlap
+	}
+	return core, overlapped
+}
+
+// outlastQuarantines waits until the quarantines of the hosts have ended, and reports whether there were any.
+func (w *World) outlastQuarantines(hosts []*host) bool {
+	if w.Quarantine == 0 || !slices.ContainsFunc(hosts, (*host).isQuarantined) {
+		return false
+	}
+	w.Run(10 * time.Minute) // The first quarantine of a host with a bad link lasts that long.
+	w.changedAt = w.Now
+	return true
 }
 
 // awaitSteadyView waits until the core has agreed for Options.Steady without interruption, and reports whether that
@@ -194,12 +209,6 @@ func (w *World) hasVotesFor(proposer *host) bool {
 	return slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool {
 		return slices.ContainsFunc(h.record().Votes, func(v control.FoundVote) bool { return v.Proposer == proposer.name })
 	})
-}
-
-// hasSparedProposer reports whether a founder has voted for the founder that canSpare let stay off. A slow disk can
-// delay that vote until long after the proposal.
-func (w *World) hasSparedProposer() bool {
-	return w.LacksFounder && slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return !h.up && w.hasVotesFor(h) })
 }
 
 // keepAway powers a host off, or drops its frames while its messages pass. It returns the other hosts. G8 states no

@@ -15,7 +15,7 @@
 // A random run has two phases. The safety phase injects any faults that the options allow, and the checkers verify the
 // guarantees after every event. The liveness phase ends the faults and requires the remaining hosts to agree on one
 // valid view of themselves within a time limit. These hosts are called the core. The core is a random subset of a
-// single group, or all hosts if there are several groups.
+// single group, or all hosts if there are several groups. If the core does not agree, check_waits.go judges that wait.
 //
 // Runs of class Stalls inject only network stalls (stall.go), and compare every removal with the true state of the
 // network (check_stalls.go). They have no liveness phase, because all nodes must be back soon after the last stall.

@@ -173,9 +173,10 @@ func (h *host) replaceFiles(record []byte, isCopy bool) {
 	h.powerOn()
 }
 
-// dropForeignRecord empties the state_dir of a founder that has the record of another cluster, as the manual says.
+// dropForeignRecord empties the state_dir of a host that has the record of another cluster, as the manual says. That
+// host need not be a founder.
 func (h *host) dropForeignRecord() {
-	if r := h.record(); h.w.Administered && h.rank < h.w.Founders && r.Founders.Identity().Contradicts(h.w.administration.identity) {
+	if r := h.record(); h.w.Administered && r.Founders.Identity().Contradicts(h.w.administration.identity) {
 		h.killDaemon()
 		h.emptyStateDir()
 	}

@@ -206,6 +206,9 @@ func TestSeedsOfRecords(t *testing.T) {
 func playSeed(t *testing.T, draw drawFunc, seed uint64, trace func(string)) Result {
 	t.Helper()
 	res := Run(draw(seed), trace)
+	if res.Wait != nil {
+		t.Logf("seed %d: counted wait: %v", seed, res.Wait)
+	}
 	if res.Violation != nil {
 		if *flagSeed == 0 {
 			res.Final = ""
@@ -228,6 +231,9 @@ func playSeeds(t *testing.T, draw drawFunc, fixed int) {
 	}
 	began := time.Now()
 	next := seeds(*flagSeconds, *flagSeeds, fixed)
+	if *flagSeconds != 0 || *flagSeeds != 0 {
+		draw = countingWaits(draw)
+	}
 	sum := totals{ends: map[Outcome]int{}}
 	var lock sync.Mutex // lock protects next and sum.
 	var runs sync.WaitGroup
@@ -254,12 +260,24 @@ func playSeeds(t *testing.T, draw drawFunc, fixed int) {
 	if IsOverBudget(sum.counted, sum.runs) {
 		t.Errorf("%d of %d runs broke a guarantee for one fault at a time; find them with tests/soak", sum.counted, sum.runs)
 	}
+	if IsOverBudget(sum.ends[Waited], sum.runs) {
+		t.Errorf("%d of %d runs waited for missing hosts without need", sum.ends[Waited], sum.runs)
+	}
 	spent := time.Since(began).Seconds()
 	t.Logf(
 		"%d runs %v, %v simulated: %d steps, %d events, %d frames, %d views, %d removals, %d elections, %d unroutable frames; %.0f steps/s, %.0f events/s",
 		sum.runs, sum.ends, sum.simulated.Round(time.Second), sum.Steps, sum.Events,
 		sum.Frames, sum.Views, sum.Removals, sum.Elections, sum.Unroutable,
 		float64(sum.Steps)/spent, float64(sum.Events)/spent)
+}
+
+// countingWaits returns a function that draws the same runs with Options.CountsWaits.
+func countingWaits(draw drawFunc) drawFunc {
+	return func(seed uint64) Options {
+		o := draw(seed)
+		o.CountsWaits = true
+		return o
+	}
 }
 
 // seeds returns an iterator over fresh seeds, limited by count or by time. If both limits are 0, it iterates over the
@@ -399,6 +417,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		"outages":     {180704596821128, 21755924391794, 229846817175319, 117107194133607},
 		"losses":      {147651223980932, 147651223981816, 265721741038064},
 		"founders":    {203149997401701},
+		"records":     {69513965289994},
 		"short":       {88216150125485},
 		"restarts":    {3121576810605, 116126511881032, 117678569020310},
 		"bad-links":   {65411912236865, 257917288514514, 257917288514702, 257917288514853, 34766311239342, 220381426945539},
@@ -409,13 +428,17 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 			216415377824500, 62082757186766, 62082757187497, 164461717572890, 164461717573165, 241368477930695, 241368477932975,
 			101384991602404, 230282752660844, 230082542246680},
 	} {
-		k := Kinds[slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name })]
+		k := kindNamed(name)
 		for _, seed := range seeds {
 			if v := Run(k.Draw(seed), nil).Violation; v != nil {
 				t.Errorf("%v\nreplay: go test ./tests/sim -v -run '%s$' -args -seed %d -trace", v, k.Test, seed)
 			}
 		}
 	}
+}
+
+func kindNamed(name string) Kind {
+	return Kinds[slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name })]
 }
 
 // TestEveryMomentTriggersFaults fails if a change of the protocol makes a moment unrecognizable. The runs would then

@@ -16,7 +16,8 @@ type Outcome string
 // These are the possible outcomes.
 const (
 	Passed   Outcome = "passed"
-	Excused  Outcome = "excused"  // No quorum remained, so progress was not required.
+	Excused  Outcome = "excused"  // The core had to wait for the other hosts, and all agreed once those were back.
+	Waited   Outcome = "waited"   // The core waited without need, and the wait was counted (see Options.CountsWaits).
 	Safety   Outcome = "safety"   // A safety guarantee was violated.
 	Liveness Outcome = "liveness" // A healthy core did not agree in time.
 	Crash    Outcome = "crash"    // The code panicked.
@@ -29,7 +30,9 @@ type Result struct {
 	Outcome   Outcome
 	Violation *Violation
 	// Counted is a violation of class world.OneFault that came after overlapping faults, and so is no failure.
-	Counted   *Violation
+	Counted *Violation
+	// Wait describes the wait if the outcome is Waited.
+	Wait      *Violation
 	Final     string        // Final describes the state of every host at the end.
 	Took      time.Duration // Took is the true time from the end of all faults until the hosts agreed.
 	Simulated time.Duration
@@ -50,6 +53,7 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Outcome = Crash
 		}
 		res.Stats, res.Violation, res.Counted, res.Simulated = w.Stats, w.failure, w.counted, w.Now
+		res.Wait = w.countedWait
 		if res.SlowestWrite = w.slowestWrite(); res.Outcome != Crash {
 			res.Final = w.Describe()
 		}

@@ -40,6 +40,7 @@ type World struct {
 	failure    *Violation
 	// counted is the first violation of class world.OneFault that came after overlapping faults.
 	counted     *Violation
+	countedWait *Violation    // countedWait describes the wait of a run whose outcome is Waited.
 	overlapping bool          // overlapping is set if the last fault began before the recovery from an earlier one.
 	changedAt   time.Duration // changedAt is the time of the last injection, or 0 if there was none.
 	// attemptedAt holds the time at which each host last used up a number of each kind.

@@ -20,7 +20,7 @@ type kind struct {
 
 	started        uint64
 	failed         map[world.Class]int
-	counted        int
+	counted, waits int
 	recoveries     []time.Duration // recoveries holds the recovery time of each run that has one.
 	spent, longest time.Duration   // spent and longest are the total and the maximum duration of the finished runs.
 }
@@ -30,6 +30,7 @@ type result struct {
 	failure error       // failure is the violation that ended the run, or nil.
 	class   world.Class // class is that of the failure.
 	counted error       // counted is a violation that the run may have after overlapping faults, or nil.
+	wait    error       // wait describes a needless wait for missing hosts after overlapping faults, or is nil.
 	// recovery is the time until the hosts agreed after the last fault. It is 0 unless they had to, and their disks were
 	// fast.
 	recovery time.Duration
@@ -42,6 +43,9 @@ func resultOf(r sim.Result) (converted result) {
 	}
 	if r.Counted != nil {
 		converted.counted = r.Counted
+	}
+	if r.Wait != nil {
+		converted.wait = r.Wait
 	}
 	if r.Outcome == sim.Passed && r.SlowestWrite <= 100*time.Millisecond {
 		converted.recovery = r.Took
@@ -57,6 +61,7 @@ func allKinds(only string) (kinds []*kind) {
 			play: func(seed uint64) result {
 				o := k.Draw(seed)
 				o.Only = only
+				o.CountsWaits = true
 				return resultOf(sim.Run(o, nil))
 			},
 		})

@@ -1,8 +1,8 @@
 // Command soak plays fresh seeds of every kind of random run in packages sim and explore. It reports each failure with
 // the command that replays it and continues, so one fault does not hide another. The summary sorts the failures by
 // the classes of docs/guarantees.md. A run that breaks only a guarantee for one fault at a time, after faults that
-// overlap, is counted instead. The exit status is 1 if a run failed or too many were counted, and 2 after a usage
-// error.
+// overlap, is counted instead. So is a needless wait after such faults that ends when the missing hosts return. The
+// exit status is 1 if a run failed or too many were counted, and 2 after a usage error.
 //
 //	go run ./tests/soak -during 20m # all kinds share 20 minutes equally
 //	go run ./tests/soak -seeds 5000 # 5,000 seeds of each kind

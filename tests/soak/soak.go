@@ -42,19 +42,26 @@ func (s *soak) run(workers int) (failures int) {
 	return s.summarize()
 }
 
-// summarize prints a row for each kind, and returns the number of failed runs plus that of the kinds with too many
-// counted runs.
+// summarize prints a row for each kind, and returns the number of failed runs plus that of the exceeded budgets.
 func (s *soak) summarize() (failures int) {
 	table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KIND\tRUNS\tALWAYS\tRECOVERY\tONE FAULT\tCOUNTED\t99% RECOVER IN\tALL RECOVER IN\tSECONDS")
+	fmt.Fprintln(table, "KIND\tRUNS\tALWAYS\tRECOVERY\tONE FAULT\tCOUNTED\tWAITS\t99% RECOVER IN\tALL RECOVER IN\tSECONDS")
 	for _, k := range s.kinds {
-		always, recovery, oneFault, counted := k.failed[world.Always], k.failed[world.Recovery], k.failed[world.OneFault], fmt.Sprint(k.counted)
-		if failures += always + recovery + oneFault; sim.IsOverBudget(k.counted, int(k.started)) {
-			failures, counted = failures+1, counted+", over budget"
+		fmt.Fprintf(table, "%s\t%d\t", k.name, k.started)
+		for _, class := range []world.Class{world.Always, world.Recovery, world.OneFault} {
+			fmt.Fprintf(table, "%d\t", k.failed[class])
+			failures += k.failed[class]
+		}
+		for _, count := range []int{k.counted, k.waits} {
+			remark := ""
+			if sim.IsOverBudget(count, int(k.started)) {
+				remark = ", over budget"
+				failures++
+			}
+			fmt.Fprintf(table, "%d%s\t", count, remark)
 		}
 		slices.Sort(k.recoveries)
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\n",
-			k.name, k.started, always, recovery, oneFault, counted, percentile(k.recoveries, 99), percentile(k.recoveries, 100), k.spent.Seconds())
+		fmt.Fprintf(table, "%s\t%s\t%.1f\n", percentile(k.recoveries, 99), percentile(k.recoveries, 100), k.spent.Seconds())
 	}
 	table.Flush()
 	return failures
@@ -104,6 +111,10 @@ func (s *soak) record(k *kind, seed uint64, took time.Duration, r result) {
 	case r.counted != nil:
 		k.counted++
 		report("COUNTED", r.counted)
+	}
+	if r.wait != nil {
+		k.waits++
+		report("WAIT", r.wait)
 	}
 	if r.recovery > 0 {
 		k.recoveries = append(k.recoveries, r.recovery)

@@ -57,6 +57,25 @@ func TestSoakFailsOnlyIfTooManyRunsAreCounted(t *testing.T) {
 	}
 }
 
+func TestSoakPrintsWaitsAndFailsOnlyIfTheyAreTooMany(t *testing.T) {
+	for every, want := range map[uint64]int{1000: 0, 500: 1} {
+		waiting := &kind{name: "waiting", replay: "again %d", play: func(seed uint64) (r result) {
+			if seed%every == 0 {
+				r.wait = errors.New("n01 is missed")
+			}
+			return r
+		}}
+		var out strings.Builder
+		s := soak{kinds: []*kind{waiting}, from: 1, seeds: 5000, now: time.Now, out: &out}
+		if failures := s.run(1); failures != want {
+			t.Errorf("%d failures if one run in %d waits, want %d", failures, every, want)
+		}
+		if want := "WAIT waiting, seed 3000: n01 is missed\n\treplay: again 3000\n"; !strings.Contains(out.String(), want) {
+			t.Errorf("the output lacks %q:\n%s", want, &out)
+		}
+	}
+}
+
 func TestUnknownKindIsRejected(t *testing.T) {
 	if _, err := selectKinds([]*kind{{name: "groups"}}, "groups,gruops"); err == nil || !strings.Contains(err.Error(), "use groups") {
 		t.Errorf("got the error %v, want one that lists the kinds", err)
