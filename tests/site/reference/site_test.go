@@ -93,7 +93,7 @@ func (s *site) install() {
 	s.run(head, "rollcall slurm status 2>&1 | grep '^3 Slurm nodes are known'; systemctl enable --now rollcall-slurm")
 }
 
-// upgrade follows "Upgrade from 0.6", and then "Change the configuration" to adopt one file for all nodes, in which the
+// upgrade follows "Upgrade from 0.7", and then "Change the configuration" to adopt one file for all nodes, in which the
 // head node holds all seats. Neither may remove a node or disturb a job.
 func (s *site) upgrade() {
 	j := s.submit("upgrade")
