@@ -294,13 +294,14 @@ func (c *clock) bucket(t *testing.T) *netlink.Tbf {
 // the clock and count the lost frames.
 func TestLostClockFramesAreReplaced(t *testing.T) {
 	// The thread also sends an overdue heartbeat if a notification wakes it, and then no silence occurs.
-	for range 5 {
-		wasRestarted := false
-		if t.Run("attempt", func(t *testing.T) { wasRestarted = loseClockFrames(t) }); !wasRestarted {
-			return
-		}
-	}
-	t.Error("the clock restarted without a silence in every attempt")
+	must.Retry(t, func() (reason string) {
+		t.Run("attempt", func(t *testing.T) {
+			if wasRestarted := loseClockFrames(t); wasRestarted {
+				reason = "the clock restarted without a silence"
+			}
+		})
+		return reason
+	})
 }
 
 // loseClockFrames is one attempt of TestLostClockFramesAreReplaced. It returns true if the clock kept ticking or

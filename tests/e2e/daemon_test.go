@@ -67,12 +67,12 @@ func TestStaleRemoved(t *testing.T) { retryOnStall(testStaleRemoved)(t) }
 
 func testStaleRemoved(t T) {
 	r := startCluster(t, cluster.Options{Nodes: 4, AgentGrace: time.Second, Extra: `on_stale = "remove"`})
-	victim := r.members(1)[0]
+	began, victim := dataplane.Now(), r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, victim))
 	others := r.without(victim)
 	r.agreed(others...)
 	for _, name := range others {
-		for _, e := range installs(r.watch.State(name), 0) {
+		for _, e := range installs(r.watch.State(name), began) {
 			if len(e.Removed) > 0 &&
 				(!slices.Equal(e.Removed, []string{victim}) || e.Evidence != nil && e.Why != "daemon unresponsive for longer than agent_grace") {
 				t.Errorf("%s removed %v: %s", name, e.Removed, e.Why)

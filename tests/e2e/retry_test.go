@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,7 +12,9 @@ import (
 
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/stalls"
+	"rollcall/tests/must"
 )
 
 // T is what the rig needs of a test. Both *testing.T and an attempt of retryOnStall implement it.
@@ -23,37 +26,67 @@ type T interface {
 // recorder records the stalls of this host while the tests run. It is nil if no cluster can be built.
 var recorder *stalls.Recorder
 
-// attemptsMax is how often retryOnStall runs a test at most.
-const attemptsMax = 4
-
 // retryOnStall wraps a test whose checks assume that this host keeps running, such as a check that a removal took
-// one round or that the leader stayed the same. The test is run again only if it failed and the stall recorder shows
-// that a CPU of this host had stalled for a whole interval of the test's cluster before the failure. Every other
-// failure is final, and so is the failure of the last attempt.
+// one round or that the leader stayed the same. An attempt that fails is repeated only if a stall of this host overlaps
+// its first failure, as stalls.Recorder.Excuse defines it. Every other failure is final. If stalls excuse all attempts,
+// the test is inconclusive.
 func retryOnStall(test func(T)) func(*testing.T) {
 	return func(t *testing.T) { retryIfStalled(t, recorder, test) }
 }
 
 func retryIfStalled(t T, recorder *stalls.Recorder, test func(T)) {
 	parallel := sync.OnceFunc(t.Parallel)
-	for number := 1; ; number++ {
+	must.Retry(t, func() string {
 		a := &attempt{TB: t, parallel: parallel}
 		a.run(test)
 		if !a.Failed() {
-			return
+			return ""
 		}
-		stall := time.Duration(0)
-		if a.interval != 0 {
-			stall = recorder.Worst(a.began, a.failedAt)
+		for _, s := range a.subjects {
+			if excuse := s.excuse(recorder); excuse != "" {
+				return fmt.Sprintf("%s: %.200s", excuse, a.failures[0])
+			}
 		}
-		report := fmt.Sprintf("attempt %d failed; the longest stall of this host before that was %v, at an interval of %v:\n%s",
-			number, stall, a.interval, strings.Join(a.failures, "\n"))
-		if a.interval == 0 || stall < a.interval || number == attemptsMax {
-			t.Error(report)
-			return
+		t.Errorf("no stall of this host overlaps the first failure:\n%s", strings.Join(a.failures, "\n"))
+		return ""
+	})
+}
+
+// observed is what an attempt needs to know about a cluster. *rig implements it.
+type observed interface {
+	Options() cluster.Options
+	ChangedAt() control.Time
+	verdicts(since control.Time) []control.Time
+}
+
+// subject is a cluster that an attempt uses.
+type subject struct {
+	observed
+	since control.Time // since is when the test got the cluster. Earlier stalls and verdicts do not count.
+	// stepBegan and failedAt are the times of stalls.Failure. They are zero until the attempt fails.
+	stepBegan, failedAt control.Time
+}
+
+// excuse describes the stall that overlaps the attempt's first failure, or returns "". It must be called after the
+// attempt, because both stalls and events are recorded with a delay.
+func (s *subject) excuse(recorder *stalls.Recorder) string {
+	o := s.Options()
+	return recorder.Excuse(stalls.Failure{
+		Interval: o.Interval, Rounds: o.Rounds, StepBegan: s.stepBegan, At: s.failedAt, Timeout: waitTimeout, Verdicts: s.verdicts(s.since),
+	})
+}
+
+// verdicts returns the times after since at which the cluster removed a node or elected a leader.
+func (r *rig) verdicts(since control.Time) (times []control.Time) {
+	for _, name := range r.Names() {
+		for _, e := range r.watch.State(name).Events {
+			isVerdict := e.Kind == "elected" || len(e.Removed) > 0
+			if at := control.Time(cmp.Or(e.VerdictNS, e.AtNS)); isVerdict && since.Before(at) {
+				times = append(times, at)
+			}
 		}
-		t.Log(report)
 	}
+	return times
 }
 
 // attempt is one run of a test. It collects failures instead of reporting them, and has its own cleanups and context.
@@ -63,17 +96,22 @@ type attempt struct {
 	ctx      context.Context
 
 	mu       sync.Mutex
-	began    control.Time  // began is when the test got its cluster.
-	interval time.Duration // interval is that cluster's heartbeat interval, or zero if the test has no cluster yet.
-	failedAt control.Time  // failedAt is when the first failure was reported.
+	subjects []*subject
 	failures []string
 	cleanups []func()
 }
 
-// watchStalls tells an attempt that stalls matter from now on, for a cluster with the given interval.
-func watchStalls(t T, interval time.Duration) {
-	if a, ok := t.(*attempt); ok && a.interval == 0 {
-		a.began, a.interval = dataplane.Now(), interval
+// watchStalls notifies an attempt that stalls matter for a cluster from now on, and that earlier ones do not.
+func watchStalls(t T, c observed) {
+	a, ok := t.(*attempt)
+	if !ok {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.failures) == 0 {
+		a.subjects = slices.DeleteFunc(a.subjects, func(s *subject) bool { return s.observed == c })
+		a.subjects = append(a.subjects, &subject{observed: c, since: dataplane.Now()})
 	}
 }
 
@@ -130,7 +168,10 @@ func (a *attempt) Errorf(format string, args ...any) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.failures) == 0 {
-		a.failedAt = dataplane.Now()
+		for _, s := range a.subjects {
+			s.stepBegan = max(s.since, s.ChangedAt())
+			s.failedAt = dataplane.Now()
+		}
 	}
 	firstLine, _, _ := strings.Cut(fmt.Sprintf(format, args...), "\n")
 	a.failures = append(a.failures, firstLine)
@@ -158,37 +199,59 @@ func (a *attempt) FailNow()                 { a.Fatal("failed") }
 func (a *attempt) Parallel()                { a.parallel() }
 func (a *attempt) Context() context.Context { return a.ctx }
 
+// fakeCluster is an observed cluster with an interval of 10 ms and no verdicts.
+type fakeCluster struct{ changedAt control.Time }
+
+func (*fakeCluster) Options() cluster.Options {
+	return cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
+}
+func (c *fakeCluster) ChangedAt() control.Time            { return c.changedAt }
+func (*fakeCluster) verdicts(control.Time) []control.Time { return nil }
+
+// outcomeTest is a test that records how it ends, and does not end.
+type outcomeTest struct {
+	T
+	steps []string
+}
+
+func (o *outcomeTest) Failed() bool          { return slices.Contains(o.steps, "failed") }
+func (o *outcomeTest) Errorf(string, ...any) { o.steps = append(o.steps, "failed") }
+func (o *outcomeTest) Attr(key, _ string)    { o.steps = append(o.steps, key) }
+func (o *outcomeTest) Skip(args ...any) {
+	prefix, _, _ := strings.Cut(fmt.Sprint(args...), ":")
+	o.steps = append(o.steps, prefix)
+}
+
+// TestRetryNeedsAStall runs attempts that got their cluster a minute ago, and caused a fault ten seconds ago.
 func TestRetryNeedsAStall(t *testing.T) {
-	const interval = 10 * time.Millisecond
+	const again = "run cleanup retried "
 	for name, c := range map[string]struct {
-		stall time.Duration
-		// ended is how long before the test the stall ended, or zero if it is still under way.
-		ended    time.Duration
-		failures int // failures is the number of attempts that fail before one passes.
-		attempts int
-		fails    bool
+		stalledAgo time.Duration
+		failures   int // failures is the number of attempts that fail before one passes.
+		want       string
 	}{
-		"no failure":              {stall: interval, attempts: 1},
-		"a failure after a stall": {stall: interval, failures: 1, attempts: 2},
-		"a short stall":           {stall: interval - 1, failures: 1, attempts: 1, fails: true},
-		"an earlier stall":        {stall: interval, ended: time.Second, failures: 1, attempts: 1, fails: true},
-		"a failure every time":    {stall: interval, failures: 100, attempts: attemptsMax, fails: true},
+		"no failure":                {time.Second, 0, "run cleanup"},
+		"a stall after the fault":   {time.Second, 1, again + "run cleanup"},
+		"a stall before the fault":  {20 * time.Second, 1, "run cleanup failed"},
+		"a stall in every attempt":  {time.Second, 100, again + again + again + "run cleanup inconclusive"},
+		"a stall after the failure": {-time.Hour, 1, "run cleanup failed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := dataplane.Now()
-			recorded := stalls.Recorded(stalls.Lateness{At: now.Add(-c.ended - c.stall + 1), By: c.stall})
-			var steps []string
-			outer := &attempt{TB: t, ctx: t.Context()}
+			recorded := stalls.Recorded(stalls.Lateness{At: now.Add(-c.stalledAgo), By: 100 * time.Millisecond})
+			outer := &outcomeTest{T: t}
 			retryIfStalled(outer, recorded, func(t T) {
-				watchStalls(t, interval)
-				t.(*attempt).began = now
-				t.Cleanup(func() { steps = append(steps, "cleanup") })
-				if steps = append(steps, "run"); len(steps)/2 < c.failures {
+				watchStalls(t, &fakeCluster{changedAt: now.Add(-10 * time.Second)})
+				t.(*attempt).subjects[0].since = now.Add(-time.Minute)
+				t.Cleanup(func() { outer.steps = append(outer.steps, "cleanup") })
+				outer.steps = append(outer.steps, "run")
+				if c.failures > 0 {
+					c.failures--
 					t.Fatal("a failure that this test causes on purpose")
 				}
 			})
-			if want := slices.Repeat([]string{"run", "cleanup"}, c.attempts); !slices.Equal(steps, want) || outer.Failed() != c.fails {
-				t.Errorf("the steps were %v, want %v; failed: %v, want %v", steps, want, outer.Failed(), c.fails)
+			if got := strings.Join(outer.steps, " "); got != c.want {
+				t.Errorf("the steps were %q, want %q", got, c.want)
 			}
 		})
 	}

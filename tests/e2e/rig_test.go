@@ -106,8 +106,8 @@ func sharedCluster(t T) *rig {
 		shared = newRig(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
 		shared.must(shared.Start(shared.Names()...))
 	}
-	watchStalls(t, shared.Options().Interval)
 	r := &rig{T: t, Cluster: shared.Cluster, watch: shared.watch}
+	watchStalls(t, r)
 	t.Cleanup(func() {
 		if t.Failed() {
 			shared = nil
@@ -117,6 +117,7 @@ func sharedCluster(t T) *rig {
 	var err error
 	r.first, err = r.watch.AllAlive(r.waitContext(), r.Names()...)
 	r.must(err)
+	watchStalls(t, r) // The first view includes the effects of earlier stalls.
 	r.waitForAnchor(r.first)
 	return r
 }
@@ -176,11 +177,11 @@ func newRig(t T, o cluster.Options) *rig {
 	must.Need(t, "needs root and the lab", setupErr)
 	c, err := cluster.Build(labtest.Prepare(t, o))
 	must.Do(t, err)
-	watchStalls(t, c.Options().Interval)
 	r := &rig{T: t, Cluster: c}
 	if r.watch, err = c.Watch(c.Names()...); err != nil {
 		t.Fatal(errors.Join(err, c.Down()))
 	}
+	watchStalls(t, r)
 	return r
 }
 
@@ -195,6 +196,7 @@ func (r *rig) startAll() {
 	defer func() { <-starting }()
 	r.must(r.Start(r.Names()...))
 	r.first = r.agreed(r.Names()...)
+	watchStalls(r.T, r) // The first view includes the effects of earlier stalls.
 }
 
 // named returns the node with the given name.

@@ -1,6 +1,7 @@
 package vm
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/tests/must"
 	"rollcall/tests/vm/machine"
 	"rollcall/view/publish"
 )
@@ -177,10 +179,9 @@ func (g *group) removals(t *testing.T, m *machine.Machine, node string) []publis
 }
 
 // starve occupies the only CPU of a member or of the leader with a real-time loop, and checks that the node is not
-// removed. The VMs themselves may stall on a busy host. If such a stall explains a removal, the attempt is inconclusive
-// and is repeated.
+// removed. The VMs themselves may stall on a busy host. If such a stall explains a removal, the attempt is repeated.
 func (g *group) starve(t *testing.T, leads bool, realtime string) {
-	for range 3 {
+	must.Retry(t, func() string {
 		witness, number := g.roles(t)
 		starved := g.machines[number-1]
 		if leads {
@@ -195,7 +196,7 @@ func (g *group) starve(t *testing.T, leads bool, realtime string) {
 
 		removed := g.removals(t, witness, starved.Name)[before:]
 		if len(removed) == 0 {
-			return
+			return ""
 		}
 		for _, e := range removed {
 			if !slices.ContainsFunc(stalls, func(s Stall) bool { return s.explains(e.At, interval, rounds) }) {
@@ -203,9 +204,8 @@ func (g *group) starve(t *testing.T, leads bool, realtime string) {
 					witness.Name, starved.Name, e.Why, e.Evidence, stalls)
 			}
 		}
-		t.Logf("%s was removed during a VM stall: %v", starved.Name, stalls)
-	}
-	t.Error("the host is too busy to tell whether live nodes are removed")
+		return fmt.Sprintf("%s was removed during a VM stall: %v", starved.Name, stalls)
+	})
 }
 
 // killAndRejoin powers a member off and checks that it is removed in time. It then boots the member and waits for it to

@@ -82,6 +82,8 @@ type Cluster struct {
 	options Options
 	network *netlab.Network
 	nodes   []*Node
+
+	signaledAt atomic.Int64 // signaledAt is the control.Time at which this process last started or signaled a daemon.
 }
 
 // Build creates the network and the files of a cluster, but does not start any daemon. If it fails, it removes

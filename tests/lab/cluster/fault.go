@@ -18,6 +18,14 @@ import (
 // exitTimeout is how long a daemon may take to exit.
 const exitTimeout = 20 * time.Second
 
+// ChangedAt returns when this process last changed a link, or started or signaled a daemon. It returns 0 before that.
+func (c *Cluster) ChangedAt() control.Time {
+	return max(c.network.ChangedAt(), control.Time(c.signaledAt.Load()))
+}
+
+// noteChange records that a daemon is about to be started or signaled.
+func (c *Cluster) noteChange() { c.signaledAt.Store(int64(dataplane.Now())) }
+
 // Start starts the daemons of the named nodes. Each daemon adopts any state that its predecessor left in the kernel.
 func (c *Cluster) Start(names ...string) error {
 	return c.each(names, c.spawn)
@@ -151,6 +159,7 @@ func (c *Cluster) Signal(s syscall.Signal, names ...string) error {
 		}
 		handles = append(handles, h)
 	}
+	c.noteChange()
 	var err error
 	for _, h := range handles {
 		err = errors.Join(err, h.signal(s))
@@ -167,6 +176,7 @@ func (c *Cluster) Terminate(s syscall.Signal, names ...string) error {
 			return err
 		}
 		defer h.close()
+		c.noteChange()
 		// A stopped process must be resumed before it can exit.
 		if err := errors.Join(h.signal(s), h.signal(syscall.SIGCONT)); err != nil {
 			return err

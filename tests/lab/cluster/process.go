@@ -189,6 +189,7 @@ func (c *Cluster) spawn(n *Node) error {
 	if err := os.RemoveAll(n.offFile()); err != nil {
 		return fmt.Errorf("mark the node as powered on: %w", err)
 	}
+	c.noteChange()
 	n.starts.Add(1)
 	d, err := c.launch(n, n.binary, n.Log())
 	if err != nil {

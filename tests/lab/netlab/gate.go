@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -13,6 +14,8 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"rollcall/dataplane/plane"
 )
 
 // Gate specifies the directions in which a node's link is blocked.
@@ -88,6 +91,8 @@ type gates struct {
 	table *ebpf.Map // table maps the interface index of a port to its Link.
 	out   *ebpf.Program
 	in    *ebpf.Program
+
+	writtenAt atomic.Int64 // writtenAt is the CLOCK_BOOTTIME of this process's last write, in nanoseconds, or 0.
 }
 
 func gatePath(lab string) string { return filepath.Join(pinRoot(lab), "gates") }
@@ -156,6 +161,7 @@ func (g *gates) read(port int) (l Link, err error) {
 }
 
 func (g *gates) write(port int, l Link) error {
+	g.writtenAt.Store(int64(plane.Now()))
 	if err := g.table.Put(uint32(port), &l); err != nil {
 		return fmt.Errorf("set gate: %w", err)
 	}

@@ -288,6 +288,9 @@ func (n *Network) change(rails []int, change func(*Link), names []string) error 
 	return nil
 }
 
+// ChangedAt returns when this process last changed a link, or 0 if it has changed none.
+func (n *Network) ChangedAt() control.Time { return control.Time(n.gates.writtenAt.Load()) }
+
 // Link returns the state of a node's link on the first rail.
 func (n *Network) Link(name string) (Link, error) {
 	node, err := n.Node(name)

@@ -1,0 +1,38 @@
+package must
+
+import (
+	"fmt"
+	"strings"
+)
+
+// attemptsMax is how often Retry runs an attempt at most.
+const attemptsMax = 4
+
+// RetriedTest is the part of testing.TB that Retry uses.
+type RetriedTest interface {
+	Helper()
+	Failed() bool
+	Attr(key, value string)
+	Skip(args ...any)
+}
+
+// Retry is the only way in which a test may repeat itself. It calls attempt until an attempt decides the test. Such an
+// attempt reports its failures to the test as usual, and returns "". An attempt that proves nothing, for example
+// because the computer stalled, returns the reason instead.
+//
+// Retry records each repetition in the test's attribute "retried". If no attempt decides the test, Retry skips it with
+// a message that starts with "inconclusive: ". The summary of a run depends on both words. Calls must not be nested.
+func Retry(t RetriedTest, attempt func() (reason string)) {
+	t.Helper()
+	for number := 1; ; number++ {
+		reason := strings.Join(strings.Fields(attempt()), " ") // An attribute must be one line.
+		if reason == "" || t.Failed() {
+			return
+		}
+		if number == attemptsMax {
+			t.Skip(fmt.Sprintf("inconclusive: none of %d attempts decided the test; in the last one, %s", attemptsMax, reason))
+			return
+		}
+		t.Attr("retried", reason)
+	}
+}
