@@ -100,6 +100,9 @@ The exit status is 1 if any of the following happens and no stall of this host e
   - A network stall removes a node that it did not cut off from a quorum, or removes a node after
     the stall has ended. Stalls last from 0.1 s to --seconds, but at most 60 s.
 
+A scenario in which a stall explains a violation has not passed. At intervals of 10 ms and more,
+it runs up to four times. If every attempt was stalled, it is reported as inconclusive.
+
 The exit status is also 1 if a scenario fails to test what it should: no node was crashed, the
 frames of a flood were not counted as rejected, or too few daemons were restarted (100 are required
 in 60 seconds, and proportionally fewer in a shorter scenario).

@@ -29,6 +29,7 @@ type result struct {
 	excuses     []string // excuses holds a short reason for each excused violation.
 	notes       []string // notes holds the details of the excused violations.
 	violations  []string // violations holds the reasons why the scenario failed.
+	hasStalled  bool     // hasStalled is set if a violation was excused only because the host stalled.
 
 	compared bool
 	peers    []string // peers lists the live nodes that the other service removed.
@@ -61,6 +62,7 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
 		if stall >= r.excusingStall() {
 			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
+			r.hasStalled = true
 		} else {
 			r.violations = append(r.violations, line)
 		}
@@ -91,6 +93,8 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 		switch {
 		case late <= held:
 			r.excuse(line, "delay of %s in removing %s excused by %s", milliseconds(late), c.victim, by)
+			needsStall := late > held-stall
+			r.hasStalled = r.hasStalled || (needsStall && r.options.Interval >= strictInterval)
 		case r.options.Interval < strictInterval:
 			r.excuse(line, "removal of %[2]s was %[1]s late (not checked at %[3]v)", milliseconds(late), c.victim, r.options.Interval)
 		default:
@@ -115,11 +119,9 @@ func (r *result) silence() time.Duration {
 	return time.Duration(r.options.Rounds) * r.options.Interval
 }
 
-// excusingStall returns the length of a host stall that leaves a member one missed round away from removal. A stall
-// means that a CPU does not run at all, and neither does the node whose frames it was processing. No failure detector
-// can distinguish that from a crash.
+// excusingStall returns the length of a host stall that can cause a removal or an election.
 func (r *result) excusingStall() time.Duration {
-	return time.Duration(r.options.Rounds-1) * r.options.Interval
+	return stalls.LikeCrash(r.options.Interval, r.options.Rounds)
 }
 
 // bound returns the time within which the removal of a crashed node must be committed.
@@ -161,6 +163,8 @@ func (r *result) print(out io.Writer, elections bool) {
 	verdict := "ok"
 	if len(r.violations) > 0 {
 		verdict = "FAILED"
+	} else if r.hasStalled {
+		verdict = "stalled"
 	}
 	if r.compared {
 		verdict += "; peer: " + r.peersCell()

@@ -55,11 +55,10 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 	printHeader(out, p)
 	var failed []string
 	for _, scenario := range p.selected() {
-		r, err := s.run(ctx, scenario)
+		r, err := decide(out, p, func() (*result, error) { return s.run(ctx, scenario) })
 		if err != nil {
 			return err
 		}
-		r.print(out, p.Elections)
 		if len(r.violations) > 0 {
 			failed = append(failed, r.failure())
 		}
@@ -68,6 +67,29 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 		return fmt.Errorf("%d scenarios failed with seed %d:\n  %s", len(failed), p.Seed, strings.Join(failed, "\n  "))
 	}
 	return nil
+}
+
+// attemptsMax is how often a scenario runs at most.
+const attemptsMax = 4
+
+// decide runs a scenario until an attempt passes or fails without a stall of the host as an excuse, and returns the
+// last attempt. It prints every attempt, and reports the scenario as inconclusive if all of them were stalled.
+func decide(out io.Writer, p Plan, attempt func() (*result, error)) (*result, error) {
+	for number := 1; ; number++ {
+		r, err := attempt()
+		if err != nil {
+			return nil, err
+		}
+		r.print(out, p.Elections)
+		if len(r.violations) > 0 || !r.hasStalled {
+			return r, nil
+		}
+		// Most hosts stall for several short intervals in every attempt.
+		if number == attemptsMax || r.options.Interval < strictInterval {
+			fmt.Fprintf(out, "inconclusive: the host stalled in every attempt of the scenario %q\n", r.name)
+			return r, nil
+		}
+	}
 }
 
 // findPrograms checks that the programs named in the plan exist.
