@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rollcall/control"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
@@ -69,6 +71,10 @@ func (r *rig) lastFollower(group []string) string {
 	return followers[len(followers)-1]
 }
 
+// pathsConfirmedWithin is the time in which a daemon confirms its paths after a change. No event or counter shows that.
+// The daemon sends a hello with its next snapshot, and repeats a lost hello after a second.
+const pathsConfirmedWithin = 2 * time.Second
+
 // TestEpochsTravelInDatagrams checks that an epoch reaches every node in a datagram, except for a node that receives
 // none. That node must get the epoch by RPC without asking for it.
 func TestEpochsTravelInDatagrams(t *testing.T) {
@@ -83,15 +89,17 @@ func TestEpochsTravelInDatagrams(t *testing.T) {
 			r.loseDatagrams(netlab.TotalLoss, deaf)
 			r.startAll()
 			victim := r.lastFollower(r.Groups()[1])
-			for attempt := 1; ; attempt++ { // The paths are confirmed shortly after each change.
-				_, taken := r.crashAndCount(victim, "datagrams_total", "taken")
-				missed := slices.DeleteFunc(r.without(victim, deaf, r.agreed(r.Names()...).Leader), func(n string) bool { return taken[n] > 0 })
-				if len(missed) == 0 && taken[deaf] == 0 {
-					break
-				}
-				if attempt == 3 {
-					t.Fatalf("the nodes took these numbers of epochs from datagrams: %v", taken)
-				}
+			r.waitForSeats()
+			time.Sleep(pathsConfirmedWithin)
+			root := r.agreed(r.Names()...).Leader
+			_, taken := r.crashAndCount(victim, "datagrams_total", "taken")
+			got, want := map[string]bool{}, map[string]bool{}
+			for name, epochs := range taken {
+				got[name] = epochs > 0
+				want[name] = name != deaf && name != root
+			}
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Fatalf("nodes that took an epoch from a datagram (-want +got):\n%s", diff)
 			}
 			if _, sent := r.crashAndCount(victim, "calls_total", "sent"); sent[deaf] > 0 {
 				t.Errorf("%s receives no datagrams, and sent %d messages to get an epoch", deaf, sent[deaf])

@@ -22,7 +22,7 @@ import (
 const seccompModeEnv = "ROLLCALL_TEST_SECCOMP"
 
 // TestReaderMakesNoSystemCall uses a Reader in a child process under a seccomp filter. The filter kills the child for
-// any system call except those that Go's scheduler needs to park threads.
+// any system call that the reading thread makes.
 func TestReaderMakesNoSystemCall(t *testing.T) {
 	h := newHost(t)
 	h.publish(viewForEpoch(7))
@@ -35,12 +35,7 @@ func TestReaderMakesNoSystemCall(t *testing.T) {
 	if err := runSeccompChild(t, h, "clock"); killedBySeccomp(err) {
 		must.Need(t, "needs another clock source", errors.New("this host's cannot be read in user space"))
 	}
-	err := runSeccompChild(t, h, "reader")
-	// On a busy host, Go's scheduler makes system calls of its own.
-	for tries := 1; killedBySeccomp(err) && tries < 5; tries++ {
-		err = runSeccompChild(t, h, "reader")
-	}
-	if err != nil {
+	if err := runSeccompChild(t, h, "reader"); err != nil {
 		t.Error("reader:", err)
 	}
 	t.Run("C", func(t *testing.T) {
@@ -80,10 +75,14 @@ func TestSeccompChild(t *testing.T) {
 	}
 	runtime.LockOSThread()
 	debug.SetGCPercent(-1)
-	must.Do(t, installSeccompFilter())
+	procPin() // Otherwise Go's scheduler could preempt the goroutine, and make system calls of its own on this thread.
+	if err := installSeccompFilter(); err != nil {
+		procUnpin()
+		t.Fatal(err)
+	}
 	status := 0
 	start := time.Now()
-	for range 2000 { // The loop must finish before Go preempts the goroutine.
+	for range 2000 {
 		switch what {
 		case "getppid":
 			unix.Getppid()
@@ -103,21 +102,30 @@ func TestSeccompChild(t *testing.T) {
 	unix.RawSyscall(unix.SYS_EXIT_GROUP, uintptr(status), 0, 0)
 }
 
-// installSeccompFilter restricts the calling thread to the system calls for parking and exiting.
+// procPin prevents the preemption of the calling goroutine until procUnpin. The runtime keeps both names available.
+//
+//go:linkname procPin runtime.procPin
+func procPin() int
+
+//go:linkname procUnpin runtime.procUnpin
+func procUnpin()
+
+// installSeccompFilter restricts the calling thread to the system calls for exiting and for leaving a signal handler.
+// It bypasses Go's scheduler.
 func installSeccompFilter() error {
 	// Load the system call number.
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}}
-	for _, nr := range []uint32{unix.SYS_FUTEX, unix.SYS_RT_SIGRETURN, unix.SYS_EXIT_GROUP} {
+	for _, nr := range []uint32{unix.SYS_RT_SIGRETURN, unix.SYS_EXIT_GROUP} {
 		filter = append(filter,
 			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: nr, Jf: 1},
 			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW})
 	}
 	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_KILL_PROCESS})
 	prog := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("set no_new_privs: %w", err)
+	if _, _, errno := unix.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0, 0); errno != 0 {
+		return fmt.Errorf("set no_new_privs: %w", errno)
 	}
-	if _, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(&prog))); errno != 0 {
+	if _, _, errno := unix.RawSyscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(&prog))); errno != 0 {
 		return fmt.Errorf("install the filter: %w", errno)
 	}
 	return nil

@@ -20,8 +20,8 @@ func TestLapseOfAnUplinkBlamesNoPath(t *testing.T) {
 			if at >= tentativeDelay-time.Second {
 				claims = lapsed
 			}
-			if got := decide(at, strings.Split(claims, ", ")...); strings.Contains(got, "path") {
-				t.Errorf("D2: %s: after %s the verdict blames %q", name, at, got)
+			if got := decide(at, strings.Split(claims, ", ")...); got != "uplink[1]" {
+				t.Errorf("D2: %s: after %s the verdict blames %q, want only the uplink of b", name, at, got)
 				break
 			}
 		}
