@@ -208,6 +208,9 @@ func (c *Cluster) Groups() [][]string {
 	return groups
 }
 
+// Heads returns the names of the head nodes. See Options.Heads.
+func (c *Cluster) Heads() []string { return slices.Clone(c.Names()[:c.options.Heads]) }
+
 // Node returns the node with the given name.
 func (c *Cluster) Node(name string) (*Node, error) {
 	for _, n := range c.nodes {

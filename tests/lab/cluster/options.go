@@ -27,6 +27,9 @@ type Options struct {
 	Groups int `json:"groups"`
 	// PerGroup is the number of nodes in each group. It overrides Nodes.
 	PerGroup int `json:"per_group"`
+	// Heads is the number of head nodes, from 0 to 3. They are the first nodes and the only founders, form group 0, and
+	// hold all seats. Nodes and Groups include them, so Groups is at least 2. PerGroup applies to the other groups.
+	Heads int `json:"heads,omitempty"`
 	// Interval is the time between heartbeat rounds. See defaultInterval.
 	Interval time.Duration `json:"interval_ns"`
 	// Rounds is the number of missed rounds after which a node is removed (default 5).
@@ -101,8 +104,14 @@ func defaultFoundWait(nodes, cpus int) time.Duration {
 
 // resolveSize computes the number of nodes and validates the size of the cluster.
 func (o *Options) resolveSize() error {
+	if o.Heads < 0 || o.Heads > foundersMax {
+		return fmt.Errorf("lab %s: invalid number of head nodes %d: must be from 0 to %d", o.Lab, o.Heads, foundersMax)
+	}
 	if o.Groups == 0 {
 		o.Groups = 1
+	}
+	if o.Groups == 1 && o.Heads > 0 {
+		o.Groups = 2
 	}
 	if o.Groups == 1 {
 		if o.PerGroup != 0 {
@@ -113,16 +122,17 @@ func (o *Options) resolveSize() error {
 		}
 		return nil
 	}
-	if o.PerGroup == 0 && o.Groups > 0 {
-		if o.PerGroup = o.Nodes / o.Groups; o.Nodes%o.Groups != 0 {
-			return fmt.Errorf("lab %s: cannot divide %d nodes into %d equal groups: give --per-group", o.Lab, o.Nodes, o.Groups)
+	nodes, groups := o.Nodes-o.Heads, o.Groups-min(o.Heads, 1) // These leave out the head nodes and their group.
+	if o.PerGroup == 0 && groups > 0 {
+		if o.PerGroup = nodes / groups; nodes%groups != 0 {
+			return fmt.Errorf("lab %s: cannot divide %d nodes into %d equal groups: give --per-group", o.Lab, nodes, groups)
 		}
 	}
 	if o.Groups < 0 || o.Groups > netlab.MaxSegments || o.PerGroup < 1 || o.PerGroup > netlab.MaxSegmentSize {
 		return fmt.Errorf("lab %s: cannot create %d groups of %d nodes: there must be 1 to %d groups of 1 to %d nodes (--per-group)",
 			o.Lab, o.Groups, o.PerGroup, netlab.MaxSegments, netlab.MaxSegmentSize)
 	}
-	o.Nodes = o.Groups * o.PerGroup
+	o.Nodes = o.Heads + groups*o.PerGroup
 	return nil
 }
 
@@ -162,7 +172,7 @@ func (o *Options) setDefaults() error {
 func (o *Options) network() netlab.Config {
 	c := netlab.Config{Lab: o.Lab, IPv6: o.IPv6, Rails: o.Rails}
 	if o.Groups > 1 {
-		c.PerSegment = o.PerGroup
+		c.FirstSegment, c.PerSegment = o.Heads, o.PerGroup
 	}
 	if o.VMHosts != nil {
 		c.Rails = o.vmRail() + 1
@@ -172,6 +182,17 @@ func (o *Options) network() netlab.Config {
 		c.Nodes = append(c.Nodes, fmt.Sprintf("n%0*d", width, i+1))
 	}
 	return c
+}
+
+// isFounder reports whether a node is a founder. The argument place is its position in its group, starting at 0.
+func (o *Options) isFounder(n *netlab.Node, place int) bool {
+	switch {
+	case o.Heads > 0:
+		return n.Segment == 0
+	case o.Groups == 1:
+		return place < foundersMax
+	}
+	return place == 0 && n.Segment < foundersMax
 }
 
 // findDaemon looks for rollcalld in the directory of the running program, and then in PATH.
@@ -207,20 +228,13 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 	}
 	groups := make([][]string, o.Groups)
 	var founders, contacts []string
-	addFounder := func(n *netlab.Node) {
-		if len(founders) < foundersMax {
+	for _, n := range all {
+		if o.isFounder(&n, len(groups[n.Segment])) {
 			founders = append(founders, n.Name)
 			for rail := range max(o.Rails, 1) {
 				on := n.OnRail(rail)
 				contacts = append(contacts, daemonAddress(o, &on))
 			}
-		}
-	}
-	for i := range all {
-		n := &all[i]
-		// With several groups, the founders are the first node of each group.
-		if len(groups) == 1 || len(groups[n.Segment]) == 0 {
-			addFounder(n)
 		}
 		groups[n.Segment] = append(groups[n.Segment], n.Name)
 	}
@@ -246,6 +260,9 @@ func (n *Node) config(o *Options, all []netlab.Node) string {
 	line("key_file", keyFile(o.Lab))
 	line("founders", strings.Join(founders, ","))
 	line("contacts", contacts)
+	if o.Heads > 0 {
+		line("seats", "founders")
+	}
 	line("socket", n.Socket())
 	line("state_dir", n.StateDir())
 	line("pin_dir", n.PinDir())

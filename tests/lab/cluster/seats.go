@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,7 +13,7 @@ import (
 
 // WaitForSeats waits until the assignment of top-level seats is stable, so that no further epoch will be committed to
 // change it. In that state all seats belong to running nodes, they are spread evenly over the groups, and every running
-// founder has one.
+// founder has one. If there are head nodes, exactly the running ones have seats.
 func (c *Cluster) WaitForSeats(ctx context.Context) error {
 	var last map[int]groupSeats
 	for {
@@ -27,7 +28,7 @@ func (c *Cluster) WaitForSeats(ctx context.Context) error {
 				names, pending = append(names, in.names...), pending || in.pending
 			}
 			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t",
-				control.SeatsWanted, context.Cause(ctx), hostlist.Fold(names), pending)
+				cmp.Or(c.options.Heads, control.SeatsWanted), context.Cause(ctx), hostlist.Fold(names), pending)
 		}
 		last = groups
 		pause(ctx)
@@ -36,6 +37,9 @@ func (c *Cluster) WaitForSeats(ctx context.Context) error {
 
 // seatsStable reports whether no node is about to gain or lose a seat.
 func (c *Cluster) seatsStable(groups map[int]groupSeats) bool {
+	if c.options.Heads > 0 {
+		return onlyHeadsAreSeated(groups)
+	}
 	up, all, fewest, most := 0, 0, control.SeatsWanted, 0
 	for segment, in := range groups {
 		founder := c.founderOf(segment)
@@ -48,6 +52,16 @@ func (c *Cluster) seatsStable(groups map[int]groupSeats) bool {
 		}
 	}
 	return up > 0 && all == min(up, control.SeatsWanted) && most < fewest+2
+}
+
+// onlyHeadsAreSeated reports whether all running nodes of group 0 have seats, and no other node has one.
+func onlyHeadsAreSeated(groups map[int]groupSeats) bool {
+	seats := 0
+	for _, in := range groups {
+		seats += len(in.names)
+	}
+	heads := groups[0]
+	return seats > 0 && !heads.pending && len(heads.names) == seats && len(heads.up) == seats
 }
 
 // founderOf returns the name of the founder in a group, or "" if the group has none.

@@ -34,6 +34,8 @@ type Config struct {
 	// PerSegment is the number of nodes on each bridge. A router connects the bridges. If it is 0, all nodes share one
 	// bridge.
 	PerSegment int `json:"per_segment,omitempty"`
+	// FirstSegment is the number of nodes on the first of several bridges. If it is 0, that number is PerSegment.
+	FirstSegment int `json:"first_segment,omitempty"`
 
 	// Rails is the number of interfaces of each node; 0 means 1. The first interface is on the bridge of the node's
 	// segment. Each further rail has one bridge for all nodes.

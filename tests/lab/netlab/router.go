@@ -1,6 +1,7 @@
 package netlab
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -114,17 +115,18 @@ func (c *Config) segments() int {
 	if c.PerSegment == 0 {
 		return 1
 	}
-	return (len(c.Nodes) + c.PerSegment - 1) / c.PerSegment
+	return 1 + (len(c.Nodes)-cmp.Or(c.FirstSegment, c.PerSegment)+c.PerSegment-1)/c.PerSegment
 }
 
 func (c *Config) segment(number int) segment { return segment{number, c.segments()} }
 
 // segmentOf returns the segment of node i and the node's position in it. Both i and the position start at 0.
 func (c *Config) segmentOf(i int) (s segment, place int) {
-	if c.PerSegment == 0 {
+	first := cmp.Or(c.FirstSegment, c.PerSegment)
+	if c.PerSegment == 0 || i < first {
 		return c.segment(0), i
 	}
-	return c.segment(i / c.PerSegment), i % c.PerSegment
+	return c.segment(1 + (i-first)/c.PerSegment), (i - first) % c.PerSegment
 }
 
 // bridge returns the interface index of the segment's bridge. The indexes of additional bridges and of uplinks follow

@@ -80,6 +80,25 @@ func faultCommands() []*cobra.Command {
 	}
 }
 
+// diskCommands returns the commands that save, restore or erase the state_dir of named nodes.
+func diskCommands() []*cobra.Command {
+	asCopy := false
+	rollback := faultCommand("rollback", "Return the state_dir of nodes that are off to its snapshot", func(c *cluster.Cluster, names []string) error {
+		if asCopy {
+			return c.RestoreCopy(names...)
+		}
+		return c.RollBack(names...)
+	})
+	rollback.Flags().BoolVar(&asCopy, "copy", false, "restore copies of the files, as from a backup")
+	return []*cobra.Command{
+		faultCommand("snapshot", "Take a snapshot of the state_dir of nodes, as a hypervisor would",
+			func(c *cluster.Cluster, names []string) error { return c.Snapshot(names...) }),
+		rollback,
+		faultCommand("reinstall", "Empty the state_dir of nodes that are off",
+			func(c *cluster.Cluster, names []string) error { return c.Reinstall(names...) }),
+	}
+}
+
 // allRails is the value of --rail that selects every rail.
 const allRails = -1
 

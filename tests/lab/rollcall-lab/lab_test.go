@@ -20,6 +20,7 @@ func TestInvalidArgumentsFail(t *testing.T) {
 		"kill", "kill n01", "status", "status -o yaml", "cut n01 --one-way up", "loss n01 101", "loss n01 some", "flip n01 0s", "flip n01 often",
 		"partition", "partition n[01-03 n04", "down --all n01", "up --nodes 0", "up --groups 2 --nodes 7",
 		"up --groups 249 --per-group 1", "up --nodes 100000", "up --name Wrong-Use",
+		"up --heads 4", "up --heads 3 --nodes 3", "up --heads 1 --groups 3 --nodes 4", "snapshot n01", "rollback", "reinstall n01",
 		"bench --parts all", "bench --size 3", "bench --cost-nodes 257", "bench --span 1ms", "bench --corosync /missing",
 		"bench --interval fast", "bench --trials 0", "bench --nodes 2 --trials 1",
 		"run --nodes 2", "run --groups 2 --per-group 4", "switches --span 1ms",

@@ -54,5 +54,6 @@ func command(out io.Writer) *cobra.Command {
 		mpiCommand(), benchCommand(), hogCommand(), floodCommand(), tortureCommand(), ladderCommand(), largeCommand())
 	root.AddCommand(loadCommand(), simulateCommand(), execCommand(), sshCommand(), reportCommand(), noiseCommand(), degradedCommand(), rapidCommand())
 	root.AddCommand(faultCommands()...)
+	root.AddCommand(diskCommands()...)
 	return root
 }

@@ -90,6 +90,7 @@ func upCommand() *cobra.Command {
 		},
 	}
 	optionFlags(c.Flags(), &o)
+	c.Flags().IntVar(&o.Heads, "heads", 0, "number of head nodes (1 to 3), which form group 0 and hold all seats; --nodes and --groups include them")
 	nameFlag(c.Flags(), &o.Lab, "lab")
 	c.Flags().StringVar(&vmHosts, "machines", "", "`nodes` that host VMs, with shared storage for disks")
 	c.Flags().BoolVar(&o.DieWithParent, "foreground", false, "stay in the foreground, and remove the lab on Ctrl-C")
