@@ -58,6 +58,7 @@ class DaemonTest(unittest.TestCase):
 
         self.responses: List[Tuple[int, bytes]] = []  # The daemon sends these before it sends documents again.
         self.addresses: Dict[str, List[str]] = {"n2": []}
+        self.rpc: Dict[str, str] = {}  # rpc holds the RPC addresses that the daemon knows. It runs on n1.
         self.publish("n1 n2 n3 n4")
         self.start_daemon()
         self.addCleanup(self.stop_daemon)
@@ -92,7 +93,9 @@ class DaemonTest(unittest.TestCase):
             return self.responses.pop(0)
         documents = {"/v1/view": self.view, "/v1/status": {"valid": self.view["valid"]}, "/v1/group": {"group": 0}}
         documents.update({"/v1/node?name=" + name: {"addresses": known} for name, known in self.addresses.items()})
-        return 200, json.dumps(documents[route]).encode()
+        documents.update({"/v1/node?name=" + name: {"rpc": address} for name, address in self.rpc.items()})
+        documents["/v1/node"] = {"rpc": self.rpc.get("n1")}
+        return 200, json.dumps(documents.get(route, {})).encode()
 
     def start_daemon(self) -> None:
         respond = self.respond

@@ -2,14 +2,18 @@ package python
 
 import (
 	"cmp"
+	"encoding/json"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"rollcall/tests/must"
+	"rollcall/view/hostlist"
 )
 
 // interpreter returns the path of Python, which must be able to import the given modules.
@@ -59,6 +63,44 @@ func TestModulePassesItsUnitTests(t *testing.T) {
 		"PYTHON="+interpreter(t, "unittest"), "PYTHONPATH="+copyOf(t, "view/python", t.TempDir()))
 	if !regexp.MustCompile(`\nRan [1-9][0-9]* tests`).MatchString(out) || strings.Contains(out, "Traceback") || strings.Contains(out, "Warning") {
 		t.Errorf("the tests did not run cleanly:\n%s", out)
+	}
+}
+
+// TestNodeSetsMeanTheSameAsInGo compares the module's parser with that of the commands. Each random text that the
+// commands accept must have the same names, and no text may cause another exception than ValueError.
+func TestNodeSetsMeanTheSameAsInGo(t *testing.T) {
+	t.Parallel()
+	refused := []string{"n[1", "n]1[", "n[[1]]", "n[]", "n[2-1]", "n[1-4/0]", "n[a]", "n[1-99999999999999999999]", "n[1-2000]m[1-2000]"}
+	sets := append(slices.Clone(refused), "n[08-11,7]", " a, b\r\n", "r[1-2]n[01-02]-ib0,x", "n[0-10/5]", "n[9-10].example.org")
+	parts, random := []string{"n", "-", ",", " ", "[", "]", "0", "7", "/", "[1-3]", "[09-11,", "2]"}, rand.New(rand.NewPCG(1, 1))
+	for range 3000 {
+		set := ""
+		for range random.IntN(7) {
+			set += parts[random.IntN(len(parts))]
+		}
+		sets = append(sets, set)
+	}
+	input, err := json.Marshal(sets)
+	must.Do(t, err)
+	const program = `import json, os, rollcall
+for node_set in json.loads(os.environ["SETS"]):
+    try:
+        print(*rollcall._list_names(node_set))
+    except ValueError:
+        print("refused")`
+	out := run(t, copyOf(t, "view/python", t.TempDir()), `"$PYTHON" -c "$PROGRAM"`,
+		"PYTHON="+interpreter(t, "json"), "PROGRAM="+program, "SETS="+string(input))
+	lines := strings.Split(out, "\n")
+	for i, set := range sets {
+		names, err := hostlist.Expand(set)
+		if i < len(refused) {
+			names = []string{"refused"}
+		} else if err != nil {
+			continue
+		}
+		if want := strings.Join(names, " "); lines[i] != want {
+			t.Errorf("%q: got %.80q, want %.80q", set, lines[i], want)
+		}
 	}
 }
 

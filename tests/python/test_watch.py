@@ -3,11 +3,12 @@
 import concurrent.futures
 import os
 import select
+import socket
 import sys
 import threading
 import unittest.mock
 import warnings
-from typing import Callable, List, Optional
+from typing import Callable, List, Optional, Tuple
 
 import rollcall
 from fake_daemon import MOMENT, TIMEOUT, DaemonTest
@@ -198,8 +199,80 @@ class WatchTest(DaemonTest):
         self.publish("n1 n2=absent n3.a n3.b n4.a")
         for name in "n2", "n3", "n4.b", "n9", "", "n[1-2]":
             self.assertRaises(rollcall.UnknownNodeError, rollcall.Watch, ["n1", name])
-        self.assertRaises(TypeError, rollcall.Watch, "n1")
-        self.assertRaises(ValueError, rollcall.Watch, [])
+        self.assertRaises(TypeError, rollcall.Watch, [1])
+        for nodes in [], "", "n[1":
+            self.assertRaises(ValueError, rollcall.Watch, nodes)
+
+    def test_node_sets_are_expanded(self) -> None:
+        for nodes in "n[3-4],n1\n", ["n[3-4]", "n1"], ["n3,n4", "n1"]:
+            with rollcall.Watch(nodes) as watch:
+                self.assertEqual(watch.nodes, ["n3", "n4", "n1"])
+        self.reporter(2, "n1,n3,n4")
+
+    def watch_without_view(self, nodes: List[str] = NODES) -> rollcall.Watch:
+        self.view["valid"] = False
+        with self.assertLogs("rollcall") as log:
+            watch = rollcall.Watch(nodes, timeout=0)
+        self.addCleanup(watch.close)
+        self.assertIn("begins when this node has a valid view", log.output[0])
+        return watch
+
+    def test_watch_begins_with_first_valid_view(self) -> None:
+        self.publish("n1 n2@b0")  # n2 has rebooted since this view, but before the job.
+        watch = self.watch_without_view()
+        self.publish("n1 n2 n3 n4")
+        self.assertEqual(watch.survivors(TIMEOUT), NODES)
+        self.reporter(0, "n1,n2,n3,n4").send("lost n3\n")
+        self.assertEqual(watch.wait(TIMEOUT), ["n3"])
+
+    def test_late_watch_warns_of_unknown_name_until_it_joins(self) -> None:
+        watch = self.watch_without_view(["n1", "n9"])
+        with self.assertLogs("rollcall") as log:
+            self.publish("n1")
+            self.until(lambda: log.output)
+        self.assertIn("watch n9: the cluster has never had", log.output[0])
+        self.reporter(0, "n1")
+        self.publish("n1 n9")
+        self.reporter(1, "n1,n9").send("lost n9\n")
+        self.assertEqual(watch.wait(TIMEOUT), ["n9"])
+
+    def test_watch_starts_if_view_lapses_during_start(self) -> None:
+        self.greeting, self.responses = "", [self.respond("/v1/view")]
+        watch = self.watch_without_view()
+        self.publish("n1 n2 n3 n4")
+        self.reporter(0, "n1,n2,n3,n4").send("watching\nlost n2\n")
+        self.assertEqual(watch.wait(TIMEOUT), ["n2"])
+
+    def let_answer(self, *hosts: str) -> None:
+        """Let only the given hosts answer probes. The daemon knows the addresses of n1 and n2."""
+        def connect(address: Tuple[str, int], timeout: float) -> None:
+            raise ConnectionRefusedError() if "%s:%d" % address in hosts else socket.timeout()
+        self.rpc = {"n1": "127.0.0.1:9", "n2": "[::1]:8"}
+        self.patch(unittest.mock.patch("socket.create_connection", connect))
+
+    def test_node_with_valid_view_may_write(self) -> None:
+        self.let_answer()
+        self.assertTrue(self.watch().may_write(TIMEOUT))
+
+    def test_node_without_view_may_write_only_with_majority(self) -> None:
+        watch = self.watch_without_view()
+        self.let_answer("127.0.0.1:9", "::1:8", "n4:9")
+        self.assertTrue(watch.may_write(TIMEOUT))
+        self.let_answer("127.0.0.1:9", "n4:9")
+        self.assertFalse(watch.may_write(0))
+
+    def test_lost_node_does_not_count_for_majority(self) -> None:
+        watch = self.watch_and_lose_n2("n1 n2=gone n3 n4")
+        self.view["valid"] = False
+        self.let_answer("127.0.0.1:9", "::1:8", "n4:9")
+        self.assertFalse(watch.may_write(0))
+
+    def test_node_without_daemon_may_write_with_majority(self) -> None:
+        watch = self.watch()
+        self.await_idle(watch)
+        self.stop_daemon()
+        self.let_answer("n1:7746", "n2:7746", "n3:7746")
+        self.assertTrue(watch.may_write(TIMEOUT))
 
     def test_failure_to_start_is_raised(self) -> None:
         for self.greeting, kind, text in [
@@ -214,5 +287,5 @@ class WatchTest(DaemonTest):
             reporter.await_exit()
         os.unlink(self.directory + "/rollcall")
         self.assertRaisesRegex(rollcall.Error, "must be in PATH", rollcall.Watch, NODES)
-        self.publish("n1", valid=False)
-        self.assertRaisesRegex(rollcall.Timeout, "no valid view", rollcall.Watch, NODES, timeout=0)
+        self.stop_daemon()
+        self.assertRaisesRegex(rollcall.Error, "check that rollcalld runs", rollcall.Watch, NODES)

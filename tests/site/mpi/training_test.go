@@ -14,12 +14,13 @@ import (
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
+	"rollcall/view/hostlist"
 )
 
 // trainingDriver runs the manual's example, but slows it down while the file "hold" exists. While the file "stall.NODE"
-// exists, the rank on that node does not join its next group.
+// exists, the ranks on that node do not join their next group. Its workers are forked, so they inherit connections.
 const trainingDriver = `
-import os, socket, sys, time
+import multiprocessing, os, socket, sys, time
 import example
 
 def before(function, action):
@@ -37,14 +38,18 @@ def stall(*args):
 
 example.Trainer.train_step = before(example.Trainer.train_step, slow_down)
 example.form_group = before(example.form_group, stall)
+multiprocessing.set_start_method("fork")
 example.main(int(sys.argv[1]), sys.argv[2:])
 `
 
 // trainingSteps makes a job last two minutes while it is slowed down.
 const trainingSteps = 300
 
-// TestTrainingSurvivesTwoCrashes runs the manual's example on five nodes. The first of them hosts the store. The
-// survivors must continue in the same processes, and compute the same model as one undisturbed process.
+// trainingRecoveryMax is shorter than Gloo's timeout in the example, which frees a rank that nothing else has freed.
+const trainingRecoveryMax = 45 * time.Second
+
+// TestTrainingSurvivesTwoCrashes runs the manual's example on five nodes with two ranks each. The first node hosts the
+// store. The survivors must continue in the same processes, and compute the same model as one undisturbed process.
 func TestTrainingSurvivesTwoCrashes(t *testing.T) {
 	for name, crash := range map[string]func(*rig){
 		"in turn": func(r *rig) {
@@ -72,16 +77,10 @@ func TestTrainingSurvivesTwoCrashes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := startTrainingRig(t)
-			ranks := map[string]*jobs.Script{}
-			for _, node := range r.site.Names() {
-				ranks[node] = r.start(node, fmt.Sprintf("python driver.py %d %s", trainingSteps, strings.Join(r.site.Names(), " ")))
-			}
-			r.expectTraining(r.site.Names()...)
+			ranks := r.startTraining(r.site.Names()...)
 			r.expectOutput("step 3 begins") // All ranks have then completed a step.
 			crash(r)
-			crashed := time.Now()
 			r.expectTraining("n02", "n03", "n05")
-			t.Logf("the ranks trained again %.1f s after the second crash, with a grace period of %v", time.Since(crashed).Seconds(), shortGrace)
 			if strings.Contains(r.Printed(), "n02,n03,n05 from step 0\n") {
 				t.Error("the survivors started from the beginning")
 			}
@@ -89,13 +88,43 @@ func TestTrainingSurvivesTwoCrashes(t *testing.T) {
 			for _, node := range []string{"n02", "n03", "n05"} {
 				r.expectExit(ranks[node], 0)
 			}
-			r.expectExit(r.start("n02", fmt.Sprintf("python example.py %d n02", trainingSteps)), 0)
+			r.expectExit(r.start("n02", fmt.Sprintf("rm checkpoint.pt && python example.py %d n02", trainingSteps)), 0)
 			results := regexp.MustCompile(`finished step .*\n`).FindAllString(r.Printed(), -1)
-			if len(results) != 4 || strings.Join(results, "") != strings.Repeat(results[0], 4) {
-				t.Errorf("the three survivors and the undisturbed process printed %q", results)
+			if len(results) != 7 || strings.Join(results, "") != strings.Repeat(results[0], 7) {
+				t.Errorf("the six survivors and the undisturbed process printed %q", results)
 			}
 		})
 	}
+}
+
+// TestTrainingNeedsNoQuorum starts a job of two nodes after the three other nodes have crashed. The job must write its
+// last checkpoint, from which the next job continues.
+func TestTrainingNeedsNoQuorum(t *testing.T) {
+	r := startTrainingRig(t)
+	for _, node := range []string{"n02", "n04", "n05"} {
+		r.crash(node)
+	}
+	r.expectExit(r.start("n01", `python -c 'import rollcall
+while rollcall.valid(timeout=0): pass'`), 0)
+	must.Do(t, r.Release())
+	for _, ranks := range r.startTraining("n01", "n03") {
+		r.expectExit(ranks, 0)
+	}
+	r.expectOutput("the watch begins when this node has a valid view")
+	r.expectExit(r.start("n03", fmt.Sprintf("python example.py %d n03", trainingSteps)), 0)
+	r.expectOutput(fmt.Sprintf("n03: training on n03 from step %d\n", trainingSteps))
+}
+
+// startTraining starts two ranks on each of the nodes, and waits until they train. It returns each node's script.
+func (r *rig) startTraining(nodes ...string) map[string]*jobs.Script {
+	r.Helper()
+	driver := fmt.Sprintf("LOCAL_WORLD_SIZE=2 python driver.py %d '%s'", trainingSteps, hostlist.Fold(nodes))
+	scripts := map[string]*jobs.Script{}
+	for _, node := range nodes {
+		scripts[node] = r.start(node, "LOCAL_RANK=1 "+driver+" &\nLOCAL_RANK=0 "+driver+" && wait $!")
+	}
+	r.awaitTraining(nodes)
+	return scripts
 }
 
 // startTrainingRig starts five nodes, and copies the module and its example into the job's directory.
@@ -113,8 +142,20 @@ func startTrainingRig(t *testing.T) *rig {
 	return r
 }
 
-// expectTraining waits until each of the nodes trains in a group of exactly these nodes.
+// expectTraining checks that the nodes train again soon after a loss.
 func (r *rig) expectTraining(nodes ...string) {
+	r.Helper()
+	began := time.Now()
+	r.awaitTraining(nodes)
+	took := time.Since(began)
+	r.Logf("%v trained again after %.1f s, with a grace period of %v", nodes, took.Seconds(), shortGrace)
+	if took > trainingRecoveryMax {
+		r.Errorf("the recovery took longer than %v", trainingRecoveryMax)
+	}
+}
+
+// awaitTraining waits until each of the nodes trains in a group of exactly these nodes.
+func (r *rig) awaitTraining(nodes []string) {
 	r.Helper()
 	for _, node := range nodes {
 		r.expectOutput(node + ": training on " + strings.Join(nodes, ",") + " from step")

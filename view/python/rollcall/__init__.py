@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Read Rollcall's view, learn of lost nodes, and free the calls that are blocked on them.
 
-    with rollcall.Watch(nodes, on_lost=rollcall.disconnect) as watch:
+    job = os.environ["SLURM_JOB_NODELIST"]
+    with rollcall.Watch(job, on_lost=lambda lost: rollcall.disconnect(job)) as watch:
         try:
-            train(nodes)
+            train(watch.nodes)
         except RuntimeError:
             if not watch.wait(timeout=60):
                 raise  # No node was lost, so the error has another cause.
@@ -11,17 +12,21 @@
 
 The module needs Linux, Python 3.6 and the standard library. Watch also needs the command rollcall in PATH.
 
-All times are in seconds. The argument socket_path names the daemon's API socket. By default, that is the value of
-ROLLCALL_SOCKET, or else DEFAULT_SOCKET. Errors in the background go to the logger "rollcall".
+The argument nodes is a node set such as "cn[001-004,007]", or a list of names and node sets. A malformed node set
+raises ValueError. All times are in seconds. The argument socket_path names the daemon's API socket. By default, that is
+the value of ROLLCALL_SOCKET, or else DEFAULT_SOCKET. Errors in the background go to the logger "rollcall".
 """
 
 import contextlib
 import http.client
+import itertools
 import json
 import logging
 import math
 import os
+import queue
 import random
+import re
 import select
 import socket
 import stat
@@ -29,7 +34,7 @@ import subprocess
 import threading
 import time
 import urllib.parse
-from typing import Any, Callable, Dict, Iterable, Iterator, List, NamedTuple, Optional, Set, TypeVar
+from typing import Any, Callable, Dict, Iterable, Iterator, List, NamedTuple, Optional, Set, Tuple, TypeVar
 
 __all__ = [
     "DEFAULT_SOCKET", "Error", "Timeout", "UnknownNodeError", "View", "Watch", "disconnect", "read_view", "valid",
@@ -42,6 +47,11 @@ _RESPONSE_MAX = 64 << 20  # The view of the largest cluster has about 6 MB.
 _POLL_TIME = 0.1  # This is the shortest time between two requests for the view.
 _POLL_TIME_MAX = 2.0  # A watch slows down to this time while a node stays out of the view or an error lasts.
 _LOSS_MARGIN = 5.0  # A crashed node is reported as lost within this time after the grace period.
+_VIEW_WAIT = 5.0  # A new watch waits this long for a valid view, which is enough for a change of leader.
+_PROBE_TIMEOUT = 2.0  # This limits one TCP probe. The kernel repeats a lost SYN after one second.
+_PROBES_MAX = 16  # This limits the number of simultaneous TCP probes.
+_DEFAULT_PORT = 7746  # Probes use this RPC port if the daemon does not answer.
+_NODES_MAX = 1 << 20  # This limits the number of names in a node set.
 
 # These are socket options of Linux. Unlike getpeername, SO_PEERNAME also works while a socket connects.
 _SO_PEERNAME, _SO_PROTOCOL, _SO_DOMAIN = 28, 38, 39
@@ -84,7 +94,9 @@ def read_view(*, timeout: float = _REQUEST_TIMEOUT, socket_path: Optional[str] =
 
 
 def valid(*, timeout: float = _REQUEST_TIMEOUT, socket_path: Optional[str] = None) -> bool:
-    """Report whether this node has a valid view. If it has none, it may be cut off, and must not write checkpoints.
+    """Report whether this node has a valid view. If it has none, it may be cut off, or the cluster has no quorum.
+
+    No node has a valid view while the only head node reboots, so use Watch.may_write to decide on a checkpoint.
 
     Every view is briefly invalid at a change of leader, so the call waits up to timeout for a valid one. It also
     returns False if the daemon does not answer.
@@ -103,7 +115,10 @@ def disconnect(nodes: Iterable[str], *, socket_path: Optional[str] = None) -> in
     daemon knows within its own group. The descriptors stay open, because they belong to other code. If a node has no
     address, the call handles the other nodes and then raises UnknownNodeError.
 
-    The call does not affect child processes, RDMA or GPUs.
+    After a loss, pass all nodes of the job. Closing a connection to a survivor does not free that survivor if a forked
+    child, such as a worker of a DataLoader, has inherited the descriptor. A shutdown does.
+
+    The call does not affect the connections that child processes have opened, RDMA or GPUs.
     """
     names = _list_names(nodes)
     known = _request_addresses(names, socket_path)
@@ -130,8 +145,11 @@ class Watch:
     The watch's thread calls on_lost with each list of newly lost nodes. The methods report these nodes only after that
     call has returned, so it cannot disturb a program that has begun to recover. The call needs the GIL.
 
-    The constructor waits up to timeout for a valid view. It raises UnknownNodeError if the cluster has never had a
-    member of a given name. The methods are safe for concurrent use, but not in a forked child, which may only close.
+    The constructor takes at most about timeout. It raises Error if no daemon runs, and UnknownNodeError if the cluster
+    has never had a member of a given name. If this node has no valid view for 5 s, the constructor logs a warning, and
+    the watch begins with the next valid view. An unknown name then causes only another warning.
+
+    The methods are safe for concurrent use, but not in a forked child, which may only close.
     """
 
     def __init__(
@@ -148,13 +166,10 @@ class Watch:
         self._on_lost = on_lost
         self._socket_path = _choose_socket(socket_path)
         deadline = time.monotonic() + timeout
-        view = _await_valid_view(timeout, self._socket_path)
-        self._members = _match_names(self._nodes, _known_nodes(view))
-        unknown = [name for name in self._nodes if name not in self._members]
-        if unknown:
-            raise UnknownNodeError(
-                f"watch {_abbreviate(unknown)}: the cluster has never had such a member; rollcall view lists the names")
-        self._detector = _Detector(set(self._members.values()), view, deadline, self._socket_path)
+        self._detector = _Detector(self._nodes, self._socket_path)
+        view = _await_valid_view(min(timeout, _VIEW_WAIT), self._socket_path)
+        if view is None or not self._detector.start(view, deadline):
+            _log.warning("rollcall: the watch begins when this node has a valid view; rollcall status shows the reason")
 
         self._changed = threading.Condition()  # _changed guards the next three attributes.
         self._lost: Set[str] = set()
@@ -165,6 +180,11 @@ class Watch:
         self._pid = os.getpid()
         self._thread = threading.Thread(target=self._run, name="rollcall-watch", daemon=True)
         self._thread.start()
+
+    @property
+    def nodes(self) -> List[str]:
+        """Return the names of all nodes, including the lost ones."""
+        return list(self._nodes)
 
     @property
     def lost(self) -> List[str]:
@@ -211,8 +231,8 @@ class Watch:
                     missing = set()
                     continue
                 nodes = [name for name in self._nodes if name not in self._lost]
-                absent = {name for name in nodes if not self._detector.is_present(self._members[name], view)}
-                if absent != missing or not self._detector.is_watching({self._members[name] for name in absent}):
+                absent = {name for name in nodes if not self._detector.is_present(name, view)}
+                if absent != missing or not self._detector.is_watching(absent):
                     missing, since = absent, time.monotonic()
                 if not missing or now - since > view.grace_period + _LOSS_MARGIN:
                     self._take_pending()
@@ -221,6 +241,21 @@ class Watch:
         if missing:
             cause = f"{_abbreviate(sorted(missing))} is neither in the view nor lost; allow more time"
         raise Timeout(f"find the survivors within {timeout:g} s: {cause}")
+
+    def may_write(self, timeout: float = _REQUEST_TIMEOUT) -> bool:
+        """Report whether this node may write to shared storage, because it is not cut off from the job.
+
+        That is the case if it has a valid view, or if more than half of the watch's nodes are not lost and answer a TCP
+        probe. A job therefore keeps its checkpoints while the cluster has no quorum. The call tries until the timeout.
+        """
+        for left in _poll(timeout):
+            if valid(timeout=0, socket_path=self._socket_path):
+                return True
+            lost = set(self.lost)
+            candidates = [name for name in dict.fromkeys(self._nodes) if name not in lost]
+            if _reaches(candidates, len(set(self._nodes)) // 2 + 1, left, self._socket_path):
+                return True
+        return False
 
     def close(self) -> None:
         """End the watch and its process. Unless on_lost makes the call, it waits until on_lost has returned."""
@@ -250,8 +285,8 @@ class Watch:
 
     def _run(self) -> None:
         with self._thread_end, contextlib.closing(self._detector):
-            for members in self._detector.losses(self._thread_end.fileno()):
-                self._announce([name for name in self._nodes if self._members[name] in members])
+            for lost in self._detector.losses(self._thread_end.fileno()):
+                self._announce([name for name in self._nodes if name in lost])
 
     def _announce(self, lost: List[str]) -> None:
         try:
@@ -269,41 +304,56 @@ class Watch:
 
 
 class _Detector:
-    """_Detector finds one loss after another. It uses the members' names.
+    """_Detector finds one loss after another. Its public methods use the caller's names, and the others the members'.
 
     A reporter exits after its first report, so the detector starts another for the remaining nodes. The new reporter
     cannot notice the reboot of a node that it has never seen in a view, and refuses a node that a reinstalled cluster
     does not know yet. The detector therefore polls the view until its reporter has seen every remaining node.
     """
 
-    def __init__(self, nodes: Set[str], view: View, deadline: float, socket_path: str) -> None:
-        self._remaining = nodes
+    def __init__(self, names: List[str], socket_path: str) -> None:
         self._socket_path = socket_path
-        self._boots = {name: view.members.get(name, "") for name in nodes}  # _boots holds the first known identities.
+        self._members: Dict[str, str] = {}  # _members maps the caller's names to the members'.
+        self._unmatched = names  # _unmatched lists the caller's names for which no valid view has had a member.
+        self._remaining: Set[str] = set()
+        self._boots: Dict[str, str] = {}  # _boots holds the first identities that a valid view has shown.
         self._must_poll = True
         self._last_warning = ""
-        self._reporter: Optional[_Reporter] = _Reporter(nodes, socket_path)
+        self._reporter: Optional[_Reporter] = None
+
+    def start(self, view: View, deadline: float) -> bool:
+        """Begin to watch all nodes with a valid view. Return False if that view has lapsed before the watch began.
+
+        After that result, or without this call, losses begins the watch with the next valid view.
+        """
+        self._match(view)
+        self._check_names()
+        self._reporter = _Reporter(self._remaining, self._socket_path)
         try:
-            if not _await_input([self._reporter.fileno()], deadline - time.monotonic()):
-                raise Timeout("watch nodes: rollcall did not begin to watch in time; rollcall status shows the reason")
-            self._reporter.read()
+            for left in _poll(deadline - time.monotonic()):
+                if _await_input([self._reporter.fileno()], min(deadline - time.monotonic(), _VIEW_WAIT)):
+                    self._reporter.read()
+                    return True
+                if not read_view(timeout=left, socket_path=self._socket_path).valid:
+                    return False
+            raise Timeout("watch nodes: rollcall did not begin to watch in time; rollcall status shows the reason")
         except BaseException:
             self.close()
             raise
 
     def is_present(self, name: str, view: View) -> bool:
         """Report whether a node is in the view and has not rebooted. Any thread may make this call."""
-        return name in view.members and not self._has_rebooted(name, view)
+        member = self._members.get(name, "")
+        return member in view.members and not self._has_rebooted(member, view)
 
-    def is_watching(self, nodes: Set[str]) -> bool:
+    def is_watching(self, names: Set[str]) -> bool:
         """Report whether the grace period of absent nodes is being counted. Any thread may make this call."""
-        reporter = self._reporter
-        return reporter is not None and reporter.is_watching and nodes <= reporter.nodes
+        return self._has_reporter_for({self._members.get(name, "") for name in names})
 
     def losses(self, stop: int) -> Iterator[Set[str]]:
         """Yield each set of newly lost nodes, until none remains or the descriptor stop is readable."""
         pause = 0.0
-        while self._remaining:
+        while self._remaining or self._unmatched:
             inputs = [stop] if self._reporter is None else [stop, self._reporter.fileno()]
             ready = _await_input(inputs, pause if self._must_poll else None)
             if stop in ready:
@@ -319,13 +369,30 @@ class _Detector:
             if lost:
                 self.close()
                 self._remaining, self._last_warning, pause = self._remaining - lost, "", 0.0
-                yield lost
+                yield {name for name, member in self._members.items() if member in lost}
 
     def close(self) -> None:
         """End the current reporter."""
         if self._reporter is not None:
             self._reporter.close()
         self._reporter, self._must_poll = None, True
+
+    def _match(self, view: View) -> None:
+        """Find the members for the unmatched names in a valid view."""
+        for name, member in _match_names(self._unmatched, _known_nodes(view)).items():
+            self._boots.setdefault(member, view.members.get(member, ""))
+            self._remaining = self._remaining | {member}
+            self._members[name] = member
+        self._unmatched = [name for name in self._unmatched if name not in self._members]
+
+    def _check_names(self) -> None:
+        if self._unmatched:
+            raise UnknownNodeError(f"watch {_abbreviate(self._unmatched)}: the cluster has never had such a member; "
+                                   "rollcall view lists the names")
+
+    def _has_reporter_for(self, nodes: Set[str]) -> bool:
+        reporter = self._reporter
+        return reporter is not None and reporter.is_watching and nodes <= reporter.nodes
 
     def _has_rebooted(self, name: str, view: View) -> bool:
         before, now = self._boots[name], view.members.get(name, "")
@@ -344,6 +411,7 @@ class _Detector:
         view = read_view(socket_path=self._socket_path)
         if not view.valid:
             return set()
+        self._match(view)
         rebooted = {name for name in self._remaining if self._has_rebooted(name, view)}
         if rebooted:
             return rebooted
@@ -351,10 +419,12 @@ class _Detector:
             self._boots[name] = self._boots[name] or view.members.get(name, "")
         known = self._remaining & _known_nodes(view)
         if self._reporter is not None and known <= self._reporter.nodes:
-            self._must_poll = not (self.is_watching(self._remaining) and self._remaining.issubset(view.members))
+            has_seen_all = self._has_reporter_for(self._remaining) and self._remaining.issubset(view.members)
+            self._must_poll = bool(self._unmatched) or not has_seen_all
         elif known:
             self.close()
             self._reporter = _Reporter(known, self._socket_path)
+        self._check_names()
         return set()
 
 
@@ -398,6 +468,47 @@ class _Reporter:
             self._process.kill()  # Closing the input is not enough, because forked children may have inherited it.
 
 
+def _reaches(names: List[str], needed: int, timeout: float, socket_path: str) -> bool:
+    """Report whether the needed number of nodes answer a TCP probe of their daemons' RPC port in time."""
+    port, members = _DEFAULT_PORT, {}
+    with contextlib.suppress(Error):
+        port = _request("/v1/node", _parse_rpc_address, _PROBE_TIMEOUT, socket_path)[1]
+        members = _match_names(names, read_view(timeout=_PROBE_TIMEOUT, socket_path=socket_path).states)
+    waiting, deadline = list(names), time.monotonic() + timeout
+    random.SystemRandom().shuffle(waiting)  # A rack that has failed must not occupy all threads.
+    answers: "queue.Queue[bool]" = queue.Queue()
+
+    def find_address(name: str) -> Tuple[str, int]:
+        with contextlib.suppress(Error, KeyError):  # The daemon comes first, because the head node may serve the names.
+            route = "/v1/node?" + urllib.parse.urlencode({"name": members[name]})
+            return _request(route, _parse_rpc_address, _PROBE_TIMEOUT, socket_path)
+        return name.strip(), port
+
+    def probe_waiting() -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                answers.put(_answers(find_address(waiting.pop())))
+
+    for _ in range(min(len(names), _PROBES_MAX)):  # Only a thread lets a wait for the name service have a deadline.
+        threading.Thread(target=probe_waiting, name="rollcall-probe", daemon=True).start()
+    with contextlib.suppress(queue.Empty):
+        for _ in names:
+            needed -= answers.get(timeout=max(deadline - time.monotonic(), 0))
+            if needed == 0:
+                break
+    waiting.clear()
+    return needed == 0
+
+
+def _answers(address: Tuple[str, int]) -> bool:
+    """Report whether a host answers. Even a refusal shows that its kernel runs."""
+    try:
+        socket.create_connection(address, _PROBE_TIMEOUT).close()
+    except (OSError, ValueError) as error:
+        return isinstance(error, (ConnectionRefusedError, ConnectionResetError))
+    return True
+
+
 def _await_input(descriptors: List[int], timeout: Optional[float]) -> List[int]:
     poller = select.poll()  # select.select fails for descriptors from 1,024 on.
     for descriptor in descriptors:
@@ -415,12 +526,12 @@ def _poll(timeout: float) -> Iterator[float]:
         time.sleep(_POLL_TIME)
 
 
-def _await_valid_view(timeout: float, socket_path: str) -> View:
+def _await_valid_view(timeout: float, socket_path: str) -> Optional[View]:
     for left in _poll(timeout):
         view = read_view(timeout=left, socket_path=socket_path)
         if view.valid:
             return view
-    raise Timeout(f"watch nodes: this node has had no valid view for {timeout:g} s; rollcall status shows the reason")
+    return None
 
 
 def _choose_socket(socket_path: Optional[str]) -> str:
@@ -499,15 +610,56 @@ def _parse_addresses(node: Any) -> Set[bytes]:
     return {address for host in hosts for address in _resolve(host, socket.AI_NUMERICHOST)}
 
 
+def _parse_rpc_address(node: Any) -> Tuple[str, int]:
+    host, _, port = node["rpc"].rpartition(":")
+    return host.strip("[]"), int(port)
+
+
 def _known_nodes(view: View) -> Set[str]:
     return {name for name, state in view.states.items() if state != "absent"}
 
 
 def _list_names(nodes: Iterable[str]) -> List[str]:
-    names = list(nodes)
-    if isinstance(nodes, str) or not all(isinstance(name, str) for name in names):
-        raise TypeError("the nodes must be a list of host names; expand a node set with `scontrol show hostnames`")
+    if isinstance(nodes, str):
+        return _expand(nodes)
+    entries = list(nodes)
+    if not all(isinstance(entry, str) for entry in entries):
+        raise TypeError("the nodes must be a node set or a list of host names")
+    return [name for entry in entries for name in (_expand(entry) if re.search(r"[][,]", entry) else [entry])]
+
+
+def _expand(node_set: str) -> List[str]:
+    """Return the names in a node set, in the order in which Slurm and the command rollcall list them."""
+    patterns = re.compile(r"(?:[^][,\s]|\[[^][]*\])+")
+    names: List[str] = []
+    try:
+        if re.search(r"[][]", patterns.sub("", node_set)):
+            raise ValueError("a bracket is unmatched")
+        for pattern in patterns.findall(node_set):
+            room, choices = _NODES_MAX - len(names), []
+            for index, part in enumerate(re.split(r"[][]", pattern)):
+                choices.append(_expand_ranges(part, room) if index % 2 else [part])
+                room //= len(choices[-1])
+            names += map("".join, itertools.product(*choices))
+    except ValueError as error:
+        raise ValueError(f"read the node set {node_set[:80]!r}: {error}; use a form such as cn[001-004,007]") from None
     return names
+
+
+def _expand_ranges(ranges: str, limit: int) -> List[str]:
+    """Return the numbers in a pair of brackets. The first number of a range sets the minimum width."""
+    numbers: List[str] = []
+    for word in ranges.split(","):
+        match = re.fullmatch(r"([0-9]{1,255})(?:-([0-9]{1,255})(?:/([0-9]{1,255}))?)?", word.strip())
+        if match is None:
+            raise ValueError(f"{word[:80]!r} is no range")
+        low, high, step = match.group(1), match.group(2) or match.group(1), match.group(3) or "1"
+        if int(high) < int(low) or int(step) == 0:
+            raise ValueError(f"the range {word[:80]!r} does not ascend")
+        if (int(high) - int(low)) // int(step) >= limit - len(numbers):
+            raise ValueError(f"it has more than {_NODES_MAX} names")
+        numbers += [str(number).zfill(len(low)) for number in range(int(low), int(high) + 1, int(step))]
+    return numbers
 
 
 def _match_names(names: List[str], members: Iterable[str]) -> Dict[str, str]:
