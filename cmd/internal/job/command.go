@@ -92,6 +92,7 @@ func (s *setup) describeRestart() string {
 // announce says at the start what a restart would do, so that no surprise waits until the crash.
 func (s *setup) announce(ctx context.Context) {
 	s.checkSignals(ctx)
+	s.checkRequeueDelay(ctx)
 	if s.Script && s.guardStep > omittedStep {
 		defer s.log.printf("the step %s runs until the script ends, so the numbers of the script's steps are one higher", slurm.GuardStepName)
 	}

@@ -44,6 +44,8 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 	switch version := slurm.ReadVersion(ctx); {
 	case version < slurm.OverlapVersion:
 		cause = "guards would take CPUs from the job's steps before Slurm 22.05"
+	case s.line == nil && !launch.IsSrun(s.Command) && s.slurm.MayAwaitAllSteps():
+		cause = "with Slurm's step manager, swait would wait for them forever; put rollcall run in front of srun instead"
 	case version >= slurm.ExternalVersion && (s.Script || s.line == nil && s.ownsJob() && !s.slurm.HasNoKill(ctx)):
 		s.guardStep = externalStep
 	case s.Script && s.slurm.HasParallelSteps(ctx):

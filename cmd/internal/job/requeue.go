@@ -89,6 +89,17 @@ func (s *setup) requeue() bool {
 	return true
 }
 
+// checkRequeueDelay warns if a requeued job can start before the guard on a node that is cut off has paused its ranks.
+func (s *setup) checkRequeueDelay(ctx context.Context) {
+	if s.guardStep <= omittedStep || !s.hasBatchHost {
+		return
+	}
+	if setting := s.slurm.EarlyRequeue(ctx, s.config.Fence()); setting != "" {
+		s.log.printf("warning: with %s, a requeued job can start while its old ranks still run on a node that is cut off; "+
+			"they are paused only after %v", setting, s.config.Fence().Round(100*time.Millisecond))
+	}
+}
+
 // sequel returns what the batch script does after the wrapper has exited with CodeLost. A script cannot handle a loss
 // if the wrapper restarts a launcher's line on the whole allocation, because no other step can continue.
 func (s *setup) sequel(ctx context.Context) slurm.Sequel {

@@ -79,6 +79,26 @@ func TestGuardsTakeAStepThatDisturbsNoOther(t *testing.T) {
 	}
 }
 
+// TestNoGuardsRunWhereSwaitMayWaitForThem uses a command whose text does not show a call of swait.
+func TestNoGuardsRunWhereSwaitMayWaitForThem(t *testing.T) {
+	fakeCommands(t, map[string]string{"srun": "echo slurm 26.05.3", "scontrol": "echo python farm.py", "swait": ""})
+	for _, c := range []struct {
+		command, variable string
+		want              guardStep
+	}{
+		{"bash farm", "SLURM_STEPMGR=n1", omittedStep}, {"bash farm", "", overlappingStep}, {"srun app", "SLURM_STEPMGR=n1", overlappingStep},
+	} {
+		s, err := prepareWith(t, Options{Command: strings.Fields(c.command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3] "+c.variable)
+		check(t, err)
+		messages := new(strings.Builder)
+		s.config.Scheduled, s.cluster, s.log = true, &cluster{}, newLogger(messages)
+		s.chooseGuardStep(t.Context())
+		if s.log.flush(); s.guardStep != c.want || strings.Contains(messages.String(), "swait") != (c.want == omittedStep) {
+			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
+		}
+	}
+}
+
 // TestOldSlurmWarnsOfPlacement uses a script whose text does not show its parallel steps.
 func TestOldSlurmWarnsOfPlacement(t *testing.T) {
 	for version, want := range map[string]bool{"22.05.8": true, "24.11.5": false} {

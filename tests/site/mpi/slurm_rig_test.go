@@ -43,14 +43,14 @@ PartitionName=all Nodes=ALL Default=YES
 // even without a wrapper, so only TestApplicationsReachTheUndisturbedResult uses that combination.
 var mpichUnderSrun = jobs.Runtime{Compiler: jobs.MPICH.Compiler, Env: append([]string{"SLURM_MPI_TYPE=pmi2"}, jobs.MPICH.Env...)}
 
-// startSlurm starts Slurm with nodes that have the names of their hosts.
-func startSlurm(t *testing.T, runtime jobs.Runtime) *slurm {
+// startSlurm starts Slurm with nodes that have the names of their hosts, and with further lines for slurm.conf.
+func startSlurm(t *testing.T, runtime jobs.Runtime, settings ...string) *slurm {
 	t.Helper()
-	return startNamedSlurm(t, runtime, "n")
+	return startNamedSlurm(t, runtime, "n", settings...)
 }
 
 // startNamedSlurm starts Slurm with nodes whose names have the given prefix in place of the n of their hosts.
-func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string) *slurm {
+func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string, settings ...string) *slurm {
 	t.Helper()
 	r := startRig(t, runtime, shortGrace)
 	s := &slurm{rig: r, admin: newJob(t, r.site)}
@@ -60,9 +60,10 @@ func startNamedSlurm(t *testing.T, runtime jobs.Runtime, prefix string) *slurm {
 	must.Do(t, os.Chown(a.Dir, 0, 0))
 	must.Do(t, os.Chmod(a.Dir, 0o755))
 	daemons := slurmrig.Slurm{
-		Dir: a.Dir, Controller: controller, Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, prefix), UsesCgroups: true,
-		Name:   func(node string) string { return prefix + node[1:] },
-		Launch: func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
+		Dir: a.Dir, Controller: controller, UsesCgroups: true,
+		Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, prefix) + strings.Join(settings, "\n") + "\n",
+		Name:     func(node string) string { return prefix + node[1:] },
+		Launch:   func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
 	}
 	daemons.Start(t, r.site.Names())
 	s.awaitNodes("idle", prefix+"[01-04]")

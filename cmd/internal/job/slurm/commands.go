@@ -295,6 +295,32 @@ func (j *Job) SignalsAllProcesses(ctx context.Context) string {
 	return strings.Join(strings.Fields(allProcessesSetting.FindString(text)), "")
 }
 
+// requeueDelaySettings match the settings that hold the wait after a requeue in seconds. The first overrides the second.
+var requeueDelaySettings = []*regexp.Regexp{
+	regexp.MustCompile(`(?mi)^SchedulerParameters\s*=.*\b(requeue_delay=([0-9]{1,9}))\b`),
+	regexp.MustCompile(`(?mi)^AuthInfo\s*=.*\b(cred_expire=([0-9]{1,9}))\b`),
+}
+
+// EarlyRequeue returns the option or setting by which Slurm can start the job again within the given time of a requeue,
+// or "" if it finds none.
+func (j *Job) EarlyRequeue(ctx context.Context, within time.Duration) string {
+	config, _ := run(ctx, "scontrol", "show", "config")
+	if strings.Contains(strings.ToLower(config), "enable_expedited_requeue") {
+		if text, _ := run(ctx, "scontrol", "show", "job", j.id()); strings.Contains(text, "ExpeditedRequeue=Yes") {
+			return "--requeue=expedite"
+		}
+	}
+	for _, setting := range requeueDelaySettings {
+		if match := setting.FindStringSubmatch(config); match != nil {
+			if seconds, _ := strconv.Atoi(match[2]); time.Duration(seconds)*time.Second < within {
+				return match[1]
+			}
+			break
+		}
+	}
+	return ""
+}
+
 // nodeState matches the name and the state of a node in a line of scontrol.
 var nodeState = regexp.MustCompile(`(?m)^NodeName=(\S+) (?:.*? )?State=(\S+)`)
 

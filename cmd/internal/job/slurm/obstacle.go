@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/shell"
 )
@@ -38,6 +39,8 @@ func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 		return "Slurm cannot shrink a heterogeneous job"
 	case j.getenv("SLURM_GPUS") != "":
 		return "it requests a total number of GPUs; use --gpus-per-node or --gpus-per-task"
+	case j.hasStepManager():
+		return "Slurm's step manager would keep using the lost nodes; to restart, put rollcall run in front of srun instead"
 	}
 	return scriptObstacle(j.script(ctx).Script)
 }
@@ -121,6 +124,17 @@ func lineObstacle(script shell.Script) string {
 func readsState(c shell.Command) bool {
 	testsFile := c.Is("[", "[[", "test") && hasWord(c, "-d", "-e", "-f", "-r", "-s", "-L") || c.IsCondition && c.Is("ls", "compgen", "grep", "find")
 	return testsFile || c.Uses("SLURM_RESTART_COUNT") || c.GivesOutput && !c.Is(steadyCommands...) && !IsWrapper(c)
+}
+
+// hasStepManager reports whether a process on the batch host manages the job's steps in place of slurmctld. Slurm does
+// not inform that process if a list of nodes shrinks the job, or if a node goes DOWN.
+func (j *Job) hasStepManager() bool { return j.getenv("SLURM_STEPMGR") != "" }
+
+// MayAwaitAllSteps reports whether the job can use swait, which waits for all steps, and thus also for those of helpers.
+// Any program may call it, so the script's text is no evidence. Slurm has it from 26.05 on, and it needs a step manager.
+func (j *Job) MayAwaitAllSteps() bool {
+	_, missing := proctree.LookPath("swait")
+	return j.hasStepManager() && missing == nil
 }
 
 // HasParallelSteps reports whether the batch script seems to run several steps side by side on nodes of Slurm's choice.

@@ -200,15 +200,25 @@ func (j *Job) TaskSelector(variable, value string, takesCleared func() bool) fun
 	}
 }
 
-// jobCgroup matches the job in the path of a cgroup that Slurm has created.
-var jobCgroup = regexp.MustCompile(`/job_([0-9]+)/`)
+// jobCgroup matches the job in the path of a cgroup that Slurm has created. From Slurm 26.05 on, cgroup v2 has the job's
+// SLUID there by default, which is the letter s and 13 digits in base 32.
+var jobCgroup = regexp.MustCompile(`/job_([0-9]+)/|/(s[0-9A-Z]{13})/step_`)
 
 // Owns reports whether a process belongs to the job, and whether it is known to belong to any job. The cgroup shows
 // that for an ssh session that pam_slurm_adopt has assigned to a job.
 func (j *Job) Owns(p proctree.Process) (isOwn, isKnown bool) {
-	id := p.Environment()("SLURM_JOB_ID")
-	if match := jobCgroup.FindStringSubmatch(p.Cgroups()); match != nil {
+	return j.owns(p.Cgroups(), p.Environment()("SLURM_JOB_ID"))
+}
+
+// owns decides by a process's cgroups, and otherwise by the job ID in its environment.
+func (j *Job) owns(cgroups, id string) (isOwn, isKnown bool) {
+	match, sluid := jobCgroup.FindStringSubmatch(cgroups), j.getenv("SLURM_JOB_SLUID")
+	switch {
+	case match == nil:
+	case match[1] != "":
 		id = match[1]
+	case sluid != "":
+		return match[2] == sluid, true
 	}
 	return id == j.getenv("SLURM_JOB_ID"), id != ""
 }
