@@ -2,8 +2,13 @@ package tidy
 
 import (
 	"fmt"
+	"go/ast"
+	"go/build"
+	"go/token"
 	"go/types"
-	"os/exec"
+	"maps"
+	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,29 +24,82 @@ var (
 	growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed from (\d+) to (\d+)$`)
 )
 
-// PublicAPI compiles the packages of the source tree in dir that programs outside this module may import, and
-// flattens them into one.
+// PublicAPI returns the packages of the source tree in dir that programs outside this module may import, flattened into
+// one. It type-checks only their declarations, because compiling every release takes minutes. The packages of the
+// standard library and of other modules come from the module that contains the working directory.
 func PublicAPI(dir string) (*types.Package, error) {
-	list := exec.Command("go", "list", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
-	list.Dir = dir
-	out, err := list.Output()
+	tree, err := Load(dir)
 	if err != nil {
-		return nil, fmt.Errorf("list the packages in %s: %w", dir, err)
+		return nil, err
 	}
-	paths := slices.DeleteFunc(strings.Fields(string(out)), func(path string) bool { return !isPublic(path) })
-	imports, err := Importer(dir, paths...)
+	d := declarations{fset: tree.Fset, files: map[string][]*ast.File{}, checked: map[string]*types.Package{}}
+	for _, f := range tree.Files {
+		if f.Syntax == nil || f.Test() || f.Syntax.Name.Name == "main" {
+			continue
+		}
+		isBuilt, err := build.Default.MatchFile(filepath.Join(dir, f.Dir()), path.Base(f.Path))
+		if err != nil {
+			return nil, fmt.Errorf("read the build constraints of %s: %w", f.Path, err)
+		}
+		if isBuilt {
+			name := path.Join(Module, f.Dir())
+			d.files[name] = append(d.files[name], f.Syntax)
+		}
+	}
+	public := slices.DeleteFunc(slices.Sorted(maps.Keys(d.files)), func(name string) bool { return !isPublic(name) })
+	d.foreign, err = Importer(".", d.foreignImports(public)...)
 	if err != nil {
 		return nil, err
 	}
 	var packages []*types.Package
-	for _, path := range paths {
-		p, err := imports.Import(path)
+	for _, name := range public {
+		p, err := d.Import(name)
 		if err != nil {
-			return nil, fmt.Errorf("import %s from %s: %w", path, dir, err)
+			return nil, fmt.Errorf("import %s from %s: %w", name, dir, err)
 		}
 		packages = append(packages, p)
 	}
 	return Flatten(packages...), nil
+}
+
+// declarations is an importer that type-checks the packages of one source tree without their function bodies.
+type declarations struct {
+	fset    *token.FileSet
+	files   map[string][]*ast.File // files holds the source of the tree's packages by import path.
+	checked map[string]*types.Package
+	foreign types.Importer // foreign imports all other packages.
+}
+
+func (d declarations) Import(name string) (*types.Package, error) {
+	if d.files[name] == nil {
+		return d.foreign.Import(name)
+	}
+	if p := d.checked[name]; p != nil {
+		return p, nil
+	}
+	config := types.Config{Importer: d, IgnoreFuncBodies: true}
+	p, err := config.Check(name, d.fset, d.files[name], nil)
+	if err != nil {
+		return nil, err
+	}
+	d.checked[name] = p
+	return p, nil
+}
+
+// foreignImports returns the packages outside the tree that the given packages import, directly or through the tree.
+func (d declarations) foreignImports(packages []string) []string {
+	reached := slices.Clone(packages)
+	for i := 0; i < len(reached); i++ {
+		for _, f := range d.files[reached[i]] {
+			for _, spec := range f.Imports {
+				name, _ := strconv.Unquote(spec.Path.Value)
+				if !slices.Contains(reached, name) {
+					reached = append(reached, name)
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(reached, func(name string) bool { return d.files[name] != nil })
 }
 
 func isPublic(path string) bool {

@@ -35,9 +35,9 @@ func TestReleased(t *testing.T) {
 	}
 }
 
-// sourceOf returns a temporary directory with the source of a release.
+// sourceOf returns a temporary directory with the Go source of a release's libraries.
 func sourceOf(t *testing.T, commit string) string {
-	archive, err := git("archive", commit)
+	archive, err := git("archive", commit, "*.go", ":!*_test.go", ":!cmd", ":!tests")
 	must.Do(t, err)
 	extract := exec.Command("tar", "-x")
 	extract.Dir, extract.Stdin = t.TempDir(), bytes.NewReader(archive)
