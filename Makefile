@@ -16,7 +16,6 @@ FUZZTIME ?= 50000x
 SECONDS  ?= 60
 RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
-TESTFLAGS ?= -timeout 20m
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 REVIVE      := github.com/mgechev/revive@v1.17.1
 # LESS_GC lets the compiler and the linters use more memory, which saves about a fifth of their CPU time. It must not
@@ -49,48 +48,77 @@ build: ## build the commands into bin/ (needs only Go)
 run: bpffs build ## demo: crash a member and then the leader of 16 nodes (root)
 	bin/rollcall-lab run
 
-# LONG matches the tests that begin with must.NeedTime. `make test` skips these tests and `make test-long` runs only them,
-# so every test belongs to exactly one of the two targets. The flag -short would not do, because it also makes the
-# property tests check fewer cases.
+# LONG matches the tests that begin with must.NeedTime. The flag -short would not do, because it also makes the property
+# tests check fewer cases. MECHANISMS matches the end-to-end tests that follow a line //rollcall:mechanism.
 grep-tests := grep -r --include='*_test.go' --exclude-dir=bin
-LONG        = ($(shell $(grep-tests) -h -B1 must.NeedTime . | grep -oP '^func \KTest\w+' | sort -u | paste -sd '|'))
+names-of    = ($(shell $(grep-tests) -h $1 | grep -oP '^func \KTest\w+' | sort -u | paste -sd '|'))
+LONG        = $(call names-of,-B1 must.NeedTime .)
+MECHANISMS  = $(call names-of,-A1 '^//rollcall:mechanism ' tests/e2e)
 
-SIMULATED := control|cmd/internal/health/degraded/sim|tests/(explore|mutants|scale|sim|tidy|world)
+# These patterns match the directories whose tests use simulated time. The LARGE ones simulate thousands of nodes.
+SIMULATED := control|tests/(explore|mutants|sim|tidy|world)
+LARGE     := cmd/internal/health/degraded/sim|tests/scale
+packages-in     = $(shell go list -e ./... | grep -E '^rollcall/($1)(/|$$)')
+packages-not-in = $(shell go list -e ./... | grep -vE '^rollcall/($1)(/|$$)')
 
-# Each layer of tests is defined by its arguments for go test. Unit tests mostly wait, so four packages run at a time.
-# Packages that run clusters would starve each other on a small machine, so they run one at a time. End-to-end results
-# are never cached, because the cache does not track the daemons that those tests build.
+# Each layer of tests is defined by its arguments for go test. The layers divide the tests by complements, so every test
+# is in one of them, and CI runs them all. Unit tests mostly wait, so four packages run at a time. Packages that run
+# clusters would starve each other on a small machine, so they run one at a time. End-to-end results are never cached,
+# because the cache does not track the daemons that those tests build.
 short       = -skip '^$(LONG)$$'
-unit        = $(short) -p 4 $(shell go list ./... | grep -vE '^rollcall/($(SIMULATED)|dataplane|tests/e2e)(/|$$)')
-data-planes = $(short) -p 1 -v ./dataplane/...
-end-to-end  = $(short) -p 1 -v -count=1 ./tests/e2e
-simulated   = $(short) -p 1 $(shell go list ./... | grep -E '^rollcall/($(SIMULATED))(/|$$)')
+unit        = $(short) -p 4 $(call packages-not-in,$(SIMULATED)|$(LARGE)|dataplane|tests/e2e)
+data-planes = $(short) -p 1 ./dataplane/...
+simulated   = $(short) -p 1 -exec '$(GIVING_WAY)' -timeout 1h $(call packages-in,$(SIMULATED))
+large       = $(short) -p 1 $(call packages-in,$(LARGE))
+mechanisms  = -run '^$(MECHANISMS)$$' -count=1 ./tests/e2e/...
+end-to-end  = -skip '^($(LONG)|$(MECHANISMS))$$' -count=1 ./tests/e2e/...
 long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell $(grep-tests) -lE --exclude-dir=e2e '^func $(LONG)\b' .)))
-stress      = -run '^$(LONG)$$' -v -count=1 ./tests/e2e
+stress      = -run '^$(LONG)$$' -count=1 ./tests/e2e/...
 
-# Tests with simulated time run at the lowest priority, and take the CPU time that the tests with real clocks leave idle.
-# Their heaps are so small that they would spend a fifth of their time in GC with the default GOGC.
-WHEN_IDLE := GOGC=600 nice -n 19
-IN_TURN   := --no-print-directory -j1 -k
+# These layers repeat tests of the layers above.
+quick           = $(short) -p 4 ./tests/tidy ./control/... ./view/... ./cmd/internal/daemon/api ./cmd/internal/health/degraded
+race-unit       = -race -count=1 $(unit)
+race-end-to-end = $(short) -count=1 -timeout 1h ./tests/e2e
+
+# REPORT prints the progress of a layer, and a summary. The summary of a target in RUNS covers all layers that its recipe
+# starts, so that recipe must be a single command line. See tests/testreport.
+REPORT := go tool testreport
+RUNS   := test test-long test-race fuzz test-site test-vms-debian13 test-upgrade test-arm64 test-job-scripts test-python
+$(RUNS): private SHELL = $(REPORT) run $@ bash
+LAYER   = $(REPORT) layer $@
+GO_TEST = $(LAYER) go test -json
+
+# Tests with simulated time take the CPU time that the tests with real clocks leave idle. Those of `make test` keep enough
+# priority to finish on a busy computer. Their heaps are so small that they would spend a fifth of their time in GC with
+# the default GOGC.
+GIVING_WAY := env GOGC=600 nice -n 10
+WHEN_IDLE  := GOGC=600 nice -n 19
+IN_TURN    := --no-print-directory -j1 -k
+
+.PHONY: check
+check: layer-quick ## test the pure packages, the API and the rules of the tree, in a minute
 
 # The pipeline carries no data. It runs both commands in the foreground, so that Ctrl-C ends both.
 .PHONY: test
-test: bpffs-if-root ## run go vet and all tests except the long searches; without root, some tests skip
-	@{ $(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-simulated vet >&3 | \
-		$(MAKE) $(IN_TURN) layer-unit layer-data-planes layer-end-to-end; } 3>&1
+test: bpffs-if-root ## also run go vet, the unit tests and an end-to-end test of each mechanism, in five minutes (root, or tests skip)
+	@{ $(MAKE) $(IN_TURN) layer-simulated vet >&3 | \
+		$(MAKE) $(IN_TURN) layer-unit layer-data-planes layer-mechanisms; } 3>&1
 
 .PHONY: test-long
-test-long: bpffs-if-root ## run the long searches: random simulations, outages and BPF frames, the explorer, mutants and load
-	@{ $(MAKE) $(IN_TURN) searches >&3 | $(MAKE) $(IN_TURN) layer-stress; } 3>&1
+test-long: bpffs-if-root ## run all tests that `make test` omits: random searches, large simulations, mutants and the other end-to-end tests
+	@{ $(MAKE) $(IN_TURN) searches >&3 | $(MAKE) $(IN_TURN) layer-end-to-end layer-stress; } 3>&1
 
 .PHONY: searches
 searches:
-	@$(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-long
+	@$(WHEN_IDLE) $(MAKE) $(IN_TURN) layer-large layer-long
 
 # The compiler and the linker get a low priority, so that they do not delay the tests that are already running. The
-# target vet includes the checks that -vet=off omits.
+# target vet includes the checks that -vet=off omits. TESTFLAGS=-count=1 ignores cached results.
+LAYER_FLAGS = -json -vet=off -toolexec 'env $(LESS_GC) nice -n 10' -timeout 20m
+layer-race-unit: export CGO_ENABLED := 1
+layer-race-end-to-end: export ROLLCALL_RACE := 1
 layer-%:
-	@go test -vet=off -toolexec 'env $(LESS_GC) nice -n 10' $(TESTFLAGS) $($*) 2>&1 | tests/progress.sh $*
+	@$(REPORT) layer $* go test $(LAYER_FLAGS) $($*) $(TESTFLAGS)
 
 .PHONY: lint
 lint: vet lint-python ## check format, go.mod, vet, staticcheck, revive, flake8 and mypy
@@ -118,7 +146,7 @@ packages: build manual ## build a .deb and an .rpm into bin/packages/
 	cmd/internal/packaging/packages.sh
 
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
-PARTS := ci test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
+PARTS := ci test-race test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
 PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site
 PARTS += test-vms-debian13 long-soak
 
@@ -128,7 +156,7 @@ test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes h
 	@set -- $(PARTS); failed=; \
 	while (($$#)); do \
 		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
-		ROLLCALL_REQUIRE_BPF=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
+		ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
 		shift; \
 	done; \
 	[[ -z $$failed ]] || { echo "to repeat the parts that failed, run: make test-release PARTS='$${failed% }'"; exit 1; }
@@ -186,8 +214,20 @@ run-infiniband: vm-tools ## demo: kill a daemon and crash the leader on simulate
 
 .PHONY: vet
 vet: ## run go vet
-	$(LESS_GC) go vet ./...
-	cd tests/memberlist && $(LESS_GC) go vet ./...
+	$(LESS_GC) nice -n 10 go vet ./...
+	cd tests/memberlist && $(LESS_GC) nice -n 10 go vet ./...
+
+# PORTABLE lists the packages whose tests a contributor can also compile on macOS.
+PORTABLE := ./control/... ./view ./view/hostlist ./cmd/internal/health/degraded/... $(addprefix ./tests/,explore/... scale sim world/...)
+
+.PHONY: vet-macos
+vet-macos: ## check that the tests of the pure packages and the simulators compile for macOS
+	GOOS=darwin GOARCH=arm64 $(LESS_GC) go vet $(PORTABLE)
+
+# Skips are allowed here, because CI also runs these tests as root.
+.PHONY: test-as-user
+test-as-user: root ## run the unit tests as the user nobody, in a temporary copy of the checkout (root)
+	@ROLLCALL_FORBID_SKIPS= $(REPORT) layer unit-as-user .ci/as-user go test $(LAYER_FLAGS) -count=1 $(unit) $(TESTFLAGS)
 
 # Debian's interpreter runs the tools, because another python3 may come first in PATH.
 .PHONY: lint-python
@@ -216,8 +256,8 @@ fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
 	@grep -rn --include='*_test.go' -E '^func Fuzz[A-Za-z0-9_]*\(' . | sort | \
 	while IFS=: read -r file _ line; do \
 		name=$${line#func }; name=$${name%%(*}; \
-		echo "== $$name in $$(dirname $$file) for $(FUZZTIME)"; \
-		go test -vet=off -toolexec 'env $(LESS_GC)' -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
+		$(REPORT) layer $$name go test -json -vet=off -toolexec 'env $(LESS_GC)' \
+			-run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) </dev/null; \
 	done
 
 .PHONY: torture
@@ -229,6 +269,10 @@ torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (
 
 ### Other parts of test-release
 
+.PHONY: test-race
+test-race: bpffs race-tools ## run the unit tests, and the daemons of the end-to-end tests, with the race detector (root; installs gcc)
+	@$(MAKE) $(IN_TURN) layer-race-unit layer-race-end-to-end
+
 # The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
 GIVEN_KERNEL = -v -timeout 1h ./tests/vm -run '^Test(Kernel|DataPlane)$$' -args -kernel '$(abspath $(KERNEL))'
 
@@ -236,15 +280,16 @@ GIVEN_KERNEL = -v -timeout 1h ./tests/vm -run '^Test(Kernel|DataPlane)$$' -args 
 test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image KERNEL, in VMs (root; installs QEMU)
 	@rm -rf bin/vm/tmp; mkdir -p bin/vm/tmp # also removes the leftovers of a killed run
 	GOTMPDIR=/tmp TMPDIR=$(CURDIR)/bin/vm/tmp ROLLCALL_VM=$(CURDIR)/bin/vm \
-		go test -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 30m ./tests/vm/...)
+		$(GO_TEST) -count=1 -p 1 -parallel 3 $(if $(KERNEL),$(GIVEN_KERNEL),-timeout 30m ./tests/vm/...)
 
 # The ULFM tests skip unless micromamba is available to install Open MPI 5.
 MICROMAMBA := $(shell command -v micromamba)
 export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
 .PHONY: test-site
-test-site: bpffs site-tools test-slurm ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm go test -v -count=1 -p 2 -timeout 90m ./tests/site/...
+test-site: bpffs site-tools ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
+	$(MAKE) $(IN_TURN) test-slurm; \
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -v -count=1 -p 2 -timeout 90m ./tests/site/...
 
 # NEW_QEMU runs a command with QEMU 10. The host has QEMU 7.2.
 NEW_QEMU := tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busybox-static nftables bindfs \
@@ -253,8 +298,8 @@ NEW_QEMU := tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busy
 # TestConfine needs systemd, so test-site runs it in a VM.
 .PHONY: test-vms-debian13
 test-vms-debian13: site-tools bin/release-0.6 ## test VM hosting and its upgrade from 0.6 with QEMU 10 (root; installs Debian 13 into bin/)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_QEMU) go test -count=1 -p 1 -skip '^TestConfine$$' ./cmd/internal/vm/...
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_QEMU) go test -v -count=1 -timeout 90m -skip '^TestConfine$$' ./tests/site/vms \
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -count=1 -p 1 -skip '^TestConfine$$' ./cmd/internal/vm/...; \
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 90m -skip '^TestConfine$$' ./tests/site/vms \
 		-args -previous $(CURDIR)/bin/release-0.6
 
 # NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
@@ -263,7 +308,7 @@ NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh
 
 .PHONY: test-slurm
 test-slurm: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests of jobs and of rollcall slurm with Slurm 24.11 (root; installs Debian 13 into bin/)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(NEW_SLURM) go test -v -count=1 -p 2 -timeout 18m ./tests/site/mpi ./tests/site/slurm
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_SLURM) go test -json -v -count=1 -p 2 -timeout 18m ./tests/site/mpi ./tests/site/slurm
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
 RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be 0.7:2d4e5edb
@@ -271,64 +316,64 @@ RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d3
 .PHONY: test-upgrade
 test-upgrade: bpffs $(foreach r,$(RELEASES),bin/release-$(firstword $(subst :, ,$r))) ## build each release from git, and roll a mixed cluster to it and back (root)
 	for release in $(abspath $(filter bin/%,$^)); do \
-		ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$release/rollcalld; \
-	done
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 ./tests/e2e -run TestNodesChangePlaneInPlace -args -socket-release $(CURDIR)/bin/release-0.3/rollcalld
+		ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 ./tests/e2e -run 'TestMixedReleases|TestReleasedDaemons' -args -released-daemon $$release/rollcalld; \
+	done; \
+	ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 ./tests/e2e -run TestNodesChangePlaneInPlace -args -socket-release $(CURDIR)/bin/release-0.3/rollcalld
 
 .PHONY: test-reference-site
 test-reference-site: root debian13-tools packages bin/packages-0.6 ## run a site with Slurm in four VMs through an upgrade and power failures (root; installs Debian 13 into bin/)
-	ROLLCALL_VM=$(CURDIR)/bin/vm tests/debian13.sh qemu-system-x86 mmdebstrap e2fsprogs cpio kmod xz-utils busybox-static gcc libmpich-dev -- \
-		go test -count=1 -v -timeout 2h ./tests/site/reference \
+	ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) tests/debian13.sh qemu-system-x86 mmdebstrap e2fsprogs cpio kmod xz-utils busybox-static gcc libmpich-dev -- \
+		go test -json -count=1 -v -timeout 2h ./tests/site/reference \
 		-args -old-packages $(CURDIR)/bin/packages-0.6 -packages $(CURDIR)/bin/packages $(SITEFLAGS)
 
 .PHONY: test-manual
 test-manual: bpffs ## follow the procedures for installing, operating and troubleshooting, on one group and on several (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
+	ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/e2e -run TestManual -args -manual
 
 .PHONY: test-degraded
 test-degraded: bpffs ## check that each kind of gray network fault is named in time (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
+	ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
 
 .PHONY: sim-degraded
 sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings
-	GOGC=800 go test -count=1 -timeout 1h -v ./cmd/internal/health/degraded/sim -long
+	GOGC=800 $(GO_TEST) -count=1 -timeout 1h -v ./cmd/internal/health/degraded/sim -long
 
 .PHONY: test-256
 test-256: bpffs ## start one group of 256 real daemons, crash a member and the leader, and let both rejoin (root)
-	ROLLCALL_REQUIRE_BPF=1 go test -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
+	ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 -v -timeout 15m ./tests/e2e -run 'TestLargestGroup$$' -args -largest-group 256
 
 .PHONY: test-arm64
 test-arm64: site-tools arm64-tools ## build and check the arm64 packages, and run their commands in a VM (root; installs QEMU)
-	ROLLCALL_SITE=1 go test -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -timeout 30m ./tests/vm -run TestARM64Guest -args -arm64-packages $(CURDIR)/bin/arm64/packages
+	ROLLCALL_SITE=1 $(GO_TEST) -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64; \
+	ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -count=1 -timeout 30m ./tests/vm -run TestARM64Guest -args -arm64-packages $(CURDIR)/bin/arm64/packages
 
 .PHONY: test-host-check
 test-host-check: vm-tools ## check that a hung disk is named and that busy CPUs are not, in a VM with systemd (root; installs QEMU)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
+	ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -count=1 -v -timeout 20m ./tests/vm -run TestHostCheck -args -host-check
 
 .PHONY: test-vm-differential
 test-vm-differential: vm-tools ## compare the BPF programs with their specification on Linux 5.10, in a VM (root; installs QEMU)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
+	ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -count=1 -v -timeout 1h ./tests/vm -run TestDifferential -args -differential-steps 550000
 
 .PHONY: test-fabrics
 test-fabrics: vm-tools bin/release-0.3 ## run the InfiniBand tests in all 16 combinations of kernel, mode, IP version and bond (root)
-	ROLLCALL_VM=$(CURDIR)/bin/vm go test -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand \
+	ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -count=1 -v -timeout 2h ./tests/vm -run TestInfiniBand \
 		-args -all-fabrics -previous $(CURDIR)/bin/release-0.3/rollcalld
 
 .PHONY: test-job-scripts
 test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, on both releases of Slurm (root; 50 minutes)
 	for slurm in '$(NEW_SLURM)' ''; do \
-		ROLLCALL_SITE=1 $$slurm go test -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential; \
+		ROLLCALL_SITE=1 $(LAYER) $$slurm go test -json -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential; \
 	done
 
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
 	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu \
-		go test -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun|TestTraining' -args -applications
+		$(GO_TEST) -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun|TestTraining' -args -applications
 
 .PHONY: test-python
 test-python: python-tools bin/conda/python3.6 bin/conda/python3.13 ## test and install the Python module with Python 3.6 and 3.13 (needs micromamba)
-	for prefix in $(filter bin/%,$^); do ROLLCALL_PYTHON=$(CURDIR)/$$prefix/bin/python go test -count=1 ./tests/python; done
+	for prefix in $(filter bin/%,$^); do ROLLCALL_PYTHON=$(CURDIR)/$$prefix/bin/python $(GO_TEST) -count=1 ./tests/python; done
 
 ### More benchmarks
 
@@ -420,6 +465,7 @@ bpffs-if-root:
 # Each list contains the commands and files that some targets need, each with its Debian package.
 bpf-needs         := clang:clang llvm-strip:llvm /usr/include/bpf/bpf_helpers.h:libbpf-dev
 model-needs       := spin:spin gcc:gcc /usr/include/stdio.h:libc6-dev
+race-needs        := gcc:gcc /usr/include/stdio.h:libc6-dev
 bench-needs       := corosync:corosync unshare:util-linux
 python-needs      := /usr/bin/flake8:flake8 /usr/bin/mypy:mypy /usr/bin/pip3:python3-pip
 application-needs := gmx_mpi:gromacs lmp:lammps
@@ -435,7 +481,7 @@ site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon v
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model bench python application mpi vm arm64 debian13 site)
+TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 debian13 site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)

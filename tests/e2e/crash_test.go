@@ -20,6 +20,8 @@ func isNextView(e *publish.EventDocument, after uint64) bool {
 
 // TestCrashOneRound checks that after a crash every survivor installs the same next view, which is committed in one
 // round.
+//
+//rollcall:mechanism removing a crashed member
 func TestCrashOneRound(t *testing.T) { retryOnStall(testCrashOneRound)(t) }
 
 func testCrashOneRound(t T) {
@@ -73,6 +75,8 @@ func testAnswersWhileTheViewChanges(t T) {
 
 // TestLeaderCrashTwoRounds checks that removing a crashed leader takes two rounds: the successor's prepare, and its
 // first view, which removes only the old leader.
+//
+//rollcall:mechanism electing a leader
 func TestLeaderCrashTwoRounds(t *testing.T) { retryOnStall(testLeaderCrashTwoRounds)(t) }
 
 func testLeaderCrashTwoRounds(t T) {
@@ -87,6 +91,8 @@ func testLeaderCrashTwoRounds(t T) {
 }
 
 // TestCrashedNodeRejoins checks that a crashed node rejoins the same instance with a new incarnation.
+//
+//rollcall:mechanism joining
 func TestCrashedNodeRejoins(t *testing.T) { retryOnStall(testCrashedNodeRejoins)(t) }
 
 func testCrashedNodeRejoins(t T) {

@@ -88,6 +88,8 @@ func testStaleRemoved(t T) {
 
 // TestKernelSendsHeartbeats checks that the leader's kernel keeps sending heartbeats while its daemon is suspended, or
 // killed and restarted. Within the grace period, neither the membership nor the leader may change.
+//
+//rollcall:mechanism the kernel's timer, and adopting pinned state
 func TestKernelSendsHeartbeats(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -103,6 +103,8 @@ func startCheckedCluster(t T) *rig {
 
 // TestDegradedLeader fails a site's check on the root. Every node must learn of it, and the root must give up both
 // leaderships and stay a member. The finding must clear when the check passes again.
+//
+//rollcall:mechanism findings
 func TestDegradedLeader(t *testing.T) { retryOnStall(testDegradedLeader)(t) }
 
 func testDegradedLeader(t T) {

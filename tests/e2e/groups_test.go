@@ -16,6 +16,8 @@ import (
 // TestGroupsLoseAndRegain crashes a member, a group leader, the root and a whole group. Each crash must cause one epoch
 // that removes exactly the victims, and the victims must be able to rejoin. Each group has its own bridge. Two groups
 // use raw Ethernet internally, and the top level uses UDP through a router.
+//
+//rollcall:mechanism groups
 func TestGroupsLoseAndRegain(t *testing.T) { retryOnStall(testGroupsLoseAndRegain)(t) }
 
 func testGroupsLoseAndRegain(t T) {

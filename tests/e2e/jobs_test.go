@@ -139,6 +139,8 @@ func (r *jobRig) expectOneCopy() {
 
 // TestJobRestartsAfterCutOffRanksHaveEnded cuts a node off without a grace period, and then crashes the
 // launcher's host.
+//
+//rollcall:mechanism jobs
 func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 5})
 	r.write("hosts", "\ufeffn01 slots=2\r\nn02:4 # two sockets\r\nn03\r\nN04.example.org\r\nn04\r\n")

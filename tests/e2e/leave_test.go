@@ -66,6 +66,8 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 
 // TestNoGroupShowsALeaverAsGone lets a member leave, and then the rest of its group. No document that any other daemon
 // publishes may show them as gone, whereas a crashed node must be gone everywhere.
+//
+//rollcall:mechanism leaving
 func TestNoGroupShowsALeaverAsGone(t *testing.T) { retryOnStall(testNoGroupShowsALeaverAsGone)(t) }
 
 func testNoGroupShowsALeaverAsGone(t T) {

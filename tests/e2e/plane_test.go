@@ -37,6 +37,8 @@ func checkPlanes(t T, o cluster.Options, attach func(node string) string) *rig {
 func always(attach string) func(string) string { return func(string) string { return attach } }
 
 // TestPlanesMix checks that nodes with the kernel data plane and the socket data plane can form one group.
+//
+//rollcall:mechanism the ways to attach, and the socket data plane
 func TestPlanesMix(t *testing.T) { retryOnStall(testPlanesMix)(t) }
 
 func testPlanesMix(t T) {

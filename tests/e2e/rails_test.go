@@ -15,6 +15,8 @@ import (
 
 // TestDeadRail checks that a rail that fails at one node, and then at all nodes, causes events but no removal. While
 // the rail is down, a crashed node must still be removed in one round and must be able to rejoin.
+//
+//rollcall:mechanism rails
 func TestDeadRail(t *testing.T) { retryOnStall(testDeadRail)(t) }
 
 func testDeadRail(t T) {

@@ -25,6 +25,8 @@ func (r *rig) vms(n *cluster.Node) (machines []publish.VirtualMachine) {
 
 // TestVMRequestsAreReplicated checks that a VM request that any node accepts becomes known to all nodes, and survives
 // both a leader change and a power failure of the whole cluster.
+//
+//rollcall:mechanism VM requests, and restarting a cluster from its records
 func TestVMRequestsAreReplicated(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Interval: 50 * time.Millisecond, FoundWait: time.Second})

@@ -11,6 +11,8 @@ import (
 
 // TestDaemonWakesWatchers checks that the daemon gives readers its settings, and wakes watchers when the lease ends. A
 // node that is cut off installs no view, so only the lease can be the cause.
+//
+//rollcall:mechanism publishing the view
 func TestDaemonWakesWatchers(t *testing.T) { retryOnStall(testDaemonWakesWatchers)(t) }
 
 func testDaemonWakesWatchers(t T) {

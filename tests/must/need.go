@@ -44,7 +44,7 @@ func NeedSite(t testing.TB) {
 }
 
 // NeedTime declares a long test, which `go test -short` skips. It must be the first line of the test's function, where
-// the Makefile finds it and moves the test from `make test` to `make test-long`.
+// the Makefile finds it and moves the test from `make check` and `make test` to `make test-long`.
 func NeedTime(t testing.TB) {
 	t.Helper()
 	if testing.Short() {

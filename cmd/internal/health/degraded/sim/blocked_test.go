@@ -163,7 +163,7 @@ func TestUnprobedRootKeepsOnlyFailedChecks(t *testing.T) {
 
 func TestRootWithoutTCPIsNamedInLargeCluster(t *testing.T) {
 	if !*long {
-		t.Skip("needs -long")
+		t.Skip("takes minutes: make sim-degraded")
 	}
 	w := newWorld(shape{64, 32, 1}, 1)
 	root := w.nodes[0]
