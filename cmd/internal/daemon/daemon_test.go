@@ -213,6 +213,7 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 
 // A hook runs for the first view, and again when the view becomes valid.
 func TestDaemonRunsHooks(t *testing.T) {
+	must.NeedRoot(t, "the daemon runs no hook in a user namespace, in which / seems to belong to another user")
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -225,6 +226,7 @@ func TestDaemonRunsHooks(t *testing.T) {
 	reader, err := os.OpenFile(pipe, os.O_RDWR, 0)
 	must.Do(t, err)
 	defer reader.Close()
+	must.Do(t, reader.SetReadDeadline(time.Now().Add(30*time.Second)))
 	lines := bufio.NewScanner(reader)
 	hook := fmt.Sprintf("#!/bin/sh\necho $ROLLCALL_EVENT $ROLLCALL_NODES > %s\n", pipe)
 	must.Do(t, os.WriteFile(filepath.Join(cfg.Hooks, "report"), []byte(hook), 0o700))

@@ -161,6 +161,9 @@ func Reap(child *exec.Cmd) error {
 	go func() {
 		runtime.LockOSThread() // The thread is never unlocked, so it exits with the goroutine and is not reused.
 		lowered := Nice(0).ApplyToThread()
+		if errors.Is(lowered, unix.EPERM) {
+			lowered = nil // The thread's priority is even lower, and an ordinary user cannot raise it.
+		}
 		ended <- errors.Join(lowered, child.Wait())
 	}()
 	return <-ended

@@ -22,6 +22,7 @@ import (
 // TestExistingDiskIsKept checks that a restart keeps what the VM wrote, and recreates a disk that a power cut left
 // empty.
 func TestExistingDiskIsKept(t *testing.T) {
+	must.NeedRoot(t, "a new disk is given to the VM's user")
 	if _, err := exec.LookPath("qemu-img"); err != nil {
 		t.Skip("needs qemu-img: ", err)
 	}
