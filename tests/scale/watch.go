@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/dataplane/wire"
 	"rollcall/view"
 )
 
@@ -176,7 +176,7 @@ func (h *host) observeEvent(e *control.Event) {
 }
 
 // frameBytes is the size of a frame on the wire, with its Ethernet, IPv4 and UDP headers.
-const frameBytes = 14 + 20 + 8 + dataplane.FrameLen
+const frameBytes = 14 + 20 + 8 + wire.FrameLen
 
 // load is the traffic that one host sent and received since the meter was last read.
 type load struct{ messages, bytes uint64 }
