@@ -101,7 +101,8 @@ The exit status is 1 if any of the following happens and no stall of this host e
     the stall has ended. Stalls last from 0.1 s to --seconds, but at most 60 s.
 
 A scenario in which a stall explains a violation has not passed. At intervals of 10 ms and more,
-it runs up to four times. If every attempt was stalled, it is reported as inconclusive.
+it runs up to four times. If every attempt was stalled, it is reported as inconclusive. That makes
+the exit status 1 only if ROLLCALL_FORBID_INCONCLUSIVE is 1.
 
 The exit status is also 1 if a scenario fails to test what it should: no node was crashed, the
 frames of a flood were not counted as rejected, or too few daemons were restarted (100 are required

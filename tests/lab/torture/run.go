@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,6 +62,8 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 		}
 		if len(r.violations) > 0 {
 			failed = append(failed, r.failure())
+		} else if r.hasStalled && os.Getenv("ROLLCALL_FORBID_INCONCLUSIVE") == "1" {
+			failed = append(failed, r.name+": inconclusive, because the host stalled in every attempt; use a quieter computer")
 		}
 	}
 	if len(failed) > 0 && !p.Lenient {
