@@ -163,9 +163,12 @@ func TestFullQueueDeniesTheUserWhoFilledIt(t *testing.T) {
 		for range g.maxDelayed {
 			g.admit(flooder, unusedConn{})
 		}
-		if g.admit(patient, unusedConn{}); g.denied[patient] || !g.denied[flooder] || len(g.delayed) != g.maxDelayed {
+		g.admit(patient, unusedConn{})
+		g.mu.Lock() // A timer ends the denial.
+		if g.denied[patient] || !g.denied[flooder] || len(g.delayed) != g.maxDelayed {
 			t.Errorf("the denied users are %v, and %d connections wait", g.denied, len(g.delayed))
 		}
+		g.mu.Unlock()
 		time.Sleep(3 * connectionBurst)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,12 +18,12 @@ import (
 func TestChangeStreamSendsOnlyDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeSource{doc: sample(1)}
-		w := httptest.NewRecorder()
+		w := &streamRecorder{ResponseRecorder: httptest.NewRecorder()}
 		go (&Server{Source: f}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/watch?changes=1", nil))
 		next := func() string {
 			synctest.Wait()
 			reported := ""
-			for line := range strings.Lines(w.Body.String()) {
+			for line := range strings.Lines(w.take()) {
 				var d Document
 				if err := json.Unmarshal([]byte(line), &d); err != nil {
 					t.Fatal(err)
@@ -33,7 +34,6 @@ func TestChangeStreamSendsOnlyDifferences(t *testing.T) {
 				}
 				reported += fmt.Sprint(" of ", d.Counts[view.Alive]+d.Counts[view.Gone], ";")
 			}
-			w.Body.Reset()
 			return reported
 		}
 		set := func(change func(*Document)) {
@@ -87,4 +87,27 @@ func BenchmarkChanges(b *testing.B) {
 			b.Fatal(len(changed), partial)
 		}
 	}
+}
+
+// streamRecorder is a recorder whose body a test may read while the handler is running.
+type streamRecorder struct {
+	*httptest.ResponseRecorder
+	mu      sync.Mutex
+	written []byte
+}
+
+func (r *streamRecorder) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.written = append(r.written, b...)
+	return len(b), nil
+}
+
+// take returns the text that the handler has written since the last call.
+func (r *streamRecorder) take() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	text := string(r.written)
+	r.written = nil
+	return text
 }

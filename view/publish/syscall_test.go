@@ -1,3 +1,6 @@
+// The race detector makes system calls of its own.
+//go:build !race
+
 package publish
 
 import (

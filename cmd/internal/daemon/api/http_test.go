@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -194,9 +195,9 @@ func TestThrottledRequestTimesOut(t *testing.T) {
 func TestThrottlingLimitsCPUShare(t *testing.T) {
 	const work, span = 10 * time.Millisecond, 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
-		var answers int
+		var served atomic.Int32 // A handler can outlive its request.
 		h := throttled(1, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-			answers++
+			served.Add(1)
 			time.Sleep(work)
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), span)
@@ -210,6 +211,7 @@ func TestThrottlingLimitsCPUShare(t *testing.T) {
 			})
 		}
 		asking.Wait()
+		answers := int(served.Load())
 		if limit := int(span / work / (pauseFactor + 1)); answers > limit+1 || answers < limit-1 {
 			t.Errorf("%d answers in %v, want about %d", answers, span, limit)
 		}

@@ -1,3 +1,6 @@
+// The race detector's own memory grows with the addresses that a process has used.
+//go:build !race
+
 package hostcheck
 
 import (

@@ -47,6 +47,7 @@ func TestResolverOutlastsDeadNameServer(t *testing.T) {
 				t.Errorf("%s: got %v, %v; want %q", step.name, got, err, step.want)
 			}
 			time.Sleep(2 * deadServer)
+			synctest.Wait() // Order the lookup's end before the next change of Source.
 		}
 	})
 }
