@@ -38,7 +38,7 @@ func TestServicesSurviveClosedLog(t *testing.T) {
 	r.must(os.WriteFile(limits, fmt.Appendf(nil, "state_dir = %q\n", dir), 0o600))
 	c := exec.CommandContext(r.waitContext(), filepath.Join(dir, "rollcall"),
 		"--socket", n.Socket(), "slurm", "sync", "--config", limits, "-t", "1s")
-	c.Env = []string{"PATH=" + dir}
+	c.Env = labtest.Env("PATH=" + dir)
 	if err := c.Run(); c.ProcessState.ExitCode() <= 0 {
 		t.Errorf("rollcall slurm sync: %v; want an exit code that reports the error", err)
 	}

@@ -196,6 +196,7 @@ func (a *attempt) Fatalf(format string, args ...any) {
 
 func (a *attempt) Fail()                    { a.Error("failed") }
 func (a *attempt) FailNow()                 { a.Fatal("failed") }
+func (a *attempt) Unwrap() testing.TB       { return a.TB }
 func (a *attempt) Parallel()                { a.parallel() }
 func (a *attempt) Context() context.Context { return a.ctx }
 

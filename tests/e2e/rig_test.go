@@ -106,6 +106,7 @@ func sharedCluster(t T) *rig {
 		shared = newRig(t, cluster.Options{Nodes: sharedNodes, FoundWait: sharedFoundWait, Quarantine: manyRemovals})
 		shared.must(shared.Start(shared.Names()...))
 	}
+	labtest.FailOnRace(t)
 	r := &rig{T: t, Cluster: shared.Cluster, watch: shared.watch}
 	watchStalls(t, r)
 	t.Cleanup(func() {

@@ -1,6 +1,7 @@
 package labtest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -23,7 +24,16 @@ func Main(runTests func() int) {
 		fmt.Fprintln(os.Stderr, "create a directory for the commands:", err)
 		os.Exit(1)
 	}
-	status := runTests()
+	status := 1
+	err = collectRaces()
+	if err == nil {
+		status = runTests()
+		err = races.take() // A process may have outlived its test.
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		status = 1
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		fmt.Fprintln(os.Stderr, "remove the commands:", err)
 		status = 1
@@ -44,6 +54,9 @@ func Command(name string) string { return filepath.Join(Dir(), name) }
 
 // Compile builds the commands at its first call, and allows all users to run them.
 var Compile = sync.OnceValue(func() (err error) {
+	if *prebuilt != "" && cluster.DetectsRaces() {
+		return errors.New("ROLLCALL_RACE=1 requires building the commands: omit -commands")
+	}
 	if *prebuilt != "" {
 		err = os.CopyFS(Dir(), os.DirFS(*prebuilt))
 	} else {

@@ -25,10 +25,11 @@ var labs atomic.Int32
 func NewName() string { return fmt.Sprintf("t%dx%d", os.Getpid(), labs.Add(1)) }
 
 // Prepare builds the commands and completes the options. The lab gets a new name, and its daemons end with this
-// process.
+// process. The test fails on a data race as with FailOnRace.
 func Prepare(t testing.TB, o cluster.Options) cluster.Options {
 	t.Helper()
 	must.Do(t, Compile())
+	FailOnRace(t)
 	o.Lab, o.Daemon, o.DieWithParent = NewName(), cmp.Or(o.Daemon, Command("rollcalld")), true
 	return o
 }
