@@ -85,7 +85,8 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 		if o.Key != "" {
 			salt = uint32(hashOfKey("command", o.Key))
 		}
-		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, o.Kind != OrderApply))
+		deletesDisks := o.Kind != OrderApply // A VM that a file omits keeps its disk, because the file may be wrong.
+		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, deletesDisks))
 	case OrderStart, OrderStop, OrderRestore, OrderMove, OrderRun, OrderFound:
 		edits = t.editsForNamed(before, o)
 	}

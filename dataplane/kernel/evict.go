@@ -32,11 +32,14 @@ func (k *Plane) evict(r *railState) error {
 	if err != nil {
 		return err
 	}
-	isClaimed := k.opt.Claimed && (r.Link.Name == r.firstName || !k.opt.Rails[r.number].Subnet().IsValid())
+	selectsBySubnet := k.opt.Rails[r.number].Subnet().IsValid()
+	claimCoversLink := r.Link.Name == r.firstName || !selectsBySubnet
+	isClaimed := k.opt.Claimed && claimCoversLink
 	for _, s := range found {
 		switch owner := clusterOf(k.opt.PinDir, s.program); {
-		case owner == k.opt.Cluster, owner == "" && !s.isEntry:
-		case owner != "" && isClaimed:
+		case owner == k.opt.Cluster: // This daemon adopts the program.
+		case owner == "" && !s.isEntry: // The program is not Rollcall's.
+		case owner != "" && isClaimed: // The other cluster's daemon is dead.
 			if err := Detach(k.opt.PinDir, owner); err != nil {
 				return err
 			}

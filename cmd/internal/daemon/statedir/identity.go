@@ -58,8 +58,11 @@ func saveIdentity(dir string, r *control.InstanceRecord) error {
 func setAside(dir string) error {
 	var stored wholeRecord
 	text, err := loadRecordFile(dir, WholeRecordFile, &stored, stored.Validate)
-	if err != nil || stored.Instance == 0 {
-		return err
+	if err != nil {
+		return err // A record that cannot be read must not be replaced.
+	}
+	if stored.Instance == 0 {
+		return nil // The record is missing or blank, so there is nothing to keep.
 	}
 	if err := disk.ReplaceDurably(filepath.Join(dir, FormerRecordFile), text, Mode); err != nil {
 		return err
@@ -87,8 +90,11 @@ func loadFounders(dir, cluster string) control.FounderList {
 func saveFounders(dir, cluster string, l *control.FounderList) (err error) {
 	if l.Drawn != 0 {
 		err = Save(dir, foundersFile, lastFounders{cluster, *l})
-	} else if err = os.Remove(filepath.Join(dir, foundersFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil
+	} else {
+		err = os.Remove(filepath.Join(dir, foundersFile))
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("save the list of founders: %w", err)

@@ -27,9 +27,11 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	}
 	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
-	d.Keep, d.Moves, d.Handovers = keptDisks(t, s.Config.Node), true, true
-	d.Storage, d.Records = true, recordsIn(t, s.Config.Virtual.Addresses)
-	d.All, d.Wait, d.ExpireDisks = idsIn(t), waitingFor(t, s.Config.Node), d.Valid && !s.inMaintenance(s.Config.Node)
+	d.Moves, d.Handovers, d.Storage = true, true, true
+	d.Keep = keptDisks(t, s.Config.Node)
+	d.Records = recordsIn(t, s.Config.Virtual.Addresses)
+	d.All, d.Wait = idsIn(t), waitingFor(t, s.Config.Node)
+	d.ExpireDisks = d.Valid && !s.inMaintenance(s.Config.Node)
 	if d.Valid {
 		d.Listen = s.migrationAddresses(s.Config.Node)
 	}
@@ -105,7 +107,9 @@ func fencingToken(home *virtual.Home) *publish.Right {
 // are stopped, or have not yet been reported as running on another host.
 func keptDisks(t *virtual.Table, host string) (ids []uint64) {
 	for c, m := range allVMs(t) {
-		if c.Image != "" && cmp.Or(m.Disk, m.Host) == host && (m.Stopped || m.Host != host) {
+		hasDiskHere := c.Image != "" && cmp.Or(m.Disk, m.Host) == host
+		runsHere := !m.Stopped && m.Host == host
+		if hasDiskHere && !runsHere {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -59,8 +59,12 @@ func readLabel(path string) (*diskLabel, error) {
 	}
 	if err == nil {
 		var header *diskLabel
-		if header, err = describeDisk(path); errors.Is(err, fs.ErrNotExist) || err == nil && !l.matches(header) {
-			return nil, nil
+		header, err = describeDisk(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil // A label means nothing without its disk.
+		}
+		if err == nil && !l.matches(header) {
+			return nil, nil // Another disk has taken the path.
 		}
 	}
 	if err != nil {

@@ -26,8 +26,14 @@ func (p *pass) isForeign(m *vm) bool {
 		return false
 	}
 	r := recordNamed(p.desired.Records, name, id)
+	if r == nil {
+		return true // A VM with another name has the ID.
+	}
 	stored, _ := os.ReadFile(filepath.Join(m.dir, identityFile))
-	return r == nil || len(stored) > 0 && !r.Identity.Matches(publish.VirtualIdentity(stored))
+	if len(stored) == 0 {
+		return false // Without a stored identity, nothing shows that the directory is another VM's.
+	}
+	return !r.Identity.Matches(publish.VirtualIdentity(stored))
 }
 
 // evictForeign stops a VM that the cluster has forgotten and retains its disk, to make way for the VM that has its ID.

@@ -45,11 +45,15 @@ func retainDisk(vmDir string) error {
 
 // add retains the disk at path, if there is one. vm is NAME.ID of its VM.
 func (r retainedDisks) add(path, vm string) error {
-	if info, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if err == nil && info.Size() == 0 {
+		return nil // An empty file holds no data, so the caller may delete it.
+	}
 	dir := filepath.Join(r.dir, retainedDir)
-	err := os.MkdirAll(dir, 0o700)
+	err = os.MkdirAll(dir, 0o700)
 	if err == nil {
 		err = moveDisk(path, filepath.Join(dir, fmt.Sprintf("%s.%d.%08x.qcow2", vm, time.Now().Unix(), rand.Uint32())))
 	}
@@ -156,13 +160,13 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 // retentionReason says what the records show about a disk with the label l, which may be nil.
 func retentionReason(d *publish.RetainedDisk, l *diskLabel, records publish.VirtualRecords) publish.RetentionReason {
 	switch r := records.Find(d.MachineID); {
-	case l == nil && recordNamed(records, d.Machine, d.MachineID) != nil:
+	case l == nil && recordNamed(records, d.Machine, d.MachineID) != nil: // The VM exists, and the disk's age is unknown.
 		return publish.RetainedUnused
-	case !l.belongsTo(r) || l.Machine != d.Machine:
+	case !l.belongsTo(r) || l.Machine != d.Machine: // No record is about this disk.
 		return publish.RetainedUnknown
-	case r.Cluster == "":
+	case r.Cluster == "": // The VM has ended.
 		return publish.RetainedRemoved
-	case l.Serial < r.Serial && !r.Unusable:
+	case l.Serial < r.Serial && !r.Unusable: // The VM has a newer disk that works.
 		return publish.RetainedReplaced
 	}
 	return publish.RetainedUnused
@@ -208,11 +212,17 @@ func (r retainedDisks) nextSerial(id uint64, identity publish.VirtualIdentity, r
 // is 0 if it is deleted. The period begins when the disk becomes obsolete, however long it has been retained by then.
 func (d *retainedDisk) expire(now, earliest time.Time) (left time.Duration, _ error) {
 	const never = time.Duration(math.MaxInt64)
-	if d.label != nil && isObsolete(d.Reason) == d.label.Obsolete.IsZero() {
-		if d.label.Obsolete = (time.Time{}); isObsolete(d.Reason) {
-			d.label.Obsolete, d.label.Recorded = now.UTC(), false
+	if l := d.label; l != nil {
+		periodHasBegun := !l.Obsolete.IsZero()
+		switch {
+		case isObsolete(d.Reason) && !periodHasBegun:
+			l.Obsolete = now.UTC()
+			l.Recorded = false
+			return retryMin, l.save(d.Path)
+		case !isObsolete(d.Reason) && periodHasBegun: // The VM may need the disk after all.
+			l.Obsolete = time.Time{}
+			return retryMin, l.save(d.Path)
 		}
-		return retryMin, d.label.save(d.Path)
 	}
 	if d.Expires.IsZero() {
 		return never, nil

@@ -32,7 +32,8 @@ type retention struct {
 // expireDisks logs newly retained disks and deletes expired ones. It returns the time until the next call is due.
 func (rec *reconciler) expireDisks(desired *publish.HostedDocument, now time.Time) time.Duration {
 	r, next := &rec.retention, retryMax
-	if !desired.ExpireDisks || desired.Records == nil || rec.daemonLost.Load() {
+	hasCurrentRecords := desired.Records != nil && !rec.daemonLost.Load()
+	if !desired.ExpireDisks || !hasCurrentRecords {
 		r.allowed = time.Time{}
 	} else if r.allowed.IsZero() {
 		r.allowed = now

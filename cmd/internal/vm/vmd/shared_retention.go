@@ -33,16 +33,20 @@ func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 	for id, files := range namesByID(append(names, createdNames...)) {
 		files = slices.Compact(slices.Sorted(slices.Values(files)))
 		err = errors.Join(err, d.retainForgotten(files, id, records))
-		if r := records.Find(id); r != nil && r.Cluster == "" {
+		switch r := records.Find(id); {
+		case r == nil: // The table may be outdated, so an unknown ID proves nothing.
+		case r.Cluster == "": // The VM has ended.
 			err = errors.Join(err, d.sweepEnded(files, created[id], r))
-		} else if r != nil && r.Serial == 0 {
+		case r.Serial == 0: // The VM exists, but the cluster has recorded no disk for it.
 			err = errors.Join(err, d.labelReleased(files, created[id], id, records))
 		}
 	}
 	disks, listErr := d.retained().list(records)
-	for i := 0; i < len(disks) && expire; i++ {
-		_, expireErr := disks[i].expire(time.Now(), time.Time{})
-		err = errors.Join(err, expireErr)
+	if expire {
+		for i := range disks {
+			_, expireErr := disks[i].expire(time.Now(), time.Time{})
+			err = errors.Join(err, expireErr)
+		}
 	}
 	if err = errors.Join(err, listErr); err != nil {
 		return fmt.Errorf("remove the disks of deleted VMs, and record the others: %w", err)
@@ -80,19 +84,32 @@ func (d *sharedDisks) retainForgotten(names []string, id uint64, records publish
 // createdDir, which lacks a disk that an operator has put back.
 func (d *sharedDisks) sweepEnded(names, created []string, r *publish.VirtualRecord) (err error) {
 	for _, name := range names {
-		path := filepath.Join(d.dir, name)
-		switch l := d.ownLabel(name); {
-		case strings.HasSuffix(name, labelSuffix):
-			if !d.holdsData(strings.TrimSuffix(name, labelSuffix)) {
-				err = errors.Join(err, removeIfExists(path))
-			}
-		case !d.holdsData(name), l.belongsTo(r) && r.Deleted && slices.Contains(created, name):
-			err = errors.Join(err, d.removeRecorded(name))
-		case l.belongsTo(r):
-			err = errors.Join(err, d.retain(name))
-		}
+		err = errors.Join(err, d.sweepEndedFile(name, slices.Contains(created, name), r))
 	}
 	return err
+}
+
+// sweepEndedFile deletes, retains or leaves one file that is named after the ID of a VM that has ended. isRecorded is set
+// if createdDir lists the file.
+func (d *sharedDisks) sweepEndedFile(name string, isRecorded bool, r *publish.VirtualRecord) error {
+	if diskName, isLabel := strings.CutSuffix(name, labelSuffix); isLabel {
+		if d.holdsData(diskName) {
+			return nil // A label stays as long as its disk does.
+		}
+		return removeIfExists(filepath.Join(d.dir, name))
+	}
+	switch l := d.ownLabel(name); {
+	case !d.holdsData(name): // This is a claim, or an empty or unfinished disk.
+		return d.removeRecorded(name)
+	case !l.belongsTo(r): // Nothing proves that the disk is this VM's.
+		return nil
+	case !r.Deleted: // The VM has ended, but no operator has asked to delete its disk.
+		return d.retain(name)
+	case !isRecorded: // An operator has put the disk back.
+		return d.retain(name)
+	default: // An operator has deleted the VM together with this disk.
+		return d.removeRecorded(name)
+	}
 }
 
 // labelReleased records and labels the disk of an existing VM if an older release has created it. names lists the files
@@ -103,7 +120,10 @@ func (d *sharedDisks) labelReleased(names, created []string, id uint64, records 
 		if isLabeled || recordNamed(records, name, id) == nil || !d.holdsData(name) {
 			return true
 		}
-		return !slices.Contains(created, name) && (created != nil || !d.belongsToVM(name, id))
+		if created != nil {
+			return !slices.Contains(created, name) // The records of creation name the VM's own disk.
+		}
+		return !d.belongsToVM(name, id) // Without such a record, only the file's owner shows that a host has created it.
 	})
 	// Of several disks with one ID, all but one are an operator's copies, and only a start shows which one is not.
 	if len(disks) != 1 {
@@ -126,7 +146,10 @@ func (d *sharedDisks) holdsData(name string) bool {
 		return false
 	}
 	info, err := os.Stat(filepath.Join(d.dir, name))
-	return err == nil && info.Size() > 0 || err != nil && !errors.Is(err, os.ErrNotExist)
+	if err != nil {
+		return !errors.Is(err, os.ErrNotExist) // Keep a disk that cannot be examined.
+	}
+	return info.Size() > 0
 }
 
 // removeRecorded deletes a disk and then its record, so that a later sweep finishes an interrupted removal.
@@ -192,13 +215,19 @@ func (d *sharedDisks) listRetained(records publish.VirtualRecords) ([]retainedDi
 // appendIfUnused appends the disk with the given file name if a host has created it, and no VM uses it.
 func (d *sharedDisks) appendIfUnused(disks []retainedDisk, name string, records publish.VirtualRecords) []retainedDisk {
 	id, found := idInName(name)
-	if r := recordNamed(records, name, id); !found || r != nil && r.Shared {
-		return disks
+	if !found {
+		return disks // The file is not named like a VM's.
+	}
+	if r := recordNamed(records, name, id); r != nil && r.Shared {
+		return disks // An existing VM uses the disk.
 	}
 	path := filepath.Join(d.dir, name)
 	info, err := os.Stat(path)
-	if err != nil || info.Size() == 0 || !diskExists(path+labelSuffix) && !d.belongsToVM(name, id) {
+	if err != nil || info.Size() == 0 {
 		return disks
+	}
+	if !diskExists(path+labelSuffix) && !d.belongsToVM(name, id) {
+		return disks // The file is an operator's, so no command may delete it.
 	}
 	machine, _, _ := strings.Cut(name, ".")
 	tag := sha256.Sum256(fmt.Appendln(nil, name, info.ModTime().UnixNano())) // The name expires if the disk is used again.

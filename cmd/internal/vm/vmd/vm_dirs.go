@@ -100,7 +100,11 @@ func isVMDir(path string) bool {
 		return name == filepath.Base(path)
 	}
 	files, err := os.ReadDir(path)
-	return err == nil && mode == dirMode && (slices.ContainsFunc(files, isVMFile) || path == vmDirPath(filepath.Dir(path), trialName, trialID))
+	if err != nil || mode != dirMode {
+		return false // Leave a directory that cannot be examined, or that has a mode which no release sets.
+	}
+	isTrial := path == vmDirPath(filepath.Dir(path), trialName, trialID)
+	return isTrial || slices.ContainsFunc(files, isVMFile)
 }
 
 // makeVMDir creates the directory of a VM if necessary, and marks it.
