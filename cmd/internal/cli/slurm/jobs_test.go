@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"rollcall/tests/must"
 	"rollcall/view"
@@ -37,4 +38,30 @@ func TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown(t *testing.T) {
 	if calls, _ := os.ReadFile("calls"); err != nil || string(calls) != "NodeName=n[2-3] State=DOWN\n" {
 		t.Errorf("got %q, %v", calls, err)
 	}
+}
+
+// TestJobsAreListedOnlyWhenDownNodesChange also checks that a job is not followed while its script may still run.
+func TestJobsAreListedOnlyWhenDownNodesChange(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("PATH", dir)
+	must.Do(t, os.WriteFile("squeue", []byte("#!/bin/sh\nprintf . >>calls; echo 7 RUNNING 1 1 0 n1 n2"), 0o700))
+	synctest.Test(t, func(t *testing.T) { // No time passes, so the followers ask nothing.
+		s := &Sync{Log: t.Logf}
+		for i, c := range []struct {
+			state, calls string
+			member       view.State
+			isFollowed   bool
+		}{
+			{"DOWN", ".", view.Alive, false}, {"DOWN", ".", view.Alive, false}, {"DOWN", "..", view.Gone, true},
+			{"DOWN", "..", view.Gone, true}, {"IDLE", "...", view.Alive, true},
+		} {
+			node := JudgedNode{Node: Node{Name: "n1", State: c.state, Reason: "Not responding"}, MemberState: c.member}
+			s.followStrandedJobs(t.Context(), &Assessment{Nodes: []JudgedNode{node}})
+			calls, _ := os.ReadFile("calls")
+			if _, isFollowed := s.stranded.followed.Load("7/0"); string(calls) != c.calls || isFollowed != c.isFollowed {
+				t.Errorf("assessment %d: got the calls %q and %t, want %+v", i, calls, isFollowed, c)
+			}
+		}
+	})
 }

@@ -37,7 +37,8 @@ type Sync struct {
 	Log    func(format string, args ...any) // Log receives one line for each change.
 
 	lastLogged map[string]string // lastLogged holds the last line logged for each topic.
-	saved      ledger            // saved is the ledger that was last written to the state directory.
+	stranded   strandedJobs
+	saved      ledger // saved is the ledger that was last written to the state directory.
 }
 
 // Run follows the view until ctx ends.
@@ -120,6 +121,7 @@ func (s *Sync) reconcile(ctx context.Context) *Assessment {
 		s.logOnce("trouble", "")
 		s.Log("running again")
 	}
+	s.followStrandedJobs(ctx, assessment)
 	s.logUnchanged(assessment)
 	return assessment
 }

@@ -84,9 +84,12 @@ type Status struct {
 	isRunning bool
 }
 
+// statusFormat lists the columns of squeue that parseStatus reads.
+const statusFormat = "State:20,BatchFlag:4,Requeue:4,RestartCnt:8,BatchHost:256,NodeList:0"
+
 // Status asks slurmctld about the job.
 func (j *Job) Status(ctx context.Context) (*Status, error) {
-	text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--Format=State:20,BatchFlag:4,Requeue:4,RestartCnt:8,BatchHost:256,NodeList:0")
+	text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--Format="+statusFormat)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ const (
 )
 
 // BeforeDown prepares the jobs under `rollcall run` for the loss of nodes that the caller is about to set DOWN. It
-// needs an operator's rights in Slurm. Other jobs are left to Slurm.
+// needs an operator's rights in Slurm. Other jobs are left to Slurm, and to RequeueWhenIdle.
 //
 // Slurm ends a job that lacks --no-kill, so BeforeDown gives a running wrapper time to take the nodes out of its job.
 // Slurm keeps a job that has --no-kill, even without its script, so BeforeDown requeues a job whose loss no wrapper
@@ -126,11 +126,16 @@ func parseJobList(text string) (jobs []*Job) {
 		var requeues int
 		_, err := fmt.Sscan(line, &id, &nodes, &requeues)
 		if id, _, isComponent := strings.Cut(id, "+"); err == nil && (isComponent || nodes != "1") && !isListed[id] {
-			env := map[string]string{"SLURM_JOB_ID": id}
-			isListed[id], jobs = true, append(jobs, &Job{requeues: requeues, getenv: func(name string) string { return env[name] }})
+			isListed[id], jobs = true, append(jobs, listedJob(id, requeues))
 		}
 	}
 	return jobs
+}
+
+// listedJob returns the current run of a job that squeue has listed.
+func listedJob(id string, requeues int) *Job {
+	env := map[string]string{"SLURM_JOB_ID": id}
+	return &Job{requeues: requeues, getenv: func(name string) string { return env[name] }}
 }
 
 func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (action, error) {

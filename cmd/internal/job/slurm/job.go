@@ -1,7 +1,7 @@
 // Package slurm gives `rollcall run` access to the Slurm job that it runs in. job.go reads the environment, commands.go
 // asks and instructs slurmctld, shrink.go takes nodes out of the job, and steps.go starts the guards and recognizes the
 // job's tasks. script.go reads the batch script, which obstacle.go and sequel.go examine. down.go holds what
-// `rollcall slurm sync` does for such jobs.
+// `rollcall slurm sync` does for such jobs, and stranded.go what it does for any job that has lost its batch host.
 package slurm
 
 import (

@@ -94,6 +94,8 @@ func FuzzJob(f *testing.F) {
 		_, _ = FromEnvironment(func(name string) string { return env[name] })
 		parseSteps(status, proctree.Process.IsDescendant)
 		parseJobList(status)
+		parseStranded(status, func(string) bool { return true })
+		hasWorkingStep(status)
 		parseTimeLeft(status)
 		if s, err := parseStatus(status, 0); err == nil && len(s.Nodes) == 0 {
 			t.Error("a job without nodes was accepted")

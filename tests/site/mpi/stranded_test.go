@@ -1,0 +1,50 @@
+package mpi
+
+import (
+	"strings"
+	"testing"
+
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/must"
+)
+
+// survivingJob is the script of a job without a wrapper whose tasks outlast the loss of a node.
+const survivingJob = "#!/bin/bash\n" + threeNodes + " --no-kill LINE\nsrun --no-kill --kill-on-bad-exit=0 " + heldTask
+
+// TestServiceEndsJobWithoutBatchHostAfterItsWork crashes the batch host of three jobs. The tasks of the last one are
+// still at work when the service has ended the others.
+func TestServiceEndsJobWithoutBatchHostAfterItsWork(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
+	requeued, canceled, working := s.startJob(survivingJob, ""), s.startJob(survivingJob, "--no-requeue"), s.startJob(survivingJob, "")
+	for _, j := range []*slurm{requeued, canceled, working} {
+		j.awaitTasks(3)
+	}
+	s.startSync(shortGrace)
+	s.crash("n01")
+	s.awaitNodes("down", "n01")
+	for j, want := range map[*slurm]string{requeued: "requeued", canceled: "CANCELLED"} {
+		must.Do(t, j.Release())
+		if got := j.summary(); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if state := s.query("squeue --noheader --format=%T --jobs=" + working.id); state != "RUNNING" {
+		t.Fatalf("the job that still works is %s", state)
+	}
+	must.Do(t, working.Release())
+	if got, results := working.summary(), working.read("results"); got != "requeued" || strings.Count(results, "\n") != 2 {
+		t.Errorf("got %q after the tasks on %q had finished", got, results)
+	}
+}
+
+// TestServiceLeavesJobWhoseStepsItCannotSee starts the service only after the batch host is DOWN.
+func TestServiceLeavesJobWhoseStepsItCannotSee(t *testing.T) {
+	s := startStepManagers(t).startJob(survivingJob, "")
+	s.awaitTasks(3)
+	s.crash("n01")
+	s.query("scontrol update nodename=n01 state=down reason=test")
+	s.startSync(shortGrace)
+	s.admin.expectOutput("its step manager ran there")
+	must.Do(t, s.Release())
+	s.until("the surviving tasks finish", func() bool { return strings.Count(s.read("results"), "\n") == 2 })
+}
