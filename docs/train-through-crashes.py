@@ -35,8 +35,8 @@ LOCAL_RANK = int(os.getenv("LOCAL_RANK") or os.getenv("SLURM_LOCALID") or 0)
 RANKS_PER_NODE = int(os.getenv("LOCAL_WORLD_SIZE") or os.getenv("SLURM_NTASKS_PER_NODE") or 1)
 
 
-class Shares(torch.utils.data.Dataset):
-    """Shares holds one rank's share of the batch for each step."""
+class Shares:
+    """Shares is the data set that holds one rank's share of the batch for each step."""
 
     def __init__(self, rank: int, size: int) -> None:
         self.rows = slice(rank, None, size)
