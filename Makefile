@@ -218,7 +218,7 @@ vet: ## run go vet
 	cd tests/memberlist && $(LESS_GC) nice -n 10 go vet ./...
 
 # PORTABLE lists the packages whose tests a contributor can also compile on macOS.
-PORTABLE := ./control/... ./view ./view/hostlist ./cmd/internal/health/degraded/... $(addprefix ./tests/,explore/... scale sim world/...)
+PORTABLE := ./control/... ./view ./view/hostlist ./cmd/internal/health/degraded/... $(addprefix ./tests/,explore/... scale sim soak world/...)
 
 .PHONY: vet-macos
 vet-macos: ## check that the tests of the pure packages and the simulators compile for macOS

@@ -12,14 +12,14 @@ type Failure struct {
 	Interval time.Duration // Interval is the cluster's heartbeat interval.
 	Rounds   int           // Rounds is the number of missed rounds after which the cluster removes a node.
 
-	// StepBegan is when the test last changed the cluster by causing or repairing a fault, or else when it got the running
-	// cluster. The failed expectation is about the cluster's reaction to that step.
+	// StepBegan is when the test last changed the cluster by causing or repairing a fault, or else when it got the
+	// running cluster. The failed expectation is about the cluster's reaction to that step.
 	StepBegan control.Time
 	At        control.Time  // At is when the test reported the failure.
 	Timeout   time.Duration // Timeout is how long the test waits for an expected event.
 
-	// Verdicts lists the times at which the cluster removed a node or elected a leader, from when the test got the running
-	// cluster. A test notices an unexpected verdict only later, for example when it waits for the old leader.
+	// Verdicts lists the times at which the cluster removed a node or elected a leader, from when the test got the
+	// running cluster. A test notices an unexpected verdict only later, such as in a wait for the old leader.
 	Verdicts []control.Time
 }
 

@@ -89,8 +89,8 @@ func (d *sharedDisks) sweepEnded(names, created []string, r *publish.VirtualReco
 	return err
 }
 
-// sweepEndedFile deletes, retains or leaves one file that is named after the ID of a VM that has ended. isRecorded is set
-// if createdDir lists the file.
+// sweepEndedFile deletes, retains or leaves one file that is named after the ID of a VM that has ended. isRecorded is
+// set if createdDir lists the file.
 func (d *sharedDisks) sweepEndedFile(name string, isRecorded bool, r *publish.VirtualRecord) error {
 	if diskName, isLabel := strings.CutSuffix(name, labelSuffix); isLabel {
 		if d.holdsData(diskName) {
