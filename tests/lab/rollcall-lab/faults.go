@@ -83,7 +83,7 @@ func faultCommands() []*cobra.Command {
 // diskCommands returns the commands that save, restore or erase the state_dir of named nodes.
 func diskCommands() []*cobra.Command {
 	asCopy := false
-	rollback := faultCommand("rollback", "Return the state_dir of nodes that are off to its snapshot", func(c *cluster.Cluster, names []string) error {
+	rollback := faultCommand("rollback", "Reset the state_dir of nodes that are off to its snapshot", func(c *cluster.Cluster, names []string) error {
 		if asCopy {
 			return c.RestoreCopy(names...)
 		}
