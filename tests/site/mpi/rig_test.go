@@ -95,11 +95,17 @@ func newJob(t testing.TB, site *jobs.Site) *rig {
 // documentedScript returns the first shell script below a heading of the manual's page about jobs.
 func documentedScript(t testing.TB, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/jobs.md")
+	return scriptOnPage(t, "jobs.md", heading)
+}
+
+// scriptOnPage returns the first shell script below a heading of one of the manual's pages.
+func scriptOnPage(t testing.TB, name, heading string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../../docs/" + name)
 	must.Do(t, err)
 	match := regexp.MustCompile("(?s)\n#+ " + regexp.QuoteMeta(heading) + "\n.*?```sh\n(.*?)```").FindSubmatch(page)
 	if match == nil {
-		t.Fatalf("jobs.md has no script below the heading %q", heading)
+		t.Fatalf("%s has no script below the heading %q", name, heading)
 	}
 	return string(match[1])
 }

@@ -115,6 +115,22 @@ while rollcall.valid(timeout=0): pass'`), 0)
 	r.expectOutput(fmt.Sprintf("n03: training on n03 from step %d\n", trainingSteps))
 }
 
+// TestTrainingSurvivesCrashUnderSlurm submits the manual's script, from which the ranks get their nodes and numbers.
+func TestTrainingSurvivesCrashUnderSlurm(t *testing.T) {
+	s := startSlurm(t, trainingRuntime(t))
+	s.installTraining()
+	s.startSync(shortGrace)
+	s.enqueue(strings.Replace(scriptOnPage(t, "programs.md", "Train through crashes"), "train-through-crashes.py", "driver.py", 1))
+	s.expectOutput("step 3 begins")
+	s.crash("n03")
+	s.expectTraining("n01", "n02", "n04")
+	must.Do(t, s.Release())
+	s.expectState("COMPLETED")
+	if finished := strings.Count(s.Printed(), "finished step"); finished != 6 {
+		t.Errorf("%d ranks have finished instead of 6", finished)
+	}
+}
+
 // startTraining starts two ranks on each of the nodes, and waits until they train. It returns each node's script.
 func (r *rig) startTraining(nodes ...string) map[string]*jobs.Script {
 	r.Helper()
@@ -127,19 +143,31 @@ func (r *rig) startTraining(nodes ...string) map[string]*jobs.Script {
 	return scripts
 }
 
-// startTrainingRig starts five nodes, and copies the module and its example into the job's directory.
+// startTrainingRig starts five nodes that can run the example.
 func startTrainingRig(t *testing.T) *rig {
+	t.Helper()
+	r := newJob(t, launchSite(t, trainingRuntime(t), cluster.Options{Nodes: 5}, shortGrace))
+	r.installTraining()
+	return r
+}
+
+func trainingRuntime(t *testing.T) jobs.Runtime {
 	t.Helper()
 	runtime := pyTorch(t)
 	runtime.Commands = map[string]string{"python": filepath.Join(os.Getenv("ROLLCALL_PYTORCH"), "bin/python")}
-	r := newJob(t, launchSite(t, runtime, cluster.Options{Nodes: 5}, shortGrace))
-	must.Do(t, r.Write("driver.py", trainingDriver))
+	runtime.Env = append(runtime.Env, "SLURM_MPI_TYPE=none")
+	return runtime
+}
+
+// installTraining copies the module and its example into the job's directory.
+func (r *rig) installTraining() {
+	r.Helper()
+	must.Do(r, r.Write("driver.py", trainingDriver))
 	for name, source := range map[string]string{"example.py": "docs/train-through-crashes.py", "rollcall.py": "view/python/rollcall/__init__.py"} {
 		text, err := os.ReadFile("../../../" + source)
-		must.Do(t, err)
-		must.Do(t, r.Write(name, string(text)))
+		must.Do(r, err)
+		must.Do(r, r.Write(name, string(text)))
 	}
-	return r
 }
 
 // expectTraining checks that the nodes train again soon after a loss.
