@@ -3,8 +3,11 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"syscall"
+	"time"
 )
 
 // outcome is how a test ended.
@@ -38,14 +41,21 @@ func count(results []result, o outcome) int {
 }
 
 // reserveResults creates the file for a layer's results in dir. The file contains a failure until storeResults replaces
-// it, so that a layer which is killed cannot vanish from the summary.
-func reserveResults(dir, layer string) (string, error) {
+// it, so that a layer which is killed cannot vanish from the summary. The file is locked until it is closed.
+func reserveResults(dir, layer string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, "*.json")
 	if err != nil {
-		return "", fmt.Errorf("create a file for the results of %s: %w", layer, err)
+		return nil, fmt.Errorf("create a file for the results of %s: %w", layer, err)
 	}
-	f.Close()
-	return f.Name(), storeResults(f.Name(), []result{{Layer: layer, Package: layer, Outcome: failed, Reason: "the layer never finished"}})
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
+	}
+	if err := storeResults(f.Name(), []result{{Package: layer, Outcome: failed, Reason: "the layer never finished"}}); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 func storeResults(file string, results []result) error {
@@ -68,7 +78,7 @@ func loadResults(dir string) ([]result, error) {
 	var all []result
 	for _, entry := range entries {
 		file := filepath.Join(dir, entry.Name())
-		data, err := os.ReadFile(file)
+		data, err := readWhenUnlocked(file)
 		if err != nil {
 			return nil, fmt.Errorf("load the results: %w", err)
 		}
@@ -79,4 +89,20 @@ func loadResults(dir string) ([]result, error) {
 		all = append(all, results...)
 	}
 	return all, nil
+}
+
+// readWhenUnlocked reads a file after its layer has ended, or after layerGrace. A signal ends make sooner than the layers
+// that make started.
+func readWhenUnlocked(file string) ([]byte, error) {
+	const layerGrace = 2 * outputGrace
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	deadline := time.Now().Add(layerGrace)
+	for syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil && time.Now().Before(deadline) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return io.ReadAll(f)
 }

@@ -52,8 +52,9 @@ func (r runner) layer(name string, command []string) error {
 	if err != nil {
 		return err
 	}
+	defer file.Close()
 	results := r.follow(name, command)
-	if err := storeResults(file, results); err != nil {
+	if err := storeResults(file.Name(), results); err != nil {
 		return err
 	}
 	return r.policy.verdict(results)

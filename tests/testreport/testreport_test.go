@@ -130,8 +130,9 @@ func TestSummaryAddsUpLayers(t *testing.T) {
 	retried := started + `{"Action":"attr","Package":"rollcall/p","Test":"TestA","Key":"retried","Value":"a stall"}` + "\n"
 	must.Do(t, layers.layer("one", replay(passing+skipping("needs root"), "")))
 	must.Do(t, layers.layer("two", replay(retried+passing+skipping("needs root")+skipping("inconclusive: stalls"), "")))
-	_, err := reserveResults(dir, "killed")
+	killed, err := reserveResults(dir, "killed")
 	must.Do(t, err)
+	must.Do(t, killed.Close())
 
 	var out strings.Builder
 	if err := (runner{out: &out}).dispatch([]string{"summary", dir}); !errors.Is(err, errFailed) {
@@ -156,6 +157,21 @@ Failed: the layer never finished
 `
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Errorf("summary (-want +got):\n%s", diff)
+	}
+}
+
+func TestSummaryWaitsForLayerThatIsEnding(t *testing.T) {
+	dir := t.TempDir()
+	file, err := reserveResults(dir, "late")
+	must.Do(t, err)
+	want := []result{{Layer: "late", Package: "p", Test: "TestA", Outcome: passed}}
+	stored := make(chan error)
+	time.AfterFunc(100*time.Millisecond, func() { stored <- errors.Join(storeResults(file.Name(), want), file.Close()) })
+
+	got, err := loadResults(dir)
+	must.Do(t, errors.Join(err, <-stored))
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("results (-want +got):\n%s", diff)
 	}
 }
 
