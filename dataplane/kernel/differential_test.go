@@ -26,14 +26,20 @@ import (
 // run, set ROLLCALL_SEED to the printed number. ROLLCALL_STEPS sets the number of frames per entry program.
 func TestDifferential(t *testing.T) {
 	must.NeedTime(t)
-	planetest.NeedBPF(t)
 	const allSteps = 550_000
 	steps := int(fromEnvironment(t, "ROLLCALL_STEPS", allSteps))
 	seed := uint64(time.Now().UnixNano())
 	if steps < allSteps { // With some seeds, a shorter run misses a rare outcome that coverage requires.
 		seed = 1
 	}
-	seed = fromEnvironment(t, "ROLLCALL_SEED", seed)
+	testDifferential(t, fromEnvironment(t, "ROLLCALL_SEED", seed), steps)
+}
+
+// TestShortDifferential lets `make test` notice a rule that differs between the two languages.
+func TestShortDifferential(t *testing.T) { testDifferential(t, 1, 20_000) }
+
+func testDifferential(t *testing.T, seed uint64, steps int) {
+	planetest.NeedBPF(t)
 	for i, entry := range testEntries {
 		t.Run(entry.name, func(t *testing.T) {
 			t.Parallel()
