@@ -30,7 +30,7 @@ jobs:
         with:
           fetch-depth: 0 # The tests of compatibility take the releases from the history.
           persist-credentials: false
-      - run: git config --global --add safe.directory "$PWD"
+      - run: git config --global --add safe.directory '*'
       - run: .ci/run
 
   list-parts:
@@ -63,7 +63,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - run: git config --global --add safe.directory "$PWD"
+      - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
