@@ -80,17 +80,17 @@ quick           = $(short) -p 4 ./tests/tidy ./control/... ./view/... ./cmd/inte
 race-unit       = -race -count=1 $(unit)
 race-end-to-end = $(short) -count=1 -timeout 1h ./tests/e2e
 
-# REPORT prints the progress of a layer, and a summary. The summary of a target in RUNS covers all layers that its recipe
-# starts, so that recipe must be a single command line. See tests/testreport.
+# REPORT prints the progress of a layer, and a summary. The summary of a target in RUNS covers all layers that its
+# recipe starts, so that recipe must be a single command line. See tests/testreport.
 REPORT := go tool testreport
 RUNS   := test test-long test-race fuzz test-site test-vms-debian13 test-upgrade test-arm64 test-job-scripts test-python
 $(RUNS): private SHELL = $(REPORT) run $@ bash
 LAYER   = $(REPORT) layer $@
 GO_TEST = $(LAYER) go test -json
 
-# Tests with simulated time take the CPU time that the tests with real clocks leave idle. Those of `make test` keep enough
-# priority to finish on a busy computer. Their heaps are so small that they would spend a fifth of their time in GC with
-# the default GOGC.
+# Tests with simulated time take the CPU time that the tests with real clocks leave idle. Those of `make test` keep
+# enough priority to finish on a busy computer. Their heaps are so small that they would spend a fifth of their time in
+# GC with the default GOGC.
 GIVING_WAY := env GOGC=600 nice -n 10
 WHEN_IDLE  := GOGC=600 nice -n 19
 IN_TURN    := --no-print-directory -j1 -k

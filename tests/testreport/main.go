@@ -1,5 +1,5 @@
-// Testreport runs tests, and ends each run with the numbers of tests that passed, failed, were skipped, were retried and
-// were inconclusive. It names all but the passed tests, with their reasons. The Makefile and .ci/run call it:
+// Testreport runs tests, and ends each run with the numbers of tests that passed, failed, were skipped, were retried
+// and were inconclusive. It names all but the passed tests, with their reasons. The Makefile and .ci/run call it:
 //
 //	go tool testreport layer NAME COMMAND...
 //	go tool testreport run NAME COMMAND...
@@ -9,12 +9,12 @@
 // output of the tests that fail. If the command has the argument -v, it prints all output.
 //
 // A run is a command that starts several layers, which store their results in the directory ROLLCALL_RESULTS. Only the
-// outermost run prints a summary, and a layer outside any run prints its own. A caller that sets ROLLCALL_RESULTS itself
-// prints the summary with the third form.
+// outermost run prints a summary, and a layer outside any run prints its own. A caller that sets ROLLCALL_RESULTS
+// itself prints the summary with the third form.
 //
 // A test reports a repeated attempt with t.Attr("retried", reason). A test that could reach no verdict ends with
-// t.Skip("inconclusive: " + reason). A test with subtests counts as its subtests, and also as itself if it has an outcome
-// of its own.
+// t.Skip("inconclusive: " + reason). A test with subtests counts as its subtests, and also as itself if it has an
+// outcome of its own.
 //
 // A layer fails if a test fails or never finishes, if a package does not build, or if no test runs. Two variables make
 // it stricter. ROLLCALL_FORBID_SKIPS=1 forbids the skips that skips.go does not list, and

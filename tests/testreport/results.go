@@ -91,8 +91,8 @@ func loadResults(dir string) ([]result, error) {
 	return all, nil
 }
 
-// readWhenUnlocked reads a file after its layer has ended, or after layerGrace. A signal ends make sooner than the layers
-// that make started.
+// readWhenUnlocked reads a file after its layer has ended, or after layerGrace. A signal ends make sooner than the
+// layers that make started.
 func readWhenUnlocked(file string) ([]byte, error) {
 	const layerGrace = 2 * outputGrace
 	f, err := os.Open(file)
