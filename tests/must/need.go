@@ -48,6 +48,6 @@ func NeedSite(t testing.TB) {
 func NeedTime(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("takes long; run: make test-long")
+		t.Skip("takes long; run it without -short")
 	}
 }

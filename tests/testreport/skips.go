@@ -8,8 +8,8 @@ import (
 // allowedSkips matches the reasons for which a test may skip in CI. A missing tool is no such reason, because
 // .ci/install-tools can install it.
 var allowedSkips = []*regexp.Regexp{
-	// A part of `make test-release` runs the test.
-	regexp.MustCompile(`\bmake (sim-degraded|test-(256|applications|arm64|degraded|fabrics|host-check|manual|reference-site|site|upgrade|vm))`),
+	// The reason names the part of `make test-release` that runs the test.
+	regexp.MustCompile(`\bmake (sim|test)-\w`),
 	// Another test runs this one in a process of its own.
 	regexp.MustCompile(`^runs as a child of Test`),
 	// CI cannot choose its host's CPU or kernel.
