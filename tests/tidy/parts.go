@@ -24,9 +24,12 @@ var placementUsers = []string{
 	"control/internal/record/record.go", "control/internal/record/validate.go",
 }
 
+// vmHostDirs lists the directories of the code that runs VMs on a host.
+var vmHostDirs = []string{"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"}
+
 // partDirs lists the directories of the other parts, as docs/internals/architecture.md describes them.
 var partDirs = map[string][]string{
-	"VMs":                       append([]string{"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"}, placementDirs...),
+	"VMs":                       slices.Concat(vmHostDirs, placementDirs),
 	"jobs":                      {"cmd/internal/job", "cmd/internal/cli/slurm"},
 	"the search for sick nodes": {"cmd/internal/health", "cmd/internal/daemon/diagnosis"},
 }
