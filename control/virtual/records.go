@@ -276,8 +276,8 @@ func (t *Table) HasLocalDisks() bool {
 }
 
 // WithWaitsUpdated returns the table with MarkQueued and MarkBooting brought up to date, or t itself if they are.
-// restarted is set if t comes from an earlier instance of the cluster, and isPresent reports whether a host is in the
-// view.
+// restarted is set if t comes from an earlier instance or generation of the cluster, and isPresent reports whether a
+// host is in the view.
 func (t *Table) WithWaitsUpdated(restarted bool, isPresent func(host string) bool) *Table {
 	if !t.HasLocalDisks() {
 		return t

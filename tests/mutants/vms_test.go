@@ -249,6 +249,16 @@ var vmMutants = []mutant{
 		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
 	},
 	{
+		name:    "after a reboot of the head nodes the hosts that return first get all VMs",
+		patches: []patch{{"internal/placement/scheduler.go", " || rules.Ballot(t.Ballot).Generation() != l.proposer.Ballot().Generation()", ""}},
+		check:   "sim TestVMsStayWithRackThatReturnsLast", breaks: "the placement changed",
+	},
+	{
+		name:    "a local disk gets only the grace period after a reboot of the head nodes",
+		patches: []patch{{"internal/placement/grace_period.go", "l.wasAwaySince(n, t)", "t.Instance != n.Reg.Instance"}},
+		check:   "sim TestLocalDiskAwaitsHostThatDiedMeanwhile", breaks: "lost its disk",
+	},
+	{
 		name:    "the root does not check that all daemons of a group can read a table",
 		patches: []patch{{"internal/placement/compat_old_releases.go", "n.Children != nil && len(old) > 0", "false"}},
 		check:   "sim TestOldDaemonInGroupBlocksVMCommand", breaks: "got refusal",

@@ -19,7 +19,7 @@ import (
 //
 // Further rules apply once a VM's record shows that it has a local disk. The VM waits for as long as the disk's host
 // is in the view, even if that host cannot run it. It waits while most founders are missing, because a power failure
-// would erase the record of its loss. After a restart of the whole cluster, it waits for virtual.BootWait.
+// would erase the record of its loss. After the cluster was away, it waits for virtual.BootWait.
 
 // While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
 // between two checks, the root has stalled or has lost its quorum.
@@ -185,7 +185,7 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			return cfg.Announced.Maintenance[host] || inGrace
 		},
 	}
-	if marked := l.withWaits(n, next, t.Instance != n.Reg.Instance, isPresent); marked != next {
+	if marked := l.withWaits(n, next, l.wasAwaySince(n, t), isPresent); marked != next {
 		withMarks := *t
 		withMarks.Records, t, next = marked.Records, &withMarks, marked
 	}

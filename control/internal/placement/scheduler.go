@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"rollcall/control/internal/member"
+	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
@@ -59,7 +60,7 @@ type schedulerState struct {
 	// placed is the sequence number of the last view for whose hosts the placement was computed. Zero forces a new
 	// placement.
 	placed uint64
-	// searchedSeq is the sequence number of the last view that was searched for the hosts of the previous instance.
+	// searchedSeq is the sequence number of the last view that was searched for the hosts that awaitsHosts expects.
 	searchedSeq  uint64
 	hostsMissing bool                // hostsMissing is set if that view lacks some of those hosts.
 	waits        map[uint64]hostWait // waits holds, by ID, the VMs that wait for their hosts for a limited time.
@@ -132,12 +133,17 @@ func (l *Scheduler) mayPlace(n *member.State) bool {
 	return known && !l.awaitsHosts(n)
 }
 
-// awaitsHosts reports whether the root still waits for hosts that ran VMs in the previous instance. Otherwise the first
-// hosts to boot after a power failure would get all VMs. The wait ends three times Config.FoundWait after the election.
+// wasAwaySince reports whether the cluster was away after t was drawn up. See protocol.ReturnTime.
+func (l *Scheduler) wasAwaySince(n *member.State, t *virtual.Table) bool {
+	return t.Instance != n.Reg.Instance || rules.Ballot(t.Ballot).Generation() != l.proposer.Ballot().Generation()
+}
+
+// awaitsHosts reports whether the root still waits for hosts that ran VMs before the cluster was away. Otherwise the
+// first hosts to return would get all VMs. Their time to return begins with the root's election.
 func (l *Scheduler) awaitsHosts(n *member.State) bool {
 	t, _ := n.VMTable(l.proposer.Roster())
-	until := l.proposer.ElectedAt().Add(3 * n.Cfg.FoundWait)
-	if t == nil || t.Instance == n.Reg.Instance || !n.Now.Before(until) {
+	until := l.proposer.ElectedAt().Add(protocol.ReturnTime(n.Cfg.FoundWait))
+	if t == nil || !l.wasAwaySince(n, t) || !n.Now.Before(until) {
 		return false
 	}
 	if v := &l.State; v.searchedSeq != l.proposer.Proposal().Seq {
