@@ -147,6 +147,14 @@ type Gone struct {
 	view.Identity
 	At   int64
 	Left bool // whether the node left gracefully
+	// Presumed is set if the node was only found missing after the cluster was away. Releases up to 0.7 ignore it.
+	Presumed Presumption `json:",omitzero"`
+}
+
+// Presumption is the form in which daemons exchange and store a snapshot.Presumption.
+type Presumption struct {
+	Seen, Until int64
+	Booting     bool
 }
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.

@@ -106,7 +106,7 @@ func (m *membership) failedNodes() (names []string) {
 			continue
 		}
 		m.reported = gone.At
-		if !gone.Left && !m.isAnnounced(gone.Name) {
+		if !gone.Left && gone.Presumed == nil && !m.isAnnounced(gone.Name) {
 			names = append(names, gone.Name)
 		}
 	}

@@ -40,6 +40,11 @@ func (rs *Records) leftGracefully() map[string]bool {
 		for _, w := range e.Evidence {
 			left[w.Name] = w.Left
 		}
+		if e.Top { // No event records the next departure if it happens while the cluster is away.
+			for _, name := range e.Joined {
+				delete(left, name)
+			}
+		}
 	}
 	return left
 }

@@ -2,14 +2,10 @@ package history
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
@@ -40,6 +36,10 @@ func (rs *Records) MemberTimes() (*rpc.MemberTimes, error) {
 	if in == nil {
 		return nil, snapshot.ErrNoView
 	}
+	return rs.memberTimesOf(in)
+}
+
+func (rs *Records) memberTimesOf(in *snapshot.View) (*rpc.MemberTimes, error) {
 	left := rs.leftGracefully()
 	b, err := in.Flat().AppendBinary(nil)
 	d := &rpc.MemberTimes{View: b, Joined: make([]int64, in.Len()), Gone: []rpc.Gone{}}
@@ -47,7 +47,11 @@ func (rs *Records) MemberTimes() (*rpc.MemberTimes, error) {
 		d.Joined[i] = int64(at)
 	}
 	for _, m := range in.Gone() {
-		d.Gone = append(d.Gone, rpc.Gone{Identity: m.Identity, At: int64(snapshot.MomentOf(m.At)), Left: m.Left || left[m.Name]})
+		gone := rpc.Gone{Identity: m.Identity, At: int64(snapshot.MomentOf(m.At)), Left: m.Left || left[m.Name]}
+		if p := m.Presumed; p != nil {
+			gone.Presumed = rpc.Presumption{Seen: int64(snapshot.MomentOf(p.Seen)), Until: int64(snapshot.MomentOf(p.Until)), Booting: p.Booting}
+		}
+		d.Gone = append(d.Gone, gone)
 	}
 	return d, err
 }
@@ -64,7 +68,11 @@ func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
 		since = append(since, snapshot.Moment(at))
 	}
 	for _, m := range d.Gone {
-		removed = append(removed, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left})
+		gone := snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left}
+		if p := m.Presumed; p.Until != 0 {
+			gone.Presumed = &snapshot.Presumption{Seen: snapshot.Moment(p.Seen).Time(), Until: snapshot.Moment(p.Until).Time(), Booting: p.Booting}
+		}
+		removed = append(removed, gone)
 	}
 	return snapshot.Recorded(flat, since, removed)
 }
@@ -84,12 +92,11 @@ func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 		ctx, cancel := context.WithTimeout(context.Background(), survey.Timeouts[rpc.ScopeGroup].One)
 		defer cancel()
 		for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
-			now := rs.Installed()
-			if !now.HasUnknownJoinTimes() {
+			if !rs.Installed().HasUnknownJoinTimes() {
 				break
 			}
 			if reported, err := rs.QueryMemberTimes(ctx, daemon.RPC); err == nil {
-				rs.ReplaceView(now, now.MergeHistory(parseMemberTimes(reported, rs.Config.Cluster)))
+				rs.mergeMemberTimes(reported)
 			}
 		}
 		rs.askedForTimes.Store(true)
@@ -97,39 +104,25 @@ func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 	}()
 }
 
+// mergeMemberTimes adds a peer's answer to the history of the installed view. The answer may be nil.
+func (rs *Records) mergeMemberTimes(reported *rpc.MemberTimes) {
+	if reported == nil {
+		return
+	}
+	other := parseMemberTimes(reported, rs.Config.Cluster)
+	for range memberTimesTries { // The event loop may install another view meanwhile.
+		in := rs.Installed()
+		if merged := in.MergeHistory(other); rs.ReplaceView(in, merged) {
+			rs.raiseWhenWaitsEnd(merged)
+			rs.scheduleSave()
+			return
+		}
+	}
+}
+
 // AwaitsMemberTimes reports whether this daemon lacks the history before its first view, and has not finished asking
 // its peers for it.
 func (rs *Records) AwaitsMemberTimes() bool {
 	in := rs.Installed()
 	return !rs.askedForTimes.Load() && in != nil && in.HasUnknownJoinTimes()
-}
-
-// storedMemberTimes is the content of statedir.SinceFile. It is valid only within one boot.
-type storedMemberTimes struct {
-	Boot string `json:"boot"`
-	*rpc.MemberTimes
-}
-
-func (rs *Records) saveMemberTimes() error {
-	reported, err := rs.MemberTimes()
-	if errors.Is(err, snapshot.ErrNoView) {
-		return nil
-	}
-	if err == nil {
-		err = statedir.Save(rs.Config.StateDir, statedir.SinceFile, storedMemberTimes{statedir.BootID(), reported})
-	}
-	if err != nil {
-		return fmt.Errorf("save the times at which nodes joined: %w", err)
-	}
-	return nil
-}
-
-// loadMemberTimes returns the last view that this host saved for the cluster in this boot, or nil.
-func loadMemberTimes(dir, cluster string) *snapshot.View {
-	b, err := statedir.Read(dir, statedir.SinceFile)
-	kept := storedMemberTimes{MemberTimes: &rpc.MemberTimes{}}
-	if err != nil || json.Unmarshal(b, &kept) != nil || kept.Boot != statedir.BootID() {
-		return nil
-	}
-	return parseMemberTimes(kept.MemberTimes, cluster)
 }

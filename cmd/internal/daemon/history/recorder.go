@@ -66,10 +66,7 @@ func (r *recorder) add(e publish.EventDocument) {
 		return
 	}
 	r.queue = append(r.queue, queued)
-	select {
-	case r.more <- struct{}{}:
-	default:
-	}
+	notify(r.more)
 }
 
 // isIncomplete reports whether an event needs details from another node. That applies to a change of this node's group

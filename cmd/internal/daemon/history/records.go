@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -33,9 +31,12 @@ type Records struct {
 	topMembers         TopMembers
 	recordedTopMembers TopMembers // recordedTopMembers is the top level as of the last recorded epoch.
 
-	// previousView is the previous daemon's last view. It is nil if that is unknown, or once this daemon has installed
-	// a view.
-	previousView *snapshot.View
+	// saved is the last view that a previous daemon saved. It is zero once this daemon has installed a view.
+	saved pastView
+	// leftAt is the snapshot.Moment at which this node last left the cluster, or 0.
+	leftAt atomic.Int64
+	// isBehind gets a token if catchUp must ask the groups, and isUnsaved gets one whenever the history changes.
+	isBehind, isUnsaved chan struct{}
 	// missedChanges is the difference between previousView and this daemon's first view.
 	missedChanges *publish.DiffDocument
 	// leavers holds the argument of NoteLeavers until the next view is installed.
@@ -51,18 +52,20 @@ type Records struct {
 func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger) *Records {
 	r := &Records{
 		Survey: s, log: log, QueryChange: sender.QueryChange, QueryMemberTimes: sender.QueryMemberTimes,
-		previousView: loadMemberTimes(s.Config.StateDir, s.Config.Cluster),
+		saved: loadMemberTimes(s.Config), isBehind: make(chan struct{}, 1), isUnsaved: make(chan struct{}, 1),
 	}
 	r.recorder = newRecorder(r.Add, r.queryLeader, r.Rank)
 	r.events.load(s.Config.StateDir, s.Config.Cluster, time.Now())
 	return r
 }
 
-// Run completes events and writes them to disk until ctx ends.
+// Run completes the events and the history, and writes them to disk until ctx ends.
 func (rs *Records) Run(ctx context.Context) {
-	var completing sync.WaitGroup
-	defer completing.Wait()
-	completing.Go(func() { rs.recorder.run(ctx) })
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { rs.recorder.run(ctx) })
+	tasks.Go(func() { rs.catchUp(ctx) })
+	tasks.Go(func() { rs.keepSaving(ctx) })
 	rs.events.runWriter(ctx, rs.logSaveError)
 }
 
@@ -72,7 +75,7 @@ func (rs *Records) Close() {
 	if err := rs.events.flush(); err != nil {
 		rs.logSaveError(err)
 	}
-	if err := rs.saveMemberTimes(); err != nil {
+	if err := rs.saveMemberTimes(true); err != nil {
 		rs.log.Warn().Err(err).Msg("failed to save the times at which nodes joined")
 	}
 }
@@ -88,24 +91,31 @@ func (rs *Records) logSaveError(err error) {
 // for a long time. InstallView corrects that from the saved state.
 func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (removed []string) {
 	rs.topMembers = topMembers
-	before := cmp.Or(rs.Installed(), rs.previousView)
-	if before == nil && rs.bootstrapped(next.Cluster.Instance) {
-		// This daemon bootstrapped the instance, so there were no earlier members.
-		before = snapshot.Recorded(&view.View{Instance: next.Cluster.Instance}, nil, nil)
-	}
-	in := next.After(before).WithLeavers(rs.leavers)
+	in := rs.withHistory(next).WithLeavers(rs.leavers)
 	rs.leavers = nil
 	if rs.Installed() == nil {
 		in = rs.withOriginalTime(in)
-		rs.Epochs.Resume(rs.previousView)
-		if rs.missedChanges = in.ChangesSince(rs.previousView); rs.missedChanges != nil {
+		rs.Epochs.Resume(rs.previousView())
+		if rs.missedChanges = in.ChangesSince(rs.previousView()); rs.missedChanges != nil {
 			removed = rs.missedChanges.Removed
+		}
+		if rs.mustCatchUp(in) {
+			notify(rs.isBehind)
 		}
 	}
 	rs.Install(in)
-	rs.previousView = nil
+	rs.saved = pastView{}
 	rs.Epochs.Add(in.Cluster)
+	rs.scheduleSave()
 	return removed
+}
+
+// previousView returns the last view of the previous daemon, or nil unless that daemon stopped gracefully in this boot.
+func (rs *Records) previousView() *snapshot.View {
+	if rs.saved.hasGap {
+		return nil
+	}
+	return rs.saved.View
 }
 
 // NoteLeavers records that nodes left gracefully. If a view comes with them, call InstallView afterwards, so that no
@@ -114,6 +124,7 @@ func (rs *Records) NoteLeavers(leavers []control.Leaver) {
 	rs.leavers = leavers
 	if in := rs.Installed(); in != nil {
 		rs.Install(in.WithLeavers(leavers))
+		rs.scheduleSave()
 		rs.Raise()
 	}
 }
@@ -136,6 +147,10 @@ func (rs *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
 // Event records a protocol event. hash is the hash of the installed view, or 0 for other kinds of event.
 func (rs *Records) Event(e *control.Event, hash uint64) {
 	d := rs.eventDocument(e, hash, rs.Now(), time.Now())
+	if e.Kind == control.EventLeft && e.Level == 0 {
+		rs.leftAt.Store(int64(snapshot.MomentOf(time.Now())))
+		rs.scheduleSave()
+	}
 	if isMultiGroupEpoch(&d) {
 		before := rs.recordedTopMembers
 		rs.recordedTopMembers = rs.topMembers

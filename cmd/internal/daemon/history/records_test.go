@@ -146,26 +146,29 @@ func TestMemberTimesSurviveRestart(t *testing.T) {
 	}
 	in = in.WithHistory([]snapshot.Moment{0, 5000}, in.Gone())
 	s := recording(&snapshot.State{Config: &config.Config{StateDir: dir}})
-	if err := s.saveMemberTimes(); err != nil {
+	if err := s.saveMemberTimes(true); err != nil {
 		t.Errorf("without a view: %v", err)
 	}
 	s.Install(in)
 	s.events.add(publish.EventDocument{Evidence: []publish.Evidence{{Name: "a2", Left: true}}})
-	if err := s.saveMemberTimes(); err != nil {
+	if err := s.saveMemberTimes(true); err != nil {
 		t.Fatal(err)
 	}
-	if loadMemberTimes(dir, "miso") != nil {
+	load := func(cluster string) *snapshot.View {
+		return loadMemberTimes(&config.Config{StateDir: dir, Cluster: cluster}).View
+	}
+	if load("miso") != nil {
 		t.Error("the view of another cluster was loaded")
 	}
-	next := install(loadMemberTimes(dir, "tofu"), 10, "a1", "a3", "a4")
+	next := install(load("tofu"), 10, "a1", "a3", "a4")
 	if got := known(next); got != "a3 a4 -a2" || next.Since()[1] != 5000 || time.Since(next.Gone()[0].At) > time.Minute || !next.Gone()[0].Left {
 		t.Errorf("the next daemon knows the times of %s: %v", got, next.Since())
 	}
 	boot := statedir.BootID
 	defer func() { statedir.BootID = boot }()
 	statedir.BootID = func() string { return "another" }
-	if loadMemberTimes(dir, "tofu") != nil {
-		t.Error("the view of another boot was loaded")
+	if load("tofu") != nil {
+		t.Error("a node that is no founder loaded the view of another boot")
 	}
 }
 

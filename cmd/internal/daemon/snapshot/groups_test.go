@@ -27,12 +27,9 @@ func (h *flatHistory) after(v *view.ClusterView, at time.Time) *flatHistory {
 	if h == nil {
 		return next
 	}
-	if h.flat.Instance != v.Instance {
-		h = &flatHistory{}
-	}
 	for _, m := range next.flat.Members {
 		next.since[m] = MomentOf(at)
-		if h.flat != nil && slices.Contains(h.flat.Members, m) {
+		if slices.Contains(h.flat.Members, m) {
 			next.since[m] = h.since[m]
 		}
 	}

@@ -74,6 +74,8 @@ func (o *Observer) StateOf(n Node) view.State {
 		return view.Left
 	case own.past != view.Unknown:
 		return own.past
+	case n.Departure != nil && n.Departure.IsAwaited() && n.Departure.Presumed.Booting:
+		return view.Absent
 	case n.Departure != nil && n.Departure.MayReturn(o.ReformTime):
 		return view.Unknown
 	case !n.InView && n.Departure == nil && !(own.inRoster && o.HasView): // A roster may be from before this host booted.

@@ -66,10 +66,10 @@ func (state *State) Installed() *View { return state.view.Load() }
 // Install publishes a view.
 func (state *State) Install(in *View) { state.view.Store(in) }
 
-// ReplaceView swaps current for a copy with a more complete history. It does nothing if another view has been installed
-// meanwhile.
-func (state *State) ReplaceView(current, extended *View) {
-	state.view.CompareAndSwap(current, extended)
+// ReplaceView swaps current for a copy with a more complete history. It returns false and does nothing if another view
+// has been installed meanwhile.
+func (state *State) ReplaceView(current, extended *View) bool {
+	return state.view.CompareAndSwap(current, extended)
 }
 
 // Lease reports whether v may be trusted now, and for how much longer. In a cluster with several groups, the register

@@ -48,10 +48,9 @@ func (sv *View) After(before *View) *View {
 	var previous histories
 	var joinedAt Moment
 	if before != nil {
-		joinedAt = MomentOf(sv.At)
+		previous, joinedAt = before.groups, MomentOf(sv.At)
 	}
 	if v := sv.Cluster; before != nil && before.header.Instance == v.Instance {
-		previous = before.groups
 		// Only the leader has changed.
 		if previous := before.Cluster; previous != nil && previous.Epoch() == v.Epoch() && previous.Hash() == v.Hash() {
 			sv.At, sv.MonoNS = before.At, before.MonoNS
@@ -137,12 +136,14 @@ type Departed struct {
 	At    time.Time
 	Whole bool // whether its whole group left the view and has not returned
 	Left  bool // whether it is known to have left gracefully
+	// Presumed is nil if a daemon saw the view that removed the node.
+	Presumed *Presumption
 }
 
-// MayReturn reports whether the node's whole group left the view less than reformTime ago. The group may have failed,
-// lost its quorum or been partitioned, so the node may still be running.
+// MayReturn reports whether the node is awaited, or its whole group left the view less than reformTime ago. The group
+// may have failed, lost its quorum or been partitioned, so the node may still be running.
 func (d *Departed) MayReturn(reformTime time.Duration) bool {
-	return d.Whole && time.Since(d.At) < reformTime
+	return d.IsAwaited() || (d.Whole && time.Since(d.At) < reformTime)
 }
 
 // WithLeavers returns the view with the given departures marked as graceful. It returns sv if that changes nothing.
@@ -198,27 +199,31 @@ func (sv *View) ChangesSince(earlier *View) *publish.DiffDocument {
 	return &d
 }
 
-// MergeHistory returns a copy of the view with the join times and departures that only other knows.
+// MergeHistory returns a copy of the view with the join times that only other knows, and with each node's newest
+// departure.
 func (sv *View) MergeHistory(other *View) *View {
 	if other == nil || other.header.Instance != sv.header.Instance {
 		return sv
 	}
 	since, gone := sv.Since(), sv.Gone()
-	known := map[string]bool{}
+	isMember, index := map[string]bool{}, map[string]int{}
 	for i, m := range sv.Flat().Members {
-		known[m.Name] = true
+		isMember[m.Name] = true
 		if joined, found := other.JoinedAt(m); found && since[i] == 0 {
 			since[i] = joined
 		}
 	}
-	for _, m := range gone {
-		known[m.Name] = true
+	for i, m := range gone {
+		index[m.Name] = i
 	}
 	for _, m := range other.Gone() {
-		if !known[m.Name] {
+		if i, isKnown := index[m.Name]; isKnown {
+			gone[i] = mergeDepartures(gone[i], m)
+		} else if !isMember[m.Name] {
 			gone = append(gone, m)
 		}
 	}
+	slices.SortStableFunc(gone, func(a, b Departed) int { return a.At.Compare(b.At) })
 	return sv.WithHistory(since, gone)
 }
 

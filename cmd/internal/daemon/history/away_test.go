@@ -1,0 +1,250 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+	"rollcall/control"
+	"rollcall/view"
+)
+
+// The cluster in these tests has the head node h1, and the racks a[1-3] and b[1-2]. A name with the suffix ' stands for
+// the node's next incarnation.
+
+const returnTime = 30 * time.Second
+
+// testHost runs the history of one node's daemons. The tests use a fake clock.
+type testHost struct {
+	*Records
+	t    *testing.T
+	cfg  *config.Config
+	stop func()
+}
+
+func startHost(t *testing.T, name string) *testHost {
+	h := &testHost{t: t, cfg: &config.Config{
+		Cluster: "tofu", Node: name, StateDir: t.TempDir(), Founders: []string{"h1"}, FoundWait: 10 * time.Second,
+		Groups: []config.Group{{ID: 0, Nodes: []string{"h1"}}, {ID: 1, Nodes: []string{"a1", "a2", "a3"}}, {ID: 2, Nodes: []string{"b1", "b2"}}},
+	}}
+	boot := statedir.BootID
+	h.start()
+	t.Cleanup(func() { h.stop(); statedir.BootID = boot })
+	return h
+}
+
+func (h *testHost) start() {
+	state := &snapshot.State{Config: h.cfg, Now: func() control.Time { return 0 }}
+	state.SetHost(&snapshot.Host{})
+	h.Records = New(&survey.Survey{State: state}, nil, zerolog.Nop())
+	h.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func(rs *Records) { defer close(done); rs.Run(ctx) }(h.Records)
+	h.stop = func() { cancel(); <-done }
+}
+
+// reboot cuts the power once the founder has had time to save, and starts the next daemon.
+func (h *testHost) reboot() {
+	time.Sleep(2 * saveDelay)
+	h.stop()
+	next := statedir.BootID() + "+"
+	statedir.BootID = func() string { return next }
+	time.Sleep(time.Minute)
+	h.start()
+}
+
+// leave records a graceful departure of this node, as in a shutdown of the cluster.
+func (h *testHost) leave() {
+	time.Sleep(time.Second)
+	h.Event(&control.Event{Kind: control.EventLeft}, 0)
+}
+
+// bootstrap records that this node has restarted the cluster.
+func (h *testHost) bootstrap(instance uint32) {
+	h.Event(&control.Event{Kind: control.EventFounded, Level: 1, Instance: instance}, 0)
+}
+
+// witness makes another host the one that answers this host's queries.
+func (h *testHost) witness(other *testHost) {
+	h.Host().Status.Group.Leader = other.cfg.Node
+	h.Host().Status.Group.Roster = &control.Roster{Seats: []control.Entry{{Peer: control.Peer{Name: other.cfg.Node}}}}
+	h.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return other.MemberTimes() }
+}
+
+func identityOf(name string) view.Identity {
+	group, incarnation := strings.IndexByte("hab", name[0]), len(name)-1
+	return view.Identity{Name: name[:2], Group: uint16(group), Slot: uint16(name[1] - '1'), Incarnation: uint64(incarnation)}
+}
+
+// install installs the next view on each host. The nodes in left are announced as graceful leavers.
+func install(instance uint32, generation uint16, members, left string, hosts ...*testHost) {
+	time.Sleep(time.Second)
+	epoch := uint64(time.Now().Unix())
+	groups := make([]view.View, 3)
+	for _, name := range strings.Fields(members) {
+		m := identityOf(name)
+		g := &groups[m.Group]
+		g.Cluster, g.Instance, g.Group, g.Epoch, g.Members = "tofu", instance, m.Group, epoch, append(g.Members, m)
+	}
+	var leaves []*view.Group
+	for i := range groups {
+		if len(groups[i].Members) > 0 {
+			leaves = append(leaves, view.Leaf(&groups[i]))
+		}
+	}
+	var leavers []control.Leaver
+	for _, name := range strings.Fields(left) {
+		leavers = append(leavers, control.LeaverOf(identityOf(name)))
+	}
+	v := &view.ClusterView{Cluster: "tofu", Instance: instance, Top: view.Compose("tofu", instance, 1, 0, generation, epoch, leaves)}
+	for _, h := range hosts {
+		h.NoteLeavers(leavers)
+		h.InstallView(snapshot.NewView(v), nil)
+	}
+}
+
+// expect compares the states of the nodes that are not in the view.
+func (h *testHost) expect(want string) {
+	h.t.Helper()
+	synctest.Wait()
+	in := h.Installed()
+	nodes := map[string]*snapshot.Node{}
+	for _, name := range []string{"a1", "a2", "a3", "b1", "b2"} {
+		nodes[name] = &snapshot.Node{Name: name}
+	}
+	for _, m := range in.Flat().Members {
+		delete(nodes, m.Name)
+	}
+	for _, d := range in.Gone() {
+		nodes[d.Name].Departure = &d
+	}
+	var states []string
+	for _, name := range []string{"a1", "a2", "a3", "b1", "b2"} {
+		if n := nodes[name]; n != nil {
+			states = append(states, fmt.Sprint(name, ":", (&snapshot.Observer{HasView: true}).StateOf(*n)))
+		}
+	}
+	if got := strings.Join(states, " "); got != want {
+		h.t.Errorf("%s shows %q, want %q", h.cfg.Node, got, want)
+	}
+}
+
+// withFaults runs a test on a cluster in which a2 has crashed and the rack b has left. a1 keeps running.
+func withFaults(t *testing.T, test func(t *testing.T, head, a1 *testHost)) {
+	synctest.Test(t, func(t *testing.T) {
+		head, a1 := startHost(t, "h1"), startHost(t, "a1")
+		install(1, 1, "h1 a1 a2 a3 b1 b2", "", head, a1)
+		install(1, 1, "h1 a1 a3", "b1 b2", head, a1)
+		test(t, head, a1)
+	})
+}
+
+func TestNodeThatDiedWhileAwayIsGoneOnEveryNode(t *testing.T) {
+	withFaults(t, func(t *testing.T, head, a1 *testHost) {
+		crashedAt := head.Installed().At
+		head.reboot()
+		head.bootstrap(1)
+		install(1, 2, "h1'", "", head)
+		head.expect("a1:unknown a2:gone a3:unknown b1:left b2:left")
+		install(1, 2, "h1' a1", "", head, a1)
+		time.Sleep(returnTime - 2*time.Second)
+		changed := head.Changed()
+		head.expect("a2:gone a3:unknown b1:left b2:left")
+		a1.expect("a2:gone a3:unknown b1:left b2:left")
+		time.Sleep(2 * time.Second)
+		head.expect("a2:gone a3:gone b1:left b2:left")
+		a1.expect("a2:gone a3:gone b1:left b2:left")
+		select {
+		case <-changed:
+		default:
+			t.Error("watchers were not notified when a3 became gone")
+		}
+		if first := head.Installed().Gone()[0]; !first.At.Equal(crashedAt) {
+			t.Errorf("%s departed at %v, want %v", first.Name, first.At, crashedAt)
+		}
+	})
+}
+
+func TestReinstalledFounderLearnsFromTheGroups(t *testing.T) {
+	withFaults(t, func(t *testing.T, head, a1 *testHost) {
+		head.reboot()
+		head = startHost(t, "h1")
+		head.witness(a1)
+		head.bootstrap(2)
+		install(2, 1, "h1'", "", head)
+		time.Sleep(10 * time.Second)
+		install(2, 1, "h1' a1'", "", head, a1)
+		time.Sleep(10 * time.Second)
+		head.expect("a2:gone a3:unknown b1:left b2:left")
+		time.Sleep(returnTime)
+		head.expect("a2:gone a3:gone b1:left b2:left")
+	})
+}
+
+// After a rollback, the founder's file says that b1 has left and that a3 is a member. Both are outdated.
+func TestGroupsCorrectOutdatedFounder(t *testing.T) {
+	withFaults(t, func(_ *testing.T, head, a1 *testHost) {
+		head.reboot()
+		install(1, 1, "h1 a1 b1'", "a3", a1)
+		head.witness(a1)
+		head.bootstrap(1)
+		install(1, 2, "h1' a1", "", head, a1)
+		time.Sleep(time.Second)
+		head.expect("a2:gone a3:left b1:unknown b2:left")
+		time.Sleep(returnTime)
+		head.expect("a2:gone a3:left b1:gone b2:left")
+	})
+}
+
+func TestNodesGetTimeToBootAfterPowerFailure(t *testing.T) {
+	withFaults(t, func(_ *testing.T, head, _ *testHost) {
+		head.reboot()
+		head.bootstrap(2)
+		install(2, 1, "h1' a1'", "", head)
+		time.Sleep(bootTime - time.Second)
+		head.expect("a2:gone a3:absent b1:left b2:left")
+		time.Sleep(time.Second)
+		head.expect("a2:gone a3:gone b1:left b2:left")
+	})
+}
+
+func TestShutdownMakesNoNodeGone(t *testing.T) {
+	withFaults(t, func(_ *testing.T, head, a1 *testHost) {
+		head.leave()
+		a1.leave()
+		head.reboot()
+		head.bootstrap(2)
+		install(2, 1, "h1' a1'", "", head, a1)
+		time.Sleep(2 * bootTime)
+		head.expect("a2:gone a3:absent b1:left b2:left")
+		a1.expect("a2:gone a3:absent b1:left b2:left")
+
+		// The next outage is no shutdown, although a1 has once left.
+		install(2, 1, "h1' a1' a3'", "", a1)
+		install(3, 1, "h1'' a1''", "", a1)
+		time.Sleep(returnTime)
+		a1.expect("a2:gone a3:gone b1:left b2:left")
+	})
+}
+
+// A founder that was off cannot know whether the instance was shut down meanwhile.
+func TestLateFounderPresumesNothingOfAnotherInstance(t *testing.T) {
+	withFaults(t, func(_ *testing.T, head, _ *testHost) {
+		head.reboot()
+		install(2, 1, "h1' a1'", "", head)
+		time.Sleep(2 * bootTime)
+		head.expect("a2:gone a3:absent b1:left b2:left")
+	})
+}

@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
+)
+
+// TestHeadNodeLearnsWhatItMissed crashes the only head node together with a compute node, after one node has crashed
+// and one has left. All nodes must show why each of the three is out, also after the head node was reinstalled.
+func TestHeadNodeLearnsWhatItMissed(t *testing.T) {
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Heads: 1, Nodes: 6, Interval: 200 * time.Millisecond, NoQuarantine: true})
+	allShow := func(want string) {
+		t.Helper()
+		for _, name := range []string{"n01", "n02", "n03"} {
+			labtest.Poll(t, waitTimeout, name+" shows "+want, func() string {
+				d, err := r.named(name).Client().View(r.waitContext())
+				if err != nil {
+					return err.Error()
+				}
+				if got := fmt.Sprintf("%s %s %s", state(d, "n04"), state(d, "n05"), state(d, "n06")); got != want || !d.Valid {
+					return fmt.Sprintf("%s, and the view's validity is %t", got, d.Valid)
+				}
+				return ""
+			})
+		}
+	}
+	r.must(r.Kill("n06"))
+	r.agreed(r.without("n06")...)
+	r.must(r.Leave(r.waitContext(), "n05"))
+	allShow("alive left gone")
+
+	r.must(r.Kill("n01", "n04"))
+	r.must(r.Boot("n01"))
+	allShow("gone left gone")
+
+	r.must(r.Kill("n01"))
+	r.must(r.Reinstall("n01"))
+	r.must(r.Boot("n01"))
+	allShow("gone left gone")
+}
