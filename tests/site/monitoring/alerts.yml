@@ -34,7 +34,7 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 33.33% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 12m
         alertname: RollcallDaemonUnreachable
         exp_alerts:
@@ -74,7 +74,7 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 25% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 20m
         alertname: RollcallDaemonUnreachable
         exp_alerts:
@@ -82,6 +82,36 @@ tests:
             exp_annotations:
               summary: "cloud001:7747 does not answer Prometheus"
               description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+
+  - name: the only head node is away as announced while cn2 is off, and cn1 stays cut off when it is back
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x4 0x20 1x14'}
+      - {series: 'up{job="rollcall",instance="cn2:7747"}', values: '0x40'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="head1:7747",node="head1"}', values: '1x4 stale'}
+      - {series: 'rollcall_off{cluster="tofu",instance="head1:7747",node="cn2",state="absent"}', values: '1x4 stale _x19 1x14'}
+      - {series: 'rollcall_view_valid{cluster="tofu",instance="head1:7747"}', values: '1x4 stale _x19 1x14'}
+      - {series: 'rollcall_view_members{cluster="tofu",instance="head1:7747"}', values: '2x4 stale _x19 1x14'}
+      - {series: 'rollcall_view_valid{cluster="tofu",instance="cn1:7747"}', values: '1x5 0x35'}
+      - {series: 'rollcall_view_members{cluster="tofu",instance="cn1:7747"}', values: '2x40'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: RollcallNodeCutOff}
+      - {eval_time: 24m, alertname: RollcallDaemonUnreachable}
+      - eval_time: 24m
+        alertname: RollcallManyNodesMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: tofu}
+            exp_annotations:
+              summary: "tofu: 100% of the nodes are not in the view"
+              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+      - {eval_time: 25m, alertname: RollcallNodeCutOff}
+      - eval_time: 26m
+        alertname: RollcallNodeCutOff
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: tofu, instance: "cn1:7747"}
+            exp_annotations:
+              summary: "tofu: cn1:7747 has no valid view"
+              description: "The node is partitioned from the cluster, is waiting to join, or is on a path that loses packets. Run rollcall status on it to see the reason."
 
   - name: two clusters with one name meet
     interval: 1m
@@ -262,11 +292,11 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 12.5% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
           - exp_labels: {severity: critical, cluster: other}
             exp_annotations:
               summary: "other: 100% of the nodes are not in the view"
-              description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
   # cn002 is switched off, cn003's daemon is stopped, cn004 has no network, cn005 left and holds a view of an earlier instance.
   - name: planned work on nodes, with targets that have their own cluster and node labels

@@ -24,6 +24,18 @@ groups:
               or 0 * max by (cluster, exported_cluster) (rollcall_nodes)
           )
 
+      # The clusters in which no node has a valid view. Such a cluster raises one alert, and not one for each node.
+      - record: rollcall:away
+        expr: max by (cluster, exported_cluster) (rollcall_view_members * rollcall_view_valid unless rollcall_left == 1) == 0
+
+      # The nodes that are off as intended. The leaders report them, so the last report applies while a cluster is away.
+      - record: rollcall:excused_nodes
+        expr: |
+          max by (cluster, exported_cluster, node) (
+            label_replace(rollcall_expected_down or rollcall_off or rollcall_member_state{state="left"}, "node", "$1", "exported_node", "(.+)")
+          )
+            or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
+
       - alert: RollcallNodesGone
         expr: rollcall:missing_nodes > 0
         for: 5m
@@ -36,16 +48,17 @@ groups:
       - alert: RollcallManyNodesMissing
         expr: |
           sum by (cluster, exported_cluster) (rollcall:missing_nodes) / rollcall:wanted_nodes > 0.1
-            or 1 + (max by (cluster, exported_cluster) (rollcall_view_members * rollcall_view_valid unless rollcall_left == 1) == 0)
+            or 1 + rollcall:away
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value | humanizePercentage }} of the nodes are not in the view"
-          description: "A switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+          description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
       - alert: RollcallNodeCutOff
         expr: |
           rollcall_view_valid == 0 unless rollcall_left == 1
+            unless on (cluster, exported_cluster) rollcall:away
             unless on (job, instance) (
               label_replace(rollcall_node_info, "node", "$1", "exported_node", "(.+)")
                 and on (cluster, exported_cluster, node) label_replace(rollcall_expected_down, "node", "$1", "exported_node", "(.+)")
@@ -193,8 +206,7 @@ groups:
       - alert: RollcallDaemonUnreachable
         expr: |
           up{job="rollcall"} == 0 unless on (job, instance) (
-            label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*")
-              and on (node) label_replace(rollcall_expected_down or rollcall_off or rollcall_member_state{state="left"}, "node", "$1", "exported_node", "(.+)")
+            label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*") and on (node) rollcall:excused_nodes
           )
         for: 5m
         labels: {severity: warning}
