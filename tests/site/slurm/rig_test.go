@@ -39,6 +39,7 @@ type rig struct {
 	dir       string
 	slurmds   map[string]*service // slurmds is keyed by the node's name in the lab.
 	slurmctld *service
+	munged    *service
 }
 
 // slurmName returns Slurm's name for a lab node. The names differ on purpose, to test the mapping between them.
@@ -47,6 +48,7 @@ func slurmName(node string) string { return "c" + strings.TrimLeft(node, "n0") }
 // options holds the settings that differ between tests.
 type options struct {
 	nodes    int
+	heads    int               // heads is cluster.Options.Heads.
 	rollcall func(*rig) string // rollcall returns extra lines for the top of rollcall.toml.
 	slurm    func(*rig) string // slurm returns extra lines for the end of slurm.conf.
 }
@@ -55,7 +57,7 @@ func startRig(t *testing.T, o options) *rig {
 	t.Helper()
 	must.NeedSite(t)
 	r := &rig{T: t, dir: t.TempDir(), slurmds: map[string]*service{}}
-	r.Cluster = labtest.Build(t, cluster.Options{Nodes: o.nodes, Interval: 20 * time.Millisecond, Extra: o.rollcall(r)})
+	r.Cluster = labtest.Build(t, cluster.Options{Nodes: o.nodes, Heads: o.heads, Interval: 20 * time.Millisecond, Extra: o.rollcall(r)})
 	ctx, cancel := cluster.WithStartupTimeout(t.Context(), o.nodes)
 	defer cancel()
 	_, err := r.StartAndAgree(ctx)
@@ -101,6 +103,8 @@ func (r *rig) launch(node, program string, args ...string) {
 	switch s := r.start(node, program, args...); program {
 	case "slurmctld":
 		r.slurmctld = s
+	case "munged":
+		r.munged = s
 	case "slurmd":
 		r.slurmds[node] = s
 	}
