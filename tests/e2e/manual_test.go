@@ -121,9 +121,9 @@ func TestManualWithOneGroup(t *testing.T) {
 
 func TestManualWithSeveralGroups(t *testing.T) {
 	site := manualSite{
-		options: cluster.Options{Groups: 4, PerGroup: 3}, added: []string{"n10", "n11", "n12"},
+		options: cluster.Options{Heads: 3, Groups: 4, PerGroup: 3}, added: []string{"n10", "n11", "n12"},
 		with: "\"n[07-09]\"\n\n[[group]]\nid          = 3\nnodes       = \"n[10-12]\"", without: `"n[07-09]"`,
-		off: "n09", founders: "n01,n05,n07", successor: "n05",
+		off: "n09", founders: "n01,n02,n05", successor: "n05",
 	}
 	retryOnStall(site.followManual)(t)
 }
