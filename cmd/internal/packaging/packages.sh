@@ -1,5 +1,6 @@
 #!/bin/bash
-# Builds a .deb and an .rpm with the files that `make install` would install. The build is reproducible.
+# Builds a .deb and an .rpm with the files that `make install` would install, and an archive for users who cannot
+# install anything (see archive.sh). The build is reproducible.
 # DEBFULLNAME and DEBEMAIL name the maintainer. The commands are taken from BINARIES (default: bin) and must have been
 # built for GOARCH. The packages are written to BINARIES/packages.
 set -euo pipefail
@@ -51,3 +52,4 @@ for format in deb rpm; do
 	GOARCH='' go run $nfpm package --config $out/nfpm.yaml --packager $format --target "$packages/"
 done
 rm -r $out
+cmd/internal/packaging/archive.sh "${BINARIES:-bin}" "$packages"
