@@ -142,12 +142,12 @@ bench: bpffs bench-tools build bin/lab-memberlist ## compare detection, false re
 	bin/rollcall-lab bench --peer bin/lab-memberlist --corosync corosync --json bin/bench.json $(BENCHFLAGS)
 
 .PHONY: packages
-packages: build manual ## build a .deb and an .rpm into bin/packages/
+packages: build manual ## build a .deb, an .rpm and an archive for users into bin/packages/
 	cmd/internal/packaging/packages.sh
 
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-race test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
-PARTS += test-vm-differential test-fabrics test-job-scripts test-applications test-python test-reference-site
+PARTS += test-vm-differential test-fabrics test-job-scripts test-private test-applications test-python test-reference-site
 PARTS += test-vms-debian13 long-soak
 
 .PHONY: test-release
@@ -365,6 +365,10 @@ test-job-scripts: bpffs site-tools ## run many job scripts with and without roll
 	for slurm in '$(NEW_SLURM)' ''; do \
 		ROLLCALL_SITE=1 $(LAYER) $$slurm go test -json -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential; \
 	done
+
+.PHONY: test-private
+test-private: bpffs ## give a job its own cluster of 64 nodes, and run 200 such jobs under load (root; needs cgroup v1)
+	ROLLCALL_SITE=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/site/mpi -run 'TestPrivateClusterSizes|TestPrivateClustersUnderLoad' -args -private-load
 
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)

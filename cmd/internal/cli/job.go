@@ -42,11 +42,19 @@ Outside Slurm, such a command must put "rollcall run --" in front of each rank's
 node that is cut off pauses its ranks. That inner wrapper ignores its own options. If each node
 runs its own launcher, as with torchrun, the wrappers agree on restarts through --job-dir.
 
+With --private, a job of up to 1,024 nodes needs no installation. The wrapper starts a daemon on
+each node through srun or ssh, sets ROLLCALL_SOCKET for the command, and ends the daemons with the
+job. If they do not form a cluster within 20 s, the command runs unwatched after a warning.
+
+With --in-place, you state that the command handles a lost node itself, as a program with the
+Python module can. The wrapper then ends or requeues the job only if its own node is lost.
+
 A finding that concerns the job's nodes, such as a lossy link or a hung disk, is reported on
 standard error when it appears and when it clears. It ends nothing. With --avoid-degraded, the job
 restarts without a degraded node if it can, and otherwise keeps running.`
 
 const jobExamples = `  eval "$(rollcall run --script --restart 3 --min-nodes 2)"
+  eval "$(rollcall run --script --restart 3 --private)"
   rollcall run --restart 3 -- srun ./app < input
   rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
   srun --no-kill rollcall run --restart 3 -- torchrun --nnodes 4 --nproc-per-node 8 train.py`
@@ -63,6 +71,22 @@ the job to it in the environment.`,
 		Args:    exactly(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return job.Guard(args[0], job.Options{Socket: a.socket, Getenv: a.getenv, Stderr: a.stderr})
+		},
+	}
+}
+
+// keeperCommand returns the command through which rollcall run --private starts its daemons. It is not meant for users.
+func (a *app) keeperCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   job.KeeperCommand + " MODE",
+		Short: "Run a job's own daemon on this node, on behalf of rollcall run",
+		Long: `Run the daemon of a job's private cluster on this node until standard input ends. Only rollcall run
+starts this command, and passes the cluster to it on standard input.`,
+		Example: "  rollcall keeper step",
+		Hidden:  true,
+		Args:    exactly(1),
+		Run: func(c *cobra.Command, args []string) {
+			job.Keep(args[0], c.InOrStdin(), job.Options{Getenv: a.getenv, Stdout: a.stdout})
 		},
 	}
 }
@@ -114,11 +138,16 @@ func (a *app) jobCommand() *cobra.Command {
 		"agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")
 	flags.BoolVar(&o.AvoidDegraded, "avoid-degraded", false,
 		"also restart the job to leave out a degraded node, if enough other nodes remain; needs --restart")
+	flags.BoolVar(&o.Private, "private", false, "start daemons for this job alone, unless the site's daemon runs; needs no privileges")
+	flags.BoolVar(&o.InPlace, "in-place", false, "let the command survive a loss by itself, and end the job only if this node is lost")
 	flags.BoolVar(&o.Launcher, "launcher", false, "declare that no other wrapper restarts this job; needed only on a job's node other than the first")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "print the command of the first start and of a restart, and run nothing")
 	flags.BoolVar(&o.Script, "script", false, "print the shell code that makes a Slurm batch script restart from its beginning; takes no COMMAND")
 	for _, other := range []string{"nodes", "hostfile", "max-nodes", "job-dir", "dry-run"} {
 		c.MarkFlagsMutuallyExclusive("script", other)
+	}
+	for _, other := range []string{"min-nodes", "max-nodes", "job-dir"} {
+		c.MarkFlagsMutuallyExclusive("in-place", other)
 	}
 	c.MarkFlagsMutuallyExclusive("nodes", "hostfile")
 	c.MarkFlagsMutuallyExclusive("job-dir", "launcher")
@@ -141,6 +170,8 @@ func (a *app) checkJobFlags(c *cobra.Command, o *job.Options) error {
 		return fmt.Errorf("--restart is %d; it must be between 0 and %d", o.Restarts, job.RestartsMax)
 	case o.AvoidDegraded && o.Restarts == 0:
 		return errors.New("--avoid-degraded restarts the job, so it needs --restart with a number above 0")
+	case o.InPlace && o.Restarts > 0:
+		return errors.New("--in-place keeps the command running after a loss, so it excludes --restart")
 	case given("min-nodes") && o.MinNodes < 1 || given("max-nodes") && o.MaxNodes < 1:
 		return errors.New("--min-nodes and --max-nodes must be at least 1")
 	case o.MaxNodes > 0 && o.MinNodes > o.MaxNodes:

@@ -120,7 +120,7 @@ migrate VMs exit with 5 if a guest did not keep running.`,
 			root.AddCommand(c)
 		}
 	}
-	root.AddCommand(a.versionCommand(), a.completionCommand(), a.guardCommand(), a.reportLossCommand())
+	root.AddCommand(a.versionCommand(), a.completionCommand(), a.guardCommand(), a.keeperCommand(), a.reportLossCommand())
 	return root
 }
 

@@ -50,7 +50,7 @@ func command() *cobra.Command { return commandWith(nil) }
 
 func commandWith(s *scheduler) *cobra.Command {
 	var path string
-	var check, reserve, showVersion bool
+	var check, reserve, showVersion, isPrivate bool
 	c := &cobra.Command{
 		Use:   "rollcalld",
 		Short: "Run the Rollcall membership daemon on this node",
@@ -77,6 +77,7 @@ line is invalid.`,
 		"configuration `FILE`; its top-level keys are also flags, but those in [[group]] and [virtual] are not")
 	c.Flags().BoolVar(&check, "check", false, "check the configuration, print a summary and exit")
 	c.Flags().BoolVar(&reserve, "reserve-ports", false, "let systemd reserve the configured ports for root, and exit; used by rollcall-ports.service")
+	c.Flags().BoolVar(&isPrivate, "private", false, "run as the daemon of one job; used by rollcall run --private")
 	values := map[string]*string{}
 	for _, k := range config.Keys {
 		values[k.Name] = c.Flags().String(flagName(k.Name), k.Default(), k.Usage)
@@ -99,7 +100,7 @@ line is invalid.`,
 				set[key] = *value
 			}
 		}
-		args := arguments{config: path, flags: set}
+		args := arguments{config: path, flags: set, isPrivate: isPrivate}
 		if !check {
 			args.scheduler = s
 			return args.serve(c.Context())
@@ -119,6 +120,9 @@ func (a *arguments) serve(ctx context.Context) error {
 	runtime.UnlockOSThread() // No restart follows, and a locked loop would wake up more slowly.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	if a.isPrivate { // Slurm sends these signals to all processes of a job, whose programs may still need the view.
+		signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT)
+	}
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)

@@ -55,7 +55,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	defer p.close()
 	l, plane := p.resources.listeners, p.resources.plane
 	// Memory is locked only now, so that the memory used for loading the BPF programs can be released.
-	locked := tryLockMemory(log)
+	locked := !p.args.isPrivate && tryLockMemory(log)
 	if p.cfg.Size() > largeClusterSize && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(largeClusterGCPercent)
 	}

@@ -112,7 +112,11 @@ func (p *plan) listen() (_ *listeners, err error) {
 			l.close()
 		}
 	}()
-	for _, name := range config.Devices(p.options.Rails) {
+	devices := config.Devices(p.options.Rails)
+	if p.args.isPrivate && p.cfg.Attach == dataplane.AttachSocket { // It attaches nothing, and has its own ports.
+		devices, l.isAlone = nil, false
+	}
+	for _, name := range devices {
 		c, isAlone, err := lockInterface(name, listSockets)
 		if err != nil {
 			return nil, err

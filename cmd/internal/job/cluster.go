@@ -16,6 +16,7 @@ import (
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/names"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/private"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -37,6 +38,9 @@ type cluster struct {
 	self   string // self is the name of the local node.
 	port   string // port is the daemons' RPC port.
 	timing policy.Timing
+	// private is nil unless the daemon belongs to a private cluster. findPrivate then finds that cluster's members.
+	private     *private.Directory
+	findPrivate func(host string) *private.Member
 
 	members names.Hosts // members holds the nodes that are or were in a view. It is nil after watch.
 	// hasWitnesses is true if answers from the job's other nodes replace the lease, as they do in the role Rank.
@@ -54,6 +58,10 @@ type cluster struct {
 func attachCluster(ctx context.Context, socket string) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
+	c := &cluster{client: publish.NewClient(socket)}
+	if err := c.readPrivateDirectory(socket); err != nil {
+		return nil, err
+	}
 	open := func(context.Context) (*publish.Reader, error) { return publish.Open(socket) }
 	reader, err := retryBusy(ctx, open)
 	for began := time.Now(); errors.Is(err, publish.ErrUnreachable) && hasRun(socket) && time.Since(began) < daemonRestartTime; {
@@ -65,7 +73,7 @@ func attachCluster(ctx context.Context, socket string) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{reader: reader, client: publish.NewClient(socket)}
+	c.reader = reader
 	if c.self, err = reader.Node(); err != nil { // Not every daemon publishes its name in the mapped view.
 		return c, c.readStatus(ctx)
 	}

@@ -71,6 +71,8 @@ func (s *setup) describeRestart() string {
 	}
 	next := policy.Plan{Restarts: 1, Nodes: c.FirstNodesExcept(slices.Sorted(slices.Values(append([]int{lost}, c.Removed...))))}
 	switch {
+	case s.InPlace:
+		return "the job continues after the loss of another node"
 	case c.Restarts == 0 || s.cluster == nil:
 		return "the job does not restart after a loss"
 	case len(next.Nodes) < c.MinNodes && s.Script:
@@ -94,7 +96,14 @@ func (s *setup) announce(ctx context.Context) {
 	s.checkSignals(ctx)
 	s.checkRequeueDelay(ctx)
 	if s.Script && s.guardStep > omittedStep {
-		defer s.log.printf("the step %s runs until the script ends, so the numbers of the script's steps are one higher", slurm.GuardStepName)
+		notice := "the step %s runs until the script ends, so the numbers of the script's steps are one higher"
+		if s.private != nil {
+			notice = "two steps named %s run until the script ends, so the numbers of the script's steps are two higher"
+		}
+		defer s.log.printf(notice, slurm.GuardStepName)
+	}
+	if s.InPlace && s.config.Scheduled && !s.slurm.HasNoKill(ctx) {
+		s.log.printf("warning: unless you gave --no-kill to sbatch or salloc, Slurm ends the job when it sets a lost node DOWN")
 	}
 	if first := s.config.FirstPlan(); s.Restarts == 0 || s.cluster == nil || !s.speaksForJob(&first) {
 		return

@@ -41,26 +41,32 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 		return
 	}
 	var cause string
-	switch version := slurm.ReadVersion(ctx); {
-	case version < slurm.OverlapVersion:
-		cause = "guards would take CPUs from the job's steps before Slurm 22.05"
-	case s.line == nil && !launch.IsSrun(s.Command) && s.slurm.MayAwaitAllSteps():
-		cause = "with Slurm's step manager, swait would wait for them forever; put rollcall run in front of srun instead"
-	case version >= slurm.ExternalVersion && (s.Script || s.line == nil && s.ownsJob() && !s.slurm.HasNoKill(ctx)):
-		s.guardStep = externalStep
-	case s.Script && s.slurm.HasParallelSteps(ctx):
-		cause = "guards would change the nodes of the script's parallel steps before Slurm 23.11; give each step --nodelist"
+	version := slurm.ReadVersion(ctx)
+	switch s.guardStep, cause = s.helperStep(ctx, version); {
+	case s.guardStep == omittedStep:
+		s.log.printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
 	case version < slurm.ExternalVersion && s.line == nil: // Slurm may choose the nodes of the command's steps.
-		s.guardStep = overlappingStep
 		s.log.printf("warning: before Slurm 23.11, guards can make parallel steps pile up on one node; " +
 			"if the job has such steps, give each --nodelist")
-	default:
-		s.guardStep = overlappingStep
 	}
-	if cause != "" {
-		s.guardStep = omittedStep
-		s.log.printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
+}
+
+// helperStep returns the kind of step for the guards, and the cause if that is omittedStep.
+func (s *setup) helperStep(ctx context.Context, version slurm.Version) (step guardStep, cause string) {
+	hasExternalSteps := version >= slurm.ExternalVersion
+	switch {
+	case version < slurm.OverlapVersion:
+		return omittedStep, "guards would take CPUs from the job's steps before Slurm 22.05"
+	case s.line == nil && !launch.IsSrun(s.Command) && s.slurm.MayAwaitAllSteps():
+		return omittedStep, "with Slurm's step manager, swait would wait for the guards forever; put rollcall run in front of srun instead"
+	case s.InPlace && hasExternalSteps && s.Getenv("SLURM_NTASKS") == "":
+		return omittedStep, "an srun with -c could wait for the guards' step forever; give the job --ntasks or --ntasks-per-node"
+	case hasExternalSteps && !s.InPlace && (s.Script || s.line == nil && s.ownsJob() && !s.slurm.HasNoKill(ctx)):
+		return externalStep, ""
+	case s.Script && s.slurm.HasParallelSteps(ctx):
+		return omittedStep, "guards would change the nodes of the script's parallel steps; give each step --nodelist"
 	}
+	return overlappingStep, ""
 }
 
 // slurmGuards keeps a guard on each node of a launcher's job, in steps of their own. Its methods accept a nil receiver.

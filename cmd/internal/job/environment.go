@@ -51,6 +51,10 @@ type handoff struct {
 	Restarts  int    `json:"restarts"`
 	Batch     string `json:"batch,omitempty"` // Batch is the ID of the Slurm or PBS job.
 	Port      string `json:"port"`            // Port is the daemons' RPC port.
+	// Socket is the path of the daemons' socket in a private cluster, and empty otherwise.
+	Socket string `json:"socket,omitempty"`
+	// IsUnprotected is true if the outer wrapper could not start its private cluster. Only the lists are set then.
+	IsUnprotected bool `json:"unprotected,omitempty"`
 	// ID is the result of publicID if every node gets a guard before the user's programs need one. Otherwise it is empty.
 	ID string `json:"id,omitempty"`
 	// GuardsStartLate is true if the command starts before the guards, so that an inner wrapper must wait for its guard.
@@ -171,6 +175,9 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
 		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p),
 	}
+	if s.cluster.private != nil {
+		h.Socket = s.Socket
+	}
 	if s.Script {
 		h.ScriptParents = map[string]proctree.Process{s.Getenv("SLURMD_NODENAME"): proctree.Process(os.Getpid())}
 	}
@@ -195,6 +202,11 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	}
 	set := jobVariables(s.hostsOf(p), slices.Index(p.Nodes, s.config.Self), p.Restarts)
 	set["ROLLCALL_JOB_HOSTFILE"], set["ROLLCALL_JOB_FIRST_NODE"] = hostfilePath, s.firstHost(p)
+	if s.cluster == nil && s.Private && !s.InPlace { // The command's inner wrappers must neither fail nor warn again.
+		list := hostfile.FoldInOrder(s.hostsOf(p))
+		text := (&handoff{Hosts: list, Nodes: list, Batch: batchID(s.Getenv), IsUnprotected: true}).encode()
+		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
+	}
 	if s.cluster != nil {
 		h := s.newHandoff(p)
 		text := h.encode()
@@ -206,6 +218,9 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
 		} else {
 			set[spawnMarkVariable] = h.mark(p.Restarts)
+		}
+		if s.InPlace && !h.Replace { // The command's own wrappers must see the losses that this one ignores.
+			maps.DeleteFunc(set, func(name, _ string) bool { return strings.HasSuffix(name, handoffVariable) })
 		}
 	}
 	if s.slurm == nil {

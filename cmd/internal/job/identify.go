@@ -117,6 +117,9 @@ func (s *setup) identify(ctx context.Context, hosts []string) memberNames {
 var networkSuffix = regexp.MustCompile(`(?i)^([^.]+)-(?:ib|opa|hsn|roce|eth)[0-9]*(?:\.|$)`)
 
 func (c *cluster) findByName(host string) string {
+	if c.private != nil && c.findPrivate(host) != nil {
+		return c.findPrivate(host).Name
+	}
 	if name := c.members.Find(host); name != "" {
 		return name
 	}

@@ -24,6 +24,9 @@ var errPlanEnded = errors.New("this start of the job has ended")
 // joinGuard puts an inner wrapper under its node's guard. It returns true if the process must exit with the result, and
 // false if it must stay around its command. It does not return if it has replaced the process.
 func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
+	if s.outer.IsUnprotected {
+		return s.reportFailedStart(proctree.Become(s.Command, s.outer.rankEnvironment(s.findLocalHost(s.outer.hosts)))), true
+	}
 	// No guard can signal the first process of its own PID namespace.
 	if len(s.outer.Addresses) == 0 && s.outer.ID == "" || os.Getpid() == 1 {
 		return Result{}, false

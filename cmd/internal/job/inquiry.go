@@ -127,6 +127,9 @@ func (c *cluster) probe(ctx context.Context, name string) policy.Finding {
 	if err != nil {
 		return policy.Silent
 	}
+	if c.private != nil {
+		return probeWithWitness(address, c.private.WitnessPort(), c.timing.ProbeTimeout())
+	}
 	return probeAddress(address, c.timing.ProbeTimeout())
 }
 

@@ -38,6 +38,10 @@ type Options struct {
 	Script bool
 	// AvoidDegraded restarts the job without a degraded node if that is possible.
 	AvoidDegraded bool
+	// Private starts a cluster for the job alone, unless the site's daemon has a valid view.
+	Private bool
+	// InPlace declares that the command survives the loss of a node, unless that is the wrapper's own.
+	InPlace bool
 
 	Getenv func(string) string
 	Stdout io.Writer
@@ -89,6 +93,7 @@ func run(ctx context.Context, o Options) (Result, error) {
 		}
 	}
 	signals := proctree.Signals()
+	defer s.stopPrivateCluster()
 	if err := s.prepare(ctx); err != nil {
 		return Result{}, err
 	}

@@ -39,6 +39,20 @@ func probeAddress(address netip.AddrPort, timeout time.Duration) policy.Finding 
 	return policy.Silent
 }
 
+// probeWithWitness is like probeAddress for a daemon that can be starved for long. Its queue of connections then fills
+// up, and the kernel drops further ones. The kernel still refuses a connection to the witness port, which is closed.
+func probeWithWitness(address netip.AddrPort, witnessPort uint16, timeout time.Duration) policy.Finding {
+	answer := make(chan policy.Finding, 1)
+	go func() { answer <- probeAddress(netip.AddrPortFrom(address.Addr(), witnessPort), timeout) }()
+	if finding := probeAddress(address, timeout); finding != policy.Silent {
+		return finding
+	}
+	if witness := <-answer; witness <= policy.Silent {
+		return witness
+	}
+	return policy.Reachable
+}
+
 func socketAddress(address netip.AddrPort) (family int, target unix.Sockaddr) {
 	ip, port := address.Addr().Unmap(), int(address.Port())
 	if ip.Is4() {

@@ -22,7 +22,7 @@ const launcherPollTime = 50 * time.Millisecond
 // watchScript records whether a whole script runs a launcher or ssh while one of its nodes is missing. The script may
 // hide the failure of such a command, so its success then does not show that it has finished its work.
 func (w *wrapper) watchScript(out *policy.Output) {
-	if !w.Script || w.cluster == nil || w.tree == nil || w.tree.Exited {
+	if !w.Script || w.InPlace || w.cluster == nil || w.tree == nil || w.tree.Exited {
 		return
 	}
 	if !slices.ContainsFunc(w.released.exclude(out.Plan.Nodes), w.isOutOfView) {

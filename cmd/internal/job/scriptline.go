@@ -163,6 +163,12 @@ func (o *Options) scriptFlags() []string {
 	if o.MinNodes > 0 {
 		flags = append(flags, "--min-nodes="+strconv.Itoa(o.MinNodes))
 	}
+	if o.Private {
+		flags = append(flags, "--private")
+	}
+	if o.InPlace {
+		flags = append(flags, "--in-place")
+	}
 	if o.Grace != nil {
 		flags = append(flags, "--grace="+o.Grace.String())
 	}

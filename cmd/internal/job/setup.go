@@ -16,6 +16,7 @@ import (
 	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/private"
 	"rollcall/cmd/internal/job/slurm"
 )
 
@@ -32,6 +33,8 @@ type setup struct {
 	line    *launch.Line // line is nil unless the command is a launcher that the wrapper can adjust.
 	unclear error        // unclear says why the line of a known launcher cannot be adjusted, or is nil.
 	cluster *cluster     // cluster is nil if no node is watched.
+	// private is nil unless the wrapper has started a cluster for the job.
+	private *private.Cluster
 	// slurmNames maps the index of each node that belongs to the Slurm job to its name there.
 	slurmNames map[int]string
 	// hostNames maps Slurm's name for a node to its NodeHostName, if Rollcall does not know the former.
@@ -58,7 +61,8 @@ type setup struct {
 // newSetup reads the environment.
 func newSetup(o Options, log *logger) (s *setup, err error) {
 	s = &setup{Options: o, log: log}
-	if s.outer, err = readHandoff(o.Getenv); err != nil || s.outer != nil {
+	s.outer, err = readHandoff(o.Getenv)
+	if s.chooseSocket(); err != nil || s.outer != nil {
 		return s, err
 	}
 	if s.slurm, err = slurm.FromEnvironment(o.Getenv); s.namesNodes() { // The options do not depend on Slurm's lists.
@@ -70,7 +74,8 @@ func newSetup(o Options, log *logger) (s *setup, err error) {
 // namesNodes reports whether the wrapper's own options name the job's nodes.
 func (o *Options) namesNodes() bool { return o.Nodes != nil || o.Hostfile != "" }
 
-// prepare finds the job's nodes and the wrapper's role. It changes nothing outside the process.
+// prepare finds the job's nodes and the wrapper's role. It changes nothing outside the process, except that it may
+// start a private cluster.
 func (s *setup) prepare(ctx context.Context) (err error) {
 	if s.outer != nil {
 		return s.prepareNested(ctx)
@@ -85,7 +90,7 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if s.cluster, err = openCluster(ctx, s.Socket); ctx.Err() != nil {
+	if s.cluster, err = s.findCluster(ctx); ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
 		s.log.printf("warning: the job's nodes are not watched: %v", err)
@@ -214,6 +219,7 @@ func (s *setup) applyLimits() error {
 	if s.unclear != nil && !s.usesJobVariables() && !s.namesNodes() {
 		c.Restarts = 0
 	}
+	c.SurvivesLosses = s.InPlace
 	c.AvoidsDegraded = s.AvoidDegraded && (s.unclear == nil || s.usesJobVariables()) // An unchanged line keeps its nodes.
 	c.TrustsSuccess = s.line != nil && s.line.TrustsSuccess
 	return nil
@@ -233,7 +239,6 @@ func (s *setup) chooseRole() error {
 			s.Getenv("SLURM_JOB_ID"), cmp.Or(s.Getenv("SLURM_RESTART_COUNT"), "0"), s.Getenv("SLURM_STEP_ID"))
 	}
 	isListed := c.Self >= 0 && c.Self < c.Candidates
-	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !s.isBatchScript() && s.line == nil
 	switch {
 	case s.Dir != "" && !isListed:
 		return errors.New("this node is not one of the job's nodes; with --job-dir, run one wrapper on each of them")
@@ -242,12 +247,20 @@ func (s *setup) chooseRole() error {
 	case choosesNodes && isListed && c.Self > 0 && !s.Launcher && !s.isBatchScript():
 		return fmt.Errorf("%s is not the job's first node, so other wrappers may restart the job as well; if each node runs one, "+
 			"add --job-dir with a new directory on a shared file system; if this is the only one, add --launcher", c.Nodes[c.Self].Name)
-	case !choosesNodes && !s.Launcher && (s.isSlurmTask() || isMPIRank):
+	case s.InPlace && s.isOneOfSeveral():
+		return errors.New("--in-place needs one wrapper for the whole job; put rollcall run in front of the launcher, or use --script")
+	case !choosesNodes && s.isOneOfSeveral():
 		c.Role, c.TrustsSuccess = policy.Rank, true
 	}
 	c.Scheduled = s.slurmNames != nil && c.Role != policy.Rank
-	c.UsesSubset = c.Scheduled && c.Role == policy.Launcher && c.Restarts == 0 && s.unclear != nil && launch.IsSrun(s.Command)
+	c.UsesSubset = c.Scheduled && c.Role == policy.Launcher && c.Restarts == 0 && s.unclear != nil && launch.IsSrun(s.Command) && !s.InPlace
 	return nil
+}
+
+// isOneOfSeveral reports whether each node or each rank of the job has a wrapper like this one.
+func (s *setup) isOneOfSeveral() bool {
+	isMPIRank := s.Getenv("PMIX_RANK")+s.Getenv("PMI_RANK") != "" && !s.isBatchScript() && s.line == nil
+	return s.Dir != "" || !s.Launcher && (s.isSlurmTask() || isMPIRank)
 }
 
 // hostsOf returns the nodes of a plan as the user wrote them.

@@ -22,6 +22,8 @@ type Runtime struct {
 	Env []string
 	// Unprivileged runs the jobs as the user nobody, who must be able to read the runtime and the rollcall command.
 	Unprivileged bool
+	// WithoutDaemons leaves the nodes without a daemon, as on a site that has not installed Rollcall.
+	WithoutDaemons bool
 }
 
 // MPICH is Debian's MPICH.

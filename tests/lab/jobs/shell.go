@@ -7,6 +7,7 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"testing/iotest"
 	"time"
 )
 
@@ -54,7 +55,7 @@ func (s *Site) runRemoteCommand(node string, c *net.TCPConn) error {
 	if err := c.SetReadDeadline(time.Now().Add(commandTimeout)); err != nil {
 		return err
 	}
-	script, err := bufio.NewReader(io.LimitReader(c, maxCommand)).ReadString(0)
+	script, err := bufio.NewReader(iotest.OneByteReader(io.LimitReader(c, maxCommand))).ReadString(0) // Input may follow.
 	if err != nil {
 		return fmt.Errorf("read the command: %w", err)
 	}

@@ -50,7 +50,12 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 	if err := errors.Join(r.install(dir), s.giveToUser(dir)); err != nil {
 		return nil, errors.Join(fmt.Errorf("install the runtime: %w", err), os.RemoveAll(dir))
 	}
-	if s.Cluster, _, err = cluster.Launch(ctx, out, o); err != nil {
+	if r.WithoutDaemons {
+		s.Cluster, err = cluster.Build(o)
+	} else {
+		s.Cluster, _, err = cluster.Launch(ctx, out, o)
+	}
+	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	path := []string{filepath.Join(dir, "programs"), filepath.Dir(s.Options().Daemon), os.Getenv("PATH")}

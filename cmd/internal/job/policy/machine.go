@@ -88,7 +88,7 @@ func (m *Machine) adopt(p Plan) {
 	m.plan, m.avoidance = p, avoidance{}
 	for i := range m.nodes {
 		n := &m.nodes[i]
-		n.needed, n.loss = m.Role == Guard || m.isInPlan(i) && !m.UsesSubset, ""
+		n.needed, n.loss = m.Role == Guard || m.isInPlan(i) && !m.UsesSubset && !m.SurvivesLosses, ""
 		n.forgetAbsence()
 	}
 	m.ledger.reset()

@@ -62,9 +62,10 @@ func (m *Machine) askForSubset() {
 }
 
 // choosePolledNodes gives the registry the nodes whose guards a command on a subset must poll. The guards on the other
-// nodes can lose the launcher and requeue the job too, so a poll skips only those that have failed.
+// nodes can lose the launcher and requeue the job too, so a poll skips only those that have failed. The same holds
+// for a command that survives losses.
 func (m *Machine) choosePolledNodes() {
-	if !m.knowsSubset || m.phase != running {
+	if !(m.knowsSubset || m.SurvivesLosses) || m.phase != running {
 		return
 	}
 	polled := Plan{Restarts: m.plan.Restarts}

@@ -50,6 +50,9 @@ type Config struct {
 	// UsesSubset is true if the scheduler chooses which of the nodes run the command. No node can be lost until an
 	// Allocation has listed them. Restarts must be 0.
 	UsesSubset bool
+	// SurvivesLosses is true if a launcher's command continues without a lost node. Its guards still end the job if they
+	// lose the launcher. Restarts must be 0.
+	SurvivesLosses bool
 	// TrustsSuccess is true if the command is known to exit with 0 only if all ranks have finished.
 	TrustsSuccess bool
 	// AvoidsDegraded is true if a launcher or peer restarts the job without its degraded nodes when that is possible.

@@ -1,0 +1,167 @@
+package private
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rollcall/tests/must"
+)
+
+func address(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 168, byte(i >> 8), byte(i)}) }
+
+// testOffer returns the offer of the host with the given number, which can use every port and directory.
+func testOffer(i int, host string) offer {
+	r := report{Keeper: host, Hostname: fmt.Sprint("host", i), Address: address(i), Ports: []uint16{10, 20, 30}, Parents: []int{0, 1}}
+	return offer{r, host}
+}
+
+func testInvitation(anchor int) *invitation {
+	return &invitation{Anchor: address(anchor), Ports: []uint16{10, 20, 30}, Parents: []string{"/scratch", "/tmp"}}
+}
+
+func TestPlanSuitsAllHostsAndBeginsWithTheWrapper(t *testing.T) {
+	offers := []offer{testOffer(1, "a"), testOffer(2, "b"), testOffer(1, "a-ib0")}
+	offers[0].Ports, offers[0].Node = []uint16{20, 30}, "cn1"
+	offers[1].Ports, offers[1].Parents = []uint16{10, 30}, []int{1}
+	offers[2].Ports = nil // The other keeper on its host was testing the ports.
+	p, err := newPlan(testInvitation(2), offers)
+	must.Do(t, err)
+	want := Directory{Path: "/tmp/rollcall-private-" + strings.TrimPrefix(p.Cluster, "job-"), Port: 30, Members: []Member{
+		{"host2", []string{"host2", "b"}, address(2), "b"}, {"cn1", []string{"host1", "a", "a-ib0"}, address(1), "a"},
+	}}
+	if diff := cmp.Diff(want, p.Directory, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+		t.Error(diff)
+	}
+	find := p.Finder()
+	for host, want := range map[string]*Member{"CN1": &p.Members[1], "host1.example.org": &p.Members[1], "192.168.0.2": &p.Members[0], "c": nil} {
+		if got := find(host); got != want {
+			t.Errorf("%s is the member %v, want %v", host, got, want)
+		}
+	}
+	other, err := newPlan(testInvitation(2), offers)
+	must.Do(t, err)
+	if other.Cluster == p.Cluster || string(other.Key) == string(p.Key) {
+		t.Error("two plans have the same name or key")
+	}
+}
+
+func TestPlanRejectsHostsWithNothingInCommon(t *testing.T) {
+	for want, change := range map[string]func(*offer){
+		"none of 3 ports is free on b":  func(o *offer) { o.Ports = []uint16{40} },
+		"set TMPDIR":                    func(o *offer) { o.Parents = nil },
+		"two hosts have the name host1": func(o *offer) { o.Hostname = "host1" },
+		"no keeper has the address":     func(o *offer) { o.Address = address(3) },
+	} {
+		offers := []offer{testOffer(1, "a"), testOffer(2, "b")}
+		change(&offers[1])
+		if _, err := newPlan(testInvitation(2), offers); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+func TestLargestPlanFitsItsLimits(t *testing.T) {
+	const longName = 63
+	var offers []offer
+	for i := range NodesMax {
+		o := testOffer(i, fmt.Sprintf("%0*d", longName, i))
+		o.Hostname = o.host
+		offers = append(offers, o)
+	}
+	p, err := newPlan(testInvitation(0), offers)
+	must.Do(t, err)
+	if size := len(encode(p)); size > messageMax {
+		t.Errorf("the plan has %d bytes, and the limit is %d", size, messageMax)
+	}
+	for nodes, want := range map[int][2]int{1: {1, 1}, 48: {1, 48}, 49: {3, 17}, 97: {4, 25}, NodesMax: {32, 32}} {
+		groups := (&plan{Directory: Directory{Members: p.Members[:nodes]}}).groups()
+		if got := [2]int{len(groups), len(groups[len(groups)-1])}; got != want {
+			t.Errorf("%d nodes get the number of groups and the size %v, want %v", nodes, got, want)
+		}
+	}
+}
+
+func newTestHome(t *testing.T, parent, name string) (*Directory, *home) {
+	t.Helper()
+	d := &Directory{Path: filepath.Join(parent, directoryPrefix+name), Job: name}
+	h, err := createHome(d)
+	must.Do(t, err)
+	t.Cleanup(h.remove)
+	return d, h
+}
+
+func TestSweepRemovesOnlyAbandonedDirectories(t *testing.T) {
+	parent := t.TempDir()
+	live, _ := newTestHome(t, parent, "live")
+	_, abandoned := newTestHome(t, parent, "abandoned")
+	must.Do(t, abandoned.release())
+	must.Do(t, os.Mkdir(filepath.Join(parent, directoryPrefix+"new"), 0o700))
+	must.Do(t, os.Mkdir(filepath.Join(parent, "other"), 0o700))
+	must.Do(t, os.WriteFile(filepath.Join(parent, "other", membersName), nil, 0o600))
+	must.Do(t, os.Symlink("other", filepath.Join(parent, directoryPrefix+"link")))
+	sweep(parent)
+	left, _ := filepath.Glob(parent + "/*")
+	want := []string{"other", directoryPrefix + "link", directoryPrefix + "live", directoryPrefix + "new"}
+	for i := range left {
+		left[i] = filepath.Base(left[i])
+	}
+	if diff := cmp.Diff(want, left); diff != "" {
+		t.Error(diff)
+	}
+	if d, err := Read(live.Socket()); err != nil || d.Job != "live" {
+		t.Errorf("Read returns %v and %v", d, err)
+	}
+	if _, err := createHome(live); !os.IsExist(err) {
+		t.Errorf("a second keeper got %v for the same directory", err)
+	}
+}
+
+func TestJanitorRemovesDirectoryOfKilledKeeper(t *testing.T) {
+	d, h := newTestHome(t, t.TempDir(), "a b")
+	must.Do(t, h.lifeline.Close())
+	must.Await(t, time.Minute, "the directory is gone", func() bool { _, err := os.Stat(d.Path); return os.IsNotExist(err) })
+}
+
+func TestReadRejectsAnotherUsersDirectory(t *testing.T) {
+	must.NeedRoot(t, "the test gives a directory away")
+	d, _ := newTestHome(t, t.TempDir(), "taken")
+	must.Do(t, os.Chown(d.Path, 1, 1))
+	if _, err := Read(d.Socket()); err == nil || !strings.Contains(err.Error(), "belongs to another user") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestKeeperReportsBadInputWithoutQuotingIt(t *testing.T) {
+	input, wrapper, err := os.Pipe()
+	must.Do(t, err)
+	defer input.Close()
+	defer wrapper.Close()
+	fmt.Fprintln(wrapper, marker+`{"key":"secret`)
+	var output strings.Builder
+	(&Keeper{Input: input, Output: &output}).Run()
+	if r := (report{}); !decode([]byte(output.String()), &r) || r.State != stateFailed || strings.Contains(output.String(), "secret") {
+		t.Errorf("the keeper has sent %q", &output)
+	}
+}
+
+// FuzzReports passes a carrier's output to the wrapper.
+func FuzzReports(f *testing.F) {
+	valid := testOffer(1, "a").report
+	valid.State = stateOffered
+	f.Add(append([]byte("Welcome! "), encode(valid)...))
+	f.Add([]byte(marker + `{"address":"192.168.0.1","ports":[10],"parents":[7]}`))
+	f.Fuzz(func(t *testing.T, line []byte) {
+		l := &link{Carrier: Carrier{Hosts: []string{"a"}}, reports: map[string]report{}}
+		event{l, line}.apply()
+		if p, err := newPlan(testInvitation(1), (&Cluster{links: []*link{l}}).offers()); err == nil && !IsSocket(p.Socket()) {
+			t.Errorf("the plan has the socket %s", p.Socket())
+		}
+	})
+}

@@ -1,0 +1,285 @@
+package e2e
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
+)
+
+// sshLauncher starts one rank on each of the job's nodes, and gives it an inner wrapper if its argument is one.
+// Each step of a rank appends the number of restarts and the node to the file steps.
+const sshLauncher = `echo $ROLLCALL_SOCKET > socket
+for node in $(cat $ROLLCALL_JOB_HOSTFILE); do
+	ssh $node "cd $PWD; ROLLCALL_JOB=$ROLLCALL_JOB $* sh -c 'env > env.$node
+		while [ -e hold ]; do echo $ROLLCALL_JOB_RESTARTS $node >> steps; sleep 0.2; done'" &
+done
+wait`
+
+// These are the commands of a job with and without guards.
+const (
+	guardedRanks   = "sh launch rollcall run --"
+	unguardedRanks = "sh launch"
+)
+
+// privateJob is a job of the user nobody on a site without daemons.
+type privateJob struct {
+	*testing.T
+	*jobs.Job
+	site    *jobs.Site
+	wrapper *jobs.Script
+}
+
+func startBareSite(t *testing.T, nodes int) *jobs.Site {
+	t.Helper()
+	must.Need(t, "needs root and the lab", setupErr)
+	options := labtest.Prepare(t, cluster.Options{Nodes: nodes, Interval: 100 * time.Millisecond})
+	site, err := jobs.Launch(t.Context(), io.Discard, options, jobs.Runtime{Unprivileged: true, WithoutDaemons: true})
+	must.Do(t, err)
+	t.Cleanup(func() { labtest.Remove(t, site) })
+	return site
+}
+
+// newPrivateJob creates a job without starting it.
+func newPrivateJob(t *testing.T, site *jobs.Site) *privateJob {
+	t.Helper()
+	job, err := site.NewJob()
+	must.Do(t, err)
+	must.Do(t, job.Write("launch", sshLauncher))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("output of the job:\n%s", job.Printed())
+		}
+	})
+	return &privateJob{T: t, Job: job, site: site}
+}
+
+// start starts the wrapper on n01.
+func (j *privateJob) start(flags, command string) *privateJob {
+	j.Helper()
+	var err error
+	j.wrapper, err = j.Start("n01", "exec rollcall run --private --hostfile hosts "+flags+" -- "+command)
+	must.Do(j, err)
+	return j
+}
+
+// startPrivateJob starts a job, and waits until it works under protection on all nodes.
+func startPrivateJob(t *testing.T, site *jobs.Site, flags, command string) *privateJob {
+	t.Helper()
+	j := newPrivateJob(t, site).start(flags, command)
+	j.awaitSteps(1, 0, site.Names()...)
+	if strings.Contains(j.Printed(), "warning") {
+		t.Fatal("the job is not protected")
+	}
+	return j
+}
+
+func (j *privateJob) read(name string) string {
+	text, _ := os.ReadFile(j.Path(name))
+	return string(text)
+}
+
+// awaitSteps waits until each of the nodes has made n more steps after the given number of restarts.
+func (j *privateJob) awaitSteps(n, restarts int, nodes ...string) {
+	j.Helper()
+	before := len(j.read("steps"))
+	for _, node := range nodes {
+		step := fmt.Sprintln(restarts, node)
+		must.Do(j, j.Until("the job logs "+step, func() bool { return strings.Count(j.read("steps")[before:], step) >= n }))
+	}
+}
+
+// inside runs a command as the job's user with the job's socket, and returns its exit code.
+func (j *privateJob) inside(node, command string) int {
+	j.Helper()
+	s, err := j.Start(node, "export ROLLCALL_SOCKET=$(cat socket); "+command)
+	must.Do(j, err)
+	code, err := s.ExitCode()
+	must.Do(j, err)
+	return code
+}
+
+// signal sends a signal to the only process on a node whose command line contains a text.
+func (j *privateJob) signal(s syscall.Signal, node, text string) {
+	j.Helper()
+	var pids []int
+	must.Do(j, j.Until(node+" runs one "+text, func() bool { pids = j.site.Processes(node, text); return len(pids) == 1 }))
+	must.Do(j, syscall.Kill(pids[0], s))
+}
+
+// finish lets the job end, and checks that it succeeds and prints the texts.
+func (j *privateJob) finish(texts ...string) {
+	j.Helper()
+	must.Do(j, j.Release())
+	code, err := j.wrapper.ExitCode()
+	must.Do(j, err)
+	if code != 0 || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(j.Printed(), text) }) {
+		j.Errorf("the wrapper exited with %d, want 0 and the messages %q", code, texts)
+	}
+}
+
+//rollcall:mechanism a job's private cluster
+func TestPrivateClusterSurvivesCrash(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, 4)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	if code := j.inside("n02", "rollcall wait 'n[01-04]' alive -t 1m"); code != 0 {
+		t.Errorf("rollcall wait exits with %d inside the job", code)
+	}
+	if socket := strings.TrimSpace(j.read("socket")); !strings.Contains(j.read("env.n03"), "ROLLCALL_SOCKET="+socket+"\n") {
+		t.Errorf("the environment of a rank does not name the socket %s:\n%s", socket, j.read("env.n03"))
+	}
+	must.Do(t, site.Kill("n04"))
+	j.awaitSteps(1, 1, "n01", "n02", "n03")
+	j.finish("lost n04", "restart 1 of 1 on n[01-03]")
+	must.Do(t, j.AwaitNoRemains("n01", "n02", "n03"))
+}
+
+// TestPrivateDaemonsCostNoJob runs ranks without guards, so that only the probes show that a node is alive. The wait
+// for 35 steps outlasts the time after which a silent node would be lost.
+func TestPrivateDaemonsCostNoJob(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, 5)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1", unguardedRanks)
+	j.signal(syscall.SIGSTOP, "n02", jobs.PrivateDaemon)
+	j.fillQueue("n02")
+	j.signal(syscall.SIGKILL, "n03", jobs.PrivateKeeper)
+	must.Do(t, j.AwaitNoRemains("n03"))
+	j.awaitSteps(35, 0, site.Names()...)
+
+	j.signal(syscall.SIGCONT, "n02", jobs.PrivateDaemon)
+	j.signal(syscall.SIGKILL, "n01", jobs.PrivateDaemon)
+	j.awaitSteps(10, 0, site.Names()...)
+	must.Do(t, j.Until("the daemons are back", func() bool { return j.inside("n01", "rollcall wait n01,n02,n04,n05 alive -t 5s") == 0 }))
+	if strings.Contains(j.Printed(), "lost n") {
+		t.Error("the job has lost a healthy node")
+	}
+	must.Do(t, site.Kill("n04")) // The job must still be protected.
+	j.awaitSteps(1, 1, "n01", "n02", "n03", "n05")
+	j.finish("lost n04")
+	must.Do(t, j.AwaitNoRemains("n01", "n02", "n03", "n05"))
+}
+
+// fillQueue connects to the stopped daemon of a node until its kernel drops further connections, as the probes of a
+// large job do in time.
+func (j *privateJob) fillQueue(node string) {
+	j.Helper()
+	const connectionsMax = 70000 // No kernel's queue is longer.
+	j.inside(node, `sed -n 's/.*"port":\([0-9]*\).*/\1/p' ${ROLLCALL_SOCKET%/*}/members > port; getent hosts `+node+` > address`)
+	address := net.JoinHostPort(strings.Fields(j.read("address"))[0], strings.TrimSpace(j.read("port")))
+	must.Do(j, j.site.Network().Inside("n01", func() error {
+		for range connectionsMax {
+			conn, err := net.DialTimeout("tcp", address, time.Second)
+			if os.IsTimeout(err) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			conn.Close()
+		}
+		return fmt.Errorf("%s accepts every connection", address)
+	}))
+}
+
+// TestPrivateClustersShareNodes runs two jobs of one user and the site's daemons side by side, and ends the jobs in
+// different ways.
+func TestPrivateClustersShareNodes(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, 3)
+	first, second := startPrivateJob(t, site, "", guardedRanks), startPrivateJob(t, site, "", guardedRanks)
+	first.expectSecrecy("n02")
+	labtest.Start(t, site.Cluster)
+	third := startPrivateJob(t, site, "", guardedRanks)
+	if got := len(site.Processes("n02", jobs.PrivateDaemon)); got != 2 || strings.Contains(third.read("socket"), "private") {
+		t.Errorf("n02 has %d private daemons, and the third job uses %s; want 2 and the site's daemon", got, third.read("socket"))
+	}
+	third.finish()
+	must.Do(t, first.wrapper.Process.Kill())
+	second.awaitSteps(3, 0, site.Names()...)
+	if code := second.inside("n03", "rollcall wait 'n[01-03]' alive -t 1m"); code != 0 {
+		t.Errorf("the second job's cluster has suffered: rollcall wait exits with %d", code)
+	}
+	must.Do(t, second.wrapper.Process.Signal(syscall.SIGTERM))
+	must.Do(t, second.AwaitNoRemains(site.Names()...))
+}
+
+// expectSecrecy checks that no command line, environment or file has the key of a node's daemon, and that another user
+// cannot reach that daemon.
+func (j *privateJob) expectSecrecy(node string) {
+	j.Helper()
+	var key []byte
+	for _, pid := range j.site.Processes(node, "--config="+filepath.Dir(strings.TrimSpace(j.read("socket")))) {
+		key, _ = os.ReadFile(fmt.Sprintf("/proc/%d/fd/3", pid))
+	}
+	digits, found := strings.CutPrefix(strings.TrimSpace(string(key)), "rollcall-key-1:")
+	if !found {
+		j.Fatal("the daemon has no key")
+	}
+	secret, err := hex.DecodeString(digits)
+	must.Do(j, err)
+	n, err := j.site.Node(node)
+	must.Do(j, err)
+	var paths []string
+	for _, pattern := range []string{n.Dir + "/tmp/*/*", n.Dir + "/tmp/*/*/*", j.Dir + "/*"} {
+		matches, _ := filepath.Glob(pattern)
+		paths = append(paths, matches...)
+	}
+	for _, name := range j.site.Names() {
+		for _, pid := range j.site.Processes(name, "") {
+			paths = append(paths, fmt.Sprintf("/proc/%d/cmdline", pid), fmt.Sprintf("/proc/%d/environ", pid))
+		}
+	}
+	for _, path := range paths {
+		if text, _ := os.ReadFile(path); strings.Contains(string(text), digits) ||
+			strings.Contains(string(text), base64.StdEncoding.EncodeToString(secret)) {
+			j.Errorf("%s contains the key", path)
+		}
+	}
+	const otherUser = 65533
+	var output strings.Builder
+	cmd := exec.Command(labtest.Command("rollcall"), "view", "--socket", strings.TrimSpace(j.read("socket")))
+	cmd.Dir, cmd.Stderr = "/", &output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: otherUser, Gid: otherUser}}
+	must.Do(j, j.site.StartOn(node, cmd))
+	if cmd.Wait() == nil || !strings.Contains(output.String(), "permission denied") {
+		j.Errorf("another user got %q, want a refusal", &output)
+	}
+}
+
+// TestJobRunsWithoutItsPrivateCluster lists a host that does not exist, and has an inner wrapper.
+func TestJobRunsWithoutItsPrivateCluster(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, 2)
+	j := newPrivateJob(t, site)
+	must.Do(t, j.Write("hosts", "n01\nn02\nstranger\n"))
+	j.start("--restart 1", "rollcall run -- echo it runs").finish("start a private cluster: ssh has ended before stranger answered", "it runs")
+	if got := strings.Count(j.Printed(), "rollcall run:"); got != 1 {
+		t.Errorf("the wrapper has printed %d messages, want one warning", got)
+	}
+	must.Do(t, j.AwaitNoRemains(site.Names()...))
+}
+
+// TestJobSurvivesInPlace lets the command itself learn of a loss.
+func TestJobSurvivesInPlace(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, 4)
+	j := startPrivateJob(t, site, "--grace 1s --in-place", "sh -c 'sh launch & rollcall wait --any n02,n03 lost > lost; sleep 2; echo survived'")
+	must.Do(t, site.Kill("n03"))
+	must.Do(t, j.Until("the command has survived", func() bool { return strings.Contains(j.Printed(), "survived") }))
+	j.finish()
+	must.Do(t, j.AwaitNoRemains("n01", "n02", "n04"))
+}

@@ -1,0 +1,161 @@
+package mpi
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/jobs"
+	"rollcall/tests/must"
+)
+
+// withoutDaemons returns a runtime for a site that has not installed Rollcall.
+func withoutDaemons(r jobs.Runtime) jobs.Runtime {
+	r.WithoutDaemons = true
+	return r
+}
+
+// withoutMPI is such a runtime for jobs that are shell scripts.
+var withoutMPI = withoutDaemons(jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
+
+// withShortGrace adds a grace period to a script with --private, whose cluster does not read the lab's configuration.
+func withShortGrace(script string) string {
+	return strings.Replace(script, "--private", fmt.Sprint("--private --grace ", shortGrace), 1)
+}
+
+// expectProtection checks that the job has its private cluster, and has lost no node.
+func (r *rig) expectProtection() {
+	r.Helper()
+	if out := r.Printed(); strings.Contains(out, "not watched") || strings.Contains(out, "unprotected") || strings.Contains(out, "lost n") {
+		r.Fatal("the job is not protected, or has lost a node")
+	}
+}
+
+func TestPrivateClusterRestartsScript(t *testing.T) {
+	s := startSlurm(t, withoutDaemons(mpichUnderSrun))
+	s.submit(documentedScript(t, "Without an administrator"))
+	s.expectProtection()
+	fault := s.crash("n03")
+	s.expectRestart(fault, "n01", "n02", "n04")
+	t.Logf("the job restarted %v after the crash", time.Duration(s.awaitStart(fault).At-fault))
+	s.expectCompletion()
+	must.Do(t, s.AwaitNoRemains("n01", "n02", "n04"))
+}
+
+// TestPrivateClusterRestartsLine also uses names in Slurm that are no host names.
+func TestPrivateClusterRestartsLine(t *testing.T) {
+	s := startNamedSlurm(t, withoutDaemons(mpichUnderSrun), "cn")
+	s.submit(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 -c 2\nrollcall run --private --restart 1 -- srun -c 2 ./app\n"))
+	s.expectProtection()
+	s.expectRestart(s.crash("n02"), "n01", "n03", "n04")
+	s.expectCompletion()
+	must.Do(t, s.AwaitNoRemains("n01", "n03", "n04"))
+}
+
+func TestPrivateClusterRestartsMPICH(t *testing.T) {
+	r := startRig(t, withoutDaemons(jobs.MPICH), shortGrace)
+	script := r.launch(withShortGrace(strings.Replace(documentedScript(t, "MPICH"), "run", "run --private", 1)))
+	r.expectProtection()
+	r.expectRestart(r.crash("n03"), "n01", "n02", "n04")
+	r.expectResult(script)
+	must.Do(t, r.AwaitNoRemains("n01", "n02", "n04"))
+}
+
+func TestPrivateClusterNamesLossyLink(t *testing.T) {
+	r := startRig(t, withoutMPI, shortGrace)
+	r.start("n01", "rollcall run --private --hostfile hosts -- sh -c 'echo running; while sleep 1; do rollcall findings --no-header; done'")
+	r.expectOutput("running")
+	const tenPercent = 100
+	must.Do(t, r.site.SetLoss(tenPercent, tenPercent, "n03"))
+	r.until("a finding names n03", func() bool { return regexp.MustCompile(`node +loss +n03`).MatchString(r.Printed()) })
+	r.expectProtection()
+}
+
+// TestPrivateClusterEndsWithItsJob ends jobs in the ways that leave the wrapper no time to clean up. None of them may
+// stay in the state COMPLETING until Slurm's KillWait of 30 s is over.
+func TestPrivateClusterEndsWithItsJob(t *testing.T) {
+	const header = "#!/bin/bash\n#SBATCH --nodes=4\n#SBATCH --ntasks-per-node=1\n" + `eval "$(rollcall run --script --private)"` + "\n"
+	first := startSlurm(t, withoutMPI)
+	for _, end := range []string{"scancel ID", "scancel --batch --signal=KILL ID", "scancel --full --signal=TERM ID", "scontrol requeuehold ID", ""} {
+		s := first.otherJob()
+		s.enqueue(header + "srun rollcall wait 'n[01-04]' alive && echo $PPID > wrapper; srun sleep 600")
+		s.until("the job runs", func() bool { return strings.HasSuffix(s.read("wrapper"), "\n") })
+		began := time.Now()
+		if end == "" {
+			s.query("kill -KILL " + strings.TrimSpace(s.read("wrapper")))
+		} else {
+			s.query(strings.Replace(end, "ID", s.id, 1))
+		}
+		s.awaitNodes("idle", "n[01-04]")
+		if took := time.Since(began); took > 25*time.Second {
+			t.Errorf("after %q, the nodes were busy for %v", end, took)
+		}
+		if remains := s.site.Remains(s.site.Names()...); remains != nil {
+			t.Fatalf("after %q, %q remain", end, remains)
+		}
+	}
+}
+
+// TestPrivateClusterSurvivesSuspensionAndSignals checks afterwards that the job is still protected.
+func TestPrivateClusterSurvivesSuspensionAndSignals(t *testing.T) {
+	s := startSlurm(t, withoutDaemons(mpichUnderSrun))
+	s.submit(withShortGrace(documentedScript(t, "Without an administrator")))
+	s.query("scontrol suspend " + s.id)
+	s.until("the job is suspended", s.isSuspended)
+	time.Sleep(4 * shortGrace)
+	s.query("scontrol resume " + s.id)
+	for _, signal := range []string{"HUP", "INT", "USR1"} {
+		s.query("scancel --signal=" + signal + " " + s.id + ".0")
+	}
+	for _, pid := range s.site.Processes("n02", jobs.PrivateDaemon) {
+		must.Do(t, syscall.Kill(pid, syscall.SIGKILL))
+	}
+	time.Sleep(4 * shortGrace)
+	events := s.Events()
+	s.expectProgress(events[len(events)-1].At, s.site.Names()...)
+	s.expectProtection()
+	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
+	s.expectCompletion()
+}
+
+// TestJobInPlaceIsRequeuedWithoutItsBatchHost first loses another node, which must not disturb the job.
+func TestJobInPlaceIsRequeuedWithoutItsBatchHost(t *testing.T) {
+	s := startSlurm(t, withoutMPI)
+	const app = `#!/bin/sh
+touch up.$SLURMD_NODENAME
+rollcall wait --any "$SLURM_JOB_NODELIST" lost
+while sleep 0.2; do echo $SLURMD_NODENAME >> steps; done`
+	must.Do(t, os.Remove(s.Path("app")))
+	must.Do(t, s.Write("app", app))
+	must.Do(t, os.Chmod(s.Path("app"), 0o755))
+	s.enqueue(withShortGrace(documentedScript(t, "Programs that survive a loss")))
+	s.until("the job runs", func() bool { _, err := os.Stat(s.Path("up.n03")); return err == nil })
+	s.expectProtection()
+	s.crash("n03")
+	s.until("the program has noticed the loss", func() bool { return strings.Contains(s.read("steps"), "n02") })
+	s.query("scontrol update NodeName=n03 State=DOWN Reason=crashed")
+	before := strings.Count(s.read("steps"), "n02")
+	s.until("the program continues", func() bool { return strings.Count(s.read("steps"), "n02") > before+40 })
+	if s.wasRequeued() || len(s.site.Processes("n02", jobs.PrivateDaemon)) != 1 {
+		t.Fatal("the job was requeued, or has lost its private cluster")
+	}
+	s.crash("n01")
+	s.until("the job is requeued", s.wasRequeued)
+	must.Do(t, s.AwaitNoRemains("n02", "n04"))
+}
+
+// TestPrivateClusterEndsWithoutItsWrappersHost covers ssh, which does not notice the crash of its client's host.
+func TestPrivateClusterEndsWithoutItsWrappersHost(t *testing.T) {
+	t.Parallel()
+	r := newJob(t, launchSite(t, withoutMPI, cluster.Options{}, shortGrace))
+	r.start("n01", "rollcall run --private --grace 1s --hostfile hosts -- sh -c 'echo running; sleep 600'")
+	r.expectOutput("running")
+	r.expectProtection()
+	r.crash("n01")
+	must.Do(t, r.AwaitNoRemains("n02", "n03", "n04"))
+}
