@@ -48,3 +48,23 @@ func TestServiceLeavesJobWhoseStepsItCannotSee(t *testing.T) {
 	must.Do(t, s.Release())
 	s.until("the surviving tasks finish", func() bool { return strings.Count(s.read("results"), "\n") == 2 })
 }
+
+// TestLineRequeuesJobOnlyIfItLosesBatchHost runs no service, and Slurm never notices the crash. The crashed node is the
+// batch host of only one of the two jobs.
+func TestLineRequeuesJobOnlyIfItLosesBatchHost(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
+	script := "#!/bin/bash\n#SBATCH --nodes=3 --ntasks-per-node=1 --no-kill --nodelist=LINE\n" +
+		documentedLine(t, "Programs that survive a loss") + "\nsrun --no-kill --kill-on-bad-exit=0 " + heldTask
+	surviving, stranded := s.startJob(script, "n[01-03]"), s.startJob(script, "n[02-04]")
+	surviving.awaitTasks(3)
+	stranded.awaitTasks(3)
+	s.crash("n02")
+	if got := stranded.summary(); got != "requeued" {
+		t.Errorf("the job that has lost its batch host: got %q", got)
+	}
+	must.Do(t, surviving.Release())
+	s.until("the surviving tasks finish", func() bool { return strings.Count(surviving.read("results"), "\n") == 2 })
+	if surviving.wasRequeued() {
+		t.Error("the job that has lost another node was requeued")
+	}
+}
