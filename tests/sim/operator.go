@@ -105,7 +105,10 @@ func (w *World) followProcedure(founders []*host) {
 		w.abandonInstance(founders)
 	case code == awaiting.Founders:
 		w.replaceLostFounders()
+	default:
+		return
 	}
+	w.changedAt = w.Now // The step is a repair, so the next attempt is no retry (see checkRetry).
 }
 
 // removeLostVoters runs `rollcall recover` on h, or on another host if h has no seat. If no seat remains, the instance
