@@ -272,8 +272,8 @@ static __always_inline __u64 rc_upper_lease_valid(const struct rc_group *r, __u6
  * returns nonzero if something changed that the daemon must see.
  *
  * If the heartbeat carries an older epoch than the register has, it changes neither the epoch nor the upper lease. This
- * applies while the upper lease is valid, and before the first upper lease, when the register's epoch is the first one
- * that it may trust.
+ * keeps a view from staying valid under a root that has started from an outdated record. A new register begins with the
+ * first epoch that it may trust.
  */
 static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_frame *f, __u64 now, __u64 ballot,
 					    __u64 round, __u32 rail)
@@ -303,7 +303,7 @@ static __always_inline __u64 rc_record_beat(struct rc_group *r, const struct rc_
 	r->interval_us = bpf_ntohl(a->interval_us);
 	r->lease_us = bpf_ntohl(a->lease_us);
 	r->rounds = bpf_ntohs(a->rounds);
-	behind = upper_us != RC_NO_UPPER && r->upper_until != RC_FOREVER && now < r->upper_until - 1 && epoch < r->epoch;
+	behind = upper_us != RC_NO_UPPER && r->upper_until != RC_FOREVER && epoch < r->epoch;
 	if (!behind) {
 		changed |= epoch ^ r->epoch;
 		r->epoch = epoch;

@@ -25,7 +25,7 @@ func (r *Register) recordTiming(now Time, f *Frame) {
 	r.newByRail(f)
 	r.IntervalUS, r.LeaseUS, r.Rounds = a.IntervalUS, a.LeaseUS, uint32(a.Rounds)
 	r.Heard = a.Heard1.Or(a.Heard2)
-	behind := r.hasOutdatedEpoch(now, a)
+	behind := r.hasOutdatedEpoch(a)
 	if !behind {
 		r.Epoch, r.EpochDigest = a.Epoch, a.EpochDigest
 	}
@@ -57,12 +57,10 @@ func (r *Register) recordTiming(now Time, f *Frame) {
 }
 
 // hasOutdatedEpoch reports whether a heartbeat's epoch must be ignored because it is lower than the register's. This
-// happens if the leader has not joined the level above yet. It applies in two cases: while an upper lease is running,
-// because that lease covers only the later epoch, and before the first upper lease, because the register must not trust
-// an epoch before the one given at its join.
-func (r *Register) hasOutdatedEpoch(now Time, a *Ask) bool {
-	// If UpperUntil is zero, the subtraction wraps around to MaxTime.
-	return a.UpperUS != NoUpper && r.UpperUntil != MaxTime && now < r.UpperUntil-1 && a.Epoch < r.Epoch
+// happens if the leader has not joined the level above yet, or if the root has started from an outdated record. The
+// node's view would never change under such a lease. A new register begins with the first epoch that it may trust.
+func (r *Register) hasOutdatedEpoch(a *Ask) bool {
+	return a.UpperUS != NoUpper && r.UpperUntil != MaxTime && a.Epoch < r.Epoch
 }
 
 // knowsDecided reports whether the register knows the latest view that the heartbeat announces as decided. If it does

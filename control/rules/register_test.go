@@ -388,9 +388,9 @@ func TestUpperLeaseLimitsValidity(t *testing.T) {
 	}
 }
 
-// TestEarlierEpochIgnoredDuringUpperLease checks that a leader with an earlier or unknown epoch changes neither the
-// register's epoch nor its upper lease until that lease has expired.
-func TestEarlierEpochIgnoredDuringUpperLease(t *testing.T) {
+// TestEarlierEpochGrantsNoUpperLease checks that a leader with an earlier or unknown epoch changes neither the register's
+// epoch nor its upper lease, even after that lease has expired.
+func TestEarlierEpochGrantsNoUpperLease(t *testing.T) {
 	const ms = Time(1_000_000)
 	r := member()
 	r.LeaseUntil = MaxTime
@@ -409,7 +409,7 @@ func TestEarlierEpochIgnoredDuringUpperLease(t *testing.T) {
 		t.Errorf("during the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
 	beat(11*ms, next, 6, 11, 9000)
-	if r.Epoch != 11 || r.UpperUntil != 14*ms {
+	if r.Epoch != 12 || r.UpperUntil != 10*ms {
 		t.Errorf("after the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
 	beat(12*ms, next, 7, 10, NoUpper)

@@ -114,8 +114,8 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a new group leader retracts the epoch that came with the lease of the higher level",
-		patches: []patch{{"rules/lease.go", "now < r.UpperUntil-1 && a.Epoch < r.Epoch", "false"}},
-		check:   "../control/rules TestEarlierEpochIgnoredDuringUpperLease", breaks: "during the lease: epoch",
+		patches: []patch{{"rules/lease.go", "a.Epoch < r.Epoch", "false"}},
+		check:   "../control/rules TestEarlierEpochGrantsNoUpperLease", breaks: "during the lease: epoch",
 	},
 	{
 		name:    "a member stays although it sees that its slot was reassigned",
