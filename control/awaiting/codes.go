@@ -123,7 +123,8 @@ var Table = []Section{
 			"Restart the missing nodes of the group, or repair the network between them."},
 		{SeatsQuorum, "The cluster has no leader, and too few of the voters above the groups answer to elect one.",
 			"Restart the missing voters, or repair the network. If they are lost permanently, see [Force a recovery](../troubleshoot.md#force-a-recovery)."},
-		{Isolated, "The group has a leader, but cannot reach the cluster leader. No view is valid in this group.", "Check the group's uplink."},
+		{Isolated, "The group has a leader, but cannot reach the cluster leader. No view is valid in this group.",
+			"If the message names head nodes, check that they run. Otherwise, or if other groups have valid views, check the group's uplink."},
 	}},
 	{"Leaving a cluster", []Description{
 		{Leave, "The node was asked to leave and is still a member.",

@@ -7,6 +7,9 @@ import "fmt"
 // zero is lower than any real ballot.
 type Ballot uint64
 
+// GenerationsPerParent is how many generations of each child group one generation of their parent owns.
+const GenerationsPerParent = 64
+
 // NewBallot builds a ballot from its three parts.
 func NewBallot(generation uint16, term uint32, slot uint16) Ballot {
 	return Ballot(uint64(generation)<<48 | uint64(term)<<16 | uint64(slot))

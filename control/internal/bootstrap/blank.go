@@ -32,6 +32,17 @@ func Learn(n Node, m *protocol.Message) {
 	}
 }
 
+// NoteFirstRoster lets a blank founder vote for an instance after all, if m is the first roster of that instance and
+// gives the founder a slot. The founder has had no register since the proposal, so it has confirmed nothing yet. Without
+// the vote, it could get no record if the proposer failed before the first view was decided.
+func NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message) {
+	r := n.Record()
+	isFirst := m.Epoch == 0
+	if isFirst && n.Config().IsFounder() && r.Instance == 0 && len(r.Votes) == 0 {
+		r.VoteFor(l, m.From.Name, m.Roster)
+	}
+}
+
 // isBlank reports whether the named founder is not known to have a record of any instance.
 func (f *Founder) isBlank(n Node, name string) bool {
 	if name == n.Config().Self.Name {
@@ -58,9 +69,7 @@ func (f *Founder) withRecords(n Node, names []string) []string {
 // lacksOnlyRecord reports whether this node is the only founder and the only voter, and is blank. No other node can
 // then lead the last instance, and no record tells which of its generations have begun.
 func lacksOnlyRecord(n Node) bool {
-	c := n.Config()
-	founders := append(n.Record().Founders.Quorums(nil), c.Founders).Names()
-	return c.FoundersHoldSeats && len(founders) == 1 && record.IsBlank(&n.Record().InstanceRecord)
+	return n.Record().IsOnlyHead() && record.IsBlank(&n.Record().InstanceRecord)
 }
 
 // abandonIfOnlyRecordIsLost lets such a founder abandon the instance of its groups without an operator. It first waits

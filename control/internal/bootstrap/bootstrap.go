@@ -112,6 +112,7 @@ func (f *Founder) Poll(n Node) bool {
 		f.WithdrawProposal(n) // The previous daemon's file may have named this node as a founder.
 		return false
 	}
+	checkOnlyRecord(n)
 	f.abandonIfOnlyRecordIsLost(n)
 	if n.WaitsUntil(f.pausedUntil) {
 		return false

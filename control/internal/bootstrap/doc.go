@@ -10,4 +10,5 @@
 //   - next_generation.go: what differs if registers of the last instance survive.
 //   - founders.go: which founders count, and the cluster's identity.
 //   - blank.go: what differs if a founder has lost its record.
+//   - heads.go: the seats of absent head nodes, and records that have gone backward.
 package bootstrap

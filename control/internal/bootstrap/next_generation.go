@@ -93,9 +93,9 @@ func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 }
 
 // nextGeneration returns the generation after all those that are known to have been started, voted for, promised or
-// reserved.
+// reserved, or that a running node has seen.
 func (f *Founder) nextGeneration(n Node, known *record.InstanceRecord) record.Lifetime {
-	last := n.Register().Promised.Generation()
+	last := max(n.Register().Promised.Generation(), heardGeneration(n, known.Instance))
 	for i := range f.States {
 		if s := &f.States[i]; s.Standing != nil && s.holdsRegister(n, known.Instance) {
 			last = max(last, s.Standing.Ballot.Generation())

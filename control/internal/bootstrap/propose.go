@@ -46,6 +46,7 @@ func (f *Founder) propose(n Node) bool {
 	} else {
 		f.Proposed, f.Roster = f.nextInstance(&known), f.rosterOfFounders(n, ready)
 	}
+	f.Roster = withAbsentHeads(n, f.Roster)
 	f.proposeIdentity(n)
 	f.Roster.Virtual = known.Virtual
 	// A blank founder proposes only if no other can, and stays blank until its proposal succeeds.

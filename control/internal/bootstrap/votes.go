@@ -111,18 +111,20 @@ func (f *Founder) votesSuffice(n Node) bool {
 	return f.Suffices(n, &f.Evidence, func(name string) bool { return slices.Contains(f.Votes, name) })
 }
 
-// Suffices reports whether the given votes allow a new lifetime. They must include a majority of the founders. In
-// every view from which an earlier lifetime may continue, the remaining voters must be no quorum.
+// Suffices reports whether the given votes, which include this founder's, allow a new lifetime. They must include a
+// majority of the founders, or the deciding vote of two head nodes. In every view from which an earlier lifetime may
+// continue, the remaining voters must be no quorum.
 //
 // A founder that has left still keeps its record, so it helps a running cluster to restart. It helps neither to begin
-// an instance, nor to undo a shutdown.
+// an instance, nor to undo a shutdown. Nor does it help if absent head nodes count, because it takes no seat.
 func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name string) bool) bool {
-	founders := f.holders(n, func(name string) bool { return votes(name) && (!f.hasLeft(name) || f.Restarts && !f.closed) })
+	leaversCount := f.Restarts && !f.closed && !n.Config().CountsAbsentHeads()
+	founders := f.holders(n, func(name string) bool { return votes(name) && (!f.hasLeft(name) || leaversCount) })
+	isMajority := f.quorums(n, known).AreMetBy(founders) && f.coversLastMajority(n, known, votes)
 	mayContinue := func(old record.FoundVote) bool {
 		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
 	}
-	return f.quorums(n, known).AreMetBy(founders) && f.coversLastMajority(n, known, votes) &&
-		!slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), mayContinue)
+	return (isMajority || n.Record().HasDecidingVote(*known)) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), mayContinue)
 }
 
 // hasLeft reports whether the named node has answered that it left at the operator's request.

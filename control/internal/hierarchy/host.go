@@ -252,6 +252,7 @@ func (h *Host) briefNode(p rules.Place) {
 	leaderIsLocal := above != nil && above != n
 	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.otherRanAt)}
 	b.OtherRunsUntil = h.identity.otherRunsUntil
+	b.TopVoters = h.topVoters()
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:
@@ -265,8 +266,9 @@ func (h *Host) briefNode(p rules.Place) {
 	}
 	if p == rules.SeatAt(h.cfg.Top) {
 		b.Founders, b.RunningAt = h.cfg.Record.Founders, h.identity.runningAt
+		b.Heard = h.identity.heard
 	} else {
-		b.TopVoters, b.Abandoned = h.topRecord().Voters, h.abandoned()
+		b.Abandoned = h.abandoned()
 		if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil {
 			b.VotedInstance = top.Founder().VotedInstance(h.now)
 		}

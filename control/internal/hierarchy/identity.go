@@ -35,9 +35,12 @@ type identityWatch struct {
 	// one by one, each after winning an election.
 	switchTo *protocol.Message
 	members  []rules.Entry
+	// heard is the latest epoch that another host of this cluster has reported (see later_epochs.go).
+	heard member.TrustedEpoch
 	// askedAt is when the host last asked its leader for the list of founders.
 	askedAt rules.Time
-	// reported is the list that the driver has stored last.
+	// reported is the list that the driver has stored last. The host forgets it only when it learns another, so that an
+	// operator can find the identity while no cluster runs.
 	reported record.FounderList
 }
 
@@ -48,6 +51,19 @@ func (h *hostState) topRecord() *record.InstanceRecord {
 		return top.Record()
 	}
 	return &h.cfg.Record
+}
+
+// topVoters returns the value for Briefing.TopVoters. While the founders change, the root may be one that this host's
+// file no longer names.
+func (h *hostState) topVoters() []record.Voter {
+	r := h.topRecord()
+	voters := slices.Clip(r.Voters)
+	for _, name := range r.Founders.Names {
+		if !h.cfg.IsClusterFounder(name) {
+			voters = append(voters, record.Voter{Name: name, RPC: h.cfg.AddressByName(name)})
+		}
+	}
+	return voters
 }
 
 // noteRunning notes whether any of the host's registers has a valid lease.
@@ -67,6 +83,7 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 	own, w := h.topRecord(), &h.identity
 	if !own.Founders.Identity().Contradicts(m.Identity) {
 		h.cfg.Record.Founders = own.Founders.Merge(protocol.FoundersIn(m)) // The next briefing passes it on.
+		h.noteEpoch(m)
 		if m.Running {
 			w.runningAt = h.now
 		}
@@ -131,22 +148,25 @@ func (h *Host) RouteFounders(m *protocol.Message) protocol.PlaceSet {
 }
 
 // shareIdentity completes the output of a step with the cluster's identity and founders. Rosters carry the list, so
-// every member knows one. A member whose list differs from its file asks its leader for a later one.
+// every member knows one. A member whose list differs from its file asks its leader for a later one. The same message
+// reports an epoch that this leader lacks.
 func (h *Host) shareIdentity() {
 	own, w := &h.topRecord().Founders, &h.identity
-	if !own.Is(h.cfg.Founders) && !h.waitsUntil(w.askedAt.Add(protocol.FreshFor)) {
+	mustAsk := !own.Is(h.cfg.Founders) || h.knowsLaterEpoch()
+	if mustAsk && !h.waitsUntil(w.askedAt.Add(protocol.FreshFor)) {
 		w.askedAt = h.now
 		h.sendMessage(h.leaderAbove(), 0, h.cfg.Group, protocol.Message{Kind: protocol.MessageFounders, Founders: new(*own)})
 	}
 	for i := range h.out.Messages {
 		m := &h.out.Messages[i].Message
+		h.addEpoch(m)
 		if m.Identity, m.Running = own.Identity(), w.isRunning; m.Roster != nil {
 			m.Founders = new(*own)
 		}
 	}
 	if w.switchTo != nil {
 		h.forgetCluster()
-	} else if !h.cfg.KeepsRecord && !own.Equal(&w.reported) {
+	} else if !h.cfg.KeepsRecord && own.Identity() != 0 && !own.Equal(&w.reported) {
 		w.reported, h.out.Founders = *own, new(*own)
 	}
 }

@@ -24,6 +24,9 @@ func (h *Host) Status(now rules.Time, r *[rules.Places]rules.Register) protocol.
 	s.Waiting, s.RPC = h.waiting(now), h.cfg.Self.RPC
 	s.Callees, s.Partners, s.Recipients = h.callees()
 	s.Founders, s.Copied = h.topRecord().Founders, h.topRecord().Owner.Copied
+	if s.Founders.Identity() == 0 {
+		s.Founders = h.identity.reported
+	}
 	if now.Since(h.identity.otherAt) < h.cfg.FoundWait+protocol.RefusedRetryInterval {
 		s.Other = h.identity.other
 	}
@@ -66,7 +69,7 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 	case n.Role() == member.Absent:
 		return awaiting.Group.Reason("its group to be formed: the cluster leader forms it when it receives this node's join request")
 	case g.Leased(now) && now >= g.UpperUntil:
-		isolated := awaiting.Isolated.Reason("contact with the cluster leader: this group is isolated, so its view is invalid")
+		isolated := h.whyIsolated()
 		if !inSeat.IsZero() {
 			return isolated.Append("; " + inSeat.Text)
 		}
@@ -75,6 +78,21 @@ func (h *Host) awaiting(now rules.Time, r *[rules.Places]rules.Register, s *prot
 		return inSeat
 	}
 	return own
+}
+
+// whyIsolated explains that the host's group has no lease from the cluster leader. If only head nodes can be that
+// leader, they are the likelier cause, and an operator may have announced their outage.
+func (h *Host) whyIsolated() awaiting.Reason {
+	if !h.cfg.FoundersHoldSeats {
+		return awaiting.Isolated.Reason("contact with the cluster leader: this group is isolated, so its view is invalid")
+	}
+	heads := h.topRecord().Founders.Quorums(h.cfg.Founders).Names()
+	r := awaiting.Isolated.Reasonf("a cluster leader among the head nodes %s: too few of them run, or this group cannot reach them", hostlist.Fold(heads))
+	announced := slices.DeleteFunc(heads, func(name string) bool { return !h.cfg.Announced.Down[name] && !h.cfg.Announced.Maintenance[name] })
+	if len(announced) > 0 {
+		r = r.Append("; an outage of " + hostlist.Fold(announced) + " was announced")
+	}
+	return r
 }
 
 // alsoWaiting returns a suffix for the status that gives the number of waiting nodes, or "" if there are none.

@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"slices"
+
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
@@ -37,13 +39,25 @@ func (p *proposer) changeFounders(n *member.State) (addresses []string) {
 	if !n.HasFounders() || n.Record.Founders.Is(n.Cfg.Founders) {
 		return nil
 	}
-	if p.isAnchorSettled(n) {
+	if p.isAnchorSettled(n) && !p.awaitsNewHeads(n) {
 		p.advanceFounders(n)
 	}
 	for _, name := range append(n.FounderQuorums(), n.Cfg.Founders).Names() {
 		addresses = n.Cfg.AppendPeer(addresses, n.AddressOf(name))
 	}
 	return addresses
+}
+
+// awaitsNewHeads reports whether the list must stay as it is, because a head node in the root's file has no seat yet. An
+// operator may switch the former head nodes off as soon as the list has changed.
+func (p *proposer) awaitsNewHeads(n *member.State) bool {
+	return OnlyFoundersVote(n) && slices.ContainsFunc(n.Cfg.Founders, func(name string) bool { return !p.hasSeat(n, name) })
+}
+
+// hasSeat reports whether the named node is a voter in a view that may still be decided.
+func (p *proposer) hasSeat(n *member.State, name string) bool {
+	e := n.Cfg.VoterNamed(p.roster, name)
+	return e != nil && p.InView().Has(e.Slot)
 }
 
 // advanceFounders takes the next step of the change if enough founders have confirmed the last one.

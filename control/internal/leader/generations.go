@@ -71,11 +71,15 @@ func (b *batch) appointees() (slots rules.Bitmap) {
 }
 
 // isReserved reports whether groups may use the range of generations that belongs to owner. If the range is new, the
-// voters in holders must include a majority of the founders, because they store it with the roster.
+// voters in holders must include a majority of the founders or the deciding vote of two head nodes, because they store it
+// with the roster.
 func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitmap) bool {
 	p := ad.proposer
-	return !n.HasFounders() || owner <= max(p.ballot.Generation(), 1, record.OwnerOfGenerations(p.roster)) ||
-		n.HasFounderMajority(p.roster, holders)
+	if !n.HasFounders() || owner <= max(p.ballot.Generation(), 1, record.OwnerOfGenerations(p.roster)) {
+		return true
+	}
+	storesAlone := holders.Has(n.Reg.Slot) && n.Record.HasDecidingVote(n.Record.InstanceRecord)
+	return storesAlone || n.HasFounderMajority(p.roster, holders)
 }
 
 // displaces reports whether an applicant must wait until the holder of its slot has been removed.

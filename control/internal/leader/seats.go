@@ -112,7 +112,7 @@ func (ad *admitter) SeatsGiven(n *member.State) *SeatCount {
 // FoundersAway returns how many founders are not voters.
 func (ad *admitter) FoundersAway(n *member.State) (away int) {
 	for _, name := range n.Cfg.Founders {
-		if e := n.Cfg.VoterNamed(ad.proposer.roster, name); e == nil || !ad.proposer.InView().Has(e.Slot) {
+		if !ad.proposer.hasSeat(n, name) {
 			away++
 		}
 	}

@@ -102,8 +102,8 @@ func (l *Leader) countVotes(n *member.State) Ending {
 	case p.view.Seq == p.firstSeq && !p.decided && time.Duration(t.Round)*n.Cfg.Interval > max(protocol.AdmissionTimeout, n.Cfg.FoundWait):
 		return Ending{StepDown, "the members of its first view did not answer in time"}
 	// If so many members have left gracefully that the rest is no quorum of the anchor, no other node can have a quorum
-	// either until the founders have recorded the new view.
-	case !sweep.Lost, p.decided && !n.IsQuorum(p.view.New, p.view.Old):
+	// either until the founders have recorded the new view. If they will not, only a restart helps.
+	case !sweep.Lost, p.decided && !n.IsQuorum(p.view.New, p.view.Old) && !n.LacksHeads(&p.view):
 		return Ending{}
 	}
 	n.Emit(protocol.Event{

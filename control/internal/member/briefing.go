@@ -30,10 +30,12 @@ type Briefing struct {
 	LeaderIsLocal bool
 	// LeadsBelow is set above level 0 if this host leads its group at the level below.
 	LeadsBelow bool
-	// TopVoters lists the voters of the top level, as recorded by this host's node there.
+	// TopVoters lists the recorded voters of the top level, and the recorded founders that the host's file lacks.
 	TopVoters []record.Voter
 	// Founders is the latest list of founders in the host's messages. It is set only for the voter at the top level.
 	Founders record.FounderList
+	// Heard is the latest epoch that another host has reported. It is set only for the voter at the top level.
+	Heard TrustedEpoch
 	// Cluster describes the rest of the cluster. It is set only at level 0.
 	Cluster ClusterInfo
 	// LacksWitness is set at level 0 if the cluster has other groups and the host has not confirmed that it can reach
@@ -63,6 +65,14 @@ type ProbeResult struct {
 type TrustedEpoch struct {
 	Instance uint32
 	Epoch    uint64
+}
+
+// In returns the epoch if it belongs to the given instance, and otherwise 0.
+func (e TrustedEpoch) In(instance uint32) uint64 {
+	if e.Instance != instance {
+		return 0
+	}
+	return e.Epoch
 }
 
 // ClusterInfo is what a node at level 0 knows about the cluster that contains its group.

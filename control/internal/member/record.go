@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
@@ -62,9 +63,9 @@ func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
 //   - Its register holds the decided view together with an older anchor (FollowRegister).
 //   - The leader confirms that no leader will continue from an earlier view (Settle).
 
-// FollowRegister records the register's view if that is decided and its anchor is an earlier view.
+// FollowRegister records the register's view if that is decided, and should replace an earlier view as the anchor.
 func (k *RecordKeeper) FollowRegister() {
-	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && !k.HasAcceptedView() {
+	if a := &k.node.Reg.Accepted; !k.node.SameVoters(a.New, a.Old) && !k.HasAcceptedView() && !k.node.LacksHeads(a) {
 		k.learnView(k.votersIn(a.Old))
 	}
 }
@@ -113,6 +114,16 @@ func (k *RecordKeeper) Vouch() {
 		k.Owner.Copied = false
 		k.Write()
 	}
+}
+
+// Distrust notes that the record has turned out to be a copy, because it lacks something that this founder has stored.
+func (k *RecordKeeper) Distrust() {
+	k.Owner.Copied = true
+	k.Write()
+	k.node.Emit(protocol.Event{
+		Kind: protocol.EventRefused,
+		Why:  "running nodes have seen later epochs than this founder's record allows, so it counts as a restored copy",
+	})
 }
 
 // LearnFounders merges a list of founders into the record.

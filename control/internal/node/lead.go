@@ -7,8 +7,16 @@ import (
 	"rollcall/control/internal/protocol"
 )
 
-// leadGroup is the step of a leader.
-func (n *Node) leadGroup() { n.endTerm(n.Leader.Step(n.State)) }
+// leadGroup is the step of a leader. If a node has seen a later epoch than the only head node has proposed, that head
+// node has begun this generation from a record that went backward.
+func (n *Node) leadGroup() {
+	if n.Heard.In(n.Reg.Instance) > n.Leader.Proposal().Seq && n.Record.IsOnlyHead() {
+		n.Record.Distrust()
+		n.handleRemoval("other nodes have seen later epochs than this head node")
+		return
+	}
+	n.endTerm(n.Leader.Step(n.State))
+}
 
 // endTerm changes the node's role as its leader part demands.
 func (n *Node) endTerm(e leader.Ending) {

@@ -47,8 +47,14 @@ func (n *Node) becomeAbsent() {
 }
 
 // leave makes the node leave its group gracefully. A follower announces its departure, a leader transfers leadership
-// first, and the last voter closes the instance.
+// first, and the last voter closes the instance. A head node whose departure costs the quorum just gives up its seat,
+// because no view without it could continue.
 func (n *Node) leave() {
+	if n.IsNeededForQuorum() {
+		n.Leaving = true
+		n.vacate()
+		return
+	}
 	switch n.Role {
 	case member.Absent:
 		n.becomeLeft()

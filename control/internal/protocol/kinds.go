@@ -14,6 +14,7 @@ type MessageKind string
 const (
 	// MessageJoin asks for admission to a group. Keys identifies the sender's keys. If the sender speaks for a group of
 	// a large cluster, Epoch, Version and Answer carry its GroupReport, and Version is the hash of the group's names.
+	// Above level 0, Epoch is the latest epoch of Instance of which the sender knows.
 	MessageJoin MessageKind = "join"
 	// MessageAnswer replies to MessageJoin with an Answer. With AnswerSuperseded, Version is the generation that
 	// replaces the receiver's. With AnswerRemoved, the message also has all fields of MessageRoster. A
@@ -65,7 +66,8 @@ const (
 	// MessageUnheard says that the root gets no replies from the leader of the group Group, which is called Name.
 	MessageUnheard MessageKind = "unheard"
 	// MessageFounders offers the sender's list of founders. A receiver that has a later one answers with it. Without a
-	// list, the message only shows the receiver that a cluster with another identity is running.
+	// list, the message only shows the receiver that a cluster with another identity is running. Instance and Epoch are
+	// as in MessageJoin above level 0.
 	MessageFounders MessageKind = "founders"
 )
 

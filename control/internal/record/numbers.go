@@ -14,11 +14,16 @@ const (
 	// EpochsPerGeneration is the size of a range of epochs. At 1,000 views a second it lasts for 31 years.
 	EpochsPerGeneration = 1_000_000_000_000
 	// GenerationsPerParent is the size of a range of generations for each group.
-	GenerationsPerParent = 64
+	GenerationsPerParent = rules.GenerationsPerParent
 )
 
 // FirstEpoch returns the epoch with which a generation of the top level begins.
 func FirstEpoch(generation uint16) uint64 { return uint64(generation-1)*EpochsPerGeneration + 1 }
+
+// GenerationOfEpoch returns the generation of the top level whose range contains an epoch, or 0 for epoch 0.
+func GenerationOfEpoch(epoch uint64) uint16 {
+	return uint16((epoch + EpochsPerGeneration - 1) / EpochsPerGeneration)
+}
 
 // FirstChildGeneration returns the start of the range that a generation of a parent group assigns to its children.
 func FirstChildGeneration(parent uint16) int { return 1 + (int(max(parent, 1))-1)*GenerationsPerParent }
