@@ -26,6 +26,7 @@ mtype = {
 	CloneKeepsName,         // G1 in REPLACE: A clone counts under the name of the founder whose record it has.
 	RestartFromCopy,        // G1 in ONE_HEAD: Blank founders keep the identity if registers of the instance survive.
 	BeginAfreshDuringLease, // G4 in ONE_HEAD: A blank founder begins a new identity without waiting for FoundWait.
+	DecideWithoutVote,      // G1 in TWO_HEADS: Either of two head nodes restarts the cluster alone.
 	// The remaining switches each drop an assumption.
 	LoseSecondDisk,         // G1: A founder loses its disk while another founder has no record.
 	LoseDiskDuringVote,     // G3: A proposal stays open while a founder that has voted for it loses its disk.
@@ -35,6 +36,7 @@ mtype = {
 	ReinstallWithOldFile,   // G3 in GROW: A replaced single founder loses its disk, and starts with its old file.
 	HideCopy,               // G1 in COPIES: A copy looks like an original, as the image of a whole disk does.
 	ReinstallBesideVoters,  // G3 in ONE_HEAD: The only founder loses its disk although other nodes have votes.
+	LoseDiskBesideOldRecord, // G1 in TWO_HEADS: A head node loses its disk after the other has missed a restart.
 	NoSwitch
 };
 
@@ -61,6 +63,7 @@ mtype = {
 #elif defined(TWO_HEADS)
 #define OLD 3
 #define SEATS OLD
+#define PAIR 1
 #else
 #define OLD 7
 #define PLAIN 1
@@ -70,6 +73,9 @@ mtype = {
 #endif
 #ifndef SEATS
 #define SEATS ALL // SEATS is the set of nodes that may be voters.
+#endif
+#ifndef PAIR
+#define PAIR 0 // PAIR is set if one of two founders holds a deciding vote.
 #endif
 #ifndef PLAIN
 #define PLAIN 0
@@ -210,8 +216,13 @@ inline changeView() {
 	(isStored(OLD_LIST) || isStored(JOINT_LIST) || isStored(NEW_LIST)))
 #define confirmsEarlierLife(r) (confirms(r) && r.rank == EARLIER_LIFE)
 
+// holdsDecidingVote reports whether the set s is one of two head nodes that may act alone, by the record r
+// (RecordKeeper.HasDecidingVote).
+#define holdsDecidingVote(s, r) (PAIR && size(s) == 1 && subset(s, nodesWith(isOriginal)) && \
+	(quorumInAll(s, r) || broken(DecideWithoutVote)))
+
 // moveAnchor makes the view the anchor. Without shutdowns, a record of an earlier view drops its voters. It then
-// prevents no proposal, which only adds behavior and saves most states.
+// prevents no proposal, which only adds behavior and saves most states. A deciding vote needs those voters.
 inline moveAnchor() {
 	printf("the view becomes the anchor\n");
 	anchor = view;
@@ -219,7 +230,7 @@ inline moveAnchor() {
 	for (i : 0 .. NODES - 1) {
 		record[i].rank = record[i].rank - (record[i].rank == OF_ANCHOR || hasTheView(record[i]));
 		record[i].closedAt = record[i].closedAt - (record[i].closedAt >= OF_ANCHOR);
-		record[i].voters = (PLAIN || record[i].rank != BEFORE_ANCHOR -> record[i].voters : 0)
+		record[i].voters = (PLAIN || PAIR || record[i].rank != BEFORE_ANCHOR -> record[i].voters : 0)
 	}
 }
 
@@ -243,11 +254,13 @@ inline copy(n) {
 
 // A founder may lose its record only if all founders have an original one and the newest list. A founder that the list
 // no longer names needs only that list. GROW has no such losses. The proposer has the lowest slot of the founders that
-// vote. Its proposal would end with its disk.
+// vote. Its proposal would end with its disk. Of two head nodes, both must also have records of the latest life.
 #define isUpToDate(r) (r.list == newestList || broken(LoseDiskDuringChange))
 #define hasNewList(r) (r.list == NEW_LIST)
 #define intact (nodesWith(isOriginal) & nodesWith(isUpToDate) | nodesWith(hasNewList) & ~NEW)
+#define missedALife(r) (r.rank == EARLIER_LIFE)
 #define mayLoseDisk (has(FOUNDERS & ~alive, _pid) && (votes & -votes) != me && \
+	(!PAIR || nodesWith(missedALife) == 0 || broken(LoseDiskBesideOldRecord)) && \
 	((OLD & NEW) != 0 || broken(ReinstallWithOldFile) && OLD == me) && \
 	(subset(FOUNDERS, intact) || broken(LoseSecondDisk)))
 
@@ -342,7 +355,7 @@ inline propose(answers) {
 // mayPropose reports whether the founders in the set s are a majority of some file, and can exchange messages.
 #define mayPropose(s) (subset(s, FOUNDERS & ~alive) && \
 	((s & nodesWith(isLeftover)) == 0 || (s & nodesWith(knowsAList)) == 0) && \
-	(isMajorityOfFile(s) || broken(StartWithoutFile) && subset(s, nodesWith(isLeftover))))
+	(isMajorityOfFile(s) || PAIR && subset(s, nodesWith(isOriginal)) || broken(StartWithoutFile) && subset(s, nodesWith(isLeftover))))
 
 // A node votes only if its register no longer counts, and after the leases that it has extended
 // (Founder.oldLeaseMayRun). A register that promises the next generation is the same as one that was lost.
@@ -357,8 +370,8 @@ inline propose(answers) {
 #define covers(all, voters, records) (subset(all, voters) || 2 * size((records) & all) >= size(all))
 #define coversLastMajority ((evidence.list == NEW_LIST || covers(OLD, inOld(voting), inOld(recorded))) && \
 	(evidence.list < JOINT_LIST || covers(NEW, voting, recorded)))
-#define suffices (!quorumInAny(~votes, evidence) && \
-	(!knowsAList(evidence) || broken(CountByFile) && recorded == voting || \
+#define suffices ((!quorumInAny(~votes, evidence) || broken(DecideWithoutVote)) && \
+	(!knowsAList(evidence) || holdsDecidingVote(voting, evidence) || broken(CountByFile) && recorded == voting || \
 	meets(voting, evidence.list) && (!evidence.namesInstance || coversLastMajority || broken(CountBlankFounder))))
 
 // hasOtherIdentity reports whether the next life begins or continues another cluster (Founder.FirstFounders).
@@ -377,6 +390,9 @@ inline begin() {
 	require(G3, !runs, "G3: the previous life still has a quorum\n");
 	require(G4, backers == 0 || runs, "G4: a lease of the previous life still runs\n");
 	stranded = !PLAIN && OLD == NEW && quorum(alive, view);
+	for (i : 0 .. NODES - 1) { // A record that becomes outdated keeps its voters only if they give its owner a deciding vote.
+		record[i].voters = (PAIR && quorumInAll(only(i), record[i]) -> record[i].voters : 0)
+	}
 	view = ((votes & SEATS) != 0 -> votes & SEATS : SEATS); anchor = view; alive = view;
 	firstList = (knowsAList(evidence) -> evidence.list : OLD_LIST);
 	newestList = (newestList == NO_LIST -> OLD_LIST : newestList);
@@ -388,7 +404,7 @@ inline begin() {
 			record[i].list = (PLAIN -> record[i].list : (OLD == NEW -> evidence.list : firstList));
 			record[i].namesInstance = record[i].namesInstance || OLD != NEW
 		:: !has(bound, i) && record[i].rank != NOTHING && !isLeftover(record[i]) ->
-			record[i].rank = EARLIER_LIFE; record[i].voters = 0; record[i].closed = 0; record[i].closedAt = 0
+			record[i].rank = EARLIER_LIFE; record[i].closed = 0; record[i].closedAt = 0
 		:: else
 		fi
 	}

@@ -162,6 +162,9 @@ func (w *World) mustProgress(core []*host) bool {
 // hosts stay, except with Options.LacksFounder.
 func (w *World) drawCore() (core []*host) {
 	rng := rand.New(rand.NewPCG(w.Seed, 0x636f7265))
+	if w.LosesHeads {
+		return w.drawCoreWithHeads(rng)
+	}
 	if w.LacksFounder {
 		if away := w.ranked[rng.IntN(w.Founders)]; w.canSpare(away) {
 			return w.keepAway(away, rng.IntN(2) == 0)

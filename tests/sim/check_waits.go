@@ -20,7 +20,7 @@ import (
 func (w *World) judgeWait(core []*host, required, overlapped bool) Outcome {
 	missing := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return slices.Contains(core, h) })
 	what := fmt.Sprintf("%v did not agree", namesOfHosts(core))
-	if w.failure != nil {
+	if w.failure != nil || w.ServiceNodes { // The guarantee for head nodes has no exceptions.
 		return w.failToAgree(what)
 	}
 	if !required || w.mayRunElsewhere(missing) {

@@ -509,14 +509,6 @@ func (h *host) saved(life uint32) {
 	h.scheduleStep()
 }
 
-// record returns the founder's record from the disk.
-func (h *host) record() (r control.InstanceRecord) {
-	if h.disk != nil {
-		_ = json.Unmarshal(h.disk, &r) // write stored valid JSON.
-	}
-	return r
-}
-
 // write replaces the record on the disk.
 func (h *host) write(r *control.InstanceRecord) {
 	before := h.record()

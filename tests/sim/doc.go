@@ -25,7 +25,7 @@
 // (profile.go), and runs in which a leader's link is bad (bad_link.go). Others play what sites and operators do: empty
 // disks, new addresses and long outages (site.go), shutdowns and forced recoveries (operator.go), and groups that are
 // re-formed beside their old generation (reforms.go). In founders.go, an administrator changes the founders and moves
-// records between hosts.
+// records between hosts. The runs of heads.go use the recommended layout with head nodes, and demand its guarantee.
 //
 // Each violation has one of the three classes of docs/guarantees.md (world.Class). After overlapping faults, a
 // violation of the third class is only counted (check_overlap.go).

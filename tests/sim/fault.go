@@ -13,51 +13,56 @@ import (
 type Fault uint8
 
 const (
-	faultCrash       Fault = iota // A host loses power.
-	faultBoot                     // One host regains power.
-	faultStop                     // A daemon gets SIGSTOP.
-	faultCont                     // All daemons get SIGCONT.
-	faultKill                     // A daemon is killed.
-	faultStart                    // All dead daemons restart.
-	faultStall                    // A daemon gets no CPU time for a while.
-	faultOneWay                   // One direction between two hosts is cut.
-	faultIsolate                  // A host is cut off from all others.
-	faultSplit                    // The network is partitioned into two sides.
-	faultFlip                     // A link goes up and down periodically.
-	faultClog                     // A link holds all traffic for a while and then releases it in a burst.
-	faultLossy                    // One direction of a link drops frames at random.
-	faultSwizzle                  // Some hosts are cut off one by one, and reconnected in another order.
-	faultHeal                     // All links are repaired.
-	faultLeave                    // An operator tells a node to leave.
-	faultJoin                     // An operator tells all nodes that left to rejoin.
-	faultBlackout                 // Some hosts lose power simultaneously and regain it one by one.
-	faultNetwork                  // Part of the network stalls.
-	faultRepair                   // All links are repaired, all hosts and daemons run, and all nodes that left rejoin.
-	faultProfile                  // A daemon restarts with another profile.
-	faultBadLink                  // The link of a group's leader loses packets or flaps.
-	faultTerms                    // A host's followers have promised a high term.
-	faultGenerations              // A founder has tried to start many generations.
-	faultRestart                  // A daemon is killed and starts again immediately.
-	faultOust                     // A host is cut off from all others, and all other links are repaired.
-	faultDefect                   // A host changes to the other side of a partition.
-	faultReinstall                // A host's disk is emptied.
-	faultReaddress                // Some hosts lose power and return with other addresses.
-	faultRename                   // A host gets another name.
-	faultMute                     // Some hosts lose all frames, while their messages arrive.
-	faultSlowDisk                 // The disks of some hosts become slow for the rest of the run.
-	faultShutdown                 // An operator shuts the cluster down.
-	faultLose                     // Some hosts lose power, and return only after an operator has forced a recovery.
-	faultShatter                  // The hosts of a group lose each other, but not the other groups.
-	faultRegroup                  // A group is partitioned into two sides, and may also lose its uplink.
-	faultLoseSeats                // All voters of the top level except the founders lose power.
-	faultPowerOff                 // Some hosts lose power, and stay off.
-	faultSeats                    // Some daemons restart with the other value of the key seats.
-	faultFounders                 // An operator names other founders, and gives some hosts the new file.
-	faultUpdate                   // Some hosts get the newest file.
-	faultLeftover                 // A host returns with the record of another cluster.
-	faultClone                    // A host returns with a copy of a founder's record.
-	faultRestore                  // A founder returns with an earlier record of its own.
-	numFaults                     // numFaults is the number of kinds.
+	faultCrash         Fault = iota // A host loses power.
+	faultBoot                       // One host regains power.
+	faultStop                       // A daemon gets SIGSTOP.
+	faultCont                       // All daemons get SIGCONT.
+	faultKill                       // A daemon is killed.
+	faultStart                      // All dead daemons restart.
+	faultStall                      // A daemon gets no CPU time for a while.
+	faultOneWay                     // One direction between two hosts is cut.
+	faultIsolate                    // A host is cut off from all others.
+	faultSplit                      // The network is partitioned into two sides.
+	faultFlip                       // A link goes up and down periodically.
+	faultClog                       // A link holds all traffic for a while and then releases it in a burst.
+	faultLossy                      // One direction of a link drops frames at random.
+	faultSwizzle                    // Some hosts are cut off one by one, and reconnected in another order.
+	faultHeal                       // All links are repaired.
+	faultLeave                      // An operator tells a node to leave.
+	faultJoin                       // An operator tells all nodes that left to rejoin.
+	faultBlackout                   // Some hosts lose power simultaneously and regain it one by one.
+	faultNetwork                    // Part of the network stalls.
+	faultRepair                     // All links are repaired, all hosts and daemons run, and all nodes that left rejoin.
+	faultProfile                    // A daemon restarts with another profile.
+	faultBadLink                    // The link of a group's leader loses packets or flaps.
+	faultTerms                      // A host's followers have promised a high term.
+	faultGenerations                // A founder has tried to start many generations.
+	faultRestart                    // A daemon is killed and starts again immediately.
+	faultOust                       // A host is cut off from all others, and all other links are repaired.
+	faultDefect                     // A host changes to the other side of a partition.
+	faultReinstall                  // A host's disk is emptied.
+	faultReaddress                  // Some hosts lose power and return with other addresses.
+	faultRename                     // A host gets another name.
+	faultMute                       // Some hosts lose all frames, while their messages arrive.
+	faultSlowDisk                   // The disks of some hosts become slow for the rest of the run.
+	faultShutdown                   // An operator shuts the cluster down.
+	faultLose                       // Some hosts lose power, and return only after an operator has forced a recovery.
+	faultShatter                    // The hosts of a group lose each other, but not the other groups.
+	faultRegroup                    // A group is partitioned into two sides, and may also lose its uplink.
+	faultLoseSeats                  // All voters of the top level except the founders lose power.
+	faultPowerOff                   // Some hosts lose power, and stay off.
+	faultSeats                      // Some daemons restart with the other value of the key seats.
+	faultFounders                   // An operator names other founders, and gives some hosts the new file.
+	faultUpdate                     // Some hosts get the newest file.
+	faultLeftover                   // A host returns with the record of another cluster.
+	faultClone                      // A host returns with a copy of a founder's record.
+	faultRestore                    // A founder returns with an earlier record of its own.
+	faultReboot                     // A head node shuts down gracefully, and may boot again.
+	faultSnapshot                   // Each head node gets a snapshot of its disk.
+	faultRollBack                   // A head node returns with its snapshot.
+	faultReinstallHead              // A head node returns with an empty disk.
+	faultReplaceHead                // Another host becomes a head node instead of one.
+	numFaults                       // numFaults is the number of kinds.
 )
 
 var faultNames = [numFaults]string{
@@ -67,6 +72,7 @@ var faultNames = [numFaults]string{
 	"reinstall", "readdress", "rename", "mute", "slowdisk", "shutdown", "lose", "shatter", "regroup",
 	"loseseats", "poweroff", "seats",
 	"founders", "update", "leftover", "clone", "restore",
+	"reboot", "snapshot", "rollback", "reinstallhead", "replacehead",
 }
 
 // String returns the name of the fault as it appears in traces.
@@ -265,7 +271,7 @@ func (w *World) inject(m Injection) {
 	}
 }
 
-// injectAtSite applies the injections of site.go, operator.go, reforms.go, service_nodes.go and founders.go.
+// injectAtSite applies the injections of site.go, operator.go, reforms.go, service_nodes.go, heads.go and founders.go.
 func (w *World) injectAtSite(h *host, m Injection) {
 	switch some := w.hostsOf(m.Which); m.Fault {
 	case faultReinstall:
@@ -309,6 +315,8 @@ func (w *World) injectAtSite(h *host, m Injection) {
 		if m.For < 0.6 {
 			w.cutUplink(last)
 		}
+	case faultReboot, faultSnapshot, faultRollBack, faultReinstallHead, faultReplaceHead:
+		w.workOnHead(m)
 	default:
 		w.administer(h, m)
 	}

@@ -238,12 +238,14 @@ func (h *host) recall(c *control.Config) {
 	}
 }
 
-// checkIdentity checks that the cluster keeps its identity, unless no running host has a record of it.
+// checkIdentity checks that the cluster keeps its identity, unless no running host has a record of it. The only head
+// node cannot rely on the record that a former one has left behind.
 func (h *host) checkIdentity(r *control.InstanceRecord) {
 	a, id := &h.w.administration, r.Founders.Identity()
 	hasRecord := func(o *host) bool {
 		r := o.record()
-		return o.up && r.Instance != 0 && r.Founders.Identity() == a.identity && !r.Owner.Copied
+		isFormerHead := h.w.LosesHeads && h.w.Founders == 1 && o.rank > 0
+		return o.up && !isFormerHead && r.Instance != 0 && r.Founders.Identity() == a.identity && !r.Owner.Copied
 	}
 	before := h.record()
 	switch {

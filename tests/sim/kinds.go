@@ -36,6 +36,9 @@ var Kinds = []Kind{
 	{"losses", "TestSeedsOfLosses", drawLosses},
 	{"reforms", "TestSeedsOfReforms", drawReforms},
 	{"service-nodes", "TestSeedsWithServiceNodes", drawServiceNodes},
+	{"one-head", "TestSeedsWithOneHead", drawHeads(1)},
+	{"two-heads", "TestSeedsWithTwoHeads", drawHeads(2)},
+	{"three-heads", "TestSeedsWithThreeHeads", drawHeads(3)},
 	{"founders", "TestSeedsOfFounders", drawFounders},
 	{"records", "TestSeedsOfRecords", drawRecords},
 }

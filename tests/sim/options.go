@@ -108,6 +108,8 @@ type Options struct {
 
 	// ServiceNodes makes the first hosts the founders, and gives them all seats.
 	ServiceNodes bool `json:",omitzero"`
+	// LosesHeads keeps only as many of them for the liveness phase as their guarantee needs (see heads.go).
+	LosesHeads bool `json:",omitzero"`
 	// SparesServiceNodes promises that the only faults are power failures of other hosts.
 	SparesServiceNodes bool `json:",omitzero"`
 

@@ -191,6 +191,24 @@ func TestSeedsWithServiceNodes(t *testing.T) {
 	playSeeds(t, drawServiceNodes, 60)
 }
 
+// TestSeedsWithOneHead plays random faults and an administrator's work on the only head node.
+func TestSeedsWithOneHead(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawHeads(1), 40)
+}
+
+// TestSeedsWithTwoHeads also demands that the head node with the deciding vote suffices.
+func TestSeedsWithTwoHeads(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawHeads(2), 60)
+}
+
+// TestSeedsWithThreeHeads also demands that any majority of the head nodes suffices.
+func TestSeedsWithThreeHeads(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawHeads(3), 60)
+}
+
 // TestSeedsOfFounders plays random runs in which the founders change, while some nodes keep their old files.
 func TestSeedsOfFounders(t *testing.T) {
 	must.NeedTime(t)

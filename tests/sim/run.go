@@ -88,7 +88,7 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Outcome, res.Took = w.outlastStalls()
 			break
 		}
-		if res.Outcome, res.Took = w.runLivenessPhase(); res.Outcome == Passed && o.ServiceNodes {
+		if res.Outcome, res.Took = w.runLivenessPhase(); res.Outcome == Passed && o.ServiceNodes && !o.LosesHeads {
 			res.Outcome = w.outlastComputeNodes()
 		}
 	}

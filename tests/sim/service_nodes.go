@@ -58,7 +58,7 @@ func (h *host) setSeats(spread bool) {
 func (l *ledger) checkSeats(c *decision) {
 	if w := l.w; w.ServiceNodes && !w.seatsWereSpread && c.level == w.Top {
 		for _, name := range l.memberNames(c, rules.Voters(c.level, c.proposal.New)) {
-			if w.hostNamed(name).rank >= w.Founders {
+			if !w.hostNamed(name).wasEverFounder() {
 				w.fail("G18", "epoch %d gives a seat to %s, which is no founder", c.seq, name)
 			}
 		}

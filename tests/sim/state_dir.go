@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/json"
 	"math/rand/v2"
 
 	"rollcall/control"
@@ -24,6 +25,14 @@ func (w *World) drawDisks() {
 	for _, h := range w.ranked[w.Founders:] {
 		h.isInMemory = r.Float64() < share
 	}
+}
+
+// record returns the founder's record from the disk.
+func (d *stateDir) record() (r control.InstanceRecord) {
+	if d.disk != nil {
+		_ = json.Unmarshal(d.disk, &r) // write stored valid JSON.
+	}
+	return r
 }
 
 // emptyStateDir deletes all files, as a reinstallation does.

@@ -1,0 +1,90 @@
+package mutants
+
+// headMutants break the rules for head nodes, and for records that have gone backward.
+var headMutants = []mutant{
+	{
+		name:    "the anchor shrinks when a head node leaves",
+		patches: []patch{{"internal/member/record.go", " && !k.node.LacksHeads(a)", ""}},
+		check:   "three-heads", breaks: "liveness", seeds: "300",
+	},
+	{
+		name:    "a first view lacks the seats of absent head nodes",
+		patches: []patch{{"internal/bootstrap/propose.go", "f.Roster = withAbsentHeads(n, f.Roster)", ""}},
+		check:   "three-heads", breaks: "liveness", seeds: "600",
+	},
+	{
+		name:    "the root waits for a write that no head node will make",
+		patches: []patch{{"internal/leader/step.go", " && !n.LacksHeads(&p.view)", ""}},
+		check:   "sim TestRootAwaitsNoWriteAfterMostHeadsHaveLeft", breaks: "do not agree",
+	},
+	{
+		name:    "a head node that the quorum needs cannot leave",
+		patches: []patch{{"internal/node/leave.go", "if n.IsNeededForQuorum() {", "if false {"}},
+		check:   "sim TestTwoOfThreeHeadsRestartAfterOrderlyShutdown", breaks: "leaves",
+	},
+	{
+		name:    "a head node that has left votes for a restart in which it takes no seat",
+		patches: []patch{{"internal/bootstrap/votes.go", " && !n.Config().CountsAbsentHeads()", ""}},
+		check:   "sim TestHeadThatHasLeftBeginsNoGeneration", breaks: "has tried generation",
+	},
+	{
+		name:    "the deciding vote does not suffice for a restart",
+		patches: []patch{{"internal/bootstrap/votes.go", "n.Record().HasDecidingVote(*known)", "false"}},
+		check:   "two-heads", breaks: "liveness", seeds: "300",
+	},
+	{
+		name:    "either of two head nodes may follow a closed instance",
+		patches: []patch{{"internal/member/heads.go", "known.Closed = false", ""}},
+		check:   "sim TestHeadWithoutDecidingVoteWaits", breaks: "G1",
+	},
+	{
+		name:    "the deciding vote does not suffice to reserve generations",
+		patches: []patch{{"internal/leader/generations.go", "holders.Has(n.Reg.Slot) &&", "false &&"}},
+		check:   "sim TestPowerSavingOutlastsRepairOfSecondHead", breaks: "do not agree",
+	},
+	{
+		name:    "the list of founders changes before a new head node has a seat",
+		patches: []patch{{"internal/leader/founders.go", " && !p.awaitsNewHeads(n)", ""}},
+		check:   "sim TestListChangesOnlyAfterNewHeadHasSeat", breaks: "has no seat",
+	},
+	{
+		name:    "a group's leader asks only the founders in its new file",
+		patches: []patch{{"internal/hierarchy/identity.go", "if !h.cfg.IsClusterFounder(name) {", "if false {"}},
+		check:   "sim TestNewHeadKeepsViewsValid", breaks: "do not agree",
+	},
+	{
+		name:    "a first roster does not entitle a late founder to a record",
+		patches: []patch{{"internal/node/join.go", "bootstrap.NoteFirstRoster(n.ForBootstrap(), l, m)", "_ = bootstrap.NoteFirstRoster"}},
+		check:   "sim TestLateFounderSurvivesProposer", breaks: "do not agree",
+	},
+	{
+		name:    "a founder ignores the epochs that running nodes have seen",
+		patches: []patch{{"internal/hierarchy/identity.go", "h.noteEpoch(m)", ""}},
+		check:   "one-head", breaks: "G1", seeds: "600",
+	},
+	{
+		name:    "rolled-back head nodes repeat a generation",
+		patches: []patch{{"internal/bootstrap/next_generation.go", "heardGeneration(n, known.Instance)", "0"}},
+		check:   "sim TestRolledBackHeadsContinueWithHigherNumbers", breaks: "G1",
+	},
+	{
+		name:    "the only head node trusts a record that lacks an instance",
+		patches: []patch{{"internal/bootstrap/bootstrap.go", "checkOnlyRecord(n)", ""}},
+		check:   "sim TestRolledBackHeadMissesAnInstance", breaks: "do not agree",
+	},
+	{
+		name:    "the only head node keeps leading a generation that it has repeated",
+		patches: []patch{{"internal/node/lead.go", " && n.Record.IsOnlyHead() {", " && false {"}},
+		check:   "sim TestLateNodeExposesRolledBackHead", breaks: "do not agree",
+	},
+	{
+		name:    "a member does not report a later epoch to its leader",
+		patches: []patch{{"internal/hierarchy/identity.go", " || h.knowsLaterEpoch()", ""}},
+		check:   "sim TestLateNodeExposesRolledBackHead", breaks: "do not agree",
+	},
+	{
+		name:    "a register accepts a lease for an earlier epoch once its own has ended",
+		patches: []patch{{"rules/lease.go", "behind := r.hasOutdatedEpoch(a)", "behind := r.hasOutdatedEpoch(a) && now < r.UpperUntil-1"}},
+		check:   "sim TestLateNodeExposesRolledBackHead", breaks: "frozen view",
+	},
+}

@@ -1,0 +1,92 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/control"
+)
+
+// This file checks that running nodes expose a head node whose record has gone backward (G1 and G2).
+
+// outliveSnapshots takes a snapshot of each head node, and then restarts the top level and lets some epochs pass.
+func (s scenario) outliveSnapshots(heads []*host, member *host) {
+	s.workOnHead(Injection{Fault: faultSnapshot})
+	powerCycle(heads...)
+	s.agree(s.hosts, RecoveryTime)
+	for range 8 {
+		s.shutDownInTurn(member)
+		member.powerOn()
+		s.agree(s.hosts, RecoveryTime)
+	}
+}
+
+func TestRolledBackHeadsContinueWithHigherNumbers(t *testing.T) {
+	for count := 1; count <= 3; count++ {
+		s, heads, rack := startHeads(t, count)
+		s.outliveSnapshots(heads, rack[2])
+		each(heads, (*host).rollBack)
+		s.agree(s.hosts, RecoveryTime)
+		rack[2].powerOff()
+		s.agree(s.except(rack[2]), 2*time.Second)
+	}
+}
+
+// TestRolledBackHeadMissesAnInstance rolls back a head node that its group admits to the later instance.
+func TestRolledBackHeadMissesAnInstance(t *testing.T) {
+	s := startCluster(t, defaultTiming(withServiceNodes(1, 3, 2)))
+	s.workOnHead(Injection{Fault: faultSnapshot})
+	powerCycle(s.hosts...)
+	s.agree(s.hosts, RecoveryTime)
+	s.require("a later instance", s.ranked[0].record().Instance == 2)
+	s.ranked[0].rollBack()
+	s.agree(s.hosts, RecoveryTime)
+}
+
+// TestLateNodeExposesRolledBackHead lets the head node repeat a generation before it hears the only node that has seen
+// that generation. The node's leader has rebooted since, and knows nothing of it. The repeated numbers break G1, which
+// the guarantees allow here, so only the node's lease is checked.
+func TestLateNodeExposesRolledBackHead(t *testing.T) {
+	o := defaultTiming(withServiceNodes(1, 1, 3, 2))
+	o.Only = "liveness"
+	s := startCluster(t, o)
+	head, rack, other := s.ranked[0], s.hostsIn(1), s.hostsIn(2)
+	s.outliveSnapshots([]*host{head}, other[1])
+	witness := s.followerIn(1)
+	seen := witness.reg.Epoch
+	head.powerOff()
+	each(other, (*host).powerOff)
+	s.Run(5 * time.Second)
+	for _, h := range without(rack, witness) { // These registers keep their place in the group.
+		h.reg.Epoch = 0
+		*h.kernel.Registers[control.LeaderAt(1)] = control.Register{Incarnation: h.NewIncarnation(control.LeaderAt(1))}
+		restartDaemons(h)
+	}
+	witness.stopDaemon()
+	head.rollBack()
+	s.require("a repeated generation", s.Until(RecoveryTime, func() bool { return head.hasValidView() && head.daemon.view.Top.Len() == 4 }))
+	s.require("a lower epoch", head.daemon.view.Instance == 1 && head.daemon.view.Epoch() < seen)
+	s.Run(2 * time.Second)
+	s.require("a lease in the group, but none for the frozen view", witness.reg.Leased(witness.Clock()) && !witness.hasValidView())
+	witness.contDaemon()
+	s.agree(slices.Concat([]*host{head}, rack), RecoveryTime)
+}
+
+// TestIdentityOutlastsForeignHead lets a head node with the record of another cluster query a node that has rebooted.
+// An operator finds the correct identity on such nodes.
+func TestIdentityOutlastsForeignHead(t *testing.T) {
+	s, heads, rack := startHeads(t, 3)
+	node := rack[0]
+	node.isInMemory = false
+	each(s.hosts, (*host).powerOff)
+	node.powerOn()
+	s.Run(time.Second)
+	foreign := s.administration.identity + 1
+	node.inject(&control.Message{Kind: control.MessageAsk, Cluster: clusterName, Level: 1, From: heads[2].peer, Identity: foreign})
+	s.Run(time.Second)
+	shown := node.daemon.Status(node.Clock(), node.registers()).Founders
+	if want := s.administration.identity; shown.Identity() != want || node.lastFounders.Identity() != want {
+		t.Errorf("the node shows the identity %v and has stored %v, want %v", shown.Identity(), node.lastFounders.Identity(), want)
+	}
+}

@@ -1,0 +1,255 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rollcall/control"
+	"rollcall/control/rules"
+)
+
+// This file checks the guarantee for head nodes: a majority of them suffices, or of two the one with the deciding vote.
+
+// startHeads returns a cluster at rest whose head nodes form a group of their own, next to one rack.
+func startHeads(t *testing.T, count int) (s scenario, heads, rack []*host) {
+	t.Helper()
+	s = boot(t, defaultTiming(withServiceNodes(count, count, 3)))
+	s.agree(s.hosts, RecoveryTime)
+	s.Run(5 * time.Second)
+	return s, s.hosts[:count:count], s.hosts[count:]
+}
+
+// shutDownInTurn shuts the hosts down gracefully, one after the other.
+func (s scenario) shutDownInTurn(hosts ...*host) {
+	s.t.Helper()
+	for _, h := range hosts {
+		h.tryLeave(true)
+		s.require(h.name+" leaves", s.Until(5*time.Second, func() bool { return h.status().Role == "left" }))
+		h.powerOff()
+		s.Run(2 * time.Second)
+	}
+}
+
+// splitByDecidingVote returns the one of two head nodes that holds the deciding vote, and then the other.
+func (s scenario) splitByDecidingVote(heads []*host) (decider, other *host) {
+	s.t.Helper()
+	s.require("exactly one deciding vote", heads[0].holdsDecidingVote() != heads[1].holdsDecidingVote())
+	if heads[0].holdsDecidingVote() {
+		return heads[0], heads[1]
+	}
+	return heads[1], heads[0]
+}
+
+func TestTwoOfThreeHeadsRestartAfterOrderlyShutdown(t *testing.T) {
+	for lost := range 3 {
+		s, heads, rack := startHeads(t, 3)
+		s.shutDownInTurn(slices.Concat(rack, heads)...)
+		each(s.except(heads[lost]), (*host).powerOn)
+		s.agree(s.except(heads[lost]), RecoveryTime)
+	}
+}
+
+// TestAnyTwoHeadsContinueWhatTwoBegan restarts the cluster without the third head node, and then loses the proposer.
+func TestAnyTwoHeadsContinueWhatTwoBegan(t *testing.T) {
+	s, heads, _ := startHeads(t, 3)
+	each(heads, (*host).powerOff)
+	each(heads[:2], (*host).powerOn)
+	s.agree(s.except(heads[2]), RecoveryTime)
+	s.Run(20 * time.Second)
+	heads[0].powerOff()
+	heads[2].powerOn()
+	s.agree(s.except(heads[0]), RecoveryTime)
+}
+
+func TestOneOfThreeHeadsNeverContinuesAlone(t *testing.T) {
+	s, heads, rack := startHeads(t, 3)
+	s.shutDownInTurn(heads[1:]...)
+	s.Run(RecoveryTime)
+	s.require("no valid view", !slices.ContainsFunc(s.hosts, (*host).hasValidView))
+	if got := rack[0].status().Awaiting; !strings.Contains(got, "head nodes g0n[0-2]") {
+		t.Errorf("the status %q does not name the head nodes", got)
+	}
+	heads[2].powerOn()
+	s.agree(s.except(heads[1]), RecoveryTime)
+}
+
+// TestRootAwaitsNoWriteAfterMostHeadsHaveLeft removes two head nodes in one view, which can never become the anchor.
+func TestRootAwaitsNoWriteAfterMostHeadsHaveLeft(t *testing.T) {
+	s, heads, rack := startHeads(t, 3)
+	root := s.root()
+	others := without(heads, root)
+	s.Latency = s.Interval / 4 // Both requests arrive while another view is under vote.
+	rack[2].powerOff()
+	seat := root.kernel.Registers[control.SeatAt(1)]
+	s.runTo("a proposal", func() bool { return seat.Accepted.Seq > seat.Committed.Seq })
+	command(control.OrderLeave, others...)
+	s.Run(5 * time.Second)
+	s.require("a view with one seat", rules.Voters(1, s.ledger.head.proposal.New).Len() == 1)
+	rack[2].powerOn()
+	each(others, (*host).powerOff)
+	others[0].powerOnAndRejoin()
+	s.agree(s.except(others[1]), RecoveryTime)
+}
+
+// TestHeadThatHasLeftBeginsNoGeneration leaves one of three head nodes with a seat. Its first view could not be decided.
+func TestHeadThatHasLeftBeginsNoGeneration(t *testing.T) {
+	s, heads, _ := startHeads(t, 3)
+	heads[1].leaveUntilJoin()
+	s.Run(5 * time.Second)
+	heads[2].powerOff()
+	s.Run(2 * RecoveryTime)
+	if r := heads[0].record(); r.TriedGeneration != 1 {
+		t.Errorf("the last head node has tried generation %d", r.TriedGeneration)
+	}
+	heads[1].try(control.OrderJoin)
+	s.agree(s.except(heads[2]), RecoveryTime)
+}
+
+func TestRollingRebootOfHeadsNeedsNoRestart(t *testing.T) {
+	for _, count := range []int{2, 3, 5} {
+		s, heads, rack := startHeads(t, count)
+		before := incarnations(rack)
+		for _, h := range slices.Concat(heads, heads) {
+			s.shutDownInTurn(h)
+			s.expectValidFor(5*time.Second, s.except(h))
+			h.powerOn()
+			s.agree(s.hosts, RecoveryTime)
+			s.Run(5 * time.Second)
+		}
+		if s.topGeneration() != 1 || !slices.Equal(incarnations(rack), before) {
+			t.Errorf("%d head nodes: the top level is in generation %d\n%s", count, s.topGeneration(), s.Describe())
+		}
+	}
+}
+
+func TestHeadWithDecidingVoteRestartsAlone(t *testing.T) {
+	for name, repair := range map[string]func(s scenario, decider, other *host) (absent *host){
+		"the other has crashed": func(_ scenario, _, other *host) *host { other.powerOff(); return other },
+		"the other has left":    func(s scenario, _, other *host) *host { s.shutDownInTurn(other); return other },
+		"it was given the vote": func(s scenario, decider, _ *host) *host { s.shutDownInTurn(decider); return decider },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, heads, _ := startHeads(t, 2)
+			decider, other := s.splitByDecidingVote(heads)
+			running := s.except(repair(s, decider, other))
+			s.agree(running, RecoveryTime)
+			powerCycle(running[0])
+			s.agree(running, RecoveryTime)
+			powerCycle(running...)
+			s.agree(running, RecoveryTime)
+		})
+	}
+}
+
+// TestHeadWithoutDecidingVoteWaits lets the other head node shut the cluster down and start it again behind a partition.
+func TestHeadWithoutDecidingVoteWaits(t *testing.T) {
+	s, heads, _ := startHeads(t, 2)
+	decider, other := s.splitByDecidingVote(heads)
+	decider.try(control.OrderShutdown)
+	s.Run(2 * time.Second)
+	s.require("a closed instance", other.record().Closed)
+	s.partition(other)
+	s.rejoinAll()
+	s.agree(s.except(other), RecoveryTime)
+	s.Run(RecoveryTime)
+	if r := other.record(); r.Tried != 1 {
+		t.Errorf("the head node without the deciding vote has proposed instance %d", r.Tried)
+	}
+}
+
+// TestPowerSavingOutlastsRepairOfSecondHead switches a rack off and on until it needs a new range of generations.
+func TestPowerSavingOutlastsRepairOfSecondHead(t *testing.T) {
+	s, heads, rack := startHeads(t, 2)
+	_, other := s.splitByDecidingVote(heads)
+	other.powerOff()
+	for range 66 {
+		each(rack, (*host).powerOff)
+		s.Run(3 * time.Second)
+		each(rack, (*host).powerOn)
+		s.agree(s.except(other), RecoveryTime)
+	}
+	s.require("a second range", rack[0].reg.Promised.Generation() > 64)
+}
+
+// TestLateFounderSurvivesProposer boots the third of three founders 5 s after the others. The proposer loses power
+// after it has sent the first roster, and before the first view is decided.
+func TestLateFounderSurvivesProposer(t *testing.T) {
+	for seed := range uint64(8) {
+		o := withServiceNodes(3, 3, 2)
+		o.Seed = seed
+		s := newScenario(t, o)
+		proposer := s.ranked[0]
+		proposer.powerOn()
+		s.After(time.Duration(seed)*7*time.Millisecond, s.ranked[1].powerOn)
+		s.After(5*time.Second, s.ranked[2].powerOn)
+		s.require("a bootstrap", s.Until(time.Minute, func() bool { return proposer.record().Instance != 0 }))
+		s.Run(time.Millisecond)
+		proposer.powerOff()
+		s.agree(s.ranked[1:3], RecoveryTime)
+	}
+}
+
+// TestNewHeadKeepsViewsValid restarts all daemons with a file that names another head node. As in a graceful stop, each
+// group's leader first transfers its role.
+func TestNewHeadKeepsViewsValid(t *testing.T) {
+	s := startCluster(t, withServiceNodes(1, 2, 2))
+	s.Run(5 * time.Second)
+	old, next, rack := s.ranked[0], s.ranked[1], s.hostsIn(1)
+	leader := s.leaderOf(0, 1)
+	s.require("the old head node leads its group", s.leaderOf(0, 0) == old)
+	leader.askToLeadGroup(without(rack, leader)[0])
+	old.askToLeadGroup(next)
+	each([]*host{old, leader}, (*host).killDaemon)
+	s.Run(10 * time.Millisecond)
+	each(s.hosts, (*host).killDaemon)
+	s.nameFounders(next)
+	each(s.hosts, func(h *host) { h.oldFile = nil })
+	s.Run(250 * time.Millisecond)
+	each([]*host{next, old}, (*host).startDaemon)
+	s.Run(70 * time.Millisecond)
+	each(rack, (*host).startDaemon)
+	s.agree(s.hosts, 5*time.Second)
+}
+
+// TestListChangesOnlyAfterNewHeadHasSeat names a new head node that is off. An operator who sees the new list may retire
+// the old head node, and any two of the new ones must then suffice.
+func TestListChangesOnlyAfterNewHeadHasSeat(t *testing.T) {
+	s, heads, rack := startHeads(t, 3)
+	next := rack[0]
+	next.isInMemory = false
+	next.powerOff()
+	s.replaceHead(heads[2], next)
+	s.Run(RecoveryTime)
+	if r := heads[0].record(); !r.Founders.Is(namesOfHosts(heads)) {
+		t.Errorf("the founders are %v, although %s has no seat", r.Founders.Names, next.name)
+	}
+	next.powerOn()
+	s.require("the new list", s.Until(RecoveryTime, func() bool { return s.hasNewestFounders() && s.foundersHoldAllSeats() }))
+	each(heads[1:], (*host).powerOff)
+	powerCycle(heads[0], next)
+	s.agree(s.except(heads[1:]...), RecoveryTime)
+}
+
+// TestHeadsThatAreLostPermanently follows the manual after all head nodes but one are lost, including the deciding vote.
+func TestHeadsThatAreLostPermanently(t *testing.T) {
+	for _, count := range []int{2, 3} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			s, heads, _ := startHeads(t, count)
+			survivor := heads[count-1]
+			lost := without(heads, survivor)
+			each(lost, (*host).powerOff)
+			s.Run(RecoveryTime)
+			s.require("no valid view", !survivor.hasValidView())
+			s.nameFounders(survivor)
+			each(s.hosts, (*host).updateFile)
+			s.Run(5 * time.Second)
+			s.abandonInstance([]*host{survivor})
+			s.agree(s.except(lost...), RecoveryTime)
+			powerCycle(survivor)
+			s.agree(s.except(lost...), RecoveryTime)
+		})
+	}
+}
