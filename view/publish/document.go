@@ -43,6 +43,10 @@ type Document struct {
 	// may have a fault too.
 	FindingsOmitted int `json:"findings_omitted,omitempty"`
 
+	// Hint tells a person which other nodes may be the reason why the view is not valid. It is empty for a valid view,
+	// and if the daemon suspects no node.
+	Hint string `json:"hint,omitempty"`
+
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
 	// it to detect an outdated line. It is zero outside streams.
 	Told time.Time `json:"told,omitzero"`
@@ -307,6 +311,12 @@ type StatusDocument struct {
 
 	// StateDirProblem explains why this founder's record will not survive a reboot. It is otherwise empty.
 	StateDirProblem string `json:"state_dir_problem,omitempty"`
+
+	// LeaveWarning explains that no view would be valid if this head node left. It is empty if the views would continue.
+	LeaveWarning string `json:"leave_warning,omitempty"`
+
+	// GenerationsUsed is the fraction of the instance's generations that is used up, between 0 and 1.
+	GenerationsUsed float64 `json:"generations_used,omitempty"`
 
 	// Identity distinguishes the cluster from any other with the same name, as 16 hex digits. Instances and epochs of
 	// different identities are unrelated. It is empty, like Founders, until the node has learned it.

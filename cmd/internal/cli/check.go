@@ -52,8 +52,8 @@ meets another cluster of the same name. It is a warning if the node is degraded 
 check, if it does not receive the findings, if its configuration lacks a group of the view, if it
 left at the operator's request, if it is a founder whose disk fails or hangs or whose state_dir is
 in memory, if it cannot use the shared storage for VM disks, if its rollcall-vmd hangs or cannot
-fence VMs, or if VMs that should run here do not. A pending host check is a warning too.
-Acknowledged findings do not count.
+fence VMs, or if VMs that should run here do not. A pending host check is a warning too, and so is
+a cluster that has used three quarters of its generations. Acknowledged findings do not count.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -230,6 +230,9 @@ func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document
 	}
 }
 
+// generationsWarning is the fraction of the generations from which check warns.
+const generationsWarning = 0.75
+
 // judgeNode checks the node on which the command runs.
 func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	if s.ConfigProblem != "" {
@@ -237,6 +240,10 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	}
 	if s.StateDirProblem != "" {
 		f.add(healthWarning, "%s", s.StateDirProblem)
+	}
+	if s.GenerationsUsed >= generationsWarning {
+		f.add(healthWarning, "the cluster has used %.0f%% of its generations; run rollcall shutdown and then rollcall join before they run out",
+			100*s.GenerationsUsed)
 	}
 	if s.VMDProblem != "" {
 		f.add(healthWarning, "%s", s.VMDProblem)

@@ -51,6 +51,17 @@ func TestCheckWarnsOfFailedVMs(t *testing.T) {
 	}
 }
 
+func TestCheckWarnsAtThreeQuartersOfTheGenerations(t *testing.T) {
+	for used, want := range map[float64]health{0.74: healthOK, 0.75: healthWarning} {
+		f := start(t)
+		f.generations = used
+		r := invoke(t.Context(), f.socket, "check")
+		if r.code != int(want) || strings.Contains(r.out, "has used 75% of its generations") != (want == healthWarning) {
+			t.Errorf("with %v of the generations used: %v", used, r)
+		}
+	}
+}
+
 // FuzzLimit checks that an accepted limit prints as it was given and is never negative.
 func FuzzLimit(f *testing.F) {
 	for _, s := range []string{"5", "2.5%", "100%", "-1", "1e3", "NaN", "Inf%", "", "%", "0x10", "9999999999999999999"} {

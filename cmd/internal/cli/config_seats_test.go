@@ -10,7 +10,7 @@ const serviceHead = "cluster = \"tofu\"\ninterfaces = [\"eth0\"]\nseats = \"foun
 func TestConfigCheckSaysWhatServiceNodesSurvive(t *testing.T) {
 	for _, c := range []struct{ founders, first, want, unwanted string }{
 		{"h1", "h1", "no view is valid while h1 is down", "their own"},
-		{"h[1-2]", "h[1-2]", "a crash of either founder", "cut off"},
+		{"h[1-2]", "h[1-2]", "a crash of the founder with the deciding vote", "cut off"},
 		{"h[1-3]", "h[1-3]", "without any 1 of the 3 founders", "their own"},
 		{"h[1-3]", "h[1-3]", "while group 0 is cut off", "recover"},
 		{"h1", "h1,cn9", "give the founders a group of their own", "cut off"},

@@ -26,7 +26,8 @@ func (a *app) leaveCommand() *cobra.Command {
 		Short: "Take this node out of the cluster",
 		Long: `Remove this node from the cluster gracefully, and return once it is out. If the node leads, it
 first transfers leadership. Other nodes show it as left instead of gone. The daemon keeps running.
-The node stays out until you run rollcall join, even if the daemon or the host restarts.
+The node stays out until you run rollcall join, even if the daemon or the host restarts. On a head
+node whose departure costs the quorum, the command prints a warning and continues.
 
 The exit code is 4 if the node is not out within the timeout (default 30s). It then continues to
 leave in the background.
@@ -45,9 +46,8 @@ With --drain they are live-migrated first, and the node stays if one of them can
 				if err := a.drainSelf(c.Context()); err != nil {
 					return fmt.Errorf("this node has not left: %w", err)
 				}
-			} else if !untilStart {
-				a.warnAboutLocalVMs(c.Context())
 			}
+			a.warnBeforeLeaving(c.Context(), !drain && !untilStart)
 			return a.leave(c.Context(), untilStart)
 		},
 	}
@@ -69,12 +69,18 @@ func (a *app) drainSelf(ctx context.Context) error {
 	return a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: s.Node}, "leaving")
 }
 
-// warnAboutLocalVMs lists the VMs that run on this node, which is about to leave.
-func (a *app) warnAboutLocalVMs(ctx context.Context) {
-	ctx, cancel := a.withTimeout(ctx)
+// warnBeforeLeaving says if the cluster loses its quorum without this node, and can list the VMs that run here.
+func (a *app) warnBeforeLeaving(ctx context.Context, listVMs bool) {
+	brief, cancel := context.WithTimeout(ctx, time.Second) // A host that shuts down has little time to leave.
 	defer cancel()
-	// If the daemon is unreachable, the leave request reports that.
-	if s, err := a.client().Status(ctx); err == nil {
+	s, err := a.client().Status(brief)
+	if err != nil { // If the daemon is unreachable, the leave request reports that.
+		return
+	}
+	if s.LeaveWarning != "" {
+		a.note("%s", s.LeaveWarning)
+	}
+	if listVMs {
 		a.warnAboutVMs(ctx, []string{s.Node})
 	}
 }

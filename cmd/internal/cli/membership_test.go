@@ -54,6 +54,14 @@ func TestRebootOfBusyHostIsNoPermanentLeave(t *testing.T) {
 	}
 }
 
+func TestLeaveSaysThatItCostsTheQuorum(t *testing.T) {
+	f := start(t)
+	f.leaveWarning = "no view is valid without cn001"
+	if r := invoke(t.Context(), f.socket, "leave", "--until-start"); r.code != exitOK || !strings.Contains(r.errors, f.leaveWarning) {
+		t.Error(r)
+	}
+}
+
 // TestRecoverRequiresClusterName checks that recover sends its request only after the user types the cluster's name.
 func TestRecoverRequiresClusterName(t *testing.T) {
 	for typed, sent := range map[string]bool{"tofu\n": true, " tofu ": true, "yes\n": false, "": false, strings.Repeat("tofu", 100): false} {

@@ -182,8 +182,9 @@ var Keys = []Key{{
 	initial: SeatsSpread,
 	doc: KeyDoc{Text: `Which nodes vote on the cluster's view if there are several groups. With spread, up to seven nodes
 		of different groups vote, and a lost seat goes to another node. With founders, only the founders vote, so the cluster
-		continues however many other nodes lose power, but stops without a quorum of the founders. That value needs at
-		least two groups. The file of the cluster leader decides.`},
+		continues however many other nodes lose power, but stops without a majority of the founders. Of two, the one
+		with the deciding vote suffices. That value needs at least two groups. The file of the cluster leader decides who gets
+		a seat.`},
 }, {
 	Name:  "prefer",
 	Usage: "`NODESET` of the nodes that should lead",

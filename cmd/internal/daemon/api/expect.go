@@ -189,6 +189,12 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 			"%s leads; leadership moves to a node that has been healthy for ten seconds; run `rollcall tree` to see the leaders",
 			hostlist.Fold(leaders)))
 	}
+	if loss := s.lossOfHeads(structure.Seats, down); loss != "" && slices.ContainsFunc(structure.Seats, isRequested) {
+		if o.Force {
+			return append(warnings, loss), nil
+		}
+		return nil, errors.New(loss + "; use --force to announce that outage")
+	}
 	var fatal []string
 	for _, g := range snapshot.Leaves(in.Cluster.Top) {
 		var names []string

@@ -84,6 +84,7 @@ func (m metrics) view(out metric.Scrape) {
 	out.Emit(viewEpoch, float64(in.Cluster.Epoch()))
 	out.Emit(viewHash, float64(in.Cluster.Hash()>>hashShift))
 	out.Emit(viewMembers, float64(in.Len()))
+	out.Emit(generationsGauge, generationsUsed(in.Cluster.Top))
 	out.Emit(viewInstalled, float64(in.At.UnixMilli())/1000)
 }
 
@@ -202,6 +203,9 @@ var (
 	viewHash      = metric.Gauge("view_hash", "First 53 bits of the view's hash. All nodes with the same epoch report the same value.")
 	viewMembers   = metric.Gauge("view_members", "Number of nodes in the view, across all groups.")
 	viewInstalled = metric.Gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
+
+	generationsGauge = metric.Gauge("generations_used_ratio",
+		"Fraction of the instance's generations that is used up. At 1, a group that fails stays out until the cluster is shut down and started again.")
 
 	members = metric.Gauge("members",
 		"Number of nodes in a group, by state. Reported by the group's leader, or by the cluster leader if the group has none.", "group", "state")

@@ -47,6 +47,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Warning = d.Warnings[0]
 	}
 	d.ConfigProblem, d.StateDirProblem = s.ConfigProblem.Text(), s.StateDirProblem.Text()
+	d.LeaveWarning = s.costOfLeaving()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
@@ -69,6 +70,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Unreached = unreachedPeers(h.Failing, s.RosterEntries())
 	if in != nil {
 		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
+		d.GenerationsUsed = generationsUsed(in.Cluster.Top)
 		d.Valid, d.LeaseMS = current.valid, current.left.Milliseconds()
 	}
 	reason = s.awaiting(ctx, reason, &d, &h)

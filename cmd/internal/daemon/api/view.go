@@ -57,6 +57,9 @@ func (s *Source) document(in *snapshot.View, l lease, groups []config.Group) pub
 		m.Since = o.Host.Since(m.Name, m.State, joinedAt)
 	}
 	s.markAnnounced(&d)
+	if !l.valid {
+		d.Hint = s.suspectHeads()
+	}
 	for i := range d.Members {
 		m := &d.Members[i]
 		m.Off = (m.State == view.Absent || m.State == view.Left) && s.Config.NormallyOff[m.Name]

@@ -31,7 +31,8 @@ export function headline(about, lost) {
 	} else if (!about.valid) {
 		trust = 'invalid';
 		title = 'View not valid';
-		more = `${about.cluster} · epoch ${number.format(about.epoch)} · the node at ${asked} may be partitioned; try another node`;
+		const why = about.hint ?? `the node at ${asked} may be partitioned; try another node`;
+		more = `${about.cluster} · epoch ${number.format(about.epoch)} · ${why}`;
 	} else {
 		const all = Object.values(about.counts).reduce((sum, n) => sum + n, 0);
 		const there = here.reduce((sum, state) => sum + about.counts[state], 0);
