@@ -388,8 +388,8 @@ func TestUpperLeaseLimitsValidity(t *testing.T) {
 	}
 }
 
-// TestEarlierEpochGrantsNoUpperLease checks that a leader with an earlier or unknown epoch changes neither the register's
-// epoch nor its upper lease, even after that lease has expired.
+// TestEarlierEpochGrantsNoUpperLease checks that a leader with an earlier or unknown epoch changes neither the
+// register's epoch nor its upper lease, even after that lease has expired.
 func TestEarlierEpochGrantsNoUpperLease(t *testing.T) {
 	const ms = Time(1_000_000)
 	r := member()

@@ -53,8 +53,8 @@ func TestHeadWithDecidingVoteRebootsAlone(t *testing.T) {
 	r.agreed(r.without("n02")...)
 }
 
-// TestOnlyHeadIsRolledBack returns the head node to a snapshot from before its last reboot. All nodes must continue with
-// higher numbers, and notice the next crash.
+// TestOnlyHeadIsRolledBack returns the head node to a snapshot from before its last reboot. All nodes must continue
+// with higher numbers, and notice the next crash.
 func TestOnlyHeadIsRolledBack(t *testing.T) {
 	t.Parallel()
 	r := startWithHeads(t, 1, 3)
@@ -76,8 +76,8 @@ func TestOnlyHeadIsRolledBack(t *testing.T) {
 	r.agreed(r.without("n04")...)
 }
 
-// TestOnlyHeadIsReplaced restarts all daemons with a file that names another head node. The old one leaves as soon as the
-// status shows the new list.
+// TestOnlyHeadIsReplaced restarts all daemons with a file that names another head node. The old one leaves as soon as
+// the status shows the new list.
 func TestOnlyHeadIsReplaced(t *testing.T) {
 	t.Parallel()
 	r := startWithHeads(t, 1, 3)

@@ -104,8 +104,8 @@ func (s scenario) judge(core []*host, overlapped bool) Result {
 	return r
 }
 
-// waitingForLeader returns a group that has lost its leader, and the remaining hosts. These send no prepare frames while
-// that leader is off.
+// waitingForLeader returns a group that has lost its leader, and the remaining hosts. These send no prepare frames
+// while that leader is off.
 func waitingForLeader(t *testing.T) (scenario, []*host) {
 	s := startGroup(t, 5, 3)
 	old := s.leader()

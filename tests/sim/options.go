@@ -116,8 +116,8 @@ type Options struct {
 	// Administered is set if the plan has the faults of founders.go. All hosts then stay for the liveness phase.
 	Administered bool `json:",omitzero"`
 
-	// CountsWaits counts a needless wait after overlapping faults, instead of failing the run (see check_waits.go). Only
-	// searches with fresh seeds set it.
+	// CountsWaits counts a needless wait after overlapping faults, instead of failing the run (see check_waits.go).
+	// Only searches with fresh seeds set it.
 	CountsWaits bool `json:",omitzero"`
 
 	Only string // Only restricts the checkers to one guarantee. If it is empty, all are checked.

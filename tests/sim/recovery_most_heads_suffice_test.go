@@ -94,7 +94,8 @@ func TestRootAwaitsNoWriteAfterMostHeadsHaveLeft(t *testing.T) {
 	s.agree(s.except(others[1]), RecoveryTime)
 }
 
-// TestHeadThatHasLeftBeginsNoGeneration leaves one of three head nodes with a seat. Its first view could not be decided.
+// TestHeadThatHasLeftBeginsNoGeneration leaves one of three head nodes with a seat. Its first view could not be
+// decided.
 func TestHeadThatHasLeftBeginsNoGeneration(t *testing.T) {
 	s, heads, _ := startHeads(t, 3)
 	heads[1].leaveUntilJoin()
@@ -144,7 +145,8 @@ func TestHeadWithDecidingVoteRestartsAlone(t *testing.T) {
 	}
 }
 
-// TestHeadWithoutDecidingVoteWaits lets the other head node shut the cluster down and start it again behind a partition.
+// TestHeadWithoutDecidingVoteWaits lets the other head node shut the cluster down and start it again behind a
+// partition.
 func TestHeadWithoutDecidingVoteWaits(t *testing.T) {
 	s, heads, _ := startHeads(t, 2)
 	decider, other := s.splitByDecidingVote(heads)
@@ -214,8 +216,8 @@ func TestNewHeadKeepsViewsValid(t *testing.T) {
 	s.agree(s.hosts, 5*time.Second)
 }
 
-// TestListChangesOnlyAfterNewHeadHasSeat names a new head node that is off. An operator who sees the new list may retire
-// the old head node, and any two of the new ones must then suffice.
+// TestListChangesOnlyAfterNewHeadHasSeat names a new head node that is off. An operator who sees the new list may
+// retire the old head node, and any two of the new ones must then suffice.
 func TestListChangesOnlyAfterNewHeadHasSeat(t *testing.T) {
 	s, heads, rack := startHeads(t, 3)
 	next := rack[0]
@@ -233,7 +235,8 @@ func TestListChangesOnlyAfterNewHeadHasSeat(t *testing.T) {
 	s.agree(s.except(heads[1:]...), RecoveryTime)
 }
 
-// TestHeadsThatAreLostPermanently follows the manual after all head nodes but one are lost, including the deciding vote.
+// TestHeadsThatAreLostPermanently follows the manual after all head nodes but one are lost, including the deciding
+// vote.
 func TestHeadsThatAreLostPermanently(t *testing.T) {
 	for _, count := range []int{2, 3} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {

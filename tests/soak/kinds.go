@@ -31,8 +31,8 @@ type result struct {
 	class   world.Class // class is that of the failure.
 	counted error       // counted is a violation that the run may have after overlapping faults, or nil.
 	wait    error       // wait describes a needless wait for missing hosts after overlapping faults, or is nil.
-	// recovery is the time until the hosts agreed after the last fault. It is 0 unless they had to, and their disks were
-	// fast.
+	// recovery is the time until the hosts agreed after the last fault. It is 0 unless they had to, and their disks
+	// were fast.
 	recovery time.Duration
 }
 

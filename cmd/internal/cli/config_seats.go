@@ -15,7 +15,8 @@ func describeSurvival(founders []string, groups []config.Group) []string {
 	case 1:
 		lines = append(lines, fmt.Sprintf("no view is valid while %s is down; with three founders, any one may fail", founders[0]))
 	case 2:
-		lines = append(lines, "a crash of the founder with the deciding vote invalidates all views until it is back; with three founders, any one may fail")
+		lines = append(lines,
+			"a crash of the founder with the deciding vote invalidates all views until it is back; with three founders, any one may fail")
 	default:
 		lines = append(lines, fmt.Sprintf("the cluster also continues without any %d of the %d founders", (n-1)/2, n))
 	}

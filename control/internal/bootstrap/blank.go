@@ -33,8 +33,8 @@ func Learn(n Node, m *protocol.Message) {
 }
 
 // NoteFirstRoster lets a blank founder vote for an instance after all, if m is the first roster of that instance and
-// gives the founder a slot. The founder has had no register since the proposal, so it has confirmed nothing yet. Without
-// the vote, it could get no record if the proposer failed before the first view was decided.
+// gives the founder a slot. The founder has had no register since the proposal, so it has confirmed nothing yet.
+// Without the vote, it could get no record if the proposer failed before the first view was decided.
 func NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message) {
 	r := n.Record()
 	isFirst := m.Epoch == 0

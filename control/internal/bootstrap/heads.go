@@ -10,8 +10,9 @@ import (
 // votes, and the first leader removes it like that of a failed node.
 const absentHead = 1
 
-// withAbsentHeads gives a first roster a seat for each head node that it lacks, if absent head nodes count (see heads.go
-// in package member). One of two voters would otherwise be a quorum, and its loss would stop the other head nodes.
+// withAbsentHeads gives a first roster a seat for each head node that it lacks, if absent head nodes count (see
+// heads.go in package member). One of two voters would otherwise be a quorum, and its loss would stop the other head
+// nodes.
 func withAbsentHeads(n Node, r *rules.Roster) *rules.Roster {
 	c := n.Config()
 	for _, name := range c.Founders {
@@ -30,8 +31,8 @@ func heardGeneration(n Node, instance uint32) uint16 {
 }
 
 // checkOnlyRecord marks the record of the only head node as a copy if a running node has seen a lifetime that it lacks.
-// No lifetime begins without that node's vote, so the record must have gone backward, as after a rollback to a snapshot.
-// One of several founders may just have missed that lifetime, so its proposal only skips the numbers.
+// No lifetime begins without that node's vote, so the record must have gone backward, as after a rollback to a
+// snapshot. One of several founders may just have missed that lifetime, so its proposal only skips the numbers.
 func checkOnlyRecord(n Node) {
 	r, instance := n.Record(), n.Host().Heard.Instance
 	latest := record.Lifetime{Instance: r.Instance, Generation: record.NextGeneration(&r.InstanceRecord, 0) - 1}

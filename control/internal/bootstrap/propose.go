@@ -90,10 +90,10 @@ func (f *Founder) shouldWaitForOthers(n Node, known *record.InstanceRecord) bool
 	earlier := slices.Clone(n.Config().Founders[:slices.Index(n.Config().Founders, n.Config().Self.Name)])
 	unheard := slices.DeleteFunc(earlier, func(name string) bool { return !hasFailed || !f.missesProbes(n, name) })
 	wait := time.Duration(place+len(unheard)) * turnLength(n)
-	// A silent voter may hold a register, and would lose its slot. A founder whose answer is the last to arrive would be
-	// omitted too, and that answer could end each attempt (see shouldKeepProposal). The proposer might also be a quorum
-	// by itself then, and run a cluster that no other host can join if the proposer's frames are dropped. A founder
-	// that has almost waited long enough may have the first turn, and its proposal would collide with this one.
+	// A silent voter may hold a register, and would lose its slot. A founder whose answer is the last to arrive would
+	// be omitted too, and that answer could end each attempt (see shouldKeepProposal). The proposer might also be a
+	// quorum by itself then, and run a cluster that no other host can join if the proposer's frames are dropped. A
+	// founder that has almost waited long enough may have the first turn, and its proposal would collide with this one.
 	isLate := func(name string) bool { return !f.mayVote(n, name, answerTTL(n)) }
 	if slices.ContainsFunc(n.Config().Founders, isLate) || len(f.silentVoters(n, known)) > 0 {
 		wait += slowAnswerTime
@@ -162,9 +162,9 @@ func (f *Founder) Proposer(n Node) string {
 	return ""
 }
 
-// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the founders,
-// the nodes that the roster omits and the voters of the views that may still be running. It skips a founder that has
-// not waited long enough. That founder would vote immediately if the roster names all founders (see includesAllFounders).
+// askForVotes sends the proposal to every node that has not voted yet, among the proposed members, the founders, the
+// nodes that the roster omits and the voters of the views that may still be running. It skips a founder that has not
+// waited long enough. That founder would vote immediately if the roster names all founders (see includesAllFounders).
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),

@@ -73,7 +73,8 @@ func (f *Founder) ShouldForgetVotes(n Node) bool {
 	})
 }
 
-// VotedInstance returns the latest instance in this node's votes and in those of recent answers, or 0 if there are none.
+// VotedInstance returns the latest instance in this node's votes and in those of recent answers, or 0 if there are
+// none.
 func (f *Founder) VotedInstance(n Node) (instance uint32) {
 	votes := slices.Clone(n.Record().Votes)
 	for i := range f.States {

@@ -21,8 +21,8 @@ type Candidate struct {
 	Roster uint64
 	// Asked is the set of voters whose promises the candidate wants.
 	Asked rules.Bitmap
-	// Silent is the set of voters that had not promised when a prepare was last repeated, in this campaign or an earlier
-	// one since the last leader.
+	// Silent is the set of voters that had not promised when a prepare was last repeated, in this campaign or an
+	// earlier one since the last leader.
 	Silent rules.Bitmap
 	// Accused is the set of members that the previous leader declared failed in its last heartbeat.
 	Accused rules.Bitmap

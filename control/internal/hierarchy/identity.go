@@ -27,8 +27,8 @@ type identityWatch struct {
 	otherRanAt rules.Time
 	// otherRunsUntil is the value for Briefing.OtherRunsUntil.
 	otherRunsUntil rules.Time
-	// offered is the last running cluster that the host has heard in the present outage, or 0. When the operator abandons
-	// any instance, offered is copied to chosen, for which a founder gives up its record.
+	// offered is the last running cluster that the host has heard in the present outage, or 0. When the operator
+	// abandons any instance, offered is copied to chosen, for which a founder gives up its record.
 	offered, chosen record.Identity
 	// switchTo is a message whose cluster the host joins after the present step.
 	// If the host leads a group, members lists the nodes that it informs. They would otherwise learn of that cluster

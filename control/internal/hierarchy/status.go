@@ -87,7 +87,8 @@ func (h *Host) whyIsolated() awaiting.Reason {
 		return awaiting.Isolated.Reason("contact with the cluster leader: this group is isolated, so its view is invalid")
 	}
 	heads := h.topRecord().Founders.Quorums(h.cfg.Founders).Names()
-	r := awaiting.Isolated.Reasonf("a cluster leader among the head nodes %s: too few of them run, or this group cannot reach them", hostlist.Fold(heads))
+	r := awaiting.Isolated.Reasonf("a cluster leader among the head nodes %s: too few of them run, or this group cannot reach them",
+		hostlist.Fold(heads))
 	announced := slices.DeleteFunc(heads, func(name string) bool { return !h.cfg.Announced.Down[name] && !h.cfg.Announced.Maintenance[name] })
 	if len(announced) > 0 {
 		r = r.Append("; an outage of " + hostlist.Fold(announced) + " was announced")

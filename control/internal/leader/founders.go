@@ -48,8 +48,8 @@ func (p *proposer) changeFounders(n *member.State) (addresses []string) {
 	return addresses
 }
 
-// awaitsNewHeads reports whether the list must stay as it is, because a head node in the root's file has no seat yet. An
-// operator may switch the former head nodes off as soon as the list has changed.
+// awaitsNewHeads reports whether the list must stay as it is, because a head node in the root's file has no seat yet.
+// An operator may switch the former head nodes off as soon as the list has changed.
 func (p *proposer) awaitsNewHeads(n *member.State) bool {
 	return OnlyFoundersVote(n) && slices.ContainsFunc(n.Cfg.Founders, func(name string) bool { return !p.hasSeat(n, name) })
 }

@@ -71,8 +71,8 @@ func (b *batch) appointees() (slots rules.Bitmap) {
 }
 
 // isReserved reports whether groups may use the range of generations that belongs to owner. If the range is new, the
-// voters in holders must include a majority of the founders or the deciding vote of two head nodes, because they store it
-// with the roster.
+// voters in holders must include a majority of the founders or the deciding vote of two head nodes, because they store
+// it with the roster.
 func (ad *admitter) isReserved(n *member.State, owner uint16, holders rules.Bitmap) bool {
 	p := ad.proposer
 	if !n.HasFounders() || owner <= max(p.ballot.Generation(), 1, record.OwnerOfGenerations(p.roster)) {

@@ -16,8 +16,8 @@ type Briefing struct {
 	HostLeader string
 	// HeardBelowAt is when the host's node at level 0 last heard from a member of any group, or of another cluster.
 	HeardBelowAt rules.Time
-	// RunningAt is when the host last had a valid view or heard from a node of its cluster that has one, or else when it
-	// started.
+	// RunningAt is when the host last had a valid view or heard from a node of its cluster that has one, or else when
+	// it started.
 	RunningAt rules.Time
 	// OtherRunsUntil is FoundWait after the host last heard that a cluster with another identity runs, or 0.
 	OtherRunsUntil rules.Time

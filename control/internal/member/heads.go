@@ -10,11 +10,11 @@ import (
 // If the founders hold all seats, they are called head nodes, and one quorum of them decides views, restarts and
 // reserved generations.
 //
-// With three or more, that quorum is a majority of all head nodes. The voters still shrink when a head node fails, but no
-// head node records such a view, so it never becomes the anchor (see package leader). Every decision then needs a
-// quorum of the last view that seated all head nodes, and any majority of them can restart the cluster. A first view has
-// no anchor, so it gets a seat for each absent head node instead (see package bootstrap). Neither rule is needed for
-// safety, so a head node with another release or file may ignore them.
+// With three or more, that quorum is a majority of all head nodes. The voters still shrink when a head node fails, but
+// no head node records such a view, so it never becomes the anchor (see package leader). Every decision then needs a
+// quorum of the last view that seated all head nodes, and any majority of them can restart the cluster. A first view
+// has no anchor, so it gets a seat for each absent head node instead (see package bootstrap). Neither rule is needed
+// for safety, so a head node with another release or file may ignore them.
 //
 // Of two head nodes, the one that is a quorum by itself holds the deciding vote. The anchor moves only when both have
 // stored it, so the vote cannot pass to the other head node unless the record of its holder shows that.

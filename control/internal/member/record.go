@@ -19,8 +19,8 @@ type RecordKeeper struct {
 }
 
 // VoteFor commits this node to a proposal for which it has not voted yet. A node that is not a founder remembers the
-// vote only while its daemon runs, or through the promise in its register. A vacant register cannot promise, so it notes
-// the proposed roster instead (see HasForgottenVote).
+// vote only while its daemon runs, or through the promise in its register. A vacant register cannot promise, so it
+// notes the proposed roster instead (see HasForgottenVote).
 func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Roster) {
 	if len(k.Votes) >= record.MaxVotes {
 		return
