@@ -60,9 +60,10 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 			l, err := link.AttachTCX(link.TCXOptions{
 				Program: greedy(t), Interface: k.rails[0].Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
 			})
-			if err != nil {
-				t.Skip(err)
+			if errors.Is(err, ebpf.ErrNotSupported) {
+				t.Skip("this kernel lacks tcx, which needs Linux 6.6")
 			}
+			must.Do(t, err)
 			t.Cleanup(func() { l.Close() })
 		}, false},
 		{"link detached", plane.AttachNative, false, func(t *testing.T, k *Plane) {
