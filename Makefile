@@ -82,7 +82,7 @@ race-end-to-end = $(short) -count=1 -timeout 1h ./tests/e2e
 
 # REPORT prints the progress of a layer, and a summary. The summary of a target in RUNS covers all layers that its
 # recipe starts, so that recipe must be a single command line. See tests/testreport.
-REPORT := go tool testreport
+REPORT := tests/testreport/testreport.sh
 RUNS   := test test-long test-race fuzz test-site test-vms-debian13 test-upgrade test-arm64 test-job-scripts test-python
 $(RUNS): private SHELL = $(REPORT) run $@ bash
 LAYER   = $(REPORT) layer $@

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -205,6 +206,18 @@ func TestInnerRunOnlyReturnsItsStatus(t *testing.T) {
 	}
 	if diff := cmp.Diff("text\n", out.String()); diff != "" {
 		t.Errorf("output (-want +got):\n%s", diff)
+	}
+}
+
+func TestKilledReportFails(t *testing.T) {
+	c := exec.CommandContext(t.Context(), "./testreport.sh", "layer", "l", "sh", "-c", "kill -9 $PPID")
+	c.Env = append(os.Environ(), resultsVariable+"=") // The layer must not appear in the run of this test.
+	out, err := c.CombinedOutput()
+	if diff := cmp.Diff("== l\n", string(out)); diff != "" {
+		t.Errorf("output (-want +got):\n%s", diff)
+	}
+	if err == nil {
+		t.Error("the exit status is 0, although testreport was killed")
 	}
 }
 
