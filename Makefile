@@ -286,9 +286,12 @@ test-vm: vm-tools ## run the tests on Linux 5.10, 6.1 and 6.12, or on the image 
 MICROMAMBA := $(shell command -v micromamba)
 export ROLLCALL_OPENMPI5 := $(if $(MICROMAMBA),$(CURDIR)/bin/conda/openmpi)
 
+# make -n would execute the whole recipe if it named MAKE directly.
+SLURM_TESTS = $(MAKE) $(IN_TURN) test-slurm
+
 .PHONY: test-site
 test-site: bpffs site-tools ## run the tests with Slurm, Prometheus, libvirt and other site software (root; installs it)
-	$(MAKE) $(IN_TURN) test-slurm; \
+	$(SLURM_TESTS); \
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -v -count=1 -p 2 -timeout 90m ./tests/site/...
 
 # NEW_QEMU runs a command with QEMU 10. The host has QEMU 7.2.
