@@ -156,7 +156,7 @@ test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes h
 	@set -- $(PARTS); failed=; \
 	while (($$#)); do \
 		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
-		ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
+		TESTFLAGS="-count=1 $${TESTFLAGS-}" ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
 		shift; \
 	done; \
 	[[ -z $$failed ]] || { echo "to repeat the parts that failed, run: make test-release PARTS='$${failed% }'"; exit 1; }
