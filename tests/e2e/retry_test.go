@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -38,7 +39,14 @@ func retryIfStalled(t T, recorder *stalls.Recorder, test func(T)) {
 	parallel := sync.OnceFunc(t.Parallel)
 	must.Retry(t, func() string {
 		a := &attempt{TB: t, parallel: parallel}
+		hasReturned := false
+		defer func() {
+			if !hasReturned && a.Failed() { // A skip ends the goroutine, and must not hide a failure.
+				t.Errorf("the attempt failed and did not finish:\n%s", strings.Join(a.failures, "\n"))
+			}
+		}()
 		a.run(test)
+		hasReturned = true
 		if !a.Failed() {
 			return ""
 		}
@@ -255,5 +263,20 @@ func TestRetryNeedsAStall(t *testing.T) {
 				t.Errorf("the steps were %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestSkipHidesNoFailureOfAnAttempt(t *testing.T) {
+	outer := &outcomeTest{T: t}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		retryIfStalled(outer, stalls.Recorded(), func(t T) {
+			t.Error("a failure that this test causes on purpose")
+			runtime.Goexit() // This is how t.Skip ends a test.
+		})
+	})
+	wg.Wait()
+	if !outer.Failed() {
+		t.Error("the test has not failed, although its attempt has")
 	}
 }
