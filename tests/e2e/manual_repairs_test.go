@@ -19,10 +19,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// onEachShape runs a test on one group and on several, with nodes that find each other by name.
-func onEachShape(t *testing.T, test func(*operator)) {
+// onEachShape runs a test on one group and on several, with nodes that find each other by name. The cluster of several
+// groups has the given number of head nodes.
+func onEachShape(t *testing.T, heads int, test func(*operator)) {
 	needWholeManual(t)
-	for name, options := range map[string]cluster.Options{"one group": {Nodes: 7}, "several groups": {Groups: 3, PerGroup: 3}} {
+	for name, options := range map[string]cluster.Options{"one group": {Nodes: 7}, "several groups": {Heads: heads, Groups: 3, PerGroup: 3}} {
 		options.Interval, options.FoundWait, options.Quarantine = 2*defaultInterval, 5*time.Second, 2
 		t.Run(name, retryOnStall(func(t T) {
 			o := newOperator(t, options)
@@ -35,7 +36,7 @@ func onEachShape(t *testing.T, test func(*operator)) {
 // TestManualRepairs causes each fault of docs/troubleshoot.md that loses no host, and follows the procedure for it. The
 // commands must show the fault, and the procedure must end it.
 func TestManualRepairs(t *testing.T) {
-	onEachShape(t, func(o *operator) {
+	onEachShape(t, 3, func(o *operator) {
 		o.repairStart()
 		o.values["NODES"] = quote(o.on)
 		o.waitForAnchor(o.agreed(o.on...))
@@ -61,6 +62,9 @@ func TestManualRepairs(t *testing.T) {
 		o.expect("rollcall status", `awaiting .*quarantine`).follow("A node does not join")
 
 		missing := o.on[2:]
+		if len(o.Heads()) > 0 { // Two head nodes would be a quorum.
+			missing = o.on[1:]
+		}
 		o.waitForAnchor(o.agreed(o.on...))
 		o.must(o.Kill(missing...))
 		o.repair = func() { o.must(o.Boot(missing...)) }
@@ -96,7 +100,7 @@ func TestManualForcesRecovery(t *testing.T) {
 		"most voters": loseVoters, "most voters and power": loseVotersAndPower, "most founders": loseFounders, "proposer": loseProposer,
 	} {
 		t.Run(name, func(t *testing.T) {
-			onEachShape(t, func(o *operator) {
+			onEachShape(t, 0, func(o *operator) {
 				o.start(o.on)
 				o.agreed(o.on...)
 				if len(o.Groups()) > 1 {
