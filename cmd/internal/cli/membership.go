@@ -202,7 +202,7 @@ that one.
 
 Warning: if the old instance is still running elsewhere, this creates a second cluster. The command
 fails if a member has reported a leader of that instance in the last 4 s, unless you give --force.
-See docs/troubleshoot.md.`,
+A lost founder must never start again with its state_dir. See docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall found --abandon 4",
 	}
 	c.Flags().Uint32Var(&abandon, "abandon", 0, "the lost `INSTANCE`; all earlier instances are abandoned too")
@@ -299,7 +299,8 @@ On a node that waits for a lost founder to withdraw its restart (code vote), the
 that node's vote instead.
 
 Warning: first make sure that the missing voters are really down. If they are only cut off, both
-sides may continue and disagree. See docs/troubleshoot.md.`,
+sides may continue and disagree. A lost founder must never start again with its state_dir. See
+docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall recover",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {

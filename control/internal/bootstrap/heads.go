@@ -1,14 +1,12 @@
 package bootstrap
 
 import (
+	"slices"
+
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/record"
 	"rollcall/control/rules"
 )
-
-// absentHead is the incarnation in the seat of a head node that did not answer. No register has it, so the seat never
-// votes, and the first leader removes it like that of a failed node.
-const absentHead = 1
 
 // withAbsentHeads gives a first roster a seat for each head node that it lacks, if absent head nodes count (see
 // heads.go in package member). One of two voters would otherwise be a quorum, and its loss would stop the other head
@@ -19,10 +17,19 @@ func withAbsentHeads(n Node, r *rules.Roster) *rules.Roster {
 		hasRoom := len(r.Seats) < min(len(c.Founders), rules.SeatsMax)
 		if c.CountsAbsentHeads() && hasRoom && r.Named(name) == nil {
 			slot := member.FreeSlot(r, c.FirstVoterSlot(), rules.Bitmap{})
-			r = r.With(rules.Entry{Slot: slot, Peer: rules.Peer{Name: name, RPC: c.AddressByName(name), Incarnation: absentHead}})
+			r = r.With(rules.Entry{Slot: slot, Peer: rules.Peer{Name: name, RPC: c.AddressByName(name), Incarnation: member.AbsentHead}})
 		}
 	}
 	return r
+}
+
+// lacksWitness reports whether this is a head node that has heard neither another head node nor a group's epoch. Unless
+// no node has a register, it must then wait for FoundWait, because its record may be outdated and its link may be late.
+func (f *Founder) lacksWitness(n Node) bool {
+	c := n.Config()
+	hasAnswered := func(name string) bool { return name != c.Self.Name && f.stateOf(name) != nil }
+	hasHeard := slices.ContainsFunc(c.Founders, hasAnswered) || n.Host().Heard.Instance != 0
+	return c.FoundersHoldSeats && !hasHeard && !f.allNodesWait(n)
 }
 
 // heardGeneration returns the latest generation of an instance in which a running node has seen an epoch, or 0.

@@ -21,7 +21,7 @@ func (f *Founder) propose(n Node) bool {
 	}
 	f.Restarts = f.registersSurvive(n, &known)
 	known.Closed = f.staysClosed(&known)
-	f.votesProveEnd = len(record.PossiblyRunning(&known, 0)) > 0
+	f.votesProveEnd = len(record.PossiblyRunning(&known, 0)) > 0 && !f.lacksWitness(n)
 	switch {
 	case !f.isProposalViable(n, &known):
 		f.viableSince = 0

@@ -252,7 +252,6 @@ func (h *Host) briefNode(p rules.Place) {
 	leaderIsLocal := above != nil && above != n
 	b := member.Briefing{Claim: h.claim(p), LeaderIsLocal: leaderIsLocal, HeardBelowAt: max(first.MemberHeardAt(), h.identity.otherRanAt)}
 	b.OtherRunsUntil = h.identity.otherRunsUntil
-	b.TopVoters = h.topVoters()
 	b.LeadsBelow = p.Level() > 0 && h.leads(p.Level()-1) != nil
 	switch p.Level() {
 	case 0:
@@ -268,7 +267,7 @@ func (h *Host) briefNode(p rules.Place) {
 		b.Founders, b.RunningAt = h.cfg.Record.Founders, h.identity.runningAt
 		b.Heard = h.identity.heard
 	} else {
-		b.Abandoned = h.abandoned()
+		b.TopVoters, b.Abandoned = h.topVoters(), h.abandoned()
 		if top := h.nodes[rules.SeatAt(h.cfg.Top)]; top != nil {
 			b.VotedInstance = top.Founder().VotedInstance(h.now)
 		}

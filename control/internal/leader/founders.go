@@ -57,7 +57,7 @@ func (p *proposer) awaitsNewHeads(n *member.State) bool {
 // hasSeat reports whether the named node is a voter in a view that may still be decided.
 func (p *proposer) hasSeat(n *member.State, name string) bool {
 	e := n.Cfg.VoterNamed(p.roster, name)
-	return e != nil && p.InView().Has(e.Slot)
+	return e != nil && e.Incarnation != member.AbsentHead && p.InView().Has(e.Slot)
 }
 
 // advanceFounders takes the next step of the change if enough founders have confirmed the last one.

@@ -19,6 +19,10 @@ import (
 // Of two head nodes, the one that is a quorum by itself holds the deciding vote. The anchor moves only when both have
 // stored it, so the vote cannot pass to the other head node unless the record of its holder shows that.
 
+// AbsentHead is the incarnation in the seat of a head node that a first view lacks. No register has it, so the seat
+// never votes, and the first leader removes it like that of a failed node.
+const AbsentHead = 1
+
 // CountsAbsentHeads reports whether this node votes at a top level whose quorum is a majority of all head nodes.
 func (s *Settings) CountsAbsentHeads() bool { return s.FoundersHoldSeats && len(s.Founders) >= 3 }
 
