@@ -73,6 +73,11 @@ var headMutants = []mutant{
 		check:   "sim TestRolledBackHeadMissesAnInstance", breaks: "do not agree",
 	},
 	{
+		name:    "a head node that has heard no node restarts the cluster without waiting",
+		patches: []patch{{"internal/bootstrap/propose.go", " && !f.lacksWitness(n)", ""}},
+		check:   "sim TestRolledBackHeadMissesAnInstance", breaks: "G1",
+	},
+	{
 		name:    "the only head node keeps leading a generation that it has repeated",
 		patches: []patch{{"internal/node/lead.go", " && n.Record.IsOnlyHead() {", " && false {"}},
 		check:   "sim TestLateNodeExposesRolledBackHead", breaks: "do not agree",

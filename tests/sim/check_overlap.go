@@ -24,13 +24,16 @@ func (n *Noise) isNoisy() bool { return n.Loss+n.Late+n.MessageLoss+n.Held+n.Pre
 
 // isAtRest reports whether no fault is present and the cluster has recovered completely: all hosts agree, all seats are
 // assigned, and the founders have recorded the voters.
-func (w *World) isAtRest() bool {
-	if w.isNoisy() || w.Now < w.net.stalls.end || slices.ContainsFunc(w.net.links, func(l link) bool { return l != link{} }) || !w.agreed(w.hosts) {
+func (w *World) isAtRest() bool { return w.areAtRest(w.hosts) }
+
+// areAtRest is like isAtRest for a cluster that has lost all other hosts.
+func (w *World) areAtRest(hosts []*host) bool {
+	if w.isNoisy() || w.Now < w.net.stalls.end || slices.ContainsFunc(w.net.links, func(l link) bool { return l != link{} }) || !w.agreed(hosts) {
 		return false
 	}
 	voters := rules.Voters(w.Top, w.ledger.head.proposal.New)
-	isFull := voters.Len() >= min(len(w.hosts), control.SeatsWanted) || w.ServiceNodes && w.foundersHoldAllSeats()
-	return isFull && !slices.ContainsFunc(w.hosts, func(h *host) bool {
+	isFull := voters.Len() >= min(len(hosts), control.SeatsWanted) || w.ServiceNodes && w.foundersHoldAllSeats()
+	return isFull && !slices.ContainsFunc(hosts, func(h *host) bool {
 		a := &h.kernel.Registers[control.SeatAt(w.Top)].Accepted
 		return h.daemon.state != daemonRunning || h.daemon.starvedUntil > w.Now || h.link != BadLink{} ||
 			rules.Voters(w.Top, a.New) != rules.Voters(w.Top, a.Old)

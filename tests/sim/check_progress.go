@@ -97,7 +97,7 @@ func (w *World) runLivenessPhase() (Outcome, time.Duration) {
 // fault is the loss of the other hosts, unless they were all off already.
 func (w *World) takeHostsAway() (core []*host, overlapped bool) {
 	running := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return !h.up })
-	wouldOverlap := w.changedAt != 0 && !w.isAtRest()
+	wouldOverlap := w.changedAt != 0 && !w.areAtRest(running)
 	overlapped = w.overlapping
 	w.changedAt = w.Now
 	w.overlapping = true

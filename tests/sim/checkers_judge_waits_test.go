@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -82,8 +83,7 @@ func TestLossOfHostsOverlapsOnlyAnUnfinishedRecovery(t *testing.T) {
 		s.noteFault(faultCrash)
 		s.hosts[8].powerOff()
 		if hasRecovered {
-			s.hosts[8].powerOn()
-			s.Until(s.recoveryTime(), s.isAtRest)
+			s.Run(time.Second)
 		}
 		core, overlapped := s.takeHostsAway()
 		if len(core) > 7 {

@@ -238,14 +238,12 @@ func (h *host) recall(c *control.Config) {
 	}
 }
 
-// checkIdentity checks that the cluster keeps its identity, unless no running host has a record of it. The only head
-// node cannot rely on the record that a former one has left behind.
+// checkIdentity checks that the cluster keeps its identity, unless no running host has a record of it.
 func (h *host) checkIdentity(r *control.InstanceRecord) {
 	a, id := &h.w.administration, r.Founders.Identity()
 	hasRecord := func(o *host) bool {
 		r := o.record()
-		isFormerHead := h.w.LosesHeads && h.w.Founders == 1 && o.rank > 0
-		return o.up && !isFormerHead && r.Instance != 0 && r.Founders.Identity() == a.identity && !r.Owner.Copied
+		return o.up && !o.hasObsoleteRecord() && r.Instance != 0 && r.Founders.Identity() == a.identity && !r.Owner.Copied
 	}
 	before := h.record()
 	switch {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/tests/world"
 )
 
 // This file plays the layout that the manual recommends, in which head nodes hold all seats. Their administrator
@@ -121,6 +122,16 @@ func (h *host) rollBack() {
 	}
 }
 
+// hasObsoleteRecord reports whether a cluster with one head node cannot continue from the host's record. That is the
+// record of a former head node, or a snapshot from an earlier life.
+func (h *host) hasObsoleteRecord() bool {
+	w, r := h.w, h.record()
+	if !w.ServiceNodes || w.Founders > 1 || w.ledger.head == nil {
+		return false
+	}
+	return h.rank > 0 || world.Life{Instance: r.Instance, Generation: r.Generation}.Before(w.ledger.head.life())
+}
+
 // bootFrom cuts the host's power, and boots it with other files.
 func (h *host) bootFrom(files stateDir) {
 	h.powerOff()
@@ -180,6 +191,26 @@ func (w *World) headsSuffice(core []*host) bool {
 		return recorded[0].holdsDecidingVote()
 	}
 	return 2*len(recorded) > len(heads)
+}
+
+// awaitRecordsOfHeads brings all hosts back. Each head node must then get a record that lists exactly the head nodes,
+// and one of two must hold the deciding vote. Otherwise headsSuffice could excuse the protocol for what it failed to
+// write.
+func (w *World) awaitRecordsOfHeads() Outcome {
+	if outcome := w.endWait(Passed); outcome != Passed {
+		return outcome
+	}
+	heads := w.ranked[:w.Founders]
+	areRecorded := func() bool {
+		if len(heads) == 2 && heads[0].holdsDecidingVote() == heads[1].holdsDecidingVote() {
+			return false
+		}
+		return w.foundersHoldAllSeats() && w.hasNewestFounders() && w.headsSuffice(heads)
+	}
+	if !w.Until(w.recoveryTime(), areRecorded) {
+		return w.failToAgree("the head nodes did not record their seats")
+	}
+	return Passed
 }
 
 // voterLists returns the voters of each view and vote in a record.

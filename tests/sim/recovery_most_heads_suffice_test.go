@@ -225,6 +225,11 @@ func TestListChangesOnlyAfterNewHeadHasSeat(t *testing.T) {
 	next.powerOff()
 	s.replaceHead(heads[2], next)
 	s.Run(RecoveryTime)
+	powerCycle(heads[:2]...) // The first view of the restart has a seat for each head node.
+	heads[2].powerOff()
+	s.agree(s.except(next, heads[2]), RecoveryTime)
+	heads[2].powerOn()
+	s.Run(RecoveryTime)
 	if r := heads[0].record(); !r.Founders.Is(namesOfHosts(heads)) {
 		t.Errorf("the founders are %v, although %s has no seat", r.Founders.Names, next.name)
 	}
@@ -233,6 +238,23 @@ func TestListChangesOnlyAfterNewHeadHasSeat(t *testing.T) {
 	each(heads[1:], (*host).powerOff)
 	powerCycle(heads[0], next)
 	s.agree(s.except(heads[1:]...), RecoveryTime)
+}
+
+// TestHeadWithDecidingVoteDropsTheOther follows the manual after the other of two head nodes is lost permanently.
+func TestHeadWithDecidingVoteDropsTheOther(t *testing.T) {
+	s, heads, _ := startHeads(t, 2)
+	survivor, lost := s.splitByDecidingVote(heads)
+	lost.powerOff()
+	s.agree(s.except(lost), RecoveryTime)
+	survivor.try(control.OrderShutdown)
+	s.Run(5 * time.Second)
+	s.nameFounders(survivor)
+	each(s.hosts, (*host).updateFile)
+	s.Run(5 * time.Second)
+	s.abandonInstance([]*host{survivor})
+	s.agree(s.except(lost), RecoveryTime)
+	powerCycle(survivor)
+	s.agree(s.except(lost), RecoveryTime)
 }
 
 // TestHeadsThatAreLostPermanently follows the manual after all head nodes but one are lost, including the deciding

@@ -88,7 +88,12 @@ func Run(o Options, trace func(line string)) (res Result) {
 			res.Outcome, res.Took = w.outlastStalls()
 			break
 		}
-		if res.Outcome, res.Took = w.runLivenessPhase(); res.Outcome == Passed && o.ServiceNodes && !o.LosesHeads {
+		res.Outcome, res.Took = w.runLivenessPhase()
+		switch {
+		case res.Outcome != Passed:
+		case o.LosesHeads:
+			res.Outcome = w.awaitRecordsOfHeads()
+		case o.ServiceNodes:
 			res.Outcome = w.outlastComputeNodes()
 		}
 	}
