@@ -16,6 +16,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/stalls"
 	"rollcall/tests/must"
+	"rollcall/view/publish"
 )
 
 // T is what the rig needs of a test. Both *testing.T and an attempt of retryOnStall implement it.
@@ -64,7 +65,7 @@ func retryIfStalled(t T, recorder *stalls.Recorder, test func(T)) {
 type observed interface {
 	Options() cluster.Options
 	ChangedAt() control.Time
-	verdicts(since control.Time) []control.Time
+	eventsByNode() [][]publish.EventDocument
 }
 
 // subject is a cluster that an attempt uses.
@@ -73,6 +74,35 @@ type subject struct {
 	since control.Time // since is when the test got the cluster. Earlier stalls and verdicts do not count.
 	// stepBegan and failedAt are the times of stalls.Failure. They are zero until the attempt fails.
 	stepBegan, failedAt control.Time
+	expected            []expectedRemoval
+}
+
+// expectedRemoval records that a test caused a fault, and then waited successfully for a view without some nodes.
+type expectedRemoval struct {
+	nodes         []string
+	fault, seenAt control.Time
+}
+
+// noteRemoval notifies an attempt that the test has seen the removal that it expected after a fault.
+func (r *rig) noteRemoval(fault control.Time, nodes []string) {
+	a, ok := r.T.(*attempt)
+	if !ok {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range a.subjects {
+		if s.observed == observed(r) {
+			s.expected = append(s.expected, expectedRemoval{slices.Clone(nodes), fault, dataplane.Now()})
+		}
+	}
+}
+
+// wasExpected reports whether the test expected all the given nodes to be removed at the given time.
+func (s *subject) wasExpected(at control.Time, nodes []string) bool {
+	return slices.ContainsFunc(s.expected, func(e expectedRemoval) bool {
+		return e.fault.Before(at) && at.Before(e.seenAt) && len(cluster.Without(nodes, e.nodes...)) == 0
+	})
 }
 
 // excuse describes the stall that overlaps the attempt's first failure, or returns "". It must be called after the
@@ -80,21 +110,34 @@ type subject struct {
 func (s *subject) excuse(recorder *stalls.Recorder) string {
 	o := s.Options()
 	return recorder.Excuse(stalls.Failure{
-		Interval: o.Interval, Rounds: o.Rounds, StepBegan: s.stepBegan, At: s.failedAt, Timeout: waitTimeout, Verdicts: s.verdicts(s.since),
+		Interval: o.Interval, Rounds: o.Rounds, StepBegan: s.stepBegan, At: s.failedAt, Timeout: waitTimeout, Verdicts: s.verdicts(),
 	})
 }
 
-// verdicts returns the times after since at which the cluster removed a node or elected a leader.
-func (r *rig) verdicts(since control.Time) (times []control.Time) {
-	for _, name := range r.Names() {
-		for _, e := range r.watch.State(name).Events {
-			isVerdict := e.Kind == "elected" || len(e.Removed) > 0
-			if at := control.Time(cmp.Or(e.VerdictNS, e.AtNS)); isVerdict && since.Before(at) {
-				times = append(times, at)
+// verdicts returns the removals and elections since the test got the cluster.
+func (s *subject) verdicts() (all []stalls.Verdict) {
+	for _, events := range s.eventsByNode() {
+		leaders := map[uint8]string{} // leaders holds the leader that the node last reported at each level.
+		for _, e := range events {
+			lost := e.Removed
+			if e.Kind == "elected" {
+				lost = []string{leaders[e.Level]}
+			}
+			leaders[e.Level] = cmp.Or(e.Leader, leaders[e.Level])
+			if at := control.Time(cmp.Or(e.VerdictNS, e.AtNS)); len(lost) > 0 && s.since.Before(at) {
+				all = append(all, stalls.Verdict{At: at, WasExpected: s.wasExpected(at, lost)})
 			}
 		}
 	}
-	return times
+	return all
+}
+
+// eventsByNode returns the events of each node.
+func (r *rig) eventsByNode() (all [][]publish.EventDocument) {
+	for _, name := range r.Names() {
+		all = append(all, r.watch.State(name).Events)
+	}
+	return all
 }
 
 // attempt is one run of a test. It collects failures instead of reporting them, and has its own cleanups and context.
@@ -208,14 +251,19 @@ func (a *attempt) Unwrap() testing.TB       { return a.TB }
 func (a *attempt) Parallel()                { a.parallel() }
 func (a *attempt) Context() context.Context { return a.ctx }
 
-// fakeCluster is an observed cluster with an interval of 10 ms and no verdicts.
-type fakeCluster struct{ changedAt control.Time }
+// fakeCluster is an observed cluster with an interval of 10 ms.
+type fakeCluster struct {
+	changedAt control.Time
+	events    []publish.EventDocument // events holds the events of its only node.
+}
 
 func (*fakeCluster) Options() cluster.Options {
 	return cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 }
-func (c *fakeCluster) ChangedAt() control.Time            { return c.changedAt }
-func (*fakeCluster) verdicts(control.Time) []control.Time { return nil }
+func (c *fakeCluster) ChangedAt() control.Time { return c.changedAt }
+func (c *fakeCluster) eventsByNode() [][]publish.EventDocument {
+	return [][]publish.EventDocument{c.events}
+}
 
 // outcomeTest is a test that records how it ends, and does not end.
 type outcomeTest struct {
@@ -278,5 +326,22 @@ func TestSkipHidesNoFailureOfAnAttempt(t *testing.T) {
 	wg.Wait()
 	if !outer.Failed() {
 		t.Error("the test has not failed, although its attempt has")
+	}
+}
+
+func TestOnlyAwaitedVerdictsAreExpected(t *testing.T) {
+	s := subject{since: 10, expected: []expectedRemoval{{nodes: []string{"a"}, fault: 20, seenAt: 30}}}
+	s.observed = &fakeCluster{events: []publish.EventDocument{
+		{AtNS: 5, Kind: "elected", Leader: "a"},
+		{AtNS: 15, Removed: []string{"a"}},
+		{AtNS: 21, Kind: "elected", Leader: "b"},
+		{AtNS: 22, Removed: []string{"a"}},
+		{AtNS: 23, Removed: []string{"a", "c"}},
+		{AtNS: 24, Kind: "elected", Leader: "d"},
+		{AtNS: 35, Removed: []string{"a"}},
+	}}
+	want := []stalls.Verdict{{At: 15}, {At: 21, WasExpected: true}, {At: 22, WasExpected: true}, {At: 23}, {At: 24}, {At: 35}}
+	if got := s.verdicts(); !slices.Equal(got, want) {
+		t.Errorf("the verdicts are %+v, want %+v", got, want)
 	}
 }

@@ -227,6 +227,7 @@ func (r *rig) agreed(names ...string) *publish.Document {
 	r.Helper()
 	d, err := r.watch.Agreed(r.waitContext(), names...)
 	r.must(err)
+	r.noteRemoval(r.ChangedAt(), r.without(names...))
 	return d
 }
 
@@ -273,6 +274,7 @@ func (r *rig) removed(fault control.Time, crashed ...string) *cluster.Removal {
 	r.Helper()
 	removal, err := r.watch.Removed(r.waitContext(), fault, crashed, r.without(crashed...))
 	r.must(err)
+	r.noteRemoval(fault, crashed)
 	return removal
 }
 

@@ -18,9 +18,15 @@ type Failure struct {
 	At        control.Time  // At is when the test reported the failure.
 	Timeout   time.Duration // Timeout is how long the test waits for an expected event.
 
-	// Verdicts lists the times at which the cluster removed a node or elected a leader, from when the test got the
-	// running cluster. A test notices an unexpected verdict only later, such as in a wait for the old leader.
-	Verdicts []control.Time
+	Verdicts []Verdict // Verdicts lists the verdicts from when the test got the running cluster.
+}
+
+// Verdict is a removal or an election. A test may notice an unexpected verdict only several steps later, such as in a
+// wait for the old leader.
+type Verdict struct {
+	At control.Time
+	// WasExpected is true if the test waited for the removal of the nodes that the verdict removed or deposed.
+	WasExpected bool
 }
 
 // reaction returns the longest time from a fault to the verdict on it. That is the silence before an election, plus the
@@ -44,10 +50,13 @@ func (r *Recorder) Excuse(f Failure) string {
 		return fmt.Sprintf("the computer stalled for %v of a wait of %v", stall, f.Timeout)
 	}
 	for _, verdict := range f.Verdicts {
-		if f.At.Before(verdict) {
+		if f.At.Before(verdict.At) {
 			continue
 		}
-		if stall := r.Worst(verdict.Add(-f.reaction()), verdict); stall >= LikeCrash(f.Interval, f.Rounds) {
+		if verdict.WasExpected && verdict.At.Before(f.StepBegan) {
+			continue // The test caused this verdict and went past it, so a stall before it changed nothing.
+		}
+		if stall := r.Worst(verdict.At.Add(-f.reaction()), verdict.At); stall >= LikeCrash(f.Interval, f.Rounds) {
 			return fmt.Sprintf("the computer stalled for %v just before a removal or an election", stall)
 		}
 	}

@@ -35,10 +35,18 @@ func TestOnlyAnOverlappingStallExcuses(t *testing.T) {
 		"after a verdict":            {verdict + ms, 40 * ms, time.Second, ""},
 		"before a verdict too late":  {2*time.Minute - 50*ms, 40 * ms, time.Second, ""},
 		"no stall, only the verdict": {0, 0, time.Second, ""},
+
+		"expected in an earlier step": {-301*time.Second - 50*ms, 40 * ms, time.Second, ""},
+		"expected in the failed step": {19950 * ms, 40 * ms, time.Minute, "the computer stalled for 40ms just before a removal or an election"},
 	} {
 		got := Recorded(Lateness{At: step.Add(c.stallAt), By: c.stall}).Excuse(Failure{
 			Interval: 10 * ms, Rounds: 5, StepBegan: step, At: step.Add(c.failedAt), Timeout: time.Minute,
-			Verdicts: []control.Time{step.Add(verdict), step.Add(2 * time.Minute)},
+			Verdicts: []Verdict{
+				{At: step.Add(verdict)},
+				{At: step.Add(2 * time.Minute)},
+				{At: step.Add(-301 * time.Second), WasExpected: true},
+				{At: step.Add(20 * time.Second), WasExpected: true},
+			},
 		})
 		if got != c.want {
 			t.Errorf("%s: the excuse is %q, want %q", name, got, c.want)
