@@ -154,11 +154,14 @@ PARTS += test-vms-debian13 long-soak
 test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
 	.ci/install-tools
 	@set -- $(PARTS); failed=; \
+	ROLLCALL_RESULTS=$$(mktemp -d -t rollcall-results-XXXXXX); trap 'rm -rf "$$ROLLCALL_RESULTS"' EXIT; trap 'exit 130' INT; \
+	export ROLLCALL_RESULTS ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 TESTFLAGS="-count=1 $${TESTFLAGS-}"; \
 	while (($$#)); do \
 		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
-		TESTFLAGS="-count=1 $${TESTFLAGS-}" ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
+		$(REPORT) part $$1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
 		shift; \
 	done; \
+	$(REPORT) summary "$$ROLLCALL_RESULTS" || [[ -n $$failed ]]; \
 	[[ -z $$failed ]] || { echo "to repeat the parts that failed, run: make test-release PARTS='$${failed% }'"; exit 1; }
 
 ### Installation

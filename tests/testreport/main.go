@@ -4,13 +4,15 @@
 //	tests/testreport/testreport.sh layer NAME COMMAND...
 //	tests/testreport/testreport.sh run NAME COMMAND...
 //	tests/testreport/testreport.sh summary DIRECTORY
+//	tests/testreport/testreport.sh part NAME COMMAND...
 //
 // A layer is one command that prints the events of `go test -json`. Testreport prints the layer's progress, and the
 // output of the tests that fail. If the command has the argument -v, it prints all output.
 //
 // A run is a command that starts several layers, which store their results in the directory ROLLCALL_RESULTS. Only the
 // outermost run prints a summary, and a layer outside any run prints its own. A caller that sets ROLLCALL_RESULTS
-// itself prints the summary with the third form.
+// itself prints the summary with the third form. Such a caller may group layers into parts. A part that runs tests
+// fails if none of them passes.
 //
 // A test reports a repeated attempt with t.Attr("retried", reason). A test that could reach no verdict ends with
 // t.Skip("inconclusive: " + reason). A test with subtests counts as its subtests, and also as itself if it has an
@@ -68,6 +70,8 @@ func (r runner) dispatch(args []string) error {
 		return r.layer(args[1], args[2:])
 	case len(args) >= 3 && args[0] == "run":
 		return r.run(args[1], args[2:])
+	case len(args) >= 3 && args[0] == "part" && r.results != "":
+		return r.part(args[1], args[2:])
 	case len(args) == 2 && args[0] == "summary":
 		results, err := loadResults(args[1])
 		if err != nil {
@@ -75,5 +79,5 @@ func (r runner) dispatch(args []string) error {
 		}
 		return r.summarize(results)
 	}
-	return errors.New("usage: testreport layer NAME COMMAND... | run NAME COMMAND... | summary DIRECTORY")
+	return errors.New("usage: testreport layer NAME COMMAND... | run NAME COMMAND... | summary DIRECTORY | part NAME COMMAND... (inside a run)")
 }

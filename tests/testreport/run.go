@@ -26,14 +26,7 @@ func (r runner) run(name string, command []string) error {
 		}
 		return nil
 	}
-	dir, err := os.MkdirTemp("", "rollcall-results-")
-	if err != nil {
-		return fmt.Errorf("create a directory for the results: %w", err)
-	}
-	defer os.RemoveAll(dir)
-	c.Env = append(os.Environ(), resultsVariable+"="+dir)
-	exit := execute(c)
-	results, err := loadResults(dir)
+	results, exit, err := collect(c)
 	if err != nil {
 		return err
 	}
@@ -41,6 +34,48 @@ func (r runner) run(name string, command []string) error {
 		results = withExit(results, name, exit)
 	}
 	return r.summarize(results)
+}
+
+// part runs one part of the enclosing run, and passes its results on. A part that runs tests fails if none of them
+// passes. A part may also run no tests, and then only its exit status counts.
+func (r runner) part(name string, command []string) error {
+	file, err := reserveResults(r.results, name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	c := exec.Command(command[0], command[1:]...)
+	c.Stdout = r.out
+	c.Stderr = os.Stderr
+	results, exit, err := collect(c)
+	if err != nil {
+		return err
+	}
+	switch {
+	case r.policy.verdict(results) != nil: // The results explain why the part failed.
+	case exit != nil:
+		results = withExit(results, name, exit)
+	case len(results) > 0 && count(results, passed) == 0:
+		results = append(results, result{Package: name, Outcome: failed, Reason: "no test passed"})
+	}
+	if err := storeResults(file.Name(), results); err != nil {
+		return err
+	}
+	return r.policy.verdict(results)
+}
+
+// collect runs a command with a new directory for results. It returns the results of the command's layers, and the
+// command's own error as exit.
+func collect(c *exec.Cmd) (results []result, exit, err error) {
+	dir, err := os.MkdirTemp("", "rollcall-results-")
+	if err != nil {
+		return nil, nil, fmt.Errorf("create a directory for the results: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	c.Env = append(os.Environ(), resultsVariable+"="+dir)
+	exit = execute(c)
+	results, err = loadResults(dir)
+	return results, exit, err
 }
 
 // layer runs a command that prints the events of go test. It stores or prints the results.

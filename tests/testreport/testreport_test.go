@@ -197,6 +197,33 @@ func TestRunFailsWithItsCommand(t *testing.T) {
 	}
 }
 
+func TestPartNeedsAPassedTest(t *testing.T) {
+	store := func(o outcome) string {
+		return `echo '[{"Outcome":"` + string(o) + `"}]' >"$ROLLCALL_RESULTS/` + string(o) + `"; `
+	}
+	for _, c := range []struct {
+		script  string
+		wantErr error
+		want    []result
+	}{
+		{store(passed) + store(skipped), nil, []result{{Outcome: passed}, {Outcome: skipped}}},
+		{store(skipped), errFailed, []result{{Outcome: skipped}, {Package: "p", Outcome: failed, Reason: "no test passed"}}},
+		{store(failed) + "exit 2", errFailed, []result{{Outcome: failed}}},
+		{"exit 2", errFailed, []result{{Package: "p", Outcome: failed, Reason: "the command failed: exit status 2"}}},
+		{"true", nil, nil},
+	} {
+		r := runner{out: io.Discard, results: t.TempDir()}
+		if err := r.dispatch([]string{"part", "p", "sh", "-c", c.script}); !errors.Is(err, c.wantErr) {
+			t.Errorf("%s: the part returned %v, want %v", c.script, err, c.wantErr)
+		}
+		got, err := loadResults(r.results)
+		must.Do(t, err)
+		if diff := cmp.Diff(c.want, got); diff != "" {
+			t.Errorf("%s: results (-want +got):\n%s", c.script, diff)
+		}
+	}
+}
+
 func TestInnerRunOnlyReturnsItsStatus(t *testing.T) {
 	var out strings.Builder
 	r := runner{out: &out, results: t.TempDir()}
