@@ -267,8 +267,8 @@ fuzz: ## run every fuzz test for FUZZTIME (50000x) inputs
 torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (60) each (root)
 	go build -buildvcs=false -ldflags '-X rollcall/cmd/internal/packaging/version.stamp=$(VERSION)-upgrade' \
 		-o bin/rollcalld-upgrade ./cmd/rollcalld
-	bin/rollcall-lab torture --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
-	bin/rollcall-lab torture --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+	$(LAYER) bin/rollcall-lab torture --test-events --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
+	$(LAYER) bin/rollcall-lab torture --test-events --groups 4 --seconds $(SECONDS) --upgrade bin/rollcalld-upgrade $(TORTUREFLAGS)
 
 ### Other parts of test-release
 

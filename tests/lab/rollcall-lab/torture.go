@@ -132,6 +132,7 @@ While it runs, this command sets the host-wide sysctl kernel.sched_rr_timeslice_
 	f.Var(quarantineFlag{&o.Options}, "quarantine",
 		"number of `removals` in ten minutes after which a node is quarantined until its scenario ends; 0 disables quarantine")
 	f.StringVar(&o.Upgrade, "upgrade", "", "path of a second build of rollcalld; restarted daemons alternate between the two builds")
+	f.BoolVar(&o.TestEvents, "test-events", false, "also print the outcome of each scenario as the events of go test -json")
 	f.BoolVar(&o.Lenient, "lenient", false, "exit with status 0 even if scenarios fail")
 	return c
 }

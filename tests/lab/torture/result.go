@@ -30,6 +30,7 @@ type result struct {
 	notes       []string // notes holds the details of the excused violations.
 	violations  []string // violations holds the reasons why the scenario failed.
 	hasStalled  bool     // hasStalled is set if a violation was excused only because the host stalled.
+	retries     int      // retries is the number of stalled attempts before this one.
 
 	compared bool
 	peers    []string // peers lists the live nodes that the other service removed.

@@ -30,6 +30,8 @@ type Plan struct {
 	Elections bool   // Elections prints each election.
 	Seed      uint64 // Seed seeds the random faults.
 	Lenient   bool   // Lenient prints violations without returning an error, for setups that are expected to fail.
+	// TestEvents also prints the outcome of each scenario as the events of `go test -json`.
+	TestEvents bool
 }
 
 // priority is the real-time priority of this process. It is above the CPU loads but below the daemons, because reading
@@ -60,6 +62,7 @@ func Run(ctx context.Context, out io.Writer, p Plan, recorder *stalls.Recorder) 
 		if err != nil {
 			return err
 		}
+		p.report(out, r)
 		if len(r.violations) > 0 {
 			failed = append(failed, r.failure())
 		} else if r.hasStalled && os.Getenv("ROLLCALL_FORBID_INCONCLUSIVE") == "1" {
@@ -83,6 +86,7 @@ func decide(out io.Writer, p Plan, attempt func() (*result, error)) (*result, er
 		if err != nil {
 			return nil, err
 		}
+		r.retries = number - 1
 		r.print(out, p.Elections)
 		if len(r.violations) > 0 || !r.hasStalled {
 			return r, nil
