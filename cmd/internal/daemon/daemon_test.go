@@ -69,6 +69,7 @@ func inOwnNetwork(t *testing.T) bool {
 	if err := c.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
 	}
+	must.SkipIfChildSkipped(t, out.Bytes())
 	return false
 }
 
