@@ -155,10 +155,10 @@ test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes h
 	.ci/install-tools
 	@set -- $(PARTS); failed=; \
 	ROLLCALL_RESULTS=$$(mktemp -d -t rollcall-results-XXXXXX); trap 'rm -rf "$$ROLLCALL_RESULTS"' EXIT; trap 'exit 130' INT; \
-	export ROLLCALL_RESULTS ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1 TESTFLAGS="-count=1 $${TESTFLAGS-}"; \
+	export ROLLCALL_RESULTS ROLLCALL_REQUIRE_BPF=1 ROLLCALL_FORBID_INCONCLUSIVE=1; \
 	while (($$#)); do \
 		echo "=== $$1; to resume here, run: make test-release PARTS='$$failed$$*'"; \
-		$(REPORT) part $$1 $(MAKE) $(IN_TURN) $$1 || failed+="$$1 "; \
+		$(REPORT) part $$1 $(MAKE) $(IN_TURN) $$1 TESTFLAGS="-count=1 $${TESTFLAGS-}" || failed+="$$1 "; \
 		shift; \
 	done; \
 	$(REPORT) summary "$$ROLLCALL_RESULTS" || [[ -n $$failed ]]; \
