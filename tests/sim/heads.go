@@ -202,6 +202,7 @@ func (w *World) awaitRecordsOfHeads() Outcome {
 	}
 	heads := w.ranked[:w.Founders]
 	areRecorded := func() bool {
+		w.rejoinAll() // A node that was still leaving has refused the first command.
 		if len(heads) == 2 && heads[0].holdsDecidingVote() == heads[1].holdsDecidingVote() {
 			return false
 		}
