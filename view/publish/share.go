@@ -238,11 +238,7 @@ func receivePages(socket string) (*mapping, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: the daemon did not finish its response (%w)", ErrUnreachable, cause(err))
 	}
-	server, err := peerOfConn(c)
-	if err != nil {
-		return nil, err
-	}
-	m := &mapping{settings: parseSettings(rest), server: server.UID}
+	m := &mapping{settings: parseSettings(rest), server: userOfConn(c.(*net.UnixConn))}
 	var viewPage []byte
 	if viewPage, m.file, err = m.mapPage(fds[0], binary.BigEndian.Uint64(hello[8:])); err != nil {
 		return nil, err
