@@ -129,13 +129,15 @@ func (p *plan) groups() (groups [][]Member) {
 }
 
 // settings is the part of the configuration that all private clusters share. A starved node must be able to rejoin at
-// any time, so nothing is quarantined. The daemon runs none of the site's hooks and checks, and changes nothing on the
-// host. It reaches its files through its working directory, so it cannot create them again after their removal.
+// any time, so nothing is quarantined. The cluster is new, so its founders need not search long for an earlier instance.
+// The daemon runs none of the site's hooks and checks, and changes nothing on the host. It reaches its files through its
+// working directory, so it cannot create them again after their removal.
 const settings = `attach = "socket"
 priority = 0
 ksoftirqd = "leave"
 quarantine = 0
 join_window = "0s"
+found_wait = "2s"
 host_check = "off"
 log_level = "error"
 key_file = "/proc/self/fd/3"
