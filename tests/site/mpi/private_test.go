@@ -91,8 +91,12 @@ func TestPrivateClusterEndsWithItsJob(t *testing.T) {
 		} else {
 			s.query(strings.Replace(end, "ID", s.id, 1))
 		}
-		s.awaitNodes("idle", "n[01-04]")
-		if took := time.Since(began); took > 25*time.Second {
+		s.until("Slurm has ended the job", func() bool {
+			state := s.query("squeue --noheader --states=all --format=%T --jobs=" + s.id)
+			return state != "RUNNING" && state != "COMPLETING" && state != ""
+		})
+		took := time.Since(began)
+		if t.Logf("%q took %v", end, took); took > 25*time.Second {
 			t.Errorf("after %q, the nodes were busy for %v", end, took)
 		}
 		if remains := s.site.Remains(s.site.Names()...); remains != nil {

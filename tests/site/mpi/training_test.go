@@ -131,6 +131,27 @@ func TestTrainingSurvivesCrashUnderSlurm(t *testing.T) {
 	}
 }
 
+// TestTrainingSurvivesTwoCrashesInPrivateCluster runs the example on a site without Rollcall. The ranks write to a file,
+// because the lab's ssh gives them a TCP connection as their output, which they would disconnect.
+func TestTrainingSurvivesTwoCrashesInPrivateCluster(t *testing.T) {
+	r := newJob(t, launchSite(t, withoutDaemons(trainingRuntime(t)), cluster.Options{Nodes: 5}, shortGrace))
+	r.installTraining()
+	must.Do(t, r.Write("launch", fmt.Sprintf(`for node in $(cat hosts); do for rank in 0 1; do
+	ssh $node "cd $PWD; exec >> output 2>&1; ROLLCALL_SOCKET=$ROLLCALL_SOCKET LOCAL_RANK=$rank LOCAL_WORLD_SIZE=2 python driver.py %d 'n[01-05]'" &
+done; done
+until [ $(grep -c 'finished step' output) = 6 ]; do sleep 1; done`, trainingSteps)))
+	script := r.start("n01", withShortGrace("rollcall run --private --in-place --hostfile hosts -- sh launch"))
+	r.expectOutput("step 3 begins")
+	r.expectProtection()
+	r.crash("n04")
+	r.expectTraining("n01", "n02", "n03", "n05")
+	r.crash("n02")
+	r.expectTraining("n01", "n03", "n05")
+	must.Do(t, r.Release())
+	r.expectExit(script, 0)
+	must.Do(t, r.AwaitNoRemains("n01", "n03", "n05"))
+}
+
 // startTraining starts two ranks on each of the nodes, and waits until they train. It returns each node's script.
 func (r *rig) startTraining(nodes ...string) map[string]*jobs.Script {
 	r.Helper()

@@ -38,7 +38,7 @@ func build(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	run(t, name, args...)
 	must.Do(t, os.Mkdir(dir, 0o755))
-	for _, format := range []string{"deb", "rpm"} {
+	for _, format := range []string{"deb", "rpm", "tar.gz"} {
 		made, err := filepath.Glob(tree + "/bin/packages/*." + format)
 		if err != nil || len(made) != 1 {
 			t.Fatalf("%s made %q: %v", name, made, err)
@@ -46,6 +46,14 @@ func build(t *testing.T, dir, name string, args ...string) {
 		must.Do(t, os.Rename(made[0], filepath.Join(dir, "rollcall."+format)))
 	}
 }
+
+// useArchive unpacks the archive $0, and uses its Python module and its C header in a private cluster of one node.
+const useArchive = `home=$(mktemp -d '/tmp/home of a user.XXXXXX'); trap 'rm -r "$home"' EXIT; cd "$home"
+tar -xf "$0"
+export PATH="$home/rollcall/bin:$PATH" PYTHONPATH="$home/rollcall/python" ROLLCALL_SOCKET="$home/none"
+printf '#include <rollcall.h>\nint main(void) { struct rollcall r; return rollcall_open(&r, getenv("ROLLCALL_SOCKET")); }' |
+	gcc -I rollcall/include -x c -o app -
+rollcall run --private --nodes "$(uname -n)" -- sh -ec './app; python3 -c "import rollcall; assert rollcall.valid()"'`
 
 // TestPackages follows the life cycle of the packages. Three hosts install the .deb and upgrade it while the cluster
 // runs, and one host purges it. That host then does the same with the .rpm.
@@ -56,6 +64,7 @@ func TestPackages(t *testing.T) {
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
 	build(t, packages+"/again", "cmd/internal/packaging/packages.sh")
 	run(t, "diff", "-r", packages+"/new", packages+"/again") // The build must be reproducible.
+	run(t, "sh", "-ec", useArchive, packages+"/new/rollcall.tar.gz")
 	run(t, "lintian", "--allow-root", "--fail-on", "error,warning", packages+"/new/rollcall.deb")
 	run(t, "make", "install", "PREFIX=/usr/local", "DESTDIR="+packages+"/local", "VERSION=local")
 	run(t, "cp", "-r", "--parents", "cmd/internal/packaging", packages)
