@@ -62,7 +62,7 @@ var joinMutants = []mutant{
 	{
 		name:    "a relay searches no faster than a single node",
 		patches: []patch{{"internal/join/search.go", "count = searchesPerRelay", "count = 1"}},
-		check:   "sim TestWaitingNodesFindFewMembersInTime/relays,_one_group_off.*", breaks: "do not agree",
+		check:   "../control/internal/join TestRelaySearchesThreeNodesAtATime", breaks: "the search asks",
 	},
 	{
 		name:    "waiting nodes search each other without a pause",
