@@ -111,10 +111,14 @@ func TestKernelBacksOffReattaching(t *testing.T) {
 	useFilters(t, true)
 	k := openKernel(t, opt)
 	now := plane.Now()
+	isAttached := func() (attached bool) {
+		k.onWorker(func() { attached = k.rails[0].handle.check(k.rails[0].Link.Index) == nil })
+		return attached
+	}
 	step := func() bool {
 		now = now.Add(time.Second)
-		k.maintainAttachments(now)
-		return k.rails[0].handle.check(k.rails[0].Link.Index) == nil
+		k.onWorker(func() { k.maintainAttachments(now) })
+		return isAttached()
 	}
 	for range 10 {
 		deleteQdisc(t)
@@ -130,7 +134,7 @@ func TestKernelBacksOffReattaching(t *testing.T) {
 	}
 	again := 0
 	for range 600 {
-		if k.rails[0].handle.check(k.rails[0].Link.Index) == nil {
+		if isAttached() {
 			deleteQdisc(t)
 		}
 		if step() {
@@ -244,21 +248,35 @@ func unmount(t *testing.T, pinDir string) {
 	}
 }
 
+// loadHook loads and installs the programs of a hook, and returns all programs that are loaded. It does so on the
+// worker, which may be adding the leader's program to the same set.
+func loadHook(t *testing.T, k *Plane, h *hook) (programs programSet) {
+	t.Helper()
+	err := errors.New("the worker did not load the hook in time")
+	k.onWorker(func() {
+		err = k.openHook(h)
+		programs = k.programs
+	})
+	must.Do(t, err)
+	return programs
+}
+
 // attachLikeFirstRelease attaches an entry program as release 0.1 does when it finds a tcx link, which it does not
 // recognize.
 func attachLikeFirstRelease(t *testing.T, k *Plane, mode attachMode) {
 	t.Helper()
 	dir, at := k.report.About.PinDir, k.rails[0].Link.Index
 	d := attachRecord{Ifindex: uint32(at), Attach: mode}
-	errs := []error{k.openHook(mode.hook())}
+	programs := loadHook(t, k, mode.hook())
+	var errs []error
 	if mode == modeNative {
-		l, err := link.AttachXDP(link.XDPOptions{Program: k.programs.XDPEntry, Interface: at, Flags: link.XDPDriverMode})
+		l, err := link.AttachXDP(link.XDPOptions{Program: programs.XDPEntry, Interface: at, Flags: link.XDPDriverMode})
 		must.Do(t, err)
 		defer l.Close()
 		errs = append(errs, l.Pin(filepath.Join(dir, pinXDPLink)))
 	} else {
 		d.Clsact = 1
-		p, err := k.programs.TCEntry.Clone()
+		p, err := programs.TCEntry.Clone()
 		must.Do(t, err)
 		defer p.Close()
 		errs = append(errs, p.Pin(filepath.Join(dir, pinTCFilter)), netlink.QdiscAdd(clsact(at)), netlink.FilterAdd(&netlink.BpfFilter{
@@ -372,9 +390,7 @@ func TestKernelLoadsOneHook(t *testing.T) {
 	if isInstalled(k, mapXDPProgs) || !isInstalled(k, mapTCProgs) {
 		t.Fatal("a daemon that uses TC must install the TC programs and not the XDP programs")
 	}
-	if err := k.openHook(hookXDP); err != nil { // Release 0.1 loads both hooks.
-		t.Fatal(err)
-	}
+	loadHook(t, k, hookXDP) // Release 0.1 loads both hooks.
 	if !isInstalled(k, mapXDPProgs) || !isInstalled(k, mapXDPLogic) {
 		t.Fatal("openHook did not install the XDP programs")
 	}

@@ -164,6 +164,7 @@ func TestKernelReplacesEthernetEntryOnIPDevice(t *testing.T) {
 			g := newTunGroup(t, false)
 			g.Enter(t, 1)
 			member := g.nodes[1]
+			member.awaitPrograms(t)
 			dir, r := member.report.About.PinDir, member.rails[0]
 			d, err := readRecord(member.record, 0)
 			r.Link.Header = "ether"

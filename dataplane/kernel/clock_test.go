@@ -248,6 +248,7 @@ func TestRunningClockIsAdopted(t *testing.T) {
 func TestClockLeavesForeignDevice(t *testing.T) {
 	_, pair, _ := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	s := pair[1]
+	s.awaitPrograms(t)
 	tick, _ := clockNames(s.opt.Cluster)
 	must.Do(t, removeClock(s.report.About.PinDir))
 	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))

@@ -54,7 +54,7 @@ func BenchmarkKernelLoad(b *testing.B) {
 func BenchmarkKernelMember(b *testing.B) {
 	_, pair, roster := newPair(b, useTC)
 	leader, member := pair[0], pair[1]
-	must.Do(b, member.awaitTick())
+	member.awaitPrograms(b)
 	stats, err := ebpf.EnableStats(unix.BPF_STATS_RUN_TIME)
 	planetest.Need(b, "enable BPF statistics", err)
 	defer stats.Close()

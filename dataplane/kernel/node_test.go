@@ -91,13 +91,21 @@ func newPair(t testing.TB, change func(end int, o *plane.Options)) (*planetest.W
 	return w, pair, roster
 }
 
-// onWorker calls f where the rails may be used, after the tasks that are queued.
+// onWorker calls f where the rails and the programs may be used, after the tasks that are queued.
 func (k *Plane) onWorker(f func()) {
 	_ = k.worker.Run("test", func() error { f(); return nil })
 }
 
 // awaitWorker returns when the tasks that are queued have finished.
 func (k *Plane) awaitWorker() { k.onWorker(func() {}) }
+
+// awaitPrograms returns when the worker has installed the leader's program, which loads in the background. A test must
+// call it before it reads the set of programs outside the worker.
+func (k *Plane) awaitPrograms(t testing.TB) {
+	t.Helper()
+	must.Do(t, k.awaitTick())
+	k.awaitWorker()
+}
 
 // Wait is like Plane.Wait, but also waits for the tasks that it starts, so that a test can check their results.
 func (s *testNode) Wait(deadline rules.Time) (plane.Wakes, error) {

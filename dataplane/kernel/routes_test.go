@@ -59,7 +59,11 @@ func newRoutedGroup(t *testing.T) *routedGroup {
 		k := g.Planes[0].(*planetest.Local).Plane.(*Plane)
 		// The first roster was named outside the namespace.
 		err := k.Name(0, &g.Roster)
-		for end := time.Now().Add(planetest.Patience); k.rails[0].peers.slots[1].mac == [6]byte{}; time.Sleep(10 * time.Millisecond) {
+		knowsGateway := func() (known bool) {
+			k.onWorker(func() { known = k.rails[0].peers.slots[1].mac != [6]byte{} })
+			return known
+		}
+		for end := time.Now().Add(planetest.Patience); !knowsGateway(); time.Sleep(10 * time.Millisecond) {
 			if k.poller.Look(); time.Now().After(end) {
 				return errors.New("the leader never learned the gateway's hardware address")
 			}

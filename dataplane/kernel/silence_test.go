@@ -20,6 +20,7 @@ func TestSilenceIsReportedWithoutTimers(t *testing.T) {
 	withoutTimers(t)
 	_, pair, roster := newPair(t, useTC)
 	leader, follower := pair[0], pair[1]
+	follower.awaitPrograms(t)
 	if follower.programs.Watch != nil {
 		t.Fatalf("%s was loaded", progWatch)
 	}

@@ -3,7 +3,7 @@ package kernel
 import "rollcall/dataplane/plane"
 
 // The functions in this file are the periodic tasks of the plane.Worker. Once the data plane is open, only that worker
-// may use the rails, the forwarders, the attach record and the clock's devices.
+// may use the rails, the forwarders, the set of programs, the attach record and the clock's devices.
 
 // startUpkeep queues a task of the worker, after which the worker plans its next repair.
 func (k *Plane) startUpkeep(name string, task func()) {
