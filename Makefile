@@ -78,7 +78,7 @@ stress      = -run '^$(LONG)$$' -count=1 ./tests/e2e/...
 # These layers repeat tests of the layers above.
 quick           = $(short) -p 4 ./tests/tidy ./control/... ./view/... ./cmd/internal/daemon/api ./cmd/internal/health/degraded
 race-unit       = -race -count=1 $(unit)
-race-planes     = -race -count=1 $(short) -p 1 $(filter-out rollcall/dataplane/kernel,$(call packages-in,dataplane))
+race-planes     = -race -count=1 $(data-planes)
 race-end-to-end = $(short) -count=1 -timeout 1h ./tests/e2e
 
 # REPORT prints the progress of a layer, and a summary. The summary of a target in RUNS covers all layers that its
@@ -274,7 +274,7 @@ torture: bpffs build ## run a cluster through every kind of fault, for SECONDS (
 ### Other parts of test-release
 
 .PHONY: test-race
-test-race: bpffs race-tools ## run the unit tests, the data planes except dataplane/kernel, and the daemons of the end-to-end tests, with the race detector (root; installs gcc)
+test-race: bpffs race-tools ## run the unit tests, the data planes and the daemons of the end-to-end tests with the race detector (root; installs gcc)
 	@$(MAKE) $(IN_TURN) layer-race-unit layer-race-planes layer-race-end-to-end
 
 # The guests that keep virtual time run in pairs. The others need the CPUs for themselves.
