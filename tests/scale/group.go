@@ -11,8 +11,8 @@ import (
 // A group is idle while nothing happens in it except heartbeats that all members answer. The heartbeats of an idle
 // group are not simulated. Their effect on a host is computed when that host's daemon next steps. A group becomes idle
 // when it has had no other activity for idleAfter intervals, and every member follows the leader, has committed the
-// view and has answered the last two rounds. It stops being idle when one of its hosts fails or boots, or when a daemon
-// gives its kernel a command for level 0.
+// view and has answered the last two rounds. It stops being idle when one of its hosts fails or boots, when a daemon
+// gives its kernel a command for level 0, or when its leader has lost its lease from above.
 //
 // The periodic housekeeping steps of daemons in an idle group are skipped too, because they would find nothing new.
 // This does not apply to hosts that take part in a higher level. Messages are processed as usual.
@@ -101,9 +101,14 @@ func (g *group) catchUp(h *host) {
 	r.Echoed = [2]control.Echoed{{Round: r.BeatRound, At: r.BeatAt}, {Round: r.BeatRound - 1, At: r.BeatAt - control.Time(g.w.Interval)}}
 	r.LeaseUntil = r.Echoed[1].At + control.Time(r.LeaseUS)*1000
 	upper := g.leader.at(2)
-	if r.Epoch, r.EpochDigest = upper.Epoch, upper.EpochDigest; g.epochAt > at {
-		r.Epoch, r.EpochDigest = g.epoch, 0
+	epoch, digest := upper.Epoch, upper.EpochDigest
+	if g.epochAt > at {
+		epoch, digest = g.epoch, 0
 	}
+	if epoch < r.Epoch { // A register accepts no lease for an epoch below its own.
+		return
+	}
+	r.Epoch, r.EpochDigest = epoch, digest
 	if left := upper.RemainingUS(then(at)); left == control.NoUpper {
 		r.UpperUntil = control.MaxTime
 	} else {
@@ -142,6 +147,14 @@ func (g *group) catchUpTally(n uint64, at time.Duration) {
 func (g *group) noteEpoch(h *host, epoch uint64) {
 	if g.idle && h == g.leader {
 		g.epoch, g.epochAt = epoch, g.w.Now
+	}
+}
+
+// wakeIfIsolated ends the idle state if the leader's lease from above has ended. It must be called before a frame can
+// renew that lease, because catchUp would apply the new lease to heartbeats that were sent without it.
+func (g *group) wakeIfIsolated(h *host) {
+	if g.idle && h == g.leader && !h.at(control.LeaderAt(1)).Valid(h.Clock()) {
+		g.wake()
 	}
 }
 

@@ -341,6 +341,7 @@ func (h *host) Kernel(level uint8) *control.Kernel {
 	h.w.before = h.beatTimes(level)
 	if level == 1 {
 		h.w.epoch = h.at(control.LeaderAt(1)).Epoch
+		h.group.wakeIfIsolated(h)
 	}
 	return k
 }
