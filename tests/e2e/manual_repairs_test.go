@@ -201,6 +201,65 @@ func loseProposer(o *operator) (code, procedure string) {
 	return "vote", "Cancel a vote"
 }
 
+// withHeads runs a test on a started cluster with head nodes and one rack.
+func withHeads(t *testing.T, heads int, test func(*operator)) {
+	needWholeManual(t)
+	retryOnStall(func(t T) {
+		t.Parallel()
+		o := newOperator(t, cluster.Options{Nodes: heads + 3, Heads: heads, Interval: 2 * defaultInterval, FoundWait: 5 * time.Second})
+		o.configure(`^contacts.*`, "")
+		o.start(o.on)
+		o.first = o.agreed(o.on...)
+		o.waitForSeats()
+		o.waitForFounders(strings.Join(o.Heads(), ","), o.on...)
+		test(o)
+	})(t)
+}
+
+// TestManualRestoresOnlyHead restores a head node that has rebooted since its snapshot or backup.
+func TestManualRestoresOnlyHead(t *testing.T) {
+	for name, restore := range map[string]func(*cluster.Cluster, ...string) error{
+		"snapshot": (*cluster.Cluster).RollBack, "backup": (*cluster.Cluster).RestoreCopy,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHeads(t, 1, func(o *operator) {
+				o.must(o.Snapshot("n01"))
+				o.must(o.Kill("n01"))
+				o.start([]string{"n01"})
+				before := o.agreed(o.on...)
+				o.must(o.Kill("n01"))
+				o.must(restore(o.Cluster, "n01"))
+				o.start([]string{"n01"})
+				o.about(o.on...).follow("Restore the only head node")
+				if after := o.agreed(o.on...); after.Instance <= before.Instance {
+					o.Errorf("instance %d follows instance %d", after.Instance, before.Instance)
+				}
+			})
+		})
+	}
+}
+
+// TestManualContinuesWithoutLostHeads loses all head nodes but the last, which must then also survive its own reboot.
+func TestManualContinuesWithoutLostHeads(t *testing.T) {
+	for _, heads := range []int{2, 3} {
+		t.Run(fmt.Sprint(heads), func(t *testing.T) {
+			withHeads(t, heads, func(o *operator) {
+				lost := o.Heads()[:heads-1]
+				o.must(o.Kill(lost...))
+				o.on = o.without(lost...)
+				survivor := o.on[0]
+				o.edit = o.replacing(`^founders.*`, fmt.Sprintf("founders = %q", survivor))
+				o.values["INSTANCE"] = fmt.Sprint(o.first.Instance)
+				o.follow("Continue without lost head nodes")
+				o.agreed(o.on...)
+				o.must(o.Kill(survivor))
+				o.start([]string{survivor})
+				o.agreed(o.on...)
+			})
+		})
+	}
+}
+
 // TestManualUnitesTwoClusters lets two founders lose their records and boot behind a partition. Both clusters must
 // raise the alarm once they meet.
 func TestManualUnitesTwoClusters(t *testing.T) {
