@@ -140,6 +140,9 @@ type MemberTimes struct {
 	View   []byte  `json:"view"` // the view, in the format of view.Parse
 	Joined []int64 `json:"came"` // the join time of each member of View
 	Gone   []Gone  `json:"gone"`
+	// Presumed lists the nodes that were only found missing after the cluster was away. They are not in Gone, because
+	// releases up to 0.7 would report them as failed while they boot.
+	Presumed []Presumption `json:"presumed,omitempty"`
 }
 
 // Gone describes a former member.
@@ -147,14 +150,13 @@ type Gone struct {
 	view.Identity
 	At   int64
 	Left bool // whether the node left gracefully
-	// Presumed is set if the node was only found missing after the cluster was away. Releases up to 0.7 ignore it.
-	Presumed Presumption `json:",omitzero"`
 }
 
-// Presumption is the form in which daemons exchange and store a snapshot.Presumption.
+// Presumption is the form in which daemons exchange and store a snapshot.Presumption, with the nodes to which it applies.
 type Presumption struct {
 	Seen, Until int64
 	Booting     bool
+	Nodes       []Gone
 }
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.

@@ -28,6 +28,8 @@ type pastView struct {
 	hasGap bool
 	// hasRebooted is set if the view is from an earlier boot.
 	hasRebooted bool
+	// currentAt is the latest time at which this host is known to have held the view.
+	currentAt time.Time
 }
 
 // lastView returns the installed view, or else the view that the previous daemon has saved. Its field View is nil if
@@ -41,10 +43,10 @@ func (rs *Records) lastView() pastView {
 	since := own.Since()
 	for i, m := range own.Flat().Members {
 		if m.Name == rs.Config.Node {
-			return pastView{View: in, wasMember: since[i] >= leftAt}
+			return pastView{View: in, wasMember: since[i] >= leftAt, currentAt: time.Now()}
 		}
 	}
-	return pastView{View: in, wasMember: leftAt == 0}
+	return pastView{View: in, wasMember: leftAt == 0, currentAt: time.Now()}
 }
 
 // withHistory completes the next view with the times at which nodes joined and left.
@@ -63,7 +65,8 @@ func (rs *Records) withHistory(next *snapshot.View) *snapshot.View {
 	if !last.hasGap && !next.WasAwaySince(last.View) {
 		return next.After(last.View)
 	}
-	wait := &snapshot.Presumption{Seen: last.At, Until: next.At.Add(control.ReturnTime(rs.Config.FoundWait))}
+	returnTime := control.ReturnTime(rs.Config.FoundWait)
+	wait := &snapshot.Presumption{Seen: last.At, Until: next.At.Add(returnTime)}
 	switch {
 	case next.Instance() == last.Instance():
 	case !last.wasMember: // The other members may have been shut down too.
@@ -71,9 +74,9 @@ func (rs *Records) withHistory(next *snapshot.View) *snapshot.View {
 	case last.hasGap && !hasBootstrapped: // The instance may have been shut down while this host was off.
 		last.View = last.WithoutMembers()
 	case last.hasRebooted:
-		wait.Until, wait.Booting = next.At.Add(bootTime), true
+		wait.Until, wait.Booting = next.At.Add(max(bootTime, returnTime)), true
 	}
-	next = next.After(last.View).WithPresumption(last.View, wait)
+	next = next.After(last.View).WithPresumption(last.View, last.currentAt, wait)
 	if last.hasGap && !hasBootstrapped { // Unknown join times make FetchMemberTimes ask the peers.
 		next = next.WithHistory(make([]snapshot.Moment, next.Len()), next.Gone())
 	}
@@ -81,10 +84,14 @@ func (rs *Records) withHistory(next *snapshot.View) *snapshot.View {
 	return next
 }
 
-// raiseWhenWaitsEnd notifies watchers when an awaited node becomes gone, because no new view comes with that.
+// raiseWhenWaitsEnd notifies watchers and saves the history when an awaited node becomes gone, because no new view
+// comes with that.
 func (rs *Records) raiseWhenWaitsEnd(in *snapshot.View) {
 	for _, end := range in.WaitEnds() {
-		time.AfterFunc(time.Until(end), rs.Raise)
+		time.AfterFunc(time.Until(end), func() {
+			rs.Raise()
+			rs.scheduleSave()
+		})
 	}
 }
 

@@ -220,6 +220,47 @@ func TestNodesGetTimeToBootAfterPowerFailure(t *testing.T) {
 	})
 }
 
+func TestSecondPowerFailureRenewsOnlyRunningWaits(t *testing.T) {
+	withFaults(t, func(_ *testing.T, head, _ *testHost) {
+		head.reboot()
+		head.bootstrap(2)
+		install(2, 1, "h1'", "", head)
+		head.reboot()
+		time.Sleep(2 * bootTime)
+		head.bootstrap(3)
+		install(3, 1, "h1'' a1'", "", head)
+		time.Sleep(bootTime - time.Second)
+		head.expect("a2:gone a3:absent b1:left b2:left")
+		time.Sleep(time.Second)
+		head.expect("a2:gone a3:gone b1:left b2:left")
+
+		head.reboot()
+		head.bootstrap(4)
+		install(4, 1, "h1''' a1''", "", head)
+		head.expect("a2:gone a3:gone b1:left b2:left")
+	})
+}
+
+// Releases up to 0.7 read only the field Gone, and show each of its nodes as gone or left.
+func TestOlderReleasesSeeNoAwaitedNode(t *testing.T) {
+	withFaults(t, func(t *testing.T, head, _ *testHost) {
+		head.reboot()
+		head.bootstrap(2)
+		install(2, 1, "h1'", "", head)
+		times, err := head.MemberTimes()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var names []string
+		for _, gone := range times.Gone {
+			names = append(names, gone.Name)
+		}
+		if got, want := strings.Join(names, " "), "a2 b1 b2"; got != want {
+			t.Errorf("the field Gone lists %q, want %q", got, want)
+		}
+	})
+}
+
 func TestShutdownMakesNoNodeGone(t *testing.T) {
 	withFaults(t, func(_ *testing.T, head, a1 *testHost) {
 		head.leave()

@@ -46,12 +46,22 @@ func (rs *Records) memberTimesOf(in *snapshot.View) (*rpc.MemberTimes, error) {
 	for i, at := range in.Since() {
 		d.Joined[i] = int64(at)
 	}
+	indexOf := map[snapshot.Presumption]int{} // the index in d.Presumed
 	for _, m := range in.Gone() {
 		gone := rpc.Gone{Identity: m.Identity, At: int64(snapshot.MomentOf(m.At)), Left: m.Left || left[m.Name]}
-		if p := m.Presumed; p != nil {
-			gone.Presumed = rpc.Presumption{Seen: int64(snapshot.MomentOf(p.Seen)), Until: int64(snapshot.MomentOf(p.Until)), Booting: p.Booting}
+		p := m.Presumed
+		if p == nil {
+			d.Gone = append(d.Gone, gone)
+			continue
 		}
-		d.Gone = append(d.Gone, gone)
+		i, isListed := indexOf[*p]
+		if !isListed {
+			i, indexOf[*p] = len(d.Presumed), len(d.Presumed)
+			d.Presumed = append(d.Presumed, rpc.Presumption{
+				Seen: int64(snapshot.MomentOf(p.Seen)), Until: int64(snapshot.MomentOf(p.Until)), Booting: p.Booting,
+			})
+		}
+		d.Presumed[i].Nodes = append(d.Presumed[i].Nodes, gone)
 	}
 	return d, err
 }
@@ -59,22 +69,30 @@ func (rs *Records) memberTimesOf(in *snapshot.View) (*rpc.MemberTimes, error) {
 // parseMemberTimes converts d to a view with history. It returns nil if d is invalid or belongs to another cluster.
 func parseMemberTimes(d *rpc.MemberTimes, cluster string) *snapshot.View {
 	flat, err := view.Parse(d.View)
-	if err != nil || flat.Cluster != cluster || len(flat.Members) != len(d.Joined) || len(d.Gone) > snapshot.GoneMax {
+	removed := parseDepartures(d)
+	if err != nil || flat.Cluster != cluster || len(flat.Members) != len(d.Joined) || len(removed) > snapshot.GoneMax {
 		return nil
 	}
 	var since []snapshot.Moment
-	var removed []snapshot.Departed
 	for _, at := range d.Joined {
 		since = append(since, snapshot.Moment(at))
 	}
-	for _, m := range d.Gone {
-		gone := snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left}
-		if p := m.Presumed; p.Until != 0 {
-			gone.Presumed = &snapshot.Presumption{Seen: snapshot.Moment(p.Seen).Time(), Until: snapshot.Moment(p.Until).Time(), Booting: p.Booting}
-		}
-		removed = append(removed, gone)
-	}
 	return snapshot.Recorded(flat, since, removed)
+}
+
+// parseDepartures returns the observed and the presumed departures of d, oldest first.
+func parseDepartures(d *rpc.MemberTimes) (removed []snapshot.Departed) {
+	add := func(nodes []rpc.Gone, p *snapshot.Presumption) {
+		for _, m := range nodes {
+			removed = append(removed, snapshot.Departed{Identity: m.Identity, At: snapshot.Moment(m.At).Time(), Left: m.Left, Presumed: p})
+		}
+	}
+	add(d.Gone, nil)
+	for _, p := range d.Presumed {
+		add(p.Nodes, &snapshot.Presumption{Seen: snapshot.Moment(p.Seen).Time(), Until: snapshot.Moment(p.Until).Time(), Booting: p.Booting})
+	}
+	slices.SortStableFunc(removed, func(a, b snapshot.Departed) int { return a.At.Compare(b.At) })
+	return removed
 }
 
 // FetchMemberTimes queries peers in the background if the join time of any member is unknown.

@@ -20,6 +20,7 @@ type storedMemberTimes struct {
 	// WrittenIn is the ID of the boot in which any daemon wrote the file.
 	WrittenIn string          `json:"written_in"`
 	At        snapshot.Moment `json:"at"`         // At is when the view was installed.
+	SavedAt   snapshot.Moment `json:"saved_at"`   // SavedAt is when the file was written.
 	WasMember bool            `json:"was_member"` // WasMember is pastView.wasMember.
 	*rpc.MemberTimes
 }
@@ -64,7 +65,10 @@ func (rs *Records) saveMemberTimes(isFinal bool) error {
 	}
 	last := rs.lastView()
 	reported, err := rs.memberTimesOf(last.View)
-	stored := storedMemberTimes{WrittenIn: statedir.BootID(), At: snapshot.MomentOf(last.At), WasMember: last.wasMember, MemberTimes: reported}
+	stored := storedMemberTimes{
+		WrittenIn: statedir.BootID(), At: snapshot.MomentOf(last.At), SavedAt: snapshot.MomentOf(last.currentAt),
+		WasMember: last.wasMember, MemberTimes: reported,
+	}
 	if isFinal {
 		stored.FinalIn = stored.WrittenIn
 	}
@@ -92,6 +96,6 @@ func loadMemberTimes(cfg *config.Config) pastView {
 	if saved.View == nil || (saved.hasGap && !cfg.Founder()) {
 		return pastView{}
 	}
-	saved.At = stored.At.Time()
+	saved.At, saved.currentAt = stored.At.Time(), stored.SavedAt.Time()
 	return saved
 }

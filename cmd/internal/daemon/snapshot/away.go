@@ -29,11 +29,14 @@ func (sv *View) WasAwaySince(earlier *View) bool {
 func (sv *View) Instance() uint32 { return sv.header.Instance }
 
 // WithPresumption returns a copy of the view in which p applies to the departures of the members of an earlier view.
-func (sv *View) WithPresumption(earlier *View, p *Presumption) *View {
+// Nodes that were still awaited when the gap began get as much time as those members.
+func (sv *View) WithPresumption(earlier *View, gapBegan time.Time, p *Presumption) *View {
 	gone := sv.Gone()
-	for i := range gone {
-		if _, wasMember := earlier.JoinedAt(gone[i].Identity); wasMember {
+	for i, d := range gone {
+		if _, wasMember := earlier.JoinedAt(d.Identity); wasMember {
 			gone[i].Presumed = p
+		} else if old := d.Presumed; old != nil && gapBegan.Before(old.Until) && old.Until.Before(p.Until) {
+			gone[i].Presumed = &Presumption{Seen: old.Seen, Until: p.Until, Booting: old.Booting || p.Booting}
 		}
 	}
 	return sv.WithHistory(sv.Since(), gone)
