@@ -118,6 +118,7 @@ func (h *host) rollBack() {
 		return
 	}
 	if old := h.savedFiles.record(); old.Founders.Identity() == h.w.administration.identity {
+		h.wasRolledBack = true
 		h.bootFrom(*h.savedFiles)
 	}
 }
@@ -129,7 +130,8 @@ func (h *host) hasObsoleteRecord() bool {
 	if !w.ServiceNodes || w.Founders > 1 || w.ledger.head == nil {
 		return false
 	}
-	return h.rank > 0 || world.Life{Instance: r.Instance, Generation: r.Generation}.Before(w.ledger.head.life())
+	isBehind := world.Life{Instance: r.Instance, Generation: r.Generation}.Before(w.ledger.head.life())
+	return h.rank > 0 || (h.wasRolledBack && isBehind)
 }
 
 // bootFrom cuts the host's power, and boots it with other files.

@@ -20,9 +20,10 @@ type host struct {
 	clock world.Clock
 	stateDir
 
-	oldFile    []*host   // oldFile lists the founders in the host's configuration file, or is nil if that is the newest.
-	backups    [][]byte  // backups holds all earlier records, if Options.Administered is set.
-	savedFiles *stateDir // savedFiles holds a head node's files as they once were, or is nil.
+	oldFile       []*host   // oldFile lists the founders in the host's configuration file, or is nil if that is the newest.
+	backups       [][]byte  // backups holds all earlier records, if Options.Administered is set.
+	savedFiles    *stateDir // savedFiles holds a head node's files as they once were, or is nil.
+	wasRolledBack bool      // wasRolledBack is set once the host has booted from savedFiles.
 
 	formerNames []string
 	slowDisk    time.Duration // slowDisk is the longest time of a write if the disk is slow, and otherwise 0.
