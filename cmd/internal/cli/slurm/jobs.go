@@ -7,6 +7,7 @@ import (
 
 	"rollcall/cmd/internal/job"
 	jobslurm "rollcall/cmd/internal/job/slurm"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -26,34 +27,32 @@ func (s *Sync) prepareJobs(ctx context.Context, assessment *Assessment) {
 }
 
 // strandedJobs holds the state of the search for jobs that have lost their batch host. Listing all jobs is expensive, so
-// the service searches only at its start and when the DOWN nodes change.
+// the service searches only at its start and when the set of dead nodes changes.
 type strandedJobs struct {
-	// down maps the nodes that were DOWN at the last search to the result of mayRunScripts. It is nil before that search.
-	down     map[string]bool
+	// dead holds the nodes for which hasEndedScripts was true at the last search. It is nil before that search.
+	dead     map[string]bool
 	followed sync.Map // followed holds the runs of the jobs that a goroutine follows.
 }
 
 // followStrandedJobs requeues each job that has lost its batch host as soon as that job is idle. It does not wait for
 // that. The job may have lost the host before the service started, or because Slurm itself set the host DOWN.
 func (s *Sync) followStrandedJobs(ctx context.Context, assessment *Assessment) {
-	nodes, downNodes := map[string]bool{}, map[string]bool{}
+	dead := map[string]bool{}
 	for i := range assessment.Nodes {
-		n := &assessment.Nodes[i]
-		nodes[n.Name] = true
-		if n.flags()&down != 0 {
-			downNodes[n.Name] = n.mayRunScripts()
+		if n := &assessment.Nodes[i]; n.hasEndedScripts() {
+			dead[n.Name] = true
 		}
 	}
-	if isCurrent := s.stranded.down != nil && maps.Equal(s.stranded.down, downNodes); isCurrent || s.DryRun != nil {
+	if isCurrent := s.stranded.dead != nil && maps.Equal(s.stranded.dead, dead); isCurrent || s.DryRun != nil {
 		return
 	}
-	jobs, err := jobslurm.Stranded(ctx, func(name string) bool { return nodes[name] && !downNodes[name] })
+	jobs, err := jobslurm.Stranded(ctx, func(name string) bool { return dead[name] })
 	if err != nil {
 		s.logOnce("stranded", "look for jobs that have lost their batch host, and will retry: %v", err)
 		return
 	}
 	s.logOnce("stranded", "")
-	s.stranded.down = downNodes
+	s.stranded.dead = dead
 	for _, j := range jobs {
 		if _, isFollowed := s.stranded.followed.LoadOrStore(j.Run(), nil); !isFollowed {
 			go func() {
@@ -64,9 +63,16 @@ func (s *Sync) followStrandedJobs(ctx context.Context, assessment *Assessment) {
 	}
 }
 
-// mayRunScripts reports whether the batch scripts on a DOWN node may still finish, as when only its slurmd has failed.
-func (j *JudgedNode) mayRunScripts() bool {
-	return isUp(j.MemberState) && !j.downedByRollcall() && parseSlurmCause(j.Reason) != unexpectedReboot
+// hasEndedScripts reports whether a node is DOWN, and there is evidence that its batch scripts have died with it. DOWN
+// alone is no evidence, because a script outlasts its slurmd. Neither is a daemon that has left or never joined.
+func (j *JudgedNode) hasEndedScripts() bool {
+	switch {
+	case j.flags()&down == 0:
+		return false
+	case j.downedByRollcall(), parseSlurmCause(j.Reason) == unexpectedReboot:
+		return true
+	}
+	return j.MemberState == view.Gone && !j.outage // Slurm or an administrator has set a crashed node DOWN first.
 }
 
 // spareReturned withdraws the verdict SetDown from the removed nodes that are back in a later view. If such a node has

@@ -65,3 +65,28 @@ func TestJobsAreListedOnlyWhenDownNodesChange(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyEvidenceOfDeathEndsScripts(t *testing.T) {
+	const silent = "Not responding"
+	for _, c := range []struct {
+		state, reason string
+		member        view.State
+		outage, want  bool
+	}{
+		{"DOWN", silent, view.Gone, false, true},
+		{"DOWN", reason{epoch: 1}.String(), view.Alive, false, true},
+		{"DOWN", "Node unexpectedly rebooted", view.Left, false, true},
+		{"DOWN", silent, view.Gone, true, false},
+		{"DOWN", silent, view.Alive, false, false},
+		{"DOWN", silent, view.Left, false, false},
+		{"DOWN", silent, view.Planned, false, false},
+		{"DOWN", silent, view.Absent, false, false},
+		{"DOWN", silent, view.Quarantined, false, false},
+		{"IDLE", "", view.Left, false, false},
+	} {
+		node := JudgedNode{Node: Node{State: c.state, Reason: c.reason}, MemberState: c.member, outage: c.outage}
+		if got := node.hasEndedScripts(); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
