@@ -53,11 +53,13 @@ func (j *Job) Run() string { return fmt.Sprintf("%s/%d", j.id(), j.requeues) }
 // RequeueWhenIdle waits until the tasks of a stranded job have ended. It then requeues the job, or cancels it if it
 // allows no requeue. It returns earlier if ctx is done, if the job's run ends, or if the job's work cannot be seen.
 func (j *Job) RequeueWhenIdle(ctx context.Context, logf func(format string, args ...any)) {
+	hasHadStep := false
 	for isFirst := true; interruptible.Sleep(ctx, followTime); isFirst = false {
 		if s, err := j.AwaitStatus(ctx); err != nil || !s.isRunning || !s.isStranded() {
 			return
 		}
-		switch isIdle, err := j.isIdle(ctx); {
+		isIdle, err := j.isIdle(ctx, hasHadStep)
+		switch {
 		case errors.Is(err, errWorkUnknown):
 			logf("the job %s has lost its batch host, but is left alone, because %v; requeue or cancel it when they have ended", j.id(), err)
 			return
@@ -71,17 +73,20 @@ func (j *Job) RequeueWhenIdle(ctx context.Context, logf func(format string, args
 		case isFirst:
 			logf("the job %s has lost its batch host, and will be requeued or canceled when its steps have ended", j.id())
 		}
+		hasHadStep = hasHadStep || err == nil
 	}
 }
 
 // isIdle reports whether a stranded job is known to have no tasks. After an error other than errWorkUnknown, the
-// question should be repeated.
-func (j *Job) isIdle(ctx context.Context) (bool, error) {
+// question should be repeated. The absence of steps proves nothing unless the job works through steps, so the caller
+// must have seen one, or the script must call srun.
+func (j *Job) isIdle(ctx context.Context, hasHadStep bool) (bool, error) {
 	if strings.Contains(j.id(), "+") {
 		return false, fmt.Errorf("it is heterogeneous, and %w", errWorkUnknown)
 	}
 	details, err := run(ctx, "scontrol", "show", "job", j.id())
-	switch script := j.script(ctx); {
+	script := j.script(ctx)
+	switch {
 	case err != nil:
 		return false, err
 	case details == "" || !script.exists:
@@ -92,8 +97,17 @@ func (j *Job) isIdle(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("its script uses a remote shell, and %w", errWorkUnknown)
 	}
 	steps, err := run(ctx, "scontrol", "--oneliner", "show", "step", j.id())
-	return err == nil && !hasWorkingStep(steps), err
+	switch {
+	case err != nil || hasWorkingStep(steps):
+		return false, err
+	case !hasHadStep && !script.Has(startsStep):
+		return false, fmt.Errorf("it is not known to use steps, and %w", errWorkUnknown)
+	}
+	return true, nil
 }
+
+// startsStep reports whether a command calls srun.
+func startsStep(c shell.Command) bool { return c.Find("srun") >= 0 }
 
 // startsRemoteShell reports whether a command can start processes on other nodes without a step.
 func startsRemoteShell(c shell.Command) bool { return c.Find("ssh", "rsh", "pdsh", "clush") >= 0 }

@@ -43,6 +43,7 @@ func TestStrandedJobIsRequeuedOnlyWhenIdle(t *testing.T) {
 	for _, c := range []struct{ id, status, script, details, actions, message string }{
 		{"7", "1 0", "srun app", "", "....requeue", "requeued the job 7"},
 		{"7", "0 0", "srun app", "", "....cancel", "canceled the job 7"},
+		{"7", "1 0", "./helper", "", "....requeue", "requeued the job 7"},
 		{"7", "1 1", "srun app", "", "", ""}, // The job is in its next run.
 		{"7", "1 0", "srun app", "StepMgrEnabled=Yes", "", "step manager"},
 		{"7", "1 0", "ssh n2 app", "", "", "remote shell"},
@@ -55,6 +56,31 @@ func TestStrandedJobIsRequeuedOnlyWhenIdle(t *testing.T) {
 		var log strings.Builder
 		synctest.Test(t, func(t *testing.T) {
 			listedJob(c.id, 0).RequeueWhenIdle(t.Context(), func(format string, args ...any) { fmt.Fprintf(&log, format, args...) })
+		})
+		if actions, _ := os.ReadFile("actions"); string(actions) != c.actions || !strings.Contains(log.String(), c.message) {
+			t.Errorf("%+v: got %q and the log %q", c, actions, &log)
+		}
+	}
+}
+
+// TestStrandedJobMustBeKnownToUseSteps uses a controller that fails to list the steps once, and then lists none.
+func TestStrandedJobMustBeKnownToUseSteps(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"squeue": `echo "RUNNING 1 1 0 n1 n[2-3]"`,
+		"scontrol": `case $1 in write) echo "$SCRIPT"; exit;; show) echo JobId=7; exit;; requeue) printf requeue >>actions; exit;; esac
+			printf . >>actions; read dots <actions
+			case $dots in .) echo no answer >&2; exit 1;; esac
+			echo 'StepId=7.batch State=RUNNING Name=batch '`,
+	})
+	for _, c := range []struct{ script, actions, message string }{
+		{"./start-workers # no srun", "..", "not known to use steps"},
+		{"#!/bin/bash\n#SBATCH --no-kill\nsrun --no-kill --kill-on-bad-exit=0 sh -c 'a; b'", "..requeue", "requeued the job 7"},
+	} {
+		t.Setenv("SCRIPT", c.script)
+		os.Remove("actions")
+		var log strings.Builder
+		synctest.Test(t, func(t *testing.T) {
+			listedJob("7", 0).RequeueWhenIdle(t.Context(), func(format string, args ...any) { fmt.Fprintf(&log, format, args...) })
 		})
 		if actions, _ := os.ReadFile("actions"); string(actions) != c.actions || !strings.Contains(log.String(), c.message) {
 			t.Errorf("%+v: got %q and the log %q", c, actions, &log)
