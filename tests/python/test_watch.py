@@ -211,11 +211,26 @@ class WatchTest(DaemonTest):
 
     def watch_without_view(self, nodes: List[str] = NODES) -> rollcall.Watch:
         self.view["valid"] = False
-        with self.assertLogs("rollcall") as log:
-            watch = rollcall.Watch(nodes, timeout=0)
+        with self.assertLogs("rollcall") as log, unittest.mock.patch.object(rollcall, "_VIEW_WAIT", 0):
+            watch = rollcall.Watch(nodes)
         self.addCleanup(watch.close)
         self.assertIn("begins when this node has a valid view", log.output[0])
         return watch
+
+    def test_explicit_timeout_requires_valid_view(self) -> None:
+        self.patch(unittest.mock.patch.object(rollcall, "_VIEW_WAIT", 0))
+        self.view["valid"] = False
+        self.assertRaises(rollcall.Timeout, rollcall.Watch, NODES, timeout=0)
+        publisher = threading.Timer(MOMENT, self.publish, ["n1 n2 n3 n4"])
+        publisher.start()
+        self.addCleanup(publisher.join)
+        with rollcall.Watch(NODES, timeout=TIMEOUT):
+            self.assertTrue(self.view["valid"])
+
+    def test_explicit_timeout_expires_if_view_lapses_during_start(self) -> None:
+        self.greeting, self.responses = "", [self.respond("/v1/view")]
+        self.view["valid"] = False
+        self.assertRaises(rollcall.Timeout, rollcall.Watch, NODES, timeout=MOMENT)
 
     def test_watch_begins_with_first_valid_view(self) -> None:
         self.publish("n1 n2@b0")  # n2 has rebooted since this view, but before the job.

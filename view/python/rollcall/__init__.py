@@ -47,7 +47,8 @@ _RESPONSE_MAX = 64 << 20  # The view of the largest cluster has about 6 MB.
 _POLL_TIME = 0.1  # This is the shortest time between two requests for the view.
 _POLL_TIME_MAX = 2.0  # A watch slows down to this time while a node stays out of the view or an error lasts.
 _LOSS_MARGIN = 5.0  # A crashed node is reported as lost within this time after the grace period.
-_VIEW_WAIT = 5.0  # A new watch waits this long for a valid view, which is enough for a change of leader.
+_START_TIMEOUT = 30.0  # This limits the start of a watch that was given no timeout.
+_VIEW_WAIT = 5.0  # Such a watch waits this long for a valid view, which is enough for a change of leader.
 _PROBE_TIMEOUT = 2.0  # This limits one TCP probe. The kernel repeats a lost SYN after one second.
 _PROBES_MAX = 16  # This limits the number of simultaneous TCP probes.
 _DEFAULT_PORT = 7746  # Probes use this RPC port if the daemon does not answer.
@@ -145,9 +146,10 @@ class Watch:
     The watch's thread calls on_lost with each list of newly lost nodes. The methods report these nodes only after that
     call has returned, so it cannot disturb a program that has begun to recover. The call needs the GIL.
 
-    The constructor takes at most about timeout. It raises Error if no daemon runs, and UnknownNodeError if the cluster
-    has never had a member of a given name. If this node has no valid view for 5 s, the constructor logs a warning, and
-    the watch begins with the next valid view. An unknown name then causes only another warning.
+    The constructor raises Error if no daemon runs, and UnknownNodeError if the cluster has never had a member of a
+    given name. With a timeout, it waits that long for a valid view, and then raises Timeout. Without one, it takes at
+    most about 30 s. If this node then has no valid view for 5 s, the constructor logs a warning, and the watch begins
+    with the next valid view. An unknown name then causes only another warning.
 
     The methods are safe for concurrent use, but not in a forked child, which may only close.
     """
@@ -157,7 +159,7 @@ class Watch:
         nodes: Iterable[str],
         on_lost: Optional[Callable[[List[str]], object]] = None,
         *,
-        timeout: float = 30.0,
+        timeout: Optional[float] = None,
         socket_path: Optional[str] = None,
     ) -> None:
         self._nodes = _list_names(nodes)
@@ -165,10 +167,13 @@ class Watch:
             raise ValueError("watch nodes: the list of nodes is empty")
         self._on_lost = on_lost
         self._socket_path = _choose_socket(socket_path)
-        deadline = time.monotonic() + timeout
+        deadline = time.monotonic() + (_START_TIMEOUT if timeout is None else timeout)
         self._detector = _Detector(self._nodes, self._socket_path)
-        view = _await_valid_view(min(timeout, _VIEW_WAIT), self._socket_path)
-        if view is None or not self._detector.start(view, deadline):
+        view = _await_valid_view(_VIEW_WAIT if timeout is None else timeout, self._socket_path)
+        if view is None and timeout is not None:
+            raise Timeout(
+                f"watch nodes: this node has had no valid view for {timeout:g} s; rollcall status shows the reason")
+        if view is None or not self._detector.start(view, deadline, may_defer=timeout is None):
             _log.warning("rollcall: the watch begins when this node has a valid view; rollcall status shows the reason")
 
         self._changed = threading.Condition()  # _changed guards the next three attributes.
@@ -321,8 +326,8 @@ class _Detector:
         self._last_warning = ""
         self._reporter: Optional[_Reporter] = None
 
-    def start(self, view: View, deadline: float) -> bool:
-        """Begin to watch all nodes with a valid view. Return False if that view has lapsed before the watch began.
+    def start(self, view: View, deadline: float, may_defer: bool) -> bool:
+        """Begin to watch all nodes with a valid view. If may_defer is true, return False if that view lapses first.
 
         After that result, or without this call, losses begins the watch with the next valid view.
         """
@@ -334,7 +339,7 @@ class _Detector:
                 if _await_input([self._reporter.fileno()], min(deadline - time.monotonic(), _VIEW_WAIT)):
                     self._reporter.read()
                     return True
-                if not read_view(timeout=left, socket_path=self._socket_path).valid:
+                if may_defer and not read_view(timeout=left, socket_path=self._socket_path).valid:
                     return False
             raise Timeout("watch nodes: rollcall did not begin to watch in time; rollcall status shows the reason")
         except BaseException:
