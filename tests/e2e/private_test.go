@@ -222,8 +222,10 @@ func TestPrivateClustersShareNodes(t *testing.T) {
 func (j *privateJob) expectSecrecy(node string) {
 	j.Helper()
 	var key []byte
-	for _, pid := range j.site.Processes(node, "--config="+filepath.Dir(strings.TrimSpace(j.read("socket")))) {
-		key, _ = os.ReadFile(fmt.Sprintf("/proc/%d/fd/3", pid))
+	for _, pid := range j.site.Processes(node, jobs.PrivateDaemon) {
+		if dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); filepath.Base(dir) == filepath.Base(filepath.Dir(j.read("socket"))) {
+			key, _ = os.ReadFile(fmt.Sprintf("/proc/%d/fd/3", pid))
+		}
 	}
 	digits, found := strings.CutPrefix(strings.TrimSpace(string(key)), "rollcall-key-1:")
 	if !found {

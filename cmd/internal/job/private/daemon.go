@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -55,6 +56,9 @@ type daemon struct {
 	dir     string
 	// files holds the descriptors that the daemon inherits: the key, and the janitor's lifeline.
 	files []*os.File
+
+	mu        sync.Mutex // mu guards isRetired, and is held while a process starts.
+	isRetired bool       // isRetired is true if no further process may start.
 }
 
 // newDaemon writes the configuration, and puts the key into a file that exists only in memory and has no name.
@@ -76,23 +80,48 @@ func newDaemon(p *plan, self Member, h *home) (*daemon, error) {
 	}
 	key := os.NewFile(uintptr(fd), "key")
 	_, err = fmt.Fprintf(key, "rollcall-key-1:%x\n", p.Key)
-	return &daemon{program, p.Path, []*os.File{key, h.lifeline}}, errors.Join(err, key.Chmod(0o400))
+	return &daemon{program: program, dir: p.Path, files: []*os.File{key, h.lifeline}}, errors.Join(err, key.Chmod(0o400))
 }
 
-// supervise runs the daemon until ctx is done, and passes the cause of each exit to exited.
+// supervise runs the daemon until ctx is done or a retired daemon exits, and passes the cause of each exit to exited.
 func (d *daemon) supervise(ctx context.Context, exited func(error)) {
 	runtime.LockOSThread() // The kernel kills the daemon when this thread ends.
 	for pause := restartPause; ; pause = min(2*pause, restartPauseMax) {
 		var output lastLine
-		cmd := exec.CommandContext(ctx, d.program, "--private", "--config="+filepath.Join(d.dir, configName))
+		// Unlike the directory's name, the working directory cannot pass to another user while the daemon starts.
+		cmd := exec.CommandContext(ctx, d.program, "--private", "--config=/proc/self/cwd/"+configName)
 		cmd.Dir, cmd.Env, cmd.Stderr, cmd.ExtraFiles = d.dir, childEnvironment(), &output, d.files
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
-		err := cmd.Run()
+		err := d.start(cmd)
+		if err == nil {
+			err = cmd.Wait()
+		}
 		exited(fmt.Errorf("%s has ended (%v) with the output %q", daemonName, err, output))
-		if !interruptible.Sleep(ctx, pause) {
+		if errors.Is(err, errRetired) || !interruptible.Sleep(ctx, pause) {
 			return
 		}
 	}
+}
+
+// errRetired is the result of start after retire.
+var errRetired = errors.New("the job has received SIGTERM")
+
+// start starts a process of the daemon, unless the daemon is retired.
+func (d *daemon) start(cmd *exec.Cmd) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isRetired {
+		return errRetired
+	}
+	return cmd.Start()
+}
+
+// retire lets a running process continue, but prevents any further start. It must precede the removal of the directory,
+// because another user could then take that name and give the next process, which has the key, a configuration.
+func (d *daemon) retire() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.isRetired = true
 }
 
 // lastLine is a writer that keeps the beginning of the last line with text.

@@ -157,6 +157,7 @@ func (k *Keeper) keep(ctx context.Context, p *plan, self Member) error {
 			// Slurm sends SIGKILL next, so the files must go now. The daemon continues for the programs that have
 			// already mapped its view, because they may be saving a checkpoint.
 			if s == syscall.SIGTERM {
+				d.retire()
 				h.remove()
 			}
 		case err := <-failure:

@@ -1,12 +1,14 @@
 package private
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -127,6 +129,34 @@ func TestJanitorRemovesDirectoryOfKilledKeeper(t *testing.T) {
 	d, h := newTestHome(t, t.TempDir(), "a b")
 	must.Do(t, h.lifeline.Close())
 	must.Await(t, time.Minute, "the directory is gone", func() bool { _, err := os.Stat(d.Path); return os.IsNotExist(err) })
+}
+
+// TestRetiredDaemonDoesNotStartAgain uses a program that copies its configuration and exits. After its second run, the
+// directory is replaced.
+func TestRetiredDaemonDoesNotStartAgain(t *testing.T) {
+	parent := t.TempDir()
+	d := &daemon{program: filepath.Join(parent, daemonName), dir: filepath.Join(parent, "home")}
+	must.Do(t, os.WriteFile(d.program, []byte("#!/bin/sh\ncat \"${2#--config=}\" >>../loaded"), 0o700))
+	replaceDirectory := func(configuration string) {
+		must.Do(t, os.RemoveAll(d.dir))
+		must.Do(t, os.Mkdir(d.dir, 0o700))
+		must.Do(t, os.WriteFile(filepath.Join(d.dir, configName), []byte(configuration), 0o600))
+	}
+	replaceDirectory("own ")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		exits := 0
+		d.supervise(ctx, func(error) {
+			if exits++; exits == 2 {
+				d.retire()
+				replaceDirectory("foreign ")
+			}
+		})
+	})
+	if loaded, _ := os.ReadFile(filepath.Join(parent, "loaded")); string(loaded) != "own own " {
+		t.Errorf("the daemon has loaded %q, want its own configuration twice", loaded)
+	}
 }
 
 func TestReadRejectsAnotherUsersDirectory(t *testing.T) {
