@@ -41,13 +41,12 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 		return
 	}
 	var cause string
-	version := slurm.ReadVersion(ctx)
-	switch s.guardStep, cause = s.helperStep(ctx, version); {
+	s.guardStep, cause = s.helperStep(ctx, slurm.ReadVersion(ctx))
+	switch {
 	case s.guardStep == omittedStep:
 		s.log.printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
-	case version < slurm.ExternalVersion && s.line == nil: // Slurm may choose the nodes of the command's steps.
-		s.log.printf("warning: before Slurm 23.11, guards can make parallel steps pile up on one node; " +
-			"if the job has such steps, give each --nodelist")
+	case s.guardStep == overlappingStep && s.line == nil: // Slurm may choose the nodes of the command's steps.
+		s.log.printf("warning: guards can make parallel steps pile up on one node; if the job has such steps, give each --nodelist")
 	}
 }
 

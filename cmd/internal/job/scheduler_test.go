@@ -99,22 +99,26 @@ func TestNoGuardsRunWhereSwaitMayWaitForThem(t *testing.T) {
 	}
 }
 
-// TestOldSlurmWarnsOfPlacement uses a script whose text does not show its parallel steps.
-func TestOldSlurmWarnsOfPlacement(t *testing.T) {
-	for version, want := range map[string]bool{"22.05.8": true, "24.11.5": false} {
-		fakeCommands(t, map[string]string{"srun": "echo slurm " + version, "scontrol": "echo python farm.py"})
+// TestOverlappingGuardsWarnOfPlacement uses a script whose text does not show its parallel steps.
+func TestOverlappingGuardsWarnOfPlacement(t *testing.T) {
+	for _, c := range []struct {
+		version       string
+		inPlace, want bool
+	}{{"22.05.8", false, true}, {"24.11.5", false, false}, {"24.11.5", true, true}} {
+		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo python farm.py"})
 		s, messages := scriptSetup(t), new(strings.Builder)
 		s.Script, s.config.Scheduled, s.cluster, s.log = true, true, &cluster{}, newLogger(messages)
+		s.InPlace, s.Getenv = c.inPlace, func(name string) string { return map[string]string{"SLURM_NTASKS": "3"}[name] }
 		s.chooseGuardStep(t.Context())
-		if s.log.flush(); strings.Contains(messages.String(), "--nodelist") != want || s.guardStep == omittedStep {
-			t.Errorf("%s: got the step %d and the messages %q", version, s.guardStep, messages)
+		if s.log.flush(); strings.Contains(messages.String(), "--nodelist") != c.want || s.guardStep == omittedStep {
+			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
 		}
 	}
 }
 
-// TestOldSlurmWarnsOfPlacementWithoutScript expects no warning for a launcher's line whose nodes are known.
-func TestOldSlurmWarnsOfPlacementWithoutScript(t *testing.T) {
-	for version, isOld := range map[string]bool{"22.05.8": true, "24.11.5": false} {
+// TestGuardsWarnOfPlacementWithoutScript expects no warning for a launcher's line whose nodes are known.
+func TestGuardsWarnOfPlacementWithoutScript(t *testing.T) {
+	for _, version := range []string{"22.05.8", "24.11.5"} {
 		fakeCommands(t, map[string]string{"srun": "echo slurm " + version, "scontrol": "echo '#SBATCH --no-kill'"})
 		for command, mayMove := range map[string]bool{
 			"bash farm": true, "srun -N1 -n1 app": true, "srun app": false, "srun --nodelist=n[1-2] -N2 app": false, "mpiexec app": false,
@@ -124,7 +128,7 @@ func TestOldSlurmWarnsOfPlacementWithoutScript(t *testing.T) {
 			messages := new(strings.Builder)
 			s.config.Scheduled, s.cluster, s.log = true, &cluster{}, newLogger(messages)
 			s.chooseGuardStep(t.Context())
-			if s.log.flush(); strings.Contains(messages.String(), "pile up") != (isOld && mayMove) || s.guardStep != overlappingStep {
+			if s.log.flush(); strings.Contains(messages.String(), "pile up") != mayMove || s.guardStep != overlappingStep {
 				t.Errorf("%s with Slurm %s: got the step %d and the messages %q", command, version, s.guardStep, messages)
 			}
 		}

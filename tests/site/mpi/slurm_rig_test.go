@@ -139,7 +139,7 @@ func (s *slurm) submit(script string) {
 func (s *slurm) awaitGuards() {
 	s.Helper()
 	s.until("the job is protected", func() bool {
-		return strings.Contains(strings.ReplaceAll(s.Printed(), "rollcall run: warning: before Slurm", ""), "rollcall run: ")
+		return strings.Contains(strings.ReplaceAll(s.Printed(), "rollcall run: warning: guards can make", ""), "rollcall run: ")
 	})
 }
 
