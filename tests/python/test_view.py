@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import random
 import socket
 import threading
@@ -18,6 +19,14 @@ class ViewTest(DaemonTest):
         self.publish("n1@b7 n2=gone n3=future", valid=False, future_field=1)
         states = {"n1": "alive", "n2": "gone", "n3": "future"}
         self.assertEqual(rollcall.read_view(), rollcall.View("lab", 7, 9, "ab", False, {"n1": "b7"}, states, 60.0))
+
+    def test_private_cluster_must_belong_to_caller(self) -> None:
+        os.symlink(".", self.directory + "/rollcall-private-1")
+        private = self.directory + "/rollcall-private-1/rollcall.sock"
+        self.assertEqual(rollcall.read_view(socket_path=private).epoch, 9)
+        with unittest.mock.patch("os.geteuid", return_value=os.geteuid() + 1):
+            self.assertRaisesRegex(rollcall.Error, "taken over", rollcall.read_view, socket_path=private)
+            self.assertEqual(rollcall.read_view().epoch, 9)
 
     def test_request_is_repeated_while_daemon_is_busy_without_changing_random_state(self) -> None:
         self.responses, state = [(503, b"{}")] * 3, random.getstate()

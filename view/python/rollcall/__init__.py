@@ -30,6 +30,7 @@ import re
 import select
 import socket
 import stat
+import struct
 import subprocess
 import threading
 import time
@@ -552,6 +553,7 @@ def _request(route: str, parse: Callable[[Any], _T], timeout: float, socket_path
                 connection.sock = socket.socket(socket.AF_UNIX)
                 connection.sock.settimeout(min(max(deadline - time.monotonic(), _POLL_TIME), 1e6))
                 connection.sock.connect(path)
+                _check_server(connection.sock, path)
                 connection.request("GET", route)
                 with connection.getresponse() as response:
                     status, body = response.status, _read_body(response)
@@ -567,6 +569,14 @@ def _request(route: str, parse: Callable[[Any], _T], timeout: float, socket_path
         if not (may_recover and time.monotonic() < deadline):
             raise Error(f"request {route} from {path}: {cause}")
         time.sleep(_POLL_TIME * random.SystemRandom().random())  # The shared generator belongs to the program.
+
+
+def _check_server(connection: socket.socket, path: str) -> None:
+    """Refuse another user's private cluster, unless the caller is root. Any user can take the name of a removed one."""
+    if os.path.basename(os.path.dirname(path)).startswith("rollcall-private-") and os.geteuid() != 0:
+        _, user, _ = struct.unpack("iII", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+        if user != os.geteuid():
+            raise Error(f"connect to {path}: user {user} has taken over the socket of the job's private cluster")
 
 
 def _read_body(response: http.client.HTTPResponse) -> bytearray:
