@@ -33,19 +33,23 @@ func TestRolledBackHeadsContinueWithHigherNumbers(t *testing.T) {
 	}
 }
 
-// TestRolledBackHeadMissesAnInstance rolls back a head node whose link comes up late, and that its group then admits to
-// the later instance.
+// TestRolledBackHeadMissesAnInstance rolls back a head node that its group then admits to the later instance. The head
+// node's link comes up immediately, or late.
 func TestRolledBackHeadMissesAnInstance(t *testing.T) {
-	s := startCluster(t, defaultTiming(withServiceNodes(1, 3, 2)))
-	s.workOnHead(Injection{Fault: faultSnapshot})
-	powerCycle(s.hosts...)
-	s.agree(s.hosts, RecoveryTime)
-	s.require("a later instance", s.ranked[0].record().Instance == 2)
-	s.isolate(0, true)
-	s.ranked[0].rollBack()
-	s.Run(s.FoundWait / 2)
-	s.isolate(0, false)
-	s.agree(s.hosts, RecoveryTime)
+	for _, isLinkLate := range []bool{false, true} {
+		s := startCluster(t, defaultTiming(withServiceNodes(1, 3, 2)))
+		s.workOnHead(Injection{Fault: faultSnapshot})
+		powerCycle(s.hosts...)
+		s.agree(s.hosts, RecoveryTime)
+		s.require("a later instance", s.ranked[0].record().Instance == 2)
+		s.isolate(0, isLinkLate)
+		s.ranked[0].rollBack()
+		if isLinkLate {
+			s.Run(s.FoundWait / 2)
+			s.isolate(0, false)
+		}
+		s.agree(s.hosts, RecoveryTime)
+	}
 }
 
 // TestLateNodeExposesRolledBackHead lets the head node repeat a generation before it hears the only node that has seen
