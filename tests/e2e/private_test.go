@@ -165,6 +165,8 @@ func TestPrivateDaemonsCostNoJob(t *testing.T) {
 	j.signal(syscall.SIGKILL, "n01", jobs.PrivateDaemon)
 	j.awaitSteps(10, 0, site.Names()...)
 	must.Do(t, j.Until("the daemons are back", func() bool { return j.inside("n01", "rollcall wait n01,n02,n04,n05 alive -t 5s") == 0 }))
+	// n01 is the only founder. Until it has stored the new view, the anchor has only two registers, and needs both.
+	j.awaitSteps(15, 0, site.Names()...)
 	if strings.Contains(j.Printed(), "lost n") {
 		t.Error("the job has lost a healthy node")
 	}
