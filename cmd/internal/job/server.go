@@ -285,7 +285,7 @@ func (v *server) sync(_ context.Context, s *policy.Sync) (*policy.Ledger, error)
 	v.mutex.Lock()
 	defer v.mutex.Unlock()
 	defer v.publish()
-	return v.registry.Sync(*s, time.Since(v.began)), nil
+	return v.registry.Sync(*s, v.observe()), nil
 }
 
 // unguarded returns the nodes of a plan that have no guard.

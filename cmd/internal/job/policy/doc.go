@@ -6,7 +6,8 @@
 // simulation in this package's tests run the same code. Start with machine.go. Each of the four rules has a file:
 // nodes.go decides that a node is lost, permission.go pauses processes, restart.go starts the job again, and avoid.go
 // ends it for a degraded node. ledger.go keeps a wrapper in step with the job's ledger, registry.go is the ledger of a
-// launcher, mandate.go limits what that ledger may confirm, and timing.go derives all durations.
+// launcher, mandate.go limits what that ledger may confirm, result.go checks a launcher's success, and timing.go
+// derives all durations.
 //
 // Nodes are identified by their index in the job's list. A time is a duration since an arbitrary point on the local
 // monotonic clock.

@@ -39,6 +39,9 @@ func (m *Machine) applyLedger(snapshot *Ledger) {
 	l := &m.ledger
 	if !snapshot.Unasked {
 		l.last, l.pending, l.syncedAt, l.shortfall = *l.pending, nil, snapshot.ReadAt, snapshot.Shortfall
+		if l.last.Confirm {
+			m.confirmation.requests++
+		}
 	}
 	if l.gone = snapshot.Gone; l.gone {
 		return
@@ -137,6 +140,7 @@ func (m *Machine) syncLedger() {
 	s := Sync{Restarts: m.plan.Restarts, Stopping: m.phase == stopping || m.phase == stopped, Stopped: m.phase == stopped}
 	// A wrapper records the stop before it ends a healthy command, so that no peer takes the result for a failure.
 	s.Ready, s.Stopping = m.avoidance.isReady, s.Stopping || m.avoidance.isAgreed
+	s.Confirm = m.confirmation.isWanted && !s.Stopping
 	// A wrapper keeps its permit until the ledger has vouched for its new membership.
 	s.Permit = m.Role != Launcher && m.isWatching() && !m.isVouched() && (!m.valid || l.last.Permit)
 	if s.Proposal, s.Poll = l.proposal, l.poll; m.Role == Guard {
@@ -165,6 +169,8 @@ func (m *Machine) nextSync(s Sync) time.Duration {
 		return m.renewalTime()
 	case s != l.last, m.Role == Guard && !l.hasAnswered(), l.syncedAt < m.since && m.phase == starting:
 		return m.now
+	case s.Confirm:
+		return l.syncedAt + pollTime
 	case m.Role != Launcher && m.valid && !s.Stopping && m.membership() != l.asker:
 		return m.now
 	case l.shortfall > m.Term()/2 && !s.Stopping && !m.isVouched(): // The launcher's poll may be complete by then.

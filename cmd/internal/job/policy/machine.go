@@ -40,6 +40,8 @@ type Machine struct {
 	allocation  allocationState
 	avoidance   avoidance
 
+	confirmation confirmation
+
 	// These fields belong to the current step.
 	now       time.Duration
 	newlyLost []*node
@@ -85,7 +87,7 @@ func (c *Config) FirstNodesExcept(excluded []int) (nodes []int) {
 
 // adopt makes p the current plan, and starts all timers again.
 func (m *Machine) adopt(p Plan) {
-	m.plan, m.avoidance = p, avoidance{}
+	m.plan, m.avoidance, m.confirmation = p, avoidance{}, confirmation{}
 	for i := range m.nodes {
 		n := &m.nodes[i]
 		n.needed, n.loss = m.Role == Guard || m.isInPlan(i) && !m.UsesSubset && !m.SurvivesLosses, ""
@@ -150,7 +152,7 @@ func (m *Machine) advance(in Input) {
 	case m.Role == Guard && m.isDismissed():
 		m.out.Resume, m.out.Exit = m.permission.paused, ExitUnused
 	case m.phase == running && in.Process.Exited && !in.Process.Failed && m.TrustsSuccess:
-		m.out.Exit = ExitAsCommand
+		m.acceptResult(in)
 	case m.phase == running || m.phase == exited:
 		m.supervise(in)
 	case in.Canceled && m.IsBatchJob && m.phase == stopped:
@@ -202,7 +204,7 @@ func (m *Machine) supervise(in Input) {
 	case in.Process.Exited && m.phase == running:
 		m.enter(exited)
 	case in.Process.Exited && m.isOwnResult(in.Process) && !m.mayHaveBeenStopped():
-		m.out.Resume, m.out.Exit = m.permission.paused, ExitAsCommand
+		m.acceptResult(in)
 	default:
 		m.pauseOrResume()
 	}

@@ -63,6 +63,7 @@ func (b *bench) answer(out Output) {
 		b.in.Report.Findings[q.Node] = b.finding
 	}
 	if out.Sync != nil && (b.valid || b.Role == Launcher) {
+		b.registry.Observe(b.in.View, b.in.Now)
 		b.in.Ledger = b.registry.Sync(*out.Sync, b.in.Now)
 		b.in.Ledger.ReadAt = b.in.Now
 	}

@@ -35,8 +35,8 @@ func NewRegistry(c Config) *Registry {
 	}
 }
 
-// Observe reads a view whose only node is the launcher's. It must precede each call of Answer and Drop, with the same
-// time. That time must be read before the view.
+// Observe reads a view whose only node is the launcher's. It must precede each call of Answer, Drop and Sync, with
+// the same time. That time must be read before the view.
 func (r *Registry) Observe(v View, now time.Duration) {
 	m := &r.mandate
 	if m.observe(v, r.timing.Term(), now); !m.isLeased && !r.deserted && !r.hasGuards() { // No guard can have lost it.
@@ -63,8 +63,24 @@ func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Led
 		r.pollIfDue(now)
 	}
 	snapshot := r.Summary()
-	snapshot.Shortfall, snapshot.Unpolled = r.timing.Term()-max(r.mandate.end-now, 0), !r.isInPlan(guard)
+	snapshot.Shortfall, snapshot.Unpolled = r.shortfall(now), !r.isInPlan(guard)
 	return snapshot
+}
+
+// shortfall returns the age of the mandate's evidence, but at most Term.
+func (r *Registry) shortfall(now time.Duration) time.Duration {
+	return r.timing.Term() - max(r.mandate.end-now, 0)
+}
+
+// confirm returns the age of the evidence that no guard has lost the launcher, and seeks newer evidence.
+func (r *Registry) confirm(now time.Duration) time.Duration {
+	if r.mandate.isLeased {
+		return 0
+	}
+	if r.pollIfDue(now); r.deserted {
+		return r.timing.Term()
+	}
+	return r.shortfall(now)
 }
 
 // pollIfDue starts a poll, unless the last one is incomplete or recent.
@@ -145,6 +161,9 @@ func (r *Registry) Sync(s Sync, now time.Duration) *Ledger {
 		}
 	}
 	snapshot := &Ledger{Plan: new(r.plan), Stopping: r.stopping, Incarnations: slices.Clone(r.incarnations)}
+	if s.Confirm {
+		snapshot.Shortfall = r.confirm(now)
+	}
 	m := &r.mandate
 	haveAnswered := m.poll > 0 && len(m.awaited) == 0 && now < m.polledAt+r.timing.Term()
 	if s.Ready && !haveAnswered {

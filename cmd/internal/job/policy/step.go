@@ -142,6 +142,8 @@ type Sync struct {
 	// Ready records that a peer could restart that plan without its degraded nodes. If it is false, the record is removed.
 	// A launcher sets it to poll its guards.
 	Ready bool `json:"-"`
+	// Confirm makes a launcher's ledger seek new evidence that no guard has lost the launcher.
+	Confirm bool `json:"-"`
 	// Incarnation is the incarnation of a guard's node. It is 0 in other roles, and if the guard has had no view.
 	Incarnation uint64 `json:"incarnation,omitempty"`
 	// Proposal is stored unless a peer has stored a plan with the same number. A launcher can replace its own plan.
@@ -162,7 +164,7 @@ type Ledger struct {
 	// Unpolled is true in the answer to a guard that the launcher's polls skip, because the plan does not use its node.
 	Unpolled bool `json:"unpolled,omitempty"`
 	// Shortfall is the time by which a permit is shorter than Term, because the launcher's mandate ends earlier. If it
-	// equals Term, the snapshot does not confirm the plan at all.
+	// equals Term, the snapshot does not confirm the plan at all. After Sync.Confirm, it is the age of the evidence.
 	Shortfall time.Duration `json:"shortfall_ns,omitempty"`
 
 	Stopped   []int `json:"-"` // Stopped lists the nodes that have ended their processes of the newest plan.

@@ -23,7 +23,7 @@ func (w *world) sync(x *wrapper, readAt time.Duration, s Sync) {
 	switch {
 	case x.gone:
 	case x.Role == Launcher:
-		w.deliver(x, readAt, w.registry.Sync(s, w.now))
+		w.deliver(x, readAt, w.registry.Sync(s, w.observeLauncher()))
 		w.notifyGuards()
 	case x.Role == Guard:
 		w.when(func() bool { return x.gone || w.reachesLauncher(x) }, func() { w.askLauncher(x, readAt, s) })

@@ -70,6 +70,7 @@ type wrapper struct {
 	in       Input
 	inbox    []*Ledger
 	gone     bool
+	exit     Exit
 	alive    bool // alive is true while the wrapper has processes.
 	paused   bool
 	restarts int
@@ -323,6 +324,7 @@ func (w *world) endProcesses(x *wrapper) {
 func (w *world) act(x *wrapper, now time.Duration, out Output) {
 	if out.Exit != Continue {
 		w.logf("n%d, role %d: exit %d", x.host, x.Role, out.Exit)
+		x.exit = out.Exit
 		if w.exit(x); out.Exit == ExitLost && x.Scheduled {
 			w.requeue(x)
 		}
