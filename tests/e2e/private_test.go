@@ -202,6 +202,24 @@ func TestPrivateDaemonsCostNoJob(t *testing.T) {
 	must.Do(t, j.AwaitNoRemains("n01", "n02", "n03", "n05"))
 }
 
+// TestCrashWithoutPrivateQuorumPausesNoRank stops the daemons and then crashes a node, so no view reports the loss. The
+// other ranks must continue as in a plain job. 50 steps outlast a lease, the grace period and a permit.
+func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, cluster.Options{Nodes: 3})
+	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	for _, node := range site.Names() {
+		j.signal(syscall.SIGSTOP, node, jobs.PrivateDaemon)
+	}
+	must.Do(t, site.Kill("n03"))
+	j.awaitSteps(50, 0, "n01", "n02")
+	if !strings.Contains(j.Printed(), "warning: the private cluster has had no valid view") {
+		t.Error("the wrapper has not warned")
+	}
+	must.Do(t, j.wrapper.Process.Signal(syscall.SIGTERM))
+	must.Do(t, j.AwaitNoRemains("n01", "n02"))
+}
+
 // fillQueue connects to the stopped daemon of a node until its kernel drops further connections, as the probes of a
 // large job do in time.
 func (j *privateJob) fillQueue(node string) {

@@ -219,7 +219,7 @@ func (s *setup) applyLimits() error {
 	if s.unclear != nil && !s.usesJobVariables() && !s.namesNodes() {
 		c.Restarts = 0
 	}
-	c.SurvivesLosses = s.InPlace
+	c.SurvivesLosses, c.HasOwnCluster = s.InPlace, s.private != nil && s.cluster != nil
 	c.AvoidsDegraded = s.AvoidDegraded && (s.unclear == nil || s.usesJobVariables()) // An unchanged line keeps its nodes.
 	c.TrustsSuccess = s.line != nil && s.line.TrustsSuccess
 	return nil

@@ -43,5 +43,6 @@
 // outlasts that mandate. A guard requeues the job permitFence after it has lost the launcher, but only if it is certain
 // that the mandate depended on its answers. Any other guard waits until the launcher's node has rebooted, or until the
 // scheduler has removed that node or ended the job. Package job repeats the request until the scheduler answers,
-// and drops it if the job has restarted without the node in the meantime.
+// and drops it if the job has restarted without the node in the meantime. Without a scheduler, the permits of a job
+// with its own cluster need no mandate.
 package policy

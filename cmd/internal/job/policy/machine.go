@@ -41,6 +41,9 @@ type Machine struct {
 	avoidance   avoidance
 
 	confirmation confirmation
+	// lapsedAt is the first step since which no view was valid, or never. Only reportLapse sets it.
+	lapsedAt        time.Duration
+	isLapseReported bool
 
 	// These fields belong to the current step.
 	now       time.Duration
@@ -51,7 +54,7 @@ type Machine struct {
 // New returns the machine of a wrapper that starts at the given time. The first plan depends only on the
 // configuration, so wrappers that start in different epochs agree on it.
 func New(c Config, now time.Duration) *Machine {
-	m := &Machine{Config: c, now: now, disturbedAt: -never, nodes: make([]node, len(c.Nodes))}
+	m := &Machine{Config: c, now: now, disturbedAt: -never, lapsedAt: never, nodes: make([]node, len(c.Nodes))}
 	m.permission = permission{leaseEnd: -never, permitEnd: -never}
 	m.ledger.syncedAt, m.allocation.readAt = -never, -never
 	if m.ledger.joinDeadline = never; c.Role == Peer && c.Self == 0 {
@@ -132,6 +135,7 @@ func (m *Machine) Step(in Input) Output {
 	m.observe(in.View)
 	m.release(in.Released)
 	m.observeLease()
+	m.reportLapse()
 	m.askForSubset()
 	m.askForRemovals()
 	m.choosePolledNodes()
@@ -317,6 +321,26 @@ func (m *Machine) reportLosses() {
 			return n.loss == why
 		})
 		m.logf("lost %s: %s; %s", hostlist.Fold(names), why, m.describeStop())
+	}
+}
+
+// reportLapse logs that the job's own cluster has had no valid view for long, and that it has one again. Nothing else
+// monitors such a cluster.
+func (m *Machine) reportLapse() {
+	switch {
+	case !m.HasOwnCluster:
+	case m.valid:
+		if m.isLapseReported {
+			m.logf("the private cluster has a valid view again")
+		}
+		m.lapsedAt, m.isLapseReported = never, false
+	case !m.isLapseReported:
+		m.lapsedAt = min(m.lapsedAt, m.now)
+		if m.reached(m.lapsedAt + m.Term()) {
+			m.isLapseReported = true
+			m.logf("warning: the private cluster has had no valid view on this node for %v, so the wrapper notices no crash; "+
+				"if the job hangs, check its nodes, and submit it again", m.Term())
+		}
 	}
 }
 

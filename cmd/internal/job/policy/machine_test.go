@@ -286,6 +286,30 @@ func TestJobInPlaceWithoutViewStopsPollingNodesThatSchedulerRemoved(t *testing.T
 	}
 }
 
+func TestLauncherReportsLongLapseOfItsOwnCluster(t *testing.T) {
+	b := newBench(Launcher)
+	b.HasOwnCluster = true
+	messagesAfter := func(d, lease time.Duration) (messages []string) {
+		b.in.Now += d
+		b.in.View.LeaseEnd = b.in.Now + lease
+		for _, message := range b.Step(b.in).Messages {
+			messages = append(messages, strings.Split(message, ",")[0])
+		}
+		return messages
+	}
+	got := [][]string{
+		messagesAfter(time.Hour, 0), messagesAfter(time.Second, time.Second), // The job resumes after a suspension.
+		messagesAfter(time.Second, 0), messagesAfter(b.Term(), 0), messagesAfter(b.Term(), 0), messagesAfter(time.Second, time.Second),
+	}
+	want := [][]string{
+		nil, nil,
+		nil, {"warning: the private cluster has had no valid view on this node for 10s"}, nil, {"the private cluster has a valid view again"},
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
 // TestRestartWaitsForInnerWrappersWithoutGuard runs the launcher on a node that the job does not use. An inner wrapper
 // of release 0.4 ends its rank only after the grace period and Recovery.
 func TestRestartWaitsForInnerWrappersWithoutGuard(t *testing.T) {

@@ -17,6 +17,9 @@ type Registry struct {
 	// incarnations holds the Sync.Incarnation of the last request from each node.
 	incarnations []uint64
 	mandate      mandate
+	// needsMandate is false if no guard can requeue the job, and if a lost quorum may never return. A dead guard would
+	// then pause the other ranks permanently, and the pause would protect no other start.
+	needsMandate bool
 	// deserted is true if a guard of the plan has exited after the end of the mandate. That guard may have lost the
 	// launcher.
 	deserted bool
@@ -30,7 +33,7 @@ type guardRecord struct {
 // NewRegistry returns an empty ledger for a job.
 func NewRegistry(c Config) *Registry {
 	return &Registry{
-		timing: c.Timing, plan: c.FirstPlan(), guards: map[string]guardRecord{},
+		timing: c.Timing, plan: c.FirstPlan(), guards: map[string]guardRecord{}, needsMandate: c.Scheduled || !c.HasOwnCluster,
 		permitEnds: make([]time.Duration, len(c.Nodes)), incarnations: make([]uint64, len(c.Nodes)),
 	}
 }
@@ -63,7 +66,10 @@ func (r *Registry) Answer(guard string, node int, s Sync, now time.Duration) Led
 		r.pollIfDue(now)
 	}
 	snapshot := r.Summary()
-	snapshot.Shortfall, snapshot.Unpolled = r.shortfall(now), !r.isInPlan(guard)
+	snapshot.Unpolled = !r.isInPlan(guard)
+	if r.needsMandate {
+		snapshot.Shortfall = r.shortfall(now)
+	}
 	return snapshot
 }
 

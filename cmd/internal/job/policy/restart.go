@@ -61,10 +61,12 @@ func (m *Machine) askForSubset() {
 	}
 }
 
-// askForRemovals lets a command that survives losses learn of them from the scheduler while no view is valid. The polls
-// would otherwise wait for the guard of a dead node, and the surviving ranks would stay paused.
+// askForRemovals learns of losses from the scheduler while no view is valid, if the command survives losses or the job's
+// own cluster has failed. The polls would otherwise wait for the guard of a dead node, and the surviving ranks would
+// stay paused.
 func (m *Machine) askForRemovals() {
-	if m.SurvivesLosses && m.phase == running && !m.valid && m.reached(m.allocation.readAt+m.Term()) {
+	needsScheduler := m.SurvivesLosses || m.isLapseReported
+	if needsScheduler && m.Scheduled && m.phase == running && !m.valid && m.reached(m.allocation.readAt+m.Term()) {
 		m.hasAllocationSince(m.now)
 	}
 }

@@ -58,6 +58,38 @@ func TestRandomFaultsNeverRequeueBesideOldCopy(t *testing.T) {
 	simulate(t, injectRandomFaults, withScheduler)
 }
 
+func withOwnCluster(w *world) { w.HasOwnCluster = w.Role == Launcher }
+
+func TestRandomFaultsNeverStartTwoCopiesInOwnCluster(t *testing.T) {
+	simulate(t, injectRandomFaults, withOwnCluster)
+}
+
+// TestCrashWithoutQuorumCostsNoMoreThanWithoutOwnCluster lets the quorum end with the crash, and never return. A plain
+// job continues on its other nodes, unless a scheduler removes the dead one.
+func TestCrashWithoutQuorumCostsNoMoreThanWithoutOwnCluster(t *testing.T) {
+	crash := func(w *world) {
+		w.crash(1)
+		w.stall(time.Hour)
+		w.runFor(3 * w.permitFence())
+	}
+	for seed := range uint64(10) {
+		play(t, seed, Launcher, func(w *world) error {
+			if crash(w); w.harmed || len(w.running()) != w.MaxNodes-1 {
+				return fmt.Errorf("the job runs on %v", w.running())
+			}
+			return nil
+		}, withOwnCluster)
+		play(t, seed, Launcher, func(w *world) error {
+			crash(w)
+			w.removed = []int{1}
+			if w.runFor(2 * giveUpTime); !w.isRequeued {
+				return errors.New("the job was not requeued")
+			}
+			return nil
+		}, withOwnCluster, withScheduler)
+	}
+}
+
 func TestSeedsThatOnceFailedRunOneCopy(t *testing.T) {
 	must.NeedTime(t)
 	play(t, 11505, Launcher, injectRandomFaults)

@@ -53,6 +53,8 @@ type Config struct {
 	// SurvivesLosses is true if a launcher's command continues without a lost node. Its guards still end the job if they
 	// lose the launcher. Restarts must be 0.
 	SurvivesLosses bool
+	// HasOwnCluster is true if a launcher has started the cluster for its job. No operator restores such a quorum.
+	HasOwnCluster bool
 	// TrustsSuccess is true if the command is known to exit with 0 only if all ranks have finished.
 	TrustsSuccess bool
 	// AvoidsDegraded is true if a launcher or peer restarts the job without its degraded nodes when that is possible.
