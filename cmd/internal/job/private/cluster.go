@@ -33,9 +33,11 @@ const (
 	portsBegin, portsEnd = 63100, 65500
 	// portsOffered is the number of ports from which the keepers choose.
 	portsOffered = 24
-	// probesMax limits the simultaneous probes of witness ports. NodesMax ssh commands take 3,072 descriptors, and the hard
-	// limit can be as low as 4,096.
+	// probesMax limits the simultaneous probes of witness ports.
 	probesMax = 256
+	// The wrapper has two pipes and a process handle for each carrier. Its spare descriptors serve probes and files.
+	descriptorsPerCarrier = 3
+	descriptorsSpare      = probesMax + 128
 )
 
 // Carrier is a command that starts keepers, and connects its standard streams to theirs.
@@ -98,6 +100,9 @@ func (c *Cluster) start(ctx context.Context, o *Options) error {
 	if _, err := findDaemon(); err != nil {
 		return err
 	}
+	if err := checkDescriptors(o.Carriers); err != nil {
+		return err
+	}
 	anchor, err := findAnchor(ctx, o.Peers)
 	if err != nil {
 		return err
@@ -111,7 +116,7 @@ func (c *Cluster) start(ctx context.Context, o *Options) error {
 			return fmt.Errorf("start %s: %w", carrier.Command[0], err)
 		}
 	}
-	if err := c.ask(ctx, in, "answered", stateOffered); err != nil {
+	if err := c.ask(ctx, in, offering); err != nil {
 		return err
 	}
 	p, err := newPlan(in, c.offers())
@@ -123,7 +128,21 @@ func (c *Cluster) start(ctx context.Context, o *Options) error {
 	if err := c.checkWitnesses(ctx); err != nil { // After a slow join, the deadline would look like a firewall.
 		return err
 	}
-	return c.ask(ctx, p, "joined", stateReady, stateUnused)
+	return c.ask(ctx, p, joining)
+}
+
+// checkDescriptors fails if the wrapper could not keep the carriers and also connect to a guard on each node. The job's
+// own start would then fail.
+func checkDescriptors(carriers []Carrier) error {
+	needed := uint64(descriptorsSpare)
+	for _, carrier := range carriers {
+		needed += descriptorsPerCarrier + uint64(len(carrier.Hosts))
+	}
+	var limit syscall.Rlimit // Go has raised the soft limit to the hard one.
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && limit.Cur < needed {
+		return fmt.Errorf("the wrapper needs %d open files, and may have only %d; raise ulimit -Hn, or use fewer nodes", needed, limit.Cur)
+	}
+	return nil
 }
 
 // findAnchor returns the local address on the network over which the job reaches its other hosts.
@@ -197,8 +216,21 @@ func (e event) apply() (host string) {
 	return host
 }
 
-// ask sends a message to all keepers, and waits until each has reported one of the states.
-func (c *Cluster) ask(ctx context.Context, message any, verb string, states ...string) error {
+// stage is one exchange with all keepers.
+type stage struct {
+	states []string // states lists the reports that complete the stage.
+	verb   string   // verb says what a node has done by then.
+	advice string   // advice names the likely causes if the time runs out.
+}
+
+var (
+	offering = &stage{[]string{stateOffered}, "answered", "check that those nodes are up and not overloaded"}
+	joining  = &stage{[]string{stateReady, stateUnused}, "joined",
+		"the nodes were too busy, or else a firewall blocks their daemons; check their load first"}
+)
+
+// ask sends a message to all keepers, and waits until each has completed the stage.
+func (c *Cluster) ask(ctx context.Context, message any, s *stage) error {
 	line := encode(message)
 	missing := map[*link]map[string]bool{}
 	for _, l := range c.links {
@@ -215,29 +247,31 @@ func (c *Cluster) ask(ctx context.Context, message any, verb string, states ...s
 			switch r := l.reports[host]; {
 			case r.State == stateFailed:
 				return fmt.Errorf("on %s: %s", host, r.Error)
-			case slices.Contains(states, r.State):
+			case slices.Contains(s.states, r.State):
 				if delete(missing[l], host); len(missing[l]) == 0 {
 					delete(missing, l)
 				}
 			case l.hasEnded && missing[l] != nil:
 				hosts := hostlist.Fold(slices.Collect(maps.Keys(missing[l])))
-				return fmt.Errorf("%s has ended before %s %s: %q", filepath.Base(l.Command[0]), hosts, verb, l.complaint)
+				return fmt.Errorf("%s has ended before %s %s: %q", filepath.Base(l.Command[0]), hosts, s.verb, l.complaint)
 			}
 		case <-ctx.Done():
-			return describeTimeout(missing, verb)
+			return s.describeTimeout(missing)
 		}
 	}
 	return nil
 }
 
-func describeTimeout(missing map[*link]map[string]bool, verb string) error {
+func (s *stage) describeTimeout(missing map[*link]map[string]bool) error {
 	var hosts []string
-	remedy := "check that the nodes reach each other on all TCP and UDP ports"
+	var output string
 	for l, names := range missing {
 		hosts = slices.AppendSeq(hosts, maps.Keys(names))
-		remedy = cmp.Or(l.complaint, remedy)
+		if l.complaint != "" {
+			output = fmt.Sprintf("; %s has printed %q", filepath.Base(l.Command[0]), l.complaint)
+		}
 	}
-	return fmt.Errorf("%.300s had not %s after %v: %s", hostlist.Fold(hosts), verb, StartTimeout, remedy)
+	return fmt.Errorf("%.300s had not %s after %v; %s%s", hostlist.Fold(hosts), s.verb, StartTimeout, s.advice, output)
 }
 
 // offers returns the keepers' answers to the invitation, in the order of the carriers and their hosts.
@@ -264,7 +298,8 @@ func (c *Cluster) checkWitnesses(ctx context.Context) error {
 			if errors.Is(err, syscall.ECONNREFUSED) {
 				return nil
 			}
-			return fmt.Errorf("a firewall seems to hide the closed ports of %s, so a slow node would look like a dead one: %w", m.Name, err)
+			return fmt.Errorf("%s has not refused a connection to a closed port, so a slow node would look like a dead one: %w; "+
+				"unless the nodes were too busy to start in time, check their firewall", m.Name, err)
 		})
 	}
 	return probes.Wait()

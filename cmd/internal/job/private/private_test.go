@@ -6,7 +6,9 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -182,6 +184,21 @@ func TestReadRejectsAnotherUsersDirectory(t *testing.T) {
 	d, _ := newTestHome(t, t.TempDir(), "taken")
 	must.Do(t, os.Chown(d.Path, 1, 1))
 	if _, err := Read(d.Socket()); err == nil || !strings.Contains(err.Error(), "belongs to another user") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+// TestStartRefusesMoreNodesThanItsDescriptorsAllow uses the hard limit of older distributions.
+func TestStartRefusesMoreNodesThanItsDescriptorsAllow(t *testing.T) {
+	var limit syscall.Rlimit
+	must.Do(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	must.Do(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 4096, Max: limit.Max}))
+	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
+	const sshMax = 928
+	ssh := slices.Repeat([]Carrier{{Hosts: []string{"a"}}}, sshMax+1)
+	must.Do(t, checkDescriptors(ssh[:sshMax]))
+	must.Do(t, checkDescriptors([]Carrier{{Hosts: make([]string, NodesMax)}}))
+	if err := checkDescriptors(ssh); err == nil || !strings.Contains(err.Error(), "needs 4100 open files, and may have only 4096") {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
