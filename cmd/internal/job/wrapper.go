@@ -29,7 +29,7 @@ type wrapper struct {
 	input    *input
 	guards   *slurmGuards   // guards is nil unless the wrapper starts guards through Slurm.
 	tree     *proctree.Tree // tree is nil before the first start.
-	hostfile string         // hostfile is the path of the generated host file, or empty.
+	hostfile *os.File       // hostfile is the generated host file, or nil.
 	canceled syscall.Signal // canceled is the signal that asked the wrapper to end, or 0.
 	findings findingsWatch
 	trial    *trial // trial is nil before the first restart, and outside Slurm.
@@ -226,17 +226,17 @@ func (w *wrapper) start(p *policy.Plan) error {
 		return err
 	}
 	w.countStart(p)
-	command := w.Command
+	command, hostfilePath := w.Command, ""
 	if w.outer == nil {
-		if err := w.writeHostfile(p); err != nil {
+		if hostfilePath, err = w.writeHostfile(p); err != nil {
 			w.log.printf("warning: ROLLCALL_JOB_HOSTFILE is empty: %v; set TMPDIR to a writable directory", err)
 		}
-		command = w.commandFor(p, w.hostfile)
+		command = w.commandFor(p, hostfilePath)
 	}
 	if p.Restarts > 0 && w.line != nil && w.speaksForJob(p) {
 		w.log.printf("starting %s", launch.Quote(command))
 	}
-	env := w.beginTrial(p, w.environment(p, w.hostfile))
+	env := w.beginTrial(p, w.environment(p, hostfilePath))
 	isFirstStep := w.takesFirstStep(p)
 	if !isFirstStep {
 		w.guards.cover(p, false)
@@ -266,24 +266,30 @@ func (w *wrapper) takeGroupBack() {
 	}
 }
 
-func (w *wrapper) writeHostfile(p *policy.Plan) error {
+// writeHostfile replaces the host file, and returns its path. The file stays open, because the keeper of a private
+// cluster removes it once it is closed.
+func (w *wrapper) writeHostfile(p *policy.Plan) (path string, err error) {
 	w.removeHostfile()
-	f, err := os.CreateTemp("", "rollcall-hostfile-")
-	if err != nil {
-		return err
+	if w.config.HasOwnCluster {
+		w.hostfile, _ = w.private.CreateFile("hostfile") // TMPDIR may still work.
 	}
-	w.hostfile = f.Name()
-	_, err = f.Write(w.hosts.Format(p.Nodes))
-	if err = errors.Join(err, f.Close()); err != nil {
+	if w.hostfile == nil {
+		if w.hostfile, err = os.CreateTemp("", "rollcall-hostfile-"); err != nil {
+			return "", err
+		}
+	}
+	if _, err = w.hostfile.Write(w.hosts.Format(p.Nodes)); err != nil {
 		w.removeHostfile()
+		return "", err
 	}
-	return err
+	return w.hostfile.Name(), nil
 }
 
 func (w *wrapper) removeHostfile() {
-	if w.hostfile != "" {
-		_ = os.Remove(w.hostfile)
-		w.hostfile = ""
+	if w.hostfile != nil {
+		_ = os.Remove(w.hostfile.Name())
+		w.hostfile.Close()
+		w.hostfile = nil
 	}
 }
 

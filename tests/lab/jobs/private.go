@@ -46,7 +46,7 @@ func (s *Site) commandLines(node string) map[int]string {
 	return lines
 }
 
-// Remains lists the processes and the directories of private clusters on the given nodes.
+// Remains lists the processes and the files of private clusters on the given nodes.
 func (s *Site) Remains(nodes ...string) (remains []string) {
 	for _, node := range nodes {
 		for _, line := range s.commandLines(node) {
@@ -55,8 +55,10 @@ func (s *Site) Remains(nodes ...string) (remains []string) {
 			}
 		}
 		if n, err := s.Node(node); err == nil {
-			dirs, _ := filepath.Glob(n.Dir + "/tmp" + anyPrivate + "*")
-			remains = append(remains, dirs...)
+			for _, prefix := range []string{anyPrivate, "/rollcall-hostfile-"} {
+				paths, _ := filepath.Glob(n.Dir + "/tmp" + prefix + "*")
+				remains = append(remains, paths...)
+			}
 		}
 	}
 	return remains

@@ -100,7 +100,7 @@ func (s *site) unpackArchive(line string) string {
 func (s *site) expectPrivateCluster(nodes []string) {
 	s.Helper()
 	const listParts = `
-		find /tmp -maxdepth 1 -user user1 -name 'rollcall-private-*' -printf 'directory\n'
+		find /tmp -maxdepth 1 -user user1 -type d -name 'rollcall-private-*' -printf 'directory\n'
 		ss --no-header --listening --tcp 'sport >= 63100' | sed 's/.*/port/'
 		for pid in $(pgrep --uid user1 --exact rollcalld); do readlink /proc/$pid/exe; done`
 	want := []string{"directory", "port", "/home/user1/rollcall/bin/rollcalld"}

@@ -34,7 +34,7 @@ func IsSocket(socket string) bool {
 // Read returns the description of the private cluster with the given socket. It rejects another user's directory,
 // because any user can take the name of one that was removed.
 func Read(socket string) (*Directory, error) {
-	dir, err := openOwnDirectory(filepath.Dir(socket))
+	dir, err := openOwn(filepath.Dir(socket), syscall.O_DIRECTORY)
 	if err != nil {
 		return nil, fmt.Errorf("find the job's private cluster: %w", err)
 	}
@@ -72,8 +72,9 @@ func (d *Directory) Finder() func(host string) *Member {
 	return func(host string) *Member { return members[known.Find(host)] }
 }
 
-func openOwnDirectory(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+// openOwn opens a file or a directory for reading, unless it is a link or belongs to another user.
+func openOwn(path string, flags int) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|flags, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -118,24 +119,54 @@ func isProtected(path string) bool {
 	return path == "/" || isProtected(filepath.Dir(path))
 }
 
-// sweep removes the user's directories whose keeper no longer runs. A directory remains only after a power failure, or
-// if the keeper and its janitor got SIGKILL together.
+// CreateFile creates a file of the wrapper next to the cluster's directory. Once the file has content and is closed, as
+// after SIGKILL, a keeper removes it. It is not in that directory, because it must outlast a killed keeper.
+func (d *Directory) CreateFile(purpose string) (*os.File, error) {
+	f, err := os.CreateTemp(filepath.Dir(d.Path), filepath.Base(d.Path)+"."+purpose+"-")
+	if err != nil {
+		return nil, err
+	}
+	if err := lock(f); err != nil {
+		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	return f, nil
+}
+
+// lock marks a file or a directory as used until it is closed. It fails if another process uses it.
+func lock(f *os.File) error {
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return fmt.Errorf("lock %s: %w", f.Name(), err)
+	}
+	return nil
+}
+
+// sweep removes the user's directories whose keeper no longer runs, and the files whose wrapper no longer runs. A
+// directory remains only after a power failure, or if the keeper and its janitor got SIGKILL together.
 func sweep(parent string) {
 	entries, _ := os.ReadDir(parent) // The next keeper tries again.
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), directoryPrefix) {
 			continue
 		}
-		dir, err := openOwnDirectory(filepath.Join(parent, entry.Name()))
+		f, err := openOwn(filepath.Join(parent, entry.Name()), syscall.O_NONBLOCK)
 		if err != nil {
 			continue
 		}
-		// A keeper locks its directory before it writes the file.
-		if _, err := os.Stat(filepath.Join(dir.Name(), membersName)); err == nil && unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			_ = os.RemoveAll(dir.Name())
+		if hasContent(f) && lock(f) == nil {
+			_ = os.RemoveAll(f.Name())
 		}
-		dir.Close()
+		f.Close()
 	}
+}
+
+// hasContent reports whether the creator of a file or a directory has written to it. The creator takes its lock first.
+func hasContent(f *os.File) bool {
+	info, err := f.Stat()
+	if err == nil && info.IsDir() {
+		_, err = os.Stat(filepath.Join(f.Name(), membersName))
+		return err == nil
+	}
+	return err == nil && info.Size() > 0
 }
 
 // janitorScript removes a directory when its standard input ends. It ignores the signals that Slurm sends to all
@@ -164,11 +195,11 @@ func createHome(d *Directory) (*home, error) {
 }
 
 func (h *home) furnish(d *Directory) (err error) {
-	if h.lock, err = openOwnDirectory(d.Path); err != nil {
+	if h.lock, err = openOwn(d.Path, syscall.O_DIRECTORY); err != nil {
 		return err
 	}
-	if err := unix.Flock(int(h.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return fmt.Errorf("lock %s: %w", d.Path, err)
+	if err := lock(h.lock); err != nil {
+		return err
 	}
 	input, lifeline, err := os.Pipe()
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -109,6 +110,9 @@ func (k *Keeper) negotiate(ctx context.Context, messages <-chan []byte) error {
 	if i < 0 {
 		k.send(report{State: stateUnused})
 		return nil
+	}
+	if i == 0 { // A wrapper that was killed has left its files on this node.
+		defer sweep(filepath.Dir(p.Path))
 	}
 	return k.keep(ctx, &p, p.Members[i])
 }

@@ -127,6 +127,26 @@ func TestSweepRemovesOnlyAbandonedDirectories(t *testing.T) {
 	}
 }
 
+func TestSweepRemovesOnlyAbandonedFiles(t *testing.T) {
+	d := &Directory{Path: filepath.Join(t.TempDir(), directoryPrefix+"id")}
+	create := func(purpose, text string) *os.File {
+		f, err := d.CreateFile(purpose)
+		must.Do(t, err)
+		t.Cleanup(func() { f.Close() })
+		_, err = f.WriteString(text)
+		must.Do(t, err)
+		return f
+	}
+	live, unwritten := create("live", "a"), create("new", "")
+	must.Do(t, unwritten.Close())
+	must.Do(t, create("abandoned", "a").Close())
+	sweep(filepath.Dir(d.Path))
+	left, _ := filepath.Glob(d.Path + "*")
+	if diff := cmp.Diff([]string{live.Name(), unwritten.Name()}, left); diff != "" {
+		t.Error(diff)
+	}
+}
+
 func TestJanitorRemovesDirectoryOfKilledKeeper(t *testing.T) {
 	d, h := newTestHome(t, t.TempDir(), "a b")
 	must.Do(t, h.lifeline.Close())
