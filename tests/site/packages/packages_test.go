@@ -47,9 +47,9 @@ func build(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
-// useArchive unpacks the archive $0, and uses its Python module and its C header in a private cluster of one node.
+// useArchive unpacks the archive on its input, and uses its Python module and C header in a private cluster of one node.
 const useArchive = `home=$(mktemp -d '/tmp/home of a user.XXXXXX'); trap 'rm -r "$home"' EXIT; cd "$home"
-tar -xf "$0"
+tar -xzf -
 export PATH="$home/rollcall/bin:$PATH" PYTHONPATH="$home/rollcall/python" ROLLCALL_SOCKET="$home/none"
 printf '#include <rollcall.h>\nint main(void) { struct rollcall r; return rollcall_open(&r, getenv("ROLLCALL_SOCKET")); }' |
 	gcc -I rollcall/include -x c -o app -
@@ -64,7 +64,8 @@ func TestPackages(t *testing.T) {
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
 	build(t, packages+"/again", "cmd/internal/packaging/packages.sh")
 	run(t, "diff", "-r", packages+"/new", packages+"/again") // The build must be reproducible.
-	run(t, "sh", "-ec", useArchive, packages+"/new/rollcall.tar.gz")
+	const asNobody = `setpriv --reuid 65534 --regid 65534 --clear-groups env -i PATH=/usr/bin:/bin sh -ec "$0" <"$1"`
+	run(t, "sh", "-ec", asNobody, useArchive, packages+"/new/rollcall.tar.gz")
 	run(t, "lintian", "--allow-root", "--fail-on", "error,warning", packages+"/new/rollcall.deb")
 	run(t, "make", "install", "PREFIX=/usr/local", "DESTDIR="+packages+"/local", "VERSION=local")
 	run(t, "cp", "-r", "--parents", "cmd/internal/packaging", packages)
