@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
 
@@ -27,7 +29,7 @@ import (
 // Each step of a rank appends the number of restarts and the node to the file steps.
 const sshLauncher = `echo $ROLLCALL_SOCKET > socket
 for node in $(cat $ROLLCALL_JOB_HOSTFILE); do
-	ssh $node "cd $PWD; ROLLCALL_JOB=$ROLLCALL_JOB $* sh -c 'env > env.$node
+	ssh $node "cd $PWD; ROLLCALL_JOB=$ROLLCALL_JOB $* sh -c 'env > env.$node; echo \$\$ > pid.$node
 		while [ -e hold ]; do echo $ROLLCALL_JOB_RESTARTS $node >> steps; sleep 0.2; done'" &
 done
 wait`
@@ -102,6 +104,16 @@ func (j *privateJob) awaitSteps(n, restarts int, nodes ...string) {
 	for _, node := range nodes {
 		step := fmt.Sprintln(restarts, node)
 		must.Do(j, j.Until("the job logs "+step, func() bool { return strings.Count(j.read("steps")[before:], step) >= n }))
+	}
+}
+
+// awaitEndOfRanks waits until the last ranks on the nodes no longer exist.
+func (j *privateJob) awaitEndOfRanks(nodes ...string) {
+	j.Helper()
+	for _, node := range nodes {
+		pid, err := strconv.Atoi(strings.TrimSpace(j.read("pid." + node)))
+		must.Do(j, err)
+		must.Do(j, j.Until("the rank on "+node+" has ended", func() bool { return syscall.Kill(pid, 0) != nil }))
 	}
 }
 
@@ -218,6 +230,23 @@ func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
 	}
 	must.Do(t, j.wrapper.Process.Signal(syscall.SIGTERM))
 	must.Do(t, j.AwaitNoRemains("n01", "n02"))
+}
+
+// TestJobWhoseRanksWereEndedFails cuts the wrapper's host off until the guards have ended their ranks. The command hides
+// that failure, and exits with 0 before the wrapper can have lost a node.
+func TestJobWhoseRanksWereEndedFails(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, cluster.Options{Nodes: 3})
+	j := startPrivateJob(t, site, "--grace 1s", "sh -c '"+guardedRanks+" & until [ -e finish ]; do sleep 0.1; done'")
+	must.Do(t, site.Cut(netlab.Closed, "n01"))
+	j.awaitEndOfRanks("n02", "n03")
+	must.Do(t, j.Write("finish", ""))
+	time.Sleep(time.Second)
+	must.Do(t, site.Heal("n01"))
+	const codeLost = 75
+	if code, err := j.wrapper.ExitCode(); code != codeLost {
+		t.Errorf("the wrapper exited with %d and %v, want %d", code, err, codeLost)
+	}
 }
 
 // fillQueue connects to the stopped daemon of a node until its kernel drops further connections, as the probes of a
@@ -355,6 +384,19 @@ func TestJobSurvivesInPlace(t *testing.T) {
 	must.Do(t, j.Until("the command has survived", func() bool { return strings.Contains(j.Printed(), "survived") }))
 	j.finish()
 	must.Do(t, j.AwaitNoRemains("n01", "n02", "n04"))
+}
+
+// TestGuardsOfJobInPlaceEndOnlyWithTheirWrapper starts the ranks through ssh. A second wrapper names a node, so it must
+// notice the loss that the first one ignores.
+func TestGuardsOfJobInPlaceEndOnlyWithTheirWrapper(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, cluster.Options{Nodes: 4})
+	j := startPrivateJob(t, site, "--grace 1s --in-place", "sh -c '(rollcall run --nodes n01,n04 -- sleep 600; echo code $?) & "+guardedRanks+"'")
+	must.Do(t, site.Kill("n04"))
+	must.Do(t, j.Until("the second wrapper has ended", func() bool { return strings.Contains(j.Printed(), "code 75") }))
+	j.awaitSteps(5, 0, "n01", "n02", "n03")
+	must.Do(t, site.Kill("n01"))
+	j.awaitEndOfRanks("n02", "n03")
 }
 
 // TestSignalEndsJobWhilePrivateClusterStarts has an ssh that never answers. A shell leaves its loop after Ctrl-C only if

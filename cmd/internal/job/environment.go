@@ -67,6 +67,8 @@ type handoff struct {
 	MayRestart bool `json:"may_restart,omitempty"`
 	// Replace is true if an inner wrapper may replace itself with its rank, because no script waits for its exit code.
 	Replace bool `json:"replace,omitempty"`
+	// InPlace is true if the outer wrapper ignores the loss of other nodes.
+	InPlace bool `json:"in_place,omitempty"`
 	// InScript is true if the outer wrapper runs in a Slurm batch script, so that both are lost together.
 	InScript bool `json:"in_script,omitempty"`
 	// WantsNodeFailure is true if guards must not cancel the job before Slurm has set the script's host DOWN.
@@ -173,7 +175,7 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
 		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
-		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p),
+		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p), InPlace: s.InPlace,
 	}
 	if s.cluster.private != nil {
 		h.Socket = s.Socket
@@ -202,9 +204,9 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	}
 	set := jobVariables(s.hostsOf(p), slices.Index(p.Nodes, s.config.Self), p.Restarts)
 	set["ROLLCALL_JOB_HOSTFILE"], set["ROLLCALL_JOB_FIRST_NODE"] = hostfilePath, s.firstHost(p)
-	if s.cluster == nil && s.Private && !s.InPlace { // The command's inner wrappers must neither fail nor warn again.
+	if s.cluster == nil && s.Private { // The command's inner wrappers must neither fail nor warn again.
 		list := hostfile.FoldInOrder(s.hostsOf(p))
-		text := (&handoff{Hosts: list, Nodes: list, Batch: batchID(s.Getenv), IsUnprotected: true}).encode()
+		text := (&handoff{Hosts: list, Nodes: list, Batch: batchID(s.Getenv), IsUnprotected: true, InPlace: s.InPlace}).encode()
 		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
 	}
 	if s.cluster != nil {
@@ -218,9 +220,6 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)
 		} else {
 			set[spawnMarkVariable] = h.mark(p.Restarts)
-		}
-		if s.InPlace && !h.Replace { // The command's own wrappers must see the losses that this one ignores.
-			maps.DeleteFunc(set, func(name, _ string) bool { return strings.HasSuffix(name, handoffVariable) })
 		}
 	}
 	if s.slurm == nil {

@@ -116,6 +116,7 @@ func (s *setup) findOwnNode() int {
 func (s *setup) prepareNested(ctx context.Context) error {
 	s.watchNothing(s.outer.hosts)
 	s.config.Role, s.config.MaxNodes, s.config.TrustsSuccess = policy.Rank, s.config.Candidates, true
+	s.config.SurvivesLosses = s.outer.InPlace
 	if s.guard != nil {
 		s.config.Self = s.findOwnNode()
 		return nil

@@ -62,13 +62,29 @@ type setup struct {
 func newSetup(o Options, log *logger) (s *setup, err error) {
 	s = &setup{Options: o, log: log}
 	s.outer, err = readHandoff(o.Getenv)
-	if s.chooseSocket(); err != nil || s.outer != nil {
+	if s.chooseSocket(); s.ignoresOuter() {
+		s.outer = nil
+	}
+	if err != nil || s.outer != nil {
 		return s, err
 	}
 	if s.slurm, err = slurm.FromEnvironment(o.Getenv); s.namesNodes() { // The options do not depend on Slurm's lists.
 		return s, nil
 	}
 	return s, err
+}
+
+// ignoresOuter reports whether a wrapper below one with --in-place knows of nodes to watch. It must then see the losses
+// that the outer wrapper ignores. Any other wrapper can only be meant to put a rank under a guard.
+func (s *setup) ignoresOuter() bool {
+	if s.outer == nil || !s.outer.InPlace || s.outer.Replace {
+		return false
+	}
+	if s.namesNodes() || batchID(s.Getenv) != "" || len(s.Command) == 0 {
+		return true
+	}
+	line, _ := launch.Parse(s.Command, s.Getenv)
+	return line != nil
 }
 
 // namesNodes reports whether the wrapper's own options name the job's nodes.
