@@ -199,6 +199,7 @@ func TestPrivateClusterEndsWithoutItsWrappersHost(t *testing.T) {
 	r.start("n01", "rollcall run --private --grace 1s --hostfile hosts -- sh -c 'echo running; sleep 600'")
 	r.expectOutput("running")
 	r.expectProtection()
+	time.Sleep(5 * time.Second) // The other nodes have a quorum only once n01, the founder, has stored them as voters.
 	r.crash("n01")
 	must.Do(t, r.AwaitNoRemains("n02", "n03", "n04"))
 }
