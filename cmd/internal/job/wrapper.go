@@ -271,7 +271,7 @@ func (w *wrapper) takeGroupBack() {
 func (w *wrapper) writeHostfile(p *policy.Plan) (path string, err error) {
 	w.removeHostfile()
 	if w.config.HasOwnCluster {
-		w.hostfile, _ = w.private.CreateFile("hostfile") // TMPDIR may still work.
+		w.hostfile, _ = w.private.CreateHostfile() // TMPDIR may still work.
 	}
 	if w.hostfile == nil {
 		if w.hostfile, err = os.CreateTemp("", "rollcall-hostfile-"); err != nil {

@@ -119,10 +119,13 @@ func isProtected(path string) bool {
 	return path == "/" || isProtected(filepath.Dir(path))
 }
 
-// CreateFile creates a file of the wrapper next to the cluster's directory. Once the file has content and is closed, as
-// after SIGKILL, a keeper removes it. It is not in that directory, because it must outlast a killed keeper.
-func (d *Directory) CreateFile(purpose string) (*os.File, error) {
-	f, err := os.CreateTemp(filepath.Dir(d.Path), filepath.Base(d.Path)+"."+purpose+"-")
+// hostfilePattern matches the names that CreateHostfile chooses.
+const hostfilePattern = directoryPrefix + "????????????????.hostfile-[0-9]*"
+
+// CreateHostfile creates the wrapper's host file next to the cluster's directory. Once the file has content and is
+// closed, as after SIGKILL, a keeper removes it. It is not in that directory, because it must outlast a killed keeper.
+func (d *Directory) CreateHostfile() (*os.File, error) {
+	f, err := os.CreateTemp(filepath.Dir(d.Path), filepath.Base(d.Path)+".hostfile-")
 	if err != nil {
 		return nil, err
 	}
@@ -140,8 +143,8 @@ func lock(f *os.File) error {
 	return nil
 }
 
-// sweep removes the user's directories whose keeper no longer runs, and the files whose wrapper no longer runs. A
-// directory remains only after a power failure, or if the keeper and its janitor got SIGKILL together.
+// sweep removes the user's directories whose keeper no longer runs, and the host files whose wrapper no longer runs.
+// A directory remains only after a power failure, or if the keeper and its janitor got SIGKILL together.
 func sweep(parent string) {
 	entries, _ := os.ReadDir(parent) // The next keeper tries again.
 	for _, entry := range entries {
@@ -152,21 +155,26 @@ func sweep(parent string) {
 		if err != nil {
 			continue
 		}
-		if hasContent(f) && lock(f) == nil {
+		if wasCompleted(f) && lock(f) == nil {
 			_ = os.RemoveAll(f.Name())
 		}
 		f.Close()
 	}
 }
 
-// hasContent reports whether the creator of a file or a directory has written to it. The creator takes its lock first.
-func hasContent(f *os.File) bool {
+// wasCompleted reports whether f is a cluster's directory or host file to which its creator has written. The creator
+// takes its lock before that.
+func wasCompleted(f *os.File) bool {
 	info, err := f.Stat()
-	if err == nil && info.IsDir() {
+	if err != nil {
+		return false
+	}
+	if info.IsDir() {
 		_, err = os.Stat(filepath.Join(f.Name(), membersName))
 		return err == nil
 	}
-	return err == nil && info.Size() > 0
+	isHostfile, _ := filepath.Match(hostfilePattern, info.Name()) // The pattern is valid.
+	return isHostfile && info.Size() > 0
 }
 
 // janitorScript removes a directory when its standard input ends. It ignores the signals that Slurm sends to all

@@ -127,22 +127,26 @@ func TestSweepRemovesOnlyAbandonedDirectories(t *testing.T) {
 	}
 }
 
-func TestSweepRemovesOnlyAbandonedFiles(t *testing.T) {
-	d := &Directory{Path: filepath.Join(t.TempDir(), directoryPrefix+"id")}
-	create := func(purpose, text string) *os.File {
-		f, err := d.CreateFile(purpose)
+func TestSweepRemovesOnlyAbandonedHostfiles(t *testing.T) {
+	parent, in := t.TempDir(), testInvitation(1)
+	in.Parents[0] = parent
+	p, err := newPlan(in, []offer{testOffer(1, "a")})
+	must.Do(t, err)
+	create := func(text string) *os.File {
+		f, err := p.CreateHostfile()
 		must.Do(t, err)
 		t.Cleanup(func() { f.Close() })
 		_, err = f.WriteString(text)
 		must.Do(t, err)
 		return f
 	}
-	live, unwritten := create("live", "a"), create("new", "")
+	live, unwritten, notes := create("a"), create(""), filepath.Join(parent, directoryPrefix+"notes.txt")
 	must.Do(t, unwritten.Close())
-	must.Do(t, create("abandoned", "a").Close())
-	sweep(filepath.Dir(d.Path))
-	left, _ := filepath.Glob(d.Path + "*")
-	if diff := cmp.Diff([]string{live.Name(), unwritten.Name()}, left); diff != "" {
+	must.Do(t, create("a").Close())
+	must.Do(t, os.WriteFile(notes, []byte("a"), 0o600))
+	sweep(parent)
+	left, _ := filepath.Glob(parent + "/*")
+	if diff := cmp.Diff(slices.Sorted(slices.Values([]string{live.Name(), unwritten.Name(), notes})), left); diff != "" {
 		t.Error(diff)
 	}
 }
