@@ -100,6 +100,9 @@ func isUsableParent(path string) bool {
 	if !filepath.IsAbs(path) || len(path) > parentMax || unix.Statfs(path, &fs) != nil {
 		return false
 	}
+	if target, err := filepath.EvalSymlinks(path); err != nil || !isProtected(target) { // A link has other ancestors.
+		return false
+	}
 	isFull := fs.Blocks > 0 && fs.Bavail == 0
 	return isProtected(path) && !isFull && slices.Contains(localFileSystems, uint32(fs.Type)) && unix.Access(path, unix.W_OK|unix.X_OK) == nil
 }

@@ -32,3 +32,18 @@ func TestDirectoryInWhichOthersCanRenameIsNotProtected(t *testing.T) {
 		}
 	}
 }
+
+func TestLinkHidesNoUnprotectedAncestor(t *testing.T) {
+	dir, err := os.MkdirTemp("/dev/shm", "") // The test's own directory has too long a path.
+	must.Need(t, "needs /dev/shm", err)
+	defer os.RemoveAll(dir)
+	shared, link := filepath.Join(dir, "shared"), filepath.Join(dir, "link")
+	must.Do(t, os.MkdirAll(shared+"/own", 0o700))
+	must.Do(t, os.Symlink("shared/own", link))
+	for mode, want := range map[os.FileMode]bool{0o700: true, 0o770: false} {
+		must.Do(t, os.Chmod(shared, mode))
+		if got := isUsableParent(link); got != want {
+			t.Errorf("got %t for a link into a directory with the mode %v", got, mode)
+		}
+	}
+}
