@@ -192,6 +192,26 @@ func TestJobInPlaceNeedsNoDaemons(t *testing.T) {
 	}
 }
 
+// TestJobWithoutPrivateQuorumIsRequeuedOnceNodeIsDown crashes a node while no daemon runs. Slurm keeps a job with
+// --no-kill, so its paused ranks would otherwise wait for the time limit.
+func TestJobWithoutPrivateQuorumIsRequeuedOnceNodeIsDown(t *testing.T) {
+	s := startSlurm(t, withoutMPI)
+	s.enqueue(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1 --no-kill\n" + `eval "$(rollcall run --script --private)"
+srun --no-kill --kill-on-bad-exit=0 sh -c 'echo >>started; sleep 600'`))
+	s.until("the job runs", func() bool { return len(s.read("started")) == len(s.site.Names()) })
+	s.expectProtection()
+	for _, node := range s.site.Names() {
+		for _, pid := range s.site.Processes(node, jobs.PrivateDaemon) {
+			must.Do(t, syscall.Kill(pid, syscall.SIGSTOP))
+		}
+	}
+	s.crash("n03")
+	s.expectOutput("the private cluster has had no valid view")
+	s.query("scontrol update NodeName=n03 State=DOWN Reason=crashed")
+	s.until("the job is requeued", s.wasRequeued)
+	must.Do(t, s.AwaitNoRemains("n01", "n02", "n04"))
+}
+
 // TestPrivateClusterEndsWithoutItsWrappersHost covers ssh, which does not notice the crash of its client's host.
 func TestPrivateClusterEndsWithoutItsWrappersHost(t *testing.T) {
 	t.Parallel()
