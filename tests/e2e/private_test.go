@@ -232,8 +232,8 @@ func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
 	must.Do(t, j.AwaitNoRemains("n01", "n02"))
 }
 
-// TestJobWhoseRanksWereEndedFails cuts the wrapper's host off until the guards have ended their ranks. The command hides
-// that failure, and exits with 0 before the wrapper can have lost a node.
+// TestJobWhoseRanksWereEndedFails cuts the wrapper's host off until the guards have ended their ranks. The command
+// hides that failure, and exits with 0 before the wrapper can have lost a node.
 func TestJobWhoseRanksWereEndedFails(t *testing.T) {
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 3})

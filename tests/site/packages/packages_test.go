@@ -47,7 +47,7 @@ func build(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
-// useArchive unpacks the archive on its input, and uses its Python module and C header in a private cluster of one node.
+// useArchive unpacks the archive on its input, and uses its Python module and C header in a private cluster.
 const useArchive = `home=$(mktemp -d '/tmp/home of a user.XXXXXX'); trap 'rm -r "$home"' EXIT; cd "$home"
 tar -xzf -
 export PATH="$home/rollcall/bin:$PATH" PYTHONPATH="$home/rollcall/python" ROLLCALL_SOCKET="$home/none"

@@ -61,9 +61,9 @@ func (m *Machine) askForSubset() {
 	}
 }
 
-// askForRemovals learns of losses from the scheduler while no view is valid, if the command survives losses or the job's
-// own cluster has failed. The polls would otherwise wait for the guard of a dead node, and the surviving ranks would
-// stay paused.
+// askForRemovals learns of losses from the scheduler while no view is valid, if the command survives losses or the
+// job's own cluster has failed. The polls would otherwise wait for the guard of a dead node, and the surviving ranks
+// would stay paused.
 func (m *Machine) askForRemovals() {
 	needsScheduler := m.SurvivesLosses || m.isLapseReported
 	if needsScheduler && m.Scheduled && m.phase == running && !m.valid && m.reached(m.allocation.readAt+m.Term()) {

@@ -91,7 +91,8 @@ func newPlan(in *invitation, offers []offer) (*plan, error) {
 		}
 		if parents = intersect(parents, o.Parents); len(parents) == 0 || parents[0] < 0 || parents[0] >= len(in.Parents) {
 			return nil, fmt.Errorf("none of %s suits %s and the other nodes; set ROLLCALL_TMPDIR to a local, writable directory "+
-				"with an absolute path of at most %d bytes, in which no other user can rename your files", strings.Join(in.Parents, ", "), o.host, parentMax)
+				"with an absolute path of at most %d bytes, in which no other user can rename your files",
+				strings.Join(in.Parents, ", "), o.host, parentMax)
 		}
 	}
 	p.Port, p.Path = ports[0], filepath.Join(in.Parents[parents[0]], directoryPrefix+id)
