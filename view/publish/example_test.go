@@ -24,7 +24,7 @@ func ExampleReader() {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	case !r.Valid():
-		fmt.Println("this node may be cut off: do not write to shared storage")
+		fmt.Println("this node may be cut off: delay writes to shared storage")
 	case r.Gone("cn017"):
 		fmt.Println("cn017 is not a member in epoch", r.Epoch())
 	}
@@ -47,7 +47,7 @@ func ExampleWatcher() {
 		case r.Gone("cn017"):
 			fmt.Println("cn017 is out of the view in epoch", r.Epoch())
 		case !r.Valid():
-			fmt.Println("this node may be cut off: do not write to shared storage")
+			fmt.Println("this node may be cut off: delay writes to shared storage")
 		}
 	}
 }
