@@ -13,6 +13,9 @@ import (
 	"rollcall/view"
 )
 
+// foundWait is the hosts' setting, which is the default.
+const foundWait = 10 * time.Second
+
 // harness simulates one group for the transcripts. The hosts' clocks have different offsets but the same rate, daemons
 // react instantly, and the network loses nothing unless a scenario says so. A frame takes 0.01 intervals, and a message
 // 0.05.
@@ -161,7 +164,7 @@ func (h *host) crash() {
 func (h *host) start() {
 	c := control.Config{
 		Cluster: "story", ClusterID: cluster, Self: h.peer, Interval: interval, Rounds: 5,
-		JoinWindow: 250 * time.Millisecond, FoundWait: 10 * time.Second,
+		JoinWindow: 250 * time.Millisecond, FoundWait: foundWait,
 		AgentGrace: h.s.agentGrace(), RemoveStale: h.s.grace != 0, Quarantine: h.s.quarantine,
 		Prefer: h.s.prefer, Avoid: h.s.avoid, Founders: h.s.founders, Record: h.record, Rosters: h.rosters,
 		VirtualHosts: h.s.offers(), VirtualLocalDisks: h.s.diskGrace > 0, VirtualGrace: h.s.diskGrace,

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control"
 	"rollcall/view"
 )
 
@@ -55,13 +56,16 @@ func (s *harness) except(some ...*host) []*host {
 // TestSharedFailuresAreNotCounted repeats a fault of the switch four times. Each time some nodes are removed, and each
 // time all of them must return.
 func TestSharedFailuresAreNotCounted(t *testing.T) {
-	// latePorts stalls the whole switch, and restores some ports 1.5 s after the others.
+	// latePorts stalls the whole switch, and restores some ports 1.5 s later than the leader waits for them.
 	latePorts := func(stall time.Duration, late ...int) func(*harness) {
 		return func(s *harness) {
 			setLinks(false, s.hosts...)
 			s.wait(stall)
 			for i, h := range s.hosts {
 				setLinks(!slices.Contains(late, i), h)
+			}
+			if stall >= s.hosts[3].reg.LostAfter() && len(late) > 0 {
+				s.wait(control.ReturnTime(foundWait))
 			}
 			s.wait(1500 * time.Millisecond)
 		}

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/dataplane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 )
 
 // TestHeadNodeLearnsWhatItMissed crashes the only head node together with a compute node, after one node has crashed
@@ -74,4 +76,27 @@ func TestHeadThatRejoinsLearnsOfACrash(t *testing.T) {
 			return ""
 		})
 	}
+}
+
+// TestRackThatReturnsLateStays cuts off all nodes, so that the three head nodes lose their quorum without a restart. The
+// compute nodes return only after the head nodes have had a valid view for longer than a group's removal takes.
+func TestRackThatReturnsLateStays(t *testing.T) {
+	t.Parallel()
+	retryOnStall(testRackThatReturnsLateStays)(t)
+}
+
+func testRackThatReturnsLateStays(t T) {
+	const outage, delay = 6 * time.Second, 5 * time.Second
+	r := startCluster(t, cluster.Options{Heads: 3, Nodes: 6, Interval: 100 * time.Millisecond, FoundWait: 10 * time.Second})
+	r.waitForSeats()
+	time.Sleep(time.Second) // A root that does not know the rack's addresses yet would keep the rack anyway.
+	began := dataplane.Now()
+	r.must(r.Cut(netlab.Closed, r.Names()...))
+	time.Sleep(outage)
+	r.must(r.Heal(r.Heads()...))
+	r.until("the views are valid", r.Heads(), func(s cluster.NodeState) bool { return s.View != nil && s.View.Valid })
+	time.Sleep(delay)
+	r.must(r.Heal(r.without(r.Heads()...)...))
+	r.agreed(r.Names()...)
+	r.checkNoRemovals(began)
 }

@@ -3,6 +3,31 @@ package mutants
 // stallMutants disable the rules for network stalls, which may remove only unreachable nodes (G12).
 var stallMutants = []mutant{
 	{
+		name:    "nodes get no time to return after a stall without a quorum",
+		patches: []patch{{"internal/member/away.go", "n.Now.Add(protocol.ReturnTime(n.Cfg.FoundWait))", "n.Now.Add(0 * protocol.RetryInterval)"}},
+		check:   "stalls", breaks: "G12", seeds: "300",
+	},
+	{
+		name:    "a late group delays the view of its survivor for the whole time to return",
+		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().NoteAsking(slot)", ""}},
+		check:   "sim TestSurvivorOfLateGroupGetsViewInTime", breaks: "do not agree",
+	},
+	{
+		name:    "a late node delays its next incarnation for the whole time to return",
+		patches: []patch{{"internal/leader/admit.go", "ad.NoteAsking(n, entry.Slot)", ""}},
+		check:   "sim TestNextIncarnationOfLateNodeGetsViewInTime", breaks: "do not agree",
+	},
+	{
+		name:    "a group is removed if its former leader returns first",
+		patches: []patch{{"internal/leader/child_leaders.go", "shortenedWait(n, n.Away.ReturnBy, at)", "at"}},
+		check:   "sim TestGroupStaysIfItsPortsReturnOneByOne", breaks: "live nodes were removed",
+	},
+	{
+		name:    "a new root awaits the nodes that have returned under its predecessor",
+		patches: []patch{{"internal/leader/away.go", "missing.Minus(n.Reg.Heard)", "missing.Or(n.Reg.Heard)"}},
+		check:   "sim TestWaitEndsForNodesThatHaveReturned", breaks: "do not agree",
+	},
+	{
 		name:    "a deposed leader claims its group's slot under the ballot of a failed candidacy",
 		patches: []patch{claimsPromisedBallot},
 		check:   "../control/internal/hierarchy TestFormerLeaderClaimsNoFailedBallot", breaks: "claims the slot under",

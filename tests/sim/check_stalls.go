@@ -10,13 +10,14 @@ import (
 )
 
 // This file checks G12 in runs whose only faults are network stalls. The checker uses the true state of the network and
-// never what a daemon believes. It has three rules:
+// never what a daemon believes. It has four rules:
 //
 //  1. When a leader first proposes to remove a node or a group, a quorum must have existed that could not reach it.
 //     That must have lasted long enough to miss rounds, and must still have been true a moment ago. A restart of
 //     the top level may omit a node or a group on the same grounds.
 //  2. A node leaves the cluster's view only through such a removal.
 //  3. Soon after the last stall, all nodes share one valid view.
+//  4. After the top level has long had no quorum, its leader removes no node or group that has had no time to return.
 
 // reach is the history of which hosts could exchange traffic.
 type reach struct {
@@ -100,6 +101,8 @@ func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal, repeated b
 		// The cluster's view may not contain the nodes yet. Their removal is harmless unless a later epoch does.
 		switch c := l.removableIn(last, slot); {
 		case len(c.incarnations) == 0:
+		case !repeated && of.level == w.Top && l.mayStillReturn(last, c):
+			w.fail("G12", "a leader proposes to remove %s, which has had no time to return since the top level was away", c.name)
 		case w.reach.whyKeep(w, c) == "":
 			w.reach.excuse(c)
 		case !repeated && slices.ContainsFunc(c.incarnations, w.reach.inView):

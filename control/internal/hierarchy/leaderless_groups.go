@@ -67,6 +67,7 @@ func (l *leaderlessNodes) answer(h *hostState, m *protocol.Message) bool {
 				if m.Standing.Ballot == 0 { // The sender is not a member of the group.
 					n.Leader().NoteWanted(slot)
 				}
+				n.Leader().NoteAsking(slot)
 				l.add(h, m, level, group)
 			default:
 				h.redirect(m.From.RPC, m.Level, m.Group, leader.RPC)

@@ -8,11 +8,12 @@ import (
 	"rollcall/control/rules"
 )
 
-// KeepsSlot reports whether the slot of a child group's silent leader must be kept, because a successor has asked
-// for it or still may. Silent voters from that group are kept equally long, so that one view removes them all.
+// KeepsSlot reports whether a failed member keeps its slot for now. It does while it has time to come back (see
+// away.go), and a child group also does while a successor may still ask for the slot. Silent voters from that group are
+// kept as long as that, so that one view removes them all.
 func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 	if n.Cfg.Level == 0 {
-		return false
+		return l.isAwaited(n, slot)
 	}
 	if slot >= rules.FirstSeat {
 		entry := l.proposer.roster.At(slot)
@@ -20,10 +21,12 @@ func (l *Leader) KeepsSlot(n *member.State, slot uint16) bool {
 			return false
 		}
 		group := l.admitter.groupOf(n, entry.Name)
-		leaderIsSilent := group < rules.FirstSeat && l.failures.suspects.Has(group)
+		leaderIsSilent := l.failures.suspects.Has(group)
 		return leaderIsSilent && (!l.failures.failed.Has(group) || l.mayStillElect(n, group))
 	}
-	return l.admitter.hasSuccessor(slot) || l.mayStillElect(n, slot)
+	// A root that does not know the last epoch can publish none before every group has reported or is removed.
+	mayReturn := l.isAwaited(n, slot) && n.Children.Decided != nil
+	return mayReturn || l.mayStillElect(n, slot)
 }
 
 // A representative that releases its group's slot speaks only for itself. It may be leaving gracefully, or it may have
@@ -40,10 +43,13 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 	l.failures.retiredAt[slot] = n.Now
 }
 
-// releaseRetired marks retired slots for removal once there is no reason to wait for a successor.
+// releaseRetired marks retired slots for removal once there is no reason to wait for a successor. After the cluster was
+// away, a former leader may be back before the rest of its group.
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := range l.failures.retired.All() {
-		if !handover.MayHaveSuccessor(n, s) || !handover.AwaitsElection(n, s, l.failures.retiredAt[s]) {
+		at := l.failures.retiredAt[s]
+		mayElect := handover.AwaitsElection(n, s, at) || n.Now.Before(shortenedWait(n, n.Away.ReturnBy, at))
+		if !handover.MayHaveSuccessor(n, s) || !mayElect {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)
 		}
@@ -59,7 +65,7 @@ func (l *Leader) releaseRetired(n *member.State) {
 func (l *Leader) mayStillElect(n *member.State, slot uint16) bool {
 	h := &n.Tally.Heard[slot]
 	since := max(h.EchoAt, h.AnswerAt, l.proposer.tenures[slot].at)
-	if earliest := l.proposer.electedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since == 0 || since.Before(earliest) {
+	if earliest := l.proposer.electedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since.Before(earliest) {
 		since = earliest
 	}
 	return handover.AwaitsElection(n, slot, since)

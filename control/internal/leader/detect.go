@@ -63,6 +63,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 func (l *Leader) missed(n *member.State, slot uint16) int {
 	if l.proposer.hasHeardFrom(n, slot) {
 		l.failures.missedBefore[slot] = 0
+		delete(l.failures.returnBy, slot)
 	}
 	rounds := l.accusing
 	if s, ok := l.proposer.tenures[slot]; ok {
@@ -84,9 +85,9 @@ func (l *Leader) countEarlierProbes(n *member.State, c *election.Candidate) {
 	if age >= n.Reg.Calm() { // The probes date from before a stall.
 		return
 	}
-	for s := range w.Probed.All() {
+	for s := range w.Probed.And(l.proposer.view.New).All() {
 		answered := n.Tally.Heard[s].EchoAt != 0
-		if s == n.Reg.Slot || !l.proposer.view.New.Has(s) || answered {
+		if s == n.Reg.Slot || answered {
 			continue
 		}
 		// The member must miss at least one round under this leader.

@@ -37,6 +37,9 @@ type failures struct {
 	askedToLeaveAt map[uint16]rules.Time
 	// retiredAt holds, by slot, when the representative left. An entry counts only while its slot is in retired.
 	retiredAt map[uint16]rules.Time
+	// returnBy holds, by slot, until when a member stays after the top level has lost its quorum (see away.go). The
+	// member's first answer ends that time.
+	returnBy map[uint16]rules.Time
 	// reasons holds, by slot, why each failed member failed.
 	reasons map[uint16]string
 	// firstMissedAt is when the first heartbeat was sent that a failed member missed.

@@ -64,7 +64,10 @@ type Term struct {
 // term.
 func (l *Leader) Reset(t Term, departures *quarantine.Tracker, requests *placement.LocalRequests) {
 	*l = Leader{leaveAt: t.ElectedAt.Add(2 * protocol.RetryInterval), withheld: withholding{since: map[uint16]rules.Time{}}}
-	l.failures = failures{askedToLeaveAt: map[uint16]rules.Time{}, retiredAt: map[uint16]rules.Time{}, reasons: map[uint16]string{}}
+	l.failures = failures{
+		askedToLeaveAt: map[uint16]rules.Time{}, retiredAt: map[uint16]rules.Time{}, returnBy: map[uint16]rules.Time{},
+		reasons: map[uint16]string{},
+	}
 	l.proposer = proposer{
 		ballot: t.Ballot, electedAt: t.ElectedAt, view: t.View, decided: t.Decided, roster: t.Roster,
 		startSeq: t.View.Seq, formerLeader: rules.Slots, failures: &l.failures, tenures: map[uint16]tenure{},
@@ -103,6 +106,7 @@ func (l *Leader) Succeed(n *member.State, c *election.Candidate) {
 	if c.Prior != 0 {
 		p.noRemovalUntil, l.inherited = n.Now.Add(n.Reg.Calm()), c.Prior.Slot() != n.Reg.Slot
 	}
+	l.awaitMissing(n)
 	l.countEarlierProbes(n, c)
 	l.failAccused(n, c.Accused)
 }

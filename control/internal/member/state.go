@@ -49,6 +49,8 @@ type State struct {
 	Since rules.Time
 	// UnacceptedSince is when the register began to hear a leader none of whose proposals it can accept, or zero.
 	UnacceptedSince rules.Time
+	// Away describes the last time that the top level seemed to have no quorum.
+	Away Outage
 	// Leaving is set while the node is leaving its group gracefully.
 	Leaving bool
 

@@ -44,6 +44,7 @@ func (n *Node) follow() {
 		return
 	}
 	if n.HasLostLeader() {
+		n.NoteAway()
 		n.tryBootstrap()
 		if n.Role == member.Leader {
 			return
@@ -73,6 +74,7 @@ func (n *Node) campaign() {
 	c := &n.candidate
 	t := n.Tally
 	if n.HasLostLeader() {
+		n.NoteAway()
 		if n.tryBootstrap(); n.Role != member.Candidate {
 			return
 		}

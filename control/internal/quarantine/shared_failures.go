@@ -67,9 +67,11 @@ func (i *interruption) isRecent(n *member.State) bool {
 }
 
 // explains reports whether the interruption explains the removal of a node. A leader that fails interrupts the
-// heartbeats itself, so that leader is excused only if the interruption was long.
+// heartbeats itself, so that leader is excused only if the interruption was long. After the cluster was away, the
+// removals come only when the nodes' time to return is over.
 func (i *interruption) explains(n *member.State, name string) bool {
-	return i.isRecent(n) && (name != i.leader || i.isLong(n))
+	followsOutage := n.Now.Since(max(i.until, n.Away.ReturnBy)) <= aftermath(&n.Reg)
+	return followsOutage && (name != i.leader || i.isLong(n))
 }
 
 // record notes the nodes that failed in the view that is being installed, and reports whether they failed together
