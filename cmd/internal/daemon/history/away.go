@@ -99,9 +99,11 @@ func (rs *Records) raiseWhenWaitsEnd(in *snapshot.View) {
 // mustCatchUp reports whether a daemon's first view shows that the groups may know more of the past than this founder
 // and the other founders.
 func (rs *Records) mustCatchUp(first *snapshot.View) bool {
-	hasRestarted := first.Instance() > 1 || first.Cluster.Top.Generation > 1
-	return rs.Config.Founder() && hasRestarted && rs.previousView() == nil
+	return rs.Config.Founder() && hasRestarted(first) && rs.previousView() == nil
 }
+
+// hasRestarted reports whether the cluster has had an earlier instance or generation than that of a view.
+func hasRestarted(in *snapshot.View) bool { return in.Instance() > 1 || in.Cluster.Top.Generation > 1 }
 
 // hasRejoined reports whether this node is a founder, and has another incarnation in the next view than in the
 // installed one. It has missed the views in between.

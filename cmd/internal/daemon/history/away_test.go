@@ -344,3 +344,30 @@ func TestRejoinedHeadLearnsOfCrashAfterReboot(t *testing.T) {
 		head.expect("a2:gone a3:gone b1:left b2:left")
 	})
 }
+
+// TestNodeThatBootsWithOutdatedHeadLearnsTheRest lets a1 ask the head node before that has asked the other rack.
+func TestNodeThatBootsWithOutdatedHeadLearnsTheRest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		head, running := startHost(t, "h1"), startHost(t, "b1")
+		install(1, 1, "h1 b1 b2", "", head, running)
+		install(1, 1, "h1 b1", "", head, running)
+		head.powerOff() // The snapshot ends here.
+		install(1, 1, "h1 b1 b2'", "", running)
+		install(1, 1, "h1 b1", "b2'", running)
+
+		head.start()
+		head.bootstrap(2)
+		booting := startHost(t, "a1")
+		booting.witness(head)
+		install(2, 1, "h1' a1 b1'", "", head, running, booting)
+		booting.FetchMemberTimes(booting.Installed())
+		time.Sleep(time.Second)
+		booting.expect("a2:absent a3:absent b2:gone")
+
+		reported, _ := running.MemberTimes()
+		head.mergeMemberTimes(reported)
+		head.expect("a2:absent a3:absent b2:left")
+		time.Sleep(returnTime)
+		booting.expect("a2:absent a3:absent b2:left")
+	})
+}

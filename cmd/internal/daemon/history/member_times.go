@@ -107,7 +107,7 @@ func (rs *Records) FetchMemberTimes(in *snapshot.View) {
 }
 
 // keepFetching waits for FetchMemberTimes. It then queries peers until all join times are known, once after each of
-// fetchPauses.
+// fetchPauses. In a cluster that has restarted it uses all fetches, because the founders may still be catching up.
 func (rs *Records) keepFetching(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -122,23 +122,24 @@ func (rs *Records) keepFetching(ctx context.Context) {
 		rs.fetchOnce(ctx)
 		rs.askedForTimes.Store(true)
 		rs.Raise()
-		if !rs.Installed().HasUnknownJoinTimes() {
+		if in := rs.Installed(); !in.HasUnknownJoinTimes() && !hasRestarted(in) {
 			return
 		}
 	}
 }
 
-// fetchOnce queries one peer after another, until all join times are known.
+// fetchOnce queries one peer after another, until one has answered and all join times are known.
 func (rs *Records) fetchOnce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeGroup].One)
 	defer cancel()
 	daemons := rs.Upstream()
 	for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
-		if !rs.Installed().HasUnknownJoinTimes() {
-			return
+		reported, err := rs.QueryMemberTimes(ctx, daemon.RPC)
+		if err != nil {
+			continue
 		}
-		if reported, err := rs.QueryMemberTimes(ctx, daemon.RPC); err == nil {
-			rs.mergeMemberTimes(reported)
+		if rs.mergeMemberTimes(reported); !rs.Installed().HasUnknownJoinTimes() {
+			return
 		}
 	}
 }
