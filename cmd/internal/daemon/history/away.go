@@ -142,7 +142,7 @@ func (rs *Records) keepCatchingUp(ctx context.Context) {
 // catchUp asks the groups for their history, until they have had time to come back. Any leader that has kept running
 // knows the whole history, so each round asks only a few.
 func (rs *Records) catchUp(ctx context.Context) {
-	end := time.Now().Add(max(control.ReturnTime(rs.Config.FoundWait), catchUpTimeMin))
+	end := time.Now().Add(rs.catchUpTime())
 	for round := 0; time.Now().Before(end) && sleep(ctx, firstCatchUpPause<<round); round++ {
 		ask := func(daemon control.Entry) *rpc.MemberTimes {
 			ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeGroup].One)
@@ -153,6 +153,11 @@ func (rs *Records) catchUp(ctx context.Context) {
 		survey.QueryAll(rs.witnesses(round), ask, func(_ control.Entry, reported *rpc.MemberTimes) { rs.mergeMemberTimes(reported) })
 		rs.Raise()
 	}
+}
+
+// catchUpTime returns how long catchUp begins further rounds.
+func (rs *Records) catchUpTime() time.Duration {
+	return max(control.ReturnTime(rs.Config.FoundWait), catchUpTimeMin)
 }
 
 // witnesses returns the daemons that a round of catchUp asks. The group leaders and the contacts take turns. In a

@@ -345,29 +345,49 @@ func TestRejoinedHeadLearnsOfCrashAfterReboot(t *testing.T) {
 	})
 }
 
-// TestNodeThatBootsWithOutdatedHeadLearnsTheRest lets a1 ask the head node before that has asked the other rack.
+// TestNodeThatBootsWithOutdatedHeadLearnsTheRest lets the only rack that knows the past return after 20 of
+// its 30 seconds.
 func TestNodeThatBootsWithOutdatedHeadLearnsTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		head, running := startHost(t, "h1"), startHost(t, "b1")
 		install(1, 1, "h1 b1 b2", "", head, running)
-		install(1, 1, "h1 b1", "", head, running)
+		install(1, 1, "h1 b1", "b2", head, running)
 		head.powerOff() // The snapshot ends here.
 		install(1, 1, "h1 b1 b2'", "", running)
-		install(1, 1, "h1 b1", "b2'", running)
+		install(1, 1, "h1 b1", "", running)
 
 		head.start()
 		head.bootstrap(2)
 		booting := startHost(t, "a1")
 		booting.witness(head)
-		install(2, 1, "h1' a1 b1'", "", head, running, booting)
+		install(2, 1, "h1' a1", "", head, booting)
 		booting.FetchMemberTimes(booting.Installed())
-		time.Sleep(time.Second)
+		time.Sleep(19 * time.Second)
+		synctest.Wait()
+		head.witness(running)
+		install(2, 1, "h1' a1 b1'", "", head, running, booting)
+		time.Sleep(10 * returnTime)
+		head.expect("a2:absent a3:absent b2:gone")
 		booting.expect("a2:absent a3:absent b2:gone")
+	})
+}
 
-		reported, _ := running.MemberTimes()
-		head.mergeMemberTimes(reported)
-		head.expect("a2:absent a3:absent b2:left")
-		time.Sleep(returnTime)
-		booting.expect("a2:absent a3:absent b2:left")
+// TestDaemonThatWasStoppedLearnsOfACrash lets a node that has left boot and crash while the daemon of a1 is stopped.
+func TestDaemonThatWasStoppedLearnsOfACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stopped, running := startHost(t, "a1"), startHost(t, "a2")
+		stopped.bootstrap(1) // The daemon then knows all join times.
+		install(1, 1, "h1 a1 a2 b1 b2", "", stopped, running)
+		install(1, 1, "h1 a1 a2 b1", "b2", stopped, running)
+		stopped.stop()
+		stopped.Close()
+		install(1, 1, "h1 a1 a2 b1 b2'", "", running)
+
+		stopped.start()
+		stopped.witness(running)
+		install(1, 1, "h1 a1 a2 b1", "", stopped, running)
+		stopped.FetchMemberTimes(stopped.Installed())
+		time.Sleep(time.Second)
+		stopped.expect("a3:absent b2:gone")
 	})
 }

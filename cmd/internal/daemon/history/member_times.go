@@ -23,9 +23,12 @@ const (
 	memberTimesPeers = 4             // the number of peers that one fetch queries
 )
 
-// fetchPauses holds the pause before each fetch. When a cluster starts, the peers may get their first view later than
-// this daemon. They may also never know the times, so the number of fetches is limited.
-var fetchPauses = []time.Duration{0, 5 * time.Second, 25 * time.Second}
+// fetchPauses returns the pause before each fetch. When a cluster starts, the peers may get their first view later than
+// this daemon. They may also never know the times, so the number of fetches is limited. The last one comes after the
+// founders have finished catchUp, whose final pause can double its time.
+func (rs *Records) fetchPauses() []time.Duration {
+	return []time.Duration{0, 5 * time.Second, 25 * time.Second, 2 * rs.catchUpTime()}
+}
 
 // bootstrapped reports whether this daemon recorded the bootstrap of an instance.
 func (rs *Records) bootstrapped(instance uint32) bool {
@@ -99,22 +102,27 @@ func parseDepartures(d *rpc.MemberTimes) (removed []snapshot.Departed) {
 	return removed
 }
 
-// FetchMemberTimes starts to query peers in the background if the join time of any member is unknown.
+// FetchMemberTimes starts to query peers in the background if the history of a view may be incomplete.
 func (rs *Records) FetchMemberTimes(in *snapshot.View) {
-	if in != nil && rs.Host() != nil && in.HasUnknownJoinTimes() {
+	if in != nil && rs.Host() != nil && rs.lacksHistory(in) {
 		notify(rs.lacksTimes)
 	}
 }
 
-// keepFetching waits for FetchMemberTimes. It then queries peers until all join times are known, once after each of
-// fetchPauses. In a cluster that has restarted it uses all fetches, because the founders may still be catching up.
+// lacksHistory reports whether a join time is unknown, or whether nodes may have come and gone while no daemon ran here.
+func (rs *Records) lacksHistory(in *snapshot.View) bool {
+	return in.HasUnknownJoinTimes() || rs.hasMissedViews.Load()
+}
+
+// keepFetching waits for FetchMemberTimes. It then queries peers once after each of fetchPauses, until the history is
+// complete. In a cluster that has restarted it uses all fetches, because the founders may still be catching up.
 func (rs *Records) keepFetching(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
 	case <-rs.lacksTimes:
 	}
-	for _, pause := range fetchPauses {
+	for _, pause := range rs.fetchPauses() {
 		stagger := time.Duration(rs.Rank()) * queryStagger // The members of a group take turns.
 		if !sleep(ctx, pause+stagger) {
 			return
@@ -122,7 +130,7 @@ func (rs *Records) keepFetching(ctx context.Context) {
 		rs.fetchOnce(ctx)
 		rs.askedForTimes.Store(true)
 		rs.Raise()
-		if in := rs.Installed(); !in.HasUnknownJoinTimes() && !hasRestarted(in) {
+		if in := rs.Installed(); !rs.lacksHistory(in) && !hasRestarted(in) {
 			return
 		}
 	}

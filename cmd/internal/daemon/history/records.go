@@ -44,8 +44,9 @@ type Records struct {
 	// leavers holds the argument of NoteLeavers until the next view is installed.
 	leavers []control.Leaver
 
-	explaining    atomic.Bool // whether explainRemovals is running
-	askedForTimes atomic.Bool // whether keepFetching has finished its first fetch
+	hasMissedViews atomic.Bool // whether missedChanges is set
+	explaining     atomic.Bool // whether explainRemovals is running
+	askedForTimes  atomic.Bool // whether keepFetching has finished its first fetch
 }
 
 // New returns Records with the state that the previous daemon saved.
@@ -100,6 +101,7 @@ func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (remo
 		rs.Epochs.Resume(rs.previousView())
 		if rs.missedChanges = in.ChangesSince(rs.previousView()); rs.missedChanges != nil {
 			removed = rs.missedChanges.Removed
+			rs.hasMissedViews.Store(true)
 		}
 		if rs.mustCatchUp(in) {
 			notify(rs.isBehind)
