@@ -88,8 +88,13 @@ var headMutants = []mutant{
 		check:   "sim TestOnlyHeadIsRolledBackRepeatedly", breaks: "follows instance",
 	},
 	{
+		name:    "a restored head node believes its own file that there are no VM hosts",
+		patches: []patch{{"internal/leader/admit_above.go", "max(n.MostVMHosts, m.Version)", "0"}},
+		check:   "sim TestRollbackToBeforeTheFirstVMFencesAllGuests", breaks: "kept its incarnation",
+	},
+	{
 		name:    "a head node without a VM table lets groups return as they are",
-		patches: []patch{{"internal/member/heads.go", "len(n.Cfg.VirtualHosts) > 0", "false"}},
+		patches: []patch{{"internal/member/heads.go", "n.Record.IsOnlyHead() &&", "false &&"}},
 		check:   "sim TestRollbackToBeforeTheFirstVMFencesAllGuests", breaks: "kept its incarnation",
 	},
 	{

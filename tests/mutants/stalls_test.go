@@ -4,13 +4,18 @@ package mutants
 var stallMutants = []mutant{
 	{
 		name:    "nodes get no time to return after a stall without a quorum",
-		patches: []patch{{"internal/member/away.go", "n.Now.Add(protocol.ReturnTime(n.Cfg.FoundWait))", "n.Now.Add(0 * protocol.RetryInterval)"}},
+		patches: []patch{{"internal/member/away.go", "protocol.ReturnTime(n.Cfg.FoundWait)", "protocol.ReturnTime(0)"}},
 		check:   "stalls", breaks: "G12", seeds: "300",
 	},
 	{
 		name:    "a late group delays the view of its survivor for the whole time to return",
 		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().NoteAsking(slot)", ""}},
 		check:   "sim TestSurvivorOfLateGroupGetsViewInTime", breaks: "do not agree",
+	},
+	{
+		name:    "late nodes block a graceful departure",
+		patches: []patch{{"internal/leader/leave_requests.go", "l.stopAwaitingVoters(n)", ""}},
+		check:   "sim TestAwaitedNodesBlockNoDeparture", breaks: "could not leave",
 	},
 	{
 		name:    "a late node delays its next incarnation for the whole time to return",

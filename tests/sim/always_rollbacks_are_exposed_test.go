@@ -52,20 +52,25 @@ func TestOnlyHeadIsRolledBackRepeatedly(t *testing.T) {
 }
 
 // TestRollbackToBeforeTheFirstVMFencesAllGuests restores the only head node from a snapshot without a VM table. New VMs
-// reuse the IDs of the lost ones, so no host may keep the membership under which it ran those (V1).
+// reuse the IDs of the lost ones, so no host may keep the membership under which it ran those (V1). The snapshot's file may
+// lack the VM hosts too.
 func TestRollbackToBeforeTheFirstVMFencesAllGuests(t *testing.T) {
-	o := defaultTiming(withServiceNodes(1, 1, 2, 2))
-	o.Virtual = true
-	s := startCluster(t, o)
-	s.Run(5 * time.Second)
-	s.workOnHead(Injection{Fault: faultSnapshot})
-	racks := s.hosts[1:]
-	before := incarnations(racks)
-	s.hosts[0].rollBack()
-	s.agree(s.hosts, RecoveryTime)
-	for i, after := range incarnations(racks) {
-		if after == before[i] {
-			t.Errorf("%s has kept its incarnation", racks[i].name)
+	for _, hasFileVMHosts := range []bool{true, false} {
+		o := defaultTiming(withServiceNodes(1, 1, 2, 2))
+		o.Virtual = true
+		s := startCluster(t, o)
+		s.Run(5 * time.Second)
+		s.workOnHead(Injection{Fault: faultSnapshot})
+		racks := s.hosts[1:]
+		before := incarnations(racks)
+		s.Virtual = hasFileVMHosts
+		s.hosts[0].rollBack()
+		s.Virtual = true
+		s.agree(s.hosts, RecoveryTime)
+		for i, after := range incarnations(racks) {
+			if after == before[i] {
+				t.Errorf("%s has kept its incarnation (VM hosts in the head node's file: %t)", racks[i].name, hasFileVMHosts)
+			}
 		}
 	}
 }

@@ -58,6 +58,7 @@ func (l *leaderlessNodes) answer(h *hostState, m *protocol.Message) bool {
 			continue
 		}
 		if n.Leader().InView().Or(n.Leader().Joiners()).Has(slot) {
+			n.Leader().NoteAsking(slot)
 			leader := n.Leader().NewestRoster().At(slot)
 			switch {
 			case leader == nil, leader.RPC == m.From.RPC: // A sender that has the slot is about to lead.
@@ -67,7 +68,6 @@ func (l *leaderlessNodes) answer(h *hostState, m *protocol.Message) bool {
 				if m.Standing.Ballot == 0 { // The sender is not a member of the group.
 					n.Leader().NoteWanted(slot)
 				}
-				n.Leader().NoteAsking(slot)
 				l.add(h, m, level, group)
 			default:
 				h.redirect(m.From.RPC, m.Level, m.Group, leader.RPC)

@@ -188,7 +188,10 @@ func (j *Joiner) FollowRedirect(n *member.State, to string) {
 // Request returns a join request for this node.
 func (j *Joiner) Request(n *member.State) protocol.Message {
 	instance := max(n.Reg.Instance, n.HostInstance)
-	return protocol.Message{Kind: protocol.MessageJoin, Instance: instance, Removed: n.InstalledAs, Keys: n.Reg.Keys, Standing: n.Claim}
+	return protocol.Message{
+		Kind: protocol.MessageJoin, Instance: instance, Removed: n.InstalledAs, Keys: n.Reg.Keys, Standing: n.Claim,
+		Version: uint64(len(n.Cfg.VirtualHosts)),
+	}
 }
 
 // nearDaemons returns the addresses that the node asks first: the hints, then the contacts.

@@ -15,6 +15,7 @@ import (
 
 // AdmitAbove decides on a join request above level 0, which is either for a seat or for the slot of a child group.
 func (ad *admitter) AdmitAbove(n *member.State, m *protocol.Message, answer func(status protocol.AnswerStatus, why string)) {
+	n.MostVMHosts = max(n.MostVMHosts, m.Version)
 	switch {
 	case m.Instance != 0 && m.Instance < n.Reg.Instance:
 		answer(protocol.AnswerRemoved, "a later instance of the cluster is running")

@@ -37,3 +37,11 @@ func (ad *admitter) NoteAsking(n *member.State, slot uint16) {
 func shortenedWait(n *member.State, returnBy, askedAt rules.Time) rules.Time {
 	return min(returnBy, askedAt.Add(n.Cfg.FoundWait))
 }
+
+// stopAwaitingVoters ends the time of all missing voters. They still count in the quorum, so they could block a
+// graceful departure, and the host that leaves is switched off a few seconds later.
+func (l *Leader) stopAwaitingVoters(n *member.State) {
+	for s := range rules.Voters(n.Cfg.Level, l.proposer.view.New).All() {
+		delete(l.failures.returnBy, s)
+	}
+}

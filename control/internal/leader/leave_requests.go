@@ -19,6 +19,7 @@ func (l *Leader) NoteLeave(n *member.State, from *rules.Peer) {
 	default:
 		l.failures.leaving.Set(s.Slot)
 		l.failures.askedToLeaveAt[s.Slot] = n.Now
+		l.stopAwaitingVoters(n)
 	}
 }
 

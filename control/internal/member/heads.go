@@ -62,7 +62,8 @@ func (k *RecordKeeper) IsOnlyHead() bool {
 
 // MayRunVMs reports whether a host may run VMs in the cluster whose root has the given roster. That is the case once
 // there is a table of VMs, even an empty one. The only head node cannot rule it out even without a table, because it
-// may have been rolled back to a snapshot from before the first VM.
+// may have been rolled back to a snapshot from before the first VM. Its file may be as old, so the groups' files count
+// too.
 func (n *State) MayRunVMs(r *rules.Roster) bool {
-	return len(r.Virtual) > 0 || (n.Record.IsOnlyHead() && len(n.Cfg.VirtualHosts) > 0)
+	return len(r.Virtual) > 0 || (n.Record.IsOnlyHead() && max(uint64(len(n.Cfg.VirtualHosts)), n.MostVMHosts) > 0)
 }

@@ -49,6 +49,8 @@ type State struct {
 	Since rules.Time
 	// UnacceptedSince is when the register began to hear a leader none of whose proposals it can accept, or zero.
 	UnacceptedSince rules.Time
+	// UnansweredAt is when this node, as a candidate, last had to repeat its prepare frames.
+	UnansweredAt rules.Time
 	// Away describes the last time that the top level seemed to have no quorum.
 	Away Outage
 	// Leaving is set while the node is leaving its group gracefully.
@@ -65,6 +67,9 @@ type State struct {
 	InstalledAs uint64
 	// LastProposal is the last view that this node proposed.
 	LastProposal OwnProposal
+
+	// MostVMHosts is the highest number of VM hosts in the file of any node that has asked this root for a slot.
+	MostVMHosts uint64
 
 	// YieldedAt is when the node last transferred leadership to a preferred node, or zero if it never did.
 	YieldedAt rules.Time

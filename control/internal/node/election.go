@@ -138,6 +138,7 @@ func (n *Node) campaign() {
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
 	}
 	if !n.WaitsUntil(c.RetryAt) {
+		n.UnansweredAt = n.Now
 		c.Silent = c.Asked.Minus(t.Promises)
 		c.SendPrepares(n.State, c.Silent)
 	}

@@ -14,7 +14,8 @@ type MessageKind string
 const (
 	// MessageJoin asks for admission to a group. Keys identifies the sender's keys. If the sender speaks for a group of
 	// a large cluster, Epoch, Version and Answer carry its GroupReport, and Version is the hash of the group's names.
-	// Above level 0, Epoch is the latest epoch of Instance of which the sender knows.
+	// Above level 0, Epoch is the latest epoch of Instance of which the sender knows, and Version is the number of VM
+	// hosts in its file.
 	MessageJoin MessageKind = "join"
 	// MessageAnswer replies to MessageJoin with an Answer. With AnswerSuperseded, Version is the generation that
 	// replaces the receiver's. With AnswerRemoved, the message also has all fields of MessageRoster. A
