@@ -49,6 +49,7 @@ type Client struct {
 	socket           string
 	http             http.Client
 	reconnectTimeout time.Duration // how long a stream waits for the daemon to return; 0 disables all retries
+	isInquiring      bool          // whether queries make the daemon ask the groups
 }
 
 // NewClient returns a client for the daemon that listens on the given socket. An empty path selects DefaultSocket. The
@@ -64,7 +65,11 @@ func NewClient(socket string) *Client {
 // call waits for up to one second, or for within if that is shorter. Watch, Follow and Hosted reconnect, and fail only
 // if the daemon stays away or responds with status 503 for the duration within. After reconnecting, Follow repeats no
 // event and skips none that the new daemon has.
-func (c *Client) Patient(within time.Duration) *Client { return newClient(c.socket, within) }
+func (c *Client) Patient(within time.Duration) *Client {
+	patient := newClient(c.socket, within)
+	patient.isInquiring = c.isInquiring
+	return patient
+}
 
 func newClient(socket string, reconnectTimeout time.Duration) *Client {
 	c := &Client{socket: socket, reconnectTimeout: reconnectTimeout}
@@ -172,7 +177,7 @@ func (c *Client) Do(ctx context.Context, o Order) error {
 }
 
 func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
-	body, err := c.call(ctx, http.MethodGet, path, nil)
+	body, err := c.query(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +310,7 @@ func streamLines[T any](ctx context.Context, c *Client, path func() string, whil
 	return func(yield func(*T, error) bool) {
 		disconnectedAt := time.Time{} // when the last connection to a daemon ended
 		for {
-			body, err := c.call(ctx, http.MethodGet, path(), nil)
+			body, err := c.query(ctx, path())
 			if err == nil {
 				stopped := false
 				if stopped, err = yieldLines(ctx, c, body, yield); stopped {

@@ -47,6 +47,10 @@ type Document struct {
 	// and if the daemon suspects no node.
 	Hint string `json:"hint,omitempty"`
 
+	// UnansweredGroups lists the groups that the daemon has asked without success; see Client.Inquiring. Their members
+	// may be stale although they are shown as alive, and their other nodes may be in quarantine.
+	UnansweredGroups []uint16 `json:"unanswered_groups,omitempty"`
+
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
 	// it to detect an outdated line. It is zero outside streams.
 	Told time.Time `json:"told,omitzero"`
@@ -182,10 +186,13 @@ type GroupDocument struct {
 	Key       string       `json:"key"`                // the ID of the key that signs this node's frames
 	NextKey   string       `json:"next_key,omitempty"` // the ID of the key that will sign once all members hold it
 	Members   []GroupEntry `json:"members"`
+
+	// Unanswered is true if the daemon has asked the group without success, so that Members lacks the details.
+	Unanswered bool `json:"unanswered,omitempty"`
 }
 
 // GroupEntry describes one slot of a group. The fields that come from heartbeat replies are filled in only on the
-// group's leader. "Echo" means heartbeat reply, and "agent" means the daemon.
+// group's leader, or for Client.Inquiring. "Echo" means heartbeat reply, and "agent" means the daemon.
 type GroupEntry struct {
 	Name        string     `json:"name"`
 	Slot        uint16     `json:"slot"`
@@ -232,6 +239,9 @@ type NodeDocument struct {
 	Findings []Finding `json:"findings,omitempty"` // the findings that concern the node, its group or the whole network
 	// Cleared is the newest stored event that cleared a finding about the node, or nil. Events omits finding events.
 	Cleared *EventDocument `json:"cleared,omitempty"`
+
+	// Unanswered is true if the daemon has asked the node's group without success; see Document.UnansweredGroups.
+	Unanswered bool `json:"unanswered,omitempty"`
 }
 
 // Denied counts the frames and RPCs that a node has rejected. The counters are the same as in StatsDocument.
@@ -455,6 +465,9 @@ type Evidence struct {
 	Rails   [4]uint64 `json:"rails,omitzero"`
 	Relayed bool      `json:"relayed,omitempty"` // whether that reply arrived only through another member
 	Through string    `json:"through,omitempty"` // the hostlist of members that relayed heartbeats to it in Round
+
+	// Leader is the leader of the member's group. It is set only in the event for an epoch, which names the root.
+	Leader string `json:"leader,omitempty"`
 }
 
 // StatsDocument contains the counters of a node, which only increase. The counters in Frames survive a restart of the

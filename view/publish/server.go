@@ -103,19 +103,19 @@ type route struct {
 
 // routes is the only list of the API's paths.
 var routes = map[string]route{
-	"/v1/view":        {method: http.MethodGet, public: true, serve: (*Server).view},
-	"/v1/group":       {method: http.MethodGet, public: true, params: []string{"group"}, serve: (*Server).group},
-	"/v1/tree":        {method: http.MethodGet, public: true, serve: (*Server).tree},
+	"/v1/view":        {method: http.MethodGet, public: true, params: []string{askParam}, serve: (*Server).view},
+	"/v1/group":       {method: http.MethodGet, public: true, params: []string{"group", askParam}, serve: (*Server).group},
+	"/v1/tree":        {method: http.MethodGet, public: true, params: []string{askParam}, serve: (*Server).tree},
 	"/v1/findings":    {method: http.MethodGet, public: true, serve: (*Server).findings},
 	"/v1/diff":        {method: http.MethodGet, public: true, params: []string{"from", "to"}, serve: (*Server).diff},
 	"/v1/verify":      {method: http.MethodGet, asksAll: true, serve: (*Server).verify},
 	"/v1/status":      {method: http.MethodGet, public: true, serve: (*Server).status},
-	"/v1/node":        {method: http.MethodGet, public: true, params: []string{"name"}, serve: (*Server).node},
+	"/v1/node":        {method: http.MethodGet, public: true, params: []string{"name", askParam}, serve: (*Server).node},
 	"/v1/stats":       {method: http.MethodGet, public: true, serve: documentHandler(func(s Source) any { return s.Stats() })},
 	"/v1/version":     {method: http.MethodGet, public: true, serve: documentHandler(func(s Source) any { return s.Version() })},
 	"/v1/expected":    {method: http.MethodGet, serve: (*Server).expected},
 	"/v1/expect":      {method: http.MethodPost, body: true, serve: (*Server).expect},
-	"/v1/watch":       {method: http.MethodGet, public: true, params: []string{"changes"}, serve: (*Server).watch},
+	"/v1/watch":       {method: http.MethodGet, public: true, params: []string{"changes", askParam}, serve: (*Server).watch},
 	"/v1/events":      {method: http.MethodGet, public: true, params: []string{"since", "follow"}, serve: (*Server).events},
 	"/v1/leave":       {method: http.MethodPost, params: []string{"until_start"}, serve: commandHandler(Leave)},
 	"/v1/join":        {method: http.MethodPost, serve: commandHandler(Join)},
@@ -206,7 +206,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusServiceUnavailable, budgetSpent)
 		return
 	}
-	h.serve(s, w, r, query)
+	if server := s.forRequest(w, r, query); server != nil {
+		h.serve(server, w, r, query)
+	}
 }
 
 const budgetSpent = "the request ended while it waited for this user's share of the daemon's CPU time; try again"

@@ -24,6 +24,8 @@ type TreeDocument struct {
 	Here   int          `json:"here"`  // the number of members that are alive or stale
 	Nodes  int          `json:"nodes"` // the number of nodes in the configuration or the view
 	Groups []TreeBranch `json:"groups"`
+
+	UnansweredGroups []uint16 `json:"unanswered_groups,omitempty"` // see Document.UnansweredGroups
 }
 
 // GroupLabel returns the label to display for a group. It is the group's name, or "group" and its number if it has no
@@ -48,6 +50,9 @@ type TreeBranch struct {
 	Nodes  int         `json:"nodes"`
 	Down   []Member    `json:"down"`            // the nodes that Here does not count
 	Stale  []Member    `json:"stale,omitempty"` // the members whose kernel responds but whose daemon does not
+
+	// Faulty lists the members that a finding blames. They do not affect State.
+	Faulty []Member `json:"faulty,omitempty"`
 }
 
 // Structure lists the leaders and voters of a cluster as one node knows them. Root is the cluster leader.
@@ -83,7 +88,7 @@ func NewTree(d *Document, groups []TreeBranch, led Structure) TreeDocument {
 	}
 	t := TreeDocument{
 		Schema: Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Hash: d.Hash, Leader: cmp.Or(led.Root, d.Leader), Valid: d.Valid,
-		Seats: led.Seats, Groups: groups,
+		Seats: led.Seats, Groups: groups, UnansweredGroups: d.UnansweredGroups,
 	}
 	unknown := make([]int, len(groups))
 	for _, m := range d.Members {
@@ -101,6 +106,9 @@ func NewTree(d *Document, groups []TreeBranch, led Structure) TreeDocument {
 			b.Stale = append(b.Stale, m)
 		default:
 			b.Down = append(b.Down, m)
+		}
+		if m.Degraded != nil {
+			b.Faulty = append(b.Faulty, m)
 		}
 		if m.State == view.Unknown || d.Instance == 0 {
 			unknown[i]++

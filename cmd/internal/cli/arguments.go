@@ -137,7 +137,11 @@ func (a *app) completeNodes(in ...view.State) completer {
 func (a *app) nodeNames(c *cobra.Command, in ...view.State) (names []string) {
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	d, err := a.client().View(ctx)
+	daemon := a.client()
+	if in != nil {
+		daemon = a.inquirer()
+	}
+	d, err := daemon.View(ctx)
 	if err != nil {
 		return nil
 	}

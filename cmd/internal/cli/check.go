@@ -112,7 +112,11 @@ func (f *checkResult) add(h health, format string, args ...any) {
 
 // health checks the other nodes and then this node.
 func (a *app) health(ctx context.Context, warning, critical limit) (h health, text, data string) {
-	s, d, err := a.statusAndView(ctx)
+	checksOthers, daemon := warning.given != "" || critical.given != "", a.client()
+	if checksOthers {
+		daemon = a.inquirer()
+	}
+	s, d, err := a.statusAndView(ctx, daemon)
 	if err != nil {
 		return healthCritical, err.Error(), ""
 	}
@@ -122,7 +126,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	if d.Valid && s.Role != "left" {
 		f.judgeMissing(missing, len(d.Members), warning, critical)
 		othersHealth := healthOK
-		if warning.given != "" || critical.given != "" {
+		if checksOthers {
 			othersHealth = healthWarning
 			if silent, err := a.silentNodes(ctx, d); err != nil {
 				f.add(healthWarning, "cannot query the other daemons: %v", err)
@@ -149,14 +153,14 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	return f.worst, strings.Join(f.parts, "; "), data
 }
 
-func (a *app) statusAndView(ctx context.Context) (*publish.StatusDocument, *publish.Document, error) {
+func (a *app) statusAndView(ctx context.Context, daemon *publish.Client) (*publish.StatusDocument, *publish.Document, error) {
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	s, err := a.client().Status(ctx)
+	s, err := daemon.Status(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	d, err := a.client().View(ctx)
+	d, err := daemon.View(ctx)
 	return s, d, err
 }
 
@@ -280,7 +284,7 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 const silentAdvice = "their daemons are stopped or hung, or the path to them loses packets; run rollcall findings and rollcall ping NODE"
 
 // silentNodes lists the members that are alive but whose daemons do not answer a query, except those that are expected
-// to be down. They are not necessarily stale, which only a node's own group can know.
+// to be down. They are not necessarily stale, because a firewall or a lossy path has the same effect.
 func (a *app) silentNodes(ctx context.Context, d *publish.Document) (names []string, err error) {
 	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Expected == nil }
 	ctx, cancel := a.withTimeout(ctx)

@@ -94,7 +94,7 @@ through members that are top-level voters or whose names resolve.`,
 			for _, line := range describeSettings(d) {
 				a.note("%s", line)
 			}
-			if status, v, err := a.statusAndView(ctx); err == nil && !status.Virtual {
+			if status, v, err := a.statusAndView(ctx, a.client()); err == nil && !status.Virtual {
 				if away := nodesOutOfView(v); len(away) > 0 {
 					a.note("not asked, because out of the view: %.300s", hostlist.Fold(away))
 				}

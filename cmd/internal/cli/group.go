@@ -21,12 +21,9 @@ func (a *app) groupCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "group [NAME]",
 		Short: "Show the members of a group in detail",
-		Long: `Show this node's group, with one line for each slot (a member's number in the group). Only the
-group's leader knows about missed heartbeats, reply ages and round-trip times, so run the command
-there to see them. ECHO is the age of the last heartbeat reply, and AGENT is how long the member's
-daemon has been silent.
-
-Given the name or id of another group, show its leader and its members in the cluster's view.`,
+		Long: `Show the group with the given name or id, by default this node's, as its leader sees it. Each line
+is a slot (a member's number in the group). ECHO is the age of the last heartbeat reply, and AGENT
+is how long the member's daemon has been silent.`,
 		Example:           "  rollcall group\n  rollcall group rack7\n  rollcall group -o wide -s suspect",
 		Args:              atMost(1),
 		ValidArgsFunction: positional(a.completeGroup),
@@ -47,12 +44,15 @@ Given the name or id of another group, show its leader and its members in the cl
 }
 
 func (a *app) group(ctx context.Context, which string, of *selection) error {
-	g, err := a.client().Group(ctx, which)
+	g, err := a.inquirer().Group(ctx, which)
 	if err != nil {
 		return err
 	}
 	if err := a.resolveSelection(ctx, of); err != nil {
 		return err
+	}
+	if g.Unanswered {
+		a.note("%s", unansweredNote(publish.GroupLabel(g.Name, g.Group)))
 	}
 	var members []publish.GroupEntry
 	var names []string

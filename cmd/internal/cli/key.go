@@ -175,7 +175,7 @@ func (a *app) surveyKeys(ctx context.Context) (*keySurvey, error) {
 	if err != nil {
 		return nil, err
 	}
-	status, d, err := a.statusAndView(ctx)
+	status, d, err := a.statusAndView(ctx, a.client())
 	if err != nil {
 		return nil, err
 	}

@@ -219,7 +219,7 @@ func (a *app) readmitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "readmit NODESET",
 		Short: "Release nodes from quarantine or probation",
-		Long: `Release nodes of this node's group from quarantine or probation. They rejoin immediately.
+		Long: `Release nodes from quarantine or probation. They rejoin immediately.
 
 A node is quarantined if it fails three times within ten minutes (see the key quarantine), so that
 it cannot keep changing the view. Failures that were announced or shared with other nodes do not

@@ -21,10 +21,9 @@ func (a *app) nodeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "node [NODE]",
 		Short: "Show the details of one node",
-		Long: `Show what this node's daemon knows about a node, by default about itself: its identity, addresses,
-heartbeat replies, keys and events. For this node, the output also lists the host checks, and
-counts rejected frames and RPCs. Only a group's leader knows about the replies of other members, so
-run the command there.`,
+		Long: `Show what this node and a node's group leader know about that node: its identity, addresses,
+heartbeat replies, keys and events. The default is this node, for which the output also lists the
+host checks, and counts rejected frames and RPCs.`,
 		Example:           "  rollcall node\n  rollcall node cn007 -o wide",
 		Args:              atMost(1),
 		ValidArgsFunction: positional(a.completeNode),
@@ -42,12 +41,15 @@ run the command there.`,
 
 // fetchNode requests a node's details. It also accepts the name in another case or with another domain.
 func (a *app) fetchNode(ctx context.Context, name string) (*publish.NodeDocument, error) {
-	n, err := a.client().Node(ctx, name)
+	n, err := a.inquirer().Node(ctx, name)
 	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
 		var resolved []string
 		if resolved, err = a.resolveNames(ctx, []string{name}); err == nil {
-			n, err = a.client().Node(ctx, resolved[0])
+			n, err = a.inquirer().Node(ctx, resolved[0])
 		}
+	}
+	if err == nil && n.Unanswered {
+		a.note("%s", unansweredNote("the group of "+n.Name))
 	}
 	return n, err
 }

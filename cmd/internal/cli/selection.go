@@ -181,8 +181,10 @@ func stateNames() (all []string) {
 }
 
 func (s *selection) matches(name string, state view.State) bool {
-	return (s.requested == nil || s.nodes[name]) && (s.states == nil || slices.Contains(s.states, state))
+	return s.hasName(name) && (s.states == nil || slices.Contains(s.states, state))
 }
+
+func (s *selection) hasName(name string) bool { return s.requested == nil || s.nodes[name] }
 
 // filter returns the document with only the selected members, and without findings about other nodes.
 func (s *selection) filter(d publish.Document) publish.Document {

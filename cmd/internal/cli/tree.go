@@ -39,9 +39,12 @@ has no valid view, or if the group may still be re-formed. The exit code is 2 wi
 }
 
 func (a *app) tree(ctx context.Context, down, summary bool) error {
-	t, err := a.client().Tree(ctx)
+	t, err := a.inquirer().Tree(ctx)
 	if err != nil {
 		return err
+	}
+	if labels := unansweredGroups(t); len(labels) > 0 {
+		a.note("%s", unansweredNote(hostlist.Fold(labels)))
 	}
 	switch a.output {
 	case outputJSON:
@@ -65,6 +68,16 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 		err = fmt.Errorf("%w: rollcall status shows what this node is waiting for", errNoView)
 	}
 	return err
+}
+
+// unansweredGroups returns the labels of the groups that did not answer.
+func unansweredGroups(t *publish.TreeDocument) (labels []string) {
+	for i := range t.Groups {
+		if b := &t.Groups[i]; slices.Contains(t.UnansweredGroups, b.Group) {
+			labels = append(labels, publish.GroupLabel(b.Name, b.Group))
+		}
+	}
+	return labels
 }
 
 // describeBranch returns the word for the state of a group or cluster, given its nodes that are down. Nodes that are

@@ -66,7 +66,7 @@ With --source kernel, the view is read from the pinned BPF maps, which works wit
 			}
 			ctx, cancel := a.withTimeout(c.Context())
 			defer cancel()
-			d, err := a.client().View(ctx)
+			d, err := a.inquirer().View(ctx)
 			if err != nil {
 				return err
 			}
@@ -107,7 +107,7 @@ func (a *app) watch(ctx context.Context, of *selection) error {
 	defer cancel()
 	a.streaming = true
 	first := true
-	for v := range keepNewest(a.client().Watch(ctx)) {
+	for v := range keepNewest(a.inquirer().Watch(ctx)) {
 		if v.err != nil {
 			return v.err
 		}
@@ -141,6 +141,7 @@ func (a *app) printView(d *publish.Document, of *selection) error {
 	if err := of.resolveIn(a, d); err != nil {
 		return err
 	}
+	a.noteUnanswered(d, of.hasName)
 	switch a.output {
 	case outputNodeset:
 		return a.nodeset(of.names(d))

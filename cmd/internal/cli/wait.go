@@ -98,9 +98,11 @@ func (a *app) reportLossCommand() *cobra.Command {
 func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode bool) error {
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
+	isAwaited := func(name string) bool { return slices.Contains(nodes, name) }
 	var last *publish.Document
-	for d, err := range a.client().Watch(ctx) {
+	for d, err := range a.watcherOf(ctx, nodes, want).Watch(ctx) {
 		if errors.Is(err, publish.ErrTimeout) && last != nil {
+			a.noteUnanswered(last, isAwaited)
 			return fmt.Errorf("wait for %s: %w after %v: %s", want, publish.ErrTimeout, a.timeout, describeMismatches(last, nodes, want))
 		}
 		if err != nil {
@@ -114,14 +116,35 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode
 		last = d
 		if anyNode {
 			if reached := nodesInState(d, nodes, want); d.Valid && len(reached) > 0 {
+				a.noteUnanswered(d, isAwaited)
 				_, err := fmt.Fprintln(a.stdout, hostlist.Fold(reached))
 				return err
 			}
 		} else if describeMismatches(d, nodes, want) == "" {
+			a.noteUnanswered(d, isAwaited)
 			return nil
 		}
 	}
 	return nil
+}
+
+// watcherOf returns the client with which to wait for a state. It asks the groups only if this node cannot know that
+// state, because every node may wait for itself while it boots, and a job may wait for a removal for days.
+func (a *app) watcherOf(ctx context.Context, nodes []string, want view.State) *publish.Client {
+	if slices.Contains([]view.State{view.Gone, view.Left, view.Planned, view.Absent, view.Unknown}, want) {
+		return a.client()
+	}
+	if len(nodes) > 1 {
+		return a.inquirer()
+	}
+	own, err := a.client().Stats(ctx)
+	if err != nil { // Watch reports an unreachable daemon.
+		return a.inquirer()
+	}
+	if _, err := resolve(nodes, []string{own.Node}); err != nil {
+		return a.inquirer()
+	}
+	return a.client()
 }
 
 // statesByName returns the state of each node in d. Looking up any other name yields the state unknown.

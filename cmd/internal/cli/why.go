@@ -21,7 +21,7 @@ func (a *app) whyCommand() *cobra.Command {
 		Short: "Explain why a node is gone or degraded, or show its last incident",
 		Long: `Show a node's state and its last incident: which heartbeat rounds it missed, on which rails, which
 other members probed it, which leader removed it, and in which view. The answer combines the events
-that this node recorded since it booted with the records of that leader, if it is reachable.
+that this node and the node's group have recorded since they booted.
 
 For each finding about the node, its group or the whole network, the command also shows the
 evidence and the next thing to check.
@@ -65,13 +65,18 @@ type explanation struct {
 	Findings []publish.Finding      `json:"findings,omitempty"`
 	Cleared  *publish.EventDocument `json:"cleared,omitempty"` // Cleared is the event of the last finding that cleared.
 
+	// Exclusion is the event that put the node in quarantine or on probation, while it is in that state.
+	Exclusion *publish.EventDocument `json:"exclusion,omitempty"`
+	// Unanswered is true if the node's group did not answer, so that State may lack what only that group knows.
+	Unanswered bool `json:"unanswered,omitempty"`
+
 	answers string // answers describes the node's last heartbeat reply.
 	own     *publish.StatusDocument
 }
 
 func explain(n *publish.NodeDocument) *explanation {
 	x := &explanation{Node: n.Name, State: n.State, Since: n.Since, Expected: n.Expected, Outage: n.Outage, own: n.Own}
-	x.Findings, x.Cleared = n.Findings, n.Cleared
+	x.Findings, x.Cleared, x.Unanswered = n.Findings, n.Cleared, n.Unanswered
 	if n.Own == nil {
 		x.answers = describeReplies(n)
 	}
@@ -86,6 +91,9 @@ func explain(n *publish.NodeDocument) *explanation {
 				x.Recovery = e
 			}
 		case e.Kind == control.EventReadmitted.String():
+		case e.Kind == control.EventQuarantined.String() && n.State == view.Quarantined,
+			e.Kind == control.EventProbation.String() && n.State == view.Probation:
+			x.Exclusion = e
 		// Later events about a removed node add nothing. They include the cluster's view that follows the group's.
 		case !x.isRemoved():
 			x.Incident, x.Recovery = e, nil
@@ -121,7 +129,9 @@ func (a *app) printExplanation(x *explanation) error {
 	if e := x.Cleared; e != nil {
 		lines = append(lines, [2]string{"cleared", formatEventTime(e.At) + ": " + e.Why})
 	}
+	lines = append(lines, [2]string{"cause", x.causeOfState()})
 	switch e := x.Incident; {
+	case e == nil && x.causeOfState() != "":
 	case e == nil && x.State == view.Alive && (len(x.Findings) > 0 || x.Cleared != nil):
 	case e == nil:
 		lines = append(lines, [2]string{"why", x.reasonWithoutIncident()})
@@ -140,15 +150,32 @@ func (a *app) printExplanation(x *explanation) error {
 	return a.pairs(lines)
 }
 
+// causeOfState explains a state that no removal accounts for, whatever the last incident was. It returns "" for any
+// other state.
+func (x *explanation) causeOfState() string {
+	switch {
+	case x.State == view.Stale:
+		return "its kernel answers, but its daemon is silent; check rollcalld on that node"
+	case x.State == view.Frozen:
+		return "it is a paused VM; its host answers for it for up to five minutes"
+	case x.Exclusion != nil:
+		return x.Exclusion.Why
+	case x.State == view.Quarantined:
+		return "it was removed too often; `rollcall readmit " + x.Node + "` ends the quarantine early"
+	case x.State == view.Probation:
+		return "it asks to rejoin, and its leader is testing its link"
+	}
+	return ""
+}
+
 // reasonWithoutIncident explains the state of a node for which no incident is recorded.
 func (x *explanation) reasonWithoutIncident() string {
 	switch x.State {
 	case view.Alive:
-		return "this node's daemon has recorded no incident"
-	case view.Stale:
-		return "its kernel answers, but its daemon is silent; check rollcalld on that node"
-	case view.Frozen:
-		return "it is a paused VM; its host answers for it for up to five minutes"
+		if x.Unanswered {
+			return "this node has recorded no incident, but only the node's group knows whether its daemon runs"
+		}
+		return "no incident is recorded"
 	case view.Joining, view.Absent:
 		return "this node has never seen it in a view; run rollcall status there to see what it is waiting for"
 	case view.Unknown:
@@ -171,8 +198,8 @@ func (x *explanation) describeRemoval(e *publish.EventDocument) [][2]string {
 			lines = append(lines, [2]string{"asked", fmt.Sprintf("in round %d also through %s, without a reply", v.Round, v.Through)})
 		}
 	}
-	verdict := "by " + dash(e.Leader)
-	if after := formatElapsed(e.LastEvidenceNS, e.VerdictNS); after != "-" {
+	verdict := "by " + dash(cmp.Or(v.Leader, e.Leader))
+	if after := formatElapsed(e.LastEvidenceNS, e.VerdictNS); after != "-" && v.Leader == "" { // The times of an epoch are the root's.
 		verdict += fmt.Sprintf(", %s after the first missed round", after)
 	}
 	return append(lines, [2]string{"verdict", verdict}, [2]string{"view", describeDecision(e)})

@@ -65,7 +65,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
 	d.datagrams = d.newDatagrams()
-	d.api = &api.Source{Survey: surveyor, Records: d.records, Maintenance: d.maintenance, Instruments: instruments, Daemon: d}
+	d.api = &api.Source{Survey: surveyor, Records: d.records, Maintenance: d.maintenance, Instruments: instruments, Daemon: d, Sender: sender}
 	d.parts = &d.api.Registry
 	if err := d.plugParts(); err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		Sender:              d.sender,
 		Deliver:             d.deliver,
 		Clock:               d.clockSync.Read,
-		Routes:              d.parts.RPCs,
+		Routes:              append(d.api.GroupRoutes(), d.parts.RPCs...),
 	}
 }
 

@@ -8,8 +8,8 @@
 // message in the opposite direction.
 //
 // A query is a request with a JSON response. query.go implements both ends, and queries.go declares the queries about
-// membership. Those are GETs that change nothing, except for the POST that spreads maintenance announcements. The other
-// parts of Rollcall declare their own queries, and add them to Server.Routes.
+// membership. Those are GETs that change nothing, except for the POST that spreads maintenance announcements. The API
+// and the other parts of Rollcall declare their own queries, and add them to Server.Routes.
 //
 // Every response also carries the time of the newest maintenance announcement that the server knows, so a daemon that
 // was offline notices that it has missed one.

@@ -3,7 +3,8 @@
 //
 // It reads the state that the event loop has published (package snapshot), and uses the packages history, maintenance
 // and survey. Its only other access to the daemon is the Daemon interface. VMs and the search for sick nodes add their
-// handlers, status and metrics through a part.Registry. Read api.go first, and then view.go.
+// handlers, status and metrics through a part.Registry. Read api.go first, and then view.go. inquiry.go adds what
+// only other groups know.
 package api
 
 import (
@@ -38,15 +39,18 @@ type Source struct {
 	Maintenance *maintenance.Store
 	Instruments *Instruments
 	Daemon      Daemon
+	Sender      *rpc.Sender // Sender carries the queries to other groups. It is nil if the daemon cannot start.
 
+	cache statesCache
 	// overdue is the last view whose successor was not installed before the timeout of Look.
 	overdue atomic.Pointer[view.ClusterView]
 }
 
 // publish.Server finds the parts' handlers by type assertions, which would fail silently if a name became ambiguous.
 var (
-	_ part.VMHandlers = (*Source)(nil)
-	_ publish.Finder  = (*Source)(nil)
+	_ part.VMHandlers  = (*Source)(nil)
+	_ publish.Finder   = (*Source)(nil)
+	_ publish.Inquirer = (*Source)(nil)
 )
 
 // Daemon is the part of the daemon that the API may call.

@@ -3,16 +3,45 @@ package api
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/control"
 	"rollcall/view/publish"
 )
 
 // Do implements publish.Source.
 func (s *Source) Do(ctx context.Context, o publish.Order) error {
-	if o.Verb == publish.ReloadKeys {
+	switch o.Verb {
+	case publish.ReloadKeys:
 		return s.Daemon.Reload()
+	case publish.Readmit:
+		return s.readmit(ctx, o)
 	}
+	return s.doHere(ctx, o)
+}
+
+// readmit passes the command to the node's group, unless this node is a member of that group.
+func (s *Source) readmit(ctx context.Context, o publish.Order) error {
+	i := slices.IndexFunc(s.Config.Groups, func(g config.Group) bool { return slices.Contains(g.Nodes, o.Node) })
+	if i < 0 {
+		return fmt.Errorf("no node %.80q; run `rollcall view` to list the nodes", o.Node)
+	}
+	group := s.Config.Groups[i].ID
+	if group == s.Config.OwnGroup().ID && s.Register().State == control.RegisterMember {
+		return s.doHere(ctx, o)
+	}
+	if in, l := s.currentView(); l.valid && in.Cluster.Group(group) == nil {
+		return fmt.Errorf("%s is not in the view, so no leader excludes %s; run `rollcall status` on that node", s.label(group), o.Node)
+	}
+	if _, err := readmitQuery.ask(ctx, s, group, o.Node); err != nil {
+		return fmt.Errorf("ask %s to readmit %s: %w; run the command on a member of that group", s.label(group), o.Node, err)
+	}
+	return nil
+}
+
+// doHere passes a command to this daemon's event loop.
+func (s *Source) doHere(ctx context.Context, o publish.Order) error {
 	in, err := s.commandInput(o)
 	if err != nil {
 		return err

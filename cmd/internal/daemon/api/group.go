@@ -174,7 +174,17 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 		return publish.NodeDocument{}, false
 	}
 	s.Explain(ctx, 0)
-	m := &v.Members[i]
+	d := s.describeNode(&v.Members[i], v.Leader)
+	if name == s.Config.Node {
+		own := s.Status(ctx)
+		d.Own, d.Denied = &own, s.denied()
+	}
+	return d, true
+}
+
+// describeNode returns what this daemon knows about a node, given the name of the cluster leader.
+func (s *Source) describeNode(m *publish.Member, root string) publish.NodeDocument {
+	name := m.Name
 	d := publish.NodeDocument{
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Group: m.Group, Expected: m.Expected, Outage: m.Outage, Boot: m.Boot,
 		Events: s.eventsOf(name), Degraded: m.Degraded, Findings: s.KnownFindings().About(name, m.Group), Cleared: s.lastCleared(name),
@@ -185,7 +195,7 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 	}
 	if m.Incarnation != "" {
 		d.Role = "member"
-		if name == v.Leader || m.Group == s.Config.OwnGroup().ID && name == s.GroupStatus().Leader {
+		if name == root || (m.Group == s.Config.OwnGroup().ID && name == s.GroupStatus().Leader) {
 			d.Role = "leader"
 		}
 	}
@@ -199,10 +209,9 @@ func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, b
 		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Host().Wire(seat.Slot)
 	}
 	if name == s.Config.Node {
-		own := s.Status(ctx)
-		d.Own, d.Denied, d.Wire = &own, s.denied(), [2]int{control.WireVersion, control.WireVersion}
+		d.Wire = [2]int{control.WireVersion, control.WireVersion}
 	}
-	return d, true
+	return d
 }
 
 // denied returns the counts of frames and RPCs that this node rejected.

@@ -203,6 +203,14 @@ func newSharedSource(s publish.Source) *sharedSource {
 	return &sharedSource{Source: s, lock: make(chan struct{}, 1)}
 }
 
+// Inquiring implements publish.Inquirer. The inquiry builds on the shared document.
+func (s *sharedSource) Inquiring(ctx context.Context) publish.Source {
+	if daemon, ok := s.Source.(*Source); ok { // A daemon that is waiting to start knows no groups.
+		return &inquiry{Source: s, daemon: daemon, request: ctx}
+	}
+	return s
+}
+
 // View implements publish.Source. It waits for the pause to end, and never returns a document that is older than the
 // call.
 func (s *sharedSource) View() publish.Document {

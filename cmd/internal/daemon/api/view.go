@@ -91,8 +91,10 @@ func nodeIn(g *view.Group, m view.Identity) snapshot.Node {
 }
 
 // Tree implements publish.Source.
-func (s *Source) Tree(ctx context.Context) publish.TreeDocument {
-	d := s.View()
+func (s *Source) Tree(ctx context.Context) publish.TreeDocument { return s.treeOf(ctx, s.View()) }
+
+// treeOf arranges the nodes of a view by group.
+func (s *Source) treeOf(ctx context.Context, d publish.Document) publish.TreeDocument {
 	var structure publish.Structure
 	if d.Valid {
 		structure = s.Structure(ctx)

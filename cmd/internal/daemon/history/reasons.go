@@ -121,10 +121,14 @@ func (rs *Records) queryGroups(ctx context.Context, e *publish.EventDocument) (*
 	}
 	err := queries.Wait()
 	full := *e
+	full.Evidence = slices.Clip(full.Evidence) // Other copies of the event share the array.
 	var reasons []string
 	for _, r := range records {
 		if r != nil && r.Why != "" {
-			full.Evidence = append(slices.Clip(full.Evidence), r.Evidence...)
+			for _, evidence := range r.Evidence {
+				evidence.Leader = r.Leader
+				full.Evidence = append(full.Evidence, evidence)
+			}
 			if !slices.Contains(reasons, r.Why) {
 				reasons = append(reasons, r.Why)
 			}

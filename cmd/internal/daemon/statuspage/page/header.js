@@ -14,9 +14,16 @@ export function when(time) {
 	return at.toDateString() === today.toDateString() ? clock.format(at) : `${day.format(at)}, ${clock.format(at)}`;
 }
 
+// listSome lists the first few names, and counts the others.
+function listSome(names) {
+	const more = names.length > 3 ? ` and ${number.format(names.length - 3)} more` : '';
+	return `${names.slice(0, 3).join(', ')}${more}`;
+}
+
 // headline shows how many nodes are present, or why that is unknown. about is the newest document. lost is set if the
 // daemon does not answer, and holds the time of the last update and the server's error message, if there is one.
-export function headline(about, lost) {
+// unanswered names the groups that the daemon has asked without success.
+export function headline(about, lost, unanswered = []) {
 	const asked = location.host;
 	let [trust, title, more] = ['valid', '', ''];
 	if (lost) {
@@ -39,6 +46,7 @@ export function headline(about, lost) {
 		const there = here.reduce((sum, state) => sum + about.counts[state], 0);
 		title = `${number.format(there)} of ${number.format(all)} nodes here`;
 		more = `${about.cluster} · epoch ${number.format(about.epoch)} since ${when(about.at)} · valid`;
+		if (unanswered.length) more += ` · no answer from ${listSome(unanswered)}, whose nodes may be stale or in quarantine`;
 	}
 	document.body.dataset.trust = trust;
 	document.title = `${title} · Rollcall`;
@@ -95,8 +103,7 @@ export function listFindings({ findings = [], findings_omitted: omitted = 0 }) {
 export function latest(nodes) {
 	const parts = Object.keys(looks).map((state) => {
 		const names = nodes.filter((n) => n.state === state).map((n) => n.name);
-		const more = names.length > 3 ? ` and ${number.format(names.length - 3)} more` : '';
-		return names.length && `${names.slice(0, 3).join(', ')}${more}: ${state}`;
+		return names.length && `${listSome(names)}: ${state}`;
 	});
 	if (nodes.length) by('latest').textContent = `${when(new Date())}  ${parts.filter(Boolean).join('; ')}`;
 }

@@ -32,7 +32,7 @@ function take(document) {
 	lastUpdate = new Date();
 	const areFindingsNew = JSON.stringify(document.findings) !== JSON.stringify(cluster.about?.findings);
 	const changed = cluster.update(document);
-	headline(document);
+	headline(document, null, document.unanswered_groups?.map((group) => cluster.groupName(group)));
 	count(cluster.counts());
 	listFindings(document);
 	if (!changed) {

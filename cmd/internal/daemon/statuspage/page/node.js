@@ -2,6 +2,7 @@
 
 import { ask } from './stream.js';
 import { describeFinding, when } from './header.js';
+import { states } from './states.js';
 
 // describe fills the section immediately from the model, and again when the daemon has returned the node's details.
 export async function describe(section, { name, state }, group, signal) {
@@ -9,8 +10,9 @@ export async function describe(section, { name, state }, group, signal) {
 	const known = [['state', state === 'degraded' ? 'alive, degraded' : state], ['group', group]];
 	fill(known, []);
 	try {
-		const node = await (await ask(`v1/node?name=${encodeURIComponent(name)}`, signal)).json();
+		const node = await (await ask(`v1/node?ask=1&name=${encodeURIComponent(name)}`, signal)).json();
 		const [last, ...before] = node.events.toReversed();
+		if (node.unanswered) known.push(['unknown', 'its group did not answer, so the node may be stale or in quarantine']);
 		if (node.since) known.push(['since', when(node.since)]);
 		if (node.expected) {
 			const { until, why, by } = node.expected;
@@ -25,6 +27,7 @@ export async function describe(section, { name, state }, group, signal) {
 			if (finding.evidence) known.push(['evidence', finding.evidence]);
 			if (finding.next_check) known.push(['next check', finding.next_check]);
 		}
+		if (['stale', 'quarantined', 'probation'].includes(node.state)) known.push(['cause', states[node.state]]);
 		if (last) known.push(['why', describeEvent(last, name)]);
 		else if (node.state !== 'alive') known.push(['why', 'this daemon has no event for the node']);
 		fill(known, before);

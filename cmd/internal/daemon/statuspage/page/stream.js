@@ -57,7 +57,7 @@ async function read(begin, take) {
 	try {
 		resetTimeout();
 		await begin(end.signal);
-		const answer = await ask('v1/watch?changes=1', end.signal);
+		const answer = await ask('v1/watch?changes=1&ask=1', end.signal);
 		const text = answer.body.pipeThrough(new TextDecoderStream()).getReader();
 		let line = []; // in a large cluster, one line arrives in many chunks
 		for (;;) {

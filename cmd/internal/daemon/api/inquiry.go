@@ -1,0 +1,190 @@
+package api
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rollcall/control"
+	"rollcall/view"
+	"rollcall/view/publish"
+)
+
+// inquiryInterval is how often the groups are asked while a client watches their states.
+const inquiryInterval = time.Second
+
+// inquiry serves one request with ask=1. It adds to the daemon's own documents what only the groups know. The groups
+// change neither the members of a view nor its hash.
+type inquiry struct {
+	publish.Source // Source supplies the daemon's own documents.
+
+	daemon  *Source
+	request context.Context
+
+	firstAnswers, polling sync.Once
+	states                atomic.Pointer[groupStates] // states is nil while this node has no valid view.
+}
+
+// Inquiring implements publish.Inquirer.
+func (s *Source) Inquiring(ctx context.Context) publish.Source {
+	return &inquiry{Source: s, daemon: s, request: ctx}
+}
+
+// Look implements publish.Looker.
+func (q *inquiry) Look(ctx context.Context) {
+	if l, ok := q.Source.(publish.Looker); ok {
+		l.Look(ctx)
+	}
+}
+
+// refresh asks the groups for their states, and reports whether these have changed.
+func (q *inquiry) refresh() bool {
+	var states *groupStates
+	if q.daemon.HasValidView() {
+		states = q.daemon.recentStates()
+	}
+	return !reflect.DeepEqual(q.states.Swap(states), states)
+}
+
+// Changed implements publish.Source. Only a stream calls it, so it starts to poll the groups. A new view therefore never
+// waits for a silent group.
+func (q *inquiry) Changed() <-chan struct{} {
+	q.polling.Do(func() { go q.poll() })
+	return q.Source.Changed()
+}
+
+func (q *inquiry) poll() {
+	for {
+		select {
+		case <-q.request.Done():
+			return
+		case <-time.After(inquiryInterval):
+		}
+		if q.refresh() {
+			q.daemon.Raise()
+		}
+	}
+}
+
+// View implements publish.Source. Only its first call waits for the groups.
+func (q *inquiry) View() publish.Document {
+	q.firstAnswers.Do(func() { q.refresh() })
+	d, states := q.Source.View(), q.states.Load()
+	if states == nil || !d.Valid {
+		return d
+	}
+	d.UnansweredGroups = states.Unanswered
+	if len(states.Members) == 0 {
+		return d
+	}
+	reported := make(map[string]*publish.Member, len(states.Members))
+	for i := range states.Members {
+		reported[states.Members[i].Name] = &states.Members[i]
+	}
+	d.Members = slices.Clone(d.Members) // Other requests may share them.
+	for i := range d.Members {
+		if report := reported[d.Members[i].Name]; report != nil {
+			q.adoptState(&d.Members[i], report)
+		}
+	}
+	d.Counts = publish.Count(d.Members)
+	return d
+}
+
+// isKnownOnlyInGroup reports whether other groups cannot infer a state from the agreed view.
+func isKnownOnlyInGroup(s view.State) bool {
+	return slices.Contains([]view.State{view.Stale, view.Suspect, view.Frozen, view.Joining, view.Probation, view.Quarantined}, s)
+}
+
+// adoptState gives a node the state that its group has reported, unless this daemon knows better.
+func (q *inquiry) adoptState(m, report *publish.Member) {
+	switch {
+	case !isKnownOnlyInGroup(report.State):
+	case report.Incarnation != m.Incarnation: // The report and the view are about different stays of the node.
+	case m.Incarnation != "" && m.Group == q.daemon.Config.OwnGroup().ID: // Heartbeats carry these states.
+	default:
+		m.State, m.Since, m.Off = report.State, report.Since, false
+	}
+}
+
+// Tree implements publish.Source.
+func (q *inquiry) Tree(ctx context.Context) publish.TreeDocument {
+	return q.daemon.treeOf(ctx, q.View())
+}
+
+// canAsk reports whether a group is in this node's view, and that view is valid.
+func (q *inquiry) canAsk(group uint16) bool {
+	in, l := q.daemon.currentView()
+	return l.valid && in.Cluster.Group(group) != nil
+}
+
+// Group implements publish.Source.
+func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.GroupDocument, error) {
+	d, err := q.daemon.Group(ctx, nameOrNumber)
+	if err != nil || !q.canAsk(d.Group) {
+		return d, err
+	}
+	report, err := slotsQuery.ask(ctx, q.daemon, d.Group, "")
+	if err != nil {
+		d.Unanswered = true
+	} else {
+		d.Members = report.Members
+	}
+	return d, nil
+}
+
+// Node implements publish.Source.
+func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
+	d, found := q.daemon.Node(ctx, name)
+	if !found || d.Own != nil || !q.canAsk(d.Group) {
+		return d, found
+	}
+	report, err := nodeQuery.ask(ctx, q.daemon, d.Group, name)
+	if err != nil {
+		d.Unanswered = true
+		return d, true
+	}
+	m := publish.Member{Group: d.Group, State: d.State, Since: d.Since}
+	if d.Role != "" { // A joining node of this node's group has an incarnation too.
+		m.Incarnation = d.Incarnation
+	}
+	q.adoptState(&m, &report.Member)
+	if details := &report.Details; report.Member.Incarnation == m.Incarnation {
+		d.GroupEntry, d.RPC, d.Wire = details.GroupEntry, details.RPC, details.Wire
+		if details.Role == "leader" {
+			d.Role = details.Role
+		}
+	}
+	d.State, d.Since, d.Events = m.State, m.Since, mergeEvents(d.Events, report.Details.Events)
+	return d, true
+}
+
+// mergeEvents returns the newest events of two daemons in the order of their times. Either daemon may have been away
+// or have started late, so neither list replaces the other.
+func mergeEvents(own, reported []publish.EventDocument) []publish.EventDocument {
+	all := slices.Clone(own)
+	for _, e := range reported {
+		if !slices.ContainsFunc(own, func(o publish.EventDocument) bool { return isSameEvent(&o, &e) }) {
+			all = append(all, e)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b publish.EventDocument) int { return a.At.Compare(b.At) })
+	return all[max(0, len(all)-nodeEventsMax):]
+}
+
+// sameEventWithin is how far apart two daemons may date an event that has no view number.
+const sameEventWithin = time.Second
+
+// isSameEvent reports whether two daemons have recorded the same occurrence.
+func isSameEvent(a, b *publish.EventDocument) bool {
+	if a.Kind != b.Kind || a.Instance != b.Instance || a.Level != b.Level || a.Group != b.Group {
+		return false
+	}
+	if a.Kind == control.EventInstalled.String() {
+		return a.To == b.To
+	}
+	return a.At.Sub(b.At).Abs() < sameEventWithin
+}
