@@ -25,6 +25,9 @@ type Expected struct {
 	// Outage is true if the operator announced a network outage. The nodes are expected to keep running, so nothing
 	// irreversible may be done to them until the announcement ends.
 	Outage bool `json:"outage,omitempty"`
+
+	// UntilBack is true if the announcement ends for each node when that node is back. Until is then a century away.
+	UntilBack bool `json:"until_back,omitempty"`
 }
 
 // ExpectedNodes is one announcement together with the nodes that it covers.
@@ -59,6 +62,10 @@ type Expectation struct {
 
 	// Finding makes this the acknowledgment of the finding with this ID, or its end. Nodes must then be empty.
 	Finding string `json:"finding,omitempty"`
+
+	// UntilBack makes the announcement last for each node until that node is a member again after a reboot. For must
+	// then be 0. The announcement also ends for a node that is a member 15 minutes later, or at any time after that.
+	UntilBack bool `json:"until_back,omitempty"`
 }
 
 // These are the limits of an Expectation. ExpectMax is the longest duration.
@@ -85,7 +92,9 @@ func (o *Expectation) Validate() error {
 		return fmt.Errorf("no nodes: name the nodes that the announcement is about")
 	case o.For < 0 || o.For > ExpectMax:
 		return fmt.Errorf("invalid duration %v: give at most %v, for example 2h", o.For, ExpectMax)
-	case o.For > 0 && strings.TrimSpace(o.Why) == "":
+	case o.UntilBack && (o.For != 0 || o.Outage || o.Finding != ""):
+		return fmt.Errorf("an announcement that lasts until the nodes are back has no duration, and is neither an outage nor an acknowledgment")
+	case (o.For > 0 || o.UntilBack) && strings.TrimSpace(o.Why) == "":
 		return fmt.Errorf("no reason: say why the nodes will be away, or why the finding is accepted")
 	case len(o.Why) > WhyMax:
 		return fmt.Errorf("the reason is %d bytes long, the limit is %d", len(o.Why), WhyMax)

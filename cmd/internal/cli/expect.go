@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,7 +20,7 @@ func (a *app) expectCommand() *cobra.Command {
 	var finding, duration, why string
 	c := &cobra.Command{
 		Use:        "expect",
-		SuggestFor: []string{"drain", "maint", "maintenance"},
+		SuggestFor: []string{"drain", "maint", "maintenance", "dismiss", "forget"},
 		Short:      "Announce or list planned downtime, network maintenance and known findings",
 		Long: `List the announcements that apply now: which nodes are expected to be down or to lose their
 network, until when, who announced it, and why.
@@ -70,13 +71,17 @@ func (a *app) acknowledge(ctx context.Context, finding, duration, why string) er
 
 func (a *app) expectDownCommand() *cobra.Command {
 	var duration, why string
-	var force, drain bool
+	var force, drain, untilBack bool
 	c := &cobra.Command{
-		Use:   "down NODESET --for DURATION --reason TEXT",
+		Use:   "down NODESET {--for DURATION | --until-back} --reason TEXT",
 		Short: "Announce that nodes will be down",
 		Long: `Announce to the whole cluster that these nodes will be down, starting now. A new announcement
 replaces an earlier one. If one of the nodes leads, it transfers leadership within about ten
 seconds, provided that there is a successor that is not expected to be down.
+
+With --until-back, the announcement has no time limit, and ends for each node when that node has
+rebooted and joined. Use it for power saving, or to dismiss a crashed node that may never return.
+The nodes must go down within 15 minutes, because any that is a member after that counts as back.
 
 The command warns if a group would lose its quorum without the nodes. If the whole cluster would,
 it refuses unless you give --force.
@@ -84,15 +89,17 @@ it refuses unless you give --force.
 The command also lists the VMs on these nodes. With --drain, it live-migrates them before it
 returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 		Example: `  rollcall expect down cn007 --for 2h --reason DIMMs --drain
-  rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"`,
+  rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"
+  rollcall expect down cloud017 --until-back --reason terminated`,
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
-			of, err := parseDuration(duration)
+			of, err := parseDowntime(duration, untilBack)
 			if err != nil {
 				return err
 			}
-			nodes, err := a.expect(c.Context(), args, false, publish.Expectation{For: of, Why: strings.TrimSpace(why), Force: force})
+			request := publish.Expectation{For: of, UntilBack: untilBack, Why: strings.TrimSpace(why), Force: force}
+			nodes, err := a.expect(c.Context(), args, false, request)
 			if err == nil && drain {
 				return a.drainHostsAmong(c.Context(), nodes)
 			}
@@ -103,6 +110,7 @@ returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 		},
 	}
 	c.Flags().StringVar(&duration, "for", "", "`DURATION` of the downtime, starting now, such as 90m, 2h or 3d")
+	c.Flags().BoolVar(&untilBack, "until-back", false, "end the announcement for each node when it has rebooted and joined")
 	c.Flags().StringVar(&why, "reason", "", "`TEXT` that explains the downtime to other operators")
 	c.Flags().BoolVar(&force, "force", false, "announce it even if the cluster would lose its quorum without these nodes")
 	c.Flags().BoolVar(&drain, "drain", false, "live-migrate the VMs of these nodes to other hosts")
@@ -164,6 +172,17 @@ outage. Nodes that are out of the view are shown as gone or left from now on.`,
 	return c
 }
 
+// parseDowntime parses the value of --for, which must be empty with --until-back.
+func parseDowntime(text string, untilBack bool) (time.Duration, error) {
+	switch {
+	case !untilBack:
+		return parseDuration(text)
+	case text != "":
+		return 0, errors.New("--for cannot be combined with --until-back; give one of them")
+	}
+	return 0, nil
+}
+
 // parseDuration parses the value of --for, which may also be a whole number of 24-hour days.
 func parseDuration(text string) (time.Duration, error) {
 	if text == "" {
@@ -206,6 +225,8 @@ func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Exp
 // confirmation describes an announcement that the daemon has accepted.
 func confirmation(o publish.Expectation) string {
 	switch {
+	case o.UntilBack:
+		return fmt.Sprintf("announced the downtime of %.300s until each node is back", hostlist.Fold(o.Nodes))
 	case o.Finding != "" && o.For == 0:
 		return "ended the acknowledgment of finding " + o.Finding
 	case o.Finding != "":
@@ -237,7 +258,37 @@ func (a *app) announcedNodes(ctx context.Context, args []string, all bool) ([]st
 	if err != nil {
 		return nil, err
 	}
-	return a.resolveNames(ctx, nodes)
+	resolved, err := a.resolveNames(ctx, nodes)
+	if err != nil && a.areAnnounced(ctx, nodes) { // The configuration no longer lists them.
+		return nodes, nil
+	}
+	return resolved, err
+}
+
+// areAnnounced reports whether an announcement is known to apply to each of the nodes.
+func (a *app) areAnnounced(ctx context.Context, nodes []string) bool {
+	isAnnounced := map[string]bool{}
+	for _, name := range a.expectedNodes(ctx) {
+		isAnnounced[name] = true
+	}
+	return !slices.ContainsFunc(nodes, func(name string) bool { return !isAnnounced[name] })
+}
+
+// expectedNodes returns the nodes that have an announcement, or nil if the daemon does not answer.
+func (a *app) expectedNodes(ctx context.Context) (names []string) {
+	list, _ := a.client().Expected(ctx)
+	for i := range list {
+		names = append(names, list[i].Nodes...)
+	}
+	return names
+}
+
+// describeEnd says when an announcement ends, in one word.
+func describeEnd(e *publish.Expected) string {
+	if e.UntilBack {
+		return "back"
+	}
+	return publish.When(e.Until)
 }
 
 func (a *app) printExpected(list []publish.ExpectedNodes) error {
@@ -259,7 +310,7 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 		} else if e.Finding != "" {
 			why = "finding " + e.Finding + ": " + why
 		}
-		rows = append(rows, []string{publish.When(e.Until), e.By, strconv.Itoa(len(e.Nodes)), dash(hostlist.Fold(e.Nodes)), why})
+		rows = append(rows, []string{describeEnd(&e.Expected), e.By, strconv.Itoa(len(e.Nodes)), dash(hostlist.Fold(e.Nodes)), why})
 	}
 	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
 }
@@ -268,11 +319,5 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 func (a *app) completeExpected(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
-	var names []string
-	if list, err := a.client().Expected(ctx); err == nil {
-		for i := range list {
-			names = append(names, list[i].Nodes...)
-		}
-	}
-	return completeList(typed, names), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return completeList(typed, a.expectedNodes(ctx)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

@@ -119,7 +119,7 @@ func describeAnnouncement(e *publish.Expected) string {
 	if e.Outage {
 		what = "network outage"
 	}
-	return fmt.Sprintf("%s until %s: %s (%s)", what, publish.When(e.Until), e.Why, e.By)
+	return fmt.Sprintf("%s until %s: %s (%s)", what, describeEnd(e), e.Why, e.By)
 }
 
 // heldKeys lists the keys of a node. For this node, it also marks the signing key.

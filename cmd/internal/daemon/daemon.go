@@ -134,7 +134,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}
-	own := []func(context.Context){d.notifier.run, d.records.Run, d.hooks.Run, d.warnings.host.run, d.clockSync.Run}
+	own := []func(context.Context){d.notifier.run, d.records.Run, d.hooks.Run, d.warnings.host.run, d.clockSync.Run, d.maintenance.Run}
 	for _, run := range append(own, d.parts.Services...) {
 		services.Go(func() error { run(ctx); return nil })
 	}

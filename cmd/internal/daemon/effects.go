@@ -101,6 +101,7 @@ func (fx *effectRunner) publishSnapshot(s *snapshot.Host) {
 	s.TrackStates(fx.state.Host(), snapshot.MomentOf(time.Now()))
 	fx.state.SetHost(s)
 	fx.parts.OnSnapshot.Call()
+	fx.maintenance.CheckReturns()
 	if s.Register.Valid(s.At) { // Without a valid lease, more urgent RPCs are pending.
 		fx.prepareFailover(&s.Status)
 	}

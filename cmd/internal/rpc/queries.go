@@ -197,6 +197,8 @@ type Announcement struct {
 	publish.Expected
 	// Forget is the time at which this announcement and all that it replaced have ended.
 	Forget time.Time `json:"forget"`
+	// Boots holds the last known boot identity of each node if UntilBack is set. It omits nodes that were never seen.
+	Boots map[string]uint32 `json:"boots,omitempty"`
 }
 
 // FetchAnnouncements returns all announcements that a peer knows.

@@ -55,8 +55,14 @@ func (s *Source) Expected() (list []publish.ExpectedNodes) {
 	return list
 }
 
+// unlimited is the duration of an announcement that lasts until its nodes are back.
+const unlimited = 100 * 365 * 24 * time.Hour
+
 // Expect implements publish.Expecter.
 func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []string, err error) {
+	if o.UntilBack {
+		o.For = unlimited
+	}
 	announcements, now := s.Maintenance.Snapshot(), time.Now()
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
 		return nil, err
@@ -101,6 +107,9 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 		Nodes:    hostlist.Fold(o.Nodes),
 		Expected: publish.Expected{Until: until, Why: o.Why, By: o.By.UserName() + "@" + s.Config.Node, At: at, Outage: o.Outage},
 		Forget:   until,
+	}
+	if o.UntilBack { // checkQuorum has made sure that there is a view.
+		entry.UntilBack, entry.Boots = true, maintenance.BootsOf(s.Installed(), o.Nodes)
 	}
 	if o.Outage { // Grace periods are counted from its end.
 		entry.Forget = until.Add(view.MaxGracePeriod)
@@ -147,13 +156,15 @@ func (s *Source) validateExpectation(o *publish.Expectation, announcements *main
 	for _, m := range s.View().Members {
 		known[m.Name] = true
 	}
-	if unknown := filter(o.Nodes, func(name string) bool { return !known[name] }); len(unknown) > 0 {
+	isAnnounced := func(name string) bool { return announcementsOfKind(announcements, o).Node(name, now) != nil }
+	// An announcement may outlast its node's entry in the configuration.
+	if unknown := filter(o.Nodes, func(name string) bool { return !known[name] && !isAnnounced(name) }); len(unknown) > 0 {
 		return fmt.Errorf("no node %.200s; run `rollcall view` to list the nodes", hostlist.Fold(unknown))
 	}
 	if o.For > 0 {
 		return nil
 	}
-	announced := filter(o.Nodes, func(name string) bool { return announcementsOfKind(announcements, o).Node(name, now) != nil })
+	announced := filter(o.Nodes, isAnnounced)
 	switch {
 	case len(announced) > 0 && o.Outage: // Ending an outage restarts grace periods, which must not affect other nodes.
 		o.Nodes = announced

@@ -94,7 +94,12 @@ func (a Announcements) nextEnd(now, limit time.Time) time.Time {
 // Nodes returns, for each announcement, the nodes for which it is the newest.
 func (a Announcements) Nodes() map[*rpc.Announcement][]string {
 	nodes := map[*rpc.Announcement][]string{}
+	ends := map[int64]*rpc.Announcement{} // The nodes of one announcement return one by one, but need only one record.
 	for name, entry := range a {
+		if isEnd(entry) {
+			entry = cmp.Or(ends[entry.At.UnixNano()], entry)
+			ends[entry.At.UnixNano()] = entry
+		}
 		nodes[entry] = append(nodes[entry], name)
 	}
 	return nodes
@@ -105,7 +110,7 @@ func (a Announcements) list() []rpc.Announcement {
 	list := []rpc.Announcement{}
 	for entry, names := range a.Nodes() {
 		one := *entry
-		one.Nodes = hostlist.Fold(names)
+		one.Nodes, one.Boots = hostlist.Fold(names), selectBoots(entry.Boots, names)
 		list = append(list, one)
 	}
 	slices.SortFunc(list, func(a, b rpc.Announcement) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Nodes, b.Nodes)) })

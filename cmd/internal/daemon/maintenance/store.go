@@ -30,6 +30,8 @@ type Store struct {
 	skew    time.Duration // added to the wall clock; only tests set it
 	syncing atomic.Bool   // whether a synchronization with a peer is in progress
 
+	returns returnWatch
+
 	disk    sync.Mutex // serializes writes, which may be slow
 	mu      sync.Mutex // serializes updates
 	current atomic.Pointer[Snapshot]
@@ -44,6 +46,7 @@ type Snapshot struct {
 	Findings      Announcements // of acknowledged findings, by ID
 	Until         time.Time     // when the next announcement ends; zero if none applies
 	from          time.Time     // the reading of the wall clock for which Until was computed
+	awaitsReturns bool          // whether any announcement lasts until its nodes are back
 }
 
 // New returns an empty set of announcements. It calls changed whenever the set may have changed.
@@ -54,7 +57,7 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(
 }
 
 func newStore(dir string, log zerolog.Logger, changed func(down, outages []string)) *Store {
-	s := &Store{dir: dir, changed: changed}
+	s := &Store{dir: dir, changed: changed, returns: returnWatch{due: make(chan struct{}, 1)}}
 	s.Writer = statedir.NewWriter(func(*Snapshot) error { return s.save() }, func(err error) {
 		log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
 	})
@@ -107,7 +110,7 @@ func (s *Store) Merge(all *rpc.Announcements) error {
 		return err
 	}
 	next := &Snapshot{
-		LastAnnounced: last, Down: down, Outages: outages, Findings: findings, from: now,
+		LastAnnounced: last, Down: down, Outages: outages, Findings: findings, from: now, awaitsReturns: down.awaitsReturns(),
 		Until: down.nextEnd(now, outages.nextEnd(now, findings.nextEnd(now, time.Time{}))),
 	}
 	s.current.Store(next)

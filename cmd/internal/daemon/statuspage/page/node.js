@@ -15,8 +15,8 @@ export async function describe(section, { name, state }, group, signal) {
 		if (node.unanswered) known.push(['unknown', 'its group did not answer, so the node may be stale or in quarantine']);
 		if (node.since) known.push(['since', when(node.since)]);
 		if (node.expected) {
-			const { until, why, by } = node.expected;
-			known.push(['expected', `down until ${when(until)}: ${why} (${by})`]);
+			const { until, until_back: untilBack, why, by } = node.expected;
+			known.push(['expected', `down until ${untilBack ? 'back' : when(until)}: ${why} (${by})`]);
 		}
 		if (node.outage) {
 			const { until, why, by } = node.outage;
