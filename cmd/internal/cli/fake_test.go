@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type fake struct {
 	publish.Signal
 	socket string
 	stop   func()
+
+	isGroupSilent atomic.Bool // isGroupSilent is true if the group does not answer an inquiry.
 
 	mu           sync.Mutex
 	doc          publish.Document
@@ -372,6 +375,9 @@ func (f *fake) Expect(_ context.Context, o publish.Expectation) ([]string, error
 	defer f.mu.Unlock()
 	if f.refuse != "" {
 		return nil, errors.New(f.refuse)
+	}
+	if o.UntilBack {
+		return []string{fmt.Sprintf("%v down until back, %q", o.Nodes, o.Why)}, nil
 	}
 	if o.Outage {
 		return []string{fmt.Sprintf("%v have an outage for %v, %q", o.Nodes, o.For, o.Why)}, nil
