@@ -471,6 +471,7 @@ func TestUnknownKeySuggests(t *testing.T) {
 		{top(`x = 1`), `priority, [virtual] and [[group]]`},
 		{top(strings.Repeat("interval", 9) + ` = 1`), `priority, [virtual] and [[group]]`},
 		{in(`node = "cn001"`), `f:11: group 0: node: unknown key: did you mean "nodes"?`},
+		{in(`http = ":7747"`), `f:11: group 0: http: unknown key here; move the line above the first [[group]] and [virtual]`},
 		{in(`trasnport = "udp"`), `did you mean "transport"?`},
 		{in(`label = "x"`), `f:11: group 0: label: unknown key; the keys are …, transport`},
 	} {

@@ -220,8 +220,17 @@ func decodeTable[T any](table map[string]any, keys []key[T], to *T, report func(
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		report(name, "unknown key%s", cmp.Or(names.Suggest(name, known), "; the keys are "+strings.Join(known, ", ")))
+		report(name, "unknown key%s", adviseOnKey(name, known))
 	}
+}
+
+// adviseOnKey returns the advice for an unknown key of a table, given the keys of that table.
+func adviseOnKey(name string, known []string) string {
+	near := names.Suggest(name, known)
+	if isTopLevel := slices.ContainsFunc(Keys, func(k Key) bool { return k.Name == name }); isTopLevel && near == "" {
+		return " here; move the line above the first [[group]] and [virtual]"
+	}
+	return cmp.Or(near, "; the keys are "+strings.Join(known, ", "))
 }
 
 // tablesOf accepts [[group]] tables or the equivalent inline array.
