@@ -19,13 +19,14 @@ func (a *app) treeCommand() *cobra.Command {
 		Use:   "tree",
 		Short: "Show the cluster by group, with the nodes that are down",
 		Long: `Show the cluster leader (root), the top-level voters (seats), and each group with its leader and
-its number of members. Nodes that are down or stale are listed below their group. Groups that are
-full, off, lost or unknown share one line for each state, unless you give -o wide. The leaders of
-other groups are omitted if the top level does not answer.
+its number of members. Nodes that are down, stale or degraded are listed below their group.
+Groups that are full, off, lost or unknown share one line for each state, unless you give -o wide.
+The leaders of other groups are omitted if the top level does not answer.
 
-A group is full, degraded (some nodes are down) or lost (all nodes are down). It is partly off or
-off instead if those nodes all left, were announced or are normally off. It is unknown if this node
-has no valid view, or if the group may still be re-formed. The exit code is 2 without a valid view.`,
+A group is full, degraded (some nodes are down, or a finding blames one) or lost (all nodes are
+down). It is partly off or off instead if those nodes all left, were announced or are normally off.
+It is unknown if this node has no valid view, or if the group may still be re-formed. The exit code
+is 2 without a valid view.`,
 		Example: "  rollcall tree\n  rollcall tree --down\n  rollcall tree --summary --watch",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -80,11 +81,13 @@ func unansweredGroups(t *publish.TreeDocument) (labels []string) {
 	return labels
 }
 
-// describeBranch returns the word for the state of a group or cluster, given its nodes that are down. Nodes that are
-// down on purpose make it neither degraded nor lost.
-func describeBranch(state publish.BranchState, down []publish.Member) string {
+// describeBranch returns the word for the state of a group or cluster, given its nodes that are down and those that
+// findings blame. Nodes that are down on purpose make it neither degraded nor lost.
+func describeBranch(state publish.BranchState, down, faulty []publish.Member) string {
 	isMissing := func(m publish.Member) bool { return !m.Off && m.State != view.Left && m.State != view.Planned }
 	switch {
+	case len(faulty) > 0 && state != publish.Unseen:
+		return string(publish.Degraded)
 	case len(down) == 0, slices.ContainsFunc(down, isMissing):
 	case state == publish.Degraded:
 		return "partly off"
@@ -96,12 +99,13 @@ func describeBranch(state publish.BranchState, down []publish.Member) string {
 
 func treeHeading(t *publish.TreeDocument) string {
 	stale := 0
-	var down []publish.Member
+	var down, faulty []publish.Member
 	for i := range t.Groups {
 		stale += len(t.Groups[i].Stale)
 		down = append(down, t.Groups[i].Down...)
+		faulty = append(faulty, t.Groups[i].Faulty...)
 	}
-	line := fmt.Sprintf("%s: %s  %d/%d nodes", t.Cluster, describeBranch(t.State, down), t.Here, t.Nodes)
+	line := fmt.Sprintf("%s: %s  %d/%d nodes", t.Cluster, describeBranch(t.State, down, faulty), t.Here, t.Nodes)
 	if stale > 0 {
 		line += fmt.Sprintf(", %d stale", stale)
 	}
@@ -132,7 +136,7 @@ func (r *treeRow) add(b *publish.TreeBranch) {
 
 func (r *treeRow) line() string {
 	first := r.groups[0]
-	line := fmt.Sprintf("%s: %s  %d/%d", hostlist.Fold(r.labels), describeBranch(first.State, first.Down), r.here, r.nodes)
+	line := fmt.Sprintf("%s: %s  %d/%d", hostlist.Fold(r.labels), describeBranch(first.State, first.Down, first.Faulty), r.here, r.nodes)
 	if len(r.leaders) > 0 {
 		line += "  led by " + hostlist.Fold(r.leaders)
 	}
@@ -142,7 +146,7 @@ func (r *treeRow) line() string {
 	return line
 }
 
-// below lists the nodes that are down or stale, by state.
+// below lists the nodes that are down or stale, by state, and then those that findings blame.
 func (r *treeRow) below() (lines []string) {
 	for s := range view.States {
 		var names []string
@@ -154,6 +158,13 @@ func (r *treeRow) below() (lines []string) {
 		if len(names) > 0 {
 			lines = append(lines, fmt.Sprintf("%s  %d  %s%s", s, len(names), hostlist.Fold(names), publish.Since(r.unhealthy, s)))
 		}
+	}
+	var faulty []string
+	for _, m := range r.groups[0].Faulty { // Such a group has its own row.
+		faulty = append(faulty, m.Name)
+	}
+	if len(faulty) > 0 {
+		lines = append(lines, fmt.Sprintf("degraded  %d  %s  see rollcall findings", len(faulty), hostlist.Fold(faulty)))
 	}
 	return lines
 }
@@ -168,8 +179,8 @@ func renderGroups(t *publish.TreeDocument, onlyDown, all bool) []string {
 		if b.State == publish.Full && onlyDown {
 			continue
 		}
-		alone := all || b.State == publish.Degraded || len(b.Stale) > 0
-		state := describeBranch(b.State, b.Down)
+		alone := all || b.State == publish.Degraded || len(b.Stale) > 0 || len(b.Faulty) > 0
+		state := describeBranch(b.State, b.Down, b.Faulty)
 		row := folded[state]
 		if row == nil || alone {
 			row = new(treeRow)

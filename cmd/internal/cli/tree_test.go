@@ -35,3 +35,14 @@ func TestTreeSeparatesNodesThatAreOffFromFailures(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
+
+func TestTreeShowsDegradedNodes(t *testing.T) {
+	d := document(7)
+	d.Members = d.Members[:1]
+	d.SetFindings(findingsAbout([]string{"cn001"}))
+	tree := publish.NewTree(&d, []publish.TreeBranch{{Name: "a"}}, publish.Structure{})
+	want := []string{"tofu: degraded  1/1 nodes  epoch 7  root cn001", "└─ a: degraded  1/1", "   └─ degraded  1  cn001  see rollcall findings"}
+	if diff := cmp.Diff(want, append([]string{treeHeading(&tree)}, renderGroups(&tree, false, false)...)); diff != "" {
+		t.Errorf("-want +got:\n%s", diff)
+	}
+}
