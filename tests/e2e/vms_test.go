@@ -23,6 +23,27 @@ func (r *rig) vms(n *cluster.Node) (machines []publish.VirtualMachine) {
 	return machines
 }
 
+// configureVMHost makes a node a VM host without rollcall-vmd. Its only image is vmlinuz.
+func (r *rig) configureVMHost(host string) {
+	images, vmDir := r.TempDir(), r.TempDir()
+	r.must(os.Chmod(vmDir, 0o711))
+	held, err := os.Open(vmDir) // Lock the directory as rollcall-vmd does, because the test takes its place.
+	r.must(err)
+	r.Cleanup(func() { held.Close() })
+	r.must(unix.Flock(int(held.Fd()), unix.LOCK_EX))
+	r.must(os.WriteFile(filepath.Join(images, "vmlinuz"), []byte("\x7fELF"), 0o644))
+	r.configure(`\z`, `
+[virtual]
+hosts = "`+host+`"
+bridge = "bridge"
+addresses = "10.90.0.0/24"
+cpus = 4
+memory = "4G"
+images = "`+images+`"
+dir = "`+vmDir+`"
+`)
+}
+
 // TestVMRequestsAreReplicated checks that a VM request that any node accepts becomes known to all nodes, and survives
 // both a leader change and a power failure of the whole cluster.
 //
@@ -30,23 +51,7 @@ func (r *rig) vms(n *cluster.Node) (machines []publish.VirtualMachine) {
 func TestVMRequestsAreReplicated(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Interval: 50 * time.Millisecond, FoundWait: time.Second})
-	images, vmDir := t.TempDir(), t.TempDir()
-	r.must(os.Chmod(vmDir, 0o711))
-	held, err := os.Open(vmDir) // Lock the directory as rollcall-vmd does, because this test takes its place.
-	r.must(err)
-	defer held.Close()
-	r.must(unix.Flock(int(held.Fd()), unix.LOCK_EX))
-	r.must(os.WriteFile(filepath.Join(images, "vmlinuz"), []byte("\x7fELF"), 0o644))
-	r.configure(`^\[\[group\]\]`, `[virtual]
-hosts = "n02"
-bridge = "bridge"
-addresses = "10.78.0.0/24"
-cpus = 4
-memory = "4G"
-images = "`+images+`"
-dir = "`+vmDir+`"
-
-[[group]]`)
+	r.configureVMHost("n02")
 	r.startAll()
 	command := func(on int, o publish.VirtualOrder) {
 		t.Helper()
@@ -96,7 +101,7 @@ dir = "`+vmDir+`"
 	if leader == "n02" {
 		t.Fatalf("the VM host %s is the leader, so the test cannot crash the leader", leader)
 	}
-	_, err = r.Crash(leader)
+	_, err := r.Crash(leader)
 	r.must(err)
 	left := r.without(leader)
 	r.agreed(left...)

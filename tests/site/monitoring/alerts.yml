@@ -367,7 +367,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
               summary: "tofu: 2 VMs of mpi are not running"
-              description: "Run rollcall vc show for their names and the reasons."
+              description: "Run rollcall vc show mpi for their names and the reasons."
       - {eval_time: 15m, alertname: RollcallMachinesLostData}
       - eval_time: 25m
         alertname: RollcallMachinesLostData
@@ -390,7 +390,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
               summary: "tofu: 1 VMs of mpi are running but are not in its view"
-              description: "Run rollcall vc show for their names and their last console output."
+              description: "Run rollcall vc show mpi for their names and their last console output."
 
   - name: a finding lasts across a change of leader, one is brief, and one concerns a node under repair
     interval: 1m

@@ -1,8 +1,9 @@
 package snapshot
 
 import (
-	"cmp"
 	"fmt"
+	"net/netip"
+	"strings"
 
 	"rollcall/view/publish"
 )
@@ -15,7 +16,8 @@ func nextCheck(f *publish.Finding) string {
 	case f.Code == publish.CodeCheckHung:
 		return fmt.Sprintf("look for I/O errors and blocked tasks in `dmesg` on %s, over its console if logins hang", f.Subject())
 	case f.Code == publish.CodeNoInterface:
-		return fmt.Sprintf("run `rollcall doctor` on %s; if the host has no such network, acknowledge this with `rollcall expect`", f.Subject())
+		return fmt.Sprintf("run `rollcall doctor` on %s; if the host has no such network, acknowledge this with "+
+			"`rollcall expect --finding %s --for 365d --reason unused`", f.Subject(), f.ID)
 	case f.Code == publish.CodeNoTCP:
 		return fmt.Sprintf("check the firewall of %s with `nft list ruleset`, over its console if logins hang", f.Subject())
 	case f.Code == publish.CodeUnsteady:
@@ -38,16 +40,27 @@ func nextCheck(f *publish.Finding) string {
 
 // nextCheckOfLink is nextCheck for a fault of one node's link.
 func nextCheckOfLink(f *publish.Finding) string {
-	node, rail := f.Subject(), cmp.Or(f.Rail, "INTERFACE")
+	node, show := f.Subject(), showInterface(f.Rail)
 	switch f.Code {
 	case publish.CodeMTU:
-		return fmt.Sprintf("compare the MTU in `ip link show %s` on %s with that of its switch port", rail, node)
+		return fmt.Sprintf("compare the MTU in `ip %s` on %s with that of its switch port", show, node)
 	case publish.CodeFlows:
 		return fmt.Sprintf("check each member of the bond in /proc/net/bonding on %s, and the matching switch ports", node)
 	case publish.CodeUnreachable:
-		return fmt.Sprintf("check the carrier in `ip link show %s` on %s, then its packet filter and its switch port's traffic classes", rail, node)
+		return fmt.Sprintf("check the carrier in `ip %s` on %s, then its packet filter and its switch port's traffic classes", show, node)
 	}
-	return fmt.Sprintf("read the error and carrier counters in `ip -s -s link show %s` on %s, then check its cable and switch port", rail, node)
+	return fmt.Sprintf("read the error and carrier counters in `ip -s -s %s` on %s, then check its cable and switch port", show, node)
+}
+
+// showInterface returns the arguments with which ip shows the interface of a rail on any host.
+func showInterface(rail string) string {
+	if _, err := netip.ParsePrefix(rail); err == nil {
+		return "address show to " + rail
+	}
+	if rail == "" || strings.Contains(rail, " ") { // This node's configuration lacks the rail, so it has only a number.
+		return "link show"
+	}
+	return "link show " + rail
 }
 
 // equipment names the network equipment that a finding blames, unless it blames a node.

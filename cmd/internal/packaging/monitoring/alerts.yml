@@ -172,7 +172,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are not running"
-          description: "Run rollcall vc show for their names and the reasons."
+          description: "Run rollcall vc show {{ $labels.virtual }} for their names and the reasons."
 
       - alert: RollcallMachinesLostData
         expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_lost_data) > 0
@@ -199,7 +199,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are running but are not in its view"
-          description: "Run rollcall vc show for their names and their last console output."
+          description: "Run rollcall vc show {{ $labels.virtual }} for their names and their last console output."
 
       # This alert is suppressed for planned downtime only if the target's address starts with the node name, as in
       # cn007:7747.

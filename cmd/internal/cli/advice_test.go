@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"rollcall/tests/must"
+)
+
+// advisedCommand matches a command in backticks or after the word "run". Without backticks, it ends before the first word
+// that continues the sentence.
+var (
+	advisedCommand = regexp.MustCompile("(?:`|\\b[Rr]un )rollcall ([a-z][^`|;,.:()\n\"]*)")
+	sentenceWord   = regexp.MustCompile(` (and|as|before|for|if|in|on|or|there|to|with)\b.*`)
+)
+
+// TestAdviceNamesRealCommands checks the commands and long flags in every message of the product, and in the alerts and
+// the status page. TestAdviceShowsTheFault in tests/e2e runs such commands during faults.
+func TestAdviceNamesRealCommands(t *testing.T) {
+	root, checked := Command(), 0
+	for _, dir := range []string{"cmd", "control", "dataplane", "view"} {
+		must.Do(t, filepath.WalkDir("../../../"+dir, func(path string, _ fs.DirEntry, err error) error {
+			for _, m := range advisedCommand.FindAllStringSubmatch(messagesIn(t, path), -1) {
+				checked++
+				if word := unknownWord(root, strings.Fields(sentenceWord.ReplaceAllString(m[1], ""))); word != "" {
+					t.Errorf("%s advises rollcall %s, but %s does not exist", path, m[1], word)
+				}
+			}
+			return err
+		}))
+	}
+	if checked < 100 {
+		t.Errorf("found only %d commands", checked)
+	}
+}
+
+// messagesIn returns the string literals of a Go file of the product, or the text of a file with alerts or scripts.
+func messagesIn(t *testing.T, path string) string {
+	switch extension := filepath.Ext(path); {
+	case extension == ".yml", extension == ".js":
+		text, err := os.ReadFile(path)
+		must.Do(t, err)
+		return string(text)
+	case extension != ".go", strings.HasSuffix(path, "_test.go"), strings.Contains(path, "testdata"):
+		return ""
+	}
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+	must.Do(t, err)
+	var texts []string
+	for node := range ast.Preorder(file) {
+		if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+			text, err := strconv.Unquote(literal.Value)
+			must.Do(t, err)
+			texts = append(texts, text)
+		}
+	}
+	return strings.Join(texts, "\n")
+}

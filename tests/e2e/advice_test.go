@@ -1,0 +1,204 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
+	"rollcall/view/publish"
+)
+
+var (
+	alertRule = regexp.MustCompile(`(?s)- alert: Rollcall(\w+).*?description: "(.*?)"\n`)
+	// advisedCommand matches a command in backticks, or else the word rollcall and the rest of its clause.
+	advisedCommand = regexp.MustCompile("`([^`]+)`|(rollcall [^`;,.]+?)(?: (?:and|as|for|in|on|to|with)\\b|[;,.)]|$)")
+	// advisedPlace matches advice whose commands must run on the node that it is about.
+	advisedPlace = regexp.MustCompile(`\bon (it|that node|the node|n\d\d)\b`)
+)
+
+// adviser is an operator who does only what Rollcall advises. The operator works on the head node, unless the advice
+// names another place.
+type adviser struct {
+	*operator
+	alerts map[string]string // alerts holds the description of each alert whose advice has not been followed yet.
+}
+
+// TestAdviceShowsTheFault causes faults, and runs the commands that the alerts, the findings, `status`, `check`, `why` and
+// `doctor` recommend for each. One rail is a subnet, and the other an interface's name.
+func TestAdviceShowsTheFault(t *testing.T) { retryOnStall(testAdviceShowsTheFault)(t) }
+
+func testAdviceShowsTheFault(t T) {
+	t.Parallel()
+	options := cluster.Options{
+		Heads: 1, Groups: 2, PerGroup: 5, Rails: 2, Interval: defaultInterval, Quarantine: 1, Extra: `check_interval = "1s"`,
+	}
+	a := &adviser{operator: newOperator(t, options), alerts: map[string]string{}}
+	rules, err := os.ReadFile("../../cmd/internal/packaging/monitoring/alerts.yml")
+	a.must(err)
+	for _, rule := range alertRule.FindAllStringSubmatch(string(rules), -1) {
+		a.alerts[rule[1]] = strings.ReplaceAll(rule[2], "{{ $labels.virtual }}", "mpi")
+	}
+	for _, n := range a.Nodes() {
+		a.rewrite(n, `^(interfaces += \[)"eth0"`, `$1"10.77.0.0/16"`)
+		a.must(os.WriteFile(scratch(n), nil, 0o644))
+		a.rewrite(n, `^check_interval`, fmt.Sprintf("check_paths = [%q]\ncheck_interval", scratch(n)))
+	}
+	a.configureVMHost("n02")
+	a.start(a.on)
+	a.agreed(a.on...)
+	a.waitForSeats()
+	sick := a.follower(a.Groups()[1]...).Name
+	a.afterStopOfDaemon(sick)
+	a.afterChangeOfFile(sick)
+	a.afterFailedCheck(sick)
+	a.afterFaultsOfRails(sick)
+	a.afterCrash(sick)
+	a.afterLeave(sick)
+	a.afterVMFailsToStart()
+
+	// The remaining alerts need real VMs, a second cluster or a bug, for example. Their advice must at least run.
+	for name, advice := range a.alerts {
+		for _, command := range commandsIn(advice, sick) {
+			if command != "rollcall shutdown" && a.shell(a.named(a.Heads()[0]), command) != nil {
+				t.Errorf("Rollcall%s advises %s, which fails: %s", name, command, a.output)
+			}
+		}
+	}
+}
+
+func (a *adviser) afterStopOfDaemon(node string) {
+	a.must(a.Terminate(syscall.SIGTERM, node))
+	a.followAlert("DaemonsSilent", node, `stale +1 +`+node)
+	a.followAdvice(a.alerts["DaemonUnreachable"], node, `its daemon is silent`)
+	a.followAlert("ViewBehind", node, `silent.*`+node)
+	a.start([]string{node})
+	a.run(0, a.Heads()[0], "wait", node, "alive", "-t", "60s")
+}
+
+func (a *adviser) afterChangeOfFile(node string) {
+	a.rewrite(a.named(node), `^check_interval.*`, `check_interval = "2s"`)
+	a.run(0, node, "key", "reload")
+	a.followAlert("Warning", node, `warning .*check_interval`)
+}
+
+func (a *adviser) afterFailedCheck(node string) {
+	a.must(os.Remove(scratch(a.named(node))))
+	a.followFinding(node, publish.CodeCheckFailed, `scratch.*no such file`)
+	a.must(os.WriteFile(scratch(a.named(node)), nil, 0o644))
+}
+
+func (a *adviser) afterFaultsOfRails(node string) {
+	a.must(a.SetRailLoss(0, 100, 100, node))
+	a.followFinding(node, publish.CodeLoss, `(?s)eth0.*errors.*carrier`)
+	a.followAlert("Degraded", node, node+`: .*packet loss`)
+	a.followAlert("ForeignFrames", node, `[1-9]\d* \([\d.]+%\)`)
+	a.must(a.HealRail(0, node))
+
+	a.must(a.CutRail(1, netlab.Closed, node))
+	a.followAlert("RailLost", a.status(node).Leader, `lost to `+node)
+	a.followFinding(node, publish.CodeUnreachable, `eth1.*LOWER_UP`)
+	a.must(a.HealRail(1, node))
+}
+
+func (a *adviser) afterCrash(node string) {
+	a.must(a.Kill(node))
+	a.followAlert("NodesGone", node, `quarantined +1 +`+node, node+`.*unanswered`)
+	a.followAlert("ManyNodesMissing", node, `quarantined +1 +`+node)
+	a.followAlert("Unsteady", node, node+`.*unanswered`)
+	a.followAlert("DaemonUnreachable", node, `(?s)state +quarantined.*rollcall readmit `+node)
+	a.start([]string{node})
+	a.followAlert("NodeCutOff", node, `awaiting .*quarantine`)
+	awaiting := a.status(node).Awaiting
+	if _ = a.shell(a.named(node), "rollcall doctor"); !strings.Contains(a.output, awaiting) { // Other checks may fail in a lab.
+		a.Errorf("doctor does not give the advice of status, which is %q:\n%s", awaiting, a.output)
+	}
+	a.followAdvice(awaiting, node, `readmitted`)
+	a.followAdvice(strings.TrimSuffix(a.output, " returns once they are members\n"), node, `^$`)
+}
+
+func (a *adviser) afterLeave(node string) {
+	a.run(0, node, "leave")
+	a.followAdvice(a.run(1, node, "check")+" on it", node, `joining`)
+	a.agreed(a.on...)
+}
+
+// afterVMFailsToStart creates a VM on a host on which nothing starts it.
+func (a *adviser) afterVMFailsToStart() {
+	a.run(0, a.Heads()[0], "vc", "create", "mpi", "--count", "1", "--kernel", "vmlinuz")
+	a.followAlert("MachinesDown", "", `mpi1 .* waits`)
+}
+
+// followAlert follows the description of an alert about a node.
+func (a *adviser) followAlert(name, node string, patterns ...string) {
+	a.Helper()
+	a.followAdvice(a.alerts[name], node, patterns...)
+	delete(a.alerts, name)
+}
+
+// followFinding waits until the head node lists a finding about a node, and follows its advice.
+func (a *adviser) followFinding(node string, code publish.FindingCode, pattern string) {
+	a.Helper()
+	advice := ""
+	labtest.Poll(a, 2*waitTimeout, "the head node lists the finding "+string(code), func() string {
+		findings := ask[publish.FindingsDocument](a.rig, a.Heads()[0], "findings").Findings
+		for _, f := range findings {
+			if f.Code == code && slices.Contains(f.Nodes, node) {
+				advice = f.NextCheck
+				return ""
+			}
+		}
+		return "it lists: " + summarize(findings...)
+	})
+	a.followAdvice(advice, node, pattern)
+}
+
+// followAdvice runs the commands that a text about a node recommends, until their output matches all patterns.
+func (a *adviser) followAdvice(advice, node string, patterns ...string) {
+	a.Helper()
+	place := a.Heads()[0]
+	if advisedPlace.MatchString(advice) {
+		place = node
+	}
+	commands := commandsIn(advice, node)
+	if len(commands) == 0 {
+		a.Fatalf("%q recommends no command", advice)
+	}
+	a.Logf("on %s: %q", place, commands)
+	labtest.Poll(a, waitTimeout, fmt.Sprintf("%q shows the fault on %s", advice, place), func() string {
+		outputs := ""
+		for _, command := range commands {
+			// doctor and ping report a fault with their exit code too.
+			err := a.shell(a.named(place), command)
+			if err != nil && command != "rollcall doctor" && !strings.HasPrefix(command, "rollcall ping") {
+				return fmt.Sprintf("%s: %v: %s", command, err, a.output)
+			}
+			outputs += a.output
+		}
+		for _, pattern := range patterns {
+			if !regexp.MustCompile(pattern).MatchString(outputs) {
+				return fmt.Sprintf("the output lacks %s:\n%s", pattern, outputs)
+			}
+		}
+		return ""
+	})
+}
+
+// commandsIn returns the commands in a piece of advice. It gives the name of a node to those that need one.
+func commandsIn(advice, node string) (commands []string) {
+	for _, match := range advisedCommand.FindAllStringSubmatch(advice, -1) {
+		command := cmp.Or(match[1], match[2])
+		if command == "rollcall why" || command == "rollcall ping" {
+			command += " " + node
+		}
+		commands = append(commands, command)
+	}
+	return commands
+}
