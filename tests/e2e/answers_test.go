@@ -202,3 +202,19 @@ func TestHeadShowsGroupWithoutDaemons(t *testing.T) {
 		return ""
 	})
 }
+
+// TestBootingRackDoesNotBlameRunningHead boots a rack while the second of two head nodes runs without a quorum. The rack
+// must not claim that no founder answers, and the restarted daemon of that head node must still name its instance.
+func TestBootingRackDoesNotBlameRunningHead(t *testing.T) {
+	t.Parallel()
+	r := startWithHeads(t, 2, 1)
+	r.must(r.Kill("n01", "n03"))
+	r.must(r.Boot("n03"))
+	r.eventually(r.named("n03"), "the rack allows for a lost quorum", func(d *publish.StatusDocument) bool {
+		return d.AwaitingCode == "founders" && strings.Contains(d.Awaiting, "without a quorum")
+	})
+	r.must(r.Restart("n02"))
+	r.eventually(r.named("n02"), "the head node names its instance", func(d *publish.StatusDocument) bool {
+		return max(d.Instance, d.LastInstance) == 1
+	})
+}

@@ -264,7 +264,7 @@ func TestManualContinuesWithoutLostHeads(t *testing.T) {
 				survivor := o.on[0]
 				o.edit = o.replacing(`^founders.*`, fmt.Sprintf("founders = %q", survivor))
 				o.values["INSTANCE"] = fmt.Sprint(o.first.Instance)
-				o.follow("Continue without lost head nodes")
+				o.expect("rollcall status", `(?m)^view .*instance `+o.values["INSTANCE"]).follow("Continue without lost head nodes")
 				o.agreed(o.on...)
 				o.must(o.Kill(survivor))
 				o.start([]string{survivor})

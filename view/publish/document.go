@@ -347,6 +347,10 @@ type StatusDocument struct {
 	// AwaitingCode is a stable code for the reason in Awaiting. The codes are listed in docs/reference/status-codes.md.
 	AwaitingCode string `json:"awaiting_code,omitempty"`
 
+	// LastInstance is the newest instance that the node's registers or its record name. It is set only while Instance is
+	// 0, as after a restart of the daemon in a cluster without a quorum.
+	LastInstance uint32 `json:"last_instance,omitempty"`
+
 	// AwaitingSince is when the daemon began to wait. It is set only while the daemon is unable to start.
 	AwaitingSince time.Time `json:"awaiting_since,omitzero"`
 }

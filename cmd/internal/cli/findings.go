@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -94,6 +95,23 @@ func describeAcknowledgment(f publish.Finding) string {
 // findingsUnknown describes a daemon that has a valid view but no current list of findings.
 const findingsUnknown = "the cluster's findings are unknown here; if that lasts, check TCP between this node and its leader"
 
+// explainUnknownFindings returns a line if a node with a valid view has no findings. The line gives advice only if they
+// should have arrived since the node started and joined.
+func (a *app) explainUnknownFindings(ctx context.Context, s *publish.StatusDocument) [][2]string {
+	if !s.FindingsUnknown || !s.Valid {
+		return nil
+	}
+	isNew := time.Since(s.Started) <= findingsWait
+	if !isNew {
+		self, err := a.client().Node(ctx, "")
+		isNew = err == nil && time.Since(self.Since) <= findingsWait
+	}
+	if isNew {
+		return [][2]string{{"finding", "the cluster's findings are not known yet, which is normal in a node's first minute"}}
+	}
+	return [][2]string{{"finding", findingsUnknown}}
+}
+
 // describeCheck describes the last result of a host check, optionally with its time.
 func describeCheck(r publish.CheckResult, withTime bool) string {
 	text := r.Name + ": " + r.Result
@@ -106,11 +124,8 @@ func describeCheck(r publish.CheckResult, withTime bool) string {
 	return text
 }
 
-// describeChecks returns one line for each host check of this node, and one if the findings are unknown.
+// describeChecks returns one line for each host check of this node.
 func describeChecks(s *publish.StatusDocument) (lines [][2]string) {
-	if s.FindingsUnknown && s.Valid {
-		lines = append(lines, [2]string{"finding", findingsUnknown})
-	}
 	for _, r := range s.Checks {
 		lines = append(lines, [2]string{"check", describeCheck(r, true)})
 	}

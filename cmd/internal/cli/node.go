@@ -98,7 +98,7 @@ func (a *app) node(ctx context.Context, name string) error {
 			[2]string{"view", describeView(own)},
 			[2]string{"rounds", describeTiming(own)},
 			[2]string{"frames", describeDataPlane(own)})
-		lines = append(lines, describeChecks(own)...)
+		lines = slices.Concat(lines, a.explainUnknownFindings(ctx, own), describeChecks(own))
 	}
 	if n.Denied != nil {
 		lines = append(lines, [2]string{"refused", describeRejections(n.Denied)})

@@ -20,21 +20,26 @@ func (a *app) statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of this node and its daemon",
-		Long: `Show this node's role, whether its view is valid, and how it answers heartbeats. The less obvious
-lines, which appear only if they apply, are:
+		Long: `Show this node's role, whether its view is valid, and anything that needs attention. The less
+obvious lines, which appear only if they apply, are:
 
   awaiting   what the node is waiting for; see docs/reference/status-codes.md
   unreached  a daemon that this node failed to reach while waiting
-  place      the node's membership at the top level, as a group leader (slot) or a voter (seat)
-  rounds     the heartbeat interval, and the number of missed heartbeats that removes a node
+  leader     the leader of this node's group
+  seat       the node's vote on the view of a cluster with several groups
   frames     the data plane, transport and interface that carry heartbeats
-  pacer      the component that sends heartbeats while this node leads
-  beats      the number of heartbeats sent as a leader
-  refused    why a preferred way of attaching to the interface was not used
   degraded   a finding that blames this node
   finding    a finding about a path of this node, its group or the whole network
   check      the last result of a host check, or why a file in checks.d is not run
-  vm error   a VM that should be running but is not`,
+  vm error   a VM that should be running but is not
+
+-o wide adds the details of the protocol and of the daemon, including:
+
+  place      the node's membership at the top level, as a group leader (slot) or a voter (seat)
+  rounds     the heartbeat interval, and the number of missed heartbeats that removes a node
+  pacer      the component that sends heartbeats while this node leads
+  beats      the number of heartbeats sent as a leader
+  refused    why a preferred way of attaching to the interface was not used`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -52,67 +57,117 @@ func (a *app) status(ctx context.Context) error {
 	if a.output == outputJSON {
 		return a.json(s)
 	}
+	lines := slices.Concat(describeMembership(s), describeNetwork(s), summarizeFindings(s.Findings),
+		a.explainUnknownFindings(ctx, s), describeChecks(s), describeProblems(s))
+	if a.output == outputWide {
+		return a.pairs(slices.Concat(lines, describeProtocol(s), describeDaemon(s)))
+	}
+	return a.pairs(append(lines, [2]string{"version", s.Version}))
+}
+
+// describeMembership returns the lines about the node's place in the cluster.
+func describeMembership(s *publish.StatusDocument) [][2]string {
 	lines := [][2]string{
 		{"node", s.Node},
 		{"cluster", s.Cluster},
 		{"identity", s.Identity},
 		{"founders", hostlist.Fold(s.Founders)},
-		{"role", s.Role},
+		{"role", describeRole(s)},
 		{"awaiting", describeAwaiting(s)},
 		{"view", describeView(s)},
 		{"leader", s.Leader},
+		{"seat", describeSeat(s)},
 	}
 	if s.Awaiting != "" { // If this node waits for nothing, unreachable peers are not its problem.
 		lines = append(lines, describeUnreached(s.Unreached)...)
 	}
-	for i := range s.Places {
-		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
+	return lines
+}
+
+// describeRole combines the node's roles in its group and at the top level.
+func describeRole(s *publish.StatusDocument) string {
+	leadsGroup := s.Role == "leader"
+	leadsCluster := slices.ContainsFunc(s.Places, func(p publish.Place) bool { return p.Role == "leader" })
+	switch {
+	case leadsCluster && leadsGroup:
+		return "leader of the cluster and of its group"
+	case leadsCluster && s.Role == "follower":
+		return "leader of the cluster"
+	case leadsGroup && len(s.Places) > 0:
+		return "leader of its group"
 	}
-	lines = append(lines, [2]string{"rounds", describeTiming(s)},
-		[2]string{"frames", describeDataPlane(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
-	for _, l := range s.Pacing.Levels {
-		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
+	return s.Role
+}
+
+// describeSeat describes the node's seat, or why it waits for one. It returns "" for any other node.
+func describeSeat(s *publish.StatusDocument) string {
+	i := slices.IndexFunc(s.Places, func(p publish.Place) bool { return p.Seat })
+	if i < 0 {
+		return ""
 	}
+	switch seat, waiting := &s.Places[i], describeWaiting(&s.Places[i], s.AwaitingCode); {
+	case seat.Role != "absent" && seat.Role != "left":
+		return fmt.Sprintf("number %d%s", seat.Slot, waiting)
+	case waiting != "" && s.Role != "left":
+		return "none" + waiting
+	}
+	return ""
+}
+
+// describeNetwork returns the lines about the interfaces that carry heartbeats.
+func describeNetwork(s *publish.StatusDocument) [][2]string {
+	lines := [][2]string{{"frames", describeDataPlane(s)}}
 	for i := range s.Rails {
 		if len(s.Rails) > 1 {
 			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), describeRail(s, &s.Rails[i])})
 		}
 	}
-	for _, r := range s.Refused {
-		lines = append(lines, [2]string{"refused", r})
-	}
-	lines = append(lines, summarizeFindings(s.Findings)...)
-	lines = append(lines, describeChecks(s)...)
+	return lines
+}
+
+// describeProblems returns the lines for the warnings of the daemon and of its VMs.
+func describeProblems(s *publish.StatusDocument) (lines [][2]string) {
 	for _, w := range s.Warnings {
 		lines = append(lines, [2]string{"warning", w})
 	}
-	if s.VMDProblem != "" {
-		lines = append(lines, [2]string{"vm service", s.VMDProblem})
-	}
-	if s.StorageProblem != "" {
-		lines = append(lines, [2]string{"vm storage", s.StorageProblem})
-	}
+	lines = append(lines, [2]string{"vm service", s.VMDProblem}, [2]string{"vm storage", s.StorageProblem})
 	for _, m := range s.Amiss {
 		lines = append(lines, [2]string{"vm error", m})
 	}
-	if a.output == outputWide {
-		lines = append(lines,
-			[2]string{"slot", strconv.Itoa(int(s.Slot))},
-			[2]string{"incarnation", s.Incarnation},
-			[2]string{"roster", s.Roster},
-			[2]string{"keys", describeKeys(s)},
-			[2]string{"adopted", yesNo(s.Adopted)},
-			[2]string{"pins", s.PinDir},
-			[2]string{"socket", s.Socket},
-			[2]string{"config", s.Config},
-			[2]string{"daemon", fmt.Sprintf("pid %d, since %s, version %s", s.PID, s.Started.Format(time.RFC3339), s.Version)},
-			[2]string{"realtime", yesNo(s.Realtime)},
-			[2]string{"locked", yesNo(s.Locked)},
-		)
-	} else {
-		lines = append(lines, [2]string{"version", s.Version})
+	return lines
+}
+
+// describeProtocol returns the lines about the protocol that only -o wide shows.
+func describeProtocol(s *publish.StatusDocument) (lines [][2]string) {
+	for i := range s.Places {
+		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
 	}
-	return a.pairs(lines)
+	lines = append(lines, [2]string{"rounds", describeTiming(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
+	for _, l := range s.Pacing.Levels {
+		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
+	}
+	for _, r := range s.Refused {
+		lines = append(lines, [2]string{"refused", r})
+	}
+	return append(lines,
+		[2]string{"slot", strconv.Itoa(int(s.Slot))},
+		[2]string{"incarnation", s.Incarnation},
+		[2]string{"roster", s.Roster},
+		[2]string{"keys", describeKeys(s)},
+	)
+}
+
+// describeDaemon returns the lines about the process that only -o wide shows.
+func describeDaemon(s *publish.StatusDocument) [][2]string {
+	return [][2]string{
+		{"adopted", yesNo(s.Adopted)},
+		{"pins", s.PinDir},
+		{"socket", s.Socket},
+		{"config", s.Config},
+		{"daemon", fmt.Sprintf("pid %d, since %s, version %s", s.PID, s.Started.Format(time.RFC3339), s.Version)},
+		{"realtime", yesNo(s.Realtime)},
+		{"locked", yesNo(s.Locked)},
+	}
 }
 
 // unreachedShown limits the number of unreachable peers in text output. JSON output lists all of them.
@@ -147,6 +202,8 @@ func describeAwaiting(s *publish.StatusDocument) string {
 
 func describeView(s *publish.StatusDocument) string {
 	switch {
+	case s.Instance == 0 && s.LastInstance != 0:
+		return fmt.Sprintf("none; this node last belonged to instance %d", s.LastInstance)
 	case s.Instance == 0:
 		return "none"
 	case !s.Valid:
@@ -157,8 +214,7 @@ func describeView(s *publish.StatusDocument) string {
 	return fmt.Sprintf("instance %d, epoch %d, valid for %d ms", s.Instance, s.Epoch, s.LeaseMS)
 }
 
-// describePlace describes the node's membership at a level above its group. It includes what the node is waiting for
-// there, unless that has the code shownCode, which was already printed.
+// describePlace describes the node's membership at a level above its group.
 func describePlace(p *publish.Place, shownCode string) string {
 	what := "slot"
 	if p.Seat {
@@ -168,10 +224,16 @@ func describePlace(p *publish.Place, shownCode string) string {
 	if p.Role == "absent" {
 		text = fmt.Sprintf("level %d, no %s", p.Level, what)
 	}
-	if p.Awaiting != "" && (p.AwaitingCode == "" || p.AwaitingCode != shownCode) { // A daemon may send no code.
-		text += ", waiting: " + p.Awaiting
+	return text + describeWaiting(p, shownCode)
+}
+
+// describeWaiting returns a suffix that says what the node is waiting for at a level above its group. It returns "" if
+// that has the code shownCode, which was already printed.
+func describeWaiting(p *publish.Place, shownCode string) string {
+	if p.Awaiting == "" || (p.AwaitingCode != "" && p.AwaitingCode == shownCode) { // A daemon may send no code.
+		return ""
 	}
-	return text
+	return ", waiting: " + p.Awaiting
 }
 
 func describeTiming(s *publish.StatusDocument) string {

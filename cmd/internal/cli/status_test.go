@@ -43,3 +43,28 @@ func TestDoctorReportsUnreachedPeers(t *testing.T) {
 		t.Errorf("while waiting for founders: %+v", found)
 	}
 }
+
+func TestRoleCoversBothLevels(t *testing.T) {
+	slot, seat := publish.Place{Level: 1, Role: "follower"}, publish.Place{Level: 1, Seat: true, Role: "leader"}
+	for want, s := range map[string]publish.StatusDocument{
+		"leader":                                 {Role: "leader"},
+		"follower":                               {Role: "follower", Places: []publish.Place{{Seat: true, Role: "follower"}}},
+		"leader of its group":                    {Role: "leader", Places: []publish.Place{slot}},
+		"leader of the cluster":                  {Role: "follower", Places: []publish.Place{seat}},
+		"leader of the cluster and of its group": {Role: "leader", Places: []publish.Place{slot, seat}},
+	} {
+		if got := describeRole(&s); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestUnknownFindingsAreNormalAtFirst(t *testing.T) {
+	a := &app{socket: start(t).socket}
+	for age, want := range map[time.Duration]string{time.Second: "normal", time.Hour: "check TCP"} {
+		lines := a.explainUnknownFindings(t.Context(), &publish.StatusDocument{FindingsUnknown: true, Valid: true, Started: time.Now().Add(-age)})
+		if len(lines) != 1 || !strings.Contains(lines[0][1], want) {
+			t.Errorf("%v after the start: got %q, want %q", age, lines, want)
+		}
+	}
+}

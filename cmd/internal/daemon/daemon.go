@@ -170,8 +170,8 @@ func (d *daemon) Health() api.Health {
 		Plane: description, Started: d.started, Realtime: isRealtime(), Locked: d.locked,
 		Warnings: d.warnings.all(&description), InboundFailure: d.warnings.inboundFailure(0),
 		LeftAt: d.warnings.leave.leftAt(), LeaveUnsaved: d.warnings.leave.isUnsaved(), Failing: d.sender.Failing(),
-		LacksNextKey: d.plan.identity.LacksNextKey(),
-		Wakes:        n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
+		LacksNextKey: d.plan.identity.LacksNextKey(), RecordedInstance: d.plan.control.Record.Instance,
+		Wakes: n.wakes.Load(), Steps: n.steps.Load(), FramesSent: n.frames.Load(), Messages: n.messages.Load(), Views: n.views.Load(),
 	}
 	h.Accepted, h.Refused = d.server.Counts()
 	h.Sent, h.Failed = d.sender.Counts()

@@ -41,7 +41,7 @@ for try in $(seq 120); do on 3 rollcall wait 'n[1-3]' alive -t 1s 2>/dev/null &&
 sleep 5
 for i in 1 2 3; do on $i rollcall status | grep '^frames  *kernel tc'; done
 on 1 rollcall status | grep '^role  *leader'
-on 1 rollcall status | grep '^pacer  *kernel'
+on 1 rollcall status -o wide | grep '^pacer  *kernel'
 
 # The kernels alone keep the cluster together.
 before=$(epoch) daemons="$(daemon 1) $(daemon 2) $(daemon 3)"

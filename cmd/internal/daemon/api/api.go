@@ -76,6 +76,7 @@ type Health struct {
 	LeaveUnsaved     bool          // whether the last leave or join is not on disk
 	Failing          []rpc.Failing // the peers whose RPCs have failed recently
 	LacksNextKey     bool          // whether a peer holds a later key than this daemon
+	RecordedInstance uint32        // the instance in the node's record when the daemon started; 0 if there was none
 
 	// These are the event loop's counters. FramesSent excludes heartbeats.
 	Wakes, Steps, FramesSent, Messages, Views uint64

@@ -243,7 +243,7 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 		{three, "a2", "", "group0 would lose its quorum"},
 		{three, "a2", "a1", ""},
 		{three, "a1 a2", "", "a1 leads"},
-		{three, "a1", "b1", "refused; a1,b1 of its voters a1,b1,c1 would be down"},
+		{three, "a1", "b1", "refused; 2 of its 3 voters would be down (a1,b1)"},
 	} {
 		c.s.Maintenance = planned(c.s.Survey, strings.Fields(c.already)...)
 		o := publish.Expectation{Nodes: strings.Fields(c.nodes), For: time.Hour}

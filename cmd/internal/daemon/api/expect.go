@@ -224,8 +224,9 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 	}
 	needsMajority := len(s.heads()) != 2 // lossOfHeads has checked two head nodes, of which one suffices.
 	if needsMajority && losesMajority(structure.Seats) {
-		fatal = append(fatal, fmt.Sprintf("%s of its voters %s would be down",
-			hostlist.Fold(filter(structure.Seats, down)), hostlist.Fold(structure.Seats)))
+		voters := filter(structure.Seats, down)
+		fatal = append(fatal, fmt.Sprintf("%d of its %d voters would be down (%s)",
+			len(voters), len(structure.Seats), hostlist.Fold(voters)))
 	}
 	if needsMajority && losesMajority(s.Config.Founders) {
 		warnings = append(warnings, fmt.Sprintf("founders would be down (%s); a cluster cannot bootstrap without a majority of the founders",

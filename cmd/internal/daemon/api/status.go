@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -72,10 +73,21 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Instance, d.Epoch = in.Cluster.Instance, in.Cluster.Epoch()
 		d.GenerationsUsed = generationsUsed(in.Cluster.Top)
 		d.Valid, d.LeaseMS = current.valid, current.left.Milliseconds()
+	} else {
+		d.LastInstance = lastInstance(host, h.RecordedInstance)
 	}
 	reason = s.awaiting(ctx, reason, &d, &h)
 	d.Awaiting, d.AwaitingCode = reason.Text, string(reason.Code)
 	return d
+}
+
+// lastInstance returns the newest instance among the host's memberships and its record. The host may be nil.
+func lastInstance(host *snapshot.Host, recorded uint32) uint32 {
+	last := recorded
+	for p := control.Place(0); host != nil && p < control.Places; p++ {
+		last = max(last, host.Status.At(p).Instance)
+	}
+	return last
 }
 
 // awaiting chooses the most important reason for waiting. Problems of the daemon take precedence over own, which is the
@@ -83,6 +95,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.StatusDocument, h *Health) awaiting.Reason {
 	// These refusals are answers of the leader, and a lossy link explains failed connections too.
 	isExcluded := slices.Contains([]awaiting.Code{awaiting.Link, awaiting.Quarantine, awaiting.Key, awaiting.Inventory}, own.Code)
+	own = s.allowForLostQuorum(own)
 	lacksKey := h.LacksNextKey && !d.Valid && d.Role != "left"
 	switch diskError, two := s.Stuck.Text(), s.TwoClusters(); {
 	case two != "":
@@ -107,6 +120,19 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 		return awaitingView
 	}
 	return s.clusterReason(ctx, s.Host(), s.Installed())
+}
+
+// noFounderAnswers begins the reason of a node whose join requests have had no response.
+const noFounderAnswers = "a founder: none of"
+
+// allowForLostQuorum corrects that reason. A founder does not respond while its cluster lacks a quorum, so the protocol
+// cannot distinguish such a founder from one that is down.
+func (s *Source) allowForLostQuorum(own awaiting.Reason) awaiting.Reason {
+	if own.Code != awaiting.Founders || !strings.HasPrefix(own.Text, noFounderAnswers) {
+		return own
+	}
+	return awaiting.Founders.Reasonf("a founder that can admit it: the founders %s are down, out of reach or without a quorum; "+
+		"run `rollcall status` on a founder", hostlist.Fold(s.Config.Founders))
 }
 
 // recoveryCodes are the codes by which an operator chooses the procedure for a forced recovery.
