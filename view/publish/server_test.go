@@ -286,7 +286,7 @@ func TestBadRequestsGetErrorMessages(t *testing.T) {
 			t.Errorf("%.60q: no error in %q", request, got)
 		}
 	}
-	for query, takes := range map[string]string{"view?x=1": "accepted parameters: none", "diff?x=1": "accepted parameters: from and to"} {
+	for query, takes := range map[string]string{"status?x=1": "accepted parameters: none", "diff?x=1": "accepted parameters: from and to"} {
 		if got := rawRequest(t, path, "GET /v1/"+query+" HTTP/1.0\r\n\r\n"); !strings.Contains(got, takes) {
 			t.Errorf("%s: %q does not contain %q", query, got, takes)
 		}
