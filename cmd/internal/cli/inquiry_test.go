@@ -50,7 +50,7 @@ func TestCommandsSayIfAGroupDidNotAnswer(t *testing.T) {
 		"view": "cn[001-004]", "view -s quarantined -w cn003": "cn003", "tree": "rack0", "group rack1": "rack1",
 		"node cn002": "the group of cn002", "why cn002": "the group of cn002", "wait cn003 alive": "cn003",
 		"wait --any cn[003-004] alive": "cn[003-004]",
-		"wait cn001 alive": "", "wait cn004 gone": "", "check": "",
+		"wait cn001 alive":             "", "wait cn004 gone": "", "check": "",
 	} {
 		r := invoke(t.Context(), f.socket, strings.Fields(command)...)
 		note, _, _ := strings.Cut(strings.TrimPrefix(r.errors, "no daemon answered for "), ", so ")
