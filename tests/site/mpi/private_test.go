@@ -209,7 +209,9 @@ srun --no-kill --kill-on-bad-exit=0 sh -c 'echo >>started; sleep 600'`))
 	s.expectOutput("the private cluster has had no valid view")
 	s.query("scontrol update NodeName=n03 State=DOWN Reason=crashed")
 	s.until("the job is requeued", s.wasRequeued)
-	must.Do(t, s.AwaitNoRemains("n01", "n02", "n04"))
+	for _, node := range []string{"n01", "n02", "n04"} { // Newer Slurm kills the keepers, so directories remain.
+		s.until("the daemon of "+node+" has ended", func() bool { return s.site.Processes(node, jobs.PrivateDaemon) == nil })
+	}
 }
 
 // TestPrivateClusterEndsWithoutItsWrappersHost covers ssh, which does not notice the crash of its client's host.
