@@ -50,8 +50,8 @@ type Config struct {
 	// UsesSubset is true if the scheduler chooses which of the nodes run the command. No node can be lost until an
 	// Allocation has listed them. Restarts must be 0.
 	UsesSubset bool
-	// SurvivesLosses is true if the command continues without a lost node. A launcher's guards still end the job if they
-	// lose the launcher. Restarts must be 0.
+	// SurvivesLosses is true if the command continues without a lost node. A launcher's guards still end the job if
+	// they lose the launcher. Restarts must be 0.
 	SurvivesLosses bool
 	// HasOwnCluster is true if a launcher has started the cluster for its job. No operator restores such a quorum.
 	HasOwnCluster bool
