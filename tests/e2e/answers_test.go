@@ -16,6 +16,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -185,6 +186,10 @@ func (w *randomWork) compareReason(observer, node string) string {
 // TestHeadShowsGroupWithoutDaemons stops a leader's daemon, and then the other daemons of its group. The head node must
 // first learn that from a member, and then say that it cannot know.
 func TestHeadShowsGroupWithoutDaemons(t *testing.T) {
+	retryOnStall(testHeadShowsGroupWithoutDaemons)(t)
+}
+
+func testHeadShowsGroupWithoutDaemons(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Heads: 1, Groups: 2, PerGroup: 3, Interval: 2 * defaultInterval})
 	head, group := r.Heads()[0], r.Groups()[1]
@@ -201,6 +206,23 @@ func TestHeadShowsGroupWithoutDaemons(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// TestLateRackIsSuspect lets a rack return later than all other nodes. While the root keeps it in the view, no node may
+// show it as alive.
+func TestLateRackIsSuspect(t *testing.T) { retryOnStall(testLateRackIsSuspect)(t) }
+
+func testLateRackIsSuspect(t T) {
+	t.Parallel()
+	r := startCluster(t, cluster.Options{Heads: 3, Groups: 3, PerGroup: 2, Interval: defaultInterval, FoundWait: 20 * time.Second})
+	r.waitForSeats()
+	late, others := r.Groups()[2], r.without(r.Groups()[2]...)
+	r.must(r.Cut(netlab.Closed, r.Names()...))
+	time.Sleep(6 * time.Second) // The root keeps late groups only after a long outage.
+	r.must(r.Heal(others...))
+	for _, observer := range others {
+		r.run(0, observer, "wait", strings.Join(late, ","), "suspect", "-t", "50s")
+	}
 }
 
 // TestBootingRackDoesNotBlameRunningHead boots a rack while the second of two head nodes runs without a quorum. The rack

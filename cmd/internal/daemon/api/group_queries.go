@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -212,11 +213,24 @@ func (s *Source) collectStates(ctx context.Context) *groupStates {
 	for i, answer := range answers {
 		if answer == nil {
 			states.Unanswered = append(states.Unanswered, groups[i].Number)
+			states.Members = append(states.Members, s.suspectsIn(groups[i])...)
 		} else {
 			states.Members = append(states.Members, *answer...)
 		}
 	}
 	return states
+}
+
+// suspectsIn returns the members of a silent group as suspects if its leader also misses the heartbeats of the top
+// level. After an outage, the root keeps such a group in the view for many seconds.
+func (s *Source) suspectsIn(g *view.Group) (suspects []publish.Member) {
+	if upper := s.Host().UpperStatus(); upper == nil || upper.States[g.Number] != view.Suspect {
+		return nil
+	}
+	for _, m := range g.Members {
+		suspects = append(suspects, publish.Member{Name: m.Name, Group: m.Group, State: view.Suspect, Incarnation: publish.Hex(m.Incarnation)})
+	}
+	return suspects
 }
 
 // reportStates answers statesQuery.

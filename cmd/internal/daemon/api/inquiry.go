@@ -128,12 +128,25 @@ func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.Group
 		return d, err
 	}
 	report, err := slotsQuery.ask(ctx, q.daemon, d.Group, "")
-	if err != nil {
-		d.Unanswered = true
-	} else {
+	if err == nil {
 		d.Members = report.Members
+		return d, nil
 	}
+	d.Unanswered = true
+	q.copyStates(d.Group, d.Members)
 	return d, nil
+}
+
+// copyStates gives the entries of a group that has sent no details the states that View shows.
+func (q *inquiry) copyStates(group uint16, entries []publish.GroupEntry) {
+	for _, m := range q.View().Members {
+		if m.Group != group {
+			continue
+		}
+		if i := slices.IndexFunc(entries, func(e publish.GroupEntry) bool { return e.Name == m.Name }); i >= 0 {
+			entries[i].State, entries[i].Since = m.State, m.Since
+		}
+	}
 }
 
 // Node implements publish.Source.
@@ -144,7 +157,9 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 	}
 	report, err := nodeQuery.ask(ctx, q.daemon, d.Group, name)
 	if err != nil {
-		d.Unanswered = true
+		entries := []publish.GroupEntry{d.GroupEntry}
+		q.copyStates(d.Group, entries)
+		d.GroupEntry, d.Unanswered = entries[0], true
 		return d, true
 	}
 	m := publish.Member{Group: d.Group, State: d.State, Since: d.Since}

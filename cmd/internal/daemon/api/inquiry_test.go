@@ -232,6 +232,25 @@ func TestSilentGroupIsNamed(t *testing.T) {
 	}
 }
 
+// The root keeps a group that is late after an outage. No node may show its members as alive.
+func TestLateGroupIsSuspect(t *testing.T) {
+	s := newSite(t, 2, 4)
+	s.listeners["g2n0"].Close()
+	head, leader, member := s.start(0, 0), s.start(1, 0), s.start(1, 2)
+	head.Host().UpperStatus().States[2], leader.Host().UpperStatus().States[2] = view.Suspect, view.Suspect
+	for _, source := range []*Source{head, member} {
+		asking := source.Inquiring(t.Context())
+		n, _ := asking.Node(t.Context(), "g2n1")
+		g, err := asking.Group(t.Context(), "2")
+		must.Do(t, err)
+		d := asking.View()
+		got := []any{d.Names(view.Suspect), n.State, g.Members[1].State}
+		if diff := cmp.Diff([]any{[]string{"g2n0", "g2n1", "g2n2"}, view.Suspect, view.Suspect}, got); diff != "" {
+			t.Errorf("the view, the node and the group on %s differ (-want +got):\n%s", source.Config.Node, diff)
+		}
+	}
+}
+
 // The leader of group 1 hangs. A voter answers for that group, and its other member asks through the head node.
 func TestSilentLeaderIsBypassed(t *testing.T) {
 	s := newSite(t, 2, 5)
