@@ -420,7 +420,7 @@ type PacedLevel struct {
 // the local clock. The times of the evidence, verdict and commit use the clock of Leader. The daemon asks the leader
 // for these details, and they stay empty if the leader does not respond.
 type EventDocument struct {
-	// the event's sequence number, which increases even across daemon restarts
+	// the event's sequence number, which increases even across daemon restarts; 0 if another daemon has recorded it
 	Number    uint64    `json:"number"`
 	Kind      string    `json:"kind"`
 	At        time.Time `json:"at"` // the wall-clock time of the event

@@ -171,8 +171,12 @@ func (a *app) printEvents(list []publish.EventDocument, header bool) error {
 const eventTime = "2006-01-02T15:04:05.000Z07:00"
 
 func (a *app) eventRow(e *publish.EventDocument) []string {
+	number := "-" // Another daemon has recorded the event.
+	if e.Number != 0 {
+		number = strconv.FormatUint(e.Number, 10)
+	}
 	row := []string{
-		strconv.FormatUint(e.Number, 10), e.At.Format(eventTime), e.Kind,
+		number, e.At.Format(eventTime), e.Kind,
 		formatEpochs(e), "-", dash(e.Leader), describeChange(e), dash(e.Why),
 	}
 	if e.Level > 0 && e.Kind == control.EventRemoved.String() { // The node is still in the cluster's view.

@@ -128,12 +128,19 @@ func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.Group
 		return d, err
 	}
 	report, err := slotsQuery.ask(ctx, q.daemon, d.Group, "")
-	if err == nil {
-		d.Members = report.Members
+	if err != nil {
+		d.Unanswered = true
+		q.copyStates(d.Group, d.Members)
 		return d, nil
 	}
-	d.Unanswered = true
-	q.copyStates(d.Group, d.Members)
+	for i := range report.Members { // The leader may have started too late to know when a member joined.
+		e := &report.Members[i]
+		own := slices.IndexFunc(d.Members, func(o publish.GroupEntry) bool { return o.Incarnation == e.Incarnation && o.State == e.State })
+		if e.Since.IsZero() && own >= 0 {
+			e.Since = d.Members[own].Since
+		}
+	}
+	d.Members = report.Members
 	return d, nil
 }
 
@@ -182,7 +189,9 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 func mergeEvents(own, reported []publish.EventDocument) []publish.EventDocument {
 	all := slices.Clone(own)
 	for _, e := range reported {
-		if !slices.ContainsFunc(own, func(o publish.EventDocument) bool { return isSameEvent(&o, &e) }) {
+		isFirstEpoch := e.Kind == control.EventInstalled.String() && e.Level > 0 && e.From == 0 // It lists every member as new.
+		if !isFirstEpoch && !slices.ContainsFunc(own, func(o publish.EventDocument) bool { return isSameEvent(&o, &e) }) {
+			e.Number = 0 // A client could pass the other daemon's number to this one.
 			all = append(all, e)
 		}
 	}

@@ -348,3 +348,17 @@ func TestLargeViewTakesUnderASecond(t *testing.T) {
 		return ""
 	})
 }
+
+func TestEventsOfTwoDaemonsAreMerged(t *testing.T) {
+	event := func(number uint64, second int, kind string, level uint8, from uint64) publish.EventDocument {
+		return publish.EventDocument{Number: number, At: time.Unix(int64(second), 0), Kind: kind, Level: level, From: from, To: from + 1}
+	}
+	own := []publish.EventDocument{event(1, 10, "installed", 1, 4), event(2, 31, "installed", 1, 5)}
+	reported := []publish.EventDocument{
+		event(7, 20, "installed", 1, 0), event(8, 29, "quarantined", 0, 0), event(9, 30, "installed", 0, 5), event(10, 32, "installed", 1, 5),
+	}
+	want := []publish.EventDocument{own[0], event(0, 29, "quarantined", 0, 0), event(0, 30, "installed", 0, 5), own[1]}
+	if diff := cmp.Diff(want, mergeEvents(own, reported)); diff != "" {
+		t.Errorf("-want +got:\n%s", diff)
+	}
+}
