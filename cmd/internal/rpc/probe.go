@@ -257,12 +257,11 @@ func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (acc
 	results := make(chan error, len(addresses))
 	for _, at := range addresses {
 		go func() {
-			c, err := (&net.Dialer{LocalAddr: s.rails.local, KeepAlive: -1}).DialContext(ctx, "tcp", at)
+			c, err := (&net.Dialer{LocalAddr: s.rails.local, KeepAlive: -1, Control: resetOnClose}).DialContext(ctx, "tcp", at)
 			if err == nil {
 				if wake {
 					_, _ = c.Write([]byte{0})
 				}
-				_ = c.(*net.TCPConn).SetLinger(0) // After a reset, the peer does not report a failed TLS handshake.
 				c.Close()
 			}
 			results <- err
@@ -279,4 +278,12 @@ func (s *Sender) AcceptsTCP(ctx context.Context, address string, wake bool) (acc
 		}
 	}
 	return false, err
+}
+
+// resetOnClose makes a socket end with a reset, after which the peer does not report a failed TLS handshake. The option
+// must be set before the connection exists, because a canceled dial closes the socket itself.
+func resetOnClose(_, _ string, c syscall.RawConn) error {
+	return c.Control(func(fd uintptr) {
+		_ = unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	})
 }

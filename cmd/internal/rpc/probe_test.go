@@ -3,10 +3,13 @@ package rpc
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,5 +81,42 @@ func TestProbeDoesNotWakeDaemon(t *testing.T) {
 	defer first.Close()
 	if first.RemoteAddr().String() != caller.LocalAddr().String() {
 		t.Errorf("accepted the probe from %v before the client at %v", first.RemoteAddr(), caller.LocalAddr())
+	}
+}
+
+// AcceptsTCP dials all rails, and cancels the other dials after the first success. Those connections must end with a
+// reset too, because the peer would otherwise warn of a failed handshake.
+func TestTCPCheckOnSeveralRailsIsNoRejection(t *testing.T) {
+	s := NewSender(nil, zerolog.Nop())
+	defer s.Close()
+	var rails []string
+	var listeners []net.Listener
+	var readers sync.WaitGroup
+	var graceful atomic.Int32
+	for rail := range 4 {
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", rail+1))
+		must.Do(t, err)
+		rails, listeners = append(rails, l.Addr().String()), append(listeners, l)
+		readers.Go(func() {
+			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+				if _, err := c.Read(make([]byte, 1)); errors.Is(err, io.EOF) {
+					graceful.Add(1)
+				}
+				c.Close()
+			}
+		})
+	}
+	s.rails.byAddress = map[string][]string{rails[0]: rails}
+	for range 200 {
+		if _, err := s.AcceptsTCP(t.Context(), rails[0], false); err != nil {
+			t.Error(err)
+		}
+	}
+	for _, l := range listeners {
+		l.Close()
+	}
+	readers.Wait()
+	if graceful.Load() > 0 {
+		t.Errorf("%d connections ended without a reset", graceful.Load())
 	}
 }
