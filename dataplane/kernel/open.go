@@ -97,6 +97,7 @@ func (k *Plane) serve(dir string) error {
 		return err
 	}
 	k.maintainForwarders()
+	k.report.NoteLegs(len(k.rails), func(rail int) *plane.Binding { return &k.rails[rail].Binding })
 	return nil
 }
 

@@ -75,6 +75,7 @@ func (k *Plane) refreshRails() {
 	bindingOf := func(rail int) *plane.Binding { return &k.rails[rail].Binding }
 	k.recheckAt = plane.Follow(k.opt.Rails, bindingOf, k.rebind, k.report.Warn)
 	k.report.NoteLosses(bindingOf)
+	k.report.NoteLegs(len(k.rails), bindingOf)
 	if err := k.checkSameIPVersion(); err != nil && k.clock != nil {
 		k.report.Warn("IP versions", fmt.Errorf("%w, so this node would not lead on all rails: restart rollcalld", err))
 	}

@@ -28,12 +28,13 @@ const forwarderPriority = 0x7263
 func forwarderName(cluster string) string { return "rollcall-forward/" + cluster }
 
 // forwarder describes one filter with the program of bpf/sibling.bpf.c, which hands datagrams that arrive at a sibling
-// (see plane.Siblings) to their rail.
+// (see plane.Siblings) or a leg (see plane.Leg) to their rail.
 type forwarder struct {
 	at      int // the interface that has the filter
 	rail    int // the rail's interface; also the handle of the filter
 	mac     [6]byte
 	address netip.Addr
+	atLeg   bool
 }
 
 // forwarders are the filters that this daemon has attached, with the IDs of their programs.
@@ -44,22 +45,40 @@ type forwarders struct {
 
 // wantedForwarders lists the filters that the rails need now.
 func (k *Plane) wantedForwarders() (wanted []forwarder, err error) {
+	if !k.opt.UsesUDP() {
+		return nil, nil
+	}
 	for _, r := range k.rails {
-		if !k.opt.UsesUDP() || !r.Link.Layer().Ethernet {
-			continue
-		}
-		siblings, err := plane.Siblings(r.Link, r.Address)
+		siblings, err := k.forwardingSiblings(r)
 		if err != nil {
 			return nil, err
 		}
-		if len(siblings) > 0 && k.report.Description().Rails[r.number].Attach != plane.AttachTC {
-			siblings = append(siblings, r.Link) // forwarded packets bypass XDP
-		}
 		for _, s := range siblings {
-			wanted = append(wanted, forwarder{s.Index, r.Link.Index, r.Link.MAC, r.Address})
+			wanted = append(wanted, forwarder{s.Index, r.Link.Index, r.Link.MAC, r.Address, false})
+		}
+		legs, err := plane.Legs(k.opt.Rails[r.number].Subnet(), r.Link, r.Address)
+		if err != nil {
+			return nil, err
+		}
+		for _, leg := range legs {
+			if leg.Link.Layer().Ethernet {
+				wanted = append(wanted, forwarder{leg.Link.Index, r.Link.Index, r.Link.MAC, r.Address, true})
+			}
 		}
 	}
 	return wanted, nil
+}
+
+// forwardingSiblings returns the interfaces that need a filter because a rail has siblings.
+func (k *Plane) forwardingSiblings(r *railState) ([]plane.Link, error) {
+	if !r.Link.Layer().Ethernet {
+		return nil, nil
+	}
+	siblings, err := plane.Siblings(r.Link, r.Address)
+	if len(siblings) > 0 && k.report.Description().Rails[r.number].Attach != plane.AttachTC {
+		siblings = append(siblings, r.Link) // forwarded packets bypass XDP
+	}
+	return siblings, err
 }
 
 // addForwarderHook makes a daemon that adopts pinned maps load the TC programs if forwarders need them. Otherwise
@@ -81,9 +100,9 @@ func (k *Plane) maintainForwarders() {
 		return // the last warning still applies
 	}
 	if err != nil {
-		err = fmt.Errorf(
-			"frames that arrive at another interface in the same subnet are lost, so this node may be removed: %w; set net.ipv4.conf.all.arp_ignore=1 and arp_announce=2",
-			err)
+		err = fmt.Errorf("frames that arrive at another interface in the same subnet are lost, so this node may be removed: %w; "+
+			"if the interfaces share a network, set net.ipv4.conf.all.arp_ignore=1 and arp_announce=2, and otherwise set attach to %q",
+			err, plane.AttachSocket)
 	}
 	k.report.Warn("siblings", err)
 }
@@ -164,7 +183,7 @@ func (k *Plane) loadForwarder(f forwarder) (*ebpf.Program, error) {
 		return nil, err
 	}
 	for name, value := range map[string]any{
-		"rc_port": k.opt.Port, "rc_rail_ifindex": uint32(f.rail), "rc_rail_mac": f.mac, "rc_rail_ip": f.address.As16(),
+		"rc_port": k.opt.Port, "rc_rail_ifindex": uint32(f.rail), "rc_rail_mac": f.mac, "rc_rail_ip": f.address.As16(), "rc_at_leg": f.atLeg,
 	} {
 		if err := spec.Variables[name].Set(value); err != nil {
 			return nil, fmt.Errorf("set %s: %w", name, err)

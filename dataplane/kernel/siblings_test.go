@@ -9,6 +9,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
 
 	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
@@ -92,6 +94,67 @@ func TestFramesAtSiblingAreAnswered(t *testing.T) {
 	}
 }
 
+// TestFramesAtLegAreAnswered gives a host a rail in one network, and later a leg in the network of its peer. The kernel
+// must answer through the leg with the leg's hardware address, also while no daemon runs and the rail has no carrier.
+func TestFramesAtLegAreAnswered(t *testing.T) {
+	for _, c := range []struct{ attach, subnet, own, leg string }{
+		{plane.AttachTC, "10.76.0.0/15", "10.76.0.2/24", "10.77.0.2/24"},
+		{plane.AttachTC, "fd76::/15", "fd76::2/64", "fd77::2/64"},
+		{plane.AttachGeneric, "10.76.0.0/15", "10.76.0.2/24", "10.77.0.2/24"},
+	} {
+		t.Run(c.attach+" "+c.own, func(t *testing.T) {
+			w := planetest.NewWire(t)
+			w.Enter(t, 1)
+			leg, own := linkOf(t, planetest.Interface), netip.MustParsePrefix(c.own).Addr()
+			must.Do(t, errors.Join(netlink.AddrDel(leg, planetest.Address(c.leg)), planetest.AddVeth("first"), planetest.AddAddress("first", c.own)))
+			opt := planetest.Options(planetest.PinDir(t))
+			opt.Attach, opt.Rails = c.attach, []plane.Rail{{Interface: c.subnet}}
+			k := openKernel(t, opt)
+			must.Do(t, planetest.AddAddress(planetest.Interface, c.leg))
+			planetest.DescribedAs(t, k, "a new leg is listed and gets a forwarder", func(d *plane.Description) bool {
+				return len(d.Legs) == 1 && d.Legs[0].Link.Name == planetest.Interface && countForwarders(t, planetest.Interface) == 1
+			})
+			must.Do(t, k.Close())
+			planetest.Change(t, "firstpeer", netlink.LinkSetDown)
+
+			w.Enter(t, 0)
+			must.Do(t, netlink.RouteAdd(&netlink.Route{Dst: planetest.Address(c.subnet).IPNet, Gw: planetest.Address(c.leg).IP}))
+			sender := watchSender(t)
+			if !kernelAnswers(t, own, opt.Keys) {
+				t.Fatal("the kernel does not answer a frame that arrives at the leg")
+			}
+			if got, want := sender().String(), leg.Attrs().HardwareAddr.String(); got != want {
+				t.Errorf("the reply came from %s, want the leg's address %s", got, want)
+			}
+
+			w.Enter(t, 1)
+			must.Do(t, Detach(opt.PinDir, opt.Cluster))
+			if n := countForwarders(t, planetest.Interface); n != 0 {
+				t.Errorf("%d forwarders are left after detaching", n)
+			}
+		})
+	}
+}
+
+// watchSender captures packets in the thread's namespace. The result returns the hardware address from which the first
+// frame arrived.
+func watchSender(t *testing.T) func() net.HardwareAddr {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(nl.Swap16(unix.ETH_P_ALL)))
+	must.Do(t, err)
+	t.Cleanup(func() { unix.Close(fd) })
+	return func() net.HardwareAddr {
+		for packet := make([]byte, 1500); ; {
+			n, from, err := unix.Recvfrom(fd, packet, 0)
+			must.Do(t, err)
+			ipHeader := n - plane.EtherHeader - udpHeader - wire.FrameLen
+			if from.(*unix.SockaddrLinklayer).Pkttype == unix.PACKET_HOST && (ipHeader == ip4Header || ipHeader == ip6Header) {
+				return packet[6:12]
+			}
+		}
+	}
+}
+
 // TestTwoRailsInOneSubnet sends the first rail's frames to the second rail's interface, whose entry program must leave
 // them to the forwarder. The forwarder must not be taken for a program that overtook the entry program.
 func TestTwoRailsInOneSubnet(t *testing.T) {
@@ -130,7 +193,9 @@ func testForwarderLoads(t *testing.T) {
 	must.Do(t, err)
 	defer entries.Close()
 	k := &Plane{objects: objects{maps: mapSet{TCProgs: entries}}}
-	program, err := k.loadForwarder(forwarder{rail: 2, address: netip.MustParseAddr("10.77.0.1")})
-	must.Do(t, err)
-	program.Close()
+	for _, atLeg := range []bool{false, true} {
+		program, err := k.loadForwarder(forwarder{rail: 2, address: netip.MustParseAddr("10.77.0.1"), atLeg: atLeg})
+		must.Do(t, err)
+		program.Close()
+	}
 }

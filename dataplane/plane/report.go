@@ -31,6 +31,8 @@ type Description struct {
 	// them.
 	Warnings []string `json:"warnings,omitempty"`
 	Warning  string   `json:"warning,omitempty"`
+	// Legs lists the legs of all rails. Copies of a description share the slice, so it must not be modified.
+	Legs []Leg `json:"-"`
 }
 
 // OnRail describes how a data plane serves one rail.
@@ -110,6 +112,21 @@ func (r *Report) NoteLosses(bindingOf func(rail int) *Binding) {
 			d.Rails[rail].LostAt = bindingOf(rail).lostAt
 		}
 	})
+}
+
+// NoteLegs updates Description.Legs from the bindings of all rails. It keeps the previous legs if it cannot read the
+// host's addresses.
+func (r *Report) NoteLegs(rails int, bindingOf func(rail int) *Binding) {
+	var all []Leg
+	for rail := range rails {
+		b := bindingOf(rail)
+		legs, err := Legs(b.subnet, b.Link, b.Address)
+		if err != nil {
+			return
+		}
+		all = append(all, legs...)
+	}
+	r.Change(func(d *Description) { d.Legs = all })
 }
 
 // Warn sets the warning for a cause, or clears it if err is nil.

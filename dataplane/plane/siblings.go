@@ -20,9 +20,14 @@ func Siblings(link Link, address netip.Addr) ([]Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses of this host: %w", err)
 	}
+	return siblingsAmong(all, link, address), nil
+}
+
+// siblingsAmong implements Siblings, given all addresses of the host.
+func siblingsAmong(all []netlink.Addr, link Link, address netip.Addr) []Link {
 	own := slices.IndexFunc(all, func(a netlink.Addr) bool { return a.LinkIndex == link.Index && a.IP.Equal(address.AsSlice()) })
 	if own < 0 {
-		return nil, nil
+		return nil
 	}
 	var siblings []Link
 	for _, a := range all {
@@ -38,7 +43,7 @@ func Siblings(link Link, address netip.Addr) ([]Link, error) {
 			siblings = append(siblings, s)
 		}
 	}
-	return siblings, nil
+	return siblings
 }
 
 // Dump calls list, which reads a table from the kernel, and repeats the call if the table changed meanwhile. After ten

@@ -123,6 +123,7 @@ func (s *Plane) open(opt *plane.Options) (err error) {
 		s.report.About.Rails = append(s.report.About.Rails, plane.DescribeRail(opt, rail, b.Link))
 		plane.WarnOfStacking(rail, &b.Link, s.report.Warn)
 	}
+	s.report.NoteLegs(len(s.bindings), func(rail int) *plane.Binding { return &s.bindings[rail] })
 	if s.shared, err = plane.NewPage("rollcall-register", os.Getpagesize()); err != nil {
 		return err
 	}
@@ -362,6 +363,7 @@ func (s *Plane) refreshRails() {
 	bindingOf := func(rail int) *plane.Binding { return &s.bindings[rail] }
 	again := plane.Follow(s.opt.Rails, bindingOf, s.rebind, s.report.Warn)
 	s.report.NoteLosses(bindingOf)
+	s.report.NoteLegs(len(s.bindings), bindingOf)
 	s.worker.StartAt(cmp.Or(again, rules.MaxTime), "links", s.refreshRails)
 }
 

@@ -18,6 +18,7 @@ import (
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
 	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // addressTracker keeps this node reachable when its addresses change. A roster lists a member with the addresses that
@@ -36,6 +37,8 @@ type addressTracker struct {
 	rpcChanged bool         // rpcChanged is set if peers know an RPC address that is no longer configured.
 	absent     int          // absent is the number of rails that were absent when the listeners were last updated.
 	rejoinAt   time.Time    // rejoinAt is when the node rejoins to announce a rail that has appeared, or zero.
+
+	legs []plane.Leg // legs holds the rails' legs when the listeners were last updated.
 }
 
 func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *addressTracker {
@@ -74,7 +77,7 @@ func (t *addressTracker) check(description *dataplane.Description) error {
 	}
 	t.warning.Set("")
 	isKnown := len(changed) == 0 && !t.rpcChanged && len(t.known.Rails) <= len(description.Rails)
-	if isKnown && absent == t.absent {
+	if isKnown && absent == t.absent && slices.Equal(description.Legs, t.legs) {
 		return nil
 	}
 	if at := t.cfg.RPC; at.Addr().IsValid() {
@@ -82,11 +85,12 @@ func (t *addressTracker) check(description *dataplane.Description) error {
 	} else if first := dataplane.FirstEndpoint(own.Rails); first.UDP.IsValid() {
 		own.RPC = netip.AddrPortFrom(first.UDP.Addr(), at.Port()).String()
 	}
-	if err := t.listeners.update(daemonAddresses(t.cfg, &own)); err != nil {
+	if err := t.listeners.update(daemonAddresses(t.cfg, &own, description.Legs)); err != nil {
 		t.warning.Set(err.Error())
 		return nil // The next check tries again.
 	}
-	if t.absent = absent; isKnown {
+	t.absent, t.legs = absent, description.Legs
+	if isKnown {
 		return nil
 	}
 	member := slices.ContainsFunc(t.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
@@ -272,8 +276,9 @@ func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
 	return list
 }
 
-// daemonAddresses returns the RPC addresses to listen on: the configured one, or else one on each rail.
-func daemonAddresses(cfg *config.Config, self *control.Peer) []string {
+// daemonAddresses returns the RPC addresses to listen on: the configured one, or else one on each rail and on each
+// leg. A founder's name often resolves to its address in the joining node's own rack.
+func daemonAddresses(cfg *config.Config, self *control.Peer, legs []plane.Leg) []string {
 	list := []string{self.RPC}
 	if cfg.RPC.Addr().IsValid() {
 		return list
@@ -282,6 +287,9 @@ func daemonAddresses(cfg *config.Config, self *control.Peer) []string {
 		if at := netip.AddrPortFrom(own.UDP.Addr(), cfg.RPC.Port()); at.IsValid() && at.String() != self.RPC {
 			list = append(list, at.String())
 		}
+	}
+	for _, leg := range legs {
+		list = append(list, netip.AddrPortFrom(leg.Address, cfg.RPC.Port()).String())
 	}
 	return list
 }

@@ -62,7 +62,8 @@ func prepare(cfg *config.Config) (*plan, error) {
 		return nil, err
 	}
 	p.options.ViewSize = viewSize(cfg)
-	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own})
+	// The addressTracker adds the addresses of the legs, which the data plane reports.
+	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own}, nil)
 	for i, r := range p.options.Rails { // If an absent rail returns with its usual address, peers can use it immediately.
 		if usual := cmp.Or(r.Address, r.Known); own[i] == (control.Endpoint{}) && usual.IsValid() && p.options.Transport == dataplane.TransportUDP {
 			own[i].UDP = netip.AddrPortFrom(usual, cfg.Port)
