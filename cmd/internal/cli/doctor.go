@@ -77,9 +77,9 @@ that concern this node, such as a lossy link.
 The check "interval" measures the host's stalls for a second, and says which heartbeat interval the
 host can sustain. Stalls depend on the load, so run it while typical jobs are running.
 
-The verdict "fail" means that the daemon cannot run, or that a founder's state_dir will not survive
-a reboot. It makes the exit code 1. The verdict "note" reports a risk or a slowdown that does not
-prevent the daemon from running.`,
+The verdict "fail" means that the daemon cannot run, that names or routes keep nodes from joining,
+or that a founder's state_dir will not survive a reboot. It makes the exit code 1. The verdict
+"note" reports a risk or a slowdown that does not prevent the daemon from running.`,
 		Example: "  rollcall doctor\n  rollcall doctor --config ./rollcall.toml -o json",
 		Args:    exactly(0),
 		PreRunE: a.noNodeset,
@@ -99,7 +99,7 @@ prevent the daemon from running.`,
 			if conf != nil {
 				found = append(found, checkPersistence(conf)...)
 				found = append(found, checkHost(conf)...)
-				found = append(found, a.checkNetwork(c.Context(), conf)...)
+				found = append(found, a.checkNetwork(c.Context(), conf, a.daemonSocket(c.Flags().Changed("socket"), conf))...)
 				found = append(found, checkLimits(conf, hostlimits.Read(conf))...)
 				found = append(found, checkCPUs(conf, cpuset.Local)...)
 				found = append(found, judgeLoad(conf, softirqd.NewGuard(conf, softirqd.Record).Predict())...)
@@ -133,13 +133,25 @@ func (a *app) showFindings(found []finding) error {
 	} else {
 		err = a.rows([]string{"VERDICT", "CHECK", "WHAT"}, rows)
 	}
-	if err == nil && slices.Equal(failed, []string{persistenceCheck}) {
-		return errors.New("this host is not safe as a founder; failed checks: " + persistenceCheck)
+	if err != nil || len(failed) == 0 {
+		return err
 	}
-	if err == nil && len(failed) > 0 {
-		return errors.New("this host cannot run rollcalld; failed checks: " + strings.Join(failed, ", "))
+	return fmt.Errorf("%s; failed checks: %s", consequenceOf(failed), strings.Join(failed, ", "))
+}
+
+// consequenceOf returns the worst consequence of the failed checks.
+func consequenceOf(failed []string) string {
+	consequence := "this host is not safe as a founder"
+	for _, check := range failed {
+		switch check {
+		case persistenceCheck:
+		case namesCheck, routesCheck:
+			consequence = "this host cannot communicate with all nodes"
+		default:
+			return "this host cannot run rollcalld"
+		}
 	}
-	return err
+	return consequence
 }
 
 func checkConfig(path string) (c *config.Config, found []finding) {

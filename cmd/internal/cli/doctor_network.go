@@ -17,6 +17,12 @@ import (
 	"rollcall/dataplane/plane"
 )
 
+// These checks fail if the daemon can run, but cannot communicate with some nodes.
+const (
+	namesCheck  = "names"
+	routesCheck = "routes"
+)
+
 // railOptions returns the data plane options that say where and how this host sends frames.
 func railOptions(c *config.Config) dataplane.Options {
 	return dataplane.Options{
@@ -25,21 +31,31 @@ func railOptions(c *config.Config) dataplane.Options {
 	}
 }
 
-// checkNetwork checks the subnets of the rails and the names of the contacts.
-func (a *app) checkNetwork(ctx context.Context, c *config.Config) (found []finding) {
+// checkNetwork checks the subnets of the rails, the routes to the nodes and the names of the contacts. socket is the
+// path of the daemon's API socket.
+func (a *app) checkNetwork(ctx context.Context, c *config.Config, socket string) (found []finding) {
 	opt := railOptions(c)
 	own, err := dataplane.LocalEndpoints(opt)
 	if err != nil {
 		return nil // other checks report a missing interface or address
 	}
 	listens := []netip.Addr{c.RPC.Addr()}
+	var rails []localRail
 	for i, name := range c.Devices() {
+		r, err := inspectRail(opt.Rails[i].Subnet(), name, own[i].UDP.Addr())
+		if err != nil {
+			return []finding{{routesCheck, verdictNote, "the network was not checked: " + err.Error(), ""}}
+		}
+		rails = append(rails, r)
 		if !c.RPC.Addr().IsValid() {
-			listens = append(listens, own[i].UDP.Addr())
+			listens = append(listens, r.addresses()...)
 		}
 		if opt.UsesUDP() {
-			found = append(found, checkSiblings(name, own[i].UDP.Addr())...)
+			found = append(found, checkSiblings(name, r.address)...)
 		}
+	}
+	if opt.UsesUDP() && c.Attach != dataplane.AttachSocket { // A socket receives from all interfaces.
+		found = append(found, a.checkRoutes(ctx, c, rails, socket)...)
 	}
 	return slices.Concat(found, a.checkContacts(ctx, c, listens), a.checkRelayName(ctx, c, listens))
 }
@@ -63,7 +79,7 @@ func (a *app) checkRelayName(ctx context.Context, c *config.Config, listens []ne
 	default:
 		problem = fmt.Sprintf("resolves to %v, where its daemon does not listen", addresses)
 	}
-	return []finding{{"names", verdictNote,
+	return []finding{{namesCheck, verdictNote,
 		fmt.Sprintf("this node's name %s %s; the nodes of its group then join more slowly, through the founders", c.Node, problem),
 		"make node names resolve to an address of one of the configured interfaces"}}
 }
@@ -132,11 +148,11 @@ func (a *app) checkContacts(ctx context.Context, c *config.Config, listens []net
 		lookups.Go(func() {
 			addresses, err := a.lookup(ctx, host)
 			if err != nil && ctx.Err() != nil {
-				found[i] = []finding{{"names", verdictNote, fmt.Sprintf("%s was not resolved within %v, which delays joining", host, slowLookup),
+				found[i] = []finding{{namesCheck, verdictNote, fmt.Sprintf("%s was not resolved within %v, which delays joining", host, slowLookup),
 					"check that the first name server in /etc/resolv.conf answers"}}
 				return
 			}
-			found[i] = judgeContact(host, c.IsOwnContact(contact), addresses, err, listens)
+			found[i] = judgeContact(c, host, c.IsOwnContact(contact), addresses, err, listens)
 		})
 	}
 	lookups.Wait()
@@ -144,22 +160,34 @@ func (a *app) checkContacts(ctx context.Context, c *config.Config, listens []net
 }
 
 // judgeContact reports a contact's name that does not lead to its daemon. own is true if the contact is this node.
-func judgeContact(host string, own bool, addresses []netip.Addr, err error, listens []netip.Addr) []finding {
+func judgeContact(c *config.Config, host string, own bool, addresses []netip.Addr, err error, listens []netip.Addr) []finding {
 	const remedy = "correct /etc/hosts or DNS, or list the founders' addresses in contacts"
 	loopback := !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !a.IsLoopback() })
-	listening := slices.ContainsFunc(addresses, func(a netip.Addr) bool { return slices.Contains(listens, a) })
+	listening := slices.ContainsFunc(listens, func(a netip.Addr) bool { return a.IsUnspecified() || slices.Contains(addresses, a) })
 	switch {
 	case own && (err != nil || loopback || listening):
 		return nil // the daemon does not resolve its own name, and other hosts may resolve it differently
 	case own:
-		return []finding{{"names", verdictNote,
+		return []finding{{namesCheck, verdictFail,
 			fmt.Sprintf("this node's name %s resolves to %s, where its daemon does not listen", host, addresses[0]),
 			"name the interface that has this address, or " + remedy}}
 	case err != nil:
-		return []finding{{"names", verdictNote, err.Error(), remedy}}
+		return []finding{{namesCheck, verdictNote, err.Error(), remedy}}
+	case loopback && slices.ContainsFunc(listens, netip.Addr.IsLoopback):
+		return nil // All daemons run on this host.
 	case loopback:
-		return []finding{{"names", verdictNote,
+		return []finding{{namesCheck, verdictFail,
 			fmt.Sprintf("the name of contact %s resolves to the loopback address %s", host, addresses[0]), remedy}}
+	case !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return mayListenAt(c, a) }):
+		return []finding{{namesCheck, verdictFail,
+			fmt.Sprintf("the name of contact %s resolves to %s, where its daemon does not listen, because no subnet in interfaces contains it",
+				host, addresses[0]), remedy}}
 	}
 	return nil
+}
+
+// mayListenAt reports whether another node with this configuration could accept RPCs at an address.
+func mayListenAt(c *config.Config, address netip.Addr) bool {
+	return c.RPC.Addr().IsValid() ||
+		slices.ContainsFunc(c.Rails(), func(r dataplane.Rail) bool { return !r.Subnet().IsValid() || r.Subnet().Contains(address) })
 }

@@ -16,11 +16,12 @@ func TestDoctorChecksContactNames(t *testing.T) {
 	for _, c := range []struct{ name, resolvesTo, want string }{
 		{"cn1", "fd77::1", ""},
 		{"cn1", "127.0.1.1", ""},
-		{"cn1", "fd77::ff:fe00:1", "where its daemon does not listen"},
+		{"cn1", "fd77::ff:fe00:1", "fail: this node's name cn1 resolves to fd77::ff:fe00:1, where its daemon does not listen"},
 		{"cn2", "fd77::2", ""},
-		{"cn2", "127.0.1.1", "loopback"},
-		{"cn2", "unknown", "no such host"},
-		{"cn2", "silent", "was not resolved within"},
+		{"cn2", "fd78::2", "fail: the name of contact cn2 resolves to fd78::2, where its daemon does not listen"},
+		{"cn2", "127.0.1.1", "fail: the name of contact cn2 resolves to the loopback address"},
+		{"cn2", "unknown", "note: no such host"},
+		{"cn2", "silent", "note: cn2 was not resolved within"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var a app
@@ -34,9 +35,11 @@ func TestDoctorChecksContactNames(t *testing.T) {
 				}
 				return []netip.Addr{netip.MustParseAddr(c.resolvesTo)}, nil
 			}
-			conf := &config.Config{Node: "cn1", RPC: netip.AddrPortFrom(netip.Addr{}, 7746), Contacts: []string{c.name + ":7746"}}
+			conf := &config.Config{
+				Node: "cn1", Interfaces: []string{"fd77::/64"}, RPC: netip.AddrPortFrom(netip.Addr{}, 7746), Contacts: []string{c.name + ":7746"},
+			}
 			found := a.checkContacts(t.Context(), conf, []netip.Addr{netip.MustParseAddr("fd77::1")})
-			if (len(found) == 0) != (c.want == "") || len(found) > 0 && !strings.Contains(found[0].What, c.want) {
+			if (len(found) == 0) != (c.want == "") || len(found) > 0 && !strings.HasPrefix(found[0].Verdict+": "+found[0].What, c.want) {
 				t.Errorf("%s resolves to %s: found %+v, want %q", c.name, c.resolvesTo, found, c.want)
 			}
 		})
