@@ -70,8 +70,11 @@ func (fx *effectRunner) afterInstall(out *control.HostOutput) { fx.parts.AfterIn
 
 func (fx *effectRunner) event(e *control.Event, hash uint64) {
 	fx.instruments.ObserveEvent(e)
+	if fx.expected.isFailure(e) {
+		fx.instruments.ObserveFailure()
+	}
 	fx.records.Event(e, hash)
-	logEvent(fx.log, e, fx.state.Config.Interfaces)
+	logEvent(fx.log, e, fx.state.Config.Interfaces, fx.expected)
 }
 
 // topMembers returns the members of the top level, or nil if this node is not one of them.

@@ -46,16 +46,10 @@ func withContext(log zerolog.Logger, node string) zerolog.Logger {
 }
 
 // logEvent logs one protocol event. It folds node names into hostlists, and identifies a rail by the local interface.
-func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
-	line, message := log.Info(), eventMessages[e.Kind]
-	switch e.Kind {
-	case control.EventLost, control.EventMismatch, control.EventRemoved, control.EventRefused, control.EventSuspect,
-		control.EventQuarantined, control.EventProbation, control.EventRailLost, control.EventSpent, control.EventDiskLost, control.EventVMFailed,
-		control.EventVMLostData, control.EventBug:
-		line = log.Warn()
-	}
+func logEvent(log zerolog.Logger, e *control.Event, interfaces []string, expected expectations) {
+	line, message := log.WithLevel(warningIf(expected.deservesWarning(e))), eventMessages[e.Kind]
 	if e.Kind == control.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
-		line, message = log.Info(), "this node is no longer a member of the top level"
+		message = "this node is no longer a member of the top level"
 	}
 	line = line.Str("event", e.Kind.String()).Uint32("instance", e.Instance)
 	if e.Level != 0 {
@@ -96,6 +90,14 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string) {
 		line = line.Int("rounds", e.Rounds)
 	}
 	line.Msg(message)
+}
+
+// warningIf returns the level of warnings if the condition holds, and otherwise that of information.
+func warningIf(condition bool) zerolog.Level {
+	if condition {
+		return zerolog.WarnLevel
+	}
+	return zerolog.InfoLevel
 }
 
 var eventMessages = map[control.EventKind]string{

@@ -51,7 +51,7 @@ func TestEventLinesHaveUniqueKeys(t *testing.T) {
 		logEvent(withContext(zerolog.New(&line), "cn001"), &control.Event{
 			Kind: kind, Instance: 1, Level: 1, From: 7, To: 8, Ballot: 1, Leader: "cn001",
 			Joined: names, Removed: names, Nodes: names, Why: "a reason", Rounds: 1,
-		}, []string{"eth0"})
+		}, []string{"eth0"}, expectations{})
 		fields := decodeLogLine(t, line.Bytes())
 		if severity := fields["level"]; severity != "info" && severity != "warn" || fields["group_level"] != 1.0 {
 			t.Errorf("event %v is logged as %s", kind, &line)

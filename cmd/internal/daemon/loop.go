@@ -119,6 +119,7 @@ type loop struct {
 	reportedSendErr error           // the send error that was last reported
 	reportedDiskErr error           // the disk error that was last reported
 	resignAt        control.Time    // when to try again to transfer leadership while the disk fails
+	leaving         bool            // whether the node was asked to leave, and has not been asked to join since
 	stopping        atomic.Bool     // whether the daemon is shutting down
 
 	counts struct{ wakes, steps, frames, messages, views atomic.Uint64 } // frames excludes heartbeats
@@ -300,6 +301,9 @@ func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput
 	in.Registers, in.Tallies = &l.registers, &l.tallies
 	if in.Message != nil {
 		l.effects.observe(in.Message)
+	}
+	if in.Order == control.OrderLeave || in.Order == control.OrderJoin {
+		l.leaving = in.Order == control.OrderLeave
 	}
 	out := l.host.Step(now, in)
 	l.counts.steps.Add(1)

@@ -26,6 +26,7 @@ type viewPublisher struct {
 	hooks     *hooks.Hooks
 	notifier  *notifier
 	records   *history.Records
+	expected  expectations
 	unlisted  control.Bitmap    // the group numbers that the configuration lacks
 	published []publishedView   // the views that are published but not installed yet, in order
 	last      *view.ClusterView // the view that was published last
@@ -80,7 +81,7 @@ func (p *viewPublisher) reportValidity(valid bool) {
 	} else {
 		p.refresh() // The lease may have expired while the host was suspended.
 		p.notifier.setStatus("not valid: " + p.summary)
-		p.log.Warn().Msg("the view is no longer valid: no leader with a quorum is extending its lease")
+		p.log.WithLevel(warningIf(!p.expected.explainsLostView())).Msg("the view is no longer valid: no leader with a quorum is extending its lease")
 	}
 	p.publisher.WakeWatchers()
 	p.hooks.Valid(valid)

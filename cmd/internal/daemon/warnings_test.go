@@ -200,7 +200,7 @@ func TestEveryEventHasALogMessage(t *testing.T) {
 func TestLeavingTopLevelIsNotLoggedAsRemoval(t *testing.T) {
 	for level, want := range map[uint8]bool{0: true, 1: false} {
 		var text bytes.Buffer
-		logEvent(zerolog.New(&text), &control.Event{Kind: control.EventRemoved, Level: level}, nil)
+		logEvent(zerolog.New(&text), &control.Event{Kind: control.EventRemoved, Level: level}, nil, expectations{})
 		line := text.String()
 		if strings.Contains(line, "this node was removed") != want || strings.Contains(line, `"level":"warn"`) != want {
 			t.Errorf("level %d: logged %s", level, line)

@@ -64,6 +64,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 		warnings:    newWarningSet(state, sender, p.args.scheduler, log),
 		maintenance: maintenance.New(surveyor, sender, log, d.announcementsChanged),
 	}
+	d.expected = expectations{p.cfg, d.maintenance.Snapshot, func() bool { return d.loop.leaving }}
 	d.datagrams = d.newDatagrams()
 	d.api = &api.Source{Survey: surveyor, Records: d.records, Maintenance: d.maintenance, Instruments: instruments, Daemon: d, Sender: sender}
 	d.parts = &d.api.Registry

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/view/hostlist"
 )
 
@@ -24,10 +25,7 @@ func (s *Source) heads() []string {
 // returns "" if enough head nodes would remain, or if the cluster has none.
 func (s *Source) lossOfHeads(seats []string, isDown func(name string) bool) string {
 	heads := s.heads()
-	needed := len(heads)/2 + 1
-	if len(heads) == 2 { // The head node that leaves passes the deciding vote on.
-		needed = 1
-	}
+	needed := maintenance.HeadsNeeded(len(heads))
 	remaining := filter(seats, func(name string) bool { return !isDown(name) })
 	if heads == nil || len(remaining) >= needed {
 		return ""

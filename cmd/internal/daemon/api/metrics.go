@@ -17,6 +17,7 @@ import (
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control"
 	"rollcall/view"
+	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
 
@@ -65,6 +66,7 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 		out.Emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
+	m.away(out)
 	m.roles(out)
 	for _, g := range m.reportedGroups() {
 		m.group(out, g)
@@ -86,6 +88,18 @@ func (m metrics) view(out metric.Scrape) {
 	out.Emit(viewMembers, float64(in.Len()))
 	out.Emit(generationsGauge, generationsUsed(in.Cluster.Top))
 	out.Emit(viewInstalled, float64(in.At.UnixMilli())/1000)
+}
+
+// away emits what an alert needs to explain that no view is valid. Every daemon does, because none leads then.
+func (m metrics) away(out metric.Scrape) {
+	if heads := m.heads(); heads != nil {
+		out.Emit(headsInfo, 1, hostlist.Fold(heads))
+	}
+	if until := m.Maintenance.Snapshot().AwayUntil(m.Config); time.Now().Before(until) {
+		out.Emit(awayUntil, float64(until.Unix()))
+	} else {
+		out.Emit(awayUntil, 0)
+	}
 }
 
 // hashShift is the shift that reduces a hash to the 53 bits that a float64 holds exactly.
@@ -204,6 +218,10 @@ var (
 	viewMembers   = metric.Gauge("view_members", "Number of nodes in the view, across all groups.")
 	viewInstalled = metric.Gauge("view_installed_timestamp_seconds", "Unix time at which this node installed its view.")
 
+	headsInfo = metric.Gauge("heads_info", `Always 1. The label lists the head nodes. Only a cluster with seats = "founders" has it.`, "heads")
+	awayUntil = metric.Gauge("expected_away_timestamp_seconds",
+		"Unix time until which announced work explains that no view is valid, such as a reboot of the only head node. Otherwise 0.")
+
 	generationsGauge = metric.Gauge("generations_used_ratio",
 		"Fraction of the instance's generations that is used up. At 1, a group that fails stays out until the cluster is shut down and started again.")
 
@@ -237,6 +255,7 @@ var (
 type Instruments struct {
 	events, hooks     *prometheus.CounterVec
 	detection, change *prometheus.HistogramVec
+	failures          prometheus.Counter
 }
 
 // NewInstruments returns Instruments with all counters at zero.
@@ -253,6 +272,10 @@ func NewInstruments() *Instruments {
 		hooks: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rollcall_hooks_total", Help: "Number of hook programs that have run, by result: ok or failed.",
 		}, []string{"result"}),
+		failures: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "rollcall_failures_total",
+			Help: "Number of view changes that this node led to remove nodes that had neither left gracefully nor were announced.",
+		}),
 		detection: durations("detection", "Time from a member's first missed round to the decision to remove it, for changes that this node led."),
 		change:    durations("view_change", "Time from the decision to change the view until a quorum had voted, for changes that this node led."),
 	}
@@ -274,7 +297,7 @@ func NewInstruments() *Instruments {
 }
 
 func (i *Instruments) all() []prometheus.Collector {
-	return []prometheus.Collector{i.events, i.hooks, i.detection, i.change}
+	return []prometheus.Collector{i.events, i.hooks, i.detection, i.change, i.failures}
 }
 
 // ObserveEvent counts an event. For a view change that this node led, it also records the durations.
@@ -289,6 +312,9 @@ func (i *Instruments) ObserveEvent(e *control.Event) {
 		i.detection.WithLabelValues(level).Observe(e.Verdict.Since(e.Missed).Seconds())
 	}
 }
+
+// ObserveFailure counts a view change that this node led because of an unexpected failure.
+func (i *Instruments) ObserveFailure() { i.failures.Inc() }
 
 // ObserveFindings counts the events for a change of the findings.
 func (i *Instruments) ObserveFindings(change snapshot.FindingsChange) {

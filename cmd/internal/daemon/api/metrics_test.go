@@ -59,6 +59,7 @@ func busyLeader(t *testing.T) *Source {
 	t.Helper()
 	s := vmHostSource(t)
 	s.Config.Interfaces = []string{"hsn0", "eth1"}
+	s.Config.Seats, s.Config.Founders = config.SeatsFounders, []string{"cn001"}
 	s.Config.NormallyOff = map[string]bool{"cn003": true, "cn004": true, "cn005": true, "cn006": true}
 	s.Daemon.(*fakeDaemon).health.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
