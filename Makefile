@@ -149,7 +149,7 @@ packages: build manual ## build a .deb, an .rpm and an archive for users into bi
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-race test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
 PARTS += test-vm-differential test-fabrics test-job-scripts test-private test-applications test-python test-reference-site
-PARTS += test-vms-debian13 long-soak
+PARTS += test-vms-debian13 test-alerts long-soak
 
 .PHONY: test-release
 test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
@@ -342,6 +342,10 @@ test-manual: bpffs ## follow the procedures for installing, operating and troubl
 .PHONY: test-degraded
 test-degraded: bpffs ## check that each kind of gray network fault is named in time (root)
 	ROLLCALL_REQUIRE_BPF=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/e2e -run 'FaultsAreNamed|TogetherAreNamed|TCPIsNamed|IsNoFault|FindingOutlasts' -args -all-faults
+
+.PHONY: test-alerts
+test-alerts: bpffs site-tools ## let Prometheus scrape a day of routine work in real time, in about 25 minutes (root; installs site software)
+	$(GO_TEST) -count=1 -v -timeout 1h ./tests/site/monitoring -run InRealTime -args -real-time
 
 .PHONY: sim-degraded
 sim-degraded: ## measure how fast simulated faults are named, and check 10,000 node-hours for wrong findings

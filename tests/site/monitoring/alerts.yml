@@ -13,42 +13,26 @@ tests:
       - {series: 'rollcall_members{cluster="tofu",group="rack0",state="left",instance="cn001:7747"}', values: '0x5 1x25'}
       - {series: 'rollcall_nodes{cluster="tofu",instance="cn001:7747"}', values: '3x30'}
       - {series: 'rollcall_view_members{cluster="tofu",instance="cn001:7747"}', values: '3x5 1x25'}
-      - {series: 'rollcall_view_valid{cluster="tofu",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_member_state{cluster="tofu",node="cn002",state="gone",instance="cn001:7747"}', values: '_x6 1x24'}
       - {series: 'rollcall_view_valid{cluster="tofu",instance="cn003:7747"}', values: '1x5 0x25'}
       - {series: 'rollcall_left{cluster="tofu",instance="cn003:7747"}', values: '0x5 1x25'}
     alert_rule_test:
-      - {eval_time: 5m, alertname: RollcallNodesGone}
       - {eval_time: 5m, alertname: RollcallManyNodesMissing}
-      - {eval_time: 10m, alertname: RollcallNodesGone}
       - {eval_time: 30m, alertname: RollcallNodeCutOff}
-      - eval_time: 12m
-        alertname: RollcallNodesGone
-        exp_alerts:
-          - exp_labels: {severity: warning, cluster: tofu, group: rack0}
-            exp_annotations:
-              summary: "tofu: 1 missing in rack0"
-              description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
+      - {eval_time: 12m, alertname: RollcallNodesGone}
       - eval_time: 8m
         alertname: RollcallManyNodesMissing
         exp_alerts:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 33.33% of the nodes are not in the view"
-              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
-      - eval_time: 12m
-        alertname: RollcallDaemonUnreachable
-        exp_alerts:
-          - exp_labels: {severity: warning, job: rollcall, instance: "cn002:7747"}
-            exp_annotations:
-              summary: "cn002:7747 does not answer Prometheus"
-              description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+              description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+      - {eval_time: 12m, alertname: RollcallDaemonUnreachable}
 
   - name: of seven nodes, four are normally off; one of those runs and crashes, and another has left
     interval: 1m
     input_series:
-      - {series: 'up{job="rollcall",instance="cloud001:7747"}', values: '1x10 0x20'}
-      - {series: 'up{job="rollcall",instance="cloud002:7747"}', values: '0x30'}
-      - {series: 'up{job="rollcall",instance="cloud003:7747"}', values: '0x30'}
       - {series: 'rollcall_virtual{cluster="tofu",job="rollcall",instance="head"}', values: '0x30'}
       - {series: 'rollcall_nodes{cluster="tofu",job="rollcall",instance="head"}', values: '7x30'}
       - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head",group="g",state="absent"}', values: '2x30'}
@@ -58,42 +42,29 @@ tests:
       - {series: 'rollcall_off{cluster="tofu",job="rollcall",instance="head",group="g",node="cloud003",state="absent"}', values: '1x30'}
       - {series: 'rollcall_off{cluster="tofu",job="rollcall",instance="head",group="g",node="cloud004",state="absent"}', values: '1x30'}
     alert_rule_test:
-      - {eval_time: 10m, alertname: RollcallNodesGone}
       - {eval_time: 10m, alertname: RollcallManyNodesMissing}
-      - {eval_time: 10m, alertname: RollcallDaemonUnreachable}
-      - eval_time: 20m
-        alertname: RollcallNodesGone
-        exp_alerts:
-          - exp_labels: {severity: warning, cluster: tofu, group: g}
-            exp_annotations:
-              summary: "tofu: 1 missing in g"
-              description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
+      - {eval_time: 20m, alertname: RollcallNodesGone}
       - eval_time: 20m
         alertname: RollcallManyNodesMissing
         exp_alerts:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 25% of the nodes are not in the view"
-              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
-      - eval_time: 20m
-        alertname: RollcallDaemonUnreachable
-        exp_alerts:
-          - exp_labels: {severity: warning, job: rollcall, instance: "cloud001:7747"}
-            exp_annotations:
-              summary: "cloud001:7747 does not answer Prometheus"
-              description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+              description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
-  - name: the only head node is away as announced while cn2 is off, and cn1 stays cut off when it is back
+  - name: with daemons of 0.7, the only head node is away while cn2 is off, and cn1 stays cut off when it is back
     interval: 1m
     input_series:
       - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x4 0x20 1x14'}
       - {series: 'up{job="rollcall",instance="cn2:7747"}', values: '0x40'}
       - {series: 'rollcall_expected_down{cluster="tofu",instance="head1:7747",node="head1"}', values: '1x4 stale'}
-      - {series: 'rollcall_off{cluster="tofu",instance="head1:7747",node="cn2",state="absent"}', values: '1x4 stale _x19 1x14'}
+      - {series: 'up{job="rollcall",instance="cn1:7747"}', values: '1x40'}
+      - {series: 'rollcall_member_state{cluster="tofu",instance="head1:7747",node="cn2",state="absent"}', values: '1x4 stale _x19 1x14'}
       - {series: 'rollcall_view_valid{cluster="tofu",instance="head1:7747"}', values: '1x4 stale _x19 1x14'}
       - {series: 'rollcall_view_members{cluster="tofu",instance="head1:7747"}', values: '2x4 stale _x19 1x14'}
       - {series: 'rollcall_view_valid{cluster="tofu",instance="cn1:7747"}', values: '1x5 0x35'}
       - {series: 'rollcall_view_members{cluster="tofu",instance="cn1:7747"}', values: '2x40'}
+      - {series: 'rollcall_view_valid{cluster="other",job="rollcall",instance="x:7747"}', values: '1x40'}
     alert_rule_test:
       - {eval_time: 24m, alertname: RollcallNodeCutOff}
       - {eval_time: 24m, alertname: RollcallDaemonUnreachable}
@@ -103,15 +74,35 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 100% of the nodes are not in the view"
-              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
-      - {eval_time: 25m, alertname: RollcallNodeCutOff}
-      - eval_time: 26m
+              description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+      - {eval_time: 27m, alertname: RollcallNodeCutOff}
+      - eval_time: 28m
         alertname: RollcallNodeCutOff
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu, instance: "cn1:7747"}
             exp_annotations:
               summary: "tofu: cn1:7747 has no valid view"
               description: "The node is partitioned from the cluster, is waiting to join, or is on a path that loses packets. Run rollcall status on it to see the reason."
+
+  - name: no node has ever had a view, because the head nodes are down, and a cluster with an announced outage
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_view_valid{cluster="tofu",instance="cn1"}', values: '0x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",instance="cn2"}', values: '0x30'}
+      - {series: 'rollcall_heads_info{cluster="tofu",instance="cn1",heads="head[1-3]"}', values: '1x30'}
+      - {series: 'rollcall_heads_info{cluster="tofu",instance="cn2",heads="head[1-3]"}', values: '1x30'}
+      - {series: 'rollcall_view_valid{cluster="other",instance="a"}', values: '0x30'}
+      - {series: 'rollcall_expected_away_timestamp_seconds{cluster="other",instance="a"}', values: '3600x30'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 20m, exp_samples: [{value: 1}]}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RollcallHeadsDown
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: tofu, heads: "head[1-3]"}
+            exp_annotations:
+              summary: "tofu: no view is valid, because the head nodes head[1-3] are down or cut off"
+              description: "The views return with the head nodes. If a head node is running, run rollcall status on it to see what it waits for."
 
   - name: two clusters with one name meet
     interval: 1m
@@ -230,19 +221,20 @@ tests:
               summary: "tofu: a hook failed on a"
               description: "The hook's output is in the log of rollcalld."
 
-  - name: a cluster with flapping nodes, and a cluster that lost one node
+  - name: with daemons of 0.7, a cluster with flapping nodes, and a cluster that lost one node
     interval: 30s
     input_series:
       - {series: 'rollcall_view_epoch{cluster="tofu",instance="a"}', values: '1+1x140'}
       - {series: 'rollcall_view_epoch{cluster="other",instance="d"}', values: '1x60 2x80'}
+      - {series: 'rollcall_view_epoch{cluster="restarted",instance="e"}', values: '1x60 1000000000001x80'}
     alert_rule_test:
       - eval_time: 65m
         alertname: RollcallUnsteady
         exp_alerts:
           - exp_labels: {severity: warning, cluster: tofu}
             exp_annotations:
-              summary: "tofu: 120 new views within an hour"
-              description: "Nodes keep leaving and rejoining. Run rollcall events to see which nodes and why."
+              summary: "tofu: 60 failures within an hour"
+              description: "Nodes keep failing and rejoining. Run rollcall events to see which nodes and why."
 
   # In this case Prometheus renames Rollcall's label to exported_cluster. The virtual cluster's inventory has more
   # names than there are VMs, and an operator has stopped two VMs.
@@ -275,16 +267,18 @@ tests:
       - {series: 'rollcall_members{cluster="tofu",group="rack1",state="absent",instance="a"}', values: '8x30'}
       - {series: 'rollcall_virtual{cluster="tofu",instance="a"}', values: '0x30'}
       - {series: 'rollcall_nodes{cluster="tofu",instance="a"}', values: '64x30'}
-      - {series: 'rollcall_view_members{cluster="other",instance="b"}', values: '8x30'}
+      - {series: 'rollcall_members{cluster="large",group="rack1",state="absent",instance="c"}', values: '8x30'}
+      - {series: 'rollcall_virtual{cluster="large",instance="c"}', values: '0x30'}
+      - {series: 'rollcall_nodes{cluster="large",instance="c"}', values: '640x30'}
       - {series: 'rollcall_view_valid{cluster="other",instance="b"}', values: '0x30'}
       - {series: 'rollcall_left{cluster="other",instance="b"}', values: '0x30'}
     alert_rule_test:
       - eval_time: 10m
         alertname: RollcallNodesGone
         exp_alerts:
-          - exp_labels: {severity: warning, cluster: tofu, group: rack1}
+          - exp_labels: {severity: warning, cluster: large, group: rack1}
             exp_annotations:
-              summary: "tofu: 8 missing in rack1"
+              summary: "large: 8 missing in rack1"
               description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
       - eval_time: 10m
         alertname: RollcallManyNodesMissing
@@ -292,11 +286,11 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: 12.5% of the nodes are not in the view"
-              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
           - exp_labels: {severity: critical, cluster: other}
             exp_annotations:
               summary: "other: 100% of the nodes are not in the view"
-              description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+              description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
   # cn002 is switched off, cn003's daemon is stopped, cn004 has no network, cn005 left and holds a view of an earlier instance.
   - name: planned work on nodes, with targets that have their own cluster and node labels
@@ -313,7 +307,7 @@ tests:
       - {series: 'rollcall_expected_down{cluster="site",exported_cluster="tofu",group="rack0",exported_node="cn004",state="planned",node="cn001",instance="cn001:7747"}', values: '1x30'}
       - {series: 'rollcall_member_state{cluster="site",exported_cluster="tofu",exported_node="cn005",state="left",node="cn001",instance="cn001:7747"}', values: '1x30'}
       - {series: 'rollcall_node_info{cluster="site",exported_cluster="tofu",exported_node="cn004",node="cn004",instance="cn004:7747"}', values: '1x30'}
-      - {series: 'rollcall_view_valid{cluster="site",exported_cluster="tofu",node="cn001",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_view_valid{job="rollcall",cluster="site",exported_cluster="tofu",node="cn001",instance="cn001:7747"}', values: '1x30'}
       - {series: 'rollcall_view_valid{cluster="site",exported_cluster="tofu",node="cn004",instance="cn004:7747"}', values: '0x30'}
       - {series: 'rollcall_view_valid{cluster="site",exported_cluster="tofu",node="cn005",instance="cn005:7747"}', values: '0x30'}
       - {series: 'rollcall_left{cluster="site",exported_cluster="tofu",node="cn005",instance="cn005:7747"}', values: '1x30'}

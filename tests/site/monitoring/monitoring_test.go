@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +19,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
 
@@ -77,16 +79,18 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 	c := startCluster(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
 	n01, err := c.Node("n01")
 	must.Do(t, err)
-	promtool(t, metricsOf(t, n01.Socket()), "check", "metrics")
+	text, err := metricsOf(n01.Socket())
+	must.Do(t, err)
+	promtool(t, text, "check", "metrics")
 
-	p := prometheus{t, c}
+	p := newPrometheus(t, c)
 	p.start("")
 	p.until(`count(rollcall_view_valid == 1)`, "3")
 	if _, err := c.Crash("n03"); err != nil {
 		t.Fatal(err)
 	}
 	p.until(`count(rollcall_member_state{node="n03",state="gone"})`, "1")
-	p.until(`count(ALERTS{alertname="RollcallNodesGone",alertstate="pending"})`, "1")
+	p.until(`count(ALERTS{alertname="RollcallManyNodesMissing",alertstate="pending"})`, "1")
 	for title, exprs := range queries(t, c.Options().Lab, "") {
 		rare := title == "Nodes without a valid view" || title == "Frames that are not served" || strings.Contains(title, "irtual machines")
 		for _, expr := range exprs {
@@ -99,32 +103,50 @@ func TestPrometheusScrapesCrash(t *testing.T) {
 // startCluster starts a cluster whose daemons serve metrics over HTTP.
 func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
-	o.Extra = `http = ":7747"`
+	o.Extra += "\nhttp = \":7747\""
 	c := labtest.Build(t, o)
 	labtest.Start(t, c)
 	return c
 }
 
 // metricsOf fetches a daemon's metrics over its API socket.
-func metricsOf(t *testing.T, socket string) string {
-	t.Helper()
-	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+func metricsOf(socket string) (string, error) {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
-	}}}
+	}
+	client := http.Client{Timeout: scrapeTimeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	answer, err := client.Get("http://rollcall/metrics")
-	must.Do(t, err)
+	if err != nil {
+		return "", err
+	}
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatalf("%s, %v", answer.Status, err)
+	if err == nil && answer.StatusCode != http.StatusOK {
+		err = fmt.Errorf("get the metrics from %s: %s", socket, answer.Status)
 	}
-	return string(text)
+	return string(text), err
 }
 
-// prometheus controls a Prometheus server in the namespace of n01.
+// scrapeTimeout is the default of Prometheus.
+const scrapeTimeout = 10 * time.Second
+
+// prometheus controls a Prometheus server in a namespace of the lab.
 type prometheus struct {
 	*testing.T
-	cluster *cluster.Cluster
+	cluster  *cluster.Cluster
+	host     string // host is a node, or "router".
+	port     int
+	interval time.Duration // interval is the time between two scrapes, and between two evaluations of the rules.
+}
+
+// newPrometheus returns a server on n01 that reacts quickly. It does not start the server.
+func newPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
+	return &prometheus{T: t, cluster: c, host: "n01", port: 9090, interval: 500 * time.Millisecond}
+}
+
+// command returns a command that runs in the server's namespace.
+func (p *prometheus) command(args ...string) *exec.Cmd {
+	return exec.Command("ip", append([]string{"netns", "exec", netlab.Namespace(p.cluster.Options().Lab, p.host)}, args...)...)
 }
 
 // start starts Prometheus with one target per node. If site is not empty, the targets get it as their cluster label.
@@ -142,18 +164,27 @@ func (p *prometheus) start(site string) {
 		targets = append(targets, fmt.Sprintf(`{targets: ["%s:7747"], labels: {%s}}`, n.IPv4, labels))
 	}
 	config := filepath.Join(dir, "prometheus.yml")
-	text := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\nrule_files: [%s]\n"+
-		"scrape_configs: [{job_name: rollcall, static_configs: [%s]}]\n", rules, strings.Join(targets, ", "))
+	text := fmt.Sprintf("global: {scrape_interval: %[1]dms, evaluation_interval: %[1]dms}\nrule_files: [%s]\n"+
+		"scrape_configs: [{job_name: rollcall, static_configs: [%s]}]\n", p.interval.Milliseconds(), rules, strings.Join(targets, ", "))
 	must.Do(p, os.WriteFile(config, []byte(text), 0o600))
-	c := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"),
-		"--web.listen-address=127.0.0.1:9090", "--log.level=warn")
+	c := p.command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"),
+		fmt.Sprint("--web.listen-address=127.0.0.1:", p.port), "--log.level=warn")
 	var output bytes.Buffer
 	c.Stdout, c.Stderr = &output, &output
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must.Do(p, p.cluster.Network().Start("n01", c))
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The server is killed when the thread that started it ends.
+		err := c.Start()
+		result <- err
+		if err == nil {
+			result <- c.Wait()
+		}
+	}()
+	must.Do(p, <-result)
 	p.Cleanup(func() {
 		_ = c.Process.Signal(syscall.SIGTERM)
-		_ = c.Wait()
+		<-result
 		if p.Failed() {
 			p.Logf("output of prometheus:\n%s", output.String())
 		}
@@ -162,14 +193,8 @@ func (p *prometheus) start(site string) {
 
 // tryQuery runs an instant query and returns one line per series.
 func (p *prometheus) tryQuery(expr string) (string, error) {
-	c := exec.Command("promtool", "query", "instant", "http://127.0.0.1:9090", expr)
-	var out bytes.Buffer
-	c.Stdout, c.Stderr = &out, &out
-	if err := p.cluster.Network().Start("n01", c); err != nil {
-		return "", err
-	}
-	err := c.Wait()
-	return strings.TrimSpace(out.String()), err
+	out, err := p.command("promtool", "query", "instant", fmt.Sprint("http://127.0.0.1:", p.port), expr).CombinedOutput()
+	return strings.TrimSpace(string(out)), err
 }
 
 func (p *prometheus) query(expr string) string {

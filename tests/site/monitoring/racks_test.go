@@ -10,13 +10,13 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestRackWithoutPower checks that a failed rack raises alerts until an operator marks it as planned. A node that left
+// TestRackWithoutPower checks that a failed rack raises one alert until an operator marks it as planned. A node that left
 // gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own cluster
 // label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
 	must.NeedSite(t)
 	c := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
-	p := prometheus{t, c}
+	p := newPrometheus(t, c)
 	p.start("site-a")
 	p.until(`count(rollcall_view_valid == 1)`, "9")
 	p.until(`sum(rollcall_members{state="alive"})`, "9")
@@ -27,9 +27,8 @@ func TestRackWithoutPower(t *testing.T) {
 		t.Fatal(err)
 	}
 	alerts := func(names string) string { return fmt.Sprintf(`count(ALERTS{alertname=~"%s"}) or vector(0)`, names) }
-	p.until(alerts("RollcallNodesGone"), "1")
 	p.until(alerts("RollcallManyNodesMissing"), "1")
-	p.until(alerts("RollcallDaemonUnreachable"), "3")
+	p.until(alerts(".*"), "1")
 	p.until(`sum(rollcall_members)`, "9")
 
 	n, err := c.Node(groups[0][0])

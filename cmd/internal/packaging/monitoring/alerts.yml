@@ -2,18 +2,24 @@
 # The manual describes the metrics in docs/reference/metrics.md.
 # If a scrape target has its own "cluster" or "node" label, Prometheus renames Rollcall's labels to exported_cluster
 # and exported_node. The rules handle both forms.
+#
+# One cause raises one alert, so several rules exclude what another one reports. Targets are scraped at different times,
+# and their samples can contradict each other for a whole scrape interval. The durations allow for intervals up to 1m.
 groups:
   - name: rollcall
     rules:
       # The nodes that should be in the view but are not. Virtual clusters are excluded, because they reserve more names
       # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes are not counted
       # if the daemon is too old to export rollcall_virtual. Absent nodes that are normally off are subtracted.
+      # Only leaders with a valid view count.
       - record: rollcall:missing_nodes
         expr: |
           sum by (cluster, exported_cluster, group) (
-            rollcall_members{state=~"gone|quarantined|probation"} unless on (job, instance) rollcall_virtual == 1
-              or rollcall_members{state="absent"} and on (job, instance) rollcall_virtual == 0
-              or -rollcall_off{state="absent"}
+            (
+              rollcall_members{state=~"gone|quarantined|probation"} unless on (job, instance) rollcall_virtual == 1
+                or rollcall_members{state="absent"} and on (job, instance) rollcall_virtual == 0
+                or -rollcall_off{state="absent"}
+            ) unless on (job, instance) rollcall_view_valid == 0
           )
 
       # The configured nodes, except for those that are off as intended.
@@ -24,46 +30,69 @@ groups:
               or 0 * max by (cluster, exported_cluster) (rollcall_nodes)
           )
 
+      # The clusters that miss more than a tenth of those nodes.
+      - record: rollcall:many_missing
+        expr: sum by (cluster, exported_cluster) (rollcall:missing_nodes) / rollcall:wanted_nodes > 0.1
+
       # The clusters in which no node has a valid view. Such a cluster raises one alert, and not one for each node.
       - record: rollcall:away
-        expr: max by (cluster, exported_cluster) (rollcall_view_members * rollcall_view_valid unless rollcall_left == 1) == 0
+        expr: max by (cluster, exported_cluster) (rollcall_view_valid unless rollcall_left == 1) == 0
 
-      # The nodes that are off as intended. The leaders report them, so the last report applies while a cluster is away.
+      # The clusters that may be away because of announced work. If no daemon answers, the last report applies.
+      - record: rollcall:expected_away
+        expr: (max by (job, cluster, exported_cluster) (rollcall_expected_away_timestamp_seconds) or rollcall:expected_away) > time()
+
+      # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
+      # leaders report them, so the last report applies while a cluster is away.
       - record: rollcall:excused_nodes
         expr: |
           max by (cluster, exported_cluster, node) (
-            label_replace(rollcall_expected_down or rollcall_off or rollcall_member_state{state="left"}, "node", "$1", "exported_node", "(.+)")
+            label_replace(rollcall_expected_down or rollcall_member_state, "node", "$1", "exported_node", "(.+)")
           )
             or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
 
       - alert: RollcallNodesGone
-        expr: rollcall:missing_nodes > 0
+        expr: rollcall:missing_nodes > 0 unless on (cluster, exported_cluster) rollcall:many_missing
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} missing in {{ $labels.group }}"
           description: "Run rollcall view for their names and rollcall events for the reasons. Nodes that left gracefully or are expected to be down are not counted."
 
-      # If no node has a valid view, all nodes count as missing.
+      # If no node has a valid view in a cluster without head nodes, all nodes count as missing.
       - alert: RollcallManyNodesMissing
         expr: |
-          sum by (cluster, exported_cluster) (rollcall:missing_nodes) / rollcall:wanted_nodes > 0.1
-            or 1 + rollcall:away
-        for: 1m
+          rollcall:many_missing
+            or 1 + rollcall:away unless on (cluster, exported_cluster) (rollcall:expected_away or rollcall_heads_info)
+        for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value | humanizePercentage }} of the nodes are not in the view"
-          description: "The head nodes may be down, or a switch or the power of several racks may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
+          description: "A switch or the power of a rack may have failed. Run rollcall tree --down to see where. Nodes that left gracefully or are expected to be down are not counted."
 
+      - alert: RollcallHeadsDown
+        expr: |
+          max by (cluster, exported_cluster, heads) (rollcall_heads_info)
+            and on (cluster, exported_cluster) rollcall:away unless on (cluster, exported_cluster) rollcall:expected_away
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: no view is valid, because the head nodes {{ $labels.heads }} are down or cut off"
+          description: "The views return with the head nodes. If a head node is running, run rollcall status on it to see what it waits for."
+
+      # The nodes that rollcall:missing_nodes counts are excluded, and so are announced nodes.
       - alert: RollcallNodeCutOff
         expr: |
           rollcall_view_valid == 0 unless rollcall_left == 1
             unless on (cluster, exported_cluster) rollcall:away
             unless on (job, instance) (
-              label_replace(rollcall_node_info, "node", "$1", "exported_node", "(.+)")
-                and on (cluster, exported_cluster, node) label_replace(rollcall_expected_down, "node", "$1", "exported_node", "(.+)")
+              label_replace(rollcall_node_info, "node", "$1", "exported_node", "(.+)") and on (cluster, exported_cluster, node) label_replace(
+                rollcall_expected_down or rollcall_member_state{state=~"gone|quarantined|probation|absent"}
+                  and on (job, instance) (rollcall_virtual == 0 and rollcall_view_valid == 1) unless ignoring (group) rollcall_off,
+                "node", "$1", "exported_node", "(.+)"
+              )
             )
-        for: 1m
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} has no valid view"
@@ -80,11 +109,12 @@ groups:
           description: "The kernels of these nodes answer heartbeats, but their daemons are stopped or hung. Run rollcall view -s stale for their names."
 
       # Only valid views are compared. A node that is partitioned or has left may hold an old view, or a view of an
-      # earlier instance with a higher epoch.
+      # earlier instance with a higher epoch. The offset makes the newest epoch older than every node's last sample.
       - alert: RollcallViewBehind
         expr: |
-          max by (cluster, exported_cluster) (rollcall_view_epoch and rollcall_view_valid == 1) - on (cluster, exported_cluster) group_right ()
-            (rollcall_view_epoch and rollcall_view_valid == 1) > 0
+          max by (cluster, exported_cluster) (rollcall_view_epoch offset 2m and rollcall_view_valid offset 2m == 1)
+            - on (cluster, exported_cluster) group_right () (rollcall_view_epoch and rollcall_view_valid == 1) > 0
+            unless on (cluster, exported_cluster) rollcall_two_clusters == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -106,14 +136,18 @@ groups:
               == min by (cluster, exported_cluster) (rollcall_view_epoch unless rollcall_view_valid == 0)
             and on (cluster, exported_cluster) max by (cluster, exported_cluster) (rollcall_view_instance unless rollcall_view_valid == 0)
               == min by (cluster, exported_cluster) (rollcall_view_instance unless rollcall_view_valid == 0)
+            unless on (cluster, exported_cluster) rollcall_two_clusters == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: nodes hold different views for the same epoch"
           description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
+      # If the probes are on, a lost rail gets a finding, and RollcallDegraded names the node or the link.
       - alert: RollcallRailLost
-        expr: rollcall_rail_lost_members > 0
+        expr: |
+          rollcall_rail_lost_members > 0
+            unless on (cluster, exported_cluster) (rollcall_finding_info{interface!=""} or rollcall_finding_info{code="no_interface"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -132,16 +166,19 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.scope }}{{ with $labels.nodes }} {{ . }}{{ end }}{{ with $labels.groups }} {{ . }}{{ end }} is degraded: {{ $labels.code }}{{ with $labels.check }} {{ . }}{{ end }}{{ with $labels.interface }} on {{ . }}{{ end }}"
           description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."
 
-      # A planned reboot causes two views, and also two changes in the count of left or planned nodes, which cancel out.
-      # So does the first start of a node, such as one that is normally off.
+      # Daemons before 0.8 do not count failures. The second half estimates them as one for every two views, without the
+      # views of planned reboots and first starts. It ignores the jump of the epoch at a restart of the cluster.
       - alert: RollcallUnsteady
         expr: |
-          max by (cluster, exported_cluster) (changes(rollcall_view_epoch[1h]))
-            - (sum by (cluster, exported_cluster) (changes(rollcall_members{state=~"left|planned|absent"}[1h])) or 0 * max by (cluster, exported_cluster) (rollcall_view_epoch)) > 60
+          sum by (cluster, exported_cluster) (increase(rollcall_failures_total[1h])) > 30
+            or (
+              max by (cluster, exported_cluster) (delta(rollcall_view_epoch[1h]) < 1e9 unless increase(rollcall_failures_total[1h]))
+                - (sum by (cluster, exported_cluster) (changes(rollcall_members{state=~"left|planned|absent"}[1h])) or 0 * max by (cluster, exported_cluster) (rollcall_view_epoch))
+            ) / 2 > 30
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} new views within an hour"
-          description: "Nodes keep leaving and rejoining. Run rollcall events to see which nodes and why."
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value | printf \"%.0f\" }} failures within an hour"
+          description: "Nodes keep failing and rejoining. Run rollcall events to see which nodes and why."
 
       - alert: RollcallForeignFrames
         expr: sum by (cluster, exported_cluster, instance) (rate(rollcall_frames_total{reason=~"bad_tag|unknown_key"}[5m])) > 1
@@ -152,7 +189,7 @@ groups:
           description: "A link or switch corrupts packets, a node has an old key file, or another cluster uses the same port. Run rollcall key status on the leader to compare the keys, and rollcall ping to test the links."
 
       - alert: RollcallWarning
-        expr: rollcall_warnings > 0
+        expr: rollcall_warnings > 0 unless rollcall_view_valid == 0
         for: 15m
         labels: {severity: info}
         annotations:
@@ -167,7 +204,7 @@ groups:
           description: "The hook's output is in the log of rollcalld."
 
       - alert: RollcallMachinesDown
-        expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines{state=~"waits|failed"}) > 0
+        expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines{state=~"waits|failed"}) > 0 unless on (cluster, exported_cluster) rollcall:away
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -182,7 +219,7 @@ groups:
           description: "Run rollcall vc disks, and restore, delete or dismiss their old disks before these expire."
 
       - alert: RollcallMachinesAlone
-        expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_alone) > 0
+        expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_alone) > 0 unless on (cluster, exported_cluster) rollcall:away
         for: 30m
         labels: {severity: info}
         annotations:
@@ -194,18 +231,17 @@ groups:
         expr: |
           sum by (cluster, exported_cluster, virtual) (rollcall_machines{state="runs"}) - on (virtual) group_left () max by (virtual) (
             label_replace(label_replace(rollcall_view_members * rollcall_view_valid, "virtual", "$1", "cluster", "(.+)"), "virtual", "$1", "exported_cluster", "(.+)")
-          ) > 0
+          ) > 0 unless on (cluster, exported_cluster) rollcall:away
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are running but are not in its view"
           description: "Run rollcall vc show {{ $labels.virtual }} for their names and their last console output."
 
-      # This alert is suppressed for planned downtime only if the target's address starts with the node name, as in
-      # cn007:7747.
+      # Nodes are excused only if the target's address starts with the node name, as in cn007:7747.
       - alert: RollcallDaemonUnreachable
         expr: |
-          up{job="rollcall"} == 0 unless on (job, instance) (
+          up{job="rollcall"} == 0 and on (job) rollcall_view_valid == 1 unless on (job, instance) (
             label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*") and on (node) rollcall:excused_nodes
           )
         for: 5m
@@ -213,3 +249,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+
+      - alert: RollcallNoDaemonAnswers
+        expr: max by (job) (up{job="rollcall"}) == 0 unless on (job) rollcall:expected_away
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "no Rollcall daemon answers Prometheus"
+          description: "All nodes are down, Prometheus is cut off from them, or the http setting does not match the scrape targets. Run rollcall status on a founder."

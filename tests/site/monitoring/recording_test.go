@@ -1,0 +1,186 @@
+package monitoring
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
+)
+
+// scrapeIntervals are a common setting, and the default of Prometheus.
+var scrapeIntervals = []time.Duration{15 * time.Second, time.Minute}
+
+const (
+	pollInterval = time.Second     // pollInterval is the real time between two moments of a recording.
+	replayStep   = 5 * time.Second // replayStep is the replayed time between them, which prolongs every transition.
+)
+
+// samples holds the result of a scrape. A key is the name of a series with its labels.
+type samples map[string]float64
+
+// moment holds the samples of all nodes at one time. It lacks the nodes that did not answer.
+type moment struct {
+	at    time.Time
+	nodes map[string]samples
+	lasts time.Duration // lasts is the time for which a replay shows these samples.
+}
+
+// recording collects the metrics of real daemons, and replays them through the unchanged rules with promtool. The
+// replay can hold a state for minutes without waiting for them.
+type recording struct {
+	*testing.T
+	cluster *cluster.Cluster
+	rules   string // rules is the text of the rules, which selects the metrics to keep.
+	stop    func()
+
+	mu      sync.Mutex
+	moments []moment
+}
+
+// record starts a recording.
+func record(t *testing.T, c *cluster.Cluster) *recording {
+	t.Helper()
+	rules, err := os.ReadFile(alerts)
+	must.Do(t, err)
+	r := &recording{T: t, cluster: c, rules: string(rules)}
+	ctx, cancel := context.WithCancel(t.Context())
+	var poller sync.WaitGroup
+	poller.Go(func() {
+		for cluster.Sleep(ctx, pollInterval) == nil {
+			r.hold(replayStep)
+		}
+	})
+	r.stop = func() { cancel(); poller.Wait() }
+	t.Cleanup(r.stop)
+	return r
+}
+
+// hold records the current state for a replayed time.
+func (r *recording) hold(d time.Duration) { r.holdEdited(d, func(map[string]samples) {}) }
+
+// holdEdited is like hold, but first passes the samples of all nodes to edit.
+func (r *recording) holdEdited(d time.Duration, edit func(nodes map[string]samples)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := moment{at: time.Now(), nodes: map[string]samples{}, lasts: d}
+	for _, n := range r.cluster.Nodes() {
+		if text, err := metricsOf(n.Socket()); err == nil {
+			m.nodes[n.Name] = r.parse(text)
+		}
+	}
+	edit(m.nodes)
+	r.moments = append(r.moments, m)
+}
+
+// parse returns the samples that the rules may use.
+func (r *recording) parse(text string) samples {
+	all := samples{}
+	for line := range strings.Lines(text) {
+		if name, _, _ := strings.Cut(line, "{"); !strings.HasPrefix(name, "rollcall_") || !strings.Contains(r.rules, name) {
+			continue
+		}
+		end := strings.LastIndex(line, " ")
+		value, err := strconv.ParseFloat(strings.TrimSpace(line[end:]), 64)
+		if err != nil {
+			r.Errorf("parse the sample %q: %v", line, err)
+		}
+		all[line[:end]] = value
+	}
+	return all
+}
+
+// expectAlerts ends the recording, and replays it at each scrape interval. Exactly one alert of each name must fire.
+func (r *recording) expectAlerts(names ...string) {
+	r.Helper()
+	r.stop()
+	rules, err := filepath.Abs(alerts)
+	must.Do(r, err)
+	var length time.Duration
+	for _, m := range r.moments {
+		length += m.lasts
+	}
+	type object = map[string]any
+	var want []object
+	for _, name := range names {
+		want = append(want, object{"labels": fmt.Sprintf("{alertname=%q}", name), "value": 1})
+	}
+	for _, interval := range scrapeIntervals {
+		var input []object
+		for i, node := range r.cluster.Names() {
+			steps := int(interval / replayStep)
+			for series, values := range r.scrape(node, steps, 5*i%steps) { // The factor spreads neighbors over the interval.
+				input = append(input, object{"series": series, "values": values})
+			}
+		}
+		text, err := yaml.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": interval, "tests": []object{{
+			"name": fmt.Sprint("a scrape every ", interval), "interval": replayStep, "input_series": input,
+			"promql_expr_test": []object{{"expr": firedWithin(length), "eval_time": length, "exp_samples": want}},
+		}}})
+		must.Do(r, err)
+		file := filepath.Join(r.TempDir(), fmt.Sprintf("every-%v.yml", interval))
+		must.Do(r, os.WriteFile(file, text, 0o600))
+		promtool(r.T, "", "test", "rules", file)
+	}
+}
+
+// firedWithin returns a query that counts the alerts of each name that have fired within a time.
+func firedWithin(d time.Duration) string {
+	return fmt.Sprintf(`count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[%.0fs]))`, d.Seconds())
+}
+
+// scrape returns the series of a node in promtool's notation, as Prometheus would store them if it scraped the node
+// once in a number of steps, starting at the step first.
+func (r *recording) scrape(node string, steps, first int) map[string]string {
+	scrapes := r.samplesAt(node, steps, first)
+	keys := samples{}
+	for _, s := range scrapes {
+		maps.Copy(keys, s)
+	}
+	all := map[string]string{}
+	for key := range keys {
+		values, existed := slices.Repeat([]string{"_"}, len(scrapes)*steps), false
+		for i, s := range scrapes {
+			value, exists := s[key]
+			if exists {
+				values[first+i*steps] = strconv.FormatFloat(value, 'f', -1, 64)
+			} else if existed {
+				values[first+i*steps] = "stale"
+			}
+			existed = exists
+		}
+		all[strings.Replace(key, "{", fmt.Sprintf(`{job="rollcall",instance="%s:7747",`, node), 1)] = strings.Join(values, " ")
+	}
+	return all
+}
+
+// samplesAt returns the results of the scrapes that scrape describes. Timestamps are moved to the replayed time.
+func (r *recording) samplesAt(node string, steps, first int) (scrapes []samples) {
+	step := 0
+	for _, m := range r.moments {
+		s := samples{"up{}": 0}
+		for key, value := range m.nodes[node] {
+			if strings.Contains(key, "_timestamp_seconds{") && value != 0 {
+				value += float64(step)*replayStep.Seconds() - float64(m.at.Unix())
+			}
+			s[key], s["up{}"] = value, 1
+		}
+		for end := step + int(m.lasts/replayStep); step < end; step++ {
+			if step%steps == first {
+				scrapes = append(scrapes, s)
+			}
+		}
+	}
+	return scrapes
+}

@@ -1,0 +1,172 @@
+package monitoring
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
+)
+
+var realTime = flag.Bool("real-time", false, "let Prometheus servers scrape a day of routine work, which takes about 20 minutes")
+
+// TestRoutineWorkIsQuiet records a day of routine work with one rail and with two. No daemon may log a warning, and no
+// alert may fire in the replay.
+func TestRoutineWorkIsQuiet(t *testing.T) {
+	must.NeedSite(t)
+	for _, rails := range []int{1, 2} {
+		t.Run(fmt.Sprint(rails, " rails"), func(t *testing.T) {
+			s := startSite(t, cluster.Options{Rails: rails})
+			r := record(t, s.Cluster)
+			s.doRoutineWork(func(d time.Duration) { r.hold(3 * d) })
+			r.expectAlerts()
+		})
+	}
+}
+
+// TestRoutineWorkIsQuietInRealTime does the same work on two rails, while one Prometheus server for each scrape interval
+// evaluates the rules. At the end the head node crashes, which must raise one alert.
+func TestRoutineWorkIsQuietInRealTime(t *testing.T) {
+	if !*realTime {
+		t.Skip("takes about 20 minutes; make test-alerts runs it")
+	}
+	s := startSite(t, cluster.Options{Rails: 2})
+	var servers []*prometheus
+	for i, interval := range scrapeIntervals {
+		p := &prometheus{T: t, cluster: s.Cluster, host: "router", port: 9090 + i, interval: interval}
+		p.start("")
+		servers = append(servers, p)
+	}
+	for _, p := range servers {
+		p.until(`count(rollcall_view_valid == 1)`, "13")
+	}
+	s.doRoutineWork(time.Sleep)
+	for _, p := range servers {
+		if fired := p.query(firedWithin(24 * time.Hour)); fired != "" {
+			t.Errorf("with a scrape every %v, these alerts have fired:\n%s", p.interval, fired)
+		}
+	}
+	s.must(s.Kill(head))
+	time.Sleep(3 * time.Minute) // This is the alert's duration, plus a scrape interval.
+	for _, p := range servers {
+		p.until(`count(ALERTS{alertname="RollcallHeadsDown",alertstate="firing",heads="n01"})`, "1")
+		p.until(`count(ALERTS)`, "1")
+	}
+}
+
+// doRoutineWork follows the manual's procedures for a day's work, and checks that no daemon logs a warning. hold lets
+// time pass.
+func (s site) doRoutineWork(hold func(time.Duration)) {
+	before := s.warnings()
+	hold(time.Minute)
+
+	// Power saving cycles the cloud and shuts it down. It also cuts the power of two nodes that it has announced.
+	cycled := cloud[1:]
+	s.shutDown(cycled...)
+	for i := range 33 { // These are more than 60 views, and they last longer than an alert's duration.
+		name := cycled[i%len(cycled)]
+		s.must(s.Boot(name))
+		s.awaitAllBut(cluster.Without(cycled, name)...)
+		hold(5 * time.Second)
+		s.shutDown(name)
+		s.awaitAllBut(cycled...)
+		hold(5 * time.Second)
+	}
+	s.shutDown(cloud[0])
+	off := slices.Clone(cloud)
+	for _, name := range secondRack[2:] {
+		s.run(head, "expect", "down", name, "--for", "168h", "--reason", "power saving")
+		s.must(s.Kill(name))
+		off = append(off, name)
+		s.awaitAllBut(off...)
+	}
+	running := cluster.Without(s.Names(), off...)
+
+	// A rolling upgrade restarts each daemon.
+	for _, name := range running {
+		s.must(s.Terminate(syscall.SIGTERM, name))
+		hold(5 * time.Second)
+		s.must(s.Start(name))
+		s.awaitAllBut(off...)
+	}
+
+	s.rotateKey(running, hold)
+
+	s.run(head, "expect", "down", head, "--for", "1h", "--reason", "kernel", "--force")
+	s.shutDown(head)
+	s.awaitNoView(running[1:]...)
+	hold(7 * time.Minute)
+	s.must(s.Boot(head))
+	s.awaitAllBut(off...)
+	s.run(head, "expect", "clear", head)
+	hold(time.Minute)
+
+	s.must(s.Boot(off...))
+	s.awaitAllBut()
+	hold(time.Minute)
+	for _, line := range s.warnings() {
+		if !slices.Contains(before, line) {
+			s.Errorf("a daemon has logged %s", line)
+		}
+	}
+}
+
+// rotateKey replaces the key on the running nodes. All nodes of a lab share the file.
+func (s site) rotateKey(running []string, hold func(time.Duration)) {
+	reload := func() {
+		for _, name := range running {
+			s.run(name, "key", "reload")
+			hold(5 * time.Second)
+		}
+	}
+	s.run(head, "key", "rotate", s.KeyFile())
+	reload()
+	labtest.Poll(s, waitTimeout, "all nodes sign with the next key", func() string {
+		if out := s.run(head, "key", "status"); strings.Contains(out, "will sign") {
+			return out
+		}
+		return ""
+	})
+	time.Sleep(2 * time.Second) // An operator takes longer than the top level needs to follow the groups.
+	s.run(head, "key", "retire", s.KeyFile(), "--force")
+	reload()
+}
+
+// warnings returns the lines of all daemons' logs that are warnings or errors.
+func (s site) warnings() (lines []string) {
+	for _, n := range s.Nodes() {
+		log, err := os.ReadFile(n.Log())
+		s.must(err)
+		for line := range strings.Lines(string(log)) {
+			if !strings.Contains(line, `"level":"info"`) {
+				lines = append(lines, strings.TrimSpace(line))
+			}
+		}
+	}
+	return lines
+}
+
+// TestHeadRebootsWhileAllNodesAreOff announces a reboot of the head node when it is the only daemon that answers.
+func TestHeadRebootsWhileAllNodesAreOff(t *testing.T) {
+	must.NeedSite(t)
+	s := startSite(t, cluster.Options{})
+	r := record(t, s.Cluster)
+	off := s.Names()[1:]
+	s.shutDown(off...)
+	s.awaitAllBut(off...)
+	s.run(head, "expect", "down", head, "--for", "1h", "--reason", "kernel", "--force")
+	r.hold(time.Minute)
+	s.shutDown(head)
+	r.hold(30 * time.Minute)
+	s.must(s.Boot(head))
+	s.awaitAllBut(off...)
+	r.hold(30 * time.Minute)
+	r.expectAlerts()
+}
