@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
 // Leg is a further interface of a rail that is given as a subnet. It has an address in that subnet, but in another
@@ -50,4 +51,18 @@ func Legs(subnet netip.Prefix, link Link, address netip.Addr) ([]Leg, error) {
 // of a port go to its bond or bridge.
 func receivesFromPeers(l netlink.Link) bool {
 	return l.Attrs().MasterIndex == 0 && l.Attrs().Flags&net.FlagLoopback == 0 && l.Type() != "dummy"
+}
+
+// InterfaceTo returns the interface through which the kernel sends packets to another host, or "" if there is none.
+// from is the source address, and may be invalid.
+func InterfaceTo(address, from netip.Addr) string {
+	routes, err := netlink.RouteGetWithOptions(address.AsSlice(), &netlink.RouteGetOptions{SrcAddr: from.AsSlice()})
+	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {
+		return ""
+	}
+	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
+	if err != nil {
+		return ""
+	}
+	return link.Attrs().Name
 }

@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
 	"rollcall/cmd/internal/config"
 	"rollcall/dataplane/plane"
 	"rollcall/view"
@@ -107,29 +104,15 @@ func sampleNodes(c *config.Config) (sample []string) {
 func routeToNode(node string, addresses []netip.Addr, rails []localRail) (best nodeRoute, found bool) {
 	for _, address := range addresses {
 		if i := slices.IndexFunc(rails, func(r localRail) bool { return r.subnet.Contains(address) }); i >= 0 {
-			if via := interfaceTo(address, rails[i].address); via != "" && rails[i].address.IsValid() {
+			if via := plane.InterfaceTo(address, rails[i].address); via != "" && rails[i].address.IsValid() {
 				return nodeRoute{node, via, true, slices.Contains(rails[i].heard, via)}, true
 			}
-		} else if via := interfaceTo(address, netip.Addr{}); via != "" && !best.isHeard {
+		} else if via := plane.InterfaceTo(address, netip.Addr{}); via != "" && !best.isHeard {
 			isHeard := slices.ContainsFunc(rails, func(r localRail) bool { return slices.Contains(r.heard, via) })
 			best, found = nodeRoute{node, via, false, isHeard}, true
 		}
 	}
 	return best, found
-}
-
-// interfaceTo returns the interface through which the kernel sends packets to another host, or "" if there is none.
-// from is the source address, and may be invalid.
-func interfaceTo(address, from netip.Addr) string {
-	routes, err := netlink.RouteGetWithOptions(address.AsSlice(), &netlink.RouteGetOptions{SrcAddr: from.AsSlice()})
-	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {
-		return ""
-	}
-	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
-	if err != nil {
-		return ""
-	}
-	return link.Attrs().Name
 }
 
 // membersAt returns the nodes that a daemon shows as alive. There are none if the daemon does not answer.

@@ -2,6 +2,7 @@ package monitoring
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -12,8 +13,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"go.yaml.in/yaml/v3"
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
@@ -124,9 +123,10 @@ func (r *recording) expectAlerts(names ...string) {
 				input = append(input, object{"series": series, "values": values})
 			}
 		}
-		text, err := yaml.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": interval, "tests": []object{{
-			"name": fmt.Sprint("a scrape every ", interval), "interval": replayStep, "input_series": input,
-			"promql_expr_test": []object{{"expr": firedWithin(length), "eval_time": length, "exp_samples": want}},
+		// YAML includes JSON.
+		text, err := json.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": interval.String(), "tests": []object{{
+			"name": fmt.Sprint("a scrape every ", interval), "interval": replayStep.String(), "input_series": input,
+			"promql_expr_test": []object{{"expr": firedWithin(length), "eval_time": length.String(), "exp_samples": want}},
 		}}})
 		must.Do(r, err)
 		file := filepath.Join(r.TempDir(), fmt.Sprintf("every-%v.yml", interval))
