@@ -82,7 +82,7 @@ func (s site) doRoutineWork(hold func(time.Duration)) {
 	s.shutDown(cloud[0])
 	off := slices.Clone(cloud)
 	for _, name := range secondRack[2:] {
-		s.run(head, "expect", "down", name, "--for", "168h", "--reason", "power saving")
+		s.run(head, "expect", "down", name, "--until-back", "--reason", "power saving")
 		s.must(s.Kill(name))
 		off = append(off, name)
 		s.awaitAllBut(off...)
