@@ -59,8 +59,8 @@ func (r *rig) networkVerdicts(node string) (lines []string) {
 	return lines
 }
 
-// TestHeadWithLegInEachRack forms a cluster of 16 racks that reach their head node through 16 interfaces, with both data
-// planes. When the link of one rack fails, only that rack may leave the view.
+// TestHeadWithLegInEachRack forms a cluster of 16 racks that reach their head node through 16 interfaces, with both
+// data planes. When the link of one rack fails, only that rack may leave the view.
 func TestHeadWithLegInEachRack(t *testing.T) {
 	for _, attach := range []string{"native", "socket"} {
 		t.Run(attach, retryOnStall(func(t T) {

@@ -10,9 +10,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestRackWithoutPower checks that a failed rack raises one alert until an operator marks it as planned. A node that left
-// gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own cluster
-// label, as they do at most sites.
+// TestRackWithoutPower checks that a failed rack raises one alert until an operator marks it as planned. A node that
+// left gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own
+// cluster label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
 	must.NeedSite(t)
 	c := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})

@@ -31,8 +31,8 @@ func TestRoutineWorkIsQuiet(t *testing.T) {
 	}
 }
 
-// TestRoutineWorkIsQuietInRealTime does the same work on two rails, while one Prometheus server for each scrape interval
-// evaluates the rules. At the end the head node crashes, which must raise one alert.
+// TestRoutineWorkIsQuietInRealTime does the same work on two rails, while one Prometheus server for each scrape
+// interval evaluates the rules. At the end the head node crashes, which must raise one alert.
 func TestRoutineWorkIsQuietInRealTime(t *testing.T) {
 	if !*realTime {
 		t.Skip("takes about 20 minutes; make test-alerts runs it")
