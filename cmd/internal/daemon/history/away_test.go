@@ -372,22 +372,26 @@ func TestNodeThatBootsWithOutdatedHeadLearnsTheRest(t *testing.T) {
 	})
 }
 
-// TestDaemonThatWasStoppedLearnsOfACrash lets a node that has left boot and crash while the daemon of a1 is stopped.
+// TestDaemonThatWasStoppedLearnsOfACrash lets a node that has left boot and crash while the daemon of a1 is stopped. The
+// daemon returns in the same instance, or in the next.
 func TestDaemonThatWasStoppedLearnsOfACrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stopped, running := startHost(t, "a1"), startHost(t, "a2")
-		stopped.bootstrap(1) // The daemon then knows all join times.
-		install(1, 1, "h1 a1 a2 b1 b2", "", stopped, running)
-		install(1, 1, "h1 a1 a2 b1", "b2", stopped, running)
-		stopped.stop()
-		stopped.Close()
-		install(1, 1, "h1 a1 a2 b1 b2'", "", running)
+	for instance, members := range map[uint32]string{1: "h1 a1 a2 b1", 2: "h1' a1' a2' b1'"} {
+		synctest.Test(t, func(t *testing.T) {
+			stopped, running := startHost(t, "a1"), startHost(t, "a2")
+			stopped.bootstrap(1) // The daemon then knows all join times.
+			install(1, 1, "h1 a1 a2 b1 b2", "", stopped, running)
+			install(1, 1, "h1 a1 a2 b1", "b2", stopped, running)
+			stopped.stop()
+			stopped.Close()
+			install(1, 1, "h1 a1 a2 b1 b2'", "", running)
+			install(1, 1, "h1 a1 a2 b1", "", running)
 
-		stopped.start()
-		stopped.witness(running)
-		install(1, 1, "h1 a1 a2 b1", "", stopped, running)
-		stopped.FetchMemberTimes(stopped.Installed())
-		time.Sleep(time.Second)
-		stopped.expect("a3:absent b2:gone")
-	})
+			stopped.start()
+			stopped.witness(running)
+			install(instance, 1, members, "", stopped, running)
+			stopped.FetchMemberTimes(stopped.Installed())
+			time.Sleep(time.Second)
+			stopped.expect("a3:absent b2:gone")
+		})
+	}
 }

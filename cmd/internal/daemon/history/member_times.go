@@ -114,8 +114,8 @@ func (rs *Records) lacksHistory(in *snapshot.View) bool {
 	return in.HasUnknownJoinTimes() || rs.hasMissedViews.Load()
 }
 
-// keepFetching waits for FetchMemberTimes. It then queries peers once after each of fetchPauses, until the history is
-// complete. In a cluster that has restarted it uses all fetches, because the founders may still be catching up.
+// keepFetching waits for FetchMemberTimes. It then queries peers once after each of fetchPauses, until all join times are
+// known. After missed views or a restart of the cluster it uses all fetches, because the peers may be catching up too.
 func (rs *Records) keepFetching(ctx context.Context) {
 	select {
 	case <-ctx.Done():

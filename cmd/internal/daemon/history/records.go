@@ -44,7 +44,7 @@ type Records struct {
 	// leavers holds the argument of NoteLeavers until the next view is installed.
 	leavers []control.Leaver
 
-	hasMissedViews atomic.Bool // whether missedChanges is set
+	hasMissedViews atomic.Bool // whether the cluster has had views between the previous daemon's last and this one's first
 	explaining     atomic.Bool // whether explainRemovals is running
 	askedForTimes  atomic.Bool // whether keepFetching has finished its first fetch
 }
@@ -101,8 +101,8 @@ func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (remo
 		rs.Epochs.Resume(rs.previousView())
 		if rs.missedChanges = in.ChangesSince(rs.previousView()); rs.missedChanges != nil {
 			removed = rs.missedChanges.Removed
-			rs.hasMissedViews.Store(true)
 		}
+		rs.hasMissedViews.Store(rs.missedChanges != nil || (rs.saved.View != nil && in.WasAwaySince(rs.saved.View)))
 		if rs.mustCatchUp(in) {
 			notify(rs.isBehind)
 		}
