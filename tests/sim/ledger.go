@@ -458,6 +458,7 @@ func (l *ledger) checkEpoch(h *host, before, v *view.ClusterView) {
 	}
 	e.hashes[number] = v.Hash()
 	if l.w.Top == 0 { // The epochs are the group's views, which installed has checked.
+		l.countLiveRemoved(before, v)
 		return
 	}
 	k := viewKey{groupKey{v.Instance, v.Top.Level, v.Top.Number}, v.Top.Generation, v.Epoch()}
@@ -467,6 +468,22 @@ func (l *ledger) checkEpoch(h *host, before, v *view.ClusterView) {
 	if last := e.latest; last == nil || v.Instance > last.Instance || v.Instance == last.Instance && v.Epoch() > last.Epoch() {
 		l.checkHoldersKnow(l.decisions[k], v)
 		l.advanceEpoch(v)
+	}
+}
+
+// countLiveRemoved updates liveRemoved in a cluster of one group, in which a host has published v after before.
+func (l *ledger) countLiveRemoved(before, v *view.ClusterView) {
+	if before == nil {
+		return
+	}
+	count := 0
+	for m := range before.Top.All() {
+		if h := l.w.hostNamed(m.Name); h.up && h.reg.Incarnation == m.Incarnation && !contains(v, m.Incarnation) {
+			count++
+		}
+	}
+	if count > 0 {
+		l.epochs.liveRemoved[v.Epoch()] = count
 	}
 }
 
