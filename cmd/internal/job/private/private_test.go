@@ -254,3 +254,27 @@ func FuzzReports(f *testing.F) {
 		}
 	})
 }
+
+// TestSweepSparesWhatScriptsMakeOfTheirHostfile derives files from ROLLCALL_JOB_HOSTFILE, as job scripts do. The user's
+// next job then starts on the node, once while the first job runs and once after its end.
+func TestSweepSparesWhatScriptsMakeOfTheirHostfile(t *testing.T) {
+	parent := t.TempDir()
+	d, h := newTestHome(t, parent, "0123456789abcdef")
+	f, err := d.CreateHostfile()
+	must.Do(t, err)
+	defer f.Close()
+	hostfile, derived := f.Name(), f.Name()+".mpi"
+	must.Do(t, os.WriteFile(derived, []byte("a:4\n"), 0o600))
+	must.Do(t, os.WriteFile(parent+"/sed", []byte("a slots=4\n"), 0o600))
+	must.Do(t, os.Rename(parent+"/sed", hostfile)) // sed -i replaces the locked file.
+	expect := func(when string, want ...string) {
+		sweep(parent)
+		left, _ := filepath.Glob(d.Path + ".*")
+		if diff := cmp.Diff(want, left); diff != "" {
+			t.Errorf("%s: %s", when, diff)
+		}
+	}
+	expect("while the job runs", hostfile, derived)
+	h.remove()
+	expect("after the job", derived)
+}
