@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -122,11 +123,12 @@ func isProtected(path string) bool {
 	return path == "/" || isProtected(filepath.Dir(path))
 }
 
-// hostfilePattern matches the names that CreateHostfile chooses.
-const hostfilePattern = directoryPrefix + "????????????????.hostfile-[0-9]*"
+// hostfileName matches the names that CreateHostfile chooses. Its group is the name of the cluster's directory.
+var hostfileName = regexp.MustCompile(`^(` + directoryPrefix + `[^.]{16})\.hostfile-[0-9]+$`)
 
-// CreateHostfile creates the wrapper's host file next to the cluster's directory. Once the file has content and is
-// closed, as after SIGKILL, a keeper removes it. It is not in that directory, because it must outlast a killed keeper.
+// CreateHostfile creates the wrapper's host file next to the cluster's directory. A keeper removes the file once it
+// has content and is closed, as after SIGKILL, and that directory is gone. The file is not in the directory, because it
+// must outlast a killed keeper.
 func (d *Directory) CreateHostfile() (*os.File, error) {
 	f, err := os.CreateTemp(filepath.Dir(d.Path), filepath.Base(d.Path)+".hostfile-")
 	if err != nil {
@@ -158,16 +160,16 @@ func sweep(parent string) {
 		if err != nil {
 			continue
 		}
-		if wasCompleted(f) && lock(f) == nil {
+		if mayBeAbandoned(f) && lock(f) == nil {
 			_ = os.RemoveAll(f.Name())
 		}
 		f.Close()
 	}
 }
 
-// wasCompleted reports whether f is a cluster's directory or host file to which its creator has written. The creator
-// takes its lock before that.
-func wasCompleted(f *os.File) bool {
+// mayBeAbandoned reports whether f is a cluster's directory or host file that only a lock can still mark as used. The
+// creator takes that lock before it writes.
+func mayBeAbandoned(f *os.File) bool {
 	info, err := f.Stat()
 	if err != nil {
 		return false
@@ -176,8 +178,13 @@ func wasCompleted(f *os.File) bool {
 		_, err = os.Stat(filepath.Join(f.Name(), membersName))
 		return err == nil
 	}
-	isHostfile, _ := filepath.Match(hostfilePattern, info.Name()) // The pattern is valid.
-	return isHostfile && info.Size() > 0
+	match := hostfileName.FindStringSubmatch(info.Name())
+	if match == nil || info.Size() == 0 {
+		return false
+	}
+	// A script can replace the locked file, as sed -i does, or copy it to other nodes. Its job then has the directory.
+	_, err = os.Lstat(filepath.Join(filepath.Dir(f.Name()), match[1]))
+	return errors.Is(err, os.ErrNotExist)
 }
 
 // janitorScript removes a directory when its standard input ends. It ignores the signals that Slurm sends to all
