@@ -268,3 +268,21 @@ func FuzzHandoff(f *testing.F) {
 		}
 	})
 }
+
+// TestWrapperBelowJobInPlaceIgnoresItOnlyWithNodes has launchers that ssh starts on each node, outside Slurm.
+func TestWrapperBelowJobInPlaceIgnoresItOnlyWithNodes(t *testing.T) {
+	environment := "ROLLCALL_JOB=" + (&handoff{Hosts: "n1,n2", Nodes: "n1,n2", InPlace: true}).encode()
+	for command, want := range map[string]policy.Role{
+		"./app":                                policy.Rank,
+		"torchrun --nproc-per-node 4 train.py": policy.Rank,
+		"torchrun --nnodes 2 train.py":         policy.Rank,
+		"mpirun -n 4 ./app":                    policy.Rank,
+		"mpirun --host n1,n2 ./app":            policy.Launcher,
+	} {
+		if s, err := prepareWith(t, Options{Command: strings.Fields(command)}, environment); err != nil {
+			t.Errorf("%s: %v", command, err)
+		} else if s.config.Role != want {
+			t.Errorf("%s: got the role %v, want %v", command, s.config.Role, want)
+		}
+	}
+}
