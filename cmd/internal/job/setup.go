@@ -84,7 +84,7 @@ func (s *setup) ignoresOuter() bool {
 		return true
 	}
 	line, _ := launch.Parse(s.Command, s.Getenv)
-	return line != nil
+	return line != nil && (line.Hosts != nil || line.Hostfile != "")
 }
 
 // namesNodes reports whether the wrapper's own options name the job's nodes.
