@@ -82,3 +82,28 @@ func TestSuspensionDoesNotTurnSuccessIntoLoss(t *testing.T) {
 		return w.expectExit(ExitAsCommand, 3*giveUpTime)
 	})
 }
+
+func withGrace(grace time.Duration) func(*world) {
+	return func(w *world) { w.Restarts, w.Grace = 0, grace }
+}
+
+// TestSuccessDoesNotWaitForNextPoll ends the command during a long loss of the quorum, just after a regular poll.
+func TestSuccessDoesNotWaitForNextPoll(t *testing.T) {
+	for _, grace := range []time.Duration{10 * time.Second, time.Minute, 10 * time.Minute} {
+		t.Run(grace.String(), func(t *testing.T) {
+			play(t, 0, Launcher, func(w *world) error {
+				w.stall(time.Hour)
+				for w.registry.Summary().Poll == 0 {
+					w.runFor(tick)
+				}
+				w.runFor(time.Second / 4)
+				w.succeed()
+				began := w.now
+				if err := w.expectExit(ExitAsCommand, time.Hour); err != nil || w.now-began < time.Second/2 {
+					return err
+				}
+				return fmt.Errorf("the launcher has exited %v after its command", w.now-began)
+			}, withGrace(grace))
+		})
+	}
+}
