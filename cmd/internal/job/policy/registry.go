@@ -83,16 +83,23 @@ func (r *Registry) confirm(now time.Duration) time.Duration {
 	if r.mandate.isLeased {
 		return 0
 	}
-	if r.pollIfDue(now); r.deserted {
+	if r.poll(now); r.deserted {
 		return r.timing.Term()
 	}
 	return r.shortfall(now)
 }
 
-// pollIfDue starts a poll, unless the last one is incomplete or recent.
+// pollIfDue calls poll, unless the last poll is recent.
 func (r *Registry) pollIfDue(now time.Duration) {
+	if m := &r.mandate; m.poll == 0 || now >= m.polledAt+r.timing.Recheck()/2 {
+		r.poll(now)
+	}
+}
+
+// poll starts a poll, unless the last one is incomplete.
+func (r *Registry) poll(now time.Duration) {
 	m := &r.mandate
-	if r.stopping || len(m.awaited) > 0 || m.poll > 0 && now < m.polledAt+r.timing.Recheck()/2 {
+	if r.stopping || len(m.awaited) > 0 {
 		return
 	}
 	guards := map[string]bool{}
