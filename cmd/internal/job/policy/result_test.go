@@ -107,3 +107,13 @@ func TestSuccessDoesNotWaitForNextPoll(t *testing.T) {
 		})
 	}
 }
+
+// TestSuccessSurvivesOutageWithinGracePeriod cuts the launcher off for longer than giveUpTime, which J3 allows.
+func TestSuccessSurvivesOutageWithinGracePeriod(t *testing.T) {
+	play(t, 0, Launcher, func(w *world) error {
+		w.cut(0, 3*time.Minute)
+		w.runFor(time.Second)
+		w.succeed()
+		return w.expectExit(ExitAsCommand, time.Hour)
+	}, withGrace(5*time.Minute))
+}
