@@ -5,16 +5,16 @@ import "time"
 // This file holds a launcher's last check. Guards can end their ranks before the launcher knows of that, and a command
 // can hide the failure. A success therefore counts only with evidence that no guard had ended its ranks by then.
 
-// requestsMax is the number of requests after which a launcher stops waiting for that evidence. The launcher counts
-// requests instead of reading the clock, so that a suspension does not use the time up.
-const requestsMax = int(giveUpTime / pollTime)
-
 // confirmation is the state of that check.
 type confirmation struct {
 	isWanted bool          // isWanted is true once the command has succeeded.
 	since    time.Duration // since is the time at which isWanted became true.
 	requests int           // requests counts the answered requests for evidence.
 }
+
+// hasWaited reports whether the launcher has waited that long for evidence. It counts requests instead of reading the
+// clock, so that a suspension does not use the time up.
+func (c *confirmation) hasWaited(d time.Duration) bool { return c.requests >= int(d/pollTime) }
 
 // acceptResult ends the wrapper as its command ended, unless the command may hide that guards have ended its ranks.
 func (m *Machine) acceptResult(in Input) {
@@ -30,11 +30,11 @@ func (m *Machine) acceptResult(in Input) {
 		m.terminate()
 	case !c.isWanted || isConfirmed:
 		m.out.Resume, m.out.Exit = m.permission.paused, ExitAsCommand
-	case c.requests < requestsMax:
+	case !c.hasWaited(giveUpTime):
 	case m.TrustsSuccess || m.SurvivesLosses: // Such a command needs no answer from a node that has failed since.
 		m.out.Exit = ExitAsCommand
-	default:
-		m.logf("the command has exited with 0, but guards may have ended its ranks: some have not answered for %v", giveUpTime)
+	case c.hasWaited(m.Grace + giveUpTime): // An outage within the grace period must not end the job.
+		m.logf("the command has exited with 0, but guards may have ended its ranks: some have not answered for %v", m.Grace+giveUpTime)
 		m.terminate()
 	}
 }
