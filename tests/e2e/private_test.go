@@ -249,6 +249,21 @@ func TestJobWhoseRanksWereEndedFails(t *testing.T) {
 	}
 }
 
+// TestJobSucceedsIfGuardIsKilledWithoutQuorum uses the default grace period. The job first runs calmly for longer than
+// that period, so that no guard has asked the wrapper recently. All ranks finish their work.
+func TestJobSucceedsIfGuardIsKilledWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, cluster.Options{Nodes: 3})
+	j := startPrivateJob(t, site, "", guardedRanks)
+	j.awaitSteps(75, 0, "n01")
+	for _, node := range site.Names() {
+		j.signal(syscall.SIGSTOP, node, jobs.PrivateDaemon)
+	}
+	time.Sleep(2500 * time.Millisecond) // The leases end, but the guards ask for permits only after half of the grace period.
+	j.signal(syscall.SIGKILL, "n03", "rollcall guard ")
+	j.finish()
+}
+
 // fillQueue connects to the stopped daemon of a node until its kernel drops further connections, as the probes of a
 // large job do in time.
 func (j *privateJob) fillQueue(node string) {

@@ -117,3 +117,19 @@ func TestSuccessSurvivesOutageWithinGracePeriod(t *testing.T) {
 		return w.expectExit(ExitAsCommand, time.Hour)
 	}, withGrace(5*time.Minute))
 }
+
+// TestSuccessSurvivesGuardThatIsKilledWithoutQuorum kills a guard long before it could have lost the launcher.
+func TestSuccessSurvivesGuardThatIsKilledWithoutQuorum(t *testing.T) {
+	for _, trustsSuccess := range []bool{false, true} {
+		t.Run(fmt.Sprint("trusted=", trustsSuccess), func(t *testing.T) {
+			play(t, 0, Launcher, func(w *world) error {
+				w.runFor(time.Minute)
+				w.stall(time.Hour)
+				w.runFor(time.Second)
+				w.exit(w.wrappers[len(w.wrappers)-1])
+				w.succeed()
+				return w.expectExit(ExitAsCommand, 5*giveUpTime)
+			}, withGrace(10*time.Second), func(w *world) { w.TrustsSuccess = trustsSuccess })
+		})
+	}
+}
