@@ -158,7 +158,8 @@ func (m *Machine) syncLedger() {
 }
 
 // nextSync returns the time at which s is due, or never. A wrapper whose command runs uses the ledger only during and
-// after an outage, or while it is ready to avoid a degraded node, because no other wrapper stops otherwise.
+// after an outage, or while it is ready to avoid a degraded node, because no other wrapper stops otherwise. A
+// launcher also uses it to renew its mandate, which must not have expired when an outage begins.
 func (m *Machine) nextSync(s Sync) time.Duration {
 	l := &m.ledger
 	period := 50*time.Millisecond + time.Duration(len(m.nodes))*time.Millisecond
@@ -185,6 +186,8 @@ func (m *Machine) nextSync(s Sync) time.Duration {
 		return l.syncedAt + m.Recheck()/2
 	case s.Stopping:
 		return l.syncedAt + period
+	case m.Role == Launcher && m.phase == running && m.now > m.disturbedAt+m.permitFence():
+		return l.syncedAt + m.Recheck()
 	case m.phase == running && m.now > m.disturbedAt+m.permitFence():
 		return l.joinDeadline
 	}
