@@ -89,11 +89,11 @@ const (
 	MarkCopied
 	MarkRestoring // MarkRestoring means that the VM was stopped for a restore, so its disk may not be in place yet.
 	MarkReplace   // MarkReplace means that an operator allows the VM's host to replace the unusable disk.
-	// MarkQueued means that an operator has started the VM, which has had no host since. It therefore has no capacity
-	// on the host of its disk.
+	// MarkQueued means that a VM with a local disk has had no host since an operator started it, or since the host of
+	// that disk could not run it. It therefore has no capacity on that host, and waits for it without a limit.
 	MarkQueued
-	// MarkBooting means that the host in Machine.Disk has not been in the view since the cluster was away, and that it
-	// ran the VM until then or has its local disk.
+	// MarkBooting means that the host in Machine.Disk has not been in the view since the cluster was away, or since it
+	// was lost together with other hosts. A VM with a local disk waits for that host without a limit.
 	MarkBooting
 )
 
@@ -108,8 +108,9 @@ func (m Marks) With(mark Marks, set bool) Marks {
 	return m &^ mark
 }
 
-// BootWait is how long a VM with MarkBooting and a local disk waits for its host, from the moment at which the
-// restarted cluster could admit that host.
+// BootWait is how long a root of release 0.7 lets a VM with MarkBooting and a local disk wait for its host.
+//
+// Deprecated: Such a VM waits without a limit.
 const BootWait = 15 * time.Minute
 
 // endedRunsMax is the number of runs of ended VMs that a table keeps. A host that returns after its VM's record was
@@ -292,19 +293,31 @@ func (t *Table) WithHostsAwaited(before *Table) *Table {
 	return t.withEdits(edits)
 }
 
-// WithWaitsUpdated returns the table with MarkQueued and MarkBooting brought up to date, or t itself if they are.
-// isPresent reports whether a host is in the view. If restarted is set, VMs with a local disk on any other host get
-// MarkBooting. Otherwise marks are only removed.
+// Loss describes the hosts that are missing from a view. The zero value means that at most one was lost recently.
+type Loss struct {
+	Several bool // Several is set if hosts were lost together. VMs with a local disk then wait for them.
+	All     bool // All is set if no host is left. All VMs that should run then wait for their hosts.
+}
+
+// WithWaitsUpdated is WithWaitsAfter for the loss of several hosts if restarted is set, and of none otherwise.
 func (t *Table) WithWaitsUpdated(restarted bool, isPresent func(host string) bool) *Table {
+	return t.WithWaitsAfter(Loss{Several: restarted}, isPresent)
+}
+
+// WithWaitsAfter returns a placed table with MarkQueued and MarkBooting brought up to date, or t itself if they are.
+// isPresent reports whether a host is in the view.
+func (t *Table) WithWaitsAfter(loss Loss, isPresent func(host string) bool) *Table {
 	var edits recordEdits
 	for i := range t.Clusters {
 		for _, m := range t.Clusters[i].Machines {
-			r, _ := t.Records.find(m.ID)
+			r, found := t.Records.find(m.ID)
 			before, absent := r.Marks, m.Disk != "" && !isPresent(m.Disk)
-			begins := restarted && r.Disk.IsLocal()
+			needsDisk := !m.Stopped && r.Disk.IsLocal()
+			begins := (loss.Several && needsDisk) || (loss.All && !m.Stopped)
+			isRefused := needsDisk && isPresent(m.Disk)
 			r.Marks = r.Marks.With(MarkBooting, absent && (begins || before.Has(MarkBooting)))
-			r.Marks = r.Marks.With(MarkQueued, m.Host == "" && before.Has(MarkQueued))
-			if r.Marks != before {
+			r.Marks = r.Marks.With(MarkQueued, m.Host == "" && (isRefused || before.Has(MarkQueued)))
+			if found && r.Marks != before {
 				edits.set(m.ID, r)
 			}
 		}

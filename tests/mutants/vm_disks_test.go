@@ -9,9 +9,29 @@ const (
 // diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
 var diskMutants = []mutant{
 	{
-		name:    "the wait for a host runs while that host is in the view",
-		patches: []patch{{"internal/placement/wait_for_host.go", "return absent || ", "return true || absent || "}},
-		check:   "sim TestEndOfWaitIsNotRemembered/reboots", breaks: "without its disk",
+		name:    "a VM that was stopped gives up its disk",
+		patches: []patch{{"internal/placement/grace_period.go", "virtual.MarkBooting|virtual.MarkQueued", "virtual.MarkBooting"}},
+		check:   "sim TestStartedVMWaitsForItsDisk", breaks: "without its disk",
+	},
+	{
+		name:    "a VM that its host did not run gives up its disk",
+		patches: []patch{{"virtual/records.go", "isRefused := needsDisk", "isRefused := false && needsDisk"}},
+		check:   "sim TestVMThatItsHostDidNotRunKeepsItsDisk", breaks: "without its disk",
+	},
+	{
+		name:    "hosts that are lost together count as single failures",
+		patches: []patch{{"internal/placement/losses.go", "Several: recent > 1", "Several: recent < 0"}},
+		check:   "sim TestVMsWaitForHostsThatWereLostTogether/rack", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "a new root does not count the hosts that were lost with its predecessor",
+		patches: []patch{{"internal/placement/losses.go", "if !known && ", "if false && !known && "}},
+		check:   "sim TestVMsWaitForHostsThatWereLostTogether/root", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "after the loss of all hosts the first ones to return get all VMs",
+		patches: []patch{{"internal/placement/losses.go", "if s.all {", "if false {"}},
+		check:   "sim TestVMsStayWithHostsThatLostTheirHead", breaks: "the placement changed",
 	},
 	{
 		name:    "a move without the disk outlasts a stop",

@@ -54,7 +54,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a VM does not wait for its host to boot",
-		patches: []patch{{"internal/placement/grace_period.go", "&& !a.bootOver", "&& a.bootOver"}},
+		patches: []patch{{"internal/placement/grace_period.go", "virtual.MarkBooting|virtual.MarkQueued", "virtual.MarkQueued"}},
 		check:   "sim TestVMWaitsForSlowHostAfterPowerFailure", breaks: "VMs lost their disks",
 	},
 	{

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/control"
 	"rollcall/control/virtual"
 )
 
@@ -54,29 +55,118 @@ func TestVMWaitsForSlowHostAfterPowerFailure(t *testing.T) {
 	})
 }
 
-func TestWaitForBootEnds(t *testing.T) {
+// longWait exceeds every limited wait of these tests.
+const longWait = 20 * time.Minute
+
+// vmOn returns the name of a VM that is assigned to the host.
+func (s scenario) vmOn(h *host) (name string) {
+	for vm, at := range s.placement(s.hosts[0]) {
+		if at == h.name {
+			name = max(name, vm)
+		}
+	}
+	return name
+}
+
+// waitsUntilMoved expects that a VM whose host is off starts elsewhere only at an operator's request.
+func (s scenario) waitsUntilMoved(name string, wait time.Duration) {
+	s.t.Helper()
+	via := s.root()
+	if s.Run(wait); s.placement(via)[name] != "" {
+		s.t.Fatalf("%s runs on %s without its disk", name, s.placement(via)[name])
+	}
+	s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: name})
+	s.expect("the VM starts elsewhere", func() bool { return s.placement(via)[name] != "" })
+}
+
+func TestOnlyOperatorEndsWaitAfterPowerFailure(t *testing.T) {
 	s := withLocalDisks(t, 1, testGrace)
 	s.recordDisks()
 	late := s.hosts[len(s.hosts)-1]
+	name := s.vmOn(late)
 	s.restartWithout(late)
-	restarted := func() bool { return s.vmsRun(s.except(late), len(s.hosts)) }
-	if s.Run(virtual.BootWait - time.Minute); restarted() {
-		t.Fatal("the VM has lost its disk too early")
+	s.waitsUntilMoved(name, longWait)
+}
+
+func TestStartedVMWaitsForItsDisk(t *testing.T) {
+	for _, grace := range []time.Duration{testGrace, 0} {
+		s := withLocalDisks(t, 1, grace)
+		s.recordDisks()
+		via, h := s.hosts[0], s.hosts[len(s.hosts)-1]
+		name := s.vmOn(h)
+		s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderStop, Names: name})
+		s.expect("the VM is released", func() bool { return s.placement(via)[name] == "" })
+		h.powerOff()
+		s.Run(2 * testGrace)
+		s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderStart, Names: name})
+		s.waitsUntilMoved(name, 3*testGrace)
 	}
-	if !s.Until(2*time.Minute, restarted) {
-		t.Fatalf("the VM still waits: %v", s.failure)
+}
+
+// TestVMThatItsHostDidNotRunKeepsItsDisk switches a host off after its rollcall-vmd has been stopped.
+func TestVMThatItsHostDidNotRunKeepsItsDisk(t *testing.T) {
+	s := withLocalDisks(t, 1, testGrace)
+	s.recordDisks()
+	h := s.hosts[len(s.hosts)-1]
+	name := s.vmOn(h)
+	s.vmChecker.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
+	s.Run(time.Second)
+	h.powerOff()
+	s.waitsUntilMoved(name, 3*testGrace)
+}
+
+func TestVMsWaitForHostsThatWereLostTogether(t *testing.T) {
+	for name, lose := range map[string]func(s scenario) []*host{
+		"a rack": func(s scenario) []*host {
+			rack := s.hostsIn((s.root().group + 1) % 3)
+			each(rack, (*host).powerOff)
+			return rack
+		},
+		"one after another": func(s scenario) []*host {
+			first, second := s.hostsIn(1)[2], s.hostsIn(2)[2]
+			first.powerOff()
+			s.Run(testGrace / 2)
+			second.powerOff()
+			return []*host{first, second}
+		},
+		"with the root": func(s scenario) []*host {
+			lost := []*host{s.root(), s.hostsIn((s.root().group + 1) % 3)[2]}
+			each(lost, (*host).powerOff)
+			return lost
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := withLocalDisks(t, 3, testGrace)
+			s.recordDisks()
+			s.keepsVMsInPlace(func() {
+				lost := lose(s)
+				s.Run(3 * testGrace)
+				lost[0].powerOn()
+				s.Run(control.ReturnTime(s.FoundWait) + 3*testGrace)
+				s.root().command(control.OrderResign, 0) // The next root must learn of the wait from the table.
+				s.Run(3 * testGrace)
+				each(lost[1:], (*host).powerOn)
+			})
+		})
 	}
+}
+
+func TestHostThatIsLongGoneDelaysNoFailover(t *testing.T) {
+	s := withLocalDisks(t, 3, testGrace)
+	s.recordDisks()
+	first, second := s.hostsIn(1)[2], s.hostsIn(2)[2]
+	s.cutOff(first)
+	s.restartsAfter(testGrace, first)
+	s.Run(control.ReturnTime(s.FoundWait))
+	s.cutOff(second)
+	s.restartsAfter(testGrace, first, second)
 }
 
 func TestVMWaitsForItsUnavailableHost(t *testing.T) {
 	inEachLayout(t, testGrace, func(t *testing.T, s scenario) {
 		s.recordDisks()
-		h, name := s.bystander(), ""
-		for vm, at := range s.placement(h) {
-			if at == h.name {
-				name = vm
-			}
-		}
+		h := s.bystander()
+		name := s.vmOn(h)
 		order := func(o virtual.Order) { s.vmChecker.Order(h.machines, "vc", o); s.Run(2 * testGrace) }
 		s.keepsVMsInPlace(func() {
 			order(virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
@@ -151,13 +241,10 @@ func TestEndOfWaitIsNotRemembered(t *testing.T) {
 			if reason == "its host reboots" {
 				s.Run(wait)
 				h.powerOff()
-				s.Run(wait - time.Second)
+				s.Run(2 * wait)
 			}
 			if at := s.placement(via)[name]; at != "" && at != h.name {
 				t.Fatalf("%s runs on %s without its disk", name, at)
-			}
-			if reason == "its host reboots" {
-				s.expect("the new wait ends", func() bool { return s.placement(via)[name] != "" })
 			}
 		})
 	}

@@ -194,6 +194,40 @@ func TestVMsResumeAsTheyRan(t *testing.T) {
 	}
 }
 
+// TestVMsStayWithHostsThatLostTheirHead cuts off the only head node, which keeps its quorum and runs no VMs.
+func TestVMsStayWithHostsThatLostTheirHead(t *testing.T) {
+	o := defaultTiming(withServiceNodes(1, 1, 2, 2))
+	o.Virtual = true
+	s := boot(t, o)
+	s.agree(s.hosts, RecoveryTime)
+	head, lastRack := s.hosts[0], s.hosts[3:]
+	s.vmChecker.Order(head.machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: head.name})
+	s.Run(5 * time.Second)
+	s.vmChecker.Create(head.machines, "vc", 4, "")
+	s.awaitVMs(4, s.hosts...)
+	before := s.placement(head)
+	s.isolate(head.id, true)
+	s.Run(2 * time.Minute)
+	each(lastRack, (*host).stopDaemon)
+	s.net.heal()
+	s.agree(s.except(lastRack...), RecoveryTime)
+	s.Run(s.FoundWait)
+	each(lastRack, (*host).contDaemon)
+	s.agree(s.hosts, RecoveryTime)
+	s.awaitVMs(4, s.hosts...)
+	if diff := cmp.Diff(before, s.placement(head)); diff != "" {
+		t.Errorf("the placement changed (-before +after):\n%s", diff)
+	}
+
+	each(s.hosts[1:], (*host).powerOff)
+	s.Run(time.Minute)
+	each(lastRack, (*host).powerOn)
+	s.agree(s.except(s.hosts[1:3]...), RecoveryTime)
+	if !s.Until(control.ReturnTime(s.FoundWait)+time.Second, func() bool { return s.vmsRun(lastRack, 4) }) {
+		t.Errorf("the VMs still wait for the dead rack: %v, %v", s.placement(head), s.failure)
+	}
+}
+
 func TestLocalDiskAwaitsHostThatDiedMeanwhile(t *testing.T) {
 	o := defaultTiming(withServiceNodes(1, 1, 3))
 	o.Virtual, o.LocalDisks, o.Grace = true, true, testGrace

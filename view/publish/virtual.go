@@ -165,7 +165,8 @@ const (
 	WaitGracePeriod WaitReason = "grace_period" // the grace period runs, or it is over and no other host has capacity
 	WaitMaintenance WaitReason = "maintenance"  // the host is under announced network maintenance
 	WaitHost        WaitReason = "host"         // the virtual cluster has wait_for_host
-	WaitBoot        WaitReason = "boot"         // the cluster has restarted, and the host may still be booting
+	WaitBoot        WaitReason = "boot"         // the host was lost with other hosts, or while the cluster was away
+	WaitStopped     WaitReason = "stopped"      // the host is out of the view, and was not running the VM
 	WaitUnavailable WaitReason = "unavailable"  // the host is in the view, but cannot run the VM
 )
 

@@ -156,8 +156,35 @@ func (a *app) vcNamesCommand(kind, short, example string) *cobra.Command {
 					done = "not found: " + hostlist.Fold(unknown)
 				}
 			}
-			return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: kind, Names: args[0]}, done)
+			err := a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: kind, Names: args[0]}, done)
+			if err == nil && kind == "start" {
+				a.noteWaits(c.Context(), args[0])
+			}
+			return err
 		},
+	}
+}
+
+// noteWaits names the VMs in a hostlist that wait for the hosts of their disks.
+func (a *app) noteWaits(ctx context.Context, list string) {
+	ctx, cancel := context.WithTimeout(ctx, siteQueryTimeout)
+	defer cancel()
+	d, err := a.client().Virtual(ctx)
+	if err != nil {
+		return
+	}
+	names, _ := hostlist.Expand(list)
+	var vms, hosts []string
+	for _, c := range d.Clusters {
+		for _, m := range c.Machines {
+			isNamed := slices.Contains(names, c.Name) || slices.Contains(names, m.Name)
+			if m.WaitsFor != "" && isNamed {
+				vms, hosts = append(vms, m.Name), append(hosts, m.Disk)
+			}
+		}
+	}
+	if len(vms) > 0 {
+		a.note("%s cannot start without the disks on %s; rollcall vc show says why", hostlist.Fold(vms), hostlist.Fold(hosts))
 	}
 }
 

@@ -40,7 +40,7 @@ func (l *Scheduler) returnEnd(n *member.State) rules.Time {
 // placement for the end of that time.
 func (l *Scheduler) awaitHosts(n *member.State, hosts []string, isPresent func(host string) bool) bool {
 	isMissing := func(host string) bool { return !isPresent(host) }
-	l.State.awaitsHosts = n.Now.Before(l.returnEnd(n)) && slices.ContainsFunc(hosts, isMissing)
+	l.State.awaitsHosts = n.Now.Before(l.awaitEnd(n)) && slices.ContainsFunc(hosts, isMissing)
 	l.trackReturn(n)
 	return l.State.awaitsHosts
 }
@@ -50,10 +50,15 @@ func (l *Scheduler) trackReturn(n *member.State) {
 	if !l.State.awaitsHosts {
 		return
 	}
-	if end := l.returnEnd(n); n.Now.Before(end) {
+	if end := l.awaitEnd(n); n.Now.Before(end) {
 		n.WakeAt(end)
 		return
 	}
 	l.State.awaitsHosts = false
 	l.State.placed = 0
+}
+
+// awaitEnd is like returnEnd, but the time also begins again when the first host returns after the loss of all hosts.
+func (l *Scheduler) awaitEnd(n *member.State) rules.Time {
+	return max(l.returnEnd(n), l.State.lost.returnEnd)
 }

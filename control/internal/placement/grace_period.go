@@ -17,9 +17,8 @@ import (
 // The root measures that time on its own clock, and only while the host could have rejoined. The grace period starts
 // again if another node becomes the root, if the root loses its lease or stalls, and when network maintenance ends.
 //
-// Further rules apply once a VM's record shows that it has a local disk. The VM waits for as long as the disk's host
-// is in the view, even if that host cannot run it. It waits while most founders are missing, because a power failure
-// would erase the record of its loss. After the cluster was away, it waits for virtual.BootWait.
+// Once a VM's record shows that it has a local disk, the grace period applies only if the VM was running and its host
+// was lost alone. In every other case the VM waits without a limit (see holds and losses.go).
 
 // While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
 // between two checks, the root has stalled or has lost its quorum.
@@ -41,9 +40,6 @@ type absence struct {
 	name  string
 	since rules.Time // when the period started; 0 if it has not
 	over  bool
-	// bootOver is set once virtual.BootWait has passed too. It is tracked only if booting is set.
-	bootOver bool
-	booting  bool // booting is set if a VM with virtual.MarkBooting waits for the host.
 }
 
 // of returns the absence of a host, and false if the host is not absent.
@@ -72,28 +68,18 @@ func (l *Scheduler) TrackAbsences(n *member.State) {
 		host := &a.hosts[i]
 		switch {
 		case n.Cfg.Announced.Maintenance[host.name]:
-			host.since, host.over, host.bootOver = 0, false, false
+			host.since, host.over = 0, false
 			continue
-		case host.over && (host.bootOver || !host.booting):
+		case host.over:
 			continue
 		case host.since == 0 || interrupted:
 			host.since = n.Now
 		}
-		l.advanceWait(n, host.since.Add(n.Cfg.VirtualGrace), &host.over)
-		if host.booting {
-			l.advanceWait(n, host.since.Add(virtual.BootWait), &host.bootOver)
+		if end := host.since.Add(n.Cfg.VirtualGrace); n.Now.Before(end) {
+			n.WakeAt(min(end, n.Now.Add(absenceCheckEvery)))
+		} else {
+			host.over, l.State.placed = true, 0
 		}
-	}
-}
-
-// advanceWait sets over and schedules a new placement if the time end has come, and otherwise schedules the next check.
-func (l *Scheduler) advanceWait(n *member.State, end rules.Time, over *bool) {
-	switch {
-	case *over:
-	case n.Now.Before(end):
-		n.WakeAt(min(end, n.Now.Add(absenceCheckEvery)))
-	default:
-		*over, l.State.placed = true, 0
 	}
 }
 
@@ -115,11 +101,9 @@ func (l *Scheduler) findAbsentHosts(n *member.State) {
 	t := l.tableNow(n)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
-	booting := member.NameSet(t.BootingHosts())
 	for _, name := range wanted {
 		if _, in := present[name]; !in {
 			host, _ := before.of(name)
-			host.booting = booting[name]
 			a.hosts = append(a.hosts, host)
 		}
 	}
@@ -145,10 +129,10 @@ func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]
 }
 
 // holds reports whether a VM whose record shows a local disk must wait for the disk's host, whatever the grace period.
-func (l *Scheduler) holds(n *member.State, host string, present bool, r *virtual.Record) bool {
-	a, _ := l.State.absent.of(host)
-	mayBeBooting := r.Marks.Has(virtual.MarkBooting) && !a.bootOver
-	return present || mayBeBooting || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
+// Without a majority of the founders, a power failure would erase the record of the disk's loss.
+func (l *Scheduler) holds(n *member.State, present bool, loss virtual.Loss, r *virtual.Record) bool {
+	isUnlimited := loss.Several || r.Marks.Has(virtual.MarkBooting|virtual.MarkQueued)
+	return present || isUnlimited || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 }
 
 // place assigns hosts to the VMs of t for a view with the given groups.
@@ -175,12 +159,13 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 	booting := next.BootingHosts()
 	present := homesOf(append(next.DiskHosts(), booting...), groups, t)
 	isPresent := func(host string) bool { _, in := present[host]; return in }
+	loss := l.trackLosses(n, t, groups)
 	grace := virtual.Grace{
 		SharedStorage:  !cfg.VirtualLocalDisks,
 		Overdue:        l.overdueAt(n.Now),
 		HostsMayReturn: l.awaitHosts(n, booting, isPresent),
 		Protects:       cfg.ProtectsDisks,
-		Holds:          func(host string, r *virtual.Record) bool { return l.holds(n, host, isPresent(host), r) },
+		Holds:          func(host string, r *virtual.Record) bool { return l.holds(n, isPresent(host), loss, r) },
 		Awaits: func(host string) bool {
 			a, _ := l.State.absent.of(host)
 			inGrace := cfg.VirtualGrace > 0 && !isPresent(host) && !a.over
@@ -198,14 +183,14 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			t = reunited
 		}
 	}
-	return l.withoutEndedWaits(n, t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), isPresent)
+	return l.withWaitsMarked(n, t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), loss, isPresent)
 }
 
-// withoutEndedWaits removes the marks of the waits that have ended. If the table has no room for the exact marks, they
-// all stay until a later placement.
-func (l *Scheduler) withoutEndedWaits(n *member.State, t *virtual.Table, isPresent func(host string) bool) *virtual.Table {
-	if exact := t.WithWaitsUpdated(false, isPresent); exact == t || l.whyTooLarge(n, exact) == "" {
+// withWaitsMarked brings the marks of the waits up to date. If the table has no room for the exact marks, more VMs wait
+// than need to, until a later placement.
+func (l *Scheduler) withWaitsMarked(n *member.State, t *virtual.Table, loss virtual.Loss, isPresent func(host string) bool) *virtual.Table {
+	if exact := t.WithWaitsAfter(loss, isPresent); exact == t || l.whyTooLarge(n, exact) == "" {
 		return exact
 	}
-	return t
+	return t.WithAllBooting()
 }

@@ -63,6 +63,7 @@ type schedulerState struct {
 	awaitsHosts bool
 	waits       map[uint64]hostWait // waits holds, by ID, the VMs that wait for their hosts for a limited time.
 	absent      absences
+	lost        losses
 }
 
 // tableNow returns the placement in the newest view.

@@ -33,7 +33,7 @@ func (l *Scheduler) trackWaits(n *member.State) {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
 			m := &c.Machines[j]
-			if !l.hasLimitedWait(t, c, m) {
+			if !hasLimitedWait(c, m) {
 				continue
 			}
 			w, known := v.waits[m.ID]
@@ -52,16 +52,9 @@ func (l *Scheduler) trackWaits(n *member.State) {
 	v.waits = waits
 }
 
-// hasLimitedWait reports whether the VM's time to wait is running. With a local disk, that time runs only while the
-// disk's host is out of the view.
-func (l *Scheduler) hasLimitedWait(t *virtual.Table, c *virtual.Cluster, m *virtual.Machine) bool {
-	awaitsDisk := m.Host == "" && m.Disk != "" && !m.Stopped
-	if c.Wait <= 0 || !awaitsDisk {
-		return false
-	}
-	r := t.RecordOf(c, m)
-	_, absent := l.State.absent.of(m.Disk)
-	return absent || !r.Disk.IsLocal()
+// hasLimitedWait reports whether the VM's time to wait is running.
+func hasLimitedWait(c *virtual.Cluster, m *virtual.Machine) bool {
+	return c.Wait > 0 && m.Host == "" && m.Disk != "" && !m.Stopped
 }
 
 // overdueAt returns virtual.Grace.Overdue for a placement at the given time.

@@ -93,7 +93,7 @@ func TestPowerFailureWaitsWithoutGracePeriod(t *testing.T) {
 	s.rollcall("wait", s.name, "alive")
 	if within(15, func() bool { return s.running("db1") != "" }) {
 		s.show()
-		t.Error("db1 did not wait 15 minutes for its host")
+		t.Error("db1 did not wait for its host")
 	}
 }
 

@@ -38,7 +38,7 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 		case m.Host != "" || m.Disk == "" || m.Stopped || m.Anew:
 		case !r.Disk.IsLocal() && !hasLocalDisks(&s.Config.Virtual, c):
 			if r.Marks.Has(virtual.MarkBooting) && c.Wait == 0 {
-				d.Why = fmt.Sprintf("it waits up to %v for %s, which ran it before the cluster was away, and then for a host with capacity",
+				d.Why = fmt.Sprintf("it waits up to %v for %s, which ran it before the cluster or all hosts were away, and then for a host with capacity",
 					control.ReturnTime(s.Config.FoundWait), m.Disk)
 			}
 		case s.inMaintenance(m.Disk):
@@ -49,12 +49,16 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk but %s; rollcall vc move %s starts it elsewhere without its data",
 				m.Disk, s.whyUnavailable(t, m.Disk), d.Name)
 		case members()[m.Disk]:
+		case r.Marks.Has(virtual.MarkQueued) && c.Wait >= 0:
+			d.WaitsFor = publish.WaitStopped
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk and was not running it; rollcall vc move %s starts it elsewhere without its data",
+				m.Disk, d.Name)
+		case r.Marks.Has(virtual.MarkBooting) && r.Disk.IsLocal() && c.Wait >= 0:
+			d.WaitsFor = publish.WaitBoot
+			d.Why = fmt.Sprintf("it waits for %s, which has its disk and was lost with other nodes; rollcall vc move %s starts it elsewhere without its data",
+				m.Disk, d.Name)
 		case c.Wait != 0:
 			d.WaitsFor = publish.WaitHost
-		case r.Marks.Has(virtual.MarkBooting) && r.Disk.IsLocal():
-			d.WaitsFor = publish.WaitBoot
-			d.Why = fmt.Sprintf("it waits up to %v for %s, which has its disk, to boot; rollcall vc move %s starts it elsewhere without its data",
-				max(grace, virtual.BootWait), m.Disk, d.Name)
 		case grace > 0:
 			d.WaitsFor = publish.WaitGracePeriod
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image",
