@@ -12,7 +12,7 @@ import (
 type VirtualDisk struct {
 	// Serial numbers the disks of a VM from 1. It increases whenever the VM gets a new or a restored disk.
 	Serial uint32 `json:"serial"`
-	// Revision increases at each start with a local disk, so that a copy of that disk is known to be outdated.
+	// Revision increases at each start of the VM, so that an earlier copy of the disk is known to be outdated.
 	Revision uint32 `json:"revision,omitempty"`
 	Shared   bool   `json:"shared,omitempty"`   // whether the disk is on shared storage
 	Image    string `json:"image,omitempty"`    // the path of the image on which the disk depends

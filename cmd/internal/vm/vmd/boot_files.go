@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,8 +58,17 @@ func prepareBootFiles(ctx context.Context, vmDir, images string, a *assignment, 
 		return nil, err
 	}
 	p.directIO = p.disk != diskFile && supportsDirectIO(p.disk)
+	path := p.disk
+	if path == diskFile {
+		path = filepath.Join(vmDir, diskFile)
+	}
+	label, err := readLabel(path)
+	if err != nil {
+		return nil, err
+	}
 	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
-		id: m.ID, name: m.Name, addr: addr, siteNetwork: *network, files: files, images: images, userData: c.UserData,
+		id: m.ID, firstVM: cmp.Or(label, &diskLabel{}).FirstVM, name: m.Name, addr: addr, siteNetwork: *network,
+		files: files, images: images, userData: c.UserData,
 	})
 }
 

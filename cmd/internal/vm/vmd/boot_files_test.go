@@ -92,6 +92,9 @@ func TestSeed(t *testing.T) {
 	if !ok || len(parts) != 2 || parts[0].Type != "text/cloud-boothook" {
 		t.Fatalf("unexpected vendor data: %q", seedFiles["vendor-data"])
 	}
+	if want := `{"manage_etc_hosts":false,"updates":{"network":{"when":["boot-new-instance","boot"]}}}` + "\n"; parts[1].Content != want {
+		t.Errorf("the settings for cloud-init are %s, want %s", parts[1].Content, want)
+	}
 	const images = "127.0.0.1 localhost\n127.0.1.1 debian\n10.78.0.99 mpi2\n10.9.9.9 licences # of the site\n"
 	hosts := filepath.Join(dir, hostsFile)
 	must.Do(t, errors.Join(os.MkdirAll(filepath.Dir(hosts), 0o755), os.WriteFile(hosts, []byte(images), 0o600)))

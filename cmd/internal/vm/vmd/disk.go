@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/image"
@@ -27,7 +28,8 @@ type unusableDiskError struct {
 	problem string
 	remedy  string // remedy is empty if a file must be put back.
 	missing bool   // missing is set if the VM's newest disk is known not to be in its place.
-	noImage bool   // noImage is set if this host lacks a file of the disk's image.
+	// yieldAfter is how long a VM waits if another host could run it. It is 0 unless this host's image is at fault.
+	yieldAfter time.Duration
 }
 
 func (e *unusableDiskError) Error() string {
@@ -118,7 +120,7 @@ func checkDisk(ctx context.Context, path string, a *assignment, retained retaine
 		}
 		return false, err
 	}
-	if newest := a.spec.NewestDisk; newest != nil && !shared && l.Serial == newest.Serial {
+	if newest := a.spec.NewestDisk; newest != nil && l.Serial == newest.Serial {
 		l.Revision = max(l.Revision, newest.Revision+1)
 	}
 	if stored == nil || *l != *stored {

@@ -35,6 +35,8 @@ type diskLabel struct {
 	DiskID  string `json:"disk_id,omitempty"` // DiskID is the ID in the disk, or empty if it has none.
 	Blank   bool   `json:"blank,omitempty"`   // Blank is set if the disk may lack data that the VM had before.
 	From    uint32 `json:"from,omitempty"`    // From is the serial number before the disk was restored, or 0.
+	// FirstVM is the ID of the VM for which the disk was created, or 0 if the disk has never been restored.
+	FirstVM uint64 `json:"first_vm,omitempty"`
 	// Recorded is set from when the host has seen that the cluster records this local disk as the newest, until the
 	// host knows of a better one. A retained disk returns to its VM without a command only if Recorded is set.
 	Recorded bool `json:"recorded,omitempty"`
@@ -126,7 +128,7 @@ func relabel(path string, old *diskLabel, to diskOwner, serial uint32, shared bo
 	l, err := describeDisk(path)
 	l.Identity, l.Machine, l.Serial, l.Shared = to.identity, to.name, serial, shared
 	if old != nil {
-		l.Checksum, l.ImageStamp = old.Checksum, old.ImageStamp
+		l.Checksum, l.ImageStamp, l.FirstVM = old.Checksum, old.ImageStamp, old.FirstVM
 		if old.Machine == to.name && to.identity.Matches(old.Identity) {
 			l.From = old.Serial
 		}

@@ -66,11 +66,14 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 	changeBase := func(d *recordedDisk) { writeFile(t, d.base, strings.Repeat("b", 1024)) }
 	removeImage := func(d *recordedDisk) { must.Do(t, os.Remove(d.cluster.Image)) }
 	consent := func(d *recordedDisk) { d.spec.ReplaceDisk = true }
+	share := func(d *recordedDisk) { d.spec.NewestDisk.Shared = true }
 	for name, c := range map[string]struct {
 		changes []func(*recordedDisk)
 		want    string
 	}{
 		"no change":                      {nil, "starts with 2.6, blank false"},
+		"a shared disk":                  {[]func(*recordedDisk){share}, "starts with 2.6, blank false"},
+		"an outdated shared disk":        {[]func(*recordedDisk){share, outdate}, "is older than"},
 		"an outdated copy":               {[]func(*recordedDisk){outdate}, "is older than"},
 		"an outdated copy with consent":  {[]func(*recordedDisk){outdate, consent}, "starts with 3.0, blank true"},
 		"no label":                       {[]func(*recordedDisk){unlabel}, "has no label"},
@@ -84,7 +87,7 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 		for _, change := range c.changes {
 			change(d)
 		}
-		usable, err := checkDisk(t.Context(), d.path, d.assignment, retainedNear(filepath.Dir(d.path)), false)
+		usable, err := checkDisk(t.Context(), d.path, d.assignment, retainedNear(filepath.Dir(d.path)), d.spec.NewestDisk.Shared)
 		got := "makes way"
 		if l, _ := readLabel(d.path); usable {
 			got = fmt.Sprintf("starts with %d.%d, blank %v", l.Serial, l.Revision, l.Blank)
@@ -99,17 +102,22 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 
 func TestHostWithoutImageGivesUpOnlyVMsThatCanRunElsewhere(t *testing.T) {
 	_, _, noImage := chainOf(filepath.Join(t.TempDir(), "image"))
+	other := &diskLabel{VirtualDisk: publish.VirtualDisk{Image: filepath.Join(t.TempDir(), "image"), Checksum: "0"}}
+	writeFile(t, other.Image, strings.Repeat("a", 512))
+	otherImage := other.checkImage(t.Context(), time.Minute)
 	local, shared := &publish.VirtualDisk{Serial: 1}, &publish.VirtualDisk{Serial: 1, Shared: true}
 	for name, c := range map[string]struct {
 		err              error
 		recorded         *publish.VirtualDisk
 		hasDisk, givesUp bool
 	}{
-		"a shared disk":            {noImage, shared, false, true},
-		"no disk yet":              {noImage, nil, false, true},
-		"a local disk":             {noImage, local, true, false},
-		"an unrecorded local disk": {noImage, nil, true, false},
-		"a missing shared disk":    {missingDisk("db1.7.qcow2"), shared, false, false},
+		"a shared disk":                   {noImage, shared, false, true},
+		"a shared disk and another image": {otherImage, shared, false, true},
+		"a local disk and another image":  {otherImage, local, true, false},
+		"no disk yet":                     {noImage, nil, false, true},
+		"a local disk":                    {noImage, local, true, false},
+		"an unrecorded local disk":        {noImage, nil, true, false},
+		"a missing shared disk":           {missingDisk("db1.7.qcow2"), shared, false, false},
 	} {
 		m, a, d := newVM(t.TempDir(), 7), diskAssignment("image", ""), &failingDriver{err: c.err}
 		if a.spec.NewestDisk = c.recorded; c.hasDisk {

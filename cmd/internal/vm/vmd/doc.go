@@ -12,7 +12,8 @@
 // step.go explains how a pass avoids waiting for a VM that hangs, and liveness.go what happens if the loop itself
 // hangs. The other files cover:
 //
-//   - the state and the directory of each VM: vm.go, vm_dirs.go, former_dirs.go, links.go, pauses.go and shutdown.go
+//   - the state and the directory of each VM: vm.go, vm_dirs.go, dir_lock.go, former_dirs.go, links.go, pauses.go and
+//     shutdown.go
 //   - starting a VM: driver.go, qemu_driver.go, accelerator.go, scope.go, boot_files.go, seed.go and guest_files.go
 //   - disks: disk.go, disk_label.go, disk_records.go, image_check.go, retained.go and retention.go
 //   - shared storage: shared_disks.go, shared_retention.go, claims.go, storage_identity.go, storage_locks.go,

@@ -52,7 +52,7 @@ func chainOf(path string) (files []string, stamp string, _ error) {
 	for path != "" && len(files) < chainMax {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, "", &unusableDiskError{problem: "its image " + path + " is missing", noImage: true}
+			return nil, "", &unusableDiskError{problem: "its image " + path + " is missing", yieldAfter: missingImageTimeout}
 		}
 		if err != nil || files != nil && (!info.Mode().IsRegular() || info.Mode()&0o004 == 0) {
 			return files, stamp, err
@@ -132,7 +132,7 @@ func (l *diskLabel) checkImage(ctx context.Context, wait time.Duration) error {
 		return err
 	}
 	if l.Checksum != "" && l.Checksum != sum {
-		return &unusableDiskError{problem: "its image " + l.Image + " has changed"}
+		return &unusableDiskError{problem: "its image " + l.Image + " has changed", yieldAfter: changedImageTimeout}
 	}
 	l.Checksum, l.ImageStamp = sum, stamp
 	return nil

@@ -93,11 +93,11 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 		}
 	}
 	heartbeat := vmhost.HeartbeatPath(cfg.Socket)
-	unlock, err := lockDir(dir, heartbeat)
-	if err != nil {
+	lock := new(dirLock)
+	defer lock.release()
+	if err := lock.acquire(dir, heartbeat); err != nil {
 		return err
 	}
-	defer unlock()
 	log := zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr, NoColor: true, TimeFormat: time.RFC3339}).With().Timestamp().Logger()
 	service.CaptureStandardLog(log)
 	inherited := cpuset.Affinity()
@@ -113,7 +113,7 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	log.Info().Str("version", version.String()).Str("node", cfg.Node).Msg("rollcall-vmd started")
 	rec := &reconciler{
 		dir: dir, disks: disks, driver: driver, client: publish.NewClient(cfg.Socket), socket: cfg.ConsoleSocket(), log: log, exitErr: exitErr,
-		node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
+		lock: lock, node: cfg.Node, identity: &identityCache{node: cfg.Node, cluster: cfg.Cluster, keyFile: cfg.KeyFile},
 	}
 	rec.images, rec.heartbeatPath, driver.confirm = cfg.Virtual.Images, heartbeat, rec.confirmAssignment
 	former, unlockFormer := lockFormerDirs(cfg.StateDir, dir, log)

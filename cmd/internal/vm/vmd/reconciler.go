@@ -24,6 +24,7 @@ const reconnectInterval = time.Second
 type reconciler struct {
 	// dir contains one directory for each VM.
 	dir    string
+	lock   *dirLock     // lock is held on dir. It is nil only in tests.
 	disks  *sharedDisks // disks is nil if the hosts share no storage.
 	driver driver
 	client *publish.Client
@@ -108,7 +109,7 @@ func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 	defer heartbeat.Stop()
 	for {
 		rec.liveness.beat()
-		reconnected, newPass := false, true
+		reconnected, newPass, isIdle := false, true, false
 		select {
 		case u := <-updates:
 			desired, reconnected = u.desired, u.first
@@ -122,11 +123,16 @@ func (rec *reconciler) loop(ctx context.Context, updates <-chan update) error {
 		case <-rec.wakeup:
 		case <-nextPass.C:
 		case <-heartbeat.C:
-			continue
+			isIdle = true
 		case <-ctx.Done():
 			return nil
 		}
+		if err := rec.followDir(ctx); err != nil {
+			return err
+		}
 		switch {
+		case isIdle:
+			continue
 		case desired == nil && rec.daemonLost.Load():
 			nextPass.Reset(rec.pollClaims(ctx))
 		case desired == nil:

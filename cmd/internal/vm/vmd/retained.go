@@ -264,6 +264,13 @@ func (r retainedDisks) labelAsNewest(path string, old *diskLabel, to diskOwner, 
 	return l, cmp.Or(listErr, err)
 }
 
+// labelRestored is like labelAsNewest, for a retained disk that an operator gives to a VM.
+func (r retainedDisks) labelRestored(d *retainedDisk, to diskOwner, recorded uint32, shared bool) (*diskLabel, error) {
+	l, err := r.labelAsNewest(d.Path, d.label, to, recorded, shared)
+	l.FirstVM = cmp.Or(l.FirstVM, d.MachineID)
+	return l, err
+}
+
 func (d *retainedDisk) removeDirIfEmpty() {
 	if dir := filepath.Dir(d.Path); filepath.Base(dir) == retainedDir {
 		_ = syscall.Rmdir(dir)

@@ -223,7 +223,7 @@ func (rec *reconciler) applyDiskRequest(r publish.DiskRequest, desired *publish.
 	if err := discardVMDir(m.dir); err != nil {
 		return err
 	}
-	label, err := rec.retention.labelAsNewest(d.Path, d.label, diskOwner{name, id, to.Identity}, to.Serial, false)
+	label, err := rec.retention.labelRestored(d, diskOwner{name, id, to.Identity}, to.Serial, false)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,9 +19,10 @@ import (
 
 // seed is the input for cloud-init's NoCloud data source.
 type seed struct {
-	id   uint64
-	name string
-	addr netip.Prefix
+	id      uint64
+	firstVM uint64 // firstVM is diskLabel.FirstVM.
+	name    string
+	addr    netip.Prefix
 	siteNetwork
 	files    []guestFile
 	images   string // images is the directory that may contain userData.
@@ -73,12 +75,18 @@ func yaml(v any) string {
 
 type fields map[string]any
 
-// metaData names the VM. cloud-init uses the instance ID to recognize a disk that it has already initialized.
+// metaData names the VM. cloud-init uses the instance ID to recognize a disk that it has already initialized, so a disk
+// keeps that ID when it passes to another VM. Otherwise the guest would replace its SSH keys and repeat its setup.
 func (s *seed) metaData() string {
-	return yaml(fields{"instance-id": fmt.Sprintf("rollcall-%d", s.id), "local-hostname": s.name})
+	about := fields{"instance-id": fmt.Sprintf("rollcall-%d", cmp.Or(s.firstVM, s.id)), "local-hostname": s.name}
+	if s.firstVM != 0 {
+		about["rollcall-vm"] = s.id // This key keeps metaDataPattern from mistaking the instance ID for the VM's.
+	}
+	return yaml(about)
 }
 
-// metaDataPattern matches the result of metaData in every release, and captures the VM's ID and name.
+// metaDataPattern matches the result of metaData in every release, unless the disk was restored. It captures the VM's
+// ID and name.
 var metaDataPattern = regexp.MustCompile(`\{"instance-id":"rollcall-([0-9]+)","local-hostname":"([a-z0-9-]+)"\}`)
 
 // vmNamedInSeed returns NAME.ID of the VM for which the seed at path was written, or "" if that is unknown.
@@ -130,7 +138,10 @@ func (s *seed) vendorData() string {
 	script += "if systemctl cat rollcalld >/dev/null 2>&1; then systemctl --no-block start rollcalld; fi\n"
 	return "#cloud-config-archive\n" + yaml([]fields{
 		{"type": "text/cloud-boothook", "content": script},
-		// Otherwise cloud-init would drop the entries of the other VMs.
-		{"type": "text/cloud-config", "content": yaml(fields{"manage_etc_hosts": false})},
+		{"type": "text/cloud-config", "content": yaml(fields{
+			"manage_etc_hosts": false, // Otherwise cloud-init would drop the entries of the other VMs.
+			// By default only a new instance gets its network, and the fence drops the frames of an outdated address.
+			"updates": fields{"network": fields{"when": []string{"boot-new-instance", "boot"}}},
+		})},
 	})
 }

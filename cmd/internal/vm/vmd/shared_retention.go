@@ -258,7 +258,7 @@ func (d *sharedDisks) restore(old *retainedDisk, name string, id uint64, to *pub
 	if err != nil {
 		return err
 	}
-	label, err := d.retained().labelAsNewest(from, old.label, diskOwner{name, id, to.Identity}, to.Serial, true)
+	label, err := d.retained().labelRestored(old, diskOwner{name, id, to.Identity}, to.Serial, true)
 	if err == nil {
 		err = os.Chown(from, int(userOf(id)), int(userOf(id)))
 	}

@@ -112,13 +112,16 @@ func (m *vm) recordWait(why string) {
 	m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
 }
 
-// imageTimeout is how long a VM waits for a missing image if another host could run it. It allows time for a mount.
-const imageTimeout = 2 * time.Minute
+// These limit how long a VM waits for its image if another host could run it.
+const (
+	missingImageTimeout = 2 * time.Minute  // This allows time for a mount.
+	changedImageTimeout = 10 * time.Second // This only slows down a VM that finds the right image on no host.
+)
 
-// shouldYieldForImage reports whether a waiting VM should try another host, because this host lacks the VM's image and
-// holds none of its data.
+// shouldYieldForImage reports whether a waiting VM should try another host, because this host lacks the right image and
+// holds none of the VM's data.
 func (m *vm) shouldYieldForImage(a *assignment) bool {
-	isOverdue := m.unusable != nil && m.unusable.noImage && time.Since(m.report.Since) > imageTimeout
+	isOverdue := m.unusable != nil && m.unusable.yieldAfter > 0 && time.Since(m.report.Since) > m.unusable.yieldAfter
 	return isOverdue && !hasDataHere(a) && !hasLocalDisk(m.dir)
 }
 
@@ -128,18 +131,21 @@ const lockPatience = 3 * time.Minute
 // reasonToWait returns why the VM must wait after a start returned err, or "" if it need not. Such a start does not
 // count towards startsMax, because the VM is not at fault.
 func (m *vm) reasonToWait(a *assignment, err error) string {
-	const locked = "its disk is still locked by its previous host or by another program"
+	const locked = "its disk is still locked by its previous host or by another program, or its file system has no locks"
 	switch {
 	case qemu.Locked(err) && m.report.State == publish.MachineWaits && time.Since(m.report.Since) > lockPatience:
-		return locked + "; NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server"
+		return fmt.Sprintf("%s (%s); NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server", locked, oneLine(err))
 	case qemu.Locked(err):
-		return locked
+		return fmt.Sprintf("%s (%s)", locked, oneLine(err))
 	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse), errors.Is(err, errDiskRetained),
 		errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}
 	return ""
 }
+
+// oneLine joins the lines of an error, because tables show only the last line of a reason.
+func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
 // isHostFault reports whether a start has failed for a reason that would hit any VM on this host.
 func isHostFault(err error) bool {

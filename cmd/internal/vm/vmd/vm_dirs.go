@@ -162,17 +162,3 @@ func listVMDirs(dir string) (map[uint64]string, error) {
 	}
 	return dirs, err
 }
-
-// lockDir creates the directory for VMs and locks it as vmhost.LockDir does.
-func lockDir(dir, heartbeat string) (unlock func(), _ error) {
-	if err := vmhost.CheckDir(dir); err != nil {
-		return nil, err
-	}
-	if err := makeDir(dir); err != nil {
-		return nil, fmt.Errorf("create the directory for VMs: %w", err)
-	}
-	if err := vmhost.CheckDir(dir); err != nil { // In a parent such as /tmp, a user may have created it first.
-		return nil, err
-	}
-	return vmhost.LockDir(dir, heartbeat)
-}
