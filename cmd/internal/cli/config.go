@@ -97,7 +97,7 @@ func (a *app) printInventory(c *config.Config) error {
 	}
 	a.note("%s: %s: cluster %s, %d nodes in %d %s, founders %s", c.File, good, c.Cluster, doc.Count, len(doc.Groups), groups, doc.Founders)
 	if c.Seats == config.SeatsFounders {
-		for _, line := range describeSurvival(c.Founders, c.Groups) {
+		for _, line := range append(describeSurvival(c.Founders, c.Groups), describeCostForVMs(c)...) {
 			a.note("%s: %s", c.File, line)
 		}
 	} else if cost := foundersWarning(c); cost != "" {

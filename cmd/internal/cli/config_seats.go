@@ -33,3 +33,11 @@ func describeSurvival(founders []string, groups []config.Group) []string {
 	}
 	return lines
 }
+
+// describeCostForVMs warns a site with VMs if the loss of one head node can fence all guests.
+func describeCostForVMs(c *config.Config) []string {
+	if len(c.Virtual.Hosts) == 0 || len(c.Founders) > 2 {
+		return nil
+	}
+	return []string{`all VMs are cut off from the network while no view is valid; to avoid that, use three founders or seats = "spread"`}
+}

@@ -26,6 +26,21 @@ func TestConfigCheckSaysWhatServiceNodesSurvive(t *testing.T) {
 	}
 }
 
+func TestConfigCheckSaysWhatOneHeadCostsVMs(t *testing.T) {
+	const vms = "[virtual]\nhosts = \"cn[1-4]\"\nbridge = \"br0\"\naddresses = \"10.78.0.0/16\"\ncpus = 4\nmemory = \"8G\"\n"
+	for _, c := range []struct {
+		founders, virtual string
+		warns             bool
+	}{{"h1", vms, true}, {"h[1-2]", vms, true}, {"h[1-3]", vms, false}, {"h1", "", false}} {
+		file := write(t, "rollcall.toml", serviceHead+"founders = \""+c.founders+"\"\n[[group]]\nid = 0\nnodes = \""+c.founders+
+			"\"\n[[group]]\nid = 1\nnodes = \"cn[1-4]\"\n"+c.virtual)
+		r := invoke(t.Context(), "/nowhere", "config", "check", file)
+		if r.code != 0 || strings.Contains(r.errors, "all VMs are cut off") != c.warns {
+			t.Errorf("%+v: exit code %d: %s", c, r.code, r.errors)
+		}
+	}
+}
+
 func TestSeatsOfFoundersNeedGroups(t *testing.T) {
 	file := write(t, "rollcall.toml", serviceHead+"founders = \"h1\"\n[[group]]\nid = 0\nnodes = \"h1,cn[1-4]\"\n")
 	if r := invoke(t.Context(), "/nowhere", "config", "check", file); r.code == 0 || !strings.Contains(r.errors, "a group of their own") {
