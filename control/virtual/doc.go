@@ -53,7 +53,8 @@
 //
 // Table.Records holds what must outlast names and numbers: each VM's identity and address, its newest disk, and
 // whether it has lost data. It also remembers the VMs that have ended, and whether their disks may be deleted. Hosts
-// keep the records current with OrderDisk and OrderFound (see records.go).
+// keep the records current with OrderDisk and OrderFound (see records.go). If the table is lost, OrderAdopt gets
+// its VMs back from the excerpts that their hosts have stored (see adopt.go).
 //
 // # Failures
 //

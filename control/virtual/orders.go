@@ -68,6 +68,8 @@ const (
 	OrderStable OrderKind = "stable"
 	// OrderYield is like OrderFail, but the fault is that of Host, so it does not count towards FailuresMax.
 	OrderYield OrderKind = "yield"
+	// OrderAdopt adds VMs that the table has forgotten. Use NewAdoption to create it.
+	OrderAdopt OrderKind = "adopt"
 )
 
 // Order is a request to change the table. It is a command from an operator or, if Host is set, a host's report on its
@@ -143,6 +145,8 @@ func (t *Table) give(o *Order) (*Table, error) {
 	switch o.Kind {
 	case OrderDisk, OrderFound, OrderDismiss:
 		return t.giveToRecords(o)
+	case OrderAdopt:
+		return t.adopt(o)
 	case OrderCreate, OrderApply:
 		return t.applySpec(o)
 	case OrderScale:

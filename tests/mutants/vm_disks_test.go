@@ -34,6 +34,21 @@ var diskMutants = []mutant{
 		check:   "sim TestVMsStayWithHostsThatLostTheirHead", breaks: "the placement changed",
 	},
 	{
+		name:    "a delayed adoption revives a deleted VM",
+		patches: []patch{{"virtual/adopt.go", "known.Identity == r.Identity", "known.Identity == r.Identity && known.Ended == 0"}},
+		check:   "../control/virtual TestAdoptionRevivesNoDeletedVM", breaks: "is back",
+	},
+	{
+		name:    "an adopted VM does not return to its host",
+		patches: []patch{{"virtual/adopt.go", "MarkBooting, !m.Stopped", "MarkBooting, false"}},
+		check:   "sim TestVMsResumeAfterTableIsLost", breaks: "the placement changed",
+	},
+	{
+		name:    "an empty table is an order to stop",
+		patches: []patch{{vmd + "forgotten.go", "return canRecover &&", "return false && canRecover &&"}},
+		check:   vmdTest + "TestForgottenGuestContinuesAfterRecovery", breaks: "0 guests run",
+	},
+	{
 		name:    "a move without the disk outlasts a stop",
 		patches: []patch{{"virtual/orders.go", "Failure{}, false", "Failure{}, m.Anew"}},
 		check:   "sim TestEndOfWaitIsNotRemembered/stopped", breaks: "without its disk",

@@ -245,3 +245,24 @@ func TestLocalDiskAwaitsHostThatDiedMeanwhile(t *testing.T) {
 		t.Error("the VM has lost its disk before its host had time to boot")
 	}
 }
+
+// TestVMsResumeAfterTableIsLost recovers the VMs from their excerpts after the only head node was reinstalled. One host
+// would get no new VM by then.
+func TestVMsResumeAfterTableIsLost(t *testing.T) {
+	s := startVMsUnderHeads(t, 1, 0)
+	head, lost, before := s.hosts[0], s.hosts[0].machines.Table(), s.placement(s.hosts[0])
+	var claims []virtual.Claim
+	for _, m := range lost.Clusters[0].Machines {
+		claims = append(claims, virtual.Claim{Host: m.Host, Excerpt: lost.Excerpt(&lost.Clusters[0], &m)})
+	}
+	head.bootFrom(stateDir{})
+	s.agree(s.hosts, 2*RecoveryTime)
+	s.require("no VM reaches the network", s.vmsRun(s.hosts, 0))
+	s.vmChecker.Order(head.machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: s.hosts[1].name})
+	s.Run(time.Second)
+	s.vmChecker.Order(head.machines, "vc", *virtual.NewAdoption(head.name, claims))
+	s.awaitVMs(len(s.hosts), s.hosts...)
+	if diff := cmp.Diff(before, s.placement(head)); diff != "" {
+		t.Errorf("the placement changed (-before +after):\n%s", diff)
+	}
+}

@@ -77,3 +77,17 @@ func (l VirtualRecords) Find(id uint64) *VirtualRecord {
 	}
 	return &l[i]
 }
+
+// VirtualDescription lets a cluster that has forgotten a VM get it back. It contains the virtual cluster's secret key.
+type VirtualDescription struct {
+	ID       uint64          `json:"id"`
+	Identity VirtualIdentity `json:"identity"`
+	Table    []byte          `json:"table"`          // the VM's excerpt of the VM table, which only daemons read
+	Runs     bool            `json:"runs,omitempty"` // in a report, whether the guest runs on the host
+}
+
+// Knows reports whether the records show that the described VM exists or has ended.
+func (l VirtualRecords) Knows(d *VirtualDescription) bool {
+	r := l.Find(d.ID)
+	return r != nil && r.Identity.Matches(d.Identity)
+}

@@ -46,6 +46,8 @@ type DisksDocument struct {
 	Silent []string       `json:"silent,omitempty"` // hosts that did not answer, and whose disks are not listed
 	// LostData lists the VMs with VirtualMachine.LostData.
 	LostData []string `json:"lost_data,omitempty"`
+	// Forgotten lists the VMs that hosts have, but that the VM table does not know. Their local disks are not in Disks.
+	Forgotten []string `json:"forgotten,omitempty"`
 }
 
 // The kinds of DiskRequest.

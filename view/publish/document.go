@@ -300,6 +300,8 @@ type StatusDocument struct {
 	VMDProblem string `json:"vmd_problem,omitempty"`
 	// the VMs of this host that have started without their data
 	VMsLostData []string `json:"vms_lost_data,omitempty"`
+	// the VMs that this host has, but that the VM table does not know
+	VMsForgotten []string `json:"vms_forgotten,omitempty"`
 	// the VMs that run on this host but are not connected to its bridge, each with its reason
 	VMsOffline []string `json:"vms_offline,omitempty"`
 	// the VMs that should be running on this host but are not, each with its reason

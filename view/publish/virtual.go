@@ -57,19 +57,21 @@ func ImagePath(images, path string) string {
 
 // VirtualOrder is an operator command for virtual clusters.
 type VirtualOrder struct {
-	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain, undrain or dismiss. cancel ends live
-	// migrations, and dismiss clears VirtualMachine.LostData.
+	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain, undrain, dismiss or recover. cancel ends
+	// live migrations, dismiss clears VirtualMachine.LostData, and recover gets forgotten VMs back from their hosts.
 	Kind string `json:"kind"`
 	// Spec is the definition for create and apply.
 	Spec *VirtualSpec `json:"spec,omitempty"`
 	// Names is the target of all other kinds. It is a hostlist of virtual clusters and VMs, or of hosts for drain and
-	// undrain.
+	// undrain. For recover, an empty list means all forgotten VMs.
 	Names string `json:"names,omitempty"`
-	// To is the host to which move live-migrates the VMs.
+	// To is the host to which move live-migrates the VMs. For recover, it is the host that wins among equal claims.
 	To string `json:"to,omitempty"`
 	// Count is the new number of VMs for scale. For stop, it is the number of seconds that the guests get to shut down.
 	// For apply, a Count other than 0 makes the command fail unless the cluster has that many VMs beforehand.
 	Count int `json:"count,omitempty"`
+	// Partial lets recover proceed although some hosts do not answer.
+	Partial bool `json:"partial,omitempty"`
 	// DryRun only checks the command.
 	DryRun bool `json:"dry_run,omitempty"`
 }
@@ -228,6 +230,9 @@ type HostedDocument struct {
 	// Records describes the VMs of all hosts. It is nil if the daemon has no view, or does not accept the fields Disk,
 	// HostFault and Offline of MachineReport.
 	Records VirtualRecords `json:"records,omitzero"`
+	// Descriptions lists what this host must store about its VMs. It is nil if the daemon does not accept
+	// MachineReport.Description.
+	Descriptions []VirtualDescription `json:"descriptions,omitzero"`
 }
 
 // VirtualIDs is the set of the IDs of all existing VMs.
@@ -280,6 +285,10 @@ type MachineReport struct {
 	Disk      *MachineDisk `json:"disk,omitempty"`
 	HostFault bool         `json:"host_fault,omitempty"` // whether the latest start failed through a fault of the host
 	Offline   string       `json:"offline,omitempty"`    // see VirtualMachine.Offline
+
+	// Description is what the host has stored about the VM. A report with this field says nothing else. It is sent only
+	// if HostedDocument.Descriptions is not nil.
+	Description *VirtualDescription `json:"description,omitempty"`
 }
 
 // MachineMove is the result of a finished live migration. Over is the time at which it ended.

@@ -258,6 +258,9 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	if len(s.VMsLostData) > 0 {
 		f.add(healthWarning, "VMs have started without their data: %s; see rollcall vc disks", truncateList(hostlist.Fold(s.VMsLostData)))
 	}
+	if len(s.VMsForgotten) > 0 {
+		f.add(healthWarning, "the cluster has forgotten VMs of this host: %s; run rollcall vc recover", truncateList(hostlist.Fold(s.VMsForgotten)))
+	}
 	if len(s.VMsOffline) > 0 {
 		f.add(healthWarning, "VMs have no network: %s", truncateList(strings.Join(s.VMsOffline, "; ")))
 	}

@@ -31,7 +31,7 @@ named mpi are called mpi1, mpi2 and so on.`,
 		a.vcConsoleCommand(), a.vcCreateCommand(), a.vcApplyCommand(), a.vcScaleCommand(),
 		a.vcNamesCommand("start", "Start VMs that are stopped or have failed", "'mpi[3-5]'"),
 		a.vcStopCommand(),
-		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(),
+		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(), a.vcRecoverCommand(),
 		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs, with their disks", "mpi"))
 	return c
 }

@@ -122,6 +122,9 @@ func (a *app) vcDisks(ctx context.Context) error {
 	}
 	err = a.rows(header, rows)
 	a.noteLostData(d.LostData)
+	if len(d.Forgotten) > 0 {
+		a.note("the cluster has forgotten %s, which the hosts still have; run rollcall vc recover", hostlist.Fold(d.Forgotten))
+	}
 	return err
 }
 

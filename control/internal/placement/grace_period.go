@@ -178,8 +178,8 @@ func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*
 			back[h.Name] = home
 		}
 	}
-	if agreed, _ := n.VMTable(l.proposer.Roster()); agreed != nil && len(back) > 0 {
-		if reunited := next.ReuniteWithGrace(back, agreed.Version, grace); reunited != next {
+	if agreed, _ := n.VMTable(l.proposer.Roster()); len(back) > 0 {
+		if reunited := next.ReuniteWithGrace(back, cmp.Or(agreed, new(virtual.Table)).Version, grace); reunited != next {
 			t = reunited
 		}
 	}

@@ -3,7 +3,9 @@ package vms
 import (
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/view/publish"
 )
 
 // These steps work on the only head node, while the VM hosts keep running.
@@ -24,13 +27,54 @@ func TestGuestsOutlastWorkOnHead(t *testing.T) {
 	}
 }
 
-// TestDisksOutlastDiskOfHead checks that a head node which forgets VMs costs none of them its data.
-func TestDisksOutlastDiskOfHead(t *testing.T) {
-	s := startSite(t, siteOptions{hasHead: true, expires: true, random: rand.New(rand.NewPCG(1, 0))})
-	s.do("create", func() { s.create("db", 2) })
-	s.do("rollback", s.rollBackHead)
-	s.do("reinstallation", s.reinstallHead)
-	s.do("restore", s.restoreDisk)
+// TestVMsOutlastDiskOfHead checks that a head node which forgets VMs costs none of them its guest or its data.
+func TestVMsOutlastDiskOfHead(t *testing.T) {
+	for name, shared := range map[string]bool{"local": false, "shared": true} {
+		t.Run(name, func(t *testing.T) {
+			s := startSite(t, siteOptions{hasHead: true, shared: shared, expires: true, random: rand.New(rand.NewPCG(1, 0))})
+			s.do("create", func() { s.create("db", 3, "--wait-for-host", "forever") })
+			s.do("stop", func() { s.stop("db3") })
+			s.do("rollback", s.rollBackHead)
+			before := s.virtualCluster("db").VirtualSpec
+			s.do("reinstallation", s.reinstallHead)
+			if diff := cmp.Diff(before, s.virtualCluster("db").VirtualSpec); diff != "" {
+				t.Errorf("the recovered virtual cluster differs (-before +after):\n%s", diff)
+			}
+			s.do("start", s.startAll)
+		})
+	}
+}
+
+// TestForgottenGuestIsFencedUntilRecovery follows the manual with a real guest, and with a host that is off at first.
+func TestForgottenGuestIsFencedUntilRecovery(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true, realQEMU: true})
+	home, other := s.homeAndOther()
+	token := func() string {
+		text, err := os.ReadFile(dataDir(home) + "/vmd/db1.1/right")
+		s.must(err)
+		return string(text)
+	}
+	before := token()
+	s.keepGuests("reinstallation", func() {
+		s.workOnHead(cluster.Reinstall)
+		s.require("rollcall check names the remedy", func() bool {
+			out, _ := s.try("--socket", home.Socket(), "check")
+			return strings.Contains(out, "db1; run rollcall vc recover")
+		})
+		s.must(s.lab.Kill(other.Name))
+		s.expectRefusal(other.Name+" did not answer", "vc", "recover")
+		if token() != before {
+			t.Error("the forgotten guest has got a new fencing token")
+		}
+		s.order("vc", "recover", "--partial")
+		s.require("the guest has a new fencing token", func() bool { return token() != before })
+		s.boot(other)
+		s.awaitView()
+	})
+}
+
+func (s *site) virtualCluster(name string) *publish.VirtualCluster {
+	return s.awaitCluster(name+" exists", name, func(*publish.VirtualCluster) bool { return true })
 }
 
 func (s *site) headSteps() []step {
@@ -39,6 +83,7 @@ func (s *site) headSteps() []step {
 		{"reboot the head", keepingGuests(cluster.Reboot)}, {"reboot the head", keepingGuests(cluster.Reboot)},
 		{"crash the head", keepingGuests(cluster.Crash)}, {"crash the head", keepingGuests(cluster.Crash)},
 		{"replace the head", keepingGuests(cluster.Replace)}, {"reinstall the head", s.reinstallHead}, {"roll the head back", s.rollBackHead},
+		{"switch all hosts off", s.switchHostsOff},
 	}
 }
 
@@ -50,25 +95,35 @@ func (s *site) workOnHead(step cluster.HeadStep) {
 	s.awaitView()
 }
 
-// keepGuestsDuring demands that the same processes run the same VMs after the step (V8).
-func (s *site) keepGuestsDuring(step cluster.HeadStep) {
+// keepGuests demands that the processes which run VMs before a step still run them afterwards (V8).
+func (s *site) keepGuests(what string, step func()) {
 	s.Helper()
 	before := guestsBelow(s.root)
-	s.workOnHead(step)
+	step()
 	s.settle()
 	observeWait()
-	if diff := cmp.Diff(before, guestsBelow(s.root), cmp.AllowUnexported(guestProcess{})); diff != "" {
-		s.Fatalf("GUEST RESTARTED by the %s of the head node (-before +after):\n%s", step, diff)
+	isNew := func(g guestProcess) bool {
+		return !slices.ContainsFunc(before, func(old guestProcess) bool { return old.name == g.name })
+	}
+	if diff := cmp.Diff(before, slices.DeleteFunc(guestsBelow(s.root), isNew), cmp.AllowUnexported(guestProcess{})); diff != "" {
+		s.Fatalf("GUEST RESTARTED by the %s of the head node (-before +after):\n%s", what, diff)
 	}
 }
 
-// reinstallHead makes the cluster forget all VMs. Their guests end, but their disks must stay.
-func (s *site) reinstallHead() {
-	s.workOnHead(cluster.Reinstall)
-	s.continueWithout(slices.Sorted(maps.Keys(s.waits))...)
+func (s *site) keepGuestsDuring(step cluster.HeadStep) {
+	s.Helper()
+	s.keepGuests(string(step), func() { s.workOnHead(step) })
 }
 
-// rollBackHead returns the head node to a snapshot that lacks the newest virtual cluster, whose disk must stay.
+// reinstallHead makes the cluster forget all VMs.
+func (s *site) reinstallHead() {
+	s.keepGuests("reinstallation", func() {
+		s.workOnHead(cluster.Reinstall)
+		s.continueWithout(slices.Sorted(maps.Keys(s.waits))...)
+	})
+}
+
+// rollBackHead returns the head node to a snapshot that lacks the newest virtual cluster.
 func (s *site) rollBackHead() {
 	name := s.freeName()
 	if name == "" {
@@ -79,6 +134,20 @@ func (s *site) rollBackHead() {
 	if s.settle(); s.random.IntN(2) == 0 {
 		s.keepGuestsDuring(cluster.Reboot)
 	}
-	s.workOnHead(cluster.RollBack)
-	s.continueWithout(name)
+	s.keepGuests("rollback", func() {
+		s.workOnHead(cluster.RollBack)
+		s.continueWithout(name)
+	})
+}
+
+// switchHostsOff cuts the power of all VM hosts while the head node keeps running. They boot one after the other.
+func (s *site) switchHostsOff() {
+	s.must(s.lab.Kill(s.hosts[0].Name, s.hosts[1].Name))
+	time.Sleep(2 * siteGrace)
+	first := s.random.IntN(2)
+	s.boot(s.hosts[first])
+	s.rollcall("wait", s.names[first], "alive")
+	time.Sleep(siteGrace + 2*time.Second)
+	s.boot(s.hosts[1-first])
+	s.awaitView()
 }

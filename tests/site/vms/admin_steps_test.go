@@ -30,6 +30,7 @@ func (s *site) steps() []step {
 		{"stop or start", s.toggleAny}, {"stop or start", s.toggleAny}, {"migrate", s.migrateAny},
 		{"restart the services", s.restartServices}, {"start on a drained host", s.startOnDrainedHost},
 		{"power failure", func() { s.failPower(s.random.IntN(2) == 0) }}, {"crash a host", func() { s.crashHost(true) }},
+		{"start while the host is off", s.startWhileHostIsOff},
 		{"reinstall a host", s.reinstallHost}, {"clone a host", s.cloneAny}, {"put an outdated copy back", s.putOutdatedCopyBack},
 		{"remove the images", s.removeImages}, {"restore into a full directory", s.restoreIntoFullDirectory},
 		{"swap the names and crash", s.swapAndCrash}, {"fail over twice", s.failOverTwice},
@@ -233,6 +234,29 @@ func (s *site) crashHost(start bool) {
 	s.awaitView()
 }
 
+// startWhileHostIsOff stops all VMs of a host, switches the host off, and starts them. None may lose its data.
+func (s *site) startWhileHostIsOff() {
+	n, name := s.anyHost()
+	var own []string
+	for vm, m := range s.describe() {
+		if m.Host == name && !s.hasOldNodes {
+			s.stop(vm)
+			own = append(own, vm)
+		}
+	}
+	if s.settle(); len(own) == 0 {
+		return
+	}
+	s.must(s.lab.Kill(n.Name))
+	time.Sleep(siteGrace + 2*time.Second)
+	for _, vm := range own {
+		s.start(vm)
+	}
+	observeWait()
+	s.boot(n)
+	s.awaitView()
+}
+
 func (s *site) swapAndCrash() {
 	s.stopAny()
 	s.renameHosts(s.names[1], s.names[0])
@@ -390,9 +414,32 @@ func (s *site) replaceState(copies string, forgotten ...string) {
 	s.continueWithout(forgotten...)
 }
 
-// continueWithout expects that the cluster has forgotten the named virtual clusters, and that their disks remain. An
-// administrator then tests it with a VM.
+// continueWithout recovers the virtual clusters that the cluster has forgotten. The administrator first tries to
+// create one of them again, and may create another VM, which must not get in their way.
 func (s *site) continueWithout(forgotten ...string) {
+	if s.hasOldNodes {
+		s.recreate(forgotten)
+		return
+	}
+	s.poll("the hosts report the forgotten VMs", func() string {
+		d := s.retained()
+		for name := range s.vms {
+			if slices.Contains(forgotten, clusterOf(name)) && !slices.Contains(d.Forgotten, name) || len(d.Silent) > 0 {
+				return fmt.Sprintf("%s is missing in %+v", name, d)
+			}
+		}
+		return ""
+	})
+	s.expectRefusal("rollcall vc recover", "vc", "create", forgotten[0], "--image", "a.img", "--memory", "32M")
+	if name := s.freeName(); name != "" && s.random.IntN(2) == 0 {
+		s.create(name, 1)
+	}
+	s.order("vc", "recover")
+}
+
+// recreate expects that the forgotten virtual clusters have ended, and that their disks remain. An administrator then
+// tests the cluster with a VM.
+func (s *site) recreate(forgotten []string) {
 	for _, name := range forgotten {
 		s.resize(name, 0, mustExist)
 		delete(s.waits, name)

@@ -5,17 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/control/virtual"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
 // hostOnlyOrders are the kinds of order with which hosts report on their VMs. Operators must not submit them.
 var hostOnlyOrders = []virtual.OrderKind{
 	virtual.OrderRelease, virtual.OrderFail, virtual.OrderRun, virtual.OrderAway, virtual.OrderBack, virtual.OrderMoved, virtual.OrderStay,
-	virtual.OrderDisk, virtual.OrderFound, virtual.OrderStable, virtual.OrderYield,
+	virtual.OrderDisk, virtual.OrderFound, virtual.OrderStable, virtual.OrderYield, virtual.OrderAdopt,
 }
 
 // Provide implements publish.Provider. It validates an operator's command, submits it, and waits for the outcome.
@@ -32,6 +34,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if o.Kind == cancelKind && !o.DryRun {
 		return s.cancelMigrations(ctx, o.Names)
 	}
+	if o.Kind == recoverKind {
+		return s.recoverVMs(ctx, in.Cluster.Top, o)
+	}
 	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
 	if slices.Contains(hostOnlyOrders, order.Kind) {
 		return fmt.Errorf("%s is not an operator command", order.Kind)
@@ -47,7 +52,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		order.Spec = &spec
 	}
 	if order.Spec != nil || order.Kind == virtual.OrderScale {
-		order.Key, order.Taken = string(key.Ring{key.Generate()}.Text()), s.hostAddresses(ctx, in.Cluster.Top)
+		if err := s.prepareForNewVMs(ctx, in.Cluster.Top, &order); err != nil {
+			return err
+		}
 	} else if order.Kind == virtual.OrderStart && hasForeignAddresses(s.Table(), s.Config.Virtual.Addresses) {
 		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
 	}
@@ -78,4 +85,15 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", order.Kind, unknown)
 	}
 	return nil
+}
+
+// prepareForNewVMs completes an order that may create VMs with a key, and with what the hosts know.
+func (s *Hosting) prepareForNewVMs(ctx context.Context, top *view.Group, o *virtual.Order) error {
+	var asked sync.WaitGroup // A host that does not answer must delay the command only once.
+	asked.Go(func() { o.Taken = s.hostAddresses(ctx, top) })
+	t := s.Table()
+	claims, _ := s.gatherClaims(ctx, top, t)
+	asked.Wait()
+	o.Key = string(key.Ring{key.Generate()}.Text())
+	return protectForgotten(claims, t, s.Config.Virtual.Addresses, o)
 }

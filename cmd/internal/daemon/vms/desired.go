@@ -22,10 +22,14 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	}
 	several, fenced := len(s.Config.Virtual.Hosts) > 1, s.fenced()
 	in := s.Installed()
+	t := s.Table() // The table is never older than the view that was read above.
+	// A table without records does not remember deleted VMs, so they would pass for forgotten ones.
+	if t.Records != nil || t.Made == 0 {
+		d.Descriptions = descriptionsFor(t, s.Config.Node)
+	}
 	if in == nil {
 		return d, nil
 	}
-	t := s.Table() // The table is never older than the view that was read above.
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Moves, d.Handovers, d.Storage = true, true, true
 	d.Keep = keptDisks(t, s.Config.Node)

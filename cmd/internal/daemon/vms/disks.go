@@ -72,16 +72,11 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 	case in == nil:
 		return d, snapshot.ErrNoView
 	}
-	members, ids := memberNames(in.Cluster.Top), idsIn(s.Table())
+	ids := idsIn(s.Table())
 	d.LostData = lostData(s.Table(), func(*virtual.Machine) bool { return true })
-	var hosts []control.Entry
-	for _, name := range s.Config.Virtual.Hosts {
-		if members[name] {
-			hosts = append(hosts, control.Entry{Peer: control.Peer{Name: name}})
-		} else {
-			d.Silent = append(d.Silent, name)
-		}
-	}
+	claims, _ := s.gatherClaims(ctx, in.Cluster.Top, s.Table())
+	hosts, absent := s.hostsToAsk(in.Cluster.Top)
+	d.Forgotten, d.Silent = namesOf(claims), absent
 	type answer struct {
 		disks []publish.RetainedDisk
 		err   error
@@ -105,6 +100,19 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 	})
 	d.Disks = slices.CompactFunc(d.Disks, func(a, b publish.RetainedDisk) bool { return a.Shared && b.Shared && a.Name == b.Name })
 	return d, nil
+}
+
+// hostsToAsk splits the configured VM hosts into those that are in a view and those that are not.
+func (s *Hosting) hostsToAsk(top *view.Group) (present []control.Entry, absent []string) {
+	members := memberNames(top)
+	for _, name := range s.Config.Virtual.Hosts {
+		if members[name] {
+			present = append(present, control.Entry{Peer: control.Peer{Name: name}})
+		} else {
+			absent = append(absent, name)
+		}
+	}
+	return present, absent
 }
 
 func memberNames(top *view.Group) map[string]bool {

@@ -7,7 +7,7 @@
 // Start reading at hosting.go. The other files cover:
 //
 //   - the connections to the rest of the daemon and to other hosts: part.go and rpcs.go
-//   - operator commands: commands.go, validate.go, hosts.go, disks.go and console.go
+//   - operator commands: commands.go, validate.go, hosts.go, disks.go, forgotten.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, records.go, events.go, availability.go and
 //     storage.go
@@ -50,6 +50,8 @@ type Hosting struct {
 	AskMachines func(ctx context.Context, daemon string, of rpc.Scope) ([]publish.MachineReport, error)
 	AskBridge   func(ctx context.Context, daemon string) ([]netip.Addr, error)
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
+	// AskForgotten queries the daemon at an RPC address for the VMs that its host has and its table lacks.
+	AskForgotten func(ctx context.Context, daemon string) ([]publish.VirtualDescription, error)
 
 	// readSilence, if not nil, returns the time since the latest heartbeat of rollcall-vmd.
 	readSilence func() time.Duration
@@ -70,6 +72,8 @@ type Hosting struct {
 	started time.Time
 	mu      sync.Mutex
 	reports map[uint64]publish.MachineReport // reports holds the latest reports of rollcall-vmd, by VM ID.
+	// descriptions holds the descriptions that rollcall-vmd has stored, according to its latest reports.
+	descriptions []publish.VirtualDescription
 	// guests holds the latest query to the rollcalld inside each VM, by VM ID.
 	guests map[uint64]*guestQuery
 	// frames holds the cumulative fence counters of all VMs that have run on this host.

@@ -33,6 +33,7 @@ func newTestHosting(t *testing.T) *Hosting {
 	s.Config.Virtual = *v
 	o := create(v, "mpi", 2)
 	o.Key = "secret"
+	s.AskForgotten = func(context.Context, string) ([]publish.VirtualDescription, error) { return nil, nil }
 	in := s.Installed().Cluster.Top
 	s.SetTable(applyOrder(t, v, in, &virtual.Table{}, o))
 	return s

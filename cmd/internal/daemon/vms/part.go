@@ -21,6 +21,7 @@ func (s *Hosting) PlugInto(r *part.Registry) {
 func (s *Hosting) addStatus(d *publish.StatusDocument) {
 	d.Amiss, d.VMsLostData, d.VMsOffline = s.Problems(), s.LostData(), s.Offline()
 	d.StorageProblem, _ = s.StorageProblem()
+	d.VMsForgotten = s.Forgotten()
 	d.VMDProblem = s.VMDProblem()
 }
 

@@ -23,7 +23,12 @@ func (s *Hosting) copyReports() map[uint64]publish.MachineReport {
 func (s *Hosting) Report(machines []publish.MachineReport) error {
 	reports := make(map[uint64]publish.MachineReport, len(machines))
 	var disks []publish.MachineReport
+	var descriptions []publish.VirtualDescription
 	for _, m := range machines {
+		if m.Description != nil {
+			descriptions = append(descriptions, *m.Description)
+			continue
+		}
 		if m.Disk != nil {
 			disks = append(disks, m)
 		}
@@ -41,7 +46,7 @@ func (s *Hosting) Report(machines []publish.MachineReport) error {
 			s.OnEvent(&e)
 		}
 	}
-	s.reports = reports
+	s.reports, s.descriptions = reports, descriptions
 	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, reported := reports[id]; return !reported })
 	s.submitAsync(ordersFromReports(s.Config.Node, t, withTaps))
 	s.recorder.reports = disks

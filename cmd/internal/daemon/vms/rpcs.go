@@ -30,6 +30,8 @@ var (
 	}
 	// bridgeQuery asks a host for its own addresses on the VM bridge.
 	bridgeQuery = rpc.Query[rpc.None, []netip.Addr]{Path: "/rpc/v1/bridge", ResponseMax: 64 << 10}
+	// forgottenQuery asks a host for the VMs that it has and its table lacks.
+	forgottenQuery = rpc.Query[rpc.None, []publish.VirtualDescription]{Path: "/rpc/v1/forgotten", ResponseMax: 16 << 20}
 	// disksQuery asks a host for its retained disks. Its response has room for more than 10,000.
 	disksQuery = rpc.Query[rpc.None, publish.DisksDocument]{Path: disksPath, ResponseMax: 4 << 20}
 	// changeDiskQuery asks a host to restore or delete a retained disk.
@@ -46,6 +48,10 @@ func (s *Hosting) routes() []rpc.Route {
 			return new(s.Machines(ctx, of)), nil
 		}),
 		bridgeQuery.Route(func(context.Context, rpc.None) (*[]netip.Addr, error) { return new(s.BridgeAddresses()), nil }),
+		forgottenQuery.Route(func(context.Context, rpc.None) (*[]publish.VirtualDescription, error) {
+			descriptions, err := s.forgottenHere()
+			return &descriptions, err
+		}),
 		disksQuery.Route(func(ctx context.Context, _ rpc.None) (*publish.DisksDocument, error) {
 			d, err := s.LocalDisks.RetainedDisks(ctx)
 			return &d, err
@@ -70,6 +76,7 @@ func (s *Hosting) relayConsole(w http.ResponseWriter, r *http.Request) {
 func (s *Hosting) UseSender(sender *rpc.Sender) {
 	c := rpcClient{sender}
 	s.AskMachines, s.AskBridge, s.AskConsole, s.RemoteDisks = c.askMachines, c.askBridge, c.askConsole, c
+	s.AskForgotten = c.askForgotten
 }
 
 // rpcClient sends the RPCs about VMs to the daemons of other hosts.
@@ -81,6 +88,10 @@ func (c rpcClient) askMachines(ctx context.Context, to string, of rpc.Scope) ([]
 
 func (c rpcClient) askBridge(ctx context.Context, to string) ([]netip.Addr, error) {
 	return rpc.Elements(bridgeQuery.Send(ctx, c.sender, to, rpc.None{}))
+}
+
+func (c rpcClient) askForgotten(ctx context.Context, to string) ([]publish.VirtualDescription, error) {
+	return rpc.Elements(forgottenQuery.Send(ctx, c.sender, to, rpc.None{}))
 }
 
 func (c rpcClient) askConsole(ctx context.Context, to, vm string) (io.ReadWriteCloser, error) {

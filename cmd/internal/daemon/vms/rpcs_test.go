@@ -31,6 +31,7 @@ func sendEveryRPC(t *testing.T, routes ...rpc.Route) map[string]error {
 		"GET /rpc/v1/machines?of=node":    errorOf(s.AskMachines(ctx, to, rpc.ScopeNode)),
 		"GET /rpc/v1/bridge":              errorOf(s.AskBridge(ctx, to)),
 		"GET /rpc/v1/console?machine=vm1": errorOf(s.AskConsole(ctx, to, "vm1")),
+		"GET /rpc/v1/forgotten":           errorOf(s.AskForgotten(ctx, to)),
 		"GET /rpc/v1/disks":               errorOf(s.RemoteDisks.AskDisks(ctx, to)),
 
 		`POST /rpc/v1/disks {"kind":"delete","host":"cn001","disk":"d"}`: s.RemoteDisks.ChangeDisk(ctx, to, request),

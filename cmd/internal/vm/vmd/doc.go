@@ -16,6 +16,7 @@
 //     shutdown.go
 //   - starting a VM: driver.go, qemu_driver.go, accelerator.go, scope.go, boot_files.go, seed.go and guest_files.go
 //   - disks: disk.go, disk_label.go, disk_records.go, image_check.go, retained.go and retention.go
+//   - VMs that the cluster has forgotten: forgotten.go
 //   - shared storage: shared_disks.go, shared_retention.go, claims.go, storage_identity.go, storage_locks.go,
 //     storage_monitor.go and storage_calls.go
 //   - live migration: migration.go, migration_source.go and migration_destination.go

@@ -68,6 +68,9 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 		} else if s.result.disk != nil && p.desired.Records != nil {
 			reports = append(reports, publish.MachineReport{ID: id, Disk: s.result.disk})
 		}
+		if s.result.description != nil && p.desired.Descriptions != nil {
+			reports = append(reports, publish.MachineReport{ID: id, Description: s.result.description})
+		}
 		if s.task == nil && !s.result.next.IsZero() {
 			p.repeatWithin(max(0, time.Until(s.result.next)))
 		}
@@ -129,6 +132,9 @@ func (p *pass) isGone(s *stepper) bool { return s.result.removed && p.assigned[s
 // step does one VM's share of a pass.
 func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	m.removed = false
+	if d := readDescription(m.dir); p.isForgotten(d) && !rec.needsID(p, d.ID) {
+		return rec.keepForgotten(ctx, p, m, d)
+	}
 	if err := rec.evictForeign(p, m); err != nil {
 		rec.retryAfterError(p, filepath.Base(m.dir), err, "failed to remove a VM that the cluster does not know")
 		m.recordWait(err.Error())
@@ -140,11 +146,16 @@ func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	if !p.desired.Valid || rec.daemonLost.Load() {
 		rec.stopIfClaimed(ctx, p, m)
 	}
-	if rec.retireIfUnassigned(ctx, p, m) {
-		return stepResult{removed: m.removed, disk: rec.reportDisk(ctx, p, m), next: time.Now().Add(p.next)}
+	isRetired := rec.retireIfUnassigned(ctx, p, m)
+	if !isRetired {
+		rec.poll(ctx, p, m)
 	}
-	rec.poll(ctx, p, m)
-	return stepResult{disk: rec.reportDisk(ctx, p, m), report: m.fullReport(), next: time.Now().Add(p.next)}
+	result := stepResult{removed: m.removed, disk: rec.reportDisk(ctx, p, m), description: rec.updateDescription(p, m)}
+	if !isRetired {
+		result.report = m.fullReport()
+	}
+	result.next = time.Now().Add(p.next)
+	return result
 }
 
 // assignments returns the VMs that this host should run.
@@ -184,7 +195,7 @@ func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a 
 	if m.guest != nil {
 		rec.reconcileRunning(p, m, a)
 	} else if rec.mayStart(ctx, p, m) {
-		rec.start(ctx, m, a)
+		rec.start(ctx, p, m, a)
 	}
 	if p.desired.Valid {
 		rec.reconcileMigration(ctx, p, m, a)
@@ -250,9 +261,13 @@ func (rec *reconciler) mayStart(ctx context.Context, p *pass, m *vm) bool {
 }
 
 // start starts a VM and logs the outcome. If another host may still use the VM's shared disk, start claims it.
-func (rec *reconciler) start(ctx context.Context, m *vm, a *assignment) {
+func (rec *reconciler) start(ctx context.Context, p *pass, m *vm, a *assignment) {
 	before := m.report
 	err := rec.checkExclusiveDisk(ctx, m, a)
+	if err == nil {
+		err = rec.checkNamesakes(ctx, p.desired.Records, m, a)
+		m.unusable, _ = errors.AsType[*unusableDiskError](err)
+	}
 	if err == nil {
 		err = m.start(ctx, rec.driver, a)
 	} else {

@@ -246,7 +246,8 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 	rec.awaitSteps(cmp.Or(rec.stepWait, stepWait))
 }
 
-// stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk.
+// stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk or a
+// description.
 func (rec *reconciler) stopAll(ctx context.Context) error {
 	err := rec.adopt(ctx)
 	rec.shutDownGuests(ctx)
@@ -257,7 +258,7 @@ func (rec *reconciler) stopAll(ctx context.Context) error {
 		err = errors.Join(err, rec.discardIncoming(in))
 	}
 	for _, m := range rec.vms {
-		if hasLocalDisk(m.dir) {
+		if hasLocalDisk(m.dir) || readDescription(m.dir) != nil {
 			err = errors.Join(err, m.stop())
 		} else {
 			err = errors.Join(err, m.discard())

@@ -92,10 +92,12 @@ type stepper struct {
 
 // stepResult is what a step leaves for the loop.
 type stepResult struct {
-	report  *publish.MachineReport // report is nil if the host has retired the VM.
-	disk    *publish.MachineDisk   // disk is the report on the VM's disk, or nil.
-	removed bool                   // removed is set if nothing of the VM is left on this host.
-	next    time.Time              // next is when the VM needs another step, or zero if it needs none.
+	report *publish.MachineReport // report is nil if the host has retired the VM.
+	disk   *publish.MachineDisk   // disk is the report on the VM's disk, or nil.
+	// description is the report on the VM's stored description, or nil.
+	description *publish.VirtualDescription
+	removed     bool      // removed is set if nothing of the VM is left on this host.
+	next        time.Time // next is when the VM needs another step, or zero if it needs none.
 }
 
 // beginStep runs step for a VM that has no running step.

@@ -173,7 +173,7 @@ func TestNoTakeoverFromHostWithoutWorkingLocks(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m, a := next.track("mpi2", 8), (&pass{desired: desiredWithDisk(true, "n1")}).assignments()[0]
 			for range 3 {
-				next.start(t.Context(), m, a)
+				next.start(t.Context(), &pass{desired: &publish.HostedDocument{}}, m, a)
 				time.Sleep(time.Hour)
 			}
 			if nextDriver.started != 0 || !strings.Contains(m.report.Why, "delete "+n1.lockFile("n1")) {

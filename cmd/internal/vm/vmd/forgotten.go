@@ -1,0 +1,138 @@
+package vmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"rollcall/cmd/internal/host/disk"
+	"rollcall/view/publish"
+)
+
+// The lack of a record is no order to stop, because the cluster may have lost its table. Each VM's directory therefore
+// holds a description, from which an operator can recover the VM. Until then the host leaves such a forgotten VM alone.
+// Its guest keeps its old fencing token, so the fence stays closed.
+
+// descriptionFile, in a VM's directory, holds a publish.VirtualDescription.
+const descriptionFile = "description"
+
+// descriptionMax limits the size of that file, in bytes.
+const descriptionMax = 64 << 10
+
+// readDescription returns the description in a VM's directory, or nil if there is none or it is damaged.
+func readDescription(vmDir string) *publish.VirtualDescription {
+	text, _ := disk.ReadAtMost(filepath.Join(vmDir, descriptionFile), descriptionMax)
+	d := new(publish.VirtualDescription)
+	if json.Unmarshal(text, d) != nil || d.ID != idOfDir(vmDir) {
+		return nil
+	}
+	return d
+}
+
+// updateDescription stores the VM's present description, if there is one for this host. It returns the report on the
+// stored description, or nil.
+func (rec *reconciler) updateDescription(p *pass, m *vm) *publish.VirtualDescription {
+	stored := readDescription(m.dir)
+	i := slices.IndexFunc(p.desired.Descriptions, func(d publish.VirtualDescription) bool { return d.ID == m.report.ID })
+	if i < 0 || !p.desired.Valid || !isVMDir(m.dir) {
+		return m.reportDescription(stored)
+	}
+	if d := p.desired.Descriptions[i]; stored == nil || !bytes.Equal(stored.Table, d.Table) {
+		text, _ := json.Marshal(d) // Its fields can always be encoded.
+		if err := disk.ReplaceDurably(filepath.Join(m.dir, descriptionFile), text, 0o600); err != nil {
+			rec.log.Warn().Err(err).Str("folder", m.dir).Msg("failed to store the VM's description, which the cluster needs if it loses its table")
+		} else {
+			stored = &d
+		}
+	}
+	return m.reportDescription(stored)
+}
+
+// reportDescription completes a stored description, which may be nil. The source of a live migration does not count as
+// running, because the destination may have the newer guest.
+func (m *vm) reportDescription(d *publish.VirtualDescription) *publish.VirtualDescription {
+	if d != nil {
+		d.Runs = m.guest != nil && m.outgoing == nil
+	}
+	return d
+}
+
+// isForgotten reports whether the cluster does not know the described VM, and could get it back. d may be nil.
+func (p *pass) isForgotten(d *publish.VirtualDescription) bool {
+	canRecover := d != nil && p.desired.Descriptions != nil && p.desired.Records != nil
+	return canRecover && !p.desired.Records.Knows(d)
+}
+
+// needsID reports whether a forgotten VM must make way for the VM that has its ID now. A VM that has never run waits
+// instead, unless an operator has moved it.
+func (rec *reconciler) needsID(p *pass, id uint64) bool {
+	a := p.assigned[id]
+	if a == nil {
+		return findVM(p.desired, p.desired.Coming, id) != nil
+	}
+	hasRun := a.spec.NewestDisk != nil || a.spec.Disk != "" || rec.findIncoming(id) != nil
+	return hasRun || a.spec.ReplaceDisk
+}
+
+// keepForgotten is the step of a forgotten VM.
+func (rec *reconciler) keepForgotten(ctx context.Context, p *pass, m *vm, d *publish.VirtualDescription) stepResult {
+	m.checkExit(ctx)
+	if !p.desired.Valid || rec.daemonLost.Load() {
+		rec.stopIfClaimed(ctx, p, m)
+	}
+	result := stepResult{description: m.reportDescription(d), next: time.Now().Add(p.next)}
+	if a := p.assigned[d.ID]; a != nil {
+		why := fmt.Sprintf("its ID belongs to %s, which the cluster has forgotten: delete %s and run rollcall vc recover, "+
+			"or run rollcall vc move to end the forgotten VM and retain its disk", m.dir, a.spec.Name)
+		result.report = &publish.MachineReport{ID: d.ID, State: publish.MachineWaits, Ordered: a.spec.Ordered, Why: why}
+		result.disk = &publish.MachineDisk{Identity: a.spec.Identity, Unusable: true}
+	}
+	return result
+}
+
+// checkNamesakes returns an error if a VM would get its first disk although this host sees an unknown disk with the
+// VM's name. The operator has then probably recreated a VM that the cluster has forgotten.
+func (rec *reconciler) checkNamesakes(ctx context.Context, records publish.VirtualRecords, m *vm, a *assignment) error {
+	isFirst := a.cluster.Image != "" && a.spec.NewestDisk == nil && !hadDisk(m.dir) && !hasLocalDisk(m.dir)
+	if !isFirst || a.spec.ReplaceDisk || records == nil {
+		return nil
+	}
+	disks, err := rec.retention.list(records)
+	if d, vmDir := rec.disks, m.dir; d != nil && err == nil {
+		local := disks
+		disks, err = callStorage(ctx, vmDir, func() ([]retainedDisk, error) { return d.appendNamesakes(local, vmDir, a, records) })
+	}
+	for _, d := range disks {
+		if d.Machine == a.spec.Name && d.Reason == publish.RetainedUnknown {
+			return &unusableDiskError{
+				problem: "the unknown disk " + d.Name + " has its name",
+				remedy:  "restore that disk with --to, delete it, or run rollcall vc move to start from the image",
+			}
+		}
+	}
+	return err
+}
+
+// appendNamesakes appends the unused shared disks that may have a VM's name. It returns nothing if the VM has a disk.
+func (d *sharedDisks) appendNamesakes(disks []retainedDisk, vmDir string, a *assignment, records publish.VirtualRecords) ([]retainedDisk, error) {
+	retained, retainedErr := d.retained().list(records)
+	names, err := listCurrent(d.dir)
+	if err := errors.Join(retainedErr, err); err != nil {
+		return nil, &storageError{err}
+	}
+	if l, _ := readLabel(d.path(vmDir)); l.belongsTo(records.Find(a.spec.ID)) {
+		return nil, nil
+	}
+	for _, name := range names {
+		if strings.HasPrefix(name, a.spec.Name+".") && strings.HasSuffix(name, diskSuffix) {
+			disks = d.appendIfUnused(disks, name, records)
+		}
+	}
+	return append(disks, retained...), nil
+}
