@@ -158,7 +158,7 @@ func TestHostThatIsLongGoneDelaysNoFailover(t *testing.T) {
 	s.cutOff(first)
 	s.restartsAfter(testGrace, first)
 	s.Run(control.ReturnTime(s.FoundWait))
-	s.cutOff(second)
+	s.cutOff(first, second)
 	s.restartsAfter(testGrace, first, second)
 }
 
