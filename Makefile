@@ -149,7 +149,7 @@ packages: build manual ## build a .deb, an .rpm and an archive for users into bi
 # PARTS lists CI, and the checks that take too long for CI or need a quiet computer.
 PARTS := ci test-race test-vm test-site test-upgrade test-manual test-degraded sim-degraded test-256 test-arm64 test-host-check
 PARTS += test-vm-differential test-fabrics test-job-scripts test-private test-applications test-python test-reference-site
-PARTS += test-vms-debian13 test-alerts long-soak
+PARTS += test-vms-debian13 test-cloud-image test-alerts long-soak
 
 .PHONY: test-release
 test-release: root ## run CI, a soak and all slow checks, or only PARTS; takes hours (root; installs many packages; needs micromamba)
@@ -309,6 +309,11 @@ test-vms-debian13: site-tools bin/release-0.6 ## test VM hosting and its upgrade
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -count=1 -p 1 -skip '^TestConfine$$' ./cmd/internal/vm/...; \
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 90m -skip '^TestConfine$$' ./tests/site/vms \
 		-args -previous $(CURDIR)/bin/release-0.6
+
+.PHONY: test-cloud-image
+test-cloud-image: bpffs site-tools packages ## follow the guide to VMs with Debian, cloud-init and the package (root; builds an image)
+	ROLLCALL_SITE=1 $(GO_TEST) -v -count=1 -timeout 90m -run TestCloudImage ./tests/site/vms \
+		-args -deb $(CURDIR)/bin/packages/rollcall_*_amd64.deb
 
 # NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
 NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh gcc libc6-dev pkgconf \
@@ -495,7 +500,7 @@ debian13-needs    := mmdebstrap:mmdebstrap
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus curl:curl
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
 site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon virsh:libvirt-clients bindfs:bindfs
-site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm
+site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm ssh:openssh-client mke2fs:e2fsprogs
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
 TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 debian13 site)

@@ -27,8 +27,8 @@ func (a *app) vcCreateCommand() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a virtual cluster",
 		Long: `Create a virtual cluster and start its VMs. File names refer to the hosts' image directory (images
-in [virtual]). Nothing is created if the hosts lack capacity, or if another virtual cluster has the
-same name. On a VM host, the command also fails if a file is missing.`,
+in [virtual]). Nothing is created if the hosts lack capacity, if another virtual cluster has the
+same name, or if no host has the files. A VM host checks only its own files.`,
 		Example: `  rollcall vc create mpi --count 8 --image debian.qcow2 --disk 20G --cpus 2 --memory 2G
   rollcall vc create diskless --count 8 --kernel vmlinuz --initrd node.img`,
 		Args: exactly(1),

@@ -24,11 +24,12 @@ const (
 )
 
 type siteOptions struct {
-	shared   bool // shared puts the disks on shared storage.
-	expires  bool // expires lets retained disks expire within a step.
-	hasHead  bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
-	realQEMU bool
-	random   *rand.Rand
+	shared     bool // shared puts the disks on shared storage.
+	expires    bool // expires lets retained disks expire within a step.
+	hasHead    bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
+	realQEMU   bool
+	largeDisks bool // largeDisks leaves the hosts' directories on the lab's file system.
+	random     *rand.Rand
 	// firstCommands is the directory of the release with which the site starts, or empty for this one.
 	firstCommands string
 }
@@ -89,6 +90,9 @@ func (s *site) prepareFiles() {
 	}
 	for _, n := range s.hosts {
 		s.must(os.Mkdir(dataDir(n), 0o755))
+		if s.largeDisks {
+			continue
+		}
 		s.must(unix.Mount("tmpfs", dataDir(n), "tmpfs", 0, "size=48M,mode=755"))
 		s.Cleanup(func() { s.must(unix.Unmount(dataDir(n), unix.MNT_DETACH)) })
 	}

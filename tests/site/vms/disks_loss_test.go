@@ -193,8 +193,12 @@ func TestWaitingVMsAndPrivateFiles(t *testing.T) {
 	if _, err := s.try("--socket", home.Socket(), "vc", "create", "x", "--image", "a.img", "--memory", "32M", "--user-data", "link"); err == nil {
 		t.Error("a host accepts a link to a private file")
 	}
-	_, _ = s.try("vc", "create", "x", "--image", "a.img", "--memory", "32M", "--user-data", "link")
-	_, _ = s.try("vc", "create", "y", "--image", "typo.img", "--memory", "32M")
+	s.expectRefusal("no other host", "vc", "create", "x", "--image", "a.img", "--memory", "32M", "--user-data", "link")
+	s.expectRefusal("typo.img", "vc", "create", "y", "--image", "typo.img", "--memory", "32M")
+	s.shell("chmod 644 %s/private", s.root)
+	s.order("vc", "create", "x", "--count", "0", "--image", "a.img", "--memory", "32M", "--user-data", "link")
+	s.shell("chmod 600 %s/private", s.root)
+	s.order("vc", "scale", "x", "1")
 	path := s.pathOf(s.running("db1"))
 	s.halt()
 	s.must(os.Rename(path, path+".away"))

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rollcall/tests/lab/cluster"
 	"rollcall/view/publish"
 )
@@ -89,8 +87,7 @@ func TestLateMountOfDirIsFollowed(t *testing.T) {
 		s.shell("mv %s %[1]s.fs; mkdir -m 711 %[1]s", dir)
 		s.boot(home)
 		s.require("db1 misses its disk", func() bool { return strings.Contains(s.db1().Why, "is missing") })
-		s.must(unix.Mount(dir+".fs", dir, "", unix.MS_BIND, ""))
-		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+		s.shell("mv %s %[1]s.below; mv %[1]s.fs %[1]s", dir) // The lab's services would not see a real mount.
 	})
 	s.require("rollcall-vmd has locked the mounted directory", func() bool {
 		_, err := s.run("flock", "--nonblock", "--shared", dir, "true")

@@ -66,7 +66,10 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		}
 	}
 	before := s.Table()
-	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil || o.DryRun {
+	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
+		return err
+	}
+	if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, order.Spec); err != nil || o.DryRun {
 		return err
 	}
 	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.

@@ -1,10 +1,12 @@
 package vms
 
 import (
+	"context"
 	"errors"
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"rollcall/cmd/internal/config"
@@ -150,5 +152,29 @@ func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
 	}
 	if err := validateOrder(v, false, table, in, change(func(s *virtual.Spec) { s.Kernel += "2" })); err != nil {
 		t.Errorf("a node that is not a VM host checked the files: %v", err)
+	}
+}
+
+func TestCommandIsRefusedIfNoHostHasItsFiles(t *testing.T) {
+	for name, c := range map[string]struct {
+		answers   []string
+		isRefused bool
+	}{
+		"no host has them":   {[]string{"missing", "missing"}, true},
+		"one host has them":  {[]string{"missing", ""}, false},
+		"one host is silent": {[]string{"missing", "timeout"}, false},
+	} {
+		s, asked := newTestHosting(t), atomic.Int32{}
+		s.Config.Node = "login"
+		s.AskBootFiles = func(context.Context, string, *virtual.Spec) (*string, error) {
+			answer := c.answers[asked.Add(1)-1]
+			if answer == "timeout" {
+				return nil, context.DeadlineExceeded
+			}
+			return &answer, nil
+		}
+		if err := s.checkBootFilesOnHosts(t.Context(), s.Installed().Cluster.Top, &virtual.Spec{}); (err != nil) != c.isRefused {
+			t.Errorf("if %s, the result is %v", name, err)
+		}
 	}
 }

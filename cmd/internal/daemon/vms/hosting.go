@@ -52,6 +52,8 @@ type Hosting struct {
 	AskConsole  func(ctx context.Context, daemon, machine string) (io.ReadWriteCloser, error)
 	// AskForgotten queries the daemon at an RPC address for the VMs that its host has and its table lacks.
 	AskForgotten func(ctx context.Context, daemon string) ([]publish.VirtualDescription, error)
+	// AskBootFiles asks that daemon why its host could not boot the VMs of a spec. The result is empty if it could.
+	AskBootFiles func(ctx context.Context, daemon string, spec *virtual.Spec) (*string, error)
 
 	// readSilence, if not nil, returns the time since the latest heartbeat of rollcall-vmd.
 	readSilence func() time.Duration

@@ -11,6 +11,7 @@ import (
 	"net/url"
 
 	"rollcall/cmd/internal/rpc"
+	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
 
@@ -30,6 +31,11 @@ var (
 	}
 	// bridgeQuery asks a host for its own addresses on the VM bridge.
 	bridgeQuery = rpc.Query[rpc.None, []netip.Addr]{Path: "/rpc/v1/bridge", ResponseMax: 64 << 10}
+	// bootFilesQuery asks a host why VMs could not boot from the files of a spec. The response is empty if they could.
+	bootFilesQuery = rpc.Query[*virtual.Spec, string]{
+		Path: "/rpc/v1/boot-files", ResponseMax: 16 << 10, BodyMax: 64 << 10, Repeatable: true, Parse: rpc.BodyOf[virtual.Spec],
+		Body: func(s *virtual.Spec) ([]byte, error) { return json.Marshal(s) },
+	}
 	// forgottenQuery asks a host for the VMs that it has and its table lacks.
 	forgottenQuery = rpc.Query[rpc.None, []publish.VirtualDescription]{Path: "/rpc/v1/forgotten", ResponseMax: 16 << 20}
 	// disksQuery asks a host for its retained disks. Its response has room for more than 10,000.
@@ -48,6 +54,12 @@ func (s *Hosting) routes() []rpc.Route {
 			return new(s.Machines(ctx, of)), nil
 		}),
 		bridgeQuery.Route(func(context.Context, rpc.None) (*[]netip.Addr, error) { return new(s.BridgeAddresses()), nil }),
+		bootFilesQuery.Route(func(_ context.Context, spec *virtual.Spec) (*string, error) {
+			if err := checkBootFilesInTime(s.Config.Virtual.Images, s.Config.VirtualHost(), spec); err != nil {
+				return new(err.Error()), nil
+			}
+			return new(""), nil
+		}),
 		forgottenQuery.Route(func(context.Context, rpc.None) (*[]publish.VirtualDescription, error) {
 			descriptions, err := s.forgottenHere()
 			return &descriptions, err
@@ -76,7 +88,7 @@ func (s *Hosting) relayConsole(w http.ResponseWriter, r *http.Request) {
 func (s *Hosting) UseSender(sender *rpc.Sender) {
 	c := rpcClient{sender}
 	s.AskMachines, s.AskBridge, s.AskConsole, s.RemoteDisks = c.askMachines, c.askBridge, c.askConsole, c
-	s.AskForgotten = c.askForgotten
+	s.AskForgotten, s.AskBootFiles = c.askForgotten, c.askBootFiles
 }
 
 // rpcClient sends the RPCs about VMs to the daemons of other hosts.
@@ -92,6 +104,10 @@ func (c rpcClient) askBridge(ctx context.Context, to string) ([]netip.Addr, erro
 
 func (c rpcClient) askForgotten(ctx context.Context, to string) ([]publish.VirtualDescription, error) {
 	return rpc.Elements(forgottenQuery.Send(ctx, c.sender, to, rpc.None{}))
+}
+
+func (c rpcClient) askBootFiles(ctx context.Context, to string, spec *virtual.Spec) (*string, error) {
+	return bootFilesQuery.Send(ctx, c.sender, to, spec)
 }
 
 func (c rpcClient) askConsole(ctx context.Context, to, vm string) (io.ReadWriteCloser, error) {

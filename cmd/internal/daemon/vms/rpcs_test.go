@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/rpctest"
+	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -34,7 +35,8 @@ func sendEveryRPC(t *testing.T, routes ...rpc.Route) map[string]error {
 		"GET /rpc/v1/forgotten":           errorOf(s.AskForgotten(ctx, to)),
 		"GET /rpc/v1/disks":               errorOf(s.RemoteDisks.AskDisks(ctx, to)),
 
-		`POST /rpc/v1/disks {"kind":"delete","host":"cn001","disk":"d"}`: s.RemoteDisks.ChangeDisk(ctx, to, request),
+		`POST /rpc/v1/boot-files {"name":"db","count":0,"cpus":0,"memory":0}`: errorOf(s.AskBootFiles(ctx, to, &virtual.Spec{Name: "db"})),
+		`POST /rpc/v1/disks {"kind":"delete","host":"cn001","disk":"d"}`:      s.RemoteDisks.ChangeDisk(ctx, to, request),
 	}
 }
 

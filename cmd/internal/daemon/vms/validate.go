@@ -2,12 +2,18 @@ package vms
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/image"
+	"rollcall/control"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -62,6 +68,34 @@ func checkBootFilesInTime(images string, isHost bool, s *virtual.Spec) error {
 	}
 	return fmt.Errorf("virtual cluster %s: the image directory %s did not answer within %v, so nothing was changed: check its storage server",
 		s.Name, images, imagesTimeout)
+}
+
+// checkBootFilesOnHosts returns an error if all hosts in the view reject the files of a spec, which may be nil. A VM
+// host has checked its own files instead. A host that does not answer may have the files, so it lets the command pass.
+func (s *Hosting) checkBootFilesOnHosts(ctx context.Context, top *view.Group, spec *virtual.Spec) error {
+	if spec == nil || s.Config.VirtualHost() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)
+	defer cancel()
+	hosts, _ := s.hostsToAsk(top)
+	var problems []string
+	survey.QueryAll(hosts, func(host control.Entry) *string {
+		problem, err := s.AskBootFiles(ctx, s.DaemonOf(host.Name).RPC, spec)
+		if err != nil || *problem == "" {
+			cancel() // The other answers no longer matter.
+			return nil
+		}
+		return problem
+	}, func(host control.Entry, problem *string) {
+		if problem != nil {
+			problems = append(problems, fmt.Sprintf("%s (on %s, and no other host in the view can boot it either)", *problem, host.Name))
+		}
+	})
+	if len(hosts) == 0 || len(problems) < len(hosts) {
+		return nil
+	}
+	return errors.New(slices.Min(problems))
 }
 
 // checkBootFiles validates the files that a VM boots from. They must be in the images directory, because otherwise any
