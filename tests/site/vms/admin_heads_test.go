@@ -16,7 +16,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// These steps work on the only head node, while the VM hosts keep running.
+// These steps work on the head nodes, or on all VM hosts while the head nodes keep running.
 
 // TestGuestsOutlastWorkOnHead checks V8 with real guests on shared disks, which any host could start. The hosts are in
 // different racks, so they return one after the other.
@@ -79,6 +79,13 @@ func (s *site) virtualCluster(name string) *publish.VirtualCluster {
 
 func (s *site) headSteps() []step {
 	keepingGuests := func(work cluster.HeadStep) func() { return func() { s.keepGuestsDuring(work) } }
+	if s.threeHeads {
+		return []step{
+			{"reboot the head", keepingGuests(cluster.Reboot)}, {"crash the head", keepingGuests(cluster.Crash)},
+			{"reinstall the head", keepingGuests(cluster.Reinstall)}, {"crash all heads", s.crashAllHeads}, {"crash all heads", s.crashAllHeads},
+			{"switch all hosts off", s.switchHostsOff},
+		}
+	}
 	return []step{
 		{"reboot the head", keepingGuests(cluster.Reboot)}, {"reboot the head", keepingGuests(cluster.Reboot)},
 		{"crash the head", keepingGuests(cluster.Crash)}, {"crash the head", keepingGuests(cluster.Crash)},
@@ -113,6 +120,15 @@ func (s *site) keepGuests(what string, step func()) {
 func (s *site) keepGuestsDuring(step cluster.HeadStep) {
 	s.Helper()
 	s.keepGuests(string(step), func() { s.workOnHead(step) })
+}
+
+func (s *site) crashAllHeads() {
+	s.keepGuests("crash", func() {
+		s.must(s.lab.Kill(s.lab.Heads()...))
+		time.Sleep(siteGrace + 2*time.Second)
+		s.boot(s.lab.Nodes()[:len(s.lab.Heads())]...)
+		s.awaitView()
+	})
 }
 
 // reinstallHead makes the cluster forget all VMs.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ type siteOptions struct {
 	shared     bool // shared puts the disks on shared storage.
 	expires    bool // expires lets retained disks expire within a step.
 	hasHead    bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
+	threeHeads bool // threeHeads adds two further head nodes. It requires hasHead.
 	realQEMU   bool
 	largeDisks bool // largeDisks leaves the hosts' directories on the lab's file system.
 	random     *rand.Rand
@@ -34,7 +36,7 @@ type siteOptions struct {
 	firstCommands string
 }
 
-// site is a lab with one founder and two VM hosts, together with what its administrator expects of it.
+// site is a lab with one or three founders and two VM hosts, together with what its administrator expects of it.
 type site struct {
 	*host
 	siteOptions
@@ -66,8 +68,12 @@ func startSite(t *testing.T, o siteOptions) *site {
 	if o.hasHead { // The lab's short found_wait would leave a rack too little time to return on a busy computer.
 		options.Heads, options.Groups, options.FoundWait = 1, 3, 4*time.Second
 	}
+	if o.threeHeads {
+		s.names = []string{"n04", "n05"}
+		options.Heads, options.Nodes, options.VMHosts = 3, 5, []string{"n04", "n05"}
+	}
 	s.host = buildLab(t, options)
-	s.root, s.hosts = filepath.Dir(s.dir), s.lab.Nodes()[1:]
+	s.root, s.hosts = filepath.Dir(s.dir), s.lab.Nodes()[options.Nodes-2:]
 	s.prepareFiles()
 	if !o.hasHead {
 		s.set("founders", s.name)
@@ -128,7 +134,8 @@ func (s *site) setDirs(name string) {
 
 func (s *site) awaitView() {
 	s.Helper()
-	all := s.name + "," + strings.Join(s.names, ",")
+	founders := s.lab.Names()[:len(s.lab.Nodes())-len(s.hosts)]
+	all := strings.Join(slices.Concat(founders, s.names), ",")
 	for _, n := range s.lab.Nodes() {
 		s.rollcall("--socket", n.Socket(), "wait", all, "alive")
 	}
@@ -153,7 +160,7 @@ func (s *site) boot(nodes ...*cluster.Node) {
 		s.must(s.lab.Boot(n.Name))
 	}
 	for _, n := range nodes {
-		if s.must(s.lab.WaitForAPI(s.Context(), n.Name)); n.Name != s.name {
+		if s.must(s.lab.WaitForAPI(s.Context(), n.Name)); slices.Contains(s.hosts, n) {
 			s.must(s.lab.StartVMD(n.Name))
 		}
 	}

@@ -20,7 +20,7 @@ var (
 )
 
 // TestRandomAdministrator applies random procedures of the manual to real daemons, and audits the disks after each.
-// The site has a head node, unless it must do without the features of later releases.
+// The site has one head node or three, unless it must do without the features of later releases.
 func TestRandomAdministrator(t *testing.T) {
 	for seed := *adminSeed; seed < *adminSeed+*adminSeeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { administer(t, seed, false) })
@@ -37,7 +37,10 @@ func TestRandomAdministratorWithQEMU(t *testing.T) {
 func administer(t *testing.T, seed uint64, realQEMU bool) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	shared := seed%4 == 0 || realQEMU && seed%2 == 0
-	s := startSite(t, siteOptions{hasHead: !*released, shared: shared, realQEMU: realQEMU, expires: random.IntN(2) == 0, random: random})
+	s := startSite(t, siteOptions{
+		hasHead: !*released, threeHeads: !*released && seed%3 == 0,
+		shared: shared, realQEMU: realQEMU, expires: random.IntN(2) == 0, random: random,
+	})
 	s.do("create", s.createAny)
 	steps := slices.DeleteFunc(s.steps(), func(s step) bool { return !regexp.MustCompile(*only).MatchString(s.name) })
 	for range *adminSteps {
