@@ -156,12 +156,9 @@ func (s *Hosting) recoverVMs(ctx context.Context, top *view.Group, o publish.Vir
 		return fmt.Errorf("recover VMs: %.200s did not answer, and may have further VMs or newer disks: start both services there, or add --partial",
 			hostlist.Fold(silent))
 	}
-	names, err := hostlist.Expand(o.Names)
+	claims, err := selectClaims(claims, o.Names, t)
 	if err != nil {
 		return fmt.Errorf("recover VMs: %w", err)
-	}
-	if len(names) > 0 {
-		claims = slices.DeleteFunc(claims, func(c claim) bool { return !slices.Contains(names, c.name) && !slices.Contains(names, c.cluster.Name) })
 	}
 	winners, undecided := decideClaims(claims, o.To)
 	orders, blocked := adoptionsFor(s.Config.Node, winners, t, s.Config.Virtual.Addresses)
@@ -177,6 +174,22 @@ func (s *Hosting) recoverVMs(ctx context.Context, top *view.Group, o publish.Vir
 		return fmt.Errorf("%w (%d VMs in all are not recovered, and any others are)", problems[0], len(problems))
 	}
 	return nil
+}
+
+// selectClaims returns the claims to the VMs and virtual clusters in a hostlist, or all claims if the list is empty.
+func selectClaims(claims []claim, list string, t *virtual.Table) ([]claim, error) {
+	names, err := hostlist.Expand(list)
+	if err != nil || len(names) == 0 {
+		return claims, err
+	}
+	for _, name := range names {
+		_, known := t.Machine(name)
+		isClaimed := slices.ContainsFunc(claims, func(c claim) bool { return c.name == name || c.cluster.Name == name })
+		if !isClaimed && known == nil && t.Cluster(name) == nil {
+			return nil, fmt.Errorf("no host has %.80s: rollcall vc disks names the forgotten VMs", name)
+		}
+	}
+	return slices.DeleteFunc(claims, func(c claim) bool { return !slices.Contains(names, c.name) && !slices.Contains(names, c.cluster.Name) }), nil
 }
 
 // compareClaims returns a negative number if a is the better of two claims to one VM. The newer disk wins, and then the

@@ -55,6 +55,10 @@ func TestRecoveryNeedsAllHosts(t *testing.T) {
 	}
 	o.Partial = true
 	must.Do(t, s.Provide(t.Context(), o))
+	o.Names = "mpi1,mpi2"
+	if err := s.Provide(t.Context(), o); err == nil || !strings.Contains(err.Error(), "no host has mpi2") {
+		t.Errorf("the recovery of a VM on the silent host gives %v", err)
+	}
 }
 
 func TestClaimsAreDecidedByDisksOrOperator(t *testing.T) {
