@@ -250,12 +250,12 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "after a reboot of the head nodes the hosts that return first get all VMs",
-		patches: []patch{awaitsOnlyInNewInstance},
+		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
 		check:   "one-head-vms", breaks: "V8", seeds: "30",
 	},
 	{
 		name:    "after three head nodes have lost their quorum the hosts that return first get all VMs",
-		patches: []patch{awaitsOnlyInNewInstance},
+		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
 		check:   "three-heads-vms", breaks: "V8", seeds: "100",
 	},
 	{
@@ -270,7 +270,7 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a local disk gets only the grace period after a reboot of the head nodes",
-		patches: []patch{awaitsOnlyInNewInstance},
+		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
 		check:   "sim TestLocalDiskAwaitsHostThatDiedMeanwhile", breaks: "lost its disk",
 	},
 	{
@@ -334,6 +334,10 @@ var outdatedTable = patch{
 var awaitsOnlyInNewInstance = patch{
 	"internal/placement/away.go", " || rules.Ballot(t.Ballot).Generation() != l.proposer.Ballot().Generation()", "",
 }
+
+// ignoresLostHosts disables the rule for hosts that are lost together. That rule usually also applies after the cluster
+// was away, because the root then sees no host at first.
+var ignoresLostHosts = patch{"internal/placement/losses.go", "Several: recent > 1, All: s.all", "Several: recent < 0"}
 
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.
 // Only the other rules against delayed duplicates then protect the table.

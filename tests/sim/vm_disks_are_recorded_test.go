@@ -198,11 +198,14 @@ func TestVMKeepsItsDiskWithoutFounders(t *testing.T) {
 	s := withLocalDisks(t, 1, testGrace)
 	s.recordDisks()
 	founders := s.hosts[:2] // These are two of the three founders, and a minority of the group.
-	s.keepsVMsInPlace(func() {
-		each(founders, (*host).powerOff)
-		s.Run(3 * testGrace)
-		each(founders, (*host).powerOn)
-	})
+	first, second := founders[1], founders[0]
+	name := s.vmOn(second)
+	first.powerOff()
+	s.Run(2 * control.ReturnTime(s.FoundWait)) // The hosts must not be lost together.
+	second.powerOff()
+	if s.Run(3 * testGrace); s.placement(s.hosts[2])[name] != "" {
+		t.Errorf("VMs lost their disks: %v", s.placement(s.hosts[2]))
+	}
 }
 
 // TestEndOfWaitIsNotRemembered lets a VM's wait end while no other host has capacity. By the time that one has, the VM
