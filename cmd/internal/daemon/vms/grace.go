@@ -38,7 +38,7 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 		case m.Host != "" || m.Disk == "" || m.Stopped || m.Anew:
 		case !r.Disk.IsLocal() && !hasLocalDisks(&s.Config.Virtual, c):
 			if r.Marks.Has(virtual.MarkBooting) && c.Wait == 0 {
-				d.Why = fmt.Sprintf("it waits up to %v for %s, which ran it before the cluster or all hosts were away, and then for a host with capacity",
+				d.Why = fmt.Sprintf("it waits up to %v for %s, which ran it before the outage, and then for a host with capacity",
 					control.ReturnTime(s.Config.FoundWait), m.Disk)
 			}
 		case s.inMaintenance(m.Disk):
@@ -46,17 +46,14 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is under network maintenance", m.Disk)
 		case members()[m.Disk] && r.Disk.IsLocal():
 			d.WaitsFor = publish.WaitUnavailable
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk but %s; rollcall vc move %s starts it elsewhere without its data",
-				m.Disk, s.whyUnavailable(t, m.Disk), d.Name)
+			d.Why = waitsUntilMoved(m.Disk, "but "+s.whyUnavailable(t, m.Disk), d.Name)
 		case members()[m.Disk]:
 		case r.Marks.Has(virtual.MarkQueued) && c.Wait >= 0:
 			d.WaitsFor = publish.WaitStopped
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk and was not running it; rollcall vc move %s starts it elsewhere without its data",
-				m.Disk, d.Name)
+			d.Why = waitsUntilMoved(m.Disk, "and was not running it", d.Name)
 		case r.Marks.Has(virtual.MarkBooting) && r.Disk.IsLocal() && c.Wait >= 0:
 			d.WaitsFor = publish.WaitBoot
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk and was lost with other nodes; rollcall vc move %s starts it elsewhere without its data",
-				m.Disk, d.Name)
+			d.Why = waitsUntilMoved(m.Disk, "and was lost with other nodes", d.Name)
 		case c.Wait != 0:
 			d.WaitsFor = publish.WaitHost
 		case grace > 0:
@@ -70,6 +67,11 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk, or for a majority of the founders and a host with capacity", m.Disk)
 		}
 	}
+}
+
+// waitsUntilMoved explains a wait without a limit. state continues the sentence about the host.
+func waitsUntilMoved(host, state, vm string) string {
+	return fmt.Sprintf("it waits for %s, which has its disk %s; rollcall vc move %s starts it elsewhere without its data", host, state, vm)
 }
 
 // whyUnavailable says why a host that is in the view does not run a VM whose disk it has.

@@ -29,7 +29,8 @@ func newForgettingHost(t *testing.T) (*diskHost, *publish.HostedDocument) {
 func (h *diskHost) expectGuests(running, started, fenced int) {
 	h.t.Helper()
 	if f := h.fake; len(f.runs) != running || f.started != started || len(f.fenced) != fenced {
-		h.t.Fatalf("%d guests run after %d starts and %d new fences, want %d, %d and %d", len(f.runs), f.started, len(f.fenced), running, started, fenced)
+		h.t.Fatalf("%d guests run after %d starts and %d new fences, want %d, %d and %d",
+			len(f.runs), f.started, len(f.fenced), running, started, fenced)
 	}
 }
 

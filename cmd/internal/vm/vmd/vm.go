@@ -134,7 +134,8 @@ func (m *vm) reasonToWait(a *assignment, err error) string {
 	const locked = "its disk is still locked by its previous host or by another program, or its file system has no locks"
 	switch {
 	case qemu.Locked(err) && m.report.State == publish.MachineWaits && time.Since(m.report.Since) > lockPatience:
-		return fmt.Sprintf("%s (%s); NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server", locked, oneLine(err))
+		return fmt.Sprintf("%s (%s); NFS 3 keeps the locks of a crashed host, so boot that host or clear its locks on the server",
+			locked, oneLine(err))
 	case qemu.Locked(err):
 		return fmt.Sprintf("%s (%s)", locked, oneLine(err))
 	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse), errors.Is(err, errDiskRetained),
