@@ -111,6 +111,8 @@ func (v *watchedVM) whyLost() string {
 		return "it is restarted on " + m.Host + ": " + migration.Why
 	case migration != nil && migration.Outcome == publish.MigrationMoved:
 		return ""
+	case m.Host != v.origin && migration != nil && migration.Outcome == "":
+		return "" // The report may still be that of the source, with the reason for an earlier restart.
 	case m.Host != v.origin && m.Anew != "", m.Host == v.origin && v.restartedInPlace():
 		return "it was restarted on " + m.Host + ": " + lastLine(m.Anew)
 	}

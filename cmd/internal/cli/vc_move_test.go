@@ -171,3 +171,14 @@ func TestUnfinishedMigrationIsCanceled(t *testing.T) {
 		})
 	}
 }
+
+func TestLateReportOfSourceIsNoRestart(t *testing.T) {
+	const reason = "it was started at the operator's request after a stop"
+	v := newWatchedVM(&publish.VirtualMachine{Host: "cn001", State: publish.MachineRuns, Starts: 1, Anew: reason})
+	v.now = &publish.VirtualMachine{
+		Host: "cn002", State: publish.MachineMigrates, Starts: 1, Anew: reason, Migration: &publish.Migration{Phase: publish.MigrationHandover},
+	}
+	if why := v.whyLost(); why != "" {
+		t.Errorf("the guest counts as lost: %s", why)
+	}
+}
