@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
 	"rollcall/view"
 )
 
@@ -65,7 +64,7 @@ func TestSharedFailuresAreNotCounted(t *testing.T) {
 				setLinks(!slices.Contains(late, i), h)
 			}
 			if stall >= s.hosts[3].reg.LostAfter() && len(late) > 0 {
-				s.wait(control.ReturnTime(foundWait))
+				s.wait(foundWait)
 			}
 			s.wait(1500 * time.Millisecond)
 		}

@@ -4,13 +4,8 @@ package mutants
 var stallMutants = []mutant{
 	{
 		name:    "nodes get no time to return after a stall without a quorum",
-		patches: []patch{{"internal/member/away.go", "protocol.ReturnTime(n.Cfg.FoundWait)", "protocol.ReturnTime(0)"}},
+		patches: []patch{{"internal/member/away.go", "protocol.ReconnectTime(n.Cfg.FoundWait)", "protocol.ReconnectTime(0)"}},
 		check:   "stalls", breaks: "G12", seeds: "300",
-	},
-	{
-		name:    "a late group delays the view of its survivor for the whole time to return",
-		patches: []patch{{"internal/hierarchy/leaderless_groups.go", "n.Leader().NoteAsking(slot)", ""}},
-		check:   "sim TestSurvivorOfLateGroupGetsViewInTime", breaks: "do not agree",
 	},
 	{
 		name:    "late nodes block a graceful departure",
@@ -18,13 +13,8 @@ var stallMutants = []mutant{
 		check:   "sim TestAwaitedNodesBlockNoDeparture", breaks: "could not leave",
 	},
 	{
-		name:    "a late node delays its next incarnation for the whole time to return",
-		patches: []patch{{"internal/leader/admit.go", "ad.NoteAsking(n, entry.Slot)", ""}},
-		check:   "sim TestNextIncarnationOfLateNodeGetsViewInTime", breaks: "do not agree",
-	},
-	{
 		name:    "a group is removed if its former leader returns first",
-		patches: []patch{{"internal/leader/child_leaders.go", "shortenedWait(n, n.Away.ReturnBy, at)", "at"}},
+		patches: []patch{{"internal/leader/child_leaders.go", " || n.Now.Before(n.Away.ReturnBy)", ""}},
 		check:   "sim TestGroupStaysIfItsPortsReturnOneByOne", breaks: "live nodes were removed",
 	},
 	{

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// This file applies rule 4 of check_stalls.go. It demands found_wait, which is the time that a node gets even if
-// other nodes wait for its removal.
+// This file applies rule 4 of check_stalls.go.
 
 // mayStillReturn reports whether the top level, whose newest view is last, has recently had a long outage since which
 // it has never reached c.

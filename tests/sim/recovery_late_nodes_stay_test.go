@@ -44,7 +44,7 @@ func withLateNodes(t *testing.T, test func(s scenario, late []*host, lateAreBack
 func TestLateNodesStayAfterQuorumReturns(t *testing.T) {
 	withLateNodes(t, func(s scenario, late []*host, lateAreBack func()) {
 		before := s.placement(late[0])
-		s.expectValidFor(2*s.FoundWait, s.except(late...))
+		s.expectValidFor(4*time.Second, s.except(late...))
 		lateAreBack()
 		s.agree(s.hosts, RecoveryTime)
 		s.expectNoLiveRemoved("")
@@ -58,7 +58,7 @@ func TestLateNodesStayAfterQuorumReturns(t *testing.T) {
 func TestNodesThatDoNotReturnAreRemoved(t *testing.T) {
 	withLateNodes(t, func(s scenario, late []*host, _ func()) {
 		each(late, (*host).powerOff)
-		s.agree(s.except(late...), control.ReturnTime(s.FoundWait))
+		s.agree(s.except(late...), s.FoundWait)
 		s.awaitVMs(len(s.hosts), s.except(late...)...)
 	})
 }
@@ -71,7 +71,7 @@ func TestNextRootAwaitsLateNodesToo(t *testing.T) {
 		} else {
 			root.askToLeadGroup(next)
 		}
-		s.Run(s.FoundWait)
+		s.Run(4 * time.Second)
 		s.require("another node is the root", s.root() != root)
 		lateAreBack()
 		s.agree(s.hosts, RecoveryTime)

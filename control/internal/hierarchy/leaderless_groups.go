@@ -58,7 +58,6 @@ func (l *leaderlessNodes) answer(h *hostState, m *protocol.Message) bool {
 			continue
 		}
 		if n.Leader().InView().Or(n.Leader().Joiners()).Has(slot) {
-			n.Leader().NoteAsking(slot)
 			leader := n.Leader().NewestRoster().At(slot)
 			switch {
 			case leader == nil, leader.RPC == m.From.RPC: // A sender that has the slot is about to lead.

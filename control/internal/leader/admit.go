@@ -82,7 +82,6 @@ func (ad *admitter) Admit(n *member.State, m *protocol.Message) {
 			answer(protocol.AnswerWaiting, protocol.EncodeReason(why))
 			return
 		}
-		ad.NoteAsking(n, entry.Slot)
 		answer(protocol.AnswerWaiting, "the node's previous incarnation must be removed first")
 	case protocol.HasRegister(m) && ad.batch.admits(&m.From):
 		answer(protocol.AnswerWaiting, ad.WhyDelayed(n))

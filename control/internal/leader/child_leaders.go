@@ -47,8 +47,7 @@ func (l *Leader) noteRetired(n *member.State, slot uint16) {
 // away, a former leader may be back before the rest of its group.
 func (l *Leader) releaseRetired(n *member.State) {
 	for s := range l.failures.retired.All() {
-		at := l.failures.retiredAt[s]
-		mayElect := handover.AwaitsElection(n, s, at) || n.Now.Before(shortenedWait(n, n.Away.ReturnBy, at))
+		mayElect := handover.AwaitsElection(n, s, l.failures.retiredAt[s]) || n.Now.Before(n.Away.ReturnBy)
 		if !handover.MayHaveSuccessor(n, s) || !mayElect {
 			l.failures.retired.Clear(s)
 			l.failures.leaving.Set(s)

@@ -14,5 +14,5 @@ type Outage struct {
 // NoteAway records that the top level has long had no leader. Only a campaign without a quorum shows an outage, because
 // a quorum may merely be waiting for a candidate whose turn is late or whose daemon gets no CPU time.
 func (n *State) NoteAway() {
-	n.Away = Outage{LastSeenAt: n.UnansweredAt, ReturnBy: n.UnansweredAt.Add(protocol.ReturnTime(n.Cfg.FoundWait))}
+	n.Away = Outage{LastSeenAt: n.UnansweredAt, ReturnBy: n.UnansweredAt.Add(protocol.ReconnectTime(n.Cfg.FoundWait))}
 }

@@ -59,9 +59,6 @@ func (l LeaderHandle) Headless() rules.Bitmap { return l.node.Leader.Headless() 
 // NoteWanted records that a node without a register waits to join the child group in a slot.
 func (l LeaderHandle) NoteWanted(slot uint16) { l.node.Leader.NoteWanted(slot) }
 
-// NoteAsking records that a running node has no view while the holder of a slot is silent.
-func (l LeaderHandle) NoteAsking(slot uint16) { l.node.Leader.NoteAsking(l.node.State, slot) }
-
 // IsAdmitting reports whether the leader is distributing a roster that no decided view uses yet.
 func (l LeaderHandle) IsAdmitting() bool { return l.node.Leader.InProgress() }
 
