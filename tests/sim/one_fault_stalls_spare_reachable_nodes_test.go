@@ -111,15 +111,17 @@ func TestProbesWithoutQuorumAreNoEvidence(t *testing.T) {
 }
 
 // TestOldProbesAreNoEvidence stalls the leader's link, and then the whole network just before the election. All ports
-// return at the same time.
+// return at the same time. After the shorter stall, the new leader does not wait for late nodes.
 func TestOldProbesAreNoEvidence(t *testing.T) {
-	stallScenario(t, 20, []int{4}, func(s scenario) {
-		leader := s.leader()
-		s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.1))
-		s.stallLinks(s.intervals(25.5), leader)
-		s.Run(s.intervals(5.5))
-		s.stall(nil, Stall{Scope: ScopeNetwork, Length: s.intervals(20)})
-	})
+	for _, length := range []float64{12, 20} {
+		stallScenario(t, 20, []int{4}, func(s scenario) {
+			leader := s.leader()
+			s.Run(leader.clock.When(leader.tally.DueAt) - s.Now + s.intervals(0.1))
+			s.stallLinks(s.intervals(5.5+length), leader)
+			s.Run(s.intervals(5.5))
+			s.stall(nil, Stall{Scope: ScopeNetwork, Length: s.intervals(length)})
+		})
+	}
 }
 
 // TestPairWaitsForALatePort stalls all ports. One node's port returns a little later than that of its partner, which is
