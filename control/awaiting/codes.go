@@ -81,7 +81,7 @@ var Table = []Section{
 			"Run `rollcall join` on the founders that the message names."},
 		{InstanceNotOver,
 			"The previous instance (lifetime) of the cluster may still be running on nodes that do not answer, or only those nodes know whether it is. The founders therefore do not bootstrap another.",
-			"Start the nodes that the message names. If they are lost permanently, see [Force a recovery](../troubleshoot.md#force-a-recovery)."},
+			"Start the nodes that the message names. If they are lost permanently, see [Force a recovery](../recover.md)."},
 		{LeaderUnreachable, "Other nodes report that the cluster is running, but this node cannot reach its leader.",
 			"Repair the network between this node and the leader that the message names."},
 		{DuplicateCluster, "Another cluster with the same name and key is running on this network.",
@@ -89,7 +89,7 @@ var Table = []Section{
 		{Vote,
 			"The cluster is running, but this node has voted for a restart whose proposer does not answer. The node cannot be a top-level voter meanwhile.",
 			"A node that is no founder drops its vote soon after `found_wait`. Otherwise, start the founder that the message names. " +
-				"If it is lost permanently, [cancel the vote](../troubleshoot.md#cancel-a-vote)."},
+				"If it is lost permanently, [cancel the vote](../recover.md#cancel-a-vote)."},
 	}},
 	{"Joining a cluster", []Description{
 		{Group, "The cluster is running, but this node's group has not been formed yet.",
@@ -122,7 +122,7 @@ var Table = []Section{
 		{Quorum, "The group has no leader, and too few members answer to elect one.",
 			"Restart the missing nodes of the group, or repair the network between them. If the message names head nodes, check that they run."},
 		{SeatsQuorum, "The cluster has no leader, and too few of the voters above the groups answer to elect one.",
-			"Restart the missing voters, or repair the network. If they are lost permanently, see [Force a recovery](../troubleshoot.md#force-a-recovery)."},
+			"Restart the missing voters, or repair the network. If they are lost permanently, see [Force a recovery](../recover.md)."},
 		{Isolated, "The group has a leader, but cannot reach the cluster leader. No view is valid in this group.",
 			"If the message names head nodes, check that they run. Otherwise, or if other groups have valid views, check the group's uplink."},
 	}},

@@ -50,7 +50,7 @@ var (
 )
 
 func readManual(t testing.TB) (text string) {
-	for _, name := range []string{"install", "operate", "troubleshoot"} {
+	for _, name := range []string{"install", "operate", "troubleshoot", "recover"} {
 		page, err := os.ReadFile("../../docs/" + name + ".md")
 		must.Do(t, err)
 		text += string(page)

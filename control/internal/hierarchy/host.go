@@ -152,7 +152,7 @@ func (h *Host) checkAbandon() {
 			return
 		}
 		why = "this node still belongs to a cluster, so there is nothing to bootstrap; if that cluster has " +
-			"permanently lost its quorum, see docs/troubleshoot.md"
+			"permanently lost its quorum, see docs/recover.md"
 	case missing != "" && !h.in.Force:
 		why = "the cluster is still running: this node is only waiting for " + missing
 	case latest == 0 && n.Founder().DetectsDuplicate(h.now):
