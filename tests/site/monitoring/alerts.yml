@@ -403,3 +403,36 @@ tests:
             exp_annotations:
               summary: "tofu: node cn007 is degraded: loss on ib0"
               description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."
+
+  - name: the head node crashes while the compute nodes are off, except for one that has left
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '0x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x5 stale'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '0x30'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_heads_info{cluster="tofu",job="rollcall",instance="cn001:7747",heads="head1"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RollcallNoDaemonAnswers"}', value: 1}]
+
+  - name: the head node crashes, and a node that has left has missed the end of the head node's announcement
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '1x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x5 stale'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '0x30'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_expected_away_timestamp_seconds{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '3153600000x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn002:7747"}', values: '1x5 0x25'}
+      - {series: 'rollcall_expected_away_timestamp_seconds{cluster="tofu",job="rollcall",instance="cn002:7747"}', values: '0x30'}
+      - {series: 'rollcall_heads_info{cluster="tofu",job="rollcall",instance="cn002:7747",heads="head1"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RollcallHeadsDown"}', value: 1}]
