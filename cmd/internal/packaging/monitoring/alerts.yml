@@ -39,8 +39,13 @@ groups:
         expr: max by (cluster, exported_cluster) (rollcall_view_valid unless rollcall_left == 1) == 0
 
       # The clusters that may be away because of announced work. If no daemon answers, the last report applies.
+      # A node that has left does not count, because it does not learn that an announcement has ended.
       - record: rollcall:expected_away
-        expr: (max by (job, cluster, exported_cluster) (rollcall_expected_away_timestamp_seconds) or rollcall:expected_away) > time()
+        expr: |
+          (
+            max by (job, cluster, exported_cluster) (rollcall_expected_away_timestamp_seconds unless rollcall_left == 1)
+              or rollcall:expected_away
+          ) > time()
 
       # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
       # leaders report them, so the last report applies while a cluster is away.
@@ -250,8 +255,9 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
+      # A node that has left does not count, because it reports nothing about the others.
       - alert: RollcallNoDaemonAnswers
-        expr: max by (job) (up{job="rollcall"}) == 0 unless on (job) rollcall:expected_away
+        expr: max by (job) (up{job="rollcall"} unless on (job, instance) rollcall_left == 1) == 0 unless on (job) rollcall:expected_away
         for: 5m
         labels: {severity: critical}
         annotations:
