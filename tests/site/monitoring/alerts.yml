@@ -436,3 +436,16 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RollcallHeadsDown"}', value: 1}]
+
+  - name: a node whose name has a domain is off as announced
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn001.hpc.example:7747"}', values: '0x30'}
+      - {series: 'up{job="rollcall",instance="cn002.hpc.example:7747"}', values: '0x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x30'}
+      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn001.hpc.example",state="planned"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RollcallDaemonUnreachable",instance="cn002.hpc.example:7747"}', value: 1}]
