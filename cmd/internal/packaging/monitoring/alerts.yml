@@ -48,11 +48,14 @@ groups:
           ) > time()
 
       # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
-      # leaders report them, so the last report applies while a cluster is away.
+      # leaders report them, so the last report applies while a cluster is away. The names lose their domains.
       - record: rollcall:excused_nodes
         expr: |
           max by (cluster, exported_cluster, node) (
-            label_replace(rollcall_expected_down or rollcall_member_state, "node", "$1", "exported_node", "(.+)")
+            label_replace(
+              label_replace(rollcall_expected_down or rollcall_member_state, "node", "$1", "exported_node", "(.+)"),
+              "node", "$1", "node", "([^.]+).*"
+            )
           )
             or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
 
