@@ -68,3 +68,13 @@ func TestUnknownFindingsAreNormalAtFirst(t *testing.T) {
 		}
 	}
 }
+
+// The installation guide runs doctor right after the first start.
+func TestDoctorDoesNotBlameTCPAfterStart(t *testing.T) {
+	for age, want := range map[time.Duration]string{time.Second: "normal", time.Hour: "check TCP"} {
+		found := checkDegraded(&publish.StatusDocument{FindingsUnknown: true, Valid: true, Started: time.Now().Add(-age)})
+		if len(found) != 1 || !strings.Contains(found[0].What, want) {
+			t.Errorf("%v after the start: got %+v, want %q", age, found, want)
+		}
+	}
+}
