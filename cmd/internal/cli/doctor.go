@@ -258,7 +258,11 @@ func (a *app) checkDaemon(ctx context.Context, given bool, c *config.Config) []f
 // checkDegraded reports the cluster's findings that concern this node.
 func checkDegraded(s *publish.StatusDocument) (found []finding) {
 	if s.FindingsUnknown && s.Valid {
-		found = append(found, finding{"finding", verdictNote, findingsUnknown, ""})
+		what := findingsUnknown
+		if time.Since(s.Started) <= findingsWait {
+			what = findingsPending
+		}
+		found = append(found, finding{"finding", verdictNote, what, ""})
 	}
 	for _, f := range s.Findings {
 		found = append(found, finding{f.Label(), verdictNote, f.String(), f.NextCheck})

@@ -95,6 +95,9 @@ func describeAcknowledgment(f publish.Finding) string {
 // findingsUnknown describes a daemon that has a valid view but no current list of findings.
 const findingsUnknown = "the cluster's findings are unknown here; if that lasts, check TCP between this node and its leader"
 
+// findingsPending replaces findingsUnknown while the first list may still arrive.
+const findingsPending = "the cluster's findings are not known yet, which is normal in a node's first minute"
+
 // explainUnknownFindings returns a line if a node with a valid view has no findings. The line gives advice only if they
 // should have arrived since the node started and joined.
 func (a *app) explainUnknownFindings(ctx context.Context, s *publish.StatusDocument) [][2]string {
@@ -107,7 +110,7 @@ func (a *app) explainUnknownFindings(ctx context.Context, s *publish.StatusDocum
 		isNew = err == nil && time.Since(self.Since) <= findingsWait
 	}
 	if isNew {
-		return [][2]string{{"finding", "the cluster's findings are not known yet, which is normal in a node's first minute"}}
+		return [][2]string{{"finding", findingsPending}}
 	}
 	return [][2]string{{"finding", findingsUnknown}}
 }
