@@ -197,7 +197,7 @@ type Announcement struct {
 	publish.Expected
 	// Forget is the time at which this announcement and all that it replaced have ended.
 	Forget time.Time `json:"forget"`
-	// Boots holds the last known boot identity of each node if UntilBack is set. It omits nodes that were never seen.
+	// Boots holds the boot identity of each node if UntilBack is set. It omits nodes that were not members then.
 	Boots map[string]uint32 `json:"boots,omitempty"`
 }
 

@@ -38,12 +38,10 @@ type checkInput struct {
 	announcements *Snapshot
 }
 
-// BootsOf returns the last known boot identity of each of the named nodes, for rpc.Announcement.Boots.
+// BootsOf returns the boot identity of each named node that is a member, for rpc.Announcement.Boots. Any other node is
+// down already, so it is back as soon as it joins, even without a reboot.
 func BootsOf(in *snapshot.View, names []string) map[string]uint32 {
 	known := map[string]uint32{}
-	for _, d := range in.Gone() {
-		known[d.Name] = d.Boot()
-	}
 	for m := range in.Cluster.Top.All() {
 		known[m.Name] = m.Boot()
 	}

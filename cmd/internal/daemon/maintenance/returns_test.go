@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
@@ -124,5 +125,24 @@ func TestNodesThatAreOffCauseNoChecks(t *testing.T) {
 	s.endReturned(s.survey.Installed().Cluster, time.Now())
 	if s.CheckReturns(); len(s.returns.due) > 0 {
 		t.Error("another check is due")
+	}
+}
+
+// A dismissed node is planned until it joins again. If only its link had failed, it joins without a reboot.
+func TestDismissalEndsWhenNodeRejoinsWithoutReboot(t *testing.T) {
+	now := time.Now()
+	s, down := newTestStore(t, t.TempDir())
+	withoutNode := snapshot.NewView(viewWithBoots(7, -1)).After(snapshot.NewView(viewWithBoots(7, 7)).After(nil))
+	dismissal := untilBack("cn2", now)
+	dismissal.Down[0].Boots = BootsOf(withoutNode, []string{"cn2"})
+	must.Do(t, s.Merge(dismissal))
+	s.endReturned(withoutNode.Cluster, now)
+	if diff := cmp.Diff([]string{"cn2"}, *down); diff != "" {
+		t.Errorf("the announcement has ended before the node joined (-want +got):\n%s", diff)
+	}
+	s.endReturned(viewWithBoots(7, 7), now.Add(5*time.Minute))
+	s.endReturned(viewWithBoots(7, -1), now.Add(10*time.Minute))
+	if diff := cmp.Diff([]string(nil), *down); diff != "" {
+		t.Errorf("the announcement hides the node's next crash (-want +got):\n%s", diff)
 	}
 }
