@@ -65,6 +65,7 @@ type Expectation struct {
 
 	// UntilBack makes the announcement last for each node until that node is a member again after a reboot. For must
 	// then be 0. The announcement also ends for a node that is a member 15 minutes later, or at any time after that.
+	// A node that is out of the view already needs no reboot. The daemon refuses the request if it costs the quorum.
 	UntilBack bool `json:"until_back,omitempty"`
 }
 

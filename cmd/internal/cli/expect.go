@@ -81,10 +81,11 @@ seconds, provided that there is a successor that is not expected to be down.
 
 With --until-back, the announcement has no time limit, and ends for each node when that node has
 rebooted and joined. Use it for power saving, or to dismiss a crashed node that may never return.
-The nodes must go down within 15 minutes, because any that is a member after that counts as back.
+A node that is out of the view already is back when it joins, even without a reboot. The others
+must go down within 15 minutes, because any that is a member after that counts as back.
 
 The command warns if a group would lose its quorum without the nodes. If the whole cluster would,
-it refuses unless you give --force.
+it refuses unless you give --force and --for.
 
 The command also lists the VMs on these nodes. With --drain, it live-migrates them before it
 returns, and the nodes get no new VMs until you run rollcall vc undrain.`,

@@ -177,7 +177,7 @@ func (s *Source) validateExpectation(o *publish.Expectation, announcements *main
 }
 
 // checkQuorum returns warnings about the effects of taking down the requested nodes together with the nodes that are
-// already expected to be down. If the cluster would lose its quorum, it returns an error unless the request is forced.
+// already expected to be down. If the cluster would lose its quorum, acceptLossOfQuorum decides.
 func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warnings []string, err error) {
 	in := s.Installed()
 	if in == nil {
@@ -201,10 +201,7 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 			hostlist.Fold(leaders)))
 	}
 	if loss := s.lossOfHeads(structure.Seats, down); loss != "" && slices.ContainsFunc(structure.Seats, isRequested) {
-		if o.Force {
-			return append(warnings, loss), nil
-		}
-		return nil, errors.New(loss + "; use --force to announce that outage")
+		return acceptLossOfQuorum(o, warnings, loss, "use --force to announce that outage")
 	}
 	var fatal []string
 	for _, g := range snapshot.Leaves(in.Cluster.Top) {
@@ -236,11 +233,20 @@ func (s *Source) checkQuorum(ctx context.Context, o *publish.Expectation) (warni
 		return warnings, nil
 	}
 	what := "the cluster would lose its quorum if the nodes went down simultaneously: " + strings.Join(fatal, ", ")
-	if o.Force {
-		return append(warnings, what), nil
+	return acceptLossOfQuorum(o, warnings, what,
+		"take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
+}
+
+// acceptLossOfQuorum adds the loss to the warnings if the request is forced and has an end. Otherwise it returns an
+// error.
+func acceptLossOfQuorum(o *publish.Expectation, warnings []string, loss, remedy string) ([]string, error) {
+	switch {
+	case o.UntilBack: // No alert would ever fire if the nodes failed to boot.
+		return nil, errors.New(loss + "; such an announcement needs an end, so replace --until-back with --for DURATION and --force")
+	case !o.Force:
+		return nil, errors.New(loss + "; " + remedy)
 	}
-	return nil, errors.New(
-		what + "; take them down a few at a time, or use --force if each node leaves gracefully, as with `rollcall leave` or poweroff")
+	return append(warnings, loss), nil
 }
 
 func filter(names []string, keep func(string) bool) (list []string) {

@@ -61,6 +61,10 @@ func TestCommandsSayWhenHeadsLoseTheirQuorum(t *testing.T) {
 		if warnings, err := s.checkQuorum(t.Context(), &o); err != nil || !slices.Contains(warnings, c.want) {
 			t.Errorf("expect down --force with the heads %s and the seats %s: %q, %v", c.heads, c.seats, warnings, err)
 		}
+		o.For, o.UntilBack = 0, true
+		if _, err := s.Expect(t.Context(), o); err == nil || !strings.HasPrefix(err.Error(), c.want+"; such an announcement needs an end") {
+			t.Errorf("expect down --until-back --force with the heads %s and the seats %s: %v", c.heads, c.seats, err)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/rpc"
 )
 
 // This file says which faults the announcements explain. Such faults cause no warning and no alert.
@@ -25,6 +26,7 @@ func (s *Snapshot) coveredUntil(name string) (until time.Time) {
 // AwayUntil returns the time until which the announcements explain that no view is valid. It is in the past if they do
 // not. A cluster with head nodes needs announcements for so many of them that the others have no quorum. Any other
 // cluster needs an announced outage of a majority of its nodes, because its quorum shrinks with nodes that shut down.
+// The result is never later than the last fixed end, because a head node that fails to boot must raise an alert.
 func (s *Snapshot) AwayUntil(c *config.Config) time.Time {
 	var ends []time.Time
 	fatal := c.Size()/2 + 1 // fatal is the number of announcements that it takes.
@@ -42,7 +44,23 @@ func (s *Snapshot) AwayUntil(c *config.Config) time.Time {
 		return time.Time{}
 	}
 	slices.SortFunc(ends, time.Time.Compare)
-	return ends[len(ends)-fatal]
+	until := ends[len(ends)-fatal]
+	if c.Seats == config.SeatsFounders {
+		return slices.MinFunc([]time.Time{until, s.lastFixedEnd(c.Founders)}, time.Time.Compare)
+	}
+	return until
+}
+
+// lastFixedEnd returns the latest end of the nodes' announcements, apart from those that last until a node is back.
+func (s *Snapshot) lastFixedEnd(names []string) (last time.Time) {
+	for _, name := range names {
+		for _, entry := range []*rpc.Announcement{s.Down[name], s.Outages[name]} {
+			if entry != nil && !entry.UntilBack && entry.Until.After(last) {
+				last = entry.Until
+			}
+		}
+	}
+	return last
 }
 
 // HeadsNeeded returns how many of a cluster's head nodes must run for a valid view, if the others have left gracefully.

@@ -45,3 +45,23 @@ func TestAwayUntilNeedsAnnouncementsForTheQuorum(t *testing.T) {
 		}
 	}
 }
+
+// An operator can dismiss a head node that has lost its seat, so several requests may add up to the quorum.
+func TestOnlyAFixedEndExplainsThatTheClusterIsAway(t *testing.T) {
+	c := &config.Config{Seats: config.SeatsFounders, Founders: []string{"h1", "h2", "h3"}}
+	inAnHour := time.Now().Add(time.Hour)
+	fixed := &rpc.Announcement{Expected: publish.Expected{Until: inAnHour}}
+	open := &rpc.Announcement{Expected: publish.Expected{Until: inAnHour.AddDate(100, 0, 0), UntilBack: true}}
+	for name, test := range map[string]struct {
+		down Announcements
+		want time.Time
+	}{
+		"no fixed end":        {Announcements{"h1": open, "h2": open}, time.Time{}},
+		"one dismissed head":  {Announcements{"h1": open, "h2": fixed}, inAnHour},
+		"two dismissed heads": {Announcements{"h1": open, "h2": open, "h3": fixed}, inAnHour},
+	} {
+		if got := (&Snapshot{Down: test.down}).AwayUntil(c); !got.Equal(test.want) {
+			t.Errorf("%s: the cluster may be away until %v, want %v", name, got, test.want)
+		}
+	}
+}
