@@ -51,6 +51,9 @@ type Document struct {
 	// may be stale although they are shown as alive, and their other nodes may be in quarantine.
 	UnansweredGroups []uint16 `json:"unanswered_groups,omitempty"`
 
+	// OlderGroups lists those of UnansweredGroups for which the daemon has reached a release that lacks the query.
+	OlderGroups []uint16 `json:"older_groups,omitempty"`
+
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
 	// it to detect an outdated line. It is zero outside streams.
 	Told time.Time `json:"told,omitzero"`
@@ -189,6 +192,8 @@ type GroupDocument struct {
 
 	// Unanswered is true if the daemon has asked the group without success, so that Members lacks the details.
 	Unanswered bool `json:"unanswered,omitempty"`
+	// Older is true if the cause of Unanswered is an older release; see Document.OlderGroups.
+	Older bool `json:"older,omitempty"`
 }
 
 // GroupEntry describes one slot of a group. The fields that come from heartbeat replies are filled in only on the
@@ -242,6 +247,8 @@ type NodeDocument struct {
 
 	// Unanswered is true if the daemon has asked the node's group without success; see Document.UnansweredGroups.
 	Unanswered bool `json:"unanswered,omitempty"`
+	// Older is true if the cause of Unanswered is an older release; see Document.OlderGroups.
+	Older bool `json:"older,omitempty"`
 }
 
 // Denied counts the frames and RPCs that a node has rejected. The counters are the same as in StatsDocument.

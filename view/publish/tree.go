@@ -26,6 +26,7 @@ type TreeDocument struct {
 	Groups []TreeBranch `json:"groups"`
 
 	UnansweredGroups []uint16 `json:"unanswered_groups,omitempty"` // see Document.UnansweredGroups
+	OlderGroups      []uint16 `json:"older_groups,omitempty"`      // see Document.OlderGroups
 }
 
 // GroupLabel returns the label to display for a group. It is the group's name, or "group" and its number if it has no
@@ -88,7 +89,7 @@ func NewTree(d *Document, groups []TreeBranch, led Structure) TreeDocument {
 	}
 	t := TreeDocument{
 		Schema: Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Hash: d.Hash, Leader: cmp.Or(led.Root, d.Leader), Valid: d.Valid,
-		Seats: led.Seats, Groups: groups, UnansweredGroups: d.UnansweredGroups,
+		Seats: led.Seats, Groups: groups, UnansweredGroups: d.UnansweredGroups, OlderGroups: d.OlderGroups,
 	}
 	unknown := make([]int, len(groups))
 	for _, m := range d.Members {

@@ -30,6 +30,7 @@ type fake struct {
 	stop   func()
 
 	isGroupSilent atomic.Bool // isGroupSilent is true if the group does not answer an inquiry.
+	isGroupOlder  atomic.Bool // isGroupOlder makes an older release the cause of isGroupSilent.
 
 	mu           sync.Mutex
 	doc          publish.Document

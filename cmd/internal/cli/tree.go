@@ -44,9 +44,7 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 	if err != nil {
 		return err
 	}
-	if labels := unansweredGroups(t); len(labels) > 0 {
-		a.note("%s", unansweredNote(hostlist.Fold(labels)))
-	}
+	a.noteUnansweredGroups(t.UnansweredGroups, t.OlderGroups, func(group uint16) []string { return labelsOf(t, group) })
 	switch a.output {
 	case outputJSON:
 		err = a.json(t)
@@ -71,10 +69,10 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 	return err
 }
 
-// unansweredGroups returns the labels of the groups that did not answer.
-func unansweredGroups(t *publish.TreeDocument) (labels []string) {
+// labelsOf returns the label of a group, or nil if the tree lacks that group.
+func labelsOf(t *publish.TreeDocument, group uint16) (labels []string) {
 	for i := range t.Groups {
-		if b := &t.Groups[i]; slices.Contains(t.UnansweredGroups, b.Group) {
+		if b := &t.Groups[i]; b.Group == group {
 			labels = append(labels, publish.GroupLabel(b.Name, b.Group))
 		}
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -34,10 +35,14 @@ func (s *Source) readmit(ctx context.Context, o publish.Order) error {
 	if in, l := s.currentView(); l.valid && in.Cluster.Group(group) == nil {
 		return fmt.Errorf("%s is not in the view, so no leader excludes %s; run `rollcall status` on that node", s.label(group), o.Node)
 	}
-	if _, err := readmitQuery.ask(ctx, s, group, o.Node); err != nil {
-		return fmt.Errorf("ask %s to readmit %s: %w; run the command on a member of that group", s.label(group), o.Node, err)
+	_, err := readmitQuery.ask(ctx, s, group, o.Node)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if s.runsOlderRelease(group, err) {
+		err = errors.New("the daemons that answer for it run an older release")
+	}
+	return fmt.Errorf("ask %s to readmit %s: %w; run the command on a member of that group", s.label(group), o.Node, err)
 }
 
 // doHere passes a command to this daemon's event loop.

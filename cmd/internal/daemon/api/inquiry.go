@@ -77,6 +77,7 @@ func (q *inquiry) View() publish.Document {
 		return d
 	}
 	d.UnansweredGroups = states.Unanswered
+	d.OlderGroups = states.Older
 	if len(states.Members) == 0 {
 		return d
 	}
@@ -129,8 +130,8 @@ func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.Group
 	}
 	report, err := slotsQuery.ask(ctx, q.daemon, d.Group, "")
 	if err != nil {
-		d.Unanswered = true
 		q.copyStates(d.Group, d.Members)
+		d.Unanswered, d.Older = true, q.daemon.runsOlderRelease(d.Group, err)
 		return d, nil
 	}
 	for i := range report.Members { // The leader may have started too late to know when a member joined.
@@ -166,7 +167,8 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 	if err != nil {
 		entries := []publish.GroupEntry{d.GroupEntry}
 		q.copyStates(d.Group, entries)
-		d.GroupEntry, d.Unanswered = entries[0], true
+		d.GroupEntry = entries[0]
+		d.Unanswered, d.Older = true, q.daemon.runsOlderRelease(d.Group, err)
 		return d, true
 	}
 	m := publish.Member{Group: d.Group, State: d.State, Since: d.Since}
