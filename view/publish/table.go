@@ -79,8 +79,19 @@ func Headline(d *Document) string {
 	case d.Valid:
 		valid = fmt.Sprintf("valid for %v", time.Duration(d.LeaseMS)*time.Millisecond)
 	}
-	return fmt.Sprintf("cluster %s  instance %d  epoch %d  hash %s  leader %s  %s",
-		d.Cluster, d.Instance, d.Epoch, d.Hash, leader, valid)
+	return fmt.Sprintf("cluster %s  instance %d  epoch %d  hash %s  leader %s  %s%s",
+		d.Cluster, d.Instance, d.Epoch, d.Hash, leader, valid, EpochSuffix(d.Epoch))
+}
+
+// epochsPerGeneration is the size of the range of epoch numbers that each generation of a cluster uses.
+const epochsPerGeneration = 1_000_000_000_000
+
+// EpochSuffix returns the text that ends a line for people if its epoch has jumped. Otherwise it returns "".
+func EpochSuffix(epoch uint64) string {
+	if epoch <= epochsPerGeneration {
+		return ""
+	}
+	return " (epochs jump to the next trillion at each recovery)"
 }
 
 // rowsByState returns one row for each state that has nodes. If since is true, it appends the time of the last change.

@@ -94,3 +94,14 @@ func TestHeadlineOfAShortLease(t *testing.T) {
 		t.Errorf("a valid view is shown as %q", got)
 	}
 }
+
+func TestHeadlineExplainsAnEpochThatHasJumped(t *testing.T) {
+	for epoch, want := range map[uint64]string{
+		1_000_000_000_000: "NOT VALID",
+		1_000_000_000_001: "NOT VALID (epochs jump to the next trillion at each recovery)",
+	} {
+		if got := Headline(&Document{Instance: 1, Epoch: epoch}); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want the ending %q", got, want)
+		}
+	}
+}

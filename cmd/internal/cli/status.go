@@ -25,7 +25,6 @@ obvious lines, which appear only if they apply, are:
 
   awaiting   what the node is waiting for; see docs/reference/status-codes.md
   unreached  a daemon that this node failed to reach while waiting
-  leader     the leader of this node's group
   seat       the node's vote on the view of a cluster with several groups
   frames     the data plane, transport and interface that carry heartbeats
   degraded   a finding that blames this node
@@ -74,8 +73,8 @@ func describeMembership(s *publish.StatusDocument) [][2]string {
 		{"founders", hostlist.Fold(s.Founders)},
 		{"role", describeRole(s)},
 		{"awaiting", describeAwaiting(s)},
-		{"view", describeView(s)},
-		{"leader", s.Leader},
+		{"view", describeView(s) + publish.EpochSuffix(s.Epoch)},
+		{"leader", describeLeader(s)},
 		{"seat", describeSeat(s)},
 	}
 	if s.Awaiting != "" { // If this node waits for nothing, unreachable peers are not its problem.
@@ -99,6 +98,14 @@ func describeRole(s *publish.StatusDocument) string {
 	return s.Role
 }
 
+// describeLeader names the leader of the node's group, which need not lead the cluster. It returns "" if there is none.
+func describeLeader(s *publish.StatusDocument) string {
+	if s.Leader == "" {
+		return ""
+	}
+	return s.Leader + " (of this node's group)"
+}
+
 // describeSeat describes the node's seat, or why it waits for one. It returns "" for any other node.
 func describeSeat(s *publish.StatusDocument) string {
 	i := slices.IndexFunc(s.Places, func(p publish.Place) bool { return p.Seat })
@@ -107,7 +114,7 @@ func describeSeat(s *publish.StatusDocument) string {
 	}
 	switch seat, waiting := &s.Places[i], describeWaiting(&s.Places[i], s.AwaitingCode); {
 	case seat.Role != "absent" && seat.Role != "left":
-		return fmt.Sprintf("number %d%s", seat.Slot, waiting)
+		return "held, so this node votes on the cluster's view" + waiting
 	case waiting != "" && s.Role != "left":
 		return "none" + waiting
 	}

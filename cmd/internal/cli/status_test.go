@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rollcall/view/publish"
 )
 
@@ -56,6 +58,23 @@ func TestRoleCoversBothLevels(t *testing.T) {
 		if got := describeRole(&s); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestStatusExplainsEpochLeaderAndSeat(t *testing.T) {
+	s := &publish.StatusDocument{
+		Role: "follower", Leader: "head2", Instance: 1, Epoch: 1_000_000_000_003, Valid: true, LeaseMS: 400,
+		Places: []publish.Place{{Level: 1, Seat: true, Slot: 248, Role: "follower"}},
+	}
+	want := [][2]string{
+		{"role", "follower"},
+		{"view", "instance 1, epoch 1000000000003, valid for 400 ms (epochs jump to the next trillion at each recovery)"},
+		{"leader", "head2 (of this node's group)"},
+		{"seat", "held, so this node votes on the cluster's view"},
+	}
+	got := slices.DeleteFunc(describeMembership(s), func(line [2]string) bool { return line[1] == "" })
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("-want +got:\n%s", diff)
 	}
 }
 
