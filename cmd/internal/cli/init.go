@@ -39,7 +39,8 @@ func (a *app) initCommand() *cobra.Command {
 		Short: "Create the configuration and the key of a new cluster",
 		Long: `Write the configuration and the key of a new cluster, with this host as its head node. The nodes
 come from a hostlist or from Slurm's files, and are grouped as by rollcall config generate.
-Heartbeats use the subnet of this host in which the nodes' names resolve.
+Heartbeats use the subnet of this host in which the nodes' names resolve, or one that contains
+all such subnets.
 
 The command prints its choices and the next steps, and starts nothing. It never overwrites a file.
 It fails if the configuration exists, and uses the key next to it if there already is one.`,

@@ -140,6 +140,7 @@ func (a *app) resolveAll(ctx context.Context, nodes []string) (resolved map[stri
 }
 
 // chooseSubnet returns the first of this host's subnets that contains all resolved nodes, and the reason for it.
+// If the nodes are spread over several of them, it returns the smallest subnet that contains those and no other.
 // It does not guess, because a wrong subnet would keep nodes from joining.
 func chooseSubnet(subnets []netip.Prefix, resolved map[string][]netip.Addr) (_ netip.Prefix, reason string, _ error) {
 	switch {
@@ -166,7 +167,54 @@ func chooseSubnet(subnets []netip.Prefix, resolved map[string][]netip.Addr) (_ n
 			best, fewest = subnet, outside
 		}
 	}
+	enclosing, isExact := encloseNodes(subnets, resolved)
+	if isExact {
+		return enclosing, "the nodes' names resolve to several networks of this host within it", nil
+	}
+	suggestion := ""
+	if enclosing.IsValid() {
+		suggestion = ", such as " + enclosing.String()
+	}
 	example := slices.MinFunc(fewest, hostlist.Compare)
 	return netip.Prefix{}, "", fmt.Errorf("no subnet of this host contains all nodes, and %s lacks %.300s (%s is %s); "+
-		"give --interfaces a subnet that contains all nodes and this host", best, hostlist.Fold(fewest), example, resolved[example][0])
+		"give --interfaces a subnet that contains all nodes and this host%s", best, hostlist.Fold(fewest), example, resolved[example][0], suggestion)
+}
+
+// widestSubnet is the shortest prefix length that init proposes. A shorter one would span unrelated networks.
+const widestSubnet = 8
+
+// encloseNodes returns the smallest subnet that contains the nodes and this host's subnets to which they belong. The
+// subnet is invalid if there is none, or if this host is outside of it. isExact is true if this host has an interface
+// in the network of each node, and no other interface in the result.
+func encloseNodes(subnets []netip.Prefix, resolved map[string][]netip.Addr) (enclosing netip.Prefix, isExact bool) {
+	var networks []netip.Prefix
+	areAllLocal := true
+	for _, addresses := range resolved {
+		i := slices.IndexFunc(subnets, func(subnet netip.Prefix) bool { return slices.ContainsFunc(addresses, subnet.Contains) })
+		if i >= 0 {
+			networks = append(networks, subnets[i])
+		} else {
+			networks = append(networks, netip.PrefixFrom(addresses[0], addresses[0].BitLen()))
+			areAllLocal = false
+		}
+	}
+	enclosing = enclose(networks)
+	if !slices.ContainsFunc(subnets, enclosing.Overlaps) {
+		return netip.Prefix{}, false
+	}
+	isUnrelated := func(subnet netip.Prefix) bool {
+		return enclosing.Overlaps(subnet) && !slices.Contains(networks, subnet)
+	}
+	return enclosing, areAllLocal && !slices.ContainsFunc(subnets, isUnrelated)
+}
+
+// enclose returns the smallest subnet that contains one or more networks. It is invalid if it would be too wide.
+func enclose(networks []netip.Prefix) netip.Prefix {
+	for bits := networks[0].Bits(); bits >= widestSubnet; bits-- {
+		subnet := netip.PrefixFrom(networks[0].Addr(), bits).Masked()
+		if !slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Bits() < bits || !subnet.Contains(n.Addr()) }) {
+			return subnet
+		}
+	}
+	return netip.Prefix{}
 }

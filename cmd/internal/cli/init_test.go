@@ -138,12 +138,20 @@ Next steps:
 	}
 }
 
+// addRack moves cn003 into a second rack, in which the head node has another interface.
+func addRack(h *fakeHead) {
+	h.addresses = append(h.addresses, "10.2.0.254/16")
+	h.hosts["cn003"] = "10.2.0.3"
+}
+
 func TestInitChooses(t *testing.T) {
 	const (
 		subnet = "interfaces = [\"10.1.0.0/16\"]\n"
 		heads  = "name  = \"service\"\nnodes = \"head1\"\n"
 	)
 	slurm := slurmDir(t, "ClusterName=Big_Iron\nNodeName=n[1-2] NodeHostname=cn[001-002]\nNodeName=cn003,localhost\n", "SwitchName=s0 Nodes=n[1-2]")
+	neighbors := slurmDir(t, "NodeName=cn[001-003]\n",
+		"SwitchName=s0 Nodes=cn[001-002]\nSwitchName=s1 Nodes=cn003\nSwitchName=top Switches=s[0-1]")
 	for name, c := range map[string]struct {
 		args    string
 		prepare func(*fakeHead)
@@ -157,7 +165,10 @@ func TestInitChooses(t *testing.T) {
 		"a name that does not resolve": {"cn[001-004]", nil, []string{subnet, "found no address for cn004;"}},
 		"a head with a public name": {"cn001 --heads head[1-3]", func(h *fakeHead) { h.hosts["head1"] = "192.0.2.7" },
 			[]string{subnet, `contacts   = ["10.1.0.254:7746", "head2:7746", "head3:7746"]`, `founders   = "head[1-3]"`}},
-		"a head with a loopback name": {"cn001", func(h *fakeHead) { h.hosts["head1"] = "127.0.1.1" }, []string{`["10.1.0.254:7746"]`}},
+		"a head with a loopback name":        {"cn001", func(h *fakeHead) { h.hosts["head1"] = "127.0.1.1" }, []string{`["10.1.0.254:7746"]`}},
+		"an interface in each rack":          {"cn[001-003]", addRack, []string{`interfaces = ["10.0.0.0/14"]`, "several networks of this host"}},
+		"small neighboring switches":         {"--slurm " + neighbors, nil, []string{"name  = \"s0-s1\"\nnodes = \"cn[001-003]\"\n"}},
+		"switches that do not fit one group": {"--size 2 --slurm " + neighbors, nil, []string{`name  = "s0"`, `name  = "s1"`}},
 		"the operator's subnet": {"cn[001-003] --interfaces 10.0.0.0/8", func(h *fakeHead) { h.hosts["cn003"] = "10.2.0.3" },
 			[]string{`interfaces = ["10.0.0.0/8"]`}},
 	} {
@@ -190,6 +201,12 @@ func TestInitWritesNothingIfInDoubt(t *testing.T) {
 		{"cn001 --interfaces 10.9.0.0/16", "no such interface", nil},
 		{"cn009", "choose among [192.0.2.0/24 10.1.0.0/16] with --interfaces", nil},
 		{"cn[001-003]", "10.1.0.0/16 lacks cn003 (cn003 is 10.2.0.3)", func(h *fakeHead) { h.hosts["cn003"] = "10.2.0.3" }},
+		{"cn[001-003]", "and this host, such as 10.0.0.0/14\n", func(h *fakeHead) { h.hosts["cn003"] = "10.2.0.3" }},
+		{"cn[001-003]", "and this host, such as 10.0.0.0/14\n", func(h *fakeHead) {
+			addRack(h)
+			h.addresses = append(h.addresses, "10.3.0.254/16") // No node is in this network.
+		}},
+		{"cn[001-003]", "and this host\n", func(h *fakeHead) { h.hosts["cn003"] = "192.0.2.3" }},
 		{"cn001", "in no subnet", func(h *fakeHead) { h.addresses = nil }},
 		{"cn001", "set a name", func(h *fakeHead) { h.hostname = "localhost.localdomain" }},
 	} {

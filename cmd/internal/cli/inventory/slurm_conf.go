@@ -32,10 +32,14 @@ const (
 	slurmNodesMax = config.GroupsMax * config.GroupNodesMax
 )
 
+// relevantKey matches the keys of a slurm.conf that describe the cluster's nodes.
+const relevantKey = `(NodeName|NodeHostname|ClusterName)`
+
 var (
 	slurmConfLine = regexp.MustCompile(`(?im)^\s*(NodeName|PartitionName|ClusterName|SlurmctldHost)\s*=`)
 	// relevantLine matches the lines that must be parsed. All others are skipped, because Slurm's keys change often.
-	relevantLine = regexp.MustCompile(`(?i)NodeName|NodeHostname|ClusterName`)
+	// A key starts the line, or stands between a space and "=". It is thus never a part of another key's value.
+	relevantLine = regexp.MustCompile(`(?i)^[\s\pZ]*` + relevantKey + `\b|[\s\pZ]` + relevantKey + `[\s\pZ]*=`)
 )
 
 // IsSlurmConf reports whether a file is a slurm.conf and not a topology.

@@ -29,11 +29,13 @@ func readConf(text string) (*SlurmConf, error) {
 
 func TestReadSlurmConf(t *testing.T) {
 	for text, want := range map[string]SlurmConf{
-		"# NodeName=a\nPartitionName=p Nodes=ALL\nSomeFutureKey+=1\n":   {},
-		"ClusterName=Tofu\n Include d/%c.conf # all\n":                  {"tofu", []SlurmNode{{"a1", "a1", ""}, {"a2", "a2", ""}}},
-		"nodename = n[2,1] \\\r\n NODEHOSTNAME=h[1-2] Reason=\"a b\"\r": {"", []SlurmNode{{"n2", "h1", ""}, {"n1", "h2", ""}}},
-		"NodeName=n[1-2] NodeHostname=h\nNodeName=n2":                   {"", []SlurmNode{{"n1", "h", ""}, {"n2", "h", ""}}},
-		"NodeName=n1 NodeHostname=10.0.0.1 NodeAddr=x":                  {"", []SlurmNode{{"n1", "n1", ""}}},
+		"# NodeName=a\nPartitionName=p Nodes=ALL\nSomeFutureKey+=1\n":          {},
+		"ClusterName=Tofu\n Include d/%c.conf # all\n":                         {"tofu", []SlurmNode{{"a1", "a1", ""}, {"a2", "a2", ""}}},
+		"nodename = n[2,1] \\\r\n NODEHOSTNAME=h[1-2] Reason=\"a b\"\r":        {"", []SlurmNode{{"n2", "h1", ""}, {"n1", "h2", ""}}},
+		"NodeName=n[1-2] NodeHostname=h\nNodeName=n2":                          {"", []SlurmNode{{"n1", "h", ""}, {"n2", "h", ""}}},
+		"NodeName=n1 NodeHostname=10.0.0.1 NodeAddr=x":                         {"", []SlurmNode{{"n1", "n1", ""}}},
+		"Prolog=/bin/p --clustername x --nodename=y\nEpilog=/bin/e nodename z": {},
+		"SlurmUser=slurm ClusterName=a":                                        {Cluster: "a"},
 		"NodeName=default State=cloud\nNodeName=DEFAULT CPUs=2\nNodeName=a\nNodeName=b State=FUTURE": {
 			"", []SlurmNode{{"a", "a", "CLOUD"}, {"b", "b", "FUTURE"}},
 		},
@@ -52,6 +54,8 @@ func TestReadSlurmConfRejectsWhatItCannotReadCompletely(t *testing.T) {
 		"Include /srv/bad.conf":                    "/srv/bad.conf:2: NodeName: ",
 		"Include slurm.conf":                       "includes itself",
 		"NodeName=a, b":                            `"b" is not KEY=VALUE`,
+		"\u00a0NodeName=a":                         "non-ASCII space",
+		"NodeName a":                               "is not KEY=VALUE",
 		"NodeName=a NodeName=b":                    "given twice",
 		"NodeName=a\n NodeHostname=b":              "slurm.conf:2: NodeHostname has no NodeName",
 		"NodeName=a CPUs=1\u00a0NodeHostname=b":    "non-ASCII space",
