@@ -294,8 +294,8 @@ var Keys = []Key{{
 		founders waits for missing nodes before it bootstraps the cluster. The missing nodes might still be running a
 		cluster that the founders do not know. A shorter wait speeds up a start with missing nodes, but gives such a cluster
 		less time to be noticed. If a founder is missing or has just started, the other founders wait two more seconds.
-		After the cluster was away, a missing node counts as gone, and VMs start without their hosts, only after three
-		times this wait.`},
+		After the cluster has restarted, a missing node counts as gone, and VMs start without their hosts, only after three
+		times this wait. After a network stall that has cost the quorum, late groups stay in the view for this time.`},
 }, {
 	Name:    "join_window",
 	Usage:   "`DURATION` within which joining nodes are admitted in one view change",
