@@ -88,6 +88,11 @@ var headMutants = []mutant{
 		check:   "sim TestOnlyHeadIsRolledBackRepeatedly", breaks: "follows instance",
 	},
 	{
+		name:    "a new instance passes the deciding vote to a head node that may have failed",
+		patches: []patch{{"internal/bootstrap/propose.go", "!n.Record().HasDecidingVote(f.Evidence)", "true"}},
+		check:   "sim TestDecidingVoteStaysWithHeadThatBeginsAnInstance", breaks: "do not agree",
+	},
+	{
 		name:    "a restored head node believes its own file that there are no VM hosts",
 		patches: []patch{{"internal/leader/admit_above.go", "max(n.MostVMHosts, m.Version)", "0"}},
 		check:   "sim TestRollbackToBeforeTheFirstVMFencesAllGuests", breaks: "kept its incarnation",

@@ -318,3 +318,20 @@ func TestHeadsThatAreLostPermanently(t *testing.T) {
 		})
 	}
 }
+
+// TestDecidingVoteStaysWithHeadThatBeginsAnInstance lets the other head node fail at different times after it has
+// answered the proposer. That head node comes first in the file.
+func TestDecidingVoteStaysWithHeadThatBeginsAnInstance(t *testing.T) {
+	for uptime := 100 * time.Millisecond; uptime < 2*time.Second; uptime += 400 * time.Millisecond {
+		s, heads, rack := startHeads(t, 2)
+		s.shutDownInTurn(rack...)
+		heads[0].leaveUntilJoin()
+		s.Run(5 * time.Second)
+		s.shutDownInTurn(heads[1])
+		s.require("the second head node has the deciding vote", heads[1].holdsDecidingVote())
+		each(s.except(heads[0]), (*host).powerOn)
+		s.Run(uptime)
+		heads[0].powerOff()
+		s.agree(s.except(heads[0]), RecoveryTime)
+	}
+}

@@ -140,15 +140,18 @@ func (f *Founder) readyFounders(n Node) []rules.Peer {
 }
 
 // rosterOfFounders returns the first roster of a new instance. It assigns slots to the ready founders in the order of
-// the configured list.
+// the configured list. A head node with the deciding vote stays first, because it begins the instance without waiting
+// for the other one, which may have failed since it answered.
 func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
+	c := n.Config()
+	if !n.Record().HasDecidingVote(f.Evidence) {
+		ready = slices.SortedFunc(slices.Values(ready), func(a, b rules.Peer) int {
+			return slices.Index(c.Founders, a.Name) - slices.Index(c.Founders, b.Name)
+		})
+	}
 	r := new(rules.Roster)
-	for _, name := range n.Config().Founders {
-		for _, p := range ready {
-			if p.Name == name && len(r.Seats) < rules.Slots-int(n.Config().FirstVoterSlot()) {
-				r.Seats = append(r.Seats, rules.Entry{Slot: n.Config().FirstVoterSlot() + uint16(len(r.Seats)), Peer: p})
-			}
-		}
+	for i, p := range ready[:min(len(ready), rules.Slots-int(c.FirstVoterSlot()))] {
+		r.Seats = append(r.Seats, rules.Entry{Slot: c.FirstVoterSlot() + uint16(i), Peer: p})
 	}
 	return r
 }
