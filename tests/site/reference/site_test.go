@@ -86,42 +86,51 @@ func examples(t *testing.T, page, heading, language string) (blocks []string) {
 	return blocks
 }
 
-// configuration returns the first example of the installation guide, for native XDP on the given interface.
-func (s *site) configuration(rail string) string {
-	example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
+// siteSettings returns the lines that this site adds to the top of its configuration.
+func siteSettings() string {
+	text := "attach = \"native\"\n"
 	if *interval != 0 {
-		example = fmt.Sprintf("interval = %q\n", *interval) + example
+		text += fmt.Sprintf("interval = %q\n", *interval)
 	}
-	return "attach = \"native\"\n" + strings.Replace(example, "10.1.0.0/16", rail, 1)
+	return text
 }
 
 var interfaceOf = map[string]string{head: "eth0", "cn001": "eth0", "cn002": "ens1", "cn003": "bond0"}
 
-// subnet selects the cluster's interface on every host.
-const subnet = "10.77.0.0/24"
-
-// installOld installs 0.6, which knows neither seats nor subnets, so each node gets a file with its own interface.
-func (s *site) installOld() {
-	seats := regexp.MustCompile(`(?m)^ *seats .*\n`)
-	s.install(s.oldPackage, func(node string) string { return seats.ReplaceAllString(s.configuration(interfaceOf[node]), "") })
+// initialize lets rollcall init write one configuration for all nodes from Slurm's files, and a key if there is none.
+// It adds the site's settings, and copies the file into the directories that the pattern overlays matches.
+func (s *site) initialize(overlays string) {
+	s.note("%s", s.run(head, "rollcall init --slurm /etc/slurm"))
+	s.write(head, "/etc/rollcall/rollcall.toml", "644", siteSettings()+s.run(head, "cat /etc/rollcall/rollcall.toml")+"\n")
+	s.run(head, "rollcall config check; for dir in "+overlays+"; do cp -p /etc/rollcall/rollcall.toml $dir; done")
 }
 
-// installNew installs the new package, with one file for all nodes.
+// installOld installs 0.6, which has no init and knows neither seats nor subnets. Each node therefore gets the example
+// of the installation guide with its own interface.
+func (s *site) installOld() {
+	s.install(s.oldPackage, func() {
+		example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
+		example = regexp.MustCompile(`(?m)^ *seats .*\n`).ReplaceAllString(example, "")
+		for _, node := range allNodes {
+			s.write(head, node+"/rollcall.toml", "644", siteSettings()+strings.Replace(example, "10.1.0.0/16", interfaceOf[node], 1))
+		}
+		s.run(head, "cp head1/rollcall.toml /etc/rollcall/; rollcall config check; rollcall keygen /etc/rollcall/cluster.key")
+	})
+}
+
+// installNew installs the new package with rollcall init.
 func (s *site) installNew() {
 	s.upgradeImage()
-	s.install(s.newPackage, func(string) string { return s.configuration(subnet) })
+	s.install(s.newPackage, func() { s.initialize("cn*") })
 }
 
-// install follows "Install a cluster", and then "Set up the service" for Slurm.
-func (s *site) install(deb string, configurationOf func(node string) string) {
+// install follows "Install a cluster", and then "Set up the service" for Slurm. configure must create the head node's
+// configuration and key, and put each compute node's configuration into the directory with that node's name.
+func (s *site) install(deb string, configure func()) {
 	must.Do(s, s.powerOn(allNodes...))
-	s.run(head, fmt.Sprintf("dpkg -i %[1]s; rm %[1]s", filepath.Base(deb)))
-	for _, node := range allNodes {
-		s.run(head, "mkdir "+node)
-		s.write(head, node+"/rollcall.toml", "644", configurationOf(node))
-	}
-	s.run(head, `cp head1/rollcall.toml /etc/rollcall/; rollcall config check; rollcall keygen /etc/rollcall/cluster.key
-		setpriv --reuid munge --regid munge --clear-groups mungekey
+	s.run(head, fmt.Sprintf("dpkg -i %[1]s; rm %[1]s; mkdir %[2]s", filepath.Base(deb), strings.Join(allNodes, " ")))
+	configure()
+	s.run(head, `setpriv --reuid munge --regid munge --clear-groups mungekey
 		for node in cn*; do cp -p /etc/rollcall/cluster.key /etc/munge/munge.key $node; mv $node /srv/overlays/; done
 		rollcall doctor; systemctl enable --now rollcalld
 		usermod --append --groups rollcall slurm; systemctl enable --now munge slurmctld`)
@@ -130,8 +139,8 @@ func (s *site) install(deb string, configurationOf func(node string) string) {
 	s.run(head, "rollcall slurm status 2>&1 | grep '^3 Slurm nodes are known'; systemctl enable --now rollcall-slurm")
 }
 
-// upgrade follows "Upgrade from 0.7", and then "Change the configuration" to adopt one file for all nodes, in which the
-// head node holds all seats. Neither may remove a node or disturb a job.
+// upgrade follows "Upgrade from 0.7", and then "Change the configuration" to adopt the file of rollcall init, in which
+// the head node holds all seats. Neither may remove a node or disturb a job.
 func (s *site) upgrade() {
 	j := s.submit("upgrade")
 	j.awaitProgress(1)
@@ -144,8 +153,8 @@ func (s *site) upgrade() {
 		s.note("%s: %s", allNodes[i], regexp.MustCompile(`the longest stall.*`).FindString(report))
 	}
 
-	s.write(head, "/etc/rollcall/rollcall.toml", "644", s.configuration(subnet))
-	s.run(head, "rollcall config check; for dir in /srv/overlays/*; do cp -p /etc/rollcall/rollcall.toml $dir; done")
+	s.run(head, "mv /etc/rollcall/rollcall.toml old.toml")
+	s.initialize("/srv/overlays/*")
 	s.runOn(computeNodes, "site-provision")
 	s.runOn(allNodes, "systemctl restart rollcalld")
 	s.await("rollcall verify >report; ! grep -E 'differs|not compared|silent' report", "")
