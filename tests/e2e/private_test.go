@@ -107,6 +107,17 @@ func (j *privateJob) awaitSteps(n, restarts int, nodes ...string) {
 	}
 }
 
+// awaitStoredVoters waits until the founder n01 has stored all nodes as voters, and its heartbeats have announced that.
+// Before then, the other nodes have no quorum without it.
+func (j *privateJob) awaitStoredVoters() {
+	j.Helper()
+	for _, node := range j.site.Names() {
+		isStored := func() bool { return j.inside("n01", "grep -q "+node+" ${ROLLCALL_SOCKET%/*}/state/record.json") == 0 }
+		must.Do(j, j.Until("n01 has stored "+node, isStored))
+	}
+	time.Sleep(time.Second)
+}
+
 // awaitEndOfRanks waits until the last ranks on the nodes no longer exist.
 func (j *privateJob) awaitEndOfRanks(nodes ...string) {
 	j.Helper()
@@ -236,10 +247,14 @@ func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
 // hides that failure, and exits with 0 before the wrapper can have lost a node.
 func TestJobWhoseRanksWereEndedFails(t *testing.T) {
 	t.Parallel()
-	site := startBareSite(t, cluster.Options{Nodes: 3})
+	site := startBareSite(t, cluster.Options{Nodes: 5}) // The others keep a quorum even if one or two daemons are starved.
 	j := startPrivateJob(t, site, "--grace 1s", "sh -c '"+guardedRanks+" & until [ -e finish ]; do sleep 0.1; done'")
+	j.awaitStoredVoters()
 	must.Do(t, site.Cut(netlab.Closed, "n01"))
-	j.awaitEndOfRanks("n02", "n03")
+	if j.inside("n02", "rollcall wait n01 gone -t 60s") != 0 {
+		t.Fatal("the other nodes have no quorum without n01")
+	}
+	j.awaitEndOfRanks(site.Names()[1:]...)
 	must.Do(t, j.Write("finish", ""))
 	time.Sleep(time.Second)
 	must.Do(t, site.Heal("n01"))
@@ -405,7 +420,7 @@ func TestJobSurvivesInPlace(t *testing.T) {
 // notice the loss that the first one ignores.
 func TestGuardsOfJobInPlaceEndOnlyWithTheirWrapper(t *testing.T) {
 	t.Parallel()
-	site := startBareSite(t, cluster.Options{Nodes: 4})
+	site := startBareSite(t, cluster.Options{Nodes: 6}) // A quorum remains even if a daemon is starved.
 	j := startPrivateJob(t, site, "--grace 1s --in-place", "sh -c '(rollcall run --nodes n01,n04 -- sleep 600; echo code $?) & "+guardedRanks+"'")
 	must.Do(t, site.Kill("n04"))
 	must.Do(t, j.Until("the second wrapper has ended", func() bool { return strings.Contains(j.Printed(), "code 75") }))
