@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	// pageExample matches a command of docs/bpftool.md, which may have a second line, and its output.
+	// pageExample matches a command of docs/reference/bpftool.md, which may have a second line, and its output.
 	pageExample = regexp.MustCompile(`(?m)^\$ (.*\|\n.*|.*)\n(.*)$`)
 	// variableText matches the parts of an output that differ between runs.
 	variableText = regexp.MustCompile(`tag \w+|\d+|(\{"key":\d+,"value":\d+\},)+`)
@@ -26,7 +26,7 @@ var (
 )
 
 func readBpftoolPage(t testing.TB) string {
-	page, err := os.ReadFile("../../docs/bpftool.md")
+	page, err := os.ReadFile("../../docs/reference/bpftool.md")
 	must.Do(t, err)
 	return string(page)
 }
