@@ -23,7 +23,7 @@ func needWholeManual(t testing.TB) {
 }
 
 // TestManualHasNoUntestedProcedure checks that each list of steps contains commands, and that a test names its heading.
-// The lab has no package manager and no firewalld. TestPackages removes the packages, and no test runs firewalld.
+// The lab has no package manager, so TestPackages removes the packages.
 func TestManualHasNoUntestedProcedure(t *testing.T) {
 	var tests []byte
 	for _, file := range []string{"install_test.go", "manual_test.go", "manual_repairs_test.go", "manual_heads_test.go"} {
@@ -37,8 +37,7 @@ func TestManualHasNoUntestedProcedure(t *testing.T) {
 		case !stepStart.MatchString(section):
 		case !stepCommand.MatchString(section):
 			t.Errorf("the steps under %q have no commands", heading)
-		case heading == "Uninstall", heading == "firewalld":
-		case heading == "Test your kernel": // Its steps only start the tests in tests/vm.
+		case heading == "Uninstall":
 		case heading == "Change the configuration": // Most other procedures include it.
 		case !strings.Contains(string(tests), `"`+heading+`"`):
 			t.Errorf("no test follows %q", heading)
@@ -122,6 +121,29 @@ func (site manualSite) followManual(t T) {
 	}
 	o.names = strings.ReplaceAll(o.about(o.on...).names, "n", "x")
 	o.follow("Rename nodes")
+}
+
+// TestManualDividesTheGroup goes from one group to two, with all founders in the first, and back.
+func TestManualDividesTheGroup(t *testing.T) {
+	needWholeManual(t)
+	retryOnStall(func(t T) {
+		t.Parallel()
+		o := newOperator(t, cluster.Options{Nodes: 5, Interval: 2 * defaultInterval, FoundWait: 3 * time.Second})
+		o.start(o.on)
+		o.waitForAnchor(o.agreed(o.on...))
+		const one = "[[group]]\nid = 0\nnodes = \"n[01-05]\"\n"
+		const two = "seats = \"founders\"\n[[group]]\nid = 0\nnodes = \"n[01-03]\"\n[[group]]\nid = 1\nnodes = \"n[04-05]\"\n"
+		for _, change := range []struct {
+			tables    string
+			lastGroup int
+		}{{two, 1}, {one, 0}} {
+			o.edit = o.replacing(`^(seats.*\n)?\[\[group\]\](?s).*`, change.tables)
+			o.about(o.on...).follow("Go from one group to several")
+			if got := int(o.agreed(o.on...).Members[4].Group); got != change.lastGroup {
+				t.Fatalf("n05 is in group %d, want %d", got, change.lastGroup)
+			}
+		}
+	})(t)
 }
 
 // TestRetireAsksAllGroups lets one node miss the next key. Every other group must refuse to retire the old one.
