@@ -85,12 +85,12 @@ func (t *Table) encodeAs(format byte) []byte {
 	return t.appendExtension(b, index)
 }
 
-// appendExtension appends the fields of formatExtended: the records and the away hosts, the drained hosts and each
-// cluster's Wait. It then appends, in table order, an entry for each VM that has a Disk or is Moving. The entry is the
-// VM's ID and the index of Disk shifted left by one bit. The lowest bit is Anew if there is a Disk, and otherwise
-// Moving.
+// appendExtension appends the fields of formatExtended: the records, the SSH keys and the away hosts, the drained hosts
+// and each cluster's Wait. It then appends, in table order, an entry for each VM that has a Disk or is Moving. The
+// entry is the VM's ID and the index of Disk shifted left by one bit. The lowest bit is Anew if there is a Disk, and
+// otherwise Moving.
 func (t *Table) appendExtension(b []byte, index map[string]uint64) []byte {
-	for _, hosts := range [][]string{append(t.Records.entries(), t.Away...), t.Drained} {
+	for _, hosts := range [][]string{append(t.Records.entries(), t.awayWithSSHKeys()...), t.Drained} {
 		b = binary.AppendUvarint(b, uint64(len(hosts)))
 		for _, name := range hosts {
 			b = appendText(b, name)
@@ -174,6 +174,7 @@ func Parse(b []byte) (*Table, error) {
 	if b[0] == formatPacked {
 		r.packedVMs(t)
 	}
+	t.takeSSHKeys()
 	if r.failed || len(r.rest) > 0 || !t.takeRecords() {
 		return nil, errors.New("parse table of virtual clusters: wrong length, or a number is out of range")
 	}

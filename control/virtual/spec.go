@@ -15,17 +15,18 @@ const (
 	ClustersMax = 1024
 	MachinesMax = 1 << 18 // MachinesMax limits the VMs of all clusters together.
 	// NameMax limits a cluster's name, in bytes. It leaves space for a VM's number in a valid host name.
-	NameMax   = 56
-	PathMax   = 1024            // PathMax limits a path, in bytes.
-	AppendMax = 1024            // AppendMax limits Spec.Append, in bytes.
-	KeyMax    = 256             // KeyMax limits a cluster's key, in bytes.
-	WhyMax    = 200             // WhyMax limits a failure reason, in bytes.
-	HostsMax  = 16 << 10        // HostsMax limits a folded hostlist, in bytes.
-	WaitMax   = 365 * 24 * 3600 // WaitMax limits Spec.Wait, in seconds.
-	CPUsMax   = 4096
-	MemoryMin = 1 << 20 // MemoryMin, MemoryMax and DiskMax are in bytes per VM.
-	MemoryMax = 1 << 46
-	DiskMax   = 1 << 46
+	NameMax    = 56
+	PathMax    = 1024            // PathMax limits a path, in bytes.
+	AppendMax  = 1024            // AppendMax limits Spec.Append, in bytes.
+	KeyMax     = 256             // KeyMax limits a cluster's key, in bytes.
+	WhyMax     = 200             // WhyMax limits a failure reason, in bytes.
+	HostsMax   = 16 << 10        // HostsMax limits a folded hostlist, in bytes.
+	SSHKeysMax = 8 << 10         // SSHKeysMax limits Spec.SSHKeys, in bytes.
+	WaitMax    = 365 * 24 * 3600 // WaitMax limits Spec.Wait, in seconds.
+	CPUsMax    = 4096
+	MemoryMin  = 1 << 20 // MemoryMin, MemoryMax and DiskMax are in bytes per VM.
+	MemoryMax  = 1 << 46
+	DiskMax    = 1 << 46
 )
 
 // Spec is the operator's description of a virtual cluster.
@@ -52,6 +53,10 @@ type Spec struct {
 	// Wait is how many seconds a VM waits for the host that has its disk, after that host has left the view, before
 	// another host starts the VM from its image. With WaitForever, the VM waits until an operator submits an OrderMove.
 	Wait int `json:"wait_for_host,omitempty"`
+
+	// SSHKeys holds the public keys with which users can log in to the VMs, one on each line. Releases up to 0.7
+	// reject an order that contains it.
+	SSHKeys string `json:"ssh_keys,omitempty"`
 }
 
 // WaitForever is the value of Spec.Wait that makes VMs wait for their hosts indefinitely.
@@ -73,7 +78,7 @@ func (s Spec) normalize() (Spec, error) {
 		}
 	}
 	switch {
-	case s.Count < 0 || s.Count > MachinesMax:
+	case !inRange(s.Count, 0, MachinesMax):
 		return invalid("%d VMs: must be 0 to %d", s.Count, MachinesMax)
 	case s.Image == "" && s.Kernel == "":
 		return invalid("the VMs have nothing to boot: specify an image or a kernel")
@@ -83,17 +88,19 @@ func (s Spec) normalize() (Spec, error) {
 		return invalid("a disk size or user data requires an image")
 	case len(s.Append) > AppendMax || !printable(s.Append):
 		return invalid("the kernel command line must be one line of UTF-8 with at most %d bytes", AppendMax)
+	case len(s.SSHKeys) > SSHKeysMax:
+		return invalid("the SSH keys have %d bytes, but at most %d are allowed", len(s.SSHKeys), SSHKeysMax)
 	case s.Disk > DiskMax:
 		return invalid("%v of disk per VM: the maximum is %v", size(s.Disk), size(DiskMax))
-	case s.CPUs < 1 || s.CPUs > CPUsMax:
+	case !inRange(s.CPUs, 1, CPUsMax):
 		return invalid("%d CPUs per VM: must be 1 to %d", s.CPUs, CPUsMax)
-	case s.Memory < MemoryMin || s.Memory > MemoryMax:
+	case !inRange(s.Memory, MemoryMin, MemoryMax):
 		return invalid("%v of memory per VM: must be %v to %v", size(s.Memory), size(MemoryMin), size(MemoryMax))
-	case s.Wait < WaitForever || s.Wait > WaitMax:
+	case !inRange(s.Wait, WaitForever, WaitMax):
 		return invalid("%d seconds to wait for a host: must be at most a year, or forever", s.Wait)
 	case s.Wait != 0 && s.Image == "":
 		return invalid("waiting for a host requires an image, because the VMs otherwise have no disk to wait for")
-	case s.MaxPerHost < 0 || s.MaxPerHost > MachinesMax:
+	case !inRange(s.MaxPerHost, 0, MachinesMax):
 		return invalid("a limit of %d VMs per host: must be 1 to %d, or 0 for no limit", s.MaxPerHost, MachinesMax)
 	}
 	named, err := hostlist.Expand(s.Hosts)
@@ -105,6 +112,8 @@ func (s Spec) normalize() (Spec, error) {
 	}
 	return s, nil
 }
+
+func inRange[T int | uint64](n, lowest, highest T) bool { return lowest <= n && n <= highest }
 
 // ValidName returns an error if name is not a valid name for a virtual cluster. The name must not end with a digit,
 // because the VMs of the cluster mpi are named mpi1, mpi2 and so on.

@@ -159,6 +159,7 @@ func (t *Table) countVMs() (n int) {
 func (t *Table) nextVersion() *Table {
 	n := *t
 	n.Version++
+	n.Away = withoutSSHKeys(t.Away)
 	n.Clusters = slices.Clone(t.Clusters)
 	return &n
 }

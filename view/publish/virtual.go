@@ -22,6 +22,9 @@ import (
 // VirtualMachinesMax is the maximum number of VMs in a virtual cluster. It equals the maximum size of a group.
 const VirtualMachinesMax = 256
 
+// VirtualSSHKeysMax limits VirtualSpec.SSHKeys, in bytes.
+const VirtualSSHKeysMax = 8 << 10
+
 // VirtualSpec is the user's definition of a virtual cluster, which is a set of identical VMs.
 type VirtualSpec struct {
 	Name  string `json:"name"`
@@ -41,6 +44,9 @@ type VirtualSpec struct {
 	// Wait is the number of seconds for which a VM waits for the failed host that has its disk, before another host
 	// starts it from its image. The value -1 makes it wait until an operator intervenes.
 	Wait int `json:"wait_for_host,omitempty"`
+
+	// SSHKeys holds lines of an authorized_keys file. cloud-init gives them to the default user of each new disk.
+	SSHKeys string `json:"ssh_keys,omitempty"`
 }
 
 // ImagePath returns a path of a VirtualSpec in the form in which the cluster stores it. images is the directory to

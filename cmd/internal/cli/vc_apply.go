@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,12 +35,14 @@ func (a *app) vcApplyCommand() *cobra.Command {
 that the file omits keeps its present value. The command prints each change, and when it takes
 effect. It restarts no VM. If count is lower than before, it removes VMs and retains their disks.
 
-The keys are name and the flags of rollcall vc create, with underscores for dashes:
+The keys are name and the flags of rollcall vc create, with underscores for dashes. A relative
+ssh_key refers to the directory of FILE.
 
   name      = "mpi"
   count     = 8
   image     = "debian.qcow2"
   disk      = "20G"
+  ssh_key   = "~/.ssh/id_ed25519.pub"
   user_data = "mpi.yaml"
   memory    = "2G"`,
 		Example:           "  rollcall vc apply mpi.toml --dry-run\n  rollcall vc apply mpi.toml",
@@ -54,7 +57,7 @@ The keys are name and the flags of rollcall vc create, with underscores for dash
 				}
 				defer f.Close()
 			}
-			spec, given, err := readSpec(f)
+			spec, given, err := readSpec(f, filepath.Dir(args[0]))
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
@@ -114,14 +117,16 @@ const (
 // specKey is a key of a virtual cluster's file, other than name.
 type specKey struct {
 	name, effect string
-	text         func(*publish.VirtualSpec) string   // text formats the value.
+	text         func(*publish.VirtualSpec) string // text formats the value.
+	differs      func(a, b *publish.VirtualSpec) bool
 	take         func(to, from *publish.VirtualSpec) // take copies the value.
 }
 
-func keyFor[T any](name, effect string, field func(*publish.VirtualSpec) *T, format func(T) string) specKey {
+func keyFor[T comparable](name, effect string, field func(*publish.VirtualSpec) *T, format func(T) string) specKey {
 	return specKey{
 		name, effect,
 		func(s *publish.VirtualSpec) string { return format(*field(s)) },
+		func(a, b *publish.VirtualSpec) bool { return *field(a) != *field(b) },
 		func(to, from *publish.VirtualSpec) { *field(to) = *field(from) },
 	}
 }
@@ -130,6 +135,7 @@ var specKeys = []specKey{
 	keyFor("count", effectNow, func(s *publish.VirtualSpec) *int { return &s.Count }, strconv.Itoa),
 	keyFor("image", effectNewDisks, func(s *publish.VirtualSpec) *string { return &s.Image }, strconv.Quote),
 	keyFor("disk", effectNewDisks, func(s *publish.VirtualSpec) *uint64 { return &s.Disk }, exactSize),
+	keyFor("ssh_key", effectNewDisks, func(s *publish.VirtualSpec) *string { return &s.SSHKeys }, sshKeysText),
 	keyFor("user_data", effectNextStart, func(s *publish.VirtualSpec) *string { return &s.UserData }, strconv.Quote),
 	keyFor("kernel", effectNextStart, func(s *publish.VirtualSpec) *string { return &s.Kernel }, strconv.Quote),
 	keyFor("initrd", effectNextStart, func(s *publish.VirtualSpec) *string { return &s.Initrd }, strconv.Quote),
@@ -210,7 +216,7 @@ func (p *applyPlan) compare(old, spec *publish.VirtualSpec, given []string) {
 		}
 		change := specChange{key.name, key.text(old), key.text(spec), key.effect}
 		switch {
-		case change.From == change.To:
+		case !key.differs(old, spec):
 			continue
 		case key.name == "image" && spec.Image == "":
 			change.Effect = effectNextStart + ", which it does without its disk"
@@ -240,8 +246,8 @@ func (p *applyPlan) print(out io.Writer) error {
 }
 
 // readSpec parses the file that describes a virtual cluster. The result has the defaults for the keys that the file
-// omits, and given lists the other keys.
-func readSpec(from io.Reader) (_ *publish.VirtualSpec, given []string, _ error) {
+// omits, and given lists the other keys. A relative ssh_key refers to dir.
+func readSpec(from io.Reader, dir string) (_ *publish.VirtualSpec, given []string, _ error) {
 	text, err := io.ReadAll(io.LimitReader(from, specMax+1))
 	if err != nil {
 		return nil, nil, err
@@ -252,6 +258,7 @@ func readSpec(from io.Reader) (_ *publish.VirtualSpec, given []string, _ error) 
 	file := struct {
 		Name, Image, Disk, Kernel, Initrd, Append, Memory, Hosts string
 
+		SSHKey      string `toml:"ssh_key"`
 		UserData    string `toml:"user_data"`
 		Wait        string `toml:"wait_for_host"`
 		Count, CPUs int
@@ -286,12 +293,16 @@ func readSpec(from io.Reader) (_ *publish.VirtualSpec, given []string, _ error) 
 	if err != nil {
 		return nil, nil, fmt.Errorf("wait_for_host: %w", err)
 	}
+	sshKeys, err := readSSHKeys(dir, file.SSHKey)
+	if err != nil {
+		return nil, nil, fmt.Errorf("ssh_key: %w", err)
+	}
 	for _, key := range meta.Keys() {
 		given = append(given, strings.ToLower(key.String())) // The decoder ignores case too.
 	}
 	return &publish.VirtualSpec{
 		Name: file.Name, Count: file.Count, Image: file.Image, Disk: disk, UserData: file.UserData,
 		Kernel: file.Kernel, Initrd: file.Initrd, Append: file.Append, CPUs: file.CPUs, Memory: memory,
-		MaxPerHost: file.MaxPerHost, Hosts: file.Hosts, Wait: wait,
+		MaxPerHost: file.MaxPerHost, Hosts: file.Hosts, Wait: wait, SSHKeys: sshKeys,
 	}, given, nil
 }

@@ -26,7 +26,7 @@ func TestApplyChangesOnlyGivenKeys(t *testing.T) {
 		"count = 5":            "changes count from 3 to 5, effective now\nadds db[2,5]",
 		"count = 1":            "changes count from 3 to 1, effective now\nremoves db[3-4]; rollcall vc disks lists any retained disks",
 	} {
-		spec, given, err := readSpec(strings.NewReader("name = 'db'\n" + file))
+		spec, given, err := readSpec(strings.NewReader("name = 'db'\n"+file), "")
 		must.Do(t, err)
 		var out strings.Builder
 		must.Do(t, planApply(&publish.VirtualDocument{Images: "/images"}, existing, spec, given).print(&out))

@@ -22,14 +22,18 @@ import (
 const defaultMemory = "1G"
 
 func (a *app) vcCreateCommand() *cobra.Command {
-	spec, memory, disk, wait := publish.VirtualSpec{}, "", "", ""
+	var spec publish.VirtualSpec
+	var memory, disk, wait, sshKey string
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a virtual cluster",
 		Long: `Create a virtual cluster and start its VMs. File names refer to the hosts' image directory (images
 in [virtual]). Nothing is created if the hosts lack capacity, if another virtual cluster has the
-same name, or if no host has the files. A VM host checks only its own files.`,
-		Example: `  rollcall vc create mpi --count 8 --image debian.qcow2 --disk 20G --cpus 2 --memory 2G
+same name, or if no host has the files. A VM host checks only its own files.
+
+Only --ssh-key names a file on this node. It may be a .pub or an authorized_keys file, with up to
+8 KiB of keys. cloud-init installs them when it first boots a disk, besides any in the user data.`,
+		Example: `  rollcall vc create mpi --count 8 --image debian.qcow2 --disk 20G --ssh-key ~/.ssh/id_ed25519.pub
   rollcall vc create diskless --count 8 --kernel vmlinuz --initrd node.img`,
 		Args: exactly(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
@@ -43,6 +47,9 @@ same name, or if no host has the files. A VM host checks only its own files.`,
 			if spec.Wait, err = parseWait(wait); err != nil {
 				return fmt.Errorf("--wait-for-host: %w", err)
 			}
+			if spec.SSHKeys, err = readSSHKeys("", sshKey); err != nil {
+				return fmt.Errorf("--ssh-key: %w", err)
+			}
 			return a.vcCreate(c.Context(), &spec)
 		},
 	}
@@ -51,6 +58,7 @@ same name, or if no host has the files. A VM host checks only its own files.`,
 	f.IntVar(&spec.Count, "count", 1, "`NUMBER` of VMs")
 	f.StringVar(&spec.Image, "image", "", "disk image `FILE` (qcow2 or raw) from which each VM's disk starts")
 	f.StringVar(&disk, "disk", "0", "`SIZE` of each VM's disk, such as 20G; 0 uses the size of the image")
+	f.StringVar(&sshKey, "ssh-key", "", "`FILE` of public SSH keys for the image's default user")
 	f.StringVar(&spec.UserData, "user-data", "", "cloud-init user data `FILE`")
 	f.StringVar(&spec.Kernel, "kernel", "", "kernel `FILE` to boot instead of the image's boot loader")
 	f.StringVar(&spec.Initrd, "initrd", "", "initrd `FILE` for --kernel; without --image, it is the root file system")
@@ -61,7 +69,7 @@ same name, or if no host has the files. A VM host checks only its own files.`,
 	f.StringVar(&spec.Hosts, "hosts", "", "`NODESET` of the hosts that may run the VMs (default: all)")
 	f.StringVar(&wait, "wait-for-host", "0s",
 		"`DURATION` (or forever) for which a VM with a local disk waits for its lost host\nbefore it restarts elsewhere from its image; the grace period always applies")
-	for _, file := range []string{"image", "user-data", "kernel", "initrd"} {
+	for _, file := range []string{"image", "ssh-key", "user-data", "kernel", "initrd"} {
 		completeFlag(c, file, files)
 	}
 	completeFlag(c, "hosts", a.completeNodes())

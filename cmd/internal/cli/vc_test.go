@@ -71,11 +71,11 @@ func TestReadSpec(t *testing.T) {
 		"without a final newline": strings.TrimSuffix(wholeSpec, "\n"),
 		"with extra white space":  strings.ReplaceAll(wholeSpec, " = ", "\t=  "),
 	} {
-		if got, _, err := readSpec(strings.NewReader(text)); err != nil || *got != want {
+		if got, _, err := readSpec(strings.NewReader(text), ""); err != nil || *got != want {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
-	if got, _, err := readSpec(strings.NewReader(`name = "mpi"`)); err != nil ||
+	if got, _, err := readSpec(strings.NewReader(`name = "mpi"`), ""); err != nil ||
 		*got != (publish.VirtualSpec{Name: "mpi", Count: 1, CPUs: 1, Memory: 1 << 30}) {
 		t.Errorf("defaults: %+v, %v", got, err)
 	}
@@ -90,7 +90,7 @@ func TestReadSpec(t *testing.T) {
 		"name = \"mpi\"\ncount = 3 4":             "line 2",
 		strings.Repeat("# none\n", specMax/7+1):   "longer than",
 	} {
-		if got, _, err := readSpec(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), why) {
+		if got, _, err := readSpec(strings.NewReader(text), ""); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%.40q gives %+v, %v; want %s", text, got, err, why)
 		}
 	}
@@ -100,7 +100,10 @@ func FuzzReadSpec(f *testing.F) {
 	f.Add([]byte(wholeSpec))
 	f.Add([]byte("name = \"x\"\n[a.b]\nc = [1, {d = 2}]"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if spec, _, err := readSpec(bytes.NewReader(text)); err == nil && spec.Name == "" {
+		if bytes.Contains(bytes.ToLower(text), []byte("ssh_key")) {
+			return // The parser would open the file that this key names.
+		}
+		if spec, _, err := readSpec(bytes.NewReader(text), ""); err == nil && spec.Name == "" {
 			t.Error("accepted a cluster without a name")
 		}
 	})

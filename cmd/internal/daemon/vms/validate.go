@@ -37,6 +37,9 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 		return err
 	}
 	if o.Spec != nil {
+		if o.Spec.SSHKeys != "" && o.Spec.Image == "" {
+			return fmt.Errorf("virtual cluster %s: an SSH key requires an image, because cloud-init installs it", o.Spec.Name)
+		}
 		if err := cmp.Or(checkBootFilesInTime(v.Images, isHost, o.Spec), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
 			return err
 		}

@@ -68,7 +68,7 @@ func prepareBootFiles(ctx context.Context, vmDir, images string, a *assignment, 
 	}
 	return p, writeSeed(filepath.Join(vmDir, p.seed), &seed{
 		id: m.ID, firstVM: cmp.Or(label, &diskLabel{}).FirstVM, name: m.Name, addr: addr, siteNetwork: *network,
-		files: files, images: images, userData: c.UserData,
+		files: files, images: images, userData: c.UserData, sshKeys: c.SSHKeys,
 	})
 }
 

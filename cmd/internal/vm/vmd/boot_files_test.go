@@ -54,7 +54,7 @@ func TestSeed(t *testing.T) {
 	s := &seed{
 		id: 8, name: "mpi2", addr: netip.MustParsePrefix("10.78.0.8/16"),
 		siteNetwork: siteNetwork{netip.MustParseAddr("10.78.255.254"), []netip.Addr{netip.MustParseAddr("10.1.1.1")}, []string{"site.example"}, ""},
-		files:       files, images: dir, userData: filepath.Join(dir, "users"),
+		files:       files, images: dir, userData: filepath.Join(dir, "users"), sshKeys: "first key\nsecond key",
 	}
 	must.Do(t, os.WriteFile(s.userData, []byte(users), 0o600))
 	path := filepath.Join(dir, "seed.iso")
@@ -64,11 +64,12 @@ func TestSeed(t *testing.T) {
 		t.Errorf("unexpected user data: %q", seedFiles["user-data"])
 	}
 	var about struct {
-		ID   string `json:"instance-id"`
-		Name string `json:"local-hostname"`
+		ID   string   `json:"instance-id"`
+		Name string   `json:"local-hostname"`
+		Keys []string `json:"public-keys"`
 	}
 	parse(t, seedFiles["meta-data"], &about)
-	if about.ID != "rollcall-8" || about.Name != "mpi2" {
+	if about.ID != "rollcall-8" || about.Name != "mpi2" || !slices.Equal(about.Keys, []string{"first key", "second key"}) {
 		t.Errorf("unexpected metadata: %+v", about)
 	}
 	var network struct {

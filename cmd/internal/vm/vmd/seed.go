@@ -27,6 +27,7 @@ type seed struct {
 	files    []guestFile
 	images   string // images is the directory that may contain userData.
 	userData string // userData is the path of the user data file, or empty.
+	sshKeys  string // sshKeys is publish.VirtualSpec.SSHKeys.
 }
 
 // writeSeed writes the ISO 9660 image in which cloud-init looks for its seed. Rollcall's settings go into the vendor
@@ -82,11 +83,14 @@ func (s *seed) metaData() string {
 	if s.firstVM != 0 {
 		about["rollcall-vm"] = s.id // This key keeps metaDataPattern from mistaking the instance ID for the VM's.
 	}
+	if s.sshKeys != "" { // cloud-init adds these to the keys in the user data, which would override those in vendor data.
+		about["public-keys"] = strings.Split(s.sshKeys, "\n")
+	}
 	return yaml(about)
 }
 
-// metaDataPattern matches the result of metaData in every release, unless the disk was restored. It captures the VM's
-// ID and name.
+// metaDataPattern matches the result of metaData in every release, unless the disk was restored or the VM has SSH keys.
+// It captures the VM's ID and name.
 var metaDataPattern = regexp.MustCompile(`\{"instance-id":"rollcall-([0-9]+)","local-hostname":"([a-z0-9-]+)"\}`)
 
 // vmNamedInSeed returns NAME.ID of the VM for which the seed at path was written, or "" if that is unknown.
