@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
@@ -52,6 +53,7 @@ func (s *site) settle() {
 	s.Helper()
 	s.stepEnded = time.Now()
 	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(200 * time.Millisecond) {
+		s.auditGuests()
 		problem := s.auditVMs()
 		if problem == "" {
 			problem = s.auditDisks()
@@ -66,6 +68,32 @@ func (s *site) settle() {
 	for _, vm := range s.vms {
 		vm.mayLose = false
 	}
+	s.auditGuests()
+	s.healthy = guestsBelow(s.root)
+}
+
+// auditGuests fails if a guest has ended although its host was running and no command named it (V8).
+func (s *site) auditGuests() {
+	s.Helper()
+	if !s.keepsGuests {
+		return
+	}
+	running := guestsBelow(s.root)
+	for _, g := range s.healthy {
+		if !slices.ContainsFunc(running, func(now guestProcess) bool { return now.pid == g.pid }) {
+			s.Fatalf("GUEST RESTARTED: %+v has ended, and these run: %+v\n%+v", g, running, s.describe()[g.name])
+		}
+	}
+}
+
+// letGuestEnd allows the guest of the named VM to end.
+func (s *site) letGuestEnd(name string) {
+	s.healthy = slices.DeleteFunc(s.healthy, func(g guestProcess) bool { return g.name == name })
+}
+
+// letGuestsEnd allows the guests of a host to end.
+func (s *site) letGuestsEnd(n *cluster.Node) {
+	s.healthy = slices.DeleteFunc(s.healthy, func(g guestProcess) bool { return strings.HasPrefix(g.dir, n.Dir+"/") })
 }
 
 // describe returns the cluster's description of its VMs, by name.
@@ -84,6 +112,16 @@ func (s *site) describe() map[string]publish.VirtualMachine {
 func (s *site) retained() (d publish.DisksDocument) {
 	s.must(json.Unmarshal([]byte(s.rollcall("vc", "disks", "-o", "json")), &d))
 	return d
+}
+
+// unknownDiskOf returns a disk that the cluster lists as unknown under the name of a VM, or nil if there is none.
+func (s *site) unknownDiskOf(name string) *publish.RetainedDisk {
+	for _, d := range s.retained().Disks {
+		if d.Machine == name && d.Reason == publish.RetainedUnknown {
+			return &d
+		}
+	}
+	return nil
 }
 
 // auditVMs returns a difference between the expected and the real VMs that may still disappear, or "" if there is none.
@@ -114,6 +152,9 @@ func (s *site) auditVMs() (problem string) {
 		case m.State == publish.MachineWaits && s.fates[vm.marker] == destroyed && s.explainsMissingDisk(&m):
 			s.rollcall("vc", "move", name)
 			vm.mayLose, problem = true, name+" still waits for a disk that was destroyed"
+		case m.State == publish.MachineWaits && vm.marker == "" && strings.Contains(m.Why, "unknown disk") && s.unknownDiskOf(name) != nil:
+			s.rollcall("vc", "move", name)
+			vm.mayLose, problem = true, name+" still waits because of an unknown disk"
 		case m.State != publish.MachineRuns || len(copies[name]) == 0 || copies[name][0] == "":
 			problem = fmt.Sprintf("%s does not run: %+v", name, m)
 		default:
@@ -152,6 +193,8 @@ func (s *site) auditRunning(vm *expectedVM, m *publish.VirtualMachine, marker st
 	case vm.marker != "" && !vm.mayLose:
 		s.Fatalf("DATA LOST: %s has started from its image: %+v", m.Name, m)
 	case s.hasOldNodes:
+	case !vm.mayLose && s.unknownDiskOf(m.Name) != nil:
+		s.Fatalf("EMPTY NAMESAKE: %s has started from its image, although an unknown disk has its name", m.Name)
 	case m.NewestDisk == nil || m.NewestDisk.Serial <= vm.serial:
 		return "the disk of " + m.Name + " is not recorded"
 	case vm.marker != "" && !m.LostData:

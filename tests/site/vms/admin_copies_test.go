@@ -26,13 +26,13 @@ func (s *site) remark(path string) (old, marker string) {
 	return old, marker
 }
 
-// cloneAny reinstalls a host with a copy of the other one, whose VMs may be running.
+// cloneAny reinstalls a host with a copy of another one, whose VMs may be running.
 func (s *site) cloneAny() {
 	if s.shared || s.hasOldNodes {
 		return
 	}
 	s.reinstall(func(clone *cluster.Node) {
-		original := s.hosts[1-slices.Index(s.hosts, clone)]
+		original := s.hosts[s.otherThan(slices.Index(s.hosts, clone))]
 		s.must(s.lab.StopVMD(original.Name))
 		// In a lab, the process IDs and the paths of the original would be valid on the clone too.
 		s.shell("cp -a %s/. %s; cd %[2]s; rm -f */*/process; find . -name vm-dirs.json -exec sed -i 's|%[1]s|%[2]s|g' {} +",
@@ -51,15 +51,15 @@ func (s *site) cloneAny() {
 	pickFrom(s, func() {}, s.renameAny, s.removeImages, s.reinstallHost)()
 }
 
-// putOutdatedCopyBack replaces a VM's local disk with a backup, with which the VM must not start.
+// putOutdatedCopyBack replaces a VM's disk with a backup, with which the VM must not start.
 func (s *site) putOutdatedCopyBack() {
 	name, _ := s.stopAny()
 	path, backup, newest := s.pathOf(s.vms[name].marker), s.TempDir(), s.TempDir()
-	if s.shared || s.hasOldNodes || filepath.Base(path) != "disk.qcow2" {
+	if isInPlace := s.shared || filepath.Base(path) == "disk.qcow2"; s.hasOldNodes || !isInPlace {
 		return
 	}
 	s.shell("cp -a %s%s %s", path, pickFrom(s, "", "*"), backup) // The backup may lack the label.
-	s.remark(backup + "/disk.qcow2")
+	s.remark(filepath.Join(backup, filepath.Base(path)))
 	s.start(name)
 	s.settle()
 	observeWait()

@@ -16,7 +16,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// These steps work on the head nodes, or on all VM hosts while the head nodes keep running.
+// These steps work on the head nodes.
 
 // TestGuestsOutlastWorkOnHead checks V8 with real guests on shared disks, which any host could start. The hosts are in
 // different racks, so they return one after the other.
@@ -32,11 +32,12 @@ func TestVMsOutlastDiskOfHead(t *testing.T) {
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
 			s := startSite(t, siteOptions{hasHead: true, shared: shared, expires: true, random: rand.New(rand.NewPCG(1, 0))})
-			s.do("create", func() { s.create("db", 3, "--wait-for-host", "forever") })
+			s.do("create", func() { s.create("db", 3, "--wait-for-host", "forever", "--ssh-key", s.sshKeyFile()) })
 			s.do("stop", func() { s.stop("db3") })
 			s.do("rollback", s.rollBackHead)
 			before := s.virtualCluster("db").VirtualSpec
 			s.do("reinstallation", s.reinstallHead)
+			before.SSHKeys = sshKey
 			if diff := cmp.Diff(before, s.virtualCluster("db").VirtualSpec); diff != "" {
 				t.Errorf("the recovered virtual cluster differs (-before +after):\n%s", diff)
 			}
@@ -55,7 +56,7 @@ func TestForgottenGuestIsFencedUntilRecovery(t *testing.T) {
 		return string(text)
 	}
 	before := token()
-	s.keepGuests("reinstallation", func() {
+	s.keepGuests(func() {
 		s.workOnHead(cluster.Reinstall)
 		s.require("rollcall check names the remedy", func() bool {
 			out, _ := s.try("--socket", home.Socket(), "check")
@@ -78,92 +79,90 @@ func (s *site) virtualCluster(name string) *publish.VirtualCluster {
 }
 
 func (s *site) headSteps() []step {
-	keepingGuests := func(work cluster.HeadStep) func() { return func() { s.keepGuestsDuring(work) } }
+	on := func(work cluster.HeadStep) func() { return func() { s.keepGuestsDuring(work) } }
+	steps := []step{
+		{"reboot the head", on(cluster.Reboot)}, {"reboot the head", on(cluster.Reboot)},
+		{"crash the head", on(cluster.Crash)}, {"crash all heads", s.crashAllHeads},
+		{"reinstall the head", s.reinstallHead}, {"reinstall the head", s.reinstallHead},
+		{"roll the head back", s.rollBackHead}, {"roll the head back", s.rollBackHead}, {"roll the head back", s.rollBackHead},
+	}
 	if s.threeHeads {
-		return []step{
-			{"reboot the head", keepingGuests(cluster.Reboot)}, {"crash the head", keepingGuests(cluster.Crash)},
-			{"reinstall the head", keepingGuests(cluster.Reinstall)}, {"crash all heads", s.crashAllHeads}, {"crash all heads", s.crashAllHeads},
-			{"switch all hosts off", s.switchHostsOff},
-		}
+		return steps
 	}
-	return []step{
-		{"reboot the head", keepingGuests(cluster.Reboot)}, {"reboot the head", keepingGuests(cluster.Reboot)},
-		{"crash the head", keepingGuests(cluster.Crash)}, {"crash the head", keepingGuests(cluster.Crash)},
-		{"replace the head", keepingGuests(cluster.Replace)}, {"reinstall the head", s.reinstallHead}, {"roll the head back", s.rollBackHead},
-		{"switch all hosts off", s.switchHostsOff},
-	}
+	return append(steps, step{"replace the head", on(cluster.Replace)})
 }
 
-// workOnHead keeps the head node off for a moment, or for longer than the grace period of local disks.
+// workOnHead keeps any head node off for a moment, or for longer than the grace period of local disks.
 func (s *site) workOnHead(step cluster.HeadStep) {
 	s.Helper()
-	off := pickFrom(s, 0, siteGrace+2*time.Second)
-	s.must(s.lab.WorkOnHead(labtest.Within(s.T, waitTimeout), step, s.name, func() { time.Sleep(off) }))
+	head, off := pickFrom(s, s.lab.Heads()...), pickFrom(s, 0, siteGrace+2*time.Second)
+	s.Logf("    %s of %s, which is off for %v", step, head, off)
+	s.must(s.lab.WorkOnHead(labtest.Within(s.T, waitTimeout), step, head, func() { time.Sleep(off) }))
 	s.awaitView()
 }
 
-// keepGuests demands that the processes which run VMs before a step still run them afterwards (V8).
-func (s *site) keepGuests(what string, step func()) {
+// keepGuests runs a step, and makes the audits demand from now on that no healthy guest restarts.
+func (s *site) keepGuests(step func()) {
 	s.Helper()
-	before := guestsBelow(s.root)
+	s.keepsGuests = true
 	step()
 	s.settle()
 	observeWait()
-	isNew := func(g guestProcess) bool {
-		return !slices.ContainsFunc(before, func(old guestProcess) bool { return old.name == g.name })
-	}
-	if diff := cmp.Diff(before, slices.DeleteFunc(guestsBelow(s.root), isNew), cmp.AllowUnexported(guestProcess{})); diff != "" {
-		s.Fatalf("GUEST RESTARTED by the %s of the head node (-before +after):\n%s", what, diff)
-	}
+	s.auditGuests()
 }
 
 func (s *site) keepGuestsDuring(step cluster.HeadStep) {
 	s.Helper()
-	s.keepGuests(string(step), func() { s.workOnHead(step) })
+	s.keepGuests(func() { s.workOnHead(step) })
 }
 
 func (s *site) crashAllHeads() {
-	s.keepGuests("crash", func() {
-		s.must(s.lab.Kill(s.lab.Heads()...))
+	s.keepGuests(func() {
+		heads := s.lab.Nodes()[:len(s.lab.Heads())]
+		s.switchOff(heads...)
 		time.Sleep(siteGrace + 2*time.Second)
-		s.boot(s.lab.Nodes()[:len(s.lab.Heads())]...)
+		s.boot(heads...)
 		s.awaitView()
 	})
 }
 
-// reinstallHead makes the cluster forget all VMs.
+// reinstallHead makes a cluster with one head node forget all VMs.
 func (s *site) reinstallHead() {
-	s.keepGuests("reinstallation", func() {
+	s.keepGuests(func() {
 		s.workOnHead(cluster.Reinstall)
-		s.continueWithout(slices.Sorted(maps.Keys(s.waits))...)
+		if !s.threeHeads {
+			s.continueWithout(slices.Sorted(maps.Keys(s.waits))...)
+		}
 	})
 }
 
-// rollBackHead returns the head node to a snapshot that lacks the newest virtual cluster.
+// rollBackHead returns a head node to a snapshot that lacks the latest changes.
 func (s *site) rollBackHead() {
-	name := s.freeName()
-	if name == "" {
-		return
+	vm, created := s.anyVM(), s.freeName()
+	change := pickFrom(s, []step{
+		{"nothing else", func() {}},
+		{"a start", func() { s.start(vm) }},
+		{"a restart", func() { s.restartVM(vm) }},
+		{"a failover", func() { s.crashHost(false) }},
+	}...)
+	if change.name == "a start" {
+		s.stop(vm)
+		s.settle()
 	}
-	s.must(s.lab.Snapshot(s.name))
-	s.create(name, 1)
+	s.must(s.lab.Snapshot(s.lab.Heads()...))
+	s.do("    after the snapshot: "+change.name, change.run)
+	var forgotten []string
+	if created != "" {
+		s.create(created, 1)
+		forgotten = []string{created}
+	}
 	if s.settle(); s.random.IntN(2) == 0 {
 		s.keepGuestsDuring(cluster.Reboot)
 	}
-	s.keepGuests("rollback", func() {
+	s.keepGuests(func() {
 		s.workOnHead(cluster.RollBack)
-		s.continueWithout(name)
+		if !s.threeHeads {
+			s.continueWithout(forgotten...)
+		}
 	})
-}
-
-// switchHostsOff cuts the power of all VM hosts while the head node keeps running. They boot one after the other.
-func (s *site) switchHostsOff() {
-	s.must(s.lab.Kill(s.hosts[0].Name, s.hosts[1].Name))
-	time.Sleep(2 * siteGrace)
-	first := s.random.IntN(2)
-	s.boot(s.hosts[first])
-	s.rollcall("wait", s.names[first], "alive")
-	time.Sleep(siteGrace + 2*time.Second)
-	s.boot(s.hosts[1-first])
-	s.awaitView()
 }

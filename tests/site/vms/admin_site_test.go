@@ -16,6 +16,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 )
 
 // siteGrace is the grace period of a site, and siteRetention its retain_disks if disks expire.
@@ -29,6 +30,7 @@ type siteOptions struct {
 	expires    bool // expires lets retained disks expire within a step.
 	hasHead    bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
 	threeHeads bool // threeHeads adds two further head nodes. It requires hasHead.
+	threeHosts bool // threeHosts adds a third VM host.
 	realQEMU   bool
 	largeDisks bool // largeDisks leaves the hosts' directories on the lab's file system.
 	random     *rand.Rand
@@ -36,7 +38,7 @@ type siteOptions struct {
 	firstCommands string
 }
 
-// site is a lab with one or three founders and two VM hosts, together with what its administrator expects of it.
+// site is a lab with one or three founders and two or three VM hosts, together with what its administrator expects of it.
 type site struct {
 	*host
 	siteOptions
@@ -49,6 +51,8 @@ type site struct {
 	fates       map[string]fate
 	owners      map[string]*expectedVM // owners holds the latest VM of each marker.
 	hasOldNodes bool                   // hasOldNodes is set while a node may run release 0.6 or older.
+	keepsGuests bool                   // keepsGuests makes the audits demand that the guests in healthy still run.
+	healthy     []guestProcess         // healthy holds the guests that no step has had a reason to end.
 	stepEnded   time.Time
 	counter     int // counter makes new names unique.
 }
@@ -58,22 +62,28 @@ func dataDir(n *cluster.Node) string { return filepath.Join(n.Dir, "data") }
 func startSite(t *testing.T, o siteOptions) *site {
 	t.Helper()
 	s := &site{
-		siteOptions: o, names: []string{"n02", "n03"}, hasOldNodes: *released || o.firstCommands != "",
+		siteOptions: o, hasOldNodes: *released || o.firstCommands != "",
 		vms: map[string]*expectedVM{}, waits: map[string]bool{}, fates: map[string]fate{}, owners: map[string]*expectedVM{},
+	}
+	founders, hosts := 1, 2
+	if o.threeHeads {
+		founders = 3
+	}
+	if o.threeHosts {
+		hosts = 3
+	}
+	for i := range hosts {
+		s.names = append(s.names, fmt.Sprintf("n%02d", founders+1+i))
 	}
 	options := cluster.Options{
 		Daemon: cmp.Or(o.firstCommands, labtest.Dir()) + "/rollcalld", NoQuarantine: true,
-		Nodes: 3, VMHosts: []string{"n02", "n03"}, Disks: o.shared, Extra: fmt.Sprintf("grace_period = %q", siteGrace),
+		Nodes: founders + hosts, VMHosts: s.names, Disks: o.shared, Extra: fmt.Sprintf("grace_period = %q", siteGrace),
 	}
 	if o.hasHead { // The lab's short found_wait would leave a rack too little time to return on a busy computer.
-		options.Heads, options.Groups, options.FoundWait = 1, 3, 4*time.Second
-	}
-	if o.threeHeads {
-		s.names = []string{"n04", "n05"}
-		options.Heads, options.Nodes, options.VMHosts = 3, 5, []string{"n04", "n05"}
+		options.Heads, options.Groups, options.FoundWait = founders, 1+hosts, 4*time.Second
 	}
 	s.host = buildLab(t, options)
-	s.root, s.hosts = filepath.Dir(s.dir), s.lab.Nodes()[options.Nodes-2:]
+	s.root, s.hosts = filepath.Dir(s.dir), s.lab.Nodes()[founders:]
 	s.prepareFiles()
 	if !o.hasHead {
 		s.set("founders", s.name)
@@ -103,9 +113,17 @@ func (s *site) prepareFiles() {
 		s.Cleanup(func() { s.must(unix.Unmount(dataDir(n), unix.MNT_DETACH)) })
 	}
 	if !s.realQEMU {
-		dir, err := standInDir()
-		s.must(err)
-		s.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+		useStandIn(s.T)
+	}
+}
+
+// useStandIn puts the stand-in for QEMU into PATH. A parallel test cannot do that, so its parent must.
+func useStandIn(t *testing.T) {
+	must.Do(t, labtest.Compile())
+	dir, err := standInDir()
+	must.Do(t, err)
+	if path := os.Getenv("PATH"); !strings.HasPrefix(path, dir+":") {
+		t.Setenv("PATH", dir+":"+path)
 	}
 }
 
@@ -151,6 +169,18 @@ func (s *site) restartServices() {
 		s.must(s.lab.StartVMD(n.Name))
 	}
 	s.awaitView()
+}
+
+// switchOff cuts the power of nodes simultaneously.
+func (s *site) switchOff(nodes ...*cluster.Node) {
+	s.Helper()
+	var names []string
+	for _, n := range nodes {
+		s.letGuestsEnd(n)
+		names = append(names, n.Name)
+	}
+	s.Logf("    %v lose power", names)
+	s.must(s.lab.Kill(names...))
 }
 
 // boot switches nodes on.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
 
@@ -30,13 +32,14 @@ func (s *site) steps() []step {
 		{"stop or start", s.toggleAny}, {"stop or start", s.toggleAny}, {"migrate", s.migrateAny},
 		{"restart the services", s.restartServices}, {"start on a drained host", s.startOnDrainedHost},
 		{"power failure", func() { s.failPower(s.random.IntN(2) == 0) }}, {"crash a host", func() { s.crashHost(true) }},
+		{"switch hosts off", s.switchHostsOff}, {"switch hosts off", s.switchHostsOff}, {"stall the network", s.stallNetwork},
 		{"start while the host is off", s.startWhileHostIsOff},
 		{"reinstall a host", s.reinstallHost}, {"clone a host", s.cloneAny}, {"put an outdated copy back", s.putOutdatedCopyBack},
 		{"remove the images", s.removeImages}, {"restore into a full directory", s.restoreIntoFullDirectory},
 		{"swap the names and crash", s.swapAndCrash}, {"fail over twice", s.failOverTwice},
 		{"rename the hosts", s.renameAny}, {"replace an image", s.replaceImage}, {"fill a directory", s.fillDirectory},
 		{"change dir", s.changeDir}, {"enlarge the network", s.enlargeNetwork}, {"recreate a bridge", s.recreateBridge},
-		{"return to an older table", s.returnToOlderTable}, {"lose the table", s.loseTable},
+		{"return to an older table", s.returnToOlderTable}, {"lose the table", s.loseTable}, {"recreate a lost VM", s.recreateLostVM},
 		{"restore a disk", s.restoreDisk}, {"delete a retained disk", s.deleteDisk},
 	}
 	if s.hasHead {
@@ -56,6 +59,9 @@ func (s *site) anyHost() (*cluster.Node, string) {
 	i := s.random.IntN(len(s.hosts))
 	return s.hosts[i], s.names[i]
 }
+
+// otherThan returns the index of a random host other than the one with index i.
+func (s *site) otherThan(i int) int { return (i + 1 + s.random.IntN(len(s.hosts)-1)) % len(s.hosts) }
 
 // freeName returns a name that no virtual cluster has, or "" if there is none.
 func (s *site) freeName() string {
@@ -90,6 +96,7 @@ func (s *site) resize(name string, count int, f fate) {
 				s.fates[marker] = f
 			}
 			delete(s.vms, vmName)
+			s.letGuestEnd(vmName)
 		}
 	}
 }
@@ -142,6 +149,7 @@ func (s *site) applyAny() {
 func (s *site) stop(name string) {
 	s.order("vc", "stop", name)
 	s.vms[name].stopped = true
+	s.letGuestEnd(name)
 }
 
 func (s *site) start(name string) {
@@ -174,7 +182,8 @@ func observeWait() { time.Sleep(1500 * time.Millisecond) }
 
 func (s *site) migrateAny() {
 	if name := s.anyVM(); s.shared && s.realQEMU && !s.vms[name].stopped {
-		s.order("vc", "move", name, s.names[1-slices.Index(s.names, s.describe()[name].Host)])
+		s.order("vc", "move", name, s.names[s.otherThan(slices.Index(s.names, s.describe()[name].Host))])
+		s.letGuestEnd(name) // The guest continues in another process.
 	}
 }
 
@@ -191,6 +200,9 @@ func (s *site) startOnDrainedHost() {
 	if !slices.Contains(s.names, host) {
 		return
 	}
+	if s.shared && s.realQEMU { // The guests continue in other processes.
+		s.letGuestsEnd(s.hosts[slices.Index(s.names, host)])
+	}
 	_, _ = s.run(labtest.Command("rollcall"), "vc", "drain", host) // The command fails if VMs must stay on the host.
 	if out, err := s.try("vc", "start", name); err != nil && !s.hasOldNodes {
 		s.Fatalf("rollcall vc start %s: %v: %s", name, err, out)
@@ -202,7 +214,7 @@ func (s *site) startOnDrainedHost() {
 
 // failPower switches all nodes off and on. If slow is set, one host boots long after the others.
 func (s *site) failPower(slow bool) {
-	s.must(s.lab.Kill(s.lab.Names()...))
+	s.switchOff(s.lab.Nodes()...)
 	nodes := s.lab.Nodes()
 	if late, _ := s.anyHost(); slow {
 		s.boot(slices.DeleteFunc(slices.Clone(nodes), func(n *cluster.Node) bool { return n == late })...)
@@ -221,7 +233,7 @@ func (s *site) crashHost(start bool) {
 	for vm, m := range s.describe() {
 		s.vms[vm].mayLose = m.Host == name && !s.shared && !s.waits[clusterOf(vm)]
 	}
-	s.must(s.lab.Kill(n.Name))
+	s.switchOff(n)
 	time.Sleep(siteGrace + time.Second)
 	for _, vm := range slices.Sorted(maps.Keys(s.vms)) {
 		path, waits := s.pathOf(s.vms[vm].marker), s.waits[clusterOf(vm)] && !s.hasOldNodes
@@ -232,6 +244,36 @@ func (s *site) crashHost(start bool) {
 	time.Sleep(time.Second)
 	s.boot(n)
 	s.awaitView()
+}
+
+// switchHostsOff cuts the power of any subset of the hosts, while the founders keep running. The hosts boot one after
+// the other. If they are several, no VM may lose its data.
+func (s *site) switchHostsOff() {
+	var off []*cluster.Node
+	order := s.random.Perm(len(s.hosts))[:1+s.random.IntN(len(s.hosts))]
+	if len(order) == 1 {
+		s.crashHost(false)
+		return
+	}
+	for _, i := range order {
+		off = append(off, s.hosts[i])
+	}
+	s.switchOff(off...)
+	for _, i := range order {
+		time.Sleep(siteGrace + 2*time.Second)
+		s.boot(s.hosts[i])
+		s.rollcall("wait", s.names[i], "alive")
+	}
+	s.awaitView()
+}
+
+// stallNetwork drops all frames of all nodes, for a moment or for longer than the grace period.
+func (s *site) stallNetwork() {
+	s.must(s.lab.Cut(netlab.Closed, s.lab.Names()...))
+	time.Sleep(pickFrom(s, time.Second, siteGrace+2*time.Second, 15*time.Second))
+	s.must(s.lab.Heal(s.lab.Names()...))
+	s.awaitView()
+	observeWait()
 }
 
 // startWhileHostIsOff stops all VMs of a host, switches the host off, and starts them. None may lose its data.
@@ -247,7 +289,7 @@ func (s *site) startWhileHostIsOff() {
 	if s.settle(); len(own) == 0 {
 		return
 	}
-	s.must(s.lab.Kill(n.Name))
+	s.switchOff(n)
 	time.Sleep(siteGrace + 2*time.Second)
 	for _, vm := range own {
 		s.start(vm)
@@ -277,7 +319,7 @@ func (s *site) reinstallHost() { s.reinstall(func(*cluster.Node) {}) }
 func (s *site) reinstall(prepare func(*cluster.Node)) {
 	n, name := s.anyHost()
 	s.order("expect", "outage", name, "--for", "1h", "--reason", "reinstall")
-	s.must(s.lab.Kill(n.Name))
+	s.switchOff(n)
 	for marker := range filesByMarker(dataDir(n)) {
 		if marker != "" {
 			s.fates[marker] = destroyed
@@ -305,10 +347,18 @@ func (s *site) renameAny() {
 	s.renameHosts(pickFrom(s, []string{fmt.Sprint("r", s.counter), s.names[1]}, []string{s.names[1], s.names[0]})...)
 }
 
+// renameHosts renames the first two hosts. A host with another name is another node, so it may restart its guests.
 func (s *site) renameHosts(names ...string) {
+	names = slices.Concat(names, s.names[2:])
+	for i, n := range s.hosts {
+		if names[i] != s.names[i] {
+			s.letGuestsEnd(n)
+		}
+	}
 	s.order("shutdown", "--confirm", s.lab.Options().Lab)
 	s.Logf("    %v become %v", s.names, names)
 	groups := strings.NewReplacer(`"`+s.names[0]+`"`, `"`+names[0]+`"`, `"`+s.names[1]+`"`, `"`+names[1]+`"`)
+	s.renameInHostsFile(names)
 	s.names = names
 	s.editConfigs(func(n *cluster.Node, text string) string {
 		if s.hasHead {
@@ -325,6 +375,20 @@ func (s *site) renameHosts(names ...string) {
 	if s.expires {
 		time.Sleep(3 * siteRetention)
 	}
+}
+
+// renameInHostsFile makes the hosts' new names resolve, which the manual requires of a site with several groups.
+func (s *site) renameInHostsFile(names []string) {
+	path := filepath.Join(s.root, "hosts")
+	text, err := os.ReadFile(path)
+	s.must(err)
+	renamed := regexp.MustCompile(`\S+`).ReplaceAllStringFunc(string(text), func(word string) string {
+		if i := slices.Index(s.names, word); i >= 0 {
+			return names[i]
+		}
+		return word
+	})
+	s.must(os.WriteFile(path, []byte(renamed), 0o644))
 }
 
 // replaceImage replaces both images, starts a VM, which must wait, and puts the images back.
@@ -399,10 +463,9 @@ func (s *site) recreateBridge() {
 	})
 }
 
-// replaceState switches all nodes off, replaces their state with the given copies, and boots them. The cluster thereby
-// forgets the named virtual clusters.
+// replaceState replaces the state of all nodes, which must be off, with the given copies, and boots them. The cluster
+// thereby forgets the named virtual clusters.
 func (s *site) replaceState(copies string, forgotten ...string) {
-	s.must(s.lab.Kill(s.lab.Names()...))
 	for _, n := range s.lab.Nodes() {
 		s.empty(n.StateDir())
 		if copies != "" {
@@ -414,6 +477,26 @@ func (s *site) replaceState(copies string, forgotten ...string) {
 	s.continueWithout(forgotten...)
 }
 
+// recreateLostVM loses the table together with the descriptions of one virtual cluster, and creates that cluster again.
+// The audit demands that its VMs wait for a command, wherever the old disks are.
+func (s *site) recreateLostVM() {
+	name := clusterOf(s.anyVM())
+	if s.hasOldNodes {
+		return
+	}
+	s.switchOff(s.lab.Nodes()...)
+	for _, n := range s.hosts {
+		s.shell("rm -f %s/*/%s[0-9].*/description", dataDir(n), name)
+	}
+	s.resize(name, 0, mustExist)
+	delete(s.waits, name)
+	s.replaceState("", slices.Sorted(maps.Keys(s.waits))...)
+	s.settle()
+	if s.vms[name+"1"] == nil { // The administrator may have used the name already.
+		s.create(name, 1+s.random.IntN(3))
+	}
+}
+
 // continueWithout recovers the virtual clusters that the cluster has forgotten. The administrator first tries to
 // create one of them again, and may create another VM, which must not get in their way.
 func (s *site) continueWithout(forgotten ...string) {
@@ -422,15 +505,21 @@ func (s *site) continueWithout(forgotten ...string) {
 		return
 	}
 	s.poll("the hosts report the forgotten VMs", func() string {
+		s.auditGuests()
 		d := s.retained()
 		for name := range s.vms {
-			if slices.Contains(forgotten, clusterOf(name)) && !slices.Contains(d.Forgotten, name) || len(d.Silent) > 0 {
+			if slices.Contains(forgotten, clusterOf(name)) && !slices.Contains(d.Forgotten, name) {
 				return fmt.Sprintf("%s is missing in %+v", name, d)
 			}
 		}
+		if len(d.Silent) > 0 {
+			return fmt.Sprint(d.Silent, " do not answer")
+		}
 		return ""
 	})
-	s.expectRefusal("rollcall vc recover", "vc", "create", forgotten[0], "--image", "a.img", "--memory", "32M")
+	if len(forgotten) > 0 {
+		s.expectRefusal("rollcall vc recover", "vc", "create", forgotten[0], "--image", "a.img", "--memory", "32M")
+	}
 	if name := s.freeName(); name != "" && s.random.IntN(2) == 0 {
 		s.create(name, 1)
 	}
@@ -464,10 +553,14 @@ func (s *site) returnToOlderTable() {
 		s.crashHost(false)
 		s.settle()
 	}
+	s.switchOff(s.lab.Nodes()...)
 	s.replaceState(copies, name)
 }
 
-func (s *site) loseTable() { s.replaceState("", slices.Sorted(maps.Keys(s.waits))...) }
+func (s *site) loseTable() {
+	s.switchOff(s.lab.Nodes()...)
+	s.replaceState("", slices.Sorted(maps.Keys(s.waits))...)
+}
 
 // anyRetained returns a retained disk that does not expire within this step, or nil if there is none.
 func (s *site) anyRetained() (*publish.RetainedDisk, string) {
@@ -500,6 +593,7 @@ func (s *site) restore(d *publish.RetainedDisk, marker string, mayFail bool) str
 		}
 		args = append(args, "--to", name)
 	}
+	s.letGuestEnd(name)
 	if !mayFail {
 		s.order(args...)
 	} else if _, err := s.try(args...); err != nil {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"rollcall/tests/must"
 )
 
 var (
@@ -20,10 +22,16 @@ var (
 )
 
 // TestRandomAdministrator applies random procedures of the manual to real daemons, and audits the disks after each.
-// The site has one head node or three, unless it must do without the features of later releases.
+// No guest may restart unless its host was switched off or a command named it. The site has one head node or three,
+// unless it must do without the features of later releases. A seed mostly waits, so -parallel may exceed the CPUs.
 func TestRandomAdministrator(t *testing.T) {
+	must.NeedSite(t)
+	useStandIn(t)
 	for seed := *adminSeed; seed < *adminSeed+*adminSeeds; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { administer(t, seed, false) })
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			administer(t, seed, false)
+		})
 	}
 }
 
@@ -36,11 +44,12 @@ func TestRandomAdministratorWithQEMU(t *testing.T) {
 
 func administer(t *testing.T, seed uint64, realQEMU bool) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	shared := seed%4 == 0 || realQEMU && seed%2 == 0
+	shared := seed%2 == 0
 	s := startSite(t, siteOptions{
-		hasHead: !*released, threeHeads: !*released && seed%3 == 0,
+		hasHead: !*released, threeHeads: !*released && seed%3 == 0, threeHosts: true,
 		shared: shared, realQEMU: realQEMU, expires: random.IntN(2) == 0, random: random,
 	})
+	s.keepsGuests = !*released
 	s.do("create", s.createAny)
 	steps := slices.DeleteFunc(s.steps(), func(s step) bool { return !regexp.MustCompile(*only).MatchString(s.name) })
 	for range *adminSteps {

@@ -4,7 +4,9 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -139,8 +141,18 @@ func (s *site) retainFor(period string) {
 	s.restartServices()
 }
 
+// sshKey is a public key whose private key no longer exists.
+const sshKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINW7H9JgEZTHOEPnKGAn3Y6y5zx/I08JVQfajCe7mgDO"
+
+// sshKeyFile returns the path of a file that contains sshKey.
+func (s *site) sshKeyFile() string {
+	path := filepath.Join(s.TempDir(), "key.pub")
+	s.must(os.WriteFile(path, []byte(sshKey+"\n"), 0o644))
+	return path
+}
+
 func needPrevious(t *testing.T) {
 	if *previous == "" {
-		t.Skip("requires release 0.6; run: make test-vms-debian13")
+		t.Skip("requires an older release; run: make test-vms-debian13")
 	}
 }

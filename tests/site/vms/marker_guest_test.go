@@ -53,13 +53,14 @@ func markerIn(path string) string {
 }
 
 // guestProcess is a running copy of a VM.
-type guestProcess struct{ name, marker, pid string }
+type guestProcess struct{ name, marker, pid, dir string }
 
 // guestsBelow returns the processes of the VMs whose directories are below root.
 func guestsBelow(root string) (guests []guestProcess) {
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, p := range processes {
-		if dir, _ := os.Readlink(p + "/cwd"); !strings.HasPrefix(dir, root+"/") {
+		dir, _ := os.Readlink(p + "/cwd")
+		if !strings.HasPrefix(dir, root+"/") {
 			continue
 		}
 		line, _ := os.ReadFile(p + "/cmdline")
@@ -68,7 +69,7 @@ func guestsBelow(root string) (guests []guestProcess) {
 		if at < 0 || args[at+1] == "try" {
 			continue
 		}
-		g := guestProcess{name: args[at+1], pid: filepath.Base(p)}
+		g := guestProcess{name: args[at+1], pid: filepath.Base(p), dir: dir}
 		files, _ := filepath.Glob(p + "/fd/*")
 		for _, fd := range files {
 			if path, _ := os.Readlink(fd); strings.Contains(path, ".qcow2") {
