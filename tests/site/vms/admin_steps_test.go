@@ -523,7 +523,16 @@ func (s *site) continueWithout(forgotten ...string) {
 	if name := s.freeName(); name != "" && s.random.IntN(2) == 0 {
 		s.create(name, 1)
 	}
-	s.order("vc", "recover")
+	s.poll("all hosts answer rollcall vc recover", func() string {
+		out, err := s.try("vc", "recover")
+		if err == nil {
+			return ""
+		}
+		if !strings.Contains(out, "did not answer") && !strings.Contains(out, "repeat") {
+			s.Fatalf("rollcall vc recover: %v: %s", err, out)
+		}
+		return out
+	})
 }
 
 // recreate expects that the forgotten virtual clusters have ended, and that their disks remain. An administrator then
