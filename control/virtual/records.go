@@ -295,7 +295,7 @@ func (t *Table) WithHostsAwaited(before *Table) *Table {
 
 // Loss describes the hosts that are missing from a view. The zero value means that at most one was lost recently.
 type Loss struct {
-	Several bool // Several is set if hosts were lost together. VMs with a local disk then wait for them.
+	Several bool // Several is set if hosts were lost together, or after a stall. VMs with a local disk then wait.
 	All     bool // All is set if no host is left. All VMs that should run then wait for their hosts.
 }
 

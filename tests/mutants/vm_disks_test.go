@@ -24,6 +24,16 @@ var diskMutants = []mutant{
 		check:   "sim TestVMsWaitForHostsThatWereLostTogether/rack", breaks: "VMs lost their disks",
 	},
 	{
+		name:    "a host that is late after a loss of the quorum counts as a single failure",
+		patches: []patch{{"internal/placement/losses.go", "max(s.groupsSilentAt, n.UnansweredAt)", "s.groupsSilentAt"}},
+		check:   "sim TestVMWaitsForLateHostAfterStall/three", breaks: "VMs lost their disks",
+	},
+	{
+		name:    "the only head node overlooks a short stall",
+		patches: []patch{{"internal/placement/losses.go", "max(s.groupsSilentAt, n.UnansweredAt)", "n.UnansweredAt"}},
+		check:   "sim TestVMWaitsForLateHostAfterStall/one_head", breaks: "VMs lost their disks",
+	},
+	{
 		name:    "a new root does not count the hosts that were lost with its predecessor",
 		patches: []patch{{"internal/placement/losses.go", "if !known && ", "if false && !known && "}},
 		check:   "sim TestVMsWaitForHostsThatWereLostTogether/root", breaks: "VMs lost their disks",

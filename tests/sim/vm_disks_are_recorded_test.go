@@ -151,6 +151,35 @@ func TestVMsWaitForHostsThatWereLostTogether(t *testing.T) {
 	}
 }
 
+// TestVMWaitsForLateHostAfterStall brings one port back long after the others. That host alone leaves the view, except
+// where the only head node removes all groups during a long stall.
+func TestVMWaitsForLateHostAfterStall(t *testing.T) {
+	layouts := map[string]Options{"one group": defaults(11), "one head": withServiceNodes(1, 1, 3, 3), "three heads": withServiceNodes(3, 3, 3)}
+	for name, o := range layouts {
+		for _, stall := range []time.Duration{2 * time.Second, 15 * time.Second} {
+			t.Run(fmt.Sprint(name, " for ", stall), func(t *testing.T) {
+				o := defaultTiming(o)
+				o.Virtual, o.LocalDisks, o.Grace = true, true, testGrace
+				s := boot(t, o)
+				s.agree(s.hosts, RecoveryTime)
+				s.vmChecker.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
+				s.awaitVMs(len(s.hosts), s.hosts...)
+				s.recordDisks()
+				late := s.hosts[len(s.hosts)-1]
+				s.keepsVMsInPlace(func() {
+					each(s.hosts, func(h *host) { s.isolate(h.id, true) })
+					s.Run(stall)
+					s.net.heal()
+					s.isolate(late.id, true)
+					s.Run(s.FoundWait + 2*testGrace)
+				})
+				s.cutOff(late) // The stall is long past, so the host now fails alone.
+				s.restartsAfter(testGrace, late)
+			})
+		}
+	}
+}
+
 func TestHostThatIsLongGoneDelaysNoFailover(t *testing.T) {
 	s := withLocalDisks(t, 3, testGrace)
 	s.recordDisks()

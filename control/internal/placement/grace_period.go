@@ -55,6 +55,7 @@ func (l *Scheduler) TrackAbsences(n *member.State) {
 	if t, _ := n.VMTable(l.proposer.Roster()); t == nil || !mayHaveLocalDisks(n, t) {
 		return
 	}
+	l.State.lost.watchGroups(n)
 	a := &l.State.absent
 	if version := n.Cfg.Announced.MaintenanceVersion; a.maintenance != version {
 		a.maintenance, l.State.placed = version, 0

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"math"
+	"slices"
 
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -12,6 +13,9 @@ import (
 
 // Hosts that leave the view together have usually lost power or their link to the root, and will return with their
 // disks. The root keeps its quorum meanwhile if the head nodes hold all seats, so the rule in away.go does not apply.
+//
+// A stall of the network also hits the hosts together, although only a host whose port returns late may leave the view.
+// The stall therefore counts like the loss of another host.
 
 // stillInView is the value in losses.leftAt for a host that was in the view at the last placement.
 const stillInView = rules.Time(math.MaxInt64)
@@ -24,6 +28,16 @@ type losses struct {
 	all bool
 	// returnEnd is when the hosts' time to return ends after the last such period. It is 0 if there has been none.
 	returnEnd rules.Time
+	// groupsSilentAt is when several child groups were last silent together. It is 0 if they never were.
+	groupsSilentAt rules.Time
+}
+
+// watchGroups notes a stall that leaves the root its quorum. It shows as the silence of several child groups.
+func (s *losses) watchGroups(n *member.State) {
+	silent := n.Tally.Suspects
+	if groups := silent.Minus(rules.Voters(n.Cfg.Level, silent)); groups.Len() > 1 {
+		s.groupsSilentAt = n.Now
+	}
 }
 
 // trackLosses describes the hosts that are missing from a view with the given groups. Hosts were lost together if they
@@ -34,7 +48,9 @@ func (l *Scheduler) trackLosses(n *member.State, t *virtual.Table, groups []*vie
 	for i := range n.Cfg.VirtualHosts {
 		names = append(names, n.Cfg.VirtualHosts[i].Name)
 	}
-	present, leftAt, recent := homesOf(names, groups, t), map[string]rules.Time{}, 0
+	present, leftAt := homesOf(names, groups, t), map[string]rules.Time{}
+	// Any other stall has cost the quorum. Unlike n.Away, an unanswered campaign also shows a short one.
+	lostAt := []rules.Time{max(s.groupsSilentAt, n.UnansweredAt)}
 	agreed, _ := n.VMTable(l.proposer.Roster())
 	for _, name := range names {
 		at, known := s.leftAt[name]
@@ -46,10 +62,10 @@ func (l *Scheduler) trackLosses(n *member.State, t *virtual.Table, groups []*vie
 			continue
 		}
 		leftAt[name] = min(at, n.Now)
-		if at != 0 && n.Now.Since(leftAt[name]) <= max(n.Cfg.VirtualGrace, returnTime) {
-			recent++
-		}
+		lostAt = append(lostAt, leftAt[name])
 	}
+	isOld := func(at rules.Time) bool { return at == 0 || n.Now.Since(at) > max(n.Cfg.VirtualGrace, returnTime) }
+	recent := len(slices.DeleteFunc(lostAt, isOld))
 	if s.all {
 		s.returnEnd = n.Now.Add(returnTime)
 	}
