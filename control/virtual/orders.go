@@ -68,7 +68,7 @@ const (
 	OrderStable OrderKind = "stable"
 	// OrderYield is like OrderFail, but the fault is that of Host, so it does not count towards FailuresMax.
 	OrderYield OrderKind = "yield"
-	// OrderAdopt adds VMs that the table has forgotten. Use NewAdoption to create it.
+	// OrderAdopt adds VMs that the table has forgotten, or knows only with an older disk. Use NewAdoption to create it.
 	OrderAdopt OrderKind = "adopt"
 )
 
@@ -381,7 +381,34 @@ const diskIsElsewhere = "its disk is on another host"
 // stop stops the VM at an operator's request, in the table of the given version.
 func (m *Machine) stop(version uint64) {
 	if !m.Stopped || m.Failed.Hosts > 0 {
-		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{}
+		m.halt(version, Failure{})
+	}
+}
+
+// halt marks the VM as stopped in the table of the given version. The VM keeps its host until that host releases it.
+func (m *Machine) halt(version uint64, why Failure) {
+	m.Stopped, m.Since = true, version
+	m.Next, m.Moving = "", false
+	m.Failed = why
+}
+
+// applyReport applies a host's report on a VM that it should run. It ignores a report from any other host, and one about
+// an earlier run.
+func (m *Machine) applyReport(o *Order, version uint64) {
+	switch {
+	case m.Stopped, m.Host != o.Host:
+	case o.Kind == OrderRun:
+		m.Disk = ""
+	case o.Version < m.Since:
+	case o.Kind == OrderStable:
+		m.Failed = Failure{}
+	case o.Kind == OrderAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
+		m.halt(version, Failure{1, o.Host, o.Why})
+	case o.Version != m.Since:
+	case o.Kind == OrderYield:
+		m.halt(version, Failure{1, o.Host, o.Why})
+	default:
+		m.halt(version, Failure{m.Failed.Hosts + 1, o.Host, o.Why})
 	}
 }
 
@@ -409,22 +436,8 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 			m.stop(version)
 			m.Disk = o.To
 			m.normalizeDisk()
-		case OrderFail:
-			if !m.Stopped && m.Host == o.Host && m.Since == o.Version {
-				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{m.Failed.Hosts + 1, o.Host, o.Why}
-			}
-		case OrderAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
-			if !m.Stopped && m.Host == o.Host && m.Since <= o.Version {
-				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, o.Host, o.Why}
-			}
-		case OrderYield:
-			if !m.Stopped && o.Host == m.Host && o.Version == m.Since {
-				m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, o.Host, o.Why}
-			}
-		case OrderStable:
-			if !m.Stopped && m.Host == o.Host && m.Since <= o.Version {
-				m.Failed = Failure{}
-			}
+		case OrderFail, OrderAway, OrderYield, OrderStable, OrderRun:
+			m.applyReport(o, version)
 		case OrderFound:
 			if r, _ := records.find(m.ID); o.Finds(&r, &m) {
 				m.followDisk(o, version)
@@ -438,10 +451,6 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 			m.move(c, o, version)
 		case OrderMoved, OrderStay:
 			m.endMove(o)
-		case OrderRun:
-			if !m.Stopped && m.Host == o.Host {
-				m.Disk = ""
-			}
 		case OrderDelete:
 			deleted = true
 		}

@@ -103,7 +103,7 @@ func (r *Record) followDisk(d *DiskReport) {
 // followDisk applies an OrderFound to the VM. If another host has the VM, that host must release it first.
 func (m *Machine) followDisk(o *Order, version uint64) {
 	if m.Host != "" && m.Host != o.Host && !m.Stopped {
-		m.Stopped, m.Since, m.Next, m.Moving, m.Failed = true, version, "", false, Failure{1, m.Host, diskIsElsewhere}
+		m.halt(version, Failure{1, m.Host, diskIsElsewhere})
 	}
 	m.Disk = o.Host
 	m.normalizeDisk()

@@ -143,14 +143,14 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "a host's report of a failed start counts for a later run of the VM",
-		patches: []patch{{"virtual/orders.go", " && m.Since == o.Version", ""}},
+		patches: []patch{{"virtual/orders.go", "case o.Version < m.Since:", "case false:"}, {"virtual/orders.go", "case o.Version != m.Since:", "case false:"}},
 		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "failed by",
 	},
 	{
 		name: "a VM may start elsewhere before the host on which it failed has stopped it",
 		patches: []patch{{"virtual/orders.go",
-			"Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n",
-			"Failure{m.Failed.Hosts + 1, o.Host, o.Why}\n				m.Host = \"\"\n"}},
+			"Failure{m.Failed.Hosts + 1, o.Host, o.Why})\n",
+			"Failure{m.Failed.Hosts + 1, o.Host, o.Why})\n		m.Host = \"\"\n"}},
 		check: "../control/virtual TestFailingVMTriesAnotherHost", breaks: "gave up",
 	},
 	{
