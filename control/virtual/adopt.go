@@ -56,7 +56,8 @@ func (t *Table) withAdopted(c *Cluster, edits recordEdits) *Table {
 	return t.withEdits(edits)
 }
 
-// adopt applies an OrderAdopt. It skips the VMs that the table knows, so a delayed duplicate revives no deleted VM.
+// adopt applies an OrderAdopt. A VM that the table knows is replaced only if it has no host (V1) and the claim has a newer
+// disk. A delayed duplicate therefore changes nothing, and revives no deleted VM.
 func (t *Table) adopt(o *Order) (*Table, error) {
 	encoded, _ := base64.StdEncoding.DecodeString(o.Key) // Parse rejects the remains of invalid text.
 	from, err := Parse(encoded)
@@ -77,7 +78,11 @@ func (t *Table) adopt(o *Order) (*Table, error) {
 	for _, m := range theirs.Machines {
 		r := from.RecordOf(theirs, &m)
 		if known, _ := t.Records.find(m.ID); known.Identity == r.Identity {
-			continue
+			i := slices.IndexFunc(c.Machines, func(o Machine) bool { return o.ID == m.ID })
+			if i < 0 || c.Machines[i].Host != "" || !known.Disk.IsOlderThan(&r.Disk) {
+				continue
+			}
+			c.Machines = slices.Delete(c.Machines, i, i+1)
 		}
 		r.Marks = r.Marks.With(MarkBooting, !m.Stopped) // The VM then returns to its host, even if that is full.
 		edits.set(m.ID, r)

@@ -53,6 +53,27 @@ func TestAdoptionRevivesNoDeletedVM(t *testing.T) {
 	}
 }
 
+func TestAdoptionReplacesOnlyReleasedVMWithOlderDisk(t *testing.T) {
+	snapshot := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
+	snapshot = mustApply(t, snapshot, reportDisk(snapshot, "db1", 1, false))
+	lost := mustApply(t, snapshot, reportDisk(snapshot, "db1", 2, false))
+	c, m := lost.Machine("db1")
+	adoption := *NewAdoption("head", []Claim{{"other", lost.Excerpt(c, m)}})
+	if mustApply(t, snapshot, adoption) != snapshot {
+		t.Fatal("the VM is taken from a host that may run it")
+	}
+	stopped := mustApply(t, snapshot, Order{Kind: OrderStop, Names: "db1"})
+	adopted := mustApply(t, stopped, Order{Kind: OrderRelease, Names: "db1", Host: m.Host, Version: stopped.Version}, adoption)
+	_, got := adopted.Machine("db1")
+	diff := cmp.Diff(Machine{ID: m.ID, Number: 1, Disk: "other"}, *got) + cmp.Diff(recordNamed(lost, "db1").Disk, recordNamed(adopted, "db1").Disk)
+	if diff != "" {
+		t.Errorf("the adopted VM differs (-want +got):\n%s", diff)
+	}
+	if stopped = mustApply(t, adopted, Order{Kind: OrderStop, Names: "db1"}); mustApply(t, stopped, adoption) != stopped {
+		t.Error("a delayed duplicate undoes a later command")
+	}
+}
+
 func TestAdoptionReplacesNoOtherVM(t *testing.T) {
 	adoption := adoptionOf(t, recordedTable(t, hostsOf(2, 2, 8, 64<<30)), "db1")
 	empty := new(Table).WithRecords(smallNetwork.Addresses)

@@ -40,8 +40,8 @@ type Disk struct {
 	// Serial numbers the disks of a VM. It increases whenever the VM gets a new or a restored disk, and is 0 if the VM
 	// is not known to have had one.
 	Serial uint32 `json:"serial"`
-	// Revision distinguishes the copies of a disk. It increases at each start of the VM, and whenever a copy may
-	// have become outdated in another way.
+	// Revision distinguishes the copies of a disk. It increases at each start and migration of the VM, and whenever a
+	// copy may have become outdated in another way.
 	Revision uint32 `json:"revision,omitempty"`
 	Shared   bool   `json:"shared,omitempty"`   // Shared is set if the disk is on shared storage.
 	Image    string `json:"image,omitempty"`    // Image is the path of the image on which the disk depends.

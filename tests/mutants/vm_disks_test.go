@@ -59,6 +59,26 @@ var diskMutants = []mutant{
 		check:   vmdTest + "TestForgottenGuestContinuesAfterRecovery", breaks: "0 guests run",
 	},
 	{
+		name:    "a recovery takes a VM from a host that may run it",
+		patches: []patch{{"virtual/adopt.go", `c.Machines[i].Host != ""`, "false"}},
+		check:   "../control/virtual TestAdoptionReplacesOnlyReleasedVMWithOlderDisk", breaks: "taken from a host",
+	},
+	{
+		name:    "a recovery needs no newer disk",
+		patches: []patch{{"virtual/adopt.go", "!known.Disk.IsOlderThan(&r.Disk)", "false"}},
+		check:   "../control/virtual TestAdoptionReplacesOnlyReleasedVMWithOlderDisk", breaks: "delayed duplicate",
+	},
+	{
+		name:    "an earlier table is an order to stop",
+		patches: []patch{{vmd + "forgotten.go", "return isFenced &&", "return false && isFenced &&"}},
+		check:   vmdTest + "TestGuestOutlastsEarlierTable", breaks: "0 guests run",
+	},
+	{
+		name:    "the host in an earlier table claims the disk immediately",
+		patches: []patch{{vmd + "claims.go", "if owner != previous &&", "if false && owner != previous &&"}},
+		check:   vmdTest + "TestEarlierTableLeavesSharedDiskToItsOwner", breaks: "the disk is claimed",
+	},
+	{
 		name:    "a move without the disk outlasts a stop",
 		patches: []patch{{"virtual/orders.go", "Failure{}, false", "Failure{}, m.Anew"}},
 		check:   "sim TestEndOfWaitIsNotRemembered/stopped", breaks: "without its disk",

@@ -12,7 +12,7 @@ import (
 type VirtualDisk struct {
 	// Serial numbers the disks of a VM from 1. It increases whenever the VM gets a new or a restored disk.
 	Serial uint32 `json:"serial"`
-	// Revision increases at each start of the VM, so that an earlier copy of the disk is known to be outdated.
+	// Revision increases at each start and migration of the VM, so that an earlier copy of the disk is known to be outdated.
 	Revision uint32 `json:"revision,omitempty"`
 	Shared   bool   `json:"shared,omitempty"`   // whether the disk is on shared storage
 	Image    string `json:"image,omitempty"`    // the path of the image on which the disk depends
@@ -84,6 +84,21 @@ type VirtualDescription struct {
 	Identity VirtualIdentity `json:"identity"`
 	Table    []byte          `json:"table"`          // the VM's excerpt of the VM table, which only daemons read
 	Runs     bool            `json:"runs,omitempty"` // in a report, whether the guest runs on the host
+	// Serial and Revision identify the disk that Table records as the VM's newest.
+	Serial   uint32 `json:"serial,omitempty"`
+	Revision uint32 `json:"revision,omitempty"`
+	// Ahead is set in a report if the host keeps a fenced guest that has run with a newer disk than the cluster records.
+	Ahead bool `json:"ahead,omitempty"`
+}
+
+// Predates reports whether the records show the described VM with an older disk. A recorded disk never gets older, so the
+// cluster must have returned to an earlier table.
+func (l VirtualRecords) Predates(d *VirtualDescription) bool {
+	r := l.Find(d.ID)
+	if !l.Knows(d) || r.Cluster == "" {
+		return false
+	}
+	return cmp.Or(cmp.Compare(r.Serial, d.Serial), cmp.Compare(r.Revision, d.Revision)) < 0
 }
 
 // Knows reports whether the records show that the described VM exists or has ended.

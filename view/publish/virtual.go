@@ -239,6 +239,8 @@ type HostedDocument struct {
 	// Descriptions lists what this host must store about its VMs. It is nil if the daemon does not accept
 	// MachineReport.Description.
 	Descriptions []VirtualDescription `json:"descriptions,omitzero"`
+	// ReturnTime is how long hosts get to come back after the cluster was away. It is 0 if the daemon does not say.
+	ReturnTime time.Duration `json:"return_time_ns,omitempty"`
 }
 
 // VirtualIDs is the set of the IDs of all existing VMs.

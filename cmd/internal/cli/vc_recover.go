@@ -14,8 +14,8 @@ func (a *app) vcRecoverCommand() *cobra.Command {
 		Use:   "recover [NODESET]",
 		Short: "Get back the VMs that the cluster has forgotten",
 		Long: `Get back the VMs that the cluster has forgotten, for example because its only head node was
-reinstalled. Guests that still run continue without a restart. NODESET names VMs or whole virtual
-clusters, and defaults to all. It is safe to repeat the command.
+reinstalled or restored from a snapshot. Guests that still run continue without a restart. NODESET
+names VMs or whole virtual clusters, and defaults to all. It is safe to repeat the command.
 
 If two hosts have the same VM, the newer disk wins, and then the running guest. The other host
 stops its copy and retains its disk.`,

@@ -19,9 +19,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// A VM is forgotten if a host has its description, and the table has no record of it. That happens if the founders lose
-// their disks or return to a snapshot. Only an operator's command recovers such VMs, because no node can know whether
-// the table is lost permanently, or whether the cluster that has it still runs them elsewhere.
+// A VM is forgotten if a host has its description, and the table has no record of it, or only one from before that host
+// ran its guest. That happens if the founders lose their disks or return to a snapshot. Only an operator's command
+// recovers such VMs, because no node can know whether the table is lost permanently, or whether the cluster that has it
+// still runs them elsewhere.
 
 // recoverKind is the kind of the command that recovers forgotten VMs.
 const recoverKind = "recover"
@@ -31,12 +32,18 @@ func descriptionsFor(t *virtual.Table, host string) []publish.VirtualDescription
 	descriptions := []publish.VirtualDescription{}
 	for c, m := range allVMs(t) {
 		if m.DiskHost() == host {
+			r := t.RecordOf(c, m)
 			descriptions = append(descriptions, publish.VirtualDescription{
-				ID: m.ID, Identity: identityText(t.RecordOf(c, m).Identity), Table: t.Excerpt(c, m).Encode(),
+				ID: m.ID, Identity: identityText(r.Identity), Table: t.Excerpt(c, m).Encode(), Serial: r.Disk.Serial, Revision: r.Disk.Revision,
 			})
 		}
 	}
 	return descriptions
+}
+
+// isForgotten reports whether the records lack the VM that a host has reported, or the guest's latest run.
+func isForgotten(d *publish.VirtualDescription, records publish.VirtualRecords) bool {
+	return !records.Knows(d) || (d.Ahead && records.Predates(d))
 }
 
 // claim is a host's claim to a forgotten VM.
@@ -49,11 +56,17 @@ type claim struct {
 	runs    bool
 }
 
-// claimsIn returns the claims in a host's descriptions. It omits the VMs that the records know, and any description
+// isKnownTo reports whether the claimed VM exists in t, where it then has an outdated record.
+func (c *claim) isKnownTo(t *virtual.Table) bool {
+	cluster, m := t.Machine(c.name)
+	return m != nil && m.ID == c.id && t.RecordOf(cluster, m).Identity == c.record.Identity
+}
+
+// claimsIn returns the claims in a host's descriptions. It omits the VMs that are not forgotten, and any description
 // that is damaged.
 func claimsIn(host string, descriptions []publish.VirtualDescription, records publish.VirtualRecords) (claims []claim) {
 	for _, d := range descriptions {
-		if records.Knows(&d) {
+		if !isForgotten(&d, records) {
 			continue
 		}
 		t, err := virtual.Parse(d.Table)
@@ -90,7 +103,7 @@ func (s *Hosting) forgottenHere() ([]publish.VirtualDescription, error) {
 		return nil, nil
 	}
 	records := recordsIn(s.Table(), s.Config.Virtual.Addresses)
-	return slices.DeleteFunc(descriptions, func(d publish.VirtualDescription) bool { return records.Knows(&d) }), nil
+	return slices.DeleteFunc(descriptions, func(d publish.VirtualDescription) bool { return !isForgotten(&d, records) }), nil
 }
 
 // Forgotten returns the names of this host's forgotten VMs.
@@ -145,7 +158,7 @@ func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o 
 	return nil
 }
 
-// parallelAdoptions limits the orders that recoverVMs submits at the same time.
+// parallelAdoptions limits the orders that submitAdoptions submits at the same time.
 const parallelAdoptions = 8
 
 // recoverVMs adds the forgotten VMs to the table. A VM that cannot be recovered does not hold up the others.
@@ -162,18 +175,45 @@ func (s *Hosting) recoverVMs(ctx context.Context, top *view.Group, o publish.Vir
 	}
 	winners, undecided := decideClaims(claims, o.To)
 	orders, blocked := adoptionsFor(s.Config.Node, winners, t, s.Config.Virtual.Addresses)
-	var submitted errgroup.Group
-	submitted.SetLimit(parallelAdoptions)
-	for i := 0; i < len(orders) && !o.DryRun; i++ {
-		submitted.Go(func() error { return s.client.submit(ctx, orders[i]) })
-	}
-	if err := submitted.Wait(); err != nil {
-		return err
+	if !o.DryRun {
+		if err := s.releaseOutdated(ctx, winners, t); err != nil {
+			return fmt.Errorf("recover VMs: %w; their forgotten guests are unharmed, so repeat the command", err)
+		}
+		if err := s.submitAdoptions(ctx, orders); err != nil {
+			return err
+		}
 	}
 	if problems := append(undecided, blocked...); len(problems) > 0 {
 		return fmt.Errorf("%w (%d VMs in all are not recovered, and any others are)", problems[0], len(problems))
 	}
 	return nil
+}
+
+// releaseOutdated stops the claimed VMs that t knows, and waits until their hosts in t have released them. Those hosts
+// may have started an older disk, and a VM must not run twice. The stop does not affect the claimants' fenced guests.
+func (s *Hosting) releaseOutdated(ctx context.Context, winners []claim, t *virtual.Table) error {
+	names := namesOf(slices.DeleteFunc(slices.Clone(winners), func(c claim) bool { return !c.isKnownTo(t) }))
+	if len(names) == 0 {
+		return nil
+	}
+	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderStop, Names: hostlist.Fold(names)}); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := s.waitUntilReleased(ctx, name); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (s *Hosting) submitAdoptions(ctx context.Context, orders []*virtual.Order) error {
+	var submitted errgroup.Group
+	submitted.SetLimit(parallelAdoptions)
+	for _, o := range orders {
+		submitted.Go(func() error { return s.client.submit(ctx, o) })
+	}
+	return submitted.Wait()
 }
 
 // selectClaims returns the claims to the VMs and virtual clusters in a hostlist, or all claims if the list is empty.
@@ -253,7 +293,7 @@ func adoptionsFor(node string, winners []claim, t *virtual.Table, network netip.
 		if key, exists := keys[c.cluster.Name]; exists && key != c.cluster.Key {
 			rival = c.cluster.Name
 		}
-		if rival != "" {
+		if rival != "" && !c.isKnownTo(t) {
 			blocked = append(blocked, fmt.Errorf("recover %s from %s: the present %s has its name, ID or address: delete that first",
 				c.name, c.Host, rival))
 			continue

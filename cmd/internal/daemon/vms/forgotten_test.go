@@ -61,6 +61,28 @@ func TestRecoveryNeedsAllHosts(t *testing.T) {
 	}
 }
 
+// TestRecoveryUpdatesOutdatedVM returns to a table that has mpi2 on cn002, although that VM has since run on cn001.
+func TestRecoveryUpdatesOutdatedVM(t *testing.T) {
+	s, _, _ := withRetainedDisk(t)
+	s.SetTable(s.Table().WithRecords(s.Config.Virtual.Addresses))
+	c, m := s.Table().Machine("mpi2")
+	report := &virtual.DiskReport{Identity: s.Table().RecordOf(c, m).Identity, Disk: virtual.Disk{Serial: 1, Shared: true}}
+	lost, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDisk, Names: "mpi2", Host: "cn002", Disk: report})
+	must.Do(t, err)
+	d := descriptionsFor(lost, "cn002")[0]
+	for _, d.Ahead = range []bool{false, true} {
+		must.Do(t, s.Report([]publish.MachineReport{{ID: d.ID, Description: &d}}))
+		if got := s.Forgotten(); slices.Contains(got, "mpi2") != d.Ahead {
+			t.Errorf("with a fenced guest %v, the host reports %v as forgotten", d.Ahead, got)
+		}
+	}
+	must.Do(t, s.Provide(t.Context(), publish.VirtualOrder{Kind: recoverKind}))
+	c, m = s.Table().Machine("mpi2")
+	if m.DiskHost() != "cn001" || m.Stopped || s.Table().RecordOf(c, m).Disk != report.Disk || len(s.Forgotten()) > 0 {
+		t.Errorf("after the recovery, the VM is %+v, and %v are forgotten", m, s.Forgotten())
+	}
+}
+
 func TestClaimsAreDecidedByDisksOrOperator(t *testing.T) {
 	on := func(host string, serial, revision uint32, runs bool) claim {
 		return claim{

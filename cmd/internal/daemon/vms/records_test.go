@@ -91,7 +91,7 @@ func TestVMWithTapIsNotReleased(t *testing.T) {
 	s.give(t, virtual.Order{Kind: virtual.OrderStop, Names: "mpi1"})
 	for _, taps := range []tapsOnly{{1}, nil} {
 		s.Local = taps
-		orders := ordersFromReports("cn001", s.Table(), s.withUnreportedTaps(s.Table(), map[uint64]publish.MachineReport{}))
+		orders := ordersFromReports("cn001", s.Table(), s.withUnreportedTaps(s.Table(), map[uint64]publish.MachineReport{}, nil))
 		if len(orders)+len(taps) != 1 {
 			t.Errorf("with the taps %v, the host gives the orders %+v", taps, orders)
 		}

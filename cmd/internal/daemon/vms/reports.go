@@ -37,7 +37,7 @@ func (s *Hosting) Report(machines []publish.MachineReport) error {
 		}
 	}
 	t := s.Table()
-	withTaps := s.withUnreportedTaps(t, reports)
+	withTaps := s.withUnreportedTaps(t, reports, descriptions)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countFrames(reports)
@@ -57,10 +57,17 @@ func (s *Hosting) Report(machines []publish.MachineReport) error {
 
 // withUnreportedTaps returns a copy of reports that also lists the stopped VMs of this host whose tap device still
 // exists. Their process may run outside the directories that rollcall-vmd knows, so they must not be released (V1).
-func (s *Hosting) withUnreportedTaps(t *virtual.Table, reports map[uint64]publish.MachineReport) map[uint64]publish.MachineReport {
-	all := maps.Clone(reports)
+// A forgotten guest is exempt, because it is known to be fenced, and its recovery needs the release.
+func (s *Hosting) withUnreportedTaps(
+	t *virtual.Table, reports map[uint64]publish.MachineReport, descriptions []publish.VirtualDescription,
+) map[uint64]publish.MachineReport {
+	all, isFenced := maps.Clone(reports), map[uint64]bool{}
+	for _, d := range descriptions {
+		isFenced[d.ID] = d.Ahead
+	}
 	for _, m := range allVMs(t) {
-		if _, reported := reports[m.ID]; m.Stopped && m.Host == s.Config.Node && !reported && s.Local.VMRunning(m.ID) {
+		_, reported := reports[m.ID]
+		if m.Stopped && m.Host == s.Config.Node && !reported && !isFenced[m.ID] && s.Local.VMRunning(m.ID) {
 			all[m.ID] = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/view/publish"
 )
 
 // A host that is cut off from the cluster keeps running its VMs, and so keeps the locks on their shared disks. A host
@@ -50,6 +51,9 @@ var (
 	errUntestedLocks = errors.New(
 		"its host could not test whether file locks on the shared storage reach other hosts: run rollcall-vmd on a second host")
 	errMayStillRun = errors.New("it may still write to its disk on another host")
+	// errUnexpectedOwner means that the table has missed a start. Either the cluster has returned to an earlier table, or
+	// the host was cut off before it could report.
+	errUnexpectedOwner = errors.New("its disk is still locked, and the cluster has no record of its last start")
 )
 
 // checkExclusiveDisk returns an error if a start could make two hosts write to a VM's shared disk.
@@ -70,7 +74,8 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 		return err
 	}
 	// The owner differs from previous if a host has started the VM, and has failed before it could report that.
-	writers := slices.DeleteFunc([]string{previous, d.ownerOf(vmDir)}, func(host string) bool { return host == "" || host == d.node })
+	owner := d.ownerOf(vmDir)
+	writers := slices.DeleteFunc([]string{previous, owner}, func(host string) bool { return host == "" || host == d.node })
 	if len(writers) == 0 {
 		return nil // The cluster names this host as previous to any host that takes the VM over.
 	}
@@ -89,6 +94,10 @@ func (d *sharedDisks) checkExclusive(vmDir, previous string) error {
 				errMayStillRun, host, d.lockFile(host))
 		}
 	}
+	// A failed start would raise the disk's revision, which decides between the claims to a forgotten VM.
+	if owner != previous && d.isOwnedElsewhere(vmDir) && errors.Is(checkUnlocked(d.path(vmDir)), errDiskInUse) {
+		return fmt.Errorf("%w, on %s: if that host is in the view, run rollcall vc recover", errUnexpectedOwner, owner)
+	}
 	return nil
 }
 
@@ -103,8 +112,7 @@ func (rec *reconciler) isClaimed(ctx context.Context, m *vm) bool {
 		if info, err := statCurrent(path); info != nil || err != nil || ownerIsStale {
 			return info != nil, err
 		}
-		owner := d.ownerOf(vmDir)
-		return owner != "" && owner != d.node, nil
+		return d.isOwnedElsewhere(vmDir), nil
 	})
 	return claimed
 }
@@ -132,14 +140,38 @@ func (d *sharedDisks) ownerOf(vmDir string) string {
 	return string(owner)
 }
 
+// isOwnedElsewhere reports whether another host is known to have run a VM last.
+func (d *sharedDisks) isOwnedElsewhere(vmDir string) bool {
+	owner := d.ownerOf(vmDir)
+	return owner != "" && owner != d.node
+}
+
+// raiseRevision makes a VM's disk newer than the record r, which may be nil. A start has already done that, but a live
+// migration has not.
+func (d *sharedDisks) raiseRevision(vmDir string, r *publish.VirtualRecord) error {
+	revalidate(d.dir)
+	l, err := readLabel(d.path(vmDir))
+	if !l.belongsTo(r) || l.Serial != r.Serial || l.Revision != r.Revision {
+		return err
+	}
+	l.Revision++
+	return l.save(d.path(vmDir))
+}
+
 // recordOwnership names this host as the owner of the disk of a VM that runs under a valid lease, and removes any
 // claim. It retries until it succeeds, because otherwise the VM would be stopped as soon as the lease lapses.
 func (rec *reconciler) recordOwnership(ctx context.Context, p *pass, m *vm) {
 	if m.ownsDisk || !rec.usesSharedDisk(m) {
 		return
 	}
-	d, vmDir := rec.disks, m.dir
+	d, vmDir, r := rec.disks, m.dir, p.desired.Records.Find(m.report.ID)
+	m.label = nil
 	_, err := rec.accessClaim(ctx, m, func(path string) (_ bool, err error) {
+		if d.isOwnedElsewhere(vmDir) {
+			if err := d.raiseRevision(vmDir, r); err != nil {
+				rec.log.Warn().Err(err).Str("folder", vmDir).Msg("failed to raise the revision of the VM's shared disk")
+			}
+		}
 		if d.ownerOf(vmDir) != d.node {
 			if err = errors.Join(makeDir(d.dir), os.MkdirAll(filepath.Dir(d.recordPath(vmDir)), 0o700)); err == nil {
 				err = disk.ReplaceDurably(d.recordPath(vmDir), []byte(d.node), 0o600)

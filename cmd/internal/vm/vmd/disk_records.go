@@ -114,6 +114,9 @@ func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	l, err := callStorage(ctx, m.dir, func() (*diskLabel, error) {
+		if shared && !runs && rec.disks.isOwnedElsewhere(m.dir) {
+			return nil, nil // The report would make the record as new as the owner's guest, whose host would then stop it.
+		}
 		revalidate(filepath.Dir(path))
 		l, err := readLabel(path)
 		if err != nil || !isHere || l != nil && !l.belongsTo(r) || !diskExists(path) {

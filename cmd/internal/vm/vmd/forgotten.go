@@ -18,6 +18,9 @@ import (
 // The lack of a record is no order to stop, because the cluster may have lost its table. Each VM's directory therefore
 // holds a description, from which an operator can recover the VM. Until then the host leaves such a forgotten VM alone.
 // Its guest keeps its old fencing token, so the fence stays closed.
+//
+// If the cluster returns to an earlier table, a guest that has started or arrived here since is ahead of its record. It
+// is left alone in the same way, unless that table expects it here too.
 
 // descriptionFile, in a VM's directory, holds a publish.VirtualDescription.
 const descriptionFile = "description"
@@ -67,6 +70,25 @@ func (m *vm) reportDescription(d *publish.VirtualDescription) *publish.VirtualDe
 func (p *pass) isForgotten(d *publish.VirtualDescription) bool {
 	canRecover := d != nil && p.desired.Descriptions != nil && p.desired.Records != nil
 	return canRecover && !p.desired.Records.Knows(d)
+}
+
+// isAhead reports whether the VM has a fenced guest that has run with a newer disk than the cluster records. d is the VM's
+// description, and may be nil.
+func (p *pass) isAhead(m *vm, d *publish.VirtualDescription) bool {
+	isFenced := m.guest != nil && m.hasStaleToken(p.token)
+	return isFenced && d != nil && p.desired.Descriptions != nil && p.desired.Records.Predates(d)
+}
+
+// expects reports whether the VM is assigned to this host, or waits for it.
+func (p *pass) expects(id uint64) bool {
+	return p.assigned[id] != nil || slices.Contains(p.desired.Wait, id)
+}
+
+// withoutPreviousHost returns a copy of the assignment in which no other host has run the VM since this one did.
+func (a *assignment) withoutPreviousHost() *assignment {
+	spec := *a.spec
+	spec.Disk = ""
+	return &assignment{a.cluster, &spec, a.token}
 }
 
 // needsID reports whether a forgotten VM must make way for the VM that has its ID now. A VM that has never run waits

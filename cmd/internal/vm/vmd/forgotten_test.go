@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -51,6 +52,100 @@ func TestForgottenGuestEndsIfAnotherClaimWins(t *testing.T) {
 	h.apply(desired)
 	h.expectGuests(0, 1, 0)
 	h.expectRetained("data")
+}
+
+// newHostAheadOfTable returns a host that runs mpi2, and has stored a description with revision 2 of its disk.
+func newHostAheadOfTable(t *testing.T) *diskHost {
+	h, desired := newDiskHost(t), described(assigned(1, ""))
+	desired.Descriptions[0].Serial, desired.Descriptions[0].Revision = 1, 2
+	h.apply(desired)
+	return h
+}
+
+// withRevision records that revision of the disk of mpi2, on another host.
+func withRevision(revision uint32, d *publish.HostedDocument) *publish.HostedDocument {
+	d.Records[0].Serial, d.Records[0].Revision, d.Descriptions = 1, revision, []publish.VirtualDescription{}
+	return d
+}
+
+func TestGuestOutlastsEarlierTable(t *testing.T) {
+	stoppedHere := withRevision(1, unassigned(2))
+	stoppedHere.Keep = []uint64{8}
+	for name, desired := range map[string]*publish.HostedDocument{"elsewhere": withRevision(1, unassigned(2)), "stopped": stoppedHere} {
+		t.Run(name, func(t *testing.T) {
+			h := newHostAheadOfTable(t)
+			h.apply(desired)
+			h.expectGuests(1, 1, 0)
+			if r := h.vms[8].steps.result; r.report != nil || r.disk != nil || !r.description.Ahead {
+				t.Errorf("the host reports %+v", r)
+			}
+			h.apply(withRevision(2, assigned(2, "")))
+			h.expectGuests(1, 1, 1)
+			h.expectDisk("data")
+		})
+	}
+}
+
+func TestGuestContinuesIfEarlierTableFailsOverToItsHost(t *testing.T) {
+	h := newHostAheadOfTable(t)
+	h.apply(withRevision(1, assigned(2, "n3")))
+	h.expectGuests(1, 1, 1)
+	h.expectDisk("data")
+}
+
+func TestGuestEndsIfTableIsAsNew(t *testing.T) {
+	deleted := withRevision(1, unassigned(2))
+	deleted.Records[0] = deletedVM(8)
+	for _, desired := range []*publish.HostedDocument{withRevision(2, unassigned(2)), deleted} {
+		h := newHostAheadOfTable(t)
+		h.apply(desired)
+		h.expectGuests(0, 1, 0)
+	}
+}
+
+// TestEarlierTableLeavesSharedDiskToItsOwner lets n2 receive db1 from n1 by live migration. The cluster then returns to a
+// table that has db1 on n1.
+func TestEarlierTableLeavesSharedDiskToItsOwner(t *testing.T) {
+	mount := t.TempDir()
+	n1, n2 := confirmedPair(t, "n1", mount, "n2", mount)
+	expectVerdict(t, "the next probe", n2, "confirmed")
+	host := func(disks *sharedDisks) (*reconciler, *vm) {
+		fake := &fakeDriver{runs: map[string]*fakeVM{}}
+		rec := newTestReconciler(t, disks.local, fake)
+		rec.disks, rec.driver = disks, &lockingDriver{fake, disks}
+		m := rec.track("db1", 7)
+		must.Do(t, makeVMDir(m.dir))
+		writeFile(t, filepath.Join(m.dir, seedFile), "")
+		return rec, m
+	}
+	source, old := host(n1)
+	destination, arrived := host(n2)
+	disk, record := newRecordedDisk(t, n1.path(old.dir)), existingVM("db1", 7)
+	disk.spec.NewestDisk.Shared, record.Serial, record.Revision = true, 2, 5
+	p := &pass{desired: &publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{record}, Keep: []uint64{7}, ReturnTime: time.Minute}}
+	source.recordOwnership(t.Context(), p, old)
+	lock, err := lockDisk(disk.path)
+	must.Do(t, err)
+	defer lock.Close()
+	destination.recordOwnership(t.Context(), p, arrived)
+	if l, err := readLabel(disk.path); err != nil || l.Revision != 6 {
+		t.Fatalf("after the migration, the label is %+v: %v", l, err)
+	}
+
+	isClaimed := func() bool {
+		source.start(t.Context(), p, old, disk.assignment)
+		return destination.isClaimed(t.Context(), arrived)
+	}
+	if isClaimed() || !strings.Contains(old.report.Why, "vc recover") {
+		t.Errorf("the disk is claimed before its owner had time to return, or the reason is wrong: %s", old.report.Why)
+	}
+	if report := source.reportDisk(t.Context(), p, old); report != nil {
+		t.Errorf("n1 reports the disk of a guest that runs on n2: %+v", report)
+	}
+	old.report.Since = time.Now().Add(-p.desired.ReturnTime)
+	if !isClaimed() {
+		t.Error("the VM still waits for an owner that may be cut off")
+	}
 }
 
 func TestOperatorAbandonsForgottenVM(t *testing.T) {

@@ -132,7 +132,13 @@ func (p *pass) isGone(s *stepper) bool { return s.result.removed && p.assigned[s
 // step does one VM's share of a pass.
 func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	m.removed = false
-	if d := readDescription(m.dir); p.isForgotten(d) && !rec.needsID(p, d.ID) {
+	d := readDescription(m.dir)
+	if p.isForgotten(d) && !rec.needsID(p, d.ID) {
+		return rec.keepForgotten(ctx, p, m, d)
+	}
+	isAhead := p.isAhead(m, d)
+	if isAhead && !p.expects(d.ID) {
+		d.Ahead = true
 		return rec.keepForgotten(ctx, p, m, d)
 	}
 	if err := rec.evictForeign(p, m); err != nil {
@@ -141,6 +147,9 @@ func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 		return stepResult{report: m.fullReport(), next: time.Now().Add(p.next)}
 	}
 	if a := p.assigned[m.report.ID]; a != nil {
+		if isAhead {
+			a = a.withoutPreviousHost()
+		}
 		rec.reconcileAssigned(ctx, p, m, a)
 	}
 	if !p.desired.Valid || rec.daemonLost.Load() {
@@ -281,7 +290,9 @@ func (rec *reconciler) start(ctx context.Context, p *pass, m *vm, a *assignment)
 	if m.report.Starts != before.Starts || m.report.Why != before.Why {
 		rec.log.Warn().Str("machine", a.spec.Name).Int("starts", m.report.Starts).Str("why", m.report.Why).Msg("failed to start the VM")
 	}
-	if qemu.Locked(err) || errors.Is(err, errMayStillRun) {
+	// A host without a lease would stop its guest for the claim, so an unexpected owner first gets time to come back.
+	isOwnerOverdue := errors.Is(err, errUnexpectedOwner) && time.Since(m.report.Since) >= p.desired.ReturnTime
+	if qemu.Locked(err) || errors.Is(err, errMayStillRun) || isOwnerOverdue {
 		if err := rec.claim(ctx, m); err != nil {
 			rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to claim the VM's shared disk")
 		}
