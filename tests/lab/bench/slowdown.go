@@ -17,6 +17,9 @@ import (
 // modelNodes is the size of the modelled job, which is that of the Dawning 5000A.
 const modelNodes = 1950
 
+// modelRefused is the failure of a benchmark whose model has failed a check.
+const modelRefused = "the slowdown: the model disagrees with a real barrier loop; repeat the benchmark on an idle computer"
+
 // slowdown records all services at their default settings, and models their effect on a large job. The services run
 // simultaneously, so that the host affects them alike. They then stop one by one, and the model is checked at each of
 // these levels of noise.
@@ -55,6 +58,9 @@ func (b *benchmark) slowdown(ctx context.Context) {
 		if err := l.stop(); err != nil {
 			b.report.Failures = append(b.report.Failures, fmt.Sprintf("stop %v: %v", l.name, err))
 		}
+	}
+	if !b.report.IsModelConfirmed() {
+		b.report.Failures = append(b.report.Failures, modelRefused)
 	}
 }
 

@@ -25,6 +25,15 @@ type Check struct {
 	Interrupt time.Duration `json:"interrupt_ns"`
 }
 
+// The model passes a Check if it predicts between these multiples of the measured slowdown. It may fall short, because
+// only the real loop notices hardware interrupts and a hypervisor's stalls.
+const checkRatioMin, checkRatioMax = 0.5, 1.5
+
+// Passed reports whether the model agrees with the measurement.
+func (c Check) Passed() bool {
+	return c.Modelled >= checkRatioMin*c.Measured && c.Modelled <= checkRatioMax*c.Measured
+}
+
 // CheckModel runs a barrier loop with one rank on each CPU. It also traces the CPUs, and models each as a node whose
 // bursts are all softirqs and other threads. That checks the trace and Model.Slowdown, but not the copying of groups.
 // Only the real loop notices a hypervisor's stalls.
@@ -69,6 +78,7 @@ type rank struct {
 	gaps  []Burst // gaps holds the first interruptions that the rank noticed, with times from clock.
 
 	since              time.Duration // since is the time of the last event on the rank's CPU.
+	thread             uint64        // thread has had the CPU since that event, or is 0 before the first event.
 	preempted, softirq bool
 	bursts             []Burst
 }
@@ -139,12 +149,15 @@ func (l *barrierLoop) handle(e event) {
 	if r == nil {
 		return
 	}
+	if e.current != r.thread { // The trace lacks a switch, so the rank may have had its CPU nearly all the time.
+		r.thread, r.preempted = e.current, false
+	}
 	if r.preempted || r.softirq {
 		r.bursts = extend(r.bursts, Burst{Start: r.since, Length: e.at - r.since})
 	}
 	switch r.since = e.at; e.kind {
 	case threadRuns:
-		r.preempted = e.owner != r.owner
+		r.thread, r.preempted = e.subject, e.owner != r.owner
 	case softirqBegan, softirqEnded:
 		r.softirq = e.kind == softirqBegan
 	}

@@ -24,6 +24,9 @@ type event struct {
 	owner   uint32        // owner is a key of Owners if the event belongs to a node.
 	cpu     uint16
 	kind    uint16
+	// current is the address of the thread that had the CPU before the event. Some kernels omit the switches away from
+	// certain threads, without counting them as lost. This field reveals such a switch at the CPU's next event.
+	current uint64
 }
 
 // The values of event.kind.
@@ -56,7 +59,7 @@ var tracepoints = []struct {
 
 var threadOwner = []string{"task_struct.nsproxy", "nsproxy.net_ns", "net.inum"}
 
-// ringSize is the size of the buffer for events in bytes. It holds four million events.
+// ringSize is the size of the buffer for events in bytes. It holds three million events.
 const ringSize = 128 << 20
 
 // eventStream delivers the events of all CPUs. The caller must close it.
@@ -148,6 +151,7 @@ func emitEvent(ring *ebpf.Map, kind int, subject int16, offsets []int32) asm.Ins
 		store(unsafe.Offsetof(e.owner), asm.R6, asm.Word),
 		asm.Mov.Imm(asm.R0, int32(kind)), store(unsafe.Offsetof(e.kind), asm.R0, asm.Half),
 		asm.FnGetSmpProcessorId.Call(), store(unsafe.Offsetof(e.cpu), asm.R0, asm.Half),
+		asm.FnGetCurrentTask.Call(), store(unsafe.Offsetof(e.current), asm.R0, asm.DWord),
 		asm.FnKtimeGetNs.Call(), store(unsafe.Offsetof(e.at), asm.R0, asm.DWord),
 		asm.LoadMapPtr(asm.R1, ring.FD()), asm.Mov.Reg(asm.R2, asm.RFP), asm.Add.Imm(asm.R2, int32(-size)),
 		asm.Mov.Imm(asm.R3, int32(size)), asm.Mov.Imm(asm.R4, unix.BPF_RB_NO_WAKEUP),

@@ -3,6 +3,7 @@ package noise
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -71,7 +72,7 @@ func Record(ctx context.Context, owners Owners, span, interrupt time.Duration) e
 	r, began := newRecorder(owners), clock()
 	err = events.read(ctx, began, began+span, r.handle)
 	r.finish(interrupt)
-	return err
+	return cmp.Or(err, r.checkComplete())
 }
 
 // recorder turns events into bursts.
@@ -80,6 +81,10 @@ type recorder struct {
 	cpus   map[uint16]*cpuState
 	woke   map[uint64]time.Duration // woke holds the wake-up time of each thread that is waiting for a CPU.
 	raw    map[*Node][]Burst        // raw holds bursts that may be out of order and may overlap.
+	// threads holds the owner of each thread, or nil, as the last event about that thread named it.
+	threads map[uint64]*Node
+	// slices counts the times that a thread of a node got a CPU, and untimed those whose start or end the trace lacks.
+	slices, untimed int
 }
 
 // cpuState describes what a CPU has been doing since its last event.
@@ -92,23 +97,30 @@ type cpuState struct {
 }
 
 func newRecorder(owners Owners) *recorder {
-	return &recorder{owners: owners, cpus: map[uint16]*cpuState{}, woke: map[uint64]time.Duration{}, raw: map[*Node][]Burst{}}
+	return &recorder{
+		owners: owners, cpus: map[uint16]*cpuState{}, woke: map[uint64]time.Duration{}, raw: map[*Node][]Burst{}, threads: map[uint64]*Node{},
+	}
 }
 
 func (r *recorder) handle(e event) {
 	c, owner := r.cpus[e.cpu], r.owners[e.owner]
 	if c == nil {
-		c = new(cpuState)
+		c = &cpuState{thread: e.current}
 		r.cpus[e.cpu] = c
+	}
+	if e.current != c.thread {
+		r.catchUp(c, e)
 	}
 	r.charge(c, max(e.at, c.since)) // An interrupt can write its event ahead of an earlier one.
 	switch e.kind {
 	case threadWoke:
+		r.threads[e.subject] = owner
 		if owner != nil {
 			r.woke[e.subject] = e.at
 		}
 	case threadRuns:
-		r.switchThread(c, e, owner)
+		r.threads[e.subject] = owner
+		r.switchThread(c, e.subject)
 	case softirqBegan:
 		c.softirq, c.kernel = new(e), nil
 		if c.process != nil && e.subject == netRX { // The thread would have sent its packets by its own clock.
@@ -123,6 +135,24 @@ func (r *recorder) handle(e event) {
 			c.kernel = owner
 		}
 	}
+}
+
+// catchUp performs a switch that the trace lacks. Its time is unknown, so no node is charged since the last event.
+func (r *recorder) catchUp(c *cpuState, e event) {
+	if c.process != nil || r.threads[e.current] != nil {
+		r.untimed++
+	}
+	c.since = max(e.at, c.since)
+	r.switchThread(c, e.current)
+}
+
+// checkComplete returns an error if the recording lacks more than 1% of the nodes' time slices.
+func (r *recorder) checkComplete() error {
+	if 100*r.untimed > r.slices {
+		return fmt.Errorf("trace the CPUs: the kernel omitted a context switch in %d of the nodes' %d time slices; measure on an idle host",
+			r.untimed, r.slices)
+	}
+	return nil
 }
 
 // charge attributes the time since the CPU's last event.
@@ -144,15 +174,18 @@ func (r *recorder) charge(c *cpuState, now time.Duration) {
 // if the previous work had not waited for a CPU. The value covers Go's monitor thread, which polls for up to 10 ms.
 const shortSleep = 12 * time.Millisecond
 
-func (r *recorder) switchThread(c *cpuState, e event, next *Node) {
+func (r *recorder) switchThread(c *cpuState, thread uint64) {
 	if c.process != nil {
 		c.process.running--
 	}
 	delete(r.woke, c.thread)
-	if c.thread, c.process = e.subject, next; next == nil {
+	next := r.threads[thread]
+	c.thread, c.process = thread, next
+	if next == nil {
 		return
 	}
-	woke := r.woke[e.subject] // This is 0 for a thread that is new or was preempted.
+	r.slices++
+	woke := r.woke[thread] // This is 0 for a thread that is new or was preempted.
 	switch pause := woke - next.ranUntil; {
 	case next.running > 0:
 	case pause > shortSleep:

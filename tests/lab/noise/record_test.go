@@ -10,14 +10,20 @@ import (
 	"rollcall/tests/must"
 )
 
-// checkBursts replays events on nodes 1 and 2, with 1 µs for each interrupt.
+// checkBursts replays a complete trace of one CPU on nodes 1 and 2, with 1 µs for each interrupt.
 func checkBursts(t *testing.T, events []event, want ...[]Burst) {
 	t.Helper()
 	r := newRecorder(Owners{1: {}, 2: {}})
+	var current uint64
 	for _, e := range events {
+		e.current = current
 		r.handle(e)
+		if e.kind == threadRuns {
+			current = e.subject
+		}
 	}
 	r.finish(us)
+	must.Do(t, r.checkComplete())
 	for id, n := range r.owners {
 		if !slices.Equal(n.Bursts, want[id-1]) {
 			t.Errorf("node %d: got %v, want %v", id, n.Bursts, want[id-1])
@@ -27,7 +33,7 @@ func checkBursts(t *testing.T, events []event, want ...[]Burst) {
 
 func TestRecorderRemovesTheWaitForACPU(t *testing.T) {
 	thread := func(at time.Duration, kind uint16, node uint32) event {
-		return event{at * ms, uint64(node), node, 0, kind}
+		return event{at * ms, uint64(node), node, 0, kind, 0}
 	}
 	checkBursts(t, []event{
 		thread(10, threadWoke, 1), thread(10, threadWoke, 2),
@@ -40,11 +46,45 @@ func TestRecorderRemovesTheWaitForACPU(t *testing.T) {
 func TestRecorderDividesASoftirqAmongNodes(t *testing.T) {
 	const bridge = 9
 	checkBursts(t, []event{
-		{10 * ms, 1, 1, 0, threadWoke}, {20 * ms, 1, 1, 0, threadRuns}, {21 * ms, netRX, 0, 0, softirqBegan},
-		{21 * ms, 0, bridge, 0, packetArrived}, {25 * ms, 0, 2, 0, packetArrived}, {27 * ms, 0, 0, 0, packetsEnded},
-		{28 * ms, 0, 1, 0, packetArrived}, {31 * ms, netRX, 0, 0, softirqEnded}, {31 * ms, 0, 0, 0, threadRuns},
-		{40 * ms, hrtimer, 0, 0, softirqBegan}, {40 * ms, 0, 2, 0, timerFired}, {41 * ms, hrtimer, 0, 0, softirqEnded},
+		{10 * ms, 1, 1, 0, threadWoke, 0}, {20 * ms, 1, 1, 0, threadRuns, 0}, {21 * ms, netRX, 0, 0, softirqBegan, 0},
+		{21 * ms, 0, bridge, 0, packetArrived, 0}, {25 * ms, 0, 2, 0, packetArrived, 0}, {27 * ms, 0, 0, 0, packetsEnded, 0},
+		{28 * ms, 0, 1, 0, packetArrived, 0}, {31 * ms, netRX, 0, 0, softirqEnded, 0}, {31 * ms, 0, 0, 0, threadRuns, 0},
+		{40 * ms, hrtimer, 0, 0, softirqBegan, 0}, {40 * ms, 0, 2, 0, timerFired, 0}, {41 * ms, hrtimer, 0, 0, softirqEnded, 0},
 	}, []Burst{{10 * ms, ms + us, false}, {11*ms + us, 3 * ms, true}}, []Burst{{11 * ms, 2*ms + us, true}, {40 * ms, ms + us, true}})
+}
+
+// traceWithoutSwitch is a trace in which thread 1 of node 1 gets the CPU back from thread 7 at an unknown time.
+var traceWithoutSwitch = []event{
+	{at: 10 * ms, kind: threadWoke, subject: 1, owner: 1},
+	{at: 10 * ms, kind: threadRuns, subject: 1, owner: 1},
+	{at: 11 * ms, kind: threadRuns, subject: 7, current: 1},
+	{at: 15 * ms, kind: timerFired, current: 1},
+	{at: 17 * ms, kind: threadRuns, subject: 8, current: 1},
+	{at: 20 * ms, kind: threadRuns, subject: 1, owner: 1, current: 8},
+}
+
+func TestRecorderNoticesOmittedSwitch(t *testing.T) {
+	r := newRecorder(Owners{1: {}})
+	for _, e := range traceWithoutSwitch {
+		r.handle(e)
+	}
+	r.finish(0)
+	if got, want := r.owners[1].Bursts, []Burst{{10 * ms, 3 * ms, false}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if r.checkComplete() == nil {
+		t.Error("the recorder accepts a trace that lacks one of three time slices")
+	}
+}
+
+func TestOmittedSwitchIsNoInterruptionOfTheRank(t *testing.T) {
+	l := barrierLoop{ranks: map[uint16]*rank{0: {owner: 1}}}
+	for _, e := range traceWithoutSwitch {
+		l.handle(e)
+	}
+	if got, want := l.ranks[0].bursts, []Burst{{17 * ms, 3 * ms, false}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 func TestUsageJoinsAdjacentBursts(t *testing.T) {

@@ -189,6 +189,10 @@ func (r *Report) slowdownTable() table {
 		"Only leaders' processes", "Only leaders' kernels", "Process time in shared windows",
 	}}
 	for _, s := range r.Slowdown {
+		if !r.IsModelConfirmed() {
+			t.add(append([]string{s.String(), "Refused, because the model has not passed its checks"}, slices.Repeat([]string{"-"}, len(t.columns)-2)...)...)
+			continue
+		}
 		t.add(s.String(), fmt.Sprintf("%d in groups of %d%s", s.Nodes, s.PerGroup, caveat(s.Disturbed)), Percent(s.Long), Percent(s.Short),
 			Percent(s.Members), Percent(s.MemberProcess), Percent(s.MemberKernel), Percent(s.LeaderProcess), Percent(s.LeaderKernel),
 			Percent(s.Together))
@@ -199,10 +203,14 @@ func (r *Report) slowdownTable() table {
 func (r *Report) checkTable() table {
 	t := table{
 		title:   "Slowdown of a real barrier loop with steps of 1 ms",
-		columns: []string{"Services on its CPUs", "Measured", "Modelled", "Cost of an interrupt"},
+		columns: []string{"Services on its CPUs", "Measured", "Modelled", "Cost of an interrupt", "Check"},
 	}
 	for _, c := range r.Checks {
-		t.add(cmp.Or(strings.Join(c.Services, "; "), "None"), Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs")
+		result := "failed"
+		if c.Passed() {
+			result = "passed"
+		}
+		t.add(cmp.Or(strings.Join(c.Services, "; "), "None"), Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs", result)
 	}
 	return t
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"rollcall/tests/lab/noise"
@@ -168,6 +169,12 @@ type Slowdown struct {
 type Check struct {
 	Services []string `json:"services"`
 	noise.Check
+}
+
+// IsModelConfirmed reports whether the model was checked and has passed every check. Otherwise the figures in Slowdown
+// serve only to find the error.
+func (r *Report) IsModelConfirmed() bool {
+	return len(r.Checks) > 0 && !slices.ContainsFunc(r.Checks, func(c Check) bool { return !c.Passed() })
 }
 
 // Save writes the report to a file as JSON.

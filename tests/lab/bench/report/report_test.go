@@ -52,10 +52,21 @@ func TestMarkdownRelatesResultsToTheFastestPeer(t *testing.T) {
 		"| Rollcall, 10 ms x 5 | Member of 16 | 1s | 2.5 ms | 2 ms | 0.5 ms | 100 | 1 ms | 5 MB | 24 MB |",
 		"| Leader of 64 in 4 groups (unreliable: the cluster was not at rest) |",
 		"| Rollcall, defaults | 1950 in groups of 16 | 0.5% | 7% | 5% | 1% | 4% | 2% | 3% | 90% |",
-		"| None | 2% | 1.5% | 5 µs |",
+		"| None | 2% | 1.5% | 5 µs | passed |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+}
+
+func TestMarkdownRefusesSlowdownAfterFailedCheck(t *testing.T) {
+	for _, modelled := range []float64{0.2, 0.005} {
+		r := example()
+		r.Checks = append(r.Checks, Check{Check: noise.Check{Measured: 0.025, Modelled: modelled}})
+		got := r.Markdown()
+		if !strings.Contains(got, "| Rollcall, defaults | Refused, ") || !strings.Contains(got, "| failed |") || strings.Contains(got, "| 7% |") {
+			t.Errorf("with %v modelled for 0.025 measured, the report is\n%s", modelled, got)
 		}
 	}
 }
