@@ -141,7 +141,7 @@ func (p *Prober) Close() {
 }
 
 // Send sends the pings without waiting for replies. Collect later returns exactly one Result for each of them.
-// A batch with a new peer first waits for that peer's hardware address, at most for resolveTimeout.
+// It may first wait for the kernel's tables and for the hardware addresses of new peers, at most for resolveTimeout.
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
 		r := &p.rails[i]
@@ -150,7 +150,7 @@ func (p *Prober) Send(pings []Ping) {
 			p.Close() // A socket with a link-local address receives nothing after its device has been created again.
 		}
 	}
-	p.resolver.resolve(p.resolver.requestsFor(p.rails, pings, time.Now()))
+	due, first := p.resolver.prepare(p.rails, pings, time.Now()), len(p.flights)
 	for _, ping := range pings {
 		p.sequence++
 		f := flight{Result: Result{Ping: ping}, sequence: p.sequence}
@@ -158,6 +158,11 @@ func (p *Prober) Send(pings []Ping) {
 			f.Outcome = Lost
 		}
 		p.flights = append(p.flights, f)
+	}
+	for i := range due {
+		if f := &p.flights[first+due[i].ping]; f.Err == nil {
+			_ = p.rails[f.Rail].solicit(&due[i]) // Without a reply, the kernel verifies the neighbor itself.
+		}
 	}
 }
 

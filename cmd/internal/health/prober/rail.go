@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -43,9 +44,10 @@ type socket struct {
 
 // The indexes of rail.sockets that follow those of the flows.
 const (
-	etherSocket  = Flows + iota // This socket sends raw Ethernet frames.
-	routeSocket                 // This socket sends nothing, and serves to look up routes.
-	deviceSocket                // This socket sends nothing, and serves to read the device.
+	etherSocket    = Flows + iota // This socket sends raw Ethernet frames.
+	routeSocket                   // This socket sends nothing, and serves to look up routes.
+	deviceSocket                  // This socket sends nothing, and serves to read the device.
+	neighborSocket                // This socket sends ARP requests or neighbor solicitations, and receives nothing.
 	socketCount
 )
 
@@ -57,6 +59,8 @@ type rail struct {
 	etherType uint16
 	device    device               // device is read once for each batch.
 	sockets   [socketCount]*socket // An entry is nil until it is needed.
+	// verifyAfter is the time between two requests to a neighbor. It is read together with new routes.
+	verifyAfter time.Duration
 }
 
 func (r *rail) isIPv4() bool { return r.Address.Unmap().Is4() }
@@ -78,7 +82,12 @@ func (r *rail) socket(index int) (*socket, error) {
 		return s, nil
 	}
 	family, headers, setUp := unix.AF_INET6, headersUDP6, r.setUpUDP
+	kind, protocol := unix.SOCK_DGRAM, 0
 	switch {
+	case index == neighborSocket && r.isIPv4():
+		family, setUp = unix.AF_PACKET, func(int) error { return nil }
+	case index == neighborSocket:
+		kind, protocol, setUp = unix.SOCK_RAW, unix.IPPROTO_ICMPV6, setUpICMPv6
 	case index == etherSocket:
 		family, headers, setUp = unix.AF_PACKET, 0, r.setUpEther
 	case index == deviceSocket:
@@ -86,7 +95,7 @@ func (r *rail) socket(index int) (*socket, error) {
 	case r.isIPv4():
 		family, headers = unix.AF_INET, headersUDP4
 	}
-	fd, err := openSocket(family)
+	fd, err := openSocket(family, kind, protocol)
 	if err == nil {
 		if err = cmp.Or(enlargeBuffers(fd), setUp(fd)); err != nil {
 			unix.Close(fd)

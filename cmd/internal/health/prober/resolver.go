@@ -2,8 +2,12 @@ package prober
 
 import (
 	"maps"
+	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
+
+	"rollcall/cmd/internal/host/quiet"
 )
 
 const (
@@ -15,80 +19,168 @@ const (
 	resolveTimeout = 250 * time.Millisecond
 )
 
-// resolver makes the kernel learn the hardware addresses of new peers without broadcasts. The kernel would broadcast
-// one ARP request for each pair of nodes, so a full group that starts would send 32,640 of them to every host. The
-// resolver instead sends each request to the hardware address in the peer's endpoint.
+// resolver sends, together with a batch of pings, the requests that those pings would make the kernel send.
 //
-// The resolver writes no hardware address to the neighbor table, because a wrong one would cut off jobs. The kernel
-// learns it from the peer's reply. After any failure, the kernel broadcasts as usual, so errors are ignored.
+//   - The kernel would broadcast an ARP request for each new peer, so a full group that starts would send 32,640 of them
+//     to every host. The resolver instead sends the request to the hardware address in the peer's endpoint. IPv6 does
+//     not need that, because it solicits a neighbor through a multicast group that few hosts join.
+//   - The kernel would verify a stale neighbor 5 s after a ping, which interrupts the jobs of both hosts once more. The
+//     resolver instead follows the ping with the same unicast request, to the hardware address in the kernel's entry.
 //
-// IPv6 needs no resolver, because it solicits a neighbor through a multicast group that few hosts join.
+// The resolver writes no hardware address to the neighbor table and confirms no entry, because a wrong one would cut
+// off jobs. Only a reply from the neighbor's IP stack does so. After any failure, the kernel resolves and verifies its
+// neighbors as usual, so errors are ignored.
 type resolver struct {
-	pinged map[neighbor]time.Time // pinged holds the time of the last ping to each recent peer.
-	busy   atomic.Bool            // busy is true while a goroutine sends requests.
-	open   func() (requestSender, error)
+	routes map[neighbor]route     // routes holds the route to each peer that was pinged recently.
+	asked  map[neighbor]time.Time // asked holds the time of the last request to the next hop of each route.
+	busy   atomic.Bool            // busy is true while a goroutine answers queries.
+	open   func(needsRoutes bool) (querier, error)
+	after  func(time.Duration, func()) (stop func())
 }
 
-// requestSender is implemented by arpSender.
-type requestSender interface {
-	sendAll([]arpRequest) (sent bool)
+// querier is implemented by tables.
+type querier interface {
+	answer([]query)
 	close()
 }
 
 func newResolver() *resolver {
-	return &resolver{pinged: map[neighbor]time.Time{}, open: func() (requestSender, error) { return openARPSender() }}
+	return &resolver{routes: map[neighbor]route{}, asked: map[neighbor]time.Time{}, open: openTables, after: quiet.AfterFunc}
 }
 
-// neighbor identifies a peer by the index of a device and an IPv4 address.
+// neighbor identifies a host by the index of a device and an address.
 type neighbor struct {
 	device  int
-	address [4]byte
+	address netip.Addr
 }
 
-// requestsFor records the peers of a batch, and returns a request for each one that has not been pinged recently.
-func (r *resolver) requestsFor(rails []rail, pings []Ping, now time.Time) (requests []arpRequest) {
-	for _, p := range pings {
-		address := p.To.UDP.Addr().Unmap()
-		if p.Rail < 0 || p.Rail >= len(rails) || !rails[p.Rail].usesUDP || !rails[p.Rail].isIPv4() {
-			continue
-		}
-		if !address.Is4() || p.To.MAC == [6]byte{} {
-			continue
-		}
-		peer := neighbor{rails[p.Rail].device.index, address.As4()}
-		if now.Sub(r.pinged[peer]) >= neighborLife {
-			requests = append(requests, arpRequest{peer.device, rails[p.Rail].Address.Unmap(), p.To})
-		}
-		r.pinged[peer] = now
-	}
-	if len(requests) > 0 {
-		maps.DeleteFunc(r.pinged, func(_ neighbor, at time.Time) bool { return now.Sub(at) >= neighborLife })
-	}
-	return requests
+// route is the resolver's knowledge of the way to a peer. An outdated route only verifies an entry needlessly.
+type route struct {
+	hop     netip.Addr // hop is the peer or its gateway. It is the zero address if the kernel must verify that neighbor.
+	pinged  time.Time
+	retryAt time.Time // retryAt is when a failed lookup is repeated, or zero after a successful one.
 }
 
-// resolve sends the requests and leaves time for the replies. Netlink takes the kernel's RTNL lock, which a stuck
-// driver can hold, so a goroutine does the work. While that goroutine is stuck, resolve returns immediately.
-func (r *resolver) resolve(requests []arpRequest) {
-	if len(requests) == 0 || r.busy.Load() {
-		return
+// query holds what the kernel's tables must reveal about one ping of a batch.
+type query struct {
+	ping       int // ping is an index into the batch.
+	device     int
+	name       string // name is that of the device.
+	from, peer netip.Addr
+	// needsRoute is true if the query looks up hop, and resolves a new peer. Otherwise it prepares the verification of hop.
+	needsRoute bool
+	hop        netip.Addr
+	// fromMAC and toMAC are the hardware addresses for an ARP request. If either is zero, no request may be sent.
+	fromMAC, toMAC [6]byte
+	err            error // err is the reason why the route could not be looked up.
+}
+
+// prepare resolves the new peers of a batch, and returns the queries for which rail.solicit must follow the ping.
+func (r *resolver) prepare(rails []rail, pings []Ping, now time.Time) []query {
+	queries := r.resolve(r.queriesFor(rails, pings, now))
+	if slices.ContainsFunc(queries, needsRoute) {
+		r.learnRoutes(queries, now)
+		for i := range rails {
+			rails[i].verifyAfter = rails[i].readVerifyAfter()
+		}
 	}
-	sender, err := r.open()
+	return slices.DeleteFunc(queries, needsRoute)
+}
+
+func needsRoute(q query) bool { return q.needsRoute }
+
+// queriesFor records the peers of a batch. It returns a query for each unknown route, and for each next hop that is due
+// to be verified.
+func (r *resolver) queriesFor(rails []rail, pings []Ping, now time.Time) (queries []query) {
+	for i := range pings {
+		p := &pings[i]
+		if p.Rail < 0 || p.Rail >= len(rails) || !rails[p.Rail].canSolicit(p) {
+			continue
+		}
+		on := &rails[p.Rail]
+		peer := neighbor{on.device.index, p.To.UDP.Addr().Unmap()}
+		way := r.routes[peer]
+		q := query{ping: i, device: peer.device, name: on.Interface, from: on.Address.Unmap(), peer: peer.address}
+		isRetryDue := !way.retryAt.IsZero() && !now.Before(way.retryAt)
+		if hop := (neighbor{peer.device, way.hop}); isRetryDue || now.Sub(way.pinged) >= neighborLife {
+			way = route{retryAt: now.Add(neighborLife)}
+			q.needsRoute, q.toMAC = true, p.To.MAC
+			queries = append(queries, q)
+		} else if way.hop.IsValid() && now.Sub(r.asked[hop]) >= on.verifyAfter {
+			r.asked[hop] = now
+			q.hop = way.hop
+			queries = append(queries, q)
+		}
+		way.pinged = now
+		r.routes[peer] = way
+	}
+	if slices.ContainsFunc(queries, needsRoute) {
+		r.forgetUnused(now)
+	}
+	return queries
+}
+
+// canSolicit reports whether the resolver knows the requests for a ping's network. It leaves IPv4 without Ethernet, as
+// on InfiniBand, to the kernel.
+func (r *rail) canSolicit(p *Ping) bool {
+	address := p.To.UDP.Addr().Unmap()
+	if !r.usesUDP || !r.Address.IsValid() || r.device.index == 0 {
+		return false
+	}
+	if r.isIPv4() {
+		return address.Is4() && p.To.MAC != [6]byte{}
+	}
+	return address.Is6()
+}
+
+func (r *resolver) forgetUnused(now time.Time) {
+	maps.DeleteFunc(r.routes, func(_ neighbor, way route) bool { return now.Sub(way.pinged) >= neighborLife })
+	used := map[neighbor]bool{}
+	for peer, way := range r.routes {
+		used[neighbor{peer.device, way.hop}] = true
+	}
+	maps.DeleteFunc(r.asked, func(hop neighbor, _ time.Time) bool { return !used[hop] })
+}
+
+func (r *resolver) learnRoutes(queries []query, now time.Time) {
+	for _, q := range queries {
+		if !q.needsRoute || q.err != nil {
+			continue
+		}
+		r.routes[neighbor{q.device, q.peer}] = route{hop: q.hop, pinged: now}
+		if hop := (neighbor{q.device, q.hop}); r.asked[hop].IsZero() {
+			r.asked[hop] = now
+		}
+	}
+}
+
+// resolve returns the queries with their answers, or nil. The kernel's tables need its RTNL lock, which a stuck driver
+// can hold, so a goroutine does the work. While that goroutine is stuck, resolve returns immediately.
+func (r *resolver) resolve(queries []query) []query {
+	if !slices.ContainsFunc(queries, func(q query) bool { return q.needsRoute || q.hop.Is4() }) {
+		return queries
+	}
+	if r.busy.Load() {
+		return nil
+	}
+	kernel, err := r.open(slices.ContainsFunc(queries, needsRoute))
 	if err != nil {
-		return
+		return nil
 	}
 	r.busy.Store(true)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer r.busy.Store(false)
-		defer sender.close()
-		if sender.sendAll(requests) {
-			time.Sleep(arpReplyWait)
-		}
+		defer kernel.close()
+		kernel.answer(queries)
 	}()
+	timeout := make(chan struct{})
+	defer r.after(resolveTimeout, func() { close(timeout) })()
 	select {
 	case <-done:
-	case <-time.After(resolveTimeout):
+		return queries
+	case <-timeout:
+		return nil
 	}
 }

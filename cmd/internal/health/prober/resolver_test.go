@@ -22,7 +22,7 @@ import (
 // forgetPeer starts a network, and then makes its prober and its kernel forget the peer. It returns the prober's link.
 func forgetPeer(t *testing.T, n *network) netlink.Link {
 	n.start(t, plane.AttachSocket)
-	clear(n.resolver.pinged)
+	clear(n.resolver.routes)
 	if e := n.peerEntry(t); e != nil {
 		must.Do(t, netlink.NeighDel(e))
 	}
@@ -32,10 +32,13 @@ func forgetPeer(t *testing.T, n *network) netlink.Link {
 }
 
 // peerEntry returns the peer's entry in the neighbor table, or nil.
-func (n *network) peerEntry(t *testing.T) *netlink.Neigh {
-	list, err := netlink.NeighList(0, netlink.FAMILY_V4)
+func (n *network) peerEntry(t *testing.T) *netlink.Neigh { return entryOf(t, n.addresses[1]) }
+
+// entryOf returns an entry of the neighbor table, or nil.
+func entryOf(t *testing.T, address netip.Addr) *netlink.Neigh {
+	list, err := netlink.NeighList(0, netlink.FAMILY_ALL)
 	must.Do(t, err)
-	if i := slices.IndexFunc(list, func(e netlink.Neigh) bool { return e.IP.Equal(n.addresses[1].AsSlice()) }); i >= 0 {
+	if i := slices.IndexFunc(list, func(e netlink.Neigh) bool { return e.IP.Equal(address.AsSlice()) }); i >= 0 {
 		return &list[i]
 	}
 	return nil
@@ -80,24 +83,28 @@ func TestWrongHardwareAddressLosesNoPing(t *testing.T) {
 // slowSender takes a fixed time for a batch.
 type slowSender time.Duration
 
-func (s slowSender) sendAll([]arpRequest) bool { time.Sleep(time.Duration(s)); return true }
-func (slowSender) close()                      {}
+func (s slowSender) answer([]query) { time.Sleep(time.Duration(s)) }
+func (slowSender) close()           {}
 
 func TestStuckDriverDelaysOnlyOneBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newResolver()
+		r.after = func(d time.Duration, f func()) func() { // Only Go's timers follow the test's clock.
+			timer := time.AfterFunc(d, f)
+			return func() { timer.Stop() }
+		}
 		expectWait := func(driver, want time.Duration) {
 			t.Helper()
-			r.open = func() (requestSender, error) { return slowSender(driver), nil }
+			r.open = func(bool) (querier, error) { return slowSender(driver), nil }
 			began := time.Now()
-			if r.resolve([]arpRequest{{}}); time.Since(began) != want {
+			if r.resolve([]query{{needsRoute: true}}); time.Since(began) != want {
 				t.Errorf("the batch waited for %v, want %v", time.Since(began), want)
 			}
 		}
 		expectWait(time.Hour, resolveTimeout)
 		expectWait(time.Hour, 0)
 		time.Sleep(2 * time.Hour)
-		expectWait(0, arpReplyWait)
+		expectWait(time.Millisecond, time.Millisecond)
 	})
 }
 
@@ -111,7 +118,7 @@ func TestResolverClosesItsSockets(t *testing.T) {
 	}
 	before := descriptors()
 	for range 20 {
-		clear(n.resolver.pinged)
+		clear(n.resolver.routes)
 		n.ping(t, 1, false)
 	}
 	for end := time.Now().Add(planetest.Patience); descriptors() > before; time.Sleep(time.Millisecond) {
@@ -145,7 +152,7 @@ func TestResolverFollowsRouteOfPing(t *testing.T) {
 	rule.Src, rule.Table = netlink.NewIPNet(n.addresses[0].AsSlice()), 7
 	route := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: netlink.NewIPNet(n.addresses[1].AsSlice()), Table: rule.Table}
 	must.Do(t, errors.Join(netlink.RuleAdd(rule), netlink.RouteAdd(route)))
-	clear(n.resolver.pinged)
+	clear(n.resolver.routes)
 	n.expectARP(t, 1, 0) // There would be none if the first ping had created an entry on the rail.
 }
 
@@ -181,7 +188,7 @@ func TestResolverSkipsRoutedPeer(t *testing.T) {
 
 func TestResolverForgetsUnusedPeers(t *testing.T) {
 	r := newResolver()
-	rails := []rail{{Rail: plane.Rail{Address: netip.MustParseAddr("192.0.2.1")}, usesUDP: true}}
+	rails := []rail{{Rail: plane.Rail{Address: netip.MustParseAddr("192.0.2.1")}, usesUDP: true, device: device{index: 1}}}
 	now := time.Now()
 	for i, step := range []struct {
 		after          time.Duration
@@ -195,9 +202,10 @@ func TestResolverForgetsUnusedPeers(t *testing.T) {
 		{neighborLife, "192.0.2.2:1", 1, 1},
 	} {
 		now = now.Add(step.after)
-		requests := r.requestsFor(rails, []Ping{{To: rules.Endpoint{UDP: netip.MustParseAddrPort(step.peer), MAC: [6]byte{2}}}}, now)
-		if len(requests) != step.requests || len(r.pinged) != step.kept {
-			t.Errorf("step %d: %d requests and %d peers, want %d and %d", i, len(requests), len(r.pinged), step.requests, step.kept)
+		requests := r.queriesFor(rails, []Ping{{To: rules.Endpoint{UDP: netip.MustParseAddrPort(step.peer), MAC: [6]byte{2}}}}, now)
+		r.learnRoutes(requests, now)
+		if len(requests) != step.requests || len(r.routes) != step.kept {
+			t.Errorf("step %d: %d requests and %d peers, want %d and %d", i, len(requests), len(r.routes), step.requests, step.kept)
 		}
 	}
 }

@@ -31,10 +31,10 @@ func (s *socket) receive(buf []byte, earlier int) (length int, ok bool) {
 	return int(n), true
 }
 
-// openSocket opens a nonblocking datagram socket. unix.Socket would make a raw call, although the kernel may have to
+// openSocket opens a nonblocking socket. unix.Socket would make a raw call, although the kernel may have to
 // load the module of the address family.
-func openSocket(family int) (fd int, err error) {
-	result, _, errno := unix.Syscall(unix.SYS_SOCKET, uintptr(family), unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+func openSocket(family, kind, protocol int) (fd int, err error) {
+	result, _, errno := unix.Syscall(unix.SYS_SOCKET, uintptr(family), uintptr(kind|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK), uintptr(protocol))
 	if errno != 0 {
 		return -1, errno
 	}
