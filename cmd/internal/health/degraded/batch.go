@@ -32,6 +32,7 @@ func (m *Machine) transmit(t *trial, probes []probe) {
 	m.batches = append(m.batches, batch{trial: t, sent: m.now, first: m.nextID, probes: probes})
 	for i := range probes {
 		p := &probes[i]
+		m.contacts.add(*p.peer)
 		p.flow = uint8(m.random.below(Flows))
 		m.out.Pings = append(m.out.Pings, Ping{ID: m.nextID, Peer: *p.peer, Rail: p.rail, Flow: p.flow, Full: p.full})
 		m.nextID++

@@ -8,6 +8,7 @@
 // Evidence passes through these files in order:
 //
 //   - screen.go sends a few pings to peers in rotation, at the times that phase.go chooses.
+//   - contacts.go limits how fast the screens meet new peers.
 //   - trial.go tests a peer that lost a ping, and compares it with other peers. The result is a claim.
 //   - observer.go starts trials, and renews this node's claims until the loss ends.
 //   - tcp.go finds the members that accept no TCP connection.

@@ -18,6 +18,7 @@ type Machine struct {
 
 	// These fields belong to the node's own observations.
 	phase                phase
+	contacts             contacts
 	nextScreen, nextTick time.Time
 	screens              int // screens is the position in the rotation of peers.
 	nextID               uint32
@@ -75,6 +76,7 @@ type rootState struct {
 func New(config Config) *Machine {
 	m := &Machine{config: config, random: random(mix(config.Seed)), hello: schedule{changed: true}, inheritsReport: config.Resumed}
 	m.phase = newPhase(config.Seed)
+	m.contacts = contacts{known: map[view.Identity]bool{}, credit: m.phase.fraction}
 	m.Reconfigure(config)
 	return m
 }
@@ -151,6 +153,7 @@ func (m *Machine) probe() {
 		m.expire()
 		m.countDoubts()
 		m.reviewClaims()
+		m.contacts.refill(&m.roster)
 		m.probeTCP()
 		m.checkOwnPort()
 		m.screen()

@@ -105,7 +105,7 @@ func (m *Machine) newTrial(s suspicion) *trial {
 		usable := slices.DeleteFunc(slices.Clone(from), func(p view.Identity) bool {
 			return p == r.self || p == s.peer || m.isBlamed(s.rail, p) || except != nil && except(p)
 		})
-		return slices.Clone(sample(&m.random, usable, controls))
+		return slices.Clone(sample(&m.random, m.contacts.preferKnown(usable, controls), controls))
 	}
 	t.cells[cellSuspect].peers = []view.Identity{s.peer}
 	t.cells[cellNear].peers = choose(r.own.Members, nil)
@@ -123,6 +123,7 @@ func (m *Machine) neighborsOf(s suspicion) []view.Identity {
 	usable := slices.DeleteFunc(m.roster.favoritesIn(s.peer.Group, farMax), func(p view.Identity) bool {
 		return p == s.peer || m.verdict.find(Finding{Symptom: Symptom{Rail: s.rail}, Scope: ScopeNode, Nodes: []string{p.Name}}) != nil
 	})
+	usable = m.contacts.preferKnown(usable, controls)
 	return usable[:min(len(usable), controls)]
 }
 

@@ -1,6 +1,10 @@
 package degraded
 
-import "time"
+import (
+	"time"
+
+	"rollcall/view"
+)
 
 const (
 	ScreenInterval = 5 * time.Second // ScreenInterval is the time between two screens, and between wake-ups at rest.
@@ -20,16 +24,19 @@ func (m *Machine) screen() {
 	// A ping tests both directions, so in a large group each node needs to cover only the half that follows it.
 	span := min(len(members)-1, max(ScreenPings, len(members)/2))
 	near := nearShare(len(members), len(far))
-	probes := make([]probe, 0, ScreenPings*m.config.Rails)
+	peers := make([]*view.Identity, ScreenPings)
+	for i := range peers {
+		if i < near {
+			peers[i] = &members[(r.position+1+(m.screens*near+i)%span)%len(members)]
+		} else {
+			peers[i] = &far[(m.screens*(ScreenPings-near)+i)%len(far)]
+		}
+	}
+	peers = m.admitAll(peers)
+	probes := make([]probe, 0, len(peers)*m.config.Rails)
 	for rail := range m.config.Rails {
-		for i := range ScreenPings {
-			p := probe{rail: uint8(rail), full: true}
-			if i < near {
-				p.peer = &members[(r.position+1+(m.screens*near+i)%span)%len(members)]
-			} else {
-				p.peer = &far[(m.screens*(ScreenPings-near)+i)%len(far)]
-			}
-			probes = append(probes, p)
+		for _, peer := range peers {
+			probes = append(probes, probe{peer: peer, rail: uint8(rail), full: true})
 		}
 	}
 	m.screens++

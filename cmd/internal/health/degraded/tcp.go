@@ -49,7 +49,7 @@ func (m *Machine) probeTCP() {
 		if w.failures == 0 {
 			open++
 		}
-		if !w.accepted || m.screens%connectEvery == 0 {
+		if isDue := !w.accepted || m.screens%connectEvery == 0; isDue && m.contacts.admit(w.peer) {
 			m.out.Connects = append(m.out.Connects, w.peer)
 		}
 		next = append(next, w)

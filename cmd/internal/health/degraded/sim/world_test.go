@@ -93,6 +93,7 @@ type world struct {
 
 	seen                   map[string]degraded.Finding // seen contains every finding that any node has shown.
 	pings, messages, steps int
+	onProbe                func(from, to *node) // onProbe is called for each ping and TCP probe, unless it is nil.
 	decoded                struct{ from, to *degraded.Message }
 }
 
@@ -248,6 +249,9 @@ func (w *world) passes(p packet) float64 {
 func (w *world) ping(n *node, p degraded.Ping) {
 	w.pings++
 	peer := w.nodes[int(p.Peer.Group)*w.size+int(p.Peer.Slot)]
+	if w.onProbe != nil {
+		w.onProbe(n, peer)
+	}
 	switch {
 	case peer.old:
 		n.results = append(n.results, degraded.Result{ID: p.ID, Outcome: degraded.Skipped})
@@ -273,6 +277,9 @@ func (n *node) canConnect(to *node) bool { return !n.muted && !to.firewalled && 
 // connect sends a TCP probe on every rail, and retransmits it after 1 s and 3 s.
 func (w *world) connect(n *node, id view.Identity) {
 	peer, machine, flow, accepted := w.byName[id.Name], n.machine, w.tcpRandom.IntN(1000), false
+	if w.onProbe != nil {
+		w.onProbe(n, peer)
+	}
 	for _, at := range []time.Duration{0, second, 3 * second} {
 		w.after(at, func() {
 			for rail := range max(w.rails, 1) {

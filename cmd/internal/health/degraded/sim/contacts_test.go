@@ -1,0 +1,73 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"rollcall/cmd/internal/health/degraded"
+	"rollcall/tests/must"
+)
+
+// coldStart starts all daemons simultaneously, and runs them for a time. It returns the number of first contacts in
+// each ScreenInterval. On InfiniBand, each of them is a broadcast.
+func (w *world) coldStart(d time.Duration) (contacts []int) {
+	contacts = make([]int, d/degraded.ScreenInterval+1)
+	met := map[[2]*node]bool{}
+	w.onProbe = func(from, to *node) {
+		if !met[[2]*node{from, to}] {
+			met[[2]*node{from, to}] = true
+			contacts[w.now/degraded.ScreenInterval]++
+		}
+	}
+	w.publish()
+	for _, n := range w.nodes {
+		w.start(n, false)
+	}
+	w.run(d)
+	return contacts
+}
+
+// contactLimit returns the number of first contacts that the cluster may make in one ScreenInterval.
+func (w *world) contactLimit() int {
+	return degraded.ContactRate*int(degraded.ScreenInterval/second) + len(w.nodes)
+}
+
+func TestColdStartCausesNoStormOfBroadcasts(t *testing.T) {
+	must.NeedTime(t)
+	shapes := []shape{{8, 250, 1}}
+	if *long {
+		shapes = append(shapes, shape{40, 250, 1})
+	}
+	for _, s := range shapes {
+		w := buildWorld(s, 1)
+		if contacts := w.coldStart(time.Minute); slices.Max(contacts) > w.contactLimit() || slices.Max(contacts) == 0 {
+			t.Errorf("%v: D6: %v first contacts in each interval, want at most %d", s, contacts, w.contactLimit())
+		}
+	}
+}
+
+func TestScreensReachAllPeersAfterColdStart(t *testing.T) {
+	w, total := buildWorld(shape{2, 200, 1}, 1), 0
+	for _, n := range w.coldStart(3 * time.Minute) {
+		total += n
+	}
+	if want := len(w.nodes) * (w.size/2 + 64); total < want {
+		t.Errorf("D1: %d pairs were probed in three minutes, want %d", total, want)
+	}
+}
+
+// Trials need controls that the screens may not have reached yet.
+func TestFaultsAreNamedDuringColdStart(t *testing.T) {
+	must.NeedTime(t)
+	for want, f := range map[string]fault{"node n2 loss": drop(0.05, atLink(2)), "fabric loss": drop(0.05, everywhere)} {
+		w := buildWorld(shape{4, 250, 1}, 1)
+		w.faults = []fault{f}
+		contacts := w.coldStart(30 * second)
+		w.onProbe = nil
+		if t.Log(want, contacts); slices.Max(contacts) > 2*w.contactLimit() {
+			t.Errorf("%s: D6: %v first contacts in each interval, want at most %d", want, contacts, 2*w.contactLimit())
+		}
+		w.expect(t, "D1", time.Minute, want)
+	}
+}
