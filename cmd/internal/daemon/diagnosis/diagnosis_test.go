@@ -244,6 +244,76 @@ func TestDirectoryForgetsFormerMembers(t *testing.T) {
 	})
 }
 
+// withReturnedPeer runs a test on a directory that has pinged b2 before that node left the view and returned.
+func withReturnedPeer(t *testing.T, test func(d *directory, leaders *fakeLeaders)) {
+	synctest.Test(t, func(t *testing.T) {
+		leaders := &fakeLeaders{answering: []string{"b2"}}
+		d := newDirectory(newState("a1"), leaders.query, noFarPeers)
+		ping(d, "b2", true, time.Minute)
+		install(d.state, "b2")
+		d.prune()
+		install(d.state)
+		leaders.queries = 0
+		test(d, leaders)
+	})
+}
+
+func TestReturningPeerCostsNoQueryUntilATrial(t *testing.T) {
+	withReturnedPeer(t, func(d *directory, leaders *fakeLeaders) {
+		if sent, _ := ping(d, "b2", true, time.Hour); sent != 3600 || leaders.queries != 0 {
+			t.Errorf("sent %d pings and %d queries in an hour, want 3600 and 0", sent, leaders.queries)
+		}
+		for range 3 {
+			d.confirm(context.Background(), member("b2"))
+			ping(d, "b2", true, time.Minute)
+		}
+		if leaders.queries != 1 {
+			t.Errorf("three trials caused %d queries, want 1", leaders.queries)
+		}
+	})
+}
+
+func TestLossAtPreviousAddressIsNoEvidence(t *testing.T) {
+	withReturnedPeer(t, func(d *directory, leaders *fakeLeaders) {
+		if sent, lost := ping(d, "b2", false, time.Second); sent != 1 || lost != 0 || leaders.queries != 1 {
+			t.Errorf("%d pings, %d losses and %d queries, want 1, 0 and 1", sent, lost, leaders.queries)
+		}
+		if _, lost := ping(d, "b2", false, time.Second); lost != 1 {
+			t.Error("a loss is no evidence after the leader has listed the member")
+		}
+	})
+}
+
+func TestQueriesAboutNewcomersAreBatched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state, cluster := newLargeCluster(2, 64)
+		leaders, joined := &fakeLeaders{}, cluster.Groups[1].Members[:0]
+		for _, id := range cluster.Groups[1].Members {
+			leaders.answering = append(leaders.answering, id.Name)
+		}
+		d := newDirectory(state, leaders.query, func() []view.Identity { return joined })
+		screen := func() (pinged int) {
+			for _, id := range joined {
+				if d.rails(t.Context(), id) != nil {
+					pinged++
+				}
+			}
+			time.Sleep(degraded.ScreenInterval)
+			synctest.Wait()
+			return pinged
+		}
+		for len(joined) < 64 { // One node joins before each screen.
+			joined = joined[:len(joined)+1]
+			screen()
+		}
+		time.Sleep(newcomerGap)
+		screen()
+		if pinged, limit := screen(), enoughPeers+5; pinged != 64 || leaders.queries > limit {
+			t.Errorf("%d queries found %d nodes, want at most %d queries for 64", leaders.queries, pinged, limit)
+		}
+	})
+}
+
 // fakeTransport records its calls. Calls to the address cut fail.
 type fakeTransport struct {
 	cut     string

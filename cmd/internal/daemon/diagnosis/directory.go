@@ -3,7 +3,6 @@ package diagnosis
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +21,10 @@ const (
 	retryMax = 5 * time.Minute
 	// queriesMax is the number of queries for pings that may run at the same time.
 	queriesMax = 8
+	// A node that can ping enoughPeers members of another group asks about further ones at most once in newcomerGap.
+	enoughPeers, newcomerGap = 8, time.Minute
+	// formerMax is the number of former members whose endpoints the directory remembers.
+	formerMax = 256
 )
 
 // expectation says whether a peer should answer pings.
@@ -39,6 +42,8 @@ type target struct {
 	peer   control.Peer // peer is zero until the member's leader has listed the member.
 	silent int          // silent counts the pings that were lost since the last answer.
 	asked  bool         // asked is true once a query for pings has included the member.
+	// isAssumed is true if peer holds only the endpoints that the member had before it last left the view.
+	isAssumed bool
 }
 
 // retry paces the queries about one group.
@@ -53,6 +58,10 @@ type retry struct {
 // leader, which has the roster and hears the peer's version in each heartbeat reply. It repeats no query while all
 // pings are answered. One query covers all peers that the node screens in a group, so a node needs at most 13 of them
 // after its start, whatever the size of the cluster.
+//
+// About 64 nodes screen each member of another group, so its return would cause as many queries. The screens therefore
+// use its previous endpoints until a ping is lost or a trial involves it. If another node has taken over the address,
+// they only test the path to that node meanwhile.
 type directory struct {
 	state *snapshot.State
 	own   uint16 // own is the number of this node's group.
@@ -64,6 +73,7 @@ type directory struct {
 	targets map[view.Identity]*target
 	retries map[uint16]*retry // retries is indexed by the number of the group.
 	running int
+	former  map[string][]control.Endpoint // former holds the endpoints of far nodes that have left the view, by name.
 }
 
 // queryFunc returns the members that a query selects, if they answer pings.
@@ -72,7 +82,7 @@ type queryFunc func(context.Context, TargetQuery) ([]control.Peer, error)
 func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Identity) *directory {
 	return &directory{
 		state: state, own: state.Config.OwnGroup().ID, query: query, far: far,
-		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{},
+		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{}, former: map[string][]control.Endpoint{},
 	}
 }
 
@@ -82,7 +92,7 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.target(id)
-	if t.expectation == ignores || t.expectation == unconfirmed && (id.Group != d.own || d.retries[d.own] == nil) {
+	if d.needsQuery(id, t) {
 		d.ask(ctx, id, !t.asked && t.expectation == unconfirmed)
 	}
 	if t.expectation == ignores {
@@ -97,6 +107,42 @@ func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpo
 		}
 	}
 	return nil
+}
+
+// needsQuery reports whether a routine ping to a member is a reason to ask its leader. The caller must hold d.mu.
+func (d *directory) needsQuery(id view.Identity, t *target) bool {
+	r := d.retries[id.Group]
+	switch {
+	case t.expectation == ignores:
+		return true
+	case t.expectation == answers || t.isAssumed:
+		return false
+	case r == nil:
+		return true
+	case id.Group == d.own:
+		return false
+	}
+	return time.Since(r.last) >= newcomerGap || d.answeringIn(id.Group) < enoughPeers
+}
+
+// answeringIn counts the members of a group that are known to answer pings. The caller must hold d.mu.
+func (d *directory) answeringIn(group uint16) (count int) {
+	for id, t := range d.targets {
+		if id.Group == group && t.expectation == answers {
+			count++
+		}
+	}
+	return count
+}
+
+// confirm starts a query about a member of another group, unless its leader has listed it. A trial can blame the
+// member, so it must neither rely on an assumed address nor wait for newcomerGap.
+func (d *directory) confirm(ctx context.Context, id view.Identity) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t := d.target(id); t.isAssumed || (id.Group != d.own && t.expectation == unconfirmed) {
+		d.ask(ctx, id, !t.asked)
+	}
 }
 
 // noteAnswer records that a member has answered a ping.
@@ -159,21 +205,32 @@ func (d *directory) peerOf(id view.Identity) control.Peer {
 	return d.target(id).peer
 }
 
-// prune forgets the nodes that have left the view.
+// prune forgets the nodes that have left the view, except for their endpoints.
 func (d *directory) prune() {
 	installed := d.state.Installed()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.targets, func(id view.Identity, _ *target) bool {
-		_, member := installed.JoinedAt(id)
-		return !member
-	})
+	for id, t := range d.targets {
+		if _, member := installed.JoinedAt(id); member {
+			continue
+		}
+		delete(d.targets, id)
+		if id.Group == d.own || t.expectation != answers {
+			continue
+		}
+		if len(d.former) == formerMax {
+			clear(d.former)
+		}
+		d.former[id.Name] = t.peer.Rails
+	}
 }
 
 // target returns the entry of a member, and creates it if necessary. The caller must hold d.mu.
 func (d *directory) target(id view.Identity) *target {
 	if d.targets[id] == nil {
-		d.targets[id] = &target{}
+		rails := d.former[id.Name]
+		delete(d.former, id.Name)
+		d.targets[id] = &target{peer: control.Peer{Rails: rails}, isAssumed: rails != nil}
 	}
 	return d.targets[id]
 }
@@ -246,7 +303,7 @@ func (d *directory) fetch(ctx context.Context, group uint16, slots control.Bitma
 			continue
 		}
 		t := d.target(id)
-		t.expectation = ignores
+		t.expectation, t.isAssumed = ignores, false
 		if i := slices.IndexFunc(peers, func(p control.Peer) bool { return p.Incarnation == id.Incarnation && p.Name == id.Name }); i >= 0 {
 			t.expectation, t.peer = answers, peers[i]
 		}

@@ -44,6 +44,9 @@ func (p *pinger) send(ctx context.Context, batch []degraded.Ping) {
 	cfg := p.state.Config
 	p.pings = p.pings[:0]
 	for _, ping := range batch {
+		if ping.IsTrial {
+			p.directory.confirm(ctx, ping.Peer)
+		}
 		if rails := p.directory.rails(ctx, ping.Peer); int(ping.Rail) < len(rails) {
 			p.peers[uint64(ping.ID)] = ping.Peer
 			p.pings = append(p.pings, prober.Ping{

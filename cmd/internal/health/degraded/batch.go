@@ -34,7 +34,7 @@ func (m *Machine) transmit(t *trial, probes []probe) {
 		p := &probes[i]
 		m.contacts.add(*p.peer)
 		p.flow = uint8(m.random.below(Flows))
-		m.out.Pings = append(m.out.Pings, Ping{ID: m.nextID, Peer: *p.peer, Rail: p.rail, Flow: p.flow, Full: p.full})
+		m.out.Pings = append(m.out.Pings, Ping{ID: m.nextID, Peer: *p.peer, Rail: p.rail, Flow: p.flow, Full: p.full, IsTrial: t != nil})
 		m.nextID++
 	}
 }

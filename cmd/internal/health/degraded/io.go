@@ -67,6 +67,8 @@ type Ping struct {
 	Flow uint8
 	// Full is true if the request and the reply must be as large as the rail's MTU allows.
 	Full bool
+	// IsTrial is true if the ping tests a suspicion, and false if it belongs to a routine screen.
+	IsTrial bool
 }
 
 // Outcome is the result of a Ping.
