@@ -114,6 +114,9 @@ func TestDatagramsAndRepliesArriveOnEveryRail(t *testing.T) {
 				b.expect(sent)
 				a.expect(reply)
 			}
+			if failed := a.Plane.(DatagramCounter).FailedDatagrams(); failed != 3 {
+				t.Errorf("%d sends failed, want the 3 to the receiver without a route", failed)
+			}
 			if counted := planetest.Counted(b.Plane); len(counted) > 0 {
 				t.Errorf("datagrams were counted as frames: %v", counted)
 			}

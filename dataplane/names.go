@@ -29,6 +29,8 @@ type (
 	MissingError = plane.MissingError
 
 	DatagramCarrier = plane.DatagramCarrier
+	// DatagramCounter is implemented by both data planes, and counts the failed sends of datagrams.
+	DatagramCounter = plane.DatagramCounter
 
 	Keys          = wire.Keys
 	KeySignsError = wire.KeySignsError

@@ -22,6 +22,9 @@ var _ plane.DatagramCarrier = (*Plane)(nil)
 // SendDatagrams implements plane.DatagramCarrier.
 func (k *Plane) SendDatagrams(all []plane.Datagram) { k.transport.SendDatagrams(all) }
 
+// FailedDatagrams implements plane.DatagramCounter.
+func (k *Plane) FailedDatagrams() uint64 { return k.transport.FailedDatagrams() }
+
 // HandleDatagrams implements plane.DatagramCarrier.
 func (k *Plane) HandleDatagrams(h plane.DatagramHandler) { k.datagrams.gate.Handler = h }
 

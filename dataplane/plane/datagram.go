@@ -37,6 +37,13 @@ type DatagramCarrier interface {
 	HandleDatagrams(DatagramHandler)
 }
 
+// DatagramCounter is implemented by both data planes. Any goroutine may call its method.
+type DatagramCounter interface {
+	// FailedDatagrams returns how often the kernel has refused a datagram of SendDatagrams on a rail, for example
+	// because the socket's buffer was full or a route was missing.
+	FailedDatagrams() uint64
+}
+
 // These limits bound the CPU time that forged or replayed datagrams can take from the daemon.
 const (
 	// A DatagramGate admits unwantedMax datagrams that are not new in each gatePeriod.

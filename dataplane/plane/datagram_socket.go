@@ -51,8 +51,8 @@ type batchEntry struct {
 }
 
 // sendDatagrams sends the datagrams whose receivers have an address on this rail. It makes one system call, and one
-// more after each datagram that the kernel refuses.
-func (u *UDP) sendDatagrams(all []Datagram) {
+// more after each datagram that the kernel refuses, and returns the number of those datagrams.
+func (u *UDP) sendDatagrams(all []Datagram) (failed uint64) {
 	batch, vectors := make([]batchEntry, 0, len(all)), make([]unix.Iovec, len(all))
 	for i, d := range all {
 		if u.rail >= len(d.To) || len(d.Bytes) == 0 {
@@ -71,9 +71,11 @@ func (u *UDP) sendDatagrams(all []Datagram) {
 			unix.MSG_DONTWAIT, 0, 0)
 		if err != 0 { // The error belongs to the first datagram, which must not hold up the others.
 			n = 1
+			failed++
 		}
 		batch = batch[n:]
 	}
+	return failed
 }
 
 // rawSockaddr returns an IP address in the kernel's format, or nil for any other address.
@@ -106,4 +108,9 @@ func (s *Senders) EachUDP(use func(*UDP)) {
 }
 
 // SendDatagrams sends datagrams as DatagramCarrier describes.
-func (s *Senders) SendDatagrams(all []Datagram) { s.EachUDP(func(u *UDP) { u.sendDatagrams(all) }) }
+func (s *Senders) SendDatagrams(all []Datagram) {
+	s.EachUDP(func(u *UDP) { s.failedDatagrams.Add(u.sendDatagrams(all)) })
+}
+
+// FailedDatagrams returns the count that DatagramCounter describes.
+func (s *Senders) FailedDatagrams() uint64 { return s.failedDatagrams.Load() }

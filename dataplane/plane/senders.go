@@ -2,6 +2,7 @@ package plane
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"rollcall/control/rules"
 )
@@ -16,6 +17,8 @@ type Senders struct {
 
 	group   uint16
 	inGroup bool // whether SetGroup was called last, and not LeaveGroup
+
+	failedDatagrams atomic.Uint64
 }
 
 var _ Transport = (*Senders)(nil)

@@ -11,6 +11,9 @@ var _ plane.DatagramCarrier = (*Plane)(nil)
 // SendDatagrams implements plane.DatagramCarrier.
 func (s *Plane) SendDatagrams(all []plane.Datagram) { s.out.SendDatagrams(all) }
 
+// FailedDatagrams implements plane.DatagramCounter.
+func (s *Plane) FailedDatagrams() uint64 { return s.out.FailedDatagrams() }
+
 // HandleDatagrams implements plane.DatagramCarrier.
 func (s *Plane) HandleDatagrams(h plane.DatagramHandler) { s.datagrams.Handler = h }
 

@@ -176,6 +176,7 @@ func (d *daemon) Health() api.Health {
 	h.Accepted, h.Refused = d.server.Counts()
 	h.Sent, h.Failed = d.sender.Counts()
 	h.Datagrams = d.datagrams.Counts()
+	h.FailedDatagrams = d.plane.(dataplane.DatagramCounter).FailedDatagrams()
 	return h
 }
 

@@ -84,6 +84,7 @@ type Health struct {
 	// delivered or failed.
 	Accepted, Refused, Sent, Failed uint64
 	Datagrams                       datagram.Counts
+	FailedDatagrams                 uint64
 }
 
 // Waiting serves the API of a daemon that cannot start yet and has no data plane. It shows the node as absent.

@@ -192,6 +192,7 @@ func (m metrics) counters(out metric.Scrape, h *Health) {
 	for result, n := range map[string]uint64{"sent": d.Sent, "taken": d.Accepted, "repeated": d.Repeated, "refused": d.Refused} {
 		out.Emit(datagrams, float64(n), result)
 	}
+	out.Emit(datagrams, float64(h.FailedDatagrams), "failed")
 	out.Emit(wakes, float64(h.Wakes))
 	out.Emit(unreached, float64(len(h.Failing)))
 }
@@ -248,7 +249,8 @@ var (
 	rpcs   = metric.Counter("calls_total",
 		"Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")
 	datagrams = metric.Counter("datagrams_total",
-		"Number of datagrams between daemons, by result: sent or taken (epochs), and repeated or refused (any kind).", "result")
+		"Number of datagrams between daemons, by result: sent or taken (epochs), repeated or refused (any kind), "+
+			"and failed (the kernel refused to send one on a rail, not counting replies).", "result")
 )
 
 // Instruments holds the metrics that must be updated when an event happens.
