@@ -506,6 +506,9 @@ func (s *site) continueWithout(forgotten ...string) {
 	}
 	s.poll("the hosts report the forgotten VMs", func() string {
 		s.auditGuests()
+		for name := range s.describe() { // A running voter may have supplied a newer table.
+			forgotten = slices.DeleteFunc(forgotten, func(c string) bool { return c == clusterOf(name) })
+		}
 		d := s.retained()
 		for name := range s.vms {
 			if slices.Contains(forgotten, clusterOf(name)) && !slices.Contains(d.Forgotten, name) {
