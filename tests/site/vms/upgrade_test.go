@@ -2,6 +2,7 @@ package vms
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -25,10 +26,14 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			s.rollTo(labtest.Dir())
 			s.do("rename", func() { s.renameHosts("new1", "new2") })
 			s.do("delete a VM that has not run since the upgrade", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, deleted) })
+			s.do("add an SSH key", func() { s.apply(fmt.Sprintf("name = 'db'\nssh_key = %q\n", s.sshKeyFile())) })
 			s.rollTo(*previous)
 			s.do("power failure", func() { s.failPower(false) })
 			s.do("create", func() { s.create("web", 1) })
 			s.rollTo(labtest.Dir())
+			if got := s.virtualCluster("db").SSHKeys; got != sshKey {
+				t.Errorf("after the rollback and the second upgrade, the SSH keys are %q, want %q", got, sshKey)
+			}
 			s.do("replaced image", s.replaceImage)
 			s.do("delete", func() { s.delete("web") })
 		})
@@ -64,6 +69,18 @@ func TestUpgradeWithRebootKeepsUnlabeledDisk(t *testing.T) {
 	rebootWith(labtest.Dir())
 	s.awaitCluster("db1 waits", "db", func(c *publish.VirtualCluster) bool { return strings.Contains(c.Machines[0].Why, "has no label") })
 	s.do("accept the disk", func() { s.order("vc", "move", "db1") })
+}
+
+// TestOlderRootCreatesNoVMWithoutItsSSHKey sends commands through an upgraded host to a root that knows no SSH keys.
+func TestOlderRootCreatesNoVMWithoutItsSSHKey(t *testing.T) {
+	needPrevious(t)
+	s := startSite(t, siteOptions{firstCommands: *previous})
+	s.install(labtest.Dir(), s.hosts...)
+	create := []string{"--socket", s.hosts[0].Socket(), "vc", "create", "db", "--image", "a.img", "--memory", "32M"}
+	if out, err := s.try(append(create, "--ssh-key", s.sshKeyFile())...); err == nil || len(s.describe()) > 0 {
+		t.Errorf("the command printed %q, and these VMs exist: %v", out, s.describe())
+	}
+	s.order(create...)
 }
 
 // rollTo installs the commands in dir on one node after another, and restarts and migrates a VM after each.
