@@ -30,7 +30,9 @@ func TestHostsWithOneInterface(t *testing.T) {
 		on.mustRun("sh", "-ec", bridgeOnlyInterface, "sh", fmt.Sprintf("10.79.0.%d/24", 250+i))
 	}
 	interfaces := map[string]string{"n01": `["eth0"]`, "n02": `["machines"]`, "n03": `["10.77.0.0/16"]`}
-	s.editConfigs(func(n *cluster.Node, text string) string { return strings.Replace(text, `["eth0"]`, interfaces[n.Name], 1) })
+	s.editConfigs(func(n *cluster.Node, text string) string {
+		return strings.Replace(text, `["eth0"]`, interfaces[n.Name], 1)
+	})
 	labtest.Start(t, h.lab)
 	h.startVMD("n02", "n03")
 	h.rollcall("vc", "create", "mpi", "--count", "2", "--max-per-host", "1", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
