@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"rollcall/control"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/labtest"
@@ -105,17 +107,6 @@ func (j *privateJob) awaitSteps(n, restarts int, nodes ...string) {
 		step := fmt.Sprintln(restarts, node)
 		must.Do(j, j.Until("the job logs "+step, func() bool { return strings.Count(j.read("steps")[before:], step) >= n }))
 	}
-}
-
-// awaitStoredVoters waits until the founder n01 has stored all nodes as voters, and its heartbeats have announced that.
-// Before then, the other nodes have no quorum without it.
-func (j *privateJob) awaitStoredVoters() {
-	j.Helper()
-	for _, node := range j.site.Names() {
-		isStored := func() bool { return j.inside("n01", "grep -q "+node+" ${ROLLCALL_SOCKET%/*}/state/record.json") == 0 }
-		must.Do(j, j.Until("n01 has stored "+node, isStored))
-	}
-	time.Sleep(time.Second)
 }
 
 // awaitEndOfRanks waits until the last ranks on the nodes no longer exist.
@@ -248,19 +239,35 @@ func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
 func TestJobWhoseRanksWereEndedFails(t *testing.T) {
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 5}) // The others keep a quorum even if one or two daemons are starved.
-	j := startPrivateJob(t, site, "--grace 1s", "sh -c '"+guardedRanks+" & until [ -e finish ]; do sleep 0.1; done'")
-	j.awaitStoredVoters()
+	j := startPrivateJob(t, site, "--grace 1s", "sh -c '"+guardedRanks+" & echo $$ > pid.command; until [ -e finish ]; do sleep 0.1; done'")
 	must.Do(t, site.Cut(netlab.Closed, "n01"))
 	if j.inside("n02", "rollcall wait n01 gone -t 60s") != 0 {
 		t.Fatal("the other nodes have no quorum without n01")
 	}
 	j.awaitEndOfRanks(site.Names()[1:]...)
 	must.Do(t, j.Write("finish", ""))
-	time.Sleep(time.Second)
+	j.awaitEndOfRanks("command")
 	must.Do(t, site.Heal("n01"))
 	const codeLost = 75
 	if code, err := j.wrapper.ExitCode(); code != codeLost {
 		t.Errorf("the wrapper exited with %d and %v, want %d", code, err, codeLost)
+	}
+}
+
+// TestJobStartsOnlyWithStoredVoters reads the record of the only founder in the job's first moment. Unless that record
+// shows that the other nodes vote, they would have no quorum after a crash of the founder.
+func TestJobStartsOnlyWithStoredVoters(t *testing.T) {
+	t.Parallel()
+	j := newPrivateJob(t, startBareSite(t, cluster.Options{Nodes: 5}))
+	j.start("", `sh -c 'read -r record < ${ROLLCALL_SOCKET%/*}/state/record.json; echo "$record" > record'`).finish()
+	var record control.InstanceRecord
+	must.Do(t, json.Unmarshal([]byte(j.read("record")), &record))
+	needed := record.Anchor
+	if record.Settled {
+		needed = record.Voters
+	}
+	if len(needed) < 3 { // A starved node may be missing.
+		t.Errorf("the job started while each decision needed a quorum of %v", needed)
 	}
 }
 

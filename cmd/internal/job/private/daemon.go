@@ -3,6 +3,7 @@ package private
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -25,6 +26,7 @@ import (
 const (
 	daemonName = "rollcalld"
 	configName = "rollcall.toml"
+	recordName = "state/record.json" // recordName is the founder's record, whose format is fixed by the releases.
 	// startSpacing is the shortest time between the first two starts of a daemon. A daemon that has run for longer starts
 	// again immediately, so that it keeps its vote. The time doubles with each start up to startSpacingMax, because a job
 	// at its memory limit can get every new daemon killed.
@@ -137,18 +139,36 @@ func (l *lastLine) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// awaitMembers waits until the local daemon has a valid view, and has had each member in a view. On a busy host, no
-// single view may list them all. It returns false if ctx is done first.
-func awaitMembers(ctx context.Context, d *Directory) bool {
-	reader, err := publish.Open(d.Socket())
-	for ; err != nil; reader, err = publish.Open(d.Socket()) {
+// awaitReadiness waits until the local daemon has seen all members. On the wrapper's node, which is a founder, it also
+// waits for the voters to be stored. It returns false if ctx is done first.
+func awaitReadiness(ctx context.Context, p *plan, self Member) bool {
+	reader, err := publish.Open(p.Socket())
+	for ; err != nil; reader, err = publish.Open(p.Socket()) {
 		if !interruptible.Sleep(ctx, readyPollTime) {
 			return false
 		}
 	}
 	defer reader.Close()
+	if !awaitMembers(ctx, reader, len(p.Members)) {
+		return false
+	}
+	if self.Name != p.Members[0].Name {
+		return true
+	}
+	voters := p.firstVoters()
+	return awaitStoredVoters(ctx, p.Path, func() int {
+		if v := reader.View(); v != nil { // A starved node may have left the view again.
+			return min(voters, len(v.Members))
+		}
+		return voters
+	})
+}
+
+// awaitMembers waits until the view is valid, and the given number of members have been in a view. On a busy host, no
+// single view may list them all. It returns false if ctx is done first.
+func awaitMembers(ctx context.Context, reader *publish.Reader, members int) bool {
 	seen := map[string]bool{}
-	for last := (*view.View)(nil); len(seen) < len(d.Members) || !reader.Valid(); {
+	for last := (*view.View)(nil); len(seen) < members || !reader.Valid(); {
 		if v := reader.View(); v != nil && v != last {
 			last = v
 			for _, m := range v.Members {
@@ -159,6 +179,35 @@ func awaitMembers(ctx context.Context, d *Directory) bool {
 		}
 	}
 	return true
+}
+
+// awaitStoredVoters waits until the record of the local founder shows that a crash cannot cost the cluster its quorum.
+// Views do not wait for the disk, so until then each decision also needs the first voters, which may be one node. The
+// function wanted returns the number of voters that suffices. awaitStoredVoters returns false if ctx is done first.
+func awaitStoredVoters(ctx context.Context, dir string, wanted func() int) bool {
+	for storedVoters(dir) < wanted() {
+		if !interruptible.Sleep(ctx, readyPollTime) {
+			return false
+		}
+	}
+	return true
+}
+
+// storedVoters returns the size of the smallest set of voters whose quorum a leader may still need. It returns 0 if
+// the founder's record does not show that.
+func storedVoters(dir string) int {
+	var record struct {
+		Voters, Anchor []struct{}
+		Settled        bool
+	}
+	text, err := os.ReadFile(filepath.Join(dir, recordName))
+	if err != nil || json.Unmarshal(text, &record) != nil {
+		return 0
+	}
+	if record.Settled {
+		return len(record.Voters)
+	}
+	return min(len(record.Voters), len(record.Anchor))
 }
 
 // sourceTowards returns the local address from which the kernel would send to a target. It sends nothing.

@@ -35,7 +35,7 @@ func IsSocket(socket string) bool {
 // Read returns the description of the private cluster with the given socket. It rejects another user's directory,
 // because any user can take the name of one that was removed.
 func Read(socket string) (*Directory, error) {
-	dir, err := openOwn(filepath.Dir(socket), syscall.O_DIRECTORY)
+	dir, err := OpenOwn(filepath.Dir(socket), syscall.O_DIRECTORY)
 	if err != nil {
 		return nil, fmt.Errorf("find the job's private cluster: %w", err)
 	}
@@ -73,8 +73,8 @@ func (d *Directory) Finder() func(host string) *Member {
 	return func(host string) *Member { return members[known.Find(host)] }
 }
 
-// openOwn opens a file or a directory for reading, unless it is a link or belongs to another user.
-func openOwn(path string, flags int) (*os.File, error) {
+// OpenOwn opens a file or a directory for reading, unless it is a link or belongs to another user.
+func OpenOwn(path string, flags int) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|flags, 0)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func sweep(parent string) {
 		if !strings.HasPrefix(entry.Name(), directoryPrefix) {
 			continue
 		}
-		f, err := openOwn(filepath.Join(parent, entry.Name()), syscall.O_NONBLOCK)
+		f, err := OpenOwn(filepath.Join(parent, entry.Name()), syscall.O_NONBLOCK)
 		if err != nil {
 			continue
 		}
@@ -213,7 +213,7 @@ func createHome(d *Directory) (*home, error) {
 }
 
 func (h *home) furnish(d *Directory) (err error) {
-	if h.lock, err = openOwn(d.Path, syscall.O_DIRECTORY); err != nil {
+	if h.lock, err = OpenOwn(d.Path, syscall.O_DIRECTORY); err != nil {
 		return err
 	}
 	if err := lock(h.lock); err != nil {

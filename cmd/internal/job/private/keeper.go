@@ -145,7 +145,7 @@ func (k *Keeper) keep(ctx context.Context, p *plan, self Member) error {
 	supervisor.Go(func() { d.supervise(ctx, abort) })
 	failure := make(chan error, 1)
 	go func() {
-		if !awaitMembers(starting, &p.Directory) {
+		if !awaitReadiness(starting, p, self) {
 			failure <- context.Cause(starting)
 			return
 		}

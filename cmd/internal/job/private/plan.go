@@ -132,6 +132,15 @@ func (p *plan) groups() (groups [][]Member) {
 	return groups
 }
 
+// firstVoters returns the number of voters with which the job may start: all members of a single group, or else the
+// founders. The root adds further voters while the job runs.
+func (p *plan) firstVoters() int {
+	if groups := len(p.groups()); groups > 1 {
+		return min(groups, foundersMax)
+	}
+	return len(p.Members)
+}
+
 // settings is the part of the configuration that all private clusters share. A starved node must be able to rejoin at
 // any time, so nothing is quarantined. The cluster is new, so its founders need not search long for an earlier instance.
 // The daemon runs none of the site's hooks and checks, and changes nothing on the host. It reaches its files through its

@@ -278,3 +278,21 @@ func TestSweepSparesWhatScriptsMakeOfTheirHostfile(t *testing.T) {
 	h.remove()
 	expect("after the job", derived)
 }
+
+func TestStoredVotersAreThoseThatLeadersStillNeed(t *testing.T) {
+	const three = `"voters":[{"name":"a"},{"name":"b"},{"name":"c"}]`
+	for record, want := range map[string]int{
+		``:                                       0,
+		`{` + three + `}`:                        0,
+		`{` + three + `,"anchor":[{}]}`:          1,
+		`{` + three + `,"anchor":[{},{},{},{}]}`: 3,
+		`{` + three + `,"anchor":[{}],"settled":true}`: 3,
+	} {
+		dir := t.TempDir()
+		must.Do(t, os.Mkdir(filepath.Join(dir, "state"), 0o700))
+		must.Do(t, os.WriteFile(filepath.Join(dir, recordName), []byte(record), 0o600))
+		if got := storedVoters(dir); got != want {
+			t.Errorf("the record %s has %d stored voters, want %d", record, got, want)
+		}
+	}
+}

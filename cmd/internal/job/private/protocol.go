@@ -26,7 +26,7 @@ type invitation struct {
 // These are the states that a keeper reports.
 const (
 	stateOffered = "offered" // The keeper has answered the invitation.
-	stateReady   = "ready"   // The keeper's daemon has a valid view, and has seen all members.
+	stateReady   = "ready"   // The keeper's daemon has seen all members (see awaitReadiness).
 	stateFailed  = "failed"  // The keeper's daemon cannot start.
 	stateUnused  = "unused"  // Another keeper runs the daemon of the same host.
 )
