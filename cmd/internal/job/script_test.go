@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"syscall"
@@ -114,6 +115,28 @@ func TestStandInsOutlastTMPDIRAndAreHiddenFromSubmittedJob(t *testing.T) {
 	cmd.Env = s.addTo(os.Environ())
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\nstep\n" {
 		t.Errorf("got %q, %v", out, err)
+	}
+}
+
+func TestSweepRemovesOnlyStandInsOfKilledWrappers(t *testing.T) {
+	parent, err := os.MkdirTemp(standInParent, "rollcall-test-") // TMPDIR may be on another file system.
+	check(t, err)
+	defer os.RemoveAll(parent)
+	create := func(name string) *standIns {
+		s, err := newStandIns("7", false, func(string) {})
+		check(t, err)
+		t.Cleanup(s.close)
+		dir := filepath.Join(parent, standInPrefix+name)
+		check(t, os.Rename(s.dir, dir))
+		s.dir = dir
+		return s
+	}
+	running, killed, foreign := create("running"), create("killed"), create("foreign")
+	check(t, os.Rename(lockMarker(foreign.dir), lockMarker(foreign.dir)+"-other"))
+	check(t, errors.Join(killed.lock.Close(), foreign.lock.Close()))
+	sweepStandIns(parent)
+	if got, _ := filepath.Glob(parent + "/*"); !slices.Equal(got, []string{foreign.dir, running.dir}) {
+		t.Errorf("%q remain, want only those of the other host and of the running wrapper", got)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/private"
 	"rollcall/cmd/internal/job/slurm"
 )
 
@@ -26,6 +27,7 @@ import (
 //	good.JOB     a file that exists if a launcher has succeeded, or was ended on purpose
 //	bad.JOB      a file that exists if a launcher has failed later, or if its result is not known
 //	overlap.JOB  a file that exists if new steps must overlap an old one; the stand-in of such a step locks it
+//	locked.HOST  a file that shows that the wrapper on that host holds a lock on the directory for as long as it runs
 //
 // JOB is the ID of the Slurm job, because a job that the script submits can inherit the PATH. Such a job outlasts the
 // directory, so sbatch has a stand-in too, which only takes the directory out of PATH.
@@ -35,6 +37,8 @@ const (
 	standInVariable = "ROLLCALL_JOB_LAUNCHERS"
 	// standInPrefix begins the name of such a directory. The dot hides it from a script that runs rm /tmp/*.
 	standInPrefix = ".rollcall-launchers-"
+	// standInParent is the preferred place of such a directory. Many scripts own their TMPDIR, and remove it.
+	standInParent = "/tmp"
 )
 
 var (
@@ -46,11 +50,13 @@ var (
 type standIns struct {
 	dir, job string
 	failures *os.File
+	lock     *os.File // lock is the open directory, whose lock keeps sweepStandIns away.
 }
 
 // newStandIns creates the directory, and passes the first failure to fail.
 func newStandIns(job string, mustOverlap bool, fail func(why string)) (*standIns, error) {
-	dir, err := os.MkdirTemp("/tmp", standInPrefix) // Many scripts own their TMPDIR, and remove it.
+	sweepStandIns(standInParent)
+	dir, err := os.MkdirTemp(standInParent, standInPrefix)
 	if err != nil {
 		dir, err = os.MkdirTemp("", standInPrefix)
 	}
@@ -58,6 +64,9 @@ func newStandIns(job string, mustOverlap bool, fail func(why string)) (*standIns
 		return nil, fmt.Errorf("watch the script's launchers: %w", err)
 	}
 	s := &standIns{dir: dir, job: job}
+	if s.lock, err = lockOwnDirectory(dir); err == nil { // Without the file, the directory is merely never swept.
+		_ = os.WriteFile(lockMarker(dir), nil, 0o600)
+	}
 	if err := s.fill(mustOverlap); err != nil {
 		s.close()
 		return nil, fmt.Errorf("watch the script's launchers: %w", err)
@@ -106,7 +115,41 @@ func (s *standIns) close() {
 	if s != nil {
 		s.failures.Close()
 		_ = os.RemoveAll(s.dir)
+		s.lock.Close()
 	}
+}
+
+// sweepStandIns removes the user's stand-ins whose wrapper was killed on this host. The keepers of a private cluster
+// call it when they end, so that nothing of their job remains.
+func sweepStandIns(parent string) {
+	dirs, _ := filepath.Glob(filepath.Join(parent, standInPrefix+"*")) // The pattern is valid.
+	for _, dir := range dirs {
+		if _, err := os.Lstat(lockMarker(dir)); err != nil {
+			continue
+		}
+		if lock, err := lockOwnDirectory(dir); err == nil {
+			_ = os.RemoveAll(dir)
+			lock.Close()
+		}
+	}
+}
+
+// lockMarker returns the path of the file locked.HOST. Hosts that share a directory do not see each other's locks on it.
+func lockMarker(dir string) string {
+	host, _ := os.Hostname() // Linux always has one.
+	return filepath.Join(dir, "locked."+host)
+}
+
+// lockOwnDirectory opens and locks a directory, unless it is a link, belongs to another user, or is locked already.
+func lockOwnDirectory(path string) (*os.File, error) {
+	dir, err := private.OpenOwn(path, syscall.O_DIRECTORY)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(err, dir.Close())
+	}
+	return dir, nil
 }
 
 // IsStandIn reports whether this program was started under the name of a launcher or of sbatch.

@@ -105,6 +105,21 @@ func TestPrivateClusterEndsWithItsJob(t *testing.T) {
 	}
 }
 
+func TestKilledWrapperOfRestartedJobLeavesNoStandIns(t *testing.T) {
+	s := startSlurm(t, withoutMPI)
+	s.enqueue(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" + `eval "$(rollcall run --script --restart 1 --private)"
+echo $ROLLCALL_JOB_LAUNCHERS > launchers; srun sh -c 'echo running $SLURM_NNODES; sleep 600'`))
+	s.expectOutput("running 4")
+	s.expectProtection()
+	s.crash("n03")
+	s.expectOutput("running 3")
+	dir := strings.TrimSpace(s.read("launchers"))
+	_, err := os.Stat(dir)
+	must.Do(t, err)
+	s.query("scancel --batch --signal=KILL " + s.id)
+	s.until(dir+" is gone", func() bool { _, err := os.Stat(dir); return err != nil })
+}
+
 // TestPrivateClusterSurvivesSuspensionAndSignals checks afterwards that the job is still protected.
 func TestPrivateClusterSurvivesSuspensionAndSignals(t *testing.T) {
 	s := startSlurm(t, withoutDaemons(mpichUnderSrun))
@@ -221,7 +236,6 @@ func TestPrivateClusterEndsWithoutItsWrappersHost(t *testing.T) {
 	r.start("n01", "rollcall run --private --grace 1s --hostfile hosts -- sh -c 'echo running; sleep 600'")
 	r.expectOutput("running")
 	r.expectProtection()
-	time.Sleep(5 * time.Second) // The other nodes have a quorum only once n01, the founder, has stored them as voters.
 	r.crash("n01")
 	must.Do(t, r.AwaitNoRemains("n02", "n03", "n04"))
 }
