@@ -385,8 +385,14 @@ test-job-scripts: bpffs site-tools ## run many job scripts with and without roll
 	done
 
 .PHONY: test-private
-test-private: bpffs ## give a job its own cluster of 64 nodes, and run 200 such jobs under load (root; needs cgroup v1)
-	ROLLCALL_SITE=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/site/mpi -run 'TestPrivateClusterSizes|TestPrivateClustersUnderLoad' -args -private-load
+test-private: bpffs ssh-tools bin/sshd ## test private clusters with OpenSSH, with 64 nodes, and in 200 jobs under load (root; needs cgroup v1)
+	ROLLCALL_SITE=1 $(GO_TEST) -count=1 -v -timeout 30m ./tests/site/mpi \
+		-run 'TestPrivateClusterSizes|TestPrivateClustersUnderLoad|TestPrivateClusterRecovers|OpenSSH' -args -private-load -sshd $(CURDIR)/bin/sshd
+
+# The package is only unpacked, because its service would otherwise start with the next boot.
+bin/sshd:
+	mkdir -p $@.d && cd $@.d && apt-get download -qq openssh-server && dpkg-deb --extract *.deb .
+	mv $@.d/usr/sbin/sshd $@ && rm -r $@.d
 
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
@@ -496,6 +502,7 @@ qemu-needs        := qemu-system-x86_64:qemu-system-x86 cpio:cpio depmod:kmod xz
 qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
 arm64-needs       := $(qemu-needs) qemu-system-aarch64:qemu-system-arm
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
+ssh-needs         := ssh:openssh-client /usr/lib/*/libwrap.so.0:libwrap0
 debian13-needs    := mmdebstrap:mmdebstrap
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus curl:curl
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
@@ -503,7 +510,7 @@ site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon v
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm ssh:openssh-client mke2fs:e2fsprogs
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 debian13 site)
+TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 ssh debian13 site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)

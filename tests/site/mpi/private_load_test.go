@@ -122,6 +122,36 @@ func newCgroup(t *testing.T, controller string, settings ...string) string {
 	return dir
 }
 
+// TestPrivateClusterRecoversFromStarvation gives 64 daemons less CPU time than they need at rest, until they have had
+// no quorum for a while. Their retries and queues must then not keep them from recovering.
+func TestPrivateClusterRecoversFromStarvation(t *testing.T) {
+	needPrivateLoad(t)
+	const starvationTime, recoveryTimeMax = time.Minute, 30 * time.Second
+	cgroup := newCgroup(t, "cpu", "cpu.shares", "65536") // Other work on the host must not prolong the starvation.
+	setQuota := func(microseconds string) { must.Do(t, os.WriteFile(cgroup+"/cpu.cfs_quota_us", []byte(microseconds), 0)) }
+	r := newJob(t, launchSite(t, withoutMPI, cluster.Options{Nodes: 64}, shortGrace))
+	script := r.start("n01", `rollcall run --private --hostfile hosts -- sh -c 'echo $ROLLCALL_SOCKET > socket; echo running
+		while [ -e hold ]; do sleep 1; done'`)
+	r.expectOutput("running")
+	r.expectProtection()
+	for _, node := range r.site.Names() {
+		for _, pid := range r.site.Processes(node, jobs.PrivateDaemon) {
+			must.Do(t, os.WriteFile(cgroup+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0))
+		}
+	}
+	setQuota("8000")
+	defer setQuota("-1")
+	r.expectOutput("has had no valid view")
+	time.Sleep(starvationTime)
+	setQuota("-1")
+	began := time.Now()
+	r.expectExit(r.start("n64", fmt.Sprintf("rollcall wait --socket $(cat socket) 'n[01-64]' alive -t %v", recoveryTimeMax)), 0)
+	t.Logf("all nodes were in a valid view %v after the limit was lifted", time.Since(began))
+	must.Do(t, r.Release())
+	r.expectExit(script, 0)
+	r.expectProtection()
+}
+
 // load is a condition under which jobs run.
 type load struct {
 	name       string
