@@ -128,7 +128,9 @@ func TestPrivateClusterRecoversFromStarvation(t *testing.T) {
 	needPrivateLoad(t)
 	const starvationTime, recoveryTimeMax = time.Minute, 30 * time.Second
 	cgroup := newCgroup(t, "cpu", "cpu.shares", "65536") // Other work on the host must not prolong the starvation.
-	setQuota := func(microseconds string) { must.Do(t, os.WriteFile(cgroup+"/cpu.cfs_quota_us", []byte(microseconds), 0)) }
+	setQuota := func(microseconds string) {
+		must.Do(t, os.WriteFile(cgroup+"/cpu.cfs_quota_us", []byte(microseconds), 0))
+	}
 	r := newJob(t, launchSite(t, withoutMPI, cluster.Options{Nodes: 64}, shortGrace))
 	script := r.start("n01", `rollcall run --private --hostfile hosts -- sh -c 'echo $ROLLCALL_SOCKET > socket; echo running
 		while [ -e hold ]; do sleep 1; done'`)
