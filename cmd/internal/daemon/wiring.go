@@ -105,7 +105,7 @@ func (d *daemon) newServer(surveyor *survey.Survey) *rpc.Server {
 		Change:              d.records.Change,
 		Structure:           surveyor.LocalStructure,
 		MemberTimes:         d.records.MemberTimes,
-		Announcements:       d.maintenance.All,
+		Announcements:       d.maintenance.Answer,
 		LastAnnounced:       d.maintenance.LastAnnounced,
 		SpreadAnnouncements: d.maintenance.Spread,
 		LastError:           d.sender.LastError,

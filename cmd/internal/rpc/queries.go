@@ -143,6 +143,9 @@ type MemberTimes struct {
 	// Presumed lists the nodes that were only found missing after the cluster was away. They are not in Gone, because
 	// releases up to 0.7 would report them as failed while they boot.
 	Presumed []Presumption `json:"presumed,omitempty"`
+
+	// Provisional is set if the sender is still catching up itself; see survey.CatchUp. Releases up to 0.7 never set it.
+	Provisional bool `json:"provisional,omitempty"`
 }
 
 // Gone describes a former member.
@@ -189,6 +192,9 @@ type Announcements struct {
 
 	// Findings are the acknowledged findings. Their IDs take the place of the names of nodes.
 	Findings []Announcement `json:"findings,omitempty"`
+
+	// Provisional is set if the sender is still catching up itself; see survey.CatchUp. Releases up to 0.7 never set it.
+	Provisional bool `json:"provisional,omitempty"`
 }
 
 // Announcement is one announcement by an operator about a set of nodes.

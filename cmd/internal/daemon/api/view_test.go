@@ -471,6 +471,9 @@ func TestMemberTimesAreFetchedFromPeers(t *testing.T) {
 	s.Config.Contacts = []string{"cn002:1"}
 	s.Config.StateDir = t.TempDir()
 	s.Records = history.New(s.Survey, nil, zerolog.Nop())
+	first := snapshot.NewView(s.Installed().Cluster)
+	s.Install(nil)
+	s.InstallView(first, nil)
 	s.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return o.MemberTimes() }
 	var running sync.WaitGroup
 	running.Go(func() { s.Records.Run(t.Context()) })

@@ -127,6 +127,12 @@ const (
 	catchUpTimeMin = 30 * time.Second
 )
 
+// startCatchUp makes keepCatchingUp ask the groups. It does not block.
+func (rs *Records) startCatchUp() {
+	rs.isCatchingUp.Store(true)
+	notify(rs.isBehind)
+}
+
 // keepCatchingUp calls catchUp whenever InstallView finds that this founder has missed views, until ctx ends.
 func (rs *Records) keepCatchingUp(ctx context.Context) {
 	for {
@@ -134,7 +140,9 @@ func (rs *Records) keepCatchingUp(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-rs.isBehind:
+			rs.isCatchingUp.Store(true)
 			rs.catchUp(ctx)
+			rs.isCatchingUp.Store(len(rs.isBehind) > 0)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -392,6 +393,37 @@ func TestDaemonThatWasStoppedLearnsOfACrash(t *testing.T) {
 			stopped.FetchMemberTimes(stopped.Installed())
 			time.Sleep(time.Second)
 			stopped.expect("a3:absent b2:gone")
+		})
+	}
+}
+
+// TestBootingNodeFetchesUntilAnAnswerIsFinal boots a node long after a restart of the cluster.
+func TestBootingNodeFetchesUntilAnAnswerIsFinal(t *testing.T) {
+	for _, failures := range []int32{0, 6} {
+		withFaults(t, func(t *testing.T, head, a1 *testHost) {
+			head.reboot()
+			head.bootstrap(2)
+			install(2, 1, "h1' a1' a3'", "", head, a1)
+			head.witness(head) // It leads its own group.
+			head.FetchMemberTimes(head.Installed())
+			time.Sleep(10 * returnTime)
+
+			booting := startHost(t, "b1")
+			booting.witness(head)
+			var fetches atomic.Int32
+			booting.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) {
+				if fetches.Add(1) <= failures {
+					return nil, errors.New("unreachable")
+				}
+				return head.MemberTimes()
+			}
+			install(2, 1, "h1' a1' a3' b1'", "", head, booting)
+			booting.FetchMemberTimes(booting.Installed())
+			time.Sleep(time.Hour)
+			booting.expect("a2:gone b2:left")
+			if got := fetches.Load(); got != failures+1 {
+				t.Errorf("the daemon has fetched %d times, want %d", got, failures+1)
+			}
 		})
 	}
 }

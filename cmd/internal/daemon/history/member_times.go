@@ -20,11 +20,11 @@ import (
 const (
 	SmallCluster     = control.Slots // the maximum number of nodes in a small cluster
 	memberTimesTries = 3             // the number of attempts to merge an answer into the installed view
-	memberTimesPeers = 4             // the number of peers that one fetch queries
+	memberTimesPeers = 4             // the number of peers that one round of catchUp queries
 )
 
 // fetchPauses returns the pause before each fetch. When a cluster starts, the peers may get their first view later than
-// this daemon. They may also never know the times, so the number of fetches is limited. The last one comes after the
+// this daemon. They may also never know the times, so the number of answers is limited. The last one comes after the
 // founders have finished catchUp, whose final pause can double its time.
 func (rs *Records) fetchPauses() []time.Duration {
 	return []time.Duration{0, 5 * time.Second, 25 * time.Second, 2 * rs.catchUpTime()}
@@ -37,15 +37,21 @@ func (rs *Records) bootstrapped(instance uint32) bool {
 	})
 }
 
-// MemberTimes returns the join and leave times in the form that daemons exchange and store.
+// MemberTimes answers a peer's query for the join and leave times. If this daemon lacks some itself, it starts to fetch
+// them, so that a later answer is final.
 func (rs *Records) MemberTimes() (*rpc.MemberTimes, error) {
-	in := rs.Installed()
-	if in == nil {
+	if rs.Installed() == nil {
 		return nil, snapshot.ErrNoView
 	}
-	return rs.memberTimesOf(in)
+	isProvisional := rs.lacksHistory.Load() || rs.isCatchingUp.Load() // These are cleared after the view is completed.
+	in := rs.Installed()
+	rs.FetchMemberTimes(in)
+	d, err := rs.memberTimesOf(in)
+	d.Provisional = isProvisional
+	return d, err
 }
 
+// memberTimesOf returns the join and leave times in the form that daemons exchange and store.
 func (rs *Records) memberTimesOf(in *snapshot.View) (*rpc.MemberTimes, error) {
 	left := rs.leftGracefully()
 	b, err := in.Flat().AppendBinary(nil)
@@ -104,58 +110,48 @@ func parseDepartures(d *rpc.MemberTimes) (removed []snapshot.Departed) {
 
 // FetchMemberTimes starts to query peers in the background if the history of a view may be incomplete.
 func (rs *Records) FetchMemberTimes(in *snapshot.View) {
-	if in != nil && rs.Host() != nil && rs.lacksHistory(in) {
+	if in != nil && rs.Host() != nil && rs.lacksHistory.Load() {
 		notify(rs.lacksTimes)
 	}
 }
 
-// lacksHistory reports whether a join time is unknown, or whether nodes may have come and gone while no daemon ran here.
-func (rs *Records) lacksHistory(in *snapshot.View) bool {
-	return in.HasUnknownJoinTimes() || rs.hasMissedViews.Load()
-}
-
-// keepFetching waits for FetchMemberTimes. It then queries peers once after each of fetchPauses, until all join times are
-// known. After missed views or a restart of the cluster it uses all fetches, because the peers may be catching up too.
+// keepFetching waits for FetchMemberTimes, and then queries peers until the history is complete.
 func (rs *Records) keepFetching(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
 	case <-rs.lacksTimes:
 	}
-	for _, pause := range rs.fetchPauses() {
-		stagger := time.Duration(rs.Rank()) * queryStagger // The members of a group take turns.
-		if !sleep(ctx, pause+stagger) {
-			return
-		}
-		rs.fetchOnce(ctx)
+	rs.CatchUp(ctx, rs.fetchPauses(), queryStagger, func() survey.Answer {
+		answer := rs.AskUpstream(ctx, rs.fetchFrom)
 		rs.askedForTimes.Store(true)
 		rs.Raise()
-		if in := rs.Installed(); !rs.lacksHistory(in) && !hasRestarted(in) {
-			return
-		}
-	}
+		return answer
+	})
+	rs.lacksHistory.Store(false)
 }
 
-// fetchOnce queries one peer after another, until one has answered and all join times are known.
-func (rs *Records) fetchOnce(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeGroup].One)
-	defer cancel()
-	daemons := rs.Upstream()
-	for _, daemon := range daemons[:min(len(daemons), memberTimesPeers)] {
-		reported, err := rs.QueryMemberTimes(ctx, daemon.RPC)
-		if err != nil {
-			continue
-		}
-		if rs.mergeMemberTimes(reported); !rs.Installed().HasUnknownJoinTimes() {
-			return
-		}
+// fetchFrom adds the history of one peer to the installed view.
+func (rs *Records) fetchFrom(ctx context.Context, daemon string) survey.Answer {
+	reported, err := rs.QueryMemberTimes(ctx, daemon)
+	if err != nil {
+		return survey.NoAnswer
 	}
+	isMerged := rs.mergeMemberTimes(reported)
+	switch {
+	case !isMerged || rs.Installed().HasUnknownJoinTimes():
+		return survey.Incomplete
+	case reported.Provisional:
+		return survey.Provisional
+	}
+	return survey.Final
 }
 
-// mergeMemberTimes adds a peer's answer to the history of the installed view. The answer may be nil.
-func (rs *Records) mergeMemberTimes(reported *rpc.MemberTimes) {
+// mergeMemberTimes adds a peer's answer, which may be nil, to the history of the installed view. It reports whether the
+// answer was usable. A peer that still holds a view of another instance has missed views itself.
+func (rs *Records) mergeMemberTimes(reported *rpc.MemberTimes) bool {
 	if reported == nil {
-		return
+		return false
 	}
 	other := parseMemberTimes(reported, rs.Config.Cluster)
 	for range memberTimesTries { // The event loop may install another view meanwhile.
@@ -163,9 +159,10 @@ func (rs *Records) mergeMemberTimes(reported *rpc.MemberTimes) {
 		if merged := in.MergeHistory(other); rs.ReplaceView(in, merged) {
 			rs.raiseWhenWaitsEnd(merged)
 			rs.scheduleSave()
-			return
+			return other != nil && other.Instance() == in.Instance()
 		}
 	}
+	return false
 }
 
 // AwaitsMemberTimes reports whether this daemon lacks the history before its first view, and has not finished asking

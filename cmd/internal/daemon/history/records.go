@@ -44,9 +44,12 @@ type Records struct {
 	// leavers holds the argument of NoteLeavers until the next view is installed.
 	leavers []control.Leaver
 
-	hasMissedViews atomic.Bool // whether the cluster has had views between the previous daemon's last and this one's first
-	explaining     atomic.Bool // whether explainRemovals is running
-	askedForTimes  atomic.Bool // whether keepFetching has finished its first fetch
+	// lacksHistory is set until keepFetching ends, if the first view lacks a join time or if the cluster has had views
+	// between the previous daemon's last and that one.
+	lacksHistory  atomic.Bool
+	isCatchingUp  atomic.Bool // whether catchUp is running or due
+	explaining    atomic.Bool // whether explainRemovals is running
+	askedForTimes atomic.Bool // whether keepFetching has finished its first fetch
 }
 
 // New returns Records with the state that the previous daemon saved.
@@ -102,12 +105,13 @@ func (rs *Records) InstallView(next *snapshot.View, topMembers TopMembers) (remo
 		if rs.missedChanges = in.ChangesSince(rs.previousView()); rs.missedChanges != nil {
 			removed = rs.missedChanges.Removed
 		}
-		rs.hasMissedViews.Store(rs.missedChanges != nil || (rs.saved.View != nil && in.WasAwaySince(rs.saved.View)))
+		hasMissedViews := rs.missedChanges != nil || (rs.saved.View != nil && in.WasAwaySince(rs.saved.View))
+		rs.lacksHistory.Store(hasMissedViews || in.HasUnknownJoinTimes())
 		if rs.mustCatchUp(in) {
-			notify(rs.isBehind)
+			rs.startCatchUp()
 		}
 	} else if rs.hasRejoined(in) {
-		notify(rs.isBehind)
+		rs.startCatchUp()
 	}
 	rs.Install(in)
 	rs.saved = pastView{}

@@ -2,13 +2,12 @@ package maintenance
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -27,9 +26,8 @@ type returnWatch struct {
 	due     chan struct{}              // due gets a token if Run must check the view.
 	settled atomic.Pointer[checkInput] // settled is the last input in which no announced node was a member.
 
-	// Only Run uses the following fields.
-	knownSince  map[int64]time.Time // knownSince holds when this daemon learned of each announcement, by its At in ns.
-	incarnation uint64              // incarnation is this node's incarnation at the last check.
+	// knownSince holds when this daemon learned of each announcement, by its At in ns. Only Run uses it.
+	knownSince map[int64]time.Time
 }
 
 // checkInput holds the values on which the result of a check depends.
@@ -73,6 +71,7 @@ func (a Announcements) awaitsReturns() bool {
 
 // CheckReturns makes Run end the announcements of the nodes that are back. It does not block.
 func (s *Store) CheckReturns() {
+	s.noteRejoin()
 	announcements := s.Snapshot()
 	if !announcements.awaitsReturns {
 		return
@@ -89,6 +88,9 @@ func (s *Store) CheckReturns() {
 
 // Run does the work of CheckReturns until ctx ends.
 func (s *Store) Run(ctx context.Context) {
+	var fetcher sync.WaitGroup
+	defer fetcher.Wait()
+	fetcher.Go(func() { s.keepFetchingEnds(ctx) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -100,10 +102,6 @@ func (s *Store) Run(ctx context.Context) {
 			continue
 		}
 		s.endReturned(current, time.Now())
-		if incarnation := s.survey.Register().Incarnation; incarnation != s.returns.incarnation {
-			s.returns.incarnation = incarnation
-			s.fetchMissedEnds(ctx)
-		}
 	}
 }
 
@@ -163,15 +161,3 @@ func endOf(entry *rpc.Announcement, names []string) rpc.Announcement {
 
 // isEnd reports whether endOf has returned the record.
 func isEnd(entry *rpc.Announcement) bool { return entry.Until.IsZero() }
-
-// fetchMissedEnds asks a peer for its announcements, because nodes may have come and gone while this daemon was away.
-// Sync would not notice that, because an end does not change LastAnnounced.
-func (s *Store) fetchMissedEnds(ctx context.Context) {
-	all, err := survey.FastestAnswer(ctx, s.survey.Upstream(), survey.Timeouts[rpc.ScopeGroup].One,
-		func(ctx context.Context, daemon control.Peer) (*rpc.Announcements, error) {
-			return s.Fetch(ctx, daemon.RPC)
-		})
-	if err == nil { // Otherwise the next announcement brings them.
-		_ = s.Merge(all)
-	}
-}

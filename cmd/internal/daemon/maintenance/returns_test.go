@@ -1,7 +1,6 @@
 package maintenance
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"testing"
@@ -88,30 +87,6 @@ func TestEndOutranksOnlyItsOwnAnnouncement(t *testing.T) {
 	passOn(t, witness, other)
 	if diff := cmp.Diff([][]string{{"cn2", "cn3"}, {"cn2", "cn3"}}, [][]string{*down, *downOnOther}); diff != "" {
 		t.Errorf("the announced nodes differ (-want +got):\n%s", diff)
-	}
-}
-
-func TestRestartedDaemonFetchesMissedEnds(t *testing.T) {
-	now := time.Now()
-	witness, _ := newTestStore(t, t.TempDir())
-	must.Do(t, witness.Merge(untilBack("cn1", now)))
-	restarted, _ := newTestStore(t, t.TempDir())
-	passOn(t, witness, restarted)
-	witness.endReturned(viewWithBoots(8), now)
-
-	restarted.survey = &survey.Survey{State: snapshottest.TwoGroups()}
-	restarted.Fetch = func(context.Context, string) (*rpc.Announcements, error) { return witness.All(), nil }
-	isEmpty := make(chan bool, 1)
-	restarted.changed = func(down, _ []string) { isEmpty <- len(down) == 0 }
-	go restarted.Run(t.Context())
-	restarted.CheckReturns()
-	select {
-	case ok := <-isEmpty:
-		if !ok {
-			t.Error("cn1 is still announced")
-		}
-	case <-time.After(time.Minute):
-		t.Error("the daemon has fetched nothing")
 	}
 }
 

@@ -31,6 +31,7 @@ type Store struct {
 	syncing atomic.Bool   // whether a synchronization with a peer is in progress
 
 	returns returnWatch
+	missed  missedEnds
 
 	disk    sync.Mutex // serializes writes, which may be slow
 	mu      sync.Mutex // serializes updates
@@ -58,6 +59,7 @@ func New(s *survey.Survey, sender *rpc.Sender, log zerolog.Logger, changed func(
 
 func newStore(dir string, log zerolog.Logger, changed func(down, outages []string)) *Store {
 	s := &Store{dir: dir, changed: changed, returns: returnWatch{due: make(chan struct{}, 1)}}
+	s.missed.due = make(chan struct{}, 1)
 	s.Writer = statedir.NewWriter(func(*Snapshot) error { return s.save() }, func(err error) {
 		log.Warn().Err(err).Msg("failed to save the maintenance announcements; after a restart the daemon must fetch them from its peers")
 	})
@@ -170,8 +172,8 @@ func (s *Store) Sync(daemon string, peerTime time.Time) {
 		defer cancel()
 		if peerTime.Before(own) {
 			_, _ = s.Push(ctx, daemon, rpc.ScopeNode, s.All())
-		} else if all, err := s.Fetch(ctx, daemon); err == nil {
-			_ = s.Merge(all)
+		} else if s.fetchFrom(ctx, daemon) == survey.Provisional {
+			s.requestEnds()
 		}
 	}()
 }

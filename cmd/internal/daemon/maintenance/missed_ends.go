@@ -1,0 +1,92 @@
+package maintenance
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/rpc"
+)
+
+// Announced nodes may come and go while this node is out of the cluster. Sync would not notice that, because an end does
+// not change LastAnnounced. A node that joins while it awaits returns therefore fetches its leader's announcements.
+
+// fetchPauses holds the pause before each fetch; see survey.CatchUp.
+var fetchPauses = []time.Duration{0, 5 * time.Second, 25 * time.Second, time.Minute}
+
+// fetchStagger limits a leader to 50 fetches per second if its whole group returns at once.
+const fetchStagger = 20 * time.Millisecond
+
+// missedEnds holds the state of that fetch.
+type missedEnds struct {
+	due         chan struct{} // due gets a token if keepFetchingEnds must fetch.
+	isPending   atomic.Bool   // isPending is set while a fetch is due or unfinished.
+	incarnation atomic.Uint64 // incarnation is this node's incarnation when it last had a lease.
+}
+
+// noteRejoin requests a fetch if this node has joined since the last call.
+func (s *Store) noteRejoin() {
+	host := s.survey.Host()
+	if host == nil || !host.Register.Valid(host.At) {
+		return
+	}
+	if current := host.Register.Incarnation; s.missed.incarnation.Swap(current) != current {
+		s.requestEnds()
+	}
+}
+
+// requestEnds requests a fetch, unless no announcement awaits an end. It does not block.
+func (s *Store) requestEnds() {
+	if !s.Snapshot().awaitsReturns {
+		return
+	}
+	s.missed.isPending.Store(true)
+	select {
+	case s.missed.due <- struct{}{}:
+	default:
+	}
+}
+
+// keepFetchingEnds serves requestEnds until ctx ends.
+func (s *Store) keepFetchingEnds(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.missed.due:
+		}
+		s.missed.isPending.Store(true)
+		s.survey.CatchUp(ctx, fetchPauses, fetchStagger, func() survey.Answer {
+			if !s.Snapshot().awaitsReturns {
+				return survey.Final
+			}
+			return s.survey.AskUpstream(ctx, s.fetchFrom)
+		})
+		s.missed.isPending.Store(len(s.missed.due) > 0)
+	}
+}
+
+// fetchFrom merges the announcements of one peer.
+func (s *Store) fetchFrom(ctx context.Context, daemon string) survey.Answer {
+	all, err := s.Fetch(ctx, daemon)
+	if err == nil {
+		err = s.Merge(all)
+	}
+	switch {
+	case err != nil:
+		return survey.NoAnswer
+	case all.Provisional:
+		return survey.Provisional
+	}
+	return survey.Final
+}
+
+// Answer returns the announcements for a peer that fetches them. A founder's answer is always final, because the founders
+// would otherwise wait for each other after a restart of the cluster, and all nodes would wait with them.
+func (s *Store) Answer() *rpc.Announcements {
+	isProvisional := s.missed.isPending.Load() && !s.survey.Config.Founder()
+	all := s.All()
+	all.Provisional = isProvisional
+	return all
+}
