@@ -2,9 +2,11 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -14,6 +16,9 @@ type silentGroup struct{ *fake }
 func (f *fake) Inquiring(context.Context) publish.Source {
 	if f.isGroupSilent.Load() {
 		return silentGroup{f}
+	}
+	if f.isQuarantining.Load() {
+		return quarantiningGroup{f}
 	}
 	return f
 }
@@ -54,9 +59,8 @@ func TestCommandsSayIfAGroupDidNotAnswer(t *testing.T) {
 	f.isGroupSilent.Store(true)
 	for command, want := range map[string]string{
 		"view": "cn[001-004]", "view -s quarantined -w cn003": "cn003", "tree": "rack0", "group rack1": "rack1",
-		"node cn002": "the group of cn002", "why cn002": "the group of cn002", "wait cn003 alive": "cn003",
-		"wait --any cn[003-004] alive": "cn[003-004]",
-		"wait cn001 alive":             "", "wait cn004 gone": "", "check": "",
+		"node cn002": "the group of cn002", "why cn002": "the group of cn002",
+		"wait cn001 alive": "", "wait cn004 gone": "", "check": "",
 	} {
 		r := invoke(t.Context(), f.socket, strings.Fields(command)...)
 		note, _, _ := strings.Cut(strings.TrimPrefix(r.errors, "no daemon answered for "), ", so ")
@@ -74,8 +78,44 @@ func TestCommandsSayIfAGroupRunsAnOlderRelease(t *testing.T) {
 		"view": "cn[001-004]", "tree": "rack0", "group rack1": "rack1", "why cn002": "the group of cn002", "wait cn003 alive": "cn003",
 	} {
 		r := invoke(t.Context(), f.socket, strings.Fields(command)...)
-		if !strings.HasPrefix(r.errors, "the daemons that answer for "+want+" run an older release") || strings.Contains(r.errors, "verify") {
-			t.Errorf("%s: want only a note about the release of %s, got:\n%v", command, want, r)
+		isNoted := strings.HasPrefix(r.errors, "the daemons that answer for "+want+" run an older release")
+		if r.code != exitOK || !isNoted || strings.Contains(r.errors, "verify") {
+			t.Errorf("%s: want exit code 0 and only a note about the release of %s, got:\n%v", command, want, r)
 		}
+	}
+}
+
+// A group in which no daemon runs stays in the view, because its kernels answer.
+func TestWaitDoesNotTakeASilentGroupForAlive(t *testing.T) {
+	f := start(t)
+	f.isGroupSilent.Store(true)
+	for _, command := range []string{"wait cn003 alive -t 1s", "wait --any cn[003-004] alive -t 1s"} {
+		r := invoke(t.Context(), f.socket, strings.Fields(command)...)
+		if r.code != exitTimeout || !strings.HasPrefix(r.errors, "no daemon answered for cn") || !strings.Contains(r.errors, "cn003 unknown") {
+			t.Errorf("%s: want a timeout that names the silent nodes, got:\n%v", command, r)
+		}
+	}
+}
+
+// quarantiningGroup is a fake daemon whose group reports that it has quarantined cn004.
+type quarantiningGroup struct{ *fake }
+
+func (q quarantiningGroup) View() publish.Document {
+	d := q.fake.View()
+	d.Members = slices.Clone(d.Members)
+	d.Members[slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == "cn004" })].State = view.Quarantined
+	return d
+}
+
+func TestSlurmStatusAsksTheGroups(t *testing.T) {
+	f, slurm := start(t), startSlurm(t)
+	slurm.write(t, "node", node("cn003", slurm.answers, "IDLE")+node("cn004", slurm.silent, "IDLE"))
+	f.isQuarantining.Store(true)
+	if r := invoke(t.Context(), f.socket, "slurm", "status", slurm.config()); !strings.Contains(r.String(), " quarantined ") {
+		t.Errorf("want the state that the group reports, got:\n%v", r)
+	}
+	f.isGroupSilent.Store(true)
+	if r := invoke(t.Context(), f.socket, "slurm", "status", slurm.config()); !strings.HasPrefix(r.errors, "no daemon answered for cn004,") {
+		t.Errorf("want a note about cn004, got:\n%v", r)
 	}
 }

@@ -185,6 +185,9 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.MemberState, j.Label(), j.Verdict, j.Reason, j.GraceEnds})
 		}
 	}
+	if err := a.addGroupStates(ctx, &doc); err != nil {
+		return err
+	}
 	if a.output == outputJSON {
 		err = a.json(doc)
 	} else {
@@ -194,6 +197,30 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 		err = fmt.Errorf("%w: no changes are made in Slurm until it is valid again", errNoView)
 	}
 	return err
+}
+
+// addGroupStates gives the listed nodes the states that only their groups know. The verdicts stay as they are, because
+// rollcall slurm sync does not ask the groups.
+func (a *app) addGroupStates(ctx context.Context, doc *slurmStatus) error {
+	if len(doc.Nodes) == 0 {
+		return nil
+	}
+	d, err := a.inquirer().View(ctx)
+	if err != nil {
+		return err
+	}
+	listed := map[string][]*slurmNode{} // Several Slurm nodes may share a host.
+	for i := range doc.Nodes {
+		n := &doc.Nodes[i]
+		listed[n.Node] = append(listed[n.Node], n)
+	}
+	for _, m := range d.Members {
+		for _, n := range listed[m.Name] {
+			n.State = m.State
+		}
+	}
+	a.noteUnanswered(d, func(name string) bool { return listed[name] != nil })
+	return nil
 }
 
 // slurmTable prints one row for each set of nodes with the same status.

@@ -23,7 +23,8 @@ func (a *app) waitCommand() *cobra.Command {
 		Short: "Wait until nodes reach a state",
 		Long: `Wait until a valid view shows every node of the set in the given state. Nodes in quarantine or on
 probation also count as gone, but a node that left gracefully does not. An unknown node name is an
-immediate error.
+immediate error. A node of another group counts as alive only once that group has answered, unless
+the group runs an older release.
 
 The STATE lost is the safe reason to give a node up. As for rollcall run, a node is lost if it has
 rebooted, or has been out of the view for the grace period and does not answer. Only the time after
@@ -147,10 +148,18 @@ func (a *app) watcherOf(ctx context.Context, nodes []string, want view.State) *p
 	return a.client()
 }
 
-// statesByName returns the state of each node in d. Looking up any other name yields the state unknown.
+// statesByName returns the state of each node in d. Looking up any other name yields the state unknown. A node that seems
+// alive is unknown if its group is silent. Older releases never answer, so their silence proves nothing.
 func statesByName(d *publish.Document) map[string]view.State {
+	isSilent := map[uint16]bool{}
+	for _, group := range d.UnansweredGroups {
+		isSilent[group] = !slices.Contains(d.OlderGroups, group)
+	}
 	states := make(map[string]view.State, len(d.Members))
 	for _, m := range d.Members {
+		if m.State == view.Alive && isSilent[m.Group] {
+			m.State = view.Unknown
+		}
 		states[m.Name] = m.State
 	}
 	return states
