@@ -102,3 +102,19 @@ func TestDoctorChecksLegs(t *testing.T) {
 		}
 	}
 }
+
+// TestHeadLosesAddressOfFirstLeg removes the address by which all racks know the head node. The other racks must return
+// without it, because one of their contacts leads to another leg. The first rack must return with the address.
+func TestHeadLosesAddressOfFirstLeg(t *testing.T) {
+	for attach, contacts := range map[string]string{"native": `"n01:7746"`, "socket": `"10.77.1.254:7746", "10.77.2.254:7746"`} {
+		t.Run(attach, retryOnStall(func(t T) {
+			r := buildWithLegs(t, 3, attach)
+			r.configure(`^founders`, "contacts = ["+contacts+"]\nfounders")
+			r.startAll()
+			r.ip("n01", "address", "del", "10.77.1.254/24", "dev", "port1")
+			r.agreed(r.without("n02")...)
+			r.ip("n01", "address", "add", "10.77.1.254/24", "dev", "port1")
+			r.agreed(r.Names()...)
+		}))
+	}
+}
