@@ -64,7 +64,8 @@ func testAdviceShowsTheFault(t T) {
 	a.afterLeave(sick)
 	a.afterVMFailsToStart()
 
-	// The remaining alerts need real VMs, a second cluster or a bug, for example. Their advice must at least run.
+	// The remaining alerts need real VMs or a second cluster, for example, so tests/site/monitoring causes them. Here
+	// their advice must at least run.
 	for name, advice := range a.alerts {
 		for _, command := range commandsIn(advice, sick) {
 			if command != "rollcall shutdown" && a.shell(a.named(a.Heads()[0]), command) != nil {
