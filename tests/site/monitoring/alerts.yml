@@ -145,7 +145,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, instance: c}
             exp_annotations:
               summary: "tofu: c is 2 views behind"
-              description: "Run rollcall verify to see which view each daemon holds."
+              description: "Run rollcall verify to see which view each daemon holds. If it does not list this node, two separate clusters have the same name."
 
   - name: two clusters, one of which has different views for the same epoch
     interval: 1m
@@ -167,7 +167,7 @@ tests:
           - exp_labels: {severity: critical, cluster: tofu}
             exp_annotations:
               summary: "tofu: nodes hold different views for the same epoch"
-              description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
+              description: "Unless two separate clusters have the same name, this must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
   - name: problems on nodes that stay in the view
     interval: 1m

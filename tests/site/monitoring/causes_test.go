@@ -6,12 +6,15 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"rollcall/cmd/testbridge"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
@@ -25,6 +28,10 @@ type cause struct {
 	options     cluster.Options
 	// apply causes the fault on a healthy site, and returns once the metrics show it.
 	apply func(s site, r *recording)
+	// shows is what the alert's advice must print on the node adviser. TestAdviceShowsTheFault in tests/e2e follows the
+	// advice of the causes that leave both empty.
+	adviser, shows string
+	unrelated      []string // unrelated lists the alerts that the site raises without the fault.
 }
 
 // victim is a node that does not lead its group at first.
@@ -52,6 +59,15 @@ var causes = []cause{
 		s.must(s.Kill(head))
 		s.awaitNoView(slices.Concat(firstRack, secondRack)...)
 	}},
+	{
+		name: "two of three head nodes crash", alert: "RollcallHeadsDown", options: cluster.Options{Heads: 3},
+		adviser: head, shows: `(?m)^awaiting .*n(02|\[02)`,
+		apply: func(s site, _ *recording) {
+			s.must(s.WaitForSeats(labtest.Within(s, waitTimeout)))
+			s.must(s.Kill("n02", "n03"))
+			s.awaitNoView(cluster.Without(s.Names(), "n02", "n03")...)
+		},
+	},
 	{name: "the head node stays down longer than announced", alert: "RollcallHeadsDown", apply: func(s site, _ *recording) {
 		s.run(head, "expect", "down", head, "--for", "20m", "--reason", "kernel", "--force")
 		s.shutDown(head)
@@ -122,62 +138,77 @@ var causes = []cause{
 		s.shutDown(cloud[3])
 		s.awaitSample(`rollcall_hooks_total.*result="failed"} [1-9]`)
 	}},
+	{name: "a node serves its metrics on another port", alert: "RollcallDaemonUnreachable", apply: func(s site, _ *recording) {
+		s.replace(victim, "http", `":7748"`)
+		s.must(s.Restart(victim))
+		s.must(s.WaitForAPI(labtest.Within(s, waitTimeout), victim))
+		s.awaitAllBut()
+	}},
+	{
+		name: "two founders are reinstalled behind a partition", alert: "RollcallTwoClusters", options: cluster.Options{Nodes: 5},
+		adviser: "n01", shows: `(?s)identity +[0-9a-f]{16}.*two clusters|two clusters.*identity +[0-9a-f]{16}`,
+		apply: func(s site, _ *recording) {
+			blank := []string{"n01", "n02"}
+			for _, founder := range []string{"n01", "n02", "n03"} {
+				must.Await(s, waitTimeout, founder+" has recorded all voters", func() bool {
+					record, err := testbridge.LoadRecord(s.node(founder).StateDir())
+					return err == nil && record.Settled && len(record.Voters) == len(s.Names())
+				})
+			}
+			s.must(s.Kill(blank...))
+			s.awaitAllBut(blank...)
+			s.must(s.Partition(blank))
+			s.must(s.Reinstall(blank...))
+			s.must(s.Boot(blank...))
+			s.awaitAllBut("n03", "n04", "n05")
+			s.must(s.Heal(s.Names()...))
+			s.awaitSample(`rollcall_two_clusters.* 1`)
+		},
+	},
+	// Within one cluster, the next two alerts need a bug.
+	{
+		name: "two new clusters have one name", alert: "RollcallViewsDisagree", options: cluster.Options{Nodes: 2},
+		apply: func(s site, _ *recording) { s.splitInto("n01", "n02") },
+	},
+	{
+		name: "two clusters of different ages have one name", alert: "RollcallViewBehind", options: cluster.Options{Nodes: 3},
+		apply: func(s site, _ *recording) {
+			s.splitInto("n01,n02", "n03")
+			s.run("n02", "leave")
+		},
+	},
+}
+
+// splitInto reinstalls all nodes as separate clusters, which keep the name. Each argument lists the nodes of one.
+func (s site) splitInto(clusters ...string) {
+	s.must(s.Kill(s.Names()...))
+	s.must(s.Reinstall(s.Names()...))
+	for _, list := range clusters {
+		names := strings.Split(list, ",")
+		for _, name := range names {
+			s.replace(name, "nodes", strconv.Quote(list))
+			s.replace(name, "founders", strconv.Quote(names[0]))
+			s.replace(name, "contacts", fmt.Sprintf(`["%v:7746"]`, s.node(names[0]).IPv4))
+		}
+		s.must(s.Boot(names...))
+		s.awaitAllBut(cluster.Without(s.Names(), names...)...)
+	}
 }
 
 // TestEachCauseRaisesOneAlert causes each fault on real daemons, and replays their metrics.
 func TestEachCauseRaisesOneAlert(t *testing.T) {
 	must.NeedSite(t)
-	for _, c := range causes {
+	for _, c := range slices.Concat(causes, vmCauses) {
 		t.Run(c.name, func(t *testing.T) {
 			s := startSite(t, c.options)
 			r := record(t, s.Cluster)
 			r.hold(5 * time.Minute)
 			c.apply(s, r)
 			r.hold(lasting)
-			r.expectAlerts(c.alert)
-		})
-	}
-}
-
-// edits holds the causes that need a bug, VMs or a fault of Prometheus. Each one changes the samples of a healthy site.
-// The argument of returns the key of a series of that site, given its name and further labels.
-var edits = map[string]func(nodes map[string]samples, of func(name, labels string) string){
-	"RollcallDaemonUnreachable": func(nodes map[string]samples, _ func(_, _ string) string) { delete(nodes, victim) },
-	"RollcallViewBehind":        func(nodes map[string]samples, of func(_, _ string) string) { nodes[victim][of("view_epoch", "")]-- },
-	"RollcallViewsDisagree":     func(nodes map[string]samples, of func(_, _ string) string) { nodes[victim][of("view_hash", "")]++ },
-	"RollcallTwoClusters": func(nodes map[string]samples, of func(_, _ string) string) {
-		nodes[head][of("two_clusters", "")] = 1
-		nodes[victim][of("view_epoch", "")]--
-	},
-	"RollcallMachinesDown": func(nodes map[string]samples, of func(_, _ string) string) {
-		nodes[victim][of("machines", `,virtual="mpi",state="failed"`)] = 1
-	},
-	"RollcallMachinesLostData": func(nodes map[string]samples, of func(_, _ string) string) {
-		nodes[victim][of("machines_lost_data", `,virtual="mpi"`)] = 1
-	},
-	"RollcallMachinesAlone": func(nodes map[string]samples, of func(_, _ string) string) {
-		nodes[victim][of("machines_alone", `,virtual="mpi"`)] = 1
-	},
-	"RollcallMachinesSilent": func(nodes map[string]samples, of func(_, _ string) string) {
-		nodes[victim][of("machines", `,virtual="mpi",state="runs"`)] = 2
-		nodes[victim][`rollcall_view_members{cluster="mpi"}`] = 1
-		nodes[victim][`rollcall_view_valid{cluster="mpi"}`] = 1
-	},
-}
-
-// TestEachEditRaisesOneAlert replays the changed metrics of a healthy site.
-func TestEachEditRaisesOneAlert(t *testing.T) {
-	must.NeedSite(t)
-	c := startSite(t, cluster.Options{}).Cluster
-	of := func(name, labels string) string {
-		return fmt.Sprintf("rollcall_%s{cluster=%q%s}", name, c.Options().Lab, labels)
-	}
-	for alert, edit := range edits {
-		t.Run(alert, func(t *testing.T) {
-			r := record(t, c)
-			r.hold(5 * time.Minute)
-			r.holdEdited(lasting, func(nodes map[string]samples) { edit(nodes, of) })
-			r.expectAlerts(alert)
+			r.expectAlerts(append(c.unrelated, c.alert)...)
+			if c.shows != "" {
+				s.followAdvice(c.alert, c.adviser, c.shows)
+			}
 		})
 	}
 }
@@ -190,7 +221,7 @@ func TestEveryAlertHasACause(t *testing.T) {
 		t.Error("found no alert")
 	}
 	for _, match := range found {
-		if alert := match[1]; edits[alert] == nil && !slices.ContainsFunc(causes, func(c cause) bool { return c.alert == alert }) {
+		if alert := match[1]; !slices.ContainsFunc(slices.Concat(causes, vmCauses), func(c cause) bool { return c.alert == alert }) {
 			t.Errorf("no test raises %s", alert)
 		}
 	}

@@ -111,18 +111,32 @@ func startCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 
 // metricsOf fetches a daemon's metrics over its API socket.
 func metricsOf(socket string) (string, error) {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
-	}
+	return fetchMetrics(func() (net.Conn, error) { return net.DialTimeout("unix", socket, scrapeTimeout) })
+}
+
+// metricsAt fetches the metrics at an IP address from inside a node's namespace, so that a cut link does not matter.
+func metricsAt(c *cluster.Cluster, node, address string) (string, error) {
+	return fetchMetrics(func() (conn net.Conn, err error) {
+		err = c.Network().Inside(node, func() error {
+			conn, err = net.DialTimeout("tcp", address+":7747", time.Second)
+			return err
+		})
+		return conn, err
+	})
+}
+
+// fetchMetrics fetches a daemon's metrics over the connection that connect returns.
+func fetchMetrics(connect func() (net.Conn, error)) (string, error) {
+	dial := func(context.Context, string, string) (net.Conn, error) { return connect() }
 	client := http.Client{Timeout: scrapeTimeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-	answer, err := client.Get("http://rollcall/metrics")
+	answer, err := client.Get("http://localhost:7747/metrics")
 	if err != nil {
 		return "", err
 	}
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
 	if err == nil && answer.StatusCode != http.StatusOK {
-		err = fmt.Errorf("get the metrics from %s: %s", socket, answer.Status)
+		err = fmt.Errorf("get the metrics: %s", answer.Status)
 	}
 	return string(text), err
 }

@@ -29,11 +29,17 @@ const (
 // samples holds the result of a scrape. A key is the name of a series with its labels.
 type samples map[string]float64
 
-// moment holds the samples of all nodes at one time. It lacks the nodes that did not answer.
+// moment holds the samples of all nodes at one time. They are nil for a target that did not answer.
 type moment struct {
 	at    time.Time
 	nodes map[string]samples
 	lasts time.Duration // lasts is the time for which a replay shows these samples.
+}
+
+// target is a daemon that a recording scrapes.
+type target struct {
+	name         string
+	via, address string // The scrape connects from the node via to this IP address.
 }
 
 // recording collects the metrics of real daemons, and replays them through the unchanged rules with promtool. The
@@ -46,6 +52,7 @@ type recording struct {
 
 	mu      sync.Mutex
 	moments []moment
+	targets []target
 }
 
 // record starts a recording.
@@ -54,6 +61,9 @@ func record(t *testing.T, c *cluster.Cluster) *recording {
 	rules, err := os.ReadFile(alerts)
 	must.Do(t, err)
 	r := &recording{T: t, cluster: c, rules: string(rules)}
+	for _, name := range c.Names() {
+		r.addTarget(target{name, name, "127.0.0.1"})
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var poller sync.WaitGroup
 	poller.Go(func() {
@@ -66,20 +76,23 @@ func record(t *testing.T, c *cluster.Cluster) *recording {
 	return r
 }
 
-// hold records the current state for a replayed time.
-func (r *recording) hold(d time.Duration) { r.holdEdited(d, func(map[string]samples) {}) }
+func (r *recording) addTarget(t target) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.targets = append(r.targets, t)
+}
 
-// holdEdited is like hold, but first passes the samples of all nodes to edit.
-func (r *recording) holdEdited(d time.Duration, edit func(nodes map[string]samples)) {
+// hold records the current state for a replayed time.
+func (r *recording) hold(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := moment{at: time.Now(), nodes: map[string]samples{}, lasts: d}
-	for _, n := range r.cluster.Nodes() {
-		if text, err := metricsOf(n.Socket()); err == nil {
-			m.nodes[n.Name] = r.parse(text)
+	for _, t := range r.targets {
+		m.nodes[t.name] = nil
+		if text, err := metricsAt(r.cluster, t.via, t.address); err == nil {
+			m.nodes[t.name] = r.parse(text)
 		}
 	}
-	edit(m.nodes)
 	r.moments = append(r.moments, m)
 }
 
@@ -117,9 +130,9 @@ func (r *recording) expectAlerts(names ...string) {
 	}
 	for _, interval := range scrapeIntervals {
 		var input []object
-		for i, node := range r.cluster.Names() {
+		for i, t := range r.targets {
 			steps := int(interval / replayStep)
-			for series, values := range r.scrape(node, steps, 5*i%steps) { // The factor spreads neighbors over the interval.
+			for series, values := range r.scrape(t.name, steps, 5*i%steps) { // The factor spreads neighbors over the interval.
 				input = append(input, object{"series": series, "values": values})
 			}
 		}
@@ -169,7 +182,10 @@ func (r *recording) scrape(node string, steps, first int) map[string]string {
 func (r *recording) samplesAt(node string, steps, first int) (scrapes []samples) {
 	step := 0
 	for _, m := range r.moments {
-		s := samples{"up{}": 0}
+		s := samples{}
+		if _, isTarget := m.nodes[node]; isTarget {
+			s["up{}"] = 0
+		}
 		for key, value := range m.nodes[node] {
 			if strings.Contains(key, "_timestamp_seconds{") && value != 0 {
 				value += float64(step)*replayStep.Seconds() - float64(m.at.Unix())

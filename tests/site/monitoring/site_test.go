@@ -30,11 +30,15 @@ type site struct {
 	watch *cluster.Watch
 }
 
-// startSite starts a site. o may set the rails, the quarantine and further settings.
+// startSite starts a site. o may set the rails, the quarantine, more head nodes and other settings. If it sets the number of nodes, the
+// site has only one group and no head node.
 func startSite(t *testing.T, o cluster.Options) site {
 	t.Helper()
-	o.Heads, o.Groups, o.PerGroup, o.Attach, o.Interval = 1, 4, 4, "tc", 200*time.Millisecond
-	o.Extra += "\nnormally_off = \"n[10-13]\""
+	o.Attach, o.Interval = "tc", 200*time.Millisecond
+	if o.Nodes == 0 {
+		o.Heads, o.Groups, o.PerGroup = max(o.Heads, 1), 4, 4
+		o.Extra += "\nnormally_off = \"n[10-13]\""
+	}
 	c := startCluster(t, o)
 	return site{t, c, labtest.Watch(t, c)}
 }
@@ -118,3 +122,36 @@ func (s site) configure(node, key, value string) {
 	s.must(err)
 	s.must(os.WriteFile(path, append(fmt.Appendf(nil, "%s = %q\n", key, value), text...), 0o644))
 }
+
+// replace changes the lines of a node's configuration file that start with a key.
+func (s site) replace(node, key, value string) {
+	s.Helper()
+	path := s.node(node).Config()
+	text, err := os.ReadFile(path)
+	s.must(err)
+	text = regexp.MustCompile(`(?m)^`+key+` *=.*`).ReplaceAllLiteral(text, fmt.Appendf(nil, "%s = %s", key, value))
+	s.must(os.WriteFile(path, text, 0o644))
+}
+
+// followAdvice runs the commands that an alert recommends on a node, until their output matches a pattern.
+func (s site) followAdvice(alert, node, pattern string) {
+	s.Helper()
+	rules, err := os.ReadFile(alerts)
+	s.must(err)
+	advice := regexp.MustCompile(`(?s)alert: ` + alert + `\n.*?description: "(.*?)"\n`).FindSubmatch(rules)[1]
+	commands := advisedCommand.FindAllStringSubmatch(strings.ReplaceAll(string(advice), "{{ $labels.virtual }}", virtual), -1)
+	labtest.Poll(s, waitTimeout, fmt.Sprintf("%q shows %s on %s", advice, pattern, node), func() string {
+		outputs := ""
+		for _, command := range commands {
+			out, _ := s.try(node, strings.Fields(command[1])...) // The exit code may report the fault too.
+			outputs += out
+		}
+		if !regexp.MustCompile(pattern).MatchString(outputs) {
+			return "the output is:\n" + outputs
+		}
+		return ""
+	})
+}
+
+// advisedCommand matches the first command of each sentence that tells the operator to run one.
+var advisedCommand = regexp.MustCompile(`(?:[Rr]un|output of) rollcall ([a-z ]+?)(?: (?:and|for|in|on|to|with)\b|[,.])`)

@@ -11,7 +11,7 @@ groups:
       # The nodes that should be in the view but are not. Virtual clusters are excluded, because they reserve more names
       # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes are not counted
       # if the daemon is too old to export rollcall_virtual. Absent nodes that are normally off are subtracted.
-      # Only leaders with a valid view count.
+      # Only leaders with a valid view count. If two clusters run, each misses the nodes of the other.
       - record: rollcall:missing_nodes
         expr: |
           sum by (cluster, exported_cluster, group) (
@@ -20,7 +20,7 @@ groups:
                 or rollcall_members{state="absent"} and on (job, instance) rollcall_virtual == 0
                 or -rollcall_off{state="absent"}
             ) unless on (job, instance) rollcall_view_valid == 0
-          )
+          ) unless on (cluster, exported_cluster) rollcall_two_clusters == 1
 
       # The configured nodes, except for those that are off as intended.
       - record: rollcall:wanted_nodes
@@ -127,7 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.instance }} is {{ $value }} views behind"
-          description: "Run rollcall verify to see which view each daemon holds."
+          description: "Run rollcall verify to see which view each daemon holds. If it does not list this node, two separate clusters have the same name."
 
       - alert: RollcallTwoClusters
         expr: max by (cluster, exported_cluster) (rollcall_two_clusters) == 1
@@ -149,7 +149,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: nodes hold different views for the same epoch"
-          description: "This must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
+          description: "Unless two separate clusters have the same name, this must never happen. Save the output of rollcall verify and rollcall events, and report a bug."
 
       # If the probes are on, a lost rail gets a finding, and RollcallDegraded names the node or the link.
       - alert: RollcallRailLost
@@ -197,7 +197,7 @@ groups:
           description: "A link or switch corrupts packets, a node has an old key file, or another cluster uses the same port. Run rollcall key status on the leader to compare the keys, and rollcall ping to test the links."
 
       - alert: RollcallWarning
-        expr: rollcall_warnings > 0 unless rollcall_view_valid == 0
+        expr: rollcall_warnings > 0 unless rollcall_view_valid == 0 unless rollcall_two_clusters == 1
         for: 15m
         labels: {severity: info}
         annotations:
