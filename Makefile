@@ -311,7 +311,7 @@ test-vms-debian13: site-tools bin/release-0.6 ## test VM hosting and its upgrade
 		-args -previous $(CURDIR)/bin/release-0.6
 
 .PHONY: test-cloud-image
-test-cloud-image: bpffs site-tools packages ## follow the guide to VMs with Debian, cloud-init and the package (root; builds an image)
+test-cloud-image: bpffs site-tools cloud-tools packages ## follow the guide to VMs with Debian, cloud-init and the package (root; builds an image)
 	ROLLCALL_SITE=1 $(GO_TEST) -v -count=1 -timeout 90m -run TestCloudImage ./tests/site/vms \
 		-args -deb $(CURDIR)/bin/packages/rollcall_*_amd64.deb
 
@@ -503,6 +503,7 @@ qemu-needs        += /var/lib/dpkg/info/busybox-static.md5sums:busybox-static
 arm64-needs       := $(qemu-needs) qemu-system-aarch64:qemu-system-arm
 vm-needs          := $(qemu-needs) mke2fs:e2fsprogs gcc-12:gcc-12 /usr/lib/*/libelf.so.1:libelf1
 ssh-needs         := ssh:openssh-client /usr/lib/*/libwrap.so.0:libwrap0
+cloud-needs       := syslinux:syslinux /usr/lib/syslinux/mbr/mbr.bin:syslinux-common mformat:mtools sfdisk:fdisk
 debian13-needs    := mmdebstrap:mmdebstrap
 site-needs        := chromium:chromium nginx:nginx-light promtool:prometheus curl:curl
 site-needs        += scontrol:slurm-client slurmctld:slurmctld slurmd:slurmd munged:munge tcsh:tcsh
@@ -510,7 +511,7 @@ site-needs        += $(qemu-needs) qemu-img:qemu-utils libvirtd:libvirt-daemon v
 site-needs        += mmdebstrap:mmdebstrap nodeset:clustershell lintian:lintian rpm:rpm ssh:openssh-client mke2fs:e2fsprogs
 site-needs        += $(mpi-needs) mpirun.openmpi:openmpi-bin /usr/lib/*/openmpi/include/mpi.h:libopenmpi-dev pkg-config:pkgconf
 
-TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 ssh debian13 site)
+TOOL_SETS := $(addsuffix -tools,bpf model race bench python application mpi vm arm64 ssh cloud debian13 site)
 
 # The temporary policy-rc.d prevents the packages from starting their services.
 .PHONY: $(TOOL_SETS)

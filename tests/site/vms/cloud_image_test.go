@@ -3,7 +3,6 @@ package vms
 import (
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/tests/lab/labtest"
-	"rollcall/view/publish"
 )
 
 var debPackage = flag.String("deb", "", "the `package` that TestCloudImage installs in its guests")
@@ -21,16 +19,11 @@ var debPackage = flag.String("deb", "", "the `package` that TestCloudImage insta
 // cloudBootTimeout limits the boot of Debian under emulation, on a busy computer.
 const cloudBootTimeout = 15 * time.Minute
 
-// cloudUserData is the user data of the guide, with a command that counts how often the guest has been set up.
-const cloudUserData = `#cloud-config
-ssh_authorized_keys:
-  - %s
-runcmd:
-  - echo once >>/var/setups
-`
-
 // cloudGuest is what a user sees after logging in.
-type cloudGuest struct{ Name, Address, Setups, HostKey string }
+type cloudGuest struct {
+	Name, Address, HostKey string
+	Setups                 int // Setups counts the instances for which cloud-init has set the disk up.
+}
 
 // TestCloudImage follows the guide with the real cloud-init. The guest must follow a change of the network, and a
 // restored disk must not be set up again.
@@ -39,17 +32,14 @@ func TestCloudImage(t *testing.T) {
 		t.Skip("requires Rollcall's package; run: make test-cloud-image")
 	}
 	s := startSite(t, siteOptions{realQEMU: true, largeDisks: true})
-	if out, err := exec.CommandContext(t.Context(), "testdata/cloud-image.sh", *debPackage, s.images).CombinedOutput(); err != nil {
+	build := exec.CommandContext(t.Context(), "testdata/cloud-image.sh", *debPackage, s.images+"/debian.qcow2")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the image: %v: %s", err, out)
 	}
 	key := filepath.Join(t.TempDir(), "key")
 	s.shell("ssh-keygen -q -t ed25519 -N '' -f %s", key)
-	public, err := os.ReadFile(key + ".pub")
-	s.must(err)
-	s.must(os.WriteFile(s.images+"/users.yaml", fmt.Appendf(nil, cloudUserData, strings.TrimSpace(string(public))), 0o644))
 	create := func(name string) {
-		s.order("vc", "create", name, "--image", "debian.img", "--kernel", "vmlinuz", "--initrd", "initrd.img", "--append", "root=/dev/vda rw",
-			"--memory", "512M", "--user-data", "users.yaml")
+		s.order("vc", "create", name, "--image", "debian.qcow2", "--memory", "512M", "--disk", "2G", "--ssh-key", key+".pub")
 	}
 	expect := func(after string, want cloudGuest) {
 		t.Helper()
@@ -60,28 +50,28 @@ func TestCloudImage(t *testing.T) {
 
 	create("db")
 	first := s.logIn("db1", key)
-	expect("the first boot", cloudGuest{"db1", "10.79.0.1/24", "once", first.HostKey})
-	s.awaitCluster("the guest's daemon has a view", "db", func(c *publish.VirtualCluster) bool { return len(c.Views) > 0 && c.Views[0].Valid })
+	expect("the first boot", cloudGuest{"db1", "10.79.0.1/24", first.HostKey, 1})
+	s.order("vc", "wait", "db", "-t", "2m")
 
 	s.set("addresses", "10.79.1.0/24")
 	s.restartServices()
 	s.halt()
 	s.order("vc", "start", "db1")
-	expect("a change of the network", cloudGuest{"db1", "10.79.1.1/24", "once", first.HostKey})
+	expect("a change of the network", cloudGuest{"db1", "10.79.1.1/24", first.HostKey, 1})
 
 	s.apply("name = \"db\"\ncount = 0\n")
 	s.require("the disk is retained", func() bool { return len(s.retained().Disks) == 1 })
 	disk := s.retained().Disks[0].Name
 	create("web")
 	s.order("vc", "disks", "restore", disk, "--to", "web1")
-	expect("a restore", cloudGuest{"web1", "10.79.1.2/24", "once", first.HostKey})
+	expect("a restore", cloudGuest{"web1", "10.79.1.2/24", first.HostKey, 1})
 }
 
 // logIn waits until cloud-init has finished in a VM, and describes that VM through SSH from one of the hosts.
 func (s *site) logIn(name, key string) (g cloudGuest) {
 	s.Helper()
 	const script = `test -e /run/cloud-init/result.json && sync && hostname && ip -4 -brief address show eth0 | awk '{print $3}' &&
-		paste -sd, /var/setups && cut -d' ' -f2 /etc/ssh/ssh_host_ed25519_key.pub`
+		cut -d' ' -f2 /etc/ssh/ssh_host_ed25519_key.pub && ls /var/lib/cloud/instances | wc -l`
 	n := s.hosts[0]
 	from := &host{T: s.T, Network: s.Network, name: n.Name, dir: n.Dir}
 	from.mustRun("ip", "address", "replace", "10.79.1.250/24", "dev", "machines")
@@ -90,7 +80,7 @@ func (s *site) logIn(name, key string) (g cloudGuest) {
 		address, _, _ := strings.Cut(s.describe()[name].Address, "/")
 		out, err := from.run("ssh", "-F", "none", "-i", key, "-o", "BatchMode=yes", "-o", "ConnectTimeout=60", "-o", "LogLevel=error",
 			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "debian@"+address, script)
-		if _, scanErr := fmt.Sscan(out, &g.Name, &g.Address, &g.Setups, &g.HostKey); err != nil || scanErr != nil {
+		if _, scanErr := fmt.Sscan(out, &g.Name, &g.Address, &g.HostKey, &g.Setups); err != nil || scanErr != nil {
 			console, _ := s.run(labtest.Command("rollcall"), "vc", "console", name, "--log")
 			return fmt.Sprintf("%v: %s\n%s", err, out, console)
 		}

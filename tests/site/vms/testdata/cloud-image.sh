@@ -1,19 +1,29 @@
 #!/bin/bash
-# Usage: cloud-image.sh PACKAGE DIRECTORY
+# Usage: cloud-image.sh PACKAGE IMAGE
 #
-# Builds Debian 12 with cloud-init and Rollcall's package, and writes debian.img, vmlinuz and initrd.img into the
-# directory. The image has no boot loader, because installing one would need a loop device.
+# Builds a qcow2 image of Debian 12 with a BIOS boot loader, cloud-init and Rollcall's package. The boot loader is
+# SYSLINUX on a partition of its own, because installing GRUB would need a loop device.
 set -euo pipefail
 
-root=$(mktemp -d)
-trap 'rm -rf --one-file-system "$root"' EXIT
-chmod 755 "$root"
+work=$(mktemp -d)
+trap 'rm -rf --one-file-system "$work"' EXIT
+chmod 755 "$work"
+root=$work/root disk=$work/disk
 mmdebstrap --quiet --mode=root --variant=minbase \
 	--include=linux-image-cloud-amd64,systemd-sysv,udev,cloud-init,ifupdown,iproute2,openssh-server,sudo \
-	--customize-hook="upload '$1' /rollcall.deb" --customize-hook='chroot "$1" dpkg -i /rollcall.deb >/dev/null' \
+	--customize-hook="upload '$1' /tmp/rollcall.deb" --customize-hook='chroot "$1" dpkg -i /tmp/rollcall.deb >/dev/null' \
 	bookworm "$root"
-rm "$root"/rollcall.deb "$root"/etc/ssh/ssh_host_*
-install -m 644 "$root"/boot/vmlinuz-* "$2/vmlinuz"
-install -m 644 "$root"/boot/initrd.img-* "$2/initrd.img"
-mkfs.ext4 -q -d "$root" "$2/debian.img" 1G
-chmod 644 "$2/debian.img"
+rm "$root"/etc/ssh/ssh_host_*
+
+truncate -s 1G "$disk"
+printf '1MiB,127MiB,e,*\n128MiB\n' | sfdisk --quiet "$disk"
+dd if=/usr/lib/syslinux/mbr/mbr.bin of="$disk" conv=notrunc status=none
+boot=(-i "$disk@@1M")
+mformat "${boot[@]}" -T $((127 * 2048)) -h 64 -s 32 -H 2048 ::
+mcopy "${boot[@]}" "$root"/boot/vmlinuz-* ::vmlinuz
+mcopy "${boot[@]}" "$root"/boot/initrd.img-* ::initrd
+echo 'default vmlinuz initrd=initrd root=/dev/vda2 rw console=ttyS0' | mcopy "${boot[@]}" - ::syslinux.cfg
+syslinux --install --offset $((1 << 20)) "$disk"
+mkfs.ext4 -q -E offset=$((128 << 20)) -d "$root" "$disk" 896M
+qemu-img convert -O qcow2 "$disk" "$2"
+chmod 644 "$2"
