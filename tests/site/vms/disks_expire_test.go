@@ -46,6 +46,7 @@ func TestRestoreUnderOldReleaseSurvivesUpgrade(t *testing.T) {
 	s.require("db1 has its data", func() bool { return s.running("db1") == data })
 	s.install(labtest.Dir(), home)
 	s.retainFor("3s")
+	s.require("the upgraded host reports db1", func() bool { return s.db1().State == publish.MachineRuns })
 	s.show()
 	s.halt()
 	s.order("vc", "start", "db1")
@@ -62,14 +63,14 @@ func TestDowngradeIgnoresRetainedSharedDisks(t *testing.T) {
 	s.must(s.lab.Kill(s.lab.Names()...))
 	for _, n := range s.lab.Nodes() {
 		s.empty(n.StateDir())
+		s.shell("rm -f %s/vmd/db1.*/description", dataDir(n)) // The disk of a VM that can be recovered stays in its place.
 	}
 	s.boot(s.lab.Nodes()...)
 	s.awaitView()
 	s.order("vc", "create", "test", "--image", "a.img", "--memory", "32M")
 	s.require("test1 runs", func() bool { return s.running("test1") != "" })
 	s.order("vc", "delete", "test")
-	s.retainedName(data)
-	_, _ = s.try("vc", "disks", "-o", "wide")
+	s.require("the disk is in the directory retained", func() bool { return strings.Contains(s.pathOf(data), "/retained/") })
 	s.install(*previous, s.hosts[0])
 	if within(30, func() bool { return s.pathOf(data) == "" }) {
 		t.Error("a host of 0.6 has deleted a retained disk on shared storage")
