@@ -190,7 +190,9 @@ func (r *Report) slowdownTable() table {
 	}}
 	for _, s := range r.Slowdown {
 		if !r.IsModelConfirmed() {
-			t.add(append([]string{s.String(), "Refused, because the model has not passed its checks"}, slices.Repeat([]string{"-"}, len(t.columns)-2)...)...)
+			cells := slices.Repeat([]string{"-"}, len(t.columns))
+			cells[0], cells[1] = s.String(), "Refused, because the model has not passed its checks"
+			t.add(cells...)
 			continue
 		}
 		t.add(s.String(), fmt.Sprintf("%d in groups of %d%s", s.Nodes, s.PerGroup, caveat(s.Disturbed)), Percent(s.Long), Percent(s.Short),
@@ -210,7 +212,8 @@ func (r *Report) checkTable() table {
 		if c.Passed() {
 			result = "passed"
 		}
-		t.add(cmp.Or(strings.Join(c.Services, "; "), "None"), Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs", result)
+		services := cmp.Or(strings.Join(c.Services, "; "), "None")
+		t.add(services, Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs", result)
 	}
 	return t
 }
