@@ -32,6 +32,10 @@ func (ck *Checker) followGuests(k Epoch, t *virtual.Table) {
 		return
 	}
 	before := ck.guests
+	if ck.isTableLost {
+		before = awaitedIn(t, before)
+		ck.isTableLost = false
+	}
 	ck.newest, ck.guests = k, map[vmKey]guest{}
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
@@ -50,6 +54,18 @@ func (ck *Checker) followGuests(k Epoch, t *virtual.Table) {
 			}
 		}
 	}
+}
+
+// awaitedIn returns those guests of a lost table that its successor t expects on their hosts.
+func awaitedIn(t *virtual.Table, guests map[vmKey]guest) map[vmKey]guest {
+	awaited := map[vmKey]guest{}
+	for key, g := range guests {
+		c, m := t.Machine(g.name)
+		if m != nil && keyOf(t, c, m) == key && keepsGuest(m, g.host) && t.RecordOf(c, m).Marks.Has(virtual.MarkBooting) {
+			awaited[key] = guest{g.name, g.host, m.Since}
+		}
+	}
+	return awaited
 }
 
 // keepsGuest reports whether the VM runs on the host, or waits for it. In any other case, the host ends its guest.
@@ -71,10 +87,13 @@ func (ck *Checker) FencedGuests() (names []string) {
 	return names
 }
 
-// LoseTable notes that the only head node has lost the table, or has returned with an older one. The checker stops
-// demanding that earlier commands last (V3) and that the present guests continue (V8). All other checks still apply.
+// LoseTable notes that the only head node has lost the table, or has returned with an older one.
+//
+// V3 ends for the earlier commands, because it promises nothing if all founders lose their disks. Later commands must
+// last. V8 still covers each guest that the surviving table awaits on its host. For any other guest, V8 depends on the
+// files of rollcall-vmd and on rollcall vc recover, which the simulator does not run. The tests in tests/site/vms do.
 func (ck *Checker) LoseTable() {
-	ck.guests = nil
+	ck.isTableLost = true
 	ck.newest.Seq = ^uint64(0) // Epochs that were under way still have the lost table.
 	for i := range ck.record.fates {
 		ck.record.fates[i].is = Disputed
