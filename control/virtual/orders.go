@@ -83,7 +83,9 @@ type Order struct {
 	// new VMs are derived from Key too, so every order that may create VMs should have a random one.
 	Key  string `json:"key,omitempty"`
 	Host string `json:"host,omitempty"`
-	To   string `json:"to,omitempty"` // To is the name of a destination host.
+	// To is the name of a destination host. In an order that may create VMs, it is a hostlist of the names that unknown
+	// disks have. New VMs with these names get MarkUnusable. A leader of release 0.7 ignores that list.
+	To string `json:"to,omitempty"`
 
 	// Version lets Give ignore a delayed report from a host, such as one about an earlier run of a VM. Its meaning
 	// depends on Kind:

@@ -233,12 +233,12 @@ func (t *Table) WithRecords(network netip.Prefix) *Table {
 		n := *t
 		n.Records, t = &Records{}, &n
 	}
-	return t.withEdits(t.editsForMembership(network, 0, 0))
+	return t.withEdits(t.editsForMembership(network, 0, 0, nil))
 }
 
 // editsForMembership returns the edits that give new VMs a record with the given salt, and that end the records of
-// removed VMs with the given marks.
-func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks Marks) (edits recordEdits) {
+// removed VMs with the given marks. newMarks holds the marks of new VMs, by name.
+func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks Marks, newMarks map[string]Marks) (edits recordEdits) {
 	var ids []uint64
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
@@ -248,6 +248,7 @@ func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks M
 			if _, found := t.Records.find(m.ID); !found {
 				r := t.RecordOf(c, m)
 				r.Identity.Salt = salt
+				r.Marks = newMarks[c.MachineName(m)]
 				r.setAddress(m.ID, m.ID, network)
 				edits.set(m.ID, r)
 			}

@@ -86,7 +86,7 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 			salt = uint32(hashOfKey("command", o.Key))
 		}
 		deletesDisks := o.Kind != OrderApply // A VM that a file omits keeps its disk, because the file may be wrong.
-		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, deletesDisks))
+		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, deletesDisks), o.marksOfNamesakes())
 	case OrderStart, OrderStop, OrderRestore, OrderMove, OrderRun, OrderFound:
 		edits = t.editsForNamed(before, o)
 	}
@@ -95,6 +95,16 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 		n.Version++
 	}
 	return n
+}
+
+// marksOfNamesakes returns the marks with which new VMs wait for a decision on the unknown disks that have their names.
+func (o *Order) marksOfNamesakes() map[string]Marks {
+	marks := map[string]Marks{}
+	names, _ := hostlist.Expand(o.To) // An invalid list names no VM.
+	for _, name := range names {
+		marks[name] = MarkUnusable
+	}
+	return marks
 }
 
 // editsForNamed returns the edits with which an order changes the records of the VMs in o.Names. before has the same

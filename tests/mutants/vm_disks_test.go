@@ -79,6 +79,11 @@ var diskMutants = []mutant{
 		check:   vmdTest + "TestEarlierTableLeavesSharedDiskToItsOwner", breaks: "the disk is claimed",
 	},
 	{
+		name:    "a new VM ignores the unknown disks of other hosts",
+		patches: []patch{{vmd + "forgotten.go", "r != nil && r.Unusable", "r != nil && false"}},
+		check:   vmdTest + "TestMarkedVMWaitsForUnknownDiskOnOtherHost", breaks: "want the reason",
+	},
+	{
 		name:    "a move without the disk outlasts a stop",
 		patches: []patch{{"virtual/orders.go", "Failure{}, false", "Failure{}, m.Anew"}},
 		check:   "sim TestEndOfWaitIsNotRemembered/stopped", breaks: "without its disk",

@@ -95,6 +95,9 @@ func (s *Hosting) prepareForNewVMs(ctx context.Context, top *view.Group, o *virt
 	var asked sync.WaitGroup // A host that does not answer must delay the command only once.
 	asked.Go(func() { o.Taken = s.hostAddresses(ctx, top) })
 	t := s.Table()
+	if name, grows := clusterOf(o, t); grows {
+		asked.Go(func() { o.To = s.unknownNamesakes(ctx, top, name) })
+	}
 	claims, _ := s.gatherClaims(ctx, top, t)
 	asked.Wait()
 	o.Key = string(key.Ring{key.Generate()}.Text())

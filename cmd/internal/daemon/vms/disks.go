@@ -72,11 +72,17 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 	case in == nil:
 		return d, snapshot.ErrNoView
 	}
-	ids := idsIn(s.Table())
 	d.LostData = lostData(s.Table(), func(*virtual.Machine) bool { return true })
 	claims, _ := s.gatherClaims(ctx, in.Cluster.Top, s.Table())
-	hosts, absent := s.hostsToAsk(in.Cluster.Top)
-	d.Forgotten, d.Silent = namesOf(claims), absent
+	d.Forgotten = namesOf(claims)
+	d.Disks, d.Silent = s.gatherDisks(ctx, in.Cluster.Top)
+	return d, nil
+}
+
+// gatherDisks asks all hosts for their retained disks. silent lists the hosts that have not answered.
+func (s *Hosting) gatherDisks(ctx context.Context, top *view.Group) (disks []publish.RetainedDisk, silent []string) {
+	disks, ids := []publish.RetainedDisk{}, idsIn(s.Table())
+	hosts, silent := s.hostsToAsk(top)
 	type answer struct {
 		disks []publish.RetainedDisk
 		err   error
@@ -86,20 +92,20 @@ func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, err
 		return a
 	}, func(host control.Entry, a answer) {
 		if a.err != nil {
-			d.Silent = append(d.Silent, host.Name)
+			silent = append(silent, host.Name)
 		}
 		for _, disk := range a.disks {
 			disk.Host, disk.Maintenance = host.Name, s.inMaintenance(host.Name)
 			disk.MachineDeleted = disk.MachineDeleted || disk.Reason == "" && ids.Deleted(disk.MachineID)
-			d.Disks = append(d.Disks, disk)
+			disks = append(disks, disk)
 		}
 	})
-	slices.Sort(d.Silent)
-	slices.SortFunc(d.Disks, func(a, b publish.RetainedDisk) int {
+	slices.Sort(silent)
+	slices.SortFunc(disks, func(a, b publish.RetainedDisk) int {
 		return cmp.Or(cmp.Compare(a.MachineID, b.MachineID), a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host))
 	})
-	d.Disks = slices.CompactFunc(d.Disks, func(a, b publish.RetainedDisk) bool { return a.Shared && b.Shared && a.Name == b.Name })
-	return d, nil
+	disks = slices.CompactFunc(disks, func(a, b publish.RetainedDisk) bool { return a.Shared && b.Shared && a.Name == b.Name })
+	return disks, silent
 }
 
 // hostsToAsk splits the configured VM hosts into those that are in a view and those that are not.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -138,14 +139,32 @@ func (s *Hosting) gatherClaims(ctx context.Context, top *view.Group, t *virtual.
 	return claims, silent
 }
 
-// protectForgotten keeps the new VMs of an order away from the names, IDs and addresses of forgotten VMs.
-func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o *virtual.Order) error {
+// clusterOf returns the virtual cluster that an order creates, changes or scales, and whether it gets new VMs.
+func clusterOf(o *virtual.Order, t *virtual.Table) (name string, grows bool) {
 	name, count := o.Names, o.Count
 	if o.Spec != nil {
 		name, count = o.Spec.Name, o.Spec.Count
 	}
 	existing := t.Cluster(name)
-	grows := existing == nil || count > existing.Count
+	return name, existing == nil || count > existing.Count
+}
+
+// unknownNamesakes returns a hostlist of the VMs of a virtual cluster whose names the unknown disks of any host have.
+func (s *Hosting) unknownNamesakes(ctx context.Context, top *view.Group, cluster string) string {
+	disks, _ := s.gatherDisks(ctx, top) // A silent host must not prevent all new VMs.
+	var names []string
+	for _, d := range disks {
+		if d.Reason == publish.RetainedUnknown && strings.TrimRight(d.Machine, "0123456789") == cluster {
+			names = append(names, d.Machine)
+		}
+	}
+	slices.Sort(names)
+	return hostlist.Fold(slices.Compact(names))
+}
+
+// protectForgotten keeps the new VMs of an order away from the names, IDs and addresses of forgotten VMs.
+func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o *virtual.Order) error {
+	name, grows := clusterOf(o, t)
 	for _, c := range claims {
 		if grows && c.cluster.Name == name {
 			return fmt.Errorf("virtual cluster %s: %s still has %s, which the cluster has forgotten: run rollcall vc recover first",

@@ -46,6 +46,25 @@ func TestNewVMsAvoidForgottenOnes(t *testing.T) {
 	}
 }
 
+func TestNewVMIsMarkedIfAnyHostHasUnknownNamesake(t *testing.T) {
+	s := forgetVMs(t)
+	s.RemoteDisks = fakeRemote{&fakeDisks{disks: []publish.RetainedDisk{
+		{Name: "web1.1", Machine: "web1", Reason: publish.RetainedRemoved}, {Name: "web2.1", Machine: "web2", Reason: publish.RetainedUnknown},
+	}}}
+	v, top := &s.Config.Virtual, s.Installed().Cluster.Top
+	o := create(v, "web", 2)
+	must.Do(t, s.prepareForNewVMs(t.Context(), top, o))
+	stored, err := virtual.Parse(applyOrder(t, v, top, s.Table().WithRecords(v.Addresses), o).Encode())
+	must.Do(t, err)
+	got := map[string]bool{}
+	for _, r := range recordsIn(stored, v.Addresses) {
+		got[r.NameOf(r.First)] = r.Unusable
+	}
+	if diff := cmp.Diff(map[string]bool{"web1": false, "web2": true}, got); diff != "" {
+		t.Errorf("the VMs that must wait differ (-want +got):\n%s", diff)
+	}
+}
+
 func TestRecoveryNeedsAllHosts(t *testing.T) {
 	s := forgetVMs(t)
 	s.AskForgotten = func(context.Context, string) ([]publish.VirtualDescription, error) { return nil, errors.New("timeout") }

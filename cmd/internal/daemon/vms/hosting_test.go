@@ -34,6 +34,7 @@ func newTestHosting(t *testing.T) *Hosting {
 	o := create(v, "mpi", 2)
 	o.Key = "secret"
 	s.AskForgotten = func(context.Context, string) ([]publish.VirtualDescription, error) { return nil, nil }
+	s.LocalDisks, s.RemoteDisks = &fakeDisks{}, fakeRemote{&fakeDisks{}}
 	in := s.Installed().Cluster.Top
 	s.SetTable(applyOrder(t, v, in, &virtual.Table{}, o))
 	return s

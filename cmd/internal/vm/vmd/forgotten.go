@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
 
@@ -118,7 +120,7 @@ func (rec *reconciler) keepForgotten(ctx context.Context, p *pass, m *vm, d *pub
 	return result
 }
 
-// checkNamesakes returns an error if a VM would get its first disk although this host sees an unknown disk with the
+// checkNamesakes returns an error if a VM would get its first disk although a host has an unknown disk with the
 // VM's name. The operator has then probably recreated a VM that the cluster has forgotten.
 func (rec *reconciler) checkNamesakes(ctx context.Context, records publish.VirtualRecords, m *vm, a *assignment) error {
 	isFirst := a.cluster.Image != "" && a.spec.NewestDisk == nil && !hadDisk(m.dir) && !hasLocalDisk(m.dir)
@@ -132,13 +134,62 @@ func (rec *reconciler) checkNamesakes(ctx context.Context, records publish.Virtu
 	}
 	for _, d := range disks {
 		if d.Machine == a.spec.Name && d.Reason == publish.RetainedUnknown {
-			return &unusableDiskError{
-				problem: "the unknown disk " + d.Name + " has its name",
-				remedy:  "restore that disk with --to, delete it, or run rollcall vc move to start from the image",
-			}
+			return namesakeError(d.Name)
 		}
 	}
+	// The command that created the VM has asked all hosts, and has marked the VM if one of them had such a disk.
+	if r := records.Find(a.spec.ID); err == nil && r != nil && r.Unusable {
+		return rec.checkNamesakesElsewhere(ctx, a.spec.Name)
+	}
 	return err
+}
+
+func namesakeError(disk string) error {
+	return &unusableDiskError{
+		problem: "the unknown disk " + disk + " has its name",
+		remedy:  "restore that disk with --to, delete it, or run rollcall vc move to start from the image",
+	}
+}
+
+// checkNamesakesElsewhere returns an error unless all hosts report that they have no unknown disk with a VM's name.
+func (rec *reconciler) checkNamesakesElsewhere(ctx context.Context, name string) error {
+	const remedy = "see rollcall vc disks, or run rollcall vc move to start from the image"
+	all, err := rec.clusterDisks.get(ctx, rec.client)
+	if err != nil {
+		return &unusableDiskError{problem: "failed to ask the other hosts for an unknown disk with its name: " + oneLine(err), remedy: remedy}
+	}
+	for _, d := range all.Disks {
+		if d.Machine == name && d.Reason == publish.RetainedUnknown {
+			return namesakeError(d.Name + " on " + d.Host)
+		}
+	}
+	if len(all.Silent) > 0 {
+		return &unusableDiskError{problem: fmt.Sprintf("%.200s may have an unknown disk with its name", hostlist.Fold(all.Silent)), remedy: remedy}
+	}
+	return nil
+}
+
+// clusterDisksPeriod limits both how often and for how long a host asks all hosts for their retained disks.
+const clusterDisksPeriod = 10 * time.Second
+
+// clusterDisks caches the retained disks of all hosts for the steps of all VMs.
+type clusterDisks struct {
+	mu       sync.Mutex
+	at       time.Time
+	document *publish.DisksDocument
+	err      error
+}
+
+func (c *clusterDisks) get(ctx context.Context, daemon *publish.Client) (*publish.DisksDocument, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.at) >= clusterDisksPeriod {
+		ctx, cancel := context.WithTimeout(ctx, clusterDisksPeriod)
+		defer cancel()
+		c.document, c.err = daemon.RetainedDisks(ctx)
+		c.at = time.Now()
+	}
+	return c.document, c.err
 }
 
 // appendNamesakes appends the unused shared disks that may have a VM's name. It returns nothing if the VM has a disk.

@@ -193,6 +193,23 @@ func TestNewVMWaitsForUnknownDiskWithItsName(t *testing.T) {
 	}
 }
 
+func TestMarkedVMWaitsForUnknownDiskOnOtherHost(t *testing.T) {
+	disk := publish.RetainedDisk{Name: "mpi2.1", Machine: "mpi2", Host: "n3", Reason: publish.RetainedUnknown}
+	for why, answer := range map[string]*publish.DisksDocument{
+		"unknown disk mpi2.1 on n3": {Disks: []publish.RetainedDisk{disk}}, "n3 may have": {Silent: []string{"n3"}}, "failed to ask": nil, "": {},
+	} {
+		rec, desired := newTestReconciler(t, t.TempDir(), &fakeDriver{runs: map[string]*fakeVM{}}), assigned(1, "")
+		desired.Clusters[0].Image, desired.Records[0].Unusable = "image", true
+		if answer != nil {
+			rec.clusterDisks.document, rec.clusterDisks.at = answer, time.Now().Add(time.Hour)
+		}
+		rec.reconcile(t.Context(), desired, false)
+		if r := rec.vms[8].report; !strings.Contains(r.Why, why) || (r.State == publish.MachineRuns) != (why == "") {
+			t.Errorf("the VM's state is %s with the reason %q, want the reason %q", r.State, r.Why, why)
+		}
+	}
+}
+
 func FuzzReadDescription(f *testing.F) {
 	f.Add(`{"id":8,"identity":"0123456789abcdef00000001","table":"dGFibGU="}`)
 	f.Fuzz(func(t *testing.T, text string) {

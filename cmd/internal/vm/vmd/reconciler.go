@@ -64,6 +64,8 @@ type reconciler struct {
 
 	retention retention
 	storage   storageState
+	// clusterDisks is used only while a new VM waits because of an unknown disk.
+	clusterDisks clusterDisks
 
 	node string // node is the name of this host.
 	// identity authenticates this host in live migrations.
