@@ -26,12 +26,12 @@ var diskMutants = []mutant{
 	{
 		name:    "a host that is late after a loss of the quorum counts as a single failure",
 		patches: []patch{{"internal/placement/losses.go", "max(s.groupsSilentAt, n.UnansweredAt)", "s.groupsSilentAt"}},
-		check:   "sim TestVMWaitsForLateHostAfterStall/three", breaks: "VMs lost their disks",
+		check:   "sim TestVMWaitsForLateHostAfterStall/three_heads_for_15s", breaks: "VMs lost their disks",
 	},
 	{
 		name:    "the only head node overlooks a short stall",
 		patches: []patch{{"internal/placement/losses.go", "max(s.groupsSilentAt, n.UnansweredAt)", "n.UnansweredAt"}},
-		check:   "sim TestVMWaitsForLateHostAfterStall/one_head", breaks: "VMs lost their disks",
+		check:   "sim TestVMWaitsForLateHostAfterStall/one_head_for_2s", breaks: "VMs lost their disks",
 	},
 	{
 		name:    "a new root does not count the hosts that were lost with its predecessor",
@@ -66,7 +66,7 @@ var diskMutants = []mutant{
 	{
 		name:    "a recovery needs no newer disk",
 		patches: []patch{{"virtual/adopt.go", "!known.Disk.IsOlderThan(&r.Disk)", "false"}},
-		check:   "../control/virtual TestAdoptionReplacesOnlyReleasedVMWithOlderDisk", breaks: "delayed duplicate",
+		check:   "../control/virtual TestAdoptionReplacesOnlyReleasedVMWithOlderDisk", breaks: "repeating",
 	},
 	{
 		name:    "an earlier table is an order to stop",

@@ -45,7 +45,7 @@ type Checker struct {
 
 	newest        Epoch              // newest is the epoch from which guests was taken.
 	guests        map[vmKey]guest    // guests holds the VMs that run on the spared hosts.
-	isTableLost   bool               // isTableLost is set from LoseTable until the next epoch with a table.
+	lostGuests    map[vmKey]guest    // lostGuests replaces guests from LoseTable until the next epoch with a table.
 	clustersOf    map[vmKey][]string // clustersOf names the clusters in which each VM has appeared.
 	mayHaveShrunk map[string]bool    // mayHaveShrunk holds the clusters from which a command may have removed VMs.
 }

@@ -32,9 +32,9 @@ func (ck *Checker) followGuests(k Epoch, t *virtual.Table) {
 		return
 	}
 	before := ck.guests
-	if ck.isTableLost {
-		before = awaitedIn(t, before)
-		ck.isTableLost = false
+	if ck.lostGuests != nil {
+		before = awaitedIn(t, ck.lostGuests)
+		ck.lostGuests = nil
 	}
 	ck.newest, ck.guests = k, map[vmKey]guest{}
 	for i := range t.Clusters {
@@ -93,7 +93,8 @@ func (ck *Checker) FencedGuests() (names []string) {
 // last. V8 still covers each guest that the surviving table awaits on its host. For any other guest, V8 depends on the
 // files of rollcall-vmd and on rollcall vc recover, which the simulator does not run. The tests in tests/site/vms do.
 func (ck *Checker) LoseTable() {
-	ck.isTableLost = true
+	ck.lostGuests = ck.guests
+	ck.guests = nil
 	ck.newest.Seq = ^uint64(0) // Epochs that were under way still have the lost table.
 	for i := range ck.record.fates {
 		ck.record.fates[i].is = Disputed
