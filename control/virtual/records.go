@@ -83,8 +83,8 @@ type Marks uint8
 const (
 	// MarkDeleted means that an operator has ended the VM with a command that also deletes its disk.
 	MarkDeleted  Marks = 1 << iota
-	MarkUnusable       // MarkUnusable means that the VM's host cannot start it because of its disk or its image.
-	MarkMissing        // MarkMissing means that the host on which the table expects the newest disk does not have it.
+	MarkUnusable       // MarkUnusable means that the VM cannot start because of its disk or its image.
+	MarkMissing        // MarkMissing means that the host on which the table expects the newest disk has no disk there.
 	// MarkCopied means that another host has a copy of the newest disk. The disk's host then raises the revision.
 	MarkCopied
 	MarkRestoring // MarkRestoring means that the VM was stopped for a restore, so its disk may not be in place yet.

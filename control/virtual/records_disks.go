@@ -20,7 +20,7 @@ func (r Record) WithReport(d *DiskReport, host string, m *Machine) Record {
 	switch {
 	case d.Identity != r.Identity:
 	case d.Unusable || d.Missing:
-		if d.Unusable && m.Host == host {
+		if d.Unusable && cmp.Or(m.Host, m.Disk) == host {
 			r.Marks |= MarkUnusable
 		}
 		if d.Missing && isDiskHost && !r.isRestoring(m) {

@@ -77,3 +77,12 @@ func TestDiskIsNotMissingDuringItsRestore(t *testing.T) {
 		t.Errorf("after a failed restore and a start, the record is %+v", r)
 	}
 }
+
+func TestOnlyHostOfDiskMarksStoppedVMAsUnusable(t *testing.T) {
+	start, stopped := Record{Disk: Disk{Serial: 2}}, &Machine{Disk: "a", Stopped: true}
+	for host, want := range map[string]Record{"a": {Disk: start.Disk, Marks: MarkUnusable}, "b": start} {
+		if got := start.WithReport(&DiskReport{Unusable: true}, host, stopped); got != want {
+			t.Errorf("after a report of %s, the record is %+v, want %+v", host, got, want)
+		}
+	}
+}

@@ -19,8 +19,8 @@ type DiskReport struct {
 	From uint32 `json:"from,omitempty"`
 	// Retained is set if the host has the disk although the table expects it on another host.
 	Retained bool `json:"retained,omitempty"`
-	// Unusable is set if the host cannot start the VMs because of the disk or its image, and Missing if the host does
-	// not have the newest disk. With either, Disk is ignored.
+	// Unusable is set if the host cannot start the VMs because of the disk or its image, and Missing if there is no
+	// disk in their place. With either, Disk is ignored.
 	Unusable bool `json:"unusable,omitempty"`
 	Missing  bool `json:"missing,omitempty"`
 }

@@ -184,6 +184,16 @@ var diskMutants = []mutant{
 		check:   vmdTest + "TestDiskExpiresOnlyOnARecord", breaks: "the_newer_disk_is_missing",
 	},
 	{
+		name:    "a disk with an older label counts as missing",
+		patches: []patch{{vmd + "disk_records.go", "fault.Unusable = true", "fault.Missing = true"}},
+		check:   vmdTest + "TestOlderDiskOfStoppedVMIsNotMissing", breaks: "reports differ",
+	},
+	{
+		name:    "a stopped VM with an older disk lets its other disks expire",
+		patches: []patch{{"virtual/records_disks.go", "cmp.Or(m.Host, m.Disk) == host", "m.Host == host"}},
+		check:   "../control/virtual TestOnlyHostOfDiskMarksStoppedVMAsUnusable", breaks: "a report of a",
+	},
+	{
 		name:    "an older table brings a replaced disk back",
 		patches: []patch{{vmd + "retained.go", "d.label.Recorded && ", ""}},
 		check:   vmdTest + "TestReplacedDiskNeverReturnsByItself", breaks: "the retained disks contain",

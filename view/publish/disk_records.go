@@ -28,7 +28,7 @@ type MachineDisk struct {
 	Blank    bool   `json:"blank,omitempty"`    // whether the disk may lack data that the VM had before
 	From     uint32 `json:"from,omitempty"`     // the serial number that the disk had before the VM got it back, or 0
 	Unusable bool   `json:"unusable,omitempty"` // whether the VM waits because of its disk or its image
-	Missing  bool   `json:"missing,omitempty"`  // whether the host lacks the VM's newest disk
+	Missing  bool   `json:"missing,omitempty"`  // whether there is no disk in the VM's place
 	Retained bool   `json:"retained,omitempty"` // whether the disk is retained although it may be the VM's newest
 }
 

@@ -27,7 +27,7 @@ import (
 type unusableDiskError struct {
 	problem string
 	remedy  string // remedy is empty if a file must be put back.
-	missing bool   // missing is set if the VM's newest disk is known not to be in its place.
+	missing bool   // missing is set if there is no disk in the VM's place.
 	// yieldAfter is how long a VM waits if another host could run it. It is 0 unless this host's image is at fault.
 	yieldAfter time.Duration
 }
@@ -151,7 +151,7 @@ func labelForStart(path string, stored *diskLabel, a *assignment, retained retai
 	case stored == nil:
 		return nil, &unusableDiskError{problem: "its disk " + path + " has no label of its own, so it may be outdated", remedy: remedy}
 	default:
-		return nil, &unusableDiskError{problem: "its disk " + path + " is older than the one with which it ran last", remedy: remedy, missing: true}
+		return nil, &unusableDiskError{problem: "its disk " + path + " is older than the one with which it ran last", remedy: remedy}
 	}
 	if l.Checksum == "" && l.Image == newest.Image {
 		l.Checksum = newest.Checksum

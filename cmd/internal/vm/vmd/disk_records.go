@@ -158,7 +158,7 @@ func (rec *reconciler) loadLabel(ctx context.Context, p *pass, m *vm, r *publish
 
 // reclaimDisks handles the retained disks that are the newest of their VMs, for example because this host was renamed.
 // If the table expects such a disk on this host, the VM gets it back. For the others, reclaimDisks returns the reports
-// that let the table follow them, together with the reports on the disks that this host should keep and does not have.
+// that let the table follow them, together with the reports on the disks that this host should keep and cannot use.
 func (rec *reconciler) reclaimDisks(p *pass) (reports []publish.MachineReport) {
 	if !p.desired.Valid {
 		return nil
@@ -179,27 +179,41 @@ func (rec *reconciler) reclaimDisks(p *pass) (reports []publish.MachineReport) {
 		}
 	}
 	for _, id := range p.desired.Keep {
-		if r := p.desired.Records.Find(id); r != nil && r.Serial > 0 && !r.Shared && rec.lacksDisk(id, r) {
-			reports = append(reports, publish.MachineReport{ID: id, Disk: &publish.MachineDisk{Identity: r.Identity, Missing: true}})
+		if r := p.desired.Records.Find(id); r != nil && r.Serial > 0 && !r.Shared {
+			if fault := rec.checkKeptDisk(id, r); fault != nil {
+				reports = append(reports, publish.MachineReport{ID: id, Disk: fault})
+			}
 		}
 	}
 	return reports
 }
 
-// lacksDisk reports whether the newest disk of a VM that does not run here is known not to be in its place.
-func (rec *reconciler) lacksDisk(id uint64, r *publish.VirtualRecord) bool {
-	m := rec.vms[id]
-	if m == nil || m.steps.isBusy() || m.guest != nil {
-		return m == nil
+// checkKeptDisk returns the report that the disk of a VM that does not run here is missing or unusable, or nil if
+// neither is known.
+//
+// Only an absent disk is missing, because the table then follows a retained disk to another host. A label that is older
+// than the record does not prove that its disk is: release 0.6 restores and runs a disk without changing the label.
+func (rec *reconciler) checkKeptDisk(id uint64, r *publish.VirtualRecord) *publish.MachineDisk {
+	fault, m := &publish.MachineDisk{Identity: r.Identity}, rec.vms[id]
+	if m == nil {
+		fault.Missing = true
+		return fault
+	}
+	if m.steps.isBusy() || m.guest != nil {
+		return nil
 	}
 	path := filepath.Join(m.dir, diskFile)
 	_, err := os.Stat(path)
-	l, _ := readLabel(path)
-	if !errors.Is(err, fs.ErrNotExist) && (l == nil || !l.isOlderThan(r.Serial, r.Revision)) {
-		return false
+	switch l, _ := readLabel(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		fault.Missing = true
+	case l != nil && l.isOlderThan(r.Serial, r.Revision):
+		fault.Unusable = true
+	default:
+		return nil
 	}
 	m.label, m.steps.result.disk = nil, nil // An earlier report on the disk would contradict this one.
-	return true
+	return fault
 }
 
 // reclaim gives a VM its newest disk back, unless its start would set that disk aside again.
