@@ -271,6 +271,22 @@ func TestJobStartsOnlyWithStoredVoters(t *testing.T) {
 	}
 }
 
+// TestPrivateClusterStartsOnSlowDisk lets each fsync of the daemons take two seconds, as on a local disk to which other
+// jobs write.
+func TestPrivateClusterStartsOnSlowDisk(t *testing.T) {
+	t.Parallel()
+	_, err := exec.LookPath("strace")
+	must.Need(t, "needs strace", err)
+	j := newPrivateJob(t, startBareSite(t, cluster.Options{Nodes: 3}))
+	const slowly = "strace -D -f --seccomp-bpf -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=2s"
+	must.Do(t, j.Write("rollcalld", fmt.Sprintf("#!/bin/sh\nexec %s %s \"$@\"\n", slowly, j.site.Options().Daemon)))
+	must.Do(t, os.Chmod(j.Path("rollcalld"), 0o755))
+	j.wrapper, err = j.Start("n01", `cp "$(command -v rollcall)" . &&
+		exec ./rollcall run --private --hostfile hosts -- sh -c 'rollcall wait n01 alive -t 1m && echo protected'`)
+	must.Do(t, err)
+	j.finish("protected")
+}
+
 // TestJobSucceedsIfGuardIsKilledWithoutQuorum uses the default grace period. The job first runs calmly for longer than
 // that period, so that no guard has asked the wrapper recently. All ranks finish their work.
 func TestJobSucceedsIfGuardIsKilledWithoutQuorum(t *testing.T) {
