@@ -131,12 +131,14 @@ func TestSweepRemovesOnlyStandInsOfKilledWrappers(t *testing.T) {
 		s.dir = dir
 		return s
 	}
-	running, killed, foreign := create("running"), create("killed"), create("foreign")
+	running, killed, foreign := create("3"), create("2"), create("1")
+	saved := killed.dir + ".saved"
+	check(t, exec.Command("cp", "-a", killed.dir, saved).Run())
 	check(t, os.Rename(lockMarker(foreign.dir), lockMarker(foreign.dir)+"-other"))
 	check(t, errors.Join(killed.lock.Close(), foreign.lock.Close()))
 	sweepStandIns(parent)
-	if got, _ := filepath.Glob(parent + "/*"); !slices.Equal(got, []string{foreign.dir, running.dir}) {
-		t.Errorf("%q remain, want only those of the other host and of the running wrapper", got)
+	if got, _ := filepath.Glob(parent + "/*"); !slices.Equal(got, []string{foreign.dir, saved, running.dir}) {
+		t.Errorf("%q remain, want only the other host's, the user's copy and the running wrapper's", got)
 	}
 }
 

@@ -103,23 +103,24 @@ func newTestHome(t *testing.T, parent, name string) (*Directory, *home) {
 
 func TestSweepRemovesOnlyAbandonedDirectories(t *testing.T) {
 	parent := t.TempDir()
-	live, _ := newTestHome(t, parent, "live")
-	_, abandoned := newTestHome(t, parent, "abandoned")
+	const id = "0123456789ab" // An ID has four more characters.
+	live, _ := newTestHome(t, parent, id+"live")
+	_, abandoned := newTestHome(t, parent, id+"dead")
 	must.Do(t, abandoned.release())
-	must.Do(t, os.Mkdir(filepath.Join(parent, directoryPrefix+"new"), 0o700))
+	must.Do(t, os.Mkdir(filepath.Join(parent, directoryPrefix+id+"next"), 0o700))
 	must.Do(t, os.Mkdir(filepath.Join(parent, "other"), 0o700))
 	must.Do(t, os.WriteFile(filepath.Join(parent, "other", membersName), nil, 0o600))
-	must.Do(t, os.Symlink("other", filepath.Join(parent, directoryPrefix+"link")))
+	must.Do(t, os.Symlink("other", filepath.Join(parent, directoryPrefix+id+"link")))
 	sweep(parent)
 	left, _ := filepath.Glob(parent + "/*")
-	want := []string{"other", directoryPrefix + "link", directoryPrefix + "live", directoryPrefix + "new"}
+	want := []string{"other", directoryPrefix + id + "link", directoryPrefix + id + "live", directoryPrefix + id + "next"}
 	for i := range left {
 		left[i] = filepath.Base(left[i])
 	}
 	if diff := cmp.Diff(want, left); diff != "" {
 		t.Error(diff)
 	}
-	if d, err := Read(live.Socket()); err != nil || d.Job != "live" {
+	if d, err := Read(live.Socket()); err != nil || d.Job != id+"live" {
 		t.Errorf("Read returns %v and %v", d, err)
 	}
 	if _, err := createHome(live); !os.IsExist(err) {
@@ -277,6 +278,22 @@ func TestSweepSparesWhatScriptsMakeOfTheirHostfile(t *testing.T) {
 	expect("while the job runs", hostfile, derived)
 	h.remove()
 	expect("after the job", derived)
+}
+
+// TestSweepSparesCopiesOfDirectory keeps a cluster's events as a user would, with cp -r next to the original.
+func TestSweepSparesCopiesOfDirectory(t *testing.T) {
+	parent := t.TempDir()
+	d, h := newTestHome(t, parent, "0123456789abcdef")
+	copies := []string{d.Path + ".saved", filepath.Join(parent, directoryPrefix+"job-4711")}
+	for _, path := range copies {
+		must.Do(t, os.CopyFS(path, os.DirFS(d.Path)))
+	}
+	must.Do(t, h.release())
+	sweep(parent)
+	left, _ := filepath.Glob(parent + "/*")
+	if diff := cmp.Diff(copies, left); diff != "" {
+		t.Error(diff)
+	}
 }
 
 func TestStoredVotersAreThoseThatLeadersStillNeed(t *testing.T) {
