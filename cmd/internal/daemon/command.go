@@ -14,6 +14,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/service"
 	"rollcall/cmd/internal/packaging/version"
 )
@@ -122,6 +123,7 @@ func (a *arguments) serve(ctx context.Context) error {
 	defer stop()
 	if a.isPrivate { // Slurm sends these signals to all processes of a job, whose programs may still need the view.
 		signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT)
+		disk.SkipSyncs() // The key exists only in memory, so no daemon of this cluster runs after a reboot.
 	}
 	hangups := make(chan os.Signal, 1) // Subscribe early, because an unhandled SIGHUP kills the process.
 	signal.Notify(hangups, syscall.SIGHUP)

@@ -32,8 +32,8 @@ const (
 type arguments struct {
 	config string
 	flags  map[string]string
-	// isPrivate is true for the daemon of one job. It shares its interface with other daemons, locks no memory, and is
-	// ended by SIGKILL.
+	// isPrivate is true for the daemon of one job. It shares its interface with other daemons, locks no memory, syncs no
+	// file, and is ended by SIGKILL.
 	isPrivate bool
 
 	scheduler *scheduler // applies each configuration that is loaded to the process; may be nil

@@ -10,9 +10,17 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
+
+// skipsSyncs is true after SkipSyncs.
+var skipsSyncs atomic.Bool
+
+// SkipSyncs makes the process stop waiting for the disk when it creates, replaces or removes a file. It is for a process
+// whose files are never read after a reboot. Those files still survive a crash of the process.
+func SkipSyncs() { skipsSyncs.Store(true) }
 
 // Create writes a new file and syncs it to disk. If the file exists, Create leaves it unchanged and returns
 // fs.ErrExist.
@@ -135,9 +143,17 @@ func fill(f *os.File, text []byte, mode fs.FileMode, sync bool) error {
 	_, err := f.Write(text)
 	err = errors.Join(err, f.Chmod(mode))
 	if err == nil && sync {
-		err = f.Sync()
+		err = syncFile(f)
 	}
 	return errors.Join(err, f.Close())
+}
+
+// syncFile syncs an open file or directory, unless SkipSyncs was called.
+func syncFile(f *os.File) error {
+	if skipsSyncs.Load() {
+		return nil
+	}
+	return f.Sync()
 }
 
 // syncDir syncs the directory that contains path, which makes the directory entry durable.
@@ -146,5 +162,5 @@ func syncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(syncFile(d), d.Close())
 }

@@ -21,7 +21,7 @@ func ReplaceOriginal(path string, text []byte, mode fs.FileMode) error {
 		if mark, _, ok := markOf(f.Name()); ok {
 			_ = os.Chtimes(f.Name(), time.Time{}, mark) // Without the mark, the file counts as a copy, which is safe.
 		}
-		return errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
+		return errors.Join(err, f.Chmod(mode), syncFile(f), f.Close())
 	})
 	if err != nil {
 		return err
