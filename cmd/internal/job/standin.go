@@ -124,6 +124,9 @@ func (s *standIns) close() {
 func sweepStandIns(parent string) {
 	dirs, _ := filepath.Glob(filepath.Join(parent, standInPrefix+"*")) // The pattern is valid.
 	for _, dir := range dirs {
+		if strings.Trim(strings.TrimPrefix(filepath.Base(dir), standInPrefix), "0123456789") != "" {
+			continue // MkdirTemp appends only digits, so this is a user's copy.
+		}
 		if _, err := os.Lstat(lockMarker(dir)); err != nil {
 			continue
 		}

@@ -123,8 +123,14 @@ func isProtected(path string) bool {
 	return path == "/" || isProtected(filepath.Dir(path))
 }
 
-// hostfileName matches the names that CreateHostfile chooses. Its group is the name of the cluster's directory.
-var hostfileName = regexp.MustCompile(`^(` + directoryPrefix + `[^.]{16})\.hostfile-[0-9]+$`)
+// directoryPattern matches the names that newPlan chooses for a cluster's directory.
+const directoryPattern = directoryPrefix + `[a-z0-9]{16}`
+
+var (
+	directoryName = regexp.MustCompile(`^` + directoryPattern + `$`)
+	// hostfileName matches the names that CreateHostfile chooses. Its group is the name of the cluster's directory.
+	hostfileName = regexp.MustCompile(`^(` + directoryPattern + `)\.hostfile-[0-9]+$`)
+)
 
 // CreateHostfile creates the wrapper's host file next to the cluster's directory. A keeper removes the file once it
 // has content and is closed, as after SIGKILL, and that directory is gone. The file is not in the directory, because it
@@ -176,7 +182,7 @@ func mayBeAbandoned(f *os.File) bool {
 	}
 	if info.IsDir() {
 		_, err = os.Stat(filepath.Join(f.Name(), membersName))
-		return err == nil
+		return err == nil && directoryName.MatchString(info.Name()) // A user's copy has another name.
 	}
 	match := hostfileName.FindStringSubmatch(info.Name())
 	if match == nil || info.Size() == 0 {
