@@ -370,6 +370,20 @@ func TestPrivateClustersOfTwoUsersSurviveCrash(t *testing.T) {
 	must.Do(t, second.AwaitNoRemains("n01", "n02"))
 }
 
+// TestJobHasPrivateClusterIfSiteLacksOneNode runs on a site whose daemons cover the wrapper's node, but not n04.
+func TestJobHasPrivateClusterIfSiteLacksOneNode(t *testing.T) {
+	t.Parallel()
+	site := startBareSite(t, cluster.Options{Nodes: 4})
+	must.Do(t, site.Start("n01", "n02", "n03"))
+	check := newPrivateJob(t, site)
+	must.Do(t, check.Write("socket", ""))
+	must.Do(t, check.Until("the site has a view", func() bool { return check.inside("n01", "rollcall wait 'n[01-03]' alive -t 5s") == 0 }))
+	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	must.Do(t, site.Kill("n04"))
+	j.awaitSteps(1, 1, "n01", "n02", "n03")
+	j.finish("lost n04")
+}
+
 // expectSecrecy checks that no command line, environment or file has the key of a node's daemon, and that another user
 // cannot reach that daemon.
 func (j *privateJob) expectSecrecy(node string) {
