@@ -57,13 +57,16 @@ func (s *setup) useSocket(socket string) {
 	_ = os.Setenv(daemonVariable, socket) // The name and the value are valid.
 }
 
-// findCluster connects to the site's daemon, or else starts a private cluster if the user has asked for one.
+// findCluster connects to the site's daemon. If the user has asked for a private cluster, it starts one unless the
+// site's cluster covers the job.
 func (s *setup) findCluster(ctx context.Context) (*cluster, error) {
 	if s.isBatchScript() && s.slurm.IsCanceledWithStep(ctx) {
 		return nil, errors.New("from Slurm 25.11 on, ending a step cancels a heterogeneous job, which then could not be requeued")
 	}
 	c, err := openCluster(ctx, s.Socket)
 	switch {
+	case err == nil && s.Private && s.lacksMembers(ctx, c):
+		c = s.preferPrivateCluster(ctx, c)
 	case err == nil || ctx.Err() != nil:
 	case s.Private:
 		if c, err = s.startPrivateCluster(ctx); err != nil {
@@ -78,6 +81,29 @@ func (s *setup) findCluster(ctx context.Context) (*cluster, error) {
 		s.log.printf("warning: the job will not avoid degraded nodes, because a private cluster can mistake a busy node for one")
 	}
 	return c, err
+}
+
+// lacksMembers reports whether c is the site's cluster, and has never had one of the job's nodes as a member.
+func (s *setup) lacksMembers(ctx context.Context, c *cluster) bool {
+	if c.private != nil || s.isOneOfSeveral() {
+		return false
+	}
+	members := (&setup{cluster: c, slurm: s.slurm}).identify(ctx, s.hosts.Hosts)
+	return slices.ContainsFunc(s.hosts.Hosts, func(host string) bool { return members[host] == "" })
+}
+
+// preferPrivateCluster starts a private cluster. If that fails, it returns the site's cluster, which watches some nodes.
+func (s *setup) preferPrivateCluster(ctx context.Context, site *cluster) *cluster {
+	c, err := s.startPrivateCluster(ctx)
+	if err == nil {
+		site.reader.Close()
+		return c
+	}
+	s.private = nil
+	if ctx.Err() == nil {
+		s.log.printf("warning: the job uses the site's daemons, although they do not cover all its nodes: start a private cluster: %v", err)
+	}
+	return site
 }
 
 // privateParents returns the directories that may contain a private cluster's files, in order of preference. TMPDIR is
