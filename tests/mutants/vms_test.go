@@ -142,9 +142,12 @@ var vmMutants = []mutant{
 		check:   "../control/virtual TestStoppedKeepsItsHost", breaks: "released by",
 	},
 	{
-		name:    "a host's report of a failed start counts for a later run of the VM",
-		patches: []patch{{"virtual/orders.go", "case o.Version < m.Since:", "case false:"}, {"virtual/orders.go", "case o.Version != m.Since:", "case false:"}},
-		check:   "../control/virtual TestFailingVMTriesAnotherHost", breaks: "failed by",
+		name: "a host's report of a failed start counts for a later run of the VM",
+		patches: []patch{
+			{"virtual/orders.go", "case o.Version < m.Since:", "case false:"},
+			{"virtual/orders.go", "case o.Version != m.Since:", "case false:"},
+		},
+		check: "../control/virtual TestFailingVMTriesAnotherHost", breaks: "failed by",
 	},
 	{
 		name: "a VM may start elsewhere before the host on which it failed has stopped it",
