@@ -121,6 +121,7 @@ func (p *Prober) Configure(opt Options) {
 		opt.Rails = p.opt.Rails
 	} else {
 		p.Close()
+		clear(p.resolver.routes) // They depend on the rails' addresses, and each rail reads verifyAfter with them.
 		opt.Rails = slices.Clone(opt.Rails)
 		p.rails = make([]rail, len(opt.Rails))
 		for i := range p.rails {

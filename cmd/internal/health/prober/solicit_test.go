@@ -118,6 +118,19 @@ func TestVerificationFollowsReachableTime(t *testing.T) {
 	})
 }
 
+func TestVerificationKeepsItsPaceAfterChangeOfKeys(t *testing.T) {
+	withEachVersion(t, func(t *testing.T, n *network) {
+		n.keepKernelWaiting(t)
+		original, changed, keys := n.opt, n.opt, *n.opt.Keys
+		keys.Slots[0], keys.Slots[1] = keys.Slots[1], keys.Slots[0]
+		changed.Keys = &keys
+		n.Configure(changed)
+		n.Configure(original)
+		n.expectRequests(t, 0)
+		n.expectRequests(t, 12*time.Second, n.peer.MAC[:])
+	})
+}
+
 func TestStaticEntryIsNotVerified(t *testing.T) {
 	withEachVersion(t, func(t *testing.T, n *network) {
 		setState(t, n.addresses[1], netlink.NUD_PERMANENT)
