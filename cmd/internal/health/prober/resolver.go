@@ -13,6 +13,8 @@ import (
 const (
 	// neighborLife is the time after which Linux may forget an unused neighbor (the default of gc_stale_time).
 	neighborLife = time.Minute
+	// routeLife is the time after which the route to a peer that is still being pinged is looked up again.
+	routeLife = time.Hour
 	// arpReplyWait is the shortest time that Send waits for the replies to ARP requests.
 	arpReplyWait = 2 * time.Millisecond
 	// resolveTimeout is the longest time for which Send waits for the resolver.
@@ -58,7 +60,7 @@ type neighbor struct {
 type route struct {
 	hop     netip.Addr // hop is the peer or its gateway. It is the zero address if the kernel must verify that neighbor.
 	pinged  time.Time
-	retryAt time.Time // retryAt is when a failed lookup is repeated, or zero after a successful one.
+	retryAt time.Time // retryAt is when the lookup is repeated.
 }
 
 // query holds what the kernel's tables must reveal about one ping of a batch.
@@ -101,8 +103,7 @@ func (r *resolver) queriesFor(rails []rail, pings []Ping, now time.Time) (querie
 		peer := neighbor{on.device.index, p.To.UDP.Addr().Unmap()}
 		way := r.routes[peer]
 		q := query{ping: i, device: peer.device, name: on.Interface, from: on.Address.Unmap(), peer: peer.address}
-		isRetryDue := !way.retryAt.IsZero() && !now.Before(way.retryAt)
-		if hop := (neighbor{peer.device, way.hop}); isRetryDue || now.Sub(way.pinged) >= neighborLife {
+		if hop := (neighbor{peer.device, way.hop}); !now.Before(way.retryAt) || now.Sub(way.pinged) >= neighborLife {
 			way = route{retryAt: now.Add(neighborLife)}
 			q.needsRoute, q.toMAC = true, p.To.MAC
 			queries = append(queries, q)
@@ -147,7 +148,7 @@ func (r *resolver) learnRoutes(queries []query, now time.Time) {
 		if !q.needsRoute || q.err != nil {
 			continue
 		}
-		r.routes[neighbor{q.device, q.peer}] = route{hop: q.hop, pinged: now}
+		r.routes[neighbor{q.device, q.peer}] = route{hop: q.hop, pinged: now, retryAt: now.Add(routeLife)}
 		if hop := (neighbor{q.device, q.hop}); r.asked[hop].IsZero() {
 			r.asked[hop] = now
 		}

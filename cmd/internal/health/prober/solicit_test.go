@@ -131,6 +131,23 @@ func TestVerificationKeepsItsPaceAfterChangeOfKeys(t *testing.T) {
 	})
 }
 
+// A switch floods the requests to a gateway that is gone, and nothing removes that gateway's unused entry.
+func TestVerificationFollowsNewGateway(t *testing.T) {
+	n := newRouted(t, udp4, [2]int{1500, 1500})
+	n.start(t, plane.AttachSocket)
+	n.keepKernelWaiting(t)
+	old := entryOf(t, netip.MustParseAddr("10.78.0.1"))
+	n.router.Do(t, func() error { return planetest.AddAddress("port0", "10.78.0.254/24") })
+	must.Do(t, netlink.RouteReplace(&netlink.Route{Gw: net.ParseIP("10.78.0.254")}))
+	n.ping(t, 1, false)
+	old.HardwareAddr, old.State = net.HardwareAddr{2, 0, 0, 0, 0, 99}, netlink.NUD_STALE
+	must.Do(t, netlink.NeighSet(old))
+	for now, end := time.Now(), time.Now().Add(2*time.Hour); now.Before(end); now = now.Add(neighborLife / 2) {
+		n.resolver.prepare(n.rails, n.batch(1, false), now)
+	}
+	n.expectRequests(t, 3*time.Hour, entryOf(t, netip.MustParseAddr("10.78.0.254")).HardwareAddr)
+}
+
 func TestStaticEntryIsNotVerified(t *testing.T) {
 	withEachVersion(t, func(t *testing.T, n *network) {
 		setState(t, n.addresses[1], netlink.NUD_PERMANENT)
