@@ -74,7 +74,7 @@ func (t *tables) answer(queries []query) {
 		}
 		q.fromMAC = own[q.device]
 		switch {
-		case q.hop.Is4():
+		case q.hop.Is4() && q.fromMAC != [6]byte{}: // Before Linux 6.8, SIOCGARP overruns its field with an InfiniBand address.
 			q.toMAC = t.dynamicEntry(q.name, q.hop)
 		case q.needsRoute && usesNeighbors[q.device]:
 			q.hop, q.err = t.nextHop(q)
