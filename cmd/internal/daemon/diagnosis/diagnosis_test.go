@@ -284,6 +284,26 @@ func TestLossAtPreviousAddressIsNoEvidence(t *testing.T) {
 	})
 }
 
+// The previous address has answered, for example through its next owner, and then falls silent. Its loss starts a trial.
+func TestTrialSendsNoPingToPreviousAddress(t *testing.T) {
+	withReturnedPeer(t, func(d *directory, leaders *fakeLeaders) {
+		ping(d, "b2", true, time.Minute)
+		trial := func() (sent, lost int) {
+			d.confirm(context.Background(), member("b2"))
+			return ping(d, "b2", false, time.Minute)
+		}
+		leaders.err = context.DeadlineExceeded
+		if sent, lost := trial(); sent != 0 {
+			t.Errorf("without the leader's answer, %d pings went to the previous address, and %d counted as lost", sent, lost)
+		}
+		leaders.err = nil
+		time.Sleep(retryMax)
+		if _, lost := trial(); lost < 59 {
+			t.Errorf("after the leader's answer, %d losses counted, want at least 59", lost)
+		}
+	})
+}
+
 func TestQueriesAboutNewcomersAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, cluster := newLargeCluster(2, 64)

@@ -140,7 +140,11 @@ func (d *directory) answeringIn(group uint16) (count int) {
 func (d *directory) confirm(ctx context.Context, id view.Identity) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if t := d.target(id); t.isAssumed || (id.Group != d.own && t.expectation == unconfirmed) {
+	t := d.target(id)
+	if t.isAssumed {
+		*t = target{}
+	}
+	if id.Group != d.own && t.expectation == unconfirmed {
 		d.ask(ctx, id, !t.asked)
 	}
 }
