@@ -137,7 +137,11 @@ func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 		return rec.keepForgotten(ctx, p, m, d)
 	}
 	isAhead := p.isAhead(m, d)
-	if isAhead && !p.expects(d.ID) {
+	awaitsRecovery := isAhead && !p.expects(d.ID)
+	if p.desired.Valid {
+		m.awaitsRecovery = awaitsRecovery
+	}
+	if awaitsRecovery {
 		d.Ahead = true
 		return rec.keepForgotten(ctx, p, m, d)
 	}
@@ -302,7 +306,7 @@ func (rec *reconciler) start(ctx context.Context, p *pass, m *vm, a *assignment)
 // stopIfClaimed stops a running VM whose shared disk another host has claimed. It polls for a claim as long as the VM
 // runs.
 func (rec *reconciler) stopIfClaimed(ctx context.Context, p *pass, m *vm) {
-	if m.guest == nil || !rec.usesSharedDisk(m) {
+	if m.guest == nil || m.awaitsRecovery || !rec.usesSharedDisk(m) {
 		return
 	}
 	p.repeatWithin(retryMin)

@@ -41,6 +41,9 @@ type vm struct {
 	// because a release up to 0.4 has started the VM. The VM's directory lacks its marker meanwhile, so that the next
 	// process knows this too.
 	ownerIsStale bool
+	// awaitsRecovery is set if the guest was ahead of its record in the latest valid view. Any claim on its disk then
+	// comes from the outdated table.
+	awaitsRecovery bool
 
 	label    *diskLabel         // label is that of the VM's disk, or nil until it is read after a start.
 	unusable *unusableDiskError // unusable is set while the VM waits because of its disk or its image.
@@ -280,6 +283,7 @@ func (m *vm) stop() error {
 		m.outgoing.cancel()
 	}
 	m.ownerIsStale, m.unusable, m.shutdown = false, nil, shutdown{}
+	m.awaitsRecovery = false
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil

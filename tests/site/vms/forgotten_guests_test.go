@@ -1,0 +1,26 @@
+package vms
+
+import (
+	"testing"
+	"time"
+
+	"rollcall/tests/lab/cluster"
+)
+
+// These tests check that a second mishap costs no guest and no disk while an administrator deals with the first.
+
+// outlastReturnTime waits until a host would claim a shared disk that an unexpected host has locked.
+func (s *site) outlastReturnTime() { time.Sleep(3*s.lab.Options().FoundWait + 10*time.Second) }
+
+func TestForgottenGuestOutlastsRebootOfHead(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true, shared: true})
+	s.must(s.lab.Snapshot(s.lab.Heads()...))
+	s.do("failover", func() { s.failOver() })
+	s.keepGuests(func() {
+		s.workOnHead(cluster.RollBack)
+		s.require("db1 is forgotten", func() bool { return len(s.retained().Forgotten) > 0 })
+		s.outlastReturnTime()
+		s.workOnHead(cluster.Crash)
+		s.continueWithout()
+	})
+}
