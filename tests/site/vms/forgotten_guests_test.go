@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/netlab"
 )
 
 // These tests check that a second mishap costs no guest and no disk while an administrator deals with the first.
@@ -22,5 +23,22 @@ func TestForgottenGuestOutlastsRebootOfHead(t *testing.T) {
 		s.outlastReturnTime()
 		s.workOnHead(cluster.Crash)
 		s.continueWithout()
+	})
+}
+
+func TestNewVMDoesNotStopForgottenNamesake(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true, shared: true})
+	home, other := s.homeAndOther()
+	s.keepGuests(func() {
+		cutOff := func() { s.must(s.lab.Cut(netlab.Closed, home.Name)) }
+		s.must(s.lab.WorkOnHead(s.Context(), cluster.Reinstall, s.name, cutOff))
+		s.rollcall("wait", other.Name, "alive")
+		s.apply("name = \"db\"\ncount = 1\nimage = \"a.img\"\nmemory = \"32M\"\n")
+		s.outlastReturnTime()
+		s.auditGuests()
+		s.must(s.lab.Heal(home.Name))
+		s.awaitView()
+		s.order("vc", "delete", "db")
+		s.continueWithout("db")
 	})
 }

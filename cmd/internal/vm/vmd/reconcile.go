@@ -297,7 +297,7 @@ func (rec *reconciler) start(ctx context.Context, p *pass, m *vm, a *assignment)
 	// A host without a lease would stop its guest for the claim, so an unexpected owner first gets time to come back.
 	isOwnerOverdue := errors.Is(err, errUnexpectedOwner) && time.Since(m.report.Since) >= p.desired.ReturnTime
 	if qemu.Locked(err) || errors.Is(err, errMayStillRun) || isOwnerOverdue {
-		if err := rec.claim(ctx, m); err != nil {
+		if err := rec.claim(ctx, m, a.spec.Identity); err != nil {
 			rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("failed to claim the VM's shared disk")
 		}
 	}
