@@ -132,7 +132,7 @@ func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]
 // holds reports whether a VM whose record shows a local disk must wait for the disk's host, whatever the grace period.
 // Without a majority of the founders, a power failure would erase the record of the disk's loss.
 func (l *Scheduler) holds(n *member.State, present bool, loss virtual.Loss, r *virtual.Record) bool {
-	isUnlimited := loss.Several || r.Marks.Has(virtual.MarkBooting|virtual.MarkQueued)
+	isUnlimited := loss.Several || r.Marks.Has(virtual.MarkBooting|virtual.MarkQueued|virtual.MarkUnusable)
 	return present || isUnlimited || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 }
 

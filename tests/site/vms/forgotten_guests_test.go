@@ -1,11 +1,14 @@
 package vms
 
 import (
+	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/view/publish"
 )
 
 // These tests check that a second mishap costs no guest and no disk while an administrator deals with the first.
@@ -40,5 +43,27 @@ func TestNewVMDoesNotStopForgottenNamesake(t *testing.T) {
 		s.awaitView()
 		s.order("vc", "delete", "db")
 		s.continueWithout("db")
+	})
+}
+
+func TestWaitingVMKeepsDiskWhileItsHostReboots(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true})
+	home, _ := s.homeAndOther()
+	path := s.pathOf(s.running("db1"))
+	s.do("reboot", func() {
+		s.halt()
+		s.must(os.Rename(path, path+".away"))
+		s.start("db1")
+		s.require("db1 misses its disk", func() bool { return strings.Contains(s.db1().Why, "is missing") })
+		s.outlastReturnTime() // The reboot then counts as a failure of this host alone.
+		s.switchOff(home)
+		if within(int(3*siteGrace/time.Second), func() bool { return s.running("db1") != "" }) {
+			s.Fatalf("db1 was not running, and has left its disk: %+v", s.db1())
+		}
+		if m := s.db1(); m.WaitsFor != publish.WaitStopped {
+			s.Errorf("db1 does not say why it waits: %+v", m)
+		}
+		s.must(os.Rename(path+".away", path))
+		s.boot(home)
 	})
 }

@@ -48,7 +48,7 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.WaitsFor = publish.WaitUnavailable
 			d.Why = waitsUntilMoved(m.Disk, "but "+s.whyUnavailable(t, m.Disk), d.Name)
 		case members()[m.Disk]:
-		case r.Marks.Has(virtual.MarkQueued) && c.Wait >= 0:
+		case (r.Marks.Has(virtual.MarkQueued) || isHeldAsUnusable(&r)) && c.Wait >= 0:
 			d.WaitsFor = publish.WaitStopped
 			d.Why = waitsUntilMoved(m.Disk, "and was not running it", d.Name)
 		case r.Marks.Has(virtual.MarkBooting) && r.Disk.IsLocal() && c.Wait >= 0:
@@ -67,6 +67,11 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 			d.Why = fmt.Sprintf("it waits for %s, which has its disk, or for a majority of the founders and a host with capacity", m.Disk)
 		}
 	}
+}
+
+// isHeldAsUnusable reports whether a VM waits without a limit because its host could not start it with its local disk.
+func isHeldAsUnusable(r *virtual.Record) bool {
+	return r.Disk.IsLocal() && r.Marks.Has(virtual.MarkUnusable)
 }
 
 // waitsUntilMoved explains a wait without a limit. state continues the sentence about the host.
