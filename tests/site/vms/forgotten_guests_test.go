@@ -67,3 +67,22 @@ func TestWaitingVMKeepsDiskWhileItsHostReboots(t *testing.T) {
 		s.boot(home)
 	})
 }
+
+func TestRecoveredVMNamesItsRetainedSharedDisk(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true, shared: true})
+	home, other := s.homeAndOther()
+	data := s.running("db1")
+	s.do("recovery", func() {
+		s.must(s.lab.WorkOnHead(s.Context(), cluster.Reinstall, s.name, func() { s.switchOff(home) }))
+		s.rollcall("wait", other.Name, "alive")
+		s.order("vc", "create", "web", "--image", "a.img", "--memory", "32M") // web1 gets the ID of db1.
+		s.require("the disk of db1 has made way", func() bool { return strings.Contains(s.pathOf(data), "/retained/") })
+		s.order("vc", "delete", "web")
+		s.boot(home)
+		s.awaitView()
+		s.continueWithout("db")
+		disk := s.retainedName(data)
+		s.require("db1 names its disk", func() bool { return strings.Contains(s.db1().Why, "restore "+disk) })
+		s.order("vc", "disks", "restore", disk)
+	})
+}

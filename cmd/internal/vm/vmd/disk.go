@@ -281,9 +281,17 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 	return nil
 }
 
-// explainMissing returns the error for a shared disk that is not at path. It searches the directories of other
-// clusters on the storage, because this cluster may have been renamed.
+// explainMissing returns the error for a shared disk that is not at path. It searches the retained disks, because
+// the cluster may have forgotten the VM for a while, and the directories of other clusters, because it may have been renamed.
 func (d *sharedDisks) explainMissing(path string, a *assignment) error {
+	retained, _ := d.retained().list(nil)
+	recorded := cmp.Or(a.spec.NewestDisk, &publish.VirtualDisk{})
+	for _, r := range retained {
+		isOwn := r.label != nil && r.MachineID == a.spec.ID && a.spec.Identity.Matches(r.label.Identity)
+		if isOwn && !r.label.isOlderThan(recorded.Serial, recorded.Revision) {
+			return &unusableDiskError{problem: "its newest disk is retained", remedy: "run rollcall vc disks restore " + r.Name, missing: true}
+		}
+	}
 	clusters, _ := os.ReadDir(filepath.Dir(d.dir))
 	for _, c := range clusters {
 		other := filepath.Join(filepath.Dir(d.dir), c.Name(), filepath.Base(path))
