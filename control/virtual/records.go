@@ -89,8 +89,8 @@ const (
 	MarkCopied
 	MarkRestoring // MarkRestoring means that the VM was stopped for a restore, so its disk may not be in place yet.
 	MarkReplace   // MarkReplace means that an operator allows the VM's host to replace the unusable disk.
-	// MarkQueued means that a VM with a local disk has had no host since an operator started it, or since the host of
-	// that disk could not run it. It therefore has no capacity on that host, and waits for it without a limit.
+	// MarkQueued means that a VM with a local disk is not known to have run since an operator started it, or since the
+	// host of that disk could not run it. It has no claim to that host's capacity, and waits for it without a limit.
 	MarkQueued
 	// MarkBooting means that the host in Machine.Disk has not been in the view since the cluster was away, or since it
 	// was lost together with other hosts. A VM with a local disk waits for that host without a limit.
@@ -317,7 +317,7 @@ func (t *Table) WithWaitsAfter(loss Loss, isPresent func(host string) bool) *Tab
 			begins := (loss.Several && needsDisk) || (loss.All && !m.Stopped)
 			isRefused := needsDisk && isPresent(m.Disk)
 			r.Marks = r.Marks.With(MarkBooting, absent && (begins || before.Has(MarkBooting)))
-			r.Marks = r.Marks.With(MarkQueued, m.Host == "" && (isRefused || before.Has(MarkQueued)))
+			r.Marks = r.Marks.With(MarkQueued, (m.Host == "" && isRefused) || before.Has(MarkQueued))
 			if found && r.Marks != before {
 				edits.set(m.ID, r)
 			}

@@ -49,7 +49,7 @@ func (r *Record) setDisk(d *DiskReport) {
 	case d.Blank:
 		r.noteLoss(max(r.Disk.Serial, 1))
 	}
-	r.Disk, r.Marks = next, r.Marks&^marksOfPlace
+	r.Disk, r.Marks = next, r.Marks&^marksOfPlace.With(MarkQueued, d.Ran)
 }
 
 // noteLoss records that the VM lacks the data of a disk. An earlier loss takes precedence.

@@ -19,6 +19,16 @@ var diskMutants = []mutant{
 		check:   "sim TestVMThatItsHostDidNotRunKeepsItsDisk", breaks: "without its disk",
 	},
 	{
+		name:    "a started VM counts as running once it has a host",
+		patches: []patch{{"virtual/records.go", "|| before.Has(MarkQueued)", `|| m.Host == "" && before.Has(MarkQueued)`}},
+		check:   "sim TestStartedVMKeepsItsDiskUntilItHasRun", breaks: "without its disk",
+	},
+	{
+		name:    "a VM that waits for its disk counts as running",
+		patches: []patch{{"internal/placement/grace_period.go", "|virtual.MarkUnusable", ""}},
+		check:   "sim TestVMWithUnusableDiskKeepsIt", breaks: "without its disk",
+	},
+	{
 		name:    "hosts that are lost together count as single failures",
 		patches: []patch{{"internal/placement/losses.go", "Several: recent > 1", "Several: recent < 0"}},
 		check:   "sim TestVMsWaitForHostsThatWereLostTogether/rack", breaks: "VMs lost their disks",

@@ -115,6 +115,46 @@ func TestVMThatItsHostDidNotRunKeepsItsDisk(t *testing.T) {
 	s.waitsUntilMoved(name, 3*testGrace)
 }
 
+// reportDisk lets a host report on the disk of one VM, and waits a moment for the table.
+func (s scenario) reportDisk(h *host, name string, report virtual.DiskReport) {
+	table := h.machines.Table()
+	report.Identity = table.RecordOf(table.Machine(name)).Identity
+	s.vmChecker.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderDisk, Names: name, Host: h.name, Disk: &report})
+	s.Run(time.Second)
+}
+
+// TestStartedVMKeepsItsDiskUntilItHasRun loses a host before and after it has acted on a start.
+func TestStartedVMKeepsItsDiskUntilItHasRun(t *testing.T) {
+	for _, hasRun := range []bool{false, true} {
+		s := withLocalDisks(t, 1, testGrace)
+		s.recordDisks()
+		via, h := s.hosts[0], s.hosts[len(s.hosts)-1]
+		name := s.vmOn(h)
+		s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderStop, Names: name})
+		s.expect("the VM is released", func() bool { return s.placement(via)[name] == "" })
+		s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderStart, Names: name})
+		s.expect("the VM is assigned", func() bool { return s.placement(h)[name] == h.name })
+		s.reportDisk(h, name, virtual.DiskReport{Disk: virtual.Disk{Serial: 1, Revision: 1}, Ran: hasRun})
+		h.powerOff()
+		if hasRun {
+			s.restartsAfter(testGrace, h)
+		} else {
+			s.waitsUntilMoved(name, 3*testGrace)
+		}
+	}
+}
+
+// TestVMWithUnusableDiskKeepsIt reboots a host on which a VM waits for its disk, as the repair of a mount may need.
+func TestVMWithUnusableDiskKeepsIt(t *testing.T) {
+	s := withLocalDisks(t, 1, testGrace)
+	s.recordDisks()
+	h := s.hosts[len(s.hosts)-1]
+	name := s.vmOn(h)
+	s.reportDisk(h, name, virtual.DiskReport{Unusable: true})
+	h.powerOff()
+	s.waitsUntilMoved(name, 3*testGrace)
+}
+
 func TestVMsWaitForHostsThatWereLostTogether(t *testing.T) {
 	for name, lose := range map[string]func(s scenario) []*host{
 		"a rack": func(s scenario) []*host {
