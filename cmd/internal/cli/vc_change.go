@@ -23,7 +23,8 @@ const defaultMemory = "1G"
 
 func (a *app) vcCreateCommand() *cobra.Command {
 	var spec publish.VirtualSpec
-	var memory, disk, wait, sshKey string
+	var memory, disk, wait string
+	var sshKeyFiles []string
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a virtual cluster",
@@ -47,7 +48,7 @@ Only --ssh-key names a file on this node. It may be a .pub or an authorized_keys
 			if spec.Wait, err = parseWait(wait); err != nil {
 				return fmt.Errorf("--wait-for-host: %w", err)
 			}
-			if spec.SSHKeys, err = readSSHKeys("", sshKey); err != nil {
+			if spec.SSHKeys, err = mergeSSHKeys(sshKeyFiles); err != nil {
 				return fmt.Errorf("--ssh-key: %w", err)
 			}
 			return a.vcCreate(c.Context(), &spec)
@@ -58,7 +59,7 @@ Only --ssh-key names a file on this node. It may be a .pub or an authorized_keys
 	f.IntVar(&spec.Count, "count", 1, "`NUMBER` of VMs")
 	f.StringVar(&spec.Image, "image", "", "disk image `FILE` (qcow2 or raw) from which each VM's disk starts")
 	f.StringVar(&disk, "disk", "0", "`SIZE` of each VM's disk, such as 20G; 0 uses the size of the image")
-	f.StringVar(&sshKey, "ssh-key", "", "`FILE` of public SSH keys for the image's default user")
+	f.StringArrayVar(&sshKeyFiles, "ssh-key", nil, "`FILE` of public SSH keys for the image's default user; may be repeated")
 	f.StringVar(&spec.UserData, "user-data", "", "cloud-init user data `FILE`")
 	f.StringVar(&spec.Kernel, "kernel", "", "kernel `FILE` to boot instead of the image's boot loader")
 	f.StringVar(&spec.Initrd, "initrd", "", "initrd `FILE` for --kernel; without --image, it is the root file system")

@@ -20,6 +20,22 @@ import (
 // sshKeyFileMax limits the size in bytes of a file of SSH keys, including its comments.
 const sshKeyFileMax = 64 << 10
 
+// mergeSSHKeys returns the value of VirtualSpec.SSHKeys for any number of files.
+func mergeSSHKeys(paths []string) (string, error) {
+	var all []byte
+	for _, path := range paths {
+		keys, err := readSSHKeys("", path)
+		if err != nil {
+			return "", err
+		}
+		all = append(all, keys+"\n"...)
+	}
+	if len(bytes.TrimSpace(all)) == 0 {
+		return "", nil
+	}
+	return parseSSHKeys(all)
+}
+
 // readSSHKeys returns the value of VirtualSpec.SSHKeys for a file, or "" if path is empty. A relative path refers to
 // dir.
 func readSSHKeys(dir, path string) (string, error) {

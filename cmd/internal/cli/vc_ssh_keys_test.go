@@ -56,6 +56,17 @@ func TestBadSSHKeysAreRefusedWithoutBeingQuoted(t *testing.T) {
 	}
 }
 
+func TestSSHKeysOfSeveralFilesAreMerged(t *testing.T) {
+	first, second := filepath.Join(t.TempDir(), "first.pub"), filepath.Join(t.TempDir(), "second.pub")
+	must.Do(t, os.WriteFile(first, []byte(annsKey), 0o600))
+	must.Do(t, os.WriteFile(second, []byte(bobsKey+"\n"+annsKey+"\n"), 0o600))
+	for want, paths := range map[string][]string{"": nil, annsKey: {first}, annsKey + "\n" + bobsKey: {first, second}} {
+		if got, err := mergeSSHKeys(paths); got != want || err != nil {
+			t.Errorf("%q gives %q, %v, want %q", paths, got, err, want)
+		}
+	}
+}
+
 func TestApplyReadsAndComparesSSHKeys(t *testing.T) {
 	dir, home := t.TempDir(), t.TempDir()
 	t.Setenv("HOME", home)
