@@ -239,3 +239,17 @@ func TestPrivateClusterEndsWithoutItsWrappersHost(t *testing.T) {
 	r.crash("n01")
 	must.Do(t, r.AwaitNoRemains("n02", "n03", "n04"))
 }
+
+// TestPrivateClusterCoversPartlyInstalledSite runs on a site that has daemons on all nodes but n03.
+func TestPrivateClusterCoversPartlyInstalledSite(t *testing.T) {
+	s := startSlurm(t, withoutDaemons(mpichUnderSrun))
+	must.Do(t, s.site.Cluster.Start("n01", "n02", "n04"))
+	s.until("the site has a view", func() bool {
+		code, err := s.admin.start("n01", "rollcall wait 'n[01-02,04]' alive -t 5s").ExitCode()
+		return err == nil && code == 0
+	})
+	s.submit(withShortGrace(documentedScript(t, "Without an administrator")))
+	s.expectProtection()
+	s.expectRestart(s.crash("n03"), "n01", "n02", "n04")
+	s.expectCompletion()
+}
