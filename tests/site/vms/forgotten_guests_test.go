@@ -86,3 +86,22 @@ func TestRecoveredVMNamesItsRetainedSharedDisk(t *testing.T) {
 		s.order("vc", "disks", "restore", disk)
 	})
 }
+
+func TestForgottenGuestOutlastsRestartOfVMDWithoutLease(t *testing.T) {
+	s := startWithDB1(t, siteOptions{hasHead: true, shared: true})
+	s.must(s.lab.Snapshot(s.lab.Heads()...))
+	s.do("failover", func() { s.failOver() })
+	home, _ := s.homeAndOther()
+	s.workOnHead(cluster.RollBack)
+	s.require("db1 is forgotten", func() bool { return len(s.retained().Forgotten) > 0 })
+	s.outlastReturnTime()
+	s.must(s.lab.Kill(s.lab.Heads()...))
+	hasEnded := func() bool { return s.running("db1") == "" }
+	if within(3, hasEnded) {
+		t.Fatal("the guest has ended with its host's lease")
+	}
+	s.restartVMD(home)
+	if within(5, hasEnded) {
+		t.Fatal("the restarted rollcall-vmd has stopped the guest")
+	}
+}
