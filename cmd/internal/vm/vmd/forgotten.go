@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -79,6 +80,22 @@ func (p *pass) isForgotten(d *publish.VirtualDescription) bool {
 func (p *pass) isAhead(m *vm, d *publish.VirtualDescription) bool {
 	isFenced := m.guest != nil && m.hasStaleToken(p.token)
 	return isFenced && d != nil && p.desired.Descriptions != nil && p.desired.Records.Predates(d)
+}
+
+// aheadFile, in a VM's directory, exists while vm.awaitsRecovery is set, because the next rollcall-vmd may have no lease.
+const aheadFile = "ahead"
+
+// setAwaitsRecovery sets m.awaitsRecovery. If the file cannot be changed, the next process corrects it in a valid view.
+func (m *vm) setAwaitsRecovery(awaits bool) {
+	if m.awaitsRecovery == awaits {
+		return
+	}
+	m.awaitsRecovery = awaits
+	if path := filepath.Join(m.dir, aheadFile); awaits {
+		_ = os.WriteFile(path, nil, 0o600)
+	} else {
+		_ = os.Remove(path)
+	}
 }
 
 // expects reports whether the VM is assigned to this host, or waits for it.

@@ -139,7 +139,7 @@ func (rec *reconciler) step(ctx context.Context, p *pass, m *vm) stepResult {
 	isAhead := p.isAhead(m, d)
 	awaitsRecovery := isAhead && !p.expects(d.ID)
 	if p.desired.Valid {
-		m.awaitsRecovery = awaitsRecovery
+		m.setAwaitsRecovery(awaitsRecovery)
 	}
 	if awaitsRecovery {
 		d.Ahead = true

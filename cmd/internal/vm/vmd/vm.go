@@ -283,7 +283,7 @@ func (m *vm) stop() error {
 		m.outgoing.cancel()
 	}
 	m.ownerIsStale, m.unusable, m.shutdown = false, nil, shutdown{}
-	m.awaitsRecovery = false
+	m.setAwaitsRecovery(false)
 	m.report, m.retryAt, m.outgoing, m.arrival = publish.MachineReport{ID: m.report.ID}, time.Time{}, nil, nil
 	if _, own := ownDirMode(m.dir); !own {
 		return nil
@@ -346,6 +346,8 @@ func (m *vm) loadHistory() {
 	why, _ := os.ReadFile(filepath.Join(m.dir, restartReasonFile))
 	_, err := os.Stat(filepath.Join(m.dir, tokenFile))
 	m.exitedUnseen = m.guest == nil && !errors.Is(err, fs.ErrNotExist)
+	_, err = os.Stat(filepath.Join(m.dir, aheadFile))
+	m.awaitsRecovery = err == nil
 	if m.guest != nil {
 		m.report.Anew = string(why)
 	}

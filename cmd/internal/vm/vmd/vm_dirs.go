@@ -71,7 +71,7 @@ const markerFile = "rollcall-vm"
 // vmFiles matches the files that any release of rollcall-vmd, QEMU or libvirt creates in a VM's directory. Those
 // in the last line are rotated or temporary.
 var vmFiles = regexp.MustCompile(`^(?:` +
-	`rollcall-vm|right|anew|used|migration|identity|description|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|` +
+	`rollcall-vm|right|ahead|anew|used|migration|identity|description|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|` +
 	`console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(?:process|migration|description|disk\.qcow2\.json)\.[0-9]+)$`)
 
 func isVMFile(e fs.DirEntry) bool { return !e.IsDir() && vmFiles.MatchString(e.Name()) }
@@ -104,8 +104,8 @@ func isVMDir(path string) bool {
 		return false // Leave a directory that cannot be examined, or that has a mode which no release sets.
 	}
 	isTrial := path == vmDirPath(filepath.Dir(path), trialName, trialID)
-	// Release 0.7 leaves the description behind when it removes a VM.
-	return isTrial || slices.ContainsFunc(files, func(e fs.DirEntry) bool { return isVMFile(e) && e.Name() != descriptionFile })
+	leftovers := []string{descriptionFile, aheadFile} // Release 0.7 leaves these behind when it removes a VM.
+	return isTrial || slices.ContainsFunc(files, func(e fs.DirEntry) bool { return isVMFile(e) && !slices.Contains(leftovers, e.Name()) })
 }
 
 // makeVMDir creates the directory of a VM if necessary, and marks it.
