@@ -384,3 +384,35 @@ func TestEventsOfTwoDaemonsAreMerged(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
+
+// A stream, as that of rollcall wait, starts before group 1 is in a valid view. This happens after a reboot of the head
+// node. The first view with that group must not show its stale node as alive.
+func TestStreamAsksAGroupThatEntersTheView(t *testing.T) {
+	for _, lack := range []string{"lease", "group"} {
+		s := newSite(t, 1, 4)
+		s.start(1, 0)
+		head := s.start(0, 0)
+		var isBack atomic.Bool
+		register := head.Register
+		head.Register = func() control.Register {
+			if lack == "lease" && !isBack.Load() {
+				return control.Register{}
+			}
+			return register()
+		}
+		if lack == "group" {
+			top := view.Compose("tofu", 1, 1, 0, 0, 1, []*view.Group{s.view.Cluster.Group(0)})
+			head.Install(snapshot.NewView(&view.ClusterView{Cluster: "tofu", Instance: 1, Leader: "g0n0", Top: top}))
+		}
+		stream := head.Inquiring(t.Context())
+		stream.View()
+
+		isBack.Store(true)
+		head.Install(s.view)
+		d := stream.View()
+		isSilent := slices.Contains(d.UnansweredGroups, 1) // A busy computer can make the group miss its time.
+		if !d.Valid || (!isSilent && !slices.Contains(d.Names(view.Stale), "g1n1")) {
+			t.Errorf("after the return of the %s: got %+v, want a valid view in which g1n1 is stale", lack, exceptionsIn(&d))
+		}
+	}
+}
