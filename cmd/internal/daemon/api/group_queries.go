@@ -161,6 +161,28 @@ type groupStates struct {
 	Members    []publish.Member `json:"members"`    // Members lists the nodes in the states that only their groups know.
 	Unanswered []uint16         `json:"unanswered"` // Unanswered lists the groups that did not answer, in order.
 	Older      []uint16         `json:"older"`      // Older lists those of them for which an older release was reached.
+
+	asked []uint16 // asked lists the groups that were in this daemon's view when it asked, in order.
+}
+
+// unasked returns the groups that have entered the view since the query. If states is nil, it returns all of them.
+func (states *groupStates) unasked(groups []uint16) []uint16 {
+	if states == nil {
+		return groups
+	}
+	return slices.DeleteFunc(groups, func(group uint16) bool {
+		_, wasAsked := slices.BinarySearch(states.asked, group)
+		return wasAsked
+	})
+}
+
+// groupsInView returns the groups of the installed view, in order. A view must be installed.
+func (s *Source) groupsInView() (groups []uint16) {
+	for _, g := range snapshot.Leaves(s.Installed().Cluster.Top) {
+		groups = append(groups, g.Number)
+	}
+	slices.Sort(groups)
+	return groups
 }
 
 // statesReusedFor is how long the answers of the groups also serve further requests. It limits the load that any number
@@ -179,8 +201,10 @@ func (s *Source) recentStates() *groupStates {
 	calledAt := time.Now()
 	s.cache.mu.Lock()
 	defer s.cache.mu.Unlock()
-	if calledAt.Sub(s.cache.receivedAt) > statesReusedFor {
+	groups := s.groupsInView()
+	if calledAt.Sub(s.cache.receivedAt) > statesReusedFor || len(s.cache.states.unasked(slices.Clone(groups))) > 0 {
 		s.cache.states = s.collectStates(context.Background()) // Other requests may be waiting for the result.
+		s.cache.states.asked = groups
 		s.cache.receivedAt = time.Now()
 	}
 	return s.cache.states

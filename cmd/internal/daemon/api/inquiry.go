@@ -49,8 +49,8 @@ func (q *inquiry) refresh() bool {
 	return !reflect.DeepEqual(q.states.Swap(states), states)
 }
 
-// Changed implements publish.Source. Only a stream calls it, so it starts to poll the groups. A new view therefore never
-// waits for a silent group.
+// Changed implements publish.Source. Only a stream calls it, so it starts to poll the groups. A new view therefore
+// waits for a silent group only if it adds a group.
 func (q *inquiry) Changed() <-chan struct{} {
 	q.polling.Do(func() { go q.poll() })
 	return q.Source.Changed()
@@ -69,14 +69,21 @@ func (q *inquiry) poll() {
 	}
 }
 
-// View implements publish.Source. Only its first call waits for the groups.
+// View implements publish.Source. It waits for the groups only if one of them has not been asked yet.
 func (q *inquiry) View() publish.Document {
 	q.firstAnswers.Do(func() { q.refresh() })
-	d, states := q.Source.View(), q.states.Load()
+	d := q.Source.View()
+	if d.Valid && len(q.states.Load().unasked(q.daemon.groupsInView())) > 0 {
+		q.refresh()
+		d = q.Source.View() // The lease may have ended meanwhile.
+	}
+	states := q.states.Load()
 	if states == nil || !d.Valid {
 		return d
 	}
-	d.UnansweredGroups = states.Unanswered
+	d.UnansweredGroups = slices.Concat(states.Unanswered, states.unasked(q.daemon.groupsInView()))
+	slices.Sort(d.UnansweredGroups)
+	d.UnansweredGroups = slices.Compact(d.UnansweredGroups)
 	d.OlderGroups = states.Older
 	if len(states.Members) == 0 {
 		return d
