@@ -49,6 +49,8 @@ groups:
 
       # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
       # leaders report them, so the last report applies while a cluster is away. The names lose their domains.
+      # Only the cluster leader reports a rack that is off. While no head node answers as that leader, as when its daemon
+      # is stopped, a node therefore stays excused until it answers again.
       - record: rollcall:excused_nodes
         expr: |
           max by (cluster, exported_cluster, node) (
@@ -58,6 +60,12 @@ groups:
             )
           )
             or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
+            or (
+              max_over_time(rollcall:excused_nodes[5m])
+                and on (cluster, exported_cluster) rollcall_heads_info
+                and on (node) label_replace(up{job="rollcall"} == 0, "node", "$1", "instance", "([^.:]+).*")
+                unless on (cluster, exported_cluster) rollcall_leader{level="1"} == 1
+            )
 
       - alert: RollcallNodesGone
         expr: rollcall:missing_nodes > 0 unless on (cluster, exported_cluster) rollcall:many_missing
