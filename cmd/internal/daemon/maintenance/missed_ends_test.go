@@ -108,3 +108,24 @@ func TestAnnouncementAfterTheJoinCausesNoFetch(t *testing.T) {
 		m.expect(t, nil, "cn1")
 	})
 }
+
+// The only head node was restored from a backup that lacks an end. No daemon is upstream of it, and the other group
+// rejoins ten seconds after its start.
+func TestOnlyHeadFetchesEndsFromTheGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		witness := witnessOfReturn(t, start)
+		head := startMember(t, func(context.Context) (*rpc.Announcements, error) {
+			if time.Since(start) < 10*time.Second {
+				return &rpc.Announcements{}, nil
+			}
+			return witness.Answer(), nil
+		})
+		snapshottest.MakeVoter(head.survey.State)
+		head.survey.Config.Contacts = nil
+		head.survey.Host().Status.Group.Leader = head.survey.Config.Node
+		must.Do(t, head.Merge(untilBack("cn1", start)))
+		head.CheckReturns()
+		head.expect(t, []string{"dn001:1", "dn001:1", "dn001:1"})
+	})
+}
