@@ -61,10 +61,28 @@ func (s *Store) keepFetchingEnds(ctx context.Context) {
 			if !s.Snapshot().awaitsReturns {
 				return survey.Final
 			}
+			if len(s.survey.Upstream()) == 0 && s.survey.Host().UpperStatus() != nil {
+				return s.fetchFromGroups(ctx)
+			}
 			return s.survey.AskUpstream(ctx, s.fetchFrom)
 		})
 		s.missed.isPending.Store(len(s.missed.due) > 0)
 	}
+}
+
+// fetchFromGroups merges the announcements of the other groups' leaders. The only head node has no daemon upstream, but
+// lacks ends if it was restored from a backup. The result is never final, because further groups may rejoin.
+func (s *Store) fetchFromGroups(ctx context.Context) survey.Answer {
+	for _, group := range s.survey.Config.Groups {
+		daemons := s.survey.DaemonsOf(group.ID)
+		if len(daemons) == 0 || group.ID == s.survey.Config.OwnGroup().ID {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].One)
+		s.fetchFrom(limited, daemons[0].RPC)
+		cancel()
+	}
+	return survey.Provisional
 }
 
 // fetchFrom merges the announcements of one peer.
