@@ -468,3 +468,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="RollcallDaemonUnreachable",instance="head1:7747"}', value: 1}
           - {labels: '{alertname="RollcallDaemonUnreachable",instance="cn102:7747"}', value: 1}
+
+  - name: one rail fails in announced outages of rack1 and of a whole cluster, and in rack2 with one announced node
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="unreachable",scope="group",groups="rack1",interface="ib0"}', values: '1x10'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="unreachable",scope="group",groups="rack2",interface="ib0"}', values: '1x10'}
+      - {series: 'rollcall_nodes{cluster="tofu",instance="h"}', values: '5x10'}
+      - {series: 'rollcall_members{cluster="tofu",instance="a",group="rack1",state="alive"}', values: '2x10'}
+      - {series: 'rollcall_members{cluster="tofu",instance="b",group="rack2",state="alive"}', values: '2x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="a",group="rack1",node="cn101",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="a",group="rack1",node="cn102",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="b",group="rack2",node="cn201",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_finding_info{cluster="soba",instance="s",code="unreachable",scope="link",nodes="n1,n2",interface="ib0"}', values: '1x10'}
+      - {series: 'rollcall_nodes{cluster="soba",instance="s"}', values: '2x10'}
+      - {series: 'rollcall_expected_down{cluster="soba",instance="s",group="rack1",node="n1",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="soba",instance="s",group="rack1",node="n2",state="alive"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, cluster, groups) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="RollcallDegraded",cluster="tofu",groups="rack2"}', value: 1}]
