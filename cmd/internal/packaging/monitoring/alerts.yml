@@ -171,11 +171,18 @@ groups:
           description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
 
       # The instance label is dropped, so that a new cluster leader does not restart the alert.
+      # An announcement excuses the findings about its node, and about a group or a cluster whose nodes are all announced.
       - alert: RollcallDegraded
         expr: |
           max by (cluster, exported_cluster, code, scope, nodes, groups, interface, check) (rollcall_finding_info)
             unless on (cluster, exported_cluster, nodes)
               label_replace(label_replace(rollcall_expected_down, "nodes", "$1", "node", "(.+)"), "nodes", "$1", "exported_node", "(.+)")
+            unless on (cluster, exported_cluster, groups) label_replace(
+              count by (cluster, exported_cluster, group) (rollcall_expected_down) >= sum by (cluster, exported_cluster, group) (rollcall_members),
+              "groups", "$1", "group", "(.+)"
+            )
+            unless on (cluster, exported_cluster)
+              count by (cluster, exported_cluster) (rollcall_expected_down) >= max by (cluster, exported_cluster) (rollcall_nodes)
         for: 2m
         labels: {severity: warning}
         annotations:
