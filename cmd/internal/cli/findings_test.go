@@ -66,3 +66,24 @@ func TestBlockedFindingsAreListedAndFail(t *testing.T) {
 		t.Errorf("got %v", r)
 	}
 }
+
+func TestCheckExcusesFindingsAboutAnnouncedGroups(t *testing.T) {
+	announced := &publish.Expected{}
+	members := []publish.Member{{Group: 1, Outage: announced}, {Group: 2, Outage: announced}, {Group: 2}}
+	for name, c := range map[string]struct {
+		finding publish.Finding
+		members []publish.Member
+		want    health
+	}{
+		"whole group":       {publish.Finding{Scope: publish.ScopeGroup, GroupIDs: []uint16{1}}, members, healthOK},
+		"part of a group":   {publish.Finding{Scope: publish.ScopeGroup, GroupIDs: []uint16{2}}, members, healthWarning},
+		"whole cluster":     {publish.Finding{Scope: publish.ScopeFabric}, members[:2], healthOK},
+		"part of a cluster": {publish.Finding{Scope: publish.ScopeFabric}, members, healthWarning},
+	} {
+		var f checkResult
+		f.judgeFindings(&publish.Document{Members: c.members, Findings: []publish.Finding{c.finding}}, "head1", healthWarning)
+		if f.worst != c.want {
+			t.Errorf("%s: got %v, want %v", name, f.worst, c.want)
+		}
+	}
+}
