@@ -183,18 +183,13 @@ func (f *checkResult) judgeFindings(d *publish.Document, self string, others hea
 	if len(d.Findings) == 0 {
 		return
 	}
-	announced := map[string]bool{}
-	for _, m := range d.Members {
-		if m.Expected != nil || m.Outage != nil {
-			announced[m.Name] = true
-		}
-	}
+	isAnnounced := announcedFindings(d)
 	h := healthOK
 	var texts []string
 	for _, finding := range d.Findings {
 		at := len(texts)
 		switch {
-		case finding.Acknowledged != nil, slices.ContainsFunc(finding.Nodes, func(name string) bool { return announced[name] }):
+		case finding.Acknowledged != nil, isAnnounced(&finding):
 		case finding.Scope == publish.ScopeNode && slices.Contains(finding.Nodes, self):
 			h, at = healthWarning, 0 // The end of the list may be truncated.
 		default:
@@ -207,6 +202,24 @@ func (f *checkResult) judgeFindings(d *publish.Document, self string, others hea
 		texts = slices.Insert(texts, at, label+": "+finding.String())
 	}
 	f.add(h, "%s", truncateList(strings.Join(texts, ", ")))
+}
+
+// announcedFindings returns a function that reports whether announced work explains a finding. One announced node
+// suffices for a finding about nodes. A finding about groups or the fabric needs a whole group or the whole cluster.
+func announcedFindings(d *publish.Document) func(*publish.Finding) bool {
+	announced, hasUnannounced := map[string]bool{}, map[uint16]bool{}
+	for _, m := range d.Members {
+		if m.Expected != nil || m.Outage != nil {
+			announced[m.Name] = true
+		} else {
+			hasUnannounced[m.Group] = true
+		}
+	}
+	return func(f *publish.Finding) bool {
+		return len(hasUnannounced) == 0 ||
+			slices.ContainsFunc(f.Nodes, func(name string) bool { return announced[name] }) ||
+			slices.ContainsFunc(f.GroupIDs, func(group uint16) bool { return !hasUnannounced[group] })
+	}
 }
 
 // findingsWait is the time in which a node that has started or joined normally learns the findings.
