@@ -488,3 +488,18 @@ tests:
       - expr: count by (alertname, cluster, groups) (ALERTS{alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{alertname="RollcallDegraded",cluster="tofu",groups="rack2"}', value: 1}]
+
+  - name: the cluster is shut down while one node is switched off
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '0x30'}
+      - {series: 'rollcall_leader{cluster="tofu",job="rollcall",instance="head1:7747",level="1"}', values: '1x5 stale'}
+      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn002",state="planned"}', values: '1x5 stale'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x5 0x25'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '0x5 1x25'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '0x5 1x25'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m}
