@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
@@ -127,5 +128,24 @@ func TestOnlyHeadFetchesEndsFromTheGroups(t *testing.T) {
 		must.Do(t, head.Merge(untilBack("cn1", start)))
 		head.CheckReturns()
 		head.expect(t, []string{"dn001:1", "dn001:1", "dn001:1"})
+	})
+}
+
+// A group that is cut off keeps its own quorum, so its members return with the same incarnations.
+func TestNodeFetchesEndsWhenItsViewIsValidAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		witness := witnessOfReturn(t, start)
+		m := startMember(t, func(context.Context) (*rpc.Announcements, error) { return witness.Answer(), nil })
+		m.noteRejoin()
+		must.Do(t, m.Merge(untilBack("cn1", start)))
+		connected := m.survey.Host()
+		cutOff := *connected
+		cutOff.Register.LeaseUntil = 0
+		for _, host := range []*snapshot.Host{&cutOff, connected} {
+			m.survey.SetHost(host)
+			m.noteRejoin()
+		}
+		m.expect(t, []string{"cn002:1"})
 	})
 }
