@@ -22,13 +22,15 @@ const fetchStagger = 20 * time.Millisecond
 type missedEnds struct {
 	due         chan struct{} // due gets a token if keepFetchingEnds must fetch.
 	isPending   atomic.Bool   // isPending is set while a fetch is due or unfinished.
-	incarnation atomic.Uint64 // incarnation is this node's incarnation when it last had a lease.
+	incarnation atomic.Uint64 // incarnation is this node's incarnation, or 0 while its view is not valid.
 }
 
-// noteRejoin requests a fetch if this node has joined since the last call.
+// noteRejoin requests a fetch if this node has joined since the last call, or if its view has become valid again. The
+// members of a group that was cut off keep their incarnations.
 func (s *Store) noteRejoin() {
 	host := s.survey.Host()
 	if host == nil || !host.Register.Valid(host.At) {
+		s.missed.incarnation.Store(0)
 		return
 	}
 	if current := host.Register.Incarnation; s.missed.incarnation.Swap(current) != current {
