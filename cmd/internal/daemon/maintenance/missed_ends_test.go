@@ -149,3 +149,19 @@ func TestNodeFetchesEndsWhenItsViewIsValidAgain(t *testing.T) {
 		m.expect(t, []string{"cn002:1"})
 	})
 }
+
+// The view of a member can become valid a moment before that of its leader, which has not started its own fetch then.
+func TestMemberFetchesAgainIfItsLeaderReturnsLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		witness := witnessOfReturn(t, start)
+		leader := startMember(t, func(context.Context) (*rpc.Announcements, error) { return witness.Answer(), nil })
+		m := startMember(t, func(context.Context) (*rpc.Announcements, error) { return leader.Answer(), nil })
+		must.Do(t, leader.Merge(untilBack("cn1", start)))
+		must.Do(t, m.Merge(untilBack("cn1", start)))
+		m.CheckReturns()
+		time.Sleep(time.Second)
+		leader.CheckReturns()
+		m.expect(t, []string{"cn002:1", "cn002:1"})
+	})
+}
