@@ -33,8 +33,9 @@ func (s *Store) noteRejoin() {
 		s.missed.incarnation.Store(0)
 		return
 	}
-	if current := host.Register.Incarnation; s.missed.incarnation.Swap(current) != current {
+	if current := host.Register.Incarnation; s.missed.incarnation.Load() != current {
 		s.requestEnds()
+		s.missed.incarnation.Store(current) // Answer must see the request first.
 	}
 }
 
@@ -105,7 +106,8 @@ func (s *Store) fetchFrom(ctx context.Context, daemon string) survey.Answer {
 // Answer returns the announcements for a peer that fetches them. A founder's answer is always final, because the founders
 // would otherwise wait for each other after a restart of the cluster, and all nodes would wait with them.
 func (s *Store) Answer() *rpc.Announcements {
-	isProvisional := s.missed.isPending.Load() && !s.survey.Config.Founder()
+	isAway := s.missed.incarnation.Load() == 0 && s.Snapshot().awaitsReturns // Its own fetch has yet to start.
+	isProvisional := (isAway || s.missed.isPending.Load()) && !s.survey.Config.Founder()
 	all := s.All()
 	all.Provisional = isProvisional
 	return all
