@@ -334,6 +334,9 @@ type StatusDocument struct {
 	// LeaveWarning explains that no view would be valid if this head node left. It is empty if the views would continue.
 	LeaveWarning string `json:"leave_warning,omitempty"`
 
+	// ExpectedAwayUntil is set while announced work explains that no view is valid, such as a reboot of the only head node.
+	ExpectedAwayUntil time.Time `json:"expected_away_until,omitzero"`
+
 	// GenerationsUsed is the fraction of the instance's generations that is used up, between 0 and 1.
 	GenerationsUsed float64 `json:"generations_used,omitempty"`
 

@@ -53,7 +53,8 @@ check, if it does not receive the findings, if its configuration lacks a group o
 left at the operator's request, if it is a founder whose disk fails or hangs or whose state_dir is
 in memory, if it cannot use the shared storage for VM disks, if its rollcall-vmd hangs or cannot
 fence VMs, or if VMs that should run here do not. A pending host check is a warning too, and so is
-a cluster that has used three quarters of its generations. Acknowledged findings do not count.
+a cluster that has used three quarters of its generations. Acknowledged findings do not count. A
+lack of views is only a warning if announced work explains it, such as a reboot of the head node.
 
 Other nodes affect the result only with --warning or --critical. Give these flags to the check that
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
@@ -283,6 +284,8 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 	switch {
 	case s.Role == "left":
 		f.add(healthWarning, "%s left at the operator's request; run rollcall join to rejoin", s.Node)
+	case !valid && !s.ExpectedAwayUntil.IsZero():
+		f.add(healthWarning, "%s has no valid view during announced work, which ends by %s", s.Node, s.ExpectedAwayUntil.Format(time.RFC3339))
 	case !valid && s.Awaiting == "":
 		f.add(healthCritical, "%s has no valid view", s.Node)
 	case !valid:

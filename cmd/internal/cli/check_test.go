@@ -62,6 +62,17 @@ func TestCheckWarnsAtThreeQuartersOfTheGenerations(t *testing.T) {
 	}
 }
 
+func TestCheckIsNotCriticalDuringAnnouncedRebootOfHead(t *testing.T) {
+	for want, until := range map[health]time.Time{healthCritical: {}, healthWarning: time.Now().Add(time.Hour)} {
+		f := start(t)
+		f.set(func(d *publish.Document) { d.Valid = false })
+		f.leaseExpired, f.awayUntil = true, until
+		if r := invoke(t.Context(), f.socket, "check"); r.code != int(want) || !strings.Contains(r.out, "has no valid view") {
+			t.Errorf("with an announcement until %v: %v", until, r)
+		}
+	}
+}
+
 // FuzzLimit checks that an accepted limit prints as it was given and is never negative.
 func FuzzLimit(f *testing.F) {
 	for _, s := range []string{"5", "2.5%", "100%", "-1", "1e3", "NaN", "Inf%", "", "%", "0x10", "9999999999999999999"} {

@@ -50,6 +50,7 @@ type fake struct {
 	isVM         bool // isVM is true if the node belongs to a virtual cluster.
 	vmProblems   []string
 	leaveWarning string
+	awayUntil    time.Time
 	generations  float64
 	hosts        []publish.VirtualHost
 	viewRequests int // viewRequests counts the requests for the view.
@@ -295,7 +296,7 @@ func (f *fake) Status(context.Context) publish.StatusDocument {
 			{Interface: "hsn0", Address: "10.0.0.1:7746", Attach: "tc"},
 			{Interface: "eth1", Address: "10.1.0.1:7746", Attach: "native", LostTo: []string{"cn003", "cn004"}},
 		},
-		LeaveWarning: f.leaveWarning, GenerationsUsed: f.generations,
+		LeaveWarning: f.leaveWarning, GenerationsUsed: f.generations, ExpectedAwayUntil: f.awayUntil,
 		Amiss: f.vmProblems, Findings: f.findingsOf("cn001"), Pacing: f.paced,
 		PID: 4711, Realtime: true, Started: time.Date(2026, 11, 22, 10, 20, 0, 0, time.UTC), Version: "v0.1.0",
 		Socket: "/run/rollcall/rollcall.sock", Config: "/etc/rollcall/rollcall.toml",

@@ -102,6 +102,9 @@ func (s site) doRoutineWork(hold func(time.Duration)) {
 	s.run(head, "expect", "down", head, "--for", "1h", "--reason", "kernel", "--force")
 	s.shutDown(head)
 	s.awaitNoView(running[1:]...)
+	if out, _ := s.try(running[1], "check"); !strings.HasPrefix(out, "ROLLCALL WARNING") {
+		s.Errorf("during the announced reboot, rollcall check prints %q, want a warning", out)
+	}
 	hold(7 * time.Minute)
 	s.must(s.Boot(head))
 	s.awaitAllBut(off...)

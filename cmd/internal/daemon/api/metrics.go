@@ -95,7 +95,7 @@ func (m metrics) away(out metric.Scrape) {
 	if heads := m.heads(); heads != nil {
 		out.Emit(headsInfo, 1, hostlist.Fold(heads))
 	}
-	if until := m.Maintenance.Snapshot().AwayUntil(m.Config); time.Now().Before(until) {
+	if until := m.expectedAwayUntil(); !until.IsZero() {
 		out.Emit(awayUntil, float64(until.Unix()))
 	} else {
 		out.Emit(awayUntil, 0)

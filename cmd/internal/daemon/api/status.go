@@ -48,7 +48,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		d.Warning = d.Warnings[0]
 	}
 	d.ConfigProblem, d.StateDirProblem = s.ConfigProblem.Text(), s.StateDirProblem.Text()
-	d.LeaveWarning = s.costOfLeaving()
+	d.LeaveWarning, d.ExpectedAwayUntil = s.costOfLeaving(), s.expectedAwayUntil()
 	d.Pacing = pacing(&about.Pacing)
 	r := s.Register()
 	d.Incarnation = publish.Hex(r.Incarnation)
@@ -298,4 +298,12 @@ func StartupCode(err error, configured bool) awaiting.Code {
 		return awaiting.Host
 	}
 	return awaiting.Configuration
+}
+
+// expectedAwayUntil returns the end of the announced work that costs the cluster its quorum, or zero if there is none.
+func (s *Source) expectedAwayUntil() time.Time {
+	if until := s.Maintenance.Snapshot().AwayUntil(s.Config); time.Now().Before(until) {
+		return until
+	}
+	return time.Time{}
 }
