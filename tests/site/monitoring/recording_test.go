@@ -82,18 +82,46 @@ func (r *recording) addTarget(t target) {
 	r.targets = append(r.targets, t)
 }
 
-// hold records the current state for a replayed time.
+// hold records the current state for a replayed time. The targets are scraped one after another, so a long hold repeats
+// that while their epochs change. The replay would otherwise show a node as behind for minutes.
 func (r *recording) hold(d time.Duration) {
+	const scrapesMax, spreadTime = 10, 200 * time.Millisecond // An epoch reaches all nodes within two heartbeats.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	m := moment{at: time.Now(), nodes: map[string]samples{}, lasts: d}
+	m := r.now()
+	for i := 1; i < scrapesMax && d > replayStep; i++ {
+		before := m
+		time.Sleep(spreadTime)
+		if m = r.now(); maps.Equal(m.epochs(), before.epochs()) {
+			break
+		}
+	}
+	m.lasts = d
+	r.moments = append(r.moments, m)
+}
+
+func (r *recording) now() moment {
+	m := moment{at: time.Now(), nodes: map[string]samples{}}
 	for _, t := range r.targets {
 		m.nodes[t.name] = nil
 		if text, err := metricsAt(r.cluster, t.via, t.address); err == nil {
 			m.nodes[t.name] = r.parse(text)
 		}
 	}
-	r.moments = append(r.moments, m)
+	return m
+}
+
+// epochs returns the epoch of each target that has a view.
+func (m moment) epochs() map[string]float64 {
+	epochs := map[string]float64{}
+	for name, all := range m.nodes {
+		for series, value := range all {
+			if strings.HasPrefix(series, "rollcall_view_epoch{") {
+				epochs[name] = value
+			}
+		}
+	}
+	return epochs
 }
 
 // parse returns the samples that the rules may use.

@@ -59,7 +59,9 @@ var vmCauses = []cause{
 		adviser: "n01", shows: `(?s)mpi3.*no daemon here`,
 		unrelated: []string{"RollcallWarning"}, // The VMs have no disks, so their founders keep their records in memory.
 		apply: func(s site, r *recording) {
-			const service = "#!/bin/sh\n[ $(hostname) = mpi3 ] || exec rollcalld --http :7747\necho no daemon here >/dev/ttyS0\nexec sleep 3600\n"
+			// The message is repeated, because vc show prints only the last line, which the guest's kernel may have written.
+			const service = "#!/bin/sh\n[ $(hostname) = mpi3 ] || exec rollcalld --http :7747\n" +
+				"while sleep 1; do echo no daemon here >/dev/ttyS0; done\n"
 			kernel, err := machine.Fetch(s.Context(), cmp.Or(os.Getenv("ROLLCALL_VM"), s.TempDir()), "6.1")
 			s.must(err)
 			s.must(kernel.Node(s.Context(), s.Images(), service))
