@@ -24,7 +24,7 @@ purge_vms() {
 		else
 			[ "$(stat -c %A "$vm" | tr s x)" = drwx--x--x ] || continue
 		fi
-		purge "$vm" 'rollcall-vm|right|anew|used|migration|identity|description|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration|description|disk\.qcow2\.json)\.[0-9]+'
+		purge "$vm" 'rollcall-vm|right|ahead|anew|used|migration|identity|description|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration|description|disk\.qcow2\.json)\.[0-9]+'
 	done
 	purge "$1/retained" '\.?[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2(\.json(\.[0-9]+)?)?'
 	purge "$1" '\.?(shared-storage|local-locks|vm-dirs\.json)(\.[0-9]+)?|rollcall-vmd\.lock'
