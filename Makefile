@@ -408,7 +408,7 @@ test-python: python-tools bin/conda/python3.6 bin/conda/python3.13 ## test and i
 ### More benchmarks
 
 .PHONY: bench-1000
-bench-1000: bpffs build ## form a cluster of 1,000 real daemons, and crash a member, a leader, the root and a group (root; needs 16 GB and more than two CPUs)
+bench-1000: bpffs build ## form a cluster of 1,000 real daemons, and crash a member, a leader, the root and a group (root; needs 16 GB)
 	bin/rollcall-lab large $(LARGEFLAGS)
 
 .PHONY: bench-256
