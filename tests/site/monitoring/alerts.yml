@@ -450,25 +450,6 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RollcallDaemonUnreachable",instance="cn002.hpc.example:7747"}', value: 1}]
 
-  # The head node's kernel keeps the views valid, but only its daemon reports the racks that have no leader.
-  - name: the daemon of the only head node is stopped while a rack is off as announced, and then cn102 fails
-    interval: 1m
-    input_series:
-      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
-      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
-      - {series: 'up{job="rollcall",instance="cn101:7747"}', values: '0x30'}
-      - {series: 'up{job="rollcall",instance="cn102:7747"}', values: '1x8 0x22'}
-      - {series: 'rollcall_leader{cluster="tofu",job="rollcall",instance="head1:7747",level="1"}', values: '1x5 stale'}
-      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn101",state="planned"}', values: '1x5 stale'}
-      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x30'}
-      - {series: 'rollcall_heads_info{cluster="tofu",job="rollcall",instance="cn001:7747",heads="head1"}', values: '1x30'}
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 25m
-        exp_samples:
-          - {labels: '{alertname="RollcallDaemonUnreachable",instance="head1:7747"}', value: 1}
-          - {labels: '{alertname="RollcallDaemonUnreachable",instance="cn102:7747"}', value: 1}
-
   - name: one rail fails in announced outages of rack1 and of a whole cluster, and in rack2 with one announced node
     interval: 1m
     input_series:
@@ -488,18 +469,3 @@ tests:
       - expr: count by (alertname, cluster, groups) (ALERTS{alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{alertname="RollcallDegraded",cluster="tofu",groups="rack2"}', value: 1}]
-
-  - name: the cluster is shut down while one node is switched off
-    interval: 1m
-    input_series:
-      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x30'}
-      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
-      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '0x30'}
-      - {series: 'rollcall_leader{cluster="tofu",job="rollcall",instance="head1:7747",level="1"}', values: '1x5 stale'}
-      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn002",state="planned"}', values: '1x5 stale'}
-      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
-      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x5 0x25'}
-      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '0x5 1x25'}
-      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '0x5 1x25'}
-    promql_expr_test:
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m}

@@ -48,9 +48,7 @@ groups:
           ) > time()
 
       # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
-      # leaders report them, so the last report applies while no view is valid. The names lose their domains.
-      # Only the cluster leader reports a rack that is off. While no head node answers as that leader, as when its daemon
-      # is stopped, a node therefore stays excused until it answers again.
+      # leaders report them, so the last report applies while a cluster is away. The names lose their domains.
       - record: rollcall:excused_nodes
         expr: |
           max by (cluster, exported_cluster, node) (
@@ -59,16 +57,7 @@ groups:
               "node", "$1", "node", "([^.]+).*"
             )
           )
-            or (
-              max_over_time(rollcall:excused_nodes[5m])
-                and on (cluster, exported_cluster) max by (cluster, exported_cluster) (rollcall_view_valid) == 0
-            )
-            or (
-              max_over_time(rollcall:excused_nodes[5m])
-                and on (cluster, exported_cluster) rollcall_heads_info
-                and on (node) label_replace(up{job="rollcall"} == 0, "node", "$1", "instance", "([^.:]+).*")
-                unless on (cluster, exported_cluster) rollcall_leader{level="1"} == 1
-            )
+            or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
 
       - alert: RollcallNodesGone
         expr: rollcall:missing_nodes > 0 unless on (cluster, exported_cluster) rollcall:many_missing
@@ -276,15 +265,9 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
-      # A node that has left does not count, because it reports nothing about the others. Neither does an excused node that
-      # is off, so a cluster that was shut down raises no alert.
+      # A node that has left does not count, because it reports nothing about the others.
       - alert: RollcallNoDaemonAnswers
-        expr: |
-          max by (job) (
-            up{job="rollcall"} unless on (job, instance) rollcall_left == 1 unless on (job, instance) (
-              label_replace(up{job="rollcall"} == 0, "node", "$1", "instance", "([^.:]+).*") and on (node) rollcall:excused_nodes
-            )
-          ) == 0 unless on (job) rollcall:expected_away
+        expr: max by (job) (up{job="rollcall"} unless on (job, instance) rollcall_left == 1) == 0 unless on (job) rollcall:expected_away
         for: 5m
         labels: {severity: critical}
         annotations:
