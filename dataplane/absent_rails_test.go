@@ -198,6 +198,10 @@ func (s *railSite) open(host int) (p plane.Plane) {
 
 const siteInterval = 20 * time.Millisecond
 
+// endlessRounds is more than the 64 rounds that a tally remembers, so a leader never steps down for lack of a quorum. The
+// test process forwards the packets of tun devices, so no reply arrives while that process is stalled.
+const endlessRounds = 65
+
 // siteLeaders lists the host and the place that lead each level.
 var siteLeaders = [2]struct {
 	host  int
@@ -221,7 +225,7 @@ func (s *railSite) lead() {
 			Seq: 1, New: all, Old: all, WindowNS: uint64(planetest.Patience),
 			Beats: rules.Beats{
 				Committed: 1, Digest: 77, Roster: s.rosters[level].Version(), GraceNS: 1 << 62, StaleMS: 1 << 31,
-				IntervalUS: uint32(siteInterval.Microseconds()), LeaseUS: 1e6, Rounds: 60,
+				IntervalUS: uint32(siteInterval.Microseconds()), LeaseUS: 1e6, Rounds: endlessRounds,
 			},
 		}))
 	}
