@@ -34,8 +34,8 @@ func Open(opt Options) (Plane, error) {
 		switch {
 		case !isPinned(opt):
 		case !opt.Claimed:
-			return nil, fmt.Errorf("cannot open the socket data plane: the kernel is already serving cluster %s: run `rollcall detach` first",
-				opt.Cluster)
+			return nil, fmt.Errorf("cannot open the socket data plane: the kernel is already serving cluster %s: "+
+				"run `rollcall detach --cluster %[1]s` first", opt.Cluster)
 		default:
 			if err := leaveKernel(opt); err != nil {
 				return nil, err

@@ -209,7 +209,7 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 	}
 	if len(r.fields) == 0 {
 		return r, fmt.Errorf(
-			"the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach` and rejoin as a new incarnation",
+			"the pinned map %s is from a release with an unknown layout (%016x): run `rollcall detach --all` and rejoin as a new incarnation",
 			MapGroup, layout)
 	}
 	return r, nil
@@ -291,7 +291,7 @@ func convertRegisters(from, to registers) ([][]byte, error) {
 			return nil, fmt.Errorf("read register %d in the old layout: %w", p, err)
 		}
 		if err := to.fields.Carry(written, from.fields, read); err != nil {
-			return nil, fmt.Errorf("migrate register %d to the new layout: %w: run `rollcall detach` and rejoin as a new incarnation", p, err)
+			return nil, fmt.Errorf("migrate register %d to the new layout: %w: run `rollcall detach --all` and rejoin as a new incarnation", p, err)
 		}
 		all = append(all, written)
 	}

@@ -43,6 +43,14 @@ func checkPinPath(path string) error {
 	return nil
 }
 
+// MountCommand returns the shell command that puts pinDir on a BPF file system.
+func MountCommand(pinDir string) string {
+	if strings.HasPrefix(pinDir+"/", "/sys/fs/bpf/") {
+		return "mount -t bpf bpf /sys/fs/bpf"
+	}
+	return fmt.Sprintf("mkdir -p %s && mount -t bpf bpf %[1]s", pinDir)
+}
+
 // preparePinDir creates the parent directory of all clusters' pins, which must be on a BPF file system.
 func preparePinDir(pinDir string) error {
 	mounted, err := OnBPFFS(pinDir)
@@ -50,11 +58,7 @@ func preparePinDir(pinDir string) error {
 		return err
 	}
 	if !mounted {
-		at := pinDir
-		if strings.HasPrefix(pinDir, "/sys/fs/bpf/") {
-			at = "/sys/fs/bpf"
-		}
-		return fmt.Errorf("pin directory %s is not on a BPF file system: run `mount -t bpf bpf %s`", pinDir, at)
+		return fmt.Errorf("pin directory %s is not on a BPF file system: run `%s`", pinDir, MountCommand(pinDir))
 	}
 	if err := os.MkdirAll(pinDir, 0o750); err != nil {
 		return fmt.Errorf("create pin directory %s: %w", pinDir, err)

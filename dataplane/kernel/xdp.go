@@ -54,6 +54,9 @@ func describeXDP(ifname string) (program, detachCommand string) {
 	if err != nil || l.Attrs().Xdp == nil || !l.Attrs().Xdp.Attached {
 		return "an unknown program", byName
 	}
+	if l.Attrs().Xdp.AttachMode == nl.XDP_ATTACHED_SKB { // "xdp off" would address only the driver's hook, if it has one.
+		byName = fmt.Sprintf("`ip link set dev %s xdpgeneric off`", ifname)
+	}
 	id := l.Attrs().Xdp.ProgId
 	switch held, err := xdpLink(l.Attrs().Index, id); {
 	case err != nil:

@@ -4,10 +4,12 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,8 +32,14 @@ func TestAdviceNamesRealCommands(t *testing.T) {
 		must.Do(t, filepath.WalkDir("../../../"+dir, func(path string, _ fs.DirEntry, err error) error {
 			for _, m := range advisedCommand.FindAllStringSubmatch(messagesIn(t, path), -1) {
 				checked++
-				if word := unknownWord(root, strings.Fields(sentenceWord.ReplaceAllString(m[1], ""))); word != "" {
+				words := strings.Fields(sentenceWord.ReplaceAllString(m[1], ""))
+				if word := unknownWord(root, words); word != "" {
 					t.Errorf("%s advises rollcall %s, but %s does not exist", path, m[1], word)
+				}
+				c, rest, _ := root.Find(words)
+				lacksFlag := len(rest) == 0 && strings.HasPrefix(c.Use, c.Name()+" --")
+				if lacksFlag && filepath.Base(path) != "reference.go" { // The reference only mentions commands.
+					t.Errorf("%s advises rollcall %s without a required flag: %s", path, m[1], c.Use)
 				}
 			}
 			return err
@@ -42,8 +50,9 @@ func TestAdviceNamesRealCommands(t *testing.T) {
 	}
 }
 
-// messagesIn returns the string literals of a Go file of the product, or the text of a file with alerts or scripts.
-func messagesIn(t *testing.T, path string) string {
+// messagesIn returns the string literals of a Go file of the product, or the text of a file with alerts or scripts. It
+// skips the values of the struct fields with the omitted names.
+func messagesIn(t *testing.T, path string, omitted ...string) string {
 	switch extension := filepath.Ext(path); {
 	case extension == ".yml", extension == ".js":
 		text, err := os.ReadFile(path)
@@ -55,12 +64,14 @@ func messagesIn(t *testing.T, path string) string {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	must.Do(t, err)
 	var texts []string
-	for node := range ast.Preorder(file) {
+	ast.Inspect(file, func(node ast.Node) bool {
 		if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 			text, err := strconv.Unquote(literal.Value)
 			must.Do(t, err)
 			texts = append(texts, text)
 		}
-	}
+		field, ok := node.(*ast.KeyValueExpr)
+		return !ok || !slices.Contains(omitted, types.ExprString(field.Key))
+	})
 	return strings.Join(texts, "\n")
 }
