@@ -94,9 +94,7 @@ func TestAddressOfRailChanges(t *testing.T) {
 	if now := r.agreed(r.Names()...); now.Epoch != r.first.Epoch {
 		t.Errorf("the epoch is %d, want it unchanged at %d", now.Epoch, r.first.Epoch)
 	}
-	for _, command := range []string{"leave", "join"} {
-		r.run(0, n.Name, command)
-	}
+	r.adviser().followWarning(name, unknown)
 	r.eventually(n, "the peers reach the node at its new address", func(d *publish.StatusDocument) bool {
 		return d.Valid && !warns(d) && d.Rails[1].Address == other+":7746" && len(d.Rails[1].LostTo) == 0
 	})

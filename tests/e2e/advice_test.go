@@ -31,6 +31,9 @@ type adviser struct {
 	alerts map[string]string // alerts holds the description of each alert whose advice has not been followed yet.
 }
 
+// adviser returns an adviser for a test that causes its own faults. Without head nodes, it works on the first node.
+func (r *rig) adviser() *adviser { return &adviser{operator: &operator{rig: r}} }
+
 // TestAdviceShowsTheFault causes faults, and runs the commands that the alerts, the findings, `status`, `check`, `why` and
 // `doctor` recommend for each. One rail is a subnet, and the other an interface's name.
 func TestAdviceShowsTheFault(t *testing.T) { retryOnStall(testAdviceShowsTheFault)(t) }
@@ -60,8 +63,9 @@ func testAdviceShowsTheFault(t T) {
 	a.afterChangeOfFile(sick)
 	a.afterFailedCheck(sick)
 	a.afterFaultsOfRails(sick)
+	a.afterChangesOfInterface(sick)
 	a.afterCrash(sick)
-	a.afterLeave(sick)
+	a.aroundPause(sick)
 	a.afterVMFailsToStart()
 
 	// The remaining alerts need real VMs or a second cluster, for example, so tests/site/monitoring causes them. Here
@@ -109,6 +113,17 @@ func (a *adviser) afterFaultsOfRails(node string) {
 	a.must(a.HealRail(1, node))
 }
 
+func (a *adviser) afterChangesOfInterface(node string) {
+	a.ip(node, "link", "set", "eth1", "down")
+	a.followWarning(node, "eth1 is down")
+	a.ip(node, "link", "set", "eth1", "down")
+	a.ip(node, "link", "set", "eth1", "name", "eno2", "up")
+	a.followWarning(node, "eth1 was renamed")
+	a.eventually(a.named(node), "the daemon finds the interface by its old name", func(d *publish.StatusDocument) bool {
+		return d.Valid && !strings.Contains(strings.Join(d.Warnings, "\n"), "eth1")
+	})
+}
+
 func (a *adviser) afterCrash(node string) {
 	a.must(a.Kill(node))
 	a.followAlert("NodesGone", node, `quarantined +1 +`+node, node+`.*unanswered`)
@@ -125,9 +140,21 @@ func (a *adviser) afterCrash(node string) {
 	a.followAdvice(strings.TrimSuffix(a.output, " returns once they are members\n"), node, `^$`)
 }
 
-func (a *adviser) afterLeave(node string) {
-	a.run(0, node, "leave")
-	a.followAdvice(a.run(1, node, "check")+" on it", node, `joining`)
+// aroundPause lets doctor believe that the node is a VM. A node that is paused must hold no lease, and must be a member
+// again afterwards.
+func (a *adviser) aroundPause(node string) {
+	n := a.named(node)
+	a.must(os.WriteFile(n.Dir+"/cpuinfo", []byte("flags : hypervisor\n"), 0o644))
+	a.must(a.shell(n, "unshare -m sh -c 'mount --bind "+n.Dir+"/cpuinfo /proc/cpuinfo; rollcall doctor' | grep 'this host is a VM'"))
+	before, after, _ := strings.Cut(a.output, "before you pause it")
+	a.followAdvice(before+" on it", node)
+	if s := a.status(node); s.Valid || s.Role != "left" {
+		a.Errorf("%s has the role %s, and its view is valid: %v", node, s.Role, s.Valid)
+	}
+	if fromCheck := commandsIn(a.run(1, node, "check"), node); !slices.Equal(fromCheck, commandsIn(after, node)) {
+		a.Errorf("check recommends %q, but doctor says: %s", fromCheck, after)
+	}
+	a.followAdvice(after+" on it", node, `joining`)
 	a.agreed(a.on...)
 }
 
@@ -145,11 +172,11 @@ func (a *adviser) followAlert(name, node string, patterns ...string) {
 }
 
 // followFinding waits until the head node lists a finding about a node, and follows its advice.
-func (a *adviser) followFinding(node string, code publish.FindingCode, pattern string) {
+func (a *adviser) followFinding(node string, code publish.FindingCode, patterns ...string) {
 	a.Helper()
 	advice := ""
 	labtest.Poll(a, 2*waitTimeout, "the head node lists the finding "+string(code), func() string {
-		findings := ask[publish.FindingsDocument](a.rig, a.Heads()[0], "findings").Findings
+		findings := ask[publish.FindingsDocument](a.rig, a.Names()[0], "findings").Findings
 		for _, f := range findings {
 			if f.Code == code && slices.Contains(f.Nodes, node) {
 				advice = f.NextCheck
@@ -158,13 +185,34 @@ func (a *adviser) followFinding(node string, code publish.FindingCode, pattern s
 		}
 		return "it lists: " + summarize(findings...)
 	})
-	a.followAdvice(advice, node, pattern)
+	a.followAdvice(advice, node, patterns...)
+}
+
+// followWarning waits until the status of a node has a warning with the given words, and runs its commands once. The
+// warning must then end.
+func (a *adviser) followWarning(node, words string) {
+	a.Helper()
+	warning := ""
+	warns := func(d *publish.StatusDocument) bool {
+		i := slices.IndexFunc(d.Warnings, func(w string) bool { return strings.Contains(w, words) })
+		if i >= 0 {
+			warning = d.Warnings[i]
+		}
+		return i >= 0
+	}
+	a.eventually(a.named(node), "the status warns: "+words, warns)
+	for _, command := range commandsIn(warning, node) {
+		if err := a.shell(a.named(node), command); err != nil {
+			a.Fatalf("%q advises %s, which fails: %v: %s", warning, command, err, a.output)
+		}
+	}
+	a.eventually(a.named(node), "the advice ends the warning: "+warning, func(d *publish.StatusDocument) bool { return !warns(d) })
 }
 
 // followAdvice runs the commands that a text about a node recommends, until their output matches all patterns.
 func (a *adviser) followAdvice(advice, node string, patterns ...string) {
 	a.Helper()
-	place := a.Heads()[0]
+	place := a.Names()[0] // The head nodes come first.
 	if advisedPlace.MatchString(advice) {
 		place = node
 	}

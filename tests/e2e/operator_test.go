@@ -296,7 +296,7 @@ func (o *operator) runStep(n *cluster.Node, command, step string) {
 func (o *operator) shell(n *cluster.Node, command string) error {
 	var out strings.Builder
 	c := exec.Command("/bin/sh", "-c", command)
-	c.Env, c.Stdout, c.Stderr = labtest.Env("PATH="+labtest.Dir()+":/usr/bin:/bin"), &out, &out
+	c.Env, c.Stdout, c.Stderr = labtest.Env("PATH="+labtest.Dir()+":/usr/sbin:/usr/bin:/sbin:/bin"), &out, &out
 	o.must(o.StartOn(n.Name, c))
 	err := c.Wait()
 	o.output = out.String()

@@ -124,6 +124,9 @@ func TestDoubtfulInterfacesAreNamed(t *testing.T) {
 		if strings.Count(before, step.want) != 2 || !strings.Contains(before, "kernel tc") {
 			t.Errorf("the node does not use TC, or status or doctor lacks %q:\n%s", step.want, before)
 		}
+		if advice := strings.TrimPrefix(step.repair, ip); advice != "" && strings.Count(before, "`ip "+advice+"`") != 2 {
+			t.Errorf("status or doctor does not recommend %s:\n%s", step.repair, before)
+		}
 		if step.repair != "" && strings.Contains(after, step.want) {
 			t.Errorf("the warning outlasts its cause:\n%s", after)
 		}

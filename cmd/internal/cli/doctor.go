@@ -26,6 +26,7 @@ import (
 	"rollcall/cmd/internal/tuning/hostlimits"
 	"rollcall/cmd/internal/tuning/softirqd"
 	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
 	"rollcall/view/publish"
 )
 
@@ -208,16 +209,15 @@ func checkCapabilities() []finding {
 // checkHost checks the pin directory, the interfaces and the VM settings that the configuration names.
 func checkHost(c *config.Config) []finding {
 	var found []finding
+	remedy := "run: " + kernel.MountCommand(c.PinDir)
 	switch on, err := dataplane.OnBPFFS(c.PinDir); {
 	case c.Attach == dataplane.AttachSocket:
 	case err != nil:
 		found = append(found, finding{"bpffs", verdictFail, err.Error(), ""})
 	case !on && c.Attach == dataplane.AttachAuto:
-		found = append(found, finding{
-			"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, "run: mount -t bpf bpf /sys/fs/bpf",
-		})
+		found = append(found, finding{"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, remedy})
 	case !on:
-		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", "run: mount -t bpf bpf /sys/fs/bpf"})
+		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", remedy})
 	default:
 		found = append(found, okFinding("bpffs", c.PinDir))
 	}

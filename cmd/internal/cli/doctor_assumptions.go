@@ -52,7 +52,7 @@ func checkClock(root fs.FS) (found []finding) {
 	isGuest := hypervisorFlag.MatchString(read("proc/cpuinfo")) || read("sys/hypervisor/type") != ""
 	if isGuest || strings.Contains(read("sys/class/dmi/id/product_name"), "Virtual") { // Arm has no such flag.
 		found = append(found, finding{name, verdictNote, "this host is a VM, so it may trust an expired lease after its hypervisor has paused it",
-			"run `rollcall leave` before you pause it or take a snapshot, unless Rollcall runs this VM"})
+			"unless Rollcall runs this VM, run `rollcall leave` before you pause it or take a snapshot, and `rollcall join` afterwards"})
 	}
 	if found == nil {
 		return []finding{okFinding(name, "clock source "+source+", and no sign of a hypervisor")}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,9 +64,13 @@ func checkVMDir(dir string) (none finding) {
 
 // checkBridge checks the bridge to which VMs are connected.
 func checkBridge(name string) (none finding) {
+	if _, err := net.InterfaceByName(name); err != nil {
+		return finding{"machines", verdictNote, "bridge " + name + " does not exist, so VMs cannot start here",
+			"run: ip link add " + name + " up type bridge, then add the interface of the VMs' network to it"}
+	}
 	device, err := dataplane.InspectDevice(name)
 	if err != nil {
-		return finding{"machines", verdictNote, err.Error() + "; VMs cannot start without a bridge", "run: ip link add " + name + " type bridge"}
+		return finding{"machines", verdictNote, err.Error(), ""}
 	}
 	if _, err := os.Stat(filepath.Join("/sys/class/net", name, "bridge")); err != nil {
 		return finding{"machines", verdictNote, name + " is not a bridge, so VMs cannot start here", "correct bridge in the [virtual] table"}

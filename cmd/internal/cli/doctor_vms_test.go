@@ -30,7 +30,7 @@ func TestDoctorBridge(t *testing.T) {
 			t.Errorf("%s: %+v, want %q", name, f, message)
 		}
 	}
-	expect("br0", "no interface br0 here")
+	expect("br0", "bridge br0 does not exist")
 	expect("lo", "lo is not a bridge")
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
 	must.Do(t, netlink.LinkAdd(bridge))

@@ -184,7 +184,7 @@ func TestCheckThatCannotRunKeepsFailing(t *testing.T) {
 	want := []failure{
 		{linked, false, "cannot run: lstat " + s.path("apps") + ": no such file or directory"},
 		{opened, false, printable(fmt.Sprintf("cannot run: %s can be changed by others (mode 0775); run: chmod go-w %[1]s", opened))},
-		{plain, false, "cannot run: it is not executable; run chmod +x on it, or add .disabled to its name"},
+		{plain, false, printable("cannot run: it is not executable; add .disabled to its name, or run: chmod +x " + plain)},
 	}
 	s.expect(want...)
 	if slices.ContainsFunc(s.history()[before:], func(f []failure) bool { return len(f) < len(want) }) {

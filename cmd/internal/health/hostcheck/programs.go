@@ -95,7 +95,7 @@ func checkRunnable(path string) error {
 		return fmt.Errorf("cannot run: %w", err)
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode()&0o111 == 0 {
-		return errors.New("cannot run: it is not executable; run chmod +x on it, or add .disabled to its name")
+		return fmt.Errorf("cannot run: it is not executable; add .disabled to its name, or run: chmod +x %s", path)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"syscall"
@@ -79,6 +80,29 @@ func TestReadAgreesWithProc(t *testing.T) {
 	l := Read(&config.Config{Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}})
 	if l.NeighborsIPv4 != want || l.NeighborsIPv6 != 0 || l.OpenFiles == 0 || l.AcceptBacklog == 0 {
 		t.Errorf("got %+v, want %d IPv4 neighbors and no limit for IPv6", l, want)
+	}
+}
+
+// TestGlobalRemediesNameTheLimit lets sysctl read the settings that no network namespace has, because writing them
+// would change this host. TestDoctorsRemediesWork in tests/e2e runs the same command for the other settings.
+func TestGlobalRemediesNameTheLimit(t *testing.T) {
+	_, err := exec.LookPath("sysctl")
+	must.Need(t, "needs the package procps", err)
+	c := clusterOf(2, 200, 2)
+	c.Addresses = []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback()}
+	own := Read(c)
+	if sysctl(neighborsIPv4) == 0 || sysctl(neighborsIPv6) == 0 {
+		t.Skip("/proc shows these limits only in the initial network namespace, with IPv6")
+	}
+	var got []string
+	for _, s := range (Limits{NeighborsIPv4: 1, NeighborsIPv6: 1, InputBacklog: 1}).Check(c) {
+		setting, _, _ := strings.Cut(strings.TrimPrefix(s.Remedy(), "run sysctl -w "), fmt.Sprintf("=%d,", s.Need))
+		out, err := exec.CommandContext(t.Context(), "sysctl", "-n", setting).Output()
+		must.Do(t, err)
+		got = append(got, strings.TrimSpace(string(out)))
+	}
+	if want := fmt.Sprint(own.NeighborsIPv4, own.NeighborsIPv6, own.InputBacklog); strings.Join(got, " ") != want {
+		t.Errorf("the recommended settings have the values %v, but the limits are %s", got, want)
 	}
 }
 
