@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,6 +22,7 @@ import (
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 	"rollcall/view"
+	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
 
@@ -161,6 +165,22 @@ func (r *rig) checkAcknowledgment(sick *cluster.Node) {
 	r.run(0, sick.Name, "check")
 	r.run(0, other, "expect", "--finding", id, "--for", "1s", "--reason", "known")
 	awaitAcknowledged(false)
+}
+
+// TestHungCheckIsNamed lets a site's check wait forever, in a way that leaves no trace in the kernel's log.
+func TestHungCheckIsNamed(t *testing.T) {
+	t.Parallel()
+	r := build(t, cluster.Options{Nodes: 3, Interval: defaultInterval, Extra: "check_interval = \"1s\"\ncheck_timeout = \"1s\""})
+	sick := r.named("n03")
+	program := filepath.Join(sick.Dir, "storage")
+	r.must(os.WriteFile(program, []byte("#!/bin/sh\n[ ! -e $0.hangs ] || { echo reading /home; exec sleep 100; }\n"), 0o755))
+	r.rewrite(sick, `^check_interval`, fmt.Sprintf("check_programs = %q\ncheck_interval", program))
+	r.startAll()
+	r.eventually(sick, "the check has passed", func(d *publish.StatusDocument) bool {
+		return slices.ContainsFunc(d.Checks, func(c publish.CheckResult) bool { return c.Name == program && c.Result == publish.CheckPassed })
+	})
+	r.must(os.WriteFile(program+".hangs", nil, 0o644))
+	r.adviser().followFinding(sick.Name, publish.CodeCheckHung, `storage: hung.*reading /home`)
 }
 
 // TestFindingOutlastsRestarts restarts the daemons of a degraded node, of its leader and of the root. The finding must
@@ -318,8 +338,17 @@ func (r *rig) healAll() {
 	}
 }
 
-// TestFaultsAreNamed checks that every node names each fault in time and blames nothing else, that no node is removed,
-// and that the finding clears.
+// linkAdviceShows holds what the advice for a fault of a node's link must print. The lab drops packets in its switch,
+// so the counters stay at zero. TestAdviceShowsTheInterface changes the interface itself.
+var linkAdviceShows = map[publish.FindingCode]string{
+	publish.CodeLoss:        `(?s)errors.*carrier`,
+	publish.CodeFlapping:    `(?s)errors.*carrier.*transns`,
+	publish.CodeMTU:         `mtu 1500`,
+	publish.CodeUnreachable: `LOWER_UP`,
+}
+
+// TestFaultsAreNamed checks that every node names each fault in time and blames nothing else, that the advice works,
+// that no node is removed, and that the finding clears.
 func TestFaultsAreNamed(t *testing.T) {
 	must.NeedTime(t)
 	needAllFaults(t)
@@ -333,6 +362,10 @@ func TestFaultsAreNamed(t *testing.T) {
 			named := r.awaitFindings(want, r.Names()...)
 			if named > f.within {
 				t.Errorf("%q was named after %v, want at most %v", want, named, f.within)
+			}
+			found := r.watch.State(r.Names()[0]).View.Findings[0]
+			if found.Scope == publish.ScopeNode && len(commandsIn(found.NextCheck, "")) > 0 {
+				r.adviser().followFinding(found.Nodes[0], found.Code, `^\d+: `+found.Rail+`[@:]`, cmp.Or(linkAdviceShows[found.Code], "no pattern"))
 			}
 			r.healAll()
 			cleared := r.awaitFindings("", r.Names()...)
@@ -367,6 +400,7 @@ func testSharedOutages(t *testing.T, outage time.Duration, times int) {
 	want := []string{"node " + pair[0] + " unsteady", "node " + pair[1] + " unsteady"}
 	r.awaitFindings(strings.Join(want, "; "), r.Names()...)
 	r.checkOnlyFindings(want...)
+	r.adviser().followFinding(pair[0], publish.CodeUnsteady, `(?s)(Z +installed [^\n]* -`+regexp.QuoteMeta(hostlist.Fold(pair))+`.*){3}`)
 }
 
 // TestMaintenanceIsNoFault changes the cluster's key, restarts all daemons, and lets nodes crash and leave.
@@ -445,15 +479,20 @@ func TestIsolatedLeaderWithoutTCPIsNamed(t *testing.T) {
 	r.until("the views are valid", r.without(sick, leaving), func(s cluster.NodeState) bool { return s.View.Valid })
 }
 
-// TestNodeWithoutTCPIsNamed blocks a member's TCP with a routing rule, which unlike a firewall needs no further tools.
+// TestNodeWithoutTCPIsNamed blocks a member's TCP with a firewall in its namespace. The advice must show the rule.
 func TestNodeWithoutTCPIsNamed(t *testing.T) {
 	needAllFaults(t)
+	_, err := exec.LookPath("nft")
+	must.Need(t, "needs the package nftables", err)
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 5, Attach: "tc", Interval: 2 * defaultInterval})
 	sick := r.members(1)[0]
-	r.ip(sick, "rule", "add", "ipproto", "tcp", "blackhole")
+	a := r.adviser()
+	r.must(a.shell(r.named(sick), `nft 'add table inet site; add chain inet site input { type filter hook input priority 0; };
+		add rule inet site input meta l4proto tcp drop'`))
 	r.awaitFindings("node "+sick+" no_tcp", r.without(sick)...)
-	r.ip(sick, "rule", "del", "ipproto", "tcp", "blackhole")
+	a.followFinding(sick, publish.CodeNoTCP, `tcp drop`)
+	r.must(a.shell(r.named(sick), "nft delete table inet site"))
 	r.awaitFindings("", r.Names()...)
 	r.checkOnlyFindings("node " + sick + " no_tcp")
 	// EOF means that a starting daemon has canceled an RPC. A probe would end in the middle of a TLS record.

@@ -191,6 +191,10 @@ func testOneFileFitsHostsThatDiffer(t T) {
 	if out, code := r.rollcall(head, "check", "--critical", "0"); strings.Contains(out, "nodes missing") || code > 1 {
 		t.Errorf("while two nodes are off, rollcall check exits with %d: %s", code, out)
 	}
+	r.adviser().followFinding("n04", publish.CodeNoInterface, `note +interface .*10\.78\.0\.0/16`)
+	r.until("the advice has acknowledged the finding", running, func(s cluster.NodeState) bool {
+		return s.View != nil && len(s.View.Findings) == 1 && s.View.Findings[0].Acknowledged != nil
+	})
 	fault, err := r.Crash("n04")
 	r.must(err)
 	_, err = r.watch.Removed(r.waitContext(), fault, []string{"n04"}, running[:3])

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -54,11 +55,18 @@ func TestHostCheck(t *testing.T) {
 		t.Errorf("busy CPUs caused a finding:\n%s", events)
 	}
 
+	h.shell("systemctl stop rollcall-check.socket 'rollcall-check@*'; until rollcall status | grep -q 'cannot run'; do sleep 0.5; done")
+	h.followAdvice("rollcall status", `run: (systemctl .*)`)
+	h.shell("while rollcall status | grep -qE 'cannot run|^degraded'; do sleep 0.5; done")
+
 	h.shell("rm /etc/rollcall/checks.d/site; sync") // Only the check of the disk may cause requests.
 	took := strings.TrimSpace(h.shell(hangDisk))
 	t.Logf("named after %s s: %s", took, h.shell("rollcall findings || true"))
 	if seconds, err := strconv.Atoi(took); err != nil || seconds > 30 {
 		t.Errorf("the hung disk was named after %s s, want at most 30", took)
+	}
+	if out := h.followAdvice("rollcall findings -o wide", "state D in `(.*?)`"); !blockedWorker.MatchString(out) {
+		t.Errorf("the advice does not show the blocked check:\n%s", out)
 	}
 	for range 3 {
 		h.shell("timeout 9 systemctl stop rollcalld; systemctl start rollcalld; sleep 5") // TimeoutStopSec is 10.
@@ -70,6 +78,19 @@ func TestHostCheck(t *testing.T) {
 	h.shell(`echo "$(cat /sys/block/vda/dev) rbps=max" | tee /sys/fs/cgroup/system.slice/system-rollcall*.slice/io.max
 		while rollcall -o json findings | grep -q check_hung; do sleep 0.5; done
 		systemctl stop rollcalld; while ps -e | grep -q rollcall; do sleep 0.5; done; [ ! -e /run/rollcall-check.sock ]`)
+}
+
+var blockedWorker = regexp.MustCompile(`(?m)^D.* rollcall`)
+
+// followAdvice runs the command that a pattern's group matches in the output of another command, and returns its output.
+func (h *host) followAdvice(source, pattern string) string {
+	h.Helper()
+	out := h.shell(source + " || true")
+	match := regexp.MustCompile(pattern).FindStringSubmatch(out)
+	if match == nil {
+		h.Fatalf("%s recommends no command:\n%s", source, out)
+	}
+	return h.shell(match[1])
 }
 
 // installText creates a file in the VM.

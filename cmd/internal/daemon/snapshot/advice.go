@@ -14,12 +14,13 @@ func nextCheck(f *publish.Finding) string {
 	case f.Code == publish.CodeCheckFailed:
 		return fmt.Sprintf("run `rollcall doctor` on %s, which repeats the check", f.Subject())
 	case f.Code == publish.CodeCheckHung:
-		return fmt.Sprintf("look for I/O errors and blocked tasks in `dmesg` on %s, over its console if logins hang", f.Subject())
+		return fmt.Sprintf("look for tasks in state D in `ps -eLo stat,wchan:30,comm` on %s, over its console if logins hang; "+
+			"then look for I/O errors in `dmesg`, and repeat the check with `rollcall doctor`", f.Subject())
 	case f.Code == publish.CodeNoInterface:
 		return fmt.Sprintf("run `rollcall doctor` on %s; if the host has no such network, acknowledge this with "+
 			"`rollcall expect --finding %s --for 365d --reason unused`", f.Subject(), f.ID)
 	case f.Code == publish.CodeNoTCP:
-		return fmt.Sprintf("check the firewall of %s with `nft list ruleset`, over its console if logins hang", f.Subject())
+		return fmt.Sprintf("check the firewall with `nft list ruleset` on %s, over its console if logins hang", f.Subject())
 	case f.Code == publish.CodeUnsteady:
 		return fmt.Sprintf("look for reboots and lost links in the system log of %s, at the times that `rollcall events` lists", f.Subject())
 	case f.Scope == publish.ScopeNode:
