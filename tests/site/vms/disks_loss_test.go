@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -120,8 +121,8 @@ func TestLossShowsEverywhere(t *testing.T) {
 	s.failPower(false)
 	s.require("db1 runs", func() bool { return s.running("db1") != "" && s.db1().LostData })
 	home, _ := s.homeAndOther()
-	if out, _ := s.try("--socket", home.Socket(), "check"); !strings.Contains(out, "without their data") {
-		t.Error("rollcall check shows no loss")
+	if out := s.followCheck(home, `without their data: db1; see (rollcall vc disks)`); !strings.Contains(out, s.retainedName(data)) {
+		t.Errorf("the advice does not show the old disk:\n%s", out)
 	}
 	metrics := s.mustRun("curl", "-s", "--unix-socket", home.Socket(), "http://localhost/metrics")
 	if !slices.ContainsFunc(strings.Split(metrics, "\n"), func(l string) bool {
@@ -134,6 +135,33 @@ func TestLossShowsEverywhere(t *testing.T) {
 	s.order("vc", "disks", "delete", s.retainedName(data))
 	s.require("the warning ends", func() bool { return !s.db1().LostData })
 	s.recreateBridge()
+}
+
+func TestAdviceReconnectsVM(t *testing.T) {
+	s := startWithDB1(t, siteOptions{realQEMU: true})
+	home, _ := s.homeAndOther()
+	on := &host{T: s.T, Network: s.Network, name: home.Name, dir: home.Dir}
+	on.mustRun("ip", "link", "set", "machines", "down")
+	s.followCheck(home, `no network: db1.* run (ip link set \w+ up)`)
+	s.require("the warning ends", func() bool {
+		out, _ := s.try("--socket", home.Socket(), "check")
+		return strings.Contains(out, "valid view") && !strings.Contains(out, "no network")
+	})
+}
+
+// followCheck waits until the output of rollcall check on a node matches a pattern. It runs the command that the
+// pattern's group matches on that node, and returns the output.
+func (s *site) followCheck(n *cluster.Node, pattern string) string {
+	s.Helper()
+	var match []string
+	s.poll("rollcall check gives the advice "+pattern, func() string {
+		out, _ := s.try("--socket", n.Socket(), "check")
+		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match == nil {
+			return "it says: " + out
+		}
+		return ""
+	})
+	return runOn(s.T, s.lab, n.Name, match[1])
 }
 
 func TestChangedBaseOfImageIsNoticed(t *testing.T) {

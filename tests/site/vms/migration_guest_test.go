@@ -1,6 +1,8 @@
 package vms
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +37,25 @@ func TestMigrationPreservesGuest(t *testing.T) {
 		t.Errorf("the paused guest has run: its counter was %s and is %s", before, now)
 	}
 	l.qmp(`"execute":"cont"`)
+	l.expectSameGuest()
+}
+
+// TestBlockedMigrationGivesAdvice closes the migration port of the destination. The advice must clear the link, so that
+// the operator turns to the firewall.
+func TestBlockedMigrationGivesAdvice(t *testing.T) {
+	l := startMigrationLab(t)
+	runOn(t, l.lab, l.to, fmt.Sprintf("ip rule add ipproto tcp sport %d blackhole", migrationPort))
+	why := l.awaitOutcome(l.beginMove()).Why
+	_, advice, _ := strings.Cut(why, "`")
+	command, rest, _ := strings.Cut(advice, "`")
+	if !strings.Contains(rest, "firewall") {
+		t.Fatalf("the advice is incomplete: %s", why)
+	}
+	if out := runOn(t, l.lab, l.from, command); !regexp.MustCompile(` 100 +0 \(`).MatchString(out) {
+		t.Errorf("%s does not show a link without loss:\n%s", command, out)
+	}
+	runOn(t, l.lab, l.to, fmt.Sprintf("ip rule del ipproto tcp sport %d blackhole", migrationPort))
+	l.expectOutcome(l.beginMove(), publish.MigrationMoved, "")
 	l.expectSameGuest()
 }
 

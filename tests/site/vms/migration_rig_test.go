@@ -63,6 +63,21 @@ func startMigrationLab(t *testing.T) *migrationLab {
 	return l
 }
 
+// runOn runs a shell command on a node as an operator would, and returns its output. The command must succeed.
+func runOn(t *testing.T, lab *cluster.Cluster, node, command string) string {
+	t.Helper()
+	var out strings.Builder
+	c := exec.CommandContext(labtest.Within(t, waitTimeout), "sh", "-c", "PATH="+labtest.Dir()+":$PATH; "+command)
+	c.Stdout, c.Stderr = &out, &out
+	if err := lab.StartOn(node, c); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Wait(); err != nil {
+		t.Fatalf("%s on %s: %v: %s", command, node, err, &out)
+	}
+	return out.String()
+}
+
 func lacksSuffix(output, suffix string) string {
 	if strings.HasSuffix(output, suffix) {
 		return ""

@@ -3,6 +3,7 @@ package vmd
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -28,7 +29,8 @@ func (rec *reconciler) dialDestination(ctx context.Context, host string) (*tls.C
 	}
 	conn, err := dialAny(ctx, self, addresses)
 	if err != nil {
-		return nil, fmt.Errorf("connect to rollcall-vmd on %s: %w", host, err)
+		return nil, fmt.Errorf("connect to rollcall-vmd on %s: %w; check that it is running, "+
+			"that `rollcall ping %[1]s` on the VM's host shows no packet loss, and that no firewall blocks its port", host, err)
 	}
 	return conn, nil
 }
@@ -63,6 +65,5 @@ func dialAny(ctx context.Context, self *rpc.Identity, addresses []string) (*tls.
 			reasons = append(reasons, err.Error())
 		}
 	}
-	return nil, fmt.Errorf("%s; check that it is running, that `rollcall ping` shows no packet loss, and that no firewall blocks its port",
-		strings.Join(reasons, ", "))
+	return nil, errors.New(strings.Join(reasons, ", "))
 }
