@@ -121,7 +121,7 @@ func (p *Prober) Configure(opt Options) {
 		opt.Rails = p.opt.Rails
 	} else {
 		p.Close()
-		clear(p.resolver.routes) // They depend on the rails' addresses, and each rail reads verifyAfter with them.
+		p.resolver.forget()
 		opt.Rails = slices.Clone(opt.Rails)
 		p.rails = make([]rail, len(opt.Rails))
 		for i := range p.rails {
@@ -142,16 +142,17 @@ func (p *Prober) Close() {
 }
 
 // Send sends the pings without waiting for replies. Collect later returns exactly one Result for each of them.
-// It may first wait for the kernel's tables and for the hardware addresses of new peers, at most for resolveTimeout.
+// It may wait for the kernel's tables and for the hardware addresses of new peers, at most for twice resolveTimeout.
 func (p *Prober) Send(pings []Ping) {
 	for i := range p.rails {
 		r := &p.rails[i]
 		scope := r.scope()
-		if r.device = r.readDevice(); r.scope() != scope {
+		if r.device, r.hasSent = r.readDevice(), false; r.scope() != scope {
 			p.Close() // A socket with a link-local address receives nothing after its device has been created again.
 		}
 	}
-	due, first := p.resolver.prepare(p.rails, pings, time.Now()), len(p.flights)
+	now := time.Now()
+	p.resolver.prepare(p.rails, pings, now)
 	for _, ping := range pings {
 		p.sequence++
 		f := flight{Result: Result{Ping: ping}, sequence: p.sequence}
@@ -160,11 +161,7 @@ func (p *Prober) Send(pings []Ping) {
 		}
 		p.flights = append(p.flights, f)
 	}
-	for i := range due {
-		if f := &p.flights[first+due[i].ping]; f.Err == nil {
-			_ = p.rails[f.Rail].solicit(&due[i]) // Without a reply, the kernel verifies the neighbor itself.
-		}
-	}
+	p.resolver.verify(p.rails, now)
 }
 
 func (p *Prober) send(f *flight) error {
@@ -192,6 +189,7 @@ func (p *Prober) send(f *flight) error {
 	f.socket, f.drops, f.deadline = s, s.drops, time.Now().Add(p.opt.Timeout)
 	s.pending++
 	p.pending++
+	p.rails[f.Rail].hasSent = true
 	return nil
 }
 

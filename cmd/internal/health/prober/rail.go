@@ -59,8 +59,9 @@ type rail struct {
 	etherType uint16
 	device    device               // device is read once for each batch.
 	sockets   [socketCount]*socket // An entry is nil until it is needed.
-	// verifyAfter is the time between two requests to a neighbor. It is read together with new routes.
-	verifyAfter time.Duration
+	hasSent   bool                 // hasSent is true if the rail has sent a ping of the current batch.
+	// trustedFor is the time after a request for which a neighbor's entry is not read. It is read together with new routes.
+	trustedFor time.Duration
 }
 
 func (r *rail) isIPv4() bool { return r.Address.Unmap().Is4() }

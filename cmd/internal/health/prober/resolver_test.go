@@ -202,7 +202,7 @@ func TestResolverForgetsUnusedPeers(t *testing.T) {
 		{neighborLife, "192.0.2.2:1", 1, 1},
 	} {
 		now = now.Add(step.after)
-		requests := r.queriesFor(rails, []Ping{{To: rules.Endpoint{UDP: netip.MustParseAddrPort(step.peer), MAC: [6]byte{2}}}}, now)
+		requests := r.routeQueries(rails, []Ping{{To: rules.Endpoint{UDP: netip.MustParseAddrPort(step.peer), MAC: [6]byte{2}}}}, now)
 		r.learnRoutes(requests, now)
 		if len(requests) != step.requests || len(r.routes) != step.kept {
 			t.Errorf("step %d: %d requests and %d peers, want %d and %d", i, len(requests), len(r.routes), step.requests, step.kept)

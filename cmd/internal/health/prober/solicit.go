@@ -12,7 +12,7 @@ import (
 )
 
 // solicit asks the next hop of a query to confirm its hardware address, as the kernel does when it verifies an entry.
-// The query's ping must have been sent. With IPv4, that proves that this host still has the address which the request
+// The rail must just have sent a ping. With IPv4, that proves that this host still has the address which the request
 // announces.
 func (r *rail) solicit(q *query) error {
 	if q.hop.Is4() && (q.fromMAC == [6]byte{} || q.toMAC == [6]byte{}) {
@@ -57,9 +57,9 @@ func setUpICMPv6(fd int) error {
 		unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, 255))
 }
 
-// readVerifyAfter returns the age from which a neighbor on the rail is verified, which is 12 s by default. Linux trusts
-// a reply for at least half of base_reachable_time_ms, so a site that raises that setting also gets fewer requests.
-func (r *rail) readVerifyAfter() time.Duration {
+// readTrustedFor returns a time for which Linux certainly trusts a neighbor's reply, which is 12 s by default. The kernel
+// picks a random time of at least half of base_reachable_time_ms.
+func (r *rail) readTrustedFor() time.Duration {
 	family, milliseconds := "ipv6", int64(30_000)
 	if r.isIPv4() {
 		family = "ipv4"

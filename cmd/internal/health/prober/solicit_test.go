@@ -38,8 +38,9 @@ func setState(t *testing.T, address netip.Addr, state int) {
 // requestsAfter lets the resolver's last requests age, sends a batch, and returns the hardware addresses to which this
 // host sent an ARP request or a neighbor solicitation meanwhile.
 func (n *network) requestsAfter(t *testing.T, age time.Duration) (to []string) {
-	for hop, at := range n.resolver.asked {
-		n.resolver.asked[hop] = at.Add(-age)
+	for at, hop := range n.resolver.hops {
+		hop.asked = hop.asked.Add(-age)
+		n.resolver.hops[at] = hop
 	}
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(networkOrder(unix.ETH_P_ALL)))
 	must.Do(t, err)
@@ -107,12 +108,33 @@ func TestPingIsFollowedByVerificationOfGateway(t *testing.T) {
 	}
 }
 
+// An early request would make the kernel notice a lost address later.
+func TestEntryIsNotRenewedBeforeItExpires(t *testing.T) {
+	withEachVersion(t, func(t *testing.T, n *network) {
+		setState(t, n.addresses[1], netlink.NUD_REACHABLE)
+		n.expectRequests(t, 40*time.Second)
+	})
+}
+
+// The entry would expire after this ping, and be a minute old before the next.
+func TestEntryIsRenewedBeforeKernelForgetsIt(t *testing.T) {
+	withEachVersion(t, func(t *testing.T, n *network) {
+		setState(t, n.addresses[1], netlink.NUD_REACHABLE)
+		for at, hop := range n.resolver.hops {
+			hop.pinged = hop.pinged.Add(-30 * time.Second)
+			n.resolver.hops[at] = hop
+		}
+		n.expectRequests(t, 30*time.Second, n.peer.MAC[:])
+	})
+}
+
 func TestVerificationFollowsReachableTime(t *testing.T) {
 	withEachVersion(t, func(t *testing.T, n *network) {
 		n.keepKernelWaiting(t)
 		n.setNeighborOption(t, "base_reachable_time_ms", "600000")
 		clear(n.resolver.routes)
 		n.ping(t, 1, false)
+		setState(t, n.addresses[1], netlink.NUD_STALE)
 		n.expectRequests(t, 3*time.Minute)
 		n.expectRequests(t, time.Minute, n.peer.MAC[:])
 	})
@@ -126,6 +148,7 @@ func TestVerificationKeepsItsPaceAfterChangeOfKeys(t *testing.T) {
 		changed.Keys = &keys
 		n.Configure(changed)
 		n.Configure(original)
+		setState(t, n.addresses[1], netlink.NUD_STALE)
 		n.expectRequests(t, 0)
 		n.expectRequests(t, 12*time.Second, n.peer.MAC[:])
 	})
@@ -144,6 +167,10 @@ func TestVerificationFollowsNewGateway(t *testing.T) {
 	must.Do(t, netlink.NeighSet(old))
 	for now, end := time.Now(), time.Now().Add(2*time.Hour); now.Before(end); now = now.Add(neighborLife / 2) {
 		n.resolver.prepare(n.rails, n.batch(1, false), now)
+	}
+	for at, hop := range n.resolver.hops { // Return to the real time.
+		hop.pinged = time.Now()
+		n.resolver.hops[at] = hop
 	}
 	n.expectRequests(t, 3*time.Hour, entryOf(t, netip.MustParseAddr("10.78.0.254")).HardwareAddr)
 }
