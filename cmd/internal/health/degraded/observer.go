@@ -157,6 +157,10 @@ func (m *Machine) evaluateTrial(t *trial) {
 		t.asked = true
 		m.send(t.peer, m.newMessage(Message{Kind: kindAsk, Rail: t.rail}))
 	}
+	// Loss that has spread during the grace period must have a trial of its own before t ends. See hasSpread.
+	if control := t.settledControl(); control != nil && t.ticks() == m.trialTicks()-2*windowTicks {
+		m.suspect(suspicion{rail: t.rail, peer: *control, expected: t.loss()})
+	}
 	complete := t.ticks() >= m.trialTicks()
 	if !complete && (t.renews == nil || t.ticks() < renewalTicks) {
 		return
@@ -179,7 +183,7 @@ func (m *Machine) evaluateTrial(t *trial) {
 // controls, so only another trial can show that they have begun to lose pings too.
 func hasSpread(t, other *trial) bool {
 	c, ok := t.claim()
-	if !ok || !t.hasSettledCell() || other.ended || c.covers(other.rail, t.self, other.peer) {
+	if !ok || t.settledControl() == nil || other.ended || c.covers(other.rail, t.self, other.peer) {
 		return false
 	}
 	wider, ok := other.claim()

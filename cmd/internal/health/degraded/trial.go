@@ -1,6 +1,7 @@
 package degraded
 
 import (
+	"slices"
 	"time"
 
 	"rollcall/view"
@@ -100,13 +101,21 @@ func (t *trial) isSettled(index int) bool {
 	return c.paused && (expected >= cleanLosses || c.total.lost == 0 && expected >= flawlessLosses)
 }
 
-// hasSettledCell reports whether the trial has stopped pinging some of its controls.
-func (t *trial) hasSettledCell() bool {
-	return t.isSettled(cellNear) || t.isSettled(cellNeighbors) || t.isSettled(cellFar)
+// settledControl returns the control nearest to the suspect that the trial has stopped pinging, or nil.
+func (t *trial) settledControl() *view.Identity {
+	for _, c := range [...]int{cellNeighbors, cellNear, cellFar} {
+		if t.isSettled(c) {
+			return &t.cells[c].peers[0]
+		}
+	}
+	return nil
 }
 
 // add counts the outcomes of one tick.
 func (t *trial) add(probes []probe) {
+	if t.cells[cellSuspect].total.lost == 0 && slices.ContainsFunc(probes, isLostToSuspect) {
+		t.discardEvidence()
+	}
 	var tick [cells]count
 	for i := range probes {
 		p := &probes[i]
@@ -135,6 +144,17 @@ func (t *trial) add(probes []probe) {
 		t.bright++
 	}
 	t.batches++
+}
+
+func isLostToSuspect(p probe) bool { return p.full && p.cell == cellSuspect && p.outcome == Lost }
+
+// discardEvidence makes the evidence begin with the first loss. A stray loss may have started the trial just before a
+// fault, and the healthy ticks would then distort the symptom and count toward the fault's duration.
+func (t *trial) discardEvidence() {
+	t.small, t.flows, t.bright = count{}, [Flows]count{}, 0
+	for i := range t.cells {
+		t.cells[i] = cell{peers: t.cells[i].peers}
+	}
 }
 
 // ticks returns the length of the evidence about the suspect.
