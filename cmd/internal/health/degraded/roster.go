@@ -19,9 +19,10 @@ const (
 type roster struct {
 	Cluster
 	self     view.Identity
-	own      *Group          // own is the group of self, or nil if self is not a member.
-	position int             // position is the index of self in own.Members.
-	far      []view.Identity // far caches the result of farPeers.
+	own      *Group           // own is the group of self, or nil if self is not a member.
+	position int              // position is the index of self in own.Members.
+	near     []*view.Identity // near caches the result of nearPeers.
+	far      []view.Identity  // far caches the result of farPeers.
 }
 
 func newRoster(c Cluster, self string, lastGroup uint16) roster {
@@ -95,6 +96,25 @@ func (r *roster) leads(name string) bool {
 func (r *roster) isLeader() bool { return r.own != nil && r.own.Leader == r.self.Name }
 
 func (r *roster) isRoot() bool { return r.own != nil && r.Root == r.self.Name }
+
+// nearPeers returns the members of its own group that this node screens. A ping tests both directions, so in a large
+// group each node needs to cover only the half that follows it.
+//
+// The leader covers all members, so that its kernel keeps their neighbor entries and an epoch costs no broadcast. That
+// takes up to 55 s, so each member also covers the leader.
+func (r *roster) nearPeers() []*view.Identity {
+	if r.near != nil {
+		return r.near
+	}
+	members := r.own.Members
+	for i := 1; i < len(members); i++ {
+		peer := &members[(r.position+i)%len(members)]
+		if i <= max(ScreenPings, len(members)/2) || r.isLeader() || peer.Name == r.own.Leader {
+			r.near = append(r.near, peer)
+		}
+	}
+	return r.near
+}
 
 // farPeers returns the nodes of other groups that this node screens. Consecutive peers are in different groups.
 func (r *roster) farPeers() []view.Identity {

@@ -17,17 +17,15 @@ func (m *Machine) screen() {
 	if r.own == nil || m.config.Rails == 0 {
 		return
 	}
-	members, far := r.own.Members, r.farPeers()
-	if len(members) == 1 && len(far) == 0 {
+	members, far := r.nearPeers(), r.farPeers()
+	if len(members) == 0 && len(far) == 0 {
 		return
 	}
-	// A ping tests both directions, so in a large group each node needs to cover only the half that follows it.
-	span := min(len(members)-1, max(ScreenPings, len(members)/2))
-	near := nearShare(len(members), len(far))
+	near := nearShare(len(r.own.Members), len(far))
 	peers := make([]*view.Identity, ScreenPings)
 	for i := range peers {
 		if i < near {
-			peers[i] = &members[(r.position+1+(m.screens*near+i)%span)%len(members)]
+			peers[i] = members[(m.screens*near+i)%len(members)]
 		} else {
 			peers[i] = &far[(m.screens*(ScreenPings-near)+i)%len(far)]
 		}

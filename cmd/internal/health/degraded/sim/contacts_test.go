@@ -71,3 +71,28 @@ func TestFaultsAreNamedDuringColdStart(t *testing.T) {
 		w.expect(t, "D1", time.Minute, want)
 	}
 }
+
+// Linux forgets a neighbor after a minute, and the leader's next datagram to that member would cost a broadcast.
+func TestLeaderPingsEveryMemberWithinAMinute(t *testing.T) {
+	must.NeedTime(t)
+	for _, size := range []int{64, 128, 256} {
+		w := newWorld(shape{2, size, 1}, 1)
+		w.noise = 0
+		w.run(2 * time.Minute) // The leader meets its members.
+		leader := w.byName[w.cluster.Groups[0].Leader]
+		pinged, pingsLeader := map[*node]bool{}, map[*node]bool{}
+		w.onProbe = func(from, to *node) {
+			if from == leader && to.Group == leader.Group {
+				pinged[to] = true
+			} else if to == leader && from.Group == leader.Group {
+				pingsLeader[from] = true
+			}
+		}
+		if w.run(30 * second); len(pingsLeader) != size-1 {
+			t.Errorf("D1: %d of %d members pinged their leader in 30 s", len(pingsLeader), size-1)
+		}
+		if w.run(25 * second); len(pinged) != size-1 {
+			t.Errorf("D6: the leader pinged %d of %d members in 55 s", len(pinged), size-1)
+		}
+	}
+}
