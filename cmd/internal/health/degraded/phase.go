@@ -8,7 +8,8 @@ import (
 
 // A job pays once for all screens that are sent at the same time. But if all nodes sent them together, their pings
 // could overflow a switch, and would miss a link that is down only between the screens. The nodes therefore share a
-// few turns, which are spread evenly over ScreenInterval.
+// few turns, which are spread evenly over ScreenInterval. Each turn costs a job about the same, so the first 64 slots of
+// a group use only every other turn.
 //
 // Even one turn may be too much for a switch. A node whose screen loses a ping therefore avoids its turn for a while,
 // and for longer each time that the loss returns with it.
@@ -67,6 +68,12 @@ func (m *Machine) mayHaveOverflowed(screen []probe) bool {
 	return lost > 1 && m.phase.wasInTurn() && m.roster.position >= 2*turns
 }
 
+// turnOf returns the number of a node's turn. At most 8 of a group's first 128 slots share one.
+func turnOf(node view.Identity) uint16 {
+	const stride = 7 // The few members of a small group get turns that are far apart.
+	return (node.Slot*stride+node.Group)%turns&^1 + node.Slot/64%2
+}
+
 // nextScreen returns the time of the screen that follows the one that was due at the time last. The node keeps its
 // phase after a late wake-up, so that the turns do not coincide after a common pause.
 func (p *phase) nextScreen(self view.Identity, last, now time.Time) time.Time {
@@ -74,8 +81,7 @@ func (p *phase) nextScreen(self view.Identity, last, now time.Time) time.Time {
 	if p.window.IsZero() {
 		return next
 	}
-	const stride = 7 // The few members of a small group get turns that are far apart.
-	wanted := p.window.Add(time.Duration((self.Slot*stride+self.Group)%turns) * turnGap)
+	wanted := p.window.Add(time.Duration(turnOf(self)) * turnGap)
 	if p.since++; p.since <= p.avoidFor {
 		wanted = wanted.Add(p.ownDelay(turnGap))
 	}

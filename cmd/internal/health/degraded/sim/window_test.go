@@ -34,9 +34,19 @@ func TestScreensShareFewTurns(t *testing.T) {
 		before(w)
 		w.noise, w.faults = 0, nil
 		w.run(time.Minute)
-		if got := w.instants(); got != 16 {
-			t.Errorf("D5: a minute after %s, 64 nodes send pings at %d times, want 16", name, got)
+		if got := w.instants(); got != 8 {
+			t.Errorf("D5: a minute after %s, 64 nodes send pings at %d times, want 8", name, got)
 		}
+	}
+}
+
+// Further turns cost a job more, but a switch would otherwise get the pings of twice as many nodes at once.
+func TestLargeGroupUsesAllTurns(t *testing.T) {
+	w := newWorld(shape{1, 128, 1}, 1)
+	w.noise = 0
+	w.run(time.Minute)
+	if got := w.instants(); got != 16 {
+		t.Errorf("128 members send pings at %d times, want 16", got)
 	}
 }
 
