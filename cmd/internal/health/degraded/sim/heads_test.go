@@ -254,3 +254,20 @@ func (s *randomRun) workOnHeads() func() {
 	s.isExempt = true
 	return func() {}
 }
+
+// The other nodes' findings are too old to be passed to the new root, but have not expired yet.
+func TestRebootedHeadWithdrawsFindingsThatItMissed(t *testing.T) {
+	for off := 5 * second; off <= 40*second; off += 5 * second {
+		w := newWorldWithHeads(racks, 1, 1)
+		n := w.nodes[w.size+1]
+		w.failChecks(n, "disk")
+		w.expect(t, "D1", time.Minute, "node "+n.Name+" check_hung")
+		w.run(30 * second)
+		w.disconnect(off, true, w.heads()...)
+		w.failChecks(n)
+		w.run(off)
+		if _, ok := w.until(20*second, func() bool { return w.shows(nil, anyNode) }); !ok {
+			t.Errorf("D4: 20 s after a reboot of %v, %s shows %q", off, n.Name, n.labels())
+		}
+	}
+}
