@@ -101,19 +101,20 @@ func (m *Machine) startTrials() {
 func (m *Machine) newTrial(s suspicion) *trial {
 	r := &m.roster
 	t := &trial{suspicion: s, self: r.self, lastSent: m.now}
-	choose := func(from []view.Identity, except func(view.Identity) bool) []view.Identity {
-		usable := slices.DeleteFunc(slices.Clone(from), func(p view.Identity) bool {
+	usable := func(from []view.Identity, except func(view.Identity) bool) []view.Identity {
+		return m.contacts.preferKnown(slices.DeleteFunc(slices.Clone(from), func(p view.Identity) bool {
 			return p == r.self || p == s.peer || m.isBlamed(s.rail, p) || except != nil && except(p)
-		})
-		return slices.Clone(sample(&m.random, m.contacts.preferKnown(usable, controls), controls))
+		}), controls)
 	}
 	t.cells[cellSuspect].peers = []view.Identity{s.peer}
-	t.cells[cellNear].peers = choose(r.own.Members, nil)
+	t.cells[cellNear].peers = slices.Clone(sample(&m.random, usable(r.own.Members, nil), controls))
+	// Consecutive far peers are in different groups, so one further lossy group cannot make the whole cell lossy.
 	if s.peer.Group != r.self.Group {
 		t.cells[cellNeighbors].peers = m.neighborsOf(s)
-		t.cells[cellFar].peers = choose(r.farPeers(), func(p view.Identity) bool { return p.Group == s.peer.Group })
+		others := usable(r.farPeers(), func(p view.Identity) bool { return p.Group == s.peer.Group })
+		t.cells[cellFar].peers = consecutive(&m.random, others, controls)
 	} else if len(t.cells[cellNear].peers) == 0 {
-		t.cells[cellNear].peers = choose(r.farPeers(), nil)
+		t.cells[cellNear].peers = consecutive(&m.random, usable(r.farPeers(), nil), controls)
 	}
 	return t
 }

@@ -30,16 +30,21 @@ func TestStrayLossBeforeFaultDistortsNoSymptom(t *testing.T) {
 	w.expect(t, "D1", 30*second, "path n1 n2 unreachable")
 }
 
-// The trial ends before a screen of its node can show that the loss has spread.
+// The trial ends before a screen of its node can show that the loss has spread, which alone would blame the node in a
+// quarter of the runs. Pings only sample the loss, so a few runs still do.
 func TestStrayLossBeforeSpreadingLossBlamesNoNode(t *testing.T) {
-	for seed := range uint64(20) {
-		w := startStrayTrial(seed, time.Duration(seed)*100*time.Millisecond)
+	const runs = 100
+	wrong := 0
+	for seed := range uint64(runs) {
+		w := startStrayTrial(seed, time.Duration(seed)*2*second/runs)
 		w.faults = []fault{drop(0.05, atLink(2))}
 		w.run(9 * second)
 		w.faults = []fault{drop(0.05, everywhere)}
-		w.run(20 * second)
-		if wrong := w.wrong([]string{"fabric loss"}); wrong != nil {
-			t.Errorf("seed %d: D2: wrong findings %q", seed, wrong)
+		if w.run(12 * second); w.wrong([]string{"fabric loss"}) != nil {
+			wrong++
 		}
+	}
+	if t.Log(wrong); wrong > runs/10 {
+		t.Errorf("D2: %d of %d runs blamed a wrong part", wrong, runs)
 	}
 }

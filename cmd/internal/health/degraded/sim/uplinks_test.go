@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestTwoLossyUplinksAreNamed lets the uplinks of two groups lose 5% simultaneously. In large groups, the members of a
-// healthy group sometimes blame the fabric, so a few runs may be late.
+// TestTwoLossyUplinksAreNamed lets the uplinks of two groups lose 5% simultaneously. Pings sample the loss, so a few runs
+// may be late.
 func TestTwoLossyUplinksAreNamed(t *testing.T) {
 	const runs = 40
 	want := []string{"uplink g1 loss", "uplink g2 loss"}
@@ -14,7 +14,7 @@ func TestTwoLossyUplinksAreNamed(t *testing.T) {
 		in      shape
 		within  time.Duration
 		lateMax int
-	}{{racks, 30 * second, runs / 20}, {shape{4, 16, 1}, time.Minute, runs / 5}} {
+	}{{racks, 30 * second, runs / 20}, {shape{4, 16, 1}, time.Minute, runs / 20}} {
 		late, wrong := 0, 0
 		for seed := range uint64(runs) {
 			w := newWorld(c.in, seed)
