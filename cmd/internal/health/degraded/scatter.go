@@ -128,3 +128,16 @@ func (e *evidence) mayBeScattered(g *groupEvidence) bool {
 	}
 	return accused >= scatterMin
 }
+
+// mayBeScatteredBetweenGroups reports whether so many nodes have yet to confirm an accusation from another group that
+// the claims under way may show a scattered fault.
+func (e *evidence) mayBeScatteredBetweenGroups() bool {
+	accused := 0
+	for _, n := range e.nodes {
+		isOpen := func(a accusation) bool { return a.from != n.node.Group && e.accusationBy(n, a.Node) == nil }
+		if len(n.all)+len(n.remote) == 0 && !e.stands(nodeFinding(n.node.Name)) && slices.ContainsFunc(e.unexplainedAccusers(n), isOpen) {
+			accused++
+		}
+	}
+	return accused >= 2*scatterMin
+}
