@@ -121,6 +121,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	if err != nil {
 		return healthCritical, err.Error(), ""
 	}
+	isAnnounced := announcedFindings(d.Members)
 	d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Off || s.Virtual && m.State == view.Absent })
 	var f checkResult
 	missing := missingNodes(d)
@@ -138,7 +139,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 		if stale := staleNodes(d); len(stale) > 0 {
 			f.add(othersHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
 		}
-		f.judgeFindings(d, s.Node, othersHealth)
+		f.judgeFindings(d, isAnnounced, s.Node, othersHealth)
 		f.judgeChecks(s, d)
 	}
 	f.judgeNode(s, d.Valid)
@@ -180,11 +181,10 @@ func (f *checkResult) judgeMissing(missing []string, all int, warning, critical 
 
 // judgeFindings lists the findings. One that blames the node self is a warning, and any other has the health others.
 // Acknowledged findings, and those about nodes with announced maintenance, do not affect the health.
-func (f *checkResult) judgeFindings(d *publish.Document, self string, others health) {
+func (f *checkResult) judgeFindings(d *publish.Document, isAnnounced func(*publish.Finding) bool, self string, others health) {
 	if len(d.Findings) == 0 {
 		return
 	}
-	isAnnounced := announcedFindings(d)
 	h := healthOK
 	var texts []string
 	for _, finding := range d.Findings {
@@ -206,20 +206,26 @@ func (f *checkResult) judgeFindings(d *publish.Document, self string, others hea
 }
 
 // announcedFindings returns a function that reports whether announced work explains a finding. One announced node
-// suffices for a finding about nodes. A finding about groups or the fabric needs a whole group or the whole cluster.
-func announcedFindings(d *publish.Document) func(*publish.Finding) bool {
-	announced, hasUnannounced := map[string]bool{}, map[uint16]bool{}
-	for _, m := range d.Members {
+// suffices for a finding about nodes. A finding about groups or the fabric needs an announcement for each of their
+// configured nodes, as in the alert RollcallDegraded.
+func announcedFindings(configured []publish.Member) func(*publish.Finding) bool {
+	announced, hasAnnounced, hasUnannounced := map[string]bool{}, map[uint16]bool{}, map[uint16]bool{}
+	for _, m := range configured {
 		if m.Expected != nil || m.Outage != nil {
-			announced[m.Name] = true
+			announced[m.Name], hasAnnounced[m.Group] = true, true
 		} else {
 			hasUnannounced[m.Group] = true
 		}
 	}
+	isInService := func(group uint16) bool { return hasUnannounced[group] || !hasAnnounced[group] }
 	return func(f *publish.Finding) bool {
-		return len(hasUnannounced) == 0 ||
-			slices.ContainsFunc(f.Nodes, func(name string) bool { return announced[name] }) ||
-			slices.ContainsFunc(f.GroupIDs, func(group uint16) bool { return !hasUnannounced[group] })
+		switch {
+		case len(f.Nodes) > 0:
+			return slices.ContainsFunc(f.Nodes, func(name string) bool { return announced[name] })
+		case len(f.GroupIDs) > 0:
+			return !slices.ContainsFunc(f.GroupIDs, isInService)
+		}
+		return len(announced) > 0 && len(hasUnannounced) == 0
 	}
 }
 

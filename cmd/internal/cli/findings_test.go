@@ -69,21 +69,36 @@ func TestBlockedFindingsAreListedAndFail(t *testing.T) {
 
 func TestCheckExcusesFindingsAboutAnnouncedGroups(t *testing.T) {
 	announced := &publish.Expected{}
-	members := []publish.Member{{Group: 1, Outage: announced}, {Group: 2, Outage: announced}, {Group: 2}}
+	members := []publish.Member{
+		{Name: "a1", Group: 1, State: view.Alive, Outage: announced},
+		{Name: "b1", Group: 2, State: view.Alive, Expected: announced},
+		{Name: "c1", Group: 3, State: view.Alive, Outage: announced},
+		{Name: "c2", Group: 3, State: view.Alive},
+		{Name: "d1", Group: 4, State: view.Absent, Off: true},
+	}
+	about := func(groups ...uint16) publish.Finding {
+		return publish.Finding{Scope: publish.ScopeGroupPath, GroupIDs: groups}
+	}
+	fabric := publish.Finding{Scope: publish.ScopeFabric}
 	for name, c := range map[string]struct {
 		finding publish.Finding
 		members []publish.Member
 		want    health
 	}{
-		"whole group":       {publish.Finding{Scope: publish.ScopeGroup, GroupIDs: []uint16{1}}, members, healthOK},
-		"part of a group":   {publish.Finding{Scope: publish.ScopeGroup, GroupIDs: []uint16{2}}, members, healthWarning},
-		"whole cluster":     {publish.Finding{Scope: publish.ScopeFabric}, members[:2], healthOK},
-		"part of a cluster": {publish.Finding{Scope: publish.ScopeFabric}, members, healthWarning},
+		"whole group":                {about(1), members, healthOK},
+		"part of a group":            {about(3), members, healthWarning},
+		"both groups":                {about(1, 2), members, healthOK},
+		"one of two groups":          {about(1, 3), members, healthWarning},
+		"group that is normally off": {about(4), members, healthWarning},
+		"unknown group":              {about(5), members, healthWarning},
+		"whole cluster":              {fabric, members[:2], healthOK},
+		"part of a cluster":          {fabric, members, healthWarning},
+		"cluster that is off":        {fabric, members[4:], healthWarning},
 	} {
-		var f checkResult
-		f.judgeFindings(&publish.Document{Members: c.members, Findings: []publish.Finding{c.finding}}, "head1", healthWarning)
-		if f.worst != c.want {
-			t.Errorf("%s: got %v, want %v", name, f.worst, c.want)
+		f := start(t)
+		f.set(func(d *publish.Document) { d.Members, d.Findings = c.members, []publish.Finding{c.finding} })
+		if r := invoke(t.Context(), f.socket, "check", "--warning", "0"); r.code != int(c.want) {
+			t.Errorf("%s: got %v, want %v", name, r, c.want)
 		}
 	}
 }
