@@ -3,7 +3,9 @@ package maintenance
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -163,5 +165,57 @@ func TestMemberFetchesAgainIfItsLeaderReturnsLater(t *testing.T) {
 		time.Sleep(time.Second)
 		leader.CheckReturns()
 		m.expect(t, []string{"cn002:1", "cn002:1"})
+	})
+}
+
+// The kernel keeps the view valid while a daemon is stopped. A node may return and crash meanwhile, so that the daemon
+// never sees it in a view.
+func TestDaemonFetchesEndsAfterItWasStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		witness := witnessOfReturn(t, start)
+		m := startMember(t, func(context.Context) (*rpc.Announcements, error) { return witness.Answer(), nil })
+		m.survey.Config.AgentGrace = 10 * time.Second
+		m.noteRejoin()
+		must.Do(t, m.Merge(untilBack("cn1", start)))
+		for range 60 {
+			time.Sleep(5 * time.Second) // An idle loop sleeps for half of that grace.
+			m.noteRejoin()
+		}
+		m.expect(t, nil, "cn1") // The daemon is stopped for this hour.
+		m.noteRejoin()
+		m.expect(t, []string{"cn002:1"})
+	})
+}
+
+// The leaders of 40 among 160 groups do not answer, and only the last group has seen the end.
+func TestSilentGroupsDoNotDelayTheFetchFromOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		witness := witnessOfReturn(t, start)
+		head, _ := newTestStore(t, t.TempDir())
+		head.changed = func(_, _ []string) {}
+		must.Do(t, head.Merge(untilBack("cn1", start)))
+		leaders := slices.Repeat([]string{"silent", "unaware", "unaware", "unaware"}, 40)
+		leaders[len(leaders)-1] = "witness"
+		var pending atomic.Int32
+		head.Fetch = func(ctx context.Context, daemon string) (*rpc.Announcements, error) {
+			defer pending.Add(-1)
+			if n := pending.Add(1); n > fetchesMax {
+				t.Errorf("%d fetches are pending, want at most %d", n, fetchesMax)
+			}
+			switch daemon {
+			case "silent":
+				<-ctx.Done()
+				return nil, ctx.Err()
+			case "witness":
+				return witness.Answer(), nil
+			}
+			return &rpc.Announcements{}, nil
+		}
+		head.fetchFromEach(t.Context(), leaders)
+		if took, announced := time.Since(start), head.Snapshot().Down.active(time.Now()); took > 3*time.Second || len(announced) > 0 {
+			t.Errorf("after %v, the announced nodes are %v; want none after at most 3s", took, announced)
+		}
 	})
 }
