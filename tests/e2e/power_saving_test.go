@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
@@ -78,4 +79,59 @@ func (o *operator) suspend(nodes ...string) {
 		o.Fatalf("SuspendProgram: %v: %s", err, o.output)
 	}
 	o.must(o.Kill(nodes...))
+}
+
+// TestPowerSavingWhileHeadStarts runs the SuspendProgram before the rebooted head node has a view. The node is still
+// running when the cluster is back, which must not count as its return.
+func TestPowerSavingWhileHeadStarts(t *testing.T) { retryOnStall(testPowerSavingWhileHeadStarts)(t) }
+
+func testPowerSavingWhileHeadStarts(t T) {
+	t.Parallel()
+	o := newOperator(t, cluster.Options{Heads: 1, Groups: 3, PerGroup: 3, Interval: defaultInterval, NoQuarantine: true})
+	o.start(o.on)
+	o.agreed(o.on...)
+	const head, idle = "n01", "n07"
+	o.must(o.Kill(head))
+	labtest.Poll(t, waitTimeout, "the cluster is away", func() string {
+		if status := ask[publish.StatusDocument](o.rig, idle, "status"); status.Valid {
+			return "the view is valid"
+		}
+		return ""
+	})
+	o.must(o.Boot(head))
+	o.must(o.WaitForAPI(labtest.Within(t, waitTimeout), head))
+	o.run(0, head, "expect", "down", idle, "--until-back", "--reason", "power saving")
+	o.agreed(o.on...)
+	o.must(o.Kill(idle))
+	o.run(0, head, "wait", idle, "planned", "-t", "20s")
+
+	o.must(o.Boot(idle))
+	o.agreed(o.on...)
+	o.must(o.Kill(idle))
+	o.run(0, head, "wait", idle, "gone", "-t", "20s")
+}
+
+// TestStoppedDaemonLearnsOfReturn lets an announced node return and crash while another node's daemon is stopped.
+func TestStoppedDaemonLearnsOfReturn(t *testing.T) { retryOnStall(testStoppedDaemonLearnsOfReturn)(t) }
+
+func testStoppedDaemonLearnsOfReturn(t T) {
+	t.Parallel()
+	o := newOperator(t, cluster.Options{Heads: 1, Groups: 3, PerGroup: 4, Interval: defaultInterval, NoQuarantine: true})
+	o.start(o.on)
+	o.agreed(o.on...)
+	const head, crashing, idle = "n01", "n08", "n09"
+	sleeper := o.follower("n02", "n03", "n04", "n05").Name
+	for _, name := range []string{crashing, idle} {
+		o.suspend(name)
+		o.run(0, sleeper, "wait", name, "planned", "-t", "60s")
+	}
+	o.must(o.Signal(syscall.SIGSTOP, sleeper))
+	o.must(o.Boot(crashing))
+	o.run(0, head, "wait", crashing, "alive", "-t", "60s")
+	o.must(o.Kill(crashing))
+	o.run(0, head, "wait", crashing, "gone", "-t", "60s")
+	time.Sleep(12 * time.Second) // A shorter pause looks like the sleep of an idle daemon. A real boot takes longer.
+	o.must(o.Signal(syscall.SIGCONT, sleeper))
+	o.run(0, sleeper, "wait", crashing, "gone", "-t", "20s")
+	o.run(0, sleeper, "wait", idle, "planned", "-t", "20s")
 }

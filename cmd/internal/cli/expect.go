@@ -82,10 +82,13 @@ seconds, provided that there is a successor that is not expected to be down.
 With --until-back, the announcement has no time limit, and ends for each node when that node has
 rebooted and joined. Use it for power saving, or to dismiss a crashed node that may never return.
 A node that is out of the view already is back when it joins, even without a reboot. The others
-must go down within 15 minutes, because any that is a member after that counts as back.
+must go down within 15 minutes, because any that is a member after that counts as back. A daemon
+that is stopped for less than 12 seconds misses a return if the node also crashes in that time.
 
 The command warns if a group would lose its quorum without the nodes. If the whole cluster would,
-it refuses unless you give --force and --for.
+it refuses unless you give --force and --for. After a restart of the cluster or of its only head
+node, the command waits up to 20 seconds for a view and, with --until-back, for these nodes to
+rejoin. It fails if there is still no view, or if the daemon is not running.
 
 The command also lists the VMs on these nodes. With --drain, it live-migrates them before it
 returns, and the nodes get no new VMs until you run rollcall vc undrain.`,

@@ -63,12 +63,16 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	if o.UntilBack {
 		o.For = unlimited
 	}
+	isDowntime := o.For > 0 && !o.Outage && o.Finding == ""
+	if isDowntime {
+		s.awaitMembers(ctx, &o)
+	}
 	announcements, now := s.Maintenance.Snapshot(), time.Now()
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
 		return nil, err
 	}
 	// The quorum returns after an outage, because the nodes keep their registers.
-	if o.For > 0 && !o.Outage && o.Finding == "" {
+	if isDowntime {
 		if warnings, err = s.checkQuorum(ctx, &o); err != nil {
 			return nil, err
 		}
@@ -94,6 +98,31 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 			hostlist.Fold(reported.Silent)))
 	}
 	return warnings, nil
+}
+
+// membersWait limits awaitMembers. It leaves time for the broadcast within the 30 s that a command may take.
+const membersWait = 20 * time.Second
+
+// awaitMembers gives a cluster that was away time to return, as after a reboot of the only head node. An announcement of
+// downtime needs a view. With UntilBack, it also needs the running nodes in that view, because it would otherwise end as
+// soon as they rejoin.
+func (s *Source) awaitMembers(ctx context.Context, o *publish.Expectation) {
+	ctx, cancel := context.WithTimeout(ctx, membersWait)
+	defer cancel()
+	isLate := func(d snapshot.Departed) bool {
+		return o.UntilBack && d.IsAwaited() && slices.Contains(o.Nodes, d.Name)
+	}
+	for {
+		changed := s.Changed()
+		if in := s.Installed(); in != nil && !slices.ContainsFunc(in.Gone(), isLate) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // announcement converts a request into the record that daemons exchange.

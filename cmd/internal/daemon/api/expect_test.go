@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -80,5 +81,41 @@ func TestAnnouncementThatARestartWouldUndoIsAnError(t *testing.T) {
 		if isKept := c.isWritable || c.hasPeers; isKept != (err == nil) || err != nil && !strings.Contains(err.Error(), "make it writable") {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+// The cluster returns in two steps: the first view after 2 s, and cn003 after 4 s. A node that was running all the time
+// must be recorded with its boot, because its announcement would otherwise end when it rejoins.
+func TestDowntimeWaitsForTheClusterToReturn(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps   int
+		took    time.Duration
+		wantErr error
+	}{
+		"no view":            {0, membersWait, snapshot.ErrNoView},
+		"the node stays out": {1, membersWait, nil},
+		"the node rejoins":   {2, 4 * time.Second, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _, _ := newSource()
+			s.Maintenance.Push = func(context.Context, string, rpc.Scope, *rpc.Announcements) (*publish.VerifyDocument, error) {
+				return peerAnswer(), nil
+			}
+			start, full := time.Now(), s.Installed()
+			late := snapshot.Departed{Identity: view.Identity{Name: "cn003", Group: 4}, Presumed: &snapshot.Presumption{Until: start.Add(time.Hour)}}
+			views := []*snapshot.View{full.WithHistory(full.Since(), []snapshot.Departed{late}), full}
+			s.Install(nil)
+			go func() {
+				for _, in := range views[:c.steps] {
+					time.Sleep(2 * time.Second)
+					s.Install(in)
+					s.Raise()
+				}
+			}()
+			_, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn003"}, UntilBack: true, Why: "power saving"})
+			if took := time.Since(start); !errors.Is(err, c.wantErr) || took != c.took {
+				t.Errorf("%s: got %v after %v, want %v after %v", name, err, took, c.wantErr, c.took)
+			}
+		})
 	}
 }
