@@ -27,6 +27,7 @@ type effectRunner struct {
 	parts       *part.Registry
 	maintenance *maintenance.Store
 	warnings    *warningSet
+	findingLog  findingLogger
 	clock       *window.Clock
 	clockSync   *window.Synchronizer
 	instruments *api.Instruments
@@ -122,5 +123,6 @@ func (fx *effectRunner) tick() {
 	fx.warnings.host.tick()
 	description := fx.plane.Describe()
 	fx.warnings.logChanges(&description)
+	fx.findingLog.tick(fx.log, fx.expected)
 	fx.notifier.tick()
 }

@@ -7,6 +7,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/control"
+	"rollcall/view/publish"
 )
 
 // expectations separates the effects of announced work from faults, so that only faults are logged as warnings and
@@ -26,12 +27,38 @@ func (x expectations) covers(names ...string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !announced.Covers(name, now) })
 }
 
+// coversSelf reports whether an announcement applies to this node.
+func (x expectations) coversSelf() bool { return x.cfg != nil && x.covers(x.cfg.Node) }
+
+// explainsFinding reports whether announcements explained a finding at a time. As in rollcall check, that takes one of
+// its nodes, or else all nodes of its groups or of the cluster.
+func (x expectations) explainsFinding(f *publish.Finding, at time.Time) bool {
+	if x.cfg == nil {
+		return false
+	}
+	announced := x.announcements()
+	if len(f.Nodes) > 0 {
+		return slices.ContainsFunc(f.Nodes, func(name string) bool { return announced.Covers(name, at) })
+	}
+	groups := 0
+	for _, g := range x.cfg.Groups {
+		if len(f.GroupIDs) > 0 && !slices.Contains(f.GroupIDs, g.ID) {
+			continue
+		}
+		if slices.ContainsFunc(g.Nodes, func(name string) bool { return !announced.Covers(name, at) }) {
+			return false
+		}
+		groups++
+	}
+	return groups >= max(len(f.GroupIDs), 1)
+}
+
 // explainsLostView reports whether this node is leaving, or whether work on it or on the quorum was announced.
 func (x expectations) explainsLostView() bool {
 	if x.cfg == nil {
 		return false
 	}
-	return x.isLeaving() || x.covers(x.cfg.Node) || time.Now().Before(x.announcements().AwayUntil(x.cfg))
+	return x.isLeaving() || x.coversSelf() || time.Now().Before(x.announcements().AwayUntil(x.cfg))
 }
 
 // deservesWarning reports whether an event shows a fault that no announcement explains.
@@ -43,8 +70,8 @@ func (x expectations) deservesWarning(e *control.Event) bool {
 		return e.Level == 0 && !x.covers(e.Removed...)
 	case control.EventInstalled:
 		return e.Level > 0 && x.isFailure(e)
-	case control.EventRailLost:
-		return !x.covers(e.Nodes...)
+	case control.EventRailLost: // The fault may be at either end.
+		return !x.covers(e.Nodes...) && !x.coversSelf()
 	case control.EventLost:
 		return !x.explainsLostView()
 	case control.EventRemoved: // A node that is removed from a higher level is still in the cluster.
