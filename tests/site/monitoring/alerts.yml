@@ -450,6 +450,26 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RollcallDaemonUnreachable",instance="cn002.hpc.example:7747"}', value: 1}]
 
+  # The head node's kernel keeps the views valid, but only its daemon reports the racks that have no leader.
+  - name: the daemon of the only head node is stopped while a rack is off as announced, and then cn102 fails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x5 0x25'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn101:7747"}', values: '0x30'}
+      - {series: 'up{job="rollcall",instance="cn102:7747"}', values: '1x8 0x22'}
+      - {series: 'rollcall_leader{cluster="tofu",job="rollcall",instance="head1:7747",level="1"}', values: '1x5 stale'}
+      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn101",state="planned"}', values: '1x5 stale'}
+      - {series: 'rollcall_expected_down_timestamp_seconds{cluster="tofu",job="rollcall",instance="head1:7747",node="cn101"}', values: '3600x5 stale'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x30'}
+      - {series: 'rollcall_heads_info{cluster="tofu",job="rollcall",instance="cn001:7747",heads="head1"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="RollcallDaemonUnreachable",instance="head1:7747"}', value: 1}
+          - {labels: '{alertname="RollcallDaemonUnreachable",instance="cn102:7747"}', value: 1}
+
   - name: one rail fails in announced outages of rack1 and of a whole cluster, and in rack2 with one announced node
     interval: 1m
     input_series:
@@ -469,3 +489,56 @@ tests:
       - expr: count by (alertname, cluster, groups) (ALERTS{alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{alertname="RollcallDegraded",cluster="tofu",groups="rack2"}', value: 1}]
+
+  - name: the cluster is shut down while one node is switched off
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x70'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x70'}
+      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '0x70'}
+      - {series: 'rollcall_leader{cluster="tofu",job="rollcall",instance="head1:7747",level="1"}', values: '1x5 stale'}
+      - {series: 'rollcall_expected_down{cluster="tofu",job="rollcall",instance="head1:7747",node="cn002",state="planned"}', values: '1x5 stale'}
+      - {series: 'rollcall_expected_down_timestamp_seconds{cluster="tofu",job="rollcall",instance="head1:7747",node="cn002"}', values: '3600x5 stale'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x5 0x65'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '1x5 0x65'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '0x5 1x65'}
+      - {series: 'rollcall_left{cluster="tofu",job="rollcall",instance="cn001:7747"}', values: '0x5 1x65'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"}) # The announcement has ended.
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RollcallNoDaemonAnswers"}', value: 1}]
+
+  - name: a node returns from an announcement without an end, but does not serve its metrics
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x30'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '0x30'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x30'}
+      - {series: 'rollcall_nodes{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '2x30'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head1:7747",group="g",state="alive"}', values: '1x10 2x20'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head1:7747",group="g",state="planned"}', values: '1x10 0x20'}
+      - {series: 'rollcall_expected_down_timestamp_seconds{cluster="tofu",job="rollcall",instance="head1:7747",node="cn001"}', values: '3153600000x10 stale'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 10m}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RollcallDaemonUnreachable",instance="cn001:7747"}', value: 1}]
+
+  - name: paths between groups fail while rack1 and rack3 are announced
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="loss",scope="group_path",groups="rack1,rack2"}', values: '1x10'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="loss",scope="group_path",groups="rack1,rack3"}', values: '1x10'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="loss",scope="group_path",groups="rack2,rack3"}', values: '1x10'}
+      - {series: 'rollcall_members{cluster="tofu",instance="a",group="rack1",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_members{cluster="tofu",instance="b",group="rack2",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_members{cluster="tofu",instance="c",group="rack3",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="a",group="rack1",node="a",state="alive"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="c",group="rack3",node="c",state="alive"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, groups) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RollcallDegraded",groups="rack1,rack2"}', value: 1}
+          - {labels: '{alertname="RollcallDegraded",groups="rack2,rack3"}', value: 1}

@@ -73,6 +73,13 @@ var causes = []cause{
 		s.shutDown(head)
 		s.awaitNoView(s.Names()[1:]...)
 	}},
+	{name: "the head node's daemon is stopped while a rack is off", alert: "RollcallDaemonUnreachable", apply: func(s site, r *recording) {
+		s.suspend(secondRack...)
+		s.shutDown(cloud...)
+		s.awaitAllBut(slices.Concat(secondRack, cloud)...)
+		r.hold(5 * time.Minute)
+		s.must(s.Terminate(syscall.SIGTERM, head))
+	}},
 	{name: "all nodes lose power", alert: "RollcallNoDaemonAnswers", apply: func(s site, _ *recording) {
 		s.must(s.Kill(s.Names()...))
 	}},

@@ -145,17 +145,25 @@ func (r *recording) parse(text string) samples {
 func (r *recording) expectAlerts(names ...string) {
 	r.Helper()
 	r.stop()
-	rules, err := filepath.Abs(alerts)
-	must.Do(r, err)
 	var length time.Duration
 	for _, m := range r.moments {
 		length += m.lasts
 	}
-	type object = map[string]any
 	var want []object
 	for _, name := range names {
 		want = append(want, object{"labels": fmt.Sprintf("{alertname=%q}", name), "value": 1})
 	}
+	r.replay(object{"expr": firedWithin(length), "eval_time": length.String(), "exp_samples": want})
+}
+
+// object is a part of a test file for promtool.
+type object = map[string]any
+
+// replay runs promtool's tests of expressions on the moments, at each scrape interval.
+func (r *recording) replay(tests ...object) {
+	r.Helper()
+	rules, err := filepath.Abs(alerts)
+	must.Do(r, err)
 	for _, interval := range scrapeIntervals {
 		var input []object
 		for i, t := range r.targets {
@@ -167,7 +175,7 @@ func (r *recording) expectAlerts(names ...string) {
 		// YAML includes JSON.
 		text, err := json.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": interval.String(), "tests": []object{{
 			"name": fmt.Sprint("a scrape every ", interval), "interval": replayStep.String(), "input_series": input,
-			"promql_expr_test": []object{{"expr": firedWithin(length), "eval_time": length.String(), "exp_samples": want}},
+			"promql_expr_test": tests,
 		}}})
 		must.Do(r, err)
 		file := filepath.Join(r.TempDir(), fmt.Sprintf("every-%v.yml", interval))

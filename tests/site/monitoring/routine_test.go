@@ -12,6 +12,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
 )
 
@@ -171,5 +172,43 @@ func TestHeadRebootsWhileAllNodesAreOff(t *testing.T) {
 	s.must(s.Boot(head))
 	s.awaitAllBut(off...)
 	r.hold(30 * time.Minute)
+	r.expectAlerts()
+}
+
+// TestAnnouncedOutageOfRailIsQuiet cuts the second rail of a node, of a rack and of all nodes, as announced. No daemon
+// may log a warning, and no alert may fire.
+func TestAnnouncedOutageOfRailIsQuiet(t *testing.T) {
+	must.NeedSite(t)
+	s := startSite(t, cluster.Options{Rails: 2})
+	r := record(t, s.Cluster)
+	before := s.warnings()
+	for _, outage := range []struct {
+		scope string
+		names []string
+	}{{"node", []string{victim}}, {"group", firstRack}, {"fabric", s.Names()}} {
+		s.run(head, "expect", "outage", strings.Join(outage.names, ","), "--for", "1h", "--reason", "firmware")
+		s.must(s.CutRail(1, netlab.Closed, outage.names...))
+		s.awaitSample(`rollcall_finding_info.*scope="` + outage.scope + `".*`)
+		r.hold(10 * time.Minute)
+	}
+	time.Sleep(15 * time.Second) // RPCs must fail for 10 s to cause a warning.
+	for _, line := range s.warnings() {
+		if !slices.Contains(before, line) {
+			s.Errorf("a daemon has logged %s", line)
+		}
+	}
+	r.expectAlerts()
+}
+
+// TestShutdownWhileNodeIsOff shuts the cluster down while power saving has switched a node off.
+func TestShutdownWhileNodeIsOff(t *testing.T) {
+	must.NeedSite(t)
+	s := startSite(t, cluster.Options{})
+	r := record(t, s.Cluster)
+	s.suspend(victim)
+	r.hold(5 * time.Minute)
+	s.run(head, "shutdown")
+	s.awaitNoView(cluster.Without(s.Names(), victim)...)
+	r.hold(lasting)
 	r.expectAlerts()
 }

@@ -114,6 +114,14 @@ func (s site) shutDown(names ...string) {
 	s.must(s.Leave(labtest.Within(s, waitTimeout), names...))
 }
 
+// suspend announces nodes and cuts their power, as power saving does.
+func (s site) suspend(names ...string) {
+	s.Helper()
+	s.run(head, "expect", "down", strings.Join(names, ","), "--until-back", "--reason", "power saving")
+	s.must(s.Kill(names...))
+	s.awaitAllBut(names...)
+}
+
 // configure adds a setting to the configuration file of a node.
 func (s site) configure(node, key, value string) {
 	s.Helper()

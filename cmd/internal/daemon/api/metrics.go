@@ -175,8 +175,19 @@ func (m metrics) group(out metric.Scrape, g *config.Group) {
 		}
 		if member.Expected != nil || member.Outage != nil {
 			out.Emit(expectedDown, 1, name, member.Name, member.State.String())
+			out.Emit(expectedUntil, float64(lastEnd(member.Expected, member.Outage).Unix()), member.Name)
 		}
 	}
+}
+
+// lastEnd returns when the last of the announcements ends. It ignores those that are nil.
+func lastEnd(announcements ...*publish.Expected) (last time.Time) {
+	for _, e := range announcements {
+		if e != nil && e.Until.After(last) {
+			last = e.Until
+		}
+	}
+	return last
 }
 
 func (m metrics) counters(out metric.Scrape, h *Health) {
@@ -235,6 +246,8 @@ var (
 	expectedDown = metric.Gauge("expected_down",
 		"1 for each node that is expected to be down or has an announced network outage. Reported by the same nodes as rollcall_members.",
 		"group", "node", "state")
+	expectedUntil = metric.Gauge("expected_down_timestamp_seconds",
+		"Unix time at which the announcements of a node in rollcall_expected_down end. With --until-back, it is a century ahead.", "node")
 	offGauge = metric.Gauge("off",
 		"1 for each node in normally_off that is absent or has left. Reported by the same nodes as rollcall_members.", "group", "node", "state")
 	roundTrip = metric.Gauge("heartbeat_rtt_seconds",

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -95,6 +96,7 @@ func TestMetrics(t *testing.T) {
 		t.Error("the process metrics are missing")
 	}
 	text = strings.Replace(ofProcess.ReplaceAllString(text, ""), version.String(), "VERSION", 1)
+	text = regexp.MustCompile(`(rollcall_expected_down_timestamp_seconds\{.*\}) .*`).ReplaceAllString(text, "$1 TIME")
 	datadriven.RunTest(t, "testdata/metrics", func(*testing.T, *datadriven.TestData) string { return text })
 }
 
@@ -150,6 +152,7 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 		`rollcall_members{cluster="tofu",group="rack6",state="absent"} 1`,
 		`rollcall_member_state{cluster="tofu",node="en001",state="gone"} 1`,
 		`rollcall_expected_down{cluster="tofu",group="rack6",node="en002",state="planned"} 1`,
+		fmt.Sprint(`rollcall_expected_down_timestamp_seconds{cluster="tofu",node="en002"} `, float64(s.Maintenance.Snapshot().Down["en002"].Until.Unix())),
 	} {
 		if !strings.Contains(text, want+"\n") {
 			t.Errorf("missing series %s", want)

@@ -47,17 +47,36 @@ groups:
               or rollcall:expected_away
           ) > time()
 
-      # The nodes whose daemon need not answer, because they are off as intended, or another alert counts them. The
-      # leaders report them, so the last report applies while a cluster is away. The names lose their domains.
+      # The nodes whose daemon need not answer, as the leaders report them. The names lose their domains. The value is the
+      # time until which the excuse holds without a new report: the end of an announcement, or infinity for a node that has
+      # left or is normally off. It is 1 for any other node, because that excuse is only that another alert counts it.
+      # Reports are missing after a shutdown, or if the cluster leader's daemon is stopped while a rack is off. A node that
+      # stays down then keeps its excuse until that time. While a cluster is away, its one alert covers all excuses.
       - record: rollcall:excused_nodes
         expr: |
           max by (cluster, exported_cluster, node) (
             label_replace(
-              label_replace(rollcall_expected_down or rollcall_member_state, "node", "$1", "exported_node", "(.+)"),
+              label_replace(
+                rollcall_expected_down_timestamp_seconds or Inf * (rollcall_member_state{state="left"} or rollcall_off)
+                  or rollcall_expected_down or rollcall_member_state,
+                "node", "$1", "exported_node", "(.+)"
+              ),
               "node", "$1", "node", "([^.]+).*"
             )
           )
-            or (max_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away)
+            or last_over_time(rollcall:excused_nodes[5m]) > time()
+              and on (node) label_replace(up{job="rollcall"} == 0, "node", "$1", "instance", "([^.:]+).*")
+              unless on (cluster, exported_cluster)
+                sum by (cluster, exported_cluster) (max by (cluster, exported_cluster, group) (sum without (state) (rollcall_members)))
+                  >= max by (cluster, exported_cluster) (rollcall_nodes)
+            or last_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away
+
+      # The targets that do not answer and have no excuse. A target's address must start with the node name, as in cn007:7747.
+      - record: rollcall:unreachable
+        expr: |
+          up{job="rollcall"} == 0 unless on (job, instance) (
+            label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*") and on (node) rollcall:excused_nodes
+          )
 
       - alert: RollcallNodesGone
         expr: rollcall:missing_nodes > 0 unless on (cluster, exported_cluster) rollcall:many_missing
@@ -163,16 +182,18 @@ groups:
           description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
 
       # The instance label is dropped, so that a new cluster leader does not restart the alert.
-      # An announcement excuses the findings about its node, and about a group or a cluster whose nodes are all announced.
+      # An announcement excuses the findings about its node, and about groups or a cluster whose nodes are all announced.
       - alert: RollcallDegraded
         expr: |
-          max by (cluster, exported_cluster, code, scope, nodes, groups, interface, check) (rollcall_finding_info)
+          max by (cluster, exported_cluster, code, scope, nodes, groups, interface, check) (
+            (
+              label_replace(rollcall_finding_info, "group", "$1", "groups", "([^,]*).*")
+                or label_replace(rollcall_finding_info, "group", "$1", "groups", "(?:.*,)?(.*)")
+            ) unless on (cluster, exported_cluster, group)
+              count by (cluster, exported_cluster, group) (rollcall_expected_down) >= sum by (cluster, exported_cluster, group) (rollcall_members)
+          )
             unless on (cluster, exported_cluster, nodes)
               label_replace(label_replace(rollcall_expected_down, "nodes", "$1", "node", "(.+)"), "nodes", "$1", "exported_node", "(.+)")
-            unless on (cluster, exported_cluster, groups) label_replace(
-              count by (cluster, exported_cluster, group) (rollcall_expected_down) >= sum by (cluster, exported_cluster, group) (rollcall_members),
-              "groups", "$1", "group", "(.+)"
-            )
             unless on (cluster, exported_cluster)
               count by (cluster, exported_cluster) (rollcall_expected_down) >= max by (cluster, exported_cluster) (rollcall_nodes)
         for: 2m
@@ -253,12 +274,8 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are running but are not in its view"
           description: "Run rollcall vc show {{ $labels.virtual }} for their names and their last console output."
 
-      # Nodes are excused only if the target's address starts with the node name, as in cn007:7747.
       - alert: RollcallDaemonUnreachable
-        expr: |
-          up{job="rollcall"} == 0 and on (job) rollcall_view_valid == 1 unless on (job, instance) (
-            label_replace(up{job="rollcall"}, "node", "$1", "instance", "([^.:]+).*") and on (node) rollcall:excused_nodes
-          )
+        expr: rollcall:unreachable and on (job) rollcall_view_valid == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -267,7 +284,10 @@ groups:
 
       # A node that has left does not count, because it reports nothing about the others.
       - alert: RollcallNoDaemonAnswers
-        expr: max by (job) (up{job="rollcall"} unless on (job, instance) rollcall_left == 1) == 0 unless on (job) rollcall:expected_away
+        expr: |
+          max by (job) (rollcall:unreachable)
+            unless on (job) (up{job="rollcall"} == 1 unless on (job, instance) rollcall_left == 1)
+            unless on (job) rollcall:expected_away
         for: 5m
         labels: {severity: critical}
         annotations:
