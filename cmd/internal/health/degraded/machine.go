@@ -207,7 +207,7 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 		m.report.changed = m.report.changed || m.hasClaims()
 		m.hello.changed = true
 	}
-	if r.Root != old.Root {
+	if r.Root != old.Root || r.isLeader() && r.rootIdentity() != old.rootIdentity() {
 		m.summarySchedule.changed = m.summarySchedule.changed || len(m.summary.Claims) > 0
 		m.appealSchedule.changed = m.appealSchedule.changed || len(m.appealed) > 0
 		m.hello.changed = m.hello.changed || r.isLeader()
@@ -243,6 +243,18 @@ func (m *Machine) changeRoles(old *roster) {
 		m.nextJudgment, m.verdictSchedule = ready, schedule{notBefore: ready}
 	} else if was && !is {
 		m.rootState = rootState{}
+	}
+	if m.roster.isRoot() && len(m.roster.Groups) > len(old.Groups) {
+		m.awaitReturningGroup()
+	}
+}
+
+// awaitReturningGroup prolongs the first wait of a root that knows no verdict. After an absence of the head nodes, the
+// groups return one by one, and their leaders only then begin to wait for reports.
+func (m *Machine) awaitReturningGroup() {
+	ready := m.now.Add(takeoverDelay + changeGap)
+	if !m.hasVerdict() && m.now.Before(m.verdictSchedule.notBefore) && ready.After(m.nextJudgment) {
+		m.nextJudgment = ready
 	}
 }
 

@@ -97,6 +97,12 @@ func (r *roster) isLeader() bool { return r.own != nil && r.own.Leader == r.self
 
 func (r *roster) isRoot() bool { return r.own != nil && r.Root == r.self.Name }
 
+// rootIdentity returns the root's identity, which changes when it reboots, or zero if the root is not in the view.
+func (r *roster) rootIdentity() view.Identity {
+	root, _ := r.search(r.Root)
+	return root
+}
+
 // nearPeers returns the members of its own group that this node screens. A ping tests both directions, so in a large
 // group each node needs to cover only the half that follows it.
 //

@@ -365,7 +365,9 @@ func (m *Machine) sendVerdict() {
 			!slices.EqualFunc(m.decided.Findings, m.verdict.Findings, func(a, b Finding) bool { return Compare(a, b) == 0 })
 		if !m.hasVerdict() && len(m.decided.Findings) == 0 {
 			m.receiveVerdict(m.newMessage(Message{Kind: kindVerdict}))
-			m.verdictSchedule.changed = true // Other nodes may still show findings of which this root has not heard.
+			// Other nodes may still show findings of which this root has not heard. It withdraws them once every leader
+			// has had to repeat its summary.
+			m.verdictSchedule.sent, m.verdictSchedule.expires = m.now, m.now.Add(refreshGap+repeatAfter)
 		}
 		m.nextJudgment = m.now.Add(changeGap)
 		if m.summaries.changed = m.judge.isWaiting(m.now); m.summaries.changed {

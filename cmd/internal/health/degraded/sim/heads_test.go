@@ -266,8 +266,25 @@ func TestRebootedHeadWithdrawsFindingsThatItMissed(t *testing.T) {
 		w.disconnect(off, true, w.heads()...)
 		w.failChecks(n)
 		w.run(off)
-		if _, ok := w.until(20*second, func() bool { return w.shows(nil, anyNode) }); !ok {
-			t.Errorf("D4: 20 s after a reboot of %v, %s shows %q", off, n.Name, n.labels())
+		if _, ok := w.until(50*second, func() bool { return w.shows(nil, anyNode) }); !ok {
+			t.Errorf("D4: 50 s after a reboot of %v, %s shows %q", off, n.Name, n.labels())
+		}
+	}
+}
+
+func TestRebootedHeadWithdrawsNoFindingThatLasts(t *testing.T) {
+	for off := 5 * second; off <= 40*second; off += 5 * second {
+		for age := time.Duration(0); age < 30*second; age += 5 * second {
+			w := newWorldWithHeads(racks, 1, 1)
+			n := w.nodes[w.size+1]
+			w.failChecks(n, "disk")
+			w.expect(t, "D1", time.Minute, "node "+n.Name+" check_hung")
+			w.run(10*second + age)
+			w.disconnect(off, true, w.heads()...)
+			showsHealthy := func(o *node) bool { return o.machine != nil && o.machine.Known() && len(o.labels()) == 0 }
+			if after, ok := w.until(2*time.Minute, func() bool { return slices.ContainsFunc(w.nodes, showsHealthy) }); ok {
+				t.Errorf("D4: %v after the start of a reboot of %v, a node shows no finding", after, off)
+			}
 		}
 	}
 }
