@@ -64,8 +64,10 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 		o.For = unlimited
 	}
 	isDowntime := o.For > 0 && !o.Outage && o.Finding == ""
-	if isDowntime {
-		s.awaitMembers(ctx, &o)
+	if isDowntime && o.UntilBack {
+		if s.awaitMembers(ctx, o.Nodes); ctx.Err() != nil { // The caller has been told that the request failed.
+			return nil, fmt.Errorf("wait for the nodes to rejoin: %w", ctx.Err())
+		}
 	}
 	announcements, now := s.Maintenance.Snapshot(), time.Now()
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
@@ -103,15 +105,12 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 // membersWait limits awaitMembers. It leaves time for the broadcast within the 30 s that a command may take.
 const membersWait = 20 * time.Second
 
-// awaitMembers gives a cluster that was away time to return, as after a reboot of the only head node. An announcement of
-// downtime needs a view. With UntilBack, it also needs the running nodes in that view, because it would otherwise end as
-// soon as they rejoin.
-func (s *Source) awaitMembers(ctx context.Context, o *publish.Expectation) {
+// awaitMembers gives a cluster that was away time to return, as after a reboot of the only head node. An announcement
+// with UntilBack needs a view that contains the running nodes, because it would otherwise end as soon as they rejoin.
+func (s *Source) awaitMembers(ctx context.Context, nodes []string) {
 	ctx, cancel := context.WithTimeout(ctx, membersWait)
 	defer cancel()
-	isLate := func(d snapshot.Departed) bool {
-		return o.UntilBack && d.IsAwaited() && slices.Contains(o.Nodes, d.Name)
-	}
+	isLate := func(d snapshot.Departed) bool { return d.IsAwaited() && slices.Contains(nodes, d.Name) }
 	for {
 		changed := s.Changed()
 		if in := s.Installed(); in != nil && !slices.ContainsFunc(in.Gone(), isLate) {

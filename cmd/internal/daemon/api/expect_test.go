@@ -119,3 +119,22 @@ func TestDowntimeWaitsForTheClusterToReturn(t *testing.T) {
 		})
 	}
 }
+
+// The operator gets an error after Ctrl-C or --timeout, so no announcement may remain that hides a later crash.
+func TestAbortedDowntimeIsNotAnnounced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := newSource()
+		s.Maintenance.Push = func(ctx context.Context, _ string, _ rpc.Scope, _ *rpc.Announcements) (*publish.VerifyDocument, error) {
+			return nil, ctx.Err()
+		}
+		full := s.Installed()
+		late := snapshot.Departed{Identity: view.Identity{Name: "cn003", Group: 4}, Presumed: &snapshot.Presumption{Until: time.Now().Add(time.Hour)}}
+		s.Install(full.WithHistory(full.Since(), []snapshot.Departed{late}))
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := s.Expect(ctx, publish.Expectation{Nodes: []string{"cn003"}, UntilBack: true, Why: "power saving"})
+		if list := s.Expected(); len(list) > 0 {
+			t.Errorf("the aborted request returned %v, and left the announcements %+v", err, list)
+		}
+	})
+}
