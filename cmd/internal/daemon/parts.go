@@ -86,6 +86,5 @@ func (d *daemon) withCurrentValues(o dataplane.Options) dataplane.Options {
 }
 
 func (d *daemon) isAnnounced(node string) bool {
-	announced, now := d.maintenance.Snapshot(), time.Now()
-	return announced.Down.Node(node, now) != nil || announced.Outages.Node(node, now) != nil
+	return d.maintenance.Snapshot().Covers(node, time.Now())
 }

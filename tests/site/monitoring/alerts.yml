@@ -251,6 +251,8 @@ tests:
       - {series: 'rollcall_view_valid{cluster="site",exported_cluster="mpi",instance="m"}', values: '1x30'}
       - {series: 'rollcall_view_members{cluster="site",exported_cluster="tofu",instance="a"}', values: '64x30'}
       - {series: 'rollcall_view_members{cluster="site",exported_cluster="mpi",instance="m"}', values: '4x30'}
+      - {series: 'rollcall_members{cluster="site",exported_cluster="tofu",group="group0",state="alive",instance="a"}', values: '64x30'}
+      - {series: 'rollcall_members{cluster="site",exported_cluster="mpi",group="group0",state="alive",instance="m"}', values: '4x30'}
       - {series: 'rollcall_members{cluster="site",exported_cluster="mpi",group="group0",state="absent",instance="m"}', values: '252x30'}
       - {series: 'rollcall_members{cluster="site",exported_cluster="mpi",group="group0",state="gone",instance="m"}', values: '2x30'}
       - {series: 'rollcall_virtual{cluster="site",exported_cluster="mpi",instance="m"}', values: '1x30'}
@@ -299,6 +301,7 @@ tests:
       - {series: 'up{job="rollcall",cluster="site",node="cn001",instance="cn001:7747"}', values: '1x30'}
       - {series: 'up{job="rollcall",cluster="site",node="cn002",instance="cn002.site.example:7747"}', values: '0x30'}
       - {series: 'up{job="rollcall",cluster="site",node="cn005",instance="cn005:7747"}', values: '0x30'}
+      - {series: 'rollcall_members{cluster="site",exported_cluster="tofu",group="rack0",state="alive",instance="cn001:7747"}', values: '4x30'}
       - {series: 'rollcall_members{cluster="site",exported_cluster="tofu",group="rack0",state="planned",instance="cn001:7747"}', values: '2x30'}
       - {series: 'rollcall_members{cluster="site",exported_cluster="tofu",group="rack0",state="left",instance="cn001:7747"}', values: '1x30'}
       - {series: 'rollcall_members{cluster="site",exported_cluster="tofu",group="rack0",state="stale",instance="cn001:7747"}', values: '1x30'}
@@ -542,3 +545,47 @@ tests:
         exp_samples:
           - {labels: '{alertname="RollcallDegraded",groups="rack1,rack2"}', value: 1}
           - {labels: '{alertname="RollcallDegraded",groups="rack2,rack3"}', value: 1}
+
+  # rack2's leader is not a target. rack1's leader reports that cn001 is alive.
+  - name: a node returns from a reboot without its metrics while another group is not reported
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="cn002:7747"}', values: '1x120'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '1x5 0x115'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="cn002:7747"}', values: '1x120'}
+      - {series: 'rollcall_nodes{cluster="tofu",job="rollcall",instance="cn002:7747"}', values: '4x120'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="cn002:7747",group="rack1",state="alive"}', values: '2x5 1x3 2x110'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="cn002:7747",group="rack1",state="left"}', values: '0x5 1x3 0x110'}
+      - {series: 'rollcall_member_state{cluster="tofu",job="rollcall",instance="cn002:7747",node="cn001",state="left"}', values: '_x6 1x3 stale'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 119m
+        exp_samples: [{labels: '{alertname="RollcallNodesUnreported"}', value: 1}]
+
+  - name: a rack returns from power saving and answers, and Prometheus loses its route to the rack three minutes later
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rollcall",instance="head1:7747"}', values: '1x120'}
+      - {series: 'up{job="rollcall",instance="cn001:7747"}', values: '0x9 1x2 0x110'}
+      - {series: 'rollcall_view_valid{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '1x120'}
+      - {series: 'rollcall_nodes{cluster="tofu",job="rollcall",instance="head1:7747"}', values: '2x120'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head1:7747",group="heads",state="alive"}', values: '1x120'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="head1:7747",group="rack1",state="planned"}', values: '1x9 stale'}
+      - {series: 'rollcall_members{cluster="tofu",job="rollcall",instance="cn001:7747",group="rack1",state="alive"}', values: '_x10 1x2 stale'}
+      - {series: 'rollcall_expected_down_timestamp_seconds{cluster="tofu",job="rollcall",instance="head1:7747",node="cn001"}', values: '3153600000x9 stale'}
+    promql_expr_test:
+      - {expr: 'rollcall:excused_nodes', eval_time: 12m}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 119m
+        exp_samples: [{labels: '{alertname="RollcallNodesUnreported"}', value: 1}]
+
+  - name: the path to an announced node fails
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="unreachable",scope="path",nodes="cn001,cn002"}', values: '1x10'}
+      - {series: 'rollcall_finding_info{cluster="tofu",instance="h",code="unreachable",scope="path",nodes="cn001,cn003"}', values: '1x10'}
+      - {series: 'rollcall_expected_down{cluster="tofu",instance="a",group="rack1",node="cn002",state="alive"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, nodes) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="RollcallDegraded",nodes="cn001,cn003"}', value: 1}]

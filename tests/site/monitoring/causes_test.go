@@ -152,6 +152,19 @@ var causes = []cause{
 		s.awaitAllBut()
 	}},
 	{
+		name: "a rack resumes from power saving without its metrics", alert: "RollcallNodesUnreported",
+		adviser: head, shows: `led by .*0[6-9]`,
+		apply: func(s site, r *recording) {
+			s.suspend(secondRack...)
+			r.hold(10 * time.Minute)
+			for _, name := range secondRack {
+				s.replace(name, "http", `":7748"`)
+			}
+			s.must(s.Boot(secondRack...))
+			s.awaitAllBut()
+		},
+	},
+	{
 		name: "two founders are reinstalled behind a partition", alert: "RollcallTwoClusters", options: cluster.Options{Nodes: 5},
 		adviser: "n01", shows: `(?s)identity +[0-9a-f]{16}.*two clusters|two clusters.*identity +[0-9a-f]{16}`,
 		apply: func(s site, _ *recording) {

@@ -212,3 +212,29 @@ func TestShutdownWhileNodeIsOff(t *testing.T) {
 	r.hold(lasting)
 	r.expectAlerts()
 }
+
+// TestAnnouncedOutageOfRailIsQuietWithoutProbes announces the loss of a rail, and later ends the announcement.
+func TestAnnouncedOutageOfRailIsQuietWithoutProbes(t *testing.T) {
+	must.NeedSite(t)
+	s := startSite(t, cluster.Options{Rails: 2, Extra: `probes = "off"`})
+	s.must(s.CutRail(1, netlab.Closed, victim))
+	s.awaitSample(`rollcall_rail_lost_members.* 1`)
+	s.run(head, "expect", "outage", victim, "--for", "1h", "--reason", "firmware")
+	r := record(t, s.Cluster)
+	r.hold(20 * time.Minute)
+	r.expectAlerts()
+	s.run(head, "expect", "clear", "--outage", victim)
+	s.awaitSample(`rollcall_rail_lost_members.* 1`)
+}
+
+// TestAnnouncedStopOfRacksDaemonsIsQuiet leaves a rack in the view without a daemon that could report it.
+func TestAnnouncedStopOfRacksDaemonsIsQuiet(t *testing.T) {
+	must.NeedSite(t)
+	s := startSite(t, cluster.Options{})
+	r := record(t, s.Cluster)
+	s.run(head, "expect", "down", strings.Join(secondRack, ","), "--for", "1h", "--reason", "upgrade")
+	r.hold(2 * time.Minute)
+	s.must(s.Terminate(syscall.SIGTERM, secondRack...))
+	r.hold(30 * time.Minute)
+	r.expectAlerts()
+}

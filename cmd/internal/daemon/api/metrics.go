@@ -57,12 +57,15 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	out.Emit(nodeInfo, 1, m.Config.Node, publish.GroupLabel(own.Name, own.ID), about.Plane, about.Transport)
 	out.Emit(virtualGauge, metric.Bool(m.Config.IsVirtualCluster()))
 	out.Emit(warnings, float64(len(h.Warnings)))
+	announced, now := m.Maintenance.Snapshot(), time.Now()
 	for i, r := range m.rails(about.Rails) {
 		out.Emit(railInfo, 1, r.Interface, r.Attach)
 		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
 			r.LostTo = nil
 		}
-		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool { return m.isRailLossAcknowledged(m.Config.Interfaces[i], member) })
+		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool {
+			return announced.Covers(member, now) || announced.Covers(m.Config.Node, now) || m.isRailLossAcknowledged(m.Config.Interfaces[i], member)
+		})
 		out.Emit(railLost, float64(len(r.LostTo)), r.Interface)
 	}
 	m.view(out)
@@ -257,7 +260,7 @@ var (
 		"Always 1. The labels identify an interface that Rollcall uses, and its attach mode.", "interface", "attach")
 	railLost = metric.Gauge("rail_lost_members",
 		"Number of members that are unreachable over this interface but reachable over another. "+
-			"Only a group's leader counts them, and it omits acknowledged faults.", "interface")
+			"Only a group's leader counts them, and it omits announced and acknowledged faults.", "interface")
 	frames = metric.Counter("frames_total", "Number of frames, by outcome. Outcomes that have never occurred are omitted.", "reason")
 	rpcs   = metric.Counter("calls_total",
 		"Number of RPCs between daemons, by result: taken or refused (inbound), and sent or failed (outbound).", "result")

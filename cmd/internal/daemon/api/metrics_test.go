@@ -72,7 +72,7 @@ func busyLeader(t *testing.T) *Source {
 		}
 	}
 	s.ReportStorage(publish.StorageReport{})
-	s.Host().Status.Group.LostRails[1] = control.Of(1)
+	s.Host().Status.Group.LostRails[1] = control.Of(2)
 	s.Maintenance = planned(s.Survey, "cn002")
 	s.Instruments.ObserveFindings(s.SetFindings([]publish.Finding{
 		{Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Rail: "hsn0", Loss: 0.05},

@@ -47,12 +47,18 @@ groups:
               or rollcall:expected_away
           ) > time()
 
+      # The configured nodes whose state no leader reports. The value is negative while the configuration changes.
+      - record: rollcall:unreported_nodes
+        expr: |
+          min by (cluster, exported_cluster) (rollcall_nodes) - (
+            sum by (cluster, exported_cluster) (max by (cluster, exported_cluster, group) (sum without (state) (rollcall_members)))
+              or 0 * min by (cluster, exported_cluster) (rollcall_nodes)
+          )
+
       # The nodes whose daemon need not answer, as the leaders report them. The names lose their domains. The value is the
       # time until which the excuse holds without a new report: the end of an announcement, or infinity for a node that has
       # left or is normally off. It is 1 for any other node, because that excuse is only that another alert counts it.
-      # Reports are missing after a shutdown, or if the cluster leader's daemon is stopped while a rack is off. A node that
-      # stays down then keeps its excuse until that time. While a cluster is away, its one alert covers all excuses.
-      - record: rollcall:excused_nodes
+      - record: rollcall:reported_excuses
         expr: |
           max by (cluster, exported_cluster, node) (
             label_replace(
@@ -64,11 +70,16 @@ groups:
               "node", "$1", "node", "([^.]+).*"
             )
           )
+
+      # Reports are missing after a shutdown, or if the cluster leader's daemon is stopped while a rack is off. A node that
+      # stays down then keeps its excuse until that time, and RollcallNodesUnreported fires if nothing explains the gap.
+      # While a cluster is away, its one alert covers all excuses.
+      - record: rollcall:excused_nodes
+        expr: |
+          rollcall:reported_excuses
             or last_over_time(rollcall:excused_nodes[5m]) > time()
               and on (node) label_replace(up{job="rollcall"} == 0, "node", "$1", "instance", "([^.:]+).*")
-              unless on (cluster, exported_cluster)
-                sum by (cluster, exported_cluster) (max by (cluster, exported_cluster, group) (sum without (state) (rollcall_members)))
-                  >= max by (cluster, exported_cluster) (rollcall_nodes)
+              unless on (cluster, exported_cluster) rollcall:unreported_nodes <= 0
             or last_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away
 
       # The targets that do not answer and have no excuse. A target's address must start with the node name, as in cn007:7747.
@@ -182,7 +193,8 @@ groups:
           description: "The members are still reachable over another interface. Run rollcall status on that node for their names. If it lists the whole group, check that node's own link and the switch."
 
       # The instance label is dropped, so that a new cluster leader does not restart the alert.
-      # An announcement excuses the findings about its node, and about groups or a cluster whose nodes are all announced.
+      # An announcement excuses the findings that name its node, and those about groups or a cluster whose nodes are all
+      # announced. A finding names at most two nodes or groups.
       - alert: RollcallDegraded
         expr: |
           max by (cluster, exported_cluster, code, scope, nodes, groups, interface, check) (
@@ -192,8 +204,12 @@ groups:
             ) unless on (cluster, exported_cluster, group)
               count by (cluster, exported_cluster, group) (rollcall_expected_down) >= sum by (cluster, exported_cluster, group) (rollcall_members)
           )
-            unless on (cluster, exported_cluster, nodes)
-              label_replace(label_replace(rollcall_expected_down, "nodes", "$1", "node", "(.+)"), "nodes", "$1", "exported_node", "(.+)")
+            unless on (cluster, exported_cluster, nodes) (
+              (
+                label_replace(rollcall_finding_info, "node", "$1", "nodes", "([^,]*).*")
+                  or label_replace(rollcall_finding_info, "node", "$1", "nodes", "(?:.*,)?(.*)")
+              ) and on (cluster, exported_cluster, node) label_replace(rollcall_expected_down, "node", "$1", "exported_node", "(.+)")
+            )
             unless on (cluster, exported_cluster)
               count by (cluster, exported_cluster) (rollcall_expected_down) >= max by (cluster, exported_cluster) (rollcall_nodes)
         for: 2m
@@ -281,6 +297,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
+
+      # No other alert would notice a fault of these nodes. The gap is explained if a target raises its own alert, or if the
+      # head nodes or a node without a report are announced for a limited time, which is at most 366 days.
+      - alert: RollcallNodesUnreported
+        expr: |
+          rollcall:unreported_nodes > 0 and on (cluster, exported_cluster) rollcall_view_valid == 1
+            unless on () rollcall:unreachable
+            unless on (cluster, exported_cluster) (
+              rollcall:expected_away or (rollcall:excused_nodes <= time() + 366 * 24 * 3600 unless rollcall:reported_excuses)
+            )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: no leader reports {{ $value }} nodes to Prometheus"
+          description: "Their faults would raise no alert. Run rollcall tree to see the leaders, and check that each is a scrape target and has the http setting."
 
       # A node that has left does not count, because it reports nothing about the others.
       - alert: RollcallNoDaemonAnswers
