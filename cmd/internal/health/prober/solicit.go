@@ -41,8 +41,11 @@ func sendARP(fd int, q *query) error {
 // sendNeighborSolicitation sends a unicast solicitation (RFC 4861). The kernel adds the checksum and the hardware
 // addresses, and refuses a source address that this host has lost.
 func sendNeighborSolicitation(fd int, q *query) error {
-	const typeSolicitation = 135
+	const typeSolicitation, optionSourceAddress = 135, 1
 	packet := append([]byte{typeSolicitation, 7: 0}, q.hop.AsSlice()...)
+	if q.fromMAC != [6]byte{} { // A neighbor that has forgotten this host can then reply without a multicast.
+		packet = append(append(packet, optionSourceAddress, 1), q.fromMAC[:]...)
+	}
 	source := unix.PktInfo6(&unix.Inet6Pktinfo{Addr: q.from.As16(), Ifindex: uint32(q.device)})
 	return unix.Sendmsg(fd, packet, source, &unix.SockaddrInet6{Addr: q.hop.As16()}, 0)
 }

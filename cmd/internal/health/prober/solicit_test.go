@@ -240,3 +240,19 @@ func TestLostAddressIsNotConfirmed(t *testing.T) {
 		})
 	}
 }
+
+// A peer whose data plane answers the pings may have forgotten this host, and must be able to reply without resolving it.
+func TestRequestCausesNoBroadcastAtPeerWithoutEntry(t *testing.T) {
+	for _, transport := range []string{udp4, udp6} {
+		t.Run(transport, func(t *testing.T) {
+			n := newDirect(t, transport, 1500)
+			n.start(t, plane.AttachTC)
+			n.keepKernelWaiting(t)
+			n.hosts.Enter(t, 1)
+			must.Do(t, netlink.NeighDel(entryOf(t, n.addresses[0])))
+			n.setNeighborOption(t, "mcast_solicit", "0")
+			n.hosts.Enter(t, 0)
+			n.expectVerified(t, n.addresses[1])
+		})
+	}
+}
