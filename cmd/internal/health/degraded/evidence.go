@@ -253,11 +253,9 @@ func (e *evidence) route(n *nodeEvidence) []candidate {
 	if len(n.remote) == 0 || len(e.byGroup[own].accusers) > 0 || !slices.ContainsFunc(e.unexplainedAccusers(n), confirms) {
 		return nil
 	}
-	if !e.stands(nodeFinding(n.node.Name)) && e.mayBeScatteredBetweenGroups() {
-		return nil
-	}
 	c := newCandidate(nodeFinding(n.node.Name), n.remote, claimsOf(n.accusers))
 	c.Detail, c.tentative = "only paths to other groups are lossy, so check the node's routes", true
+	c.doubtful = e.mayBeScatteredBetweenGroups()
 	return []candidate{c}
 }
 

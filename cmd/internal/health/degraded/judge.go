@@ -12,6 +12,9 @@ import (
 // bond member first looks like a few cut paths, and a fault of the fabric like that of one switch.
 const tentativeDelay = 6 * time.Second
 
+// doubtfulDelay replaces tentativeDelay if many claims are under way, which may have to cross the lossy paths.
+const doubtfulDelay = 3 * tentativeDelay
+
 // blockedLinger is how long a group counts as blocked after the last appeal against its leader. It covers the time
 // until the next decision, and until a successor has sent its first summary.
 const blockedLinger = ScreenInterval + takeoverDelay + 2*changeGap
@@ -21,15 +24,17 @@ type candidate struct {
 	Finding
 	ends      [2]view.Identity // ends are the ends of an affected path, as far as the scope determines them.
 	tentative bool             // tentative is true if the candidate must last for tentativeDelay.
+	doubtful  bool             // doubtful is true if it must last for doubtfulDelay.
 	scattered bool             // scattered is true if the candidate relies on claims that a scattered fault explains.
 	own       bool             // own is true if the node failed its check long before the other nodes.
 	appeared  time.Time        // appeared is the time since which the claims have supported the candidate.
 	notBefore time.Time        // notBefore is the time at which the claims of a wider finding have expired.
 }
 
-// isDelayed reports whether c has yet to last for tentativeDelay.
+// isDelayed reports whether c has yet to last for its delay.
 func (c *candidate) isDelayed(now time.Time) bool {
-	return c.tentative && now.Sub(c.appeared) < tentativeDelay
+	age := now.Sub(c.appeared)
+	return c.tentative && age < tentativeDelay || c.doubtful && age < doubtfulDelay
 }
 
 // judge decides on findings. It keeps only the times before which findings may not be named or withdrawn.

@@ -20,7 +20,8 @@ type Machine struct {
 	phase                phase
 	contacts             contacts
 	nextScreen, nextTick time.Time
-	screens              int // screens is the position in the rotation of peers.
+	screens              int    // screens is the position in the rotation of peers.
+	screenedUpTo         uint16 // screenedUpTo is the distance in slots to the member that the last screen pinged last.
 	nextID               uint32
 	batches              []batch
 	suspicions           []suspicion

@@ -108,15 +108,28 @@ func (m *Machine) newTrial(s suspicion) *trial {
 	}
 	t.cells[cellSuspect].peers = []view.Identity{s.peer}
 	t.cells[cellNear].peers = slices.Clone(sample(&m.random, usable(r.own.Members, nil), controls))
-	// Consecutive far peers are in different groups, so one further lossy group cannot make the whole cell lossy.
 	if s.peer.Group != r.self.Group {
 		t.cells[cellNeighbors].peers = m.neighborsOf(s)
 		others := usable(r.farPeers(), func(p view.Identity) bool { return p.Group == s.peer.Group })
-		t.cells[cellFar].peers = consecutive(&m.random, others, controls)
+		t.cells[cellFar].peers = m.fromSeveralGroups(others)
 	} else if len(t.cells[cellNear].peers) == 0 {
-		t.cells[cellNear].peers = consecutive(&m.random, usable(r.farPeers(), nil), controls)
+		t.cells[cellNear].peers = m.fromSeveralGroups(usable(r.farPeers(), nil))
 	}
 	return t
+}
+
+// fromSeveralGroups picks controls from as many groups as possible, so that one further lossy group cannot make their
+// whole cell lossy. It reorders list.
+func (m *Machine) fromSeveralGroups(list []view.Identity) []view.Identity {
+	var first, rest []view.Identity
+	for _, p := range sample(&m.random, list, len(list)) {
+		if slices.ContainsFunc(first, func(o view.Identity) bool { return o.Group == p.Group }) {
+			rest = append(rest, p)
+		} else {
+			first = append(first, p)
+		}
+	}
+	return slices.Clone(append(first, rest...)[:min(len(list), controls)])
 }
 
 // neighborsOf returns controls in the group of a far suspect. It prefers the peers that this node screens anyway.
@@ -204,6 +217,11 @@ func (m *Machine) hold(c claim, peer view.Identity) {
 
 // reviewClaims withdraws the claims that were not confirmed in time, and tests the claims that are getting old.
 func (m *Machine) reviewClaims() {
+	if m.roster.own == nil { // A node without a view cannot test its claims, so they stay due until it has one again.
+		for _, h := range m.held {
+			h.confirmed = m.now.Add(-renewAfter)
+		}
+	}
 	before := len(m.held)
 	m.held = slices.DeleteFunc(m.held, func(h *heldClaim) bool { return m.now.Sub(h.confirmed) >= claimLife || h.Rail >= m.config.Rails })
 	m.report.changed = m.report.changed || len(m.held) != before

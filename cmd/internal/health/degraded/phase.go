@@ -9,7 +9,7 @@ import (
 // A job pays once for all screens that are sent at the same time. But if all nodes sent them together, their pings
 // could overflow a switch, and would miss a link that is down only between the screens. The nodes therefore share a
 // few turns, which are spread evenly over ScreenInterval. Each turn costs a job about the same, so the first 64 slots of
-// a group use only every other turn.
+// a group use only half of them.
 //
 // Even one turn may be too much for a switch. A node whose screen loses a ping therefore avoids its turn for a while,
 // and for longer each time that the loss returns with it.
@@ -70,8 +70,10 @@ func (m *Machine) mayHaveOverflowed(screen []probe) bool {
 
 // turnOf returns the number of a node's turn. At most 8 of a group's first 128 slots share one.
 func turnOf(node view.Identity) uint16 {
-	const stride = 7 // The few members of a small group get turns that are far apart.
-	return (node.Slot*stride+node.Group)%turns&^1 + node.Slot/64%2
+	// The few members of a small group get turns that are far apart. The 8 turns of 64 slots also differ modulo 8, so
+	// they sample a link that flaps every 1.25 s or 2.5 s as well as all 16 would.
+	const stride = 3
+	return ((node.Slot+node.Group)%(turns/2)*stride + node.Slot/64*(turns/2)) % turns
 }
 
 // nextScreen returns the time of the screen that follows the one that was due at the time last. The node keeps its

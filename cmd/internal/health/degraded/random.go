@@ -25,12 +25,3 @@ func mix(x uint64) uint64 {
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
-
-// consecutive returns a copy of up to n elements of list that follow each other from a random position.
-func consecutive[T any](r *random, list []T, n int) []T {
-	start, chosen := r.below(len(list)), make([]T, min(n, len(list)))
-	for i := range chosen {
-		chosen[i] = list[(start+i)%len(list)]
-	}
-	return chosen
-}

@@ -1,6 +1,7 @@
 package degraded
 
 import (
+	"slices"
 	"time"
 
 	"rollcall/view"
@@ -22,10 +23,16 @@ func (m *Machine) screen() {
 		return
 	}
 	near := nearShare(len(r.own.Members), len(far))
+	// The rotation continues after the slot at which it stopped, even if members have joined or left.
+	distance := func(p *view.Identity) uint16 { return p.Slot - r.self.Slot }
+	first := max(slices.IndexFunc(members, func(p *view.Identity) bool { return distance(p) > m.screenedUpTo }), 0)
 	peers := make([]*view.Identity, ScreenPings)
 	for i := range peers {
 		if i < near {
-			peers[i] = members[(m.screens*near+i)%len(members)]
+			peers[i] = members[(first+i)%len(members)]
+			if m.screenedUpTo = distance(peers[i]); r.isLeader() { // Its datagrams would contact the member anyway.
+				m.contacts.add(*peers[i])
+			}
 		} else {
 			peers[i] = &far[(m.screens*(ScreenPings-near)+i)%len(far)]
 		}
