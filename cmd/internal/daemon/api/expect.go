@@ -65,9 +65,7 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	}
 	isDowntime := o.For > 0 && !o.Outage && o.Finding == ""
 	if isDowntime && o.UntilBack {
-		if s.awaitMembers(ctx, o.Nodes); ctx.Err() != nil { // The caller has been told that the request failed.
-			return nil, fmt.Errorf("wait for the nodes to rejoin: %w", ctx.Err())
-		}
+		s.awaitMembers(ctx, o.Nodes)
 	}
 	announcements, now := s.Maintenance.Snapshot(), time.Now()
 	if err := s.validateExpectation(&o, announcements, now); err != nil {
@@ -78,6 +76,9 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 		if warnings, err = s.checkQuorum(ctx, &o); err != nil {
 			return nil, err
 		}
+	}
+	if ctx.Err() != nil { // The caller has been told that the request failed, and the checks above may be incomplete.
+		return nil, fmt.Errorf("prepare the announcement: %w", ctx.Err())
 	}
 	if err := s.Maintenance.Merge(s.announcement(&o, announcements, now)); err != nil {
 		return nil, err

@@ -152,7 +152,8 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 		`rollcall_members{cluster="tofu",group="rack6",state="absent"} 1`,
 		`rollcall_member_state{cluster="tofu",node="en001",state="gone"} 1`,
 		`rollcall_expected_down{cluster="tofu",group="rack6",node="en002",state="planned"} 1`,
-		fmt.Sprint(`rollcall_expected_down_timestamp_seconds{cluster="tofu",node="en002"} `, float64(s.Maintenance.Snapshot().Down["en002"].Until.Unix())),
+		fmt.Sprint(`rollcall_expected_down_timestamp_seconds{cluster="tofu",node="en002"} `,
+			float64(s.Maintenance.Snapshot().Down["en002"].Until.Unix())),
 	} {
 		if !strings.Contains(text, want+"\n") {
 			t.Errorf("missing series %s", want)
