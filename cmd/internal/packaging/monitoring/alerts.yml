@@ -51,7 +51,7 @@ groups:
       - record: rollcall:unreported_nodes
         expr: |
           min by (cluster, exported_cluster) (rollcall_nodes) - (
-            sum by (cluster, exported_cluster) (max by (cluster, exported_cluster, group) (sum without (state) (rollcall_members)))
+            sum by (cluster, exported_cluster) (max by (cluster, exported_cluster, group, exported_group) (sum without (state) (rollcall_members)))
               or 0 * min by (cluster, exported_cluster) (rollcall_nodes)
           )
 
@@ -60,16 +60,19 @@ groups:
       # left or is normally off. It is 1 for any other node, because that excuse is only that another alert counts it.
       - record: rollcall:reported_excuses
         expr: |
-          max by (cluster, exported_cluster, node) (
-            label_replace(
+          max without (name) (label_replace(
+            max by (cluster, exported_cluster, name) (
               label_replace(
-                rollcall_expected_down_timestamp_seconds or Inf * (rollcall_member_state{state="left"} or rollcall_off)
-                  or rollcall_expected_down or rollcall_member_state,
-                "node", "$1", "exported_node", "(.+)"
-              ),
-              "node", "$1", "node", "([^.]+).*"
-            )
-          )
+                label_replace(
+                  rollcall_expected_down_timestamp_seconds or Inf * (rollcall_member_state{state="left"} or rollcall_off)
+                    or rollcall_expected_down or rollcall_member_state,
+                  "node", "$1", "exported_node", "(.+)"
+                ),
+                "name", "$1", "node", "([^.]+).*"
+              )
+            ),
+            "node", "$1", "name", "(.+)"
+          ))
 
       # Reports are missing after a shutdown, or if the cluster leader's daemon is stopped while a rack is off. A node that
       # stays down then keeps its excuse until that time, and RollcallNodesUnreported fires if nothing explains the gap.
@@ -298,15 +301,21 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
-      # No other alert would notice a fault of these nodes. The gap is explained if a target raises its own alert, or if the
-      # head nodes or a node without a report are announced for a limited time, which is at most 366 days.
+      # No other alert would notice a fault of these nodes. The gap is explained if a target is about to raise its own alert,
+      # or if as many unreported nodes are announced as the view has unreported members. Only an announcement for a limited
+      # time counts, which is at most 366 days.
       - alert: RollcallNodesUnreported
         expr: |
           rollcall:unreported_nodes > 0 and on (cluster, exported_cluster) rollcall_view_valid == 1
-            unless on () rollcall:unreachable
-            unless on (cluster, exported_cluster) (
-              rollcall:expected_away or (rollcall:excused_nodes <= time() + 366 * 24 * 3600 unless rollcall:reported_excuses)
-            )
+            unless on () (rollcall:unreachable and rollcall:unreachable offset 2m)
+            unless on (cluster, exported_cluster) rollcall:expected_away
+            unless on (cluster, exported_cluster)
+              count by (cluster, exported_cluster) (rollcall:excused_nodes <= time() + 366 * 24 * 3600 unless rollcall:reported_excuses)
+                >= max by (cluster, exported_cluster) (rollcall_view_members and rollcall_view_valid == 1) - (
+                  sum by (cluster, exported_cluster) (
+                    max by (cluster, exported_cluster, group, exported_group, state) (rollcall_members{state=~"alive|stale|suspect|frozen"})
+                  ) or 0 * rollcall:unreported_nodes
+                )
         for: 5m
         labels: {severity: warning}
         annotations:
