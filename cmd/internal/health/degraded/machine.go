@@ -203,6 +203,8 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 	r := &m.roster
 	if r.own == nil {
 		m.waiting = nil
+	} else if old.own == nil {
+		m.reviewClaims()
 	}
 	if r.leader() != old.leader() || r.self != old.self {
 		m.report.changed = m.report.changed || m.hasClaims()

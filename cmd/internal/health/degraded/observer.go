@@ -33,6 +33,7 @@ type heldClaim struct {
 	claim
 	peer      view.Identity // peer is the suspect of the last trial.
 	confirmed time.Time
+	isKept    bool // isKept is true if the node has been without a view since it last confirmed the claim.
 }
 
 // isSentinel reports whether this node keeps testing under a wide finding. All other nodes stop, so that a fault of the
@@ -163,6 +164,10 @@ func (m *Machine) trialTicks() int {
 
 // evaluateTrial acts on the evidence that t has so far.
 func (m *Machine) evaluateTrial(t *trial) {
+	if t.isRefuted() && t.renews != nil && t.renews.isKept { // The fault may have been repaired long ago.
+		m.held = slices.DeleteFunc(m.held, func(h *heldClaim) bool { return h == t.renews })
+		m.report.changed = true
+	}
 	if t.isRefuted() || m.isLeftToSentinels(t.rail, t.peer) {
 		t.ended = true
 		return
@@ -219,7 +224,7 @@ func (m *Machine) hold(c claim, peer view.Identity) {
 func (m *Machine) reviewClaims() {
 	if m.roster.own == nil { // A node without a view cannot test its claims, so they stay due until it has one again.
 		for _, h := range m.held {
-			h.confirmed = m.now.Add(-renewAfter)
+			h.confirmed, h.isKept = m.now.Add(-renewAfter), true
 		}
 	}
 	before := len(m.held)
