@@ -195,7 +195,7 @@ func (m *Machine) evaluateTrial(t *trial) {
 		}
 		complete = true
 	}
-	t.ended = complete
+	t.ended = complete || !ok && t.isUndecidable() // A renewal must leave time for another attempt.
 }
 
 // hasSpread reports whether the loss that t tests now reaches further than t can see. A trial stops pinging its clean

@@ -101,6 +101,13 @@ func (t *trial) isSettled(index int) bool {
 	return c.paused && (expected >= cleanLosses || c.total.lost == 0 && expected >= flawlessLosses)
 }
 
+// isUndecidable reports whether a cell that gets no further pings is neither clean nor lossy.
+func (t *trial) isUndecidable() bool {
+	return slices.ContainsFunc([]int{cellNear, cellNeighbors, cellFar}, func(c int) bool {
+		return t.isSettled(c) && t.grade(c, t.code()) == unclear
+	})
+}
+
 // settledControl returns the control nearest to the suspect that the trial has stopped pinging, or nil.
 func (t *trial) settledControl() *view.Identity {
 	for _, c := range [...]int{cellNeighbors, cellNear, cellFar} {
