@@ -199,6 +199,7 @@ func (m *Machine) setCluster(c Cluster, removed []string) {
 	m.noteReturns()
 	m.resetRejoinedReports()
 	m.endObsoleteTrials()
+	m.endTrialsWithoutControls(&old)
 	m.expire()
 	r := &m.roster
 	if r.own == nil {
@@ -274,5 +275,17 @@ func (m *Machine) endObsoleteTrials() {
 	m.suspicions = slices.DeleteFunc(m.suspicions, isObsolete)
 	for _, t := range m.trials {
 		t.ended = t.ended || t.self != m.roster.self || isObsolete(t.suspicion)
+	}
+}
+
+// endTrialsWithoutControls ends the trials that began while one of their groups was still forming. They would blame a
+// node for a fault of its whole group.
+func (m *Machine) endTrialsWithoutControls(old *roster) {
+	wasForming := func(group uint16) bool {
+		size := len(old.members(group))
+		return size <= 2 && len(m.roster.members(group)) > size
+	}
+	for _, t := range m.trials {
+		t.ended = t.ended || wasForming(t.self.Group) || wasForming(t.peer.Group)
 	}
 }
