@@ -88,8 +88,8 @@ that is stopped for less than 12 seconds misses a return if the node also crashe
 The command warns if a group would lose its quorum without the nodes. If the whole cluster would,
 it refuses unless you give --force and --for. After a restart of the cluster or of its only head
 node, --until-back waits up to 20 seconds for a view that contains these nodes. The command fails
-if there is no view, or if the daemon is not running. After a timeout or Ctrl-C, run rollcall expect
-to see whether the announcement was made.
+if there is no view, or if the daemon is not running. After a timeout or Ctrl-C, run rollcall
+expect to see whether the announcement was made.
 
 The command also lists the VMs on these nodes. With --drain, it live-migrates them before it
 returns, and the nodes get no new VMs until you run rollcall vc undrain.`,

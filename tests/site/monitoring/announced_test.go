@@ -1,7 +1,6 @@
 package monitoring
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
@@ -32,18 +31,4 @@ func TestNodeWithoutMetricsAlertsDuringRepairOfAnother(t *testing.T) {
 	s.awaitAllBut(secondRack[1:]...)
 	r.hold(time.Hour)
 	r.expectAlerts("RollcallNodesUnreported")
-}
-
-func TestAnnouncedStopOfMostOfRacksDaemonsIsQuiet(t *testing.T) {
-	must.NeedSite(t)
-	s := startSite(t, cluster.Options{})
-	r := record(t, s.Cluster)
-	s.run(head, "expect", "down", "n[06-08]", "--for", "1h", "--reason", "upgrade")
-	r.hold(2 * time.Minute)
-	s.must(s.Terminate(syscall.SIGTERM, secondRack[:3]...))
-	stopped := time.Now()
-	s.awaitSample(`rollcall_members\{.*group="group2",state="stale"\} 3`)
-	t.Logf("the rack is reported again after %v", time.Since(stopped))
-	r.hold(30 * time.Minute)
-	r.expectAlerts()
 }

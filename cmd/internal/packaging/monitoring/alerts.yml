@@ -1,7 +1,7 @@
 # Alert rules for Prometheus. Adjust the thresholds and durations to your site.
 # The manual describes the metrics in docs/reference/metrics.md.
-# If a scrape target has its own "cluster" or "node" label, Prometheus renames Rollcall's labels to exported_cluster
-# and exported_node. The rules handle both forms.
+# If a scrape target has its own "cluster", "node" or "group" label, Prometheus renames Rollcall's label, for example to
+# exported_cluster. The rules handle both forms, but some alerts then name the target's group.
 #
 # One cause raises one alert, so several rules exclude what another one reports. Targets are scraped at different times,
 # and their samples can contradict each other for a whole scrape interval. The durations allow for intervals up to 1m.
@@ -85,6 +85,17 @@ groups:
               unless on (cluster, exported_cluster) rollcall:unreported_nodes <= 0
             or last_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away
 
+      # The nodes that were in the view at their last report, and are announced for a limited time, which is at most 366 days.
+      # The value is the end of the announcement.
+      - record: rollcall:announced_members
+        expr: |
+          max by (cluster, exported_cluster, node, exported_node) (
+            rollcall_expected_down_timestamp_seconds <= time() + 366 * 24 * 3600
+              and on (job, instance, node, exported_node) rollcall_expected_down{state=~"alive|stale|suspect|frozen"}
+          ) or last_over_time(rollcall:announced_members[5m]) > time()
+            unless on (cluster, exported_cluster, node, exported_node) rollcall_expected_down
+            unless on (cluster, exported_cluster) rollcall:unreported_nodes <= 0
+
       # The targets that do not answer and have no excuse. A target's address must start with the node name, as in cn007:7747.
       - record: rollcall:unreachable
         expr: |
@@ -129,7 +140,7 @@ groups:
             unless on (job, instance) (
               label_replace(rollcall_node_info, "node", "$1", "exported_node", "(.+)") and on (cluster, exported_cluster, node) label_replace(
                 rollcall_expected_down or rollcall_member_state{state=~"gone|quarantined|probation|absent"}
-                  and on (job, instance) (rollcall_virtual == 0 and rollcall_view_valid == 1) unless ignoring (group) rollcall_off,
+                  and on (job, instance) (rollcall_virtual == 0 and rollcall_view_valid == 1) unless ignoring (group, exported_group) rollcall_off,
                 "node", "$1", "exported_node", "(.+)"
               )
             )
@@ -205,7 +216,8 @@ groups:
               label_replace(rollcall_finding_info, "group", "$1", "groups", "([^,]*).*")
                 or label_replace(rollcall_finding_info, "group", "$1", "groups", "(?:.*,)?(.*)")
             ) unless on (cluster, exported_cluster, group)
-              count by (cluster, exported_cluster, group) (rollcall_expected_down) >= sum by (cluster, exported_cluster, group) (rollcall_members)
+              count by (cluster, exported_cluster, group) (label_replace(rollcall_expected_down, "group", "$1", "exported_group", "(.+)"))
+                >= sum by (cluster, exported_cluster, group) (label_replace(rollcall_members, "group", "$1", "exported_group", "(.+)"))
           )
             unless on (cluster, exported_cluster, nodes) (
               (
@@ -302,16 +314,16 @@ groups:
           description: "The node or rollcalld is down, the path to the node loses packets, or the http setting does not match the scrape target. Run rollcall why with the name of the node."
 
       # No other alert would notice a fault of these nodes. The gap is explained if a target is about to raise its own alert,
-      # or if as many unreported nodes are announced as the view has unreported members. Only an announcement for a limited
-      # time counts, which is at most 366 days.
+      # or if all unreported members of the view are announced.
       - alert: RollcallNodesUnreported
         expr: |
           rollcall:unreported_nodes > 0 and on (cluster, exported_cluster) rollcall_view_valid == 1
             unless on () (rollcall:unreachable and rollcall:unreachable offset 2m)
             unless on (cluster, exported_cluster) rollcall:expected_away
             unless on (cluster, exported_cluster)
-              count by (cluster, exported_cluster) (rollcall:excused_nodes <= time() + 366 * 24 * 3600 unless rollcall:reported_excuses)
-                >= max by (cluster, exported_cluster) (rollcall_view_members and rollcall_view_valid == 1) - (
+              count by (cluster, exported_cluster) (
+                rollcall:announced_members unless on (cluster, exported_cluster, node, exported_node) rollcall_expected_down
+              ) >= max by (cluster, exported_cluster) (rollcall_view_members and rollcall_view_valid == 1) - (
                   sum by (cluster, exported_cluster) (
                     max by (cluster, exported_cluster, group, exported_group, state) (rollcall_members{state=~"alive|stale|suspect|frozen"})
                   ) or 0 * rollcall:unreported_nodes
