@@ -33,3 +33,12 @@ func TestTwoLossyUplinksAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// The first node of a rack has no neighbors with which a trial could compare it.
+func TestLossyUplinkOfFormingGroupBlamesNoNode(t *testing.T) {
+	w := newWorld(racks, 1)
+	w.disconnect(15*second, false, w.nodes[3*w.size+1:]...)
+	w.run(second)
+	w.faults = []fault{drop(0.2, atUplink(3))}
+	w.expect(t, "D1", time.Minute, "uplink g3 loss")
+}
