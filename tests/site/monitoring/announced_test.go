@@ -32,3 +32,8 @@ func TestNodeWithoutMetricsAlertsDuringRepairOfAnother(t *testing.T) {
 	r.hold(time.Hour)
 	r.expectAlerts("RollcallNodesUnreported")
 }
+
+func TestCanceledAnnouncementsExcuseNothing(t *testing.T) {
+	must.NeedSite(t)
+	promtool(t, "", "test", "rules", "canceled.yml")
+}

@@ -86,15 +86,22 @@ groups:
             or last_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away
 
       # The nodes that were in the view at their last report, and are announced for a limited time, which is at most 366 days.
-      # The value is the end of the announcement.
+      # The value is the end of the announcement, or 0 once the node's group is reported without it.
       - record: rollcall:announced_members
         expr: |
-          max by (cluster, exported_cluster, node, exported_node) (
-            rollcall_expected_down_timestamp_seconds <= time() + 366 * 24 * 3600
-              and on (job, instance, node, exported_node) rollcall_expected_down{state=~"alive|stale|suspect|frozen"}
-          ) or last_over_time(rollcall:announced_members[5m]) > time()
-            unless on (cluster, exported_cluster, node, exported_node) rollcall_expected_down
-            unless on (cluster, exported_cluster) rollcall:unreported_nodes <= 0
+          max by (cluster, exported_cluster, group, node) (
+            label_replace(
+              label_replace(
+                rollcall_expected_down{state=~"alive|stale|suspect|frozen"} * on (job, instance, node, exported_node) group_left ()
+                  (rollcall_expected_down_timestamp_seconds <= time() + 366 * 24 * 3600),
+                "node", "$1", "exported_node", "(.+)"
+              ),
+              "group", "$1", "exported_group", "(.+)"
+            )
+          )
+            or 0 * (last_over_time(rollcall:announced_members[5m]) > 0)
+              and on (cluster, exported_cluster, group) label_replace(rollcall_members, "group", "$1", "exported_group", "(.+)")
+            or last_over_time(rollcall:announced_members[5m]) > time()
 
       # The targets that do not answer and have no excuse. A target's address must start with the node name, as in cn007:7747.
       - record: rollcall:unreachable
@@ -322,7 +329,8 @@ groups:
             unless on (cluster, exported_cluster) rollcall:expected_away
             unless on (cluster, exported_cluster)
               count by (cluster, exported_cluster) (
-                rollcall:announced_members unless on (cluster, exported_cluster, node, exported_node) rollcall_expected_down
+                rollcall:announced_members > time()
+                  unless on (cluster, exported_cluster, group) label_replace(rollcall_members, "group", "$1", "exported_group", "(.+)")
               ) >= max by (cluster, exported_cluster) (rollcall_view_members and rollcall_view_valid == 1) - (
                   sum by (cluster, exported_cluster) (
                     max by (cluster, exported_cluster, group, exported_group, state) (rollcall_members{state=~"alive|stale|suspect|frozen"})
