@@ -68,6 +68,9 @@ func Run(ctx context.Context, out io.Writer, p Plan) (err error) {
 		r.views.close()
 		err = errors.Join(err, c.Down())
 	}()
+	if err := keepNeighbors(c); err != nil {
+		return err
+	}
 	formed, err := r.form(ctx)
 	if err != nil {
 		return fmt.Errorf("form the cluster: %w", err)

@@ -17,6 +17,7 @@ func largeCommand() *cobra.Command {
 a group leader, the root and a whole group, and print how long the survivors take to agree.
 
 The daemons run without real-time priority, and leaders that use BPF get a larger share of the CPUs.
+Neighbor entries last for two hours, because each change of one costs time in proportion to the lab's size.
 Use an idle host with about 15 MB of memory per node.
 The exit status is 1 if the nodes do not agree, or if the formed cluster removes a healthy node.`,
 		Args: cobra.NoArgs,
