@@ -26,7 +26,7 @@ type Check struct {
 }
 
 // The model passes a Check if it predicts between these multiples of the measured slowdown. It may fall short, because
-// only the real loop notices hardware interrupts and a hypervisor's stalls.
+// only the real loop notices the interrupts of devices and a hypervisor's stalls.
 const checkRatioMin, checkRatioMax = 0.5, 1.5
 
 // Passed reports whether the model agrees with the measurement.
@@ -35,8 +35,8 @@ func (c Check) Passed() bool {
 }
 
 // CheckModel runs a barrier loop with one rank on each CPU. It also traces the CPUs, and models each as a node whose
-// bursts are all softirqs and other threads. That checks the trace and Model.Slowdown, but not the copying of groups.
-// Only the real loop notices a hypervisor's stalls.
+// bursts are all timers, softirqs and other threads. That checks the trace and Model.Slowdown, but not the copying of
+// groups.
 //
 // CheckModel must be the only activity of its process, because it blocks the garbage collector.
 func CheckModel(ctx context.Context, span time.Duration) (*Check, error) {
@@ -160,10 +160,12 @@ func (l *barrierLoop) handle(e event) {
 		r.thread, r.preempted = e.subject, e.owner != r.owner
 	case softirqBegan, softirqEnded:
 		r.softirq = e.kind == softirqBegan
+	case timerFired: // Most ticks raise no softirq. They cost one interrupt, which serialize adds.
+		r.bursts = extend(r.bursts, Burst{Start: e.at})
 	}
 }
 
-// untraced returns how much longer each gap was than the bursts in it. It skips gaps without a burst.
+// untraced returns how much longer each gap was than the bursts in it. It skips gaps without traced time.
 func (r *rank) untraced(began time.Duration) (excess []time.Duration) {
 	bursts := r.bursts
 	for _, gap := range r.gaps {

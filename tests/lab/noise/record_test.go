@@ -82,7 +82,22 @@ func TestOmittedSwitchIsNoInterruptionOfTheRank(t *testing.T) {
 	for _, e := range traceWithoutSwitch {
 		l.handle(e)
 	}
-	if got, want := l.ranks[0].bursts, []Burst{{17 * ms, 3 * ms, false}}; !slices.Equal(got, want) {
+	if got, want := l.ranks[0].bursts, []Burst{{15 * ms, 0, false}, {17 * ms, 3 * ms, false}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestTickCostsTheRankOneInterrupt(t *testing.T) {
+	l := barrierLoop{ranks: map[uint16]*rank{0: {owner: 1}}}
+	for _, e := range []event{
+		{at: 4 * ms, kind: timerFired},
+		{at: 8 * ms, kind: timerFired}, {at: 8*ms + us, kind: timerFired},
+		{at: 8*ms + 5*us, kind: softirqBegan}, {at: 8*ms + 9*us, kind: softirqEnded},
+	} {
+		l.handle(e)
+	}
+	got, want := serialize(l.ranks[0].bursts, 20*us), []Burst{{4 * ms, 20 * us, false}, {8 * ms, 24 * us, false}}
+	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
