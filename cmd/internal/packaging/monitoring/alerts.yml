@@ -86,13 +86,14 @@ groups:
             or last_over_time(rollcall:excused_nodes[5m]) and on (cluster, exported_cluster) rollcall:away
 
       # The nodes that were in the view at their last report, and are announced for a limited time, which is at most 366 days.
-      # The value is the end of the announcement, or 0 once the node's group is reported without it.
+      # The value is the end of the announcement, or 0 once the node's group is reported without it. A group that no
+      # longer exists is forgotten when all members of the view are reported.
       - record: rollcall:announced_members
         expr: |
           max by (cluster, exported_cluster, group, node) (
             label_replace(
               label_replace(
-                rollcall_expected_down{state=~"alive|stale|suspect|frozen"} * on (job, instance, node, exported_node) group_left ()
+                rollcall_expected_down{state=~"alive|stale|suspect|frozen"} * ignoring (state, group, exported_group) group_left ()
                   (rollcall_expected_down_timestamp_seconds <= time() + 366 * 24 * 3600),
                 "node", "$1", "exported_node", "(.+)"
               ),
@@ -102,6 +103,7 @@ groups:
             or 0 * (last_over_time(rollcall:announced_members[5m]) > 0)
               and on (cluster, exported_cluster, group) label_replace(rollcall_members, "group", "$1", "exported_group", "(.+)")
             or last_over_time(rollcall:announced_members[5m]) > time()
+              unless on (cluster, exported_cluster) rollcall:unreported_nodes <= 0
 
       # The targets that do not answer and have no excuse. A target's address must start with the node name, as in cn007:7747.
       - record: rollcall:unreachable
