@@ -12,6 +12,7 @@ import (
 // neighborLife replaces Linux's base_reachable_time_ms of 30 s. The kernel announces every entry that expires or is
 // renewed, and for each announcement it searches the netlink subscribers of all network namespaces
 // (netlink_broadcast_filtered). A real host has a few subscribers, but this lab has those of all its nodes.
+// The daemons read the same setting, so they do not renew entries during a run either.
 const neighborLife = 2 * time.Hour
 
 // keepNeighbors makes all nodes trust their neighbors' hardware addresses for longer than a run.
