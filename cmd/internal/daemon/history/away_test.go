@@ -41,7 +41,11 @@ func startHost(t *testing.T, name string) *testHost {
 	}}
 	boot := statedir.BootID
 	h.start()
-	t.Cleanup(func() { h.stop(); statedir.BootID = boot })
+	t.Cleanup(func() {
+		h.stop()
+		synctest.Wait() // Another host may still be reading the boot ID.
+		statedir.BootID = boot
+	})
 	return h
 }
 
