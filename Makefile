@@ -318,7 +318,7 @@ test-cloud-image: bpffs site-tools cloud-tools packages ## follow the guide to V
 		-args -deb $(CURDIR)/bin/packages/rollcall_*_amd64.deb
 
 # NEW_SLURM runs a command with Slurm 24.11. The host has Slurm 22.05.
-NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh gcc libc6-dev pkgconf \
+NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh python3 gcc libc6-dev pkgconf \
 	mpich libmpich-dev openmpi-bin libopenmpi-dev qemu-system-x86 cpio kmod xz-utils busybox-static --
 
 .PHONY: test-slurm
