@@ -81,27 +81,40 @@ func TestPrivateClusterNamesLossyLink(t *testing.T) {
 func TestPrivateClusterEndsWithItsJob(t *testing.T) {
 	const header = "#!/bin/bash\n#SBATCH --nodes=4\n#SBATCH --ntasks-per-node=1\n" + `eval "$(rollcall run --script --private)"` + "\n"
 	first := startSlurm(t, withoutMPI)
-	for _, end := range []string{"scancel ID", "scancel --batch --signal=KILL ID", "scancel --full --signal=TERM ID", "scontrol requeuehold ID", ""} {
+	for _, end := range []string{
+		"scancel ID", "scancel --batch --signal=KILL ID", "scancel --full --signal=TERM ID", "scontrol requeuehold ID", "kill -KILL WRAPPER",
+	} {
 		s := first.otherJob()
 		s.enqueue(header + "srun rollcall wait 'n[01-04]' alive && echo $PPID > wrapper; srun sleep 600")
 		s.until("the job runs", func() bool { return strings.HasSuffix(s.read("wrapper"), "\n") })
-		began := time.Now()
-		if end == "" {
-			s.query("kill -KILL " + strings.TrimSpace(s.read("wrapper")))
-		} else {
-			s.query(strings.Replace(end, "ID", s.id, 1))
-		}
-		s.until("Slurm has ended the job", func() bool {
-			state := s.query("squeue --noheader --states=all --format=%T --jobs=" + s.id)
-			return state != "RUNNING" && state != "COMPLETING" && state != ""
-		})
-		took := time.Since(began)
-		if t.Logf("%q took %v", end, took); took > 25*time.Second {
-			t.Errorf("after %q, the nodes were busy for %v", end, took)
-		}
-		if remains := s.site.Remains(s.site.Names()...); remains != nil {
-			t.Fatalf("after %q, %q remain", end, remains)
-		}
+		s.expectQuickEnd(strings.NewReplacer("ID", s.id, "WRAPPER", strings.TrimSpace(s.read("wrapper"))).Replace(end))
+	}
+}
+
+// TestKeepersEndWithoutTheirCarrier stops srun before Slurm kills it, so that it cannot pass on the end of its input.
+func TestKeepersEndWithoutTheirCarrier(t *testing.T) {
+	s := startSlurm(t, withoutMPI)
+	s.enqueue("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" + `eval "$(rollcall run --script --private)"
+kill -STOP -- -$(pgrep --parent $PPID --full 'srun .* keeper') && echo stopped; sleep 600`)
+	s.expectOutput("stopped")
+	s.expectQuickEnd("scancel --batch --signal=KILL " + s.id)
+}
+
+// expectQuickEnd runs a command that ends the job, which must free its nodes before KillWait and leave nothing behind.
+func (s *slurm) expectQuickEnd(command string) {
+	s.Helper()
+	began := time.Now()
+	s.query(command)
+	s.until("Slurm has ended the job", func() bool {
+		state := s.query("squeue --noheader --states=all --format=%T --jobs=" + s.id)
+		return state != "RUNNING" && state != "COMPLETING" && state != ""
+	})
+	took := time.Since(began)
+	if s.Logf("%q took %v", command, took); took > 25*time.Second {
+		s.Errorf("after %q, the nodes were busy for %v", command, took)
+	}
+	if remains := s.site.Remains(s.site.Names()...); remains != nil {
+		s.Fatalf("after %q, %q remain", command, remains)
 	}
 }
 

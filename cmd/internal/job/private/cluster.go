@@ -64,8 +64,9 @@ type Options struct {
 // Cluster is a running private cluster.
 type Cluster struct {
 	Directory
-	links  []*link
-	events chan event
+	links    []*link
+	events   chan event
+	presence *net.TCPListener
 }
 
 // link is a running carrier. Only the goroutine that calls Start and Stop uses its fields.
@@ -123,7 +124,10 @@ func (c *Cluster) start(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
-	p.Job, p.Grace = o.Job, o.Grace
+	if c.presence, err = openPresence(anchor); err != nil {
+		return err
+	}
+	p.Job, p.Grace, p.Presence = o.Job, o.Grace, c.presence.Addr().(*net.TCPAddr).AddrPort()
 	c.Directory = p.Directory
 	if err := c.checkWitnesses(ctx); err != nil { // After a slow join, the deadline would look like a firewall.
 		return err
@@ -309,6 +313,9 @@ func (c *Cluster) checkWitnesses(ctx context.Context) error {
 func (c *Cluster) Stop() {
 	if c == nil {
 		return
+	}
+	if c.presence != nil {
+		c.presence.Close()
 	}
 	for _, l := range c.links {
 		l.input.Close()

@@ -9,6 +9,7 @@
 //  2. The wrapper sends the plan (plan.go). Each keeper creates its directory (directory.go), starts its daemon
 //     (daemon.go), and reports when it has seen all members.
 //  3. The wrapper closes the streams, or exits. Each keeper kills its daemon, and removes its directory (keeper.go).
+//     After SIGTERM, a keeper also watches for that exit over the network (presence.go).
 //
 // Such a daemon can be starved, suspended or killed, and its node is then removed from the view. That must not end the
 // job, so each keeper also reserves a witness port on which nothing listens. The kernel refuses connections to that port

@@ -161,10 +161,15 @@ func (k *Keeper) keep(ctx context.Context, p *plan, self Member) error {
 		select {
 		case s := <-k.Signals:
 			// Slurm sends SIGKILL next, so the files must go now. The daemon continues for the programs that have
-			// already mapped its view, because they may be saving a checkpoint.
+			// already mapped its view, because they may be saving a checkpoint, but not without the wrapper.
 			if s == syscall.SIGTERM {
 				d.retire()
 				h.remove()
+				go func() {
+					if awaitWrapperExit(ctx, p.Presence) {
+						cancel()
+					}
+				}()
 			}
 		case err := <-failure:
 			return err

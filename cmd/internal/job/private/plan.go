@@ -60,6 +60,8 @@ type plan struct {
 	Cluster string        `json:"cluster"`
 	Key     []byte        `json:"key"`
 	Grace   time.Duration `json:"grace_ns"`
+	// Presence is the address of the wrapper's presence port (see openPresence).
+	Presence netip.AddrPort `json:"presence"`
 }
 
 // offer is a keeper's answer to the invitation.
