@@ -295,11 +295,8 @@ func (c *Cluster) checkWitnesses(ctx context.Context) error {
 	probes.SetLimit(probesMax)
 	for _, m := range c.Members {
 		probes.Go(func() error {
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(m.Address, c.WitnessPort()).String())
-			if err == nil {
-				return conn.Close()
-			}
-			if errors.Is(err, syscall.ECONNREFUSED) {
+			err := probePort(ctx, netip.AddrPortFrom(m.Address, c.WitnessPort()))
+			if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
 				return nil
 			}
 			return fmt.Errorf("%s has not refused a connection to a closed port, so a slow node would look like a dead one: %w; "+

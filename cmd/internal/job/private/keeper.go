@@ -157,19 +157,22 @@ func (k *Keeper) keep(ctx context.Context, p *plan, self Member) error {
 			cancel()
 		}
 	}()
+	terminated, terminate := context.WithCancel(ctx)
+	defer terminate()
+	go func() {
+		if awaitWrapperExit(ctx, p.Presence, terminated.Done()) {
+			cancel()
+		}
+	}()
 	for {
 		select {
 		case s := <-k.Signals:
 			// Slurm sends SIGKILL next, so the files must go now. The daemon continues for the programs that have
-			// already mapped its view, because they may be saving a checkpoint, but not without the wrapper.
+			// already mapped its view, because they may be saving a checkpoint. It ends when the wrapper exits.
 			if s == syscall.SIGTERM {
 				d.retire()
 				h.remove()
-				go func() {
-					if awaitWrapperExit(ctx, p.Presence) {
-						cancel()
-					}
-				}()
+				terminate()
 			}
 		case err := <-failure:
 			return err

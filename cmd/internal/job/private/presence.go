@@ -7,27 +7,60 @@ import (
 	"net"
 	"net/netip"
 	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/host/interruptible"
 )
 
+// presenceInterval is the time between a keeper's connections to the presence port after SIGTERM.
+const presenceInterval = time.Second
+
 // openPresence opens the wrapper's presence port, which shows the keepers that the wrapper still runs. The end of their
-// input does not suffice, because Slurm keeps a step's input open if srun is killed. The wrapper accepts no connection.
-// The kernel queues them, and resets them when the wrapper exits.
+// input does not suffice, because Slurm keeps a step's input open if srun is killed. The caller must close the listener.
 func openPresence(anchor netip.Addr) (*net.TCPListener, error) {
 	listener, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(anchor, 0)))
 	if err != nil {
 		return nil, fmt.Errorf("listen for the job's keepers: %w", err)
 	}
+	go func() {
+		for {
+			switch conn, err := listener.Accept(); {
+			case err == nil:
+				conn.Close()
+			case errors.Is(err, net.ErrClosed):
+				return
+			default:
+				time.Sleep(presenceInterval) // The wrapper may be out of descriptors.
+			}
+		}
+	}()
 	return listener, nil
 }
 
-// awaitWrapperExit returns true when the wrapper's host refuses or resets a connection to the presence port. It
-// returns false if it cannot tell, or when ctx is done.
-func awaitWrapperExit(ctx context.Context, presence netip.AddrPort) bool {
-	conn, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", presence.String())
-	if err == nil {
-		defer conn.Close()
-		defer context.AfterFunc(ctx, func() { conn.Close() })()
-		_, err = conn.Read(make([]byte, 1))
+// awaitWrapperExit returns true once the presence port refuses a connection after terminated is closed. It returns false
+// when ctx is done, or if the port does not work at first, because a firewall can refuse a connection too.
+func awaitWrapperExit(ctx context.Context, presence netip.AddrPort, terminated <-chan struct{}) bool {
+	if probePort(ctx, presence) != nil {
+		return false
 	}
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
+	select {
+	case <-terminated:
+	case <-ctx.Done():
+		return false
+	}
+	for !errors.Is(probePort(ctx, presence), syscall.ECONNREFUSED) {
+		if !interruptible.Sleep(ctx, presenceInterval) {
+			return false
+		}
+	}
+	return true
+}
+
+// probePort opens a TCP connection, and closes it again.
+func probePort(ctx context.Context, address netip.AddrPort) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address.String())
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
