@@ -87,7 +87,7 @@ groups:
 
       # The nodes that were in the view at their last report, and are announced for a limited time, which is at most 366 days.
       # The value is the end of the announcement, or 0 once the node's group is reported without it. A group that no
-      # longer exists is forgotten when all members of the view are reported.
+      # longer exists is forgotten when no node is unreported.
       - record: rollcall:announced_members
         expr: |
           max by (cluster, exported_cluster, group, node) (
