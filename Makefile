@@ -364,7 +364,7 @@ test-256: bpffs ## start one group of 256 real daemons, crash a member and the l
 
 .PHONY: test-arm64
 test-arm64: site-tools arm64-tools ## build and check the arm64 packages, and run their commands in a VM (root; installs QEMU)
-	ROLLCALL_SITE=1 $(GO_TEST) -count=1 ./tests/site/packages -run TestARM64Packages -args -arm64; \
+	ROLLCALL_SITE=1 $(GO_TEST) -count=1 -timeout 30m ./tests/site/packages -run TestARM64Packages -args -arm64; \
 	ROLLCALL_VM=$(CURDIR)/bin/vm $(GO_TEST) -count=1 -timeout 30m ./tests/vm -run TestARM64Guest -args -arm64-packages $(CURDIR)/bin/arm64/packages
 
 .PHONY: test-host-check
