@@ -231,6 +231,8 @@ func TestVMWithoutDirectoryNeverRunsTwice(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	s.require("db1 keeps running", func() bool { return len(guestsBelow(s.root)) == 1 })
 	s.rollcall("--socket", home.Socket(), "leave")
+	s.require("db1 waits for its disk", func() bool { return s.db1().State == publish.MachineWaits })
+	s.order("vc", "move", "db1") // The host has reported that it cannot run db1, so the wait has no limit.
 	s.require("db1 starts elsewhere", func() bool { m := s.db1(); return m.Host != home.Name && m.State == publish.MachineRuns })
 	s.rollcall("--socket", home.Socket(), "join")
 	s.awaitView()
