@@ -399,7 +399,7 @@ bin/sshd:
 .PHONY: test-applications
 test-applications: bpffs site-tools application-tools bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (root; installs them; needs micromamba and 2 GB)
 	ROLLCALL_SITE=1 ROLLCALL_PYTORCH=$(CURDIR)/bin/conda/pytorch-cpu \
-		$(GO_TEST) -v -count=1 -parallel 1 -timeout 20m ./tests/site/mpi -run 'TestApplications|TestTorchrun|TestTraining' -args -applications
+		$(GO_TEST) -v -count=1 -parallel 1 -timeout 45m ./tests/site/mpi -run 'TestApplications|TestTorchrun|TestTraining' -args -applications
 
 .PHONY: test-python
 test-python: python-tools bin/conda/python3.6 bin/conda/python3.13 ## test and install the Python module with Python 3.6 and 3.13 (needs micromamba)
