@@ -56,11 +56,13 @@ func awaitWrapperExit(ctx context.Context, presence netip.AddrPort, terminated <
 	return true
 }
 
-// probePort opens a TCP connection, and closes it again.
+// probePort opens a TCP connection, and resets it. A socket in TIME_WAIT would block its source port for a minute, and a
+// daemon that is starting may need that port.
 func probePort(ctx context.Context, address netip.AddrPort) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address.String())
 	if err != nil {
 		return err
 	}
+	_ = conn.(*net.TCPConn).SetLinger(0) // It fails only if the connection is closed already.
 	return conn.Close()
 }
