@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -98,6 +99,37 @@ func TestKeepersEndWithoutTheirCarrier(t *testing.T) {
 kill -STOP -- -$(pgrep --parent $PPID --full 'srun .* keeper') && echo stopped; sleep 600`)
 	s.expectOutput("stopped")
 	s.expectQuickEnd("scancel --batch --signal=KILL " + s.id)
+}
+
+// TestPrivateDaemonsOutlastSIGTERMButNotTheirWrapper has a script that ignores SIGTERM, as if it were saving a checkpoint.
+// That script stops srun, so that the keepers do not learn of the wrapper's exit through their input.
+func TestPrivateDaemonsOutlastSIGTERMButNotTheirWrapper(t *testing.T) {
+	const script = "#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" + `eval "$(rollcall run --script --private)"
+trap '' TERM; kill -STOP -- -$(pgrep --parent $PPID --full 'srun .* keeper') && echo $PPID > wrapper; sleep 600`
+	const checkpointTime = 3 * time.Second // The keepers check several times meanwhile whether the wrapper runs.
+	first := startSlurm(t, withoutMPI)
+	for _, command := range []string{"scancel --signal=TERM ID.0", "scancel ID"} {
+		s := first.otherJob()
+		s.enqueue(script)
+		s.until("the job runs", func() bool { return strings.HasSuffix(s.read("wrapper"), "\n") })
+		s.query(strings.Replace(command, "ID", s.id, 1))
+		s.until("the keepers have removed their files", func() bool {
+			return !slices.ContainsFunc(s.site.Remains(s.site.Names()...), isPrivateDirectory)
+		})
+		time.Sleep(checkpointTime)
+		for _, node := range s.site.Names() {
+			if daemons := s.site.Processes(node, jobs.PrivateDaemon); len(daemons) != 1 {
+				t.Errorf("after %q, %s has the daemons %v, want one while the wrapper runs", command, node, daemons)
+			}
+		}
+		s.expectQuickEnd("kill -KILL " + strings.TrimSpace(s.read("wrapper")))
+	}
+}
+
+// isPrivateDirectory reports whether an entry of Remains is a directory, and not a process or a host file.
+func isPrivateDirectory(remnant string) bool {
+	info, err := os.Stat(remnant)
+	return err == nil && info.IsDir()
 }
 
 // expectQuickEnd runs a command that ends the job, which must free its nodes before KillWait and leave nothing behind.
