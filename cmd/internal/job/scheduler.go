@@ -197,6 +197,20 @@ func (w *wrapper) prepareAllocation(p *policy.Plan) error {
 	return w.shrinkAfterSteps(ctx, p)
 }
 
+// awaitController delays the restart of a batch job while slurmctld is starting. A signal ends the wait, and then
+// reaches the restarted command.
+func (s *setup) awaitController(p *policy.Plan) error {
+	if p.Restarts == 0 || !s.hasBatchHost || s.config.Role != policy.Launcher {
+		return nil
+	}
+	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	defer cancel()
+	if err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); err != nil {
+		return fmt.Errorf("%w: %w", errInDoubt, err)
+	}
+	return nil
+}
+
 // shrinkAfterSteps shrinks the job once its old steps have released their resources on the remaining nodes.
 func (s *setup) shrinkAfterSteps(ctx context.Context, p *policy.Plan) error {
 	err := s.slurm.AwaitSteps(ctx, s.slurmNamesOf(s.unwanted(p)))

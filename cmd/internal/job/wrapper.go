@@ -225,6 +225,9 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if err := w.prepareAllocation(p); err != nil {
 		return err
 	}
+	if err := w.awaitController(p); err != nil {
+		return err
+	}
 	w.countStart(p)
 	command, hostfilePath := w.Command, ""
 	if w.outer == nil {
