@@ -120,6 +120,7 @@ func (s *slurm) replaceHead() {
 	})
 	s.expectExit(s.admin.start(headNode, "rollcall leave"), 0)
 	if s.hasSync {
+		s.daemons.StartMunged(s, nextHead)
 		s.startSyncOn(nextHead, shortGrace)
 	}
 }

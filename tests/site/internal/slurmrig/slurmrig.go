@@ -82,7 +82,7 @@ func (s *Slurm) Start(t testing.TB, nodes []string) {
 	s.StartController(t)
 	for _, node := range nodes {
 		if s.NodeDir != "" && node != s.Controller {
-			s.startMunged(t, node)
+			s.StartMunged(t, node)
 		}
 		s.StartSlurmd(t, node)
 	}
@@ -91,15 +91,16 @@ func (s *Slurm) Start(t testing.TB, nodes []string) {
 // StartController starts munged and slurmctld on the controller. Call it again after that node has rebooted.
 func (s *Slurm) StartController(t testing.TB) {
 	t.Helper()
-	s.startMunged(t, s.Controller)
+	s.StartMunged(t, s.Controller)
 	must.Do(t, os.RemoveAll(s.path("slurmctld.pid"))) // slurmctld would signal the process with that ID.
 	s.Launch(s.Controller, "slurmctld", "-D")
 }
 
 func (s *Slurm) mungeSocket() string { return filepath.Join(cmp.Or(s.NodeDir, s.Dir), "munge.socket") }
 
-// startMunged starts munged, and waits for the file with its process ID, which munged writes once it listens.
-func (s *Slurm) startMunged(t testing.TB, node string) {
+// StartMunged starts munged, and waits for the file with its process ID, which munged writes once it listens.
+// With NodeDir, a node needs it before it can run Slurm's commands.
+func (s *Slurm) StartMunged(t testing.TB, node string) {
 	t.Helper()
 	own := s.path("munged-" + node)
 	must.Do(t, os.RemoveAll(own+".pid"))
