@@ -54,7 +54,7 @@ RUN bash launch`, allForms},
 	{"no requeue", "--no-requeue", "export NEEDS_SIZE=3\nRUN srun ./work train", nil},
 	{"no restart", "--no-requeue", "export WORLD_SIZE=3\n[ -f checkpoint ] && flag=--resume\nRUN srun ./work train $flag", nil},
 	{"count", "--mem=300 --array=0", "export RESUMES=count\nRUN srun --jobid $SLURM_JOB_ID ./work train", allForms},
-	{"time limit", "--time=1", "RUN srun sh -c './work train && [ $SLURM_NTASKS = 3 ] || sleep 600'", nil},
+	{"time limit", "--time=10", "RUN srun sh -c './work train && [ $SLURM_NTASKS = 3 ] || sleep 600'", nil},
 	{"world size", "", "export WORLD_SIZE=$SLURM_NTASKS\nRUN srun ./work train", onlyWhole},
 	{"unequal", "--ntasks=6", "RUN srun -N $SLURM_NNODES -n $SLURM_NTASKS --mem-per-cpu=$SLURM_MEM_PER_CPU ./work train", allForms},
 	{"later step", "", "set -eu\nRUN srun ./work train\nsrun ./work report", onlyWhole},
@@ -189,6 +189,9 @@ func compareOutcomes(t *testing.T, f fault, h headFault, groups [][]trial) {
 	for name, j := range running {
 		j.expectUndisturbed(name)
 	}
+	if f.node != batchHost { // Otherwise no wrapper is left that could act at the limit.
+		s.shortenTimeLimits(slices.Concat(groups...), running)
+	}
 	s.interruptHead(h, func() { s.inject(f, running) })
 	states := s.awaitEnds(f, running)
 	for _, group := range groups {
@@ -272,6 +275,18 @@ func (s *slurm) expectUndisturbed(name string) {
 	}
 	if size, _ := strconv.Atoi(ranks[1]); len(ranks) != 2*size || states != strings.Repeat("S", size) {
 		s.Errorf("%s: the head node's fault has disturbed the job; %d ranks have started, and their states are %q", name, len(ranks)/2, states)
+	}
+}
+
+// shortenTimeLimits leaves 40 to 99 s to each job that has a time limit, which Slurm counts in minutes. A short limit
+// from the beginning could expire before the fault.
+func (s *slurm) shortenTimeLimits(trials []trial, running map[string]*slurm) {
+	const script = `began=$(SLURM_TIME_FORMAT=%s squeue --noheader --jobs=$job --format=%S) &&
+		scontrol update job=$job timelimit=$(( ($(date +%s) - began + 99) / 60 ))`
+	for _, c := range trials {
+		if strings.Contains(c.script.options, "--time=") {
+			s.expectExit(s.admin.start(headNode, "job="+running[c.String()].id+"; "+script), 0)
+		}
 	}
 }
 
