@@ -243,7 +243,8 @@ func (s *site) await(script, want string) {
 // query returns the JSON output of a rollcall command.
 func query[T any](s *site, node, command string) (document T) {
 	s.Helper()
-	must.Do(s, json.Unmarshal([]byte(s.run(node, "rollcall -o json "+command)), &document))
+	const withoutNotes = " 2>notes || { cat notes; false; }" // A command names the daemons that have not answered it.
+	must.Do(s, json.Unmarshal([]byte(s.run(node, "rollcall -o json "+command+withoutNotes)), &document))
 	return document
 }
 
