@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/signal"
 	"slices"
+	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
@@ -192,21 +194,34 @@ func (w *wrapper) prepareAllocation(p *policy.Plan) error {
 		})
 		return nil
 	}
-	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	ctx, cancel := w.restartContext()
 	defer cancel()
 	return w.shrinkAfterSteps(ctx, p)
 }
 
-// awaitController delays the restart of a batch job while slurmctld is starting. A signal ends the wait, and then
-// reaches the restarted command.
+// restartContext limits a wait that delays a restart. For a whole script, a warning signal ends that wait too.
+func (s *setup) restartContext() (context.Context, context.CancelFunc) {
+	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	if !s.Script {
+		return ctx, cancel
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, syscall.SIGUSR2)
+	return ctx, func() { stop(); cancel() }
+}
+
+// awaitController delays the restart of a batch job while slurmctld is starting. A whole script is requeued if a signal
+// ends the wait, because that signal would otherwise kill the new shell before it has set its traps.
 func (s *setup) awaitController(p *policy.Plan) error {
 	if p.Restarts == 0 || !s.hasBatchHost || s.config.Role != policy.Launcher {
 		return nil
 	}
-	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	ctx, cancel := s.restartContext()
 	defer cancel()
-	if err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); err != nil {
+	switch err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); {
+	case err != nil:
 		return fmt.Errorf("%w: %w", errInDoubt, err)
+	case s.Script && ctx.Err() != nil:
+		return fmt.Errorf("%w: the wrapper got a signal before the script had restarted", errInDoubt)
 	}
 	return nil
 }

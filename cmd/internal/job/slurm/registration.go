@@ -22,11 +22,11 @@ var errNotRunning = errors.New("squeue no longer shows this run of the job")
 // their steps with errors after which srun does not try again, such as "Memory required by task is not available".
 // The function fails only if the job has ended or was requeued meanwhile.
 func (j *Job) AwaitRegistration(ctx context.Context, nodes []string, logf func(format string, args ...any)) error {
+	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
+	defer cancel()
 	if isMissing, err := lacksRegistration(ctx, nodes); err == nil && !isMissing {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
-	defer cancel()
 	for hasWaited := false; ; hasWaited = true {
 		s, err := j.Status(ctx)
 		if !isUnanswered(err) && (err != nil || !s.isRunning) {
