@@ -12,15 +12,15 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// registrationTimeout limits the wait for a slurmctld that is starting. It asks the nodes to register through a tree, in
-// which a dead node delays those behind it by 12 s.
+// registrationTimeout limits the wait for a slurmctld that is starting. Its request to register travels through a tree
+// of nodes, in which a dead node delays the nodes behind it by 12 s.
 const registrationTimeout = time.Minute
 
 var errNotRunning = errors.New("squeue no longer shows this run of the job")
 
 // AwaitRegistration waits until slurmctld answers, and has heard from the nodes since its start. Until then, it refuses
 // their steps with errors after which srun does not try again, such as "Memory required by task is not available".
-// The function fails only if the job has ended or was requeued meanwhile.
+// The function also returns nil at its time limit. It fails if squeue answers, but does not show this run of the job.
 func (j *Job) AwaitRegistration(ctx context.Context, nodes []string, logf func(format string, args ...any)) error {
 	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
 	defer cancel()
@@ -45,8 +45,9 @@ func (j *Job) AwaitRegistration(ctx context.Context, nodes []string, logf func(f
 	}
 }
 
-// lacksRegistration reports whether slurmctld does not know the version of one of the nodes' slurmd, which it does not
-// save. The state would not tell, because sinfo shows a node that is partly allocated as mixed even if it is unknown.
+// lacksRegistration reports whether one of the nodes has not registered since slurmctld started. It reads the version
+// of slurmd, which only a registration sets. The state UNKNOWN is no help, because sinfo shows a partly allocated node
+// as mixed.
 func lacksRegistration(ctx context.Context, nodes []string) (bool, error) {
 	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%v")
 	return slices.Contains(strings.Fields(text), "N/A"), err
