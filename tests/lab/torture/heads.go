@@ -29,8 +29,8 @@ func workOnHeads(ctx context.Context, f *trial) error {
 		for _, i := range random.Perm(len(cluster.HeadSteps)) {
 			step, head := cluster.HeadSteps[i], heads[random.IntN(len(heads))]
 			work := func(ctx context.Context) error { return f.cluster.WorkOnHead(ctx, step, head, stayOff) }
-			if err := f.loseHeads(uncanceled, work, head); err != nil {
-				return fmt.Errorf("%s of %s: %w", step, head, err)
+			if err := f.loseHeads(uncanceled, fmt.Sprintf("%s of %s", step, head), work, head); err != nil {
+				return err
 			}
 			f.count("steps", 1)
 		}
@@ -40,10 +40,7 @@ func workOnHeads(ctx context.Context, f *trial) error {
 		stayOff()
 		return errors.Join(err, f.cluster.Boot(heads...))
 	}
-	if err := f.loseHeads(uncanceled, failPower, heads...); err != nil {
-		return fmt.Errorf("power failure of all head nodes: %w", err)
-	}
-	return nil
+	return f.loseHeads(uncanceled, "power failure of all head nodes", failPower, heads...)
 }
 
 // takeSnapshots saves the disks of the head nodes while they write nothing.
@@ -56,24 +53,25 @@ func (t *trial) takeSnapshots(ctx context.Context) error {
 
 // loseHeads calls work, which takes the given head nodes away and boots them again, and checks that the cluster
 // recovers.
-func (t *trial) loseHeads(ctx context.Context, work func(context.Context) error, heads ...string) error {
+func (t *trial) loseHeads(ctx context.Context, step string, work func(context.Context) error, heads ...string) error {
 	const timeout = 2 * waitTimeout // A replacement changes the founders twice.
 	before, err := t.waitForSeatsAndView(ctx)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", step, err)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %v", timeout))
 	defer cancel()
 	t.beginOutage(heads...)
 	if err := work(ctx); err != nil {
-		return err
+		return fmt.Errorf("%s: %w", step, err)
 	}
 	after, err := t.waitAllAlive(ctx)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", step, err)
 	}
 	t.endOutage(heads...)
-	return checkIncarnations(before, after, heads)
+	t.compareIncarnations(step, before, after, heads)
+	return nil
 }
 
 // cutOffByUplink returns the nodes that lose the quorum of the top level if the uplink of a group fails. The head nodes

@@ -58,8 +58,9 @@ func networkStalls(ctx context.Context, f *trial) error {
 			for i := range lengths {
 				lengths[i] = time.Duration(float64(shortest) * math.Pow(float64(longest)/float64(shortest), random.Float64()))
 			}
-			if err := f.stallPart(uncanceled, part, way, lengths); err != nil {
-				return fmt.Errorf("stall %s (%v) for %v: %w", part.name, way, lengths, err)
+			step := fmt.Sprintf("stall %s (%v) for %v", part.name, way, lengths)
+			if err := f.stallPart(uncanceled, step, part, way, lengths); err != nil {
+				return fmt.Errorf("%s: %w", step, err)
 			}
 			f.count("stalls", len(lengths))
 		}
@@ -69,7 +70,7 @@ func networkStalls(ctx context.Context, f *trial) error {
 
 // stallPart stalls a part of the network once for each length, with short pauses between the stalls. Afterwards all
 // nodes must share one view again, and only the victims may have new incarnations.
-func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate, lengths []time.Duration) error {
+func (t *trial) stallPart(ctx context.Context, step string, part networkPart, way netlab.Gate, lengths []time.Duration) error {
 	const pause = 300 * time.Millisecond
 	before, err := t.waitForSeatsAndView(ctx)
 	if err != nil {
@@ -95,7 +96,8 @@ func (t *trial) stallPart(ctx context.Context, part networkPart, way netlab.Gate
 	if err != nil {
 		return err
 	}
-	return checkIncarnations(before, after, part.victims)
+	t.compareIncarnations(step, before, after, part.victims)
+	return nil
 }
 
 // waitForSeatsAndView waits until the seats are spread over the groups and all nodes share one valid view. Until then

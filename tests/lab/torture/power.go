@@ -59,7 +59,8 @@ func (t *trial) runOutages(ctx context.Context, steps scenarios.Scenario) error 
 		return err
 	}
 	t.endOutage(t.cluster.Names()...)
-	return checkIncarnations(before, after, lost)
+	t.compareIncarnations(steps.String(), before, after, lost)
+	return nil
 }
 
 // waitAllAlive waits until all nodes share one valid view and report each other as alive.
@@ -80,18 +81,4 @@ func withoutQuorum(groups [][]string, away []string) (names []string) {
 		names = append(names, gone...)
 	}
 	return names
-}
-
-// checkIncarnations returns an error if a node that is not listed in lost has a new incarnation.
-func checkIncarnations(before, after *publish.Document, lost []string) error {
-	now := map[string]string{}
-	for _, m := range after.Members {
-		now[m.Name] = m.Incarnation
-	}
-	for _, m := range before.Members {
-		if now[m.Name] != m.Incarnation && !slices.Contains(lost, m.Name) {
-			return fmt.Errorf("%s never went down, but has incarnation %s instead of %s", m.Name, now[m.Name], m.Incarnation)
-		}
-	}
-	return nil
 }

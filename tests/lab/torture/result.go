@@ -17,20 +17,21 @@ import (
 // result is the outcome of one scenario.
 type result struct {
 	scenario
-	options     cluster.Options
-	began       control.Time
-	ended       control.Time
-	crashes     []crash
-	outages     outages
-	counters    map[string]int
-	stalls      *stalls.Recorder
-	findings    findings
-	quarantined []quarantinedNode
-	excuses     []string // excuses holds a short reason for each excused violation.
-	notes       []string // notes holds the details of the excused violations.
-	violations  []string // violations holds the reasons why the scenario failed.
-	hasStalled  bool     // hasStalled is set if a violation was excused only because the host stalled.
-	retries     int      // retries is the number of stalled attempts before this one.
+	options      cluster.Options
+	began        control.Time
+	ended        control.Time
+	crashes      []crash
+	outages      outages
+	incarnations []newIncarnation
+	counters     map[string]int
+	stalls       *stalls.Recorder
+	findings     findings
+	quarantined  []quarantinedNode
+	excuses      []string // excuses holds a short reason for each excused violation.
+	notes        []string // notes holds the details of the excused violations.
+	violations   []string // violations holds the reasons why the scenario failed.
+	hasStalled   bool     // hasStalled is set if a violation was excused only because the host stalled.
+	retries      int      // retries is the number of stalled attempts before this one.
 
 	compared bool
 	peers    []string // peers lists the live nodes that the other service removed.
@@ -55,19 +56,7 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 	for _, split := range r.findings.splits {
 		r.violations = append(r.violations, "conflicting views: "+split)
 	}
-	for i := range r.findings.live {
-		m := &r.findings.live[i]
-		// Not every event includes the evidence.
-		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
-		line := fmt.Sprintf("%s removed from view %d.%d by %s, %s after the fault: %s; longest host stall %s",
-			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
-		if stall >= r.excusingStall() {
-			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
-			r.hasStalled = true
-		} else {
-			r.violations = append(r.violations, line)
-		}
-	}
+	r.checkIncarnations(r.checkLiveRemovals())
 	if len(r.crashes) == 0 && !r.runsAlone {
 		r.violations = append(r.violations, "no node was crashed")
 	}
@@ -102,6 +91,26 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 			r.violations = append(r.violations, line)
 		}
 	}
+}
+
+// checkLiveRemovals reports each removal of a live node as a violation, unless a stall of the host explains it. It
+// returns the names of the nodes that stalls removed, once for each removal.
+func (r *result) checkLiveRemovals() (removedByStall []string) {
+	for i := range r.findings.live {
+		m := &r.findings.live[i]
+		// Not every event includes the evidence.
+		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
+		line := fmt.Sprintf("%s removed from view %d.%d by %s, %s after the fault: %s; longest host stall %s",
+			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
+		if stall >= r.excusingStall() {
+			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
+			r.hasStalled = true
+			removedByStall = append(removedByStall, m.node)
+		} else {
+			r.violations = append(r.violations, line)
+		}
+	}
+	return removedByStall
 }
 
 // leaderMayChange reports whether a leader change is acceptable while a crash is being detected. It always is in a

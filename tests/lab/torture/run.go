@@ -209,7 +209,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 	fail("fault", <-done)
 	fail("the cluster did not recover after the fault", f.recover(ctx))
 	r.ended = dataplane.Now()
-	r.crashes, r.counters, r.outages = f.crashes, f.counters, f.outages
+	r.crashes, r.counters, r.outages, r.incarnations = f.crashes, f.counters, f.outages, f.incarnations
 	r.check(f.events())
 	r.violations = append(r.violations, t.damage.wrongVerdicts(f.events(), beganAt)...)
 	if t.peers != nil {

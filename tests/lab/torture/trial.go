@@ -39,6 +39,8 @@ type trial struct {
 	outages  outages  // outages records when the fault made nodes unreachable.
 	crashes  []crash
 	counters map[string]int
+
+	incarnations []newIncarnation
 }
 
 func (t *trial) markAffected(names ...string) {
