@@ -13,7 +13,8 @@
 // scheduler.go reads and shrinks the allocation, and release.go finds the nodes that the job has given back itself.
 // scriptline.go puts a whole batch script under a wrapper, and script.go ends and repeats it. trial.go, standin.go and
 // launcherrun.go notice that a restart has failed. loss.go offers the rule for a lost node to other programs.
-// own_cluster.go gives a job its own daemons, which package private starts.
+// own_cluster.go gives a job its own daemons, which package private starts. signals.go handles the signals that arrive
+// before a command has started.
 //
 // A waiting wrapper or guard sends nothing over the network, and a new view wakes it through the mapped view. It also
 // wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon

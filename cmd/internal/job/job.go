@@ -3,8 +3,6 @@ package job
 import (
 	"context"
 	"io"
-	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
@@ -108,27 +106,10 @@ func run(ctx context.Context, o Options) (Result, error) {
 	return s.wrap(ctx, signals)
 }
 
-// cancelingSignals lists the signals that cancel a job, unless the wrapper has inherited them as ignored.
-var cancelingSignals = []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT}
-
 // prepareUnlessCanceled calls prepare, which can take as long as the start of a private cluster. It returns the signal
 // that has canceled the job meanwhile, or 0.
 func (s *setup) prepareUnlessCanceled(ctx context.Context) (syscall.Signal, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	received, first := make(chan os.Signal, 1), make(chan os.Signal, 1)
-	for _, canceling := range cancelingSignals {
-		if !proctree.WasIgnored(canceling) {
-			signal.Notify(received, canceling)
-		}
-	}
-	go func() {
-		first <- <-received
-		cancel()
-	}()
+	ctx, stop := watchSignals(ctx, cancelingSignals)
 	err := s.prepare(ctx)
-	signal.Stop(received)
-	close(received)
-	canceled, _ := (<-first).(syscall.Signal)
-	return canceled, err
+	return stop(), err
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/signal"
 	"slices"
-	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
@@ -182,7 +180,7 @@ func (s *setup) startsAfterShrink(p *policy.Plan) bool {
 }
 
 // prepareAllocation shrinks the Slurm job for a plan. It fails if the job must be requeued instead.
-func (w *wrapper) prepareAllocation(p *policy.Plan) error {
+func (w *wrapper) prepareAllocation(ctx context.Context, p *policy.Plan) error {
 	if err := w.accountForLosses(p); err != nil || p.Restarts == 0 || !w.ownsJob() {
 		return err
 	}
@@ -194,34 +192,16 @@ func (w *wrapper) prepareAllocation(p *policy.Plan) error {
 		})
 		return nil
 	}
-	ctx, cancel := w.restartContext()
-	defer cancel()
 	return w.shrinkAfterSteps(ctx, p)
 }
 
-// restartContext limits a wait that delays a restart. For a whole script, a warning signal ends that wait too.
-func (s *setup) restartContext() (context.Context, context.CancelFunc) {
-	ctx, cancel := slurmContext(slurmAnswerTimeout)
-	if !s.Script {
-		return ctx, cancel
-	}
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, syscall.SIGUSR2)
-	return ctx, func() { stop(); cancel() }
-}
-
-// awaitController delays the restart of a batch job while slurmctld is starting. A whole script is requeued if a signal
-// ends the wait, because that signal would otherwise kill the new shell before it has set its traps.
-func (s *setup) awaitController(p *policy.Plan) error {
+// awaitController delays the restart of a batch job while slurmctld is starting.
+func (s *setup) awaitController(ctx context.Context, p *policy.Plan) error {
 	if p.Restarts == 0 || !s.hasBatchHost || s.config.Role != policy.Launcher {
 		return nil
 	}
-	ctx, cancel := s.restartContext()
-	defer cancel()
-	switch err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); {
-	case err != nil:
+	if err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); err != nil {
 		return fmt.Errorf("%w: %w", errInDoubt, err)
-	case s.Script && ctx.Err() != nil:
-		return fmt.Errorf("%w: the wrapper got a signal before the script had restarted", errInDoubt)
 	}
 	return nil
 }

@@ -153,25 +153,6 @@ func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
 	}
 }
 
-func TestSignalDuringWaitForControllerRequeuesOnlyWholeScript(t *testing.T) {
-	for _, c := range []struct {
-		signal   string
-		isScript bool
-	}{{"TERM", true}, {"USR1", true}, {"USR2", true}, {"TERM", false}} {
-		fakeCommands(t, map[string]string{
-			"squeue": `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
-			"sinfo":  `echo N/A; [ -e sent ] || { : >sent; kill -` + c.signal + ` $PPID; }`,
-		})
-		s := scriptSetup(t)
-		s.log, s.slurmNames = newLogger(io.Discard), map[int]string{0: "n1", 1: "n2"}
-		s.Script, s.hasBatchHost, s.config.Role = c.isScript, true, policy.Launcher
-		err := s.awaitController(&policy.Plan{Restarts: 1, Nodes: []int{0}})
-		if s.log.flush(); errors.Is(err, errInDoubt) != c.isScript || !exists("sent") {
-			t.Errorf("%+v: got %v", c, err)
-		}
-	}
-}
-
 // TestSrunWithoutStepFailsRestart gives each check the IDs of the living sruns. Slurm lists no step that waits.
 func TestSrunWithoutStepFailsRestart(t *testing.T) {
 	fakeCommands(t, map[string]string{

@@ -157,11 +157,22 @@ func (w *wrapper) forward(s syscall.Signal) {
 	if slices.Contains(cancelingSignals, s) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
-	if w.trial != nil && (s == syscall.SIGUSR1 || s == syscall.SIGUSR2) {
-		w.trial.isWarned = true
+	if slices.Contains(warningSignals, s) {
+		w.noteWarning()
 	}
 	if w.tree != nil {
 		w.tree.Forward(s)
+	}
+}
+
+// noteWarning records a warning signal. Slurm sends that signal only once, so a batch script that misses it between two
+// runs is requeued.
+func (w *wrapper) noteWarning() {
+	if w.trial != nil {
+		w.trial.isWarned = true
+	}
+	if w.Script && w.config.IsBatchJob && w.tree != nil && w.tree.Exited {
+		w.doubt.Store(new("the wrapper got a warning signal before the script had restarted"))
 	}
 }
 
@@ -222,11 +233,28 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err := w.prepareAllocation(p); err != nil {
+	ctx, stop := watchSignals(context.Background(), w.signalsAgainstRestart(p))
+	command, env, err := w.prepareCommand(ctx, p)
+	if s := stop(); s != 0 && w.config.IsBatchJob {
+		return w.refuseRestart(s)
+	} else if err != nil {
 		return err
 	}
-	if err := w.awaitController(p); err != nil {
-		return err
+	if err = w.startCommand(command, env, stdin); err == nil && w.takesFirstStep(p) {
+		w.coverRunningStep(p)
+	}
+	return err
+}
+
+// prepareCommand prepares Slurm and the guards for a plan, and returns the command and its environment.
+func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, env []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, slurmAnswerTimeout)
+	defer cancel()
+	if err := w.prepareAllocation(ctx, p); err != nil {
+		return nil, nil, err
+	}
+	if err := w.awaitController(ctx, p); err != nil {
+		return nil, nil, err
 	}
 	w.countStart(p)
 	command, hostfilePath := w.Command, ""
@@ -239,16 +267,12 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if p.Restarts > 0 && w.line != nil && w.speaksForJob(p) {
 		w.log.printf("starting %s", launch.Quote(command))
 	}
-	env := w.beginTrial(p, w.environment(p, hostfilePath))
-	isFirstStep := w.takesFirstStep(p)
-	if !isFirstStep {
+	env = w.beginTrial(p, w.environment(p, hostfilePath))
+	if !w.takesFirstStep(p) {
 		w.guards.cover(p, false)
 		w.coverThroughLauncher(p, env)
 	}
-	if err = w.startCommand(command, env, stdin); err == nil && isFirstStep {
-		w.coverRunningStep(p)
-	}
-	return err
+	return command, env, nil
 }
 
 // startCommand leaves the wrapper's process group to a batch script, because scancel signals either the wrapper's
