@@ -56,7 +56,8 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 	for _, split := range r.findings.splits {
 		r.violations = append(r.violations, "conflicting views: "+split)
 	}
-	r.checkIncarnations(r.checkLiveRemovals())
+	r.checkLiveRemovals()
+	r.checkIncarnations()
 	if len(r.crashes) == 0 && !r.runsAlone {
 		r.violations = append(r.violations, "no node was crashed")
 	}
@@ -93,24 +94,26 @@ func (r *result) check(events map[string][]publish.EventDocument) {
 	}
 }
 
-// checkLiveRemovals reports each removal of a live node as a violation, unless a stall of the host explains it. It
-// returns the names of the nodes that stalls removed, once for each removal.
-func (r *result) checkLiveRemovals() (removedByStall []string) {
+// checkLiveRemovals reports each removal of a live node as a violation, unless a stall of the host explains it.
+func (r *result) checkLiveRemovals() {
 	for i := range r.findings.live {
 		m := &r.findings.live[i]
-		// Not every event includes the evidence.
-		stall := r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
+		stall := r.stallBefore(m)
 		line := fmt.Sprintf("%s removed from view %d.%d by %s, %s after the fault: %s; longest host stall %s",
 			m.node, m.Instance, m.To, m.Leader, m.at().Since(r.began).Round(time.Millisecond), m.Why, milliseconds(stall))
 		if stall >= r.excusingStall() {
 			r.excuse(line, "removal of %s excused by a stall of %s", m.node, milliseconds(stall))
 			r.hasStalled = true
-			removedByStall = append(removedByStall, m.node)
 		} else {
 			r.violations = append(r.violations, line)
 		}
 	}
-	return removedByStall
+}
+
+// stallBefore returns the longest stall of the host that can have caused a removal.
+func (r *result) stallBefore(m *removal) time.Duration {
+	// Not every event includes the evidence.
+	return r.stalls.Worst(min(m.since(), m.at().Add(-r.silence())), m.at())
 }
 
 // leaderMayChange reports whether a leader change is acceptable while a crash is being detected. It always is in a
