@@ -20,7 +20,7 @@ const Heads = 3
 func workOnHeads(ctx context.Context, f *trial) error {
 	random, heads := rand.New(rand.NewPCG(f.plan.Seed, 3)), f.cluster.Heads()
 	uncanceled := context.WithoutCancel(ctx)
-	defer f.autoReadmit(uncanceled, heads...)()
+	defer f.autoReadmit(uncanceled, f.cluster.Names()...)()
 	if err := f.takeSnapshots(uncanceled); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -14,7 +15,14 @@ import (
 // Most of the node's RPCs are lost too. Once a join request reaches the leader, the node is on probation. If quarantine
 // is disabled, removals are not counted and there is no probation, so there is nothing to check.
 func (t *trial) checkLossyNode(name string, since control.Time) error {
-	s := t.watch.State(t.currentLeader())
+	// A stall of the host at the end of the scenario can leave the cluster without a leader for a moment.
+	ctx, cancel := context.WithTimeoutCause(context.Background(), waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
+	defer cancel()
+	leader, err := t.leader(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot check the state of %s: %w", name, err)
+	}
+	s := t.watch.State(leader)
 	if s.View == nil {
 		return fmt.Errorf("cannot check the state of %s because there is no leader", name)
 	}
