@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
 	"runtime"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -54,6 +56,9 @@ func TestSignalBeforeRestartRequeuesJob(t *testing.T) {
 		"line registration successor": {signal: "TERM", moment: duringRegistration, isOneLine: true, line: remoteChain},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if proctree.WasIgnored(unix.SignalNum("SIG" + c.signal)) {
+				t.Skipf("the test has inherited SIG%s as ignored, as below nohup", c.signal)
+			}
 			send := func(moment string) string {
 				if moment != c.moment {
 					return ":"
@@ -99,9 +104,30 @@ func TestSignalBeforeRestartRequeuesJob(t *testing.T) {
 	}
 }
 
-// TestWarningBetweenTwoRunsCausesRequeue sends the warning after the old shell has exited, and before the next start.
-// Slurm sends that warning only once, so a restarted script would run into its time limit without its trap.
+// TestWarningBetweenTwoRunsCausesRequeue expects no restart, because Slurm sends its warning only once. A restarted
+// script would run into its time limit without its trap.
 func TestWarningBetweenTwoRunsCausesRequeue(t *testing.T) {
+	if err := restartAfterWarning(t); !preventsRestart(err) {
+		t.Errorf("the script has restarted without its warning; start returned %v", err)
+	}
+}
+
+// TestIgnoredWarningAllowsRestart runs itself below a shell that ignores SIGUSR1.
+func TestIgnoredWarningAllowsRestart(t *testing.T) {
+	if os.Getenv("TEST_IGNORES_USR1") != "" {
+		check(t, restartAfterWarning(t))
+		return
+	}
+	self, err := os.Executable()
+	check(t, err)
+	const script = `trap '' USR1; TEST_IGNORES_USR1=1 "$0" -test.run="^$1\$"; exit $?`
+	if output, err := exec.Command("bash", "-c", script, self, t.Name()).CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, output)
+	}
+}
+
+// restartAfterWarning sends SIGUSR1 after the old shell has exited, and returns the result of the next start.
+func restartAfterWarning(t *testing.T) error {
 	t.Chdir(t.TempDir())
 	w := startScript(t, idle)
 	w.log, w.input, w.Command = newLogger(io.Discard), &input{}, []string{"true"}
@@ -112,7 +138,5 @@ func TestWarningBetweenTwoRunsCausesRequeue(t *testing.T) {
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Empty })
 	w.forward(syscall.SIGUSR1)
 	defer w.removeHostfile()
-	if err := w.start(&policy.Plan{Restarts: 1, Nodes: []int{0}}); !preventsRestart(err) {
-		t.Errorf("the script has restarted without its warning; start returned %v", err)
-	}
+	return w.start(&policy.Plan{Restarts: 1, Nodes: []int{0}})
 }

@@ -158,7 +158,7 @@ func (w *wrapper) forward(s syscall.Signal) {
 		w.canceled = s
 	}
 	if slices.Contains(warningSignals, s) {
-		w.noteWarning()
+		w.noteWarning(s)
 	}
 	if w.tree != nil {
 		w.tree.Forward(s)
@@ -167,11 +167,11 @@ func (w *wrapper) forward(s syscall.Signal) {
 
 // noteWarning records a warning signal. Slurm sends that signal only once, so a batch script that misses it between two
 // runs is requeued.
-func (w *wrapper) noteWarning() {
+func (w *wrapper) noteWarning(s syscall.Signal) {
 	if w.trial != nil {
 		w.trial.isWarned = true
 	}
-	if w.Script && w.config.IsBatchJob && w.tree != nil && w.tree.Exited {
+	if w.Script && w.config.IsBatchJob && w.tree != nil && w.tree.Exited && !proctree.WasIgnored(s) {
 		w.doubt.Store(new("the wrapper got a warning signal before the script had restarted"))
 	}
 }

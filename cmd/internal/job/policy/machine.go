@@ -159,7 +159,7 @@ func (m *Machine) advance(in Input) {
 		m.acceptResult(in)
 	case m.phase == running || m.phase == exited:
 		m.supervise(in)
-	case in.Canceled && m.IsBatchJob && m.phase == stopped:
+	case in.Canceled && m.IsBatchJob && m.isBetweenRuns():
 		if m.mayReportLoss() {
 			m.giveUp("it has received a signal to end")
 		}
@@ -172,6 +172,11 @@ func (m *Machine) advance(in Input) {
 	default:
 		m.awaitPlan()
 	}
+}
+
+// isBetweenRuns reports whether a loss has stopped the command, and its restart has not begun.
+func (m *Machine) isBetweenRuns() bool {
+	return m.phase == stopped || m.phase == starting && m.plan.Restarts > 0
 }
 
 // isDismissed reports whether a guard must exit and leave its ranks as they are. A scheduler that cancels a job kills

@@ -346,6 +346,22 @@ func TestCanceledJobIsNotRestarted(t *testing.T) {
 	}
 }
 
+// TestBatchJobCanceledBeforeItsStart expects a loss only if the start is a restart.
+func TestBatchJobCanceledBeforeItsStart(t *testing.T) {
+	for restarts, want := range []Exit{ExitCanceled, ExitLost} {
+		c := newBench(Launcher).Config
+		c.First, c.Restarts, c.Scheduled, c.IsBatchJob = restarts, 1, true, true
+		m := New(c, 0)
+		out := m.Step(Input{Canceled: true})
+		if out.Exit == Continue {
+			out = m.Step(Input{Now: time.Hour, Canceled: true})
+		}
+		if out.Exit != want {
+			t.Errorf("after %d restarts: got %+v, want the exit %d", restarts, out, want)
+		}
+	}
+}
+
 func TestRestartNeedsMinNodes(t *testing.T) {
 	b := newBench(Launcher)
 	b.Restarts, b.MinNodes = 1, 2
