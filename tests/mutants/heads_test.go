@@ -18,6 +18,11 @@ var headMutants = []mutant{
 		check:   "sim TestRootAwaitsNoWriteAfterMostHeadsHaveLeft", breaks: "do not agree",
 	},
 	{
+		name:    "a leader that waits for its slot redirects no other leader",
+		patches: []patch{{"internal/hierarchy/route.go", ", h.admittingLeader(m))", ")"}},
+		check:   "sim TestNewHeadRedirectsWhileItWaitsForItsSlot", breaks: "do not agree",
+	},
+	{
 		name:    "a head node that the quorum needs cannot leave",
 		patches: []patch{{"internal/node/leave.go", "if n.IsNeededForQuorum() {", "if false {"}},
 		check:   "sim TestTwoOfThreeHeadsRestartAfterOrderlyShutdown", breaks: "leaves",

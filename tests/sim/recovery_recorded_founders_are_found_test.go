@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -45,4 +46,32 @@ func TestNewFounderFindsAHeadNodeWithAnOldFile(t *testing.T) {
 	each(h, (*host).powerOn)
 	s.net.heal()
 	s.agree(h, RecoveryTime)
+}
+
+// TestNewHeadRedirectsWhileItWaitsForItsSlot replaces the only head node. The groups elect new leaders just before all
+// daemons restart. The root needs the state of each group before it can give the new head node its group's slot. The
+// other leader knows only that head node, because it has not stored the present founders.
+func TestNewHeadRedirectsWhileItWaitsForItsSlot(t *testing.T) {
+	o := defaultTiming(withServiceNodes(1, 2, 2))
+	o.Aliases = NameAliases
+	s := startCluster(t, o)
+	spare, before := s.hosts[1], incarnations(s.hosts)
+	spare.isInMemory = false
+	s.nameFounders(spare)
+	for _, leader := range []*host{s.leaderOf(0, 0), s.leaderOf(0, 1)} {
+		leader.try(control.OrderResign)
+		s.After(s.Latency, leader.killDaemon)
+	}
+	s.Run(4 * s.Latency)
+	for _, h := range s.hosts {
+		if h.killDaemon(); h.group == 1 {
+			h.lastFounders = control.FounderList{}
+		}
+		s.After(300*time.Millisecond, h.updateFile)
+	}
+	s.Run(time.Second)
+	s.agree(s.hosts, replacementTime)
+	if after := incarnations(s.hosts); !slices.Equal(after, before) {
+		t.Errorf("the incarnations have changed from %x to %x", before, after)
+	}
 }

@@ -77,7 +77,7 @@ func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 		h.prober.storeAddresses(h.hostState, m)
 		return 0
 	}
-	if m.Level > 0 && ours && h.nodes[slot] == nil && h.isNamed(m, slot) {
+	if m.Level > 0 && ours && h.isNamed(m, slot) {
 		h.ensureNode(slot)
 	}
 	return h.nodeAt(slot) | h.nodeAt(seat)
@@ -184,7 +184,7 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	}
 	a := protocol.Answer{
 		Status: protocol.AnswerIdle,
-		Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove()), Why: "the answering node knows no cluster leader",
+		Leader: cmp.Or(h.leaderForFallback(m), h.leaderAbove(), h.admittingLeader(m)), Why: "the answering node knows no cluster leader",
 	}
 	if f := h.waitingFounder(); f != nil {
 		h.answerAsFounder(f, m, &a)
@@ -194,6 +194,19 @@ func (h *Host) RouteJoin(m *protocol.Message) protocol.PlaceSet {
 	}
 	h.sendMessage(m.From.RPC, m.Level, m.Group, m.AnswerWith(h.in.Registers[0].Instance, a))
 	return 0
+}
+
+// admittingLeader returns the address of the leader that has queued this host's request for its group's slot, or "".
+// That leader may need the state of the sender's group before it can admit this host, and the sender may know no other
+// daemon (G8).
+func (h *Host) admittingLeader(m *protocol.Message) string {
+	if m.Level == 0 || h.nodes[rules.LeaderAt(m.Level)] == nil {
+		return ""
+	}
+	if leader := h.nodes[rules.LeaderAt(m.Level)].QueuedBy(h.now); h.cfg.IsPeer(leader) {
+		return leader
+	}
+	return ""
 }
 
 // waitingFounder returns this host's founder node if that has no cluster or has left, and otherwise nil.
@@ -216,9 +229,7 @@ func (h *Host) answerAsFounder(f *node.Handle, m *protocol.Message, a *protocol.
 		h.leaderless.add(h.hostState, m, m.Level, m.Group)
 	}
 	// The founder that proposes the instance must hear from every node.
-	if first := f.Founder().Proposer(); a.Leader == "" {
-		a.Leader = first
-	}
+	a.Leader = cmp.Or(a.Leader, f.Founder().Proposer())
 }
 
 // RouteVMRequest selects the root if this host runs it. Otherwise the host redirects the sender toward the root.
@@ -250,13 +261,12 @@ func (h *Host) forwardSuperseded(m *protocol.Message) {
 	if n == nil || h.in.Registers[rules.SeatAt(level)].State == rules.RegisterVacant || m.Instance != h.in.Registers[rules.SeatAt(level)].Instance {
 		return
 	}
-	if len(n.Rosters()) > 0 {
-		for i := range n.Rosters()[0].Seats {
-			h.sendMessage(n.Rosters()[0].Seats[i].RPC, level, n.Config().Group, protocol.Message{
-				Kind: protocol.MessageAnswer, Instance: m.Instance, Version: m.Version, Seat: level > 0,
-				Answer: &protocol.Answer{Status: protocol.AnswerSuperseded, Why: m.Answer.Why},
-			})
-		}
+	seats := n.NewestRoster().Seats
+	for i := range seats {
+		h.sendMessage(seats[i].RPC, level, n.Config().Group, protocol.Message{
+			Kind: protocol.MessageAnswer, Instance: m.Instance, Version: m.Version, Seat: level > 0,
+			Answer: &protocol.Answer{Status: protocol.AnswerSuperseded, Why: m.Answer.Why},
+		})
 	}
 }
 

@@ -27,6 +27,8 @@ type Joiner struct {
 	searchedAt    rules.Time    // searchedAt is when withSearch last chose a node.
 	searchAgainAt rules.Time    // searchAgainAt is when withSearch may choose another node.
 	foundAt       rules.Time    // foundAt is when a member or a founder last answered a request.
+	queuedBy      string        // queuedBy is the address of the daemon that last said that it had queued a request.
+	queuedAt      rules.Time    // queuedAt is when that answer arrived.
 	next          string        // next is the address that the next request must go to, out of turn. It may be empty.
 	// Hints lists the addresses that Hint has recorded, newest first.
 	Hints []string
@@ -159,12 +161,23 @@ func (j *Joiner) targets(n *member.State, hasRegister bool) []string {
 }
 
 // NoteAnswer records whether a daemon that was asked keeps the request.
-func (j *Joiner) NoteAnswer(rpc string, status protocol.AnswerStatus) {
+func (j *Joiner) NoteAnswer(now rules.Time, rpc string, status protocol.AnswerStatus) {
 	if status != protocol.AnswerWaiting {
 		j.pending = slices.DeleteFunc(j.pending, func(other string) bool { return other == rpc })
-	} else if slices.Contains(j.pending, rpc) {
+		return
+	}
+	j.queuedBy, j.queuedAt = rpc, now
+	if slices.Contains(j.pending, rpc) {
 		j.pending, j.pendingFor = []string{rpc}, protocol.RetryInterval
 	}
+}
+
+// QueuedBy returns the address of the daemon that has recently queued the node's request, or "" if none has.
+func (j *Joiner) QueuedBy(now rules.Time) string {
+	if now.Since(j.queuedAt) >= protocol.PromptRetryInterval {
+		return ""
+	}
+	return j.queuedBy
 }
 
 // FollowRedirect asks the given daemon immediately, unless it already has the request or the node has followed too

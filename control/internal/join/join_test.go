@@ -3,6 +3,7 @@ package join
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
@@ -80,13 +81,26 @@ func TestRedirectToKeeperIsNotFollowed(t *testing.T) {
 	const keeper = "next:7746"
 	n := voter(protocol.Config{Self: rules.Peer{Name: "a"}, Contacts: []string{keeper}})
 	n.join.Ask(n.State, false)
-	n.join.NoteAnswer(keeper, protocol.AnswerWaiting)
+	n.join.NoteAnswer(n.Now, keeper, protocol.AnswerWaiting)
 
 	n.Now = n.Now.Add(2 * answerWithin)
 	n.join.FollowRedirect(n.State, keeper)
 	n.join.Ask(n.State, false)
 	if asked := len(n.Out.Messages); asked != 1 {
 		t.Errorf("the daemon was asked %d times, want once", asked)
+	}
+}
+
+// TestQueuedRequestIsForgotten checks that a host stops naming a leader that no longer answers.
+func TestQueuedRequestIsForgotten(t *testing.T) {
+	const leader = "root:7746"
+	n := voter(protocol.Config{Self: rules.Peer{Name: "a"}})
+	n.join.NoteAnswer(n.Now, leader, protocol.AnswerWaiting)
+	n.join.NoteAnswer(n.Now, "other:7746", protocol.AnswerRedirect)
+	for age, want := range map[time.Duration]string{protocol.RetryInterval: leader, protocol.PromptRetryInterval: ""} {
+		if got := n.join.QueuedBy(n.Now.Add(age)); got != want {
+			t.Errorf("after %v: got %q, want %q", age, got, want)
+		}
 	}
 }
 

@@ -29,7 +29,7 @@ func TestRedirectedLeaderAsksEveryContact(t *testing.T) {
 			for _, e := range n.Out.Messages {
 				missing = slices.DeleteFunc(missing, func(contact string) bool { return contact == e.To })
 				if to := c.redirects[e.To]; to != "" {
-					n.join.NoteAnswer(e.To, protocol.AnswerRedirect)
+					n.join.NoteAnswer(n.Now, e.To, protocol.AnswerRedirect)
 					n.join.FollowRedirect(n.State, to)
 				}
 			}

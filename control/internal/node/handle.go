@@ -78,6 +78,9 @@ func (h *Handle) Children() *groupstate.Children { return h.node.Children }
 // Rosters returns the rosters that the node holds, newest first.
 func (h *Handle) Rosters() []member.HeldRoster { return h.node.Rosters }
 
+// NewestRoster returns the newest roster that the node holds. The result is empty if the node holds none.
+func (h *Handle) NewestRoster() *rules.Roster { return h.node.NewestRoster() }
+
 // RosterFor returns a roster that names the members of a decided view, or nil.
 func (h *Handle) RosterFor(c *rules.Commit) *rules.Roster { return h.node.RosterFor(c) }
 

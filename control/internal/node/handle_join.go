@@ -13,6 +13,9 @@ func (h *Handle) Hint(rpc string) { h.node.Joiner.Hint(h.node.State, rpc) }
 // Hints returns the addresses of daemons that probably know the node's group, newest first.
 func (h *Handle) Hints() []string { return h.node.Joiner.Hints }
 
+// QueuedBy returns the address of the daemon that has recently queued the node's join request, or "" if none has.
+func (h *Handle) QueuedBy(now rules.Time) string { return h.node.Joiner.QueuedBy(now) }
+
 // AskAgainNow resets the backoff of the node's join requests.
 func (h *Handle) AskAgainNow() { h.node.Joiner.Attempts, h.node.Joiner.NextAt = 0, 0 }
 

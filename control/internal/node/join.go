@@ -105,7 +105,7 @@ func (n *Node) HandleAnswer(m *protocol.Message) {
 		// Only these answers prove that a cluster is running. A redirect, for example, may name a dead leader.
 		n.Founder.NoteMember(n.ForBootstrap(), m.Instance)
 	}
-	j.NoteAnswer(m.From.RPC, a.Status)
+	j.NoteAnswer(n.Now, m.From.RPC, a.Status)
 	switch a.Status {
 	case protocol.AnswerRedirect:
 		j.FollowRedirect(n.State, a.Leader)
