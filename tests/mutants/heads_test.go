@@ -68,6 +68,11 @@ var headMutants = []mutant{
 		check:   "sim TestLateFounderSurvivesProposer", breaks: "do not agree",
 	},
 	{
+		name:    "a founder stays blank after its proposal has crossed the first roster",
+		patches: []patch{{"internal/bootstrap/blank.go", "r.Vouch()", ""}},
+		check:   "sim TestLosingProposerSurvivesWinner", breaks: "do not agree",
+	},
+	{
 		name:    "a head node that has missed a restart keeps a slot that was reassigned",
 		patches: []patch{{"internal/node/bootstrap.go", " || n.hasLostSlotTo(m)", ""}},
 		check:   "sim TestHeadThatMissedARestartYieldsItsSlot", breaks: "do not agree",

@@ -211,6 +211,31 @@ func TestLateFounderSurvivesProposer(t *testing.T) {
 	}
 }
 
+// TestLosingProposerSurvivesWinner lets the first founder boot so late that its proposal crosses the first roster of
+// the second one. The second one then loses power before the first view is decided.
+func TestLosingProposerSurvivesWinner(t *testing.T) {
+	const lateness = 2 * time.Second // This is how long a proposer waits for a founder that may not vote yet.
+	collisions := 0
+	for step := range time.Duration(16) {
+		s := newScenario(t, defaultTiming(withServiceNodes(3, 3, 2)))
+		loser, winner, voter := s.ranked[0], s.ranked[1], s.ranked[2]
+		voter.powerOn()
+		s.After(3*time.Second, winner.powerOn)
+		s.After(3*time.Second+lateness+step*500*time.Microsecond, loser.powerOn)
+		s.require("a bootstrap", s.until(time.Minute, func() bool { return winner.record().Instance != 0 }))
+		s.Run(time.Millisecond)
+		if votes := loser.record().Votes; len(votes) > 0 && votes[0].Proposer == loser.name {
+			collisions++
+			s.require("a record of the instance", s.until(s.Now+time.Second, func() bool { return loser.record().Instance != 0 }))
+			winner.powerOff()
+			s.agree([]*host{loser, voter}, RecoveryTime)
+		}
+	}
+	if collisions == 0 {
+		t.Error("the two proposals never crossed")
+	}
+}
+
 // TestNewHeadKeepsViewsValid restarts all daemons with a file that names another head node. As in a graceful stop, each
 // group's leader first transfers its role.
 func TestNewHeadKeepsViewsValid(t *testing.T) {

@@ -37,8 +37,11 @@ func Learn(n Node, m *protocol.Message) {
 // Without the vote, it could get no record if the proposer failed before the first view was decided.
 func NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message) {
 	r := n.Record()
-	isFirst := m.Epoch == 0
-	if isFirst && n.Config().IsFounder() && r.Instance == 0 && len(r.Votes) == 0 {
+	if isFirst := m.Epoch == 0; !isFirst || !n.Config().IsFounder() || r.Instance != 0 {
+		return
+	}
+	r.Vouch() // The founder's own proposal may have crossed the roster, and has marked its record (see propose).
+	if len(r.Votes) == 0 {
 		r.VoteFor(l, m.From.Name, m.Roster)
 	}
 }
