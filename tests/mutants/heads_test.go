@@ -64,13 +64,28 @@ var headMutants = []mutant{
 	},
 	{
 		name:    "a first roster does not entitle a late founder to a record",
-		patches: []patch{{"internal/node/join.go", "bootstrap.NoteFirstRoster(n.ForBootstrap(), l, m)", "_ = bootstrap.NoteFirstRoster"}},
+		patches: []patch{{"internal/node/join.go", "n.Founder.NoteFirstRoster(n.ForBootstrap(), l, m)", ""}},
 		check:   "sim TestLateFounderSurvivesProposer", breaks: "do not agree",
 	},
 	{
 		name:    "a founder stays blank after its proposal has crossed the first roster",
 		patches: []patch{{"internal/bootstrap/blank.go", "r.Vouch()", ""}},
 		check:   "sim TestLosingProposerSurvivesWinner", breaks: "do not agree",
+	},
+	{
+		name:    "a founder whose proposal has lost does not vote for the first roster",
+		patches: []patch{{"internal/bootstrap/blank.go", "f.WithdrawProposal(n)", ""}},
+		check:   "sim TestLosingProposerSurvivesWinner", breaks: "do not agree",
+	},
+	{
+		name:    "a founder whose proposal has lost copies a record too early",
+		patches: []patch{{"internal/bootstrap/blank.go", " && v.Proposer != n.Config().Self.Name", ""}},
+		check:   "sim TestLosingProposerSurvivesWinner", breaks: "do not agree",
+	},
+	{
+		name:    "a first roster makes the old votes of a restored record count",
+		patches: []patch{{"internal/bootstrap/blank.go", "return record.VotedFor(v).Before(l)", "return false"}},
+		check:   "sim TestRestoredVoteGivesNoOutdatedRecord", breaks: "G3",
 	},
 	{
 		name:    "a head node that has missed a restart keeps a slot that was reassigned",

@@ -212,24 +212,26 @@ func TestLateFounderSurvivesProposer(t *testing.T) {
 }
 
 // TestLosingProposerSurvivesWinner lets the first founder boot so late that its proposal crosses the first roster of
-// the second one. The second one then loses power before the first view is decided.
+// the second one. The second one loses power as soon as one of the others has recorded the instance.
 func TestLosingProposerSurvivesWinner(t *testing.T) {
 	const lateness = 2 * time.Second // This is how long a proposer waits for a founder that may not vote yet.
 	collisions := 0
-	for step := range time.Duration(16) {
-		s := newScenario(t, defaultTiming(withServiceNodes(3, 3, 2)))
+	for seed := range uint64(128) {
+		o := defaultTiming(withServiceNodes(3, 3, 2))
+		o.Seed = seed
+		s := newScenario(t, o)
 		loser, winner, voter := s.ranked[0], s.ranked[1], s.ranked[2]
-		voter.powerOn()
+		s.After(s.upto(10*time.Millisecond), voter.powerOn)
 		s.After(3*time.Second, winner.powerOn)
-		s.After(3*time.Second+lateness+step*500*time.Microsecond, loser.powerOn)
+		s.After(3*time.Second+lateness+s.upto(8*time.Millisecond), loser.powerOn)
 		s.require("a bootstrap", s.until(time.Minute, func() bool { return winner.record().Instance != 0 }))
-		s.Run(time.Millisecond)
-		if votes := loser.record().Votes; len(votes) > 0 && votes[0].Proposer == loser.name {
-			collisions++
-			s.require("a record of the instance", s.until(s.Now+time.Second, func() bool { return loser.record().Instance != 0 }))
-			winner.powerOff()
-			s.agree([]*host{loser, voter}, RecoveryTime)
+		if votes := loser.record().Votes; len(votes) == 0 || votes[0].Proposer != loser.name {
+			continue
 		}
+		collisions++
+		s.until(s.Now+time.Second, func() bool { return loser.record().Instance != 0 || voter.record().Instance != 0 })
+		winner.powerOff()
+		s.agree([]*host{loser, voter}, RecoveryTime)
 	}
 	if collisions == 0 {
 		t.Error("the two proposals never crossed")

@@ -17,13 +17,15 @@ import (
 //   - A view is decided with it as a member.
 //   - It copies the record of a leader that has a lease.
 //   - It copies a record of a lifetime for which it has voted. Its disk is older than that lifetime, so it has
-//     forgotten nothing of it.
+//     forgotten nothing of it. Its own proposal does not count, because another founder has begun that lifetime.
 
 // Learn merges the record in a MessageState into this node's record, unless that would end a blank founder's wait too
 // early.
 func Learn(n Node, m *protocol.Message) {
 	leads := m.Standing != nil && m.Answer != nil && m.Answer.Why == m.From.Name
-	voted := slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool { return record.VotedFor(&v) == record.Current(&m.State.Record) })
+	voted := slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool {
+		return record.VotedFor(&v) == record.Current(&m.State.Record) && v.Proposer != n.Config().Self.Name
+	})
 	if leads {
 		n.Record().Merge(&m.State.Record)
 		n.Record().Vouch()
@@ -35,12 +37,17 @@ func Learn(n Node, m *protocol.Message) {
 // NoteFirstRoster lets a blank founder vote for an instance after all, if m is the first roster of that instance and
 // gives the founder a slot. The founder has had no register since the proposal, so it has confirmed nothing yet.
 // Without the vote, it could get no record if the proposer failed before the first view was decided.
-func NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message) {
+//
+// The founder's own proposal may have crossed the roster, or its record may be a copy with votes for earlier lifetimes.
+// It drops those votes, because Learn would accept an outdated record for them, and then counts as an empty disk.
+func (f *Founder) NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message) {
 	r := n.Record()
 	if isFirst := m.Epoch == 0; !isFirst || !n.Config().IsFounder() || r.Instance != 0 {
 		return
 	}
-	r.Vouch() // The founder's own proposal may have crossed the roster, and has marked its record (see propose).
+	f.WithdrawProposal(n)
+	r.DropVotes(func(v *record.FoundVote) bool { return record.VotedFor(v).Before(l) })
+	r.Vouch()
 	if len(r.Votes) == 0 {
 		r.VoteFor(l, m.From.Name, m.Roster)
 	}

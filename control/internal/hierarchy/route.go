@@ -77,7 +77,7 @@ func (h *Host) RouteRoster(m *protocol.Message) protocol.PlaceSet {
 		h.prober.storeAddresses(h.hostState, m)
 		return 0
 	}
-	if m.Level > 0 && ours && h.isNamed(m, slot) {
+	if ours && h.isNamed(m, slot) {
 		h.ensureNode(slot)
 	}
 	return h.nodeAt(slot) | h.nodeAt(seat)

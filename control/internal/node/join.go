@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/handover"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
@@ -165,7 +164,7 @@ func (n *Node) HandleRoster(m *protocol.Message) {
 		if !mine || record.Forbids(&n.Record.InstanceRecord, l) || m.Instance < max(n.HostInstance, n.VotedInstance) {
 			return
 		}
-		bootstrap.NoteFirstRoster(n.ForBootstrap(), l, m)
+		n.Founder.NoteFirstRoster(n.ForBootstrap(), l, m)
 		n.takeSlot(l, entry.Slot)
 		n.Role = member.Follower
 		n.Founder.Reset()
