@@ -239,22 +239,28 @@ func TestLosingProposerSurvivesWinner(t *testing.T) {
 }
 
 // TestNewHeadKeepsViewsValid restarts all daemons with a file that names another head node. As in a graceful stop, each
-// group's leader first transfers its role.
+// group's leader first transfers its role. The new head node can redirect the rack's leader only if it leads a group.
 func TestNewHeadKeepsViewsValid(t *testing.T) {
-	s := startCluster(t, withServiceNodes(1, 2, 2))
+	t.Run("the new head node leads", func(t *testing.T) { restartWithNewHead(t, 2) })
+	t.Run("another node leads", func(t *testing.T) { restartWithNewHead(t, 3) })
+}
+
+// restartWithNewHead makes the second host of the first group the head node, and the last one that group's leader.
+func restartWithNewHead(t *testing.T, groupSize int) {
+	s := startCluster(t, withServiceNodes(1, groupSize, 2))
 	s.Run(5 * time.Second)
-	old, next, rack := s.ranked[0], s.ranked[1], s.hostsIn(1)
-	leader := s.leaderOf(0, 1)
+	group, rack := s.hostsIn(0), s.hostsIn(1)
+	old, next, leader := group[0], group[1], s.leaderOf(0, 1)
 	s.require("the old head node leads its group", s.leaderOf(0, 0) == old)
 	leader.askToLeadGroup(without(rack, leader)[0])
-	old.askToLeadGroup(next)
+	old.askToLeadGroup(group[groupSize-1])
 	each([]*host{old, leader}, (*host).killDaemon)
 	s.Run(10 * time.Millisecond)
 	each(s.hosts, (*host).killDaemon)
 	s.nameFounders(next)
 	each(s.hosts, func(h *host) { h.oldFile = nil })
 	s.Run(250 * time.Millisecond)
-	each([]*host{next, old}, (*host).startDaemon)
+	each(append(without(group, old), old), (*host).startDaemon)
 	s.Run(70 * time.Millisecond)
 	each(rack, (*host).startDaemon)
 	s.agree(s.hosts, 5*time.Second)
