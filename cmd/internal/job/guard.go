@@ -62,7 +62,8 @@ type guard struct {
 	// traps is nil unless the guard spares the ssh sessions that the traps of a whole script may have opened.
 	traps atomic.Pointer[period]
 
-	searches pacer // searches finds the ranks during the grace period, so that a pause takes little CPU time.
+	isSearching atomic.Bool // isSearching is true while the guard prepares for a pause.
+	searchedAt  time.Time   // searchedAt is when the guard last began to do so.
 }
 
 // period is the time in which the traps of a whole script may run.
@@ -254,12 +255,21 @@ func (g *guard) observe(in *policy.Input) {
 	}
 }
 
+// preparePause uses the grace period or the rest of a permit to find the ranks, so that a pause takes little CPU time.
+func (g *guard) preparePause() {
+	if ranks := g.ranks; time.Since(g.searchedAt) > g.job.Term() && !g.isSearching.Swap(true) {
+		g.searchedAt = time.Now()
+		go func() {
+			defer g.isSearching.Store(false)
+			ranks.Remember()
+		}()
+	}
+}
+
 // react admits the waiting ranks of the current plan, and rejects the ranks of plans that have ended.
 func (g *guard) react(out *policy.Output) {
 	if out.MayPause {
-		g.searches.startIfDue(g.job.Term(), g.ranks.Remember)
-	} else if !out.Pause {
-		g.searches.reset()
+		g.preparePause()
 	}
 	if out.IsUrgent && g.traps.Swap(nil) != nil {
 		out.Wake = 0 // The next step repeats SIGKILL.

@@ -434,7 +434,7 @@ func TestStuckProcessesOfReplacedNodeLoseNoJob(t *testing.T) {
 	}
 }
 
-func TestPauseIsAnnouncedForTheWholeGracePeriod(t *testing.T) {
+func TestPauseIsPreparedWhenLeaseEnds(t *testing.T) {
 	b := newBench(Guard)
 	if b.in.View.LeaseEnd = b.in.Now + time.Second; b.Step(b.in).MayPause {
 		t.Error("a guard with a lease expects a pause")

@@ -72,6 +72,10 @@ func (m *Machine) mayRun() bool {
 // grace period, so that a short outage causes no requests.
 func (m *Machine) renewalTime() time.Duration { return m.permission.leaseEnd + m.Grace/2 }
 
+// preparationTime returns when a wrapper without a lease must prepare a pause. Renewals keep about half of a permit
+// unused, so they postpone that work, which would otherwise compete with them for the CPU during the whole outage.
+func (m *Machine) preparationTime() time.Duration { return m.permission.permitEnd - m.Term()/3 }
+
 func (m *Machine) pauseOrResume() {
 	p := &m.permission
 	pause := !m.mayRun()
@@ -85,6 +89,6 @@ func (m *Machine) pauseOrResume() {
 	}
 	m.out.Pause, m.out.Resume, p.paused = pause, p.paused && !pause, pause
 	m.out.Admit = !pause && m.ledger.hasAnswered()
-	m.out.MayPause = m.out.Admit && m.isWatching() && !m.isVouched()
+	m.out.MayPause = m.out.Admit && m.isWatching() && !m.isVouched() && m.reached(m.preparationTime())
 	p.isolated = pause && (p.isolated || m.nodes[m.Self].finding == Silent)
 }

@@ -245,6 +245,43 @@ func TestNodeWithPermitIsFenced(t *testing.T) {
 	})
 }
 
+// TestGuardPreparesPauseOnlyIfRenewalsFail runs a job on permits, and then cuts a node off. To prepare a pause, a guard
+// searches all processes of its host, and many such searches can delay the renewals until healthy jobs are paused.
+func TestGuardPreparesPauseOnlyIfRenewalsFail(t *testing.T) {
+	for name, outage := range map[string]func(w *world){
+		"the launcher has a lease": func(w *world) { w.quarantine(1, time.Hour) },
+		"no node has a lease":      func(w *world) { w.stall(time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(30) {
+				play(t, seed, Launcher, func(w *world) error {
+					outage(w)
+					return w.expectPreparationAfterCut(1)
+				}, func(w *world) { w.Grace = 10 * time.Second })
+			}
+		})
+	}
+}
+
+func (w *world) expectPreparationAfterCut(host int) error {
+	x := w.wrappers[slices.IndexFunc(w.wrappers, func(x *wrapper) bool { return x.host == host })]
+	if w.runFor(w.Grace); x.preparations == nil {
+		return errors.New("the guard prepared no pause before its first permit")
+	}
+	x.preparations = nil
+	if w.runFor(2*w.Term() + w.upTo(w.Term())); x.preparations != nil {
+		return fmt.Errorf("the guard prepared a pause at %v, although its permit was being renewed", x.preparations)
+	}
+	w.cut(host, time.Hour)
+	for end := w.now + w.permitFence(); !x.paused && w.now < end; {
+		w.runFor(tick)
+	}
+	if !x.paused || x.preparations == nil || w.now-x.preparations[0] < 3*time.Second {
+		return fmt.Errorf("got paused=%v at %v after preparations at %v, want 3 s to prepare", x.paused, w.now, x.preparations)
+	}
+	return nil
+}
+
 // TestRanksStartedAfterRebootEndBeforeRestart reboots a host before the launcher's command has reached it. The reboot
 // ends the plan, but does not end the ranks that start afterwards.
 func TestRanksStartedAfterRebootEndBeforeRestart(t *testing.T) {

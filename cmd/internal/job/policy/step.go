@@ -231,7 +231,7 @@ type Output struct {
 	// Pause requests SIGSTOP for all processes. It is repeated during a pause, because another program may have sent
 	// SIGCONT.
 	Pause          bool
-	MayPause       bool       // MayPause is true while the processes run without a lease, so a pause may follow.
+	MayPause       bool       // MayPause is true while the processes run without a lease or a recent permit.
 	Resume         bool       // Resume requests SIGCONT for all processes.
 	Terminate      bool       // Terminate requests SIGTERM for all processes.
 	Kill           bool       // Kill requests SIGKILL for all processes.

@@ -75,6 +75,8 @@ type wrapper struct {
 	paused   bool
 	restarts int
 	admitted bool // admitted is true once a guard has started the ranks of the current plan.
+	// preparations holds the time of each step with Output.MayPause.
+	preparations []time.Duration
 }
 
 // newWorld returns a world whose job has the configuration that the options leave.
@@ -309,6 +311,9 @@ func (w *world) signal(x *wrapper, out Output) {
 	w.harmed = w.harmed || out.Terminate || out.Kill || out.Exit != Continue
 	if out.Pause && !x.paused && x.alive {
 		w.pauses++
+	}
+	if out.MayPause {
+		x.preparations = append(x.preparations, w.now)
 	}
 	x.paused = (x.paused || out.Pause) && !out.Resume && !out.Terminate
 	if w.now >= w.hosts[x.host].unkillableUntil && (out.Kill || out.Terminate && (!x.alive || w.rand.IntN(3) == 0)) {
