@@ -20,7 +20,7 @@
 // wakes once a second to notice a restarted daemon, and when its last lease would have ended, because a hung daemon
 // could not report that. A guard is not the parent of its ranks, so their signals and exit codes are those of a plain
 // job. It finds them in /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag). It
-// searches during the grace period, so that a pause takes little time.
+// searches during the grace period and near the end of a permit, so that a pause takes little time.
 //
 // This part owns a job's processes and its directory. It runs with the rights of the job's user, and reaches the daemon
 // only through view/publish. Of the other parts of cmd/internal, it may import only host.

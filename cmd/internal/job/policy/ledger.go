@@ -69,10 +69,11 @@ func (m *Machine) applyLedger(snapshot *Ledger) {
 	}
 }
 
-// renewPermission runs if the ledger has shown the current plan as running.
+// renewPermission runs if the ledger has shown the current plan as running. A late answer can grant less than the last
+// one did. The last permit then stays in force, as if that answer had been lost.
 func (m *Machine) renewPermission() {
 	if m.permission.vouched = m.ledger.asker; m.ledger.last.Permit {
-		m.permission.permitEnd = m.ledger.syncedAt + m.Term() - m.ledger.shortfall
+		m.permission.permitEnd = max(m.permission.permitEnd, m.ledger.syncedAt+m.Term()-m.ledger.shortfall)
 	}
 }
 

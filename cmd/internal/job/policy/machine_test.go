@@ -444,3 +444,17 @@ func TestPauseIsPreparedWhenLeaseEnds(t *testing.T) {
 		t.Error("a guard without a lease does not prepare its pause")
 	}
 }
+
+// TestLateAnswerDoesNotShortenPermit answers a renewal late, and with old evidence. The earlier permit lasts longer.
+func TestLateAnswerDoesNotShortenPermit(t *testing.T) {
+	b := newBench(Guard)
+	b.valid = false
+	b.run(b.Grace/2 + time.Second) // The guard asks for a permit.
+	grantedAt := b.in.Now
+	b.in.Ledger = &Ledger{ReadAt: grantedAt}
+	b.run(b.Recheck() + 4*time.Second) // It asks for a renewal, and waits.
+	b.in.Ledger = &Ledger{ReadAt: grantedAt + b.Recheck(), Shortfall: 5 * time.Second}
+	if !b.run(time.Minute).Pause || b.in.Now != grantedAt+b.Term() {
+		t.Errorf("the guard ran for %v after its first permit, want a pause after %v", b.in.Now-grantedAt, b.Term())
+	}
+}

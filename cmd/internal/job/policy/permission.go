@@ -72,8 +72,8 @@ func (m *Machine) mayRun() bool {
 // grace period, so that a short outage causes no requests.
 func (m *Machine) renewalTime() time.Duration { return m.permission.leaseEnd + m.Grace/2 }
 
-// preparationTime returns when a wrapper without a lease must prepare a pause. Renewals keep about half of a permit
-// unused, so they postpone that work, which would otherwise compete with them for the CPU during the whole outage.
+// preparationTime returns when a wrapper without a lease must prepare a pause. Timely renewals postpone that
+// work, which would otherwise compete with them for the CPU during the whole outage.
 func (m *Machine) preparationTime() time.Duration { return m.permission.permitEnd - m.Term()/3 }
 
 func (m *Machine) pauseOrResume() {

@@ -248,6 +248,10 @@ func TestNodeWithPermitIsFenced(t *testing.T) {
 // TestGuardPreparesPauseOnlyIfRenewalsFail runs a job on permits, and then cuts a node off. To prepare a pause, a guard
 // searches all processes of its host, and many such searches can delay the renewals until healthy jobs are paused.
 func TestGuardPreparesPauseOnlyIfRenewalsFail(t *testing.T) {
+	terms := []func(w *world){ // Both give permits of 10 s.
+		func(w *world) { w.Grace = 10 * time.Second },
+		func(w *world) { w.Grace, w.Interval = 2*time.Second, 250*time.Millisecond },
+	}
 	for name, outage := range map[string]func(w *world){
 		"the launcher has a lease": func(w *world) { w.quarantine(1, time.Hour) },
 		"no node has a lease":      func(w *world) { w.stall(time.Hour) },
@@ -257,7 +261,7 @@ func TestGuardPreparesPauseOnlyIfRenewalsFail(t *testing.T) {
 				play(t, seed, Launcher, func(w *world) error {
 					outage(w)
 					return w.expectPreparationAfterCut(1)
-				}, func(w *world) { w.Grace = 10 * time.Second })
+				}, terms[seed%2])
 			}
 		})
 	}
@@ -265,7 +269,7 @@ func TestGuardPreparesPauseOnlyIfRenewalsFail(t *testing.T) {
 
 func (w *world) expectPreparationAfterCut(host int) error {
 	x := w.wrappers[slices.IndexFunc(w.wrappers, func(x *wrapper) bool { return x.host == host })]
-	if w.runFor(w.Grace); x.preparations == nil {
+	if w.runFor(w.Term()); x.preparations == nil {
 		return errors.New("the guard prepared no pause before its first permit")
 	}
 	x.preparations = nil
