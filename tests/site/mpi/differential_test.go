@@ -255,8 +255,8 @@ func (s *slurm) startTrials(trials []trial) map[string]*slurm {
 	for _, c := range trials {
 		j := running[c.String()]
 		j.until(c.String()+" blocks", func() bool {
-			ranks := strings.Fields(j.read("blocked"))
-			return len(ranks) > 1 && ranks[1] == strconv.Itoa(len(ranks)/2)
+			_, _, allSleep := j.blockedRanks()
+			return allSleep
 		})
 		if c.form != plain && c.phase == "train" {
 			j.awaitGuards()
@@ -266,15 +266,23 @@ func (s *slurm) startTrials(trials []trial) map[string]*slurm {
 	return running
 }
 
+// blockedRanks returns the number and the states of the ranks that have reached their blocking phase. It also reports
+// whether they are the ranks of one complete start, and are all asleep. A rank still runs briefly after it has reported.
+func (s *slurm) blockedRanks() (count int, states string, allSleep bool) {
+	size := 0
+	for line := range strings.Lines(s.read("blocked")) {
+		pid, total, _ := strings.Cut(strings.TrimSpace(line), " ")
+		size, _ = strconv.Atoi(total)
+		count, states = count+1, states+s.processState("/proc/"+pid)
+	}
+	return count, states, size > 0 && count == size && states == strings.Repeat("S", size)
+}
+
 // expectUndisturbed checks that the ranks of the job's first start still block, and that none of them is paused.
 func (s *slurm) expectUndisturbed(name string) {
 	s.Helper()
-	ranks, states := strings.Fields(s.read("blocked")), ""
-	for rank := range slices.Chunk(ranks, 2) {
-		states += s.processState("/proc/" + rank[0])
-	}
-	if size, _ := strconv.Atoi(ranks[1]); len(ranks) != 2*size || states != strings.Repeat("S", size) {
-		s.Errorf("%s: the head node's fault has disturbed the job; %d ranks have started, and their states are %q", name, len(ranks)/2, states)
+	if count, states, allSleep := s.blockedRanks(); !allSleep {
+		s.Errorf("%s: the head node's fault has disturbed the job; %d ranks have started, and their states are %q", name, count, states)
 	}
 }
 
