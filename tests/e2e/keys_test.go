@@ -111,6 +111,7 @@ func testKeyRotation(t T) {
 	r.run(1, last, "key", "reload")
 	r.replaceKeys(string(text))
 	r.must(r.Restart(last))
+	r.agreed(r.Names()...) // The watch has no view of the node until it has reconnected.
 	r.waitForSigningKey(next, last)
 
 	for name, counted := range r.frameCounts() {
