@@ -1,11 +1,15 @@
 package slurm
 
 import (
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 )
+
+// slurmdStartTime matches the field of "scontrol show node" that changes when a new slurmd registers.
+var slurmdStartTime = regexp.MustCompile(`SlurmdStartTime=\S+`)
 
 // TestAdministratorReasonsAreKept checks that Rollcall preserves a reason that an administrator has set, even when it
 // reports a crash of that node. It also checks that the service resumes a node whose crash it missed.
@@ -45,13 +49,18 @@ func TestAdministratorReasonsAreKept(t *testing.T) {
 		t.Errorf("status still lists the node that the administrator keeps down:\n%s", status)
 	}
 
-	// A node crashes and returns while the service is not running.
+	// A node crashes and returns while the service is not running. Slurm can miss that reboot, so the test repeats it:
+	// slurmctld dates each answer to the end of its round of pings, which the dead n02 delays (_wdog in agent.c).
 	sync.stop(syscall.SIGTERM)
-	r.crash("n04")
-	r.run("rollcall", "wait", "n04", "gone")
-	time.Sleep(2 * time.Second) // Slurm compares the boot time with the last response in whole seconds.
-	back("n04")
-	r.until("Slurm detects the reboot", func() bool { return strings.Contains(shown("n04"), "Reason=Node unexpectedly rebooted") })
+	r.until("Slurm detects a reboot", func() bool {
+		started := slurmdStartTime.FindString(shown("n04"))
+		r.crash("n04")
+		r.run("rollcall", "wait", "n04", "gone")
+		time.Sleep(2 * time.Second) // Slurm compares the boot time with the last response in whole seconds.
+		back("n04")
+		r.until("slurmd has registered", func() bool { return slurmdStartTime.FindString(shown("n04")) != started })
+		return strings.Contains(shown("n04"), "Reason=Node unexpectedly rebooted")
+	})
 	r.start("n01", "rollcall", "slurm", "sync")
 	r.until("the node is resumed", func() bool { return r.inState("idle") == "c[1,4]" })
 	if now := shown("n03"); !strings.Contains(now, "State=DOWN ") || !strings.Contains(now, "keep out") {
