@@ -14,7 +14,10 @@ var slurmdStartTime = regexp.MustCompile(`SlurmdStartTime=\S+`)
 // TestAdministratorReasonsAreKept checks that Rollcall preserves a reason that an administrator has set, even when it
 // reports a crash of that node. It also checks that the service resumes a node whose crash it missed.
 func TestAdministratorReasonsAreKept(t *testing.T) {
-	r := startRig(t, options{nodes: 4, rollcall: func(*rig) string { return `prefer = "n01"` }, slurm: func(*rig) string { return "" }})
+	r := startRig(t, options{
+		nodes: 4, quarantine: 100, // The test may have to reboot n04 several times.
+		rollcall: func(*rig) string { return `prefer = "n01"` }, slurm: func(*rig) string { return "" },
+	})
 	shown := func(node string) string { return r.run("scontrol", "show", "node", slurmName(node)) }
 	back := func(node string) {
 		r.must(r.Clear(node))

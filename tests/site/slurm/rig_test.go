@@ -46,11 +46,12 @@ func slurmName(node string) string { return "c" + strings.TrimLeft(node, "n0") }
 
 // options holds the settings that differ between tests.
 type options struct {
-	nodes     int
-	heads     int               // heads is cluster.Options.Heads.
-	foundWait time.Duration     // foundWait is cluster.Options.FoundWait.
-	rollcall  func(*rig) string // rollcall returns extra lines for the top of rollcall.toml.
-	slurm     func(*rig) string // slurm returns extra lines for the end of slurm.conf.
+	nodes      int
+	heads      int               // heads is cluster.Options.Heads.
+	foundWait  time.Duration     // foundWait is cluster.Options.FoundWait.
+	quarantine int               // quarantine is cluster.Options.Quarantine.
+	rollcall   func(*rig) string // rollcall returns extra lines for the top of rollcall.toml.
+	slurm      func(*rig) string // slurm returns extra lines for the end of slurm.conf.
 }
 
 func startRig(t *testing.T, o options) *rig {
@@ -58,7 +59,8 @@ func startRig(t *testing.T, o options) *rig {
 	must.NeedSite(t)
 	r := &rig{T: t, dir: t.TempDir(), slurmds: map[string]*service{}}
 	r.Cluster = labtest.Build(t, cluster.Options{
-		Nodes: o.nodes, Heads: o.heads, FoundWait: o.foundWait, Interval: 20 * time.Millisecond, Extra: o.rollcall(r),
+		Nodes: o.nodes, Heads: o.heads, FoundWait: o.foundWait, Quarantine: o.quarantine,
+		Interval: 20 * time.Millisecond, Extra: o.rollcall(r),
 	})
 	ctx, cancel := cluster.WithStartupTimeout(t.Context(), o.nodes)
 	defer cancel()
