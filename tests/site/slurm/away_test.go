@@ -66,6 +66,7 @@ func TestNodeThatDiedWithTheHeadNodeIsSetDown(t *testing.T) {
 // each compute node DOWN before its slurmd is back. The service must resume those that have crashed.
 func TestNodesAreResumedAfterPowerFailure(t *testing.T) {
 	r := startWithHead(t, 4, "")
+	r.write("slurm.toml", "most = \"100%\"\ngrace_period = \"5m\"\nstate_dir = \""+r.dir+"\"\n") // Slurm must act first.
 	r.slurmds["n04"].stop(syscall.SIGTERM)
 	r.must(r.Leave(t.Context(), "n04"))
 	r.run("rollcall", "wait", "n04", "left")
@@ -90,6 +91,9 @@ func TestNodesAreResumedAfterPowerFailure(t *testing.T) {
 	})
 	if down := r.inState("down"); down != "c4" {
 		t.Errorf("the nodes %q are DOWN, want only c4", down)
+	}
+	if log := sync.output.String(); strings.Contains(log, "State=DOWN") {
+		t.Errorf("the service should have set no node DOWN, and logged:\n%s", log)
 	}
 }
 

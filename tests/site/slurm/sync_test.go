@@ -10,8 +10,10 @@ import (
 // TestSync tests "rollcall slurm sync" while nodes crash and return, and while slurmctld and the service itself
 // restart.
 func TestSync(t *testing.T) {
+	const shortTimeout = "SlurmdTimeout=10" // This setting favors Slurm in the comparison.
 	r := startRig(t, options{
-		nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" }, slurm: func(*rig) string { return "" },
+		nodes: 4, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"0s\"" },
+		slurm: func(*rig) string { return shortTimeout + "\n" },
 	})
 	reason := func(node string) string {
 		return r.run("sinfo", "--noheader", "--nodes="+slurmName(node), "--format=%E")
@@ -68,5 +70,5 @@ func TestSync(t *testing.T) {
 	}
 
 	noticed = r.until("Slurm detects the failure by itself", func() bool { return strings.HasPrefix(reason("n04"), "Not responding") })
-	t.Logf("detection by Slurm alone, with SlurmdTimeout=%d: %v", slurmdTimeout, noticed.Sub(alone).Round(time.Second))
+	t.Logf("detection by Slurm alone, with %s: %v", shortTimeout, noticed.Sub(alone).Round(time.Second))
 }
