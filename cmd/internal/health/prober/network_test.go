@@ -122,6 +122,9 @@ func (n *network) start(t testing.TB, attach string) *daemon {
 	}
 	n.Prober = New(Options{Options: n.options(t, 0)})
 	t.Cleanup(n.Close)
+	// Other tests can hold the kernel's RTNL lock for longer than resolveTimeout, and the resolver would then do nothing.
+	after := n.resolver.after
+	n.resolver.after = func(_ time.Duration, f func()) func() { return after(planetest.Patience, f) }
 	n.awaitPeer(t)
 	return d
 }
