@@ -1,4 +1,4 @@
-# All targets work in a clean checkout on Debian 12 with Go 1.26. `make help-all` lists them.
+# All targets work in a clean checkout on Debian 12 with Go 1.27. `make help-all` lists them.
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -10,14 +10,12 @@ export GOFLAGS     := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 
 VERSION  := $(shell cmd/internal/packaging/version/describe.sh version)
 COMMANDS := ./cmd/rollcalld ./cmd/rollcall ./cmd/rollcall-vmd
-# FUZZTIME counts inputs instead of seconds, because before Go 1.27 a fuzz test can fail when its time
-# runs out (https://go.dev/issue/75804).
 FUZZTIME ?= 50000x
 SECONDS  ?= 60
 RACKS    ?= 40
 SIZES    ?= 1950,2000,10240,63488
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-REVIVE      := github.com/mgechev/revive@v1.17.1
+REVIVE      := github.com/mgechev/revive@v1.18.0
 # LESS_GC lets the compiler and the linters use more memory, which saves about a fifth of their CPU time. It must not
 # reach the daemons that tests start.
 LESS_GC     := GOGC=400
