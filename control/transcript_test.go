@@ -39,7 +39,7 @@ func TestTranscripts(t *testing.T) {
 			}
 			s.t = t
 			reaction := s.perform(d)
-			for _, more := range strings.Split(d.Input, "\n") { // Each line of a block is one command.
+			for more := range strings.SplitSeq(d.Input, "\n") { // Each line of a block is one command.
 				if cmd, args, err := datadriven.ParseLine(more); err != nil {
 					t.Fatalf("%s: %v", d.Pos, err)
 				} else if cmd != "" {

@@ -91,7 +91,7 @@ func TestRegistersStayWithSocketIfKernelFails(t *testing.T) {
 	g.opt.Pacer = plane.PacerKernel
 	g.host.Do(t, func() error {
 		const clock = "rc-afd071e5-t" // the clock's device name for the cluster "test"
-		return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: clock}})
+		return netlink.LinkAdd(&netlink.Bridge{Name: clock})
 	})
 	if !g.reopen(t, plane.AttachAuto) || g.Planes[1].Describe().Plane != "socket" {
 		t.Errorf("the register is now %+v in %+v", g.Register(1), g.Planes[1].Describe())

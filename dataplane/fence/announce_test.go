@@ -18,12 +18,12 @@ import (
 func TestBridgeLearnsFromAnnouncement(t *testing.T) {
 	planetest.NeedBPF(t)
 	planetest.NewWire(t)
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "bridge0"}}
+	bridge := &netlink.Bridge{Name: "bridge0"}
 	must.Do(t, netlink.LinkAdd(bridge))
 	must.Do(t, netlink.LinkSetUp(bridge))
 	var taps []*netlink.Tuntap
 	for _, name := range []string{"old", "new"} {
-		tap := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: netlink.TUNTAP_MODE_TAP, NonPersist: true, Queues: 1}
+		tap := &netlink.Tuntap{Name: name, Mode: netlink.TUNTAP_MODE_TAP, NonPersist: true, Queues: 1}
 		must.Do(t, netlink.LinkAdd(tap))
 		defer tap.Fds[0].Close()
 		must.Do(t, errors.Join(netlink.LinkSetMaster(tap, bridge), netlink.LinkSetUp(tap)))

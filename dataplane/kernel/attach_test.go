@@ -31,9 +31,7 @@ func greedyFilter(t testing.TB) {
 	l := linkOf(t, planetest.Interface)
 	netlink.QdiscAdd(clsact(l.Attrs().Index))
 	must.Do(t, netlink.FilterReplace(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{
-			LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1,
-		},
+		LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1,
 		Fd: greedy(t).FD(), Name: "cil_from_netdev", DirectAction: true,
 	}))
 }
@@ -280,8 +278,8 @@ func attachLikeFirstRelease(t *testing.T, k *Plane, mode attachMode) {
 		must.Do(t, err)
 		defer p.Close()
 		errs = append(errs, p.Pin(filepath.Join(dir, pinTCFilter)), netlink.QdiscAdd(clsact(at)), netlink.FilterAdd(&netlink.BpfFilter{
-			FilterAttrs: netlink.FilterAttrs{LinkIndex: at, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1},
-			Fd:          p.FD(), Name: filterName, DirectAction: true,
+			LinkIndex: at, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1,
+			Fd: p.FD(), Name: filterName, DirectAction: true,
 		}))
 	}
 	old, err := readRecord(k.record, 0)
@@ -455,9 +453,7 @@ func TestDetachKeepsForeignFilters(t *testing.T) {
 		next := program(t, ebpf.SchedCLS, "next", -1)
 		l := linkOf(t, planetest.Interface)
 		other := &netlink.BpfFilter{
-			FilterAttrs: netlink.FilterAttrs{
-				LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL,
-			},
+			LinkIndex: l.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL,
 			Fd: next.FD(), Name: "other", DirectAction: true,
 		}
 		if first {

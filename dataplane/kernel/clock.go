@@ -190,10 +190,10 @@ func (c *clock) findDevice(name string) (netlink.Link, error) {
 func (c *clock) installBucket(ifindex int) error {
 	rate := c.rate()
 	bucket := &netlink.Tbf{
-		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: ifindex, Handle: netlink.MakeHandle(0x7263, 0), Parent: netlink.HANDLE_ROOT},
-		Rate:       rate,
-		Limit:      uint32(2 * clockFrames * c.length),
-		Buffer:     netlink.Xmittime(rate, uint32(c.length+c.spareBytes())),
+		LinkIndex: ifindex, Handle: netlink.MakeHandle(0x7263, 0), Parent: netlink.HANDLE_ROOT,
+		Rate:   rate,
+		Limit:  uint32(2 * clockFrames * c.length),
+		Buffer: netlink.Xmittime(rate, uint32(c.length+c.spareBytes())),
 	}
 	err := netlink.QdiscReplace(bucket)
 	if err != nil { // A qdisc of another type may be in the way.

@@ -251,7 +251,7 @@ func TestClockLeavesForeignDevice(t *testing.T) {
 	s.awaitPrograms(t)
 	tick, _ := clockNames(s.opt.Cluster)
 	must.Do(t, removeClock(s.report.About.PinDir))
-	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))
+	must.Do(t, netlink.LinkAdd(&netlink.Veth{Name: tick, PeerName: "other"}))
 	must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "foreign"))
 	_, err := newClock(&s.objects, s.report.About.PinDir, s.rails[0].host.transports, s.opt.EtherType, clockInterval)
 	if err == nil || !strings.Contains(err.Error(), tick+" does not belong to Rollcall") {
@@ -500,7 +500,7 @@ func TestThreadPacesWithoutClock(t *testing.T) {
 		}
 		taken = *o
 		tick, _ := clockNames(o.Cluster)
-		must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: tick}, PeerName: "other"}))
+		must.Do(t, netlink.LinkAdd(&netlink.Veth{Name: tick, PeerName: "other"}))
 		must.Do(t, netlink.LinkSetAlias(linkOf(t, tick), "foreign"))
 	})
 	w.Enter(t, 0)
@@ -711,7 +711,7 @@ func silentEntry(roster *rules.Roster) rules.Entry {
 	at := slices.Clone(roster.Seats[1].Rails)
 	at[0].MAC = [6]byte{2, 9}
 	at[0].UDP = netip.AddrPortFrom(at[0].UDP.Addr().Next(), at[0].UDP.Port())
-	return rules.Entry{Slot: 2, Peer: rules.Peer{Name: "cn003", Incarnation: 5, RPC: "x:1", Rails: at}}
+	return rules.Entry{Slot: 2, Name: "cn003", Incarnation: 5, RPC: "x:1", Rails: at}
 }
 
 // beat returns the next heartbeat that the leader sends. If it is for a single slot, beat checks that it is addressed

@@ -87,7 +87,7 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	}
 	few := all
 	few[0].Effective, few[1].Effective = 0, 0
-	for _, name := range strings.Fields(list) {
+	for name := range strings.FieldsSeq(list) {
 		bit, known := bits[name]
 		if !known {
 			t.Fatalf("the unit grants %s, which this test does not know", name)

@@ -95,7 +95,7 @@ func TestDisruptiveChangeOfModeWaitsUntilTheNodeHasLeft(t *testing.T) {
 // A bridge has no native XDP at any MTU, so it stands for a driver that refuses a large one.
 func TestRefusalOfNativeXDPNamesDriverAndMTU(t *testing.T) {
 	planetest.NewWire(t)
-	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "jumbo", MTU: 9000}}))
+	must.Do(t, netlink.LinkAdd(&netlink.Bridge{Name: "jumbo", MTU: 9000}))
 	must.Do(t, planetest.AddAddress("jumbo", "10.88.0.1/24"))
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Rails[0].Interface, opt.Attach = "jumbo", plane.AttachNative

@@ -163,7 +163,7 @@ func TestOccupiedXDPHook(t *testing.T) {
 // TestDeviceWithoutNativeXDP checks the error for a device without native XDP, and that mode auto falls back to TC.
 func TestDeviceWithoutNativeXDP(t *testing.T) {
 	planetest.NewWire(t)
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+	bridge := &netlink.Bridge{Name: "br0"}
 	if err := netlink.LinkAdd(bridge); err != nil {
 		t.Fatal("create a bridge:", err)
 	}

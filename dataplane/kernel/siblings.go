@@ -166,9 +166,7 @@ func (k *Plane) attachForwarder(f forwarder) (ebpf.ProgramID, error) {
 		return 0, fmt.Errorf("add qdisc clsact to interface number %d: %w", f.at, err)
 	}
 	err = netlink.FilterReplace(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{
-			LinkIndex: f.at, Parent: netlink.HANDLE_MIN_INGRESS, Handle: uint32(f.rail), Protocol: unix.ETH_P_ALL, Priority: forwarderPriority,
-		},
+		LinkIndex: f.at, Parent: netlink.HANDLE_MIN_INGRESS, Handle: uint32(f.rail), Protocol: unix.ETH_P_ALL, Priority: forwarderPriority,
 		Fd: program.FD(), Name: forwarderName(k.opt.Cluster), DirectAction: true,
 	})
 	if err != nil {

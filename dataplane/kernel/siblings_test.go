@@ -69,7 +69,7 @@ func TestFramesAtSiblingAreAnswered(t *testing.T) {
 
 			// A macvlan device is a second port on the same wire, with a hardware address of its own.
 			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
-			sibling := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "second", ParentIndex: k.rails[0].Link.Index, HardwareAddr: mac}}
+			sibling := &netlink.Macvlan{Name: "second", ParentIndex: k.rails[0].Link.Index, HardwareAddr: mac}
 			must.Do(t, errors.Join(netlink.LinkAdd(sibling), planetest.LinkUp("second"), planetest.AddAddress("second", c.sibling)))
 			hasForwarder := func(*plane.Description) bool { return countForwarders(t, "second") == 1 }
 			planetest.DescribedAs(t, k, "a new sibling gets a forwarder", hasForwarder)
@@ -164,9 +164,9 @@ func TestTwoRailsInOneSubnet(t *testing.T) {
 			w := planetest.NewWire(t)
 			w.Enter(t, 1)
 			mac := net.HardwareAddr{2, 0x77, 0, 0, 1, 2}
-			second := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{
+			second := &netlink.Macvlan{
 				Name: "second", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, HardwareAddr: mac,
-			}}
+			}
 			must.Do(t, errors.Join(netlink.LinkAdd(second), planetest.LinkUp("second"), planetest.AddAddress("second", "10.77.0.102/24")))
 			opt := planetest.Options(planetest.PinDir(t))
 			opt.Attach, opt.Rails = plane.AttachTC, append(opt.Rails, plane.Rail{Interface: "second"})
@@ -192,7 +192,7 @@ func testForwarderLoads(t *testing.T) {
 	entries, err := ebpf.NewMap(builtIn(t).Maps[mapTCProgs])
 	must.Do(t, err)
 	defer entries.Close()
-	k := &Plane{objects: objects{maps: mapSet{TCProgs: entries}}}
+	k := &Plane{maps: mapSet{TCProgs: entries}}
 	for _, atLeg := range []bool{false, true} {
 		program, err := k.loadForwarder(forwarder{rail: 2, address: netip.MustParseAddr("10.77.0.1"), atLeg: atLeg})
 		must.Do(t, err)

@@ -31,8 +31,8 @@ func stackRail(t *testing.T, end int, o *plane.Options, device netlink.Link) {
 func TestStackedTunnelIsServed(t *testing.T) {
 	w, pair, roster := newPair(t, func(end int, o *plane.Options) {
 		stackRail(t, end, o, &netlink.Iptun{
-			LinkAttrs: netlink.LinkAttrs{Name: "ipip0", TxQLen: -1},
-			Local:     net.IPv4(10, 77, 0, byte(1+end)), Remote: net.IPv4(10, 77, 0, byte(2-end)),
+			Name: "ipip0", TxQLen: -1,
+			Local: net.IPv4(10, 77, 0, byte(1+end)), Remote: net.IPv4(10, 77, 0, byte(2-end)),
 		})
 	})
 	w.Enter(t, 0)
@@ -46,8 +46,8 @@ func TestStackedVLANTagHasPriority(t *testing.T) {
 	w, pair, roster := newPair(t, func(end int, o *plane.Options) {
 		o.Transport, o.Attach, o.Pacer = plane.TransportEther, plane.AttachTC, plane.PacerKernel
 		stackRail(t, end, o, &netlink.Vlan{
-			LinkAttrs: netlink.LinkAttrs{Name: "vlan7", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, TxQLen: -1},
-			VlanId:    7, EgressQosMap: map[uint32]uint32{6: priority},
+			Name: "vlan7", ParentIndex: linkOf(t, planetest.Interface).Attrs().Index, TxQLen: -1,
+			VlanId: 7, EgressQosMap: map[uint32]uint32{6: priority},
 		})
 		dropUnless(t, skbVLANTag, priority<<13|7)
 	})

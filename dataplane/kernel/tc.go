@@ -212,10 +212,8 @@ func (k *Plane) attachFilter(dir string, r *railState, d *attachRecord) error {
 		return fmt.Errorf("pin the TC entry program: %w", err)
 	}
 	f := &netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{
-			LinkIndex: r.Link.Index, Parent: netlink.HANDLE_MIN_INGRESS,
-			Handle: filterHandle, Protocol: unix.ETH_P_ALL, Priority: firstPriority,
-		},
+		LinkIndex: r.Link.Index, Parent: netlink.HANDLE_MIN_INGRESS,
+		Handle: filterHandle, Protocol: unix.ETH_P_ALL, Priority: firstPriority,
 		Fd: program.FD(), Name: filterName, DirectAction: true,
 	}
 	if err := netlink.FilterAdd(f); err != nil {
@@ -280,9 +278,9 @@ func removeFilter(dir string, rail int, d *attachRecord) error {
 
 // clsact describes the qdisc that holds an interface's ingress and egress filters.
 func clsact(ifindex int) netlink.Qdisc {
-	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+	return &netlink.Clsact{
 		LinkIndex: ifindex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
-	}}
+	}
 }
 
 // ReplaceFilter attaches a program to the ingress or egress side of an interface, replacing any filter with the same
@@ -300,14 +298,14 @@ func ReplaceFilter(ifindex int, side, handle uint32, program *ebpf.Program, name
 // firstFilter describes a filter that runs a program before all filters of other priorities.
 func firstFilter(ifindex int, side, handle uint32, program *ebpf.Program, name string) *netlink.BpfFilter {
 	return &netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: ifindex, Parent: side, Handle: handle, Protocol: unix.ETH_P_ALL, Priority: firstPriority},
-		Fd:          program.FD(), Name: name, DirectAction: true,
+		LinkIndex: ifindex, Parent: side, Handle: handle, Protocol: unix.ETH_P_ALL, Priority: firstPriority,
+		Fd: program.FD(), Name: name, DirectAction: true,
 	}
 }
 
 // Filters lists the filters on the ingress or egress side of an interface. It returns nil if there is no clsact qdisc.
 func Filters(ifindex int, side uint32) ([]netlink.Filter, error) {
-	list, err := netlink.FilterList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: ifindex}}, side)
+	list, err := netlink.FilterList(&netlink.Dummy{Index: ifindex}, side)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) {
 		return nil, nil
 	}

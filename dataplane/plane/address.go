@@ -129,7 +129,7 @@ func (b *Binding) findAddress(family int, want, home netip.Addr) (best netip.Add
 // listAddresses returns the addresses of the device among which the rail may choose.
 func (b *Binding) listAddresses(family int) ([]netlink.Addr, error) {
 	list, err := Dump(func() ([]netlink.Addr, error) {
-		return netlink.AddrList(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: b.Link.Index}}, family)
+		return netlink.AddrList(&netlink.Dummy{Index: b.Link.Index}, family)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read addresses of interface %s: %w", b.Link.Name, err)

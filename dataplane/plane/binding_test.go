@@ -190,7 +190,7 @@ func TestSubnetPrefersAnInterfaceThatWorks(t *testing.T) {
 		"down":       func(r *railRig) { setDown(r, "second") },
 		"no carrier": func(r *railRig) { setDown(r, "secondpeer") },
 		"port of a bridge": func(r *railRig) {
-			bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+			bridge := &netlink.Bridge{Name: "br0"}
 			must.Do(r, netlink.LinkAdd(bridge))
 			planetest.Change(r.T, "second", func(l netlink.Link) error { return netlink.LinkSetMaster(l, bridge) })
 		},

@@ -86,7 +86,7 @@ func (w *Wire) Plug(t testing.TB) {
 	t.Helper()
 	w.Enter(t, 0)
 	veth := &netlink.Veth{
-		LinkAttrs: netlink.LinkAttrs{Name: Interface}, PeerName: Interface, PeerNamespace: netlink.NsFd(w.ends[1].fd),
+		Name: Interface, PeerName: Interface, PeerNamespace: netlink.NsFd(w.ends[1].fd),
 	}
 	if err := netlink.LinkAdd(veth); err != nil {
 		t.Fatal("create veth pair:", err)
@@ -173,7 +173,7 @@ func NewBridge(t testing.TB, hosts []*Namespace, name string) *Namespace {
 	t.Helper()
 	bridge := NewNamespace(t)
 	bridge.Do(t, func() error {
-		br := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+		br := &netlink.Bridge{Name: "br0"}
 		if err := errors.Join(netlink.LinkAdd(br), LinkUp("br0")); err != nil {
 			return err
 		}
@@ -237,7 +237,7 @@ func AddAddress(name, cidr string) error {
 
 // AddVeth creates a veth pair with both ends in this thread's namespace.
 func AddVeth(name string) error {
-	veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: name + "peer"}
+	veth := &netlink.Veth{Name: name, PeerName: name + "peer"}
 	return errors.Join(netlink.LinkAdd(veth), LinkUp(name), LinkUp(veth.PeerName))
 }
 
@@ -281,7 +281,7 @@ func freePort(t testing.TB) uint16 {
 func AddTun(t *testing.T, mode netlink.TuntapMode) plane.Rail {
 	t.Helper()
 	name := "tun0"
-	if err := netlink.LinkAdd(&netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Flags: netlink.TUNTAP_DEFAULTS}); err != nil {
+	if err := netlink.LinkAdd(&netlink.Tuntap{Name: name, Mode: mode, Flags: netlink.TUNTAP_DEFAULTS}); err != nil {
 		Need(t, "create a tun device", err)
 	}
 	for _, err := range []error{LinkUp(name), AddAddress(name, "10.99.0.1/24")} {

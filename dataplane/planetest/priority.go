@@ -31,14 +31,14 @@ func DropFramesWithoutPriority(name string) error {
 	if err != nil {
 		return err
 	}
-	err = netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+	err = netlink.QdiscAdd(&netlink.Clsact{
 		LinkIndex: link.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
-	}})
+	})
 	if err != nil {
 		return err
 	}
 	return netlink.FilterAdd(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: link.Index, Parent: netlink.HANDLE_MIN_EGRESS, Protocol: unix.ETH_P_ALL},
-		Fd:          program.FD(), DirectAction: true,
+		LinkIndex: link.Index, Parent: netlink.HANDLE_MIN_EGRESS, Protocol: unix.ETH_P_ALL,
+		Fd: program.FD(), DirectAction: true,
 	})
 }

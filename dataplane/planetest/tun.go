@@ -55,7 +55,7 @@ func ConnectTuns(t testing.TB, hosts []*Namespace, name string) {
 func addTunPort(t testing.TB, host *Namespace, name string) *os.File {
 	t.Helper()
 	tun := &netlink.Tuntap{
-		LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
+		Name: name, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
 	}
 	var err error
 	host.Do(t, func() error { err = netlink.LinkAdd(tun); return nil })

@@ -60,7 +60,7 @@ func (r *rig) useTunDevices() {
 		r.ip(n.Name, "link", "set", "eth0", "name", "away0")
 		r.ip(n.Name, "address", "flush", "dev", "away0")
 		port := &netlink.Tuntap{
-			LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
+			Name: "eth0", Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
 		}
 		if err := r.Network().Inside(n.Name, func() error { return netlink.LinkAdd(port) }); errors.Is(err, os.ErrNotExist) {
 			r.Skip("this kernel has no tun devices: ", err)

@@ -36,7 +36,7 @@ func TestTable(t *testing.T) {
 	}
 	matched := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool { return !chosen.MatchString(f.Name) })
 	row(Header)
-	for _, n := range strings.Split(*nodes, ",") {
+	for n := range strings.SplitSeq(*nodes, ",") {
 		known := false
 		for _, s := range Shapes {
 			if strconv.Itoa(s.Nodes()) != n {

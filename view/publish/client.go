@@ -228,8 +228,7 @@ func hungUp(err error) bool {
 
 // wrapError adds context to err and classifies it as a timeout, a cancellation or an unreachable daemon.
 func (c *Client) wrapError(ctx context.Context, operation string, err error) error {
-	var wrapped *url.Error // Its message contains a dummy URL, which would confuse users.
-	if errors.As(err, &wrapped) {
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err
 	}
 	what := fmt.Sprintf("%s the daemon at %s", operation, c.socket)
@@ -246,8 +245,7 @@ func (c *Client) wrapError(ctx context.Context, operation string, err error) err
 
 // cause strips the prefix of a network error, which would repeat the socket's path.
 func cause(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err
 	}
 	if strings.HasSuffix(err.Error(), io.ErrUnexpectedEOF.Error()) {

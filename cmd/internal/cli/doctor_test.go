@@ -159,7 +159,7 @@ func TestDoctorInterface(t *testing.T) {
 	for name, mode := range map[string]netlink.TuntapMode{
 		"foreign0": netlink.TUNTAP_MODE_TUN, "nic0": netlink.TUNTAP_MODE_TAP, "jumbo0": netlink.TUNTAP_MODE_TAP,
 	} {
-		l := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
+		l := &netlink.Tuntap{Name: name, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
 		if err := netlink.LinkAdd(l); err != nil {
 			t.Skip("this kernel has no tun devices: ", err)
 		}
@@ -170,7 +170,7 @@ func TestDoctorInterface(t *testing.T) {
 			must.Do(t, errors.Join(netlink.LinkSetMTU(l, 9000), netlink.AddrAdd(l, address)))
 		}
 	}
-	must.Do(t, netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}))
+	must.Do(t, netlink.LinkAdd(&netlink.Bridge{Name: "docker0"}))
 	for _, c := range []struct{ name, attach, transport, verdict, message string }{
 		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "the kernel answers"},
 		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, "the daemon answers"},

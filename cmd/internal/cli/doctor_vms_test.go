@@ -32,7 +32,7 @@ func TestDoctorBridge(t *testing.T) {
 	}
 	expect("br0", "bridge br0 does not exist")
 	expect("lo", "lo is not a bridge")
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+	bridge := &netlink.Bridge{Name: "br0"}
 	must.Do(t, netlink.LinkAdd(bridge))
 	expect("br0", "br0 is down")
 	must.Do(t, netlink.LinkSetUp(bridge))

@@ -122,8 +122,7 @@ func (p *problems) line(table int, key string) int {
 func (p *problems) decode(c *Config, text []byte) {
 	var doc map[string]any
 	if _, err := toml.NewDecoder(bytes.NewReader(text)).Decode(&doc); err != nil {
-		var syntax toml.ParseError
-		if errors.As(err, &syntax) {
+		if syntax, ok := errors.AsType[toml.ParseError](err); ok {
 			err = errors.New(strings.TrimSuffix(syntax.Message, "."))
 			p.found = append(p.found, fmt.Errorf("%s:%d: %w", p.path, syntax.Position.Line, err))
 			return

@@ -33,8 +33,7 @@ func Main() {
 	service.SurviveClosedLog()
 	if err := commandWith(&scheduler{}).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
-		var failed runtimeError
-		if errors.As(err, &failed) {
+		if _, ok := errors.AsType[runtimeError](err); ok {
 			os.Exit(exitFailed)
 		}
 		os.Exit(exitUsage)

@@ -229,8 +229,7 @@ func (r *waitReporter) end() {
 
 // brief summarizes an error in one line.
 func brief(err error) string {
-	var missing *dataplane.MissingError
-	if errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*dataplane.MissingError](err); ok {
 		return missing.What
 	}
 	first, others, _ := strings.Cut(err.Error(), "\n")

@@ -111,7 +111,7 @@ func TestDaemonWaitsForInterface(t *testing.T) {
 		t.Errorf("a command returned %v", err)
 	}
 
-	ib0 := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "ib0"}, PeerName: "switch0"}
+	ib0 := &netlink.Veth{Name: "ib0", PeerName: "switch0"}
 	must.Do(t, netlink.LinkAdd(ib0))
 	l.expectWaiting("interface ib0 has no address 192.0.2.1")
 	address, err := netlink.ParseAddr("192.0.2.1/24")

@@ -97,7 +97,7 @@ func addVMBridge(n *Node, rail int) error {
 		return fmt.Errorf("find %s: %w", on.Interface(), err)
 	}
 	snooping := false // Multicast snooping would stop forwarding to VMs that are silent.
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: vmBridge}, MulticastSnooping: &snooping}
+	bridge := &netlink.Bridge{Name: vmBridge, MulticastSnooping: &snooping}
 	if err := netlink.LinkAdd(bridge); errors.Is(err, unix.EEXIST) {
 		return nil
 	} else if err != nil {

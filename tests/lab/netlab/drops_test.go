@@ -29,7 +29,7 @@ func TestDroppedCountsBothLinks(t *testing.T) {
 		{switchNamespace(n.config.Lab), from.node.portName()},
 	} {
 		must.Do(t, inside(end.namespace, func() error {
-			return netlink.LinkSetMTU(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: end.device}}, 600)
+			return netlink.LinkSetMTU(&netlink.Veth{Name: end.device}, 600)
 		}))
 		before := dropped()
 		if err := unix.Send(from.fd, long, 0); err != unix.ENOBUFS { // The first link reports its drop to the sender.

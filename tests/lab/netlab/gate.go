@@ -135,16 +135,14 @@ func (g *gates) attach(port netlink.Link) error {
 	}
 	index := port.Attrs().Index
 	err := netlink.QdiscAdd(&netlink.GenericQdisc{
-		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT},
-		QdiscType:  "clsact",
+		LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
+		QdiscType: "clsact",
 	})
 	if err != nil {
 		return fmt.Errorf("add clsact qdisc: %w", err)
 	}
 	err = netlink.FilterAdd(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{
-			LinkIndex: index, Parent: netlink.HANDLE_MIN_EGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1,
-		},
+		LinkIndex: index, Parent: netlink.HANDLE_MIN_EGRESS, Handle: 1, Protocol: unix.ETH_P_ALL, Priority: 1,
 		Fd: g.in.FD(), Name: "rclab_gate", DirectAction: true,
 	})
 	if err != nil {

@@ -50,7 +50,7 @@ func (r *rig) fenceIsolatedMember(t *testing.T) {
 }
 
 func addFencedVM(right *dataplane.Right) error {
-	pair := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: guestEnd, HardwareAddr: vmMAC, TxQLen: -1}, PeerName: hostEnd}
+	pair := &netlink.Veth{Name: guestEnd, HardwareAddr: vmMAC, TxQLen: -1, PeerName: hostEnd}
 	if err := netlink.LinkAdd(pair); err != nil {
 		return err
 	}

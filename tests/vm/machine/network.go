@@ -43,7 +43,7 @@ func NewNetwork(name string) (*Network, error) {
 		}
 		// With snooping, the bridge would withhold multicast from VMs that have not announced their groups.
 		snooping := false
-		to := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}, MulticastSnooping: &snooping}
+		to := &netlink.Bridge{Name: bridge, MulticastSnooping: &snooping}
 		if err := errors.Join(netlink.LinkAdd(to), netlink.LinkSetUp(to)); err != nil {
 			return errors.Join(fmt.Errorf("make bridge: %w", err), n.namespace.Close(), netns.DeleteNamed(name))
 		}

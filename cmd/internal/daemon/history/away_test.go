@@ -102,7 +102,7 @@ func install(instance uint32, generation uint16, members, left string, hosts ...
 	time.Sleep(time.Second)
 	epoch := uint64(time.Now().Unix())
 	groups := make([]view.View, 3)
-	for _, name := range strings.Fields(members) {
+	for name := range strings.FieldsSeq(members) {
 		m := identityOf(name)
 		g := &groups[m.Group]
 		g.Cluster, g.Instance, g.Group, g.Epoch, g.Members = "tofu", instance, m.Group, epoch, append(g.Members, m)
@@ -114,7 +114,7 @@ func install(instance uint32, generation uint16, members, left string, hosts ...
 		}
 	}
 	var leavers []control.Leaver
-	for _, name := range strings.Fields(left) {
+	for name := range strings.FieldsSeq(left) {
 		leavers = append(leavers, control.LeaverOf(identityOf(name)))
 	}
 	v := &view.ClusterView{Cluster: "tofu", Instance: instance, Top: view.Compose("tofu", instance, 1, 0, generation, epoch, leaves)}

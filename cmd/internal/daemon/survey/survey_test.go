@@ -90,7 +90,7 @@ func TestVerifyFollowsTheTree(t *testing.T) {
 	} {
 		s := &Survey{State: snapshottest.TwoGroups()}
 		at := map[string]string{}
-		for _, daemon := range strings.Fields(tc.there) {
+		for daemon := range strings.FieldsSeq(tc.there) {
 			address, name, _ := strings.Cut(daemon, "=")
 			at[address] = name
 		}

@@ -55,7 +55,7 @@ func newDirect(t testing.TB, transport string, mtu int) *network {
 // newRouted connects the two hosts through a router, whose ports are port0 and port1. mtus are those of the two links.
 func newRouted(t testing.TB, transport string, mtus [2]int) *network {
 	n := &network{transport: transport, hosts: planetest.NewWire(t), router: planetest.NewNamespace(t)}
-	must.Do(t, netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: planetest.Interface}}))
+	must.Do(t, netlink.LinkDel(&netlink.Veth{Name: planetest.Interface}))
 	format, prefix, forwarding := "10.78.%d.%d", "/24", "/proc/sys/net/ipv4/ip_forward"
 	if transport == udp6 {
 		format, prefix, forwarding = "fd78:%d::%d", "/64", "/proc/sys/net/ipv6/conf/all/forwarding"
@@ -67,7 +67,7 @@ func newRouted(t testing.TB, transport string, mtus [2]int) *network {
 		port, own, gateway := fmt.Sprint("port", end), fmt.Sprintf(format, end, 2), fmt.Sprintf(format, end, 1)
 		n.router.Do(t, func() error {
 			veth := &netlink.Veth{
-				LinkAttrs: netlink.LinkAttrs{Name: port, MTU: mtus[end]}, PeerName: planetest.Interface, PeerNamespace: netlink.NsFd(host),
+				Name: port, MTU: mtus[end], PeerName: planetest.Interface, PeerNamespace: netlink.NsFd(host),
 			}
 			return errors.Join(os.WriteFile(forwarding, []byte("1"), 0), netlink.LinkAdd(veth), planetest.LinkUp(port),
 				planetest.AddAddress(port, gateway+prefix), planetest.AddAddress(port, "fe80::1/64"))

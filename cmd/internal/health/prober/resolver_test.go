@@ -144,7 +144,7 @@ func TestResolverSkipsBroadcastAddress(t *testing.T) {
 func TestResolverFollowsRouteOfPing(t *testing.T) {
 	n := newDirect(t, udp4, 1500)
 	link := forgetPeer(t, n)
-	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "other"}, PeerName: "otherport"}))
+	must.Do(t, netlink.LinkAdd(&netlink.Veth{Name: "other", PeerName: "otherport"}))
 	must.Do(t, errors.Join(planetest.LinkUp("other"), planetest.LinkUp("otherport"), planetest.AddAddress("other", "10.77.0.9/25")))
 	n.ping(t, 1, false)
 
@@ -188,7 +188,7 @@ func TestResolverSkipsRoutedPeer(t *testing.T) {
 
 func TestResolverForgetsUnusedPeers(t *testing.T) {
 	r := newResolver()
-	rails := []rail{{Rail: plane.Rail{Address: netip.MustParseAddr("192.0.2.1")}, usesUDP: true, device: device{index: 1}}}
+	rails := []rail{{Address: netip.MustParseAddr("192.0.2.1"), usesUDP: true, device: device{index: 1}}}
 	now := time.Now()
 	for i, step := range []struct {
 		after          time.Duration

@@ -24,7 +24,7 @@ const (
 func enterNewNetwork(t *testing.T) {
 	runtime.LockOSThread()
 	must.Need(t, "needs root to create a network namespace", unix.Unshare(unix.CLONE_NEWNET))
-	must.Do(t, netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}))
+	must.Do(t, netlink.LinkSetUp(&netlink.Device{Index: 1}))
 }
 
 // userCanBind reports whether an ordinary user can bind the port, with any of the options that share a port.

@@ -3,6 +3,7 @@ package libvirt
 import (
 	"fmt"
 	"path/filepath"
+	"uuid"
 
 	rpc "github.com/digitalocean/go-libvirt"
 	xml "libvirt.org/go/libvirtxml"
@@ -82,9 +83,7 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 	return text, nil
 }
 
-func formatUUID(id rpc.UUID) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
-}
+func formatUUID(id rpc.UUID) string { return uuid.UUID(id).String() }
 
 // absPath resolves path relative to the VM's directory. Empty and absolute paths are returned unchanged.
 func absPath(dir, path string) string {

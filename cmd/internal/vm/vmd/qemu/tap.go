@@ -25,8 +25,8 @@ func (e networkError) Unwrap() []error { return []error{e.error, ErrNetwork} }
 // returned file open. It gets the bridge's MTU, because a bridge adopts the lowest MTU among its ports.
 func Tap(name, bridge string) (*os.File, error) {
 	tap := &netlink.Tuntap{
-		LinkAttrs: netlink.LinkAttrs{Name: name},
-		Mode:      netlink.TUNTAP_MODE_TAP,
+		Name: name,
+		Mode: netlink.TUNTAP_MODE_TAP,
 		// No vnet header is requested, because the guest's driver refuses XDP programs if offloads are enabled.
 		Flags:      netlink.TUNTAP_NO_PI,
 		NonPersist: true,

@@ -16,8 +16,8 @@ func TestTapLeavesBridgeUnchanged(t *testing.T) {
 	runtime.LockOSThread() // The thread is never unlocked, so it and its namespace end with the test.
 	_, err := netns.New()
 	must.Need(t, "needs root to create a network namespace", err)
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
-	card := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", MTU: 9000, HardwareAddr: []byte{0xfc, 0, 0, 0, 0, 1}}, PeerName: "cable"}
+	bridge := &netlink.Bridge{Name: "br0"}
+	card := &netlink.Veth{Name: "eth0", MTU: 9000, HardwareAddr: []byte{0xfc, 0, 0, 0, 0, 1}, PeerName: "cable"}
 	must.Do(t, netlink.LinkAdd(bridge))
 	must.Do(t, netlink.LinkAdd(card))
 	must.Do(t, netlink.LinkSetMaster(card, bridge))
