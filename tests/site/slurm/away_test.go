@@ -66,7 +66,7 @@ func TestNodeThatDiedWithTheHeadNodeIsSetDown(t *testing.T) {
 // each compute node DOWN before its slurmd is back. The service must resume those that have crashed.
 func TestNodesAreResumedAfterPowerFailure(t *testing.T) {
 	r := startWithHead(t, 4, "")
-	r.write("slurm.toml", "most = \"100%\"\ngrace_period = \"5m\"\nstate_dir = \""+r.dir+"\"\n") // Slurm must act first.
+	r.write("slurm.toml", "most = \"100%\"\nstate_dir = \""+r.dir+"\"\n")
 	r.slurmds["n04"].stop(syscall.SIGTERM)
 	r.must(r.Leave(t.Context(), "n04"))
 	r.run("rollcall", "wait", "n04", "left")
@@ -87,7 +87,7 @@ func TestNodesAreResumedAfterPowerFailure(t *testing.T) {
 	r.slurmd("n03", "-b")
 	r.until("the service has judged both nodes", func() bool {
 		log := sync.output.String()
-		return strings.Contains(log, "NodeName=c3 State=RESUME") && strings.Contains(log, "c4: left alone")
+		return strings.Contains(log, "NodeName=c3 State=RESUME") && strings.Contains(log, "c4: left alone: Slurm")
 	})
 	if down := r.inState("down"); down != "c4" {
 		t.Errorf("the nodes %q are DOWN, want only c4", down)

@@ -25,8 +25,8 @@ import (
 // waitTimeout limits each wait. The longest wait is for Slurm to detect a silent node by itself.
 const waitTimeout = 3 * time.Minute
 
-// slurmdTimeout is SlurmdTimeout in slurm.conf, in seconds. It must outlast a round of Slurm's pings, which a silent
-// node prolongs to more than 10 s. Otherwise one lost answer makes Slurm set a healthy node DOWN.
+// slurmdTimeout is SlurmdTimeout in slurm.conf, in seconds. A silent node prolongs a round of Slurm's pings to more
+// than 10 s, and a round must take less than two thirds of the timeout. Otherwise Slurm can set a healthy node DOWN.
 const slurmdTimeout = 30
 
 func TestMain(m *testing.M) { labtest.Main(m.Run) }
