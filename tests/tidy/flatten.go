@@ -23,9 +23,14 @@ func Flatten(packages ...*types.Package) *types.Package {
 	return f.flat
 }
 
-// flatName returns an object's name with its package's path. The first letter is a capital, because apidiff compares
-// only exported names.
-func flatName(o types.Object) string { return "Package " + o.Pkg().Path() + "." + o.Name() }
+// flatName returns an object's name with its package's path. The first letter is a capital if programs can write that
+// name. apidiff requires such a name to remain, and compares other types only where the API exposes them.
+func flatName(o types.Object) string {
+	if o.Exported() && isPublic(o.Pkg().Path()) {
+		return "Package " + o.Pkg().Path() + "." + o.Name()
+	}
+	return "package " + o.Pkg().Path() + "." + o.Name()
+}
 
 type flattener struct {
 	flat   *types.Package
