@@ -90,7 +90,8 @@ func writeCommand(b *strings.Builder, c *cobra.Command) {
 		}
 		fmt.Fprintf(b, "\n| %s | Description |\n|---|---|\n", title)
 		for _, m := range flagUsage.FindAllStringSubmatch(flags.FlagUsages(), -1) {
-			fmt.Fprintf(b, "| `%s` | %s |\n", m[1], strings.ReplaceAll(strings.Join(strings.Fields(m[2]), " "), "|", `\|`))
+			flag := strings.TrimSuffix(m[1], "[=true|false]") // pflag prints this after every switch.
+			fmt.Fprintf(b, "| `%s` | %s |\n", flag, strings.ReplaceAll(strings.Join(strings.Fields(m[2]), " "), "|", `\|`))
 		}
 	}
 	if c.Example != "" {
