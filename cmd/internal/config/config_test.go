@@ -559,7 +559,7 @@ balance   = "10m"
 		host + "hosts = \"n1\"\nimages = \"here\"":                  "f:13: virtual: images: \"here\" is not an absolute path",
 		host + "hosts = \"n1\"\ndisks = \"here\"":                   "f:13: virtual: disks: \"here\" is not an absolute path",
 		host + "hosts = \"n1\"\ndriver = \"xen\"":                   "f:13: virtual: driver: invalid value \"xen\"; use one of qemu, libvirt",
-		"[[virtual]]": "f:7: virtual: must be written as [virtual]",
+		"[[virtual]]":                                               "f:7: virtual: must be written as [virtual]",
 	} {
 		if _, err := Parse("f", []byte(small+text), as); err == nil || !strings.Contains(err.Error(), reported) {
 			t.Errorf("%s\ngives %v\nwant %s", text, err, reported)
