@@ -22,7 +22,7 @@ const (
 	depthMax = 200
 	// nestingMax limits how deeply code in arguments is nested.
 	nestingMax = 4
-	// framesMax limits the stack of the parser, which is recursive and has no limit of its own.
+	// framesMax limits the stack of the parser, which is recursive and would itself allow 10,000 levels.
 	framesMax = 2000
 )
 
@@ -148,20 +148,42 @@ func (r *reader) read(text string, c Context) {
 // readValid lists the commands up to the statement with the first syntax error, and returns the remaining text.
 func (r *reader) readValid(text string, c Context) (rest string) {
 	var statements []*syntax.Stmt
-	isValid, end := true, 0
+	isValid := true
 	for s, err := range r.parser.StmtsSeq(shallowReader{strings.NewReader(text)}) {
 		if isValid = isValid && err == nil; isValid {
-			statements, end = append(statements, s), min(int(s.End().Offset()), len(text))
+			statements = append(statements, s)
 		}
 	}
+	if i := slices.IndexFunc(statements, hasOpenDocument); i >= 0 {
+		statements, isValid = statements[:i], false
+	}
 	if !isValid {
-		rest, c.IsLast = text[end:], false
+		rest, c.IsLast = textAfter(statements, text), false
 	}
 	outer := r.text
 	r.text = text
 	r.list(statements, c)
 	r.text = outer
 	return rest
+}
+
+// hasOpenDocument reports whether a here-document of the statement never ends. Bash takes the rest of the script for its
+// body, but tcsh ends the document at a line that repeats the word with its quotes.
+func hasOpenDocument(s *syntax.Stmt) bool {
+	for n := range syntax.Preorder(s) {
+		if r, ok := n.(*syntax.Redirect); ok && (r.Op == syntax.Hdoc || r.Op == syntax.DashHdoc) && !r.ClosePos.IsValid() {
+			return true
+		}
+	}
+	return false
+}
+
+// textAfter returns the part of a text that follows its first statements.
+func textAfter(statements []*syntax.Stmt, text string) string {
+	if len(statements) == 0 {
+		return text
+	}
+	return text[min(int(statements[len(statements)-1].End().Offset()), len(text)):]
 }
 
 // shallowReader fails if the parser's stack is too deep, because a stack overflow would end the process. The parser

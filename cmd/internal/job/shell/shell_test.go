@@ -32,6 +32,10 @@ func TestParseListsCommandsAndWords(t *testing.T) {
 		"case $? in 0|75) a;; esac":                "case,$?,0,75 | a",
 		"setenv A 1\nif ($A == 1) then\nb\nendif":  "setenv,A,1 | if,($A,==,1),then | b | endif",
 		"a\nforeach i (1 2)\nsrun \\\n b &\nend\n": "a | foreach,i,(1,2) | srun,b | end",
+		"a\ncat <<'E'\nx\n'E'\nsrun b":             "a | cat,<<'E' | x | E | srun,b",
+		"if a; then\ncat <<E\nfi\nb":               "if,a;,then | cat,<<E | fi | b",
+		"cat <<E; a\nx\nE\ncat <<-E\n\tE\nb":       "cat | a | cat | b",
+		"N=$(a) M=4 export M; x $M":                "a | N=" + Output + ",M=4,export | x,4",
 		"a\nexit\n\x00\xff'\nb":                    "a | exit | \x00\xff' | b",
 	} {
 		if got := words(Parse(script)); got != want {

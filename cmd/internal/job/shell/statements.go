@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"slices"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
@@ -60,7 +61,7 @@ func (r *reader) simple(n syntax.Command, c Context) (command Command, isSimple 
 		command.Assignments = r.assign(n.Assigns, c)
 		command.Words = r.fields(n.Args, c)
 	case *syntax.DeclClause:
-		command.Words, command.Assignments = []string{n.Variant.Value}, r.assign(n.Args, c)
+		command.Words, command.Assignments = []string{n.Variant.Value}, r.assign(slices.Concat(n.Assigns, n.Args), c)
 	case *syntax.TestClause:
 		command.Words = append([]string{"[["}, r.operands(n.X, c)...)
 	case *syntax.ArithmCmd:
