@@ -126,9 +126,15 @@ func (s *Symptom) isValid() bool {
 
 func isCount(n int) bool { return n >= 0 && n <= countMax }
 
-func isName(s string) bool { return s != "" && len(s) <= view.NameMax && s == printable(s) }
+func isName(s string) bool { return s != "" && len(s) <= view.NameMax && isPrintable(s) }
 
-func isText(s string) bool { return len(s) <= TextMax && s == printable(s) }
+func isText(s string) bool { return len(s) <= TextMax && isPrintable(s) }
+
+// isPrintable reports whether printable can have returned s on some node. It accepts unassigned characters, because the
+// sender may know a newer version of Unicode.
+func isPrintable(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) && !unicode.Is(unicode.Cn, r) })
+}
 
 // printable replaces the characters that a terminal would interpret, and invalid UTF-8.
 func printable(s string) string {

@@ -57,6 +57,15 @@ func TestDecodeRejectsInvalidMessages(t *testing.T) {
 	}
 }
 
+// A sender that was built with a newer Go can print characters that this one does not know.
+func TestDecodeAcceptsCharactersOfNewerUnicode(t *testing.T) {
+	const unassigned = "\U00050000"
+	m, err := Decode([]byte(`{"kind":"verdict","from":"n0","findings":[{"code":"loss","scope":"fabric","detail":"` + unassigned + `"}]}`))
+	if err != nil || m.Findings[0].Detail != unassigned {
+		t.Errorf("Decode returned %+v and %v, want the detail %+q", m, err, unassigned)
+	}
+}
+
 func TestLargestMessageFits(t *testing.T) {
 	text, name := strings.Repeat(`"`, TextMax), strings.Repeat(`\`, view.NameMax-3)
 	m := Message{Kind: kindSpread, From: name, RelayTo: name}
