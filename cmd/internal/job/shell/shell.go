@@ -118,7 +118,7 @@ func (s Script) Has(condition func(Command) bool) bool { return slices.ContainsF
 func Parse(text string) Script {
 	r := &reader{parser: syntax.NewParser(), variables: map[string]string{}, budget: expansionMax}
 	text = strings.TrimPrefix(text[:min(len(text), SizeMax)], "\ufeff")
-	r.read(strings.ReplaceAll(text, "\r\n", "\n"), Context{IsLast: true})
+	r.read(fromCShell(strings.ReplaceAll(text, "\r\n", "\n")), Context{IsLast: true})
 	return r.commands
 }
 
@@ -148,42 +148,20 @@ func (r *reader) read(text string, c Context) {
 // readValid lists the commands up to the statement with the first syntax error, and returns the remaining text.
 func (r *reader) readValid(text string, c Context) (rest string) {
 	var statements []*syntax.Stmt
-	isValid := true
+	isValid, end := true, 0
 	for s, err := range r.parser.StmtsSeq(shallowReader{strings.NewReader(text)}) {
 		if isValid = isValid && err == nil; isValid {
-			statements = append(statements, s)
+			statements, end = append(statements, s), min(int(s.End().Offset()), len(text))
 		}
 	}
-	if i := slices.IndexFunc(statements, hasOpenDocument); i >= 0 {
-		statements, isValid = statements[:i], false
-	}
 	if !isValid {
-		rest, c.IsLast = textAfter(statements, text), false
+		rest, c.IsLast = text[end:], false
 	}
 	outer := r.text
 	r.text = text
 	r.list(statements, c)
 	r.text = outer
 	return rest
-}
-
-// hasOpenDocument reports whether a here-document of the statement never ends. Bash takes the rest of the script for its
-// body, but tcsh ends the document at a line that repeats the word with its quotes.
-func hasOpenDocument(s *syntax.Stmt) bool {
-	for n := range syntax.Preorder(s) {
-		if r, ok := n.(*syntax.Redirect); ok && (r.Op == syntax.Hdoc || r.Op == syntax.DashHdoc) && !r.ClosePos.IsValid() {
-			return true
-		}
-	}
-	return false
-}
-
-// textAfter returns the part of a text that follows its first statements.
-func textAfter(statements []*syntax.Stmt, text string) string {
-	if len(statements) == 0 {
-		return text
-	}
-	return text[min(int(statements[len(statements)-1].End().Offset()), len(text)):]
 }
 
 // shallowReader fails if the parser's stack is too deep, because a stack overflow would end the process. The parser

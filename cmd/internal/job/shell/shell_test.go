@@ -32,14 +32,31 @@ func TestParseListsCommandsAndWords(t *testing.T) {
 		"case $? in 0|75) a;; esac":                "case,$?,0,75 | a",
 		"setenv A 1\nif ($A == 1) then\nb\nendif":  "setenv,A,1 | if,($A,==,1),then | b | endif",
 		"a\nforeach i (1 2)\nsrun \\\n b &\nend\n": "a | foreach,i,(1,2) | srun,b | end",
-		"a\ncat <<'E'\nx\n'E'\nsrun b":             "a | cat,<<'E' | x | E | srun,b",
-		"if a; then\ncat <<E\nfi\nb":               "if,a;,then | cat,<<E | fi | b",
-		"cat <<E; a\nx\nE\ncat <<-E\n\tE\nb":       "cat | a | cat | b",
 		"N=$(a) M=4 export M; x $M":                "a | N=" + Output + ",M=4,export | x,4",
 		"a\nexit\n\x00\xff'\nb":                    "a | exit | \x00\xff' | b",
 	} {
 		if got := words(Parse(script)); got != want {
 			t.Errorf("%q:\n got %q\nwant %q", script, got, want)
+		}
+	}
+}
+
+func TestParseFollowsTheCShell(t *testing.T) {
+	for script, want := range map[string][2]string{ // The first list is for tcsh, and the second for Bash.
+		"cat <<'E'\nx\n'E'\nb":                     {"cat | b", "cat"},
+		"cat <<\"E\"\nx\n\"E\"\nb":                 {"cat | b", "cat"},
+		"cat <<\\E\r\nx\r\n\\E\r\nb":               {"cat | b", "cat"},
+		"cat <<'E' >in;a -n 4\nx\n'E'\nb":          {"cat | a,-n,4 | b", "cat | a,-n,4"},
+		"cat <<A >in; a <<'B'\nx\nA\ny\n'B'\nb":    {"cat | a | b", "cat | a"},
+		"cat <<'E'\nx\n'E'\na\ncat <<E\ny\nE\nb":   {"cat | a | cat | b", "cat | b"},
+		"mpirun \\\n#  -x 'D' \\\n  -np 64 app\nb": {"mpirun,-np,64,app | b", "mpirun | -np,64,app | b"},
+		"mpirun -v # more \\\n  -np 64 app":        {"mpirun,-v,-np,64,app", "mpirun,-v | -np,64,app"},
+		"echo 'a #b' \\\n c":                       {"echo,a #b,c", "echo,a #b,c"},
+	} {
+		for first, want := range map[string]string{"#!/bin/tcsh -f": want[0], "#!/usr/bin/env csh": want[0], "#!/bin/bash": want[1]} {
+			if got := words(Parse(first + "\n" + script)); got != want {
+				t.Errorf("%s and %q:\n got %q\nwant %q", first, script, got, want)
+			}
 		}
 	}
 }
@@ -81,6 +98,7 @@ func TestParseSurvivesHugeScripts(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add("trap : EXIT; a=(1 $b); exec rollcall run -- sh -c 'a\n' \\\n \"b\\\"\" 2>&1 # c")
 	f.Add("if ($a) then\ncat <<E | x `y`\n$((1+${z:-2}))\nE\ncase a in b) [[ c ]];; esac")
+	f.Add("#!/bin/tcsh\ncat <<'E'\nx\n'E'\na \\\n# b \\\n c")
 	f.Fuzz(func(t *testing.T, script string) {
 		if first, second := fmt.Sprint(Parse(script)), fmt.Sprint(Parse(script)); first != second {
 			t.Errorf("two results differ: %q and %q", first, second)
