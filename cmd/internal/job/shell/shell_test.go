@@ -51,6 +51,15 @@ func TestParseFollowsTheCShell(t *testing.T) {
 		"cat <<'E'\nx\n'E'\na\ncat <<E\ny\nE\nb":   {"cat | a | cat | b", "cat | b"},
 		"mpirun \\\n#  -x 'D' \\\n  -np 64 app\nb": {"mpirun,-np,64,app | b", "mpirun | -np,64,app | b"},
 		"mpirun -v # more \\\n  -np 64 app":        {"mpirun,-v,-np,64,app", "mpirun,-v | -np,64,app"},
+		"cat <<E\nplot a, \\\nE\nb":                {"cat | b", "cat"},
+		"cat << 'E F'\nx\n'E F'\nb":                {"cat | b", "cat"},
+		"cat <<-E\nx\n-E\nb":                       {"cat | b", "cat"},
+		"cat <<E\n'E'\nit's\nE\nb":                 {"cat | b", "cat | b"},
+		"cat <<E\nx\nE":                            {"cat", "cat"},
+		"E\ncat <<E\nb":                            {"E | cat | b", "E | cat"},
+		"# cat <<E\na '<<E' $#\ncat <<E\nx\nE":     {"a,<<E,${#} | cat", "a,<<E,${#} | cat"},
+		"a # don't \\\n -np 64":                    {"a,-np,64", "a | -np,64"},
+		"awk '\\\n#x \\\n'>f\nb # that's all":      {"awk,\\\n#x \\\n | b", "awk,\\\n#x \\\n | b"},
 		"echo 'a #b' \\\n c":                       {"echo,a #b,c", "echo,a #b,c"},
 	} {
 		for first, want := range map[string]string{"#!/bin/tcsh -f": want[0], "#!/usr/bin/env csh": want[0], "#!/bin/bash": want[1]} {
@@ -88,10 +97,17 @@ func TestParseReportsTheContext(t *testing.T) {
 // TestParseSurvivesHugeScripts protects rollcall slurm sync, which reads the scripts of all users.
 func TestParseSurvivesHugeScripts(t *testing.T) {
 	for _, piece := range []string{"(", "$(", "{ ", "${a:-", "a&&", "a=$a$a-;", "eval \"$c$c\";c='eval \"$c $c\"';", "'\n"} {
-		s := Parse("first\n" + strings.Repeat(piece, 2*SizeMax/len(piece)))
-		if size := len(words(s)); !s[0].Is("first") || size > 4*expansionMax {
-			t.Errorf("%q: got the first command %q, and %d bytes in all", piece, s[0].Name(), size)
-		}
+		expectToSurvive(t, "", piece)
+	}
+	for _, piece := range []string{"a <<E\n", "<<E ", "'\\\n\"", "# \\\n"} {
+		expectToSurvive(t, "#!/bin/tcsh\n", piece)
+	}
+}
+
+func expectToSurvive(t *testing.T, header, piece string) {
+	s := Parse(header + "first\n" + strings.Repeat(piece, 2*SizeMax/len(piece)))
+	if size := len(words(s)); !s[0].Is("first") || size > 4*expansionMax {
+		t.Errorf("%q: got the first command %q, and %d bytes in all", piece, s[0].Name(), size)
 	}
 }
 
