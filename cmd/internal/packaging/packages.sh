@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
-nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2 # It needs Go 1.27.4.
+nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1 # It needs Go 1.27.4.
 
 VERSION=$(cmd/internal/packaging/version/describe.sh package)
 SOURCE_DATE_EPOCH=$(cmd/internal/packaging/version/describe.sh time)
