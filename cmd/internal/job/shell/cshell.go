@@ -5,47 +5,60 @@ import (
 	"strings"
 )
 
-// cString matches a string of the C shell, which spans lines only behind a backslash.
-const cString = `'(?:\\\n|[^'\n])*'|"(?:\\\n|[^"\n])*"`
+const (
+	// cString matches a string of the C shell, which spans lines only behind a backslash.
+	cString = `'(?:\\\n|[^'\n])*'|"(?:\\\n|[^"\n])*"`
+	// documentEnd is the word that ends every rewritten here-document.
+	documentEnd = "END_OF_DOCUMENT"
+)
 
 var (
 	// cShell matches the first line of a script for csh or tcsh.
-	cShell = regexp.MustCompile(`^#!.*\bt?csh\b`)
-	// cToken matches a string, an escaped character, $#, a comment, the start of a here-document, a line's end or the text's.
-	cToken = regexp.MustCompile(cString + `|\\(?s:.)|\$\{?#|#.*\\\n|#.*|<<[ \t]*(?:` + cString + `|\\.|[^\s;&|<>()'"])+|\n|$`)
+	cShell = regexp.MustCompile(`^#![^#\n]*\bt?csh\b`)
+	// cToken matches a string, an escaped character, a line's end, the text's end, a comment or the start of a
+	// here-document. It captures the backslash at the end of a comment, and the word of a document.
+	cToken = regexp.MustCompile(cString + `|\\(?s:.)|\n|$|(?:^|[ \t])#(?:.*(\\\n)|.*)|<<[ \t]*((?:` + cString + `|\\.|[^\s;&|<>()'"\\])+)`)
 )
 
 // fromCShell rewrites constructs of a script for csh or tcsh that are valid in Bash but mean something else. It returns
 // other scripts unchanged.
 //
-//   - A here-document ends at a line that repeats its word exactly, even with quotes. The result omits the document.
+//   - A here-document ends at a line that repeats its word exactly, even with quotes. Both become documentEnd.
 //   - A command continues behind a comment that ends in a backslash. The result omits the comment.
 func fromCShell(text string) string {
 	if !cShell.MatchString(text) {
 		return text
 	}
 	var result strings.Builder
-	var documents []string // documents holds the closing lines of the here-documents that the current line has opened.
-	ahead := linesOf(text)
+	var open []string // open holds the words of the here-documents that begin behind the current line.
+	lines := linesOf(text)
 	for text != "" {
-		at := cToken.FindStringIndex(text)
-		result.WriteString(text[:at[0]])
-		token := text[at[0]:at[1]]
-		text = text[at[1]:]
-		switch {
-		case strings.HasPrefix(token, "<<"):
-			documents, token = append(documents, strings.TrimLeft(token[2:], " \t")), ""
-		case strings.HasPrefix(token, "#") && strings.HasSuffix(token, "\n"):
+		at := cToken.FindStringSubmatchIndex(text)
+		token, rest := text[at[0]:at[1]], text[at[1]:]
+		if at[2] >= 0 {
 			token = " \\\n"
-		case token == "\n":
-			for _, closing := range documents {
-				text = ahead.skipPast(closing, text)
-			}
-			documents = nil
+		} else if at[4] >= 0 && lines.occursIn(rest, text[at[4]:at[5]]) {
+			open, token = append(open, text[at[4]:at[5]]), "<<'"+documentEnd+"'"
 		}
-		result.WriteString(token)
+		result.WriteString(text[:at[0]] + token)
+		for ; token == "\n" && len(open) > 0; open = open[1:] {
+			rest = copyDocument(&result, rest, open[0])
+		}
+		text = rest
 	}
 	return result.String()
+}
+
+// copyDocument copies the here-document at the beginning of a text, and returns what follows it.
+func copyDocument(to *strings.Builder, text, word string) (rest string) {
+	for line := range strings.Lines(text) {
+		if text = text[len(line):]; strings.TrimSuffix(line, "\n") == word {
+			to.WriteString(documentEnd + "\n")
+			break
+		}
+		to.WriteString(line)
+	}
+	return text
 }
 
 // lastLines maps each line of a text to the distance from its last occurrence to the end of the text.
@@ -60,17 +73,8 @@ func linesOf(text string) lastLines {
 	return lines
 }
 
-// skipPast returns what follows a line in the rest of the text. Without such a line it skips nothing, because << can
-// also be an operator.
-func (l lastLines) skipPast(wanted, rest string) string {
-	if distance, exists := l[wanted]; !exists || distance > len(rest) {
-		return rest
-	}
-	for rest != "" {
-		var line string
-		if line, rest, _ = strings.Cut(rest, "\n"); line == wanted {
-			break
-		}
-	}
-	return rest
+// occursIn reports whether the rest of the text contains a line.
+func (l lastLines) occursIn(rest, line string) bool {
+	distance, exists := l[line]
+	return exists && distance <= len(rest)
 }

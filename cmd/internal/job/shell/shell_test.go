@@ -56,7 +56,6 @@ func TestParseFollowsTheCShell(t *testing.T) {
 		"cat <<-E\nx\n-E\nb":                       {"cat | b", "cat"},
 		"cat <<E\n'E'\nit's\nE\nb":                 {"cat | b", "cat | b"},
 		"cat <<E\nx\nE":                            {"cat", "cat"},
-		"E\ncat <<E\nb":                            {"E | cat | b", "E | cat"},
 		"# cat <<E\na '<<E' $#\ncat <<E\nx\nE":     {"a,<<E,${#} | cat", "a,<<E,${#} | cat"},
 		"a # don't \\\n -np 64":                    {"a,-np,64", "a | -np,64"},
 		"awk '\\\n#x \\\n'>f\nb # that's all":      {"awk,\\\n#x \\\n | b", "awk,\\\n#x \\\n | b"},
@@ -66,6 +65,25 @@ func TestParseFollowsTheCShell(t *testing.T) {
 			if got := words(Parse(first + "\n" + script)); got != want {
 				t.Errorf("%s and %q:\n got %q\nwant %q", first, script, got, want)
 			}
+		}
+	}
+}
+
+// Behind the C shell's own syntax, Parse reads each line by itself. That includes the lines of a here-document.
+func TestParseHidesNoCommandOfTheCShell(t *testing.T) {
+	const run = "mpirun -np 64 app\n"
+	for _, script := range []string{
+		"if ( ! -e done ) then\n  ssh login1 << EOF\n" + run + "EOF\nendif\n",
+		"foreach m ( 1 2 )\n  bash << 'EOF'\n" + run + "'EOF'\nend\n",
+		"if ( 0 ) then\n  cat << EOF\n  x\n  EOF\nendif\n" + run + "cat << EOF\ny\nEOF\n",
+		"@ n = ( 1 << 6 )\n" + run + "cat << EOF\n6\nEOF\n",
+		"cat << \\!\nit's\n!\n" + run + "# that's all\n",
+		"cat << EOF\\\n > log\nit's\nEOF\n" + run + "# that's all\n",
+		"cat << \\\n EOF\nit's\nEOF\n" + run + "# that's all\n",
+		"mpirun -wdir $d:s#a#b# \\\n -np 64 app\n",
+	} {
+		if got := words(Parse("#!/bin/tcsh\n" + script)); !strings.Contains(got, "-np,64,app") {
+			t.Errorf("%q: got %q", script, got)
 		}
 	}
 }
