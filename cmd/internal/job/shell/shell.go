@@ -114,7 +114,7 @@ func IsUnknown(word string) bool {
 func (s Script) Has(condition func(Command) bool) bool { return slices.ContainsFunc(s, condition) }
 
 // Parse reads a script in the language of Bash. From the first syntax error on, as in a script for tcsh, it reads each
-// line by itself, and takes a line with an error for a single command.
+// line by itself, and takes a line with an error for a single command. Up to that error, here-documents are data.
 func Parse(text string) Script {
 	r := &reader{parser: syntax.NewParser(), variables: map[string]string{}, budget: expansionMax}
 	text = strings.TrimPrefix(text[:min(len(text), SizeMax)], "\ufeff")

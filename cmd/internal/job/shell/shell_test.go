@@ -80,11 +80,19 @@ func TestParseHidesNoCommandOfTheCShell(t *testing.T) {
 		"cat << \\!\nit's\n!\n" + run + "# that's all\n",
 		"cat << EOF\\\n > log\nit's\nEOF\n" + run + "# that's all\n",
 		"cat << \\\n EOF\nit's\nEOF\n" + run + "# that's all\n",
+		"ssh login1 << EOF\necho ${?f}\n" + run + "EOF\n",
 		"mpirun -wdir $d:s#a#b# \\\n -np 64 app\n",
 	} {
 		if got := words(Parse("#!/bin/tcsh\n" + script)); !strings.Contains(got, "-np,64,app") {
 			t.Errorf("%q: got %q", script, got)
 		}
+	}
+}
+
+func TestParseKeepsTheLineOfTheCShell(t *testing.T) {
+	const line = "mpirun -np 64 app << 'EOF' >& log"
+	if got := Parse("#!/bin/tcsh\n" + line + "\n1\n'EOF'\n")[0].Line; got != line {
+		t.Errorf("got %q, want %q", got, line)
 	}
 }
 
@@ -117,7 +125,7 @@ func TestParseSurvivesHugeScripts(t *testing.T) {
 	for _, piece := range []string{"(", "$(", "{ ", "${a:-", "a&&", "a=$a$a-;", "eval \"$c$c\";c='eval \"$c $c\"';", "'\n"} {
 		expectToSurvive(t, "", piece)
 	}
-	for _, piece := range []string{"a <<E\n", "<<E ", "'\\\n\"", "# \\\n"} {
+	for _, piece := range []string{"a <<E\n", "a <<E\nE\n", "<<E ", "'\\\n\"", "# \\\n"} {
 		expectToSurvive(t, "#!/bin/tcsh\n", piece)
 	}
 }
