@@ -162,10 +162,10 @@ func Run(ctx context.Context, out io.Writer, p Plan) error {
 	if models || slices.Contains(p.Parts, PartCost) {
 		b.checkModel(ctx, nil) // These parts need the cost of an interrupt.
 	}
-	if models && len(b.report.Checks) > 0 {
+	if models && b.report.Checks[0].HasResult() {
 		b.slowdown(ctx)
 	}
-	if slices.Contains(p.Parts, PartCost) && len(b.report.Checks) > 0 {
+	if slices.Contains(p.Parts, PartCost) && b.report.Checks[0].HasResult() {
 		b.cost(ctx)
 	}
 	b.report.Took = time.Since(began)

@@ -8,12 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"rollcall/control"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/noise"
 	"rollcall/tests/lab/peers"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -136,5 +138,19 @@ func TestTurnsOfOneDaemonShareARow(t *testing.T) {
 	}
 	if rows := b.report.Failover; len(rows) != 2 || len(rows[0].Crashes) != 3 || rows[0].Spread.Median != 7 || rows[1].Spread.Median != 17 {
 		t.Errorf("got the rows %+v", rows)
+	}
+}
+
+func TestUnfinishedCheckRefusesTheModel(t *testing.T) {
+	b := &benchmark{out: io.Discard}
+	b.report.Checks = []report.Check{{Check: noise.Check{Measured: 0.02, Modelled: 0.015}}}
+	if !b.report.IsModelConfirmed() {
+		t.Fatal("the first check has not confirmed the model")
+	}
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	b.checkModel(interrupted, nil)
+	if got := b.report.Markdown(); b.report.IsModelConfirmed() || !strings.Contains(got, "| None | - | - | - | did not finish |") {
+		t.Errorf("after a check that did not finish, the report is\n%s", got)
 	}
 }

@@ -18,7 +18,7 @@ import (
 const modelNodes = 1950
 
 // modelRefused is the failure of a benchmark whose model has failed a check.
-const modelRefused = "the slowdown: the model disagrees with a real barrier loop; repeat the benchmark on an idle computer"
+const modelRefused = "the slowdown: real barrier loops have not confirmed the model; repeat the benchmark on an idle computer"
 
 // slowdown records all services at their default settings, and models their effect on a large job. The services run
 // simultaneously, so that the host affects them alike. They then stop one by one, and the model is checked at each of
@@ -89,7 +89,8 @@ func (l *restingLab) model(span time.Duration) report.Slowdown {
 	}
 }
 
-// checkModel runs a real barrier loop next to the labs.
+// checkModel runs a real barrier loop next to the labs. It also records a loop that does not finish, so that the other
+// checks cannot confirm the model without it.
 func (b *benchmark) checkModel(ctx context.Context, labs []*restingLab) {
 	var row report.Check
 	for _, l := range labs {
@@ -104,10 +105,12 @@ func (b *benchmark) checkModel(ctx context.Context, labs []*restingLab) {
 		if err != nil {
 			return err
 		}
-		if err := json.Unmarshal(out, &row.Check); err != nil {
+		var result noise.Check
+		if err := json.Unmarshal(out, &result); err != nil {
 			return fmt.Errorf("read the result of the noise command: %w", err)
 		}
-		b.report.Checks = append(b.report.Checks, row)
+		row.Check = result
 		return nil
 	})
+	b.report.Checks = append(b.report.Checks, row)
 }

@@ -29,9 +29,12 @@ type Check struct {
 // only the real loop notices the interrupts of devices and a hypervisor's stalls.
 const checkRatioMin, checkRatioMax = 0.5, 1.5
 
+// HasResult reports whether the barrier loop has finished. The zero Check stands for a loop that has not.
+func (c Check) HasResult() bool { return c != Check{} }
+
 // Passed reports whether the model agrees with the measurement.
 func (c Check) Passed() bool {
-	return c.Modelled >= checkRatioMin*c.Measured && c.Modelled <= checkRatioMax*c.Measured
+	return c.HasResult() && c.Modelled >= checkRatioMin*c.Measured && c.Modelled <= checkRatioMax*c.Measured
 }
 
 // CheckModel runs a barrier loop with one rank on each CPU. It also traces the CPUs, and models each as a node whose

@@ -208,11 +208,15 @@ func (r *Report) checkTable() table {
 		columns: []string{"Services on its CPUs", "Measured", "Modelled", "Cost of an interrupt", "Check"},
 	}
 	for _, c := range r.Checks {
+		services := cmp.Or(strings.Join(c.Services, "; "), "None")
+		if !c.HasResult() {
+			t.add(services, "-", "-", "-", "did not finish")
+			continue
+		}
 		result := "failed"
 		if c.Passed() {
 			result = "passed"
 		}
-		services := cmp.Or(strings.Join(c.Services, "; "), "None")
 		t.add(services, Percent(c.Measured), Percent(c.Modelled), number(c.Interrupt.Seconds()*1e6)+" µs", result)
 	}
 	return t
