@@ -171,10 +171,10 @@ type Check struct {
 	noise.Check
 }
 
-// IsModelConfirmed reports whether the model was checked and has passed every check. Otherwise the figures in Slowdown
-// serve only to find the error.
+// IsModelConfirmed reports whether the model has passed every check. There must be one check without any service, and
+// one more for each modelled service. Otherwise the figures in Slowdown serve only to find the error.
 func (r *Report) IsModelConfirmed() bool {
-	return len(r.Checks) > 0 && !slices.ContainsFunc(r.Checks, func(c Check) bool { return !c.Passed() })
+	return len(r.Checks) > len(r.Slowdown) && !slices.ContainsFunc(r.Checks, func(c Check) bool { return !c.Passed() })
 }
 
 // Save writes the report to a file as JSON.

@@ -32,7 +32,10 @@ func example() *Report {
 			Last: Times{Median: 12 * ms}, Spread: Times{Median: 3 * ms},
 			Crashes: []LeaderCrash{{9 * ms, 12 * ms, 4 * ms, 2, 0}, {30 * ms, 33 * ms, ms, 3, 1}},
 		}},
-		Checks:   []Check{{Check: noise.Check{Measured: 0.02, Modelled: 0.015, Interrupt: ms / 200}}},
+		Checks: []Check{
+			{Check: noise.Check{Measured: 0.02, Modelled: 0.015, Interrupt: ms / 200}},
+			{Services: []string{Rollcall}, Check: noise.Check{Measured: 0.06, Modelled: 0.05, Interrupt: ms / 200}},
+		},
 		Slowdown: []Slowdown{{Name{Rollcall, "defaults"}, 1950, 16, 0.07, 0.005, 0.05, 0.01, 0.04, 0.02, 0.03, 0.9, false}},
 	}
 	r.Rest = []Rest{
@@ -68,6 +71,14 @@ func TestMarkdownRefusesSlowdownAfterFailedCheck(t *testing.T) {
 		if !strings.Contains(got, "| Rollcall, defaults | Refused, ") || !strings.Contains(got, "| failed |") || strings.Contains(got, "| 7% |") {
 			t.Errorf("with %v modelled for 0.025 measured, the report is\n%s", modelled, got)
 		}
+	}
+}
+
+func TestMarkdownRefusesSlowdownIfCheckIsMissing(t *testing.T) {
+	r := example()
+	r.Checks = r.Checks[:1]
+	if got := r.Markdown(); !strings.Contains(got, "| Rollcall, defaults | Refused, ") || strings.Contains(got, "| 7% |") {
+		t.Errorf("without the check next to the service, the report is\n%s", got)
 	}
 }
 
