@@ -414,7 +414,7 @@ bench-256: bpffs build ## measure the cost of a member and of the leader in a gr
 	bin/rollcall-lab bench --parts cost --cost-nodes 256 --json bin/bench-256.json
 
 .PHONY: bench-lasting
-bench-lasting: bpffs build ## measure a member's memory and CPU time after the work of one day, in about 30 minutes (root)
+bench-lasting: bpffs build ## measure a member's memory and CPU time after the work of one day, in about 25 minutes (root)
 	bin/rollcall-lab bench --parts lasting --groups 2 --size 8 --settle 4m --json bin/bench-lasting.json $(BENCHFLAGS)
 
 .PHONY: bench-priority
