@@ -324,7 +324,7 @@ test-slurm: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the te
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_SLURM) go test -json -v -count=1 -p 2 -timeout 30m ./tests/site/mpi ./tests/site/slurm
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
-RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be 0.7:2d4e5edb
+RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be 0.7:2d4e5edb 0.8:b614ad52
 
 .PHONY: test-upgrade
 test-upgrade: bpffs $(foreach r,$(RELEASES),bin/release-$(firstword $(subst :, ,$r))) ## build each release from git, and roll a mixed cluster to it and back (root)

@@ -1,6 +1,6 @@
 // Package version reports the version of this build.
 //
-// A version is one word, such as 0.8-20261228175600-g1a2b3c4d. It consists of Number, the time of the commit in UTC and
+// A version is one word, such as 0.9-20261228175600-g1a2b3c4d. It consists of Number, the time of the commit in UTC and
 // the commit, followed by -dirty if the tree had uncommitted changes. This is the form of `git describe`, so git
 // accepts the version as the name of the commit. A build that cannot find its commit reports only Number.
 //
@@ -15,7 +15,7 @@ import (
 )
 
 // Number is the version number of this source tree. describe.sh reads it from this line.
-const Number = "0.8"
+const Number = "0.9"
 
 // stamp is the whole version. The Makefile sets it through the linker, and a plain go build leaves it empty.
 var stamp string
