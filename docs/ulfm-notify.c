@@ -3,7 +3,7 @@
  * ulfm-notify reports the ranks of lost nodes to an Open MPI 5 job, so that a program that uses ULFM can continue
  * without them. It is a PMIx tool, and must run on the host of mpirun as the same user:
  *
- *	rollcall run --hostfile hosts --restart 3 -- ./ulfm-notify PID-OF-MPIRUN
+ *	rollcall run --hostfile hosts --restart 3 --min-nodes 1 -- ./ulfm-notify PID-OF-MPIRUN
  *
  * The wrapper starts it again after each loss, with the remaining nodes in ROLLCALL_JOB_NODES. It exits when mpirun has
  * exited. After a loss mpirun never exits, so ulfm-notify then also exits when all remaining ranks have exited. In that
@@ -126,7 +126,7 @@ int main(int argc, char **argv)
 	pid_t mpirun = argc == 2 ? atoi(argv[1]) : 0;
 
 	if (mpirun <= 0 || !nodes || !restarts) {
-		fputs("usage: rollcall run --restart N -- ulfm-notify PID-OF-MPIRUN\n", stderr);
+		fputs("usage: rollcall run --restart N --min-nodes M -- ulfm-notify PID-OF-MPIRUN\n", stderr);
 		return 2;
 	}
 	if (atoi(restarts) > 0) {

@@ -177,7 +177,7 @@ func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
 func TestJobRestartsOnLinux418(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 3, Attach: "socket"})
 	r.program = onOldKernel(t, "rollcall")
-	launcher := r.run("n01", "--nodes n[01-03] --grace 2s --restart 1", launcherScript)
+	launcher := r.run("n01", "--nodes n[01-03] --grace 2s --restart 1 --min-nodes 1", launcherScript)
 	old := r.follow(0, r.Names()...)
 	r.must(r.Cut(netlab.Closed, "n03"))
 	ranks := r.follow(1, "n01", "n02")
@@ -252,7 +252,7 @@ func TestJobPeersAgree(t *testing.T) {
 func TestJobSurvivesHarmlessEvents(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 7})
 	nodes := r.members(4)
-	launcher := r.run(nodes[0], "--grace 0 --restart 1 --nodes "+strings.Join(nodes, ","), launcherScript)
+	launcher := r.run(nodes[0], "--grace 0 --restart 1 --min-nodes 1 --nodes "+strings.Join(nodes, ","), launcherScript)
 	ranks := r.follow(0, nodes...)
 	_, err := r.Crash(r.first.Leader)
 	r.must(err)
@@ -299,7 +299,7 @@ func TestJobSurvivesShortOutages(t *testing.T) {
 // TestJobLosesNodeThatShutsDown lets the runtime fail first, as it does if a host ends its processes before it leaves.
 func TestJobLosesNodeThatShutsDown(t *testing.T) {
 	r := startJobRig(t, cluster.Options{Nodes: 4})
-	launcher := r.run("n01", "--grace 0 --restart 1 --nodes n[01-04],stranger", launcherScript)
+	launcher := r.run("n01", "--grace 0 --restart 1 --min-nodes 1 --nodes n[01-04],stranger", launcherScript)
 	r.await("the launcher starts", func() bool { return r.read("job.0") != "" })
 	r.rig.run(0, "n04", "leave", "--until-start")
 	r.until("n04 has left", []string{"n01"}, func(s cluster.NodeState) bool { return state(s.View, "n04") == "left" })

@@ -153,7 +153,7 @@ func (j *privateJob) finish(texts ...string) {
 func TestPrivateClusterSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 4})
-	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", guardedRanks)
 	if code := j.inside("n02", "rollcall wait 'n[01-04]' alive -t 1m"); code != 0 {
 		t.Errorf("rollcall wait exits with %d inside the job", code)
 	}
@@ -182,7 +182,7 @@ func TestPrivateClusterNeedsNoIPv4(t *testing.T) {
 			return netlink.AddrDel(device, &addresses[0])
 		}))
 	}
-	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", guardedRanks)
 	must.Do(t, site.Kill("n03"))
 	j.awaitSteps(1, 1, "n01", "n02")
 	j.finish("lost n03")
@@ -194,7 +194,7 @@ func TestPrivateClusterNeedsNoIPv4(t *testing.T) {
 func TestPrivateDaemonsCostNoJob(t *testing.T) {
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 5})
-	j := startPrivateJob(t, site, "--grace 1s --restart 1", unguardedRanks)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", unguardedRanks)
 	j.signal(syscall.SIGSTOP, "n02", jobs.PrivateDaemon)
 	j.fillQueue("n02")
 	j.signal(syscall.SIGKILL, "n03", jobs.PrivateKeeper)
@@ -221,7 +221,7 @@ func TestPrivateDaemonsCostNoJob(t *testing.T) {
 func TestCrashWithoutPrivateQuorumPausesNoRank(t *testing.T) {
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 3})
-	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", guardedRanks)
 	for _, node := range site.Names() {
 		j.signal(syscall.SIGSTOP, node, jobs.PrivateDaemon)
 	}
@@ -352,7 +352,7 @@ func TestPrivateClustersOfTwoUsersSurviveCrash(t *testing.T) {
 	site := startBareSite(t, cluster.Options{Nodes: 3})
 	otherUser, err := site.AddUser()
 	must.Do(t, err)
-	const flags = "--grace 1s --restart 1"
+	const flags = "--grace 1s --restart 1 --min-nodes 1"
 	first, second := startPrivateJob(t, site, flags, guardedRanks), startPrivateJob(t, otherUser, flags, guardedRanks)
 	labtest.Start(t, site.Cluster)
 	const unreachable = 3
@@ -378,7 +378,7 @@ func TestJobHasPrivateClusterIfSiteLacksOneNode(t *testing.T) {
 	check := newPrivateJob(t, site)
 	must.Do(t, check.Write("socket", ""))
 	must.Do(t, check.Until("the site has a view", func() bool { return check.inside("n01", "rollcall wait 'n[01-03]' alive -t 5s") == 0 }))
-	j := startPrivateJob(t, site, "--grace 1s --restart 1", guardedRanks)
+	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", guardedRanks)
 	must.Do(t, site.Kill("n04"))
 	j.awaitSteps(1, 1, "n01", "n02", "n03")
 	j.finish("lost n04")

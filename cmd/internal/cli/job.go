@@ -23,13 +23,14 @@ With --script, a line at the top of a Slurm batch script puts the whole script u
 If the wrapper cannot take over, the script runs once and unprotected, after a warning. In tcsh,
 write that line with backquotes in place of $( ).
 
-With --restart, you state that the script or command can run again on fewer nodes, with local files
-as the last run left them. After a loss, it starts again on the remaining nodes. A batch job is
-requeued instead if the wrapper sees an obstacle, or if the restart fails. If the command is srun,
-mpirun, mpiexec or torchrun, its nodes and counts are adjusted; --dry-run shows how. The nodes
-default to those in the command, and then to those of the Slurm or PBS job. Without a daemon or a
-valid view, the command runs unwatched after a warning. Each start sets these variables for other
-commands:
+With --restart, you state that the script or command can run again, with local files as the last
+run left them. The job keeps its size, so it restarts only if it has spare nodes. With --min-nodes,
+you also state that it does all its work with fewer nodes and tasks, and it then restarts on the
+remaining nodes. A batch job is requeued if it cannot restart, or if the restart fails. If the
+command is srun, mpirun, mpiexec or torchrun, its nodes and counts are adjusted; --dry-run shows
+how. The nodes default to those in the command, and then to those of the Slurm or PBS job. Without
+a daemon or a valid view, the command runs unwatched after a warning. Each start sets these
+variables for other commands:
 
   ROLLCALL_JOB_NODES       the nodes, separated by commas
   ROLLCALL_JOB_NNODES      their number
@@ -54,10 +55,10 @@ standard error when it appears and when it clears. It ends nothing. With --avoid
 restarts without a degraded node if it can, and otherwise keeps running.`
 
 const jobExamples = `  eval "$(rollcall run --script --restart 3 --min-nodes 2)"
-  eval "$(rollcall run --script --restart 3 --private)"
-  rollcall run --restart 3 -- srun ./app < input
-  rollcall run --restart 3 -- mpirun -np 8 --hostfile hosts ./app
-  srun --no-kill rollcall run --restart 3 -- torchrun --nnodes 4 --nproc-per-node 8 train.py`
+  eval "$(rollcall run --script --restart 3 --min-nodes 2 --private)"
+  rollcall run --restart 3 --min-nodes 2 -- srun ./app < input
+  rollcall run --restart 3 --max-nodes 4 -- mpirun -np 8 --hostfile hosts ./app
+  srun --no-kill rollcall run --restart 3 --min-nodes 2 -- torchrun --nnodes 4 train.py`
 
 // guardCommand returns the command through which rollcall run starts its guards. It is not meant for users.
 func (a *app) guardCommand() *cobra.Command {
@@ -132,7 +133,7 @@ func (a *app) jobCommand() *cobra.Command {
 	flags.StringVar(&o.Hostfile, "hostfile", "", "read the job's nodes from a `FILE` in the format of PBS, Open MPI or MPICH")
 	flags.DurationVar(&grace, "grace", 0, "the `TIME` for which a node may be out of the view (default: the cluster's grace_period)")
 	flags.IntVar(&o.Restarts, "restart", 0, "start the command again after a loss, up to `N` times")
-	flags.IntVar(&o.MinNodes, "min-nodes", 0, "do not restart on fewer than `M` nodes (default: --max-nodes, or 1)")
+	flags.IntVar(&o.MinNodes, "min-nodes", 0, "let a restart shrink the job to as few as `M` nodes (default: the job keeps its size)")
 	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
 	flags.StringVar(&o.Dir, "job-dir", "",
 		"agree with the wrappers on the other nodes through a new, shared `DIRECTORY` (default under srun: ./.rollcall-job-ID)")

@@ -18,6 +18,8 @@ import (
 // hostfileName stands for the generated host file in a command that is only shown.
 const hostfileName = "HOSTFILE"
 
+var errOtherSize = errors.New("a spare would change its number of ranks")
+
 // ownCommand returns the command that runs one of this program's subcommands on any node.
 func (o *Options) ownCommand(subcommand string, args ...string) []string {
 	path, _ := os.Executable() // Without /proc, the other nodes search their PATH.
@@ -62,7 +64,8 @@ func (s *setup) speaksForJob(p *policy.Plan) bool {
 	return s.outer == nil && s.config.SpeaksFor(p)
 }
 
-// describeRestart says what happens if the last node of the first start is lost.
+// describeRestart says what happens if the last node of the first start is lost. It returns "" if the job starts
+// and its command uses the job's variables, because the user then knows that already.
 func (s *setup) describeRestart() string {
 	c, first := &s.config, s.config.FirstPlan()
 	lost := first.Nodes[len(first.Nodes)-1]
@@ -75,11 +78,12 @@ func (s *setup) describeRestart() string {
 		return "the job continues after the loss of another node"
 	case c.Restarts == 0 || s.cluster == nil:
 		return "the job does not restart after a loss"
-	case len(next.Nodes) < c.MinNodes && s.Script:
-		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes", c.MinNodes)
 	case len(next.Nodes) < c.MinNodes:
-		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes; add spare nodes, and set --max-nodes",
-			c.MinNodes)
+		return fmt.Sprintf("the job cannot restart after a loss, because it needs all of its %d nodes%s", c.MinNodes, s.describeRemedy())
+	case s.checkSize(&next) != nil:
+		return fmt.Sprintf("if %s is lost, for example, the job cannot restart, because %v", s.hosts.Hosts[lost], s.checkSize(&next))
+	case s.usesJobVariables() && !s.DryRun:
+		return ""
 	case s.Script:
 		return "after a loss, the script runs again from its beginning on the remaining nodes"
 	case s.unclear != nil:
@@ -89,6 +93,41 @@ func (s *setup) describeRestart() string {
 			s.Command[0])
 	}
 	return fmt.Sprintf("if %s is lost, for example, the job restarts with: %s", s.hosts.Hosts[lost], launch.Quote(s.commandFor(&next, hostfileName)))
+}
+
+// describeRemedy continues the message for a job that has no node to spare.
+func (s *setup) describeRemedy() (text string) {
+	if s.hasBatchHost {
+		text = "; Slurm's rule for a requeue applies instead"
+	}
+	mayShrink := s.MinNodes == 0 && (s.line == nil || !s.line.IsFixed)
+	switch {
+	case mayShrink && s.Script:
+		return text + "; add --min-nodes if the script does all its work on fewer nodes too"
+	case s.Script:
+		return text
+	case mayShrink:
+		return text + "; add --min-nodes if the command does all its work on fewer nodes too, or add spare nodes and set --max-nodes"
+	}
+	return text + "; add spare nodes, and set --max-nodes"
+}
+
+// checkSize returns an error if a spare with other slots would change the number of ranks of a job without --min-nodes.
+func (s *setup) checkSize(p *policy.Plan) error {
+	if s.MinNodes > 0 || s.MaxNodes == 0 || s.outer != nil {
+		return nil
+	}
+	ranksOf := func(p *policy.Plan) int {
+		if s.line == nil {
+			return s.hosts.Slots(p.Nodes)
+		}
+		return s.line.Ranks(s.startOf(p, ""))
+	}
+	first := &policy.Plan{Nodes: s.config.FirstNodesExcept(nil)}
+	if before, after := ranksOf(first), ranksOf(p); after != before && len(p.Nodes) == len(first.Nodes) {
+		return fmt.Errorf("%w from %d to %d; give all nodes the same slots, or add --min-nodes", errOtherSize, before, after)
+	}
+	return nil
 }
 
 // announce says at the start what a restart would do, so that no surprise waits until the crash.
@@ -119,8 +158,8 @@ func (s *setup) announce(ctx context.Context) {
 	if s.AvoidDegraded && !s.config.AvoidsDegraded {
 		s.log.printf("warning: the job will not avoid degraded nodes: %v", s.unclear)
 	}
-	if !s.usesJobVariables() {
-		s.log.printf("%s", s.describeRestart())
+	if text := s.describeRestart(); text != "" {
+		s.log.printf("%s", text)
 	}
 	s.checkNoKill(ctx)
 }

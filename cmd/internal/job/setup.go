@@ -224,7 +224,10 @@ func (o *Options) findLocalHost(hosts []string) int {
 func (s *setup) applyLimits() error {
 	c := &s.config
 	c.Restarts, c.MaxNodes = s.Restarts, cmp.Or(s.MaxNodes, c.Candidates)
-	c.MinNodes = cmp.Or(s.MinNodes, min(s.MaxNodes, c.Candidates), 1)
+	c.MinNodes = cmp.Or(s.MinNodes, min(c.MaxNodes, c.Candidates))
+	if s.MinNodes == 0 && s.Restarts == 0 && s.MaxNodes == 0 { // Such a wrapper leaves the size to the command.
+		c.MinNodes = 1
+	}
 	if c.MinNodes > c.Candidates {
 		return fmt.Errorf("--min-nodes is %d, but the job has only %d nodes", c.MinNodes, c.Candidates)
 	}

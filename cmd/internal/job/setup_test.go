@@ -205,7 +205,7 @@ func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 		"./script":                     "./script restarts unchanged",
 	} {
 		var out strings.Builder
-		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line), Stdout: &out}, job)
+		s, err := prepareWith(t, Options{Restarts: 1, MinNodes: 1, Command: strings.Fields(line), Stdout: &out}, job)
 		check(t, err)
 		s.cluster = &cluster{}
 		if err := s.describe(t.Context()); err != nil {
@@ -213,6 +213,34 @@ func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 		}
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%s: got %q, want %q", line, out.String(), want)
+		}
+	}
+}
+
+func TestJobKeepsItsSizeWithoutMinNodes(t *testing.T) {
+	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4] SLURMD_NODENAME=n1 "
+	const equal, unequal = "SLURM_NTASKS=8 SLURM_TASKS_PER_NODE=2(x4)", "SLURM_NTASKS=7 SLURM_TASKS_PER_NODE=2(x3),1"
+	for _, c := range []struct {
+		options           Options
+		line, tasks, want string
+	}{
+		{Options{Script: true}, "bash job", equal, "it needs all of its 4 nodes; add --min-nodes"},
+		{Options{Script: true, MinNodes: 3}, "bash job", equal, "runs again from its beginning"},
+		{Options{}, "srun ./app", equal, "it needs all of its 4 nodes; add --min-nodes"},
+		{Options{}, "./app $ROLLCALL_JOB_NODES", equal, "it needs all of its 4 nodes; add --min-nodes"},
+		{Options{MaxNodes: 3}, "srun ./app", equal, "--nodes=3 --ntasks=6"},
+		{Options{MaxNodes: 3}, "srun ./app", unequal, "its number of ranks from 6 to 5"},
+		{Options{MaxNodes: 3}, "mpirun ./app", unequal, "its number of ranks from 6 to 5"},
+		{Options{MaxNodes: 3}, "mpirun -n 6 ./app", unequal, "its number of ranks from 6 to 5"},
+		{Options{MaxNodes: 3}, "srun -n 3 ./app", unequal, "--nodes=3 --ntasks=3"},
+		{Options{MaxNodes: 3, MinNodes: 3}, "srun ./app", unequal, "--nodes=3 --ntasks=5"},
+	} {
+		c.options.Restarts, c.options.Command = 1, strings.Fields(c.line)
+		s, err := prepareWith(t, c.options, job+c.tasks)
+		check(t, err)
+		s.cluster = &cluster{}
+		if got := s.describeRestart(); !strings.Contains(got, c.want) {
+			t.Errorf("%s with %s: got %q, want %q", c.line, c.tasks, got, c.want)
 		}
 	}
 }

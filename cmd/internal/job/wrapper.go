@@ -228,6 +228,9 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if w.guards.mayHaveBeenKilled(p) {
 		return fmt.Errorf("%w: some of its nodes have no guard", errInDoubt)
 	}
+	if err := w.checkSize(p); err != nil {
+		return err
+	}
 	w.trapEnd, w.isAffected = time.Time{}, false
 	stdin, err := w.input.open()
 	if err != nil {
@@ -322,7 +325,8 @@ func (w *wrapper) removeHostfile() {
 
 // preventsRestart reports whether the error of a start means that the job must end as after a loss.
 func preventsRestart(err error) bool {
-	return errors.Is(err, errInputLost) || errors.Is(err, errLossUnhandled) || errors.Is(err, errCannotShrink) || errors.Is(err, errInDoubt)
+	causes := []error{errInputLost, errLossUnhandled, errCannotShrink, errInDoubt, errOtherSize}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func (w *wrapper) failToStart(err error) Result {

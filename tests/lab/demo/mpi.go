@@ -30,7 +30,7 @@ const (
 	// hangTime is how long the demo watches the job that has no wrapper.
 	hangTime = 10 * time.Second
 
-	wrappedJob = `rollcall run --grace 0 --restart 1 -- ` + plainJob
+	wrappedJob = `rollcall run --grace 0 --restart 1 --min-nodes 1 -- ` + plainJob
 	plainJob   = `mpiexec -f hosts ./app`
 )
 

@@ -232,7 +232,11 @@ func (c trial) text(t testing.TB) string {
 		options += " --no-kill"
 		fallthrough
 	case prefix:
-		run = "rollcall run --restart 3 -- "
+		run = "rollcall run --restart 3 --min-nodes 1 -- "
+	}
+	if c.script.name == "no restart" {
+		minNodes := regexp.MustCompile(` --min-nodes \d+`)
+		top, run = minNodes.ReplaceAllString(top, ""), minNodes.ReplaceAllString(run, "")
 	}
 	return fmt.Sprintf("#!/bin/bash\n#SBATCH %s\n%s\n%s\n", options, top, strings.ReplaceAll(c.script.body, "RUN ", run))
 }

@@ -137,7 +137,7 @@ until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
 		"refused step":    {header + "LINE\n" + work + "srun -N3 true\n" + done, "requeued"},
 		"called script":   {header + "cat >inner <<'END'\nLINE\n" + work + "END\nbash inner\nsrun true\n" + done, "requeued"},
 		"evaluation job":  {header + "LINE\n" + work + submit + done, "COMPLETED 0: 2\nsubmitted\n"},
-		"chain of a line": {header + submit + "rollcall run --restart 1 -- " + work + done, "COMPLETED 0: 3\nsubmitted\n"},
+		"chain of a line": {header + submit + "rollcall run --restart 1 --min-nodes 1 -- " + work + done, "COMPLETED 0: 3\nsubmitted\n"},
 		"chain of a trap": {header + "LINE\ntrap '" + submit + done + "exit 138' USR1\n" +
 			"[ $SLURM_NNODES = 2 ] || " + work + "sleep 600 &\nkill -USR1 $PPID; wait", "FAILED 138: 2\nsubmitted\n"},
 		"finished script": {header + "LINE\nsrun true\n" + done + awaitRemoval, "COMPLETED 0: 3\n"},

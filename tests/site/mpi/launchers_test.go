@@ -144,7 +144,7 @@ func TestSpawnedRankIsPausedOnCutOffNode(t *testing.T) {
 	source, err := os.ReadFile("testdata/spawn.c")
 	must.Do(t, err)
 	must.Do(t, r.Write("spawn.c", string(source)))
-	r.start("n01", "mpicc.openmpi -o spawn spawn.c && rollcall run --restart 1 -- mpirun --hostfile hosts -n 1 ./spawn")
+	r.start("n01", "mpicc.openmpi -o spawn spawn.c && rollcall run --restart 1 --min-nodes 1 -- mpirun --hostfile hosts -n 1 ./spawn")
 	ranks := func() jobs.Events { return r.Events().Of(jobs.Start) }
 	r.until("all ranks run", func() bool { return len(ranks()) == 4 })
 	old := ranks()

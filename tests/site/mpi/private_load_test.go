@@ -76,7 +76,7 @@ func TestPrivateClusterSizes(t *testing.T) {
 	}{{1, nil}, {2, []string{"n02"}}, {4, []string{"n03"}}, {64, []string{"n30", "n43"}}} {
 		t.Run(strconv.Itoa(size.nodes), func(t *testing.T) {
 			r := newJob(t, launchSite(t, withoutMPI, cluster.Options{Nodes: size.nodes}, shortGrace))
-			script := r.start("n01", `date +%s%N > began; rollcall run --private --restart 2 --hostfile hosts -- `+
+			script := r.start("n01", `date +%s%N > began; rollcall run --private --restart 2 --min-nodes 1 --hostfile hosts -- `+
 				`sh -c 'date +%s%N > started; echo start $ROLLCALL_JOB_RESTARTS; while [ -e hold ]; do sleep 1; done'`)
 			r.expectOutput("start 0")
 			t.Logf("the command started after %v, and all nodes together used %v of CPU time", r.startDelay(), cpuTime(productProcesses()))
@@ -188,7 +188,7 @@ var loads = []load{
 
 // loadedJob runs a rank with a guard on each node. The script ssh puts remote commands into the cgroup.
 const loadedJob = `date +%s%N > began; . ./join; PATH=$PWD:$PATH
-exec rollcall run --private --grace 1s --restart 1 --hostfile hosts -- sh -c 'date +%s%N > started
+exec rollcall run --private --grace 1s --restart 1 --min-nodes 1 --hostfile hosts -- sh -c 'date +%s%N > started
 	for node in $(cat hosts); do ssh $node "ROLLCALL_JOB=$ROLLCALL_JOB rollcall run -- sleep 5 && echo done $node" & done; wait'`
 
 // TestPrivateClustersUnderLoad runs 200 jobs, five at a time on the same nodes. Their grace period is only a second.

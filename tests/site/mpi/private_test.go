@@ -51,7 +51,7 @@ func TestPrivateClusterRestartsScript(t *testing.T) {
 // TestPrivateClusterRestartsLine also uses names in Slurm that are no host names.
 func TestPrivateClusterRestartsLine(t *testing.T) {
 	s := startNamedSlurm(t, withoutDaemons(mpichUnderSrun), "cn")
-	s.submit(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 -c 2\nrollcall run --private --restart 1 -- srun -c 2 ./app\n"))
+	s.submit(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 -c 2\nrollcall run --private --restart 1 --min-nodes 1 -- srun -c 2 ./app\n"))
 	s.expectProtection()
 	s.expectRestart(s.crash("n02"), "n01", "n03", "n04")
 	s.expectCompletion()
@@ -152,7 +152,8 @@ func (s *slurm) expectQuickEnd(command string) {
 
 func TestKilledWrapperOfRestartedJobLeavesNoStandIns(t *testing.T) {
 	s := startSlurm(t, withoutMPI)
-	s.enqueue(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" + `eval "$(rollcall run --script --restart 1 --private)"
+	s.enqueue(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" +
+		`eval "$(rollcall run --script --restart 1 --min-nodes 1 --private)"
 echo $ROLLCALL_JOB_LAUNCHERS > launchers; srun sh -c 'echo running $SLURM_NNODES; sleep 600'`))
 	s.expectOutput("running 4")
 	s.expectProtection()

@@ -72,7 +72,7 @@ func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
 func TestSlurmDecidesForGuardThatHasRejoined(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{})
 	s.enqueue("#!/bin/sh\n#SBATCH --nodes=2 --nodelist=n[01,03] --no-kill\n" +
-		"rollcall run --restart 1 -- srun --mpi=none sh -c 'echo >> started; sleep 600'")
+		"rollcall run --restart 1 --min-nodes 1 -- srun --mpi=none sh -c 'echo >> started; sleep 600'")
 	s.until("the job runs", func() bool { return s.read("started") == "\n\n" })
 	s.awaitGuards()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
@@ -95,7 +95,7 @@ func TestSlurmJobRestartsFromContainers(t *testing.T) {
 		exec env -u SLURM_JOB_ID -u SLURM_ROLLCALL_START -u SLURM_ROLLCALL_JOB -u ROLLCALL_JOB ROLLCALL_SOCKET=/none ./app`))
 	s.submit(`#!/bin/bash
 #SBATCH --nodes=4 --ntasks-per-node=2 --no-kill
-echo input | rollcall run --restart 1 -- srun --input=0 --label sh container`)
+echo input | rollcall run --restart 1 --min-nodes 1 -- srun --input=0 --label sh container`)
 	cut := dataplane.Now()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.expectRestart(cut, "n01", "n01", "n02", "n02", "n04", "n04")
@@ -123,7 +123,7 @@ func TestGuardsEndOnlySessionsOfTheirJob(t *testing.T) {
 		s.until("the ranks run", func() bool { return len(s.states("attached"+start)+s.states("detached"+start)) == 2*count })
 	}
 	s.enqueue("#!/bin/bash\n#SBATCH --nodes=4\n" +
-		"rollcall run --restart 2 -- bash -c 'nodes=$ROLLCALL_JOB_NODES start=$ROLLCALL_JOB_RESTARTS; " + launch + "'")
+		"rollcall run --restart 2 --min-nodes 1 -- bash -c 'nodes=$ROLLCALL_JOB_NODES start=$ROLLCALL_JOB_RESTARTS; " + launch + "'")
 	awaitRanks("0", 4)
 	s.crash("n02")
 	if awaitRanks("1", 3); s.states("attached0")+s.states("detached0") != "" {
@@ -175,7 +175,7 @@ func TestSlurmJobIsRequeuedAfterUnhandledLoss(t *testing.T) {
 	const task = " --mpi=none sh -c 'echo $SLURM_NTASKS $ROLLCALL_JOB_NODES >> started'\n"
 	s.enqueue("#!/bin/bash -e\n#SBATCH --nodes=4 --no-kill\nsh -c 'echo > waiting; while [ -e hold ]; do sleep 0.2; done'\n" +
 		"rollcall run -- srun --overcommit -n 4" + task + "rollcall run --dry-run --restart 1 --min-nodes 4 -- srun true && exit\n" +
-		"rollcall run --restart 1 -- srun -n 4" + task)
+		"rollcall run --restart 1 --min-nodes 1 -- srun -n 4" + task)
 	s.until("the script runs", func() bool { return s.read("waiting") != "" })
 	s.query("scontrol update nodename=n03 state=down reason=test")
 	s.awaitNodes("down", "n03")

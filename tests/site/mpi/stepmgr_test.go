@@ -45,7 +45,7 @@ func TestStepManagerNeverStartsTasksOnLostNode(t *testing.T) {
 	s := startStepManagers(t)
 	const header = "#!/bin/bash\n" + threeNodes + " --ntasks-per-node=1\n"
 	whole := s.startJob(header+"LINE\nsrun "+heldTask, documentedLine(t, wholeHeading))
-	line := s.startJob(header+"LINE srun "+heldTask, "rollcall run --restart 1 --")
+	line := s.startJob(header+"LINE srun "+heldTask, "rollcall run --restart 1 --min-nodes 1 --")
 	whole.awaitTasks(3)
 	whole.expectOutput("will not restart, because")
 	line.awaitTasks(3)

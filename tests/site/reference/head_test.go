@@ -22,7 +22,7 @@ var survivors = []string{head, "cn001", "cn002"}
 // rebootHeadDuringJob reboots the head node twice while a job runs on two nodes. The third node has left before the
 // first reboot, and has crashed before the second.
 func (s *site) rebootHeadDuringJob() {
-	j := s.submitScript("reboot", scriptWith(`eval "$(rollcall run --script --restart 3)"`), "", "--nodes=2 --exclude="+victim)
+	j := s.submitScript("reboot", scriptWith(`eval "$(rollcall run --script --restart 3 --min-nodes 1)"`), "", "--nodes=2 --exclude="+victim)
 	j.awaitProgress(1)
 
 	s.run(victim, "rollcall leave")

@@ -28,6 +28,7 @@ type Line struct {
 	TrustsSuccess bool
 
 	adjust func(Start) []string
+	ranks  func(Start) int  // ranks is nil if the slots have no effect on the number of ranks.
 	fits   func(Size) error // fits is nil if the line always runs on the nodes that it is given.
 	// onEachNode is nil unless the line can start further ranks while it runs.
 	onEachNode func(Start) []string
@@ -102,6 +103,14 @@ func HasInnerWrapper(argv []string) bool {
 
 // For returns the command for a start.
 func (l *Line) For(s Start) []string { return l.adjust(s) }
+
+// Ranks returns the number of ranks of a start, or 0 if the slots of its nodes have no effect on that number.
+func (l *Line) Ranks(s Start) int {
+	if l.ranks == nil {
+		return 0
+	}
+	return l.ranks(s)
+}
 
 // OnEachNode returns a command that runs s.Inner once on each node, in the way in which the line reaches its nodes. It
 // returns nil if the line itself starts a rank on each node that it can use.

@@ -75,6 +75,15 @@ func parseMpirun(argv []string, getenv func(string) string) (*Line, error) {
 	l.adjust = func(s Start) []string {
 		return append([]string{argv[0]}, adjustMpirun(apps, s, count)...)
 	}
+	l.ranks = func(s Start) int {
+		switch {
+		case slices.ContainsFunc(apps, func(app application) bool { return app.ranks == 0 }):
+			return s.Slots
+		case len(apps) > 1:
+			return 0
+		}
+		return count(&s, apps[0].ranks)
+	}
 	l.onEachNode = func(s Start) []string { return onEachNode(argv[0], apps, s) }
 	if o := all.find(hostfileOptions...); o != nil {
 		l.Hostfile = o.value
@@ -180,19 +189,4 @@ func keepHosts(list string, hosts []string) string {
 		f, err := hostfile.FromNames([]string{entry})
 		return err != nil || !wanted[strings.ToLower(f.Hosts[0])]
 	}), ",")
-}
-
-// RankCounts returns the numbers of ranks in a command of mpirun as they are written, and its first program with the
-// arguments. If it cannot tell where the options end, it takes all words for options, and returns no program.
-func RankCounts(argv []string) (counts, program []string) {
-	list, program, err := mpirunSyntax.split(argv[1:])
-	if o := list.find(rankOptions...); o != nil {
-		return []string{o.value}, program
-	}
-	for i := 1; err != nil && i+1 < len(argv); i++ {
-		if argv[i] == "-n" || argv[i] == "-np" || argv[i] == "--np" {
-			counts = append(counts, argv[i+1])
-		}
-	}
-	return counts, program
 }

@@ -70,6 +70,10 @@ func parseSrun(argv []string, getenv func(string) string) (*Line, error) {
 			return s.adjust(start)
 		},
 	}
+	l.ranks = func(start Start) int {
+		_, tasks := s.size(start)
+		return tasks
+	}
 	jobTasks, _ := strconv.Atoi(getenv("SLURM_NTASKS"))
 	l.fits = func(list Size) error { return s.checkNodes(list, l.Hosts != nil, jobTasks) }
 	return l, errors.Join(append(errs[:], s.readNodes(l))...)
@@ -144,12 +148,13 @@ func (s *srun) readNodes(l *Line) (err error) {
 	return err
 }
 
-func (s *srun) adjust(start Start) []string {
+// size returns the numbers of nodes and tasks of a start.
+func (s *srun) size(start Start) (nodes, tasks int) {
 	nodes, first := start.Nodes, start.First.Nodes
 	if s.nodes > 0 {
 		nodes, first = min(nodes, s.nodes), min(first, s.nodes)
 	}
-	tasks := nodes
+	tasks = nodes
 	switch {
 	case s.tasks > 0 && s.nodes+s.perNode > 0:
 		if tasks = scale(s.tasks, nodes, first); s.tasks <= start.First.Slots && nodes == start.Nodes {
@@ -162,7 +167,11 @@ func (s *srun) adjust(start Start) []string {
 	case s.hasJobTasks:
 		tasks = scale(start.Slots, nodes, start.Nodes)
 	}
-	nodes = min(nodes, tasks)
+	return min(nodes, tasks), tasks
+}
+
+func (s *srun) adjust(start Start) []string {
+	nodes, tasks := s.size(start)
 	counts := []string{"--nodelist=" + hostlist.Fold(start.Hosts[:nodes]), "--nodes=" + strconv.Itoa(nodes), "--ntasks=" + strconv.Itoa(tasks)}
 	kept := s.options.without("w", "nodelist", "N", "nodes", "n", "ntasks", "mem-per-cpu")
 	return slices.Concat([]string{s.path}, kept, counts, s.program)

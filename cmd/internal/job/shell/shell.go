@@ -105,11 +105,6 @@ func ContainsAny(word string, texts ...string) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(word, text) })
 }
 
-// IsUnknown reports whether a whole word is one expansion whose value the script's text does not show.
-func IsUnknown(word string) bool {
-	return strings.HasPrefix(word, "${") && strings.Index(word, "}") == len(word)-1
-}
-
 // Has reports whether a command of the script meets a condition.
 func (s Script) Has(condition func(Command) bool) bool { return slices.ContainsFunc(s, condition) }
 

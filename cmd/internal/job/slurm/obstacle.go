@@ -3,7 +3,6 @@ package slurm
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"rollcall/cmd/internal/host/proctree"
@@ -11,8 +10,8 @@ import (
 	"rollcall/cmd/internal/job/shell"
 )
 
-// The user states with --restart that a script can run again on fewer nodes. This file finds the common scripts for
-// which that is a mistake. It cannot find all of them, and a false alarm costs only the time of a requeue.
+// This file finds the jobs that Slurm cannot restart on other nodes, and the common scripts in which a restart of one
+// line would do less than a requeue. It cannot find all such scripts, and a false alarm costs only the time of a requeue.
 
 const scriptAdvice = "use rollcall run --script, which repeats the whole script"
 
@@ -42,60 +41,7 @@ func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 	case j.hasStepManager():
 		return "Slurm's step manager would keep using the lost nodes; to restart, put rollcall run in front of srun instead"
 	}
-	return scriptObstacle(j.script(ctx).Script)
-}
-
-// scriptObstacle finds a size that does not follow the job's, and tasks that divide the work without that size.
-func scriptObstacle(script shell.Script) string {
-	for _, c := range script {
-		if slices.ContainsFunc(sizesOf(c), isFixed) {
-			return fmt.Sprintf("the line %.80q may fix its size; take the size from Slurm's variables", c.Line)
-		}
-	}
-	usesNumber := func(c shell.Command) bool { return c.Uses("SLURM_PROCID", "SLURM_NODEID") }
-	usesSize := func(c shell.Command) bool { return c.Uses(sizeVariables...) || c.Is("scontrol") && c.Uses("hostname") }
-	if i := slices.IndexFunc(script, usesNumber); i >= 0 && !script.Has(usesSize) {
-		return fmt.Sprintf("the line %.80q uses a task's number but not the job's size, so fewer tasks may skip work; "+
-			"divide the work by SLURM_NTASKS", script[i].Line)
-	}
 	return ""
-}
-
-// isFixed reports whether a number of nodes or ranks may be too large after a restart.
-func isFixed(size string) bool {
-	return size != "1" && !strings.HasPrefix(size, "1:") && !followsJob(size)
-}
-
-// followsJob reports whether a value can change with the job's size.
-func followsJob(value string) bool {
-	return strings.Contains(value, shell.Output) || shell.ContainsAny(value, sizeVariables...)
-}
-
-// sizesOf returns the sizes in a command that Slurm does not check. If such a size is too large, the job can hang or
-// overload its nodes instead of failing.
-func sizesOf(c shell.Command) (sizes []string) {
-	for _, word := range slices.Concat(c.Assignments, c.Words) {
-		if size, found := strings.CutPrefix(word, "WORLD_SIZE="); found && c.Uses(word) {
-			sizes = append(sizes, size)
-		}
-	}
-	for i, word := range c.Words {
-		name, size, isAttached := strings.Cut(word, "=")
-		if !isAttached && i+1 < len(c.Words) {
-			size = c.Words[i+1]
-		}
-		if slices.Contains([]string{"--nnodes", "--num_machines", "--num-machines"}, name) && c.Uses(name) {
-			sizes = append(sizes, size)
-		}
-	}
-	if i := c.Find("mpirun", "mpiexec"); i >= 0 {
-		ranks, program := launch.RankCounts(c.Words[i:])
-		if ranks == nil && len(program) > 1 && shell.IsUnknown(program[0]) { // The variable may hold options.
-			ranks = program[:1]
-		}
-		sizes = append(sizes, ranks...)
-	}
-	return sizes
 }
 
 // lineObstacle finds the parts of a script that a restart of one line would leave out or leave unchanged.

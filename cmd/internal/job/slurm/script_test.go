@@ -125,7 +125,6 @@ func FuzzScript(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, script string) {
 		sequelOf(shell.Parse(script), "sh", 75, true)
 		lineObstacle(shell.Parse(script))
-		scriptObstacle(shell.Parse(script))
 		hasParallelSteps(parseScript(script).Script)
 	})
 }
@@ -147,38 +146,6 @@ func TestLineRestartsOnlyIfTheScriptWouldRepeatIt(t *testing.T) {
 		line + "\nmpirun.openmpi ./report":                                                                     false,
 	} {
 		if obstacle := lineObstacle(shell.Parse(script)); (obstacle == "") != isSafe {
-			t.Errorf("%q: got %q", script, obstacle)
-		}
-	}
-}
-
-func TestScriptWithFixedSizeDoesNotRestart(t *testing.T) {
-	for script, isSafe := range map[string]bool{
-		"mpirun -np $SLURM_NTASKS ./app -n 100\nmpiexec -n 1 ./report\n# mpirun -np 8 x":                          true,
-		"srun torchrun --nnodes $SLURM_NNODES x\nexport WORLD_SIZE=$SLURM_NTASKS":                                 true,
-		"mpirun --mca pml ob1 --bind-to core -np 16 ./app":                                                        false,
-		"srun torchrun \\\n --nnodes=4 x":                                                                         false,
-		"n=3\nsrun torchrun --nnodes $n x":                                                                        false,
-		"mpirun -np \"$1\" ./app":                                                                                 false,
-		"n=$SLURM_NNODES\nranks=$((n * 4))\nmpirun -np \"$ranks\" ./app":                                          true,
-		"export WORLD_SIZE=$(( 4 * $SLURM_NNODES ))":                                                              true,
-		"scontrol show hostnames >hosts\nmpirun -n $(wc -l <hosts) x":                                             true,
-		"srun sh -c 'cp in.$SLURM_PROCID out'":                                                                    false,
-		"srun sh -c './app $SLURM_PROCID $SLURM_NTASKS'":                                                          true,
-		"echo $SLURM_NTASKS tasks\nsrun sh -c './app $SLURM_PROCID'":                                              false,
-		"echo \"was: mpirun -np 8 --nnodes 4 WORLD_SIZE=8\"\nsrun ./app":                                          true,
-		"OPTS='-np 8'\nmpirun $OPTS ./app":                                                                        false,
-		"OPTS='--bind-to core'\nmpirun $OPTS ./app":                                                               true,
-		"mpirun $OPTS ./app":                                                                                      false,
-		"mpirun $HOME/app input\nmpirun $APP\nmpirun -np $SLURM_NTASKS $APP input":                                true,
-		"mpirun --strange x -np 8 ./app":                                                                          false,
-		"CMD=\"torchrun --nnodes 4 x\"\nsrun bash -c \"$CMD\"":                                                    false,
-		"N=${SLURM_NNODES:-1}\nCMD=\"torchrun --nnodes $N --node_rank \\$SLURM_PROCID x\"\nsrun bash -c \"$CMD\"": true,
-		"srun sh -c 'echo rank $SLURM_PROCID; ./app'":                                                             true,
-		"if ($?X) then\nmpirun -np 8 ./app\nendif":                                                                false,
-		"export WORLD_SIZE=8":                                                                                     false,
-	} {
-		if obstacle := scriptObstacle(shell.Parse(script)); (obstacle == "") != isSafe {
 			t.Errorf("%q: got %q", script, obstacle)
 		}
 	}
