@@ -1,5 +1,5 @@
 // Package slurm gives `rollcall run` access to the Slurm job that it runs in. job.go reads the environment, commands.go
-// asks and instructs slurmctld, shrink.go takes nodes out of the job, and steps.go starts the guards and recognizes the
+// asks and instructs slurmctld, shrink.go takes nodes out of the job, steps.go starts the guards, and tasks.go finds the
 // job's tasks. script.go reads the batch script, which obstacle.go and sequel.go examine. down.go holds what
 // `rollcall slurm sync` does for such jobs, and stranded.go what it does for any job that has lost its batch host.
 package slurm
@@ -28,7 +28,8 @@ const (
 type Job struct {
 	// Components lists the nodes of each component. Only a heterogeneous job has more than one.
 	Components [][]string
-	// StepNodes and StepTasks describe the step in which the caller runs. They are zero in a batch script.
+	// StepNodes and StepTasks describe the step in which the caller runs. They are zero in a batch script, and in the
+	// shell of salloc.
 	StepNodes []string
 	StepTasks int
 
@@ -38,6 +39,10 @@ type Job struct {
 	getenv   func(string) string
 	// knownScript holds the batch script once Slurm has sent it.
 	knownScript atomic.Pointer[batchScript]
+	// runningHelpers counts the sruns of StartHelpers that have not exited.
+	runningHelpers atomic.Int32
+	// stepDaemons identifies the slurmstepds that /proc hides.
+	stepDaemons proctree.Listeners
 }
 
 // FromEnvironment returns the caller's job, or nil outside of Slurm.
@@ -80,9 +85,10 @@ func readCounts(counts map[string]int, nodes []string, list string) {
 	}
 }
 
-// readStep ignores the variables that a batch script has inherited from the task that submitted it.
+// readStep ignores the variables that a batch script has inherited from the task that submitted it. It also ignores
+// the interactive step, in which salloc runs the user's shell, because that shell has the whole allocation.
 func (j *Job) readStep() error {
-	if j.getenv("SLURM_STEP_ID") == "" || j.isBelowBatchStep() {
+	if !runsTasks(j.getenv("SLURM_STEP_ID")) || j.isBelowBatchStep() {
 		return nil
 	}
 	nodes, err := hostlist.Expand(cmp.Or(j.getenv("SLURM_STEP_NODELIST"), j.getenv("SLURM_JOB_NODELIST")))
@@ -98,12 +104,11 @@ func (j *Job) readStep() error {
 	return nil
 }
 
-// isBelowBatchStep reports whether the caller descends from a batch script, and not from a task. It returns false if
-// /proc hides the processes of root.
+// isBelowBatchStep reports whether the caller descends from a batch script, and not from a task.
 func (j *Job) isBelowBatchStep() bool {
 	for p := proctree.Process(os.Getppid()); p > 1; p = p.Parent() {
-		if _, step := stepOf(p); step != "" {
-			return step == "batch"
+		if step := j.stepOf(p); step != "" {
+			return step == batchStep
 		}
 	}
 	return false

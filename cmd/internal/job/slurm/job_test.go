@@ -1,6 +1,8 @@
 package slurm
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -9,10 +11,12 @@ import (
 	"strconv"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/tests/must"
 )
 
 func TestSlotsFollowTasksPerNode(t *testing.T) {
@@ -65,6 +69,43 @@ func TestOwnStepsAreFoundByTheirProcess(t *testing.T) {
 	}
 	if got := parseSteps(text, func(p proctree.Process) bool { return p == 10 }); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v", got)
+	}
+}
+
+// TestListWithoutGuardsIsNoAnswer uses a controller that shows the guards only with --all, and later not at all.
+func TestListWithoutGuardsIsNoAnswer(t *testing.T) {
+	fakeCommands(t, map[string]string{
+		"srun": "exec sleep 600",
+		"scontrol": `if [ $1 = --all ] && [ ! -e hidden ]; then echo 'StepId=7.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1'
+			else echo 'Job step 7. not found'; exit 1; fi`,
+	})
+	j := &Job{Components: [][]string{{"n1"}}, getenv: func(string) string { return "" }}
+	ctx, endHelpers := context.WithCancel(t.Context())
+	defer endHelpers()
+	_, err := j.StartHelpers(ctx, j.Nodes(), []string{"guard"}, nil, false)
+	must.Do(t, err)
+	if steps, err := j.Steps(t.Context()); err != nil || len(steps) != 1 {
+		t.Errorf("in a hidden partition: got %+v, %v", steps, err)
+	}
+	must.Do(t, os.WriteFile("hidden", nil, 0o600))
+	if steps, err := j.Steps(t.Context()); !errors.Is(err, errStepsHidden) {
+		t.Errorf("without the guards' step: got %+v, %v", steps, err)
+	}
+	endHelpers()
+	must.Await(t, time.Minute, "the empty list counts once the guards have exited", func() bool {
+		_, err := j.Steps(t.Context())
+		return err == nil
+	})
+}
+
+// TestShellOfSallocIsNoTask also uses the signed form in which Slurm 22.05 prints the ID of the interactive step.
+func TestShellOfSallocIsNoTask(t *testing.T) {
+	for step, want := range map[string][]string{"3": {"n1"}, "4294967290": nil, "-6": nil} {
+		env := map[string]string{"SLURM_JOB_NODELIST": "n[1-4]", "SLURM_STEP_ID": step, "SLURM_STEP_NODELIST": "n1"}
+		j, err := FromEnvironment(func(name string) string { return env[name] })
+		if must.Do(t, err); !slices.Equal(j.StepNodes, want) {
+			t.Errorf("the step %s has the nodes %q instead of %q", step, j.StepNodes, want)
+		}
 	}
 }
 

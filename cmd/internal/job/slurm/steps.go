@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -62,6 +63,11 @@ func (j *Job) StartHelpers(ctx context.Context, nodes, argv, env []string, isExt
 			return steps, fmt.Errorf("start srun: %w", err)
 		}
 		steps = append(steps, step)
+		j.runningHelpers.Add(1)
+		go func() {
+			<-step.Done
+			j.runningHelpers.Add(-1)
+		}()
 	}
 	return steps, nil
 }
@@ -141,15 +147,22 @@ type StepStatus struct {
 	id string // id has the form JOB.STEP.
 }
 
-// Steps returns the steps of all components, except for the batch script and the other steps without a number.
+// errStepsHidden means that slurmctld has answered, but has left steps out. It reports no error in that case.
+var errStepsHidden = errors.New("scontrol does not list the step of the job's guards, so it may omit other steps too")
+
+// Steps returns the steps of all components, except for the batch script and the other steps without a number. While
+// the srun of a helper runs, a list without such a step is an error.
 func (j *Job) Steps(ctx context.Context) (steps []StepStatus, err error) {
 	for i := range max(len(j.Components), 1) {
 		id := cmp.Or(j.getenv("SLURM_JOB_ID_HET_GROUP_"+strconv.Itoa(i)), j.id())
-		text, err := run(ctx, "scontrol", "--oneliner", "show", "step", id)
+		text, err := run(ctx, "scontrol", "--all", "--oneliner", "show", "step", id) // The partition may be hidden.
 		if err != nil {
 			return nil, err
 		}
 		steps = append(steps, parseSteps(text, proctree.Process.IsDescendant)...)
+	}
+	if j.runningHelpers.Load() > 0 && !slices.ContainsFunc(steps, isGuardStep) {
+		return nil, errStepsHidden
 	}
 	return steps, nil
 }
@@ -168,57 +181,3 @@ func parseSteps(text string, isOwn func(proctree.Process) bool) (steps []StepSta
 }
 
 func isGuardStep(s StepStatus) bool { return s.IsGuard }
-
-// stepTitle matches the title of a slurmstepd, such as "slurmstepd: [17.0]" or "slurmstepd: [17.batch]".
-var stepTitle = regexp.MustCompile(`^\S*slurmstepd: \[([0-9]+)\.([a-z]+|[0-9]+)`)
-
-// stepOf returns the job and the step that a slurmstepd manages. They are empty for other processes.
-func stepOf(p proctree.Process) (job, step string) {
-	if match := stepTitle.FindStringSubmatch(p.Title()); match != nil {
-		return match[1], match[2]
-	}
-	return "", ""
-}
-
-// TaskSelector returns a function that selects the topmost processes of the job on the caller's node that have a
-// variable with the given value. While takesCleared returns true, it also selects the job's tasks that have cleared
-// their environment, as env -i and some container runtimes do. Such a task may belong to any step of the job.
-func (j *Job) TaskSelector(variable, value string, takesCleared func() bool) func(proctree.Process) bool {
-	job, node := j.getenv("SLURM_JOB_ID"), j.getenv("SLURMD_NODENAME")
-	return func(p proctree.Process) bool {
-		switch getenv := p.Environment(); {
-		case getenv(variable) == value: // A job that this one has submitted inherits the variable.
-			isOwnJob := getenv("SLURM_JOB_ID") == job || len(j.Components) > 1 && getenv("SLURM_HET_SIZE") != ""
-			return isOwnJob && getenv("SLURMD_NODENAME") == node && p.Parent().Environment()(variable) != value
-		case getenv("SLURM_JOB_ID") == "" && takesCleared():
-			parent := p.Parent()
-			parentJob, step := stepOf(parent)
-			// One host can run several nodes, each in its own network namespace.
-			return parentJob == job && step[0] <= '9' && parent.SharesNetwork() && !strings.Contains(p.Title(), "slurmstepd")
-		}
-		return false
-	}
-}
-
-// jobCgroup matches the job in the path of a cgroup that Slurm has created. From Slurm 26.05 on, cgroup v2 has the job's
-// SLUID there by default, which is the letter s and 13 digits in base 32.
-var jobCgroup = regexp.MustCompile(`/job_([0-9]+)/|/(s[0-9A-Z]{13})/step_`)
-
-// Owns reports whether a process belongs to the job, and whether it is known to belong to any job. The cgroup shows
-// that for an ssh session that pam_slurm_adopt has assigned to a job.
-func (j *Job) Owns(p proctree.Process) (isOwn, isKnown bool) {
-	return j.owns(p.Cgroups(), p.Environment()("SLURM_JOB_ID"))
-}
-
-// owns decides by a process's cgroups, and otherwise by the job ID in its environment.
-func (j *Job) owns(cgroups, id string) (isOwn, isKnown bool) {
-	match, sluid := jobCgroup.FindStringSubmatch(cgroups), j.getenv("SLURM_JOB_SLUID")
-	switch {
-	case match == nil:
-	case match[1] != "":
-		id = match[1]
-	case sluid != "":
-		return match[2] == sluid, true
-	}
-	return id == j.getenv("SLURM_JOB_ID"), id != ""
-}
