@@ -201,7 +201,7 @@ func (s *setup) stepCarriers(ctx context.Context, nodes []string) (carriers []pr
 	}
 	for _, h := range s.slurm.HelperSteps(nodes, version >= slurm.ExternalVersion && !s.InPlace) {
 		command := slices.Concat([]string{srun}, h.Options, s.ownCommand(KeeperCommand, stepMode))
-		carriers = append(carriers, private.Carrier{Command: command, Env: h.Env, Hosts: h.Nodes})
+		carriers = append(carriers, private.Carrier{Command: command, Env: h.Env, Hosts: h.Nodes, IsExpendable: true})
 	}
 	return carriers, nil
 }

@@ -45,8 +45,8 @@ type Carrier struct {
 	Command []string
 	Env     []string // Env is nil if the command inherits the environment.
 	Hosts   []string // Hosts lists the job's names for the nodes on which the command starts a keeper.
-	// IsExpendable is true if the keeper outlives the command, as with ssh. No other command is ever killed, because its
-	// keepers would die before they have cleaned up.
+	// IsExpendable is true if the keepers outlive the command, as with ssh and srun. A command that is itself the keeper
+	// is never killed, because it must clean up.
 	IsExpendable bool
 }
 
@@ -329,9 +329,18 @@ func (c *Cluster) Stop() {
 			}
 		}
 		if !l.hasEnded && l.IsExpendable {
-			_ = l.process.Kill() // ssh would wait for a dead host. The keeper on a live one sees the end of its input.
+			l.kill()
 		}
 		go l.process.Wait() // The wrapper may have reaped the process already.
 	}
 	c.links = nil
+}
+
+// kill ends a carrier that waits for a dead host. The keepers on live hosts have seen the end of their input, and finish
+// their cleanup. The signal goes to the whole process group, because srun has a child that would otherwise make Slurm
+// kill those keepers.
+func (l *link) kill() {
+	if l.process.Signal(syscall.Signal(0)) == nil { // The ID of a process that has been reaped may be in use again.
+		_ = syscall.Kill(-l.process.Pid, syscall.SIGKILL)
+	}
 }
