@@ -30,7 +30,6 @@ OUTAGE_TIMEOUT = 900  # This limits the wait for a valid view after a failure, i
 BATCH_SIZE = 60
 CHECKPOINT, CHECKPOINT_STEPS = "checkpoint.pt", 100
 
-HOST = socket.gethostname()
 LOCAL_RANK = int(os.getenv("LOCAL_RANK") or os.getenv("SLURM_LOCALID") or 0)
 RANKS_PER_NODE = int(os.getenv("LOCAL_WORLD_SIZE") or os.getenv("SLURM_NTASKS_PER_NODE") or 1)
 
@@ -70,8 +69,9 @@ class Trainer:
             return
         if not watch.may_write(TIMEOUT):
             raise RuntimeError("this node is cut off, so it must not write a checkpoint")
-        torch.save(self.state(), f"{CHECKPOINT}.{HOST}")
-        os.replace(f"{CHECKPOINT}.{HOST}", CHECKPOINT)
+        draft = f"{CHECKPOINT}.{socket.gethostname()}"
+        torch.save(self.state(), draft)
+        os.replace(draft, CHECKPOINT)
 
     def synchronize(self) -> None:
         """Adopt the state of the rank that is furthest ahead, because only some ranks may have finished a step."""
@@ -98,6 +98,16 @@ class Trainer:
         self.step += 1
 
 
+def own_name(nodes: List[str]) -> str:
+    """Return this host's name in the list. Slurm's name need not be the host's, and either may lack the domain."""
+    for own in (os.getenv("SLURMD_NODENAME", ""), socket.gethostname()):
+        exact = [name for name in nodes if name == own]
+        matches = exact or [name for name in nodes if name.lower().split(".")[0] == own.lower().split(".")[0]]
+        if len(matches) == 1:
+            return matches[0]
+    sys.exit(f"{socket.gethostname()}: this host is not among {nodes}; give the names that the command hostname prints")
+
+
 def accepts(host: str, port: int) -> bool:
     try:
         socket.create_connection((host, port), timeout=1).close()
@@ -112,7 +122,7 @@ def form_group(nodes: List[str], watch: rollcall.Watch) -> None:
     PyTorch's own rendezvous keeps trying to reach a dead node, so this function polls, and gives up at a further loss.
     """
     port, deadline, timeout = PORT + len(nodes), time.monotonic() + 2 * TIMEOUT, datetime.timedelta(seconds=TIMEOUT)
-    rank, size = nodes.index(HOST) * RANKS_PER_NODE + LOCAL_RANK, len(nodes) * RANKS_PER_NODE
+    rank, size = nodes.index(own_name(watch.nodes)) * RANKS_PER_NODE + LOCAL_RANK, len(nodes) * RANKS_PER_NODE
 
     def pause() -> None:
         time.sleep(0.05)
@@ -134,7 +144,7 @@ def train(trainer: Trainer, steps: int, nodes: List[str], watch: rollcall.Watch)
     try:
         form_group(nodes, watch)
         trainer.synchronize()
-        print(f"{HOST}: training on {','.join(nodes)} from step {trainer.step}", flush=True)
+        print(f"{own_name(watch.nodes)}: training on {','.join(nodes)} from step {trainer.step}", flush=True)
         while trainer.step < steps:
             if trainer.step % CHECKPOINT_STEPS == 0:
                 trainer.save(watch)
@@ -153,20 +163,19 @@ def main(steps: int, node_sets: List[str]) -> None:
     # The loader's workers inherit the connections between survivors, so only a shutdown of all of them frees each rank.
     with rollcall.Watch(node_sets, on_lost=lambda lost: rollcall.disconnect(node_sets)) as watch:
         nodes = watch.nodes
-        if HOST not in nodes:
-            sys.exit(f"{HOST}: this host is not among {node_sets}; give the names that the command hostname prints")
+        host = own_name(nodes)
         while True:
             failure = train(trainer, steps, nodes, watch)
             if failure is None:
                 break
             rollcall.valid(timeout=OUTAGE_TIMEOUT)  # Without a valid view, no node is reported as lost.
             if not watch.wait(TIMEOUT):
-                sys.exit(f"{HOST}: training failed although no node was lost: {failure}")
+                sys.exit(f"{host}: training failed although no node was lost: {failure}")
             nodes = watch.survivors(OUTAGE_TIMEOUT + TIMEOUT)
             if 2 * len(nodes) <= len(watch.nodes):  # A node that was lost can still be running.
-                sys.exit(f"{HOST}: only {nodes} remain, so another part of the job could be training")
+                sys.exit(f"{host}: only {nodes} remain, so another part of the job could be training")
     norm = torch.nn.utils.parameters_to_vector(trainer.model.parameters()).norm()
-    print(f"{HOST}: finished step {trainer.step} with weights of norm {norm:.6f}", flush=True)
+    print(f"{host}: finished step {trainer.step} with weights of norm {norm:.6f}", flush=True)
 
 
 if __name__ == "__main__":
