@@ -226,6 +226,7 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 		return withVariables(os.Environ(), set)
 	}
 	maps.Copy(set, s.slurmVariables(p))
+	maps.Copy(set, s.exportsToTasks())
 	env := withVariables(os.Environ(), set)
 	// A script may run steps side by side, so its stand-ins decide for each launcher.
 	isAfterLoss := p.Restarts > 0 || len(s.released.exclude(s.config.Removed)) > 0
