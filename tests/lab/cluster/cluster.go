@@ -129,7 +129,8 @@ func build(o Options, network netlab.Config) (*Cluster, error) {
 	c := newCluster(o, n)
 	hosts := []byte("127.0.0.1 localhost\n")
 	for _, node := range n.Nodes() {
-		hosts = fmt.Appendf(hosts, "%s %s\n", address(&o, &node), node.Name)
+		names := slices.Compact([]string{o.hostname(node.Name), node.Name})
+		hosts = fmt.Appendf(hosts, "%s %s\n", address(&o, &node), strings.Join(names, " "))
 	}
 	if err := os.WriteFile(hostsFile(o.Lab), hosts, 0o644); err != nil {
 		return nil, fmt.Errorf("write hosts file: %w", err)

@@ -151,7 +151,9 @@ func (c *Cluster) enter(name string, start func() error) error {
 	err = errors.Join(makeDir(n.tempDir(), os.ModeSticky|0o777), os.MkdirAll(localDir, 0o755), n.ensureBootID())
 	if err == nil {
 		mount := func() error { return errors.Join(bind(n.Dir, localDir), n.disableDNS(), remountSysfs()) }
-		err = c.network.RunBooted(name, netlab.Boot{ID: n.bootID(), Hosts: hostsFile(n.Lab), Hostname: name, Mount: mount}, start)
+		boot := netlab.Boot{ID: n.bootID(), Hosts: hostsFile(n.Lab), Hostname: c.options.hostname(name), Mount: mount}
+		boot.HidesProcesses = c.options.HidesProcesses
+		err = c.network.RunBooted(name, boot, start)
 	}
 	if err != nil {
 		return fmt.Errorf("run a command on %s: %w", name, err)

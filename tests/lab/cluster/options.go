@@ -63,9 +63,17 @@ type Options struct {
 	// Disks gives the VM hosts a shared directory for disks.
 	Disks bool `json:"disks,omitempty"`
 
+	// Domain follows the node's name in the host name that the commands of StartOn see, unless it is empty.
+	Domain string `json:"domain,omitempty"`
+	// HidesProcesses gives those commands a /proc with hidepid. It needs Linux 5.8, and never changes the host's /proc.
+	HidesProcesses bool `json:"hides_processes,omitempty"`
+
 	// NoQuarantine turns quarantine and probation off, and overrides Quarantine.
 	NoQuarantine bool `json:"no_quarantine,omitempty"`
 }
+
+// hostname returns the host name of a node.
+func (o *Options) hostname(node string) string { return strings.TrimSuffix(node+"."+o.Domain, ".") }
 
 // foundersMax is the number of founders. With three, the cluster can bootstrap even if one has crashed.
 const foundersMax = 3

@@ -67,6 +67,8 @@ type Boot struct {
 
 	// Hostname replaces the host's name, unless it is empty.
 	Hostname string
+	// HidesProcesses mounts a new /proc in the node's mount namespace, in which users see only their own processes.
+	HidesProcesses bool
 	// Mount makes further mounts in the node's mount namespace, unless it is nil.
 	Mount func() error
 }
@@ -116,6 +118,12 @@ func unshared(kind string, flag int, f func() error) error {
 func (b Boot) bind() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("stop mounts from propagating to the host: %w", err)
+	}
+	// Before Linux 5.8, all mounts of /proc share their options. Those kernels know only numbers as values of hidepid.
+	if b.HidesProcesses {
+		if err := unix.Mount("proc", "/proc", "proc", 0, "hidepid=invisible"); err != nil {
+			return fmt.Errorf("mount /proc with hidepid: %w", err)
+		}
 	}
 	files := [][2]string{{b.ID, "/proc/sys/kernel/random/boot_id"}, {b.Hosts, "/etc/hosts"}}
 	if _, err := os.Stat(kvm); err == nil {
