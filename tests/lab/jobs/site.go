@@ -24,7 +24,10 @@ import (
 type Site struct {
 	*cluster.Cluster
 	// Dir is a temporary directory that all nodes share. It contains the runtime's commands and the jobs' directories.
+	// It is also the user's home, in which rollcall/bin leads to Rollcall's commands, as if the archive were unpacked.
 	Dir string
+	// Runtime is the software that is installed.
+	Runtime Runtime
 
 	ctx    context.Context
 	env    []string // env is the environment of a user who logs in to a node.
@@ -46,7 +49,7 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 	if dir, err = filepath.EvalSymlinks(dir); err != nil {
 		return nil, err
 	}
-	s := &Site{Dir: dir, ctx: ctx, shellPort: shellPort}
+	s := &Site{Dir: dir, Runtime: r, ctx: ctx, shellPort: shellPort}
 	if r.Unprivileged {
 		s.user = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
@@ -61,7 +64,11 @@ func Launch(ctx context.Context, out io.Writer, o cluster.Options, r Runtime) (*
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	path := []string{filepath.Join(dir, "programs"), filepath.Dir(s.Options().Daemon), os.Getenv("PATH")}
+	commands, archive := filepath.Dir(s.Options().Daemon), filepath.Join(dir, "rollcall")
+	if err := errors.Join(os.Mkdir(archive, 0o755), os.Symlink(commands, filepath.Join(archive, "bin"))); err != nil {
+		return nil, errors.Join(err, s.Down())
+	}
+	path := []string{filepath.Join(dir, "programs"), commands, os.Getenv("PATH")}
 	s.env = append([]string{"PATH=" + strings.Join(path, ":"), "HOME=" + dir}, r.Env...)
 	for _, node := range s.Names() {
 		if err := s.serveShell(node); err != nil {
@@ -76,7 +83,8 @@ const nobody = 65534
 
 // AddUser returns the site as a second ordinary user sees it. Call it only once, and call Down only on the receiver.
 func (s *Site) AddUser() (*Site, error) {
-	other := &Site{Cluster: s.Cluster, Dir: s.Dir, ctx: s.ctx, shellPort: shellPort + 1, user: &syscall.Credential{Uid: nobody - 1, Gid: nobody - 1}}
+	other := &Site{Cluster: s.Cluster, Dir: s.Dir, Runtime: s.Runtime, ctx: s.ctx, shellPort: shellPort + 1}
+	other.user = &syscall.Credential{Uid: nobody - 1, Gid: nobody - 1}
 	other.env = append(slices.Clone(s.env), fmt.Sprint("LAB_SSH_PORT=", other.shellPort))
 	err := os.Chmod(s.Dir, 0o755)
 	for _, node := range s.Names() {

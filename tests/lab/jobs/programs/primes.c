@@ -15,6 +15,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 #ifdef ULFM
@@ -180,6 +181,7 @@ void *ucp_disconnect_nb(void *endpoint)
 int main(int argc, char **argv)
 {
 	gethostname(host, sizeof(host) - 1);
+	host[strcspn(host, ".")] = '\0';
 	if ((events = open("events", O_WRONLY | O_APPEND | O_CREAT, 0644)) < 0) {
 		perror("open the file of events");
 		return 1;

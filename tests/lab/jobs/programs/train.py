@@ -14,7 +14,7 @@ STEPS, NUMBERS_PER_STEP, CHECKPOINT_STEPS, HELD_STEP = 100, 10000, 25, 60
 def record(kind, value):
     now = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
     with open("events", "a") as events:
-        events.write(f"{now} {socket.gethostname()} {os.getpid()} {kind} {value}\n")
+        events.write(f"{now} {socket.gethostname().partition('.')[0]} {os.getpid()} {kind} {value}\n")
 
 
 def is_prime(n):
