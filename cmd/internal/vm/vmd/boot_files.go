@@ -21,7 +21,10 @@ type bootFiles struct {
 	kernel, initrd, command string // If kernel is empty, the disk's boot loader runs.
 	// disk is a qcow2 file and seed is an ISO 9660 image. Both are empty if the VM has no image.
 	disk, seed string
-	directIO   bool // directIO is the value of qemu.Options.DirectIO.
+	// image and imageFormat are the values of the same fields of qemu.Options.
+	image       string
+	imageFormat image.Format
+	directIO    bool // directIO is the value of qemu.Options.DirectIO.
 }
 
 // These files are in the VM's directory.
@@ -54,7 +57,9 @@ func prepareBootFiles(ctx context.Context, vmDir, images string, a *assignment, 
 		return p, retainDisk(vmDir) // The VM may have had an image before.
 	}
 	p.seed = seedFile
-	if p.disk, err = provideDisk(ctx, vmDir, a, shared); err != nil {
+	withImages := *a
+	withImages.images = images
+	if p.disk, err = provideDisk(ctx, vmDir, &withImages, shared); err != nil {
 		return nil, err
 	}
 	p.directIO = p.disk != diskFile && supportsDirectIO(p.disk)
@@ -63,6 +68,14 @@ func prepareBootFiles(ctx context.Context, vmDir, images string, a *assignment, 
 		path = filepath.Join(vmDir, diskFile)
 	}
 	label, err := readLabel(path)
+	if label != nil {
+		p.image, err = label.convertDisk(ctx, path, images)
+	}
+	if p.image != "" {
+		var base image.Image
+		base, err = image.Inspect(p.image)
+		p.imageFormat = base.Format
+	}
 	if err != nil {
 		return nil, err
 	}

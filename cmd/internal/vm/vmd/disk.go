@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
 
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/image"
@@ -28,8 +27,7 @@ type unusableDiskError struct {
 	problem string
 	remedy  string // remedy is empty if a file must be put back.
 	missing bool   // missing is set if there is no disk in the VM's place.
-	// yieldAfter is how long a VM waits if another host could run it. It is 0 unless this host's image is at fault.
-	yieldAfter time.Duration
+	isImage bool   // isImage is set if this host lacks the disk's image, which another host may have.
 }
 
 func (e *unusableDiskError) Error() string {
@@ -114,7 +112,7 @@ func checkDisk(ctx context.Context, path string, a *assignment, retained retaine
 	if l == nil || err != nil {
 		return false, err
 	}
-	if err := l.checkImage(ctx, checksumWait); err != nil {
+	if _, err := l.provideImage(ctx, path, a.images); err != nil {
 		if _, noImage := image.Inspect(a.cluster.Image); a.spec.ReplaceDisk && noImage == nil && errors.As(err, new(*unusableDiskError)) {
 			return false, nil
 		}
@@ -190,13 +188,17 @@ func supportsDirectIO(path string) bool {
 
 // createDisk labels and creates a new disk. retained holds the earlier disks in the same place.
 func createDisk(ctx context.Context, path string, a *assignment, retained retainedDisks, shared bool) error {
-	id, err := "", removeIfExists(path+labelSuffix)
+	l := &diskLabel{Identity: a.spec.Identity, Machine: a.spec.Name, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
+	l.Image, l.Shared = a.cluster.Image, shared
+	err := removeIfExists(path + labelSuffix)
 	if err == nil && a.spec.Identity != "" { // A daemon up to release 0.6 supplies no identity.
-		id = image.NewDiskID()
-		err = labelNewDisk(ctx, path, id, a, retained, shared)
+		err = l.completeForNewDisk(ctx, path, a, retained)
 	}
 	if err == nil {
-		err = qemu.CreateDisk(ctx, path, a.cluster.Image, id, a.cluster.Disk, userOf(a.spec.ID))
+		err = qemu.CreateDisk(ctx, path, l.Image, l.DiskID, a.cluster.Disk, userOf(a.spec.ID))
+	}
+	if err != nil && diskExists(l.keptImage(path)) {
+		releaseImage(path, l.DiskID) // The next attempt has another ID.
 	}
 	if err != nil {
 		return err
@@ -204,19 +206,26 @@ func createDisk(ctx context.Context, path string, a *assignment, retained retain
 	return errors.Join(syncDir(filepath.Dir(path)), syncDir(retained.dir))
 }
 
-func labelNewDisk(ctx context.Context, path, id string, a *assignment, retained retainedDisks, shared bool) error {
-	base, err := image.Inspect(a.cluster.Image)
-	if err != nil {
+// completeForNewDisk keeps the image for a new disk, and completes and stores the disk's label.
+func (l *diskLabel) completeForNewDisk(ctx context.Context, path string, a *assignment, retained retainedDisks) (err error) {
+	if _, err := image.Inspect(l.Image); err != nil {
 		return fmt.Errorf("create disk: %w", err)
 	}
-	l := &diskLabel{Identity: a.spec.Identity, Machine: a.spec.Name, DiskID: id, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
-	l.Image, l.Bytes, l.Shared = a.cluster.Image, max(a.cluster.Disk, base.Size), shared
+	l.DiskID = image.NewDiskID()
 	if l.Serial, err = retained.nextSerial(a.spec.ID, l.Identity, recordedSerial(a)); err != nil {
 		return err
 	}
-	if err := l.checkImage(ctx, checksumWait); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, imageWait)
+	defer cancel()
+	if err := l.keepImage(ctx, path, a.images); err != nil {
 		return err
 	}
+	l.followImage(l.keptImage(path))
+	base, err := image.Inspect(l.Image)
+	if err != nil {
+		return fmt.Errorf("create disk: %w", err)
+	}
+	l.Bytes = max(a.cluster.Disk, base.Size)
 	return l.save(path)
 }
 

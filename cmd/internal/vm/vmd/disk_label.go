@@ -40,7 +40,9 @@ type diskLabel struct {
 	// Recorded is set from when the host has seen that the cluster records this local disk as the newest, until the
 	// host knows of a better one. A retained disk returns to its VM without a command only if Recorded is set.
 	Recorded bool `json:"recorded,omitempty"`
-	// ImageStamp is the stamp that the image had when it last matched Checksum.
+	// Source is the path of the operator's image if Image, which is the file that the disk names, is a kept image.
+	Source string `json:"source,omitempty"`
+	// ImageStamp is the stamp that the image had when it was last verified.
 	ImageStamp string `json:"image_stamp,omitempty"`
 	// Obsolete is when a host first saw the record that lets this retained disk expire. It is zero until then.
 	Obsolete time.Time `json:"obsolete,omitzero"`
@@ -67,6 +69,9 @@ func readLabel(path string) (*diskLabel, error) {
 		}
 		if err == nil && !l.matches(header) {
 			return nil, nil // Another disk has taken the path.
+		}
+		if err == nil && l.Image != header.Image {
+			l.followImage(header.Image)
 		}
 	}
 	if err != nil {
@@ -107,12 +112,15 @@ func describeDisk(path string) (*diskLabel, error) {
 	if !filepath.IsAbs(backing) {
 		backing = ""
 	}
-	return &diskLabel{DiskID: id, VirtualDisk: publish.VirtualDisk{Image: backing, Bytes: size}}, cmp.Or(err, idErr)
+	described := publish.VirtualDisk{Image: backing, Checksum: keptChecksum(backing), Bytes: size}
+	return &diskLabel{DiskID: id, VirtualDisk: described}, cmp.Or(err, idErr)
 }
 
-// matches reports whether l is the label of the disk that describeDisk has described as header.
+// matches reports whether l is the label of the disk that describeDisk has described as header. A disk is converted
+// before its label is, so it may name a kept copy of the label's image.
 func (l *diskLabel) matches(header *diskLabel) bool {
-	return l.DiskID == header.DiskID && l.Image == header.Image
+	isConverted := header.Checksum != "" && header.Checksum == cmp.Or(l.Checksum, header.Checksum)
+	return l.DiskID == header.DiskID && (l.Image == header.Image || isConverted)
 }
 
 // diskOwner names the VM to which a disk is given.
@@ -128,7 +136,8 @@ func relabel(path string, old *diskLabel, to diskOwner, serial uint32, shared bo
 	l, err := describeDisk(path)
 	l.Identity, l.Machine, l.Serial, l.Shared = to.identity, to.name, serial, shared
 	if old != nil {
-		l.Checksum, l.ImageStamp, l.FirstVM = old.Checksum, old.ImageStamp, old.FirstVM
+		l.Checksum, l.ImageStamp, l.FirstVM = cmp.Or(l.Checksum, old.Checksum), old.ImageStamp, old.FirstVM
+		l.Source = old.Source
 		if old.Machine == to.name && to.identity.Matches(old.Identity) {
 			l.From = old.Serial
 		}
@@ -148,7 +157,9 @@ func (l *diskLabel) belongsTo(r *publish.VirtualRecord) bool {
 
 // report returns the report on a disk of the VM with the given record.
 func (l *diskLabel) report(r *publish.VirtualRecord) *publish.MachineDisk {
-	return &publish.MachineDisk{Identity: r.Identity, VirtualDisk: l.VirtualDisk, Blank: l.Blank, From: l.From}
+	d := &publish.MachineDisk{Identity: r.Identity, VirtualDisk: l.VirtualDisk, Blank: l.Blank, From: l.From}
+	d.Image = l.sourceImage()
+	return d
 }
 
 // recordNamed returns the record of the existing VM with the given name and ID, or nil if there is none. The name
@@ -175,10 +186,14 @@ func moveDisk(from, to string) error {
 	return removeIfExists(from + labelSuffix)
 }
 
-// removeDisk deletes a disk and then its label.
+// removeDisk deletes a disk and then its label, and releases its kept image.
 func removeDisk(path string) error {
+	id, _ := image.DiskID(path)
 	if err := removeIfExists(path); err != nil {
 		return err
+	}
+	if id != "" && syncDir(filepath.Dir(path)) == nil { // A power cut must not bring the disk back without its image.
+		releaseImage(path, id)
 	}
 	return removeIfExists(path + labelSuffix)
 }

@@ -123,7 +123,8 @@ func recordedAssignment(t *testing.T, newest *publish.VirtualDisk) *assignment {
 	image := filepath.Join(t.TempDir(), "image")
 	writeFile(t, image, strings.Repeat("a", 512))
 	spec := &publish.VirtualMachine{ID: 7, Name: "db1", Host: "n1", Identity: testIdentity, NewestDisk: newest}
-	return &assignment{cluster: &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{Name: "db", Image: image}}, spec: spec}
+	cluster := &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{Name: "db", Image: image}}
+	return &assignment{cluster: cluster, spec: spec, images: filepath.Dir(image)}
 }
 
 func TestNewDiskNeedsAReason(t *testing.T) {
@@ -173,9 +174,13 @@ func TestStartChecksImageAndSerial(t *testing.T) {
 	writeFile(t, a.cluster.Image, strings.Repeat("b", 512))
 	expect("a change of the cluster's image", "<nil>", 0)
 	must.Do(t, os.Remove(image))
-	expect("the image's removal", image+" is missing", 0)
+	expect("the image's removal", "<nil>", 0)
+	store := filepath.Join(filepath.Dir(vmDir), storeDir)
+	must.Do(t, os.RemoveAll(store))
+	expect("the loss of the kept image too", image+" is missing", 0)
 	writeFile(t, image, strings.Repeat("a", 512))
 	expect("the return of an equal image", "<nil>", 0)
+	must.Do(t, os.RemoveAll(store))
 	before, err := os.Stat(image)
 	must.Do(t, err)
 	time.Sleep(20 * time.Millisecond) // The clock of file times is coarse.

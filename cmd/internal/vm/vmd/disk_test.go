@@ -27,6 +27,7 @@ func writeQCOW2(t *testing.T, path, backing string) {
 	copy(head, "QFI\xfb\x00\x00\x00\x03")
 	binary.BigEndian.PutUint64(head[8:], nameAt)
 	binary.BigEndian.PutUint32(head[16:], uint32(len(backing)))
+	binary.BigEndian.PutUint32(head[20:], 16) // A cluster has 64 KiB.
 	binary.BigEndian.PutUint32(head[100:], headerLength)
 	writeFile(t, path, string(head)+backing)
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -35,7 +36,8 @@ func writeQCOW2(t *testing.T, path, backing string) {
 	must.Do(t, image.SetDiskID(f, image.NewDiskID()))
 }
 
-// recordedDisk is the disk of db1, whose image has the backing file base. It is recorded as number 2 in revision 5.
+// recordedDisk is the disk of db1, whose image has the backing file base. It is recorded as number 2 in revision 5. As
+// release 0.8 has created it, it has no kept image.
 type recordedDisk struct {
 	*assignment
 	path, base string
@@ -55,6 +57,7 @@ func newRecordedDisk(t *testing.T, path string) *recordedDisk {
 	d.assignment = &assignment{
 		cluster: &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{Name: "db", Image: top}},
 		spec:    &publish.VirtualMachine{ID: 7, Name: "db1", Identity: testIdentity, NewestDisk: new(l.VirtualDisk)},
+		images:  images,
 	}
 	return d
 }

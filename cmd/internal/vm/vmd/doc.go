@@ -15,7 +15,8 @@
 //   - the state and the directory of each VM: vm.go, vm_dirs.go, dir_lock.go, former_dirs.go, links.go, pauses.go and
 //     shutdown.go
 //   - starting a VM: driver.go, qemu_driver.go, accelerator.go, scope.go, boot_files.go, seed.go and guest_files.go
-//   - disks: disk.go, disk_label.go, disk_records.go, image_check.go, retained.go and retention.go
+//   - disks: disk.go, disk_label.go, disk_records.go, retained.go and retention.go
+//   - the images of disks: kept_images.go, image_copy.go, image_keeper.go, image_check.go and background.go
 //   - VMs that the cluster has forgotten: forgotten.go
 //   - shared storage: shared_disks.go, shared_retention.go, claims.go, storage_identity.go, storage_locks.go,
 //     storage_monitor.go and storage_calls.go

@@ -27,6 +27,8 @@ type assignment struct {
 	// token is the fencing token, which identifies the host's current membership in the view. It is nil if the host's
 	// kernel cannot detect the end of the lease.
 	token *publish.Right
+	// images is the directory of the operator's images. It is set only while the VM's disk is prepared.
+	images string
 }
 
 // runningVM is a VM that a driver has started or adopted.

@@ -107,7 +107,7 @@ func (p *pass) expects(id uint64) bool {
 func (a *assignment) withoutPreviousHost() *assignment {
 	spec := *a.spec
 	spec.Disk = ""
-	return &assignment{a.cluster, &spec, a.token}
+	return &assignment{cluster: a.cluster, spec: &spec, token: a.token}
 }
 
 // needsID reports whether a forgotten VM must make way for the VM that has its ID now. A VM that has never run waits

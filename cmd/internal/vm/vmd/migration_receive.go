@@ -168,7 +168,7 @@ func (o *migrationOffer) resize(a *assignment) *assignment {
 	}
 	c := *a.cluster
 	c.CPUs, c.Memory = o.CPUs, o.MemoryBytes
-	return &assignment{&c, a.spec, a.token}
+	return &assignment{cluster: &c, spec: a.spec, token: a.token}
 }
 
 // receiveStream passes the stream to QEMU, and returns when QEMU has loaded all of it.

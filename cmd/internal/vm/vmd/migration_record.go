@@ -77,7 +77,7 @@ func findVM(d *publish.HostedDocument, clusters []publish.HostedCluster, id uint
 		c := &clusters[i]
 		for j := range c.Machines {
 			if m := &c.Machines[j]; m.ID == id && slices.Contains(c.Here, m.Name) {
-				return &assignment{c, m, cmp.Or(d.Stay, d.Right)}
+				return &assignment{cluster: c, spec: m, token: cmp.Or(d.Stay, d.Right)}
 			}
 		}
 	}

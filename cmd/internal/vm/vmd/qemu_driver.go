@@ -119,7 +119,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 	options := qemu.Options{
 		Name: m.Name, User: userOf(m.ID),
 		Kernel: p.kernel, Initrd: p.initrd, Command: p.command, Disk: p.disk, DirectIO: p.directIO, Seed: p.seed,
-		CPUs: c.CPUs, Megabytes: int(c.Memory >> 20),
+		Image: p.image, ImageFormat: p.imageFormat, CPUs: c.CPUs, Megabytes: int(c.Memory >> 20),
 		MAC: macOf(addr.Addr()), MTU: mtu, Accelerator: accel,
 	}
 	if from != nil {

@@ -178,7 +178,7 @@ func (p *pass) assignments() []*assignment {
 		c := &p.desired.Clusters[i]
 		for j := range c.Machines {
 			if spec := &c.Machines[j]; slices.Contains(c.Here, spec.Name) {
-				all = append(all, &assignment{c, spec, p.token})
+				all = append(all, &assignment{cluster: c, spec: spec, token: p.token})
 			}
 		}
 	}
@@ -254,7 +254,7 @@ func (rec *reconciler) reconcileRunning(p *pass, m *vm, a *assignment) {
 	if p.reconnected {
 		// An upgraded rollcalld may keep its leases in a different BPF map, so the fence is attached again. It keeps
 		// the VM's own token, because a closed fence must stay closed.
-		if err := rec.driver.Fence(&assignment{a.cluster, a.spec, m.token}); err != nil {
+		if err := rec.driver.Fence(&assignment{cluster: a.cluster, spec: a.spec, token: m.token}); err != nil {
 			rec.log.Error().Err(err).Str("machine", a.spec.Name).Msg("failed to update the VM's fence; keeping the previous one")
 		}
 	}

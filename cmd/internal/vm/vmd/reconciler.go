@@ -96,6 +96,7 @@ func (rec *reconciler) run(ctx context.Context) error {
 	updates := make(chan update)
 	go rec.followDaemon(ctx, updates)
 	go rec.monitorStorage(ctx)
+	go rec.keepImages(ctx)
 	go rec.watchLinks(ctx)
 	defer rec.leaveGuests(context.WithoutCancel(ctx))
 	defer rec.awaitSteps(stepLimit)

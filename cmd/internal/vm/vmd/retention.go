@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -119,11 +117,9 @@ func missingImageOf(ctx context.Context, d *retainedDisk) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, labelWait)
 	defer cancel()
-	path := d.label.Image
-	if _, err := callStorage(ctx, "image "+path, func() (fs.FileInfo, error) { return os.Stat(path) }); errors.Is(err, fs.ErrNotExist) {
-		return path
-	}
-	return ""
+	label, path := *d.label, d.Path
+	missing, _ := callStorage(ctx, "image "+label.sourceImage(), func() (string, error) { return label.missingImage(path), nil })
+	return missing
 }
 
 // ChangeDisk implements publish.DiskManager.

@@ -28,6 +28,7 @@ import (
 //	hosts/HOST             the proof that a host sees this storage (see storage_identity.go)
 //	tokens/TOKEN           the same proof, for a host that has been renamed
 //	retained/              the disks that no VM uses (see shared_retention.go)
+//	kept-images/           the images of the disks (see kept_images.go)
 //	locks/HOST             a file that the host keeps locked (see storage_locks.go)
 //
 // Every method except the paths blocks if the storage hangs, so it must run in callStorage.

@@ -115,16 +115,13 @@ func (m *vm) recordWait(why string) {
 	m.report.Why, m.retryAt = why, time.Now().Add(retryMin)
 }
 
-// These limit how long a VM waits for its image if another host could run it.
-const (
-	missingImageTimeout = 2 * time.Minute  // This allows time for a mount.
-	changedImageTimeout = 10 * time.Second // This only slows down a VM that finds the right image on no host.
-)
+// missingImageTimeout limits how long a VM waits for its image if another host could run it. It allows time for a mount.
+const missingImageTimeout = 2 * time.Minute
 
 // shouldYieldForImage reports whether a waiting VM should try another host, because this host lacks the right image and
 // holds none of the VM's data.
 func (m *vm) shouldYieldForImage(a *assignment) bool {
-	isOverdue := m.unusable != nil && m.unusable.yieldAfter > 0 && time.Since(m.report.Since) > m.unusable.yieldAfter
+	isOverdue := m.unusable != nil && m.unusable.isImage && time.Since(m.report.Since) > missingImageTimeout
 	return isOverdue && !hasDataHere(a) && !hasLocalDisk(m.dir)
 }
 
@@ -141,7 +138,7 @@ func (m *vm) reasonToWait(a *assignment, err error) string {
 			locked, oneLine(err))
 	case qemu.Locked(err):
 		return fmt.Sprintf("%s (%s)", locked, oneLine(err))
-	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errChecksumPending), errors.Is(err, errDiskInUse), errors.Is(err, errDiskRetained),
+	case errors.As(err, new(*unusableDiskError)), errors.Is(err, errImagePending), errors.Is(err, errDiskInUse), errors.Is(err, errDiskRetained),
 		errors.Is(err, errDisksUnset), errors.Is(err, errUnconfirmed), a.cluster.Image != "" && isStorageFault(err):
 		return err.Error()
 	}

@@ -57,6 +57,12 @@ func domainXML(dir string, id rpc.UUID, o *qemu.Options, device string) (string,
 		if o.DirectIO {
 			own.Driver.Cache = "none"
 		}
+		if o.Image != "" {
+			own.BackingStore = &xml.DomainDiskBackingStore{
+				Format: &xml.DomainDiskFormat{Type: string(o.ImageFormat)},
+				Source: &xml.DomainDiskSource{File: &xml.DomainDiskSourceFile{File: o.Image}},
+			}
+		}
 		d.Devices.Disks = append(d.Devices.Disks, own)
 	}
 	if o.Seed != "" {

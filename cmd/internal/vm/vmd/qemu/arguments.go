@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
+
+	"rollcall/cmd/internal/vm/image"
 )
 
 // Options describes a VM. Relative paths refer to the VM's directory, and Start gives those files to User.
@@ -25,6 +27,10 @@ type Options struct {
 	Padded    bool // Padded adds a little memory, to avoid the bug that migrate_padding.go describes.
 	MAC       net.HardwareAddr
 	MTU       int // MTU is the MTU of the network interface if that is below 1500, and otherwise 0.
+
+	// Image, if not empty, is opened instead of the image that Disk names. It has the format ImageFormat.
+	Image       string
+	ImageFormat image.Format
 
 	// DirectIO makes QEMU bypass the host's page cache for Disk. A network file system reports that it is full only
 	// when the cache is flushed. The cached writes are lost by then, so QEMU fails every later flush until it exits
@@ -87,10 +93,14 @@ func (o *Options) arguments() []string {
 		args = append(args, "-initrd", o.Initrd)
 	}
 	if o.Disk != "" {
-		args = append(args, drive("disk", "qcow2", o.Disk, false, o.DirectIO)...)
+		disk := blockNode(image.QCOW2, o.Disk, false, o.DirectIO)
+		if o.Image != "" {
+			disk["backing"] = blockNode(o.ImageFormat, o.Image, true, false)
+		}
+		args = append(args, drive("disk", disk)...)
 	}
 	if o.Seed != "" {
-		args = append(args, drive("seed", "raw", o.Seed, true, false)...)
+		args = append(args, drive("seed", blockNode(image.Raw, o.Seed, true, false))...)
 	}
 	if o.MAC != nil {
 		card := map[string]any{"driver": "virtio-net-pci", "netdev": "net", "romfile": "", "mac": o.MAC.String()}
@@ -111,12 +121,18 @@ func (o *Options) CommandLine() string {
 	return "console=ttyS0 panic=-1 net.ifnames=0 " + clock + " " + o.Command
 }
 
-// drive returns the arguments that add a virtio disk. Blocks that the guest discards are freed on the host. A
-// failed write pauses the VM. By default, QEMU does that only for ENOSPC, and passes an exceeded quota on to the guest.
-func drive(name, format, path string, readOnly, direct bool) []string {
+// blockNode returns QEMU's description of a disk file. Blocks that the guest discards are freed on the host.
+func blockNode(format image.Format, path string, readOnly, direct bool) map[string]any {
 	file := map[string]any{"driver": "file", "filename": path, "read-only": readOnly, "discard": "unmap", "cache": map[string]any{"direct": direct}}
+	return map[string]any{"driver": format, "file": file, "read-only": readOnly, "discard": "unmap"}
+}
+
+// drive returns the arguments that add a result of blockNode as a virtio disk. A failed write pauses the VM. By default,
+// QEMU does that only for ENOSPC, and passes an exceeded quota on to the guest.
+func drive(name string, node map[string]any) []string {
+	node["node-name"] = name
 	return []string{
-		"-blockdev", toJSON(map[string]any{"node-name": name, "driver": format, "file": file, "read-only": readOnly, "discard": "unmap"}),
+		"-blockdev", toJSON(node),
 		"-device", toJSON(map[string]any{"driver": "virtio-blk-pci", "drive": name, "werror": "stop"}),
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/cmd/internal/vm/image"
 )
 
@@ -47,6 +49,23 @@ func CreateDisk(ctx context.Context, path, from, id string, size uint64, user ui
 	err = errors.Join(f.Chmod(0o600), f.Chown(int(user), int(user)), os.Link(temp, path))
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create disk: %w", err)
+	}
+	return nil
+}
+
+// SetImage makes the disk at path name another file as its image, which must have the same content and format. It fails
+// if any process has locked the disk.
+func SetImage(path, name string) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return fmt.Errorf("change the image of a disk: %w", err)
+	}
+	defer f.Close()
+	if err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err == nil {
+		err = image.SetBacking(f, name)
+	}
+	if err != nil {
+		return fmt.Errorf("change the image of the disk %s: %w", path, err)
 	}
 	return nil
 }
