@@ -11,23 +11,15 @@ purge() {
 	[ -L "$1" ] || rmdir "$1" 2>/dev/null || echo "rollcall: keeping $1, which is a mount point or contains other files" >&2
 }
 
-# purge_vms DIRECTORY deletes what rollcall-vmd has created. The rules are those of vm_dirs.go in package vmd.
-purge_vms() {
+# purge_vm_dir DIRECTORY deletes the files of rollcall-vmd, unless a VM or a disk is left. Those may need all of them.
+purge_vm_dir() {
 	[ -d "$1" ] || return 0
-	find "$1/" -mindepth 1 -maxdepth 1 -type d -user "$(id -u)" -regextype posix-extended \
-		-regex '.*/([a-z][a-z0-9-]*[0-9]\.[1-9][0-9]*|try\.0)' | while read -r vm; do
-		name=$(cat "$vm/rollcall-vm" 2>/dev/null) || true
-		[ -n "$name" ] || name=$(LC_ALL=C grep -saoE '"rollcall-[0-9]+","local-hostname":"[a-z0-9-]+"' "$vm/seed.iso" |
-			sed -nE '1s/"rollcall-([0-9]+)".*:"(.*)"/\2.\1/p')
-		if [ -n "$name" ]; then
-			[ "$name" = "${vm##*/}" ] || continue
-		else
-			[ "$(stat -c %A "$vm" | tr s x)" = drwx--x--x ] || continue
-		fi
-		purge "$vm" 'rollcall-vm|right|ahead|anew|used|migration|identity|description|initrd|disk\.qcow2|disk\.qcow2\.json|seed\.iso|monitor|qmp|said|process|device|console|console\.[0-9]+|disk\.qcow2\.new[0-9]*|\.(process|migration|description|disk\.qcow2\.json)\.[0-9]+'
-	done
-	purge "$1/retained" '\.?[a-z][a-z0-9-]*\.[0-9]+\.[0-9]+\.[0-9a-f]{8}\.qcow2(\.json(\.[0-9]+)?)?'
-	purge "$1" '\.?(shared-storage|local-locks|vm-dirs\.json)(\.[0-9]+)?|rollcall-vmd\.lock'
+	left=$(find "$1/" -mindepth 1 -maxdepth 1 -type d)
+	if [ -n "$left" ]; then
+		echo "rollcall: keeping $1, which may contain the disks of VMs" >&2
+	else
+		purge "$1" '\.?(shared-storage|local-locks|vm-dirs\.json)(\.[0-9]+)?|rollcall-vmd\.lock'
+	fi
 }
 
 case $1 in
@@ -47,7 +39,7 @@ purge)
 	purge "$root/etc/rollcall" 'rollcall\.toml|slurm\.toml|cluster\.key'
 	state='(record|former-record|reserved|identity|founders|rosters|departures|expected|left|since|vm-dirs)\.json|events\.jsonl|instance|lock|returned-vm-[0-9]+'
 	purge "$root/var/lib/rollcall" "$state|\.($state)\.[0-9]+"
-	purge_vms "$root/var/lib/rollcall-vmd"
+	purge_vm_dir "$root/var/lib/rollcall-vmd"
 	# systemd-sysusers creates a local group with an ID below 1000. Any other group of that name is the site's.
 	[ -n "$root" ] || ! getent -s files group rollcall | grep -qE '^rollcall:[^:]*:[0-9]{1,3}:' || groupdel rollcall || true
 	;;
