@@ -3,7 +3,7 @@
 // Usage:
 //
 //	rollcall-vmd [--config FILE]        run the service
-//	rollcall-vmd end [--config FILE]    power off all VMs on this host
+//	rollcall-vmd end [--config FILE]    shut down all VMs on this host
 //
 // The service gets its assignments from the local rollcalld. It is a separate process because VMs must not inherit
 // rollcalld's real-time priority, locked memory or sandbox. VMs keep running while either service restarts.

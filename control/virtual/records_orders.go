@@ -152,9 +152,8 @@ func (r *Record) apply(o *Order, m *Machine) {
 			r.Marks |= MarkQueued
 		}
 	case OrderStop:
-		if r.Marks &^= MarkReplace; m.Host != "" {
-			r.Shutdown = uint32(o.Count)
-		}
+		r.Marks &^= MarkReplace
+		r.Shutdown = uint32(o.Count) // Even a VM without a host may still run on one that is out of the view.
 	case OrderRestore:
 		r.Shutdown, r.Marks = 0, r.Marks&^marksOfPlace|MarkRestoring
 	case OrderMove:

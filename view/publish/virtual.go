@@ -142,7 +142,7 @@ type VirtualMachine struct {
 	// Since is when the VM entered State.
 	Since  time.Time `json:"since,omitzero"`
 	Starts int       `json:"starts,omitempty"`
-	// Why explains why the VM is not running or its daemon does not respond. It can include the last console output.
+	// Why explains why the VM is not running or its daemon does not respond. It never includes console output.
 	Why string `json:"why,omitempty"`
 	// Anew is the reason for the VM's last restart, if it was restarted.
 	Anew string `json:"anew,omitempty"`

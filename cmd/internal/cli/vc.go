@@ -123,14 +123,13 @@ func (a *app) vcShowCommand() *cobra.Command {
 		Use:   "show NAME",
 		Short: "Show the VMs of a virtual cluster, or one VM",
 		Long: `Show the VMs of a virtual cluster, with the host and the state of each. VIEW is the epoch that the
-VM's own daemon holds. WHY explains why a VM is not running. If its daemon does not answer, WHY is
-the last line on its console.
+VM's own daemon holds. WHY explains why a VM is not running.
 
 -o wide adds the number of starts, the number of frames dropped because of a spoofed source address
 (up to a minute old), and RESTART, which is the reason for the last restart.
 
-Given the name of a VM, show all its details, including its disk, the image on which that depends,
-and more of its last console output.`,
+Given the name of a VM, show all its details, including its disk and the image from which that was
+created. rollcall vc console --log prints its console output.`,
 		Example:           "  rollcall vc show mpi\n  rollcall vc show mpi --watch\n  rollcall vc show mpi3",
 		SuggestFor:        []string{"status", "info"},
 		Args:              exactly(1),

@@ -199,11 +199,12 @@ func (a *app) noteWaits(ctx context.Context, list string) {
 
 func (a *app) vcStopCommand() *cobra.Command {
 	var limit time.Duration
-	c := a.vcNamesCommand("stop", "Power off VMs and keep their disks", "'mpi[3-5]'")
+	c := a.vcNamesCommand("stop", "Shut VMs down and keep their disks", "'mpi[3-5]'")
 	c.Long += `
 
-With --shutdown, each guest is first asked to shut down, as if its power button were pressed. The
-command does not wait for that. Repeat it without the flag to power the VMs off immediately.`
+Each guest is asked to shut down, as if its power button were pressed, and is powered off if it
+does not finish in time. The command does not wait for that. Repeat it with --shutdown 0 to power
+the VMs off immediately. A VM that you start meanwhile finishes its shutdown first.`
 	c.Example += "\n  rollcall vc stop db --shutdown 2m"
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if limit < 0 || limit > config.MaxShutdownTimeout {
@@ -213,7 +214,7 @@ command does not wait for that. Repeat it without the flag to power the VMs off 
 		return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "stop", Names: args[0], Count: seconds},
 			"rollcall vc list shows what is running")
 	}
-	c.Flags().DurationVar(&limit, "shutdown", 0, "give the guests this `DURATION` to shut down before they are powered off")
+	c.Flags().DurationVar(&limit, "shutdown", config.DefaultShutdownTimeout, "give the guests this `DURATION` to shut down; 0 powers them off")
 	return c
 }
 
@@ -256,7 +257,7 @@ func (a *app) submitVMRequest(ctx context.Context, o publish.VirtualOrder) error
 	return err
 }
 
-// lastLine returns the last line of console output without control characters, so that it fits in a table.
+// lastLine returns the last line of a reason without control characters, so that it fits in a table.
 func lastLine(output string) string {
 	output = strings.TrimSpace(output)
 	output = output[strings.LastIndexByte(output, '\n')+1:]

@@ -25,7 +25,8 @@ func (a *app) vcConsoleCommand() *cobra.Command {
 		Short:      "Connect to the serial console of a VM",
 		Long: `Connect to the serial console of a VM on any host, starting with its recent output. Press Ctrl+] to
 disconnect. The session also ends if the VM stops or moves to another host. Several users can be
-connected at the same time.
+connected at the same time. The output includes that of the previous run if the VM has exited by
+itself, and remains available if the VM has failed.
 
 Only root and the group named by consoles in [virtual] may use it, because console access can give
 full control of the VM. If standard input is not a terminal, the command keeps printing after the

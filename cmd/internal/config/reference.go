@@ -568,9 +568,11 @@ var virtualKeys = []key[Virtual]{{
 		VM has run with a newer one or was removed. A longer time gives you longer to run rollcall vc disks restore, and uses more disk
 		space. A change also applies to disks that are already retained.`},
 }, {
-	Name:  "shutdown_timeout",
-	field: durationField(func(v *Virtual) *time.Duration { return &v.ShutdownTimeout }, 0, MaxShutdownTimeout),
-	doc: KeyDoc{Type: "duration", Default: "`0s`, so guests are powered off", Limits: "at most 1h", Text: `How long a host that
-		systemd shuts down waits for its guests to shut down first. A guest that ignores the request delays the host by that time.
-		If systemd does not confirm the shutdown within 10 s, rollcall-vmd logs a warning and the guests lose power.`},
+	Name:    "shutdown_timeout",
+	field:   durationField(func(v *Virtual) *time.Duration { return &v.ShutdownTimeout }, 0, MaxShutdownTimeout),
+	initial: DefaultShutdownTimeout,
+	doc: KeyDoc{Type: "duration", Limits: "at most 1h", Text: `How long guests get to shut down when their host shuts down,
+		when the package is removed, and when a VM with a disk is removed. A guest that ignores the request causes a delay of
+		that length. With 0s, guests are powered off, and lose the data that they have not written yet.
+		If systemd does not confirm a host's shutdown within 10 s, rollcall-vmd logs a warning and the guests lose power.`},
 }}

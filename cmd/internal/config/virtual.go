@@ -42,7 +42,8 @@ type Virtual struct {
 
 	// RetainDisks is how long a host keeps a disk whose VM has a newer one or was removed. 0 means forever.
 	RetainDisks time.Duration
-	// ShutdownTimeout is how long guests get to shut down when their host does. With 0, they are powered off.
+	// ShutdownTimeout is how long guests get to shut down when their host does, or when their VMs are removed.
+	// With 0, they are powered off.
 	ShutdownTimeout time.Duration
 
 	hosts string         // hosts is the unexpanded hostlist.
@@ -55,8 +56,11 @@ const (
 	maxRetainDisks     = 365 * 24 * time.Hour
 )
 
-// MaxShutdownTimeout limits the time that guests get to shut down.
-const MaxShutdownTimeout = virtual.ShutdownMax * time.Second
+// The default and the maximum of the time that guests get to shut down.
+const (
+	DefaultShutdownTimeout = time.Minute
+	MaxShutdownTimeout     = virtual.ShutdownMax * time.Second
+)
 
 // VirtualGracePeriod returns how long a host must be out of the view before its VMs start without their disks.
 func (c *Config) VirtualGracePeriod() time.Duration {

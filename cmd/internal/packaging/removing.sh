@@ -45,9 +45,12 @@ done
 [ -n "$units" ] || exit 0
 systemctl --quiet disable $units
 if systemd_runs; then
+	# VMs outlive their service. Their guests shut down before the node leaves, while they still have their network.
+	case $units in *rollcall-vmd.service*) systemctl stop rollcall-vmd.service ;; esac
+	# The limit exceeds the longest shutdown_timeout. The command fails on a node that is no VM host.
+	timeout 3720 rollcall-vmd end 2>/dev/null || true
 	! echo "$service" | grep -qxE 'ActiveState=(active|reloading)' || rollcall leave --until-start -t 10s || true
 	systemctl stop $units
-	timeout 60 rollcall-vmd end 2>/dev/null || true # VMs outlive the service. Most nodes have none.
 	systemctl kill --signal=KILL rollcall-vmd 'rollcall-vm-*.scope' 2>/dev/null || true
 	rollcall detach --all
 	rm -rf --one-file-system /run/rollcall

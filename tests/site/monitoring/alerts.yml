@@ -387,7 +387,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
               summary: "tofu: 1 VMs of mpi are running but are not in its view"
-              description: "Run rollcall vc show mpi for their names and their last console output."
+              description: "Run rollcall vc show mpi for their names and reasons."
 
   - name: a finding lasts across a change of leader, one is brief, and one concerns a node under repair
     interval: 1m

@@ -4,11 +4,15 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/view/publish"
 )
 
 // typeLine opens a VM's console, types a line, and returns when the guest has echoed it. It repeats the line, because a
@@ -89,4 +93,42 @@ func TestConsole(t *testing.T) {
 		t.Errorf("unexpected console output until the VM was deleted: %q", output)
 	}
 	h.awaitCleanup()
+}
+
+// startConsoleHost starts a lab in which n02 runs the VM db1 from the given boot sector. Commands run on n01.
+func startConsoleHost(t *testing.T, code string) *host {
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 2, VMHosts: []string{"n02"}})
+	h.must(os.WriteFile(filepath.Join(h.images, "guest"), bootImage(code), 0o644))
+	h.startVMD("n02")
+	h.rollcall("vc", "create", "db", "--image", "guest", "--memory", "32M")
+	return h
+}
+
+// expectNotInStatus checks that no node shows text in the status, which every user can read.
+func (h *host) expectNotInStatus(text string) {
+	h.Helper()
+	for _, n := range h.lab.Nodes() {
+		status := runOn(h.T, h.lab, n.Name, "rollcall vc show db -o json; rollcall status -o json; rollcall events -o json; true")
+		if strings.Contains(status, text) || !strings.Contains(status, `"db1"`) {
+			h.Errorf("%s shows %q, or lacks the VM: %s", n.Name, text, status)
+		}
+	}
+}
+
+func TestStatusShowsNoConsoleOutput(t *testing.T) {
+	h := startConsoleHost(t, bootCounter)
+	h.awaitOutput("db", "boot 1")
+	h.awaitCluster("the status names the console", "db", func(c *publish.VirtualCluster) bool {
+		return strings.Contains(c.Machines[0].Why, "see rollcall vc console")
+	})
+	h.expectNotInStatus("boot 1")
+}
+
+func TestConsoleOfFailedVM(t *testing.T) {
+	h := startConsoleHost(t, rebootLoader)
+	h.awaitCluster("the VM has exited, and its output can be read", "db", func(c *publish.VirtualCluster) bool {
+		m := c.Machines[0]
+		return strings.Contains(m.Why, "see rollcall vc console db1 --log") && strings.Contains(h.outputOf("db1"), "no system here")
+	})
+	h.expectNotInStatus("no system here")
 }

@@ -49,7 +49,7 @@ func TestDiskPersists(t *testing.T) {
 	h.rollcall("vc", "create", "marks", "--image", "empty.img", "--disk", "1G", "--kernel", "vmlinuz", "--initrd", "marking.img", "--memory", "512M")
 	h.rollcall("vc", "create", "bare", "--image", "disk,1.img", "--memory", "64M")
 	h.awaitCluster("the boot loader's message is reported", "bare", func(c *publish.VirtualCluster) bool {
-		return c.Machines[0].State == publish.MachineFailed && strings.Contains(c.Machines[0].Why, "no system here")
+		return c.Machines[0].State == publish.MachineFailed && strings.Contains(h.outputOf("bare1"), "no system here")
 	})
 	h.rollcall("vc", "delete", "bare")
 	c := h.awaitCluster("the VM has found its mark on the disk", "marks", hasViewOf(1))
@@ -62,7 +62,7 @@ func TestDiskPersists(t *testing.T) {
 			t.Errorf("after %s, the VM was started %d times, so its disk was new", after, c.Machines[0].Starts)
 		}
 	}
-	h.rollcall("vc", "stop", "marks")
+	h.rollcall("vc", "stop", "marks", "--shutdown", "0")
 	h.awaitCluster("the VM has stopped", "marks", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachineStopped && c.Machines[0].Disk == h.name
 	})

@@ -15,15 +15,18 @@ import (
 )
 
 // bootCounter is a boot sector that counts its boots in the second sector of the disk, and prints "boot N". The
-// number therefore shows which disk a guest has, and whether it was rebooted.
-const bootCounter = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es,ax
+// number therefore shows which disk a guest has, and whether it was rebooted. It obeys the power button.
+const bootCounter = countBoot + obeyPowerButton
+
+// countBoot is the first part of bootCounter.
+const countBoot = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es,ax
 	"\xb8\x01\x02\xb9\x02\x00\x30\xf6\xbb\x00\x7e\xcd\x13" + // int 0x13: read sector 2 to 0x7e00
 	"\xfe\x06\x00\x7e" + // inc byte [0x7e00]
 	"\xb8\x01\x03\xcd\x13" + // int 0x13: write it back
 	"\xfa\xa0\x00\x7e\x00\x06\x38\x7c" + // cli; mov al,[0x7e00]; add [digit],al
 	"\xbe\x33\x7c\xba\xf8\x03" + // mov si,text; mov dx,0x3f8
 	"\xac\xee\x84\xc0\x75\xfa" + // next: lodsb; out dx,al; test al,al; jnz next
-	"\xf4\xeb\xfd" + // idle: hlt; jmp idle
+	"\xeb\x0a\x90" + // jmp past the text; nop
 	"boot 0\r\n\x00"
 
 // TestLocalDiskSurvivesOutages follows one VM with a local disk through a short outage of its host, a long outage under
@@ -104,10 +107,8 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 // awaitBoot waits until db1 runs and has printed its boot count, and checks the host and the count.
 func (h *host) awaitBoot(after, host string, count int) publish.VirtualMachine {
 	h.Helper()
-	m := h.awaitCluster("db1 runs after "+after, "db", func(c *publish.VirtualCluster) bool {
-		return c.Machines[0].State == publish.MachineRuns && strings.Contains(c.Machines[0].Why, "boot ")
-	}).Machines[0]
-	if m.Host != host || !strings.Contains(m.Why, fmt.Sprintf("boot %d", count)) {
+	m := h.awaitOutput("db", "boot ")
+	if m.Host != host || !strings.Contains(h.outputOf("db1"), fmt.Sprintf("boot %d", count)) {
 		h.Fatalf("after %s, db1 should be in boot %d on %s: %+v", after, count, host, m)
 	}
 	return m

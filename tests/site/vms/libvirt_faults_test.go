@@ -39,7 +39,7 @@ func (l *libvirt) processesOf(name string) (pids []int) {
 // expectCleanStop stops the VM of a virtual cluster, and checks that the host releases it only after its process.
 func (l *libvirt) expectCleanStop(name string) {
 	l.Helper()
-	l.rollcall("vc", "stop", name)
+	l.rollcall("vc", "stop", name, "--shutdown", "0")
 	l.awaitCluster("the VM is released", name, isReleased)
 	if pids := l.processesOf(name + "1"); pids != nil {
 		l.Errorf("the host has released the VM, but its processes %v are running", pids)
@@ -141,7 +141,7 @@ func TestLibvirtCanceledStartSparesOtherVMs(t *testing.T) {
 		}
 		return ""
 	})
-	l.rollcall("vc", "stop", "polite")
+	l.rollcall("vc", "stop", "polite", "--shutdown", "0")
 	time.Sleep(5 * time.Second) // rollcall-vmd cancels an obsolete start after 3 s.
 	l.must(os.WriteFile(l.root+"/run/libvirt/continue", nil, 0o644))
 	l.awaitOutput("deaf", "boot ")

@@ -196,10 +196,12 @@ func TestLibvirt(t *testing.T) {
 	l.rollcall("vc", "delete", "mpi")
 
 	l.createShutdownGuests()
-	l.rollcall("vc", "stop", "polite", "--shutdown", "1h")
+	l.rollcall("vc", "stop", "polite")
 	if l.awaitCluster("it has shut down", "polite", isReleased); !l.hasShutDown() {
 		t.Error("the guest was powered off")
 	}
+	l.rollcall("vc", "stop", "deaf", "--shutdown", "0")
+	l.awaitCluster("it is off", "deaf", isReleased)
 	l.rollcall("vc", "delete", "polite,deaf")
 	l.awaitCleanup()
 	if left := l.virsh("list", "--all", "--name"); strings.TrimSpace(left) != "" {

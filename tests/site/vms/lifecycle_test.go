@@ -45,7 +45,7 @@ func TestVMLifecycle(t *testing.T) {
 	h.rollcall("vc", "create", "dead", "--kernel", "vmlinuz", "--memory", "256M")
 	first := h.awaitCluster("the VM's own daemon has a view", "mpi", hasViewOf(1))
 	h.awaitCluster("the VM without a root file system reports its panic", "dead", func(c *publish.VirtualCluster) bool {
-		return c.Machines[0].State == publish.MachineFailed && strings.Contains(c.Machines[0].Why, "Kernel panic")
+		return c.Machines[0].State == publish.MachineFailed && strings.Contains(c.Machines[0].Why, "kernel panic")
 	})
 	h.rollcall("vc", "delete", "dead")
 

@@ -22,7 +22,8 @@ import (
 
 var markerPattern = regexp.MustCompile(`MARK([A-P]{8})`)
 
-// markerGuest is a boot sector that writes a marker to the second sector, unless that has one.
+// markerGuest is a boot sector that writes a marker to the second sector, unless that has one. It obeys the power
+// button.
 const markerGuest = "\x31\xc0\x8e\xd8\x8e\xc0\xfc" + // xor ax,ax; mov ds,ax; mov es,ax; cld
 	"\xb8\x01\x02\xb9\x02\x00\x30\xf6\xbb\x00\x7e\xcd\x13" + // int 0x13: read sector 2 to 0x7e00
 	"\x80\x3f\x00\x75\x29" + // cmp byte [bx],0; jne idle
@@ -32,7 +33,7 @@ const markerGuest = "\x31\xc0\x8e\xd8\x8e\xc0\xfc" + // xor ax,ax; mov ds,ax; mo
 	"\x88\xd0\x24\x0f\x04\x41\xaa" + // next: mov al,dl; and al,15; add al,'A'; stosb
 	"\x66\xc1\xea\x04\xe2\xf3" + // shr edx,4; loop next
 	"\x5a\xb8\x01\x03\xb9\x02\x00\xcd\x13" + // pop dx; int 0x13: write the sector
-	"\xfa\xf4\xeb\xfd" // idle: cli; hlt; jmp back
+	obeyPowerButton // idle
 
 // markerImage returns an image with markerGuest. Images with different versions have different contents.
 func markerImage(version int) []byte {
@@ -148,5 +149,8 @@ func serveMonitor(conn io.ReadWriteCloser) {
 			answer = object{"id": command.ID, "return": result}
 		}
 		_ = out.Encode(answer) // The next read notices a closed connection.
+		if command.Execute == "system_powerdown" {
+			os.Exit(0)
+		}
 	}
 }

@@ -20,9 +20,6 @@ func TestMigrationPreservesGuest(t *testing.T) {
 	l.finishMove()
 	l.expectOutcome(number, publish.MigrationMoved, "")
 	l.expectSameGuest()
-	if m := l.await("the console has been polled", func(m *publish.VirtualMachine) bool { return m.Why != "" }); !strings.Contains(m.Why, "hidden") {
-		t.Errorf("the status shows private console output after the migration: %q", m.Why)
-	}
 	if nodes := l.qmp(`"execute":"query-named-block-nodes"`); !strings.Contains(nodes, `"direct": true`) {
 		t.Errorf("QEMU writes to the shared disk through the page cache: %s", nodes)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
@@ -26,6 +27,13 @@ const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov 
 	"\x5a\xb8\x01\x03\xb9\x02\x00\x30\xf6\xbb\x00\x7d\xcd\x13" + // pop dx; int 0x13: write 0x7d00 to sector 2
 	"\xba\x04\x06\xb8\x00\x20\xef\xf4" // mov dx,PM1_CNT; mov ax,SLP_EN; out dx,ax; hlt
 
+// obeyPowerButton is the end of a boot sector that powers off at the first press of the button, as acpiGuest does at the
+// second.
+const obeyPowerButton = "\xba\x02\x06\xb8\x00\x01\xef\xba\x00\x06\xfb\xf4\xed\xf6\xc4\x01\x74\xf8\xba\x04\x06\xb8\x00\x20\xef\xf4"
+
+// deafGuest is like bootCounter, but ignores the power button.
+const deafGuest = countBoot + "\xf4\xeb\xfd" // idle: hlt; jmp idle
+
 // startShutdownHost starts a host with the VM polite1, which obeys the power button, and deaf1, which ignores it.
 func startShutdownHost(t *testing.T) *host {
 	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
@@ -37,7 +45,7 @@ func startShutdownHost(t *testing.T) *host {
 // createShutdownGuests creates the VMs of startShutdownHost, and waits until they have booted.
 func (h *host) createShutdownGuests() {
 	h.Helper()
-	for name, code := range map[string]string{"polite": acpiGuest, "deaf": bootCounter} {
+	for name, code := range map[string]string{"polite": acpiGuest, "deaf": deafGuest} {
 		image := make([]byte, 1<<20)
 		copy(image, code)
 		copy(image[510:], "\x55\xaa")
@@ -49,11 +57,21 @@ func (h *host) createShutdownGuests() {
 	}
 }
 
-func (h *host) awaitOutput(name, output string) {
+// awaitOutput waits until the first VM of a virtual cluster runs and has printed output, and returns that VM.
+func (h *host) awaitOutput(name, output string) publish.VirtualMachine {
 	h.Helper()
-	h.awaitCluster(name+" prints "+output, name, func(c *publish.VirtualCluster) bool {
-		return c.Machines[0].State == publish.MachineRuns && strings.Contains(c.Machines[0].Why, output)
-	})
+	return h.awaitCluster(name+" prints "+output, name, func(c *publish.VirtualCluster) bool {
+		return c.Machines[0].State == publish.MachineRuns && strings.Contains(h.outputOf(c.Machines[0].Name), output)
+	}).Machines[0]
+}
+
+// outputOf returns the recent console output of a VM, or "" if it has no console.
+func (h *host) outputOf(machine string) string {
+	output, err := h.run(labtest.Command("rollcall"), "vc", "console", machine, "--log", "-t", "10s")
+	if err != nil {
+		return ""
+	}
+	return output
 }
 
 // diskOf returns the contents of a VM's disk file.
@@ -71,19 +89,19 @@ func isReleased(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "
 
 func TestStopShutsGuestsDown(t *testing.T) {
 	h := startShutdownHost(t)
-	h.rollcall("vc", "stop", "polite")
+	h.rollcall("vc", "stop", "polite", "--shutdown", "0")
 	if h.awaitCluster("it is off", "polite", isReleased); h.hasShutDown() {
-		t.Fatal("a plain stop has asked the guest to shut down")
+		t.Fatal("--shutdown 0 has asked the guest to shut down")
 	}
 	h.rollcall("vc", "start", "polite")
 	h.awaitOutput("polite", "up!")
-	h.rollcall("vc", "stop", "polite,deaf", "--shutdown", "1h")
+	h.rollcall("vc", "stop", "polite,deaf")
 	if h.awaitCluster("it has shut down", "polite", isReleased); !h.hasShutDown() {
 		t.Error("the guest was powered off")
 	}
 	h.awaitOutput("deaf", "boot 1")
-	h.rollcall("vc", "stop", "deaf")
-	h.awaitCluster("a plain stop has ended the wait", "deaf", isReleased)
+	h.rollcall("vc", "stop", "deaf", "--shutdown", "0")
+	h.awaitCluster("--shutdown 0 has ended the wait", "deaf", isReleased)
 	h.rollcall("vc", "start", "deaf")
 	h.awaitOutput("deaf", "boot 2")
 	began := time.Now()
@@ -93,11 +111,38 @@ func TestStopShutsGuestsDown(t *testing.T) {
 	}
 }
 
+// startPoliteHost is like startShutdownHost, but deaf1 is stopped.
+func startPoliteHost(t *testing.T) *host {
+	h := startShutdownHost(t)
+	h.rollcall("vc", "stop", "deaf", "--shutdown", "0")
+	h.awaitCluster("it is off", "deaf", isReleased)
+	return h
+}
+
+func TestRemovalShutsGuestsDown(t *testing.T) {
+	h := startPoliteHost(t)
+	path := filepath.Join(t.TempDir(), "polite.toml")
+	h.must(os.WriteFile(path, []byte("name = \"polite\"\ncount = 0\n"), 0o644))
+	h.rollcall("vc", "apply", path)
+	data, err := os.ReadFile(h.awaitRetained(h.name)[0].Path)
+	if err != nil || strings.Count(string(data), "\x55\xaa") < 2 {
+		t.Errorf("the retained disk is that of a guest that was powered off: %v", err)
+	}
+}
+
+func TestEndShutsGuestsDown(t *testing.T) {
+	h := startPoliteHost(t)
+	h.must(h.lab.StopVMD(h.name))
+	h.mustRun(labtest.Command("rollcall-vmd"), "end", "--config", h.lab.Nodes()[0].Config())
+	if !h.hasShutDown() {
+		t.Error("the guest was powered off")
+	}
+}
+
 func TestStoppingHostShutsGuestsDown(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	h := startShutdownHost(t)
-	h.restartVMDWith(h.name, `shutdown_timeout = "6s"`)
+	h := startPoliteHost(t)
 	for _, state := range []string{"running", "stopping"} {
 		h.must(os.WriteFile(dir+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755))
 		h.awaitVMD()

@@ -79,7 +79,7 @@ func (h *host) awaitStart(count int) publish.VirtualMachine {
 	want := fmt.Sprintf("boot %d", count)
 	return h.awaitCluster("the VM prints "+want, "db", func(c *publish.VirtualCluster) bool {
 		m := c.Machines[0]
-		return m.State == publish.MachineRuns && strings.Contains(m.Why, want) && (count > 1 || m.Next != "")
+		return m.State == publish.MachineRuns && strings.Contains(h.outputOf("db1"), want) && (count > 1 || m.Next != "")
 	}).Machines[0]
 }
 

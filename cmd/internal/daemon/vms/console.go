@@ -20,7 +20,11 @@ func (s *Hosting) Console(ctx context.Context, machine string) (io.ReadWriteClos
 		return nil, fmt.Errorf("that is the name of a virtual cluster: name one of its VMs, such as %s1", machine)
 	case m == nil:
 		return nil, errors.New("no such VM: rollcall vc list shows the virtual clusters")
-	case m.Host == "" || m.Stopped:
+	case m.Stopped && m.Failed.Last == s.Config.Node: // The host that gave the VM up remembers its last output.
+		return s.ConsoleHere(ctx, machine)
+	case m.Stopped && m.Failed.Last != "":
+		return s.failedConsole(ctx, machine, m.Failed.Last)
+	case m.Host == "":
 		return nil, fmt.Errorf("the VM is not running: rollcall vc show %s shows why", machine)
 	case m.Host == s.Config.Node:
 		return s.ConsoleHere(ctx, machine)
@@ -31,6 +35,14 @@ func (s *Hosting) Console(ctx context.Context, machine string) (io.ReadWriteClos
 		}
 		return s.closeOnMove(console, machine, m.Host), nil
 	}
+}
+
+// failedConsole connects to the console of a VM on the host that has given the VM up.
+func (s *Hosting) failedConsole(ctx context.Context, machine, host string) (io.ReadWriteCloser, error) {
+	if in := s.Installed(); in == nil || !isMember(in.Cluster.Top, host) {
+		return nil, fmt.Errorf("the VM is not running, and its last host %s is out of the view", host)
+	}
+	return s.AskConsole(ctx, s.DaemonOf(host).RPC, machine)
 }
 
 // ConsoleHere connects to the console of a VM on this host.

@@ -18,17 +18,13 @@ import (
 	"rollcall/view/publish"
 )
 
-// explainSilence returns a note, with the last console output, for a running VM whose own rollcalld does not answer. It
-// returns "" if that rollcalld has answered.
+// explainSilence returns a note for a running VM whose own rollcalld does not answer, and "" if it has answered. The note
+// replaces the reason in the report, which holds console output if rollcall-vmd is of release 0.8 or older.
 func explainSilence(r *publish.MachineReport) string {
-	why := "rollcalld in the VM is not responding yet"
-	switch {
-	case r.Holds != nil:
+	if r.Holds != nil {
 		return ""
-	case r.Why != "":
-		why += "; last console output:\n" + r.Why
 	}
-	return why
+	return "rollcalld in the VM is not responding yet; see rollcall vc console"
 }
 
 // guestQuery is a query to the rollcalld inside a VM. An emulated VM can take seconds to answer, so a caller that stops

@@ -184,8 +184,7 @@ func TestMachinesWithoutGroup(t *testing.T) {
 func TestExplainSilence(t *testing.T) {
 	for want, r := range map[string]publish.MachineReport{
 		"": {Why: "mpi1 login:", Holds: &publish.Verdict{Epoch: 4}},
-		"rollcalld in the VM is not responding yet":                                            {},
-		"rollcalld in the VM is not responding yet; last console output:\nNo bootable device.": {Why: "No bootable device."},
+		"rollcalld in the VM is not responding yet; see rollcall vc console": {Why: "No bootable device."},
 	} {
 		if got := explainSilence(&r); got != want {
 			t.Errorf("%+v: %q, want %q", r, got, want)

@@ -25,7 +25,7 @@ const (
 
 var (
 	// machinesQuery asks for the status of the VMs in a scope. Its response has room for a few thousand VMs with their
-	// last console output.
+	// reasons.
 	machinesQuery = rpc.Query[rpc.Scope, []publish.MachineReport]{
 		Path: "/rpc/v1/machines", ResponseMax: 16 << 20, Params: rpc.Scope.Params, Parse: rpc.ScopeOf,
 	}

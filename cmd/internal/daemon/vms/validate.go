@@ -117,7 +117,7 @@ func checkBootFiles(images string, isHost bool, s *virtual.Spec) error {
 		}
 		if info, err := image.Stat(images, path); err != nil {
 			return fmt.Errorf("virtual cluster %s: %w", s.Name, err)
-		} else if info.Mode()&0o004 == 0 && (path == s.Image || path == s.Kernel) {
+		} else if info.Mode()&0o004 == 0 && path == s.Kernel {
 			return fmt.Errorf("virtual cluster %s: %s must be world-readable because each VM runs as its own user: run chmod a+r on it", s.Name, path)
 		}
 	}

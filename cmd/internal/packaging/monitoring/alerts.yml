@@ -312,7 +312,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} are running but are not in its view"
-          description: "Run rollcall vc show {{ $labels.virtual }} for their names and their last console output."
+          description: "Run rollcall vc show {{ $labels.virtual }} for their names and reasons."
 
       - alert: RollcallDaemonUnreachable
         expr: rollcall:unreachable and on (job) rollcall_view_valid == 1

@@ -1,72 +1,91 @@
 package vmd
 
 import (
-	"cmp"
 	"context"
-	"os"
-	"path/filepath"
+	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"rollcall/cmd/internal/vm/vmd/console"
 )
 
-// consoleUsedFile exists in a VM's directory if a user has typed at its console since the VM started. Later output may
-// contain secrets, so it is withheld from the VM's status, which every user on the host can read.
-const consoleUsedFile = "used"
+// Every user can read a VM's status, and a console may show passwords. No console output therefore goes into a report.
+// Instead, the console of a VM that has exited remains readable for the users who may use it.
 
-func (m *vm) markConsoleUsed() { _ = os.WriteFile(filepath.Join(m.dir, consoleUsedFile), nil, 0o600) }
-
-// isConsoleUsed reports whether a VM's directory contains consoleUsedFile.
-func isConsoleUsed(vmDir string) bool {
-	_, err := os.Stat(filepath.Join(vmDir, consoleUsedFile))
-	return err == nil
-}
-
-// publicOutput returns up to limit bytes of the last console output, for the VM's status. If the console has been used,
-// it returns only a kernel panic message or a placeholder.
-func (m *vm) publicOutput(ctx context.Context, limit int) string {
-	output := m.guest.ConsoleOutput(ctx)
-	if isConsoleUsed(m.dir) {
-		return cmp.Or(panicLine(console.Text(output)), "console output is hidden because a user has typed at the console; use rollcall vc console")
-	}
-	return lastOutput(output, limit)
-}
-
-// panicLine returns the last kernel panic message in the output, without the stack trace that follows it. It returns ""
-// if there is none.
-func panicLine(output string) string {
-	at := strings.LastIndex(output, "Kernel panic - not syncing")
-	if at < 0 {
-		return ""
-	}
-	line, _, _ := strings.Cut(output[at:], "\n")
-	return strings.TrimSpace(line)
-}
-
-// lastOutput returns the last limit bytes of console output as plain text. After a kernel panic, the result ends with
-// the panic message instead of the stack trace.
-func lastOutput(output string, limit int) string {
-	output = console.Text(output)
-	if reason := panicLine(output); reason != "" {
-		output = output[:strings.LastIndex(output, reason)+len(reason)]
-	}
-	output = strings.TrimSpace(output)
-	return strings.ToValidUTF8(output[max(0, len(output)-limit):], "")
-}
-
-// consoleTimeout limits how long reading one VM's console may delay the other VMs. It is also the shortest polling
-// interval.
+// consoleTimeout limits how long reading one VM's console may delay other work.
 const consoleTimeout = time.Second
 
-// pollConsole copies a running VM's last console output into its report if a poll is due, and returns the time until
-// the next poll. The interval grows with the VM's uptime, because users watch a VM most closely while it boots.
-func (m *vm) pollConsole(ctx context.Context) time.Duration {
-	if time.Until(m.nextPoll) <= 0 {
-		ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
-		defer cancel()
-		m.report.Why = m.publicOutput(ctx, runningOutputMax)
-		m.nextPoll = time.Now().Add(min(max(consoleTimeout, time.Since(m.report.Since)/2), retryMax))
+// exitReason returns why a VM has exited, as far as its last console output shows that. It never quotes the output.
+func exitReason(name, output string) string {
+	why := "it exited"
+	switch {
+	case strings.TrimSpace(output) == "":
+		return "it exited without any console output"
+	case strings.Contains(console.Text(output), "Kernel panic - not syncing"):
+		why = "it exited after a kernel panic"
 	}
-	return time.Until(m.nextPoll)
+	return why + "; see rollcall vc console " + name + " --log"
+}
+
+// withoutConsoleOutput returns a stored reason without the console output that releases up to 0.8 have appended to it.
+func withoutConsoleOutput(why string) string {
+	why, _, _ = strings.Cut(why, "; last console output")
+	return why
+}
+
+// exitOutput is the last console output of a VM that has exited.
+type exitOutput struct {
+	name string
+	id   uint64
+	text string
+}
+
+// exitOutputsMax limits the VMs whose exitOutput a host remembers.
+const exitOutputsMax = 256
+
+// recordExit remembers the last output of a VM that has exited, in place of any earlier one.
+func (c *consoles) recordExit(output exitOutput) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.exits = append(slices.DeleteFunc(c.exits, func(e exitOutput) bool { return e.name == output.name }), output)
+	c.exits = c.exits[max(0, len(c.exits)-exitOutputsMax):]
+}
+
+// takeExit forgets the output of the latest exit of a VM with the given name, and returns it if it was this VM's. The
+// caller must hold c.mu.
+func (c *consoles) takeExit(name string, id uint64) string {
+	i := slices.IndexFunc(c.exits, func(e exitOutput) bool { return e.name == name })
+	if i < 0 {
+		return ""
+	}
+	exit := c.exits[i]
+	c.exits = slices.Delete(c.exits, i, i+1)
+	if exit.id != id {
+		return ""
+	}
+	return exit.text
+}
+
+// Console implements console.Machine, with a connection that has already ended.
+func (e exitOutput) Console(context.Context) (string, console.Conn, error) {
+	return e.text, endedConn{}, nil
+}
+
+type endedConn struct{}
+
+func (endedConn) Read([]byte) (int, error)  { return 0, io.EOF }
+func (endedConn) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (endedConn) HangUp()                   {}
+
+// restartedConsole is the console of a VM that was restarted after an exit. Its output begins with that of the run before.
+type restartedConsole struct {
+	console.Machine
+	before string
+}
+
+// Console implements console.Machine.
+func (r restartedConsole) Console(ctx context.Context) (string, console.Conn, error) {
+	output, conn, err := r.Machine.Console(ctx)
+	return r.before + "\n[rollcall-vmd: the VM has exited, and was restarted]\n" + output, conn, err
 }

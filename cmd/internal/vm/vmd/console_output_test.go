@@ -2,67 +2,77 @@ package vmd
 
 import (
 	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"rollcall/cmd/internal/vm/vmd/console"
+	"rollcall/tests/must"
 )
 
-// TestLastOutputEndsWithPanicMessage checks that the stack trace after a kernel panic does not displace the panic
-// message.
-func TestLastOutputEndsWithPanicMessage(t *testing.T) {
-	trace := "\r\n[    7.1] Call Trace:\r\n" + strings.Repeat("[    7.1]  panic+0x11f/0x2ee\r\n", 100)
-	for output, want := range map[string]string{
-		"a\r\n\x1b[1mlogin: ": "a\nlogin:",
-		"VFS: no root\r\n[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs" + trace: "VFS: no root\n" +
-			"[    7.1] Kernel panic - not syncing: VFS: Unable to mount root fs",
-		"": "",
-	} {
-		if got := lastOutput(output, exitOutputMax); got != want {
-			t.Errorf("%q: %q, want %q", output, got, want)
+// talkingVM is a running VM with a console.
+type talkingVM struct {
+	*fakeVM
+	output string
+}
+
+func (m talkingVM) ConsoleOutput(context.Context) string { return m.output }
+func (m talkingVM) Console(context.Context) (string, console.Conn, error) {
+	return m.output, endedConn{}, nil
+}
+
+// consoleLog returns what a viewer of a VM's console receives.
+func consoleLog(t *testing.T, c *consoles, name string) string {
+	t.Helper()
+	shared := c.lookup(name)
+	if shared == nil {
+		t.Fatalf("%s has no console", name)
+	}
+	near, far := net.Pipe()
+	go func() { _ = shared.Join(t.Context(), func() (net.Conn, error) { return far, nil }) }()
+	must.Do(t, near.SetDeadline(time.Now().Add(time.Minute)))
+	text, err := io.ReadAll(near)
+	must.Do(t, err)
+	return string(text)
+}
+
+func TestOnlyTheConsoleShowsItsOutput(t *testing.T) {
+	const output = "password: sesame\nKernel panic - not syncing: sesame\n"
+	d, desired := &fakeDriver{runs: map[string]*fakeVM{}}, assigned(1, "")
+	rec := newTestReconciler(t, t.TempDir(), d)
+	step := func(when, want string) {
+		t.Helper()
+		rec.vms[8].retryAt = time.Now()
+		rec.reconcile(t.Context(), desired, false)
+		report, err := json.Marshal(rec.vms[8].fullReport())
+		if err != nil || strings.Contains(string(report), "sesame") || !strings.Contains(string(report), want) {
+			t.Errorf("%s, the report is %s: %v", when, report, err)
 		}
 	}
-	if got := lastOutput("0123456789", 4); got != "6789" {
-		t.Errorf("truncated output is %q, want 6789", got)
+	rec.reconcile(t.Context(), desired, false)
+	m := rec.vms[8]
+	guest := m.guest.(*fakeVM)
+	m.guest = talkingVM{guest, output}
+	step("while the VM runs", `"runs"`)
+	close(guest.ended)
+	step("after its exit", "after a kernel panic; see rollcall vc console mpi2 --log")
+	if log := consoleLog(t, &rec.consoles, "mpi2"); !strings.Contains(log, output) {
+		t.Errorf("after the exit, the console shows %q", log)
 	}
-}
+	step("after its restart", "after a kernel panic")
+	m.guest = talkingVM{m.guest.(*fakeVM), "second run"}
+	rec.consoles.add(t.Context(), m)
+	if log := consoleLog(t, &rec.consoles, "mpi2"); !strings.Contains(log, output) || !strings.Contains(log, "second run") {
+		t.Errorf("after the restart, the console shows %q", log)
+	}
 
-// TestOutputIsHiddenAfterConsoleUse checks that only kernel panic messages are published after a user has typed at the
-// console.
-func TestOutputIsHiddenAfterConsoleUse(t *testing.T) {
-	m := &vm{dir: t.TempDir(), guest: &fakeVM{}}
-	if got := m.publicOutput(t.Context(), exitOutputMax); got != "Kernel panic - not syncing" {
-		t.Errorf("before: %q", got)
-	}
-	m.guest = fixedOutput("$ cat secret\nopen sesame\n$ ")
-	if got := m.publicOutput(t.Context(), exitOutputMax); !strings.Contains(got, "sesame") {
-		t.Errorf("before: %q", got)
-	}
-	m.markConsoleUsed()
-	if got := m.publicOutput(t.Context(), exitOutputMax); strings.Contains(got, "sesame") || got == "" {
-		t.Errorf("after: %q", got)
-	}
-	m.guest = fixedOutput("open sesame\nKernel panic - not syncing: Attempted to kill init!\ntrace")
-	if got := m.publicOutput(t.Context(), exitOutputMax); got != "Kernel panic - not syncing: Attempted to kill init!" {
-		t.Errorf("after a panic: %q", got)
-	}
-	if err := m.recordStart(""); err != nil {
-		t.Fatal(err)
-	}
-	if got := m.publicOutput(t.Context(), exitOutputMax); !strings.Contains(got, "sesame") {
-		t.Errorf("after a restart: %q", got)
-	}
-}
-
-// fixedOutput is a running VM whose console output is the given string.
-type fixedOutput string
-
-func (s fixedOutput) ConsoleOutput(context.Context) string { return string(s) }
-func (fixedOutput) Ended() <-chan struct{}                 { return nil }
-func (fixedOutput) Kill() error                            { return nil }
-
-func TestPanicLineOfUsedConsoleIsPlainText(t *testing.T) {
-	m := &vm{dir: t.TempDir(), guest: &fakeVM{}}
-	m.markConsoleUsed()
-	if got := m.publicOutput(t.Context(), exitOutputMax); got != "Kernel panic - not syncing" {
-		t.Errorf("the output is %q", got)
-	}
+	const stored = "it exited; last console output: sesame" // Release 0.8 has stored this.
+	must.Do(t, os.WriteFile(filepath.Join(m.dir, restartReasonFile), []byte(stored), 0o600))
+	rec = newTestReconciler(t, rec.dir, d)
+	step("after an upgrade", "it exited")
 }

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -22,6 +22,7 @@ import (
 type consoles struct {
 	mu     sync.Mutex
 	byName map[string]*console.Shared // byName is keyed by the VM's name.
+	exits  []exitOutput               // exits is ordered by time.
 }
 
 // add registers the console of a VM, if it has one, until the VM exits.
@@ -30,10 +31,13 @@ func (c *consoles) add(ctx context.Context, m *vm) {
 	if !ok {
 		return
 	}
-	name, _, _ := strings.Cut(filepath.Base(m.dir), ".")
-	shared, ended := &console.Shared{Machine: guest, OnInput: sync.OnceFunc(m.markConsoleUsed)}, m.guest.Ended()
+	name := m.name()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if before := c.takeExit(name, m.report.ID); before != "" {
+		guest = restartedConsole{guest, before}
+	}
+	shared, ended := &console.Shared{Machine: guest}, m.guest.Ended()
 	if c.byName == nil {
 		c.byName = map[string]*console.Shared{}
 	}
@@ -52,9 +56,13 @@ func (c *consoles) add(ctx context.Context, m *vm) {
 	}()
 }
 
+// lookup returns the console of a VM that runs or has exited, or nil.
 func (c *consoles) lookup(name string) *console.Shared {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if i := slices.IndexFunc(c.exits, func(e exitOutput) bool { return e.name == name }); i >= 0 {
+		return &console.Shared{Machine: c.exits[i]}
+	}
 	return c.byName[name]
 }
 

@@ -123,7 +123,7 @@ func (rec *reconciler) needsID(p *pass, id uint64) bool {
 
 // keepForgotten is the step of a forgotten VM.
 func (rec *reconciler) keepForgotten(ctx context.Context, p *pass, m *vm, d *publish.VirtualDescription) stepResult {
-	m.checkExit(ctx)
+	rec.checkExit(ctx, m)
 	if !p.desired.Valid || rec.daemonLost.Load() {
 		rec.stopIfClaimed(ctx, p, m)
 	}

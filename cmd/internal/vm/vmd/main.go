@@ -53,9 +53,10 @@ Exit codes: 0 success, 1 error.`,
 	var shutdown time.Duration
 	end := &cobra.Command{
 		Use:   "end",
-		Short: "Power off all virtual machines on this host",
-		Long: `Power off all virtual machines on this host. Their disks are kept. Stop the rollcall-vmd service
-first. When the service is started again, it restarts the VMs that are still assigned to this host.`,
+		Short: "Shut down all virtual machines on this host",
+		Long: `Shut down all virtual machines on this host, and power off those that do not finish in time. Their
+disks are kept. Stop the rollcall-vmd service first. When the service is started again, it restarts
+the VMs that are still assigned to this host.`,
 		Example: "  systemctl stop rollcall-vmd && rollcall-vmd end",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -63,12 +64,17 @@ first. When the service is started again, it restarts the VMs that are still ass
 				return fmt.Errorf("--shutdown: %v is out of range: give 0s to %v", shutdown, config.MaxShutdownTimeout)
 			}
 			return run(c.Context(), path, func(rec *reconciler, ctx context.Context) error {
-				rec.shutdownTimeout = shutdown
+				if c.Flags().Changed("shutdown") {
+					rec.shutdownTimeout = shutdown
+				}
+				ctx, cancel := context.WithTimeout(ctx, rec.shutdownTimeout+time.Minute) // libvirt may never answer.
+				defer cancel()
 				return rec.stopAll(ctx)
 			})
 		},
 	}
-	end.Flags().DurationVar(&shutdown, "shutdown", 0, "ask the guests to shut down, and wait up to this `DURATION` for them")
+	end.Flags().DurationVar(&shutdown, "shutdown", 0,
+		"wait up to this `DURATION` for the guests; 0 powers them off (default: shutdown_timeout in [virtual])")
 	c.AddCommand(end)
 	c.CompletionOptions.DisableDefaultCmd = true
 	c.SetHelpCommand(&cobra.Command{Hidden: true})

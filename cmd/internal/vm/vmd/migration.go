@@ -75,7 +75,7 @@ type migrationReply struct {
 // carries the state of the VM that is not part of QEMU's stream.
 type migrationCommit struct {
 	Paused      bool   `json:"paused,omitempty"`       // Paused is set if the guest must stay paused.
-	ConsoleUsed bool   `json:"console_used,omitempty"` // ConsoleUsed is set if the VM has a consoleUsedFile.
+	ConsoleUsed bool   `json:"console_used,omitempty"` // ConsoleUsed keeps releases up to 0.8 from publishing Console.
 	Console     []byte `json:"console,omitempty"`      // Console is the recent console output.
 	// Progress holds the final figures of the transfer.
 	Progress publish.Migration `json:"progress"`

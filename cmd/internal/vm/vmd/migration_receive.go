@@ -10,8 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http/httputil"
-	"os"
-	"path/filepath"
 	"time"
 
 	"rollcall/cmd/internal/vm/vmd/qemu"
@@ -119,9 +117,8 @@ func (rec *reconciler) receiveGuest(ctx context.Context, in *incomingMigration, 
 	if err := receiveStream(ctx, in.guest, toQEMU, &streamReader{ctx, conn, stream}); err != nil {
 		return err
 	}
-	commit := migrationCommit{ConsoleUsed: true} // Release 0.3 does not say whether the console is private.
+	var commit migrationCommit
 	if in.Commits {
-		commit = migrationCommit{}
 		_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
 		if err := errors.Join(writeMessage(conn, migrationReply{}), readMessage(from, &commit)); err != nil {
 			return err
@@ -202,11 +199,6 @@ func (r *streamReader) Read(b []byte) (int, error) {
 
 // applyCommit stores the rest of the VM's state, and records that the guest is complete.
 func (in *incomingMigration) applyCommit(c *migrationCommit) error {
-	if c.ConsoleUsed {
-		if err := os.WriteFile(filepath.Join(in.vmDir, consoleUsedFile), nil, 0o600); err != nil {
-			return err
-		}
-	}
 	if err := in.guest.SetConsoleOutput(c.Console); err != nil {
 		return err
 	}

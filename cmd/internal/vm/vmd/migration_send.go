@@ -128,8 +128,6 @@ func (t *transfer) checkDestination(offer *migrationOffer) error {
 		return nil
 	case t.state().Paused:
 		harm = "would resume the paused guest"
-	case isConsoleUsed(t.vmDir):
-		harm = "would show the VM's private console output to all users"
 	case offer.IsPadded():
 		harm = "cannot protect the memory of an emulated guest from a bug in QEMU"
 	default:
@@ -180,7 +178,7 @@ func (t *transfer) sendCommit(ctx context.Context) error {
 	defer cancel()
 	r := t.state()
 	commit := migrationCommit{
-		Paused: r.Paused, Console: []byte(t.guest.ConsoleOutput(ctx)), ConsoleUsed: isConsoleUsed(t.vmDir), Progress: r.Migration,
+		Paused: r.Paused, Console: []byte(t.guest.ConsoleOutput(ctx)), ConsoleUsed: true, Progress: r.Migration,
 	}
 	if err := writeMessage(t.conn, commit); err != nil {
 		return err

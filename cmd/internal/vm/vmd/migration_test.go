@@ -333,12 +333,6 @@ func TestMigrationWithoutHandover(t *testing.T) {
 	to.restart()
 	to.follow(movedDirectly, "running")
 	from.follow(movedDirectly, "none")
-
-	from, _ = transferGuest(t, func(from, to *migrationHost) {
-		to.oldDaemon = true
-		from.rec.vms[8].markConsoleUsed()
-	})
-	wantOutcome(t, from.follow(canceled, "running"), publish.MigrationStayed, publish.MigrationRefused)
 }
 
 // FuzzMigrationMessages checks that no message from another host makes the reader panic.

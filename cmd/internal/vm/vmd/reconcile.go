@@ -187,9 +187,9 @@ func (p *pass) assignments() []*assignment {
 
 // reconcileAssigned handles one VM that this host should run.
 func (rec *reconciler) reconcileAssigned(ctx context.Context, p *pass, m *vm, a *assignment) {
+	rec.finishShutdown(ctx, p, m)
 	m.setOrdered(a.spec.Ordered)
-	m.shutdown = shutdown{}
-	m.checkExit(ctx)
+	rec.checkExit(ctx, m)
 	if p.desired.Valid {
 		undecided, err := rec.settleMigration(ctx, p, m, a)
 		if err != nil {
@@ -330,7 +330,7 @@ func (rec *reconciler) retireIfUnassigned(ctx context.Context, p *pass, m *vm) b
 	if m.guest != nil && m.hasStaleToken(p.token) && slices.Contains(p.desired.Wait, id) {
 		return false // The VM is fenced off and has no other host, so it may yet continue here.
 	}
-	if rec.awaitsShutdown(ctx, p, m) {
+	if rec.awaitsShutdown(ctx, p, m, rec.shutdownLimit(p, m)) {
 		return false
 	}
 	if rec.keepsHandedOver(p, m) {
@@ -368,12 +368,11 @@ func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 	return nil
 }
 
-// poll refreshes the counters, the console output and the disk-full state of a running VM. For a VM that waits for a
+// poll refreshes the counters and the disk-full state of a running VM. For a VM that waits for a
 // restart, it schedules the pass that will start it.
 func (rec *reconciler) poll(ctx context.Context, p *pass, m *vm) {
 	if m.guest != nil {
 		m.report.Frames = rec.driver.Frames(m.report.ID)
-		p.repeatWithin(m.pollConsole(ctx))
 		p.repeatWithin(rec.resumeIfSpace(ctx, m))
 	} else if p.assigned[m.report.ID] != nil && p.desired.Valid && !m.report.GivenUp {
 		p.repeatWithin(max(0, time.Until(m.retryAt)))

@@ -59,7 +59,8 @@ type reconciler struct {
 	daemonLost atomic.Bool
 	consoles   consoles
 
-	// shutdownTimeout is how long guests get to shut down when this host does. With 0, they are not asked to.
+	// shutdownTimeout is how long guests get to shut down when this host does, or when their VMs are removed.
+	// With 0, they are not asked to.
 	shutdownTimeout time.Duration
 
 	retention retention

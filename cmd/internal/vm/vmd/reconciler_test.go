@@ -114,7 +114,7 @@ func TestReconcileFollowsDesiredState(t *testing.T) {
 		close(m.ended)
 	}
 	reconcile(desired)
-	if r := rec.vms[8].report; r.State != publish.MachineFailed || !strings.Contains(r.Why, "Kernel panic - not") || len(d.runs) != 0 {
+	if r := rec.vms[8].report; r.State != publish.MachineFailed || !strings.Contains(r.Why, "after a kernel panic") || len(d.runs) != 0 {
 		t.Errorf("after the VM exited, the report is %+v and %d VMs run", r, len(d.runs))
 	}
 	rec.vms[8].retryAt = time.Now()
@@ -122,7 +122,7 @@ func TestReconcileFollowsDesiredState(t *testing.T) {
 	if len(d.runs) != 1 || d.started != 2 {
 		t.Errorf("the VM was not restarted: %d run after %d starts", len(d.runs), d.started)
 	}
-	if r := rec.vms[8].report; r.Why != "" || !strings.Contains(r.Anew, "Kernel panic - not") {
+	if r := rec.vms[8].report; r.Why != "" || !strings.Contains(r.Anew, "after a kernel panic") {
 		t.Errorf("the report lacks the reason for the restart: %+v", r)
 	}
 
@@ -244,22 +244,6 @@ func TestLeftoverTrialVMIsRemoved(t *testing.T) {
 	}
 }
 
-// TestConsolePollingSlowsWithUptime checks that a console is polled often after the VM starts, and once a minute later
-// on.
-func TestConsolePollingSlowsWithUptime(t *testing.T) {
-	for age, limit := range map[time.Duration]time.Duration{0: consoleTimeout, 20 * time.Second: 11 * time.Second, time.Hour: retryMax} {
-		m := &vm{guest: &fakeVM{}, report: publish.MachineReport{Since: time.Now().Add(-age)}}
-		next := m.pollConsole(t.Context())
-		if m.report.Why != "Kernel panic - not syncing" || next > limit || next < limit/2 {
-			t.Errorf("at an uptime of %v, the output is %q and the next poll is in %v", age, m.report.Why, next)
-		}
-		m.report.Why = ""
-		if m.pollConsole(t.Context()); m.report.Why != "" {
-			t.Errorf("at an uptime of %v, the console was polled again immediately", age)
-		}
-	}
-}
-
 // TestRetryDueDuringPassIsNotDelayed checks that the next pass is immediate if one VM's retry becomes due while another
 // VM starts.
 func TestRetryDueDuringPassIsNotDelayed(t *testing.T) {
@@ -343,5 +327,5 @@ func TestRestartReasonIsReported(t *testing.T) {
 	}
 	rec.reconcile(t.Context(), desired, false)
 	rec.vms[8].retryAt = rec.vms[8].report.Since
-	expect("after the VM exited", "Kernel panic")
+	expect("after the VM exited", "kernel panic")
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,7 +27,10 @@ type powerButton interface {
 const pressInterval = 3 * time.Second
 
 // shutdown is the progress of a guest's clean shutdown. It is zero until the first request.
-type shutdown struct{ began, pressed time.Time }
+type shutdown struct {
+	began, pressed time.Time
+	limit          time.Duration // limit is the time that the guest gets after began.
+}
 
 // canShutDown reports whether a VM's guest could react to its power button.
 func (m *vm) canShutDown() bool {
@@ -44,12 +48,30 @@ func (rec *reconciler) requestShutdown(ctx context.Context, m *vm) {
 	}
 }
 
-// awaitsShutdown reports whether a VM that an operator has stopped must keep running, because its guest has time left
-// to shut down.
-func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm) bool {
+// shutdownLimit returns the time that the guest of a VM which this host should no longer run gets to shut down.
+func (rec *reconciler) shutdownLimit(p *pass, m *vm) time.Duration {
 	r := p.desired.Records.Find(m.report.ID)
-	mayRun := m.guest != nil && m.outgoing == nil && !m.hasStaleToken(p.token)
-	if r == nil || r.Shutdown == 0 || !mayRun || isClosed(m.guest.Ended()) {
+	if r == nil {
+		return 0 // Nothing shows that the VM runs nowhere else.
+	}
+	// A VM leaves a host only if that host releases it or leaves the view, which changes the token.
+	isOnlyCopy := !m.hasStaleToken(p.token)
+	switch isRemoved := r.Cluster == ""; {
+	case isRemoved && (hasLocalDisk(m.dir) || isOnlyCopy && hadDisk(m.dir)): // The retained disk should be clean.
+		return rec.shutdownTimeout
+	case isRemoved:
+		return 0
+	case isOnlyCopy, hasLocalDisk(m.dir) && slices.Contains(p.desired.Keep, m.report.ID):
+		return time.Duration(r.Shutdown) * time.Second // It is 0 unless an operator has stopped the VM.
+	}
+	return 0 // The VM may already run elsewhere.
+}
+
+// awaitsShutdown reports whether a VM must keep running, because its guest has not used up the given time to shut down.
+// It presses the power button when that is due.
+func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm, limit time.Duration) bool {
+	m.shutdown.limit = limit
+	if limit == 0 || m.guest == nil || m.outgoing != nil || isClosed(m.guest.Ended()) {
 		return false
 	}
 	if m.canShutDown() && time.Since(m.shutdown.pressed) >= pressInterval {
@@ -60,13 +82,27 @@ func (rec *reconciler) awaitsShutdown(ctx context.Context, p *pass, m *vm) bool 
 	if m.shutdown.began.IsZero() {
 		return false
 	}
-	left := time.Duration(r.Shutdown)*time.Second - time.Since(m.shutdown.began)
+	left := limit - time.Since(m.shutdown.began)
 	if left <= 0 {
 		rec.log.Warn().Str("machine", filepath.Base(m.dir)).Msg("the guest did not shut down in time; powering it off")
 		return false
 	}
 	p.repeatWithin(min(left, pressInterval))
 	return true
+}
+
+// finishShutdown handles a VM that an operator has started while its guest was shutting down. The shutdown runs its
+// course, and the VM then boots again.
+func (rec *reconciler) finishShutdown(ctx context.Context, p *pass, m *vm) {
+	if m.outgoing != nil { // A live migration has taken over.
+		m.shutdown = shutdown{}
+	}
+	if m.shutdown.began.IsZero() || rec.awaitsShutdown(ctx, p, m, m.shutdown.limit) {
+		return
+	}
+	if err := m.stop(); err != nil {
+		rec.retryAfterError(p, filepath.Base(m.dir), err, "failed to power the VM off before its next start")
+	}
 }
 
 // eachGuest calls f concurrently for the running VMs that have no running step, and waits for the calls.

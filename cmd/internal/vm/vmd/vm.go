@@ -22,12 +22,11 @@ import (
 
 // vm is the reconciler's state for a VM that this host should run or has not cleaned up yet.
 type vm struct {
-	dir      string
-	guest    runningVM      // guest is nil if the VM is not running.
-	token    *publish.Right // token is the fencing token under which the VM runs.
-	report   publish.MachineReport
-	retryAt  time.Time
-	nextPoll time.Time // nextPoll is when the console should be read next.
+	dir     string
+	guest   runningVM      // guest is nil if the VM is not running.
+	token   *publish.Right // token is the fencing token under which the VM runs.
+	report  publish.MachineReport
+	retryAt time.Time
 	// pausedSince holds the time at which the running VM was paused, or nil if it is not paused.
 	pausedSince  *atomic.Pointer[time.Time]
 	pauseReason  string             // pauseReason is set while the VM is paused because of a full disk.
@@ -47,13 +46,19 @@ type vm struct {
 
 	label    *diskLabel         // label is that of the VM's disk, or nil until it is read after a start.
 	unusable *unusableDiskError // unusable is set while the VM waits because of its disk or its image.
-	shutdown shutdown           // shutdown is zero unless an operator has asked the guest to shut down.
+	shutdown shutdown           // shutdown is zero unless the guest has been asked to shut down.
 
 	steps stepper
 }
 
 func newVM(dir string, id uint64) *vm {
 	return &vm{dir: dir, report: publish.MachineReport{ID: id}, steps: stepper{id: id}}
+}
+
+// name returns the VM's name.
+func (m *vm) name() string {
+	name, _, _ := strings.Cut(filepath.Base(m.dir), ".")
+	return name
 }
 
 // A VM that exits or fails to start is restarted with exponential backoff from retryMin to retryMax. The backoff resets
@@ -64,12 +69,6 @@ const (
 	stableUptime = vmhost.StableUptime
 	// These starts take about two minutes, which allows time for bridges and shared storage to appear.
 	startsMax = 8
-)
-
-// These limit the console output in a report, in bytes. The limit for running VMs is lower because there may be many.
-const (
-	exitOutputMax    = 1000
-	runningOutputMax = 200
 )
 
 // start starts the VM and records the outcome in its report. The VM reuses its disk, unless another host has run it
@@ -103,7 +102,6 @@ func (m *vm) start(ctx context.Context, d driver, a *assignment) error {
 	}
 	_ = m.recordStart(m.restartReason(a)) // The VM runs even if the reason cannot be saved.
 	m.report.State, m.report.Since, m.report.Why = publish.MachineRuns, time.Now(), ""
-	m.nextPoll = time.Now().Add(consoleTimeout)
 	return nil
 }
 
@@ -246,7 +244,7 @@ func (m *vm) recordFailure(why string) {
 }
 
 // checkExit cleans up and records a failure if the VM has exited.
-func (m *vm) checkExit(ctx context.Context) {
+func (rec *reconciler) checkExit(ctx context.Context, m *vm) {
 	if m.guest == nil {
 		return
 	}
@@ -255,10 +253,9 @@ func (m *vm) checkExit(ctx context.Context) {
 	default:
 		return
 	}
-	why := "it exited without any console output"
-	if output := m.publicOutput(ctx, exitOutputMax); output != "" {
-		why = "it exited; last console output: " + output
-	}
+	output := m.guest.ConsoleOutput(ctx)
+	rec.consoles.recordExit(exitOutput{m.name(), m.report.ID, output})
+	why := exitReason(m.name(), output)
 	if err := m.guest.Kill(); err != nil {
 		why += "; " + err.Error()
 	} else {
@@ -329,11 +326,10 @@ func (m *vm) restartReason(a *assignment) string {
 	return ""
 }
 
-// recordStart saves the restart reason, and marks the new console as unused.
+// recordStart saves the restart reason.
 func (m *vm) recordStart(why string) error {
 	m.report.Anew, m.exitedUnseen = why, false
 	m.forgetMigration()
-	_ = os.Remove(filepath.Join(m.dir, consoleUsedFile))
 	return os.WriteFile(filepath.Join(m.dir, restartReasonFile), []byte(why), 0o600)
 }
 
@@ -346,6 +342,6 @@ func (m *vm) loadHistory() {
 	_, err = os.Stat(filepath.Join(m.dir, aheadFile))
 	m.awaitsRecovery = err == nil
 	if m.guest != nil {
-		m.report.Anew = string(why)
+		m.report.Anew = withoutConsoleOutput(string(why))
 	}
 }

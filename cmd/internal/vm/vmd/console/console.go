@@ -42,7 +42,6 @@ const (
 // Shared multiplexes the console of one VM to its viewers.
 type Shared struct {
 	Machine
-	OnInput func() // OnInput, if not nil, is called before any input is passed to the VM.
 
 	// joinMu serializes joining and leaving. The first viewer opens the connection, and the last one closes it.
 	joinMu        sync.Mutex
@@ -63,22 +62,9 @@ func (s *Shared) Join(ctx context.Context, accept func() (net.Conn, error)) erro
 	if err != nil {
 		return err
 	}
-	_, _ = io.Copy(inputWriter{conn, s.OnInput}, viewer)
+	_, _ = io.Copy(conn, viewer)
 	s.removeViewer(viewer)
 	return nil
-}
-
-// inputWriter forwards a viewer's input to the VM, and calls onInput before each write.
-type inputWriter struct {
-	io.Writer
-	onInput func()
-}
-
-func (t inputWriter) Write(b []byte) (int, error) {
-	if t.onInput != nil {
-		t.onInput()
-	}
-	return t.Writer.Write(b)
 }
 
 func (s *Shared) addViewer(ctx context.Context, accept func() (net.Conn, error)) (Conn, net.Conn, error) {
