@@ -14,10 +14,11 @@ import (
 
 const jobHelp = `Run the command of a parallel job, and end it if one of the job's nodes is lost. A node is lost if
 it has rebooted, or has been out of the view for the grace period and does not answer. All
-processes of the job then get SIGTERM, and SIGKILL at most a second later. The exit code is 75. A
-Slurm batch job is requeued, unless its script handles that code. Without a loss, the standard
-streams, signals and exit code are those of the command. The processes on a node that is cut off
-are paused, and continue if the job has not been restarted. No privileges are needed.
+processes of the job then get SIGTERM, and SIGKILL after --kill-wait. The exit code is 75. A Slurm
+batch job is requeued, unless its script handles that code. A Slurm job that cannot restart waits
+for a silent node until Slurm sets it DOWN. The file rollcall-JOB.log records each loss. Without a
+loss, the standard streams, signals and exit code are those of the command. The processes on a node
+that is cut off are paused, and continue if the job has not been restarted. No privileges are needed.
 
 With --script, a line at the top of a Slurm batch script puts the whole script under the wrapper.
 If the wrapper cannot take over, the script runs once and unprotected, after a warning. In tcsh,
@@ -132,6 +133,7 @@ func (a *app) jobCommand() *cobra.Command {
 	flags.StringVarP(&nodes, "nodes", "w", "", "the job's nodes, as a `NODESET`")
 	flags.StringVar(&o.Hostfile, "hostfile", "", "read the job's nodes from a `FILE` in the format of PBS, Open MPI or MPICH")
 	flags.DurationVar(&grace, "grace", 0, "the `TIME` for which a node may be out of the view (default: the cluster's grace_period)")
+	flags.DurationVar(&o.KillWait, "kill-wait", 0, "the `TIME` between SIGTERM and SIGKILL after a loss (default: Slurm's KillWait, or 30s)")
 	flags.IntVar(&o.Restarts, "restart", 0, "start the command again after a loss, up to `N` times")
 	flags.IntVar(&o.MinNodes, "min-nodes", 0, "let a restart shrink the job to as few as `M` nodes (default: the job keeps its size)")
 	flags.IntVar(&o.MaxNodes, "max-nodes", 0, "use `M` nodes at most, and keep the others as spares")
@@ -167,6 +169,8 @@ func (a *app) checkJobFlags(c *cobra.Command, o *job.Options) error {
 		return errors.New("--timeout does not apply to run; use timeout(1) to limit a job")
 	case o.Grace != nil && (*o.Grace < 0 || *o.Grace > view.MaxGracePeriod):
 		return fmt.Errorf("--grace is %v; it must be between 0 and %v", *o.Grace, view.MaxGracePeriod)
+	case given("kill-wait") && (o.KillWait < job.KillWaitMin || o.KillWait > job.KillWaitMax):
+		return fmt.Errorf("--kill-wait is %v; it must be between %v and %v", o.KillWait, job.KillWaitMin, job.KillWaitMax)
 	case o.Restarts < 0 || o.Restarts > job.RestartsMax:
 		return fmt.Errorf("--restart is %d; it must be between 0 and %d", o.Restarts, job.RestartsMax)
 	case o.AvoidDegraded && o.Restarts == 0:

@@ -72,12 +72,14 @@ type handoff struct {
 	// InScript is true if the outer wrapper runs in a Slurm batch script, so that both are lost together.
 	InScript bool `json:"in_script,omitempty"`
 	// WantsNodeFailure is true if guards must not cancel the job before Slurm has set the script's host DOWN.
-	WantsNodeFailure bool `json:"wants_node_failure,omitempty"`
+	WantsNodeFailure bool   `json:"wants_node_failure,omitempty"`
+	IsFinal          bool   `json:"final,omitempty"`   // IsFinal is policy.Config.IsFinal.
+	Journal          string `json:"journal,omitempty"` // Journal is the path of the file that records the job's losses.
 	// UsesSubset is true if the command is a Slurm step that may share the job's nodes with other steps.
 	UsesSubset bool `json:"uses_subset,omitempty"`
 	// Origins lists the addresses of the launcher's host if its command may start ranks through ssh.
 	Origins []netip.Addr `json:"origins,omitempty"`
-	// ScriptParents maps Slurm's name for the launcher's node to the launcher's process if that runs a whole script.
+	// ScriptParents maps Slurm's name for the launcher's node to the launcher's process.
 	ScriptParents map[string]proctree.Process `json:"script_parents,omitempty"`
 
 	hosts []string // hosts is Hosts in expanded form.
@@ -175,12 +177,15 @@ func (s *setup) newHandoff(p *policy.Plan) *handoff {
 		Outer: slices.Index(indexes, s.config.Self), Restarts: p.Restarts, Port: s.cluster.port, Batch: batchID(s.Getenv),
 		FirstHost: s.firstHost(p), MayRestart: p.Restarts < s.config.Restarts,
 		Replace: s.line != nil && s.line.IsMpirun, InScript: s.isBatchScript(), UsesSubset: s.config.UsesSubset,
-		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p), InPlace: s.InPlace,
+		WantsNodeFailure: s.wantsNodeFailure, GuardsStartLate: s.takesFirstStep(p), InPlace: s.InPlace, IsFinal: s.config.IsFinal,
+	}
+	if s.journal != nil {
+		h.Journal = s.journal.path
 	}
 	if s.cluster.private != nil {
 		h.Socket = s.Socket
 	}
-	if s.Script {
+	if s.slurm != nil {
 		h.ScriptParents = map[string]proctree.Process{s.Getenv("SLURMD_NODENAME"): proctree.Process(os.Getpid())}
 	}
 	if s.server != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -34,7 +35,7 @@ const (
 	contactTimeout = 10 * time.Second
 	// attachInterval is the time between two attempts of a guard to find a daemon that was missing at its start.
 	attachInterval = 2 * time.Second
-	// trapLead is how much earlier than the ranks on a guard's node a whole script may get SIGTERM.
+	// trapLead is how much earlier than the ranks on a guard's node a script may get SIGTERM.
 	trapLead = time.Second
 )
 
@@ -47,8 +48,9 @@ type guard struct {
 	launcher *link
 	slurm    *slurm.Job // slurm is nil unless the guard is a Slurm step.
 	firstTag uint64     // firstTag is the tag of the ranks before any restart. Each restart adds one.
-	// scriptParent is the launcher if that runs a whole script on the guard's node, and 0 otherwise.
+	// scriptParent is the launcher if that runs on the guard's node, and 0 otherwise.
 	scriptParent proctree.Process
+	journal      *journal
 
 	restarts  int // restarts identifies the current plan.
 	ranks     *proctree.Marked
@@ -59,15 +61,10 @@ type guard struct {
 	waiting   []*applicant // waiting lists the ranks that have not been admitted yet.
 	admitted  []*applicant // admitted lists the admitted ranks that may still be connected.
 
-	// traps is nil unless the guard spares the ssh sessions that the traps of a whole script may have opened.
-	traps atomic.Pointer[period]
-
+	sparesTraps atomic.Bool // sparesTraps is true while the guard sends SIGTERM.
 	isSearching atomic.Bool // isSearching is true while the guard prepares for a pause.
 	searchedAt  time.Time   // searchedAt is when the guard last began to do so.
 }
-
-// period is the time in which the traps of a whole script may run.
-type period struct{ start, end time.Time }
 
 // Guard runs the guard of the job that the environment describes, until the job has ended. It uses only the options
 // Socket, Getenv and Stderr.
@@ -79,7 +76,7 @@ func Guard(mode string, o Options) (err error) {
 	if mode == detachMode {
 		return o.detachGuard()
 	}
-	proctree.Signals() // Nothing reads the channel, because the signals that Slurm sends to all steps are for the ranks.
+	signals := proctree.Signals() // The signals that Slurm sends to all steps are for the ranks, and must not end the guard.
 	if mode == stepMode {
 		if g.slurm, err = slurm.FromEnvironment(o.Getenv); g.slurm == nil {
 			return cmp.Or(err, errors.New("the guard is not in a Slurm job"))
@@ -88,10 +85,15 @@ func Guard(mode string, o Options) (err error) {
 	}
 	log := newLogger(o.Stderr)
 	defer log.flush()
-	exit, err := g.run(&o, log, mode)
+	position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
+	host, _ := os.Hostname()
+	g.journal = &journal{log: log, path: g.job.Journal, host: cmp.Or(o.Getenv("SLURMD_NODENAME"), host), slurm: g.slurm}
+	g.journal.commentDelay = requeueDelay(position)
+	defer g.journal.flush()
+	exit, err := g.run(&o, log, mode, signals)
 	// With --no-kill, Slurm would keep a job that has lost its script.
 	if exit == policy.ExitLost && g.slurm != nil && g.job.InScript {
-		position, _ := strconv.Atoi(o.Getenv("SLURM_NODEID"))
+		g.journal.recordAction("leaving the job to Slurm, or requeuing or canceling it if it still runs without its script")
 		time.Sleep(requeueDelay(position))
 		ctx, cancel := context.WithTimeout(context.Background(), slurmAnswerTimeout)
 		defer cancel()
@@ -100,7 +102,7 @@ func Guard(mode string, o Options) (err error) {
 	return err
 }
 
-func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
+func (g *guard) run(o *Options, log *logger, mode string, signals <-chan os.Signal) (policy.Exit, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	entrance, err := openEntrance(g.job, mode)
@@ -111,9 +113,10 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	nodes, _ := g.job.nodes() // decodeHandoff has checked the list.
 	config := policy.Config{
 		Timing: g.job.Timing, Role: policy.Guard, Nodes: []policy.Node{{Watched: true}, nodes[g.job.Outer]}, Candidates: 2, MaxNodes: 2,
-		Outer: outerIndex, First: g.job.Restarts, Scheduled: g.slurm != nil, LeavesEndToScheduler: g.job.WantsNodeFailure,
+		Outer: outerIndex, First: g.job.Restarts, Scheduled: g.slurm != nil, LeavesEndToScheduler: g.job.WantsNodeFailure, IsFinal: g.job.IsFinal,
 	}
 	l := newLoop(log)
+	l.journal = g.journal
 	attach := func(c *cluster) {
 		config := config
 		config.Nodes, c.port = []policy.Node{{Name: c.self, Watched: true}, config.Nodes[1]}, g.job.Port
@@ -131,7 +134,9 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 		go awaitDaemon(ctx, o.Socket, func(c *cluster) { l.post(ctx, func(*policy.Input) { attach(c) }) })
 	}
 	if g.slurm != nil {
-		name, l.readAllocation = o.Getenv("SLURMD_NODENAME"), g.readAllocation
+		name = o.Getenv("SLURMD_NODENAME")
+		l.readAllocation = func(ctx context.Context) policy.Allocation { return g.readAllocation(ctx, name) }
+		go promptAfterSIGTERM(ctx, l, signals)
 	}
 	g.launcher = newLink(g.job, name, func(snapshot *policy.Ledger) {
 		l.post(ctx, func(in *policy.Input) { in.Ledger = snapshot })
@@ -150,16 +155,35 @@ func (g *guard) run(o *Options, log *logger, mode string) (policy.Exit, error) {
 	return l.run(ctx, config)
 }
 
-// readAllocation asks Slurm whether the job still has the host of its batch script, on which the launcher runs. A guard
-// requeues no other launcher's job, so it then has nothing to wait for.
-func (g *guard) readAllocation(ctx context.Context) (a policy.Allocation) {
-	if g.job.InScript {
-		status, err := g.slurm.Status(ctx)
-		if err != nil || !status.WasRequeued && slices.Contains(status.Nodes, status.BatchHost) {
-			return a
+// promptAfterSIGTERM notifies the machine of each SIGTERM, so that a guard without a launcher asks Slurm immediately
+// whether the job is ending.
+func promptAfterSIGTERM(ctx context.Context, l *loop, signals <-chan os.Signal) {
+	for {
+		select {
+		case s := <-signals:
+			l.post(ctx, func(in *policy.Input) { in.IsPrompted = s == syscall.SIGTERM })
+		case <-ctx.Done():
+			return
 		}
 	}
-	return policy.Allocation{Removed: []int{outerIndex}}
+}
+
+// readAllocation asks Slurm whether the job still has the guard's node, and the host of its batch script, on which the
+// launcher runs. Slurm knows nothing about the host of any other launcher.
+func (g *guard) readAllocation(ctx context.Context, node string) policy.Allocation {
+	status, err := g.slurm.Status(ctx)
+	if err != nil {
+		return policy.Allocation{Unanswered: true, HasNoScript: !g.job.InScript}
+	}
+	isListed := slices.Contains(status.Nodes, node)
+	a := policy.Allocation{HasNoScript: !g.job.InScript || status.BatchHost == "", IsEnding: status.IsCompleting && isListed}
+	a.HoldsNode = a.IsEnding || isListed && !status.WasRequeued
+	// The list of a job that is completing also lacks the healthy nodes that have finished.
+	isScriptLost := !a.HasNoScript && !status.IsCompleting && !slices.Contains(status.Nodes, status.BatchHost)
+	if status.WasRequeued || isScriptLost {
+		a.Removed = []int{outerIndex}
+	}
+	return a
 }
 
 // resumeUnguarded runs when the guard exits. A guard that never reached its launcher must not leave ranks paused.
@@ -183,7 +207,6 @@ func awaitDaemon(ctx context.Context, socket string, attached func(*cluster)) {
 
 func (g *guard) start(p *policy.Plan) error {
 	g.restarts, g.isPaused, g.hasEnded, g.stopping = p.Restarts, false, false, false
-	g.traps.Store(nil)
 	g.ranks = &proctree.Marked{Tag: g.firstTag + uint64(p.Restarts), IsExempt: g.isLeftToLauncher}
 	if mark := g.job.mark(p.Restarts); g.slurm != nil {
 		isTask := g.slurm.TaskSelector(markVariable, mark, g.takesClearedTasks)
@@ -208,26 +231,25 @@ func (g *guard) isRemoteCommand(p proctree.Process) bool {
 	return isOwn || !isKnown && g.launcher.own.Load().contains(session)
 }
 
-// mayServeTrap reports whether a remote command is so new that it may be saving a checkpoint for a trap. It may also be
-// a rank, so the guard waits for it, and kills it when the traps' time is over.
+// mayServeTrap reports whether SIGTERM must spare a remote command, because that is so new that it may be saving a
+// checkpoint for a trap. It may also be a rank, so the guard waits for it, and kills it with the other ranks.
 func (g *guard) mayServeTrap(p proctree.Process) bool {
-	traps := g.traps.Load()
-	return traps != nil && time.Now().Before(traps.end) && p.Age() < time.Since(traps.start)
+	return g.sparesTraps.Load() && p.Age() < trapLead
 }
 
 // isSpawnedRank reports whether a process is a rank of the start with the given mark. A rank that MPI_Comm_spawn has
 // started has no inner wrapper, and therefore no tag.
 func isSpawnedRank(p proctree.Process, mark string) bool {
 	getenv := p.Environment()
-	return getenv(spawnMarkVariable) == mark && getenv("PMIX_RANK")+getenv("PMI_RANK")+getenv("PMI_ID") != "" && p.SharesNetwork()
+	return getenv(spawnMarkVariable) == mark && mpiRank(getenv) != "" && p.SharesNetwork()
 }
 
 // takesClearedTasks reports whether the job's tasks without an environment count as ranks. Beside a step on a subset,
 // they may belong to other steps. Slurm ends the step's own tasks unless the node is cut off, which causes a pause.
 func (g *guard) takesClearedTasks() bool { return !g.job.UsesSubset || g.hasPaused.Load() }
 
-// isLeftToLauncher reports whether a process belongs to a whole script on this node, whose traps get more time than
-// ranks do. The launcher ends those processes before it restarts the job. Only the guard can pause them.
+// isLeftToLauncher reports whether a process belongs to the launcher's command on this node. The launcher ends
+// those processes in the right order before it restarts the job. Only the guard can pause them.
 func (g *guard) isLeftToLauncher(p proctree.Process) bool {
 	return !g.isPaused && g.scriptParent != 0 && p.DescendsFrom(g.scriptParent)
 }
@@ -237,9 +259,8 @@ func (g *guard) signalAll(signals ...syscall.Signal) ([]int, error) {
 		g.hasPaused.Store(true)
 		g.isPaused = true
 	}
-	if now := time.Now(); signals[0] == syscall.SIGTERM && g.job.ScriptParents != nil && g.job.Origins != nil {
-		g.traps.Store(&period{now.Add(-trapLead), now.Add(trapTime)})
-	}
+	g.sparesTraps.Store(signals[0] == syscall.SIGTERM)
+	defer g.sparesTraps.Store(false)
 	pids, err := g.ranks.SignalAll(signals...)
 	if err == nil && signals[0] == syscall.SIGCONT {
 		g.isPaused = false
@@ -249,8 +270,7 @@ func (g *guard) signalAll(signals ...syscall.Signal) ([]int, error) {
 
 func (g *guard) observe(in *policy.Input) {
 	if g.stopping {
-		spared := &proctree.Marked{Tag: g.ranks.Tag, IsRoot: g.isRemoteCommand, IsExempt: g.isLeftToLauncher}
-		in.Process.Empty = g.ranks.IsEmpty() && (g.traps.Load() == nil || spared.IsEmpty())
+		in.Process.Empty = g.ranks.IsEmpty()
 		g.stopping = !in.Process.Empty
 	}
 }
@@ -271,11 +291,8 @@ func (g *guard) react(out *policy.Output) {
 	if out.MayPause {
 		g.preparePause()
 	}
-	if out.IsUrgent && g.traps.Swap(nil) != nil {
-		out.Wake = 0 // The next step repeats SIGKILL.
-	}
 	g.admitted = slices.DeleteFunc(g.admitted, func(a *applicant) bool { return a.hasLeft.Load() })
-	if out.Terminate || out.Kill {
+	if out.IsStopping {
 		g.hasEnded, g.stopping, g.waiting, g.admitted = true, true, append(g.waiting, g.admitted...), nil
 	}
 	var undecided []*applicant

@@ -27,6 +27,7 @@ type Options struct {
 	Nodes    []string // Nodes may repeat a name.
 	Hostfile string
 	Grace    *time.Duration
+	KillWait time.Duration // KillWait is the time between SIGTERM and SIGKILL after a loss.
 	Restarts int
 	MinNodes int
 	MaxNodes int

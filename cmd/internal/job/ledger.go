@@ -141,17 +141,17 @@ func (l *directory) markEnded() error { return l.mark("ended") }
 const (
 	// endPollTime is the time between two checks for the end of the job.
 	endPollTime = time.Second
-	// stopTimeMax is the time after which peers that have asked to stop must have restarted the job or given it up.
+	// stopTimeMax is the time after which peers that have asked to stop must have restarted the job or given it up, not
+	// counting the time after SIGTERM.
 	stopTimeMax = 5 * time.Minute
 )
 
-// awaitEnd waits until the other peers have finished or given up a job with the given limit of restarts, or until ctx
-// is done.
-func (l *directory) awaitEnd(ctx context.Context, restarts int) {
-	for ranAt := time.Now(); time.Since(ranAt) < stopTimeMax; {
+// awaitEnd waits until the other peers have finished or given up a job with the given settings, or until ctx is done.
+func (l *directory) awaitEnd(ctx context.Context, c *policy.Config) {
+	for ranAt := time.Now(); time.Since(ranAt) < stopTimeMax+c.KillWait; {
 		switch snapshot, err := l.read(); {
 		case err != nil || snapshot.Plan == nil:
-		case snapshot.Ended, snapshot.Plan.Refusal != "", snapshot.Stopping && snapshot.Plan.Restarts == restarts:
+		case snapshot.Ended, snapshot.Plan.Refusal != "", snapshot.Stopping && snapshot.Plan.Restarts == c.Restarts:
 			return
 		case !snapshot.Stopping:
 			ranAt = time.Now()

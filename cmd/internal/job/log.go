@@ -3,14 +3,18 @@ package job
 import (
 	"fmt"
 	"io"
+	"sync"
 	"time"
 )
 
 // logger writes the wrapper's messages in the background. Standard error is often a pipe to a launcher, which stops
 // reading when its network fails, and that must not delay a signal.
 type logger struct {
-	lines chan string
-	done  chan struct{}
+	done chan struct{}
+
+	mutex     sync.Mutex
+	lines     chan string
+	isFlushed bool
 }
 
 func newLogger(w io.Writer) *logger {
@@ -18,25 +22,41 @@ func newLogger(w io.Writer) *logger {
 	go func() {
 		defer close(l.done)
 		for line := range l.lines {
-			fmt.Fprintf(w, "rollcall run: %s\n", line)
+			fmt.Fprintln(w, line)
 		}
 	}()
 	return l
 }
 
-// printf queues one message. It drops the message if the queue is full.
+// printf queues one message with the local time. It drops the message if the queue is full, and after flush.
 func (l *logger) printf(format string, args ...any) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.isFlushed {
+		return
+	}
 	select {
-	case l.lines <- fmt.Sprintf(format, args...):
+	case l.lines <- time.Now().Format(time.DateTime) + " rollcall run: " + fmt.Sprintf(format, args...):
 	default:
 	}
 }
 
-// flush waits up to a second for the queued messages. The logger must not be used afterwards.
+// flush waits up to a second for the queued messages. It must be called only once.
 func (l *logger) flush() {
+	l.mutex.Lock()
+	l.isFlushed = true
 	close(l.lines)
+	l.mutex.Unlock()
+	awaitDone(l.done, time.Second)
+}
+
+// awaitDone waits until a channel is closed, or until the timeout is over. A nil channel counts as closed.
+func awaitDone(done <-chan struct{}, timeout time.Duration) {
+	if done == nil {
+		return
+	}
 	select {
-	case <-l.done:
-	case <-time.After(time.Second):
+	case <-done:
+	case <-time.After(timeout):
 	}
 }

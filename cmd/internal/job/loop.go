@@ -36,6 +36,7 @@ type event func(*policy.Input)
 // daemon, network or file system never delays a signal.
 type loop struct {
 	log     *logger
+	journal *journal // journal is nil if no node is watched.
 	began   time.Time
 	events  chan event
 	work    workload
@@ -78,6 +79,7 @@ func (l *loop) run(ctx context.Context, config policy.Config) (policy.Exit, erro
 			in.View = l.cluster.observe(in.Now)
 		}
 		out := machine.Step(in)
+		l.journal.record(out.Events)
 		if l.signal(&out); out.Exit != policy.Continue {
 			return out.Exit, nil
 		}
@@ -85,6 +87,7 @@ func (l *loop) run(ctx context.Context, config policy.Config) (policy.Exit, erro
 			if err := l.work.start(out.Start); err != nil {
 				return policy.Continue, err
 			}
+			l.journal.noteStart(out.Start)
 		}
 		l.work.react(&out)
 		var err error

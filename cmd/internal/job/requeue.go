@@ -31,10 +31,10 @@ const (
 	requeueSpread = 5 * time.Second
 	// slurmAnswerTimeout limits how long a request to Slurm is repeated. Slurm normally ends the job much earlier.
 	slurmAnswerTimeout = 24 * time.Hour
-	// nodeFailureTimeout limits the wait for Slurm to notice a dead node. It is twice the default of SlurmdTimeout.
-	nodeFailureTimeout = 10 * time.Minute
-	// nodeFailurePollTime is the time between two questions during that wait.
+	// nodeFailurePollTime is the time between two questions while a job waits for Slurm to set a node DOWN.
 	nodeFailurePollTime = 10 * time.Second
+	// returnPollTime is the time between two checks of the view during that wait.
+	returnPollTime = time.Second
 	// handledMax is the length limit, in bytes, of the file that lists the handled losses.
 	handledMax = 1 << 20
 )
@@ -72,9 +72,10 @@ func (s *setup) requeue() bool {
 		if status.BatchHost == "" || s.isReplaced() || sequel == slurm.Handles && !isScriptLost {
 			return false
 		}
-		if s.slurm.EndsAsNodeFailure(ctx, status) {
+		if !s.slurm.HasNoKill(ctx) && (!status.MayRequeue || !s.hasFailedBeforeLoss) {
 			s.awaitNodeFailure(ctx, status)
 		}
+		s.recordRequeue(ctx, status)
 		var outcome string
 		if outcome, err = s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores); outcome != "" && (err == nil || ctx.Err() != nil) {
 			s.log.printf("%s the job", outcome)
@@ -113,22 +114,48 @@ func (s *setup) sequel(ctx context.Context) slurm.Sequel {
 	return sequel
 }
 
-// awaitNodeFailure keeps a job that cannot be requeued until Slurm sets its dead node DOWN. Only then does the job get
-// the state NODE_FAIL, on which workflow tools submit it again.
+// recordRequeue completes the journal, because Slurm may kill the wrapper as soon as it has the request.
+func (s *setup) recordRequeue(ctx context.Context, status *slurm.Status) {
+	if ctx.Err() == nil && status.MayRequeue {
+		s.journal.recordAction("requeuing the job")
+	} else if ctx.Err() == nil {
+		s.journal.recordAction("ending the job, because it cannot be requeued")
+	}
+	s.summarize()
+}
+
+// summarize prints the summary of the job's losses, unless the wrapper is one of several that would print it.
+func (s *setup) summarize() {
+	if s.config.Role == policy.Launcher || s.config.Role == policy.Peer && s.isSpeaker {
+		s.journal.summarize()
+	}
+	s.journal.flush()
+}
+
+// awaitNodeFailure keeps a job whose processes have ended until Slurm sets its dead node DOWN. Only then do Slurm's
+// records show NODE_FAIL, on which workflow tools submit the job again or avoid the node.
 func (s *setup) awaitNodeFailure(ctx context.Context, status *slurm.Status) {
-	hasDeadNode := func() bool {
+	deadNodes := func() (names []string) {
 		for i, name := range s.slurmNames {
-			if s.isOutOfView(i) && slices.Contains(status.Nodes, name) {
-				return true
+			if s.isOutOfView(i) && slices.Contains(status.Nodes, name) && !status.WasRequeued && !status.IsCompleting {
+				names = append(names, name)
 			}
 		}
-		return false
+		return names
 	}
-	if !hasDeadNode() {
+	if s.cluster == nil || deadNodes() == nil || s.journal.interruption() >= s.config.VerdictTime {
 		return
 	}
-	s.log.printf("the job cannot be requeued, so it waits until Slurm ends it with the state NODE_FAIL")
-	for began := time.Now(); hasDeadNode() && time.Since(began) < nodeFailureTimeout && interruptible.Sleep(ctx, nodeFailurePollTime); {
+	message := fmt.Sprintf("the job waits until %s is back, or until Slurm ends the job with the state NODE_FAIL", hostlist.Fold(deadNodes()))
+	s.log.printf("%s", message)
+	s.journal.recordAction(message)
+	askedAt := time.Now()
+	deadline := askedAt.Add(s.config.VerdictTime - s.journal.interruption())
+	for deadNodes() != nil && time.Now().Before(deadline) && interruptible.Sleep(ctx, returnPollTime) {
+		if time.Since(askedAt) < nodeFailurePollTime {
+			continue
+		}
+		askedAt = time.Now()
 		if current, err := s.slurm.Status(ctx); err == nil {
 			status = current
 		}

@@ -13,9 +13,6 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
-// trapTime is how long a whole script may run after SIGTERM. It is the default of Slurm's KillWait.
-const trapTime = 30 * time.Second
-
 // launcherPollTime is the time between two searches for a script's launchers while a node is missing.
 const launcherPollTime = 50 * time.Millisecond
 
@@ -39,7 +36,7 @@ func usesOtherNodes(p proctree.Process) bool {
 }
 
 // killScript sends SIGKILL to the processes of a whole script. A trap may be saving a checkpoint, so only the launchers
-// get the signal until the shell has exited or trapTime is over. The guards know nothing of the ranks that the script
+// get the signal until the shell has exited or KillWait is over. The guards know nothing of the ranks that the script
 // starts after SIGTERM, so the job must be requeued if such a late process has to be killed.
 func (w *wrapper) killScript() (pids []int, err error) {
 	all, _ := w.tree.SignalAll() // The next search reports a lasting failure.

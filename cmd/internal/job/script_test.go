@@ -27,7 +27,7 @@ func exists(name string) bool { _, err := os.Stat(name); return err == nil }
 func scriptSetup(t *testing.T) *setup {
 	s, err := prepareWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
 	check(t, err)
-	s.Script = true
+	s.Script, s.config.KillWait = true, 30*time.Second
 	return s
 }
 
@@ -153,7 +153,7 @@ func TestOnlySrunOwnsSteps(t *testing.T) {
 	})
 }
 
-// TestGuardSparesSessionOfTrapWhileItMayRun opens one ssh session well before SIGTERM, and another one after it.
+// TestGuardSparesSessionOfTrapWhileItMayRun opens one ssh session well before SIGTERM, and another one just before it.
 func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
 	const id = "SLURM_JOB_ID=4000000007" // No real job on this host has that ID.
 	s, err := prepareWith(t, Options{Command: []string{"true"}}, id+" SLURM_JOB_NODELIST=n[1-2]")
@@ -171,24 +171,27 @@ func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
 		must.Await(t, time.Minute, "the session runs", func() bool { return g.isRemoteCommand(p) })
 		return p
 	}
-	isEmptyAfterKill := func() bool {
+	isEmpty := func() bool {
 		var in policy.Input
-		g.signalAll(syscall.SIGKILL)
 		g.stopping = true
 		g.observe(&in)
 		return in.Process.Empty
 	}
-	rank := openSession()
-	must.Await(t, time.Minute, "the rank is old", func() bool { return rank.Age() > 2*trapLead })
-	g.signalAll(syscall.SIGTERM)
-	g.traps.Load().end = time.Now().Add(time.Hour) // The result must not depend on the load.
-	trap := openSession()
-	must.Await(t, time.Minute, "the rank has ended", func() bool { isEmptyAfterKill(); return !g.isRemoteCommand(rank) })
-	if pids, _ := g.signalAll(syscall.SIGKILL); slices.Contains(pids, int(trap)) || isEmptyAfterKill() {
-		t.Fatal("the guard has killed the trap's session, or does not wait for it")
-	}
-	g.react(&policy.Output{Kill: true, IsUrgent: true})
-	must.Await(t, time.Minute, "a guard that is cut off has killed the session", isEmptyAfterKill)
+	must.Retry(t, func() string {
+		rank := openSession()
+		must.Await(t, time.Minute, "the rank is old", func() bool { return rank.Age() > 2*trapLead })
+		trap := openSession()
+		pids, _ := g.signalAll(syscall.SIGTERM)
+		if trap.Age() >= trapLead {
+			return "the computer has stalled"
+		}
+		must.Await(t, time.Minute, "the rank has ended", func() bool { return !g.isRemoteCommand(rank) })
+		if slices.Contains(pids, int(trap)) || isEmpty() {
+			t.Fatal("the guard has signaled the trap's session, or does not wait for it")
+		}
+		must.Await(t, time.Minute, "SIGKILL has ended the session", func() bool { g.signalAll(syscall.SIGKILL); return isEmpty() })
+		return ""
+	})
 }
 
 func TestRestartCountRisesAcrossRequeues(t *testing.T) {

@@ -172,6 +172,9 @@ func (o *Options) scriptFlags() []string {
 	if o.Grace != nil {
 		flags = append(flags, "--grace="+o.Grace.String())
 	}
+	if o.KillWait > 0 {
+		flags = append(flags, "--kill-wait="+o.KillWait.String())
+	}
 	return append(flags, "--")
 }
 

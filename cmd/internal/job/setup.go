@@ -52,6 +52,11 @@ type setup struct {
 	// earlierRestarts is the number of times that a whole script was restarted before Slurm last requeued its job.
 	earlierRestarts int
 
+	// hasFailedBeforeLoss is true if the last command had failed by itself when the wrapper began to end it.
+	hasFailedBeforeLoss bool
+	isSpeaker           bool     // isSpeaker is the result of speaksForJob for the current plan.
+	journal             *journal // journal is nil if no node is watched.
+
 	directory *directory // directory is nil unless the wrapper is a peer.
 	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
 	// sessions is nil unless the wrapper is a launcher whose guards take ssh sessions for ranks.

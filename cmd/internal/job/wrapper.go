@@ -35,9 +35,12 @@ type wrapper struct {
 	trial    *trial // trial is nil before the first restart, and outside Slurm.
 
 	terminated []int     // terminated lists the processes that existed at the last SIGTERM.
-	trapEnd    time.Time // trapEnd is trapTime after that signal. It is zero again from the next start on.
+	trapEnd    time.Time // trapEnd is KillWait after that signal. It is zero again from the next start on.
 	// isAffected is true if a whole script has run a launcher or ssh since one of its nodes went missing.
 	isAffected bool
+	ending     *ending // ending is nil unless that signal has spared the launchers.
+	// hasGuardService is true while the loop of a launcher serves its guards.
+	hasGuardService bool
 	// rejoinGroup is nil unless the wrapper has left its process group to a running batch script.
 	rejoinGroup func()
 
@@ -52,6 +55,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	runtime.LockOSThread() // proctree.Start needs this.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	s.chooseWaits(preparation)
 	l := newLoop(s.log)
 	w := &wrapper{setup: s, input: &input{}, ctx: ctx, loop: l}
 	defer w.removeHostfile()
@@ -59,6 +63,9 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	if err := w.connect(ctx, l); err != nil {
 		return Result{}, err
 	}
+	s.openJournal()
+	defer s.summarize()
+	l.journal, w.hasGuardService = s.journal, s.server != nil
 	if s.config.Role == policy.Rank && s.config.Self >= s.config.MaxNodes && s.hasDefaultDir {
 		return Result{}, nil // No restart needs this spare.
 	}
@@ -72,6 +79,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	go w.receiveSignals(ctx, l, signals, childSignals())
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
 	exit, err := l.run(ctx, s.config)
+	w.hasGuardService = false
 	w.trial.stopWatching()
 	if w.requests.Wait(); s.server != nil {
 		s.server.end()
@@ -87,7 +95,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 
 // connect gives the loop the cluster, the ledger and the scheduler.
 func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
-	l.work, l.readAllocation = w, w.readAllocation
+	l.work, l.readAllocation = w, w.readVerdict
 	switch c := &w.config; {
 	case c.Role == policy.Peer:
 		if err = w.joinPeers(); w.directory != nil {
@@ -198,9 +206,8 @@ func (w *wrapper) observe(in *policy.Input) {
 func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
 	switch signals[0] {
 	case syscall.SIGTERM:
-		w.sessions.refresh()
-		w.terminated, err = w.tree.SignalAllButReaders(signals...)
-		w.trapEnd = time.Now().Add(trapTime)
+		w.hasFailedBeforeLoss = w.tree.Exited && w.tree.Status != 0
+		w.terminated, err = w.terminate(signals...)
 		return w.terminated, err
 	case syscall.SIGKILL:
 		if w.tree.Reap(); w.Script { // The search after the last SIGCHLD may have failed.
@@ -213,6 +220,8 @@ func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
 // react logs the findings that have appeared or cleared, and prepares Slurm for a loss.
 func (w *wrapper) react(out *policy.Output) {
 	w.probeMissingNodes(out)
+	w.endLaunchers(out)
+	w.isSpeaker = w.speaksForJob(&out.Plan)
 	w.watchScript(out)
 	speaks := w.reportsFindings(&out.Plan)
 	for _, message := range w.findings.report(&out.Plan, speaks) {
@@ -232,6 +241,7 @@ func (w *wrapper) start(p *policy.Plan) error {
 		return err
 	}
 	w.trapEnd, w.isAffected = time.Time{}, false
+	w.ending, w.hasFailedBeforeLoss = nil, false
 	stdin, err := w.input.open()
 	if err != nil {
 		return err
@@ -397,7 +407,7 @@ func (w *wrapper) finishReplaced() Result {
 	if w.isSlurmTask() {
 		ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 		defer cancel()
-		w.directory.awaitEnd(ctx, w.config.Restarts)
+		w.directory.awaitEnd(ctx, &w.config)
 	}
 	if w.isTaskItself() {
 		return Result{}

@@ -27,27 +27,32 @@ func (t *Tree) signalAllExcept(spared map[int]bool, signals ...syscall.Signal) (
 }
 
 // SignalAllButReaders is like SignalAll, but spares the processes that read the command's output, as tee does after
-// `exec > >(tee log)`. Without them, the command would get SIGPIPE while it handles the signals. The result also
-// lists the spared processes.
-func (t *Tree) SignalAllButReaders(signals ...syscall.Signal) ([]int, error) {
+// `exec > >(tee log)`. Without them, the command would get SIGPIPE while it handles the signals. It also spares the
+// processes that isSpared selects, unless that is nil, and the descendants of both. The result lists all processes.
+func (t *Tree) SignalAllButReaders(isSpared func(Process) bool, signals ...syscall.Signal) ([]int, error) {
 	all, _ := t.SignalAll() // The second search reports a lasting failure.
 	outputs, readers := []string{Process(t.pid).descriptor("1"), Process(t.pid).descriptor("2")}, map[int]bool{}
 	for _, pid := range all {
 		input := Process(pid).descriptor("0")
-		readers[pid] = strings.HasPrefix(input, "pipe:") && slices.Contains(outputs, input)
+		readers[pid] = strings.HasPrefix(input, "pipe:") && slices.Contains(outputs, input) || isSpared != nil && isSpared(Process(pid))
 	}
 	pids, err := t.signalAllExcept(readers, signals...)
 	return slices.Compact(slices.Sorted(slices.Values(append(pids, all...)))), err
 }
 
 // Kill sends SIGKILL to the tree's processes that meet a condition and to their descendants. It returns their IDs.
-func (t *Tree) Kill(condition func(Process) bool) (pids []int, err error) {
+func (t *Tree) Kill(condition func(Process) bool) ([]int, error) {
+	return t.SignalSelected(condition, syscall.SIGKILL)
+}
+
+// SignalSelected is like Kill, but sends the given signals.
+func (t *Tree) SignalSelected(condition func(Process) bool, signals ...syscall.Signal) (pids []int, err error) {
 	err = Checked(func() {
 		all, _ := t.SignalAll() // Checked sees the same failure.
 		children, seen := childLister(), map[int]bool{}
 		for _, pid := range all {
 			if p := openIf(pid, func(pid int) bool { return condition(Process(pid)) && Process(pid).IsDescendant() }); p != nil {
-				pids = append(pids, signalTrees([]*os.Process{p}, children, seen, syscall.SIGKILL)...)
+				pids = append(pids, signalTrees([]*os.Process{p}, children, seen, signals...)...)
 			}
 		}
 	})

@@ -13,7 +13,7 @@ import (
 const findingDelayMax = time.Second
 
 // avoidTime is long enough for a restart without a degraded node.
-const avoidTime = findingDelayMax + termTime + 2*time.Second
+const avoidTime = findingDelayMax + KillWaitMin + 2*time.Second
 
 func withAvoidance(w *world) { w.AvoidsDegraded = true }
 

@@ -5,9 +5,10 @@
 // Machine is a pure state machine. It uses no clock, file, process or goroutine, so the wrapper in package job and the
 // simulation in this package's tests run the same code. Start with machine.go. Each of the four rules has a file:
 // nodes.go decides that a node is lost, permission.go pauses processes, restart.go starts the job again, and avoid.go
-// ends it for a degraded node. ledger.go keeps a wrapper in step with the job's ledger, registry.go is the ledger of a
-// launcher, mandate.go limits what that ledger may confirm, result.go checks a launcher's success, and timing.go
-// derives all durations.
+// ends it for a degraded node. verdict.go leaves a silent node to the scheduler if the job cannot restart. ledger.go
+// keeps a wrapper in step with the job's ledger, registry.go is the ledger of a launcher, mandate.go limits what that
+// ledger may confirm, result.go checks a launcher's success, events.go describes losses, and timing.go derives all
+// durations.
 //
 // Nodes are identified by their index in the job's list. A time is a duration since an arbitrary point on the local
 // monotonic clock.
@@ -34,9 +35,13 @@
 // when each node has recorded that its processes have ended, has rebooted, or has had time for all three reasons to
 // expire (J2). That time is Fence after the node's removal, and also permitFence after the request if the node may have
 // a permit or an announced outage. Paused processes get only SIGKILL, so they never run again. If no restart becomes
-// safe in time, the job ends instead.
+// safe in time, the job ends instead. The time between SIGTERM and SIGKILL is part of no fence, because processes get
+// SIGKILL as soon as their reasons have expired.
 //
 // # Requeuing
+//
+// A job that cannot restart waits for the scheduler's verdict on a silent node. If no restart was ever possible, its
+// guards have a fourth reason to let ranks run: the scheduler has listed their node less than Grace ago.
 //
 // A requeue is a restart too, so a wrapper gives a job up only under the same conditions. A launcher that is cut off
 // does not learn that its guards have lost it. It therefore confirms a start only while it has a mandate, and no permit

@@ -125,11 +125,11 @@ func (m *Machine) reportMissingPeers() {
 }
 
 // isLauncherGone reports whether a guard's launcher has exited on a host that still runs. If the host may have failed,
-// the guard waits until it is lost, because the scheduler must then requeue the job. A lost host counts as failed until
-// it is in a view again.
+// the guard waits until it is lost, because the scheduler must then requeue the job. A lost or awaited host counts as failed
+// until it is in a view again.
 func (m *Machine) isLauncherGone() bool {
 	outer := &m.nodes[m.Outer]
-	return m.ledger.gone && !m.isInDoubt(outer) && (outer.present || !isLost(outer))
+	return m.ledger.gone && !m.isInDoubt(outer) && (outer.present || !isLost(outer) && !outer.isAwaited)
 }
 
 // syncLedger requests a Sync if one is due.

@@ -39,6 +39,7 @@ type Machine struct {
 	ledger      ledgerState
 	allocation  allocationState
 	avoidance   avoidance
+	verdict     verdict
 
 	confirmation confirmation
 	// lapsedAt is the first step since which no view was valid, or never. Only reportLapse sets it.
@@ -46,16 +47,18 @@ type Machine struct {
 	isLapseReported bool
 
 	// These fields belong to the current step.
-	now       time.Duration
-	newlyLost []*node
-	out       Output
+	now     time.Duration
+	silent  []*node // silent lists the needed nodes that have not answered for the grace period.
+	changes []change
+	out     Output
 }
 
 // New returns the machine of a wrapper that starts at the given time. The first plan depends only on the
 // configuration, so wrappers that start in different epochs agree on it.
 func New(c Config, now time.Duration) *Machine {
 	m := &Machine{Config: c, now: now, disturbedAt: -never, lapsedAt: never, nodes: make([]node, len(c.Nodes))}
-	m.permission = permission{leaseEnd: -never, permitEnd: -never}
+	m.permission = permission{leaseEnd: -never, permitEnd: -never, schedulerEnd: -never}
+	m.verdict.since = never
 	m.ledger.syncedAt, m.allocation.readAt = -never, -never
 	if m.ledger.joinDeadline = never; c.Role == Peer && c.Self == 0 {
 		m.ledger.joinDeadline = now + joinTime
@@ -122,7 +125,7 @@ func (m *Machine) logf(format string, args ...any) {
 // Step processes the input and returns the actions to take. The caller must call it again when the view or the state of
 // the processes changes, when a requested result is ready, and at Output.Wake.
 func (m *Machine) Step(in Input) Output {
-	m.now, m.out, m.newlyLost = in.Now, Output{Wake: in.Now + time.Hour}, nil
+	m.beginStep(in.Now)
 	if in.Report != nil {
 		m.applyReport(in.Report)
 	}
@@ -133,20 +136,28 @@ func (m *Machine) Step(in Input) Output {
 		m.applyAllocation(in.Allocation)
 	}
 	m.observe(in.View)
+	m.judgeSilence(in)
 	m.release(in.Released)
 	m.observeLease()
 	m.reportLapse()
 	m.askForSubset()
 	m.askForRemovals()
 	m.choosePolledNodes()
-	m.reportLosses()
+	m.reportChanges()
 	m.considerAvoiding(in)
 	m.advance(in)
+	m.askForVerdict(in)
+	m.out.IsStopping, m.out.AwaitsRanks = m.phase == stopping, m.awaitsRanks()
 	m.inquire()
 	m.syncLedger()
 	m.scheduleLeaseCheck()
 	m.out.Plan = m.plan
 	return m.out
+}
+
+func (m *Machine) beginStep(now time.Duration) {
+	m.now, m.out = now, Output{Wake: now + time.Hour}
+	m.silent, m.changes = nil, nil
 }
 
 func (m *Machine) advance(in Input) {
@@ -219,14 +230,32 @@ func (m *Machine) supervise(in Input) {
 	}
 }
 
-// terminate ends the processes. They get SIGTERM first only if they may still run.
+// terminate ends the processes. They get time for that only if they may still run.
 func (m *Machine) terminate() {
-	if m.enter(stopping); m.permission.paused || !m.mayRun() {
+	m.enter(stopping)
+	m.killAt = m.now + m.killWait()
+	switch {
+	case m.Role == Guard && m.verdict.isEnding && m.mayRun(): // The scheduler sends SIGTERM.
+		m.out.Resume = m.permission.paused
+	case m.permission.paused || !m.mayRun():
 		m.out.Kill, m.killAt = true, m.now
-	} else {
-		m.out.Terminate, m.killAt = true, m.now+termTime
+	default:
+		m.out.Terminate = true
 	}
 	m.permission.paused = false
+}
+
+// awaitsRanks reports whether ranks on a node that answers may still be using their time after SIGTERM. If the command
+// ends or the wrapper exits before they do, Slurm or the launcher kills them.
+func (m *Machine) awaitsRanks() bool {
+	if m.Role == Guard || m.Role == Rank || m.phase != stopping && m.phase != stopped {
+		return false
+	}
+	isSaving := func(n *node) bool { return !n.stopped && !n.unguarded && !n.missing && !isLost(n) && m.isReachable(n) }
+	if m.ledger.requestedAt == never { // The records are older than the request to stop.
+		return !m.reached(m.since + m.killWait())
+	}
+	return m.anyNeeded(isSaving) && !m.reached(m.ledger.requestedAt+m.killWait())
 }
 
 // mustStop reports whether the current plan has ended. It logs the reason unless that is a lost node.
@@ -236,9 +265,11 @@ func (m *Machine) mustStop() bool {
 	case l.next != nil:
 		m.logf("the job was restarted on other nodes; ending it here")
 	case l.stopping && m.avoidance.isReady:
-		m.logf("stopping the job to restart it without the degraded %s", m.foldDegraded())
+		m.decidef("stopping the job to restart it without the degraded %s", m.foldDegraded())
 	case l.stopping:
 		m.logf("the job was ended on another node; ending it here too")
+	case m.Role == Guard && m.verdict.isEnding:
+		m.logf("the scheduler is ending the job")
 	case m.isLauncherGone():
 		m.logf("the job's launcher no longer runs; ending the job here")
 	default:
@@ -277,11 +308,12 @@ func (m *Machine) awaitDeath(in Input) {
 	case m.reached(m.abandonTime()) && m.mayReportLoss():
 		m.abandonProcesses()
 	case m.reached(m.killAt) || !m.mayRun():
-		m.out.Kill, m.out.IsUrgent = true, !m.mayRun()
-		m.killAt = m.now + min(m.now-m.since, termTime)/10 + time.Millisecond // A process may have forked meanwhile.
+		m.out.Kill = true
+		m.killAt = m.now + min(m.now-m.since, time.Second)/10 + time.Millisecond // A process may have forked meanwhile.
 		m.reached(m.killAt)
 	case m.Role == Guard: // The ranks are not the guard's children, so their end does not wake it.
-		m.reached(m.now + pollTime)
+		m.reached(m.now + max(pollTime, min((m.now-m.since)/10, time.Second/2)))
+		m.out.MayPause = m.isWatching() && !m.isVouched()
 	}
 }
 
@@ -289,9 +321,9 @@ func (m *Machine) awaitDeath(in Input) {
 // without a guard, so a guard must stay until a launcher that still waits for it has given the restart up.
 func (m *Machine) abandonTime() time.Duration {
 	if l := &m.ledger; m.Role == Guard && l.next == nil && !l.ended && !m.isLauncherGone() && !m.anyNeeded(isLost) {
-		return m.since + 2*m.permitFence() + 3*giveUpTime
+		return m.since + 2*m.killWait() + 2*m.permitFence() + 3*giveUpTime
 	}
-	return m.since + giveUpTime
+	return m.since + m.killWait() + giveUpTime
 }
 
 // abandonProcesses ends a wrapper whose processes outlast SIGKILL. If the job has moved on without them, the wrapper
@@ -310,23 +342,8 @@ func (m *Machine) abandonProcesses() {
 }
 
 func (m *Machine) giveUp(why string) {
-	m.logf("the job is not restarted, because %s", why)
+	m.decidef("the job is not restarted, because %s", why)
 	m.out.Exit = ExitLost
-}
-
-// reportLosses logs one message for each reason for which nodes were lost in this step.
-func (m *Machine) reportLosses() {
-	for lost := m.newlyLost; len(lost) > 0; {
-		why := lost[0].loss
-		var names []string
-		lost = slices.DeleteFunc(lost, func(n *node) bool {
-			if n.loss == why {
-				names = append(names, n.Name)
-			}
-			return n.loss == why
-		})
-		m.logf("lost %s: %s; %s", hostlist.Fold(names), why, m.describeStop())
-	}
 }
 
 // reportLapse logs that the job's own cluster has had no valid view for long, and that it has one again. Nothing else
@@ -343,21 +360,17 @@ func (m *Machine) reportLapse() {
 		m.lapsedAt = min(m.lapsedAt, m.now)
 		if m.reached(m.lapsedAt + m.Term()) {
 			m.isLapseReported = true
-			m.logf("warning: the private cluster has had no valid view on this node for %v, so the wrapper notices no crash; "+
-				"if the job hangs, check its nodes, and submit it again", m.Term())
+			m.logf("warning: the private cluster has had no valid view on this node for %v, so the wrapper notices no crash; %s",
+				m.Term(), m.adviseOnLapse())
 		}
 	}
 }
 
-// describeStop returns what the wrapper does about a lost node. A guard does not know whether a restart follows.
-func (m *Machine) describeStop() string {
-	switch {
-	case m.Role == Guard:
-		return "stopping the job's processes here"
-	case m.plan.Restarts < m.Restarts:
-		return "stopping the job to restart it if possible"
+func (m *Machine) adviseOnLapse() string {
+	if m.Scheduled {
+		return "the job follows Slurm's verdict on its nodes"
 	}
-	return "ending the job"
+	return "if the job hangs, check its nodes, and submit it again"
 }
 
 func (m *Machine) fold(nodes []int) string {

@@ -9,7 +9,7 @@ import (
 
 // This file holds the first rule: a node is lost only on positive evidence. A valid view shows that it has rebooted, or
 // valid views lack it for the grace period while it answers nothing, or the scheduler has taken it away. A wrapper that
-// has no valid view, or that was suspended, concludes nothing from that time.
+// has no valid view, or that was suspended, concludes nothing from that time. verdict.go restricts the second case.
 
 // never stands for a time that does not come.
 const never = time.Duration(1 << 62)
@@ -39,6 +39,7 @@ type absence struct {
 	// refusal after silence can come from a crash kernel or an emergency shell, so it is no evidence.
 	beganSilent bool
 	announced   bool // announced is true if an outage was announced at some time during the absence.
+	isAwaited   bool // isAwaited is true once the job has begun to wait for the scheduler's verdict on the node.
 }
 
 func (n *node) forgetAbsence() {
@@ -47,11 +48,12 @@ func (n *node) forgetAbsence() {
 
 // Watch replaces Step for a program that only wants to know which nodes are lost. It returns their names.
 func (m *Machine) Watch(in Input) (out Output, lost []string) {
-	m.now, m.out, m.newlyLost = in.Now, Output{Wake: in.Now + time.Hour}, nil
+	m.beginStep(in.Now)
 	if in.Report != nil {
 		m.applyReport(in.Report)
 	}
 	m.observe(in.View)
+	m.judgeSilence(in)
 	m.inquire()
 	m.scheduleLeaseCheck()
 	for i := range m.nodes {
@@ -103,7 +105,10 @@ func (m *Machine) observeAbsent(n *node, hasGap bool) {
 	m.disturbedAt = m.now
 	hasGuardAsked := m.Role == Launcher && n.permitted
 	if m.reached(m.deadline(n)) && n.finding == Silent && n.foundAt >= m.lastProbeTime(n) && !hasGuardAsked {
-		m.lose(n, m.describeAbsence(n))
+		m.silent = append(m.silent, n)
+	}
+	if m.usesVerdicts() && m.Role != Guard && !isLost(n) && n.finding == Silent && m.reached(m.lastProbeTime(n)) {
+		m.hasAllocationSince(n.absentSince) // judgeSilence then need not wait for the answer.
 	}
 }
 
@@ -122,6 +127,9 @@ func (m *Machine) observePresent(n *node, incarnation uint64) {
 	}
 	if n.needed && n.rebooted {
 		m.lose(n, "it has rebooted")
+	}
+	if isAwaited(n) {
+		m.note(Returned, n, "")
 	}
 	n.incarnation, n.present = incarnation, true
 	n.forgetAbsence()
@@ -145,7 +153,8 @@ func (m *Machine) describeAbsence(n *node) string {
 // lose marks a node as lost. The first reason is kept.
 func (m *Machine) lose(n *node, why string) {
 	if n.loss == "" {
-		n.loss, m.lostAt, m.newlyLost = why, m.now, append(m.newlyLost, n)
+		n.loss, m.lostAt = why, m.now
+		m.note(Lost, n, why)
 	}
 }
 

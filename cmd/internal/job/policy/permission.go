@@ -18,8 +18,10 @@ type permission struct {
 	vouched   membership
 	leaseEnd  time.Duration // leaseEnd is the end of the last lease that the wrapper saw during that membership.
 	permitEnd time.Duration // permitEnd is the end of the last permit from the ledger.
-	paused    bool
-	isolated  bool // isolated is true if no other node answered during the current pause.
+	// schedulerEnd is the end of the last permit from the scheduler.
+	schedulerEnd time.Duration
+	paused       bool
+	isolated     bool // isolated is true if no other node answered during the current pause.
 }
 
 // membership returns the local node's membership in the last valid view.
@@ -60,12 +62,17 @@ func (m *Machine) mayRun() bool {
 	if m.Role == Launcher || !m.isWatching() || m.isVouched() {
 		return true
 	}
+	return !m.reached(m.permissionEnd())
+}
+
+// permissionEnd returns the time until which the local processes may run without a new lease.
+func (m *Machine) permissionEnd() time.Duration {
 	p := &m.permission
-	end := max(p.leaseEnd+m.slack()+m.Grace, p.permitEnd)
+	end := max(p.leaseEnd+m.slack()+m.Grace, p.permitEnd, p.schedulerEnd)
 	if m.Role == Rank || m.membership() == p.vouched {
 		end = max(end, m.nodes[m.Self].excusedUntil)
 	}
-	return !m.reached(end)
+	return end
 }
 
 // renewalTime returns when a wrapper without a lease starts to look for another permission. It waits for half of the
@@ -74,7 +81,9 @@ func (m *Machine) renewalTime() time.Duration { return m.permission.leaseEnd + m
 
 // preparationTime returns when a wrapper without a lease must prepare a pause. Timely renewals postpone that
 // work, which would otherwise compete with them for the CPU during the whole outage.
-func (m *Machine) preparationTime() time.Duration { return m.permission.permitEnd - m.Term()/3 }
+func (m *Machine) preparationTime() time.Duration {
+	return max(m.permission.permitEnd, m.permission.schedulerEnd) - m.Term()/3
+}
 
 func (m *Machine) pauseOrResume() {
 	p := &m.permission

@@ -40,7 +40,7 @@ func TestGuardOfDroppedNodeDoesNotRequeue(t *testing.T) {
 		w.runFor(time.Second)
 		d := 4*w.permitFence() + time.Second
 		w.split(2, d)
-		if w.runFor(d + w.permitFence() + termTime); w.isRequeued || !slices.Equal(w.running(), []int{0, 1}) {
+		if w.runFor(d + w.permitFence() + KillWaitMin); w.isRequeued || !slices.Equal(w.running(), []int{0, 1}) {
 			return errors.New("the job was harmed")
 		}
 		return nil
@@ -68,7 +68,7 @@ func TestLauncherLostDuringRestartIsLeftToScheduler(t *testing.T) {
 func TestGuardsCanLeaveEndToScheduler(t *testing.T) {
 	scenario := func(w *world) error {
 		w.crash(0)
-		if w.runFor(4*w.permitFence() + termTime); w.isRequeued || len(w.running()) > 0 {
+		if w.runFor(4*w.permitFence() + KillWaitMin); w.isRequeued || len(w.running()) > 0 {
 			return errors.New("a guard has ended the job before the scheduler did, or ranks still run")
 		}
 		w.removed = []int{0} // The scheduler keeps the job, as Slurm does with --no-kill.
@@ -98,7 +98,7 @@ func TestGuardOutlastsRefusalByLostHost(t *testing.T) {
 // continue after its return if the others had requeued the job without a record.
 func TestPeerRecordsStopBeforeRequeue(t *testing.T) {
 	playRole(t, Peer, 0, func(w *world) error {
-		d := 4*w.permitFence() + termTime
+		d := 4*w.permitFence() + KillWaitMin
 		for _, h := range w.hosts[1:] {
 			h.ledgerHangsUntil = w.now + d + time.Second
 		}
@@ -126,7 +126,7 @@ func TestPeerRequeuesWithoutDirectoryInTheEnd(t *testing.T) {
 // returned. The scheduler has ended all other guards by then, so a poll would find none that has lost the launcher.
 func TestLauncherThatStartedNoPollNoticesRequeue(t *testing.T) {
 	playRole(t, Launcher, 0, func(w *world) error {
-		d := 3*w.permitFence() + termTime
+		d := 3*w.permitFence() + KillWaitMin
 		w.cut(0, d)
 		w.hosts[0].ledgerHangsUntil = w.now + d + 10*tick
 		w.runFor(d + w.permitFence())

@@ -12,15 +12,22 @@ import (
 
 // allocationState is a wrapper's knowledge of the scheduler's allocation.
 type allocationState struct {
-	reading    bool
-	readAt     time.Duration // readAt is the AskedAt of the last Allocation.
-	vital      []int
-	obstacle   string
-	unanswered bool
+	reading     bool
+	readAt      time.Duration // readAt is the AskedAt of the last Allocation.
+	vital       []int
+	obstacle    string
+	unanswered  bool
+	isHandled   bool
+	hasNoScript bool
 }
 
 func (m *Machine) applyAllocation(a *Allocation) {
-	m.allocation = allocationState{readAt: a.AskedAt, vital: a.Vital, obstacle: a.Obstacle, unanswered: a.Unanswered}
+	m.allocation = allocationState{
+		readAt: a.AskedAt, vital: a.Vital, obstacle: a.Obstacle, unanswered: a.Unanswered, isHandled: a.IsHandled, hasNoScript: a.HasNoScript,
+	}
+	if m.applyVerdict(a) {
+		return
+	}
 	if m.UsesSubset && len(a.Used) > 0 {
 		m.UsesSubset, m.knowsSubset, m.plan.Nodes = false, true, a.Used
 		for _, i := range a.Used {
@@ -118,6 +125,10 @@ func (m *Machine) awaitPlan() {
 		m.giveUp(fmt.Sprintf("it has reached --restart %d", m.Restarts))
 	case l.ended:
 		m.giveUp("its command has already finished on another node")
+	case m.Role == Launcher && !m.valid && m.countRemaining() < m.MinNodes: // A view could not change that.
+		if m.mayReportLoss() {
+			m.giveUp(m.describeShortage(m.countRemaining()))
+		}
 	case m.isOverdue():
 		m.giveUp(m.describeDelay())
 	default:
@@ -129,6 +140,8 @@ func (m *Machine) awaitPlan() {
 // the guard waits for it, unless a scheduler can requeue the job instead.
 func (m *Machine) awaitLauncher() {
 	switch isLost := m.anyNeeded(isLost); {
+	case m.verdict.isEnding:
+		m.out.Exit = ExitUnused
 	case isLost && m.Scheduled && m.mayRequeue():
 		if m.mayReportLoss() {
 			m.out.Exit = ExitLost
@@ -146,7 +159,7 @@ func (m *Machine) awaitLauncher() {
 func (m *Machine) mayRequeue() bool {
 	l, outer, readAt := &m.ledger, &m.nodes[m.Outer], m.allocation.readAt
 	isCertain := l.isPolled && !l.stopping && m.isVouched() || outer.rebooted
-	if isCertain && !m.LeavesEndToScheduler || outer.removed {
+	if isCertain && !m.LeavesEndToScheduler || outer.removed || m.allocation.hasNoScript {
 		return true
 	}
 	if m.reached(readAt + min(max(readAt-m.lostAt, m.Term()), giveUpTime)) {
@@ -158,7 +171,10 @@ func (m *Machine) mayRequeue() bool {
 // mayReportLoss reports whether the wrapper may end with ExitLost. A scheduler then requeues the job, which is a
 // restart too, so the processes on nodes that are cut off must have had time to pause.
 func (m *Machine) mayReportLoss() bool {
-	return !m.Scheduled || m.Role != Guard && m.isSafeToStart(Plan{}) || m.reached(max(m.since, m.lastPermitTime())+m.permitFence())
+	if !m.Scheduled || m.Role != Guard && m.isSafeToStart(Plan{}) {
+		return true
+	}
+	return m.reached(max(m.since, m.lastPermitTime())+m.permitFence()) && !m.awaitsRanks()
 }
 
 // lastPermitTime returns the time after which the ledger grants no further permit for the job. A launcher's mandate is
@@ -171,7 +187,9 @@ func (m *Machine) lastPermitTime() time.Duration {
 }
 
 // isOverdue reports whether the next plan should have been decided long ago. It allows for a second failure.
-func (m *Machine) isOverdue() bool { return m.reached(m.since + 2*m.permitFence() + giveUpTime) }
+func (m *Machine) isOverdue() bool {
+	return m.reached(m.since + m.killWait() + 2*m.permitFence() + giveUpTime)
+}
 
 func (m *Machine) describeDelay() string {
 	switch {
@@ -229,6 +247,20 @@ func (m *Machine) usableNodes(withDegraded bool) (nodes []int) {
 	return nodes
 }
 
+// countRemaining returns the number of nodes that the scheduler has left to the job.
+func (m *Machine) countRemaining() (count int) {
+	for i := range m.Candidates {
+		if !m.nodes[i].removed {
+			count++
+		}
+	}
+	return count
+}
+
+func (m *Machine) describeShortage(nodes int) string {
+	return fmt.Sprintf("it needs %d nodes and has only %d", m.MinNodes, nodes)
+}
+
 // choosePlan returns the plan that uses the first usable nodes. It includes degraded nodes only if it needs them.
 func (m *Machine) choosePlan() Plan {
 	next := Plan{Restarts: m.plan.Restarts + 1, Nodes: m.usableNodes(false), Lost: slices.Clone(m.plan.Lost)}
@@ -241,7 +273,7 @@ func (m *Machine) choosePlan() Plan {
 		next.Nodes = m.usableNodes(true)
 	}
 	if len(next.Nodes) < m.MinNodes {
-		next.Refusal = fmt.Sprintf("it needs %d nodes and has only %d", m.MinNodes, len(next.Nodes))
+		next.Refusal = m.describeShortage(len(next.Nodes))
 	}
 	if m.Role == Peer && slices.ContainsFunc(m.allocation.vital, func(i int) bool { return isLost(&m.nodes[i]) }) {
 		next.Refusal = "the host of its batch script is lost"
@@ -288,7 +320,7 @@ func (m *Machine) follow(p Plan) {
 		m.logf("the job continues on %s without this node", m.fold(p.Nodes))
 		m.out.Exit = ExitReplaced
 	default:
-		m.logf("restart %d of %d on %s", p.Restarts, m.Restarts, m.fold(p.Nodes))
+		m.decidef("restart %d of %d on %s", p.Restarts, m.Restarts, m.fold(p.Nodes))
 		m.adopt(p)
 	}
 }

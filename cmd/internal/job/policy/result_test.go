@@ -37,7 +37,7 @@ func (w *world) expectExit(want Exit, timeout time.Duration) error {
 // hides that failure, and exits at about the time at which the network returns.
 func TestJobWhoseRanksWereEndedNeverSucceeds(t *testing.T) {
 	playLauncher(t, func(w *world) error {
-		outage := 2*w.permitFence() + 2*termTime
+		outage := 2*w.permitFence() + 2*KillWaitMin
 		w.cut(0, outage)
 		w.runFor(outage - w.Term()/2 + w.upTo(w.Term()))
 		if !w.wrappers[0].gone {

@@ -297,7 +297,7 @@ func TestRanksStartedAfterRebootEndBeforeRestart(t *testing.T) {
 		w.runUntil(func() bool { return !w.hosts[1].down })
 		w.hosts[0].behindUntil = w.now + w.upTo(time.Second)
 		w.runUntil(w.hasRestarted)
-		if w.runFor(termTime); w.err != nil {
+		if w.runFor(KillWaitMin); w.err != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, w.err, strings.Join(w.log, "\n"))
 		}
 	}
@@ -364,7 +364,7 @@ func TestRanksEndWithoutRestart(t *testing.T) {
 			w.runFor(w.nearDeadline())
 			w.cutAll(time.Hour)
 		}
-		w.runFor(w.permitFence() + termTime)
+		w.runFor(w.permitFence() + KillWaitMin)
 		if w.Role == Launcher && slices.ContainsFunc(w.wrappers, func(x *wrapper) bool { return x.alive }) || len(w.running()) > 0 {
 			return errors.New("ranks are left")
 		}

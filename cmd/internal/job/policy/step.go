@@ -43,6 +43,9 @@ type Config struct {
 	// IsBatchJob is true if a launcher's job has a batch script. A signal may then be a warning instead of a cancellation,
 	// so a loss still counts after it. A job that was really canceled no longer runs, and so is not requeued.
 	IsBatchJob bool
+	// IsFinal is true if only a requeue can start a batch job's ranks again, and if those ranks need no pause for the sake
+	// of a command that survives losses.
+	IsFinal bool
 	// LeavesEndToScheduler is true if a guard that has lost its launcher must wait until the scheduler has noticed that.
 	LeavesEndToScheduler bool
 	// Removed lists, in ascending order, the nodes that the scheduler had removed before a launcher started.
@@ -129,6 +132,14 @@ type Allocation struct {
 	Vital   []int         // Vital lists the nodes without which the job cannot continue: the host of the batch script.
 	// Obstacle says why the job must be left to the scheduler instead of being restarted. It is empty otherwise.
 	Obstacle string
+	// IsHandled is true if the job's script has asked for the exit code of a loss, in place of a requeue.
+	IsHandled bool
+	// IsEnding is true if the scheduler is ending the job, and waits for its processes on the wrapper's node.
+	IsEnding bool
+	// HoldsNode is true if the job runs or ends on a guard's node, so that the scheduler cannot start it again yet.
+	HoldsNode bool
+	// HasNoScript is true if a guard's launcher is not part of a batch script, so that the guard has nothing to requeue.
+	HasNoScript bool
 	// Unanswered is true if the scheduler did not answer. The lists are then empty.
 	Unanswered bool
 }
@@ -204,6 +215,8 @@ type Input struct {
 	// Released lists the nodes that have left the allocation although the scheduler considers them healthy. An
 	// Allocation does not list them as removed.
 	Released []int
+	// IsPrompted is true for one step after a guard has got SIGTERM, with which a scheduler may be ending the job.
+	IsPrompted bool
 	// IsInputLost is true if another start could not read the same standard input.
 	IsInputLost bool
 }
@@ -235,13 +248,15 @@ type Output struct {
 	Resume         bool       // Resume requests SIGCONT for all processes.
 	Terminate      bool       // Terminate requests SIGTERM for all processes.
 	Kill           bool       // Kill requests SIGKILL for all processes.
-	IsUrgent       bool       // IsUrgent is true if a repeated Kill must spare no process, because none may run.
+	IsStopping     bool       // IsStopping is true while the wrapper waits for the end of its processes.
+	AwaitsRanks    bool       // AwaitsRanks is true while ranks on other nodes may be using their time after SIGTERM.
 	Start          *Plan      // Start requests a start of the command. A guard turns to that plan's ranks instead.
 	Admit          bool       // Admit is true if further ranks of the current plan may start on this node.
 	Inquire        []Question // Inquire requests a Report.
 	ReadAllocation bool       // ReadAllocation requests an Allocation.
 	Plan           Plan       // Plan is the current plan.
 	Sync           *Sync
+	Events         []Event
 	Messages       []string
 	Exit           Exit
 	Wake           time.Duration // Wake is the latest time of the next step.

@@ -7,11 +7,15 @@ type Timing struct {
 	Grace    time.Duration `json:"grace_ns"`    // Grace is the job's grace period.
 	Interval time.Duration `json:"interval_ns"` // Interval is the cluster's heartbeat interval.
 	Rounds   int           `json:"rounds"`      // Rounds is the number of missed heartbeats that removes a node.
+	// KillWait is the time between SIGTERM and SIGKILL. A value below KillWaitMin counts as that.
+	KillWait time.Duration `json:"kill_wait_ns"`
+	// VerdictTime limits how long a scheduler's job waits for a silent node. If it is 0, the job does not wait.
+	VerdictTime time.Duration `json:"verdict_time_ns"`
 }
 
 const (
-	// termTime is the longest time between SIGTERM and SIGKILL.
-	termTime = time.Second
+	// KillWaitMin is the shortest time between SIGTERM and SIGKILL for processes that may still run.
+	KillWaitMin = time.Second
 	// signalMargin allows for a late wake-up of a wrapper, and for the delivery of SIGSTOP.
 	signalMargin = 200 * time.Millisecond
 	// pollTime is the time between two checks of something local that sends no notification.
@@ -23,6 +27,9 @@ const (
 	// giveUpTime is how long a wrapper waits for processes to die, and for a restart beyond its expected time.
 	giveUpTime = time.Minute
 )
+
+// killWait returns the time between SIGTERM and SIGKILL.
+func (t Timing) killWait() time.Duration { return max(t.KillWait, KillWaitMin) }
 
 // Recovery returns the time that the cluster may need to grant leases again after a leader failed or a stall ended.
 func (t Timing) Recovery() time.Duration {

@@ -30,11 +30,15 @@ type world struct {
 
 	ledgers
 	scheduler
-	lists  map[int][]int // lists holds the nodes of each start, by its number of restarts.
-	harmed bool          // harmed is true once a wrapper has ended a process or exited.
-	pauses int
-	log    []string
-	err    error
+	lists map[int][]int // lists holds the nodes of each start, by its number of restarts.
+	// saveTime is how long ranks need after SIGTERM. If it is 0, they end immediately or ignore the signal.
+	saveTime time.Duration
+	saved    []int   // saved lists the hosts whose ranks have used that time.
+	reported []Event // reported lists the events of all wrappers.
+	harmed   bool    // harmed is true once a wrapper has ended a process or exited.
+	pauses   int
+	log      []string
+	err      error
 }
 
 type event struct {
@@ -49,10 +53,12 @@ type host struct {
 	cutUntil    time.Duration
 	// islandUntil is the end of a partition in which the host reaches only the other hosts of that partition.
 	islandUntil time.Duration
-	heardAt     time.Duration // heardAt is the time of the host's last heartbeat reply.
-	view        View
-	behindUntil time.Duration // Until then, the host does not get new views, as with a stuck daemon.
-	barredUntil time.Duration // Until then, the host is in quarantine.
+	// hasSecondNetwork is true if the host reaches the scheduler even while it is cut off.
+	hasSecondNetwork bool
+	heardAt          time.Duration // heardAt is the time of the host's last heartbeat reply.
+	view             View
+	behindUntil      time.Duration // Until then, the host does not get new views, as with a stuck daemon.
+	barredUntil      time.Duration // Until then, the host is in quarantine.
 	// Until ledgerHangsUntil, the host reaches neither the directory of peers nor the launcher.
 	ledgerHangsUntil time.Duration
 	unkillableUntil  time.Duration // Until then, the host's processes outlast every signal.
@@ -287,7 +293,7 @@ func (x *wrapper) hostOf(node int) int {
 
 func (w *world) step(x *wrapper) {
 	in := x.in
-	if x.in.Report, x.in.Allocation = nil, nil; len(x.inbox) > 0 {
+	if x.in.Report, x.in.Allocation, x.in.IsPrompted = nil, nil, false; len(x.inbox) > 0 {
 		in.Ledger, x.inbox = x.inbox[0], x.inbox[1:]
 	}
 	in.Now, in.View = x.local(w.now), w.hosts[x.host].view
@@ -303,6 +309,7 @@ func (w *world) step(x *wrapper) {
 	for _, message := range out.Messages {
 		w.logf("n%d, role %d: %s", x.host, x.Role, message)
 	}
+	w.reported = append(w.reported, out.Events...)
 	w.signal(x, out)
 	w.act(x, in.Now, out)
 }
@@ -316,9 +323,24 @@ func (w *world) signal(x *wrapper, out Output) {
 		x.preparations = append(x.preparations, w.now)
 	}
 	x.paused = (x.paused || out.Pause) && !out.Resume && !out.Terminate
-	if w.now >= w.hosts[x.host].unkillableUntil && (out.Kill || out.Terminate && (!x.alive || w.rand.IntN(3) == 0)) {
+	switch {
+	case w.now < w.hosts[x.host].unkillableUntil:
+	case out.Terminate && x.alive && w.saveTime > 0 && x.Role != Launcher:
+		w.save(x)
+	case out.Kill, out.Terminate && (!x.alive || w.saveTime > 0 || w.rand.IntN(3) == 0):
 		w.endProcesses(x)
 	}
+}
+
+// save lets ranks that have got SIGTERM end after saveTime, unless they are killed or paused.
+func (w *world) save(x *wrapper) {
+	restarts := x.restarts
+	w.after(w.saveTime, func() {
+		if x.alive && !x.paused && x.restarts == restarts {
+			w.saved = append(w.saved, x.host)
+			w.endProcesses(x)
+		}
+	})
 }
 
 func (w *world) endProcesses(x *wrapper) {
@@ -382,6 +404,7 @@ func (w *world) start(x *wrapper, p *Plan) {
 	for _, i := range p.Nodes {
 		c := Config{Timing: w.Timing, Role: Guard, Nodes: []Node{w.Nodes[i], w.Nodes[0]}, Candidates: 2, MaxNodes: 2, Outer: 1, First: p.Restarts}
 		c.Scheduled, c.LeavesEndToScheduler = w.Scheduled, w.LeavesEndToScheduler
+		c.IsFinal = w.IsFinal
 		w.after(w.upTo(10*tick), func() {
 			w.when(func() bool { return w.reaches(0, i) }, func() {
 				if !slices.ContainsFunc(w.wrappers, func(g *wrapper) bool { return g.Role == Guard && g.host == i && !g.gone }) {

@@ -79,6 +79,8 @@ type Status struct {
 	// WasRequeued is true if the job was requeued after the caller started. The nodes then belong to its next run.
 	WasRequeued bool
 	MayRequeue  bool // MayRequeue is true for a batch job that allows a requeue.
+	// IsCompleting is true while Slurm ends the job's processes. Nodes then lists the nodes that have not finished that.
+	IsCompleting bool
 
 	requeues  int // requeues says how often the job has been requeued.
 	isRunning bool
@@ -134,6 +136,7 @@ func parseStatus(text string, requeues int) (*Status, error) {
 		s.Nodes = append(s.Nodes, nodes...)
 		s.requeues, _ = strconv.Atoi(fields[3])
 		s.WasRequeued = s.requeues > requeues
+		s.IsCompleting = fields[0] == "COMPLETING"
 		s.isRunning = slices.Contains(runningStates, fields[0]) && !s.WasRequeued
 	}
 	if len(s.Nodes) == 0 {

@@ -1,0 +1,89 @@
+package job
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/policy"
+)
+
+// This file ends a launcher's command so that its ranks keep their time after SIGTERM. srun answers that signal by
+// killing its step, and mpirun kills its ranks a second later. Both therefore get the signal only when the ranks have
+// ended. srun is paused until then, because it also kills its step for a script's trap, or after the first rank has
+// failed. Slurm refuses such requests while it ends a plain job.
+
+const (
+	// launcherExitTime is how long a launcher may run after its SIGTERM. It would wait for a dead node.
+	launcherExitTime = time.Second
+	// endingPollTime is the time between two checks of a command that is being ended.
+	endingPollTime = 100 * time.Millisecond
+)
+
+// ending is the state of the launchers in a command that has got SIGTERM.
+type ending struct {
+	terminatedAt time.Time // terminatedAt is when the launchers got that signal. It is zero while ranks may remain.
+}
+
+// terminate sends the signals that ask the command to end. It spares the launchers while guards serve the wrapper.
+func (w *wrapper) terminate(signals ...syscall.Signal) (pids []int, err error) {
+	w.sessions.refresh()
+	w.trapEnd = time.Now().Add(w.config.KillWait)
+	if !w.hasGuardService {
+		return w.tree.SignalAllButReaders(nil, signals...)
+	}
+	w.ending = &ending{}
+	_, _ = w.tree.SignalSelected(isSrun, syscall.SIGSTOP) // The last search reports a lasting failure.
+	_, _ = w.tree.SignalSelected(isRankOfLauncher, signals...)
+	return w.tree.SignalAllButReaders(isLauncher, signals...)
+}
+
+// endLaunchers ends the spared launchers as soon as no rank needs them.
+func (w *wrapper) endLaunchers(out *policy.Output) {
+	e := w.ending
+	if e == nil || w.tree.Empty {
+		return
+	}
+	out.Wake = min(out.Wake, time.Since(w.loop.began)+endingPollTime)
+	switch {
+	case e.terminatedAt.IsZero():
+		if !out.AwaitsRanks && !w.hasLocalRanks() {
+			_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGTERM, syscall.SIGCONT) // SIGKILL follows.
+			e.terminatedAt = time.Now()
+		}
+	case time.Since(e.terminatedAt) < launcherExitTime:
+	case w.Script:
+		_, _ = w.signalAll(syscall.SIGKILL) // This spares the traps. The machine repeats it if a process remains.
+	default:
+		_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGKILL)
+	}
+}
+
+// hasLocalRanks reports whether a rank may still run below an MPI launcher. No guard waits for such a rank under Slurm.
+func (w *wrapper) hasLocalRanks() bool {
+	pids, err := w.tree.SignalAll()
+	return err != nil || slices.ContainsFunc(pids, func(pid int) bool { return isRankOfLauncher(proctree.Process(pid)) })
+}
+
+// isRankOfLauncher reports whether a descendant of the wrapper is an MPI rank below a launcher.
+func isRankOfLauncher(p proctree.Process) bool {
+	if rank := mpiRank(p.Environment()); rank == "" || rank == mpiRank(os.Getenv) {
+		return false
+	}
+	for p = p.Parent(); p > 1 && int(p) != os.Getpid(); p = p.Parent() {
+		if isLauncher(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// mpiRank returns a text that identifies the MPI rank with the given environment, or "" for another process.
+func mpiRank(getenv func(string) string) string {
+	return getenv("PMIX_RANK") + getenv("PMI_RANK") + getenv("PMI_ID")
+}
+
+func isSrun(p proctree.Process) bool { return filepath.Base(p.Title()) == "srun" }

@@ -1,0 +1,27 @@
+package slurm
+
+import (
+	"context"
+	"strings"
+)
+
+// commentPrefix marks the comments that SetComment may replace.
+const commentPrefix = "rollcall: "
+
+// SetComment stores a text in the job's Comment, unless the user or the site has put another text there. It checks the
+// result, because the signals that end a job's command also reach the wrapper's own commands.
+func (j *Job) SetComment(ctx context.Context, text string) {
+	for range attemptsMax {
+		current, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%k")
+		current, _, isComplete := strings.Cut(current, "\n")
+		switch {
+		case err != nil, current == commentPrefix+text:
+			return
+		case !isComplete:
+		case current == "(null)", strings.HasPrefix(current, commentPrefix):
+			_, _ = run(ctx, "scontrol", "update", "JobId="+j.id(), "Comment="+commentPrefix+text)
+		default:
+			return
+		}
+	}
+}
