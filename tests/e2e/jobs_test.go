@@ -51,13 +51,13 @@ type wrapper struct {
 	done chan struct{}
 }
 
-// run starts a wrapper around a shell script.
+// run starts a wrapper around a shell script. rankScript ignores SIGTERM, so the wrapper waits only briefly after it.
 func (r *jobRig) run(node, flags, script string, env ...string) *wrapper {
 	r.Helper()
 	log, err := os.CreateTemp(r.dir, "log.")
 	r.must(err)
 	defer log.Close()
-	cmd := exec.Command(r.program, slices.Concat([]string{"run"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
+	cmd := exec.Command(r.program, slices.Concat([]string{"run", "--kill-wait=1s"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), env...), log, log
 	r.must(r.StartOn(node, cmd))
 	w := &wrapper{node: node, log: filepath.Base(log.Name()), cmd: cmd, done: make(chan struct{})}

@@ -18,7 +18,7 @@ processes of the job then get SIGTERM, and SIGKILL after --kill-wait. The exit c
 batch job is requeued, unless its script handles that code. A Slurm job that cannot restart waits
 for a silent node until Slurm sets it DOWN. The file rollcall-JOB.log records each loss. Without a
 loss, the standard streams, signals and exit code are those of the command. The processes on a node
-that is cut off are paused, and continue if the job has not been restarted. No privileges are needed.
+that is cut off are paused, and continue unless the job has restarted. No privileges are needed.
 
 With --script, a line at the top of a Slurm batch script puts the whole script under the wrapper.
 If the wrapper cannot take over, the script runs once and unprotected, after a warning. In tcsh,
