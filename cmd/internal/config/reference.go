@@ -514,8 +514,7 @@ var virtualKeys = []key[Virtual]{{
 	field:   pathField(func(v *Virtual) *string { return &v.Images }),
 	initial: "/var/lib/rollcall-images",
 	doc: KeyDoc{Text: `The directory of the disk images, kernels and other files that VMs may boot. It
-		must have the same contents on every host. Never change an image that is in use, because a VM's disk stores only its
-		differences from the image.`},
+		must have the same contents on every host. Replacing an image affects only new disks.`},
 }, {
 	Name:    "dir",
 	field:   pathField(func(v *Virtual) *string { return &v.Dir }),

@@ -93,7 +93,7 @@ func (k *imageKeeper) run(ctx context.Context, deleted <-chan struct{}) {
 
 // report logs the result of keepAll if it has changed, and reports whether all disks have their images.
 func (k *imageKeeper) report(failures []error) bool {
-	message, level := "no disk depends on a file in the image directory, except through a guest that an older release has started", zerolog.InfoLevel
+	message, level := "kept the images of all disks", zerolog.InfoLevel
 	if len(failures) > 0 {
 		message = fmt.Sprintf("failed to keep the images of %d disks, so do not replace those images yet; the first is %v", len(failures), failures[0])
 		level = zerolog.WarnLevel
