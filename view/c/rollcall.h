@@ -83,6 +83,7 @@ extern int lstat(const char *, struct stat *);
 #endif
 #ifndef __USE_GNU
 extern char **environ;
+extern char *secure_getenv(const char *);
 #endif
 #if UINTPTR_MAX < UINT64_MAX
 #error "rollcall.h: a 64-bit platform is required"
@@ -802,9 +803,18 @@ static inline int rollcall_reopen(struct rollcall *r)
 	return 0;
 }
 
+/* rollcall_socket_ returns the path that an argument selects. */
+static inline const char *rollcall_socket_(const char *socket)
+{
+	if (!socket || !*socket)
+		socket = secure_getenv("ROLLCALL_SOCKET");
+	return socket && *socket ? socket : "/run/rollcall/rollcall.sock";
+}
+
 /*
- * rollcall_open maps the view of the daemon whose API socket is at the given path. NULL or "" selects
- * /run/rollcall/rollcall.sock. r does not need to be initialized.
+ * rollcall_open maps the view of the daemon whose API socket is at the given path. NULL or "" selects the value of
+ * ROLLCALL_SOCKET, or else /run/rollcall/rollcall.sock. A program that has gained privileges at its start ignores that
+ * variable. r does not need to be initialized.
  *
  * It returns 0 on success, even if the daemon has no view yet. The caller must then call rollcall_close eventually. On
  * failure it returns -1 and sets r->error and errno.
@@ -815,7 +825,7 @@ static inline int rollcall_open(struct rollcall *r, const char *socket)
 	size_t dir;
 
 	memset(r, 0, sizeof(*r));
-	socket = socket && *socket ? socket : "/run/rollcall/rollcall.sock";
+	socket = rollcall_socket_(socket);
 	slash = strrchr(socket, '/');
 	dir = slash ? (size_t)(slash - socket) + 1 : 0;
 	if (dir + strlen(name) >= sizeof(r->socket_))
@@ -1156,14 +1166,14 @@ static inline int rollcall_expect_(struct rollcall_loss *w, const char *word)
  */
 static inline int rollcall_watch_loss(struct rollcall_loss *w, const char *socket, const char *nodeset)
 {
-	const char *words[] = {"rollcall", "report-loss", "--socket", "/run/rollcall/rollcall.sock", "--", NULL, NULL};
+	const char *words[] = {"rollcall", "report-loss", "--socket", NULL, "--", NULL, NULL};
 	char *argv[sizeof(words) / sizeof(*words)];
 	posix_spawn_file_actions_t actions;
 	int ends[2], failure;
 
 	memset(w, 0, sizeof(*w));
 	w->fd = -1;
-	words[3] = socket && *socket ? socket : words[3];
+	words[3] = rollcall_socket_(socket);
 	words[5] = nodeset;
 	memcpy(argv, words, sizeof(argv)); /* posix_spawnp does not change the words. */
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends))

@@ -52,13 +52,10 @@ type Client struct {
 	isInquiring      bool          // whether queries make the daemon ask the groups
 }
 
-// NewClient returns a client for the daemon that listens on the given socket. An empty path selects DefaultSocket. The
-// client does not connect until it is used.
+// NewClient returns a client for the daemon that listens on the given socket. An empty path selects the same socket as
+// for Open. The client does not connect until it is used.
 func NewClient(socket string) *Client {
-	if socket == "" {
-		socket = DefaultSocket
-	}
-	return newClient(socket, 0)
+	return newClient(socketOrDefault(socket), 0)
 }
 
 // Patient returns a client for the same socket that tolerates restarts of the daemon. If no daemon is listening, each

@@ -12,7 +12,7 @@ import (
 
 // A checkpoint library opens the view once and checks it before every step. Each check costs a few loads from memory.
 func ExampleReader() {
-	r, err := publish.Open("") // An empty path selects the default socket.
+	r, err := publish.Open("")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return
@@ -32,7 +32,7 @@ func ExampleReader() {
 
 // A runtime sleeps until the view changes or the lease ends or returns.
 func ExampleWatcher() {
-	r, err := publish.Open("") // An empty path selects the default socket.
+	r, err := publish.Open("")
 	if err != nil {
 		log.Fatal(err)
 	}

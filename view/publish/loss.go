@@ -17,11 +17,11 @@ var ErrUnknownNode = errors.New("unknown node")
 // caller gave. A node is lost if it has rebooted, or if it has been out of the view for the grace period and does not
 // answer. Unlike Reader.Gone, that is a safe reason to give a node up. Only the time after the call counts.
 //
-// An empty socket selects DefaultSocket. If a name belongs to no node, the error wraps ErrUnknownNode.
+// An empty socket selects the same one as for Open. If a name belongs to no node, the error wraps ErrUnknownNode.
 //
 // WaitLost runs the command rollcall, which must be in PATH, so that programs follow the same rule as `rollcall run`.
 func WaitLost(ctx context.Context, socket, nodeset string) ([]string, error) {
-	cmd := exec.CommandContext(ctx, "rollcall", "report-loss", "--socket="+cmp.Or(socket, DefaultSocket), "--", nodeset)
+	cmd := exec.CommandContext(ctx, "rollcall", "report-loss", "--socket="+socketOrDefault(socket), "--", nodeset)
 	input, err := cmd.StdinPipe() // The command ends when this pipe closes, even if the program crashes.
 	if err != nil {
 		return nil, fmt.Errorf("wait for a lost node: %w", err)

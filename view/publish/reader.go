@@ -60,8 +60,10 @@ type snapshot struct {
 	index  map[string]int
 }
 
-// Open maps the view of the daemon whose API socket is at the given path. An empty path selects DefaultSocket. If no
-// daemon is running, the error wraps ErrUnreachable. Open succeeds even if the daemon has no view yet. It fails
+// Open maps the view of the daemon whose API socket is at the given path. An empty path selects the value of
+// ROLLCALL_SOCKET, or else DefaultSocket. A program that has gained privileges at its start ignores that variable.
+//
+// If no daemon is running, the error wraps ErrUnreachable. Open succeeds even if the daemon has no view yet. It fails
 // for an ordinary user while CheckSharing fails on a node with the kernel data plane.
 func Open(socket string) (*Reader, error) {
 	clock, err := newClock()

@@ -61,12 +61,9 @@ func parseSettings(b []byte) settings {
 }
 
 // ViewSocket returns the path of the socket that hands out the pages, given the path of the API socket. An empty path
-// selects DefaultSocket.
+// selects the same daemon as for Open.
 func ViewSocket(socket string) string {
-	if socket == "" {
-		socket = DefaultSocket
-	}
-	return filepath.Join(filepath.Dir(socket), "view.sock")
+	return filepath.Join(filepath.Dir(socketOrDefault(socket)), "view.sock")
 }
 
 // The daemon sends one message along with the two descriptors. It consists of three big-endian 64-bit numbers:

@@ -15,7 +15,7 @@ import (
 )
 
 // WakeSocket returns the path of the socket through which the daemon wakes watchers, given the path of the API socket.
-// An empty path selects DefaultSocket.
+// An empty path selects the same daemon as for Open.
 func WakeSocket(socket string) string {
 	return filepath.Join(filepath.Dir(ViewSocket(socket)), "wake.sock")
 }
