@@ -58,7 +58,7 @@ func (r *jobRig) run(node, flags, script string, env ...string) *wrapper {
 	r.must(err)
 	defer log.Close()
 	cmd := exec.Command(r.program, slices.Concat([]string{"run", "--kill-wait=1s"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, append(os.Environ(), env...), log, log
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, slices.Concat(os.Environ(), []string{"HOME=" + r.dir}, env), log, log
 	r.must(r.StartOn(node, cmd))
 	w := &wrapper{node: node, log: filepath.Base(log.Name()), cmd: cmd, done: make(chan struct{})}
 	go func() {

@@ -115,6 +115,8 @@ func (o *Options) dialGuard(h *handoff) (conn *net.UnixConn, err error) {
 		} else if err == nil {
 			unixconn.Release(conn)
 			return nil, fmt.Errorf("another user holds the socket %s", address)
+		} else if h.secretErr != nil {
+			return nil, h.secretErr
 		} else if h.Secret == "" && !h.GuardsStartLate && errors.Is(err, syscall.ECONNREFUSED) {
 			return nil, errors.New("no guard runs in its namespaces; put rollcall run outside the container")
 		} else if h.Secret == "" {

@@ -55,7 +55,7 @@ type handoff struct {
 	Socket string `json:"socket,omitempty"`
 	// IsUnprotected is true if the outer wrapper could not start its private cluster. Only the lists are set then.
 	IsUnprotected bool `json:"unprotected,omitempty"`
-	// ID is the result of publicID if every node gets a guard before the user's programs need one. Otherwise it is empty.
+	// ID is the result of publicID if the job has guards that a handoff without Secret can join. Otherwise it is empty.
 	ID string `json:"id,omitempty"`
 	// GuardsStartLate is true if the command starts before the guards, so that an inner wrapper must wait for its guard.
 	GuardsStartLate bool `json:"guards_start_late,omitempty"`
@@ -63,6 +63,8 @@ type handoff struct {
 	Addresses []string `json:"addresses,omitempty"`
 	Secret    string   `json:"secret,omitempty"`     // Secret identifies the job, and admits a guard to the launcher.
 	FirstHost string   `json:"first_host,omitempty"` // FirstHost can replace the first of Hosts for connections.
+	// Sealed replaces Secret for a command whose inner wrappers start the guards, unless that is an adjusted mpirun.
+	Sealed *sealedSecret `json:"sealed,omitempty"`
 	// MayRestart is true if the outer wrapper can start the job again.
 	MayRestart bool `json:"may_restart,omitempty"`
 	// Replace is true if an inner wrapper may replace itself with its rank, because no script waits for its exit code.
@@ -82,7 +84,8 @@ type handoff struct {
 	// ScriptParents maps Slurm's name for the launcher's node to the launcher's process.
 	ScriptParents map[string]proctree.Process `json:"script_parents,omitempty"`
 
-	hosts []string // hosts is Hosts in expanded form.
+	hosts     []string // hosts is Hosts in expanded form.
+	secretErr error    // secretErr says why Sealed could not be opened.
 }
 
 // readHandoff returns the outer wrapper's handoff, or nil if there is none.
@@ -98,6 +101,9 @@ func readHandoff(getenv func(string) string) (*handoff, error) {
 	// A batch job inherits the environment of the job that submitted it.
 	if id := batchID(getenv); id != "" && h.Batch != "" && id != h.Batch {
 		return nil, nil
+	}
+	if h.Sealed != nil {
+		h.Secret, h.secretErr = h.Sealed.open()
 	}
 	return h, nil
 }
@@ -134,10 +140,13 @@ func (h *handoff) publicID() string {
 }
 
 // withoutSecret returns the handoff for a program of the user, which may print its environment into a log that other
-// users can read. With the result, an inner wrapper can join a guard, but cannot start one.
+// users can read. With the result, an inner wrapper can join a guard. It can start one only if it can open Sealed.
 func (h *handoff) withoutSecret() *handoff {
 	public := *h
-	public.Addresses, public.Secret = nil, ""
+	public.Secret = ""
+	if h.Sealed == nil {
+		public.Addresses = nil
+	}
 	return &public
 }
 
@@ -216,10 +225,7 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	}
 	if s.cluster != nil {
 		h := s.newHandoff(p)
-		text := h.encode()
-		if s.config.Scheduled && !h.Replace { // The inner wrappers of an adjusted mpirun remove the secret themselves.
-			text = h.withoutSecret().encode()
-		}
+		text := s.forCommand(h).encode()
 		set[handoffVariable], set[openMPIPrefix+handoffVariable] = text, text
 		if s.slurm != nil {
 			set[slurmPrefix+handoffVariable], set[markVariable] = text, h.mark(p.Restarts)

@@ -284,6 +284,7 @@ func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, 
 	if !w.takesFirstStep(p) {
 		w.guards.cover(p, false)
 		w.coverThroughLauncher(p, env)
+		env = w.withholdSecret(p, env)
 	}
 	return command, env, nil
 }

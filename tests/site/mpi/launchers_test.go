@@ -148,6 +148,9 @@ func TestSpawnedRankIsPausedOnCutOffNode(t *testing.T) {
 	ranks := func() jobs.Events { return r.Events().Of(jobs.Start) }
 	r.until("all ranks run", func() bool { return len(ranks()) == 4 })
 	old := ranks()
+	if environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", old.Last().PID)); len(environment) == 0 || revealsSecret(environment) {
+		t.Error("a spawned rank has ended, or has the job's secret")
+	}
 	must.Do(t, r.site.Cut(netlab.Closed, "n03"))
 	if r.awaitStart(dataplane.Now()); len(old.Unpaused()) > 0 {
 		t.Errorf("the job started again while earlier ranks still ran on %v", old.Unpaused().Nodes())

@@ -82,7 +82,7 @@ func newDaemon(p *plan, self Member, h *home) (*daemon, error) {
 		return nil, fmt.Errorf("create the key's file: %w", err)
 	}
 	key := os.NewFile(uintptr(fd), "key")
-	_, err = fmt.Fprintf(key, "rollcall-key-1:%x\n", p.Key)
+	_, err = fmt.Fprintf(key, "rollcall-key-1:%x\n", p.key)
 	return &daemon{program: program, dir: p.Path, files: []*os.File{key, h.lifeline}}, errors.Join(err, key.Chmod(0o400))
 }
 

@@ -5,9 +5,10 @@
 // only through the carriers' standard streams (protocol.go), so the key passes through no command line, environment or
 // file, and no port must be known in advance:
 //
-//  1. The wrapper sends an invitation with possible ports and directories. Each keeper offers those that it can use.
-//  2. The wrapper sends the plan (plan.go). Each keeper creates its directory (directory.go), starts its daemon
-//     (daemon.go), and reports when it has seen all members.
+//  1. The wrapper sends an invitation with possible ports and directories. Each keeper offers those that it can use,
+//     and a public key.
+//  2. The wrapper sends the plan (plan.go) with the sealed key (seal.go). Each keeper creates its directory
+//     (directory.go), starts its daemon (daemon.go), and reports when it has seen all members.
 //  3. The wrapper closes the streams, or exits. Each keeper kills its daemon, and removes its directory (keeper.go).
 //     After SIGTERM, a keeper also watches for that exit over the network (presence.go).
 //

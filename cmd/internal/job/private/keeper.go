@@ -93,7 +93,11 @@ func (k *Keeper) negotiate(ctx context.Context, messages <-chan []byte) error {
 	if err != nil {
 		return err
 	}
-	r := report{State: stateOffered, Address: address}
+	own, err := sealKEM.GenerateKey()
+	if err != nil {
+		return fmt.Errorf("generate the keeper's key: %w", err)
+	}
+	r := report{State: stateOffered, Address: address, PublicKey: own.PublicKey().Bytes()}
 	r.Ports = slices.DeleteFunc(in.Ports, func(port uint16) bool { return !isFree(address, port) })
 	for i, parent := range in.Parents {
 		if isUsableParent(parent) {
@@ -110,6 +114,9 @@ func (k *Keeper) negotiate(ctx context.Context, messages <-chan []byte) error {
 	if i < 0 {
 		k.send(report{State: stateUnused})
 		return nil
+	}
+	if err := p.unseal(i, own); err != nil {
+		return err
 	}
 	if i == 0 { // A wrapper that was killed has left its files on this node.
 		defer sweep(filepath.Dir(p.Path))
@@ -129,6 +136,9 @@ func (k *Keeper) keep(ctx context.Context, p *plan, self Member) error {
 		return err
 	}
 	defer h.remove()
+	if err := p.writeJobKey(); err != nil {
+		return err
+	}
 	d, err := newDaemon(p, self, h)
 	if err != nil {
 		return err

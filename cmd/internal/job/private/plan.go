@@ -58,10 +58,13 @@ func (d *Directory) WitnessPort() uint16 { return d.Port + 1 }
 type plan struct {
 	Directory
 	Cluster string        `json:"cluster"`
-	Key     []byte        `json:"key"`
 	Grace   time.Duration `json:"grace_ns"`
 	// Presence is the address of the wrapper's presence port (see openPresence).
 	Presence netip.AddrPort `json:"presence"`
+	// SealedKeys holds the cluster's key once for each of Members, sealed for that member's keeper.
+	SealedKeys [][]byte `json:"sealed_keys"`
+
+	key []byte // key is the cluster's key. It is never encoded.
 }
 
 // offer is a keeper's answer to the invitation.
@@ -70,12 +73,12 @@ type offer struct {
 	host string // host is the job's name for the keeper's node.
 }
 
-// newPlan chooses a port and a directory that suit all nodes, and generates the key.
+// newPlan chooses a port and a directory that suit all nodes, and generates and seals the key.
 func newPlan(in *invitation, offers []offer) (*plan, error) {
 	const keyBytes, idLength = 32, 16
 	id := strings.ToLower(rand.Text()[:idLength])
-	p := &plan{Cluster: "job-" + id, Key: make([]byte, keyBytes)}
-	rand.Read(p.Key)
+	p := &plan{Cluster: "job-" + id, key: make([]byte, keyBytes)}
+	rand.Read(p.key)
 	ports, parents := slices.Clone(in.Ports), slices.Clone(offers[0].Parents)
 	positions := map[netip.Addr]int{}
 	for _, o := range offers {
@@ -88,6 +91,9 @@ func newPlan(in *invitation, offers []offer) (*plan, error) {
 		m.addAlias(o.host)
 		positions[o.Address] = len(p.Members)
 		p.Members = append(p.Members, m)
+		if err := p.sealFor(o.PublicKey); err != nil {
+			return nil, fmt.Errorf("seal the cluster's key for %s: %w; use the same release of rollcall on all nodes", o.host, err)
+		}
 		if ports = intersect(ports, o.Ports); len(ports) == 0 {
 			return nil, fmt.Errorf("none of %d ports is free on %s and on the other nodes", len(in.Ports), o.host)
 		}
@@ -102,9 +108,15 @@ func newPlan(in *invitation, offers []offer) (*plan, error) {
 	if !isMember {
 		return nil, errors.New("no keeper has the address of this host")
 	}
-	own := p.Members[i]
-	p.Members = slices.Insert(slices.Delete(p.Members, i, i+1), 0, own)
+	moveToFront(p.Members, i)
+	moveToFront(p.SealedKeys, i)
 	return p, p.checkNames()
+}
+
+func moveToFront[T any](list []T, position int) {
+	entry := list[position]
+	copy(list[1:], list[:position])
+	list[0] = entry
 }
 
 func intersect[T comparable](list, other []T) []T {

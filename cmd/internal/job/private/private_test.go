@@ -23,6 +23,7 @@ func address(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 168, byte(i
 // testOffer returns the offer of the host with the given number, which can use every port and directory.
 func testOffer(i int, host string) offer {
 	r := report{Keeper: host, Hostname: fmt.Sprint("host", i), Address: address(i), Ports: []uint16{10, 20, 30}, Parents: []int{0, 1}}
+	r.PublicKey = keeperKey(host).PublicKey().Bytes()
 	return offer{r, host}
 }
 
@@ -51,7 +52,7 @@ func TestPlanSuitsAllHostsAndBeginsWithTheWrapper(t *testing.T) {
 	}
 	other, err := newPlan(testInvitation(2), offers)
 	must.Do(t, err)
-	if other.Cluster == p.Cluster || string(other.Key) == string(p.Key) {
+	if other.Cluster == p.Cluster || string(other.key) == string(p.key) {
 		t.Error("two plans have the same name or key")
 	}
 }
@@ -61,6 +62,7 @@ func TestPlanRejectsHostsWithNothingInCommon(t *testing.T) {
 		"none of 3 ports is free on b":  func(o *offer) { o.Ports = []uint16{40} },
 		"set ROLLCALL_TMPDIR":           func(o *offer) { o.Parents = nil },
 		"two hosts have the name host1": func(o *offer) { o.Hostname = "host1" },
+		"seal the cluster's key for b":  func(o *offer) { o.PublicKey = nil },
 		"no keeper has the address":     func(o *offer) { o.Address = address(3) },
 	} {
 		offers := []offer{testOffer(1, "a"), testOffer(2, "b")}

@@ -43,6 +43,8 @@ type report struct {
 	Address netip.Addr `json:"address,omitzero"`  // Address is the node's address on the route to the anchor.
 	Ports   []uint16   `json:"ports,omitempty"`   // Ports lists the invitation's ports that are free.
 	Parents []int      `json:"parents,omitempty"` // Parents lists the positions of the invitation's usable directories.
+	// PublicKey is the key for which the wrapper seals the cluster's key.
+	PublicKey []byte `json:"public_key,omitempty"`
 }
 
 // encode returns a message as one line.
@@ -51,8 +53,7 @@ func encode(message any) []byte {
 	return fmt.Appendf(nil, "%s%s\n", marker, text)
 }
 
-// decode reports whether a line holds a message, and stores that message. It has no error to return, because an error
-// could quote the key.
+// decode reports whether a line holds a message, and stores that message.
 func decode(line []byte, message any) bool {
 	_, text, found := bytes.Cut(line, []byte(marker))
 	return found && json.Unmarshal(text, message) == nil
