@@ -41,7 +41,7 @@ type patch struct{ file, old, new string }
 var allMutants = slices.Concat(
 	agreementMutants, leaseMutants, detectionMutants, electionMutants, joinMutants, bootstrapMutants, recoveryMutants,
 	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants, diskMutants,
-	degradedMutants, lifetimeMutants, founderMutants, headMutants, vmHostMutants,
+	degradedMutants, lifetimeMutants, founderMutants, headMutants, vmHostMutants, serviceMutants,
 )
 
 // oracle is the command that checks a mutant if no single test does.

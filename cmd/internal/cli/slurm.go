@@ -27,8 +27,9 @@ func (a *app) slurmCommand() *cobra.Command {
 		Use:   "slurm",
 		Short: "Set lost nodes DOWN in Slurm, and resume them when they are back",
 		Long: `Slurm takes minutes to notice that a node is gone. rollcall slurm sync, a service on the host of
-slurmctld, sets the node DOWN as soon as its grace period ends (10 s by default), and resumes it
-when its slurmd answers again. On request, it also drains degraded nodes.`,
+slurmctld, keeps new jobs off the node as soon as its grace period ends (10 s by default). It sets
+the node DOWN unless a job there could outlast an outage, and resumes it when its slurmd answers
+again. On request, it also drains degraded nodes.`,
 		Example: "  rollcall slurm status\n  rollcall slurm sync --dry-run",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -59,12 +60,16 @@ func (a *app) slurmSyncCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sync",
 		Short: "Set lost nodes DOWN in Slurm until interrupted",
-		Long: `Follow this node's view. A node whose slurmd does not answer is set DOWN in Slurm if it has been
-out of the view for the grace period, or if it has rebooted. The reason begins with "rollcall:".
-When the node is back and its slurmd answers, it is resumed, unless you have edited the reason.
+		Long: `Follow this node's view. A node whose slurmd does not answer is lost if it has been out of the view
+for the grace period, or if it has rebooted. Slurm then starts no new job there.
+
+A lost node is set DOWN if it has rebooted, if it is idle, or if its jobs run under rollcall run and
+have given it up. Other jobs get Slurm's own timeout, unless slurm.toml sets grace_period. The reason
+begins with "rollcall:". When the node is back and its slurmd answers, it is resumed, unless you have
+edited the reason.
 
 Nothing is done while this node's view is not valid, or to a node with an announced network outage.
-A node that an administrator took out of use is not resumed, but its jobs are requeued if it dies.
+A node that an administrator took out of use is not resumed.
 If too many nodes would be set DOWN, the service waits for rollcall slurm confirm.
 
 With drain_degraded = true in slurm.toml, a degraded node is drained under the same rate limit. It
@@ -149,6 +154,7 @@ type slurmNode struct {
 	Reason  string        `json:"reason,omitempty"`
 
 	GraceEnds time.Time `json:"grace_ends,omitzero"` // GraceEnds is set if the verdict is "grace".
+	Jobs      []string  `json:"jobs,omitempty"`      // Jobs lists the jobs that keep the node if the verdict is "busy".
 }
 
 func (a *app) slurmStatusCommand() *cobra.Command {
@@ -175,6 +181,9 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	if assessment.Warning != nil {
 		a.note("%v", assessment.Warning)
 	}
+	if assessment.JobsErr != nil {
+		a.note("%v", assessment.JobsErr)
+	}
 	d := assessment.View
 	doc := slurmStatus{
 		Schema: publish.Schema, Cluster: d.Cluster, Instance: d.Instance, Epoch: d.Epoch, Valid: d.Valid, RateLimit: assessment.RateLimit,
@@ -182,7 +191,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 	}
 	for _, j := range assessment.Nodes {
 		if j.Verdict != slurm.Fine {
-			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.MemberState, j.Label(), j.Verdict, j.Reason, j.GraceEnds})
+			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.MemberState, j.Label(), j.Verdict, j.Reason, j.GraceEnds, j.Jobs})
 		}
 	}
 	if err := a.addGroupStates(ctx, &doc); err != nil {
@@ -231,17 +240,21 @@ func (a *app) slurmTable(doc *slurmStatus, known int) error {
 			a.note("%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(doc.Unmatched))
 		}
 	}
-	var kinds []slurmNode
-	names := map[slurmNode][]string{}
+	type status struct {
+		State         view.State
+		Slurm, Reason string
+		Verdict       slurm.Verdict
+	}
+	var kinds []status
+	names := map[status][]string{}
 	for _, n := range doc.Nodes {
-		kind := n
-		kind.Name, kind.Node, kind.GraceEnds = "", "", time.Time{}
+		kind := status{n.State, n.Slurm, n.Reason, n.Verdict}
 		if names[kind] == nil {
 			kinds = append(kinds, kind)
 		}
 		names[kind] = append(names[kind], n.Name)
 	}
-	slices.SortStableFunc(kinds, func(a, b slurmNode) int { return cmp.Compare(a.Verdict, b.Verdict) })
+	slices.SortStableFunc(kinds, func(a, b status) int { return cmp.Compare(a.Verdict, b.Verdict) })
 	var rows [][]string
 	for _, k := range kinds {
 		rows = append(rows, []string{

@@ -117,9 +117,9 @@ func TestSlurmSync(t *testing.T) {
 	s.write(t, "node", up+node("cn004", s.answers, "ALLOCATED"))
 	s.syncUntil(t, f.socket, "cn004: left alone: its slurmd answers")
 
-	s.write(t, "node", up+node("cn004", s.silent, "ALLOCATED"))
-	const table = `NNODES  NODELIST  ROLLCALL  SLURM      WHAT            REASON
-1       cn004     gone      allocated  to be set DOWN  -
+	s.write(t, "node", up+node("cn004", s.silent, "IDLE"))
+	const table = `NNODES  NODELIST  ROLLCALL  SLURM  WHAT            REASON
+1       cn004     gone      idle   to be set DOWN  -
 stderr: 4 Slurm nodes are known to Rollcall; rate limit: 0 set DOWN within 5m0s, 0 held, at most 1
 exit 0
 `
@@ -143,6 +143,29 @@ exit 0
 	if calls := strings.Split(s.calls(t), "\n"); len(calls) != 3 || !strings.HasPrefix(calls[1], downCall) {
 		t.Errorf("calls: %q", calls)
 	}
+}
+
+// A job keeps its lost node until it has left, and so does a suspended job, whose node looks idle. A state that the
+// service does not know changes none of that.
+func TestSlurmLeavesJobsToSlurm(t *testing.T) {
+	f, s := start(t), startSlurm(t)
+	s.write(t, "node", node("cn004", s.silent, "IDLE+NEW_WORD"))
+	s.write(t, "squeue", "#!/bin/sh\necho no answer >&2; exit 1\n")
+	s.syncUntil(t, f.socket, "cn004: gets no new jobs, but stays up for the jobs that it has (list the jobs on cn004: squeue failed")
+
+	s.write(t, "node", node("cn004", s.silent, "IDLE+NOT_RESPONDING+NEW_WORD"))
+	s.write(t, "squeue", "#!/bin/sh\necho '7 SUSPENDED 1 1 0 cn004 cn004'\n")
+	s.syncUntil(t, f.socket, "cn004: gets no new jobs, but stays up for the jobs that it has (7)")
+	s.syncUntil(t, f.socket, "the node state NEW_WORD")
+	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.out, `"verdict":"busy","jobs":["7"]`) {
+		t.Errorf("status: %v", r)
+	}
+	if calls := s.calls(t); calls != "[update][NodeName=cn004][State=NoResp]\n" {
+		t.Errorf("calls: %s", calls)
+	}
+
+	s.write(t, "squeue", "#!/bin/sh\n")
+	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
 }
 
 const set = "rollcall: 5 rounds unanswered, gone since epoch 4, 2026-12-21T07:20:12"
@@ -200,14 +223,14 @@ func TestSlurmWaitsForTheGracePeriod(t *testing.T) {
 // The rate limit counts a node that was set DOWN and resumed, also after a restart of the service and in slurm status.
 func TestSlurmRateLimitRemembersResumedNodes(t *testing.T) {
 	f, s := start(t), startSlurm(t)
-	s.write(t, "node", node("cn003", s.answers, "IDLE")+node("cn004", s.silent, "ALLOCATED"))
+	s.write(t, "node", node("cn003", s.answers, "IDLE")+node("cn004", s.silent, "IDLE"))
 	s.syncUntil(t, f.socket, "NodeName=cn004 State=DOWN")
 
 	f.set(func(d *publish.Document) {
 		d.Members[3].State = view.Alive
 		d.Members[2].State, d.Members[2].Since = view.Gone, second(5)
 	})
-	s.write(t, "node", node("cn003", s.silent, "ALLOCATED")+node("cn004", s.answers, "IDLE"))
+	s.write(t, "node", node("cn003", s.silent, "IDLE")+node("cn004", s.answers, "IDLE"))
 	s.syncUntil(t, f.socket, "cn003: held by the rate limit (1 set DOWN within 5m0s, 1 held, at most 1). If it has failed,")
 	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config()); !strings.Contains(r.errors, "1 set DOWN within 5m0s, 1 held") {
 		t.Errorf("status: %v", r)
@@ -217,7 +240,7 @@ func TestSlurmRateLimitRemembersResumedNodes(t *testing.T) {
 // Damaged or unwritable state is reported, and does not keep the service from working.
 func TestSlurmSurvivesBadState(t *testing.T) {
 	f, s := start(t), startSlurm(t)
-	s.write(t, "node", node("cn004", s.silent, "ALLOCATED"))
+	s.write(t, "node", node("cn004", s.silent, "IDLE"))
 	s.write(t, "tofu.json", "{")
 	s.syncUntil(t, f.socket, "the rate limit may miss nodes")
 	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\n", filepath.Join(s.dir, "node", "below-a-file")))

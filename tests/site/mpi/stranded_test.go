@@ -11,58 +11,43 @@ import (
 // survivingJob is the script of a job without a wrapper whose tasks outlast the loss of a node.
 const survivingJob = "#!/bin/bash\n" + threeNodes + " --no-kill LINE\nsrun --no-kill --kill-on-bad-exit=0 " + heldTask
 
-// TestServiceEndsJobWithoutBatchHostAfterItsWork crashes the batch host of three jobs. The tasks of the last one are
-// still at work when the service has ended the others.
-func TestServiceEndsJobWithoutBatchHostAfterItsWork(t *testing.T) {
+// TestServiceRequeuesOnlyWrappedJobWithoutBatchHost crashes the batch host of three jobs, before any wrapper has started.
+// A second run of the plain job would repeat the work that its other tasks finish.
+func TestServiceRequeuesOnlyWrappedJobWithoutBatchHost(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
-	requeued, canceled, working := s.startJob(survivingJob, ""), s.startJob(survivingJob, "--no-requeue"), s.startJob(survivingJob, "")
-	for _, j := range []*slurm{requeued, canceled, working} {
+	const wrappedJob = survivingJob + "\nrollcall run -- srun true"
+	requeued, canceled, plain := s.startJob(wrappedJob, ""), s.startJob(wrappedJob, "--no-requeue"), s.startJob(survivingJob, "")
+	for _, j := range []*slurm{requeued, canceled, plain} {
 		j.awaitTasks(3)
 	}
 	s.startSync(shortGrace)
 	s.crash("n01")
-	s.awaitNodes("down", "n01")
+	must.Do(t, plain.Release())
 	for j, want := range map[*slurm]string{requeued: "requeued", canceled: "CANCELLED"} {
-		must.Do(t, j.Release())
 		if got := j.summary(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if state := s.query("squeue --noheader --format=%T --jobs=" + working.id); state != "RUNNING" {
-		t.Fatalf("the job that still works is %s", state)
-	}
-	must.Do(t, working.Release())
-	if got, results := working.summary(), working.read("results"); got != "requeued" || strings.Count(results, "\n") != 2 {
-		t.Errorf("got %q after the tasks on %q had finished", got, results)
+	s.until("the surviving tasks finish", func() bool { return strings.Count(plain.read("results"), "\n") == 2 })
+	s.admin.expectOutput("the job " + plain.id + " has lost its batch host, and stays")
+	if state := s.query("squeue --noheader --format=%T --jobs=" + plain.id); state != "RUNNING" {
+		t.Errorf("the plain job is %s", state)
 	}
 }
 
-// TestServiceLeavesJobWhoseStepsItCannotSee starts the service only after the batch host is DOWN.
-func TestServiceLeavesJobWhoseStepsItCannotSee(t *testing.T) {
-	s := startStepManagers(t).startJob(survivingJob, "")
-	s.awaitTasks(3)
-	s.crash("n01")
-	s.query("scontrol update nodename=n01 state=down reason=test")
-	s.startSync(shortGrace)
-	s.admin.expectOutput("its step manager ran there")
-	must.Do(t, s.Release())
-	s.until("the surviving tasks finish", func() bool { return strings.Count(s.read("results"), "\n") == 2 })
-}
-
-// TestServiceEndsNoJobWithoutEvidence runs two jobs that have no step. The batch host of the first loses only its
-// slurmd at first. The script of the second does not call srun, so its work may be invisible to Slurm.
+// TestServiceEndsNoJobWithoutEvidence runs a job whose batch host loses only its slurmd at first.
 func TestServiceEndsNoJobWithoutEvidence(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
-	const script = "#!/bin/bash\n#SBATCH --nodes=2 --no-kill LINE\n" + heldTask
-	live, stepless := s.startJob(script, "--nodelist=n[01,04]\nsrun true"), s.startJob(script, "--nodelist=n[03-04]")
+	const script = "#!/bin/bash\n#SBATCH --nodes=2 --no-kill LINE\n" + heldTask + "\nrollcall run -- srun true"
+	live, dead := s.startJob(script, "--nodelist=n[01,04]"), s.startJob(script, "--nodelist=n[03-04]")
 	live.awaitTasks(1)
-	stepless.awaitTasks(1)
+	dead.awaitTasks(1)
 	s.query("kill -KILL $(cat n01.pid) && scontrol update nodename=n01 state=down reason=test")
 	s.startSync(shortGrace)
 	s.crash("n03")
-	s.admin.expectOutput("the job " + stepless.id + " has lost its batch host, but is left alone, because it is not known to use steps")
-	if states := s.query("squeue --noheader --states=all --format=%T"); states != "RUNNING\nRUNNING" {
-		t.Fatalf("the jobs have the states %q", states)
+	s.admin.expectOutput("requeued the job " + dead.id)
+	if live.wasRequeued() {
+		t.Fatal("the job whose script still runs was requeued")
 	}
 	s.crash("n01")
 	if got := live.summary(); got != "requeued" {

@@ -10,8 +10,8 @@ import (
 	"rollcall/view"
 )
 
-// With the default grace period, a job survives a short outage and a longer announced one. It ends when its node has
-// been out for the grace period, and without waiting if its node reboots.
+// At a site that sets grace_period, a job survives a short outage and a longer announced one. It ends when its node has
+// been out for that period, and without waiting if its node reboots.
 func TestJobsSurviveOutages(t *testing.T) {
 	r := startRig(t, options{
 		nodes:    3,
@@ -19,7 +19,7 @@ func TestJobsSurviveOutages(t *testing.T) {
 		// This is Slurm's default, which is too long for Slurm to act by itself.
 		slurm: func(*rig) string { return "SlurmdTimeout=300\n" },
 	})
-	r.write("slurm.toml", "most = 2\nstate_dir = \""+r.dir+"\"\n")
+	r.write("slurm.toml", "most = 2\ngrace_period = \"10s\"\nstate_dir = \""+r.dir+"\"\n")
 	sync := r.start("n01", "rollcall", "slurm", "sync")
 	logs := func(line string) {
 		r.Helper()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	jobslurm "rollcall/cmd/internal/job/slurm"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -18,8 +19,10 @@ type Assessment struct {
 	Unmatched []string // Unmatched lists the Slurm nodes that match no Rollcall node.
 	RateLimit RateLimit
 	Warning   error // Warning is the error, if any, from reading the stored state of the rate limit.
+	JobsErr   error // JobsErr says why the jobs on the lost nodes could not be listed.
 
-	removed removals
+	removed   removals
+	occupants []*jobslurm.Occupant // occupants lists the jobs on the lost nodes, unless those jobs may be ended.
 }
 
 // Assessor compares Slurm's nodes with Rollcall's view.
@@ -30,6 +33,7 @@ type Assessor struct {
 
 	histories histories
 	recent    ledger
+	occupants jobslurm.Occupants
 }
 
 func (as *Assessor) init() {
@@ -38,8 +42,8 @@ func (as *Assessor) init() {
 	}
 }
 
-// Assess queries Slurm and the daemon, and probes the slurmds on which a verdict depends. The view may change during
-// the probes and require more of them, so Assess repeats until every verdict is final.
+// Assess queries Slurm and the daemon, probes the slurmds on which a verdict depends, and lists the jobs of lost nodes.
+// The view may change in the meantime and require more of that, so Assess repeats until every verdict is final.
 func (as *Assessor) Assess(ctx context.Context) (*Assessment, error) {
 	nodes, err := as.conf.fetch(ctx)
 	if err != nil {
@@ -63,12 +67,19 @@ func (as *Assessor) Assess(ctx context.Context) (*Assessment, error) {
 		as.recent.update(nodes, as.Limits.Window, time.Now())
 		assessment := decide(nodes, d, known, as.Limits)
 		unprobed := slices.DeleteFunc(assessment.WithVerdict(Unprobed), func(j *JudgedNode) bool { return j.ProbeErr != nil })
-		if len(unprobed) == 0 {
-			as.histories.forgetReboots(assessment)
-			assessment.Warning = warning
-			return assessment, nil
+		if len(unprobed) > 0 {
+			known.gather(ctx, as.Client, unprobed)
+			continue
 		}
-		known.gather(ctx, as.Client, unprobed)
+		if known.listJobs(ctx, &as.occupants, assessment) {
+			continue
+		}
+		if known.uses == nil { // The next loss is a new one, even for the same job and node.
+			as.occupants = jobslurm.Occupants{}
+		}
+		as.histories.forgetReboots(assessment)
+		assessment.Warning = warning
+		return assessment, nil
 	}
 }
 
@@ -77,6 +88,10 @@ type facts struct {
 	answers map[string]probeResult // answers holds the results of probing slurmd, by Slurm node name.
 	removed removals
 	vms     map[string]bool // vms is the set of VM names.
+
+	uses      map[string]nodeUse // uses has an entry for each lost node about whose jobs Slurm was asked.
+	occupants []*jobslurm.Occupant
+	jobsErr   error
 
 	histories histories
 	recent    ledger
@@ -107,19 +122,16 @@ func (f *facts) gather(ctx context.Context, client *publish.Client, unprobed []*
 
 // decide judges all nodes. Without a valid view, every verdict is Fine.
 func decide(nodes []Node, d *publish.Document, known facts, limits Limits) *Assessment {
-	assessment := &Assessment{View: d, removed: known.removed}
+	assessment := &Assessment{View: d, removed: known.removed, occupants: known.occupants, JobsErr: known.jobsErr}
 	assessment.match(nodes, known.vms)
 	grace, now := d.GracePeriod(), time.Now()
-	if limits.GracePeriod != nil {
-		grace = *limits.GracePeriod
-	}
 	crashes := newCrashFinder(&known.removed, d)
 	for i := range assessment.Nodes {
 		j := &assessment.Nodes[i]
 		var last absence
 		if h := known.histories[j.Member]; h != nil {
-			h.apply(j, grace, now)
 			j.planDrain(h, limits, now)
+			h.apply(j, grace, limits.GracePeriod, now)
 			last = h.lastAbsence
 		}
 		if isUp(j.MemberState) && j.downedBySlurm() {
@@ -170,12 +182,19 @@ func (as *Assessment) updates(confirmed bool) []*update {
 	add := func(state, reason string, j *JudgedNode) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
-			i, list = len(list), append(list, &update{state: state, reason: reason, limited: state != "RESUME" && !confirmed})
+			isLimited := (state == "DOWN" || state == "DRAIN") && !confirmed
+			i, list = len(list), append(list, &update{state: state, reason: reason, limited: isLimited})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
+	// Slurm starts no job on a node with this mark, ends none, and clears the mark when the node responds.
+	for _, j := range slices.Concat(as.WithVerdict(Busy), as.WithVerdict(Held)) {
+		if !j.isNotResponding() {
+			add("NoResp", "", j)
+		}
+	}
 	for _, j := range as.WithVerdict(SetDown) {
-		if j.drainingWithReason() {
+		if j.keepsReason() {
 			add("DOWN", j.Reason, j)
 		} else {
 			r := as.removed.reasonFor(j, as.View)

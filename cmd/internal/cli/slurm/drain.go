@@ -99,5 +99,5 @@ func (n *Node) drainedByRollcall() bool {
 	}
 	words := strings.Split(n.State, "+")
 	rest := Node{State: strings.Join(slices.DeleteFunc(words, func(word string) bool { return strings.TrimSuffix(word, "*") == "DRAIN" }), "+")}
-	return rest.State != n.State && rest.flags()&^(schedulable|hasJobs|reserved|down) == 0
+	return rest.State != n.State && rest.flags()&^(schedulable|hasJobs|reserved|down|unfamiliar) == 0
 }

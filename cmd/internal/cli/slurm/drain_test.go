@@ -37,6 +37,7 @@ type drainCase struct {
 func (c *drainCase) verdict() Verdict {
 	c.view.Members = []publish.Member{c.member}
 	known := facts{answers: map[string]probeResult{"n1": {answers: !c.silent}}, histories: histories{}}
+	known.uses = map[string]nodeUse{"n1": {isKnown: true, hasOccupants: true}} // A job has given the node up.
 	if !c.fresh {
 		known.histories["n1"] = &history{healthySince: time.Now().Add(-time.Hour)}
 	}

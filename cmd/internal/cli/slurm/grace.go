@@ -99,9 +99,22 @@ func (h *history) noteAnswer(answers bool, now time.Time) {
 }
 
 // apply sets what the history implies for a node of Slurm. A known reboot needs no grace period.
-func (h *history) apply(j *JudgedNode, grace time.Duration, now time.Time) {
+// The argument siteGrace is Limits.GracePeriod.
+func (h *history) apply(j *JudgedNode, grace time.Duration, siteGrace *time.Duration, now time.Time) {
 	j.reboot = h.reboot
-	if end := h.outSince.Add(grace); h.reboot == 0 && now.Before(end) {
+	if h.reboot != 0 {
+		j.mayEndJobs = true
+		return
+	}
+	if siteGrace != nil && !h.outSince.IsZero() {
+		grace = min(grace, *siteGrace)
+		if end := h.outSince.Add(*siteGrace); now.Before(end) {
+			j.delayEnds = end
+		} else {
+			j.mayEndJobs = true
+		}
+	}
+	if end := h.outSince.Add(grace); now.Before(end) {
 		j.GraceEnds = end
 	}
 }
@@ -122,6 +135,9 @@ func (all histories) forgetReboots(assessment *Assessment) {
 
 // untilDelayEnds returns the time until the first grace period or other delay ends, or limit if that is shorter.
 func (as *Assessment) untilDelayEnds(limit time.Duration) time.Duration {
+	if len(as.WithVerdict(Busy))+len(as.WithVerdict(SetDown)) > 0 {
+		limit = min(limit, pollBusy)
+	}
 	for _, j := range as.WithVerdict(InGrace) {
 		limit = min(limit, time.Until(j.GraceEnds))
 	}

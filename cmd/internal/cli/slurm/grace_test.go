@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -14,10 +16,12 @@ type watchedNode struct {
 	histories histories
 	limits    Limits
 	epoch     uint64
+	use       nodeUse
 }
 
+// watch returns a node whose job has given it up.
 func watch() *watchedNode {
-	return &watchedNode{histories: histories{}, limits: Limits{Max: Share{nodes: 1}}}
+	return &watchedNode{histories: histories{}, limits: Limits{Max: Share{nodes: 1}}, use: nodeUse{isKnown: true, hasOccupants: true}}
 }
 
 // see passes the next view to the service, and returns its assessment.
@@ -27,7 +31,7 @@ func (w *watchedNode) see(m publish.Member, slurmdAnswers bool) *Assessment {
 	d := &publish.Document{Valid: true, Epoch: w.epoch, At: time.Now(), Members: []publish.Member{m}}
 	w.histories.observe(d)
 	nodes := []Node{{Name: "n1", State: "ALLOCATED"}}
-	k := facts{answers: map[string]probeResult{}, histories: w.histories}
+	k := facts{answers: map[string]probeResult{}, histories: w.histories, uses: map[string]nodeUse{"n1": w.use}}
 	assessment := decide(nodes, d, k, w.limits)
 	if assessment.Nodes[0].Verdict == Unprobed {
 		k.answers["n1"] = probeResult{answers: slurmdAnswers}
@@ -89,6 +93,49 @@ func TestGracePeriodOfZeroSetsDownImmediately(t *testing.T) {
 	w.limits.GracePeriod = new(time.Duration(0))
 	if got := w.see(away(view.Gone, 0), false).Nodes[0].Verdict; got != SetDown {
 		t.Errorf("the node is %q", got)
+	}
+}
+
+// TestJobsEndOnlyAfterRebootOrSiteGracePeriod also checks that a node whose jobs are left alone gets no new ones.
+func TestJobsEndOnlyAfterRebootOrSiteGracePeriod(t *testing.T) {
+	needed := nodeUse{isKnown: true, hasOccupants: true, neededBy: []string{"7"}}
+	for name, c := range map[string]struct {
+		use       nodeUse
+		member    publish.Member
+		siteGrace *time.Duration
+		want      string
+	}{
+		"a job":                       {needed, away(view.Gone, time.Hour), nil, "NoResp"},
+		"no answer from squeue":       {nodeUse{}, away(view.Gone, time.Hour), nil, "NoResp"},
+		"a job that squeue hides":     {nodeUse{isKnown: true}, away(view.Gone, time.Hour), nil, "NoResp"},
+		"a job that has given up":     {nodeUse{isKnown: true, hasOccupants: true}, away(view.Gone, time.Hour), nil, "DOWN"},
+		"a reboot":                    {needed, alive("0000000b"), nil, "DOWN"},
+		"within the site's period":    {needed, away(view.Gone, 30*time.Second), new(time.Minute), "NoResp"},
+		"after the site's period":     {needed, away(view.Gone, 2*time.Minute), new(time.Minute), "DOWN"},
+		"within the cluster's period": {needed, away(view.Gone, time.Second), new(time.Minute), ""},
+	} {
+		w := watch()
+		w.use, w.limits.GracePeriod = c.use, c.siteGrace
+		w.see(alive("0000000a"), true)
+		got := ""
+		for _, u := range w.see(c.member, false).updates(false) {
+			got += u.state
+			if u.limited != (u.state == "DOWN") {
+				t.Errorf("%s: %s counts against the rate limit: %t", name, u.state, u.limited)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: the node gets the state %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestHeldNodeGetsNoNewJobs(t *testing.T) {
+	assessment := &Assessment{Nodes: []JudgedNode{
+		{Node: Node{Name: "n1", State: "IDLE"}, Verdict: Held}, {Node: Node{Name: "n2", State: "IDLE+NOT_RESPONDING"}, Verdict: Held},
+	}}
+	if diff := cmp.Diff([]*update{{nodes: []string{"n1"}, state: "NoResp"}}, assessment.updates(false), cmp.AllowUnexported(update{})); diff != "" {
+		t.Error(diff)
 	}
 }
 

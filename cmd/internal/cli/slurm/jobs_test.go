@@ -32,7 +32,8 @@ func TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown(t *testing.T) {
 	s.init()
 	assessment := &Assessment{View: document(true, nil)}
 	for name, state := range map[string]view.State{"n1": view.Gone, "n2": view.Gone, "n3": view.Alive} {
-		assessment.Nodes = append(assessment.Nodes, JudgedNode{Node: Node{Name: name}, Member: name, MemberState: state, Verdict: SetDown})
+		node := JudgedNode{Node: Node{Name: name}, Member: name, MemberState: state, Verdict: SetDown, mayEndJobs: true}
+		assessment.Nodes = append(assessment.Nodes, node)
 	}
 	err = s.apply(t.Context(), assessment, false)
 	if calls, _ := os.ReadFile("calls"); err != nil || string(calls) != "NodeName=n[2-3] State=DOWN\n" {
@@ -40,27 +41,28 @@ func TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown(t *testing.T) {
 	}
 }
 
-// TestJobsAreListedOnlyWhenDownNodesChange also checks that a job is not followed while its script may still run.
+// TestJobsAreListedOnlyWhenDownNodesChange also checks that a job is not handled while its script may still run.
 func TestJobsAreListedOnlyWhenDownNodesChange(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	t.Setenv("PATH", dir)
 	must.Do(t, os.WriteFile("squeue", []byte("#!/bin/sh\nprintf . >>calls; echo 7 RUNNING 1 1 0 n1 n2"), 0o700))
-	synctest.Test(t, func(t *testing.T) { // No time passes, so the followers ask nothing.
+	must.Do(t, os.WriteFile("scontrol", []byte("#!/bin/sh\necho srun app"), 0o700))
+	synctest.Test(t, func(t *testing.T) { // The bubble waits for the goroutines that handle the jobs.
 		s := &Sync{Log: t.Logf}
 		for i, c := range []struct {
 			state, calls string
 			member       view.State
-			isFollowed   bool
+			isFound      bool
 		}{
 			{"DOWN", ".", view.Alive, false}, {"DOWN", ".", view.Alive, false}, {"DOWN", "..", view.Gone, true},
-			{"DOWN", "..", view.Gone, true}, {"IDLE", "...", view.Alive, true},
+			{"DOWN", "..", view.Gone, true}, {"IDLE", "...", view.Alive, false},
 		} {
 			node := JudgedNode{Node: Node{Name: "n1", State: c.state, Reason: "Not responding"}, MemberState: c.member}
-			s.followStrandedJobs(t.Context(), &Assessment{Nodes: []JudgedNode{node}})
+			s.handleStrandedJobs(t.Context(), &Assessment{Nodes: []JudgedNode{node}})
 			calls, _ := os.ReadFile("calls")
-			if _, isFollowed := s.stranded.followed.Load("7/0"); string(calls) != c.calls || isFollowed != c.isFollowed {
-				t.Errorf("assessment %d: got the calls %q and %t, want %+v", i, calls, isFollowed, c)
+			if isFound := s.stranded.found["7/0"]; string(calls) != c.calls || isFound != c.isFound {
+				t.Errorf("assessment %d: got the calls %q and %t, want %+v", i, calls, isFound, c)
 			}
 		}
 	})

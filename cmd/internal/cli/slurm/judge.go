@@ -13,7 +13,7 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	SetDown Verdict = iota // The node is gone and its slurmd is silent.
+	SetDown Verdict = iota // The node is gone, its slurmd is silent, and no job may keep it.
 	// The node is back after a crash or a finding and its slurmd answers, or it is a VM that can be started again.
 	Resume
 	Drain          // The node has been degraded for the drain delay.
@@ -21,6 +21,7 @@ const (
 	Degraded       // The node is degraded, but draining is off or not due.
 	Drained        // Rollcall drained the node, and it has not been healthy for the resume delay.
 	Held           // The node should be set DOWN, but the rate limit holds it.
+	Busy           // The node is gone and its slurmd is silent, but a job on it could outlast an outage.
 	InGrace        // The node was removed, but its grace period has not ended.
 	InOutage       // The node is away during an announced network outage.
 	AwaitingSlurmd // Rollcall set the node DOWN or drained it. It is back, but its slurmd is silent.
@@ -41,6 +42,7 @@ var verdicts = [...][2]string{
 	Degraded:       {"degraded", "degraded, but not drained"},
 	Drained:        {"drained", "drained by rollcall"},
 	Held:           {"held", "held by the rate limit"},
+	Busy:           {"busy", "gets no new jobs, but stays up for the jobs that it has"},
 	InGrace:        {"grace", "left alone until its grace period ends"},
 	InOutage:       {"outage", "left alone: its network outage was announced"},
 	AwaitingSlurmd: {"silent", "back, but its slurmd is silent"},
@@ -71,6 +73,12 @@ type JudgedNode struct {
 
 	GraceEnds time.Time // GraceEnds is the end of the node's grace period, or zero if none is running.
 
+	// Jobs lists the IDs of the jobs that keep a Busy node from going DOWN. It is empty if Slurm has not named them.
+	Jobs []string
+
+	// mayEndJobs is true if the node has rebooted, or if the site's own grace period has ended.
+	mayEndJobs bool
+
 	outage bool      // outage is true if a network outage is announced for the node.
 	reboot uint64    // reboot is a copy of history.reboot.
 	since  time.Time // since is when the node entered MemberState, or zero if that is unknown.
@@ -81,7 +89,7 @@ type JudgedNode struct {
 	finding  *publish.Finding // finding degrades the node. It is nil if the node is not degraded.
 	// isDrainDue and isResumeDue are true if the delay before a drain, or before its end, has passed.
 	isDrainDue, isResumeDue bool
-	delayEnds               time.Time // delayEnds is the end of such a delay, or zero if none is running.
+	delayEnds               time.Time // delayEnds is the end of such a delay or of the site's grace period, or zero.
 }
 
 // match pairs each Slurm node with a Rollcall node, by NodeHostName or else by NodeName. An unmatched node is kept only
@@ -112,8 +120,8 @@ func (as *Assessment) match(nodes []Node, vms map[string]bool) {
 	}
 }
 
-// judge decides what to do with a node. A node is set DOWN only if its slurmd is silent, and it either has been removed
-// for the grace period or has rebooted. A node that left gracefully or is expected to be down is left to the operator.
+// judge decides what to do with a node. A node is lost if its slurmd is silent, and it either has been removed for the
+// grace period or has rebooted. A node that left gracefully or is expected to be down is left to the operator.
 func (j *JudgedNode) judge(known *facts) Verdict {
 	ifAnswers, ifSilent := SlurmdAnswers, SetDown
 	switch {
@@ -145,8 +153,26 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		return Unprobed
 	case a.answers:
 		return ifAnswers
+	case ifSilent == SetDown:
+		return j.judgeJobs(known)
 	}
 	return ifSilent
+}
+
+// judgeJobs decides about a lost node. Setting it DOWN ends its jobs, and silence does not prove that they are dead.
+func (j *JudgedNode) judgeJobs(known *facts) Verdict {
+	if j.mayEndJobs {
+		return SetDown
+	}
+	use := known.uses[j.Name]
+	j.Jobs = use.neededBy
+	switch {
+	case !use.isKnown, len(use.neededBy) > 0:
+		return Busy
+	case j.isAllocated() && !use.hasOccupants: // The job has just left, or squeue hides it.
+		return Busy
+	}
+	return SetDown
 }
 
 // isUp reports whether Rollcall considers a node in this state to be running.

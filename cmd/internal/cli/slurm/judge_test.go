@@ -92,7 +92,7 @@ func TestJudge(t *testing.T) {
 		if c.slurmd != nil {
 			k.answers["n1"] = *c.slurmd
 		}
-		j := JudgedNode{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, MemberState: c.is}
+		j := JudgedNode{Node: Node{Name: "n1", State: c.state, Reason: c.reason}, MemberState: c.is, mayEndJobs: true}
 		if got := j.judge(&k); got != c.want {
 			t.Errorf("%v, %s %q, slurmd %+v: %v, want %v", c.is, c.state, c.reason, c.slurmd, got, c.want)
 		}
@@ -108,11 +108,15 @@ func TestJudge(t *testing.T) {
 
 // TestDrainingNodeKeepsReason checks that a draining node keeps the administrator's reason when it is set DOWN.
 func TestDrainingNodeKeepsReason(t *testing.T) {
-	d := document(true, map[string]view.State{"n1": view.Gone, "n2": view.Gone, "n3": view.Gone})
+	d := document(true, map[string]view.State{"n1": view.Gone, "n2": view.Gone, "n3": view.Gone, "n4": view.Gone})
+	d.At = time.Now()
+	known := facts{answers: map[string]probeResult{"n1": {}, "n2": {}, "n3": {}, "n4": {}}, histories: histories{}}
+	known.histories.observe(d)
 	assessment := decide([]Node{
 		{Name: "n1", State: "ALLOCATED+DRAIN", Reason: "bad DIMM\nin \"slot 3\""}, {Name: "n2", State: "ALLOCATED", Reason: "bad DIMM"},
 		{Name: "n3", State: "ALLOCATED+MAINTENANCE", Reason: "bad DIMM"},
-	}, d, facts{answers: map[string]probeResult{"n1": {}, "n2": {}, "n3": {}}}, Limits{Max: Share{nodes: 3}})
+		{Name: "n4", State: "ALLOCATED+NEW_WORD", Reason: "bad GPU"},
+	}, d, known, Limits{Max: Share{nodes: 4}, GracePeriod: new(time.Duration(0))})
 	var got []string
 	for _, u := range assessment.updates(true) {
 		for _, call := range u.calls() {
@@ -122,6 +126,7 @@ func TestDrainingNodeKeepsReason(t *testing.T) {
 	want := []string{
 		"update NodeName=n1 State=DOWN Reason=\"bad DIMM\nin \"slot 3\"\"",
 		"update NodeName=n[2-3] State=DOWN Reason=rollcall: gone by epoch 0, " + d.At.Local().Format(timeFormat) + confirmedSuffix,
+		"update NodeName=n4 State=DOWN Reason=bad GPU",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -167,11 +172,13 @@ func TestRateLimit(t *testing.T) {
 	} {
 		var nodes []Node
 		states, asked := map[string]view.State{}, map[string]probeResult{}
+		uses := map[string]nodeUse{}
 		add := func(count int, n Node, is view.State) {
 			for range count {
 				n.Name = fmt.Sprint("n", len(nodes))
 				n.Host = n.Name
 				states[n.Name], asked[n.Name] = is, probeResult{}
+				uses[n.Name] = nodeUse{isKnown: true}
 				nodes = append(nodes, n)
 			}
 		}
@@ -183,7 +190,7 @@ func TestRateLimit(t *testing.T) {
 		limits := Limits{Max: Share{percent: 10}, Window: 5 * time.Minute}
 		recent := ledger{}
 		recent.update(nodes, limits.Window, now)
-		assessment := decide(nodes, document(true, states), facts{answers: asked, recent: recent}, limits)
+		assessment := decide(nodes, document(true, states), facts{answers: asked, recent: recent, uses: uses}, limits)
 		held, down := len(assessment.WithVerdict(Held)), len(assessment.WithVerdict(SetDown))
 		if held+down != c.gone || (held > 0) != c.held || assessment.RateLimit.Recent != c.recent || assessment.RateLimit.Held != held {
 			t.Errorf("%+v: %d held, %d to be set DOWN, %v", c, held, down, assessment.RateLimit)

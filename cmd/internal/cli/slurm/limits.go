@@ -23,9 +23,10 @@ const limitsMax = 64 << 10 // limitsMax is the maximum size of the file in bytes
 // Limits holds the settings of slurm.toml.
 type Limits struct {
 	// Max is the number of nodes that may be set DOWN within the window.
-	Max         Share          `toml:"most"`
-	Window      time.Duration  `toml:"within"`       // Window is the length of the rate limit's window.
-	GracePeriod *time.Duration `toml:"grace_period"` // GracePeriod is nil to use the cluster's grace period.
+	Max    Share         `toml:"most"`
+	Window time.Duration `toml:"within"` // Window is the length of the rate limit's window.
+	// GracePeriod is the time after which a lost node is set DOWN despite its jobs. It is nil to leave that to Slurm.
+	GracePeriod *time.Duration `toml:"grace_period"`
 	// StateDir is the directory that records which nodes were set DOWN.
 	StateDir string `toml:"state_dir"`
 

@@ -24,9 +24,10 @@ func Reference() config.Table {
 			Text: `The window of the rate limit. A longer window also catches a fault that moves from switch to switch, but
 				unrelated crashes then reach the limit sooner.`,
 		}, {
-			Name: "grace_period", Type: "duration", Default: "`grace_period` in `rollcall.toml`", Limits: "0s to 1h",
-			Text: `How long a node must be out of the view before it is set DOWN. A shorter period requeues the jobs of a crashed
-				node sooner, but also ends jobs during shorter network outages.`,
+			Name: "grace_period", Type: "duration", Default: "none", Limits: "0s to 1h",
+			Text: `How long a node must be out of the view before it is set DOWN despite its jobs. Without this key, those jobs
+				get Slurm's own SlurmdTimeout. A shorter period requeues the jobs of a crashed node sooner, but also ends the
+				jobs of all users during shorter network outages.`,
 		}, {
 			Name: "state_dir", Type: "absolute path", Default: "`" + defaults.StateDir + "`",
 			Text: `The directory that records which nodes were set DOWN, so that the rate limit survives a restart of the service.`,

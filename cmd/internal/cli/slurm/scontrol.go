@@ -221,66 +221,6 @@ func (n *Node) parseAddress(line string) {
 	}
 }
 
-// stateFlags classifies the words of a Slurm node state.
-type stateFlags uint8
-
-const (
-	schedulable stateFlags = 1 << iota // Slurm can start jobs on the node.
-	hasJobs                            // The node has jobs.
-	reserved                           // The node is in a maintenance reservation, and runs only that reservation's jobs.
-	draining                           // The node finishes its jobs and accepts no more. Its reason says why.
-	down                               // The node is DOWN.
-	poweredOff                         // The node is powered off to save energy.
-	otherState                         // The node is rebooting or changing its power state, or the word is unknown.
-)
-
-var stateWords = map[string]stateFlags{
-	"IDLE": schedulable, "UNKNOWN": schedulable, "NOT_RESPONDING": schedulable,
-	"RESERVED": schedulable, "PLANNED": schedulable, "BLOCKED": schedulable,
-	"CLOUD": schedulable, "DYNAMIC_NORM": schedulable, "DYNAMIC_FUTURE": schedulable, "PERFCTRS": schedulable,
-	"ALLOCATED": hasJobs, "MIXED": hasJobs, "COMPLETING": hasJobs,
-	"MAINTENANCE": reserved, "MAINT": reserved,
-	"DRAIN": draining, "FAIL": draining, "INVALID_REG": draining, "REBOOT_REQUESTED": draining, "POWER_DOWN": draining,
-	"DOWN": down, "POWERED_DOWN": poweredOff,
-}
-
-// flags classifies the node's state. Old versions of Slurm append a star if the node does not respond.
-func (n *Node) flags() (u stateFlags) {
-	for word := range strings.SplitSeq(n.State, "+") {
-		if flag, ok := stateWords[strings.TrimSuffix(word, "*")]; ok {
-			u |= flag
-		} else {
-			u |= otherState
-		}
-	}
-	return u
-}
-
-// crashAffectsJobs reports whether a crash would affect jobs that the node has or that Slurm would start on it. It
-// ignores the reason, because some versions of Slurm keep that when they resume a node.
-//
-// A dead node that is draining, failing, waiting for a reboot or in a maintenance reservation is therefore set DOWN
-// only if it has jobs. A node that is rebooting, or powering up or down, is left alone.
-func (n *Node) crashAffectsJobs() bool {
-	u := n.flags()
-	return u&^(schedulable|hasJobs) == 0 || u&hasJobs != 0 && u&(down|poweredOff|otherState) == 0
-}
-
-// drainingWithReason reports whether the node is being taken out of use for a stated reason.
-func (n *Node) drainingWithReason() bool { return n.flags()&draining != 0 && n.Reason != "" }
-
-// resumable reports whether the node is DOWN and nothing else prevents its use.
-func (n *Node) resumable() bool { return n.flags()&^(schedulable|hasJobs|reserved) == down }
-
-// downedByRollcall reports whether Rollcall set the node DOWN, and its state and reason are unchanged since.
-func (n *Node) downedByRollcall() bool {
-	_, ours := parseReason(n.Reason)
-	return ours && n.resumable()
-}
-
-// Label returns the state in lower case, as sinfo shows it.
-func (n *Node) Label() string { return strings.ToLower(cmp.Or(n.State, "?")) }
-
 // fetchVMNames returns the names of the VMs, which may be Slurm nodes. If a VM or its host dies, Slurm sets the VM
 // DOWN, later powers it off, and never resumes it, although it could be started for the next job. The daemon returns an
 // error if the cluster has no VMs, and the result is then nil.
@@ -296,14 +236,6 @@ func fetchVMNames(ctx context.Context, client *publish.Client) map[string]bool {
 		}
 	}
 	return names
-}
-
-// isCloud reports whether Slurm starts the node on demand, as it does with VMs.
-func (n *Node) isCloud() bool { return slices.Contains(strings.Split(n.State, "+"), "CLOUD") }
-
-// abandoned reports whether Slurm itself set the node DOWN and has since powered it off.
-func (n *Node) abandoned() bool {
-	return n.flags()&^schedulable == down|poweredOff && parseSlurmCause(n.Reason) != otherCause
 }
 
 // The service probes slurmd directly, because Slurm notices a silent node late and stops checking once it is DOWN. A

@@ -99,9 +99,10 @@ func TestStateFlags(t *testing.T) {
 		"ALLOCATED*+DRAIN": {true, false}, "MIXED+INVALID_REG": {true, false}, "ALLOCATED+POWER_DOWN": {true, false},
 		"ALLOCATED+MAINT": {true, false}, "IDLE+MAINT": {}, "IDLE+DRAIN": {}, "IDLE+POWER_DOWN": {}, "IDLE+REBOOT_REQUESTED": {},
 		"IDLE+CLOUD+POWERED_DOWN": {}, "IDLE~": {}, "ALLOCATED+POWERING_UP": {}, "ALLOCATED+REBOOT_ISSUED": {},
-		"IDLE+SOMETHING_NEW": {}, "ALLOCATED+SOMETHING_NEW": {}, "FUTURE": {}, "": {},
+		"IDLE+SOMETHING_NEW": {true, false}, "ALLOCATED+SOMETHING_NEW": {true, false}, "MIXED+DEGRADED": {true, false}, "FUTURE": {}, "": {},
+		"IDLE+DRAIN+SOMETHING_NEW": {}, "DOWN+DEGRADED": {false, true},
 		"DOWN": {false, true}, "DOWN*": {false, true}, "DOWN+NOT_RESPONDING+PLANNED": {false, true}, "DOWN+MAINTENANCE": {false, true},
-		"DOWN+DRAIN": {}, "DOWN+INVALID_REG": {}, "DOWN+POWERED_DOWN": {}, "DOWN+SOMETHING_NEW": {}, "DOWN+REBOOT_ISSUED": {},
+		"DOWN+DRAIN": {}, "DOWN+INVALID_REG": {}, "DOWN+POWERED_DOWN": {}, "DOWN+SOMETHING_NEW": {false, true}, "DOWN+REBOOT_ISSUED": {},
 	} {
 		n := Node{State: state}
 		if n.crashAffectsJobs() != want.harmed || n.resumable() != want.resumable {

@@ -1,11 +1,12 @@
-// Package slurm sets nodes DOWN in Slurm once Rollcall has lost them, and resumes them when they are back. On request
-// it also drains degraded nodes. It decides from the current view and from what slurmctld reports, so this service,
-// rollcalld and slurmctld can each be restarted. It recognizes the nodes that it set DOWN or drained by the reason that
-// it gave. The only state that it stores is that of the rate limit.
+// Package slurm keeps new jobs off the nodes that Rollcall has lost, sets those nodes DOWN unless a job could outlast
+// an outage there, and resumes them when they are back. On request it also drains degraded nodes. It decides from the
+// current view and from what slurmctld reports, so this service, rollcalld and slurmctld can each be restarted. It
+// recognizes the nodes that it set DOWN or drained by the reason that it gave. The only state that it stores is that of
+// the rate limit.
 //
 // Start with JudgedNode.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
-// scontrol.go talks to Slurm, drain.go holds the rules for degraded nodes, crash.go those for the nodes that Slurm has
-// set DOWN itself, and reason.go defines the reason text.
+// jobs.go those about jobs, and scontrol.go talks to Slurm. state.go classifies Slurm's node states, drain.go holds the
+// rules for degraded nodes, crash.go those for the nodes that Slurm has set DOWN itself, and reason.go the reason text.
 package slurm
 
 import (
@@ -28,6 +29,8 @@ import (
 const (
 	pollMin = time.Second
 	pollMax = time.Minute
+	// pollBusy limits the interval while a lost node has jobs, because a requeued job waits until that node is DOWN.
+	pollBusy = 5 * time.Second
 )
 
 // Sync keeps Slurm's node states in line with the view.
@@ -122,7 +125,7 @@ func (s *Sync) reconcile(ctx context.Context) *Assessment {
 		s.logOnce("trouble", "")
 		s.Log("running again")
 	}
-	s.followStrandedJobs(ctx, assessment)
+	s.handleStrandedJobs(ctx, assessment)
 	s.logUnchanged(assessment)
 	return assessment
 }
@@ -150,7 +153,7 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 	if assessment.RateLimit.Held == 0 && s.lastLogged[Held.code()]+s.lastLogged[HeldDrain.code()] != "" {
 		s.Log("no nodes are held anymore")
 	}
-	for _, v := range []Verdict{Held, HeldDrain, Degraded, InGrace, InOutage, AwaitingSlurmd, Unprobed, SlurmdAnswers, OutOfUse} {
+	for _, v := range []Verdict{Held, HeldDrain, Degraded, Busy, InGrace, InOutage, AwaitingSlurmd, Unprobed, SlurmdAnswers, OutOfUse} {
 		nodes := assessment.WithVerdict(v)
 		if len(nodes) == 0 {
 			s.logOnce(v.code(), "")
@@ -165,6 +168,8 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 			description += fmt.Sprintf(" (%v). If %s failed, run rollcall slurm confirm", assessment.RateLimit, subject)
 		case HeldDrain:
 			description += fmt.Sprintf(" (%v). To drain %s, run rollcall slurm confirm", assessment.RateLimit, pronoun)
+		case Busy:
+			description += fmt.Sprintf(" (%s)", assessment.describeJobs())
 		case Unprobed:
 			description += fmt.Sprintf(": %v", nodes[0].ProbeErr)
 		}
@@ -172,6 +177,9 @@ func (s *Sync) logUnchanged(assessment *Assessment) {
 	}
 	if len(assessment.Unmatched) > 0 {
 		s.logOnce("strangers", "%.300s: no Rollcall node matches the NodeHostName or NodeName", hostlist.Fold(assessment.Unmatched))
+	}
+	if words := unfamiliarWords(assessment.Nodes); len(words) > 0 {
+		s.logOnce("words", "Slurm reports the node state %.300s, which this release of Rollcall does not know and ignores", strings.Join(words, ", "))
 	}
 	if s.conf.ReturnToService == "2" {
 		s.logOnce("returns", "slurm.conf sets ReturnToService=2, so Slurm resumes nodes regardless of Rollcall; set it to 0 or 1")

@@ -16,23 +16,27 @@ import (
 )
 
 const (
-	// releaseTimeout limits how long a node is kept from going DOWN for the sake of its jobs. It exceeds noticeTimeout.
-	releaseTimeout = 30 * time.Second
+	// releaseTimeout limits how long a node is kept from going DOWN for the sake of its jobs. It exceeds noticeTimeout
+	// and the time that ranks get to end, with Slurm's default KillWait.
+	releaseTimeout = time.Minute
 	// releasePollTime is the time between two questions about a job during that wait.
 	releasePollTime = 500 * time.Millisecond
 	// followTime is the time between two questions about a job that has lost a node and keeps running.
 	followTime = 10 * time.Second
+	// verdictPollTime is the time between two questions about a job whose lost node is not DOWN yet.
+	verdictPollTime = 5 * time.Second
 	// jobsMax is the number of jobs that are examined simultaneously.
 	jobsMax = 16
 )
 
 // BeforeDown prepares the jobs under `rollcall run` for the loss of nodes that the caller is about to set DOWN. It
-// needs an operator's rights in Slurm. Other jobs are left to Slurm, and to RequeueWhenIdle.
+// needs an operator's rights in Slurm. Other jobs are left to Slurm, and a job that loses its batch host to
+// RequeueIfWrapped.
 //
 // Slurm ends a job that lacks --no-kill, so BeforeDown gives a running wrapper time to take the nodes out of its job.
-// Slurm keeps a job that has --no-kill, even without its script, so BeforeDown requeues a job whose loss no wrapper
-// handles. It follows the other jobs with that option until service is done, and requeues those that fail. The argument
-// code is the wrapper's exit code for a loss, by which a script can handle the loss itself.
+// Slurm keeps a job that has --no-kill, so BeforeDown requeues a job whose loss no wrapper handles. It follows the
+// other jobs with that option until service is done, and requeues those that fail. The argument code is the
+// wrapper's exit code for a loss, by which a script can handle the loss itself.
 func BeforeDown(service context.Context, nodes []string, code int, logf func(format string, args ...any)) error {
 	ctx, cancel := context.WithTimeout(service, releaseTimeout)
 	defer cancel()
@@ -108,6 +112,39 @@ func (l *loss) retry(j *Job) {
 	}
 }
 
+// awaitVerdict postpones handle until Slurm has taken a lost node from the job, because the job could outlast an outage.
+// It does nothing if the nodes return first.
+func (l *loss) awaitVerdict(j *Job) {
+	wasHandled := false // A wrapper that has handled the loss may have finished by the time of the verdict.
+	for {
+		if !wasHandled {
+			a, err := j.chooseAction(l.service, l.nodes, l.code)
+			if err == nil && (a == leave || a == await) {
+				return
+			}
+			wasHandled = a == follow
+		}
+		if !interruptible.Sleep(l.service, verdictPollTime) {
+			return
+		}
+		s, err := j.AwaitStatus(l.service)
+		hasEnded := err != nil || !s.isRunning
+		isTaken := !hasEnded && slices.ContainsFunc(l.nodes, func(node string) bool { return !slices.Contains(s.Nodes, node) })
+		switch {
+		case hasEnded, isTaken && wasHandled:
+			j.requeueAfterFailure(l.service, l.logf)
+			return
+		case isTaken:
+			if _, err := l.handle(l.service, j); isUnanswered(err) {
+				l.retry(j)
+			}
+			return
+		case len(Working(l.service, l.nodes)) == len(l.nodes):
+			return
+		}
+	}
+}
+
 // action is what BeforeDown does for a job.
 type action int
 
@@ -153,11 +190,11 @@ func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (actio
 	restarts, isGuarded := script.Has(asksForRestarts), slices.ContainsFunc(steps, isGuardStep)
 	mustShrink := !j.hasNoKill(script) || script.Has(IsScriptLine) // Slurm may otherwise kill the job or its guards.
 	switch {
-	case slices.Contains(nodes, s.BatchHost) && script.exists:
-		return requeue, nil
+	case slices.Contains(nodes, s.BatchHost) && script.exists: // Only Slurm's own requeue records a node failure.
+		return leave, nil
 	case err != nil:
 		return leave, err
-	case isGuarded && mustShrink && (!script.exists || restarts):
+	case isGuarded && mustShrink && (!script.exists || restarts && script.Has(mayDoWithoutNode)):
 		return await, nil
 	case !restarts, toleratesLoss(script.Script, code):
 		return leave, nil
@@ -196,6 +233,12 @@ func (j *Job) awaitRelease(ctx context.Context, nodes []string) {
 			return
 		}
 	}
+}
+
+// mayDoWithoutNode reports whether a wrapper may be allowed to shrink its job, or may have spare nodes.
+func mayDoWithoutNode(c shell.Command) bool {
+	options, _, _ := strings.Cut(strings.Join(c.Words[max(c.Find("rollcall"), 0):], " "), " -- ")
+	return IsWrapper(c) && shell.ContainsAny(options, "--min-nodes", "--max-nodes", "${")
 }
 
 // startsWrappersInStep reports whether srun starts the wrappers, so that they have no guards.

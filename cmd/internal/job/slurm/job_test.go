@@ -136,7 +136,7 @@ func FuzzJob(f *testing.F) {
 		parseSteps(status, proctree.Process.IsDescendant)
 		parseJobList(status)
 		parseStranded(status, func(string) bool { return true })
-		hasWorkingStep(status)
+		_, _ = parseOccupants(status, []string{"n1"})
 		parseTimeLeft(status)
 		if s, err := parseStatus(status, 0); err == nil && len(s.Nodes) == 0 {
 			t.Error("a job without nodes was accepted")
@@ -245,7 +245,7 @@ func TestServiceRequeuesOnlyJobsWithoutRunningWrapper(t *testing.T) {
 func TestServiceMarksDeadNodeBeforeItWaits(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"squeue": `case "$*" in *--nodelist*) echo 1 2 0;; *) [ -e marked ] && last=1; echo "RUNNING 1 1 0 n1 n[1-${last:-2}]";; esac`,
-		"scontrol": `case $1 in write) echo 'rollcall run --restart 1 -- srun a';; update) echo $2 $3 > marked;;
+		"scontrol": `case $1 in write) echo 'rollcall run --restart 1 --min-nodes 1 -- srun a';; update) echo $2 $3 > marked;;
 			*) echo 'StepId=1.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1';; esac`,
 	})
 	err := BeforeDown(t.Context(), []string{"n2"}, 75, func(string, ...any) {})

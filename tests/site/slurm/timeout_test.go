@@ -1,0 +1,40 @@
+package slurm
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"rollcall/tests/lab/netlab"
+)
+
+// TestPlainJobGetsSlurmsOwnTimeout cuts a node off until Slurm itself sets it DOWN, and then reboots the node of another
+// job. The service must resume both nodes.
+func TestPlainJobGetsSlurmsOwnTimeout(t *testing.T) {
+	r := startRig(t, options{
+		nodes: 3, rollcall: func(*rig) string { return "prefer = \"n01\"\ngrace_period = \"1s\"" }, slurm: func(*rig) string { return "" },
+	})
+	r.write("slurm.toml", "most = 2\nstate_dir = \""+r.dir+"\"\n")
+	sync := r.start("n01", "rollcall", "slurm", "sync")
+	for _, node := range []string{"n02", "n03"} {
+		output := r.path(node + ".out")
+		r.run("sbatch", "--no-requeue", "--output="+output, "--nodelist="+slurmName(node), "--wrap=echo started; sleep 600")
+		r.until("the job has started", func() bool { text, _ := os.ReadFile(output); return len(text) > 0 })
+	}
+
+	r.must(r.Cut(netlab.Closed, "n03"))
+	r.until("Slurm sets the node DOWN", func() bool { return r.inState("down") == "c3" })
+	if log := sync.output.String(); !strings.Contains(log, "NodeName=c3 State=NoResp") || strings.Contains(log, "State=DOWN") {
+		t.Fatalf("the service should only have marked the node, and logged:\n%s", log)
+	}
+	r.must(r.Heal("n03"))
+	r.until("the node is resumed", func() bool { return r.inState("down") == "" })
+
+	r.crash("n02")
+	r.boot("n02")
+	r.until("the service sets the rebooted node DOWN", func() bool {
+		return strings.Contains(sync.output.String(), "NodeName=c2 State=DOWN Reason=rollcall: rebooted")
+	})
+	r.slurmd("n02", "-b")
+	r.until("the node is resumed", func() bool { return r.inState("down") == "" })
+}
