@@ -66,6 +66,30 @@ func TestRemovalNeedsAnswersOfRunningSystemd(t *testing.T) {
 	}
 }
 
+// TestRemovalShutsGuestsDownBeforeTheNodeLeaves checks the order of the steps, because guests that shut down may need
+// their network.
+func TestRemovalShutsGuestsDownBeforeTheNodeLeaves(t *testing.T) {
+	script, err := os.ReadFile(tree + "/cmd/internal/packaging/removing.sh")
+	must.Do(t, err)
+	fakes := t.TempDir() // This is the whole PATH, so the script cannot change the running system.
+	systemctl := strings.NewReplacer("rollcall-backup", "rollcall-vmd", `no }"`, `no }"; echo ActiveState=active`).Replace(oldSystemctl)
+	const echo = "#!/bin/sh\necho \"${0##*/} $*\"\n"
+	for name, text := range map[string]string{
+		"systemctl": systemctl, "systemd-detect-virt": "#!/bin/sh\nexit 1\n", "rm": "#!/bin/sh\n", "rollcall": echo, "rollcall-vmd": echo,
+	} {
+		must.Do(t, os.WriteFile(filepath.Join(fakes, name), []byte(text), 0o755))
+	}
+	for _, tool := range []string{"/sed", "/grep", "/timeout"} {
+		must.Do(t, os.Symlink("/bin"+tool, fakes+tool))
+	}
+	remove := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/run/systemd/system", fakes), "sh", "remove")
+	remove.Env = []string{"PATH=" + fakes, "DPKG_ROOT=" + fakes, "RUNNING=/usr/sbin/rollcalld"}
+	const want = "systemctl stop rollcall-vmd.service\nrollcall-vmd end\nrollcall leave "
+	if out, err := remove.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+		t.Errorf("%v: %s\nwant %s", err, out, want)
+	}
+}
+
 // TestRefusedRemovalRestartsNothing runs installed.sh as dpkg does after a removal has failed. The script must not
 // need systemd then, because a second failure would leave the package half-configured.
 func TestRefusedRemovalRestartsNothing(t *testing.T) {

@@ -75,7 +75,7 @@ func TestPowerSaving(t *testing.T) {
 	r.run("sh", "-ec", "ip link add machines type bridge; ip link set machines up; ip address add 10.79.0.254/24 dev machines")
 	r.start("n01", labtest.Command("rollcall-vmd"), "--config", r.Nodes()[0].Config())
 	r.run("rollcall", "vc", "create", "mpi", "--count", "2", "--kernel", "vmlinuz", "--initrd", "node.img", "--memory", "512M")
-	out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]")
+	out, err := r.try("rollcall", "vc", "stop", "mpi[1-3]", "--shutdown", "0")
 	if err == nil || !strings.Contains(out, "no such VM or virtual cluster: mpi3; the command was applied to the others") {
 		t.Errorf("stopping a VM that does not exist returned %v: %s", err, out)
 	}

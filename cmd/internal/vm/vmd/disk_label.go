@@ -183,6 +183,7 @@ func moveDisk(from, to string) error {
 		}
 		return err
 	}
+	wakeKeepers()
 	return removeIfExists(from + labelSuffix)
 }
 

@@ -26,15 +26,19 @@ import (
 // releasedSuffix follows the ID of a deleted disk in the name of a file in its store.
 const releasedSuffix = ".released"
 
-// A signal on these channels means that this process has deleted a disk. Each keeper has its own.
-var localDiskDeleted, sharedDiskDeleted = make(chan struct{}, 1), make(chan struct{}, 1)
+// A signal on these channels means that this process has deleted or retained a disk. Each keeper has its own.
+var localDisksChanged, sharedDisksChanged = make(chan struct{}, 1), make(chan struct{}, 1)
+
+func wakeKeepers() {
+	notify(localDisksChanged)
+	notify(sharedDisksChanged)
+}
 
 // releaseImage records that the disk with the given ID, which was at path, has been deleted.
 func releaseImage(path, id string) {
 	// Without the record, the image merely stays.
 	if os.WriteFile(filepath.Join(storeOf(path), id+releasedSuffix), nil, 0o600) == nil {
-		notify(localDiskDeleted)
-		notify(sharedDiskDeleted)
+		wakeKeepers()
 	}
 }
 
@@ -48,6 +52,8 @@ type imageKeeper struct {
 	check func() error
 	// status is the latest message about the disks without a kept image.
 	status string
+	// unconverted counts the disks that did not name their kept images in the latest keepAll.
+	unconverted int
 }
 
 // keeperInterval is the time until the keeper tries again.
@@ -60,14 +66,14 @@ func (rec *reconciler) keepImages(ctx context.Context) {
 			_, err := d.verify()
 			return err
 		}}
-		go shared.run(ctx, sharedDiskDeleted)
+		go shared.run(ctx, sharedDisksChanged)
 	}
 	local := &imageKeeper{roots: append([]string{rec.dir}, rec.retention.former...), images: rec.images, log: rec.log}
-	local.run(ctx, localDiskDeleted)
+	local.run(ctx, localDisksChanged)
 }
 
-// run works until all disks have their images, and again after each deletion. Each start keeps the image of its own disk.
-func (k *imageKeeper) run(ctx context.Context, deleted <-chan struct{}) {
+// run works until all disks have their images, and again after each change. Each start keeps the image of its own disk.
+func (k *imageKeeper) run(ctx context.Context, changed <-chan struct{}) {
 	for isComplete := false; ; {
 		var retry <-chan time.Time
 		if k.check != nil && k.check() != nil { // The probe of the storage reports that.
@@ -77,13 +83,15 @@ func (k *imageKeeper) run(ctx context.Context, deleted <-chan struct{}) {
 			if err != nil {
 				k.log.Warn().Err(err).Msg("failed to delete the kept images of deleted disks")
 			}
-			isComplete = isComplete || k.report(k.keepAll(ctx))
+			if !isComplete || k.unconverted > 0 {
+				isComplete = k.report(k.keepAll(ctx))
+			}
 			if err != nil || !isComplete {
 				retry = time.After(keeperInterval)
 			}
 		}
 		select {
-		case <-deleted:
+		case <-changed:
 		case <-retry:
 		case <-ctx.Done():
 			return
@@ -107,6 +115,7 @@ func (k *imageKeeper) report(failures []error) bool {
 
 // keepAll keeps the image of each disk that has none, and returns an error for each disk for which that fails.
 func (k *imageKeeper) keepAll(ctx context.Context) (failures []error) {
+	k.unconverted = 0
 	for _, root := range k.roots {
 		active, activeErr := listActiveDisks(root)
 		retained, retainedErr := listDiskFiles(filepath.Join(root, retainedDir))
@@ -139,13 +148,17 @@ func (k *imageKeeper) keep(ctx context.Context, path string) error {
 			return err
 		}
 	}
-	if isRetained(path) && l.Image != l.keptImage(path) {
-		if err := l.keepImage(ctx, path, k.images); err != nil { // This verifies the kept image.
-			return err
-		}
-		return qemu.SetImage(path, l.keptImage(path))
+	switch {
+	case l.Image == l.keptImage(path):
+		return nil
+	case !isRetained(path):
+		k.unconverted++
+		return nil
 	}
-	return nil
+	if err := l.keepImage(ctx, path, k.images); err != nil { // This verifies the kept image.
+		return err
+	}
+	return qemu.SetImage(path, l.keptImage(path))
 }
 
 // isUnlabeledDiskOfVM reports whether a file without a label is a VM's disk that depends on an operator's image.

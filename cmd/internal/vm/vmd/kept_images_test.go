@@ -1,6 +1,7 @@
 package vmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,11 +12,13 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/vm/image"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/tests/must"
@@ -132,6 +135,28 @@ func TestKeeperProtectsDisksBeforeTheirNextStart(t *testing.T) {
 		}
 		d.expectStart(t, "in "+name)
 	}
+}
+
+// TestDiskIsConvertedWhenItIsRetained covers a VM that is removed before its first start after an upgrade.
+func TestDiskIsConvertedWhenItIsRetained(t *testing.T) {
+	d, dir := newLocalDisk(t)
+	ctx, cancel := context.WithTimeout(t.Context(), keeperInterval/2)
+	var keeper sync.WaitGroup
+	defer keeper.Wait()
+	defer cancel()
+	await := func(what string, cond func() bool) {
+		for !cond() {
+			if !interruptible.Sleep(ctx, 10*time.Millisecond) {
+				t.Fatalf("timed out until %s", what)
+			}
+		}
+	}
+	keeper.Go(func() { d.keeper(dir).run(ctx, localDisksChanged) })
+	await("the image is kept", func() bool { return diskExists(d.keptImage(t)) })
+	d.replaceImage(t)
+	retained := filepath.Join(dir, retainedDir, "db1.7.1.0000000a.qcow2")
+	must.Do(t, errors.Join(makeDir(filepath.Dir(retained)), moveDisk(d.path, retained)))
+	await("the disk names that image", func() bool { return lastLayerOf(t, retained) == originalBase })
 }
 
 func TestKeeperReportsAnImageThatHasChanged(t *testing.T) {
