@@ -7,14 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/host/names"
-	"rollcall/cmd/internal/job"
 )
 
 // Run executes a command line with the process's standard streams and environment, and returns the exit code.
 func Run(ctx context.Context, args []string) int {
-	if job.IsStandIn(os.Args[0]) {
-		return job.StandIn(os.Args, os.Stderr).Raise()
-	}
 	env := environment{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, lookup: names.System, host: realHost{}}
 	return run(ctx, env, args)
 }

@@ -239,7 +239,7 @@ func (s *setup) environment(p *policy.Plan, hostfilePath string) []string {
 	maps.Copy(set, s.slurmVariables(p))
 	maps.Copy(set, s.exportsToTasks())
 	env := withVariables(os.Environ(), set)
-	// A script may run steps side by side, so its stand-ins decide for each launcher.
+	// A script may run steps side by side, so launcherWatch decides for each launcher.
 	isAfterLoss := p.Restarts > 0 || len(s.released.exclude(s.config.Removed)) > 0
 	if s.config.Role == policy.Launcher && isAfterLoss && !s.Script && !s.startsAfterShrink(p) {
 		return slurm.Overlapping(env)

@@ -223,7 +223,7 @@ func (c *cluster) readPrivateDirectory(socket string) (err error) {
 }
 
 // Keep runs the daemon of a private cluster on this node until the input ends. It uses only the options Getenv and
-// Stdout. The input also ends if the wrapper is killed, so Keep then removes that wrapper's stand-ins.
+// Stdout.
 func Keep(mode string, input io.Reader, o Options) {
 	k := &private.Keeper{Input: input, Output: o.Stdout, Signals: proctree.Signals()}
 	switch mode {
@@ -233,7 +233,6 @@ func Keep(mode string, input io.Reader, o Options) {
 		k.AwaitDesertion = awaitDesertion
 	}
 	k.Run()
-	sweepStandIns(standInParent)
 }
 
 // awaitDesertion returns when the wrapper's node is lost, and has not come back in the time in which a wrapper that was

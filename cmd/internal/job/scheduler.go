@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view/hostlist"
@@ -96,6 +97,9 @@ func (s *setup) obstacle(ctx context.Context, isBatchJob bool) string {
 		return "it has no guards"
 	case s.Script && isBatchJob && !s.runsBatchScript():
 		return "a restart would repeat only a script that its batch script has called; put the line with --script into the batch script"
+	}
+	if err := proctree.CheckTracing(); err != nil && s.tracesRestart(isBatchJob) {
+		return fmt.Sprintf("%v, so the wrapper cannot see whether a restart succeeds; put rollcall run in front of the launcher instead", err)
 	}
 	return s.slurm.Obstacle(ctx, s.Script)
 }

@@ -3,37 +3,14 @@ package job
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 )
-
-// launcherPollTime is the time between two searches for a script's launchers while a node is missing.
-const launcherPollTime = 50 * time.Millisecond
-
-// watchScript records whether a whole script runs a launcher or ssh while one of its nodes is missing. The script may
-// hide the failure of such a command, so its success then does not show that it has finished its work.
-func (w *wrapper) watchScript(out *policy.Output) {
-	if !w.Script || w.InPlace || w.cluster == nil || w.tree == nil || w.tree.Exited {
-		return
-	}
-	if !slices.ContainsFunc(w.released.exclude(out.Plan.Nodes), w.isOutOfView) {
-		w.isAffected = false
-	} else if !w.isAffected {
-		pids, err := w.tree.SignalAll()
-		w.isAffected = err != nil || slices.ContainsFunc(pids, func(pid int) bool { return usesOtherNodes(proctree.Process(pid)) })
-		out.Wake = min(out.Wake, time.Since(w.loop.began)+launcherPollTime)
-	}
-}
-
-func usesOtherNodes(p proctree.Process) bool {
-	return isLauncher(p) || slices.Contains([]string{"ssh", "rsh", "pdsh"}, filepath.Base(p.Title()))
-}
 
 // killScript sends SIGKILL to the processes of a whole script. A trap may be saving a checkpoint, so only the launchers
 // get the signal until the shell has exited or KillWait is over. The guards know nothing of the ranks that the script
@@ -72,8 +49,7 @@ func (s *setup) isOfScript(pid int) bool {
 
 // isLauncher reports whether a process is a launcher such as srun or mpiexec.hydra, which can wait for a dead node.
 func isLauncher(p proctree.Process) bool {
-	name, _, _ := strings.Cut(filepath.Base(p.Title()), ".")
-	return slices.Contains(launcherNames, name) || name == "orterun" || name == "prterun"
+	return launch.IsLauncher(p.Title())
 }
 
 // countStart keeps SLURM_RESTART_COUNT rising when a requeue follows the restarts of a whole script, because scripts

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"syscall"
@@ -102,43 +101,6 @@ func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
 		if w.log.flush(); exists("requeued") != requeues {
 			t.Errorf("%s: the job was requeued: %t", line, !requeues)
 		}
-	}
-}
-
-func TestStandInsOutlastTMPDIRAndAreHiddenFromSubmittedJob(t *testing.T) {
-	fakeCommands(t, map[string]string{"sbatch": `echo "$PATH"; env | grep ` + standInPrefix + `; $STEP`, "srun": "echo step"})
-	t.Setenv("TMPDIR", t.TempDir())
-	s, err := newStandIns("7", false, func(string) {})
-	check(t, err)
-	defer s.close()
-	cmd := exec.Command("bash", "-c", `srun; rm -r "$TMPDIR"; srun; STEP="$(command -v srun) -l" sbatch`)
-	cmd.Env = s.addTo(os.Environ())
-	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "step\nstep\n"+os.Getenv("PATH")+"\nstep\n" {
-		t.Errorf("got %q, %v", out, err)
-	}
-}
-
-func TestSweepRemovesOnlyStandInsOfKilledWrappers(t *testing.T) {
-	parent, err := os.MkdirTemp(standInParent, "rollcall-test-") // TMPDIR may be on another file system.
-	check(t, err)
-	defer os.RemoveAll(parent)
-	create := func(name string) *standIns {
-		s, err := newStandIns("7", false, func(string) {})
-		check(t, err)
-		t.Cleanup(s.close)
-		dir := filepath.Join(parent, standInPrefix+name)
-		check(t, os.Rename(s.dir, dir))
-		s.dir = dir
-		return s
-	}
-	running, killed, foreign := create("3"), create("2"), create("1")
-	saved := killed.dir + ".saved"
-	check(t, exec.Command("cp", "-a", killed.dir, saved).Run())
-	check(t, os.Rename(lockMarker(foreign.dir), lockMarker(foreign.dir)+"-other"))
-	check(t, errors.Join(killed.lock.Close(), foreign.lock.Close()))
-	sweepStandIns(parent)
-	if got, _ := filepath.Glob(parent + "/*"); !slices.Equal(got, []string{foreign.dir, saved, running.dir}) {
-		t.Errorf("%q remain, want only the other host's, the user's copy and the running wrapper's", got)
 	}
 }
 

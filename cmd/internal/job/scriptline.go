@@ -41,15 +41,15 @@ var (
 
 // printScriptCode prints the code for the line. It prints nothing if it fails.
 func (s *setup) printScriptCode() error {
-	command, err := parentCommand()
 	if id := s.Getenv("SLURM_JOB_ID"); s.outer != nil || id != "" && s.Getenv(scriptVariable) == id {
-		return s.printStandInPath(command)
+		return nil
 	}
 	if !s.isBatchScript() {
 		return errors.New("--script applies only to a Slurm job's script, so this script runs unprotected; " +
 			"put rollcall run in front of its launcher instead")
 	}
 	var code string
+	command, err := parentCommand()
 	if err == nil {
 		code, err = s.scriptCode(command)
 	}
@@ -137,14 +137,6 @@ func commandAboveLine(script shell.Script) (repeated string, err error) {
 func beginsWithAny(c shell.Command, texts []string) bool {
 	words := strings.Join(c.Words, " ") + " "
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.HasPrefix(words, text+" ") })
-}
-
-// printStandInPath puts the stand-ins first in PATH again, because a login shell may have replaced that variable.
-func (s *setup) printStandInPath(command []string) (err error) {
-	if dir := s.Getenv(standInVariable); dir != "" {
-		_, err = fmt.Fprintln(s.Stdout, exportCode(command, "PATH", launch.Quote([]string{dir})+`:"$PATH"`))
-	}
-	return err
 }
 
 // exportCode returns the code with which the shell of a command exports a variable. The value must be quoted.

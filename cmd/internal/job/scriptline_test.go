@@ -1,14 +1,11 @@
 package job
 
 import (
-	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"rollcall/cmd/internal/job/shell"
 )
@@ -156,56 +153,4 @@ func TestBatchScriptGetsEachSignalOnce(t *testing.T) {
 	expect(pid, syscall.SIGCONT, "CONT")
 	expect(pid, syscall.SIGUSR2, "")
 	_ = cmd.Wait()
-}
-
-// runRestarted runs a script with stand-ins, until it ends or a stand-in stops it. The stand-in for srun runs its last
-// argument in a child, as srun does when it has a step, unless that argument is "refused".
-func runRestarted(t *testing.T, script string, age time.Duration, mustOverlap bool) (result string) {
-	fakeCommands(t, map[string]string{"srun": `for code; do :; done; [ "$code" != refused ] || exit 1; sh -c "sleep 0.5; $code"; exit`})
-	stopped := make(chan string, 1)
-	s, err := newStandIns("7", mustOverlap, func(string) { stopped <- "stopped" })
-	check(t, err)
-	defer s.close()
-	check(t, exec.Command("touch", "-h", "-d", time.Now().Add(-age).Format(time.RFC3339), filepath.Join(s.dir, "srun")).Run())
-	cmd := exec.Command("bash", "-c", script)
-	cmd.Env, cmd.SysProcAttr = append(s.addTo(os.Environ()), "SLURM_JOB_ID=7"), &syscall.SysProcAttr{Setpgid: true}
-	check(t, cmd.Start())
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
-	select {
-	case result = <-stopped:
-	case <-exited:
-		return map[bool]string{true: "succeeded", false: "in doubt"}[s.haveAllSucceeded()]
-	case <-time.After(time.Minute):
-	}
-	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
-		check(t, err)
-	}
-	<-exited
-	return result
-}
-
-func TestRestartIsBlamedOnlyForRefusedAndEarlySteps(t *testing.T) {
-	const late = 2 * trialTime
-	for _, c := range []struct {
-		script, want string
-		age          time.Duration
-		mustOverlap  bool
-	}{
-		{script: "true", want: "in doubt"},
-		{script: "srun true; exit 3", want: "succeeded"},
-		{script: "srun false | cat", want: "stopped"},
-		{script: "srun false & wait", want: "stopped"},
-		{script: "srun 'exit 137'", want: "stopped"},
-		{script: "srun 'exit 137' & wait", want: "succeeded"},
-		{script: "srun true; srun false", age: late, want: "in doubt"},
-		{script: "srun refused", age: late, want: "stopped"},
-		{script: "srun true; srun '[ $SLURM_OVERLAP = 1 ]'", mustOverlap: true, want: "succeeded"},
-		{script: "srun 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
-		{script: "srun --overlap 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
-	} {
-		if got := runRestarted(t, c.script, c.age, c.mustOverlap); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
-		}
-	}
 }

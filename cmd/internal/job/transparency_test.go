@@ -21,9 +21,6 @@ import (
 const socketVariable = "TEST_WRAPPER_SOCKET"
 
 func TestMain(m *testing.M) {
-	if IsStandIn(os.Args[0]) {
-		os.Exit(StandIn(os.Args, os.Stderr).Raise())
-	}
 	socket := os.Getenv(socketVariable)
 	if socket == "" {
 		os.Exit(m.Run())

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -21,13 +22,17 @@ const stepCheckTime = time.Minute
 // trial watches one restart of a Slurm job's command. A restart on fewer nodes can fail where a requeue would not, so
 // the job is then requeued. Its methods accept a nil receiver.
 type trial struct {
-	cancel   context.CancelFunc
-	standIns *standIns // standIns is nil unless the command may run launchers whose failure it hides.
-	failure  string    // failure says why the restart has failed although the command may still run, or is empty.
-	isWarned bool      // isWarned is true after SIGUSR1 or SIGUSR2, with which jobs are warned of their time limit.
+	cancel context.CancelFunc
+	// launchers is nil unless the command may run launchers whose failure it hides.
+	launchers *launcherWatch
+	failure   string // failure says why the restart has failed although the command may still run, or is empty.
+	isWarned  bool   // isWarned is true after SIGUSR1 or SIGUSR2, with which jobs are warned of their time limit.
 }
 
-func (t *trial) hasFailed() bool { return t != nil && t.failure != "" }
+func (t *trial) hasFailed() bool { return t != nil && t.cause() != "" }
+
+// cause returns why the restart has failed, or "".
+func (t *trial) cause() string { return cmp.Or(t.failure, t.launchers.firstFailure()) }
 
 func (t *trial) stopWatching() {
 	if t != nil {
@@ -35,15 +40,10 @@ func (t *trial) stopWatching() {
 	}
 }
 
-func (t *trial) close() {
-	if t.stopWatching(); t != nil {
-		t.standIns.close()
-	}
-}
-
 // beginTrial starts to watch a plan if that is a restart under Slurm. It returns the command's environment.
 func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
-	if w.trial.close(); p.Restarts == 0 || !w.config.Scheduled {
+	w.trial.stopWatching()
+	if p.Restarts == 0 || !w.config.Scheduled {
 		return env
 	}
 	ctx, cancel := context.WithCancel(w.ctx)
@@ -56,15 +56,21 @@ func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
 	if w.speaksForJob(p) {
 		w.requests.Go(func() { w.requeueAtTimeLimit(ctx) })
 	}
-	if w.line != nil || !w.ownsJob() || !w.hasBatchHost && !w.Script {
+	if !w.tracesRestart(w.hasBatchHost) {
 		return env
 	}
-	var err error
-	if t.standIns, err = newStandIns(w.Getenv("SLURM_JOB_ID"), w.startsAfterShrink(p) && w.isBlocked(ctx, p), fail); err != nil {
-		t.failure = err.Error() + "; set TMPDIR to a writable directory"
-		return env
+	t.launchers = newLauncherWatch()
+	t.launchers.isRestart = true
+	t.launchers.mustOverlap = w.startsAfterShrink(p) && w.isBlocked(ctx, p)
+	if t.launchers.mustOverlap {
+		return append(env, overlapPlaceholder)
 	}
-	return t.standIns.addTo(env)
+	return env
+}
+
+// tracesRestart reports whether a restart runs a script, or another command that may hide the failure of a launcher.
+func (s *setup) tracesRestart(isBatchJob bool) bool {
+	return s.line == nil && s.ownsJob() && (isBatchJob || s.Script)
 }
 
 // isBlocked reports whether an old step may hold resources on the nodes of a plan while it waits for a lost node.
@@ -142,12 +148,12 @@ func (s *setup) requeueAtTimeLimit(ctx context.Context) {
 func (w *wrapper) endFailedRestart() bool {
 	switch {
 	case w.trial.hasFailed():
-		w.log.printf("the restart has failed: %s", w.trial.failure)
+		w.log.printf("the restart has failed: %s", w.trial.cause())
 		w.endScript()
 		w.requeue()
 		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
 		return true
-	case w.trial != nil && w.tree.Status != 0 && !w.trial.standIns.haveAllSucceeded() && !w.hasAnsweredWarning():
+	case w.trial != nil && w.tree.Status != 0 && !w.trial.launchers.haveAllSucceeded() && !w.hasAnsweredWarning():
 		w.log.printf("the restarted command has failed")
 		return w.requeue()
 	}

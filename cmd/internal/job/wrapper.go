@@ -36,7 +36,12 @@ type wrapper struct {
 
 	terminated []int     // terminated lists the processes that existed at the last SIGTERM.
 	trapEnd    time.Time // trapEnd is KillWait after that signal. It is zero again from the next start on.
-	// isAffected is true if a whole script has run a launcher or ssh since one of its nodes went missing.
+	planNodes  []int     // planNodes lists the nodes of the last start.
+	// launchers is nil unless the wrapper traces the last start, or did so when that start ended.
+	launchers *launcherWatch
+	// isJudged is true once isAffected has its final value for the last start.
+	isJudged bool
+	// isAffected is true if a launcher of a whole script has not succeeded, and a missing node may be the cause.
 	isAffected bool
 	ending     *ending // ending is nil unless that signal has spared the launchers.
 	// hasGuardService is true while the loop of a launcher serves its guards.
@@ -59,7 +64,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	l := newLoop(s.log)
 	w := &wrapper{setup: s, input: &input{}, ctx: ctx, loop: l}
 	defer w.removeHostfile()
-	defer func() { w.trial.close() }()
+	defer w.stopWatchingLaunchers()
 	if err := w.connect(ctx, l); err != nil {
 		return Result{}, err
 	}
@@ -171,6 +176,9 @@ func (w *wrapper) forward(s syscall.Signal) {
 	if w.tree != nil {
 		w.tree.Forward(s)
 	}
+	if w.canceled != 0 { // A shell runs its trap only after a held launcher has ended.
+		w.stopWatchingLaunchers()
+	}
 }
 
 // noteWarning records a warning signal. Slurm sends that signal only once, so a batch script that misses it between two
@@ -178,6 +186,7 @@ func (w *wrapper) forward(s syscall.Signal) {
 func (w *wrapper) noteWarning(s syscall.Signal) {
 	if w.trial != nil {
 		w.trial.isWarned = true
+		w.trial.launchers.noteWarning()
 	}
 	if w.Script && w.config.IsBatchJob && w.tree != nil && w.tree.Exited && !proctree.WasIgnored(s) {
 		w.doubt.Store(new("the wrapper got a warning signal before the script had restarted"))
@@ -196,6 +205,10 @@ func (w *wrapper) reap() {
 func (w *wrapper) observe(in *policy.Input) {
 	in.Degraded, in.IsInputLost, in.Released = w.findings.degraded, w.input.isLost.Load(), w.released.list()
 	if in.Canceled = w.canceled != 0; w.tree != nil {
+		w.watchScript()
+		if w.tree.Exited { // Slurm would end the launchers that the command has left behind.
+			w.tree.Untrace()
+		}
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.Script && !w.isAffected}
 	}
 	if w.trial.hasFailed() && !in.Canceled {
@@ -204,6 +217,9 @@ func (w *wrapper) observe(in *policy.Input) {
 }
 
 func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
+	if signals[0] == syscall.SIGTERM || signals[0] == syscall.SIGKILL {
+		defer w.stopWatchingLaunchers()
+	}
 	switch signals[0] {
 	case syscall.SIGTERM:
 		w.hasFailedBeforeLoss = w.tree.Exited && w.tree.Status != 0
@@ -222,7 +238,6 @@ func (w *wrapper) react(out *policy.Output) {
 	w.probeMissingNodes(out)
 	w.endLaunchers(out)
 	w.isSpeaker = w.speaksForJob(&out.Plan)
-	w.watchScript(out)
 	speaks := w.reportsFindings(&out.Plan)
 	for _, message := range w.findings.report(&out.Plan, speaks) {
 		w.log.printf("%s", message)
@@ -240,7 +255,7 @@ func (w *wrapper) start(p *policy.Plan) error {
 	if err := w.checkSize(p); err != nil {
 		return err
 	}
-	w.trapEnd, w.isAffected = time.Time{}, false
+	w.trapEnd, w.planNodes = time.Time{}, p.Nodes
 	w.ending, w.hasFailedBeforeLoss = nil, false
 	stdin, err := w.input.open()
 	if err != nil {
@@ -293,7 +308,15 @@ func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, 
 // process or that group, and the script must get the signal once in both cases.
 func (w *wrapper) startCommand(command, env []string, stdin uintptr) (err error) {
 	w.takeGroupBack()
-	if w.tree, err = proctree.Start(command, env, stdin); err == nil && w.runsBatchScript() {
+	w.tree.Untrace()
+	w.launchers, w.isJudged, w.isAffected = nil, false, false
+	if w.trial != nil && w.trial.launchers != nil {
+		w.launchers = w.trial.launchers
+		w.tree, err = proctree.StartTraced(command, env, stdin, w.launchers)
+	} else {
+		w.tree, err = proctree.Start(command, env, stdin)
+	}
+	if err == nil && w.runsBatchScript() {
 		w.rejoinGroup = proctree.LeaveGroup()
 	}
 	return err

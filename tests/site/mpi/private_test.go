@@ -150,22 +150,6 @@ func (s *slurm) expectQuickEnd(command string) {
 	}
 }
 
-func TestKilledWrapperOfRestartedJobLeavesNoStandIns(t *testing.T) {
-	s := startSlurm(t, withoutMPI)
-	s.enqueue(withShortGrace("#!/bin/bash\n#SBATCH --nodes=4 --ntasks-per-node=1\n" +
-		`eval "$(rollcall run --script --restart 1 --min-nodes 1 --private)"
-echo $ROLLCALL_JOB_LAUNCHERS > launchers; srun sh -c 'echo running $SLURM_NNODES; sleep 600'`))
-	s.expectOutput("running 4")
-	s.expectProtection()
-	s.crash("n03")
-	s.expectOutput("running 3")
-	dir := strings.TrimSpace(s.read("launchers"))
-	_, err := os.Stat(dir)
-	must.Do(t, err)
-	s.query("scancel --batch --signal=KILL " + s.id)
-	s.until(dir+" is gone", func() bool { _, err := os.Stat(dir); return err != nil })
-}
-
 // TestPrivateClusterSurvivesSuspensionAndSignals checks afterwards that the job is still protected.
 func TestPrivateClusterSurvivesSuspensionAndSignals(t *testing.T) {
 	s := startSlurm(t, withoutDaemons(mpichUnderSrun))

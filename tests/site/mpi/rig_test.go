@@ -24,20 +24,7 @@ import (
 const exitLost = 75
 
 func TestMain(m *testing.M) {
-	labtest.Main(func() int {
-		defer removeStandIns()
-		return m.Run()
-	})
-}
-
-// removeStandIns removes the directories that these tests' wrappers left in /tmp because they were killed.
-func removeStandIns() {
-	links, _ := filepath.Glob("/tmp/.rollcall-launchers-*/srun")
-	for _, link := range links {
-		if program, _ := os.Readlink(link); filepath.Dir(program) == labtest.Dir() {
-			_ = os.RemoveAll(filepath.Dir(link))
-		}
-	}
+	labtest.Main(m.Run)
 }
 
 // rig is a lab of four nodes with one job.

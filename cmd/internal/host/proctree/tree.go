@@ -1,5 +1,6 @@
 // Package proctree runs a command on behalf of the calling process, and can end all of its descendants. It can
-// also find and signal the processes of a job that are not descendants of the caller (marked.go).
+// also find and signal the processes of a job that are not descendants of the caller (marked.go), and report
+// which programs the command runs (trace.go).
 //
 // The caller of Start becomes a child subreaper, so a descendant that calls setsid or forks twice stays below it. Reap
 // collects all children of the caller, so the caller cannot rely on the exit status of its other children.
@@ -22,6 +23,7 @@ type Tree struct {
 	// inherited lists the children that do not belong to the tree: those that existed before the command, such as the one
 	// that a shell creates for `> >(tee log)`, and those that were passed to Exclude.
 	inherited []int
+	tracer    *tracer         // tracer is nil unless the tree is traced.
 	Exited    bool            // Exited is true once Reap has found that the command has exited.
 	Status    unix.WaitStatus // Status is the command's status if Exited is true.
 	Empty     bool            // Empty is true once Reap has found that no descendant is left.
@@ -30,13 +32,15 @@ type Tree struct {
 // Start starts a command with the given standard input, and with the caller's process group and other inheritable
 // descriptors. The kernel kills the command if the calling thread ends, so the calling goroutine must stay locked to
 // its thread.
-func Start(argv, env []string, stdin uintptr) (*Tree, error) {
+func Start(argv, env []string, stdin uintptr) (*Tree, error) { return start(argv, env, stdin, false) }
+
+func start(argv, env []string, stdin uintptr, isTraced bool) (*Tree, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become a child subreaper: %w", err)
 	}
 	defer passOnIgnored()()
 	t := &Tree{inherited: childLister()(os.Getpid())}
-	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{stdin, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
+	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{stdin, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Ptrace: isTraced}}
 	err := execute(argv, func(path string, argv []string) (err error) {
 		t.pid, err = syscall.ForkExec(path, argv, attr)
 		return err
@@ -86,18 +90,52 @@ func LookPath(name string) (string, error) {
 
 // Reap collects all children that have exited, and updates the fields of t. Call it after each SIGCHLD.
 func (t *Tree) Reap() {
+	if t.tracer != nil {
+		t.noteExits(t.tracer.collect())
+		return
+	}
+	var h harvest
+	pid, status, err := pollChildren()
+	for ; pid > 0; pid, status, err = pollChildren() {
+		h.exits = append(h.exits, exit{pid, status})
+	}
+	h.isChildless = errors.Is(err, unix.ECHILD)
+	t.noteExits(h)
+}
+
+// exit is the end of a child or of a traced thread.
+type exit struct {
+	pid    int
+	status unix.WaitStatus
+}
+
+// harvest holds the exits that were pending, and whether the caller had no child left after them.
+type harvest struct {
+	exits       []exit
+	isChildless bool
+}
+
+// pollChildren returns the next event of a child or of a traced thread. The ID is not positive if none is pending.
+func pollChildren() (pid int, status unix.WaitStatus, err error) {
 	for {
-		var status unix.WaitStatus
-		switch pid, err := unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil); {
-		case errors.Is(err, unix.EINTR):
-		case err != nil || pid == 0:
-			t.Empty = errors.Is(err, unix.ECHILD) || t.Exited && len(t.inherited) > 0 && t.hasNoRoots()
-			return
-		case pid == t.pid && !t.Exited:
-			t.Exited, t.Status = true, status
-		default:
-			t.inherited = slices.DeleteFunc(t.inherited, func(p int) bool { return p == pid })
+		if pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil); !errors.Is(err, unix.EINTR) {
+			return pid, status, err
 		}
+	}
+}
+
+func (t *Tree) noteExits(h harvest) {
+	for _, e := range h.exits {
+		t.noteExit(e)
+	}
+	t.Empty = h.isChildless || t.Exited && len(t.inherited) > 0 && t.hasNoRoots()
+}
+
+func (t *Tree) noteExit(e exit) {
+	if e.pid == t.pid && !t.Exited {
+		t.Exited, t.Status = true, e.status
+	} else {
+		t.inherited = slices.DeleteFunc(t.inherited, func(pid int) bool { return pid == e.pid })
 	}
 }
 

@@ -93,6 +93,11 @@ func (l *Line) CheckNodes(list Size) error {
 	return l.fits(list)
 }
 
+// IsLauncher reports whether a program is a launcher that starts the ranks of all nodes.
+func IsLauncher(program string) bool {
+	return slices.Contains([]string{"srun", "mpirun", "mpiexec", "orterun", "prterun"}, nameOf(program))
+}
+
 // IsSrun reports whether a command is srun itself.
 func IsSrun(argv []string) bool { return nameOf(argv[0]) == "srun" }
 

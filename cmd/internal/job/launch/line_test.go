@@ -97,7 +97,10 @@ func TestExportedWorldSizeFixesTheSize(t *testing.T) {
 }
 
 func TestOverlapDropsMemoryPerCPU(t *testing.T) {
-	for line, want := range map[string]string{"srun -n4 --mem-per-cpu 9 app": "srun -n4 app", "srun --mem-per-cpu=9 -l app": "srun -l app"} {
+	for line, want := range map[string]string{
+		"srun -n4 --mem-per-cpu 9 app":                "srun -n4 --mem 0 app",
+		"srun --mem-per-cpu=9 -l app --mem-per-cpu=9": "srun --mem=0 -l app --mem-per-cpu=9",
+	} {
 		if got := strings.Join(Overlap(strings.Fields(line)), " "); got != want {
 			t.Errorf("%s: got %s", line, got)
 		}

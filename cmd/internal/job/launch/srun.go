@@ -178,13 +178,26 @@ func (s *srun) adjust(start Start) []string {
 }
 
 // Overlap adapts a command of srun to a job in which an old step still holds resources, because it waits for a lost
-// node. It removes --mem-per-cpu, since Slurm subtracts the old step's memory even for an overlapping step.
+// node. It replaces --mem-per-cpu with --mem=0, since Slurm subtracts the old step's memory even for an overlapping
+// step. It keeps the number of words, makes none of them longer, and returns any other command unchanged.
 func Overlap(argv []string) []string {
 	list, program, err := srunSyntax.split(argv[1:])
-	if err != nil {
+	if err != nil || !IsSrun(argv) {
 		return argv
 	}
-	return slices.Concat(argv[:1], list.without("mem-per-cpu"), program)
+	adapted := slices.Clone(argv)
+	options := adapted[:len(argv)-len(program)]
+	for i, word := range options {
+		name, _, isAttached := strings.Cut(word, "=")
+		switch {
+		case name != "--mem-per-cpu" || list.find("mem-per-cpu") == nil:
+		case isAttached:
+			options[i] = "--mem=0"
+		case i+1 < len(options):
+			options[i], options[i+1] = "--mem", "0"
+		}
+	}
+	return adapted
 }
 
 // UnplacedCount returns the number of nodes, or else of tasks, that a command of srun asks for. It returns "" if the

@@ -217,7 +217,7 @@ func (m *Machine) mayStart() bool {
 
 func (m *Machine) supervise(in Input) {
 	switch {
-	case m.mustStop(), in.Canceled && m.permission.paused: // Paused processes cannot react to a signal.
+	case !m.hasFinished(in.Process) && m.mustStop(), in.Canceled && m.permission.paused: // Paused processes cannot react to a signal.
 		m.terminate()
 	case in.Process.Exited && in.Canceled:
 		m.out.Exit = ExitAsCommand

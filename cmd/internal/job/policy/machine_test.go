@@ -186,6 +186,20 @@ func TestUnaffectedScriptNeedNotWaitAfterItsSuccess(t *testing.T) {
 	}
 }
 
+// TestLossDoesNotRepeatFinishedScript lets a script exit in the step in which a node turns out to have rebooted.
+func TestLossDoesNotRepeatFinishedScript(t *testing.T) {
+	for isUnaffected, want := range map[bool]Exit{false: ExitLost, true: ExitAsCommand} {
+		b := newBench(Launcher)
+		b.show(1, 1<<32, 1)
+		b.run(time.Second)
+		b.show(1, 2<<32, 1)
+		b.in.Process = Process{Exited: true, Empty: true, IsUnaffected: isUnaffected}
+		if out := b.awaitOutcome(); out.Exit != want {
+			t.Errorf("unaffected %t: got %+v, want the exit %d", isUnaffected, out, want)
+		}
+	}
+}
+
 func TestReleasedNodeIsLostOnlyIfItWasMissing(t *testing.T) {
 	for incarnation, isLost := range map[uint64]bool{1: false, 0: true} {
 		b := newBench(Launcher)

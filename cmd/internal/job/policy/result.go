@@ -16,6 +16,13 @@ type confirmation struct {
 // clock, so that a suspension does not use the time up.
 func (c *confirmation) hasWaited(d time.Duration) bool { return c.requests >= int(d/pollTime) }
 
+// hasFinished reports whether the command has succeeded in a way that a later loss cannot change. A node that the
+// scheduler has removed is an exception, because its tasks may have been killed while it was still in the view.
+func (m *Machine) hasFinished(p Process) bool {
+	isRemoved := func(n *node) bool { return n.removed }
+	return p.Exited && !p.Failed && p.IsUnaffected && !m.ledger.stopping && m.ledger.next == nil && !m.anyNeeded(isRemoved)
+}
+
 // acceptResult ends the wrapper as its command ended, unless the command may hide that guards have ended its ranks.
 func (m *Machine) acceptResult(in Input) {
 	l, c := &m.ledger, &m.confirmation

@@ -197,8 +197,8 @@ type Process struct {
 	Exited bool // Exited is true if the command itself has exited.
 	Failed bool // Failed is true if it did so with a code other than 0, or by a signal.
 	Empty  bool // Empty is true if neither the command nor any of its descendants exists.
-	// IsUnaffected is true if the command has used no other node since a node went missing. Its success then hides no
-	// failure, so the wrapper does not wait for that node.
+	// IsUnaffected is true if the command has exited, and each launcher that it ran while a node was missing has
+	// succeeded. Its success then hides no failure, so the wrapper does not wait for that node.
 	IsUnaffected bool
 }
 

@@ -151,6 +151,19 @@ func Overlapping(env []string) []string {
 	return append(withoutPrefixes(env, "SLURM_OVERLAP="), "SLURM_OVERLAP=1")
 }
 
+// OverlappingInPlace is like Overlapping, but keeps the number of entries. SLURM_OVERLAP replaces the given placeholder.
+func OverlappingInPlace(env []string, placeholder string) []string {
+	for i, entry := range env {
+		switch name, _, _ := strings.Cut(entry, "="); {
+		case entry == placeholder, name == "SLURM_OVERLAP":
+			env[i] = "SLURM_OVERLAP=1"
+		case name == "SLURM_MEM_PER_CPU", name == "SLURM_MEM_PER_GPU":
+			env[i] = "SLURM_MEM_PER_NODE=0"
+		}
+	}
+	return env
+}
+
 // inOwnOrder sorts nodes as the job's list does, because the lists of counts follow that order.
 func (j *Job) inOwnOrder(nodes []string) []string {
 	nodes = slices.Sorted(slices.Values(nodes))

@@ -1,0 +1,236 @@
+package job
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/slurm"
+)
+
+// Most scripts continue after a launcher has failed, so their exit code does not show whether their work is done. The
+// wrapper therefore traces a script, and judges it by the results of its launchers. It does that whenever a loss can be
+// the cause of a failure: while one of the job's nodes is missing, and throughout a restart. A launcher that has ended
+// at another time has ended as in the plain job, so a job that loses no node is not traced.
+
+// overlapPlaceholder is an entry of a script's environment that becomes SLURM_OVERLAP=1 in its launchers. The script
+// itself must not have that variable, because a job that it submits would inherit it.
+const overlapPlaceholder = "ROLLCALL_JOB_OVERLAP=1"
+
+var (
+	// remoteShells lists the programs besides the launchers that run a command on another node.
+	remoteShells = []string{"ssh", "rsh", "pdsh", "clush"}
+	// untraceable lists the programs that fail below a tracer, because they trace or need privileges late in their run.
+	untraceable = []string{"apptainer", "singularity", "gdb", "strace", "ltrace"}
+)
+
+// launcherWatch records what happens to the launchers of one start. It is a proctree.Observer, and is safe for
+// concurrent use. A remote shell counts as a launcher.
+type launcherWatch struct {
+	// isRestart is true if a failure ends the start, so that the script must not continue after it.
+	isRestart bool
+	// mustOverlap is true if an old step still holds resources, so that new steps must not wait for them.
+	mustOverlap bool
+
+	mutex   sync.Mutex
+	running map[proctree.Process]*launcherRun
+	// failure describes the first launcher that has failed by itself, or whose result cannot be known. It is empty if
+	// there is none.
+	failure string
+	// hasEnded is true once a launcher has succeeded, or was ended on purpose.
+	hasEnded bool
+	// hasUnfinished is true if a launcher has ended with a code other than 0 since the job last had all its nodes.
+	hasUnfinished bool
+	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer.
+	hasUnclear bool
+}
+
+// launcherRun is a launcher that has not ended.
+type launcherRun struct {
+	line    string
+	hasStep bool // hasStep is false for a remote shell.
+	// mayBeCanceled is true if the script has run scancel since the launcher began.
+	mayBeCanceled bool
+	// isWarned is true if the job has got a warning of its time limit since the launcher began.
+	isWarned bool
+}
+
+func newLauncherWatch() *launcherWatch {
+	return &launcherWatch{running: map[proctree.Process]*launcherRun{}}
+}
+
+// Begin recognizes a launcher by the name of its file or by its first argument, so its directory does not matter.
+func (l *launcherWatch) Begin(p proctree.Process, isNew bool) proctree.Interest {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	argv := p.Arguments()
+	names := []string{p.Name(), filepath.Base(argv[0])}
+	isOneOf := func(list ...string) bool { return slices.Contains(list, names[0]) || slices.Contains(list, names[1]) }
+	run := &launcherRun{line: fmt.Sprintf("%.200q", launch.Quote(argv)), hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
+	switch {
+	case run.hasStep && l.mustOverlap && isNew:
+		return l.overlap(p, run)
+	case run.hasStep, isOneOf(remoteShells...):
+		l.running[p] = run
+		return proctree.Await
+	case isOneOf("scancel"):
+		for _, other := range l.running {
+			other.mayBeCanceled = true
+		}
+	case isOneOf(untraceable...):
+		if slices.ContainsFunc(strings.Fields(strings.Join(argv[1:], " ")), launch.IsLauncher) {
+			l.fail(fmt.Sprintf("the script's command %s hides the result of a launcher", run.line))
+		}
+		return proctree.Ignore
+	}
+	return proctree.Follow
+}
+
+// overlap adapts a new launcher to an old step that still holds resources. Such a launcher waits for no other step, so
+// the restart fails if another one runs.
+func (l *launcherWatch) overlap(p proctree.Process, run *launcherRun) proctree.Interest {
+	for _, other := range l.running {
+		if other.hasStep {
+			l.fail(fmt.Sprintf("the script's command %s would share the resources of another step, because Slurm has not released "+
+				"those of an old one", run.line))
+			return proctree.Hold
+		}
+	}
+	environment := func(env []string) []string { return slurm.OverlappingInPlace(env, overlapPlaceholder) }
+	arguments := func(argv []string) []string {
+		i := max(slices.IndexFunc(argv, launch.IsLauncher), 0) // An interpreter precedes a launcher that is a script.
+		return slices.Concat(argv[:i], launch.Overlap(argv[i:]))
+	}
+	if err := p.Rewrite(arguments, environment); err != nil {
+		l.fail(fmt.Sprintf("the script's command %s cannot overlap an old step: %v", run.line, err))
+		return proctree.Hold
+	}
+	l.running[p] = run
+	return proctree.Await
+}
+
+// End holds a launcher that has failed in a restart. A launcher has not failed if it was ended on purpose, as a monitor
+// or a server is. Its exit code alone does not show that, because Slurm also kills a step whose rank has failed.
+func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, wasSignaled bool) (mustHold bool) {
+	const signalBase = 128
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	run := l.running[p]
+	delete(l.running, p)
+	if run == nil {
+		return false
+	}
+	l.hasUnfinished = l.hasUnfinished || status != 0
+	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
+	wasCanceled := run.mayBeCanceled && wasStepKilled
+	if status == 0 || wasSignaled || status.Signal() == syscall.SIGKILL || wasCanceled {
+		l.hasEnded = true
+		return false
+	}
+	if run.isWarned { // The script must get the chance to submit its successor.
+		l.hasUnclear = true
+		return false
+	}
+	l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
+	return l.isRestart
+}
+
+// Miss counts a result that is not known as a failure.
+func (l *launcherWatch) Miss(err error) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.fail(fmt.Sprintf("the results of the script's launchers are not known: %v", err))
+}
+
+// fail must be called with the mutex held.
+func (l *launcherWatch) fail(why string) {
+	if l.failure == "" {
+		l.failure = why
+	}
+}
+
+// firstFailure returns the field failure. It accepts a nil receiver.
+func (l *launcherWatch) firstFailure() string {
+	if l == nil {
+		return ""
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.failure
+}
+
+// haveAllSucceeded reports whether the script has run launchers, and none of them has failed. The script's own failure
+// then has another cause than the restart. It accepts a nil receiver.
+func (l *launcherWatch) haveAllSucceeded() bool {
+	if l == nil {
+		return false
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.hasEnded && !l.hasUnclear && l.failure == ""
+}
+
+// haveAllFinished reports whether each launcher has exited with 0 since the job last had all its nodes. A launcher that
+// the script has ended, or has left running, may have waited for a missing node.
+func (l *launcherWatch) haveAllFinished() bool {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return len(l.running) == 0 && !l.hasUnfinished && l.failure == ""
+}
+
+// noteWarning records a warning of the time limit. It accepts a nil receiver.
+func (l *launcherWatch) noteWarning() {
+	if l == nil {
+		return
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	for _, run := range l.running {
+		run.isWarned = true
+	}
+}
+
+// noteCompleteJob records that the job has all its nodes, so that no loss explains an earlier result.
+func (l *launcherWatch) noteCompleteJob() {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.hasUnfinished = false
+}
+
+// watchScript traces a whole script while a node may be missing, and decides on isAffected when the script has exited.
+func (w *wrapper) watchScript() {
+	if !w.Script || w.InPlace || w.cluster == nil || w.isJudged {
+		return
+	}
+	isComplete := w.cluster.reader.Valid() && !slices.ContainsFunc(w.released.exclude(w.planNodes), w.isOutOfView)
+	switch {
+	case w.tree.Exited && w.launchers == nil:
+		w.isJudged, w.isAffected = true, !isComplete
+	case w.tree.Exited:
+		w.isJudged, w.isAffected = true, !w.launchers.haveAllFinished()
+	case isComplete && w.launchers == nil:
+	case isComplete && w.launchers.isRestart:
+		w.launchers.noteCompleteJob()
+	case isComplete:
+		w.tree.Untrace()
+		w.launchers = nil
+	case w.launchers == nil:
+		w.launchers = newLauncherWatch()
+		w.tree.Trace(w.launchers, w.isOfScript)
+	}
+}
+
+// stopWatchingLaunchers lets a held launcher end. The wrapper calls it when it has told the command to end, so later
+// results show nothing.
+func (w *wrapper) stopWatchingLaunchers() {
+	w.tree.Untrace()
+	w.isAffected = w.isAffected || !w.isJudged
+	w.isJudged = true
+}

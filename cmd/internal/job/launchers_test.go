@@ -1,0 +1,140 @@
+package job
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/launch"
+	"rollcall/tests/must"
+)
+
+// fakeLaunchers creates launchers that run their last argument in a child. The directory module is not in PATH.
+func fakeLaunchers(t *testing.T) {
+	const launcher = `for code; do :; done; trap 'exit 137' TERM; sh -c "$code" & wait $!`
+	fakeCommands(t, map[string]string{"srun": launcher, "ssh": launcher, "scancel": ": >canceled", "strace": "true"})
+	check(t, os.Mkdir("module", 0o700))
+	check(t, os.WriteFile("module/mpirun", []byte("#!/bin/sh\n"+launcher), 0o700))
+}
+
+// runRestart runs a script as a restart, until it has exited or a launcher has failed.
+func runRestart(t *testing.T, script string, mustOverlap bool) (result string) {
+	fakeLaunchers(t)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+	l := newLauncherWatch()
+	l.isRestart, l.mustOverlap = true, mustOverlap
+	env := append(os.Environ(), overlapPlaceholder, "SLURM_MEM_PER_CPU=100")
+	tree, err := proctree.StartTraced([]string{"bash", "-c", script + "\ntouch continued"}, env, 0, l)
+	check(t, err)
+	defer must.Await(t, time.Minute, "the script has ended", func() bool {
+		tree.SignalAll(syscall.SIGKILL)
+		tree.Untrace()
+		tree.Reap()
+		return tree.Empty
+	})
+	must.Await(t, time.Minute, "the restart has a result", func() bool {
+		if exists("warned") {
+			l.noteWarning()
+			check(t, os.Remove("warned"))
+		}
+		tree.Reap()
+		return tree.Exited || l.firstFailure() != ""
+	})
+	switch {
+	case l.haveAllSucceeded():
+		return "succeeded"
+	case l.firstFailure() == "":
+		return "in doubt"
+	}
+	if time.Sleep(100 * time.Millisecond); exists("continued") {
+		return "failed, and continued"
+	}
+	return "stopped"
+}
+
+func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
+	const awaitFile = "until [ -e running ]; do sleep 0.01; done; "
+	for _, c := range []struct {
+		script, want string
+		mustOverlap  bool
+	}{
+		{script: "false", want: "in doubt"},
+		{script: "srun true; exit 3", want: "succeeded"},
+		{script: "srun 'srun false; true'", want: "succeeded"},
+		{script: "srun true; srun false | cat", want: "stopped"},
+		{script: "srun false & wait", want: "stopped"},
+		{script: "ssh n2 false", want: "stopped"},
+		{script: "PATH=$PWD/module:$PATH; mpirun false", want: "stopped"},
+		{script: "env -i $PWD/module/mpirun 'exit 1'", want: "stopped"},
+		{script: "(exec -a /opt/bin/mpiexec.hydra false)", want: "stopped"},
+		{script: "echo false | xargs sh -c 'srun $0; true'", want: "stopped"},
+		{script: "strace srun true", want: "failed, and continued"},
+		{script: "srun 'exit 137' & wait", want: "stopped"},
+		{script: "srun ': >running; until [ -e canceled ]; do sleep 0.01; done; exit 137' & " + awaitFile + "scancel; wait", want: "succeeded"},
+		{script: "srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait", want: "succeeded"},
+		{script: "srun true; srun ': >warned; while [ -e warned ]; do sleep 0.01; done; exit 99'", want: "in doubt"},
+		{script: `[ "$SLURM_OVERLAP$SLURM_MEM_PER_CPU" = 100 ] && srun true &&
+			srun '[ "$SLURM_OVERLAP,$SLURM_MEM_PER_CPU,$SLURM_MEM_PER_NODE" = 1,,0 ]'`, mustOverlap: true, want: "succeeded"},
+		{script: "srun 'sleep 600' & srun 'sleep 600'", mustOverlap: true, want: "stopped"},
+	} {
+		if got := runRestart(t, c.script, c.mustOverlap); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestLauncherIsSeenBelowAnyShell(t *testing.T) {
+	for shell, script := range map[string]string{
+		"dash": "module/mpirun false", "tcsh": "module/mpirun false", "zsh": "module/mpirun false",
+		"/usr/bin/python3": "import subprocess, threading; threading.Thread(target=subprocess.run, args=[['module/mpirun', 'false']]).start()",
+	} {
+		t.Run(shell, func(t *testing.T) {
+			_, err := proctree.LookPath(shell)
+			must.Need(t, "needs "+shell, err)
+			if got := runRestart(t, launch.Quote([]string{shell, "-c", script + "\n"}), false); got != "stopped" {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}
+
+// TestFirstStartIsJudgedByLaunchersDuringOutage begins the trace while the script runs, as a missing node does.
+func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
+	const outage = ": >ready; until [ -e traced ]; do sleep 0.01; done; "
+	for script, want := range map[string]bool{
+		"srun false; " + outage + "srun true":         true,
+		"srun '" + outage + "true'":                   true,
+		"srun '" + outage + "false'; true":            false,
+		"(srun 'sleep 600' &); " + outage + "true":    false,
+		outage + "module/mpirun false | cat":          false,
+		outage + "timeout 0.5 srun 'sleep 600'; true": false,
+	} {
+		t.Run(script, func(t *testing.T) {
+			fakeLaunchers(t)
+			w, l := startScript(t, script), newLauncherWatch()
+			w.tree.Trace(l, w.isOfScript)
+			defer w.tree.Untrace()
+			check(t, os.WriteFile("traced", nil, 0o600))
+			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
+			if got := l.haveAllFinished(); got != want || w.tree.Status != 0 {
+				t.Errorf("the launchers have finished: %t; the script has the status %d", got, w.tree.Status)
+			}
+		})
+	}
+}
+
+func TestUnknownResultFailsRestart(t *testing.T) {
+	l := newLauncherWatch()
+	l.Miss(errors.New("trace bash: operation not permitted"))
+	if restart := (&trial{launchers: l}); !restart.hasFailed() || l.haveAllFinished() {
+		t.Error("a result that is not known counts as a success")
+	}
+}
