@@ -157,7 +157,8 @@ until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
 	s.crash("n03")
 	for _, j := range running {
 		j.until("the wrapper has decided", func() bool {
-			return strings.ContainsAny(j.read("results"), "23") || strings.Contains(j.Printed(), "requeued")
+			return strings.ContainsAny(j.read("results"), "23") || strings.Contains(j.Printed(), "requeued") ||
+				strings.Contains(j.Printed(), "no answer from n03")
 		})
 	}
 	// A job that has kept the node is COMPLETING until the node is DOWN.

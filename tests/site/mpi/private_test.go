@@ -194,6 +194,7 @@ while sleep 0.2; do echo $SLURMD_NODENAME >> steps; done`
 		t.Fatal("the job was requeued, or has lost its private cluster")
 	}
 	s.crash("n01")
+	s.setDown("n01")
 	s.until("the job is requeued", s.wasRequeued)
 	must.Do(t, s.AwaitNoRemains("n02", "n04"))
 }

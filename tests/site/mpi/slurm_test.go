@@ -145,8 +145,8 @@ func TestGuardsEndOnlySessionsOfTheirJob(t *testing.T) {
 }
 
 // TestSlurmJobIsRequeuedUnlessItsScriptTakesOver crashes a node of two jobs that do not restart. One script ignores the
-// exit code, and the other runs a step on each node, two of which clear their environment. Slurm never notices the
-// crash, so only a wrapper can requeue a job.
+// exit code, and the other runs a step on each node, two of which clear their environment. Only the second script
+// gets its exit code before Slurm's verdict. Slurm keeps both jobs, so only a wrapper can requeue one.
 func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	ignoring := startSlurm(t, jobs.Runtime{})
 	handling := ignoring.otherJob()
@@ -159,6 +159,8 @@ func TestSlurmJobIsRequeuedUnlessItsScriptTakesOver(t *testing.T) {
 	ignoring.until("each step has guards", func() bool { return strings.Count(handling.Printed(), "will not restart") == 3 })
 	ignoring.crash("n03")
 	handling.until("the step on n03 ends", func() bool { return handling.read("codes") != "" })
+	ignoring.expectOutput("no answer from n03")
+	ignoring.setDown("n03")
 	ignoring.until("the job is requeued", ignoring.wasRequeued)
 	must.Do(t, handling.Release())
 	handling.until("all steps end", func() bool { return strings.Count(handling.read("codes"), "\n") == 3 })
@@ -234,8 +236,7 @@ func TestMpirunRestartsInsideSlurm(t *testing.T) {
 }
 
 // TestHeterogeneousJobIsWatchedAndRequeued submits the job from the task of another job, whose variables it inherits.
-// Slurm never notices the crash, so only the wrapper can requeue the job. From Slurm 25.11 on, it must leave the job
-// alone.
+// From Slurm 25.11 on, the wrapper must leave the job alone.
 func TestHeterogeneousJobIsWatchedAndRequeued(t *testing.T) {
 	s := startNamedSlurm(t, jobs.Runtime{}, "c")
 	must.Do(t, s.Write("inner.sh", `#!/bin/bash
@@ -261,8 +262,9 @@ srun --mpi=none sh -c '[ $SLURM_PROCID != 0 ] || sbatch --parsable --output=outp
 	s.awaitGuards()
 	s.expectOutput("will not restart")
 	s.crash("n03")
-	s.until("the job is requeued", s.wasRequeued)
-	if s.expectOutput("lost n03"); strings.Contains(s.Printed(), "no guard") {
+	s.expectOutput("no answer from n03")
+	s.setDown("c03")
+	if s.until("the job is requeued", s.wasRequeued); strings.Contains(s.Printed(), "no guard") {
 		t.Error("a node had no guard")
 	}
 }

@@ -55,8 +55,8 @@ func TestServiceEndsNoJobWithoutEvidence(t *testing.T) {
 	}
 }
 
-// TestLineRequeuesJobOnlyIfItLosesBatchHost runs no service, and Slurm never notices the crash. The crashed node is the
-// batch host of only one of the two jobs.
+// TestLineRequeuesJobOnlyIfItLosesBatchHost runs no service. The crashed node is the batch host of only one of the two
+// jobs.
 func TestLineRequeuesJobOnlyIfItLosesBatchHost(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
 	script := "#!/bin/bash\n#SBATCH --nodes=3 --ntasks-per-node=1 --no-kill --nodelist=LINE\n" +
@@ -66,6 +66,7 @@ func TestLineRequeuesJobOnlyIfItLosesBatchHost(t *testing.T) {
 	stranded.awaitTasks(3)
 	surviving.expectOutput("guards can make parallel steps pile up")
 	s.crash("n02")
+	s.setDown("n02")
 	if got := stranded.summary(); got != "requeued" {
 		t.Errorf("the job that has lost its batch host: got %q", got)
 	}
