@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/job/policy"
@@ -47,6 +48,7 @@ func (s *setup) readVerdict(ctx context.Context) policy.Allocation {
 		return policy.Allocation{Unanswered: true}
 	}
 	a := s.allocationOf(ctx, status)
-	a.IsEnding, a.IsHandled = status.IsCompleting, s.sequel(ctx) == slurm.Handles
+	a.IsEnding = status.IsCompleting && slices.Contains(status.Nodes, s.slurmNames[s.config.Self])
+	a.IsHandled = s.sequel(ctx) == slurm.Handles
 	return a
 }

@@ -116,7 +116,7 @@ func (m *Machine) applyVerdict(a *Allocation) (ignoresRemovals bool) {
 		m.permission.schedulerEnd = a.AskedAt + m.Grace
 	}
 	m.verdict.isEnding = m.verdict.isEnding || a.IsEnding && m.usesVerdicts()
-	return a.IsEnding && m.usesVerdicts() && m.Role != Guard && m.phase == running && m.valid
+	return a.IsEnding && m.usesVerdicts() && m.Role != Guard && m.phase == running
 }
 
 func isAwaited(n *node) bool { return n.isAwaited && !isLost(n) }
