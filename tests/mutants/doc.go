@@ -1,4 +1,4 @@
-// Package mutants is a mutation test for packages control and degraded. Each mutant disables one rule and names the
+// Package mutants is a mutation test for the protocol, VMs and jobs. Each mutant disables one rule and names the
 // check that must then fail and the failure that it must report. This proves that the rule is necessary and that the
 // tests would detect its loss. The check is either a single test of some package, or the command in the oracle
 // directory, which runs the simulator or the model checker. Read mutants_test.go first. The other test files list the

@@ -42,6 +42,7 @@ var allMutants = slices.Concat(
 	agreementMutants, leaseMutants, detectionMutants, electionMutants, joinMutants, bootstrapMutants, recoveryMutants,
 	hierarchyMutants, distributionMutants, stallMutants, quarantineMutants, largeClusterMutants, vmMutants, diskMutants,
 	degradedMutants, lifetimeMutants, founderMutants, headMutants, vmHostMutants, serviceMutants,
+	jobMutants,
 )
 
 // oracle is the command that checks a mutant if no single test does.

@@ -9,6 +9,9 @@
 // guards, sessions.go helps them to find ranks that ssh has started, and environment.go passes the job to the command.
 // Package launch recognizes launchers such as mpirun, and adjusts their command lines to the remaining nodes.
 //
+// ending.go gives the ranks their time after SIGTERM, and journal.go records each loss. verdict.go reads what the
+// machine needs to wait as long as Slurm does.
+//
 // Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
 // scheduler.go reads and shrinks the allocation, and release.go finds the nodes that the job has given back itself.
 // scriptline.go puts a whole batch script under a wrapper, and script.go ends and repeats it. launchers.go judges a script by

@@ -400,3 +400,16 @@ func TestPeerWithOwnDirectoryIsReportedAndNeverFenced(t *testing.T) {
 		}
 	}
 }
+
+// TestPeersWithDifferentOpinionsStartOneList lets only the first peer avoid a node, so the proposals differ.
+func TestPeersWithDifferentOpinionsStartOneList(t *testing.T) {
+	playSome(t, Peer, func(w *world) error {
+		for _, x := range w.wrappers {
+			x.nodes[2].degraded = x.host == 0
+		}
+		w.crash(1)
+		w.runUntil(w.hasRestarted)
+		w.runFor(time.Second)
+		return nil
+	})
+}

@@ -248,3 +248,13 @@ func TestHealthyJobAsksSchedulerNothing(t *testing.T) {
 		return nil
 	}, withFixedSize)
 }
+
+// TestFinalJobPausesOnNodeThatSchedulerCannotReach keeps a node cut off until the job has started again.
+func TestFinalJobPausesOnNodeThatSchedulerCannotReach(t *testing.T) {
+	playSome(t, Launcher, func(w *world) error {
+		w.cut(w.rand.IntN(2), time.Hour)
+		w.runUntil(func() bool { return w.hasRunAgain })
+		w.runFor(w.permitFence())
+		return nil
+	}, withLongGrace, withFixedSize)
+}

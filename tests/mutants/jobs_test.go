@@ -1,0 +1,76 @@
+package mutants
+
+// These prefixes name the files and the tests of the package that decides for `rollcall run`.
+const (
+	jobPolicy     = "../cmd/internal/job/policy/"
+	jobPolicyTest = "../cmd/internal/job/policy "
+)
+
+// jobMutants disable the rules that give a job one list (J1), one copy (J2), and the outcome of a plain job (J5).
+var jobMutants = []mutant{
+	{
+		name:    "a peer starts its own proposal instead of the stored plan",
+		patches: []patch{{jobPolicy + "restart.go", "m.ledger.proposal = &next", "m.ledger.next = &next"}},
+		check:   jobPolicyTest + "TestPeersWithDifferentOpinionsStartOneList", breaks: "two lists",
+	},
+	{
+		name:    "a node that is cut off never pauses",
+		patches: []patch{{jobPolicy + "permission.go", "pause := !m.mayRun()", "pause := false"}},
+		check:   jobPolicyTest + "TestRandomFaultsNeverStartTwoCopies", breaks: "two copies",
+	},
+	{
+		name:    "a restart does not wait for the permit of a lost node",
+		patches: []patch{{jobPolicy + "restart.go", "if n.permitted || n.announced ||", "if n.announced ||"}},
+		check:   jobPolicyTest + "TestNodeWithPermitIsFenced", breaks: "two copies",
+	},
+	{
+		name:    "a peer that watches nothing counts as paused",
+		patches: []patch{{jobPolicy + "restart.go", " && !n.unfenced", ""}},
+		check:   jobPolicyTest + "TestUnwatchedPeerIsNeverFenced", breaks: "two copies",
+	},
+	{
+		name:    "a launcher that is cut off grants permits without a mandate",
+		patches: []patch{{jobPolicy + "registry.go", "if r.needsMandate {", "if false {"}},
+		check:   jobPolicyTest + "TestCutOffLauncherHostPausesBeforeRequeue", breaks: "two copies",
+	},
+	{
+		name:    "ranks that are cut off keep their time after SIGTERM",
+		patches: []patch{{jobPolicy + "machine.go", "m.reached(m.killAt) || !m.mayRun()", "m.reached(m.killAt)"}},
+		check:   jobPolicyTest + "TestSavingRankEndsBeforeRestartIfItIsCutOff", breaks: "two copies",
+	},
+	{
+		name:    "the scheduler permits the ranks of a job that can restart",
+		patches: []patch{{jobPolicy + "verdict.go", " && c.IsFinal", ""}},
+		check:   jobPolicyTest + "TestDroppedRanksIgnoreSchedulerThatKeepsTheirNode", breaks: "two copies",
+	},
+	{
+		name:    "a scheduler that does not list the node permits its ranks",
+		patches: []patch{{jobPolicy + "verdict.go", "a.HoldsNode && ", ""}},
+		check:   jobPolicyTest + "TestFinalJobPausesOnNodeThatSchedulerCannotReach", breaks: "two copies",
+	},
+	{
+		name:    "ranks get less time than the scheduler gives them",
+		patches: []patch{{jobPolicy + "machine.go", "m.killAt = m.now + m.killWait()", "m.killAt = m.now + KillWaitMin"}},
+		check:   jobPolicyTest + "TestRanksSaveBeforeRestart", breaks: "have saved",
+	},
+	{
+		name:    "a launcher exits while ranks save",
+		patches: []patch{{jobPolicy + "restart.go", " && !m.awaitsRanks()", ""}},
+		check:   jobPolicyTest + "TestRanksSaveBeforeLossIsReported", breaks: "had saved",
+	},
+	{
+		name:    "silence ends a job that cannot restart",
+		patches: []patch{{jobPolicy + "verdict.go", "return m.canRestart() && ", "return "}},
+		check:   jobPolicyTest + "TestJobThatCannotRestartOutlastsWhatSchedulerTolerates", breaks: "the job was harmed",
+	},
+	{
+		name:    "a guard without a view does not ask the scheduler",
+		patches: []patch{{jobPolicy + "verdict.go", "if isPaused || m.anyNeeded(isAwaited)", "if m.anyNeeded(isAwaited)"}},
+		check:   jobPolicyTest + "TestJobThatCannotRestartFollowsVerdict", breaks: "hangs after the verdict",
+	},
+	{
+		name:    "a success counts although guards have ended the ranks",
+		patches: []patch{{jobPolicy + "result.go", "c.isWanted = m.Role == Launcher", "c.isWanted = false && m.Role == Launcher"}},
+		check:   jobPolicyTest + "TestJobWhoseRanksWereEndedNeverSucceeds", breaks: "the launcher has the exit 1",
+	},
+}
