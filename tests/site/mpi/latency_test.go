@@ -80,7 +80,7 @@ func measureRestart(r *rig, victim string) (signal, restart time.Duration) {
 	survivors := cluster.Without(r.site.Names(), victim)
 	// A rank that exited after its signal would make the launcher kill the other ranks before they record theirs.
 	must.Do(r, r.Write("stubborn", ""))
-	s := r.launch(documentedScript(r.TB, mpich.heading))
+	s := r.launch(withShortKillWait(documentedScript(r.TB, mpich.heading)))
 	w, err := r.site.Watch(survivors...)
 	must.Do(r, err)
 	defer w.Stop()

@@ -60,7 +60,7 @@ func TestCrashEndsJobWithoutRestart(t *testing.T) {
 func TestJobRestartsAfterEachLoss(t *testing.T) {
 	forEachLauncher(t, shortGrace, func(r *rig, script string) {
 		must.Do(r, r.Write("stubborn", ""))
-		s := r.launch(strings.Replace(script, "./app", "-np 4 ./app", 1))
+		s := r.launch(withShortKillWait(strings.Replace(script, "./app", "-np 4 ./app", 1)))
 		r.expectPrivateSecret()
 		r.expectRestart(r.crash("n02"), "n01", "n03", "n04")
 		cut := dataplane.Now()

@@ -16,6 +16,11 @@ import (
 // shellJobs is the runtime of jobs that are shell scripts, at a site that runs Rollcall.
 var shellJobs = jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}}
 
+// withShortKillWait adapts a script to ranks that ignore SIGTERM.
+func withShortKillWait(script string) string {
+	return strings.Replace(script, "rollcall run", "rollcall run --kill-wait 1s", 1)
+}
+
 // setDown gives the verdict on a node that Slurm would give after SlurmdTimeout.
 func (s *slurm) setDown(node string) {
 	s.Helper()
@@ -58,7 +63,7 @@ func TestRanksFinishTheirCheckpointsBeforeRestart(t *testing.T) {
 		"whole script":    {header + "LINE\n" + savingRank + launch, line, saved},
 		"trap that kills": {header + "LINE\n" + savingRank + "trap 'kill $!; wait; exit 1' TERM\n" + launch + " &\nwait", line, saved},
 		"one line":        {header + savingRank + "LINE " + launch, "rollcall run --restart 1 --min-nodes 2 --", saved},
-		"shorter wait":    {header + "LINE\n" + savingRank + launch, strings.Replace(line, "--script", "--script --kill-wait 1s", 1), "COMPLETED 0: "},
+		"shorter wait":    {header + "LINE\n" + savingRank + launch, withShortKillWait(line), "COMPLETED 0: "},
 	}
 	running := map[string]*slurm{}
 	for name, c := range cases {
