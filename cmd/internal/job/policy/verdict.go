@@ -54,7 +54,7 @@ func (m *Machine) actsOnSilence(in Input) bool {
 	switch {
 	case m.verdict.isEnding: // The ranks have their signals from the scheduler.
 		return false
-	case in.Process.Exited && in.Process.Failed: // A wait would save no work.
+	case in.Process.Exited && (in.Process.Failed || in.Process.HidesFailure): // A wait would save no work.
 		return true
 	case isVitalSilent: // Neither a restart nor the script can follow.
 		return false

@@ -167,7 +167,11 @@ func TestProofEndsTheWaitForTheVerdict(t *testing.T) {
 		"reboot":                        func(w *world) { w.reboot(1, 0) },
 		"reboot of the launcher's host": func(w *world) { w.reboot(0, w.Grace+time.Second) },
 		"failed command":                func(w *world) { w.crash(1); w.after(w.Grace+time.Second, w.failCommands) },
-		"script that handles the loss":  func(w *world) { w.crash(1); w.isHandled = true },
+		"failed launcher in a script that succeeds": func(w *world) {
+			w.crash(1)
+			w.after(w.Grace+time.Second, func() { w.succeed(); w.wrappers[0].in.Process.HidesFailure = true })
+		},
+		"script that handles the loss": func(w *world) { w.crash(1); w.isHandled = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			playSome(t, Launcher, func(w *world) error {
