@@ -133,7 +133,7 @@ func TestRemovalShutsGuestsDown(t *testing.T) {
 func TestEndShutsGuestsDown(t *testing.T) {
 	h := startPoliteHost(t)
 	h.must(h.lab.StopVMD(h.name))
-	h.mustRun(labtest.Command("rollcall-vmd"), "end", "--config", h.lab.Nodes()[0].Config())
+	runOn(t, h.lab, h.name, "rollcall-vmd end --config "+h.lab.Nodes()[0].Config())
 	if !h.hasShutDown() {
 		t.Error("the guest was powered off")
 	}
