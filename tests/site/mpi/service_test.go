@@ -84,6 +84,21 @@ PATH=${PATH#*:} scontrol "$@" | sed -E 's/^(   State=[A-Z]+)/\1+NEW_WORD/'
 	}
 }
 
+// TestServiceSetsNodeDownForRequeuedJob crashes a node of a wrapped job that cannot restart. Its owner requeues it, and it
+// can start again only when that node is DOWN. A job that merely waits for the node must not keep it.
+func TestServiceSetsNodeDownForRequeuedJob(t *testing.T) {
+	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
+	j := s.startJob("#!/bin/bash\n"+threeNodes+" --ntasks-per-node=1\nrollcall run -- srun "+heldTask, "")
+	j.awaitTasks(3)
+	s.startJob("#!/bin/bash\n#SBATCH --nodelist=n03 --exclusive\ntrue", "")
+	s.startDefaultSync()
+	s.crash("n03")
+	s.expectKept("n03")
+	s.query("scontrol requeue " + j.id)
+	s.admin.expectOutput("NodeName=n03 State=DOWN Reason=rollcall: ")
+	j.expectState("PENDING")
+}
+
 // TestServiceRequeuesJobWithoutRunningWrapperAfterVerdict crashes a node of a job with --no-kill before the job's wrapper
 // has started. Slurm would let the script continue after the killed step.
 func TestServiceRequeuesJobWithoutRunningWrapperAfterVerdict(t *testing.T) {
